@@ -216,10 +216,10 @@ clean: ## remove what was built; data of `make dev` stays
 
 # --- make check: every step can be run alone ------------------------------------------------------------------------------
 
-STEPS := fmt vet staticcheck errorlint arrows vulns tidy generate readme
+STEPS := fmt vet staticcheck errorlint arrows vulns tidy generate docs readme
 .PHONY: $(STEPS)
 
-check: ## gofmt, vet, staticcheck, errorlint, import arrows, known vulnerabilities, go mod tidy, go generate, the README's commands
+check: ## gofmt, vet, staticcheck, errorlint, import arrows, known vulnerabilities, go mod tidy, go generate, the docs' links and tables, the README's commands
 	@scripts/need check
 	@failed=; for step in $(STEPS); do echo "check: $$step"; $(MAKE) $$step || failed="$$failed $$step"; done; \
 	if [ -n "$$failed" ]; then echo "check: FAILED:$$failed (run one alone: make STEP)" >&2; exit 1; fi; echo "check: ok"
@@ -252,6 +252,9 @@ generate: # nothing that go generate writes may differ from what is here; works 
 	@state() { git diff HEAD --binary; git ls-files -z --others --exclude-standard | xargs -0 -r sha256sum; }; \
 	before=$$(state | sha256sum); go generate ./...; \
 	if [ "$$before" != "$$(state | sha256sum)" ]; then echo "go generate changed files:"; git status --short; exit 1; fi
+
+docs: # links, commands, and the tables of flags, annotations and metrics; with -race, which make test has compiled already
+	@go test -race ./cmd/remora ./webhook/spec ./docs/generate -run '^Test(Links|NamedPages|Commands|Flags|(Class)?Documented|MetricsPage)$$'
 
 readme: # types what README.md tells a new user to type on one machine, in a copy of this tree; needs root and /dev/fuse
 	@go vet -tags readme ./e2e/readme

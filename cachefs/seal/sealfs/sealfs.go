@@ -24,7 +24,7 @@ const (
 	tagSize     = 16
 	// frameBytes of content fill a frame; a sync ends one early. Pebble reads blocks of about that size, at random.
 	frameBytes = 4 << 10
-	maxFrame   = 16 << 10 // what is accepted; version 1 wrote such frames at first
+	maxFrame   = 16 << 10 // what is accepted; files of version 1 may have such frames
 )
 
 // FormatVersion is that of FORMAT.md.

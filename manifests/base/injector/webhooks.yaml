@@ -2,7 +2,7 @@
 # conditions (Kubernetes 1.30) leave all others alone, so a pod without annotations, or with one that says no, starts even while
 # the webhook is down; a pod that asks for volumes waits for it (Fail), because without them it would write into the void.
 # A revision other than the default has its own configurations, and takes what carries the label remora.dev/revision
-# (examples/canary).
+# (../../overlays/canary).
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata: {name: remora}
