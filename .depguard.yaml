@@ -364,6 +364,22 @@ tiering/pack:
     net$: "a format is bytes: it makes no request"
     net/: "a format is bytes: it makes no request"
 
+tiering/catalogue:
+  files: ["**/tiering/catalogue/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/cachefs/seal$
+    - github.com/remora-storage/remora/tiering/bucket$
+    - github.com/remora-storage/remora/tiering/pack$
+  deny:
+    github.com/remora-storage/remora/: "tiering/catalogue does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+    sigs.k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+    os$: "the disk is reached through the file-system seam, package disk"
+    net$: "the bucket is reached through package bucket"
+    net/: "the bucket is reached through package bucket"
+
 tiering/upload:
   files: ["**/tiering/upload/*.go", "!$test"]
   listMode: lax
@@ -374,6 +390,7 @@ tiering/upload:
     - github.com/remora-storage/remora/cachefs/store$
     - github.com/remora-storage/remora/disk$
     - github.com/remora-storage/remora/tiering/bucket$
+    - github.com/remora-storage/remora/tiering/catalogue$
     - github.com/remora-storage/remora/tiering/pack$
   deny:
     github.com/remora-storage/remora/: "tiering/upload does not know this room; see docs/architecture.md"
@@ -392,6 +409,7 @@ tiering/restore:
     - github.com/remora-storage/remora/cachefs/seal$
     - github.com/remora-storage/remora/cachefs/store$
     - github.com/remora-storage/remora/tiering/bucket$
+    - github.com/remora-storage/remora/tiering/catalogue$
     - github.com/remora-storage/remora/tiering/pack$
   deny:
     github.com/remora-storage/remora/: "tiering/restore does not know this room; see docs/architecture.md"
@@ -691,6 +709,7 @@ unlisted:
     - "!**/dev/process/*.go"
     - "!**/examples/*.go"
     - "!**/tiering/pack/*.go"
+    - "!**/tiering/catalogue/*.go"
     - "!**/tiering/snapshot/*.go"
     - "!**/tiering/upload/*.go"
     - "!**/tiering/restore/*.go"

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,21 +20,23 @@ import (
 
 // Snapshot is what the bucket's catalogue says of one.
 type Snapshot struct {
-	Number uint64    `json:"number"`
-	Time   time.Time `json:"time"`
-	Bytes  int64     `json:"bytes"` // of content
-	Sent   int64     `json:"sent"`  // bytes that were uploaded for it
+	Number  uint64    `json:"number"`
+	Time    time.Time `json:"time"`
+	Bytes   int64     `json:"bytes"`             // of content
+	Sent    int64     `json:"sent"`              // bytes that were uploaded for it
+	Warning string    `json:"warning,omitempty"` // what went wrong after it was stored
 }
 
-// CreateSnapshot stores a snapshot of a volume that a pod of the remora dev on dir has mounted.
-func CreateSnapshot(ctx context.Context, dir, volume string) (Snapshot, error) {
+// CreateSnapshot stores a snapshot of a volume that a pod of the remora dev on dir has mounted. With full,
+// everything is sent.
+func CreateSnapshot(ctx context.Context, dir, volume string, full bool) (Snapshot, error) {
 	var made Snapshot
-	err := callFor(ctx, dir, "/volumes/"+url.PathEscape(volume)+"/snapshots", &made)
+	err := callFor(ctx, dir, "/volumes/"+url.PathEscape(volume)+"/snapshots?full="+strconv.FormatBool(full), &made)
 	return made, err
 }
 
 // createSnapshot has the sidecar of the volume's pod make one.
-func (s *supervisor) createSnapshot(ctx context.Context, volume string) (made Snapshot, err error) {
+func (s *supervisor) createSnapshot(ctx context.Context, volume string, full bool) (made Snapshot, err error) {
 	o, err := s.volume(ctx, volume)
 	if err != nil {
 		return made, err
@@ -43,8 +46,9 @@ func (s *supervisor) createSnapshot(ctx context.Context, volume string) (made Sn
 			if p.namespace != o.Namespace || p.object(v.Name) != o.Name {
 				continue
 			}
+			query := url.Values{"volume": {o.Name}, "full": {strconv.FormatBool(full)}}
 			var b bytes.Buffer
-			if err := call(ctx, s.layout.sidecar(p.title), http.MethodPost, "/snapshots?"+url.Values{"volume": {o.Name}}.Encode(), &b); err != nil {
+			if err := call(ctx, s.layout.sidecar(p.title), http.MethodPost, "/snapshots?"+query.Encode(), &b); err != nil {
 				return made, err
 			}
 			return made, json.Unmarshal(b.Bytes(), &made)

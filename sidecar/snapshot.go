@@ -6,17 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/observed"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/tiering/upload"
@@ -24,8 +21,9 @@ import (
 
 // snapshots of the pod's volumes go to one bucket.
 type snapshots struct {
-	bucket  *bucket.Bucket
-	refused error // why there is no bucket
+	bucket   *bucket.Bucket
+	observed *observed.Operations
+	refused  error // why there is no bucket
 
 	mu      sync.Mutex
 	running map[string]*making // by volume
@@ -55,6 +53,7 @@ func (s *sidecar) openBucket() {
 		s.cfg.Logger.Error("there are no snapshots; the volumes are served all the same", "err", s.snapshots.refused)
 		return
 	}
+	s.snapshots.observed = observed.NewOperations(s.trace)
 	s.snapshots.bucket = bucket.New(observed.New(end, end.String(), s.trace), bucket.Config{})
 }
 
@@ -104,7 +103,8 @@ func (s *snapshots) end() {
 	s.work.Wait()
 }
 
-// createSnapshot stores a snapshot of a volume that is mounted here, and answers what the catalogue says of it: POST /snapshots?volume=NAME.
+// createSnapshot stores a snapshot of a volume that is mounted here:
+// POST /snapshots?volume=NAME[&full=true].
 func (s *sidecar) createSnapshot(w http.ResponseWriter, r *http.Request) {
 	answer := func(code int, v any) {
 		w.Header().Set("Content-Type", "application/json")
@@ -116,7 +116,7 @@ func (s *sidecar) createSnapshot(w http.ResponseWriter, r *http.Request) {
 		if v.status().Volume != name {
 			continue
 		}
-		entry, err := v.snapshot(r.Context())
+		entry, err := v.snapshot(r.Context(), r.FormValue("full") == "true")
 		if err != nil {
 			answer(http.StatusInternalServerError, map[string]string{"error": err.Error()})
 			return
@@ -128,7 +128,13 @@ func (s *sidecar) createSnapshot(w http.ResponseWriter, r *http.Request) {
 	answer(http.StatusNotFound, map[string]string{"error": "volume " + name + " is not mounted here"})
 }
 
-func (v *volume) snapshot(ctx context.Context) (entry pack.Snapshot, err error) {
+// storedSnapshot is the answer to POST /snapshots.
+type storedSnapshot struct {
+	pack.Snapshot
+	Warning string `json:"warning,omitempty"`
+}
+
+func (v *volume) snapshot(ctx context.Context, full bool) (entry storedSnapshot, err error) {
 	v.mu.Lock()
 	o, ready := v.object, v.ready
 	v.mu.Unlock()
@@ -150,41 +156,21 @@ func (v *volume) snapshot(ctx context.Context) (entry pack.Snapshot, err error) 
 	defer done()
 	cfg := upload.Config{Bucket: v.s.snapshots.bucket, Volume: id, Name: o.Namespace + "/" + o.Name, Class: o.Class, Size: o.Size, Keys: v.keys,
 		FS: v.s.cfg.fs, Dir: v.s.cfg.Disks, Rand: v.s.cfg.rand, Now: v.s.cfg.now, Logger: v.s.cfg.Logger}
-	base := v.base(&o)
-	cfg.Base = base.read()
-	entry, err = snapshot.Create(ctx, cfg, replica, func(ctx context.Context) error { return v.fs.Sync(ctx, &cachefs.Caller{}) })
-	if err == nil {
-		if err := base.write(entry.Number); err != nil {
-			v.s.cfg.Logger.Warn("the next snapshot is sent whole: this one cannot be noted", "volume", o.Name, "err", err)
-		}
-	}
-	return entry, err
-}
-
-// baseFile has the number of the newest snapshot that was made of a replica. It is beside its store, so that an older copy of the disk directory,
-// put back, has an older number. "" is no file: the replica of a volume of several copies can get the state of another one, which lacks what a
-// snapshot has, when somebody accepts the loss of disks.
-type baseFile string
-
-func (v *volume) base(o *v1alpha1.Volume) baseFile {
-	if o.Several() || len(o.Members) != 1 {
-		return ""
-	}
-	return baseFile(filepath.Join(v.s.cfg.diskPath(o.Members[0].Disk), "replicas", o.Members[0].Replica, "snapshot"))
-}
-
-func (f baseFile) read() pack.Number {
-	b, err := os.ReadFile(string(f))
+	cfg.Full = full
+	sync := func(ctx context.Context) error { return v.fs.Sync(ctx, &cachefs.Caller{}) }
+	err = v.s.snapshots.observed.Do(ctx, o.Name, "create", func(ctx context.Context) (err error) {
+		entry.Snapshot, err = snapshot.Create(ctx, cfg, replica, sync)
+		return err
+	})
 	if err != nil {
-		return 0
+		return entry, err
 	}
-	n, _ := pack.ParseNumber(strings.TrimSpace(string(b))) // what cannot be read is no base
-	return n
-}
-
-func (f baseFile) write(n pack.Number) error {
-	if f == "" {
-		return nil
+	err = v.s.snapshots.observed.Do(ctx, o.Name, "clean", func(ctx context.Context) (err error) {
+		_, err = cfg.Catalogue().Sweep(ctx, catalogue.SweepOptions{})
+		return err
+	})
+	if err != nil {
+		entry.Warning = "the snapshot is stored, but cleaning up is left to the next one: " + err.Error()
 	}
-	return os.WriteFile(string(f), []byte(n.String()+"\n"), 0o600) // if it is torn, the next snapshot is sent whole
+	return entry, nil
 }

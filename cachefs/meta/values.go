@@ -2,6 +2,7 @@ package meta
 
 import (
 	"encoding/binary"
+	"math/bits"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/record"
@@ -148,6 +149,38 @@ func (m *Bitmap) Clear(i uint32) { m[i/64] &^= 1 << (i % 64) }
 
 // IsZero tells whether no bit is set.
 func (m *Bitmap) IsZero() bool { return *m == Bitmap{} }
+
+// Or is the blocks of either.
+func (m Bitmap) Or(n Bitmap) Bitmap {
+	for i := range m {
+		m[i] |= n[i]
+	}
+	return m
+}
+
+// And is the blocks of both.
+func (m Bitmap) And(n Bitmap) Bitmap {
+	for i := range m {
+		m[i] &= n[i]
+	}
+	return m
+}
+
+// Without is the blocks of m that n lacks.
+func (m Bitmap) Without(n Bitmap) Bitmap {
+	for i := range m {
+		m[i] &^= n[i]
+	}
+	return m
+}
+
+// Count is the number of blocks.
+func (m Bitmap) Count() (n int) {
+	for _, w := range m {
+		n += bits.OnesCount64(w)
+	}
+	return n
+}
 
 // Append encodes m.
 func (m *Bitmap) Append(b []byte) []byte {

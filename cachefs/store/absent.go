@@ -34,7 +34,7 @@ type Want struct {
 func (w *Want) IsZero() bool { return w.Blob == 0 || w.Blocks.IsZero() }
 
 // Bytes is how much content is wanted.
-func (w *Want) Bytes() int64 { return int64(count(w.Blocks)) * record.BlockSize }
+func (w *Want) Bytes() int64 { return int64(w.Blocks.Count()) * record.BlockSize }
 
 // counts of a store since it was opened.
 type counts struct{ scrubbed, bad, healed, filled atomic.Int64 }
@@ -56,7 +56,7 @@ func (s *Store) Counts() Counts {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, m := range s.bad {
-		c.Unhealed += int64(count(m))
+		c.Unhealed += int64(m.Count())
 	}
 	c.UnsavedBytes = s.unsaved
 	return c
@@ -105,7 +105,7 @@ func (s *Store) Progress(ctx context.Context) (Progress, error) {
 		absent, err := s.absent(&w)
 		p.Chunks++
 		p.Bytes += w.Bytes()
-		if n := count(absent); n > 0 {
+		if n := absent.Count(); n > 0 {
 			p.AbsentChunks++
 			p.AbsentBytes += int64(n) * record.BlockSize
 		}
@@ -187,7 +187,7 @@ func (s *Store) absent(w *Want) (meta.Bitmap, error) {
 	b, ok := s.blobs[w.Blob]
 	if ok {
 		defer s.mu.RUnlock()
-		return without(w.Blocks, b.have()), nil
+		return w.Blocks.Without(b.have()), nil
 	}
 	s.mu.RUnlock()
 	// Not through the cache: a scan of everything would throw out what is in use.
@@ -196,7 +196,7 @@ func (s *Store) absent(w *Want) (meta.Bitmap, error) {
 		return w.Blocks, err
 	}
 	r, err := decodeResidency(v)
-	return without(w.Blocks, r.here), err
+	return w.Blocks.Without(r.here), err
 }
 
 // row is a chunk in the applied state; Blob is 0 if there is none. applyMu must be held, or the row may be of any applied index.
@@ -232,17 +232,17 @@ func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) 
 	if err != nil {
 		return Want{}, err
 	}
-	absent := without(w.Blocks, have)
+	absent := w.Blocks.Without(have)
 	want := meta.Bitmap{}
-	if x := and(absent, asked); !x.IsZero() {
+	if x := absent.And(asked); !x.IsZero() {
 		want = absent
 	}
 	if b != nil {
-		bad, err := s.findBad(w.Blob, b, and(and(have, asked), w.Blocks))
+		bad, err := s.findBad(w.Blob, b, have.And(asked).And(w.Blocks))
 		if err != nil {
 			return Want{}, err
 		}
-		want = or(want, bad)
+		want = want.Or(bad)
 	}
 	w.Blocks = want
 	if w.Blocks.IsZero() {
@@ -306,12 +306,12 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 	}
 	s.mu.Lock()
 	known := s.bad[id]
-	s.setBad(id, or(known, bad))
+	s.setBad(id, known.Or(bad))
 	s.mu.Unlock()
-	found := without(bad, known)
-	s.counts.bad.Add(int64(count(found)))
+	found := bad.Without(known)
+	s.counts.bad.Add(int64(found.Count()))
 	if !found.IsZero() {
-		s.cfg.Logger.Error("content does not fit its seal: the disk has changed it, or lost it", "blob", uint64(id), "slot", b.slot, "blocks", count(found))
+		s.cfg.Logger.Error("content does not fit its seal: the disk has changed it, or lost it", "blob", uint64(id), "slot", b.slot, "blocks", found.Count())
 	}
 	return bad, nil
 }

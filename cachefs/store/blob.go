@@ -3,7 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
-	"math/bits"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -75,35 +74,7 @@ func (b *blob) seal(block uint32) *record.Seal {
 }
 
 // have is which blocks can be read here.
-func (b *blob) have() meta.Bitmap { return or(b.here, b.filled) }
-
-func or(a, b meta.Bitmap) meta.Bitmap {
-	for i := range a {
-		a[i] |= b[i]
-	}
-	return a
-}
-
-func and(a, b meta.Bitmap) meta.Bitmap {
-	for i := range a {
-		a[i] &= b[i]
-	}
-	return a
-}
-
-func without(a, b meta.Bitmap) meta.Bitmap {
-	for i := range a {
-		a[i] &^= b[i]
-	}
-	return a
-}
-
-func count(m meta.Bitmap) (n int) {
-	for _, w := range m {
-		n += bits.OnesCount64(w)
-	}
-	return n
-}
+func (b *blob) have() meta.Bitmap { return b.here.Or(b.filled) }
 
 // appendSeals encodes a group of seals for Pebble, without those of blocks that are not durable.
 func (b *blob) appendSeals(buf []byte, group int) []byte {

@@ -87,7 +87,7 @@ func DecodeContent(b []byte) (Content, error) {
 	if err != nil {
 		return Content{}, err
 	}
-	n := count(w.Blocks)
+	n := w.Blocks.Count()
 	rest := b[contentHeader:]
 	if len(rest) != n*(record.SealSize+record.BlockSize) {
 		return Content{}, fmt.Errorf("%w: content of %d blocks in %d bytes", ErrMalformed, n, len(b))

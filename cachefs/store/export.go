@@ -87,7 +87,7 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 	if err != nil || b == nil {
 		return row, seals, 0, blocks, err
 	}
-	blocks = and(and(row.Blocks, b.have()), w.Blocks)
+	blocks = row.Blocks.And(b.have()).And(w.Blocks)
 	for i := range uint32(record.ChunkBlocks) {
 		if blocks.Has(i) {
 			seal := b.seal(i)

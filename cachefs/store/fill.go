@@ -54,7 +54,7 @@ func (s *Store) Fill(c Content) (Filled, error) {
 
 // verify checks and opens every block of content.
 func (s *Store) verify(c *Content) error {
-	if n := count(c.Blocks); len(c.Seals) != n || len(c.Data) != n*record.BlockSize {
+	if n := c.Blocks.Count(); len(c.Seals) != n || len(c.Data) != n*record.BlockSize {
 		return fmt.Errorf("%w: %d blocks, %d seals and %d bytes", ErrMalformed, n, len(c.Seals), len(c.Data))
 	}
 	blocks := list(c.Blocks)
@@ -81,7 +81,7 @@ func (s *Store) verify(c *Content) error {
 }
 
 func list(m meta.Bitmap) []uint32 {
-	l := make([]uint32, 0, count(m))
+	l := make([]uint32, 0, m.Count())
 	for i := range uint32(record.ChunkBlocks) {
 		if m.Has(i) {
 			l = append(l, i)
@@ -100,7 +100,7 @@ func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 	have, bad := meta.Bitmap{}, meta.Bitmap{}
 	if b != nil {
 		have = b.have()
-		if bad, err = s.findBad(c.Blob, b, and(and(have, c.Blocks), row.Blocks)); err != nil {
+		if bad, err = s.findBad(c.Blob, b, have.And(c.Blocks).And(row.Blocks)); err != nil {
 			return f, err
 		}
 	}
@@ -128,8 +128,8 @@ func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 	}
 	b = made
 	s.fillBlob(c, b, take, bad)
-	f.Healed = count(and(take, bad))
-	f.Blocks = count(take) - f.Healed
+	f.Healed = take.And(bad).Count()
+	f.Blocks = take.Count() - f.Healed
 	return f, nil
 }
 
@@ -165,7 +165,7 @@ func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap)
 		s.mu.Lock()
 		slot, reserved := s.reserved[c.Blob]
 		if !reserved {
-			slot = s.arena.allocate(count(take) == record.ChunkBlocks)
+			slot = s.arena.allocate(take.Count() == record.ChunkBlocks)
 			s.reserved[c.Blob] = slot
 		}
 		s.mu.Unlock()
@@ -214,9 +214,9 @@ func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 			b.filled.Set(block)
 		}
 	}
-	s.setBad(c.Blob, without(s.bad[c.Blob], take))
-	healed := count(and(take, bad))
-	bytes := int64(count(take)-healed) * record.BlockSize
+	s.setBad(c.Blob, s.bad[c.Blob].Without(take))
+	healed := take.And(bad).Count()
+	bytes := int64(take.Count()-healed) * record.BlockSize
 	if bytes > 0 {
 		b.pinned = true
 		s.filled[c.Blob] = b

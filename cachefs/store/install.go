@@ -177,16 +177,16 @@ func (in *install) keep(w *Want) error {
 		if err != nil {
 			return err
 		}
-		beyond := without(r.here, w.Blocks)
+		beyond := r.here.Without(w.Blocks)
 		if r.last == w.Last && before(r.last, applied(in.s.cfg.Checkpoint.Acceptance)) && beyond.IsZero() {
-			absent = without(w.Blocks, r.here)
+			absent = w.Blocks.Without(r.here)
 			in.kept++
 			if err := in.batch.Set(keptKey(w.Blob), chunkOf(w), nil); err != nil {
 				return err
 			}
 		}
 	}
-	in.absent += int64(count(absent)) * record.BlockSize
+	in.absent += int64(absent.Count()) * record.BlockSize
 	if absent.IsZero() {
 		return nil
 	}

@@ -69,9 +69,9 @@ func decodeLacks(b []byte) (l lacks, err error) {
 func (l *lacks) within(blocks meta.Bitmap) lacks {
 	left := lacks{ino: l.ino, chunk: l.chunk}
 	for _, p := range l.parts {
-		if p.blocks = and(p.blocks, blocks); !p.blocks.IsZero() {
+		if p.blocks = p.blocks.And(blocks); !p.blocks.IsZero() {
 			left.parts = append(left.parts, p)
-			blocks = without(blocks, p.blocks)
+			blocks = blocks.Without(p.blocks)
 		}
 	}
 	return left
@@ -80,7 +80,7 @@ func (l *lacks) within(blocks meta.Bitmap) lacks {
 // add says that blocks are not changed since a change, where nothing is said yet.
 func (l *lacks) add(since meta.Change, blocks meta.Bitmap) {
 	for _, p := range l.parts {
-		blocks = without(blocks, p.blocks)
+		blocks = blocks.Without(p.blocks)
 	}
 	if !blocks.IsZero() {
 		l.parts = append(l.parts, lack{since, blocks})
@@ -112,7 +112,7 @@ func (n *Snapshot) absences(visit func(key, value []byte) error) error {
 			if err != nil {
 				return err
 			}
-			w.Blocks = without(w.Blocks, r.here)
+			w.Blocks = w.Blocks.Without(r.here)
 		}
 		left := all.within(w.Blocks)
 		if len(left.parts) == 0 {
@@ -157,8 +157,8 @@ func (in *install) lack(key, value []byte) error {
 	if err != nil {
 		return err
 	}
-	left := theirs.within(without(w.Blocks, here))
-	left.add(w.Last, without(w.Blocks, here))
+	left := theirs.within(w.Blocks.Without(here))
+	left.add(w.Last, w.Blocks.Without(here))
 	if len(left.parts) == 0 {
 		err = in.batch.Delete(lackKey(id), nil)
 	} else {
@@ -182,14 +182,14 @@ func (in *install) holds(w *Want, theirs *lacks) (r *residency, here meta.Bitmap
 	}
 	_, stays, err := in.s.Get(keptKey(w.Blob))
 	if err != nil || stays {
-		return nil, and(have.here, w.Blocks), err
+		return nil, have.here.And(w.Blocks), err
 	}
 	if !before(have.last, applied(in.s.cfg.Checkpoint.Acceptance)) {
 		return nil, here, nil
 	}
 	for _, p := range theirs.parts {
 		if before(p.since, have.last) {
-			here = or(here, and(and(have.here, p.blocks), w.Blocks))
+			here = here.Or(have.here.And(p.blocks).And(w.Blocks))
 		}
 	}
 	return &have, here, nil
@@ -223,6 +223,6 @@ func (in *install) reduce(w *Want, r residency, here meta.Bitmap) error {
 	r.last = w.Last
 	in.revised[w.Blob] = r
 	in.saved++
-	in.absent -= int64(count(here)) * record.BlockSize
+	in.absent -= int64(here.Count()) * record.BlockSize
 	return in.set(keptKey(w.Blob), chunkOf(w))
 }

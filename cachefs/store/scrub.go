@@ -116,7 +116,7 @@ func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 		s.mu.Unlock()
 		return 0, false, err
 	}
-	slot, blocks := b.slot, list(and(w.Blocks, b.have()))
+	slot, blocks := b.slot, list(w.Blocks.And(b.have()))
 	seals := make([]record.Seal, len(blocks))
 	for i, block := range blocks {
 		if sl := b.seal(block); sl != nil {
@@ -169,7 +169,7 @@ func (s *Store) badOf(w *Want) (now Want, bad meta.Bitmap, err error) {
 	if err != nil || b == nil {
 		return now, bad, err
 	}
-	bad, err = s.findBad(w.Blob, b, and(now.Blocks, have))
+	bad, err = s.findBad(w.Blob, b, now.Blocks.And(have))
 	return now, bad, err
 }
 

@@ -265,7 +265,7 @@ func feedSeals(h hash.Hash, it *pebble.Iterator, w *Want) error {
 	if err != nil {
 		return err
 	}
-	if x := without(w.Blocks, r.here); !x.IsZero() || r.last != w.Last {
+	if x := w.Blocks.Without(r.here); !x.IsZero() || r.last != w.Last {
 		return incomplete()
 	}
 	for g := range sealGroups {

@@ -81,7 +81,7 @@ func (r *restoring) run(ctx context.Context, from string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	s, err := source.Find(ctx, number)
+	s, err := restore.Find(ctx, source, number)
 	if err != nil {
 		return "", err
 	}

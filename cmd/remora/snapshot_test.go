@@ -51,17 +51,16 @@ func newInBucket(t *testing.T) *inBucket {
 	require.NoError(t, os.WriteFile(key, []byte(hex.EncodeToString(h.Key())), 0o600))
 	return &inBucket{t: t, history: h, flags: []string{"--dir", filepath.Join(t.TempDir(), "none"), "--bucket", server.URL + "/volumes", "--key", key},
 		cfg: upload.Config{Bucket: bucket.New(end, bucket.Config{}), Volume: "uid", Name: "tenant/data-db-0", Class: "local", Keys: keys, FS: h.FS(), Dir: h.ReplicaDir(),
-			Rand: rand.Reader, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}}
+			Store: h.Group().Store(), Rand: rand.Reader, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}}
 }
 
 func (b *inBucket) create() {
 	for range 20 {
 		b.history.Step()
 	}
-	s, err := snapshot.Create(b.t.Context(), b.cfg, b.history.Group(),
+	_, err := snapshot.Create(b.t.Context(), b.cfg, b.history.Group(),
 		func(context.Context) error { return b.history.Sync() })
 	require.NoError(b.t, err)
-	b.cfg.Base = s.Number
 }
 
 // run returns what a command prints, and its error.

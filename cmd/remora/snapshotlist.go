@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
-	"github.com/remora-storage/remora/tiering/restore"
 )
 
 // listed is what `remora snapshot list -o json` writes.
@@ -56,7 +56,7 @@ func snapshotListCommand() *cobra.Command {
 		Long: `List the snapshots of a volume in the bucket, the oldest first.
 
 It asks the bucket alone: the volume may be gone. SENT is what was uploaded for a snapshot; what earlier ones have is not sent again. One that
-is unfinished is being uploaded, or was broken off: then the next snapshot create removes it.`,
+is unfinished is being uploaded, or was broken off: then the next snapshot create goes on from there.`,
 		Example: `  remora snapshot list data-db-0
   remora snapshot list data-db-0 --key data-db-0.key --bucket https://HOST/BUCKET`,
 		Args: one("volume", "data-db-0"),
@@ -90,7 +90,7 @@ func (o *origin) list(ctx context.Context, name string) (listed, error) {
 		return all, err
 	}
 	c, err := source.Catalogue(ctx)
-	if errors.Is(err, restore.ErrNoSnapshot) {
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
 		return all, nil
 	}
 	if err != nil {

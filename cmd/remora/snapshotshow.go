@@ -69,7 +69,7 @@ func (o *origin) show(ctx context.Context, text string) (s shown, err error) {
 	if there := c.Find(number); there != nil && there.Phase != pack.Stored {
 		return shown{Volume: c.Volume, entry: entryOf(there)}, nil
 	}
-	m, err := source.Find(ctx, number)
+	m, err := restore.Find(ctx, source, number)
 	if err != nil {
 		return s, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 )
@@ -56,7 +57,7 @@ func parseSnapshot(text string) (string, pack.Number, error) {
 }
 
 // source finds a volume in the bucket: by its object in DIR, or by its key.
-func (o *origin) source(ctx context.Context, name string) (*restore.Source, error) {
+func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, error) {
 	known, err := dev.Lookup(ctx, o.dir, name)
 	if err != nil {
 		return nil, err
@@ -72,7 +73,7 @@ func (o *origin) source(ctx context.Context, name string) (*restore.Source, erro
 	if err != nil {
 		return nil, err
 	}
-	source := &restore.Source{Bucket: b, Volume: pack.Volume(known.UID)}
+	source := &catalogue.Client{Bucket: b, Volume: pack.Volume(known.UID)}
 	if o.key == "" && known.UID != "" && known.KeyID == "" { // it is not sealed
 		return source, nil
 	}

@@ -1,6 +1,7 @@
 package pack
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -14,8 +15,46 @@ import (
 type Catalogue struct {
 	Volume    string     `json:"volume"`    // namespace and name, for people
 	Numbers   Number     `json:"numbers"`   // of snapshots, the newest that was given
-	Uploads   Upload     `json:"uploads"`   // the newest
-	Snapshots []Snapshot `json:"snapshots"` // by their numbers
+	Owner     Owner      `json:"owner"`     // who has begun the newest upload
+	Snapshots []Snapshot `json:"snapshots"` // by their numbers; only the newest number can be uploading
+	Packs     []Held     `json:"packs"`     // oldest first
+	Garbage   []Garbage  `json:"garbage,omitempty"`
+}
+
+// Held is packs that snapshots need, or that an upload may put. A snapshot takes over packs only from the
+// one before it, so those that hold a pack follow each other.
+type Held struct {
+	Range
+	Until Number `json:"until"` // the last snapshot that holds them
+}
+
+// By tells whether a snapshot of the catalogue holds the packs.
+func (h Held) By(n Number) bool { return h.Upload <= n && n <= h.Until }
+
+// Garbage is a manifest, or packs, that nobody needs and nobody will.
+type Garbage struct {
+	Manifest Number    `json:"manifest,omitempty"`
+	Packs    Range     `json:"packs,omitzero"`
+	Deleted  bool      `json:"deleted,omitempty"` // once; a PUT that was late may bring it back
+	Since    time.Time `json:"since"`             // when it was condemned, or deleted; UTC
+}
+
+// Keys are those of its objects.
+func (g Garbage) Keys(v Volume) (keys []string) {
+	if g.Manifest != 0 {
+		keys = append(keys, v.Manifest(g.Manifest))
+	}
+	for id := range g.Packs.IDs() {
+		keys = append(keys, v.Pack(id))
+	}
+	return keys
+}
+
+// Pin keeps a snapshot from being deleted.
+type Pin struct {
+	ID    string    `json:"id"`
+	For   string    `json:"for"` // the volume that is made of it, for people
+	Until time.Time `json:"until"`
 }
 
 // Phase of a snapshot.
@@ -31,10 +70,15 @@ const (
 type Snapshot struct {
 	Number Number    `json:"number"`
 	Phase  Phase     `json:"phase"`
-	Upload Upload    `json:"upload"` // that makes it, or made it
 	Time   time.Time `json:"time"`
 	Bytes  int64     `json:"bytes"` // of content
 	Sent   int64     `json:"sent"`  // bytes that were uploaded for it
+	Pins   []Pin     `json:"pins,omitempty"`
+}
+
+// PinsAt are the pins that have not run out.
+func (s *Snapshot) PinsAt(now time.Time) []Pin {
+	return slices.DeleteFunc(slices.Clone(s.Pins), func(p Pin) bool { return !now.Before(p.Until) })
 }
 
 // Seal makes the bytes of a catalogue that will be stored under the key object. They are never the same twice.
@@ -60,15 +104,55 @@ func OpenCatalogue(object string, b []byte, keys *seal.Keys) (*Catalogue, error)
 func (c *Catalogue) check() error {
 	last := Number(0)
 	for _, s := range c.Snapshots {
-		if s.Number <= last || s.Number > c.Numbers || s.Upload == 0 || s.Upload > c.Uploads {
-			return fmt.Errorf("snapshot %d of upload %d, behind snapshot %d", s.Number, s.Upload, last)
+		if s.Number <= last || s.Number > c.Numbers {
+			return fmt.Errorf("snapshot %d of %d, behind snapshot %d", s.Number, c.Numbers, last)
 		}
-		if s.Phase != Uploading && s.Phase != Stored {
+		reserved := s.Number == c.Numbers && len(c.Packs) > 0 && c.Packs[len(c.Packs)-1].Upload == s.Number
+		if s.Phase != Stored && (s.Phase != Uploading || !reserved) {
 			return fmt.Errorf("snapshot %d is %q", s.Number, s.Phase)
 		}
 		last = s.Number
 	}
+	before := Range{}
+	for _, h := range c.Packs {
+		if h.First >= h.End || h.Upload == 0 || max(h.Upload, h.Until) > c.Numbers || order(before, h.Range) >= 0 {
+			return fmt.Errorf("packs %+v behind %+v", h, before)
+		}
+		before = h.Range
+	}
+	for _, g := range c.Garbage {
+		if c.Find(g.Manifest) != nil || c.held(g.Packs) != nil || max(g.Manifest, g.Packs.Upload) > c.Numbers {
+			return fmt.Errorf("garbage %+v is in use", g)
+		}
+	}
 	return nil
+}
+
+// order is negative if a comes before b, and 0 if they overlap.
+func order(a, b Range) int {
+	switch {
+	case a.Upload != b.Upload:
+		return cmp.Compare(a.Upload, b.Upload)
+	case a.End <= b.First:
+		return -1
+	case b.End <= a.First:
+		return 1
+	}
+	return 0
+}
+
+// held is the first entry that has any of these packs; nil if there is none.
+func (c *Catalogue) held(r Range) *Held {
+	if i, ok := slices.BinarySearchFunc(c.Packs, r, func(h Held, r Range) int { return order(h.Range, r) }); ok {
+		return &c.Packs[i]
+	}
+	return nil
+}
+
+// Holds tells whether a pack stays as long as snapshot n does.
+func (c *Catalogue) Holds(n Number, id ID) bool {
+	h := c.held(Range{id.Upload, id.N, id.N + 1})
+	return h != nil && h.By(n)
 }
 
 // Find is the entry of a snapshot; nil if there is none.

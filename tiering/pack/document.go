@@ -34,7 +34,7 @@ func openDocument(object string, magic [4]byte, b []byte, keys *seal.Keys, v any
 		return err
 	}
 	defer s.close()
-	content, err := s.open(nil, frameDocument, 0, b[headSize:], MaxDocument)
+	content, err := s.open(nil, frameDocument, 0, b[HeadSize:], MaxDocument)
 	if err != nil {
 		return err
 	}

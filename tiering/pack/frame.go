@@ -16,8 +16,10 @@ import (
 // FormatVersion is that of FORMAT.md.
 const FormatVersion = 1
 
+// HeadSize is how many bytes of an object come before its frames.
+const HeadSize = 48
+
 const (
-	headSize  = 48
 	tagSize   = 16
 	frameHead = 5 // of the plaintext: how the rest is encoded, and its length when it is decoded
 )
@@ -58,7 +60,7 @@ func wellKnown() (*seal.Keys, error) { return seal.New(make([]byte, seal.KeySize
 
 // newSealer draws the salt of an object and returns its head. The object is its key in the bucket.
 func newSealer(object string, magic [4]byte, keys *seal.Keys, random io.Reader) (head []byte, s *sealer, err error) {
-	head = make([]byte, headSize)
+	head = make([]byte, HeadSize)
 	copy(head, magic[:])
 	head[4] = FormatVersion
 	if keys != nil {
@@ -87,7 +89,7 @@ func sealerOf(object string, keys *seal.Keys, head []byte) (*sealer, error) {
 			return nil, err
 		}
 	}
-	aead, err := keys.File(head[16:headSize])
+	aead, err := keys.File(head[16:HeadSize])
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +115,7 @@ func openSealer(object string, magic [4]byte, keys *seal.Keys, head []byte) (*se
 
 // checkHead returns the ID of the key that an object was sealed with; "" if it was sealed with none.
 func checkHead(object string, magic [4]byte, head []byte) (key string, err error) {
-	if len(head) < headSize || [4]byte(head) != magic {
+	if len(head) < HeadSize || [4]byte(head) != magic {
 		return "", fmt.Errorf("%w: %s begins with %x", ErrDamaged, object, head[:min(len(head), 8)])
 	}
 	if v := head[4]; v > FormatVersion {
@@ -153,8 +155,11 @@ func frameNonce(n uint32) (b [12]byte) {
 // seal compresses content where that makes it smaller, and appends it to dst as frame n. It is not called twice for one n.
 func (s *sealer) seal(dst []byte, kind byte, n uint32, content []byte) []byte {
 	head := binary.LittleEndian.AppendUint32([]byte{zstdFrame}, uint32(len(content)))
-	s.plain = s.packer.EncodeAll(content, append(s.plain[:0], head...))
-	if len(s.plain) >= frameHead+len(content) {
+	small := kind == frameDocument && len(content) < 8<<10 // not worth the encoder's tables
+	if !small {
+		s.plain = s.packer.EncodeAll(content, append(s.plain[:0], head...))
+	}
+	if small || len(s.plain) >= frameHead+len(content) {
 		head[0] = rawFrame
 		s.plain = append(append(s.plain[:0], head...), content...)
 	}

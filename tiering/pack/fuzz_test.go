@@ -14,23 +14,21 @@ import (
 func FuzzDecodeIndex(f *testing.F) {
 	w := &Writer{}
 	p := part(rand.New(random(1)), 3, 2)
-	index := []byte{1, 0, 0, 0, 1, 0, 0, 0, 10, 0, 0, 0, 2, 0}
-	f.Add(append(index, p.append(w.parts)...), int64(headSize+10))
+	index := slices.Concat([]byte{1, 0, 0, 0, 1, 0, 0, 0}, make([]byte, indexHead-8), []byte{10, 0, 0, 0, 2, 0})
+	f.Add(append(index, p.append(w.parts)...), int64(HeadSize+10))
 	f.Fuzz(func(t *testing.T, b []byte, end int64) {
-		frames, parts, err := decodeIndex(b, end)
+		x, err := decodeIndex(b, end)
 		if err != nil {
 			require.ErrorIs(t, err, ErrDamaged)
 			return
 		}
-		blocks := 0
-		for len(parts) > 0 {
-			p, rest, err := decodePart(parts)
-			require.NoError(t, err)
-			require.Equal(t, parts[:len(parts)-len(rest)], p.append(nil))
-			parts = rest
+		blocks, parts := 0, []byte{}
+		for _, p := range x.Parts {
+			parts = p.append(parts)
 			blocks += len(p.Seals)
 		}
-		for _, fr := range frames {
+		require.Equal(t, b[len(b)-len(parts):], parts)
+		for _, fr := range x.frames {
 			require.LessOrEqual(t, fr.offset+int64(fr.length), end)
 			blocks -= fr.blocks
 		}

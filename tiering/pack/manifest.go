@@ -1,7 +1,6 @@
 package pack
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -12,18 +11,14 @@ import (
 
 // Position of a volume's history: everything up to the record (Epoch, Seq) and nothing behind it.
 type Position struct {
-	Index       record.Index       `json:"index"` // in the volume's log
-	Epoch       record.Epoch       `json:"epoch"`
-	Incarnation record.Incarnation `json:"incarnation"`
-	Seq         record.Seq         `json:"seq"`
+	Index record.Index `json:"index"` // in the volume's log
+	Owner
+	Seq record.Seq `json:"seq"`
 }
 
 // Manifest is a snapshot: what a volume was at one position, and where that is.
 type Manifest struct {
-	Number Number `json:"number"`
-	// Void says that there will be no such snapshot. Whoever gives an upload up stores that in the manifest's place first: of the two, the one
-	// that came later finds the name taken, and so nobody removes packs that a manifest names.
-	Void     bool      `json:"void,omitempty"`
+	Number   Number    `json:"number"`
 	Time     time.Time `json:"time"`
 	Position Position  `json:"position"`
 	Class    string    `json:"class"`
@@ -64,16 +59,13 @@ func OpenManifest(object string, b []byte, keys *seal.Keys) (*Manifest, error) {
 
 // check finds a manifest that names what cannot be there.
 func (m *Manifest) check() error {
-	if m.Void && (len(m.Packs) > 0 || len(m.Pages) > 0) {
-		return errors.New("it is void, and names packs")
-	}
 	if m.Number == 0 || m.Size < 0 || m.Blocks < 0 {
 		return fmt.Errorf("snapshot %d of %d bytes with %d blocks", m.Number, m.Size, m.Blocks)
 	}
 	packs := make(map[ID]int64, len(m.Packs))
 	for i := range m.Packs {
 		p := &m.Packs[i]
-		if p.Size < headSize || p.Size > MaxSize || len(p.Head) != headSize || p.Blocks < 0 || p.Blocks > MaxBlocks {
+		if p.Size < HeadSize || p.Size > MaxSize || len(p.Head) != HeadSize || p.Blocks < 0 || p.Blocks > MaxBlocks {
 			return fmt.Errorf("pack %v of %d bytes with %d blocks", p.ID, p.Size, p.Blocks)
 		}
 		if _, twice := packs[p.ID]; twice {
@@ -83,7 +75,7 @@ func (m *Manifest) check() error {
 	}
 	for i := range m.Pages {
 		p := &m.Pages[i]
-		if size, ok := packs[p.Pack]; !ok || p.Offset < headSize || p.Length <= 0 || int64(p.Length) > size || p.Offset > size-int64(p.Length) {
+		if size, ok := packs[p.Pack]; !ok || p.Offset < HeadSize || p.Length <= 0 || int64(p.Length) > size || p.Offset > size-int64(p.Length) {
 			return fmt.Errorf("page %d at %d of pack %v, which is not there", i, p.Offset, p.Pack)
 		}
 		if len(p.Hash) != HashSize || len(p.First) == 0 || i > 0 && string(m.Pages[i-1].First) >= string(p.First) {

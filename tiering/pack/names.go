@@ -3,6 +3,7 @@ package pack
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"strconv"
 	"strings"
 )
@@ -42,13 +43,10 @@ func ParseNumber(s string) (Number, error) {
 	return Number(n), nil
 }
 
-// Upload counts the attempts to store a snapshot, over all of a volume's life. Each has names of its own for its packs, so that what a dead
-// one left, or sends late, is in nobody's way.
-type Upload uint64
-
-// ID names a pack: the upload that made it, and which of its packs it is, from 0 on.
+// ID names a pack: the snapshot whose upload made it, and which of its packs it is, from 0 on. Each upload
+// has names of its own, so what a dead one sends late is in nobody's way.
 type ID struct {
-	Upload Upload
+	Upload Number
 	N      uint32
 }
 
@@ -62,7 +60,7 @@ func ParseID(s string) (ID, error) {
 	if !ok || errors.Join(err, err2) != nil {
 		return ID{}, fmt.Errorf("name of a pack %q: want two numbers, as 12-3", s)
 	}
-	return ID{Upload(u), uint32(m)}, nil
+	return ID{Number(u), uint32(m)}, nil
 }
 
 // parseDigits refuses signs and leading zeros: a name has one form.
@@ -81,4 +79,22 @@ func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 func (id *ID) UnmarshalText(b []byte) (err error) {
 	*id, err = ParseID(string(b))
 	return err
+}
+
+// Range names the packs of an upload from First on and below End.
+type Range struct {
+	Upload Number `json:"upload"`
+	First  uint32 `json:"first"`
+	End    uint32 `json:"end"`
+}
+
+// IDs are the names, in order.
+func (r Range) IDs() iter.Seq[ID] {
+	return func(yield func(ID) bool) {
+		for n := r.First; n < r.End; n++ {
+			if !yield(ID{r.Upload, n}) {
+				return
+			}
+		}
+	}
 }

@@ -20,6 +20,8 @@ var update = flag.Bool("update", false, "rewrite golden files")
 
 const volume = Volume("0b5ad1c4-2f7e")
 
+var owner = Owner{5, 6, bytes.Repeat([]byte{7}, seal.SaltSize)}
+
 func random(seed uint64) *rand.ChaCha8 { return rand.NewChaCha8([32]byte{byte(seed)}) }
 
 func keys(t testing.TB, seed uint64) *seal.Keys {
@@ -65,7 +67,7 @@ func write(t testing.TB, object string, k *seal.Keys, parts []*Part, pages ...[]
 		require.NoError(t, w.Add(p))
 		require.False(t, w.Empty())
 	}
-	info, err = w.Close()
+	info, err = w.Close(owner)
 	require.NoError(t, err)
 	require.EqualValues(t, out.Len(), info.Size)
 	require.Error(t, w.Add(part(rand.New(random(1)), 1, 1)), "closed")
@@ -90,7 +92,13 @@ func TestPack(t *testing.T) {
 		r, err := NewReader(object, k, info.Head)
 		require.NoError(t, err)
 		defer r.Close()
+		n, err := r.IndexBytes(whole[len(whole)-8:], info.Size)
+		require.NoError(t, err)
+		index, err := r.Index(bytes.Clone(whole[len(whole)-n:]), info.Size)
+		require.NoError(t, err)
+		require.Equal(t, owner, index.Owner)
 		for i, at := range places {
+			require.Equal(t, Page{Hash: HashPage(pages[i]), Place: at}, index.Pages[i])
 			page, err := r.Page(at, bytes.Clone(whole[at.Offset:at.Offset+int64(at.Length)]))
 			require.NoError(t, err)
 			require.Equal(t, pages[i], page)
@@ -141,7 +149,7 @@ func TestFull(t *testing.T) {
 			require.NoError(t, w.Add(p))
 			blocks += record.ChunkBlocks
 		}
-		info, err := w.Close()
+		info, err := w.Close(owner)
 		require.NoError(t, err)
 		require.Equal(t, blocks, info.Blocks)
 		require.Equal(t, noise, info.Size >= Target)
@@ -202,7 +210,7 @@ func TestSalts(t *testing.T) {
 		w, err := NewWriter(&bytes.Buffer{}, "x", k, rng)
 		require.NoError(t, err)
 		require.NoError(t, w.Add(p))
-		info, err := w.Close()
+		info, err := w.Close(owner)
 		require.NoError(t, err)
 		heads[string(info.Head)] = true
 	}
@@ -210,7 +218,7 @@ func TestSalts(t *testing.T) {
 	for range 3 {
 		b, err := c.Seal("x", k, rng)
 		require.NoError(t, err)
-		heads[string(b[:headSize])] = true
+		heads[string(b[:HeadSize])] = true
 	}
 	require.Len(t, heads, 6)
 }
@@ -291,17 +299,21 @@ func TestNames(t *testing.T) {
 }
 
 func sampleManifest() *Manifest {
-	head := append(append([]byte{}, packMagic[:]...), make([]byte, headSize-4)...)
-	return &Manifest{Number: 3, Time: time.Unix(1_700_000_000, 5).UTC(), Position: Position{77, 5, 6, 7}, Class: "fast", Size: 1 << 40, Blocks: 9,
+	head := append(append([]byte{}, packMagic[:]...), make([]byte, HeadSize-4)...)
+	return &Manifest{Number: 3, Time: time.Unix(1_700_000_000, 5).UTC(), Position: Position{77, owner, 7}, Class: "fast", Size: 1 << 40, Blocks: 9,
 		Pages: []Page{{First: []byte{1}, Hash: HashPage([]byte("a")), Pack: ID{2, 1}, Place: Place{3, 48, 100}},
 			{First: []byte{1, 2}, Hash: HashPage([]byte("b")), Pack: ID{1, 0}, Place: Place{0, 148, 7}}},
 		Packs: []Info{{ID: ID{1, 0}, Size: 500, Blocks: 9, Head: head}, {ID: ID{2, 1}, Size: 200, Head: head}}}
 }
 
 func sampleCatalogue() *Catalogue {
-	return &Catalogue{Volume: "default/data-db-0", Numbers: 4, Uploads: 6, Snapshots: []Snapshot{
-		{Number: 1, Phase: Stored, Upload: 2, Time: time.Unix(1_700_000_000, 0).UTC(), Bytes: 4096, Sent: 5000},
-		{Number: 4, Phase: Uploading, Upload: 6, Time: time.Unix(1_700_000_001, 0).UTC()}}}
+	at := time.Unix(1_700_000_000, 0).UTC()
+	return &Catalogue{Volume: "default/data-db-0", Numbers: 4, Owner: owner,
+		Snapshots: []Snapshot{
+			{Number: 1, Phase: Stored, Time: at, Bytes: 4096, Sent: 5000, Pins: []Pin{{"id", "copy-0", at}}},
+			{Number: 4, Phase: Uploading, Time: at}},
+		Packs:   []Held{{Range{1, 0, 2}, 4}, {Range{1, 2, 3}, 1}, {Range{4, 0, 64}, 4}},
+		Garbage: []Garbage{{Manifest: 2, Since: at}, {Packs: Range{2, 0, 5}, Deleted: true, Since: at}}}
 }
 
 // TestGolden: what this release wrote once is read by all later ones.
@@ -380,13 +392,19 @@ func TestDocumentsRefused(t *testing.T) {
 	require.Equal(t, Number(1), c.Newest().Number)
 	require.Equal(t, Uploading, c.Find(4).Phase)
 	require.Nil(t, c.Find(2))
-	c.Numbers = 3
-	_, err := c.Seal("x", nil, random(1))
-	require.Error(t, err)
-	c = sampleCatalogue()
-	c.Snapshots[0].Phase = "x"
-	_, err = c.Seal("x", nil, random(1))
-	require.Error(t, err)
+	for name, spoil := range map[string]func(c *Catalogue){
+		"number not given":   func(c *Catalogue) { c.Numbers = 3 },
+		"unknown phase":      func(c *Catalogue) { c.Snapshots[0].Phase = "x" },
+		"no names reserved":  func(c *Catalogue) { c.Packs = c.Packs[:2] },
+		"pack held twice":    func(c *Catalogue) { c.Packs[1].First = 1 },
+		"held and garbage":   func(c *Catalogue) { c.Garbage[1].Packs = Range{1, 2, 9} },
+		"stored and garbage": func(c *Catalogue) { c.Garbage[0].Manifest = 1 },
+	} {
+		c := sampleCatalogue()
+		spoil(c)
+		_, err := c.Seal("x", nil, random(1))
+		require.Error(t, err, name)
+	}
 	b, err := sampleCatalogue().Seal("x", nil, random(1))
 	require.NoError(t, err)
 	_, err = OpenManifest("x", b, nil)

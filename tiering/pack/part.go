@@ -3,7 +3,6 @@ package pack
 import (
 	"encoding/binary"
 	"fmt"
-	"math/bits"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -29,12 +28,7 @@ const (
 )
 
 // Count is how many blocks the part has.
-func (p *Part) Count() (n int) {
-	for _, w := range p.Blocks {
-		n += bits.OnesCount64(w)
-	}
-	return n
-}
+func (p *Part) Count() int { return p.Blocks.Count() }
 
 // check finds what would not come back.
 func (p *Part) check() error {

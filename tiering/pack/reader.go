@@ -1,7 +1,6 @@
 package pack
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"github.com/remora-storage/remora/cachefs/record"
@@ -17,13 +16,6 @@ type Reader struct {
 	frames []frame
 	opened int // frame whose content is in plain
 	plain  []byte
-}
-
-type frame struct {
-	offset int64
-	length int
-	first  int // of its blocks, counted through the pack
-	blocks int
 }
 
 // NewReader reads a pack that is stored under the key object, by its first bytes (Info.Head). Close gives back what it holds.
@@ -46,17 +38,14 @@ func (r *Reader) Page(at Place, frame []byte) ([]byte, error) {
 // Parts visits what is in a pack, which is whole; its bytes are void afterwards. A part has no Data before read is called, and it and its
 // Data are valid only until visit returns. Frames of which nothing is read are not opened.
 func (r *Reader) Parts(whole []byte, visit func(p *Part, read func() error) error) error {
-	parts, err := r.index(whole)
+	index, err := r.Index(whole, int64(len(whole)))
 	if err != nil {
 		return err
 	}
+	r.frames, r.opened = index.frames, -1
 	first := 0
 	var data []byte
-	for len(parts) > 0 {
-		var p Part
-		if p, parts, err = decodePart(parts); err != nil {
-			return fmt.Errorf("%s: %w", r.seal.object, err)
-		}
+	for _, p := range index.Parts {
 		err = visit(&p, func() error {
 			var err error
 			data, err = r.read(data[:0], whole, first, len(p.Seals))
@@ -69,65 +58,6 @@ func (r *Reader) Parts(whole []byte, visit func(p *Part, read func() error) erro
 		first += len(p.Seals)
 	}
 	return nil
-}
-
-// index reads where the frames are, and returns the parts.
-func (r *Reader) index(whole []byte) (parts []byte, err error) {
-	damaged := func(what string) error { return fmt.Errorf("%w: %s %s", ErrDamaged, r.seal.object, what) }
-	if len(whole) < headSize+tailSize || [4]byte(whole[len(whole)-4:]) != packMagic {
-		return nil, damaged("does not end as a pack does")
-	}
-	end := len(whole) - tailSize
-	n := int64(binary.LittleEndian.Uint32(whole[end:]))
-	if n > int64(end-headSize) {
-		return nil, damaged(fmt.Sprintf("has an index of %d bytes", n))
-	}
-	index, err := r.seal.open(nil, frameIndex, indexFrame, whole[end-int(n):end], maxIndex)
-	if err != nil {
-		return nil, err
-	}
-	r.opened = -1
-	if r.frames, parts, err = decodeIndex(index, int64(end)-n); err != nil {
-		return nil, fmt.Errorf("%s: %w", r.seal.object, err)
-	}
-	return parts, nil
-}
-
-// decodeIndex checks that frames fill a pack up to an offset, and that the parts have their blocks.
-func decodeIndex(b []byte, end int64) (frames []frame, parts []byte, err error) {
-	damaged := func(what string) error { return fmt.Errorf("%w: its index has %s", ErrDamaged, what) }
-	if len(b) < 8 {
-		return nil, nil, damaged("no length")
-	}
-	le := binary.LittleEndian
-	count, made := le.Uint32(b), le.Uint32(b[4:])
-	b = b[8:]
-	if count > maxFrames || len(b) < int(count)*frameSize {
-		return nil, nil, damaged(fmt.Sprint("a length for ", count, " frames"))
-	}
-	frames = make([]frame, count)
-	at, blocks := int64(headSize), 0
-	for i := range frames {
-		frames[i] = frame{offset: at, length: int(le.Uint32(b)), first: blocks, blocks: int(le.Uint16(b[4:]))}
-		if frames[i].blocks > FrameBlocks {
-			return nil, nil, damaged(fmt.Sprint("a frame of ", frames[i].blocks, " blocks"))
-		}
-		at += int64(frames[i].length)
-		blocks += frames[i].blocks
-		b = b[frameSize:]
-	}
-	parts = b
-	for range made {
-		var p Part
-		if p, b, err = decodePart(b); err != nil {
-			return nil, nil, err
-		}
-		blocks -= len(p.Seals)
-	}
-	if at != end || blocks != 0 || len(b) > 0 {
-		return nil, nil, damaged("parts that are not in its frames")
-	}
-	return frames, parts, nil
 }
 
 // read appends blocks to data. They follow what was read before, so that each frame is opened once.

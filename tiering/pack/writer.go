@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -24,7 +25,7 @@ const (
 	// maxFrames: each frame of blocks has at least one.
 	maxFrames = MaxBlocks + MaxPages
 	frameSize = 6 // of a frame in the index
-	maxIndex  = 8 + maxFrames*frameSize + MaxBlocks*(partHeader+nameSize)
+	maxIndex  = indexHead + maxFrames*frameSize + MaxPages*HashSize + MaxBlocks*(partHeader+nameSize)
 	tailSize  = 8
 	// indexFrame is the number of the frame with the index, wherever it is.
 	indexFrame = math.MaxUint32
@@ -70,6 +71,9 @@ func (w *Writer) Full() bool {
 	return w.size+int64(len(w.plain)) >= Target || w.blocks+record.ChunkBlocks > MaxBlocks || w.pages == MaxPages
 }
 
+// Blocks is how many were added.
+func (w *Writer) Blocks() int { return w.blocks }
+
 // Empty tells that there is nothing to store.
 func (w *Writer) Empty() bool { return w.blocks+w.pages == 0 }
 
@@ -111,6 +115,9 @@ func (w *Writer) frame(kind byte, content []byte, blocks int) (Place, error) {
 	at := Place{Frame: w.count, Offset: w.size, Length: len(w.sealed)}
 	w.frames = binary.LittleEndian.AppendUint32(w.frames, uint32(len(w.sealed)))
 	w.frames = binary.LittleEndian.AppendUint16(w.frames, uint16(blocks))
+	if kind == framePage {
+		w.frames = append(w.frames, HashPage(content)...)
+	}
 	w.count++
 	return at, w.write(w.sealed)
 }
@@ -133,14 +140,19 @@ func (w *Writer) Page(page []byte) (Place, error) {
 	return w.frame(framePage, page, 0)
 }
 
-// Close writes the index. The pack is whole then.
-func (w *Writer) Close() (Info, error) {
+// Close writes the index. The pack is whole then. owner is the newest that the store knows.
+func (w *Writer) Close(owner Owner) (Info, error) {
+	if len(owner.Salt) != seal.SaltSize {
+		return Info{}, fmt.Errorf("an owner with a salt of %d bytes", len(owner.Salt))
+	}
 	if err := w.flush(); err != nil {
 		return Info{}, err
 	}
 	index := binary.LittleEndian.AppendUint32(nil, w.count)
 	index = binary.LittleEndian.AppendUint32(index, uint32(w.made))
-	index = append(append(index, w.frames...), w.parts...)
+	index = binary.LittleEndian.AppendUint64(index, uint64(owner.Epoch))
+	index = binary.LittleEndian.AppendUint32(index, uint32(owner.Incarnation))
+	index = slices.Concat(index, owner.Salt, w.frames, w.parts)
 	b := w.seal.seal(nil, frameIndex, indexFrame, index)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(b)))
 	err := w.write(append(b, packMagic[:]...))

@@ -3,7 +3,6 @@ package restore_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	mrand "math/rand/v2"
 	"strings"
 	"sync"
@@ -15,8 +14,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
-	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
@@ -44,7 +43,7 @@ func (m *mortal) die(n int, made bool) {
 }
 
 func (m *mortal) dieAt(key string) {
-	m.die(0, false)
+	m.die(0, true)
 	m.at = key
 }
 
@@ -93,7 +92,7 @@ func (m *mortal) Delete(ctx context.Context, key string) error {
 }
 
 // TestDeath: an uploader dies at each of its requests, one after the other. Never does a manifest name what is not there; the next upload
-// starts whatever the last one has left, and leaves nothing of it; and every snapshot that counts is what the volume was.
+// goes on from whatever the last one has left, and the rest is garbage; and every snapshot that counts is what the volume was.
 func TestDeath(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
 		end := newMortal()
@@ -113,10 +112,10 @@ func TestDeath(t *testing.T) {
 			require.ErrorIs(t, err, errDead, "at request %d", n)
 			deaths++
 			if made = !made; !made {
-				n += 1 + rng.IntN(2)
+				n += 1 + rng.IntN(2+n)
 			}
 		}
-		require.Greater(t, deaths, 8)
+		require.Greater(t, deaths, 4)
 		m.steps(10)
 		s, was, err := m.create(t.Context(), rng)
 		require.NoError(t, err)
@@ -125,7 +124,7 @@ func TestDeath(t *testing.T) {
 		for key := range end.objects {
 			require.True(t, used[key] || !strings.Contains(key, "/pack/"), "%s is left", key)
 		}
-		c, err := (&restore.Source{Bucket: m.bucket, Volume: volume, Keys: m.cfg.Keys}).Catalogue(t.Context())
+		c, err := (&catalogue.Client{Bucket: m.bucket, Volume: volume, Keys: m.cfg.Keys}).Catalogue(t.Context())
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, len(c.Snapshots), 2)
 		for _, s := range c.Snapshots {
@@ -139,33 +138,35 @@ func TestDeath(t *testing.T) {
 	})
 }
 
-// check reads all manifests, and returns the packs that they name.
-func (m *mortal) check(t *testing.T, of *machine) map[string]bool {
-	used := map[string]bool{}
-	stored := map[pack.Number]bool{}
+func (m *mortal) packs() (keys []string) {
 	for key := range m.objects {
-		_, number, ok := strings.Cut(key, "/snapshot/")
-		if !ok {
-			continue
-		}
-		b, _, err := of.bucket.GetAll(t.Context(), key, 1<<20)
-		require.NoError(t, err)
-		f, err := pack.OpenManifest(key, b, of.cfg.Keys)
-		require.NoError(t, err)
-		require.Equal(t, number, fmt.Sprint(f.Number))
-		stored[f.Number] = !f.Void
-		for _, p := range f.Packs {
-			require.Equal(t, p.Size, m.objects[volume.Pack(p.ID)], "%s names pack %v", key, p.ID)
-			used[volume.Pack(p.ID)] = true
+		if strings.Contains(key, "/pack/") {
+			keys = append(keys, key)
 		}
 	}
-	c, err := (&restore.Source{Bucket: of.bucket, Volume: volume, Keys: of.cfg.Keys}).Catalogue(t.Context())
-	if errors.Is(err, restore.ErrNoSnapshot) {
+	return keys
+}
+
+// check deletes all garbage, and returns the packs that snapshots name. They are there.
+func (m *mortal) check(t *testing.T, of *machine) map[string]bool {
+	_, err := of.source().Sweep(t.Context(), catalogue.SweepOptions{Now: true})
+	require.NoError(t, err)
+	used := map[string]bool{}
+	c, err := of.source().Catalogue(t.Context())
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
 		return used
 	}
 	require.NoError(t, err)
 	for _, s := range c.Snapshots {
-		require.True(t, s.Phase == pack.Uploading || stored[s.Number], "the catalogue has snapshot %d", s.Number)
+		if s.Phase == pack.Uploading {
+			continue
+		}
+		f, err := of.source().Manifest(t.Context(), s.Number)
+		require.NoError(t, err)
+		for _, p := range f.Packs {
+			require.Equal(t, p.Size, m.objects[volume.Pack(p.ID)], "snapshot %d names pack %v", s.Number, p.ID)
+			used[volume.Pack(p.ID)] = true
+		}
 	}
 	return used
 }
@@ -191,7 +192,7 @@ func TestTwoUploads(t *testing.T) {
 	first := begin()
 	second := begin()
 	_, err := first.Finish(t.Context())
-	require.ErrorIs(t, err, upload.ErrSuperseded)
+	require.ErrorIs(t, err, catalogue.ErrSuperseded)
 	end.check(t, m)
 	s, err := second.Finish(t.Context())
 	require.NoError(t, err)
@@ -201,7 +202,7 @@ func TestTwoUploads(t *testing.T) {
 	require.NoError(t, errors.Join(first.Close(), second.Close()))
 
 	third := begin() // has stored its manifest when the fourth comes, and not said so in the catalogue
-	end.dieAt(volume.Catalogue())
+	end.dieAt(volume.Manifest(3))
 	_, err = third.Finish(t.Context())
 	require.ErrorIs(t, err, errDead)
 	end.die(-1, false)
@@ -210,7 +211,7 @@ func TestTwoUploads(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(third.Close(), fourth.Close()))
 	end.check(t, m)
-	c, err := (&restore.Source{Bucket: m.bucket, Volume: volume, Keys: m.cfg.Keys}).Catalogue(t.Context())
+	c, err := (&catalogue.Client{Bucket: m.bucket, Volume: volume, Keys: m.cfg.Keys}).Catalogue(t.Context())
 	require.NoError(t, err)
-	require.Len(t, c.Snapshots, 3)
+	require.Len(t, c.Snapshots, 2)
 }

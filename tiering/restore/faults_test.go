@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
@@ -26,8 +27,8 @@ func TestFaults(t *testing.T) {
 		m := newMachine(t, rng, end)
 		m.steps(40)
 		were := map[pack.Number]string{}
-		from := func() *restore.Source {
-			return &restore.Source{Bucket: m.bucket, Volume: volume, Keys: keysOf(t, m.Key())}
+		from := func() *catalogue.Client {
+			return &catalogue.Client{Bucket: m.bucket, Volume: volume, Keys: keysOf(t, m.Key())}
 		}
 		made, failed := 0, 0
 		for range 8 {
@@ -39,7 +40,7 @@ func TestFaults(t *testing.T) {
 				failed++
 				t.Log(err)
 			}
-			if found, err := from().Find(t.Context(), 0); err == nil {
+			if found, err := restore.Find(t.Context(), from(), 0); err == nil {
 				requireSnapshot(t, rng, found, were, false)
 			}
 		}
@@ -53,7 +54,7 @@ func TestFaults(t *testing.T) {
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, len(c.Snapshots), made+1)
 		for _, entry := range c.Snapshots {
-			found, err := from().Find(t.Context(), entry.Number)
+			found, err := restore.Find(t.Context(), from(), entry.Number)
 			require.NoError(t, err)
 			requireSnapshot(t, rng, found, were, true)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/upload"
@@ -108,9 +109,9 @@ func TestLacking(t *testing.T) {
 func TestNoSuchSnapshot(t *testing.T) {
 	rng := mrand.New(mrand.NewPCG(4, 53))
 	m := newMachine(t, rng, faulty.New())
-	from := &restore.Source{Bucket: m.bucket, Volume: volume, Keys: keysOf(t, m.Key())}
-	_, err := from.Find(t.Context(), 0)
-	require.ErrorIs(t, err, restore.ErrNoSnapshot)
+	from := &catalogue.Client{Bucket: m.bucket, Volume: volume, Keys: keysOf(t, m.Key())}
+	_, err := restore.Find(t.Context(), from, 0)
+	require.ErrorIs(t, err, catalogue.ErrNoSnapshot)
 	m.steps(20)
 	for range 2 {
 		_, _, err = m.create(t.Context(), rng)
@@ -119,20 +120,20 @@ func TestNoSuchSnapshot(t *testing.T) {
 	u, err := upload.Begin(t.Context(), m.cfg)
 	require.NoError(t, err)
 	require.NoError(t, u.Close())
-	s, err := from.Find(t.Context(), 0)
+	s, err := restore.Find(t.Context(), from, 0)
 	require.NoError(t, err)
 	require.EqualValues(t, 2, s.Number)
 	for _, n := range []pack.Number{3, 4} {
-		_, err = from.Find(t.Context(), n)
-		require.ErrorIs(t, err, restore.ErrNoSnapshot)
+		_, err = restore.Find(t.Context(), from, n)
+		require.ErrorIs(t, err, catalogue.ErrNoSnapshot)
 		require.ErrorContains(t, err, "there are @2, @1")
 	}
 	from.Keys = keysOf(t, make([]byte, 32))
-	_, err = from.Find(t.Context(), 1)
+	_, err = restore.Find(t.Context(), from, 1)
 	require.ErrorIs(t, err, pack.ErrWrongKey)
 
 	from.Keys = keysOf(t, m.Key())
-	s, err = from.Find(t.Context(), 1)
+	s, err = restore.Find(t.Context(), from, 1)
 	require.NoError(t, err)
 	for _, p := range s.Packs {
 		require.NoError(t, m.bucket.Delete(t.Context(), volume.Pack(p.ID)))
@@ -141,30 +142,4 @@ func TestNoSuchSnapshot(t *testing.T) {
 	require.NoError(t, fs.MkdirAll("r", 0o755))
 	_, err = s.Install(t.Context(), store.Config{FS: fs, Dir: "r", Logger: m.cfg.Logger}, 1)
 	require.ErrorIs(t, err, bucket.ErrNotFound)
-}
-
-// TestOnlyChanges: a snapshot builds on the one before it if that was made of the same store, and on no other.
-func TestOnlyChanges(t *testing.T) {
-	m := newMachine(t, mrand.New(mrand.NewPCG(6, 53)), faulty.New())
-	ino := m.large("file", 8<<20)
-	create := func(base pack.Number) pack.Snapshot {
-		m.cfg.Base = base
-		u, err := upload.Begin(t.Context(), m.cfg)
-		require.NoError(t, err)
-		m.still(func(*store.Store) error {
-			ok, err := u.Freeze(t.Context(), 1<<30)
-			require.True(t, ok)
-			return err
-		})
-		s, err := u.Finish(t.Context())
-		require.NoError(t, err)
-		require.NoError(t, u.Close())
-		return s
-	}
-	all := create(0)
-	require.Zero(t, create(1).Sent, "nothing has changed")
-	_, err := m.Volume().Write(&cachefs.Caller{}, ino, 5<<20, make([]byte, 4096), false)
-	require.NoError(t, err)
-	require.Less(t, create(2).Sent, int64(4096))
-	require.Greater(t, create(2).Sent, all.Sent/2, "2 is not the newest")
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
@@ -61,6 +62,7 @@ type machine struct {
 	t      testing.TB
 	bucket *bucket.Bucket
 	cfg    upload.Config
+	noise  *mrand.ChaCha8
 }
 
 func newMachine(t testing.TB, rng *mrand.Rand, end bucket.Endpoint) *machine {
@@ -69,6 +71,8 @@ func newMachine(t testing.TB, rng *mrand.Rand, end bucket.Endpoint) *machine {
 	m.cfg = upload.Config{Bucket: m.bucket, Volume: volume, Name: "default/data-db-0", Keys: keysOf(t, m.Key()), Size: 1 << 30,
 		FS: m.FS(), Dir: m.ReplicaDir(), Rand: rand.Reader, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}
 	m.cfg.Store = m.Group().Store()
+	m.cfg.PackBlocks, m.cfg.Names = 16<<rng.IntN(6), 1+rng.Uint32N(8)
+	m.noise = mrand.NewChaCha8([32]byte{byte(rng.Uint32())})
 	m.cfg.Keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
 		b, _, err := m.cfg.Store.Get(meta.SaltKey(uint32(i)))
 		return b[8:], err
@@ -78,6 +82,10 @@ func newMachine(t testing.TB, rng *mrand.Rand, end bucket.Endpoint) *machine {
 
 func newBucket(end bucket.Endpoint) *bucket.Bucket {
 	return bucket.New(end, bucket.Config{Patience: time.Millisecond, FirstPause: time.Microsecond, MaxPause: time.Millisecond})
+}
+
+func (m *machine) source() *catalogue.Client {
+	return &catalogue.Client{Bucket: m.bucket, Volume: volume, Keys: keysOf(m.t, m.Key())}
 }
 
 func (m *machine) steps(n int) {
@@ -115,7 +123,6 @@ func (m *machine) create(ctx context.Context, rng *mrand.Rand) (s pack.Snapshot,
 	stored, err := u.Finish(ctx)
 	if err == nil {
 		s = stored
-		m.cfg.Base = s.Number
 	}
 	return s, was, err
 }
@@ -148,18 +155,26 @@ func keysOf(t testing.TB, key []byte) *seal.Keys {
 // restoreTo makes a store with a key of its own, or with the volume's.
 func restoreTo(t testing.TB, rng *mrand.Rand, b *bucket.Bucket, was, is []byte, n pack.Number, index func(*restore.Snapshot) record.Index) *clone {
 	ctx := t.Context()
-	from := &restore.Source{Bucket: b, Volume: volume, Keys: keysOf(t, was)}
-	s, err := from.Find(ctx, n)
+	from := &catalogue.Client{Bucket: b, Volume: volume, Keys: keysOf(t, was)}
+	s, err := restore.Find(ctx, from, n)
 	require.NoError(t, err)
+	c := install(t, rng, s, is, index)
+	require.NoError(t, s.Fill(ctx, c.store, c.cfg.Keys, c.save))
+	require.True(t, c.store.Complete())
+	return c
+}
+
+// install makes a store that has the metadata, and no content.
+func install(t testing.TB, rng *mrand.Rand, s *restore.Snapshot, is []byte,
+	index func(*restore.Snapshot) record.Index) *clone {
+	var err error
 	fs := faultfs.New(mrand.New(mrand.NewPCG(rng.Uint64(), 1)))
 	require.NoError(t, fs.MkdirAll("r", 0o755))
 	require.NoError(t, disk.SyncDir(fs, "/"))
 	c := &clone{t: t, cfg: store.Config{FS: fs, Dir: "r", Keys: keysOf(t, is), Rand: rand.Reader, Logger: slog.New(slog.DiscardHandler)}}
-	c.cfg.Checkpoint, err = s.Install(ctx, c.cfg, index(s))
+	c.cfg.Checkpoint, err = s.Install(t.Context(), c.cfg, index(s))
 	require.NoError(t, err)
 	c.open()
-	require.NoError(t, s.Fill(ctx, c.store, c.cfg.Keys, c.save))
-	require.True(t, c.store.Complete())
 	return c
 }
 

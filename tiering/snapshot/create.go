@@ -36,6 +36,13 @@ func Create(ctx context.Context, cfg upload.Config, replica Replica, sync func(c
 	}
 	defer release()
 	cfg.Store, cfg.Fetch = replica.Store(), replica.Fetch
+	// What was answered is applied first, so that the bucket is compared with the volume as it is now.
+	if err = sync(ctx); err == nil {
+		err = replica.Still(ctx, func(*store.Store) error { return nil })
+	}
+	if err != nil {
+		return s, err
+	}
 	u, err := upload.Begin(ctx, cfg)
 	if err != nil {
 		return s, err

@@ -22,6 +22,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
@@ -40,7 +41,7 @@ func keysOf(t testing.TB, key []byte) *seal.Keys {
 }
 
 // source is a volume with a history, and a snapshot of it in a bucket.
-func source(t *testing.T) (from *restore.Source, was string) {
+func source(t *testing.T) (from *catalogue.Client, was string) {
 	h := replicationtest.NewMemHistory(t, mrand.New(mrand.NewPCG(5, 5)))
 	defer h.Stop()
 	for range 80 {
@@ -57,13 +58,13 @@ func source(t *testing.T) (from *restore.Source, was string) {
 		func(ctx context.Context) error { return h.Volume().Sync(ctx, &cachefs.Caller{}) })
 	require.NoError(t, err)
 	require.EqualValues(t, 1, s.Number)
-	return &restore.Source{Bucket: b, Volume: volume, Keys: keysOf(t, h.Key())}, h.Now()
+	return &catalogue.Client{Bucket: b, Volume: volume, Keys: keysOf(t, h.Key())}, h.Now()
 }
 
 // TestFound: a volume that was founded with a snapshot is served like any other, again and again.
 func TestFound(t *testing.T) {
 	from, was := source(t)
-	s, err := from.Find(t.Context(), 1)
+	s, err := restore.Find(t.Context(), from, 1)
 	require.NoError(t, err)
 	key := make([]byte, seal.KeySize)
 	_, _ = rand.Read(key)
@@ -109,7 +110,7 @@ func TestFound(t *testing.T) {
 // TestFoundBreaksOff: a restore that ends in the middle leaves nothing, and one that is killed nothing that the next does not remove.
 func TestFoundBreaksOff(t *testing.T) {
 	from, _ := source(t)
-	s, err := from.Find(t.Context(), 1)
+	s, err := restore.Find(t.Context(), from, 1)
 	require.NoError(t, err)
 	place := snapshot.Place{FS: disk.OS, Disks: t.TempDir(), Tenant: "tenant", Volume: "copy-0", UID: "other", Group: 3, Rand: rand.Reader,
 		Logger: slog.New(slog.DiscardHandler)}

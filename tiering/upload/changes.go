@@ -17,7 +17,7 @@ const maxPart = 64 << 20
 
 var errEnough = errors.New("enough")
 
-// changes lists blocks that were written after u.since, from a key on, until they are limit bytes; next is where to go on, nil behind the last.
+// changes lists blocks that the packs lack, from a key on, until they are limit bytes; next is where to go on, nil behind the last.
 func (u *Upload) changes(ctx context.Context, after []byte, limit int64) (wants []store.Want, next []byte, err error) {
 	lower, upper := meta.ChunkRange()
 	if after != nil {
@@ -36,12 +36,17 @@ func (u *Upload) changes(ctx context.Context, after []byte, limit int64) (wants 
 		if err != nil {
 			return fmt.Errorf("%w: %s: %w", store.ErrDamaged, meta.Describe(key), err)
 		}
-		if !later(row.Last, u.since) {
-			return nil
+		w := store.Want{Ino: k.Ino, Chunk: k.Number, Blob: row.Blob, Last: row.Last}
+		if later(row.Last, u.since) {
+			if w.Blocks, err = u.changed(row.Blob, row.Blocks); err != nil {
+				return err
+			}
 		}
-		w := store.Want{Ino: k.Ino, Chunk: k.Number, Blob: row.Blob, Last: row.Last, Blocks: row.Blocks}
-		if w.Blocks, err = u.changed(w.Blob, w.Blocks); err != nil || w.IsZero() {
-			return err
+		if u.covered != nil {
+			w.Blocks = w.Blocks.Or(u.covered.lacks(row.Blob, row.Blocks))
+		}
+		if w.IsZero() {
+			return nil
 		}
 		if bytes += w.Bytes(); bytes > limit && len(wants) > 0 {
 			next = append([]byte(nil), key...)
@@ -80,36 +85,17 @@ func (u *Upload) changed(id record.BlobID, blocks meta.Bitmap) (changed meta.Bit
 			return changed, err
 		}
 		for i := range e.Seals {
-			epoch, err := u.epoch(e.Seals[i].Incarnation)
+			by, err := u.writer(e.Seals[i].Incarnation)
 			if err != nil {
 				return changed, err
 			}
-			if later(meta.Change{Epoch: epoch, Seq: e.Seals[i].Seq}, u.since) {
+			if later(meta.Change{Epoch: by.Epoch, Seq: e.Seals[i].Seq}, u.since) {
 				changed.Set(first + uint32(i))
 			}
 		}
 		first += n
 	}
 	return changed, nil
-}
-
-// epoch is that of an incarnation.
-func (u *Upload) epoch(i record.Incarnation) (record.Epoch, error) {
-	if e, ok := u.epochs[i]; ok {
-		return e, nil
-	}
-	b, ok, err := u.cfg.Store.Get(meta.SaltKey(uint32(i)))
-	if err == nil && !ok {
-		err = fmt.Errorf("%w: there are blocks of incarnation %d, and no salt", store.ErrDamaged, i)
-	}
-	if err != nil {
-		return 0, err
-	}
-	e, err := meta.SaltEpoch(b)
-	if err == nil {
-		u.epochs[i] = e
-	}
-	return e, err
 }
 
 // later tells whether change a comes after b.
@@ -138,7 +124,7 @@ func (u *Upload) add(ctx context.Context, w store.Want, still bool) (int64, erro
 	if err := u.pack.Add(&p); err != nil {
 		return 0, err
 	}
-	if !u.pack.Full() {
+	if !u.pack.Full() && u.pack.Blocks() < u.cfg.PackBlocks {
 		return int64(len(c.Data)), nil
 	}
 	grown, err := u.endPack()

@@ -29,9 +29,9 @@ func (g *growing) Write(b []byte) (int, error) {
 }
 
 func (u *Upload) newPack() (*growing, error) {
-	g := &growing{id: pack.ID{Upload: u.upload, N: u.next}}
+	g := &growing{id: pack.ID{Upload: u.number, N: u.next}}
 	u.next++
-	name := u.cfg.FS.PathJoin(u.cfg.Dir, "pack-"+g.id.String())
+	name := u.cfg.FS.PathJoin(u.cfg.Dir, "pack-"+string(u.cfg.Volume)+"-"+g.id.String())
 	var err error
 	if g.file, err = u.cfg.FS.Create(name, disk.Category); err != nil {
 		return nil, fmt.Errorf("make a file for a pack: %w", err)
@@ -52,8 +52,11 @@ func (u *Upload) endPack() (*growing, error) {
 		return nil, nil
 	}
 	u.pack = nil
-	var err error
-	if g.info, err = g.Writer.Close(); err != nil {
+	owner, err := u.newestOwner()
+	if err == nil {
+		g.info, err = g.Writer.Close(owner)
+	}
+	if err != nil {
 		return nil, errors.Join(err, g.file.Close())
 	}
 	g.info.ID = g.id
@@ -68,7 +71,12 @@ type sender struct {
 
 // send waits for the pack before. It closes the file.
 func (s *sender) send(ctx context.Context, u *Upload, g *growing) error {
-	if err := s.wait(); err != nil {
+	err := s.wait()
+	if err == nil && g.id.N >= u.reserved {
+		u.reserved = g.id.N + u.cfg.Names
+		err = u.catalogue.Reserve(ctx, u.number, u.reserved)
+	}
+	if err != nil {
 		return errors.Join(err, g.file.Close())
 	}
 	s.done = make(chan error, 1)

@@ -2,22 +2,24 @@ package upload
 
 import (
 	"context"
-	"math/bits"
 	"slices"
 
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
 // manifest sends the pages that the bucket does not have, and says what the snapshot is.
 func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 	at := u.frozen.Position()
-	m := &pack.Manifest{Number: u.number, Time: u.cfg.Now().UTC(), Class: u.cfg.Class, Size: u.cfg.Size, Position: pack.Position{Index: at.Index,
-		Epoch: at.Acceptance.Epoch, Incarnation: at.Acceptance.Incarnation, Seq: at.Acceptance.Last}}
+	owner, err := u.writer(at.Acceptance.Incarnation)
+	if err != nil {
+		return nil, err
+	}
+	m := &pack.Manifest{Number: u.number, Time: u.cfg.Now().UTC(), Class: u.cfg.Class, Size: u.cfg.Size,
+		Position: pack.Position{Index: at.Index, Owner: owner, Seq: at.Acceptance.Last}}
 	cut := pack.Pages{}
 	chunks, _ := meta.ChunkRange()
-	err := u.frozen.Each(func(key, value []byte) error {
+	err = u.frozen.Each(func(key, value []byte) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -26,9 +28,7 @@ func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 			if err != nil {
 				return err
 			}
-			for _, w := range row.Blocks {
-				m.Blocks += int64(bits.OnesCount64(w))
-			}
+			m.Blocks += int64(row.Blocks.Count())
 		}
 		page, err := cut.Add(key, value)
 		if err != nil || page == nil {
@@ -65,6 +65,7 @@ func (u *Upload) page(ctx context.Context, m *pack.Manifest, page []byte) error 
 	}
 	hash := pack.HashPage(page)
 	if known, ok := u.pages[string(hash)]; ok {
+		known.First = slices.Clone(key)
 		m.Pages = append(m.Pages, known)
 		return nil
 	}
@@ -87,23 +88,3 @@ func (u *Upload) page(ctx context.Context, m *pack.Manifest, page []byte) error 
 	}
 	return u.sender.send(ctx, u, grown)
 }
-
-// build takes over what a manifest has, so that only what is new is sent. Packs whose blocks are mostly gone are left behind: the volume is
-// sent anew, all of it, before the bucket has more than twice of what is in it.
-func (u *Upload) build(on *pack.Manifest) {
-	blocks := int64(0)
-	for i := range on.Packs {
-		blocks += int64(on.Packs[i].Blocks)
-	}
-	if on.Number != u.cfg.Base || blocks > 2*on.Blocks+spareBlocks {
-		return
-	}
-	u.since = meta.Change{Epoch: on.Position.Epoch, Seq: on.Position.Seq}
-	u.packs = slices.Clone(on.Packs)
-	for i := range on.Pages {
-		u.pages[string(on.Pages[i].Hash)] = on.Pages[i]
-	}
-}
-
-// spareBlocks may be in packs and in no file, however small the volume is.
-const spareBlocks = 64 << 20 / record.BlockSize

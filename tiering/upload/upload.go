@@ -14,11 +14,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 )
-
-// ErrSuperseded: another process has begun an upload since, and took this one for dead.
-var ErrSuperseded = errors.New("another upload of the volume has taken this one's place")
 
 // ErrLacking: blocks are not in the store, or are damaged there.
 var ErrLacking = errors.New("this replica lacks content")
@@ -31,10 +29,8 @@ type Config struct {
 	Keys   *seal.Keys // of the volume; nil: sealing is off
 	Class  string     // of the volume
 	Size   int64      // of the volume, bytes; 0: not limited
-	// Base is the newest snapshot that was made of this very store; 0: none, or nobody knows. If it is the newest in the bucket, what it has is not
-	// sent again. With any other, somebody may have put an older copy of the disk back since, and the bucket would have what never was.
-	Base  pack.Number
-	Store *store.Store
+	Full   bool       // everything is sent, whatever the bucket has
+	Store  *store.Store
 	// Fetch brings blocks of a chunk that the store lacks, or has damaged; nil: they are an error. It is not called while the store stands still.
 	Fetch  func(ctx context.Context, ino meta.Ino, chunk uint64, first, count uint32) error
 	FS     disk.FS
@@ -42,21 +38,31 @@ type Config struct {
 	Rand   io.Reader // salts
 	Now    func() time.Time
 	Logger *slog.Logger
+
+	PackBlocks int    // from which on a pack is full, however few bytes it has; 0: what the format allows
+	Names      uint32 // of packs that are reserved at a time; 0: 64
+}
+
+// Catalogue is the volume's.
+func (c *Config) Catalogue() *catalogue.Client {
+	return &catalogue.Client{Bucket: c.Bucket, Volume: c.Volume, Keys: c.Keys, Now: c.Now}
 }
 
 // Upload is one snapshot on its way. Its methods are called one at a time; after an error only Close.
 type Upload struct {
-	cfg    Config
-	number pack.Number
-	upload pack.Upload
+	cfg       Config
+	number    pack.Number
+	catalogue *catalogue.Client
 
-	since  meta.Change          // everything up to it is in packs
-	packs  []pack.Info          // oldest first
-	pages  map[string]pack.Page // that the bucket has, by their hashes
-	next   uint32               // pack of this upload
-	pack   *growing             // nil: none was begun
-	sender sender
-	epochs map[record.Incarnation]record.Epoch
+	since    meta.Change          // everything up to it is in packs, but for what covered lacks
+	covered  covered              // from reconcile to the end of the first pass; else nil
+	packs    []pack.Info          // oldest first
+	pages    map[string]pack.Page // that the bucket has, by their hashes
+	next     uint32               // pack of this upload
+	reserved uint32               // packs below it may be put
+	pack     *growing             // nil: none was begun
+	sender   sender
+	owners   map[record.Incarnation]pack.Owner
 
 	frozen  *store.Snapshot
 	pending []*growing // of Freeze
@@ -95,7 +101,7 @@ func (u *Upload) Pass(ctx context.Context) (int64, error) {
 	if err != nil {
 		return bytes, err
 	}
-	u.since = since
+	u.since, u.covered = since, nil
 	return bytes, nil
 }
 
@@ -158,24 +164,13 @@ func (u *Upload) Finish(ctx context.Context) (pack.Snapshot, error) {
 	if err != nil {
 		return pack.Snapshot{}, err
 	}
-	if _, err = u.cfg.Bucket.PutNew(ctx, key, bucket.Bytes(b)); errors.Is(err, bucket.ErrExists) {
-		err = fmt.Errorf("%w: %w", ErrSuperseded, err)
-	}
-	if err != nil {
+	if _, err = u.cfg.Bucket.PutNew(ctx, key, bucket.Bytes(b)); err != nil {
 		return pack.Snapshot{}, err
 	}
-	entry := entryOf(m, u.upload)
-	return entry, u.edit(ctx, func(c *pack.Catalogue) error {
-		there := c.Find(u.number)
-		if there == nil || there.Upload != u.upload {
-			return ErrSuperseded
-		}
-		*there = entry
-		return nil
-	})
+	return u.catalogue.Commit(ctx, m, u.next)
 }
 
-// Close gives back what the upload holds. What a snapshot that is not finished has in the bucket is removed by the next Begin.
+// Close gives back what the upload holds. What a snapshot that is not finished has in the bucket is used by the next one.
 func (u *Upload) Close() error {
 	err := u.sender.wait()
 	if u.frozen != nil {
@@ -189,17 +184,6 @@ func (u *Upload) Close() error {
 	}
 	u.frozen, u.pack, u.pending = nil, nil, nil
 	return err
-}
-
-// entryOf is what the catalogue says of a snapshot whose manifest is stored.
-func entryOf(m *pack.Manifest, upload pack.Upload) pack.Snapshot {
-	s := pack.Snapshot{Number: m.Number, Phase: pack.Stored, Upload: upload, Time: m.Time, Bytes: m.Blocks * record.BlockSize}
-	for i := range m.Packs {
-		if m.Packs[i].ID.Upload == upload {
-			s.Sent += m.Packs[i].Size
-		}
-	}
-	return s
 }
 
 // applied is the newest change up to a position.

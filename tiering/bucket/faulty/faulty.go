@@ -141,3 +141,10 @@ func (e *Endpoint) Keys() []string {
 	defer e.mu.Unlock()
 	return slices.Sorted(maps.Keys(e.objects))
 }
+
+// Object is what is there under a key, whatever the faults; nil: nothing. It is not a copy: a test can damage it.
+func (e *Endpoint) Object(key string) []byte {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.objects[key].content
+}

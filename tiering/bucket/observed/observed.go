@@ -43,8 +43,10 @@ func newBytes() *prometheus.CounterVec {
 	}, []string{"operation"})
 }
 
-// Metrics are the collectors that New registers. They have no values: docs/metrics.md is made from their descriptions.
-func Metrics() []prometheus.Collector { return []prometheus.Collector{newDuration(), newBytes()} }
+// Metrics are the collectors of this package. They have no values: docs/metrics.md is made from their descriptions.
+func Metrics() []prometheus.Collector {
+	return []prometheus.Collector{newDuration(), newBytes(), newOperationDuration()}
+}
 
 // Put implements bucket.Endpoint.
 func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c bucket.Condition) (tag bucket.ETag, err error) {

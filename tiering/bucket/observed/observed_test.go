@@ -1,6 +1,7 @@
 package observed_test
 
 import (
+	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -32,17 +33,17 @@ func TestRequests(t *testing.T) {
 	end := observed.New(far, "volumes", r)
 	b := bucket.New(end, bucket.Config{})
 
-	snapshot := r.Call("snapshot", "")
-	ctx := snapshot.Context(t.Context())
-	_, err = b.PutNew(ctx, "v/1", bucket.Bytes([]byte("content")))
-	require.NoError(t, err)
-	_, _, err = b.Get(ctx, "v/1", make([]byte, 3), 0)
-	require.NoError(t, err)
-	_, err = b.Head(ctx, "v/2")
-	require.ErrorIs(t, err, bucket.ErrNotFound)
-	far.Fail(faulty.Faults{Final: 1})
-	require.Error(t, b.Delete(ctx, "v/1"))
-	snapshot.End(false)
+	err = observed.NewOperations(r).Do(t.Context(), "data-db-0", "create", func(ctx context.Context) error {
+		_, err = b.PutNew(ctx, "v/1", bucket.Bytes([]byte("content")))
+		require.NoError(t, err)
+		_, _, err = b.Get(ctx, "v/1", make([]byte, 3), 0)
+		require.NoError(t, err)
+		_, err = b.Head(ctx, "v/2")
+		require.ErrorIs(t, err, bucket.ErrNotFound)
+		far.Fail(faulty.Faults{Final: 1})
+		return b.Delete(ctx, "v/1")
+	})
+	require.Error(t, err)
 	require.NoError(t, r.Close(t.Context()))
 
 	require.NoError(t, testutil.GatherAndCompare(r.Registry(), strings.NewReader(`
@@ -54,6 +55,9 @@ remora_bucket_bytes_total{operation="put"} 7
 	count, err := testutil.GatherAndCount(r.Registry(), "remora_bucket_request_duration_seconds")
 	require.NoError(t, err)
 	require.Equal(t, 4, count, "a series for each operation and outcome")
+	count, err = testutil.GatherAndCount(r.Registry(), "remora_bucket_snapshot_duration_seconds")
+	require.NoError(t, err)
+	require.Equal(t, 1, count)
 
 	var got struct {
 		ResourceSpans []struct{ ScopeSpans []struct{ Spans []span } }
@@ -76,6 +80,7 @@ remora_bucket_bytes_total{operation="put"} 7
 	require.Equal(t, "aws.s3.bucket=volumes aws.s3.key=v/1 remora.bucket.bytes=3 ", told["bucket.get"])
 	require.Equal(t, "aws.s3.bucket=volumes aws.s3.key=v/2 error.type=not_found ", told["bucket.head"])
 	require.Regexp(t, "error.type=(denied|no_room) failed$", told["bucket.delete"])
+	require.Regexp(t, "^remora.volume=data-db-0 error.type=(denied|no_room) failed$", told["snapshot.create"])
 	require.Len(t, told, 5)
 }
 

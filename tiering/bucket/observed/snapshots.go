@@ -1,0 +1,44 @@
+package observed
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/remora-storage/remora/telemetry"
+)
+
+// Operations makes spans and metrics of work that takes many requests, such as a snapshot.
+type Operations struct {
+	spans    *telemetry.Recorder
+	duration *prometheus.HistogramVec
+}
+
+// NewOperations registers its metric with the recorder, so there is one for each.
+func NewOperations(r *telemetry.Recorder) *Operations {
+	o := &Operations{spans: r, duration: newOperationDuration()}
+	r.Registry().MustRegister(o.duration)
+	return o
+}
+
+func newOperationDuration() *prometheus.HistogramVec {
+	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name:    "remora_bucket_snapshot_duration_seconds",
+		Help:    "Time to store a snapshot (create), and to delete old ones and garbage after it (clean).",
+		Buckets: []float64{.1, 1, 10, 60, 600, 3600},
+	}, []string{"volume", "operation", "outcome"})
+}
+
+// Do runs work in the span snapshot.OPERATION. The spans of its requests are below that.
+func (o *Operations) Do(ctx context.Context, volume, operation string, work func(context.Context) error) error {
+	span, start := o.spans.Call("snapshot."+operation, ""), time.Now()
+	span.Set("remora.volume", volume)
+	err := work(span.Context(ctx))
+	o.duration.WithLabelValues(volume, operation, outcome(err)).Observe(time.Since(start).Seconds())
+	if err != nil {
+		span.Set("error.type", outcome(err))
+	}
+	span.End(err != nil)
+	return err
+}

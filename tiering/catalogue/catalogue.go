@@ -1,0 +1,156 @@
+package catalogue
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// ErrNoSnapshot: there is no such snapshot, not yet, or not any more.
+var ErrNoSnapshot = errors.New("no such snapshot")
+
+// Client reads and changes the catalogue of one volume. Its methods may be called at once. After an error of
+// the bucket, a change may have been made all the same.
+type Client struct {
+	Bucket *bucket.Bucket
+	Volume pack.Volume
+	Keys   *seal.Keys       // of the volume; nil: sealing is off
+	Now    func() time.Time // nil: the machine's clock
+}
+
+func (cl *Client) now() time.Time {
+	if cl.Now == nil {
+		return time.Now().UTC()
+	}
+	return cl.Now().UTC()
+}
+
+// Catalogue returns what the bucket has of the volume; ErrNoSnapshot if that is nothing.
+func (cl *Client) Catalogue(ctx context.Context) (*pack.Catalogue, error) {
+	c, tag, err := cl.read(ctx)
+	if err == nil && tag == "" {
+		return nil, errNone
+	}
+	return c, err
+}
+
+var errNone = fmt.Errorf("%w: the bucket has none of this volume", ErrNoSnapshot)
+
+// read returns an empty catalogue without a tag where there is none.
+func (cl *Client) read(ctx context.Context) (*pack.Catalogue, bucket.ETag, error) {
+	b, info, err := cl.Bucket.GetAll(ctx, cl.Volume.Catalogue(), pack.MaxDocument)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return &pack.Catalogue{}, "", nil
+	} else if err != nil {
+		return nil, "", err
+	}
+	c, err := pack.OpenCatalogue(cl.Volume.Catalogue(), b, cl.Keys)
+	return c, info.ETag, err
+}
+
+// Manifest reads that of a snapshot which is stored.
+func (cl *Client) Manifest(ctx context.Context, n pack.Number) (*pack.Manifest, error) {
+	b, _, err := cl.Bucket.GetAll(ctx, cl.Volume.Manifest(n), pack.MaxDocument)
+	if err != nil {
+		return nil, err
+	}
+	return pack.OpenManifest(cl.Volume.Manifest(n), b, cl.Keys)
+}
+
+// errDone is how a change says that the catalogue is as it shall be.
+var errDone = errors.New("nothing to change")
+
+// edit changes the catalogue. change is called again if somebody else has written meanwhile, and may then
+// find its own work done: the answer to a PUT can be lost.
+func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) error {
+	const tries = 100 // a server whose tags never fit must not keep us for ever
+	key := cl.Volume.Catalogue()
+	for range tries {
+		c, tag, err := cl.read(ctx)
+		if err != nil {
+			return err
+		}
+		if refusal := change(c); refusal != nil {
+			info, err := cl.Bucket.Head(ctx, key) // no If-Match tells that this catalogue was an old one
+			switch {
+			case err != nil && !errors.Is(err, bucket.ErrNotFound):
+				return err
+			case info.ETag != tag:
+				continue
+			case errors.Is(refusal, errDone):
+				return nil
+			}
+			return refusal
+		}
+		cl.condemn(c)
+		b, err := c.Seal(key, cl.Keys, rand.Reader)
+		if err != nil {
+			return err
+		}
+		if _, err = cl.Bucket.Replace(ctx, key, tag, b); !errors.Is(err, bucket.ErrChanged) {
+			return err
+		}
+	}
+	return fmt.Errorf("write %s: %w, %d times in a row; try again", key, bucket.ErrChanged, tries)
+}
+
+// condemn makes garbage of the packs that no snapshot holds.
+func (cl *Client) condemn(c *pack.Catalogue) {
+	var held []pack.Held
+	for _, h := range c.Packs {
+		if slices.ContainsFunc(c.Snapshots, func(s pack.Snapshot) bool { return h.By(s.Number) }) {
+			held = append(held, h)
+		} else {
+			c.Garbage = append(c.Garbage, pack.Garbage{Packs: h.Range, Since: cl.now()})
+		}
+	}
+	c.Packs = held
+}
+
+// remove takes a snapshot out, and condemns its manifest.
+func (cl *Client) remove(c *pack.Catalogue, n pack.Number) {
+	c.Snapshots = slices.DeleteFunc(c.Snapshots, func(s pack.Snapshot) bool { return s.Number == n })
+	c.Garbage = append(c.Garbage, pack.Garbage{Manifest: n, Since: cl.now()})
+}
+
+// Stored returns the entry of a snapshot that can be restored, or says why not; 0 is the newest.
+func Stored(c *pack.Catalogue, n pack.Number) (*pack.Snapshot, error) {
+	s, why := c.Find(n), ""
+	switch {
+	case n == 0 && c.Newest() != nil:
+		return c.Newest(), nil
+	case n == 0 || c.Numbers == 0:
+		return nil, errNone
+	case s != nil && s.Phase == pack.Stored:
+		return s, nil
+	case s != nil:
+		why = " is being uploaded, or was broken off"
+	case n <= c.Numbers:
+		why = " was deleted, or never finished"
+	}
+	return nil, fmt.Errorf("%w: %s@%d%s; there are %s", ErrNoSnapshot, c.Volume, n, why, storedNames(c))
+}
+
+func storedNames(c *pack.Catalogue) string {
+	var names []string
+	for _, s := range slices.Backward(c.Snapshots) {
+		if s.Phase == pack.Stored {
+			names = append(names, "@"+s.Number.String())
+		}
+	}
+	if len(names) > 10 {
+		names = append(names[:10], fmt.Sprintf("and %d older ones", len(names)-10))
+	}
+	if len(names) == 0 {
+		return "none"
+	}
+	return strings.Join(names, ", ")
+}

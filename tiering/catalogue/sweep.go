@@ -1,0 +1,84 @@
+package catalogue
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// Grace is how long garbage stays, for readers that have no pin, and how late a PUT may arrive.
+const Grace = 24 * time.Hour
+
+// SweepOptions say what a sweep does.
+type SweepOptions struct {
+	Now    bool // garbage is deleted however young it is
+	DryRun bool // nothing is changed
+}
+
+// Swept is what a sweep has deleted, or would.
+type Swept struct {
+	Objects int       `json:"objects"`
+	Bytes   int64     `json:"bytes"`
+	Next    time.Time `json:"next,omitzero"` // when more garbage is due; zero: there is none
+}
+
+// Sweep deletes the garbage that is due. If it breaks off, the next one does the rest.
+func (cl *Client) Sweep(ctx context.Context, o SweepOptions) (s Swept, err error) {
+	c, _, err := cl.read(ctx)
+	if err != nil {
+		return s, err
+	}
+	done := map[pack.Garbage]bool{}
+	for _, g := range c.Garbage {
+		if due := g.Since.Add(Grace); cl.now().Before(due) && (g.Deleted || !o.Now) {
+			if !g.Deleted && (s.Next.IsZero() || due.Before(s.Next)) {
+				s.Next = due
+			}
+			continue
+		}
+		for _, key := range g.Keys(cl.Volume) {
+			if err := cl.sweepObject(ctx, key, o, &s); err != nil {
+				return s, err
+			}
+		}
+		done[g] = true
+	}
+	if len(done) == 0 || o.DryRun {
+		return s, nil
+	}
+	return s, cl.edit(ctx, func(c *pack.Catalogue) error {
+		var left []pack.Garbage
+		for _, g := range c.Garbage {
+			if done[g] && g.Deleted {
+				continue
+			} else if done[g] {
+				g.Deleted, g.Since = true, cl.now()
+			}
+			left = append(left, g)
+		}
+		if len(c.Garbage) == 0 {
+			return errDone
+		}
+		c.Garbage = left
+		return nil
+	})
+}
+
+// sweepObject looks first: in a bucket with versions, a DELETE of what is not there would leave a marker.
+func (cl *Client) sweepObject(ctx context.Context, key string, o SweepOptions, s *Swept) error {
+	info, err := cl.Bucket.Head(ctx, key)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return nil
+	}
+	if err == nil && !o.DryRun {
+		err = cl.Bucket.Delete(ctx, key)
+	}
+	if err == nil {
+		s.Objects++
+		s.Bytes += info.Size
+	}
+	return err
+}

@@ -1,0 +1,143 @@
+package catalogue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// ErrSuperseded: the snapshot that was being uploaded is not in the catalogue any more.
+var ErrSuperseded = errors.New("another upload of the volume has taken this one's place, or it was aborted")
+
+// ErrOutdated: the bucket has objects under a number that its catalogue has not given yet.
+var ErrOutdated = errors.New("the catalogue was deleted, or replaced by an older one")
+
+// Request is for the upload of a snapshot.
+type Request struct {
+	Name  string     // of the volume, for people
+	Owner pack.Owner // who uploads
+	// Admit decides whether this owner may follow the one who has begun the last upload.
+	Admit func(last pack.Owner) error
+	Names uint32 // of packs to reserve, at least 1
+	Full  bool   // the snapshot builds on nothing
+}
+
+// Begun is a snapshot that is being uploaded.
+type Begun struct {
+	Number pack.Number
+	// Inherited are the packs that it may use, oldest first. Those of unfinished uploads need not be there.
+	Inherited []pack.Range
+	Base      pack.Number // the newest snapshot that is stored; 0: none
+	Resumes   bool        // it takes the place of one that was unfinished
+}
+
+// Begin takes the next number. An upload that was not finished ends here, whoever runs it.
+func (cl *Client) Begin(ctx context.Context, r Request) (b Begun, err error) {
+	err = cl.edit(ctx, func(c *pack.Catalogue) error {
+		if err := r.Admit(c.Owner); err != nil {
+			return err
+		}
+		b = Begun{Number: c.Numbers + 1}
+		if err := cl.checkUnused(ctx, b.Number); err != nil {
+			return err
+		}
+		if newest := c.Newest(); newest != nil {
+			b.Base = newest.Number
+		}
+		if len(c.Snapshots) > 0 {
+			last := c.Snapshots[len(c.Snapshots)-1]
+			for i := range c.Packs {
+				if h := &c.Packs[i]; h.By(last.Number) && !r.Full {
+					h.Until = b.Number
+					b.Inherited = append(b.Inherited, h.Range)
+				}
+			}
+			if b.Resumes = last.Phase == pack.Uploading; b.Resumes {
+				cl.remove(c, last.Number)
+			}
+		}
+		c.Volume, c.Owner, c.Numbers = r.Name, r.Owner, b.Number
+		c.Snapshots = append(c.Snapshots, pack.Snapshot{Number: b.Number, Phase: pack.Uploading, Time: cl.now()})
+		c.Packs = append(c.Packs, pack.Held{Range: pack.Range{Upload: b.Number, End: r.Names}, Until: b.Number})
+		return nil
+	})
+	return b, err
+}
+
+// checkUnused keeps a catalogue that has forgotten snapshots from taking their objects for its garbage.
+func (cl *Client) checkUnused(ctx context.Context, n pack.Number) error {
+	for _, key := range []string{cl.Volume.Manifest(n), cl.Volume.Pack(pack.ID{Upload: n})} {
+		if _, err := cl.Bucket.Head(ctx, key); err == nil {
+			return fmt.Errorf("%w: it does not know %s; put the newest %s back, or take another prefix in the "+
+				"bucket's URL", ErrOutdated, key, cl.Volume.Catalogue())
+		} else if !errors.Is(err, bucket.ErrNotFound) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Reserve lets the upload of a snapshot put its packs below the number end, or returns ErrSuperseded.
+func (cl *Client) Reserve(ctx context.Context, n pack.Number, end uint32) error {
+	return cl.edit(ctx, func(c *pack.Catalogue) error {
+		if s := c.Find(n); s == nil || s.Phase != pack.Uploading {
+			return ErrSuperseded
+		}
+		own := &c.Packs[len(c.Packs)-1]
+		own.End = max(own.End, end)
+		return nil
+	})
+}
+
+// Commit makes a snapshot count whose manifest and packs are in the bucket, or returns ErrSuperseded. used
+// is how many of its names the upload has put.
+func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pack.Snapshot, error) {
+	entry := pack.Snapshot{Number: m.Number, Phase: pack.Stored, Time: m.Time}
+	entry.Bytes = m.Blocks * record.BlockSize
+	named := map[pack.ID]bool{}
+	for _, p := range m.Packs {
+		if named[p.ID] = true; p.ID.Upload == m.Number {
+			entry.Sent += p.Size
+		}
+	}
+	return entry, cl.edit(ctx, func(c *pack.Catalogue) error {
+		s := c.Find(m.Number)
+		if s == nil {
+			return ErrSuperseded
+		} else if s.Phase == pack.Stored {
+			return errDone
+		}
+		*s = entry
+		own := &c.Packs[len(c.Packs)-1]
+		own.End = min(own.End, used)
+		c.Packs = release(c.Packs, m.Number, named)
+		if i := slices.IndexFunc(m.Packs, func(p pack.Info) bool { return !c.Holds(m.Number, p.ID) }); i >= 0 {
+			return fmt.Errorf("snapshot %d names pack %v, which it does not hold", m.Number, m.Packs[i].ID)
+		}
+		return nil
+	})
+}
+
+// release has the newest snapshot, n, let go of the packs that it does not name.
+func release(packs []pack.Held, n pack.Number, named map[pack.ID]bool) (after []pack.Held) {
+	for _, h := range packs {
+		for id := range h.IDs() {
+			until := h.Until
+			if until == n && !named[id] {
+				until = n - 1
+			}
+			if k := len(after) - 1; id.N > h.First && after[k].Until == until {
+				after[k].End++
+				continue
+			}
+			one := pack.Range{Upload: id.Upload, First: id.N, End: id.N + 1}
+			after = append(after, pack.Held{Range: one, Until: until})
+		}
+	}
+	return after
+}

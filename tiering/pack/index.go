@@ -1,0 +1,117 @@
+package pack
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/seal"
+)
+
+// Owner names a process that has written to a volume. Its salt is random, so two stores that both know an
+// owner have the same history up to its first record, and the name of a seal means the same block to both.
+type Owner struct {
+	Epoch       record.Epoch       `json:"epoch"`
+	Incarnation record.Incarnation `json:"incarnation"`
+	Salt        []byte             `json:"salt"`
+}
+
+// Equal tells whether both are the same process.
+func (o Owner) Equal(p Owner) bool {
+	return o.Epoch == p.Epoch && o.Incarnation == p.Incarnation && bytes.Equal(o.Salt, p.Salt)
+}
+
+// Index says what a pack has.
+type Index struct {
+	Owner  Owner  // the newest that the store knew when the pack was complete
+	Parts  []Part // without Data
+	Pages  []Page // with Hash and Place only
+	Blocks int    // of all parts
+
+	frames []frame
+}
+
+type frame struct {
+	offset int64
+	length int
+	first  int // of its blocks, counted through the pack
+	blocks int
+}
+
+const indexHead = 4 + 4 + 8 + 4 + seal.SaltSize
+
+// IndexBytes is how many bytes of a pack's end Index needs. tail is at least the last 8.
+func (r *Reader) IndexBytes(tail []byte, size int64) (int, error) {
+	if len(tail) < tailSize || [4]byte(tail[len(tail)-4:]) != packMagic {
+		return 0, fmt.Errorf("%w: %s does not end as a pack does", ErrDamaged, r.seal.object)
+	}
+	n := int64(binary.LittleEndian.Uint32(tail[len(tail)-tailSize:]))
+	if n > min(size-HeadSize-tailSize, maxIndex+frameHead+tagSize) {
+		return 0, fmt.Errorf("%w: %s has an index of %d bytes", ErrDamaged, r.seal.object, n)
+	}
+	return int(n) + tailSize, nil
+}
+
+// Index opens the index of a pack of size bytes, from the pack's end. Its bytes are void afterwards.
+func (r *Reader) Index(tail []byte, size int64) (*Index, error) {
+	n, err := r.IndexBytes(tail, size)
+	if err == nil && n > len(tail) {
+		err = fmt.Errorf("%w: %s has an index of %d bytes", ErrDamaged, r.seal.object, n)
+	}
+	if err != nil {
+		return nil, err
+	}
+	b, err := r.seal.open(nil, frameIndex, indexFrame, tail[len(tail)-n:len(tail)-tailSize], maxIndex)
+	if err != nil {
+		return nil, err
+	}
+	index, err := decodeIndex(b, size-int64(n))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", r.seal.object, err)
+	}
+	return index, nil
+}
+
+// decodeIndex checks that frames fill a pack up to an offset, and that the parts have their blocks.
+func decodeIndex(b []byte, end int64) (*Index, error) {
+	damaged := func(what string) error { return fmt.Errorf("%w: its index has %s", ErrDamaged, what) }
+	if len(b) < indexHead {
+		return nil, damaged("no head")
+	}
+	le := binary.LittleEndian
+	frames, parts := le.Uint32(b), le.Uint32(b[4:])
+	x := &Index{Owner: Owner{record.Epoch(le.Uint64(b[8:])), record.Incarnation(le.Uint32(b[16:])),
+		bytes.Clone(b[20:indexHead])}}
+	b = b[indexHead:]
+	at := int64(HeadSize)
+	for i := range frames {
+		if i == maxFrames || len(b) < frameSize {
+			return nil, damaged(fmt.Sprint("a length for ", frames, " frames"))
+		}
+		f := frame{offset: at, length: int(le.Uint32(b)), first: x.Blocks, blocks: int(le.Uint16(b[4:]))}
+		if b = b[frameSize:]; f.blocks > FrameBlocks || f.blocks == 0 && len(b) < HashSize {
+			return nil, damaged(fmt.Sprint("a frame of ", f.blocks, " blocks"))
+		}
+		if f.blocks == 0 {
+			x.Pages = append(x.Pages, Page{Hash: bytes.Clone(b[:HashSize]), Place: Place{i, at, f.length}})
+			b = b[HashSize:]
+		}
+		x.frames = append(x.frames, f)
+		at += int64(f.length)
+		x.Blocks += f.blocks
+	}
+	blocks := 0
+	for range parts {
+		p, rest, err := decodePart(b)
+		if err != nil {
+			return nil, err
+		}
+		x.Parts, b = append(x.Parts, p), rest
+		blocks += len(p.Seals)
+	}
+	if at != end || blocks != x.Blocks || len(b) > 0 {
+		return nil, damaged("parts that are not in its frames")
+	}
+	return x, nil
+}

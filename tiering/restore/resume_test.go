@@ -1,0 +1,235 @@
+package restore_test
+
+import (
+	"context"
+	mrand "math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
+	"github.com/remora-storage/remora/tiering/snapshot"
+	"github.com/remora-storage/remora/tiering/upload"
+)
+
+// chunks makes a file with 8 blocks in each of n chunks.
+func (m *machine) chunks(name string, n int) meta.Ino {
+	ino := m.large(name, 0)
+	for chunk := range n {
+		m.overwrite(ino, chunk, 0, 8)
+	}
+	return ino
+}
+
+// overwrite writes blocks that do not compress.
+func (m *machine) overwrite(ino meta.Ino, chunk, first, n int) {
+	data := make([]byte, n*record.BlockSize)
+	_, _ = m.noise.Read(data)
+	at := uint64(chunk*record.ChunkSize + first*record.BlockSize)
+	_, err := m.Volume().Write(&cachefs.Caller{}, ino, at, data, false)
+	require.NoError(m.t, err)
+}
+
+// try stores a snapshot of a volume at rest.
+func (m *machine) try() (pack.Snapshot, error) {
+	return snapshot.Create(m.t.Context(), m.cfg, m.Group(), func(context.Context) error { return m.Sync() })
+}
+
+// sends stores a snapshot that comes back to the bit, and returns how many blocks were sent for it.
+func (m *machine) sends() (blocks int) {
+	s, err := m.try()
+	require.NoError(m.t, err)
+	return m.sent(s)
+}
+
+func (m *machine) sent(s pack.Snapshot) (blocks int) {
+	want, err := m.Group().Store().Digest(m.t.Context())
+	require.NoError(m.t, err)
+	c := restoreTo(m.t, mrand.New(m.noise), m.bucket, m.Key(), m.Key(), s.Number, original)
+	defer c.close()
+	require.Equal(m.t, want, c.digest())
+	for _, p := range m.newest().Packs {
+		if p.ID.Upload == s.Number {
+			blocks += p.Blocks
+		}
+	}
+	return blocks
+}
+
+func (m *machine) newest() *restore.Snapshot {
+	s, err := restore.Find(m.t.Context(), m.source(), 0)
+	require.NoError(m.t, err)
+	return s
+}
+
+// image is a copy of the disk with all that was written.
+func (m *machine) image() *faultfs.FS {
+	require.NoError(m.t, m.Sync())
+	return m.Wreck(faultfs.KeepAll)
+}
+
+// moveTo starts the next owner on another disk.
+func (m *machine) moveTo(fs *faultfs.FS) {
+	m.Stop()
+	m.Move(fs, m.Root())
+	m.cfg.FS, m.cfg.Store = fs, m.Group().Store()
+}
+
+// TestOnlyChanges: changed blocks are sent, and no others, whoever has made the snapshot before.
+func TestOnlyChanges(t *testing.T) {
+	m := newMachine(t, mrand.New(mrand.NewPCG(6, 53)), faulty.New())
+	ino := m.chunks("file", 6)
+	require.Equal(t, 48, m.sends())
+	s, err := m.try()
+	require.NoError(t, err)
+	require.Zero(t, s.Sent, "nothing has changed")
+	m.overwrite(ino, 5, 1, 1)
+	require.Equal(t, 1, m.sends())
+
+	m.overwrite(ino, 2, 3, 2)
+	m.moveTo(m.image())
+	m.overwrite(ino, 5, 2, 1)
+	require.Equal(t, 3, m.sends(), "of the old owner and the new one")
+	m.cfg.Full = true
+	require.Equal(t, 48, m.sends())
+}
+
+// TestEmptyReplica: a replica that has no content yet fetches only the chunks that have changed.
+func TestEmptyReplica(t *testing.T) {
+	m := newMachine(t, mrand.New(mrand.NewPCG(6, 53)), faulty.New())
+	ino := m.chunks("file", 6)
+	m.sends()
+	m.moveTo(m.image())
+	m.overwrite(ino, 4, 2, 1)
+	other := m.cfg // the metadata get to the replica by way of another bucket
+	m.bucket = newBucket(faulty.New())
+	m.cfg.Bucket = m.bucket
+	m.sends()
+	empty := install(t, mrand.New(m.noise), m.newest(), m.Key(), original)
+	defer empty.close()
+	m.bucket, other.Store = other.Bucket, empty.store
+	other.Fetch = func(_ context.Context, ino meta.Ino, chunk uint64, first, n uint32) error {
+		require.EqualValues(t, 4, chunk)
+		w, err := empty.store.Want(ino, chunk, first, n)
+		require.NoError(t, err)
+		c, err := m.Group().Store().Export(w)
+		require.NoError(t, err)
+		_, err = empty.store.Fill(c)
+		return err
+	}
+	u, err := upload.Begin(t.Context(), other)
+	require.NoError(t, err)
+	defer u.Close()
+	_, err = u.Freeze(t.Context(), 1<<30)
+	require.NoError(t, err)
+	s, err := u.Finish(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, 1, m.sent(s))
+}
+
+// TestLostRecords: the volume goes on from older disks, so the bucket has blocks that never were. Uploads
+// break off besides. Each snapshot is the volume to the bit.
+func TestLostRecords(t *testing.T) {
+	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
+		end := newMortal()
+		m := newMachine(t, rng, end)
+		ino := m.chunks("file", 3)
+		write := func() {
+			for range 1 + rng.IntN(4) {
+				m.overwrite(ino, rng.IntN(4), rng.IntN(8), 1+rng.IntN(3))
+			}
+		}
+		m.sends()
+		for range 4 {
+			write()
+			older := m.image()
+			if rng.IntN(3) == 0 {
+				m.moveTo(m.image())
+			}
+			write()
+			end.die(rng.IntN(40), rng.IntN(2) == 0)
+			_, _ = m.try()
+			end.die(-1, false)
+			m.moveTo(older)
+			write()
+			m.sends()
+		}
+	})
+}
+
+// TestResume: an upload dies at each of its requests. Together with the next, which may be another owner's,
+// it puts no block twice: what is lost is the pack that was on its way.
+func TestResume(t *testing.T) {
+	m := newMachine(t, mrand.New(mrand.NewPCG(7, 53)), faulty.New())
+	m.cfg.PackBlocks, m.cfg.Names = 8, 2
+	m.chunks("file", 5)
+	const packs = 5 + 1 // the last has the metadata
+	for n := 0; ; n++ {
+		end := newMortal()
+		m.bucket = newBucket(end)
+		m.cfg.Bucket = m.bucket
+		end.die(n/2, n%2 == 1)
+		if _, err := m.try(); err == nil {
+			require.Greater(t, n/2, packs+5)
+			return
+		}
+		end.die(-1, false)
+		if there := len(end.packs()); there < packs && n%3 == 0 {
+			m.moveTo(m.image())
+		}
+		m.sends()
+		require.Len(t, end.packs(), packs, "dead at request %d", n/2)
+	}
+}
+
+// TestDeadPacks: packs that are mostly overwritten are left behind, and the others are not sent again.
+func TestDeadPacks(t *testing.T) {
+	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New())
+	m.cfg.PackBlocks = 8
+	ino := m.chunks("file", 3)
+	m.sends()
+	for range 8 {
+		m.overwrite(ino, 0, 0, 7)
+		require.LessOrEqual(t, m.sends(), 8)
+	}
+	require.Equal(t, pack.ID{Upload: 1, N: 1}, m.newest().Packs[0].ID)
+	require.Less(t, len(m.newest().Packs), 8)
+}
+
+// TestMissingPack: a new owner sends again what the bucket has lost.
+func TestMissingPack(t *testing.T) {
+	m := newMachine(t, mrand.New(mrand.NewPCG(9, 53)), faulty.New())
+	m.cfg.PackBlocks = 8
+	m.chunks("file", 3)
+	m.sends()
+	require.NoError(t, m.bucket.Delete(t.Context(), volume.Pack(pack.ID{Upload: 1, N: 1})))
+	m.moveTo(m.image())
+	require.Equal(t, 8, m.sends())
+}
+
+// TestAnotherOwner: neither a copy of the volume elsewhere nor a replaced owner changes the bucket.
+func TestAnotherOwner(t *testing.T) {
+	end := faulty.New()
+	m := newMachine(t, mrand.New(mrand.NewPCG(10, 53)), end)
+	m.chunks("file", 1)
+	m.sends()
+	copied := restoreTo(t, mrand.New(m.noise), m.bucket, m.Key(), m.Key(), 0, original)
+	defer copied.close()
+	m.moveTo(m.image())
+	m.sends()
+	before := end.Object(volume.Catalogue())
+	m.cfg.Store = copied.store
+	for range 3 { // an older epoch, the same, a newer one
+		_, err := upload.Begin(t.Context(), m.cfg)
+		require.ErrorIs(t, err, upload.ErrNotOwner)
+		require.ErrorContains(t, err, "take another prefix")
+		copied.own().Close()
+	}
+	require.Equal(t, before, end.Object(volume.Catalogue()))
+}

@@ -1,0 +1,110 @@
+package upload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// ErrNotOwner: the volume's snapshots are made by somebody else.
+var ErrNotOwner = errors.New("another owner of the volume uploads to this bucket")
+
+// Begin takes the next number for a snapshot, and finds out what the bucket has already. An upload that was
+// not finished ends here, whoever runs it; its packs are used.
+func Begin(ctx context.Context, cfg Config) (*Upload, error) {
+	cfg.PackBlocks, cfg.Names = cmp.Or(cfg.PackBlocks, pack.MaxBlocks), cmp.Or(cfg.Names, 64)
+	u := &Upload{cfg: cfg, catalogue: cfg.Catalogue(), reserved: cfg.Names, pages: map[string]pack.Page{},
+		owners: map[record.Incarnation]pack.Owner{}}
+	owner, err := u.newestOwner()
+	if err != nil {
+		return nil, err
+	}
+	begun, err := u.catalogue.Begin(ctx, catalogue.Request{Name: cfg.Name, Owner: owner, Names: cfg.Names,
+		Full: cfg.Full, Admit: func(last pack.Owner) error { return u.admit(owner, last) }})
+	if err != nil {
+		return nil, err
+	}
+	u.number = begun.Number
+	if begun.Base == 0 || cfg.Full {
+		err = u.point(ctx)
+	}
+	if err == nil && len(begun.Inherited) > 0 {
+		err = u.inherit(ctx, begun, owner)
+	}
+	return u, err
+}
+
+// admit refuses an owner that was replaced, and a copy of the volume that has gone its own way: their
+// snapshots would pass for the newest, and push the right ones out.
+func (u *Upload) admit(owner, last pack.Owner) error {
+	known, err := u.owner(last.Incarnation)
+	if err == nil && (last.Epoch > owner.Epoch || known.Salt != nil && !known.Equal(last)) {
+		err = fmt.Errorf("%w (epoch %d; this one has %d): make the snapshot where the pod runs now, or, if this "+
+			"is a copy of that cluster, take another prefix in the bucket's URL", ErrNotOwner, last.Epoch, owner.Epoch)
+	}
+	return err
+}
+
+// point leads to the volume who has its key alone. It is there before the first snapshot counts.
+func (u *Upload) point(ctx context.Context) error {
+	if u.cfg.Keys == nil {
+		return nil
+	}
+	b, err := pack.Pointer{Volume: u.cfg.Volume}.Seal(u.cfg.Keys, u.cfg.Rand)
+	if err == nil {
+		_, err = u.cfg.Bucket.PutNew(ctx, pack.PointerKey(u.cfg.Keys), bucket.Bytes(b))
+	}
+	if errors.Is(err, bucket.ErrExists) { // an earlier upload has made it
+		err = nil
+	}
+	return err
+}
+
+// inherit takes over what the bucket has. If the same owner has made the newest snapshot, its position says
+// what is new. Behind another one, records may be lost that the snapshot has: then blocks are compared.
+func (u *Upload) inherit(ctx context.Context, begun catalogue.Begun, owner pack.Owner) error {
+	base := &pack.Manifest{}
+	if begun.Base != 0 {
+		if m, err := u.catalogue.Manifest(ctx, begun.Base); err == nil {
+			base = m
+		} else if !u.unusable(err) {
+			return err
+		}
+	}
+	compact, err := u.mostlyDead(base.Packs)
+	if err != nil {
+		return err
+	}
+	if begun.Resumes || compact || !base.Position.Equal(owner) {
+		return u.reconcile(ctx, begun.Inherited, base, compact)
+	}
+	u.since = meta.Change{Epoch: base.Position.Epoch, Seq: base.Position.Seq}
+	u.packs = slices.Clone(base.Packs)
+	for _, p := range base.Pages {
+		u.pages[string(p.Hash)] = p
+	}
+	return nil
+}
+
+// mostlyDead tells whether packs have more than twice the blocks of the volume, and one pack to spare.
+func (u *Upload) mostlyDead(packs []pack.Info) (bool, error) {
+	excess := -u.cfg.PackBlocks
+	for _, p := range packs {
+		excess += p.Blocks
+	}
+	lower, upper := meta.ChunkRange()
+	err := u.cfg.Store.Scan(lower, upper, func(_, value []byte) error {
+		row, err := meta.DecodeChunk(value)
+		excess -= 2 * row.Blocks.Count()
+		return err
+	})
+	return excess > 0, err
+}

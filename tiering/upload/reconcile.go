@@ -1,0 +1,199 @@
+package upload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// coverage is what packs have of a blob.
+type coverage struct {
+	any     meta.Bitmap // blocks that they have: a restore does not look for these in older packs
+	current meta.Bitmap // those of them that a restore gets as the store has them
+}
+
+// covered is the coverage of blobs. nil stands for a blob that is all current, as most are, to save memory.
+type covered map[record.BlobID]*coverage
+
+// lacks is which of a blob's blocks have to be sent.
+func (c covered) lacks(id record.BlobID, blocks meta.Bitmap) meta.Bitmap {
+	if of, ok := c[id]; of != nil {
+		return blocks.Without(of.current)
+	} else if ok {
+		return meta.Bitmap{}
+	}
+	return blocks
+}
+
+// reconcile reads the indexes of packs, the newest first as a restore does, and keeps the packs that have
+// blocks as the store has them. With compact, two thirds of a pack must be such; the rest is sent anew.
+func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.Manifest, compact bool) error {
+	u.since, u.covered = applied(u.cfg.Store.Position()), covered{} // what is written from now on is sent anyway
+	packs, err := u.find(ctx, names, base)
+	if err != nil {
+		return err
+	}
+	for _, info := range slices.Backward(packs) {
+		index, err := u.readIndex(ctx, info)
+		if u.unusable(err) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		with, live, err := u.compare(ctx, index)
+		if err != nil {
+			return err
+		}
+		if info.Blocks = index.Blocks; info.Blocks > 0 && live == 0 || compact && 3*live < 2*info.Blocks {
+			continue
+		}
+		for id, c := range with {
+			u.covered[id] = c
+		}
+		for _, p := range index.Pages {
+			p.Pack = info.ID
+			u.pages[string(p.Hash)] = p
+		}
+		u.packs = append(u.packs, info)
+	}
+	slices.Reverse(u.packs)
+	return nil
+}
+
+// find returns size and head of the packs that are there.
+func (u *Upload) find(ctx context.Context, names []pack.Range, base *pack.Manifest) ([]pack.Info, error) {
+	known := map[pack.ID]pack.Info{}
+	for _, p := range base.Packs {
+		known[p.ID] = p
+	}
+	var packs []pack.Info
+	for _, r := range names {
+		for id := range r.IDs() {
+			p, ok := known[id]
+			if !ok {
+				p = pack.Info{ID: id, Head: make([]byte, pack.HeadSize)}
+				_, object, err := u.cfg.Bucket.Get(ctx, u.cfg.Volume.Pack(id), p.Head, 0)
+				if errors.Is(err, bucket.ErrNotFound) || u.unusable(err) {
+					break // packs are put one after the other
+				} else if err != nil {
+					return nil, err
+				}
+				p.Size = object.Size
+			}
+			packs = append(packs, p)
+		}
+	}
+	return packs, nil
+}
+
+// unusable tells, and logs, that an object is missing or damaged. The snapshot does without it.
+func (u *Upload) unusable(err error) bool {
+	if !slices.ContainsFunc([]error{bucket.ErrNotFound, io.ErrUnexpectedEOF, pack.ErrDamaged, pack.ErrWrongKey},
+		func(kind error) bool { return errors.Is(err, kind) }) {
+		return false
+	}
+	u.cfg.Logger.Error("an object in the bucket is missing or damaged: this snapshot does not build on it; "+
+		"remora bucket verify tells which older ones need it", "volume", u.cfg.Name, "err", err)
+	return true
+}
+
+func (u *Upload) readIndex(ctx context.Context, info pack.Info) (*pack.Index, error) {
+	key := u.cfg.Volume.Pack(info.ID)
+	r, err := pack.NewReader(key, u.cfg.Keys, info.Head)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	for n := int(min(info.Size, int64(1024+16*info.Blocks))); ; { // a guess that saves most second requests
+		tail := make([]byte, n)
+		if _, _, err := u.cfg.Bucket.Get(ctx, key, tail, info.Size-int64(n)); err != nil {
+			return nil, err
+		}
+		if n, err = r.IndexBytes(tail, info.Size); err != nil {
+			return nil, err
+		} else if n <= len(tail) {
+			return r.Index(tail, info.Size)
+		}
+	}
+}
+
+// compare returns the coverage of a pack's blobs if the pack is kept, and how many blocks that spares.
+func (u *Upload) compare(ctx context.Context, index *pack.Index) (with covered, live int, err error) {
+	if known, err := u.owner(index.Owner.Incarnation); err != nil || !known.Equal(index.Owner) {
+		return nil, 0, err // of another history, where the same names may mean other blocks
+	}
+	with = covered{}
+	for i := range index.Parts {
+		p, c := &index.Parts[i], coverage{}
+		if newer, ok := u.covered[p.Blob]; newer != nil {
+			c = *newer
+		} else if ok {
+			continue
+		}
+		row, err := u.row(p)
+		if err != nil {
+			return nil, 0, err
+		} else if row.Blob != p.Blob {
+			continue
+		}
+		current := p.Blocks.And(row.Blocks).Without(c.any)
+		if row.Last != p.Last {
+			if current, err = u.unchanged(ctx, p, current); err != nil {
+				return nil, 0, err
+			}
+		}
+		live += current.Count()
+		with[p.Blob] = &coverage{any: c.any.Or(p.Blocks), current: c.current.Or(current)}
+		if with[p.Blob].current == row.Blocks {
+			with[p.Blob] = nil
+		}
+	}
+	return with, live, nil
+}
+
+// row is what the store has in a part's place; zero: nothing.
+func (u *Upload) row(p *pack.Part) (meta.Chunk, error) {
+	b, ok, err := u.cfg.Store.Get(meta.ChunkKey(p.Ino, p.Chunk))
+	if err != nil || !ok {
+		return meta.Chunk{}, err
+	}
+	return meta.DecodeChunk(b)
+}
+
+// unchanged is which of some blocks of a part have the same seals in the store. A replica that is still
+// being filled has no seals of what it lacks, and fetches it.
+func (u *Upload) unchanged(ctx context.Context, p *pack.Part, of meta.Bitmap) (same meta.Bitmap, err error) {
+	fetch := u.cfg.Fetch
+	for _, was := range p.Seals {
+		if !of.Has(was.Block) {
+			continue
+		}
+		absent := new(store.AbsentError)
+		e, err := u.cfg.Store.Locate(p.Blob, was.Block, 1)
+		if errors.As(err, &absent) && fetch != nil {
+			if err := fetch(ctx, p.Ino, p.Chunk, 0, record.ChunkBlocks); err != nil {
+				return same, fmt.Errorf("%w: %w", ErrLacking, err)
+			}
+			fetch = nil
+			e, err = u.cfg.Store.Locate(p.Blob, was.Block, 1)
+		}
+		if errors.As(err, &absent) {
+			continue
+		} else if err != nil {
+			return same, err
+		}
+		is := e.Seals[0]
+		if is.Incarnation == was.Incarnation && is.Seq == was.Seq && is.N == was.N && is.CRC == was.CRC {
+			same.Set(was.Block)
+		}
+	}
+	return same, nil
+}
