@@ -23,17 +23,33 @@ func (s *Store) Export(w Want) (Content, error) {
 	if err != nil {
 		return Content{}, err
 	}
-	c := Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: row.Last}
-	good := true
-	for i := range uint32(record.ChunkBlocks) {
-		if blocks.Has(i) && !s.export(&c, slot, i, &seals[i]) {
-			good = false
-		}
-	}
-	if good {
+	c := Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: row.Last, Blocks: blocks}
+	if blocks.IsZero() || s.exportRuns(&c, slot, &seals) {
 		return c, nil
 	}
 	return s.exportAgain(w)
+}
+
+// exportRuns reads the blocks of c, neighbours at once, and tells whether all are what their seals say.
+func (s *Store) exportRuns(c *Content, slot uint32, seals *[record.ChunkBlocks]record.Seal) bool {
+	c.Seals = make([]record.Seal, 0, c.Blocks.Count())
+	c.Data = make([]byte, c.Blocks.Count()*record.BlockSize)
+	for first, end := uint32(0), uint32(0); first < record.ChunkBlocks; first = end + 1 {
+		for end = first; end < record.ChunkBlocks && c.Blocks.Has(end); {
+			end++
+		}
+		run := c.Data[len(c.Seals)*record.BlockSize:][:(end-first)*record.BlockSize]
+		if end > first && s.arena.read(slot, first, run) != nil {
+			return false
+		}
+		c.Seals = append(c.Seals, seals[first:end]...)
+	}
+	for i := range c.Seals {
+		if record.Checksum(c.Data[i*record.BlockSize:][:record.BlockSize]) != c.Seals[i].CRC {
+			return false
+		}
+	}
+	return true
 }
 
 // exportAgain is Export while nothing is applied: what does not fit its seal now is bad, and had not just changed.
