@@ -24,6 +24,7 @@ type Snapshot struct {
 	Time    time.Time `json:"time"`
 	Bytes   int64     `json:"bytes"`             // of content
 	Sent    int64     `json:"sent"`              // bytes that were uploaded for it
+	Deleted []uint64  `json:"deleted,omitempty"` // older ones, beyond what the class keeps
 	Warning string    `json:"warning,omitempty"` // what went wrong after it was stored
 }
 
@@ -46,7 +47,8 @@ func (s *supervisor) createSnapshot(ctx context.Context, volume string, full boo
 			if p.namespace != o.Namespace || p.object(v.Name) != o.Name {
 				continue
 			}
-			query := url.Values{"volume": {o.Name}, "full": {strconv.FormatBool(full)}}
+			query := url.Values{"volume": {o.Name}, "full": {strconv.FormatBool(full)},
+				"keep": {strconv.Itoa(v.KeepSnapshots)}}
 			var b bytes.Buffer
 			if err := call(ctx, s.layout.sidecar(p.title), http.MethodPost, "/snapshots?"+query.Encode(), &b); err != nil {
 				return made, err

@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"strconv"
@@ -60,6 +62,65 @@ func TestSnapshot(t *testing.T) {
 	copied.data = filepath.Join(here.mount("copy-0"), "pg")
 	copied.startsWith(committed[0], last)
 	here.stop()
+}
+
+// TestSnapshotAfterFailover: of three copies, the upload goes on after kill -9, a new node sends only what
+// has changed, and the class keeps one snapshot.
+func TestSnapshotAfterFailover(t *testing.T) {
+	needRoot(t)
+	objects, reached := faulty.New(), make(chan bool, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPut || !strings.HasSuffix(r.URL.Path, "/pack/1-1") {
+			objects.ServeHTTP(w, r)
+			return
+		}
+		select {
+		case reached <- true:
+		default:
+		}
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}))
+	t.Cleanup(server.Close)
+	t.Setenv("AWS_ACCESS_KEY_ID", "access")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	manifest := statefulSet(1, "1Gi") + `---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: default}
+spec: {replicas: 3, snapshots: {keep: 1}}
+`
+	i := start(t, filepath.Join(tempDir(t), "dev"), manifest, "--bucket="+server.URL+"/volumes")
+	i.inSync("db-0")
+	remora := func(args ...string) string {
+		out, err := i.supervised.Command(2*time.Minute, append(args, "--dir", i.dir)...)
+		return fmt.Sprint(string(out), err)
+	}
+	in := func(pod, script string) string {
+		return i.program("", nil, "sh", "-ec", "cd "+i.mount(pod)+"; "+script).run(2 * time.Minute)
+	}
+	in("db-0", "head -c 20M /dev/urandom >file")
+	first := make(chan string, 1)
+	go func() { first <- remora("snapshot", "create", "data-db-0") }()
+	select {
+	case <-reached:
+	case said := <-first:
+		t.Fatal(said)
+	}
+	i.killSidecar("db-0")
+	<-first
+	in("db-0", "sync file")
+	require.Contains(t, remora("snapshot", "create", "data-db-0"), "data-db-0@2: 20.0 MiB, 4.0 MiB sent")
+
+	i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
+	in("db-0", "dd if=/dev/urandom of=file bs=512k seek=3 count=1 conv=notrunc")
+	require.Contains(t, remora("snapshot", "create", "data-db-0"), "0.5 MiB sent\ndata-db-0@2 is deleted")
+	require.Contains(t, remora("bucket", "gc", "data-db-0", "--now"), "removed 2 objects")
+	require.Contains(t, remora("restore", "data-db-0", "--to", "data-copy-0"), "data-copy-0: data-db-0@3")
+	sum := in("db-0", "sha256sum file")
+	i.stop()
+	i = start(t, i.dir, strings.Replace(statefulSet(1, "1Gi"), "name: db", "name: copy", 1))
+	require.Equal(t, sum, in("copy-0", "sha256sum file"))
+	i.stop()
 }
 
 // rows are the transactions of pgbench that are committed.

@@ -1,11 +1,13 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
@@ -104,7 +106,7 @@ func (s *snapshots) end() {
 }
 
 // createSnapshot stores a snapshot of a volume that is mounted here:
-// POST /snapshots?volume=NAME[&full=true].
+// POST /snapshots?volume=NAME[&full=true][&keep=N].
 func (s *sidecar) createSnapshot(w http.ResponseWriter, r *http.Request) {
 	answer := func(code int, v any) {
 		w.Header().Set("Content-Type", "application/json")
@@ -112,16 +114,22 @@ func (s *sidecar) createSnapshot(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(v) // the client may have hung up
 	}
 	name := r.URL.Query().Get("volume")
+	keep, err := strconv.Atoi(cmp.Or(r.FormValue("keep"), "0"))
+	if err != nil {
+		answer(http.StatusBadRequest, map[string]string{"error": "keep: want a number: " + err.Error()})
+		return
+	}
 	for _, v := range s.volumes {
 		if v.status().Volume != name {
 			continue
 		}
-		entry, err := v.snapshot(r.Context(), r.FormValue("full") == "true")
+		entry, err := v.snapshot(r.Context(), r.FormValue("full") == "true", keep)
 		if err != nil {
 			answer(http.StatusInternalServerError, map[string]string{"error": err.Error()})
 			return
 		}
-		s.cfg.Logger.Info("snapshot is stored", "volume", name, "snapshot", uint64(entry.Number), "bytes", entry.Bytes, "sent", entry.Sent)
+		s.cfg.Logger.Info("snapshot is stored", "volume", name, "snapshot", uint64(entry.Number), "bytes", entry.Bytes, "sent", entry.Sent,
+			"deleted", entry.Deleted)
 		answer(http.StatusOK, entry)
 		return
 	}
@@ -131,10 +139,11 @@ func (s *sidecar) createSnapshot(w http.ResponseWriter, r *http.Request) {
 // storedSnapshot is the answer to POST /snapshots.
 type storedSnapshot struct {
 	pack.Snapshot
-	Warning string `json:"warning,omitempty"`
+	Deleted []pack.Number `json:"deleted,omitempty"`
+	Warning string        `json:"warning,omitempty"`
 }
 
-func (v *volume) snapshot(ctx context.Context, full bool) (entry storedSnapshot, err error) {
+func (v *volume) snapshot(ctx context.Context, full bool, keep int) (entry storedSnapshot, err error) {
 	v.mu.Lock()
 	o, ready := v.object, v.ready
 	v.mu.Unlock()
@@ -166,6 +175,9 @@ func (v *volume) snapshot(ctx context.Context, full bool) (entry storedSnapshot,
 		return entry, err
 	}
 	err = v.s.snapshots.observed.Do(ctx, o.Name, "clean", func(ctx context.Context) (err error) {
+		if entry.Deleted, err = cfg.Catalogue().Prune(ctx, keep); err != nil {
+			return err
+		}
 		_, err = cfg.Catalogue().Sweep(ctx, catalogue.SweepOptions{})
 		return err
 	})

@@ -15,7 +15,8 @@ import (
 // The fields of a VolumeClass. Another one is refused: a setting that is ignored in silence is worse than none.
 var (
 	classFields    = []string{"apiVersion", "kind", "metadata", "spec"}
-	specFields     = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace"}
+	specFields     = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots"}
+	snapshotFields = []string{"keep"}
 	sidecarFields  = []string{"resources"}
 	resourceFields = []string{"requests", "limits"}
 	traceFields    = []string{"default", "allowed"}
@@ -40,8 +41,11 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 	r.fields("spec.trace.", trace, traceFields)
 	sidecar := r.mapping("spec.sidecar", s)
 	r.fields("spec.sidecar.", sidecar, sidecarFields)
+	snapshots := r.mapping("spec.snapshots", s)
+	r.fields("spec.snapshots.", snapshots, snapshotFields)
+	keep := r.integer("spec.snapshots.keep", snapshots, "1 or more", "write for example 7")
 	v := v1alpha1.VolumeClassSpec{
-		Replicas:    r.integer("spec.replicas", s),
+		Replicas:    r.integer("spec.replicas", s, "1, 3, 5", "write 1"),
 		Witness:     r.flag("spec.witness", s),
 		Durability:  v1alpha1.Durability(r.text("spec.durability", s)),
 		Sealing:     v1alpha1.Sealing(r.text("spec.sealing", s)),
@@ -51,6 +55,7 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		MaxSize:     r.text("spec.maxSize", s),
 		DefaultSize: r.text("spec.defaultSize", s),
 		Trace:       v1alpha1.TracePolicy{Default: r.text("spec.trace.default", trace), Allowed: r.texts("spec.trace.allowed", trace)},
+		Snapshots:   v1alpha1.SnapshotPolicy{Keep: keep},
 	}
 	c, problems := spec.NewClass(text(root, "metadata", "name"), v)
 	return c, append(r.problems, problems...)
@@ -119,14 +124,14 @@ func (r *classReader) mapping(key string, n *yaml.Node) *yaml.Node {
 	return v
 }
 
-func (r *classReader) integer(key string, n *yaml.Node) *int {
+func (r *classReader) integer(key string, n *yaml.Node, allowed, fix string) *int {
 	v := value(key, n)
 	if v == nil {
 		return nil
 	}
 	i, err := strconv.Atoi(v.Value)
 	if err != nil || v.ShortTag() != "!!int" {
-		r.bad(key, v, "is not a whole number", "1, 3, 5", "write 1")
+		r.bad(key, v, "is not a whole number", allowed, fix)
 		return nil
 	}
 	return &i

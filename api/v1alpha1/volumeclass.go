@@ -45,6 +45,14 @@ type VolumeClassSpec struct {
 	Sidecar SidecarPolicy `json:"sidecar,omitempty"`
 	// Trace bounds <volume>.remora.dev/trace.
 	Trace TracePolicy `json:"trace,omitempty"`
+	// Snapshots is about those in the bucket.
+	Snapshots SnapshotPolicy `json:"snapshots,omitzero"`
+}
+
+// SnapshotPolicy is what becomes of the snapshots of a class's volumes.
+type SnapshotPolicy struct {
+	// Keep is how many of a volume's newest snapshots stay when another one is stored. Nil means all.
+	Keep *int `json:"keep,omitempty"`
 }
 
 // TracePolicy is which I/O traces a class takes by default, and which others its users may choose.

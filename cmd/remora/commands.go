@@ -12,6 +12,7 @@ func commands() []*cobra.Command {
 		verifyCommand(),
 		snapshotCommand(),
 		restoreCommand(),
+		bucketCommand(),
 		webhookCommand(),
 		sidecarCommand(),
 		nodeCommand(),

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -19,6 +20,8 @@ import (
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
@@ -44,7 +47,7 @@ With --key it works where nothing is known of the old volume: the bucket and the
   remora restore data-db-0 --to data-db-0 --dir /tmp/other --key data-db-0.key --bucket https://HOST/BUCKET`,
 		Args: oneSnapshot("data-db-0@1 --to data-copy-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := r.run(cmd.Context(), args[0])
+			text, err := r.run(cmd.Context(), cmd.ErrOrStderr(), args[0])
 			if err != nil && cmd.Context().Err() != nil {
 				err = errors.New("it was broken off, and nothing is left of it")
 			}
@@ -60,7 +63,7 @@ With --key it works where nothing is known of the old volume: the bucket and the
 	return cmd
 }
 
-func (r *restoring) run(ctx context.Context, from string) (string, error) {
+func (r *restoring) run(ctx context.Context, warnings io.Writer, from string) (string, error) {
 	name, number, err := parseSnapshot(from)
 	if err != nil {
 		return "", err
@@ -68,14 +71,15 @@ func (r *restoring) run(ctx context.Context, from string) (string, error) {
 	if r.to == "" {
 		return "", errors.New("--to is missing: the name of the new volume, for example --to data-copy-0")
 	}
-	home, err := dev.HomeOf(r.dir, r.to)
+	if !volumeName.MatchString(r.to) {
+		return "", fmt.Errorf("--to %q: want lower-case letters, digits and -, for example data-copy-0", r.to)
+	}
+	target, err := dev.Lookup(ctx, r.dir, r.to)
 	if err != nil {
 		return "", err
 	}
-	if _, err := home.Objects.Get(ctx, home.Name); err == nil {
+	if target.UID != "" {
 		return "", fmt.Errorf("--to %s: that volume exists, and is never replaced; take another name", r.to)
-	} else if !errors.Is(err, authority.ErrNotFound) {
-		return "", err
 	}
 	source, err := r.source(ctx, name)
 	if err != nil {
@@ -85,11 +89,44 @@ func (r *restoring) run(ctx context.Context, from string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if err := checkKeyUnused(ctx, source.Bucket, target); err != nil {
+		return "", fmt.Errorf("--to %s: %w", r.to, err)
+	}
+	switch release, err := source.Hold(ctx, s.Number, r.to); {
+	case err == nil:
+		defer release()
+	case errors.Is(err, catalogue.ErrNoSnapshot) || ctx.Err() != nil:
+		return "", err
+	default: // a bucket that is full, or may only be read, must still give the data back
+		fmt.Fprintf(warnings, "warning: the snapshot is not pinned; do not delete it meanwhile: %v\n", err)
+	}
+	home, err := dev.HomeOf(r.dir, r.to)
+	if err != nil {
+		return "", err
+	}
 	o, err := r.found(ctx, s, &home, source.Keys != nil)
 	if err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("%s: %s@%d, %s; a pod that has it runs on %s", r.to, name, s.Number, mebibytes(s.Blocks*4096), o.Members[0].Node), nil
+}
+
+// checkKeyUnused refuses the key that an earlier volume of the name has left: it leads to that one's snapshots.
+func checkKeyUnused(ctx context.Context, b *bucket.Bucket, target dev.Known) error {
+	if target.Key == "" {
+		return nil
+	}
+	keys, err := readKey(target.Key, target.Namespace)
+	if err != nil {
+		return err
+	}
+	if _, err = restore.ByKey(ctx, b, keys); errors.Is(err, catalogue.ErrNoSnapshot) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return fmt.Errorf("%s is the key of an earlier volume's snapshots: move it to a safe place and give it "+
+		"with --key, or take another name", target.Key)
 }
 
 // found makes the volume: its key, its replica and, when both are durable, its object.
@@ -121,19 +158,13 @@ func (r *restoring) found(ctx context.Context, s *restore.Snapshot, home *dev.Ho
 
 // newKey draws the key of a volume and writes its file. One that is there belongs to a restore that did not end, and nothing else uses it.
 func newKey(home *dev.Home) (*seal.Keys, error) {
-	text, err := os.ReadFile(home.Key)
-	if errors.Is(err, fs.ErrNotExist) {
-		key := make([]byte, seal.KeySize)
-		_, _ = rand.Read(key) // it does not fail
-		text = []byte(hex.EncodeToString(key) + "\n")
-		err = writeSecret(home.Key, text)
+	if keys, err := readKey(home.Key, home.Namespace); !errors.Is(err, fs.ErrNotExist) {
+		return keys, err
 	}
-	if err != nil {
+	key := make([]byte, seal.KeySize)
+	_, _ = rand.Read(key) // it does not fail
+	if err := writeSecret(home.Key, []byte(hex.EncodeToString(key)+"\n")); err != nil {
 		return nil, err
-	}
-	key, err := seal.ParseKeyFile(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", home.Key, err)
 	}
 	return seal.New(key, home.Namespace)
 }

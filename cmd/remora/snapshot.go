@@ -11,11 +11,11 @@ import (
 func snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
-		Short: "Make snapshots of volumes in a bucket, and see what there are",
+		Short: "Make snapshots of volumes in a bucket, list and delete them",
 		Args:  none,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(snapshotCreateCommand(), snapshotListCommand(), snapshotShowCommand())
+	cmd.AddCommand(snapshotCreateCommand(), snapshotListCommand(), snapshotShowCommand(), snapshotDeleteCommand())
 	return cmd
 }
 
@@ -28,7 +28,8 @@ func snapshotCreateCommand() *cobra.Command {
 		Long: `Store a snapshot of a volume in the bucket.
 
 It has all that programs had written when the command began, as after a power cut: a database starts on it as it does then. Programs go on
-meanwhile. What an earlier snapshot has is not sent again. Ctrl-C ends it, and the next one goes on from there.`,
+meanwhile. What an earlier snapshot has is not sent again. Ctrl-C ends it, and the next one goes on from there.
+If the class has snapshots.keep, older snapshots are deleted once this one is stored.`,
 		Example: "  remora snapshot create data-db-0\n  remora restore data-db-0@1 --to data-copy-0",
 		Args:    one("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -43,6 +44,9 @@ meanwhile. What an earlier snapshot has is not sent again. Ctrl-C ends it, and t
 				cmd.PrintErrln("warning:", s.Warning)
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s@%d: %s, %s sent\n", args[0], s.Number, mebibytes(s.Bytes), mebibytes(s.Sent))
+			for _, n := range s.Deleted {
+				fmt.Fprintf(cmd.OutOrStdout(), "%s@%d is deleted, by snapshots.keep of the class\n", args[0], n)
+			}
 			return err
 		},
 	}

@@ -7,9 +7,12 @@ import (
 	"encoding/hex"
 	"log/slog"
 	mrand "math/rand/v2"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,6 +24,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/tiering/upload"
 )
@@ -31,13 +35,25 @@ type inBucket struct {
 	history *replicationtest.History
 	cfg     upload.Config
 	flags   []string
+	end     *faulty.Endpoint
+	// intercept sees each request first; true: it has answered.
+	intercept *atomic.Pointer[interceptor]
 }
+
+type interceptor func(http.ResponseWriter, *http.Request) bool
+
+func (b *inBucket) before(f interceptor) { b.intercept.Store(&f) }
 
 func newInBucket(t *testing.T) *inBucket {
 	t.Setenv("AWS_ACCESS_KEY_ID", "access")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	end := faulty.New()
-	server := httptest.NewServer(end)
+	intercept := &atomic.Pointer[interceptor]{}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if f := intercept.Load(); f == nil || !(*f)(w, r) {
+			end.ServeHTTP(w, r)
+		}
+	}))
 	t.Cleanup(server.Close)
 	h := replicationtest.NewMemHistory(t, mrand.New(mrand.NewPCG(1, 61)))
 	t.Cleanup(h.Stop)
@@ -49,7 +65,8 @@ func newInBucket(t *testing.T) *inBucket {
 	})
 	key := filepath.Join(t.TempDir(), "key")
 	require.NoError(t, os.WriteFile(key, []byte(hex.EncodeToString(h.Key())), 0o600))
-	return &inBucket{t: t, history: h, flags: []string{"--dir", filepath.Join(t.TempDir(), "none"), "--bucket", server.URL + "/volumes", "--key", key},
+	return &inBucket{t: t, history: h, end: end, intercept: intercept,
+		flags: []string{"--dir", filepath.Join(t.TempDir(), "none"), "--bucket", server.URL + "/volumes", "--key", key},
 		cfg: upload.Config{Bucket: bucket.New(end, bucket.Config{}), Volume: "uid", Name: "tenant/data-db-0", Class: "local", Keys: keys, FS: h.FS(), Dir: h.ReplicaDir(),
 			Store: h.Group().Store(), Rand: rand.Reader, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}}
 }
@@ -69,6 +86,7 @@ func (b *inBucket) run(args ...string) (string, error) {
 	root := rootCommand()
 	root.SetArgs(append(args, b.flags...))
 	root.SetOut(&out)
+	root.SetErr(&out)
 	err := root.ExecuteContext(b.t.Context())
 	return out.String(), err
 }
@@ -82,6 +100,7 @@ func (b *inBucket) succeeds(args ...string) string {
 func (b *inBucket) fails(says string, args ...string) {
 	_, err := b.run(args...)
 	require.ErrorContains(b.t, err, says, "%v", args)
+	require.NotContains(b.t, err.Error(), "\n")
 }
 
 // TestSnapshotCommands: whoever has the bucket and the key sees what there is of a volume that is gone.
@@ -117,4 +136,72 @@ $`, b.succeeds("snapshot", "list", volume))
 	b.flags = b.flags[:len(b.flags)-2]
 	b.fails("knows neither volume tenant.data-db-0 nor its key", "snapshot", "list", volume)
 	require.NoDirExists(t, b.flags[1])
+}
+
+// TestSnapshotDelete: what is refused changes nothing, and what is deleted takes nothing from the others.
+func TestSnapshotDelete(t *testing.T) {
+	b := newInBucket(t)
+	const volume = "tenant.data-db-0"
+	b.create()
+	b.create()
+	_, err := upload.Begin(t.Context(), b.cfg)
+	require.NoError(t, err)
+	before := b.end.Object("v/uid/catalogue")
+	b.fails("say which snapshot, as in tenant.data-db-0@1", "snapshot", "delete", volume)
+	b.fails("there are @2, @1", "snapshot", "delete", volume+"@9")
+	b.fails("To give it up, add --abort", "snapshot", "delete", volume+"@3")
+	b.fails("is the key of volume tenant.data-db-0, not of data-db-1", "snapshot", "delete", "data-db-1@1")
+	b.fails("want a volume without @N", "bucket", "gc", volume+"@1")
+	b.fails("@3 is being uploaded", "restore", volume+"@3", "--to", "copy-0")
+	b.fails("want lower-case letters", "restore", volume, "--to", "../copy")
+	require.Equal(t, before, b.end.Object("v/uid/catalogue"))
+	require.NoDirExists(t, b.flags[1])
+
+	b.succeeds("snapshot", "delete", volume+"@1")
+	b.fails("@1 was deleted", "restore", volume+"@1", "--to", "copy-0")
+	require.Contains(t, b.succeeds("bucket", "gc", volume), "removed 0 objects, 0.0 MiB; more is due at")
+	require.Contains(t, b.succeeds("bucket", "gc", volume, "--now", "--dry-run"), "would remove 2 objects")
+	require.Contains(t, b.succeeds("bucket", "gc", volume, "--now"), "removed 2 objects")
+	b.succeeds("restore", volume, "--to", "copy-0")
+	b.fails("that volume exists", "restore", volume, "--to", "copy-0")
+	b.succeeds("snapshot", "delete", volume+"@2")
+	b.succeeds("snapshot", "delete", volume+"@3", "--abort")
+	b.succeeds("bucket", "gc", volume, "--now")
+	require.Equal(t, []string{"key/" + b.cfg.Keys.ID(), "v/uid/catalogue"}, b.end.Keys())
+
+	newer := bytes.Clone(before)
+	newer[4]++
+	b.replace("v/uid/catalogue", newer)
+	b.fails("written by a newer version of remora", "bucket", "gc", volume)
+}
+
+func (b *inBucket) replace(key string, content []byte) {
+	require.NoError(b.t, b.end.Delete(b.t.Context(), key))
+	_, err := b.cfg.Bucket.PutNew(b.t.Context(), key, bucket.Bytes(content))
+	require.NoError(b.t, err)
+}
+
+// TestRestorePins: a snapshot is not deleted under its restore; and one that cannot be pinned comes back.
+func TestRestorePins(t *testing.T) {
+	b := newInBucket(t)
+	b.create()
+	refusals := make(chan error, 100)
+	b.before(func(_ http.ResponseWriter, r *http.Request) bool {
+		if strings.Contains(r.URL.Path, "/pack/") {
+			refusals <- b.cfg.Catalogue().Delete(r.Context(), 1, false)
+		}
+		return false
+	})
+	b.succeeds("restore", "tenant.data-db-0", "--to", "copy-0")
+	require.ErrorIs(t, <-refusals, catalogue.ErrPinned)
+	b.before(func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method == http.MethodPut {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		return r.Method == http.MethodPut
+	})
+	require.Contains(t, b.succeeds("restore", "tenant.data-db-0", "--to", "copy-1"), "is not pinned")
+
+	require.NoError(t, os.Link(b.flags[5], filepath.Join(b.flags[1], "keys", "default", "copy-2.key")))
+	b.fails("is the key of an earlier volume's snapshots", "restore", "tenant.data-db-0", "--to", "copy-2")
 }

@@ -78,7 +78,7 @@ is unfinished is being uploaded, or was broken off: then the next snapshot creat
 			return writeList(cmd.OutOrStdout(), name, all)
 		},
 	}
-	from.flags(cmd, "the `DIR` of remora dev that has the volume, or had it")
+	from.flags(cmd, dirUsage)
 	cmd.Flags().StringVarP(&output, "output", "o", "text", outputUsage)
 	return cmd
 }

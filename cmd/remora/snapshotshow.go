@@ -48,7 +48,7 @@ It asks the bucket alone: the volume may be gone.`,
 			return writeShown(cmd.OutOrStdout(), &s)
 		},
 	}
-	from.flags(cmd, "the `DIR` of remora dev that has the volume, or had it")
+	from.flags(cmd, dirUsage)
 	cmd.Flags().StringVarP(&output, "output", "o", "text", outputUsage)
 	return cmd
 }

@@ -21,6 +21,8 @@ import (
 // origin is where a command finds the snapshots of a volume, which may be gone.
 type origin struct{ dir, bucket, key string }
 
+const dirUsage = "the `DIR` of remora dev that has the volume, or had it"
+
 func (o *origin) flags(cmd *cobra.Command, dir string) {
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", defaultDir, dir)
@@ -77,21 +79,45 @@ func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, er
 	if o.key == "" && known.UID != "" && known.KeyID == "" { // it is not sealed
 		return source, nil
 	}
+	if file == "" {
+		return nil, fmt.Errorf("the key of volume %s is not in %s: give a copy of it with --key FILE", name, o.dir)
+	}
+	if source.Keys, err = readKey(file, known.Namespace); err != nil {
+		return nil, fmt.Errorf("key of volume %s: %w", name, err)
+	}
+	if source.Keys.ID() == known.KeyID {
+		return source, nil
+	}
+	if source.Volume, err = restore.ByKey(ctx, b, source.Keys); err != nil {
+		return nil, err
+	}
+	return source, checkName(ctx, source, known, file+" is the key")
+}
+
+// checkName keeps a command from restoring, or deleting, the snapshots of another volume than it was told.
+func checkName(ctx context.Context, source *catalogue.Client, known dev.Known, given string) error {
+	c, err := source.Catalogue(ctx)
+	if want := known.Namespace + "/" + known.Name; err == nil && c.Volume != want {
+		err = fmt.Errorf("%s of volume %s, not of %s: correct one or the other", given, called(c.Volume), called(want))
+	}
+	return err
+}
+
+// called is what people type for NAMESPACE/NAME.
+func called(volume string) string {
+	return strings.Replace(strings.TrimPrefix(volume, "default/"), "/", ".", 1)
+}
+
+func readKey(file, tenant string) (*seal.Keys, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("key of volume %s: %w", name, err)
+		return nil, err
 	}
 	key, err := seal.ParseKeyFile(text)
 	if err != nil {
-		return nil, fmt.Errorf("key of volume %s: %s: %w", name, file, err)
+		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	if source.Keys, err = seal.New(key, known.Namespace); err != nil {
-		return nil, err
-	}
-	if source.Keys.ID() != known.KeyID {
-		source.Volume, err = restore.ByKey(ctx, b, source.Keys)
-	}
-	return source, err
+	return seal.New(key, tenant)
 }
 
 func (o *origin) open(ctx context.Context) (*bucket.Bucket, error) {

@@ -47,6 +47,10 @@ spec:
                           cpu: {x-kubernetes-int-or-string: true}
                           memory: {x-kubernetes-int-or-string: true}
                       limits: *quantities
+              snapshots:
+                type: object
+                properties:
+                  keep: {type: integer, minimum: 1, description: How many snapshots of a volume stay. Default all.}
               trace:
                 type: object
                 properties:

@@ -20,9 +20,9 @@ type SweepOptions struct {
 
 // Swept is what a sweep has deleted, or would.
 type Swept struct {
-	Objects int       `json:"objects"`
-	Bytes   int64     `json:"bytes"`
-	Next    time.Time `json:"next,omitzero"` // when more garbage is due; zero: there is none
+	Objects int
+	Bytes   int64
+	Next    time.Time // when more garbage is due; zero: there is none
 }
 
 // Sweep deletes the garbage that is due. If it breaks off, the next one does the rest.

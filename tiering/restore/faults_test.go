@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
-// TestFaults: a bucket fails in all ways that buckets fail in, while snapshots go there and come back. Some do not, and say so; what does is what
+// TestFaults: a bucket fails in all ways that buckets fail in, while snapshots go there, come back and are deleted. Some do not, and say so; what does is what
 // the volume was. All that the catalogue has is right when the bucket is.
 func TestFaults(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
@@ -40,6 +40,8 @@ func TestFaults(t *testing.T) {
 				failed++
 				t.Log(err)
 			}
+			_, _ = from().Prune(t.Context(), 3)
+			_, _ = from().Sweep(t.Context(), catalogue.SweepOptions{Now: true})
 			if found, err := restore.Find(t.Context(), from(), 0); err == nil {
 				requireSnapshot(t, rng, found, were, false)
 			}
@@ -52,7 +54,7 @@ func TestFaults(t *testing.T) {
 		were[s.Number] = was
 		c, err := from().Catalogue(t.Context())
 		require.NoError(t, err)
-		require.GreaterOrEqual(t, len(c.Snapshots), made+1)
+		require.GreaterOrEqual(t, len(c.Snapshots), min(made, 3)+1)
 		for _, entry := range c.Snapshots {
 			found, err := restore.Find(t.Context(), from(), entry.Number)
 			require.NoError(t, err)

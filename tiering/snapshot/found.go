@@ -46,6 +46,14 @@ func Found(ctx context.Context, s *restore.Snapshot, p Place) (diskName string, 
 		return "", 0, err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
+	needs := uint64(s.Blocks) * record.BlockSize
+	for _, page := range s.Pages {
+		needs += uint64(page.Length)
+	}
+	if room, err := p.FS.GetDiskUsage(p.Disks); err == nil && room.AvailBytes < needs {
+		return "", 0, fmt.Errorf("the snapshot needs at least %d MiB, and %s has %d MiB free: make room, or "+
+			"restore to another disk", needs>>20+1, p.Disks, room.AvailBytes>>20)
+	}
 	if id, err = diskdir.NewID(p.Rand); err != nil {
 		return "", 0, err
 	}

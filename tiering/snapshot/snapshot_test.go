@@ -126,6 +126,12 @@ func TestFoundBreaksOff(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	require.Empty(t, there())
 
+	s.Blocks += 1 << 45
+	_, _, err = snapshot.Found(t.Context(), s, place)
+	require.ErrorContains(t, err, "MiB free: make room")
+	require.Empty(t, there())
+	s.Blocks -= 1 << 45
+
 	killed := filepath.Join(replicas, "00000000000000aa")
 	require.NoError(t, disk.OS.MkdirAll(killed, 0o700))
 	f, err := disk.OS.Create(filepath.Join(killed, "restoring"), disk.Category)

@@ -216,6 +216,7 @@ func (p *parser) volume(name string) {
 		class = BuiltIn()[DefaultClass]
 	}
 	v.Replicas, v.Witness = class.Replicas, class.Witness
+	v.KeepSnapshots = class.KeepSnapshots
 	v.Sealing = class.Sealing
 	v.Engine = class.Engine
 	v.Size = p.size(key(AttrSize), class, known)

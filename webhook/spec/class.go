@@ -38,6 +38,8 @@ type Class struct {
 	// Trace is used where the pod says nothing; Allowed are the kinds that it may say.
 	Trace   Trace
 	Allowed []TraceKind
+	// KeepSnapshots is how many snapshots of a volume stay; zero means all.
+	KeepSnapshots int
 }
 
 // Classes are the known classes by name.
@@ -89,7 +91,23 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	ps = append(ps, c.setResources(s.Sidecar.Resources)...)
 	ps = append(ps, c.setSizes(s)...)
 	ps = append(ps, c.setTrace(s.Trace)...)
+	ps = append(ps, c.setKeep(s.Snapshots.Keep)...)
 	return c, ps
+}
+
+func (c *Class) setKeep(keep *int) []Problem {
+	switch {
+	case keep == nil:
+		return nil
+	case c.Engine == v1alpha1.EngineLocal:
+		return []Problem{{Key: "spec.snapshots", What: "is there, and the engine local has no snapshots",
+			Allowed: "no snapshots", Fix: "remove it"}}
+	case *keep < 1:
+		return []Problem{{Key: "spec.snapshots.keep", Value: strconv.Itoa(*keep), HasValue: true,
+			What: "would keep no snapshot", Allowed: "1 or more", Fix: "leave it out to keep all"}}
+	}
+	c.KeepSnapshots = *keep
+	return nil
 }
 
 // checkReplicas takes odd numbers: an even one survives no more losses than the odd one below it.

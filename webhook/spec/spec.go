@@ -85,6 +85,8 @@ type Volume struct {
 	Replicas int
 	// Witness adds a voter without content. The Volume object has it; it is not in Flag.
 	Witness bool
+	// KeepSnapshots is how many snapshots stay, zero for all. It comes with each request, and is not in Flag.
+	KeepSnapshots int
 	// Sealing says whether what leaves the sidecar's memory is encrypted and authenticated, or checksummed only.
 	Sealing v1alpha1.Sealing
 	// Engine is what serves the volume.

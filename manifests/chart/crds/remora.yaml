@@ -94,6 +94,13 @@ spec:
                         type: object
                     type: object
                 type: object
+              snapshots:
+                properties:
+                  keep:
+                    description: How many snapshots of a volume stay. Default all.
+                    minimum: 1
+                    type: integer
+                type: object
               trace:
                 properties:
                   allowed:

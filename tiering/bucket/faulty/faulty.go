@@ -142,7 +142,7 @@ func (e *Endpoint) Keys() []string {
 	return slices.Sorted(maps.Keys(e.objects))
 }
 
-// Object is what is there under a key, whatever the faults; nil: nothing. It is not a copy: a test can damage it.
+// Object is what is there under a key, whatever the faults; nil: nothing. It must not be changed.
 func (e *Endpoint) Object(key string) []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -45,3 +45,18 @@ spec: {replicas: 3}
 apiVersion: v1alpha1
 kind: VolumeClass
 metadata: {name: default}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: keeps-none}
+spec: {snapshots: {keep: 0}}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: keeps-days}
+spec: {snapshots: {keep: 7d, every: 1h}}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: keeps-local}
+spec: {engine: local, snapshots: {keep: 7}}

@@ -1,0 +1,75 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/remora-storage/remora/tiering/catalogue"
+)
+
+func bucketCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "bucket",
+		Short: "Look after the bucket that has the snapshots",
+		Args:  none,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(bucketGCCommand())
+	return cmd
+}
+
+func bucketGCCommand() *cobra.Command {
+	var from origin
+	var options catalogue.SweepOptions
+	cmd := &cobra.Command{
+		Use:   "gc VOLUME",
+		Short: "Remove the objects of a volume that no snapshot needs",
+		Long: `Remove the objects of a volume that no snapshot has needed for a day.
+
+Each snapshot create does that, too. It can run beside uploads and restores, and be broken off at any time.
+The day is for readers that pin nothing: bucket verify, and a restore that may not write to the bucket.`,
+		Example: "  remora bucket gc data-db-0 --now --dry-run",
+		Args:    one("volume", "data-db-0"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := from.sweep(cmd.Context(), cmd.OutOrStdout(), args[0], options); err != nil {
+				return fmt.Errorf("garbage of %s: %w", args[0], err)
+			}
+			return nil
+		},
+	}
+	from.flags(cmd, dirUsage)
+	cmd.Flags().BoolVar(&options.Now, "now", false, "do not wait for the day")
+	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "say how much would be removed, and change nothing")
+	return cmd
+}
+
+func (o *origin) sweep(ctx context.Context, w io.Writer, text string, options catalogue.SweepOptions) error {
+	name, number, err := parseSnapshot(text)
+	if err != nil {
+		return err
+	}
+	if number != 0 {
+		return fmt.Errorf("want a volume without @N; to delete a snapshot: remora snapshot delete %s", text)
+	}
+	source, err := o.source(ctx, name)
+	if err != nil {
+		return err
+	}
+	s, err := source.Sweep(ctx, options)
+	if err != nil {
+		return err
+	}
+	verb, more := "removed", ""
+	if options.DryRun {
+		verb = "would remove"
+	}
+	if !s.Next.IsZero() {
+		more = "; more is due at " + s.Next.Local().Format(time.DateTime) + ", or with --now"
+	}
+	_, err = fmt.Fprintf(w, "%s: %s %d objects, %s%s\n", name, verb, s.Objects, mebibytes(s.Bytes), more)
+	return err
+}

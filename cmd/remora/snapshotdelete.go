@@ -1,0 +1,54 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/remora-storage/remora/tiering/catalogue"
+)
+
+func snapshotDeleteCommand() *cobra.Command {
+	var from origin
+	var abort bool
+	cmd := &cobra.Command{
+		Use:   "delete VOLUME@N",
+		Short: "Delete a snapshot from the bucket",
+		Long: `Delete a snapshot from the bucket. This cannot be undone.
+
+All other snapshots stay complete. One that is being restored is refused. The objects that it alone needed
+stay for a day; then the next snapshot create, or remora bucket gc, removes them.`,
+		Example: "  remora snapshot delete data-db-0@1",
+		Args:    oneSnapshot("data-db-0@1"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := from.delete(cmd.Context(), args[0], abort); err != nil {
+				return fmt.Errorf("delete %s: %w", args[0], err)
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", args[0])
+			return err
+		},
+	}
+	from.flags(cmd, dirUsage)
+	cmd.Flags().BoolVar(&abort, "abort", false, "delete an unfinished snapshot; if its upload still runs, that fails")
+	return cmd
+}
+
+func (o *origin) delete(ctx context.Context, text string, abort bool) error {
+	name, number, err := parseSnapshot(text)
+	if err != nil {
+		return err
+	}
+	if number == 0 {
+		return fmt.Errorf("say which snapshot, as in %s@1; remora snapshot list %[1]s shows them", name)
+	}
+	source, err := o.source(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err = source.Delete(ctx, number, abort); errors.Is(err, catalogue.ErrUnfinished) {
+		return fmt.Errorf("%w; the next snapshot create goes on from it. To give it up, add --abort", err)
+	}
+	return err
+}

@@ -1,0 +1,90 @@
+package catalogue_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// withSnapshots is a bucket with n snapshots, each of one pack of 4 bytes.
+func withSnapshots(t *testing.T, n int) (*catalogue.Client, *faulty.Endpoint) {
+	end := faulty.New()
+	cl := &catalogue.Client{Bucket: bucket.New(end, bucket.Config{}), Volume: volume}
+	for range n {
+		b, err := cl.Begin(t.Context(), catalogue.Request{Admit: anybody, Names: 1})
+		require.NoError(t, err)
+		id := pack.ID{Upload: b.Number}
+		_, err = cl.Bucket.PutNew(t.Context(), volume.Pack(id), bucket.Bytes([]byte("pack")))
+		require.NoError(t, err)
+		_, err = cl.Commit(t.Context(), &pack.Manifest{Number: b.Number, Packs: []pack.Info{{ID: id}}}, 1)
+		require.NoError(t, err)
+	}
+	return cl, end
+}
+
+// TestHold: a pin lasts as long as its restore, and an hour longer if that is killed.
+func TestHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cl, _ := withSnapshots(t, 4)
+		ctx, interrupt := context.WithCancel(t.Context())
+		release, err := cl.Hold(ctx, 1, "copy-0")
+		require.NoError(t, err)
+		require.NoError(t, cl.Pin(ctx, 2, "killed", "copy-1"))
+		require.ErrorIs(t, cl.Delete(ctx, 2, true), catalogue.ErrPinned)
+		time.Sleep(3 * catalogue.Lease)
+		deleted, err := cl.Prune(ctx, 1)
+		require.NoError(t, err)
+		require.Equal(t, []pack.Number{2, 3}, deleted)
+		require.ErrorContains(t, cl.Delete(ctx, 1, false), "copy-0 is being restored from it")
+		interrupt()
+		release()
+		require.NoError(t, cl.Delete(t.Context(), 1, false))
+		_, err = cl.Hold(t.Context(), 1, "copy-2")
+		require.ErrorIs(t, err, catalogue.ErrNoSnapshot)
+	})
+}
+
+// TestGrace: garbage stays for a day, and a dry run changes nothing.
+func TestGrace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cl, end := withSnapshots(t, 2)
+		require.NoError(t, cl.Delete(t.Context(), 1, false))
+		sweep := func(o catalogue.SweepOptions) catalogue.Swept {
+			s, err := cl.Sweep(t.Context(), o)
+			require.NoError(t, err)
+			return s
+		}
+		time.Sleep(catalogue.Grace - time.Second)
+		require.Equal(t, catalogue.Swept{Next: time.Now().UTC().Add(time.Second)}, sweep(catalogue.SweepOptions{}))
+		time.Sleep(time.Second)
+		require.Equal(t, catalogue.Swept{Objects: 1, Bytes: 4}, sweep(catalogue.SweepOptions{DryRun: true}))
+		require.Equal(t, catalogue.Swept{Objects: 1, Bytes: 4}, sweep(catalogue.SweepOptions{}))
+		require.Equal(t, []string{"v/uid/catalogue", "v/uid/pack/2-0"}, end.Keys())
+	})
+}
+
+// TestLostCatalogue: no new catalogue is begun over the objects of a lost one.
+func TestLostCatalogue(t *testing.T) {
+	cl, end := withSnapshots(t, 1)
+	require.NoError(t, end.Delete(t.Context(), volume.Catalogue()))
+	_, err := cl.Begin(t.Context(), catalogue.Request{Admit: anybody, Names: 1})
+	require.ErrorIs(t, err, catalogue.ErrOutdated)
+	require.Equal(t, []string{"v/uid/pack/1-0"}, end.Keys())
+}
+
+// TestCommitNeedsItsPacks: a snapshot that names a pack which may be deleted under it does not count.
+func TestCommitNeedsItsPacks(t *testing.T) {
+	cl, _ := withSnapshots(t, 2)
+	_, err := cl.Begin(t.Context(), catalogue.Request{Admit: anybody, Names: 1})
+	require.NoError(t, err)
+	_, err = cl.Commit(t.Context(), &pack.Manifest{Number: 3, Packs: []pack.Info{{ID: pack.ID{Upload: 1}}}}, 0)
+	require.ErrorContains(t, err, "names pack 1-0, which it does not hold")
+}

@@ -1,0 +1,70 @@
+package catalogue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// ErrPinned: a restore needs the snapshot.
+var ErrPinned = errors.New("the snapshot is in use")
+
+// ErrUnfinished: the snapshot may be on its way.
+var ErrUnfinished = errors.New("the snapshot is being uploaded, or was broken off")
+
+// Delete removes a snapshot; one that is unfinished only with abort, which makes its upload fail. It returns
+// ErrNoSnapshot, ErrPinned or ErrUnfinished. What other snapshots need stays.
+func (cl *Client) Delete(ctx context.Context, n pack.Number, abort bool) error {
+	tried := false
+	return cl.edit(ctx, func(c *pack.Catalogue) error {
+		s := c.Find(n)
+		switch {
+		case n == 0:
+			return fmt.Errorf("%w: numbers begin with 1", ErrNoSnapshot)
+		case s == nil && tried:
+			return errDone
+		case s == nil:
+			_, err := Stored(c, n)
+			return err
+		case s.Phase == pack.Uploading && !abort:
+			return ErrUnfinished
+		}
+		if pins := s.PinsAt(cl.now()); len(pins) > 0 {
+			return fmt.Errorf("%w: %s is being restored from it; try again when that has ended, or, if it was "+
+				"killed, in %v", ErrPinned, pins[0].For, pins[0].Until.Sub(cl.now()).Round(time.Second))
+		}
+		cl.remove(c, n)
+		tried = true
+		return nil
+	})
+}
+
+// Prune deletes the stored snapshots that are older than the newest keep and not pinned. 0 keeps all.
+func (cl *Client) Prune(ctx context.Context, keep int) (deleted []pack.Number, err error) {
+	if keep <= 0 {
+		return nil, nil
+	}
+	err = cl.edit(ctx, func(c *pack.Catalogue) error {
+		deleted = nil
+		unfinished := func(s pack.Snapshot) bool { return s.Phase != pack.Stored }
+		stored := slices.DeleteFunc(slices.Clone(c.Snapshots), unfinished)
+		for _, s := range stored[:max(len(stored)-keep, 0)] {
+			if len(s.PinsAt(cl.now())) == 0 {
+				cl.remove(c, s.Number)
+				deleted = append(deleted, s.Number)
+			}
+		}
+		if deleted == nil {
+			return errDone
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return deleted, nil
+}

@@ -1,0 +1,73 @@
+package catalogue
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+const (
+	// Lease is how long a pin lasts that is not renewed: a restore that was killed blocks nothing for good.
+	Lease = time.Hour
+	// renewEvery leaves room for two clocks that are 20 minutes off, each in its own direction.
+	renewEvery = 5 * time.Minute
+)
+
+// Pin keeps a stored snapshot from being deleted for the time of Lease, or returns ErrNoSnapshot. With the
+// same id it renews the pin. volume is the one that is made of the snapshot, for people.
+func (cl *Client) Pin(ctx context.Context, n pack.Number, id, volume string) error {
+	return cl.edit(ctx, func(c *pack.Catalogue) error {
+		s, err := Stored(c, n)
+		if err == nil {
+			s.Pins = append(cl.otherPins(s, id), pack.Pin{ID: id, For: volume, Until: cl.now().Add(Lease)})
+		}
+		return err
+	})
+}
+
+// Unpin removes a pin, if it is there.
+func (cl *Client) Unpin(ctx context.Context, n pack.Number, id string) error {
+	return cl.edit(ctx, func(c *pack.Catalogue) error {
+		s := c.Find(n)
+		if s == nil {
+			return errDone
+		}
+		s.Pins = cl.otherPins(s, id)
+		return nil
+	})
+}
+
+func (cl *Client) otherPins(s *pack.Snapshot, id string) []pack.Pin {
+	return slices.DeleteFunc(s.PinsAt(cl.now()), func(p pack.Pin) bool { return p.ID == id })
+}
+
+// Hold pins a snapshot, and renews the pin until release is called. That works after ctx has ended, too.
+func (cl *Client) Hold(ctx context.Context, n pack.Number, volume string) (release func(), err error) {
+	id := rand.Text()
+	if err := cl.Pin(ctx, n, id, volume); err != nil {
+		return nil, err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	renewing.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(renewEvery):
+				_ = cl.Pin(ctx, n, id, volume) // a lease has room for more tries, and Grace comes after it
+			}
+		}
+	})
+	return func() {
+		stop()
+		renewing.Wait()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		defer cancel()
+		_ = cl.Unpin(ctx, n, id) // else it runs out
+	}, nil
+}
