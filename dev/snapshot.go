@@ -121,6 +121,12 @@ func Lookup(ctx context.Context, dir, called string) (Known, error) {
 	return k, nil
 }
 
+// KeyFiles are those of all volumes of a directory, which need not be there.
+func KeyFiles(dir string) []string {
+	files, _ := filepath.Glob(filepath.Join(layout(dir).keys("*"), "*.key"))
+	return files
+}
+
 func fileExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil

@@ -205,3 +205,30 @@ func TestRestorePins(t *testing.T) {
 	require.NoError(t, os.Link(b.flags[5], filepath.Join(b.flags[1], "keys", "default", "copy-2.key")))
 	b.fails("is the key of an earlier volume's snapshots", "restore", "tenant.data-db-0", "--to", "copy-2")
 }
+
+// TestBucketCommands: ls shows what the keys allow, and verify names what is damaged.
+func TestBucketCommands(t *testing.T) {
+	b := newInBucket(t)
+	const volume = "tenant.data-db-0"
+	require.Contains(t, b.succeeds("bucket", "ls"), "There are no volumes")
+	b.create()
+	b.create()
+	b.replace("v/other/pack/1-0", []byte("pack"))
+	require.Regexp(t, `^VOLUME +SNAPSHOTS +NEWEST +SIZE +ID +KEY
+\(no catalogue\) +- +- +0.0 MiB +other +-
+tenant.data-db-0 +2 +\S+ \S+ +\S+ MiB +uid +`+b.cfg.Keys.ID(), b.succeeds("bucket", "ls"))
+	require.Regexp(t, `"id": "other",\s+"objects": 1,\s+"bytes": 4`, b.succeeds("bucket", "ls", "-o", "json"))
+	require.Equal(t, volume+"@1: ok\n"+volume+"@2: ok\n", b.succeeds("bucket", "verify", volume))
+
+	b.replace("v/uid/pack/2-0", []byte("pack"))
+	out, err := b.run("bucket", "verify", volume)
+	require.ErrorContains(t, err, "remora snapshot create --full "+volume)
+	require.Regexp(t, `@1: ok\n.*@2: DAMAGED: .*v/uid/pack/2-0`, out)
+	require.Contains(t, b.succeeds("bucket", "verify", volume+"@1", "--id=uid", "-o", "json"), `"damage": []`)
+	b.fails("uid is the ID of volume "+volume, "bucket", "verify", "data-db-1", "--id=uid")
+	b.fails("there are @2, @1", "bucket", "verify", volume+"@3")
+
+	b.flags = b.flags[:len(b.flags)-2]
+	require.Regexp(t, `\(needs its key\) .* uid +`+b.cfg.Keys.ID(), b.succeeds("bucket", "ls"))
+	b.fails("give the right one with --key", "bucket", "verify", volume, "--id=uid")
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -19,14 +20,20 @@ import (
 )
 
 // origin is where a command finds the snapshots of a volume, which may be gone.
-type origin struct{ dir, bucket, key string }
+type origin struct{ dir, bucket, key, id string }
 
 const dirUsage = "the `DIR` of remora dev that has the volume, or had it"
 
-func (o *origin) flags(cmd *cobra.Command, dir string) {
+func (o *origin) bucketFlags(cmd *cobra.Command, dir string) {
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", defaultDir, dir)
 	f.StringVar(&o.bucket, "bucket", "", "the bucket's `URL` (docs/bucket.md); default: that of the remora dev that runs on DIR")
+}
+
+func (o *origin) flags(cmd *cobra.Command, dir string) {
+	o.bucketFlags(cmd, dir)
+	f := cmd.Flags()
+	f.StringVar(&o.id, "id", "", "the volume's `ID`, as remora bucket ls prints it: for one that is gone and had no key")
 	f.StringVar(&o.key, "key", "", "`FILE` with the key of the volume; default: its key in DIR")
 }
 
@@ -64,12 +71,16 @@ func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, er
 	if err != nil {
 		return nil, err
 	}
+	if o.id != "" {
+		return o.byID(ctx, known)
+	}
 	file := o.key
 	if file == "" {
 		file = known.Key
 	}
 	if file == "" && known.UID == "" {
-		return nil, fmt.Errorf("%s knows neither volume %s nor its key: say with --dir where it was, or give its key with --key FILE", o.dir, name)
+		return nil, fmt.Errorf("%s knows neither volume %s nor its key: say with --dir where it was, or give its key with --key FILE, "+
+			"or, if it had none, its --id", o.dir, name)
 	}
 	b, err := o.open(ctx)
 	if err != nil {
@@ -92,6 +103,25 @@ func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, er
 		return nil, err
 	}
 	return source, checkName(ctx, source, known, file+" is the key")
+}
+
+func (o *origin) byID(ctx context.Context, known dev.Known) (source *catalogue.Client, err error) {
+	source = &catalogue.Client{}
+	if source.Volume, err = pack.ParseVolume(o.id); err != nil {
+		return nil, fmt.Errorf("--id: %w", err)
+	}
+	if o.key != "" {
+		if source.Keys, err = readKey(o.key, known.Namespace); err != nil {
+			return nil, fmt.Errorf("--key: %w", err)
+		}
+	}
+	if source.Bucket, err = o.open(ctx); err != nil {
+		return nil, err
+	}
+	if err = checkName(ctx, source, known, o.id+" is the ID"); errors.Is(err, pack.ErrWrongKey) {
+		err = fmt.Errorf("%w; give the right one with --key FILE", err)
+	}
+	return source, err
 }
 
 // checkName keeps a command from restoring, or deleting, the snapshots of another volume than it was told.

@@ -1,5 +1,5 @@
 // Package bucket is all that Remora asks of an S3 bucket: put an object that does not exist yet, replace one that is still the one that was
-// read, get a range, head, delete. There is no LIST.
+// read, get a range, head, delete. LIST is for tools alone.
 //
 // An Endpoint makes single requests; package s3 has the real one, package faulty one in memory that fails. Bucket stands before any of
 // them and gives requests their meaning in a world where answers are lost:

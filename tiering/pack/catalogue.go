@@ -101,6 +101,12 @@ func OpenCatalogue(object string, b []byte, keys *seal.Keys) (*Catalogue, error)
 	return c, nil
 }
 
+// CatalogueKeyID is the ID of the key that OpenCatalogue needs; "" if it needs none, or would fail anyway.
+func CatalogueKeyID(b []byte) string {
+	id, _ := checkHead("", catalogueMagic, b)
+	return id
+}
+
 func (c *Catalogue) check() error {
 	last := Number(0)
 	for _, s := range c.Snapshots {

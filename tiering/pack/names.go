@@ -20,6 +20,19 @@ func ParseVolume(s string) (Volume, error) {
 	return Volume(s), nil
 }
 
+// Volumes is the folder that has the folders of all volumes.
+const Volumes = "v"
+
+// VolumeOf is the volume that an object belongs to.
+func VolumeOf(key string) (Volume, bool) {
+	parts := strings.SplitN(key, "/", 3)
+	if len(parts) < 3 || parts[0] != Volumes {
+		return "", false
+	}
+	v, err := ParseVolume(parts[1])
+	return v, err == nil
+}
+
 // Catalogue is the key of the one object that changes.
 func (v Volume) Catalogue() string { return "v/" + string(v) + "/catalogue" }
 

@@ -55,7 +55,10 @@ func TestFaults(t *testing.T) {
 		c, err := from().Catalogue(t.Context())
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, len(c.Snapshots), min(made, 3)+1)
-		for _, entry := range c.Snapshots {
+		verdicts, err := restore.Verify(t.Context(), from(), 0)
+		require.NoError(t, err)
+		for i, entry := range c.Snapshots {
+			require.Empty(t, verdicts[i].Damage)
 			found, err := restore.Find(t.Context(), from(), entry.Number)
 			require.NoError(t, err)
 			requireSnapshot(t, rng, found, were, true)

@@ -18,14 +18,11 @@ const unsaved = 32 << 20
 // checkpoint. When it returns, everything is here and durable.
 func (s *Snapshot) Fill(ctx context.Context, to *store.Store, keys *seal.Keys, save func() error) error {
 	s.source.Keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
-		b, ok, err := to.Get(meta.SaltKey(uint32(i)))
-		if err == nil && (!ok || len(b) != 8+seal.SaltSize) {
-			err = fmt.Errorf("%w: no salt of incarnation %d", pack.ErrDamaged, i)
-		}
+		b, _, err := to.Get(meta.SaltKey(uint32(i)))
 		if err != nil {
 			return nil, err
 		}
-		return b[8:], nil
+		return saltOf(i, b)
 	})
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -131,12 +128,9 @@ func (f *filler) content(p *pack.Part, want store.Want) (store.Content, error) {
 	return c, seal.InParts(len(c.Seals), func(from, to int) error {
 		stored := make([]byte, record.BlockSize+seal.Spare)
 		for i := from; i < to; i++ {
-			was, is, block := c.Seals[i], c.Seals[i], c.Data[i*record.BlockSize:(i+1)*record.BlockSize]
-			if err := f.s.source.Keys.Block(&was, stored, block); err != nil {
+			is, block := c.Seals[i], c.Data[i*record.BlockSize:(i+1)*record.BlockSize]
+			if err := checkBlock(f.s.source.Keys, is, block, stored); err != nil {
 				return err
-			}
-			if was.CRC != c.Seals[i].CRC {
-				return fmt.Errorf("%w: blob %d block %d is not what the volume had", pack.ErrDamaged, p.Blob, was.Block)
 			}
 			if err := f.keys.Block(&is, stored, block); err != nil {
 				return err
@@ -146,4 +140,22 @@ func (f *filler) content(p *pack.Part, want store.Want) (store.Content, error) {
 		}
 		return nil
 	})
+}
+
+// checkBlock seals a block as the old volume did, into scratch, and compares the checksums.
+func checkBlock(keys *seal.Keys, was record.Seal, block, scratch []byte) error {
+	again := was
+	err := keys.Block(&again, scratch, block)
+	if err == nil && again.CRC != was.CRC {
+		err = fmt.Errorf("%w: blob %d block %d is not what the volume had", pack.ErrDamaged, was.Origin, was.Block)
+	}
+	return err
+}
+
+// saltOf reads the value of an incarnation's key.
+func saltOf(i record.Incarnation, value []byte) ([]byte, error) {
+	if len(value) != 8+seal.SaltSize {
+		return nil, fmt.Errorf("%w: no salt of incarnation %d", pack.ErrDamaged, i)
+	}
+	return value[8:], nil
 }

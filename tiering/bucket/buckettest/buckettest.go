@@ -58,6 +58,7 @@ func (s suite) promises() []check {
 	return []check{
 		{"an object comes back", s.comesBack}, {"a put never replaces", s.neverReplaces}, {"a replace needs the newest tag", s.needsNewest},
 		{"ranges", s.ranges}, {"what is missing", s.missing}, {"one of many writers wins", s.oneWins}, {"no change of many writers is lost", s.noneLost},
+		{"a folder is listed", s.lists},
 	}
 }
 
@@ -267,4 +268,21 @@ func (s suite) over(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	_, err = s.b.Head(t.Context(), key)
 	require.ErrorIs(t, err, bucket.ErrNotFound)
+}
+
+func (s suite) lists(t *testing.T) {
+	var want, got []bucket.Object
+	for _, name := range []string{"folder/a", "folder/b/c", "folder/d", "folders/e"} {
+		key := s.key(t, name)
+		_, err := s.b.PutNew(t.Context(), key, bucket.Bytes([]byte(name)))
+		require.NoError(t, err)
+		want = append(want, bucket.Object{Key: key, Size: int64(len(name))})
+	}
+	err := s.b.List(t.Context(), s.below+"folder", func(o bucket.Object) { got = append(got, o) })
+	if _, ok := s.end.(bucket.Lister); !ok {
+		require.ErrorIs(t, err, errors.ErrUnsupported)
+		return
+	}
+	require.NoError(t, err)
+	require.ElementsMatch(t, want[:3], got)
 }

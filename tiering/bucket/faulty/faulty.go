@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -133,6 +134,24 @@ func (e *Endpoint) Delete(ctx context.Context, key string) error {
 		return fmt.Errorf("%w: the answer was lost", bucket.ErrUnavailable)
 	}
 	return nil
+}
+
+// List implements bucket.Lister, two objects at a time.
+func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Object, string, error) {
+	if err := e.begin(ctx); err != nil {
+		return nil, "", err
+	}
+	defer e.mu.Unlock()
+	var objects []bucket.Object
+	for _, key := range slices.Sorted(maps.Keys(e.objects)) {
+		if key <= token || !strings.HasPrefix(key, folder+"/") {
+			continue
+		}
+		if objects = append(objects, bucket.Object{Key: key, Size: e.objects[key].info.Size}); len(objects) == 2 {
+			return objects, key, nil
+		}
+	}
+	return objects, "", nil
 }
 
 // Keys are the names of all objects that are there, in order.

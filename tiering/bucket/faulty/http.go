@@ -3,6 +3,7 @@ package faulty
 import (
 	"encoding/base64"
 	"encoding/binary"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
@@ -21,7 +22,11 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case http.MethodPut:
 		e.servePut(w, r, key)
 	case http.MethodGet:
-		e.serveGet(w, r, key)
+		if key == "" {
+			e.serveList(w, r)
+		} else {
+			e.serveGet(w, r, key)
+		}
 	case http.MethodHead:
 		info, err := e.Head(r.Context(), key)
 		if answer(w, err) {
@@ -76,6 +81,19 @@ func (e *Endpoint) serveGet(w http.ResponseWriter, r *http.Request, key string) 
 	w.WriteHeader(http.StatusPartialContent)
 	if _, errWrite := w.Write(p[:n]); err != nil || errWrite != nil {
 		panic(http.ErrAbortHandler) // the connection breaks in the middle of the answer
+	}
+}
+
+func (e *Endpoint) serveList(w http.ResponseWriter, r *http.Request) {
+	type ListBucketResult struct {
+		Contents              []bucket.Object
+		IsTruncated           bool
+		NextContinuationToken string
+	}
+	after := max(r.FormValue("continuation-token"), r.FormValue("start-after"))
+	objects, next, err := e.List(r.Context(), strings.TrimSuffix(r.FormValue("prefix"), "/"), after)
+	if answer(w, err) {
+		_ = xml.NewEncoder(w).Encode(ListBucketResult{objects, next != "", next}) // the client may have hung up
 	}
 }
 

@@ -135,6 +135,26 @@ func (e *Endpoint) Delete(ctx context.Context, key string) error {
 	return err
 }
 
+// List implements bucket.Lister. Its token is the last key so far.
+func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Object, string, error) {
+	opts := minio.ListObjectsOptions{Prefix: e.object(folder) + "/", Recursive: true, StartAfter: token}
+	var objects []bucket.Object
+	for o := range e.client.ListObjectsIter(ctx, e.place.bucket, opts) {
+		if o.Err != nil {
+			err := e.explain(ctx, o.Err, bucket.Condition{})
+			if len(objects) > 0 && bucket.Temporary(err) {
+				return objects, token, nil // the next call goes on from here
+			}
+			return nil, "", err
+		}
+		key := folder + "/" + strings.TrimPrefix(o.Key, opts.Prefix)
+		if objects, token = append(objects, bucket.Object{Key: key, Size: o.Size}), o.Key; len(objects) == 1000 {
+			return objects, token, nil
+		}
+	}
+	return objects, "", ctx.Err()
+}
+
 func (e *Endpoint) object(key string) string { return path.Join(e.place.prefix, key) }
 
 const checksumHeader = "X-Amz-Checksum-Crc32c"

@@ -1,0 +1,172 @@
+package restore
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// Verdict is what Verify has found of one snapshot.
+type Verdict struct {
+	Number pack.Number `json:"number"`
+	Damage []string    `json:"damage"` // empty: it is whole
+}
+
+// Verify reads snapshot n, or with 0 all, without a disk: every page and every block must be there, open,
+// and have the checksum that the volume had. A pack is read once, however many snapshots need it. An error
+// means that the bucket could not be asked.
+func Verify(ctx context.Context, source *catalogue.Client, n pack.Number) ([]Verdict, error) {
+	c, err := source.Catalogue(ctx)
+	if err == nil {
+		_, err = catalogue.Stored(c, n)
+	}
+	if err != nil {
+		return nil, err
+	}
+	v := &verifier{source: source, catalogue: c, packs: map[pack.ID]verifiedPack{}}
+	var verdicts []Verdict
+	for _, s := range c.Snapshots {
+		if s.Phase != pack.Stored || n != 0 && s.Number != n {
+			continue
+		}
+		verdict := Verdict{Number: s.Number, Damage: []string{}}
+		for _, err := range v.snapshot(ctx, s.Number) {
+			if !isDamage(err) {
+				return nil, err
+			}
+			verdict.Damage = append(verdict.Damage, err.Error())
+		}
+		verdicts = append(verdicts, verdict)
+	}
+	return verdicts, nil
+}
+
+func isDamage(err error) bool {
+	kinds := []error{pack.ErrDamaged, pack.ErrWrongKey, bucket.ErrNotFound, bucket.ErrDamaged, io.ErrUnexpectedEOF}
+	return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
+}
+
+type verifier struct {
+	source    *catalogue.Client
+	catalogue *pack.Catalogue
+	packs     map[pack.ID]verifiedPack
+}
+
+type verifiedPack struct {
+	has blocks
+	err error
+}
+
+// blocks are those of chunks.
+type blocks map[chunk]meta.Bitmap
+
+type chunk struct {
+	ino    meta.Ino
+	number uint64
+	blob   record.BlobID
+}
+
+func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error) {
+	m, err := v.source.Manifest(ctx, n)
+	if err != nil {
+		return []error{err}
+	}
+	lacks, err := v.metadata(ctx, &Snapshot{m, v.source})
+	if err != nil {
+		return []error{err}
+	}
+	for _, info := range m.Packs {
+		if !v.catalogue.Holds(n, info.ID) {
+			errs = append(errs, fmt.Errorf("%w: the catalogue does not hold pack %v", pack.ErrDamaged, info.ID))
+		}
+		p, ok := v.packs[info.ID]
+		if !ok {
+			p.has, p.err = v.pack(ctx, info)
+			v.packs[info.ID] = p
+		}
+		if p.err != nil {
+			if errs = append(errs, p.err); !isDamage(p.err) {
+				return errs
+			}
+		}
+		for c, has := range p.has {
+			if lacks[c] = lacks[c].Without(has); lacks[c].Count() == 0 {
+				delete(lacks, c)
+			}
+		}
+	}
+	if len(errs) == 0 && len(lacks) > 0 {
+		errs = append(errs, fmt.Errorf("%w: its packs lack blocks of %d chunks", pack.ErrDamaged, len(lacks)))
+	}
+	return errs
+}
+
+// metadata reads all pages, teaches the keys their salts, and returns the blocks that the volume had.
+func (v *verifier) metadata(ctx context.Context, s *Snapshot) (blocks, error) {
+	pages := &pages{ctx: ctx, s: s, readers: map[pack.ID]*pack.Reader{}}
+	defer pages.close()
+	had, salts := blocks{}, map[string][]byte{}
+	v.source.Keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
+		return saltOf(i, salts[string(meta.SaltKey(uint32(i)))])
+	})
+	for {
+		key, value, err := pages.next()
+		switch {
+		case errors.Is(err, io.EOF) && pages.page == len(s.Pages):
+			return had, nil
+		case err != nil:
+			return nil, err
+		case key[0] == meta.SaltKey(0)[0]:
+			salts[string(key)] = bytes.Clone(value)
+		case key[0] == meta.ChunkKey(0, 0)[0]:
+			k, errKey := meta.ParseKey(key)
+			row, err := meta.DecodeChunk(value)
+			if err = errors.Join(errKey, err); err != nil {
+				return nil, fmt.Errorf("%w: %w", pack.ErrDamaged, err)
+			}
+			if !row.Blocks.IsZero() {
+				had[chunk{k.Ino, k.Number, row.Blob}] = row.Blocks
+			}
+		}
+	}
+}
+
+func (v *verifier) pack(ctx context.Context, info pack.Info) (blocks, error) {
+	key, whole := v.source.Volume.Pack(info.ID), make([]byte, info.Size)
+	if _, _, err := v.source.Bucket.Get(ctx, key, whole, 0); err != nil {
+		return nil, err
+	}
+	if !bytes.HasPrefix(whole, info.Head) {
+		return nil, fmt.Errorf("%w: %s begins otherwise than its manifest says", pack.ErrDamaged, key)
+	}
+	r, err := pack.NewReader(key, v.source.Keys, info.Head)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	has, scratch := blocks{}, make([]byte, record.BlockSize+seal.Spare)
+	return has, r.Parts(whole, func(p *pack.Part, read func() error) error {
+		if err := read(); err != nil {
+			return err
+		}
+		for i, was := range p.Seals {
+			block := p.Data[i*record.BlockSize:][:record.BlockSize]
+			if err := checkBlock(v.source.Keys, was, block, scratch); err != nil {
+				return fmt.Errorf("%s: %w", key, err)
+			}
+		}
+		c := chunk{p.Ino, p.Chunk, p.Blob}
+		has[c] = has[c].Or(p.Blocks)
+		return nil
+	})
+}
