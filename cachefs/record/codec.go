@@ -159,10 +159,10 @@ func Decode(b []byte, sealer Sealer) (*Record, error) { return DecodePlaced(b, s
 
 // DecodePlaced is Decode for a record without the content of the operations that absent names: that is in an arena.
 func DecodePlaced(b []byte, sealer Sealer, absent []int) (*Record, error) {
-	return new(Room).decode(b, sealer, absent)
+	return new(DecodeArena).decode(b, sealer, absent)
 }
 
-func (m *Room) decode(b []byte, sealer Sealer, absent []int) (*Record, error) {
+func (m *DecodeArena) decode(b []byte, sealer Sealer, absent []int) (*Record, error) {
 	h, err := DecodeHeader(b)
 	if err != nil {
 		return nil, err
@@ -224,7 +224,7 @@ func (m *Room) decode(b []byte, sealer Sealer, absent []int) (*Record, error) {
 	return r, err
 }
 
-func (m *Room) decodeMutations(b []byte, n int) ([]Mutation, error) {
+func (m *DecodeArena) decodeMutations(b []byte, n int) ([]Mutation, error) {
 	if n == 0 && len(b) == 0 {
 		return nil, nil
 	}
@@ -248,7 +248,7 @@ func (m *Room) decodeMutations(b []byte, n int) ([]Mutation, error) {
 	return muts, nil
 }
 
-func (m *Room) decodeOps(b, data []byte, n int, absent []int) ([]BlockOp, error) {
+func (m *DecodeArena) decodeOps(b, data []byte, n int, absent []int) ([]BlockOp, error) {
 	if n == 0 && len(b) == 0 && len(data) == 0 {
 		return nil, nil
 	}

@@ -13,11 +13,11 @@ import (
 
 // arena is one sparse file of slots of record.ChunkSize bytes, one a blob.
 type arena struct {
-	file   disk.File
-	direct disk.File    // the same, for whoever does not wait when the disk is full
-	past   *disk.Past   // the same, past the page cache
-	medium *disk.Medium // the same, as the disk has it
-	freed  []freed
+	file     disk.File
+	direct   disk.File          // the same, for whoever does not wait when the disk is full
+	uncached *disk.DirectWriter // the same, past the page cache
+	medium   *disk.Medium       // the same, as the disk has it
+	freed    []freed
 
 	cleaning sync.Mutex // held while a slot is punched before its first use: nobody may write to it meanwhile; above mu
 
@@ -53,7 +53,7 @@ func openArena(fs disk.FS, path string, used []uint32) (*arena, error) {
 	if p, ok := f.(*patientFile); ok {
 		a.direct = p.File
 	}
-	a.past, a.medium = disk.OpenPast(f), disk.OpenMedium(f)
+	a.uncached, a.medium = disk.OpenDirectWriter(f), disk.OpenMedium(f)
 	a.next = uint32((info.Size() + record.ChunkSize - 1) / record.ChunkSize)
 	taken := make(map[uint32]bool, len(used))
 	for _, s := range used {
@@ -178,9 +178,9 @@ func (a *arena) place(slot, block uint32, data []byte) error {
 		return err
 	}
 	done := 0
-	if len(data) == record.ChunkSize { // nobody else writes to this slot, or reads it, before the record is applied: see disk.Past
+	if len(data) == record.ChunkSize { // nobody else writes to this slot, or reads it, before the record is applied: see disk.DirectWriter
 		var err error
-		if done, err = a.past.WriteAt(data, offset(slot, block)); err != nil {
+		if done, err = a.uncached.WriteAt(data, offset(slot, block)); err != nil {
 			return fmt.Errorf("write arena slot %d: %w", slot, err)
 		}
 	}
@@ -285,4 +285,6 @@ func (a *arena) sync() error {
 	return nil
 }
 
-func (a *arena) close() error { return errors.Join(a.past.Close(), a.medium.Close(), a.file.Close()) }
+func (a *arena) close() error {
+	return errors.Join(a.uncached.Close(), a.medium.Close(), a.file.Close())
+}

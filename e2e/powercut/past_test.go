@@ -29,7 +29,7 @@ func past(t *testing.T, fs fileSystem) {
 	require.NoError(t, err)
 	f, err := disk.OS.OpenReadWrite(filepath.Join(m.dir, "arena"), disk.Category)
 	require.NoError(t, err)
-	p := disk.OpenPast(f)
+	p := disk.OpenDirectWriter(f)
 	chunk := func(k int) []byte { return bytes.Repeat([]byte{byte('a' + k)}, record.ChunkSize) }
 	var ends []int64
 	for k := range writes {

@@ -192,7 +192,7 @@ func (g *Group) syncPlaced() error {
 // written, unless a durable witness says that its frame was synced. The frames of a few commits later are that witness; where a record
 // comes sooner, or something else is about to change the arena (records nil), guard writes one.
 func (g *Group) guard(records []item) error {
-	witness := g.disk.journal.Witness()
+	witness := g.disk.journal.SyncMark()
 	g.guards.Lock()
 	for blob, end := range g.placed {
 		if end <= witness {

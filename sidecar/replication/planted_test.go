@@ -36,7 +36,7 @@ func TestPlantedBugs(t *testing.T) {
 			{core + "rejoin.go", "\tfrom := g.cfg.Replica.Checkpoint()\n\tif err := g.checkJournal", "\tfrom := g.store.Position()\n\tif err := g.checkJournal"},
 			{store + "store.go", "\ts.position = s.cfg.Checkpoint\n\tif b, ok, err = s.Get(answersKey)", "\ts.position.Index = s.opened\n\tif b, ok, err = s.Get(answersKey)"}}},
 		{"a damaged acknowledged record is cut off like a torn tail", points, []edit{
-			{journal + "witness.go", "\tif w.witness <= at {\n", "\tif true {\n"}}},
+			{journal + "syncmark.go", "\tif w.syncMark <= at {\n", "\tif true {\n"}}},
 		{"the checkpoint is saved before the metadata is flushed", points, []edit{
 			{store + "apply.go", "\tcase <-flushed:\n", "\tcase <-flushed:\n\tdefault:\n"}}},
 		{"a checkpoint gives back journal whose records are not applied yet", points, []edit{

@@ -325,8 +325,8 @@ type decoder struct {
 	b     []byte
 	g     *Group
 	items []*item
-	room  *record.Room // of their records
-	made  []item       // that are no items yet
+	room  *record.DecodeArena // of their records
+	made  []item              // that are no items yet
 	err   error
 	// sealed: the last record has no salt here that opens it.
 	sealed bool
@@ -358,7 +358,7 @@ const leastEntry = consensus.EntrySize + 2
 // expect makes room for so many records, and no more of them than the bytes that are left may have.
 func (d *decoder) expect(records int) {
 	if records = min(records, len(d.b)/8); records > 0 {
-		d.room, d.made, d.items = record.NewRoom(records), make([]item, records), make([]*item, 0, records)
+		d.room, d.made, d.items = record.NewDecodeArena(records), make([]item, records), make([]*item, 0, records)
 	}
 }
 

@@ -81,17 +81,17 @@ func (j *Journal) named(n naming) {
 	if n.synced <= j.nameNow.synced {
 		return
 	}
-	if j.naming.synced <= j.witness {
+	if j.naming.synced <= j.syncMark {
 		j.naming = n
 	}
 	j.nameNow = n
 }
 
-// testified notes that everything up to j.synced is durable, witnesses included. j.mu is held.
-func (j *Journal) testified() {
+// advanceSyncMark notes that everything up to j.synced is durable, sync marks included. j.mu is held.
+func (j *Journal) advanceSyncMark() {
 	for range 2 {
-		if j.naming.synced > j.witness && j.naming.end <= j.synced {
-			j.witness = j.naming.synced
+		if j.naming.synced > j.syncMark && j.naming.end <= j.synced {
+			j.syncMark = j.naming.synced
 			j.naming = j.nameNow
 		}
 	}

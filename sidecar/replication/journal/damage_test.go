@@ -42,7 +42,7 @@ func fileBytes(t testing.TB, fs *vfs.MemFS, seq uint64) []byte {
 	return b
 }
 
-// TestBitFlips flips a bit in every byte of a synced journal: damage where a later frame or header is a witness that the byte
+// TestBitFlips flips a bit in every byte of a synced journal: damage where a later frame or header says that the byte
 // was synced, the end of the log elsewhere, no difference where the byte means nothing.
 func TestBitFlips(t *testing.T) {
 	fs, frames := twoSegments(t)
@@ -111,17 +111,17 @@ func expectFlip(o *Options, frames []seen, at LSN) (int, LSN) {
 	if bad == 0 {
 		return len(frames), 0
 	}
-	count, witness := 0, LSN(0)
+	count, syncMark := 0, LSN(0)
 	for i, f := range frames {
 		if f.lsn < bad {
 			count++
 		}
-		// A first header that does not verify is no witness, but here its segment's frames always say more.
+		// A first header that does not verify has no sync mark, but here its segment's frames always say more.
 		if i != hit {
-			witness = max(witness, f.synced)
+			syncMark = max(syncMark, f.synced)
 		}
 	}
-	if witness > bad {
+	if syncMark > bad {
 		return count, bad
 	}
 	return count, 0
@@ -148,13 +148,13 @@ func TestLostPages(t *testing.T) {
 				for i := range got {
 					require.Equal(t, frames[i], got[i])
 				}
-				witness := LSN(0)
+				syncMark := LSN(0)
 				for _, f := range frames {
 					if at := o.base(seq) + LSN(off); !changed || f.end <= at || f.lsn >= at+headerPageBytes {
-						witness = max(witness, f.synced)
+						syncMark = max(syncMark, f.synced)
 					}
 				}
-				lost := len(got) < len(frames) && frames[len(got)].lsn < witness
+				lost := len(got) < len(frames) && frames[len(got)].lsn < syncMark
 				var damage *DamageError
 				require.Equal(t, lost, errors.As(err, &damage), "segment %d page at %d from %d: %v", seq, off, from, err)
 			}

@@ -126,13 +126,13 @@ func TestFullCopyOnWrite(t *testing.T) {
 	require.Equal(t, "space again", frames[len(frames)-1].body)
 }
 
-// TestOpenWritesAgain: what no witness covers is not trusted to the page cache of a process that may have died of a failed fsync.
+// TestOpenWritesAgain: what no sync mark covers is not trusted to the page cache of a process that may have died of a failed fsync.
 func TestOpenWritesAgain(t *testing.T) {
 	mem := vfs.NewMem()
 	j, _ := mustOpen(t, testOptions(mem))
 	mustAppend(t, j, "synced")
 	mustSync(t, j)
-	mustAppend(t, j, "witness")
+	mustAppend(t, j, "syncMark")
 	mustAppend(t, j, strings.Repeat("x", 10000))
 	written := 0
 	fs := &faultFS{FS: mem, before: func(op, name string, size int) (int, error) {

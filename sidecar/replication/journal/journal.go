@@ -71,7 +71,7 @@ func (o *Options) isWhole(f vfs.FileInfo) bool { return f.Size() == o.SegmentByt
 //     publishes that end as synced. So "synced up to L" always means every byte of the log below L, headers included, and
 //     what fails is failed for good: nothing is published, and no sync is tried again.
 //  3. Each later frame, and each later segment header, carries the synced end that was published when it was written. It is
-//     the witness that a byte below it must verify.
+//     its sync mark: a byte below it must verify.
 //
 // # One segment
 //
@@ -93,24 +93,24 @@ func (o *Options) isWhole(f vfs.FileInfo) bool { return f.Size() == o.SegmentByt
 //  7. Open syncs the directory first: the names that it goes by stay. The log is walked from the lowest segment. A segment's
 //     frames count up to its first bad one, or up to the next header's prevEnd if that is lower (then the rest is the torn tail
 //     of an earlier life, known as such when that header was written).
-//  8. Let p be the first bad position: a frame, or the header of a segment, or a KindPlaced frame above the highest witness whose
+//  8. Let p be the first bad position: a frame, or the header of a segment, or a KindPlaced frame above the highest sync mark whose
 //     content in the arena does not verify: content is synced before the frame may count as synced (SyncTo), and nobody writes
-//     over it before the frame has a durable witness (Witness). Everything behind it is read for frames and headers
+//     over it before the frame has a durable sync mark (SyncMark). Everything behind it is read for frames and headers
 //     that verify. If one names a synced end above p, a byte that was synced has changed: damage, and Open refuses. Otherwise,
 //     by rules 2 and 3, nothing at or above p was ever known to be synced: the log ends at p. That includes frames of p's
 //     segment behind p, and whole later segments: their pages reached the disk before those at p, nobody was told so.
-//  9. What counts is made durable before anyone may act on it: the part above the highest witness is written again (a process
+//  9. What counts is made durable before anyone may act on it: the part above the highest sync mark is written again (a process
 //     that died of a failed fsync leaves pages that the kernel calls clean and the disk has not got), and all is synced.
-//  10. Segments that do not count are given back, highest first, with a directory sync after each. None of them held a witness
+//  10. Segments that do not count are given back, highest first, with a directory sync after each. None of them held a sync mark
 //     against p, so a crash in between leads to the same p again.
 //  11. The log goes on in a new segment whose prevEnd is p, never behind p in the same one: a frame of the torn tail that
 //     verifies might directly follow what would be written there, and come back to life. Its number is the one after the last
 //     segment that counts (the lowest counts without frames, for its header); a file of that name is activated again in place,
 //     after the copy of its header and then its header were zeroed and synced. Its generation is new, so frames of its earlier
 //     life are dead from the moment the new header is written; and until then they are behind p. Open syncs the new header
-//     before it returns, so from then on p itself has a witness.
+//     before it returns, so from then on p itself has a sync mark.
 //
-// What remains: damage inside the last batch, which no later frame bears witness for, looks like a torn tail; and if the files
+// What remains: damage inside the last batch, which no later sync mark covers, looks like a torn tail; and if the files
 // of the last segments vanish as a whole, nothing in the journal can know. The replica's superblock and store may.
 type Journal struct {
 	o     Options
@@ -138,7 +138,7 @@ type Journal struct {
 	torn    LSN  // refused frames lie between end and here; nothing is appended before they are gone (void); 0: none
 	leaving bool // a header of ready may be written, which says that cur has ended: nothing more is appended to it
 
-	witness         LSN    // a durable frame names it
+	syncMark        LSN    // a durable frame names it
 	naming, nameNow naming // the oldest that is not durable, and the newest
 }
 
@@ -152,11 +152,11 @@ func (j *Journal) Synced() LSN {
 	return j.synced
 }
 
-// Witness returns the highest synced end that a durable frame names: recovery knows that everything below it was synced.
-func (j *Journal) Witness() LSN {
+// SyncMark returns the highest synced end that a durable frame names: recovery knows that everything below it was synced.
+func (j *Journal) SyncMark() LSN {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.witness
+	return j.syncMark
 }
 
 // End returns the LSN at which the next frame will start, if it fits into the segment.

@@ -101,7 +101,7 @@ func (w *walk) endOf(s *segmentFile) LSN {
 	return w.end
 }
 
-// harden makes a segment durable up to the end of the log. What no witness covers is written again first: if the process
+// harden makes a segment durable up to the end of the log. What no sync mark covers is written again first: if the process
 // before this one died of a failed fsync, the kernel may hold pages that it calls clean and the disk does not have, and no
 // fsync would find them.
 func (w *walk) harden(s *segmentFile) error {
@@ -112,11 +112,11 @@ func (w *walk) harden(s *segmentFile) error {
 	defer f.Close()
 	base := w.o.base(s.seq)
 	from, to := int64(0), int64(0)
-	if w.witness < w.endOf(s) {
+	if w.syncMark < w.endOf(s) {
 		to = int64(w.endOf(s) - base)
 	}
-	if w.witness > w.o.firstFrame(s.seq) {
-		from = int64(w.witness - base)
+	if w.syncMark > w.o.firstFrame(s.seq) {
+		from = int64(w.syncMark - base)
 	}
 	w.r.use(f, s.name, windowBytes)
 	for off := from; off < to; {
@@ -230,7 +230,7 @@ func (j *Journal) begin() error {
 	}
 	if _, err = j.Sync(); err == nil {
 		j.mu.Lock()
-		j.witness = j.segs[len(j.segs)-1].prevEnd // its header says so
+		j.syncMark = j.segs[len(j.segs)-1].prevEnd // its header says so
 		j.mu.Unlock()
 	}
 	return err

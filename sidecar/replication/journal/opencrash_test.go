@@ -94,8 +94,8 @@ func openCutAt(mem *vfs.MemFS, at int, cfg vfs.CrashCloneCfg) *vfs.MemFS {
 	return after
 }
 
-// TestVisitedHasWitness: what Open has visited may have been acted upon, so from then on its loss is damage, and no torn tail.
-func TestVisitedHasWitness(t *testing.T) {
+// TestVisitedHasSyncMark: what Open has visited may have been acted upon, so from then on its loss is damage, and no torn tail.
+func TestVisitedHasSyncMark(t *testing.T) {
 	fs, o := crashable(t)
 	j, _ := mustOpen(t, o)
 	mustAppend(t, j, "never synced by the process that wrote it")

@@ -30,7 +30,7 @@ func placedPayload(seq uint64) Payload {
 	return Payload{Epoch: 1, Seq: seq, Placed: []Placement{{Slot: uint32(seq), Count: 1}}, Record: []byte("record")}
 }
 
-// TestPlaced: a frame whose content is not there ends the log, unless a witness says that it was; then it is not looked at.
+// TestPlaced: a frame whose content is not there ends the log, unless a sync mark says that it was; then it is not looked at.
 func TestPlaced(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	arena := &testArena{}
@@ -47,13 +47,13 @@ func TestPlaced(t *testing.T) {
 	add(1)
 	_, err = j.SyncTo(ends[0])
 	require.NoError(t, err)
-	require.Less(t, j.Witness(), ends[0], "no frame names it yet")
+	require.Less(t, j.SyncMark(), ends[0], "no frame names it yet")
 	add(2)
 	add(3)
 	synced, err := j.SyncTo(ends[1])
 	require.NoError(t, err)
 	require.Equal(t, ends[1], synced, "the content of 3 was not synced")
-	require.Equal(t, ends[0], j.Witness(), "frame 2 names it, and is durable")
+	require.Equal(t, ends[0], j.SyncMark(), "frame 2 names it, and is durable")
 	add(4)
 
 	open := func(bad ...uint32) (seqs []uint64) {
@@ -83,7 +83,7 @@ func TestPlaced(t *testing.T) {
 		return seqs
 	}
 	require.Equal(t, []uint64{1, 2, 3, 4}, open())
-	require.Equal(t, []uint32{3, 4}, arena.hardened, "frame 4 is a witness for 1 and 2")
+	require.Equal(t, []uint32{3, 4}, arena.hardened, "frame 4 has a sync mark for 1 and 2")
 	require.Equal(t, []uint64{1, 2, 3}, open(4))
 	require.Equal(t, []uint32{3}, arena.hardened)
 	require.Equal(t, []uint64{1, 2}, open(3))

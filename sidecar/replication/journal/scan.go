@@ -27,7 +27,7 @@ func Scan(o Options, visit func(Frame) error) (Summary, error) {
 		return Summary{}, err
 	}
 	sum := Summary{
-		Segments: w.counted(), Frames: w.frames, Start: w.end, End: w.end, SyncedEnd: w.witness,
+		Segments: w.counted(), Frames: w.frames, Start: w.end, End: w.end, SyncedEnd: w.syncMark,
 		Stray: w.stray, Stopped: w.stopped,
 	}
 	sum.Free = len(w.free) + len(w.files) - sum.Segments
@@ -37,7 +37,7 @@ func Scan(o Options, visit func(Frame) error) (Summary, error) {
 	sum.Next = w.o.firstFrame(w.files[0].seq + uint64(sum.Segments))
 	sum.From = sum.Next
 	for _, s := range w.files[:sum.Segments] {
-		if s.headOK && !s.copyOK && w.witness > w.o.firstFrame(s.seq) {
+		if s.headOK && !s.copyOK && w.syncMark > w.o.firstFrame(s.seq) {
 			sum.BadCopies = append(sum.BadCopies, s.name)
 		}
 	}

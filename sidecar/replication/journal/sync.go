@@ -55,7 +55,7 @@ func (j *Journal) publish(sp span) (LSN, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.synced = max(j.synced, sp.end)
-	j.testified()
+	j.advanceSyncMark()
 	if sp.s == j.cur || sp.s.end != sp.end {
 		return j.synced, nil
 	}

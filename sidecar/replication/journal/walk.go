@@ -16,23 +16,23 @@ type walk struct {
 	free    []string       // *.free files of the right size
 	useless []string       // *.tmp and *.free files of the wrong size
 
-	frames  int
-	end     LSN    // of the log: the end of the last frame that counts
-	stopped string // why the walk ended there
-	witness LSN    // the highest synced end that a frame or a header which verifies names
-	stray   int    // frames behind end that verify and do not count
-	placed  []Frame
-	cut     LSN // a frame that verifies, and whose content in the arena does not; 0: none
+	frames   int
+	end      LSN    // of the log: the end of the last frame that counts
+	stopped  string // why the walk ended there
+	syncMark LSN    // the highest synced end that a frame or a header which verifies names
+	stray    int    // frames behind end that verify and do not count
+	placed   []Frame
+	cut      LSN // a frame that verifies, and whose content in the arena does not; 0: none
 }
 
 // walkLog lists the files and visits the frames that count.
 func walkLog(o *Options, visit func(Frame) error) (*walk, error) {
-	for cut, witness := LSN(0), LSN(0); ; {
+	for cut, syncMark := LSN(0), LSN(0); ; {
 		w, err := list(o)
 		if err != nil {
 			return nil, err
 		}
-		w.cut, w.witness = cut, witness
+		w.cut, w.syncMark = cut, syncMark
 		if err := w.run(visit); err != nil || o.Arena == nil {
 			return w, err
 		}
@@ -41,11 +41,11 @@ func walkLog(o *Options, visit func(Frame) error) (*walk, error) {
 			return w, err
 		}
 		o.Arena.Again()
-		cut, witness = at, w.witness
+		cut, syncMark = at, w.syncMark
 	}
 }
 
-// unplaced returns the first frame that no witness covers and whose content in the arena is not what was written; 0 if there is none.
+// unplaced returns the first frame that no sync mark covers and whose content in the arena is not what was written; 0 if there is none.
 func (w *walk) unplaced() (LSN, error) {
 	for _, f := range w.young() {
 		p, err := DecodePlaced(f.Body)
@@ -59,10 +59,10 @@ func (w *walk) unplaced() (LSN, error) {
 	return 0, nil
 }
 
-// young are the KindPlaced frames above the highest witness.
+// young are the KindPlaced frames above the highest sync mark.
 func (w *walk) young() []Frame {
 	for i, f := range w.placed {
-		if f.LSN >= w.witness {
+		if f.LSN >= w.syncMark {
 			return w.placed[i:]
 		}
 	}
@@ -173,14 +173,14 @@ func (w *walk) run(visit func(Frame) error) error {
 		if !s.headOK {
 			if i == 0 && s.seq > 1 {
 				// Release has waited for this header to be synced.
-				w.witness = max(w.witness, w.o.firstFrame(s.seq))
+				w.syncMark = max(w.syncMark, w.o.firstFrame(s.seq))
 			}
 			return w.stop(i, w.o.base(s.seq), "the segment's header does not verify")
 		}
 		if i == 0 {
 			w.end = w.o.firstFrame(s.seq)
 		}
-		w.witness = max(w.witness, s.head.syncedEnd)
+		w.syncMark = max(w.syncMark, s.head.syncedEnd)
 		limit, followed := w.limit(i)
 		if limit < w.o.firstFrame(s.seq) || limit > w.o.frameLimit(s.seq) {
 			// It verifies, so it is what was written: nothing can be said about the log below it.
@@ -220,7 +220,7 @@ func (w *walk) segment(s *segmentFile, limit LSN, visit func(Frame) error) (LSN,
 		if err := h.supported(s.name); err != nil {
 			return at, "", err
 		}
-		w.witness = max(w.witness, frame.SyncedEnd)
+		w.syncMark = max(w.syncMark, frame.SyncedEnd)
 		if err := visit(frame); err != nil {
 			return at, "", err
 		}

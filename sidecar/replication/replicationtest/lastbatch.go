@@ -20,7 +20,7 @@ import (
 )
 
 // LastBatches is an exploration of the one kind of damage that nobody can tell from a crash: rot inside the very last batch of the
-// journal, which was synced, acknowledged and applied, and of which no later frame bears witness. The log ends before it
+// journal, which was synced, acknowledged and applied, and which no later sync mark covers. The log ends before it
 // then, and below what was applied. The volume must be refused, or be a state of the history that has everything before that batch,
 // and its content must be whole but for the files to which the lost operations had written.
 type LastBatches struct {
@@ -86,7 +86,7 @@ func (b *batches) batch() {
 func (b *batches) rot(fs *faultfs.FS) {
 	name, off, err := b.h.journalByte(fs, b.rng, func(s journal.Summary) (from, to journal.LSN) { return max(s.SyncedEnd, s.Start), s.End })
 	if err == nil && name == "" {
-		return // a checkpoint came behind it, and bears witness
+		return // a checkpoint came behind it, with a sync mark
 	}
 	require.NoError(b.h.t, err)
 	require.NoError(b.h.t, fs.Flip(name, off, uint(b.rng.IntN(8))))

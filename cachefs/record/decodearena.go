@@ -2,9 +2,9 @@ package record
 
 import "unsafe"
 
-// Room is memory for records that are decoded one after the other and live about as long as each other, those of one message: a few pieces
+// DecodeArena is memory for records that are decoded one after the other and live about as long as each other, those of one message: a few pieces
 // for all of them in place of several for each. None of it is given back before nobody has any of the records any more.
-type Room struct {
+type DecodeArena struct {
 	more    int // records are expected, at most
 	records run[Record]
 	muts    run[Mutation]
@@ -13,11 +13,11 @@ type Room struct {
 	bytes   run[byte]
 }
 
-// NewRoom is one for so many records, if they are like the first.
-func NewRoom(records int) *Room { return &Room{more: records} }
+// NewDecodeArena is one for so many records, if they are like the first.
+func NewDecodeArena(records int) *DecodeArena { return &DecodeArena{more: records} }
 
 // Decode is Decode into the room.
-func (m *Room) Decode(b []byte, sealer Sealer) (*Record, error) {
+func (m *DecodeArena) Decode(b []byte, sealer Sealer) (*Record, error) {
 	r, err := m.decode(b, sealer, nil)
 	m.more = max(0, m.more-1)
 	return r, err

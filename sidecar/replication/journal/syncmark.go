@@ -2,7 +2,7 @@ package journal
 
 import "fmt"
 
-// stop ends the log at the first bad position, which is in files[i]: damage if anything behind it bears witness that it was
+// stop ends the log at the first bad position, which is in files[i]: damage if anything behind it says that it was
 // synced, else the end of the log.
 func (w *walk) stop(i int, at LSN, reason string) error {
 	for k := i; k < len(w.files); k++ {
@@ -15,7 +15,7 @@ func (w *walk) stop(i int, at LSN, reason string) error {
 		}
 	}
 	w.stopped = reason
-	if w.witness <= at {
+	if w.syncMark <= at {
 		return nil
 	}
 	if i+1 < len(w.files) && !w.files[i+1].known() && !w.files[i+1].blank {
@@ -27,7 +27,7 @@ func (w *walk) stop(i int, at LSN, reason string) error {
 func (w *walk) damage(i int, at LSN, reason string) error {
 	s := w.files[i]
 	return &DamageError{
-		File: s.name, Offset: int64(at - w.o.base(s.seq)), LSN: at, SyncedEnd: w.witness, Reason: reason,
+		File: s.name, Offset: int64(at - w.o.base(s.seq)), LSN: at, SyncedEnd: w.syncMark, Reason: reason,
 	}
 }
 
@@ -39,19 +39,19 @@ func (w *walk) missing(seq uint64) error {
 		}
 	}
 	return &DamageError{
-		File: segmentName(seq), LSN: w.o.base(seq), SyncedEnd: w.witness,
+		File: segmentName(seq), LSN: w.o.base(seq), SyncedEnd: w.syncMark,
 		Reason: fmt.Sprintf("the file is missing, and %s is there", w.files[len(w.files)-1].name),
 	}
 }
 
 // search looks at every place where a frame could start, from the given position to the end of the segment, and raises
-// w.witness to what the frames there say, and the header.
+// w.syncMark to what the frames there say, and the header.
 //
 // A frame behind the end of the log may be of a dead branch, but what it says was true when it was written, and what was synced
 // then is still a part of the log: recovery has never dropped it.
 func (w *walk) search(s *segmentFile, from LSN) error {
 	if s.known() {
-		w.witness = max(w.witness, s.head.syncedEnd)
+		w.syncMark = max(w.syncMark, s.head.syncedEnd)
 	} else if s.blank {
 		// Never activated, or its activation never reached the disk: what it holds is of an earlier life.
 		return nil
@@ -76,7 +76,7 @@ func (w *walk) testify(s *segmentFile, at, limit LSN) (LSN, error) {
 	if !s.known() {
 		b, err := w.r.bytes(int64(at-w.o.base(s.seq)), frameHeaderBytes)
 		if err == nil {
-			w.witness = max(w.witness, w.unverified(s, at, b))
+			w.syncMark = max(w.syncMark, w.unverified(s, at, b))
 		}
 		return at + frameAlign, err
 	}
@@ -85,7 +85,7 @@ func (w *walk) testify(s *segmentFile, at, limit LSN) (LSN, error) {
 		return at + frameAlign, err
 	}
 	w.stray++
-	w.witness = max(w.witness, frame.SyncedEnd)
+	w.syncMark = max(w.syncMark, frame.SyncedEnd)
 	return frame.End, nil
 }
 

@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestPast(t *testing.T) {
+func TestDirectWriter(t *testing.T) {
 	f, err := OS.OpenReadWrite(filepath.Join(t.TempDir(), "f"), Category)
 	require.NoError(t, err)
 	defer f.Close()
-	p := OpenPast(f)
+	p := OpenDirectWriter(f)
 	if p == nil {
 		t.Skip("the file system of the temporary directory knows no O_DIRECT")
 	}
@@ -66,10 +66,10 @@ func cachedPages(t *testing.T, f File) uint64 {
 	return stat.Cache
 }
 
-func TestPastOfNothing(t *testing.T) {
+func TestDirectWriterOfNothing(t *testing.T) {
 	f, err := vfs.NewMem().Create("f", Category)
 	require.NoError(t, err)
-	p := OpenPast(f)
+	p := OpenDirectWriter(f)
 	n, err := p.WriteAt(make([]byte, 1<<16), 0)
 	require.NoError(t, err)
 	require.Zero(t, n)

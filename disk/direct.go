@@ -14,16 +14,16 @@ import (
 // alignment of memory, offset and length that every disk takes for a write past the page cache.
 const alignment = 4096
 
-// Past writes to an open file past the page cache (O_DIRECT): for large content that nobody reads soon, the copy into the cache and its pages
+// DirectWriter writes to an open file past the page cache (O_DIRECT): for large content that nobody reads soon, the copy into the cache and its pages
 // cost more than the rest of the write. It promises what WriteAt does, and nothing is durable before a sync of the file. The range must not be
-// in use by others meanwhile: a page of it that somebody makes dirty makes the next sync of the file fail. A nil *Past writes nothing.
-type Past struct {
+// in use by others meanwhile: a page of it that somebody makes dirty makes the next sync of the file fail. A nil *DirectWriter writes nothing.
+type DirectWriter struct {
 	file  *os.File
 	spare sync.Pool // of aligned buffers
 }
 
-// OpenPast opens it beside f; nil where f has no descriptor, or its file system cannot.
-func OpenPast(f File) *Past {
+// OpenDirectWriter opens it beside f; nil where f has no descriptor, or its file system cannot.
+func OpenDirectWriter(f File) *DirectWriter {
 	fd := f.Fd()
 	if fd == vfs.InvalidFd {
 		return nil
@@ -32,28 +32,28 @@ func OpenPast(f File) *Past {
 	if err != nil {
 		return nil
 	}
-	return &Past{file: file}
+	return &DirectWriter{file: file}
 }
 
 // WriteAt writes as much from the beginning of b as can be written past the cache, and returns how much that was: the caller writes the rest as
 // usual. An error is one that WriteAt would have had.
-func (p *Past) WriteAt(b []byte, off int64) (int, error) {
+func (w *DirectWriter) WriteAt(b []byte, off int64) (int, error) {
 	n := len(b) / alignment * alignment
-	if p == nil || n == 0 || off%alignment != 0 {
+	if w == nil || n == 0 || off%alignment != 0 {
 		return 0, nil
 	}
 	if from := b[:n]; aligned(from) {
 		b = from
 	} else {
-		buffer, _ := p.spare.Get().(*[]byte)
+		buffer, _ := w.spare.Get().(*[]byte)
 		if buffer == nil || len(*buffer) < n {
 			made := alignedBuffer(n)
 			buffer = &made
 		}
-		defer p.spare.Put(buffer)
+		defer w.spare.Put(buffer)
 		b = (*buffer)[:copy(*buffer, from)]
 	}
-	n, err := p.file.WriteAt(b, off)
+	n, err := w.file.WriteAt(b, off)
 	if errors.Is(err, unix.EINVAL) { // it must be aligned otherwise
 		err = nil
 	}
@@ -61,11 +61,11 @@ func (p *Past) WriteAt(b []byte, off int64) (int, error) {
 }
 
 // Close closes the descriptor; the file stays open.
-func (p *Past) Close() error {
-	if p == nil {
+func (w *DirectWriter) Close() error {
+	if w == nil {
 		return nil
 	}
-	return p.file.Close()
+	return w.file.Close()
 }
 
 func aligned(b []byte) bool { return uintptr(unsafe.Pointer(&b[0]))%alignment == 0 }

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Records that are decoded into one room are those that are decoded alone, and none has room to grow into another one.
-func TestRoom(t *testing.T) {
+// Records that are decoded into one arena are those that are decoded alone, and none has room to grow into another one.
+func TestDecodeArena(t *testing.T) {
 	var all [][]byte
 	var want []*Record
 	for seq := range Seq(200) {
@@ -29,10 +29,10 @@ func TestRoom(t *testing.T) {
 		all, want = append(all, b), append(want, alone)
 	}
 	for _, expected := range []int{0, 1, 7, 200, 1 << 30} {
-		room := NewRoom(expected)
+		arena := NewDecodeArena(expected)
 		var got []*Record
 		for _, b := range all {
-			r, err := room.Decode(b, nil)
+			r, err := arena.Decode(b, nil)
 			require.NoError(t, err)
 			require.Equal(t, len(r.Muts), cap(r.Muts))
 			require.Equal(t, len(r.Ops), cap(r.Ops))
@@ -53,9 +53,9 @@ func TestRoom(t *testing.T) {
 		}
 	}
 	few := testing.AllocsPerRun(10, func() {
-		room := NewRoom(len(all))
+		arena := NewDecodeArena(len(all))
 		for _, b := range all {
-			_, _ = room.Decode(b, nil)
+			_, _ = arena.Decode(b, nil)
 		}
 	})
 	require.Less(t, few, float64(len(all)/2))
