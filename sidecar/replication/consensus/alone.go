@@ -31,7 +31,7 @@ func (c *Core) Open() error {
 	if err := c.startRaft(); err != nil {
 		return err
 	}
-	c.leader, c.leads, c.tailTerm = 0, false, 0
+	c.leader, c.leads, c.proposals.tailTerm = 0, false, 0
 	c.stream.next = 0
 	c.Campaign()
 	return nil
@@ -49,7 +49,7 @@ func (c *Core) appendAlone(fresh []pb.Entry) error {
 		return err
 	}
 	c.unwritten += len(fresh)
-	c.fresh = fresh
+	c.proposals.fresh = fresh
 	return nil
 }
 

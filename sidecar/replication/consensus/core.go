@@ -54,23 +54,15 @@ type Core struct {
 	leader     uint64
 	term       uint64
 	leads      bool
-	heard      heard             // of a leader
-	spell      spell             // see look
-	asked      map[uint64]uint64 // last index of a peer that asked for a vote
 
-	tail     record.Acceptance // where this replica leads: of its whole log
-	proposer uint64            // whose records it took last, since it was started
-	tailTerm uint64            // for which term tail holds; 0: not known
+	hints     commitHints
+	proposals proposals
+	delayed   delayed
 
 	stream   stream
-	waiting  []Message // Propose messages that nobody has looked at yet
 	out      []Message
-	output   Output                 // what Ready gave last
-	answers  []Message              // what Wrote gave last
-	held     map[uint64]*pb.Message // by peer: see hold
-	quick    uint64                 // the follower that answered first; 0: not known
-	answered uint64                 // the newest index that a follower has
-	owners   map[uint64]uint64      // tick at which a peer proposed last
+	output   Output    // what Ready gave last
+	answers  []Message // what Wrote gave last
 	ignore   uint64
 	persist  bool // a change of members was committed, and no HardState written since
 	ticks    uint64
@@ -80,9 +72,7 @@ type Core struct {
 	failed   error
 	logger   *slog.Logger
 
-	unwritten int        // of a replica that is alone: how many entries at the log's end no Write has yet
-	fresh     []pb.Entry // of a replica that is alone: scratch of proposed
-	names     []byte     // what is left of the memory that names of entries are made in
+	unwritten int // of a replica that is alone: how many entries at the log's end no Write has yet
 }
 
 // New starts a replica. It is a follower until Raft says otherwise.
@@ -91,7 +81,9 @@ func New(cfg Config) (*Core, error) {
 		cfg.Members = &pb.ConfState{}
 	}
 	c := &Core{id: cfg.ID, acceptance: cfg.Acceptance, delivered: cfg.Index, ignore: cfg.Ignore, witness: cfg.Witness, members: []membership{{cfg.Index, cfg.Members}},
-		history: cfg.Terms, held: map[uint64]*pb.Message{}, owners: map[uint64]uint64{}, asked: map[uint64]uint64{}, logger: cfg.Logger}
+		history: cfg.Terms, logger: cfg.Logger}
+	c.delayed = delayed{held: map[uint64]*pb.Message{}, owners: map[uint64]uint64{}}
+	c.hints.asked = map[uint64]uint64{}
 	c.log = memory{initial: cfg.Members, base: cfg.Index, term: cfg.Term, entries: cfg.Entries, snapshot: c.snapshot}
 	hard := cfg.Hard
 	hard.Commit = min(max(hard.Commit, cfg.Index), c.log.last())
@@ -129,7 +121,7 @@ func (c *Core) Step(m Message) error {
 		if t := m.Raft.Type; t < 0 || raft.IsLocalMsg(t) || t == pb.MsgProp {
 			return fmt.Errorf("a %s never comes from a peer", t)
 		}
-		c.hear(m.Raft)
+		c.hints.hear(c, m.Raft)
 		// A leader names in a heartbeat what this replica has acknowledged, at most.
 		if last := c.log.last(); m.Raft.Type == pb.MsgHeartbeat && m.Raft.Term >= c.term && m.Raft.Commit > last {
 			c.failed = fmt.Errorf("%w: the log ends at %d, and this replica has acknowledged %d", ErrLost, last, m.Raft.Commit)
@@ -139,12 +131,12 @@ func (c *Core) Step(m Message) error {
 			c.alive = c.ticks
 		}
 		if m.Raft.Type == pb.MsgAppResp {
-			c.answer(m.Raft)
+			c.delayed.answer(c, m.Raft)
 		}
 		return c.raw.Step(*m.Raft)
 	case m.Propose != nil:
-		c.owners[m.From] = c.ticks
-		c.waiting = append(c.waiting, m) // until all of the log is known: Ready
+		c.delayed.owners[m.From] = c.ticks
+		c.proposals.waiting = append(c.proposals.waiting, m) // until all of the log is known: Ready
 		return nil
 	case m.Ack != nil:
 		c.stream.acked(m.From, *m.Ack, c)
@@ -199,7 +191,7 @@ func (c *Core) Ready() (Output, error) {
 		if c.failed != nil {
 			return *out, c.failed
 		}
-		c.answerProposals()
+		c.proposals.answer(c)
 		c.flush()
 		if !c.busy() {
 			break
@@ -233,9 +225,9 @@ func (c *Core) take(out *Output) {
 	if rd.SoftState != nil {
 		c.leader, c.leads = rd.SoftState.Lead, rd.SoftState.RaftState == raft.StateLeader
 		c.stream.next = 0 // to the new leader, everything
-		c.proposer = 0
-		clear(c.held)
-		c.quick, c.answered = 0, 0
+		c.proposals.proposer = 0
+		clear(c.delayed.held)
+		c.delayed.quick, c.delayed.answered = 0, 0
 	}
 	for i := range rd.Messages {
 		m := &rd.Messages[i] // Raft has let go of it
@@ -245,7 +237,7 @@ func (c *Core) take(out *Output) {
 		case raft.LocalApplyThread:
 			c.commit(m, out)
 		default:
-			if c.tell(m); !c.hold(m, out) {
+			if c.hints.tell(c, m); !c.delayed.hold(c, m, out) {
 				out.Messages = append(out.Messages, Message{To: m.To, From: c.id, Raft: m})
 			}
 		}
@@ -290,7 +282,7 @@ func (c *Core) Wrote(w Write) []Message {
 		if m.To == c.id {
 			_ = c.raw.Step(*m) // of a term that is over: means nothing any more
 		} else {
-			c.tell(m)
+			c.hints.tell(c, m)
 			send = append(send, Message{To: m.To, From: c.id, Raft: m})
 		}
 	}

@@ -170,7 +170,7 @@ func TestMessagesOfABatch(t *testing.T) {
 	c.append(0, 1)
 	c.settle()
 	lead := c.cores[1]
-	quick := lead.quick
+	quick := lead.delayed.quick
 	other := 5 - quick
 	require.Contains(t, []uint64{2, 3}, quick)
 	for first := record.Seq(1); first < 40; first += 8 {
@@ -182,7 +182,7 @@ func TestMessagesOfABatch(t *testing.T) {
 		require.Equal(t, first+7, mine.Last)
 		_, theirs := c.cores[quick].Delivered()
 		require.Equal(t, first-1, theirs.Last, "what it knows to be committed")
-		require.Equal(t, quick, lead.quick)
+		require.Equal(t, quick, lead.delayed.quick)
 	}
 	require.True(t, lead.HasLate())
 	lead.Late()
@@ -192,7 +192,7 @@ func TestMessagesOfABatch(t *testing.T) {
 	require.Equal(t, 1, sent)
 	require.Equal(t, 1, answers)
 	require.EqualValues(t, c.cores[1].log.last(), c.cores[other].log.last())
-	require.Equal(t, quick, lead.quick, "its answers were the first")
+	require.Equal(t, quick, lead.delayed.quick, "its answers were the first")
 	lead.Tick()
 	c.ready(1)
 	c.settle()
@@ -208,7 +208,7 @@ func TestTheQuickFollowerIsSilent(t *testing.T) {
 	c.append(0, 1)
 	c.settle()
 	lead := c.cores[1]
-	silent := lead.quick
+	silent := lead.delayed.quick
 	other := 5 - silent
 	drop := func() {
 		c.wires = slices.DeleteFunc(c.wires, func(m Message) bool { return m.To == silent || m.From == silent })
@@ -224,7 +224,7 @@ func TestTheQuickFollowerIsSilent(t *testing.T) {
 	c.settle()
 	_, a = lead.Delivered()
 	require.Equal(t, record.Seq(1), a.Last)
-	require.Equal(t, other, lead.quick)
+	require.Equal(t, other, lead.delayed.quick)
 	for s := record.Seq(2); s < 10; s++ {
 		c.append(s, 1)
 		drop()
@@ -266,7 +266,7 @@ func TestALearnerAnswersFirst(t *testing.T) {
 	lead := c.cores[1]
 	c.append(0, 1)
 	c.settle()
-	silent := lead.quick
+	silent := lead.delayed.quick
 	other := 5 - silent
 	for s := record.Seq(1); s < 4; s++ {
 		c.append(s, 1)
@@ -275,7 +275,7 @@ func TestALearnerAnswersFirst(t *testing.T) {
 		lead.Late()
 		c.ready(1)
 		c.settle()
-		require.Equal(t, other, lead.quick)
+		require.Equal(t, other, lead.delayed.quick)
 		_, a := lead.Delivered()
 		require.Equal(t, s, a.Last)
 	}
@@ -287,7 +287,7 @@ func TestManyLate(t *testing.T) {
 	c.append(0, 1)
 	c.settle()
 	lead := c.cores[1]
-	other := 5 - lead.quick
+	other := 5 - lead.delayed.quick
 	for s := record.Seq(1); s < 5*maxLate; s++ {
 		c.append(s, 1)
 		c.settle()
@@ -310,14 +310,14 @@ func TestNothingIsLateInAChange(t *testing.T) {
 	require.Equal(t, 2, sent, "the quick one and the learner")
 	require.NoError(t, lead.Change([]pb.ConfChangeSingle{{Type: pb.ConfChangeAddNode, NodeID: 4}, {Type: pb.ConfChangeRemoveNode, NodeID: 3}}))
 	c.ready(1)
-	require.True(t, lead.late(5-lead.quick), "the change is not committed")
+	require.True(t, lead.delayed.late(lead, 5-lead.delayed.quick), "the change is not committed")
 	for n := 0; len(lead.Members().VotersOutgoing) == 0; n++ {
 		require.Less(t, n, 100)
 		c.deliverOnce()
 	}
-	require.False(t, lead.late(2))
-	require.False(t, lead.late(3))
-	require.False(t, lead.late(4))
+	require.False(t, lead.delayed.late(lead, 2))
+	require.False(t, lead.delayed.late(lead, 3))
+	require.False(t, lead.delayed.late(lead, 4))
 }
 
 // TestAnOwnerElsewhereIsToldAtOnce: it waits for the commit index.
@@ -344,7 +344,7 @@ func TestAsk(t *testing.T) {
 			lead := c.cores[1]
 			c.append(0, 1)
 			c.settle()
-			to, may := lead.quick, true
+			to, may := lead.delayed.quick, true
 			if asked == "who lacks it" {
 				to, may = 5-to, false // what it is to get is held
 			} else {

@@ -13,7 +13,7 @@ import (
 // Tick is called at equal distances in time.
 func (c *Core) Tick() {
 	c.ticks++
-	c.release(nil)
+	c.delayed.release(c, nil)
 	if !c.Alone() && c.hasty() {
 		c.raw.Tick()
 	}
@@ -23,7 +23,7 @@ func (c *Core) Tick() {
 		}
 	}
 	c.stream.tick(c)
-	c.look()
+	c.hints.look(c)
 }
 
 // Campaign asks to lead now, if this replica may: for a group that was just started, whose owner is here.

@@ -10,6 +10,13 @@ import (
 // A replica knows of the commit index only as far as its log reaches. So one that comes back, and has applied all that it has, would take
 // itself for being in sync long before it is. The leader's appends have the leader's commit index; its heartbeats have it as their context.
 
+// commitHints is what replicas tell each other of the commit index, beyond what Raft does.
+type commitHints struct {
+	heard heard
+	spell spell
+	asked map[uint64]uint64 // last index of a peer that asked for a vote
+}
+
 // heard is what a leader has said of its commit index.
 type heard struct{ from, term, commit uint64 }
 
@@ -24,7 +31,7 @@ const commitBytes = 8
 //
 // Without that a group may stand still for ever: a leader that has left takes no part any more as soon as it knows so. If nobody else does, they
 // need its vote by the old members, which it refuses where its log is longer, and it does not ask for theirs.
-func (c *Core) tell(m *pb.Message) {
+func (k *commitHints) tell(c *Core, m *pb.Message) {
 	le := binary.LittleEndian
 	switch m.Type {
 	case pb.MsgHeartbeat:
@@ -32,7 +39,7 @@ func (c *Core) tell(m *pb.Message) {
 			m.Context = le.AppendUint64(make([]byte, 0, commitBytes), c.raw.BasicStatus().HardState.Commit)
 		}
 	case pb.MsgVoteResp, pb.MsgPreVoteResp:
-		index := min(c.delivered, c.asked[m.To])
+		index := min(c.delivered, k.asked[m.To])
 		if term, err := c.log.Term(index); m.Reject && err == nil && len(m.Context) == 0 {
 			m.Context = le.AppendUint64(le.AppendUint64(make([]byte, 0, 2*commitBytes), index), term)
 		}
@@ -40,7 +47,7 @@ func (c *Core) tell(m *pb.Message) {
 }
 
 // hear takes what others say, and takes it off where it is not Raft's.
-func (c *Core) hear(m *pb.Message) {
+func (k *commitHints) hear(c *Core, m *pb.Message) {
 	commit := m.Commit
 	switch m.Type {
 	case pb.MsgApp:
@@ -53,19 +60,19 @@ func (c *Core) hear(m *pb.Message) {
 		m.Context = nil // Raft would look for a question of its own that it answers
 		return
 	case pb.MsgVote, pb.MsgPreVote:
-		c.asked[m.From] = m.Index
+		k.asked[m.From] = m.Index
 		return
 	case pb.MsgVoteResp, pb.MsgPreVoteResp:
 		if len(m.Context) == 2*commitBytes {
 			index, term := binary.LittleEndian.Uint64(m.Context), binary.LittleEndian.Uint64(m.Context[commitBytes:])
 			m.Context = nil
-			c.believe(m.From, index, term)
+			k.believe(c, m.From, index, term)
 		}
 		return
 	default:
 		return
 	}
-	switch h := &c.heard; {
+	switch h := &k.heard; {
 	case m.Term > h.term:
 		*h = heard{m.From, m.Term, commit}
 	case m.Term == h.term:
@@ -74,7 +81,7 @@ func (c *Core) hear(m *pb.Message) {
 }
 
 // believe takes the word of a peer that an index with this term is committed. Two logs that have the same term at an index are alike up to it.
-func (c *Core) believe(from, index, term uint64) {
+func (k *commitHints) believe(c *Core, from, index, term uint64) {
 	s := c.raw.BasicStatus()
 	have, err := c.log.Term(index)
 	if s.Lead != raft.None || index <= s.HardState.Commit || err != nil || have != term {
@@ -86,17 +93,17 @@ func (c *Core) believe(from, index, term uint64) {
 }
 
 // target is what the present leader has committed, as far as it has said so; false if it has not said anything yet.
-func (c *Core) target() (commit uint64, known bool) {
+func (k *commitHints) target(c *Core) (commit uint64, known bool) {
 	if c.leads {
 		return c.log.hard.Commit, true
 	}
-	return c.heard.commit, c.leader != raft.None && c.heard.from == c.leader && c.heard.term == c.term
+	return k.heard.commit, c.leader != raft.None && k.heard.from == c.leader && k.heard.term == c.term
 }
 
 // look notes at each tick what is committed.
-func (c *Core) look() {
-	commit, known := c.target()
-	switch s := &c.spell; {
+func (k *commitHints) look(c *Core) {
+	commit, known := k.target(c)
+	switch s := &k.spell; {
 	case !known:
 		*s = spell{}
 	case s.leader != c.leader || s.term != c.term:
@@ -107,9 +114,9 @@ func (c *Core) look() {
 }
 
 // settled is what the present leader had committed one to two spells ago, or when it said so first.
-func (c *Core) settled() uint64 {
-	if commit, known := c.target(); !known || c.spell.leader != c.leader || c.spell.term != c.term {
+func (k *commitHints) settled(c *Core) uint64 {
+	if commit, known := k.target(c); !known || k.spell.leader != c.leader || k.spell.term != c.term {
 		return commit
 	}
-	return c.spell.before
+	return k.spell.before
 }

@@ -125,7 +125,7 @@ func TestSettled(t *testing.T) {
 	c.settle()
 	require.GreaterOrEqual(t, c.cores[3].delivered, c.cores[3].Status().Settled)
 
-	c.cores[3].spell = spell0(c.cores[3]) // as if another had led until now
+	c.cores[3].hints.spell = spell0(c.cores[3]) // as if another had led until now
 	require.Equal(t, c.cores[3].Status().Target, c.cores[3].Status().Settled)
 }
 
@@ -161,11 +161,11 @@ func TestARefusalTellsWhatIsCommitted(t *testing.T) {
 	term := c.cores[1].term
 	require.NoError(t, asks.raw.ForgetLeader())
 	c.ready(2)
-	refuses := &Core{raw: c.cores[1].raw, delivered: at, log: c.cores[1].log, asked: map[uint64]uint64{}}
-	refuses.hear(&pb.Message{Type: pb.MsgPreVote, From: 2, Index: at + 7})
+	refuses := &Core{raw: c.cores[1].raw, delivered: at, log: c.cores[1].log, hints: commitHints{asked: map[uint64]uint64{}}}
+	refuses.hints.hear(refuses, &pb.Message{Type: pb.MsgPreVote, From: 2, Index: at + 7})
 	answer := func(add uint64) *pb.Message {
 		m := &pb.Message{Type: pb.MsgPreVoteResp, From: 1, To: 2, Term: term, Reject: true}
-		refuses.tell(m)
+		refuses.hints.tell(refuses, m)
 		require.Len(t, m.Context, 16)
 		binary.LittleEndian.PutUint64(m.Context[8:], binary.LittleEndian.Uint64(m.Context[8:])+add)
 		return m

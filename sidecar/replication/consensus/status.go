@@ -40,8 +40,8 @@ func (c *Core) Status() Status {
 	conf := newest.conf
 	s := Status{ID: c.id, Leader: c.leader, Term: c.term, Leads: c.leads, Last: c.log.last(), Commit: c.log.hard.Commit,
 		Voters: conf.Voters, Learners: conf.Learners, Outgoing: conf.VotersOutgoing, Joint: c.Joint(), Changed: newest.index}
-	s.Target, s.Known = c.target()
-	s.Settled = c.settled()
+	s.Target, s.Known = c.hints.target(c)
+	s.Settled = c.hints.settled(c)
 	s.LastTerm, _ = c.log.Term(s.Last)
 	if c.Alone() {
 		s.Peers = map[uint64]Peer{c.id: {Match: s.Last, Active: true}}

@@ -79,15 +79,6 @@ func (c *Core) Append(e Entry) {
 	}
 }
 
-// answerProposals takes what owners elsewhere have proposed. All of the log is written: what continues it can be told.
-func (c *Core) answerProposals() {
-	for _, m := range c.waiting {
-		ack := c.proposed(m.From, m.Propose.Entries)
-		c.out = append(c.out, Message{To: m.From, From: c.id, Ack: &ack})
-	}
-	c.waiting = nil
-}
-
 // flush proposes what is new in the stream.
 func (c *Core) flush() {
 	s := &c.stream
@@ -95,7 +86,7 @@ func (c *Core) flush() {
 		return
 	}
 	if c.leads {
-		c.proposed(c.id, s.entries[s.next:])
+		c.proposals.proposed(c, c.id, s.entries[s.next:])
 		s.next = len(s.entries)
 		return
 	}
@@ -105,75 +96,6 @@ func (c *Core) flush() {
 		c.out = append(c.out, Message{To: c.leader, From: c.id, Propose: &Propose{part}})
 		s.next += n
 	}
-}
-
-// Proposer is the replica whose owner's records this leader has taken last; 0: it has taken none.
-func (c *Core) Proposer() uint64 { return c.proposer }
-
-// proposed puts what continues the log into it.
-func (c *Core) proposed(from uint64, entries []Entry) Ack {
-	if !c.leads || !c.knowTail() {
-		return Ack{}
-	}
-	tail := c.tail
-	fresh := c.fresh[:0]
-	if !c.Alone() { // Raft may keep it
-		fresh = make([]pb.Entry, 0, len(entries))
-	}
-	for _, e := range entries {
-		if tail.Step(e.Kind, e.Name) { // else there already, or after a gap, or of an owner that is no more
-			fresh = append(fresh, pb.Entry{Data: c.name(e)})
-		}
-	}
-	// All at once: Raft sends a message to each peer for each proposal. If it takes none, the owner proposes again.
-	if len(fresh) > 0 && c.propose(fresh) == nil {
-		c.tail, c.proposer = tail, from
-	}
-	return Ack{Leads: true, Tail: c.tail}
-}
-
-// namesAtOnce are as many as memory is taken for at once: for each of its own it would be an object a record.
-const namesAtOnce = 64
-
-// name encodes an entry.
-func (c *Core) name(e Entry) []byte {
-	if len(c.names) < EntrySize {
-		c.names = make([]byte, namesAtOnce*EntrySize)
-	}
-	b := e.AppendTo(c.names[:0:EntrySize])
-	c.names = c.names[EntrySize:]
-	return b
-}
-
-// propose puts entries behind the log.
-func (c *Core) propose(fresh []pb.Entry) error {
-	if c.Alone() {
-		return c.appendAlone(fresh)
-	}
-	return c.raw.Step(pb.Message{Type: pb.MsgProp, From: c.id, Entries: fresh})
-}
-
-// knowTail finds the acceptance state at the log's end, once a term; false if a part of the log is not written yet.
-func (c *Core) knowTail() bool {
-	if c.tailTerm == c.term {
-		return true
-	}
-	if c.busy() {
-		return false // entries that the log does not have yet
-	}
-	c.tail = c.acceptance
-	for _, e := range c.log.entries {
-		if e.Index <= c.delivered || e.Type != pb.EntryNormal || len(e.Data) == 0 {
-			continue
-		}
-		kind, name, err := DecodeName(e.Data)
-		if err != nil {
-			return false
-		}
-		c.tail.Step(kind, name)
-	}
-	c.tailTerm = c.term
-	return true
 }
 
 // push puts a record at the end.
