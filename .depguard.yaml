@@ -70,6 +70,7 @@ cachefs/seal:
   allow:
     - github.com/remora-storage/remora/cachefs/record$
     - github.com/remora-storage/remora/cachefs/seal$
+    - github.com/remora-storage/remora/cachefs/meta$
   deny:
     github.com/remora-storage/remora/: "cachefs/seal does not know this room; see docs/architecture.md"
     k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
@@ -174,7 +175,7 @@ sidecar/replication/check:
   listMode: lax
   allow:
     - github.com/remora-storage/remora/cachefs/
-    - github.com/remora-storage/remora/sidecar/replication$
+    - github.com/remora-storage/remora/sidecar/replication/recovery$
     - github.com/remora-storage/remora/sidecar/replication/diskdir$
     - github.com/remora-storage/remora/sidecar/replication/journal$
     - github.com/remora-storage/remora/disk$
@@ -198,6 +199,123 @@ sidecar/replication/consensus:
     net/: "the protocol core does no I/O"
     time$: "the protocol core has ticks, not a clock"
 
+disk/failstop:
+  files: ["**/disk/failstop/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/disk$
+  deny:
+    github.com/remora-storage/remora/: "disk/failstop does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+
+sidecar/replication/members:
+  files: ["**/sidecar/replication/members/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/sidecar/replication/consensus$
+  deny:
+    github.com/remora-storage/remora/: "sidecar/replication/members does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+    os$: "it does no I/O"
+    net$: "it does no I/O"
+    time$: "it has no clock"
+
+sidecar/replication/wire:
+  files: ["**/sidecar/replication/wire/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/cachefs/seal$
+    - github.com/remora-storage/remora/sidecar/replication/consensus$
+    - github.com/remora-storage/remora/sidecar/replication/members$
+  deny:
+    github.com/remora-storage/remora/: "sidecar/replication/wire does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+    os$: "it does no I/O"
+    net$: "it does no I/O"
+    time$: "it has no clock"
+
+sidecar/replication/recovery:
+  files: ["**/sidecar/replication/recovery/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/cachefs/store$
+    - github.com/remora-storage/remora/cachefs/seal$
+    - github.com/remora-storage/remora/disk$
+    - github.com/remora-storage/remora/sidecar/replication/diskdir$
+    - github.com/remora-storage/remora/sidecar/replication/journal$
+  deny:
+    github.com/remora-storage/remora/: "sidecar/replication/recovery does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+
+sidecar/replication/local:
+  files: ["**/sidecar/replication/local/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/cachefs/store$
+    - github.com/remora-storage/remora/cachefs/meta$
+    - github.com/remora-storage/remora/cachefs/seal$
+    - github.com/remora-storage/remora/disk$
+    - github.com/remora-storage/remora/disk/failstop$
+    - github.com/remora-storage/remora/sidecar/replication/consensus$
+    - github.com/remora-storage/remora/sidecar/replication/diskdir$
+    - github.com/remora-storage/remora/sidecar/replication/journal$
+    - github.com/remora-storage/remora/sidecar/replication/members$
+  deny:
+    github.com/remora-storage/remora/: "sidecar/replication/local does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+
+sidecar/replication/recordlog:
+  files: ["**/sidecar/replication/recordlog/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/cachefs/store$
+    - github.com/remora-storage/remora/telemetry$
+    - github.com/remora-storage/remora/sidecar/replication/consensus$
+    - github.com/remora-storage/remora/sidecar/replication/diskdir$
+    - github.com/remora-storage/remora/sidecar/replication/journal$
+    - github.com/remora-storage/remora/sidecar/replication/local$
+    - github.com/remora-storage/remora/sidecar/replication/members$
+    - github.com/remora-storage/remora/sidecar/replication/recovery$
+    - github.com/remora-storage/remora/sidecar/replication/wire$
+  deny:
+    github.com/remora-storage/remora/: "sidecar/replication/recordlog does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+
+sidecar/replication/apply:
+  files: ["**/sidecar/replication/apply/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/cachefs/store$
+    - github.com/remora-storage/remora/sidecar/replication/journal$
+    - github.com/remora-storage/remora/sidecar/replication/local$
+    - github.com/remora-storage/remora/sidecar/replication/recordlog$
+    - github.com/remora-storage/remora/sidecar/replication/recovery$
+  deny:
+    github.com/remora-storage/remora/: "sidecar/replication/apply does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+
+sidecar/replication/catchup:
+  files: ["**/sidecar/replication/catchup/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/cachefs/store$
+    - github.com/remora-storage/remora/cachefs/meta$
+    - github.com/remora-storage/remora/sidecar/replication/apply$
+    - github.com/remora-storage/remora/sidecar/replication/consensus$
+    - github.com/remora-storage/remora/sidecar/replication/local$
+    - github.com/remora-storage/remora/sidecar/replication/members$
+    - github.com/remora-storage/remora/sidecar/replication/recordlog$
+    - github.com/remora-storage/remora/sidecar/replication/wire$
+  deny:
+    github.com/remora-storage/remora/: "sidecar/replication/catchup does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+
 sidecar/replication:
   files: ["**/sidecar/replication/*.go", "!$test"]
   listMode: lax
@@ -208,6 +326,7 @@ sidecar/replication:
     - github.com/remora-storage/remora/sidecar/replication/
     - github.com/remora-storage/remora/telemetry$
     - github.com/remora-storage/remora/disk$
+    - github.com/remora-storage/remora/disk/failstop$
     - github.com/remora-storage/remora/cachefs/meta$
     - github.com/remora-storage/remora/cachefs/seal$
   deny:
@@ -687,6 +806,14 @@ unlisted:
     - "!**/cachefs/store/*.go"
     - "!**/cachefs/*.go"
     - "!**/sidecar/replication/consensus/*.go"
+    - "!**/disk/failstop/*.go"
+    - "!**/sidecar/replication/members/*.go"
+    - "!**/sidecar/replication/wire/*.go"
+    - "!**/sidecar/replication/recovery/*.go"
+    - "!**/sidecar/replication/local/*.go"
+    - "!**/sidecar/replication/recordlog/*.go"
+    - "!**/sidecar/replication/apply/*.go"
+    - "!**/sidecar/replication/catchup/*.go"
     - "!**/sidecar/identity/*.go"
     - "!**/sidecar/heap/*.go"
     - "!**/sidecar/replication/transport/*.go"

@@ -13,7 +13,7 @@ import (
 // What becomes of a replica of a group of several that has stopped, or cannot be opened:
 //
 //   - Its metadata is damaged, its journal is not: it stays the member that it is, and the next process that opens it has its state replaced
-//     by a peer's (package replication, replace.go).
+//     by a peer's (replication/local/damage.go).
 //   - Its journal or its superblock is damaged: it has forgotten what it voted for and acknowledged, and is given up. The object calls it
 //     lost, and whoever serves the node makes a new, empty one, with another ID, which is filled and takes its place. Never where a majority
 //     of disks would not be left: then it stays Damaged, and a person decides (docs/replication.md). Its directory stays.

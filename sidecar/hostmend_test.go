@@ -12,9 +12,9 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/local"
 )
 
 // stop has the pretended replica of a host stop.
@@ -95,7 +95,7 @@ func TestAStoppedReplicaEndsItsProcess(t *testing.T) {
 	d.await("three that are served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
 	d.stop(owner, errors.New("the disk is given up"))
 	d.await("the end of the owner's process", func() bool { return len(owner.ended) == 1 }, owner)
-	d.stop(b, fmt.Errorf("%w: %w", replication.ErrReplace, store.ErrDamaged))
+	d.stop(b, fmt.Errorf("%w: %w", local.ErrReplace, store.ErrDamaged))
 	b.poll(b.ctx)
 	require.Empty(t, b.ended, "a keeper waits a little")
 	b.hostedNow("data-db-0").stopped = time.Now().Add(-time.Hour)
@@ -109,6 +109,6 @@ func TestWhatIsNoDamage(t *testing.T) {
 	require.False(t, damaged(&diskdir.NotOursError{Sound: true}))
 	require.True(t, damaged(&diskdir.NotOursError{}))
 	require.False(t, damaged(&journal.MismatchError{}))
-	require.False(t, damaged(fmt.Errorf("%w: %w", replication.ErrReplace, store.ErrDamaged)))
+	require.False(t, damaged(fmt.Errorf("%w: %w", local.ErrReplace, store.ErrDamaged)))
 	require.False(t, damaged(nil))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/identity"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/sidecar/replication/members"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 	"github.com/remora-storage/remora/telemetry"
 )
@@ -102,7 +103,7 @@ const full = 2 << 20
 // Member is what the replica knows of itself.
 func (g *peerGroup) Member() memberStatus {
 	st := g.Status()
-	m := memberStatus{Applied: uint64(st.Applied), Committed: uint64(st.Committed), Err: st.Err, Replacing: st.Hollow, Replaced: st.Replaced}
+	m := memberStatus{Applied: uint64(st.Applied), Committed: uint64(st.Committed), Err: st.Err, Replacing: st.ReplacingState, Replaced: st.Replaced}
 	if of := st.Group; of != nil {
 		m.Leader, m.Term, m.Last, m.LastTerm = of.Leader, of.Term, of.Last, of.LastTerm
 		m.CaughtUp = of.Known && m.Applied >= of.Settled
@@ -166,7 +167,7 @@ func (h *host) peersOf(volume string, replica *diskdir.Replica) *replication.Pee
 			head := header(bulkKind, from)
 			return net.Bulk(ctx, addr, transport.Request{Kind: head.Kind, Group: head.Group, From: head.From, To: head.To, Body: request})
 		},
-		Members: func() []replication.Member { return h.wantedMembers(volume) },
+		Members: func() []members.Member { return h.wantedMembers(volume) },
 		Node:    func(replica uint64) string { return h.nodeOf(volume, replica) },
 		Copies: func() int {
 			o, _ := h.object(volume)
@@ -188,11 +189,11 @@ func (h *host) peersOf(volume string, replica *diskdir.Replica) *replication.Pee
 const bulkKind = 1
 
 // wantedMembers are the members that the object names, for the group's leader.
-func (h *host) wantedMembers(volume string) []replication.Member {
-	var all []replication.Member
+func (h *host) wantedMembers(volume string) []members.Member {
+	var all []members.Member
 	for _, m := range h.members(volume) {
 		if id, err := diskdir.ParseID(m.Replica); err == nil {
-			all = append(all, replication.Member{ID: uint64(id), Role: m.Role, Filled: m.Filled, Witness: m.Witness})
+			all = append(all, members.Member{ID: uint64(id), Role: m.Role, Filled: m.Filled, Witness: m.Witness})
 		}
 	}
 	return all

@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
@@ -119,7 +120,7 @@ func stateOf(err error) string {
 	switch {
 	case errors.As(err, &lost):
 		return status.MajorityLost
-	case errors.Is(err, replication.ErrReplace):
+	case errors.Is(err, local.ErrReplace):
 		return status.Failed // the next start mends it
 	case errors.Is(err, store.ErrDamaged) || errors.As(err, &damage) || errors.As(err, &foreign):
 		return status.Damaged

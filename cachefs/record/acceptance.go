@@ -51,3 +51,8 @@ func DecodeAcceptance(b []byte) (Acceptance, error) {
 		Last:        Seq(binary.LittleEndian.Uint64(b[12:])),
 	}, nil
 }
+
+// Includes tells whether a record is of the current owner, and accepted.
+func (a Acceptance) Includes(n Name) bool {
+	return n.Epoch == a.Epoch && n.Incarnation == a.Incarnation && n.Seq <= a.Last
+}

@@ -2,40 +2,160 @@ package replication
 
 import (
 	"errors"
-	"fmt"
-	"syscall"
+	"time"
 
-	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/telemetry"
 )
 
-// bind gives an index to everything that has none, and has it sent, before anything is synced here; false if there is nothing to sync.
-func (g *Group) bind() bool {
-	g.mu.Lock()
-	if g.peers == nil || g.failed != nil { // it is just being opened
-		g.mu.Unlock()
-		return false
-	}
-	defer g.unlock()
-	g.process()
-	return len(g.peers.pending) > 0
-}
+// A commit has every group propose what it has, syncs the journal once, and tells them. What arrives
+// meanwhile shares the next one. Whoever waits for a record makes the commit, and the background where nobody
+// does.
 
-// synced takes the result of the journal's sync.
-func (g *Group) synced(lsn journal.LSN, err error, start, end int64) {
-	g.mu.Lock()
-	defer g.unlock()
-	if err != nil {
-		g.failLocked(err)
+func (d *Disk) commitOnce(groups []*Group) {
+	var due []*Group
+	for _, g := range groups {
+		if g.log.Propose() {
+			due = append(due, g)
+		}
+	}
+	if len(due) == 0 {
 		return
 	}
-	g.durable(lsn, start, end)
+	start := telemetry.Now()
+	lsn, err := d.Sync()
+	end := telemetry.Now()
+	d.slow.Store(end-start > slowSync)
+	for _, g := range due {
+		if err != nil { // it is not tried again: it may succeed without the data
+			_ = g.log.Fail(err)
+		} else {
+			g.log.Synced(lsn, start, end)
+		}
+	}
 }
 
-// isNoSpace tells that a full disk has refused something: that passes. A journal that has failed goes on no more, whatever it was.
-func isNoSpace(err error) bool {
-	return disk.IsNoSpace(err) && !errors.As(err, new(*journal.FailedError))
+// Sync makes everything durable that was appended before the call: first the content that it left in arenas,
+// then the journal.
+func (d *Disk) Sync() (journal.LSN, error) {
+	end := d.journal.End()
+	d.mu.Lock()
+	groups := d.groups
+	d.mu.Unlock()
+	for _, g := range groups {
+		if err := g.log.SyncPlaced(); err != nil {
+			return 0, err
+		}
+	}
+	return d.journal.SyncTo(end)
 }
 
-// noSpace is what the application meets.
-func noSpace(err error) error { return fmt.Errorf("%w: %w", syscall.ENOSPC, err) }
+// turns are how often somebody commits for others, before the background does.
+const turns = 4
+
+// CommitOrLeave commits what was appended before the call, or leaves it to who is in a sync now: that one
+// commits once more. The caller is told by its group when it is done.
+func (d *Disk) CommitOrLeave() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.committing {
+		d.wanted = true
+		return
+	}
+	d.committing = true
+	for turn := 0; turn == 0 || d.wanted && (turn < turns || d.cfg.Manual); turn++ {
+		d.wanted = false
+		d.commitLocked()
+	}
+	d.endLocked()
+}
+
+// CommitAndWait commits what was appended before the call, after the commit that is under way.
+func (d *Disk) CommitAndWait() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for d.committing {
+		d.ended.Wait()
+	}
+	d.committing = true
+	d.commitLocked()
+	d.endLocked()
+}
+
+// commitLocked gives back d.mu meanwhile.
+func (d *Disk) commitLocked() {
+	groups := d.groups
+	d.mu.Unlock()
+	defer d.mu.Lock()
+	d.commitOnce(groups)
+}
+
+// endLocked lets others commit, and has it done if somebody relies on it. d.mu is held.
+func (d *Disk) endLocked() {
+	d.committing = false
+	d.ended.Broadcast()
+	if d.wanted {
+		d.wanted = false
+		d.RequestCommit(true)
+	}
+}
+
+// slowSync, in nanoseconds, is from when on a sync is left to the background by who has other frames to read.
+const slowSync = int64(2 * time.Millisecond)
+
+// Commit makes durable what was delivered (Group.Deliver), and answers for it. It does so here, or, where the
+// disk is slow, has the background do it: signs of life of a peer must not wait for a disk.
+func (d *Disk) Commit() {
+	if !d.owed.Swap(false) {
+		return
+	}
+	if d.slow.Load() {
+		d.RequestCommit(true)
+		return
+	}
+	d.CommitOrLeave()
+}
+
+// RequestCommit has the background commit soon; at once if much waits. It wakes nobody where that is arranged
+// already: most records are committed by whoever waits for them, and a goroutine woken for each would cost
+// more than the record.
+func (d *Disk) RequestCommit(atOnce bool) {
+	if !d.armed.Swap(true) {
+		wake(d.kick)
+	}
+	if atOnce {
+		wake(d.now)
+	}
+}
+
+func wake(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// background commits what nobody waits for, and keeps the journal's next segment ready.
+func (d *Disk) background() {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		if err := d.journal.Prepare(); err != nil && !errors.Is(err, journal.ErrNoSpace) {
+			return // the journal has failed: every Append and Wait says so
+		}
+		select {
+		case <-d.done:
+			return
+		case <-d.kick:
+		}
+		timer.Reset(d.cfg.MaxDelay)
+		select {
+		case <-d.done:
+			return
+		case <-timer.C:
+		case <-d.now:
+		}
+		d.armed.Store(false) // before the commit: what is appended from here on may miss it
+		d.CommitAndWait()
+	}
+}

@@ -1,63 +1,63 @@
 package replication
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/disk/failstop"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
-	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
 // Config of a disk directory and its groups.
 type Config struct {
-	FS              disk.FS
-	Rand            io.Reader
-	Logger          *slog.Logger
-	MaxDelay        time.Duration // after which a record is committed although nobody waits; 0 means 10 ms
-	ApplyDelay      time.Duration // that an accepted record may wait for others to be applied with; 0 means 20 ms
-	MaxUnaccepted   int64         // bytes of one group beyond which Admit waits; 0 means 16 MiB
-	MaxUnapplied    int64         // bytes of one group beyond which Admit waits; 0 means 32 MiB
-	CheckpointBytes int64         // of journal between checkpoints; 0 means 32 MiB
-	MemTableBytes   uint64        // of metadata that is in memory only; 0 means 4 MiB
-	PlaceBytes      int64         // of new content that is written once, into the arena, and not into the journal; 0 means 128 KiB, less nothing
-	// ReserveBytes of the disk stay free of what makes volumes larger, beside two segments and what is being applied; 0 means 16 MiB.
+	FS     disk.FS
+	Rand   io.Reader
+	Logger *slog.Logger
+
+	MaxDelay   time.Duration // after which a record is committed although nobody waits; 0 means 10 ms
+	ApplyDelay time.Duration // that an accepted record may wait for others to be applied with; 0 means 20 ms
+
+	MaxUnaccepted   int64  // bytes of one group beyond which Admit waits; 0 means 16 MiB
+	MaxUnapplied    int64  // bytes of one group beyond which Admit waits; 0 means 32 MiB
+	CheckpointBytes int64  // of journal between checkpoints; 0 means 32 MiB
+	MemTableBytes   uint64 // of metadata that is in memory only; 0 means 4 MiB
+	// PlaceBytes of new content are written once, into the arena, and not into the journal; 0 means 128 KiB,
+	// less than 0 that nothing is.
+	PlaceBytes int64
+	// ReserveBytes of the disk stay free of what makes volumes larger, beside two segments and what is being
+	// applied; 0 means 16 MiB.
 	ReserveBytes int64
 	// Manual is for simulations: nothing happens in the background.
 	Manual bool
 }
 
 func (c Config) withDefaults() Config {
-	set := func(v *int64, d int64) {
-		if *v == 0 {
-			*v = d
-		}
-	}
-	if c.MaxDelay == 0 {
-		c.MaxDelay = 10 * time.Millisecond
-	}
-	if c.ApplyDelay == 0 {
-		c.ApplyDelay = 20 * time.Millisecond
-	}
-	set(&c.MaxUnaccepted, 16<<20)
-	set(&c.MaxUnapplied, 32<<20)
-	set(&c.CheckpointBytes, 32<<20)
-	set(&c.PlaceBytes, 128<<10)
-	set(&c.ReserveBytes, 16<<20)
+	c.MaxDelay = cmp.Or(c.MaxDelay, 10*time.Millisecond)
+	c.ApplyDelay = cmp.Or(c.ApplyDelay, 20*time.Millisecond)
+	c.MaxUnaccepted = cmp.Or(c.MaxUnaccepted, 16<<20)
+	c.MaxUnapplied = cmp.Or(c.MaxUnapplied, 32<<20)
+	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, 32<<20)
+	c.PlaceBytes = cmp.Or(c.PlaceBytes, 128<<10)
+	c.ReserveBytes = cmp.Or(c.ReserveBytes, 16<<20)
 	return c
 }
 
-// Disk is an open disk directory: one journal for all groups with a replica in it.
+// Disk is an open disk directory: one journal for all groups with a replica in it. It implements
+// recordlog.Disk.
 type Disk struct {
 	cfg        Config
 	dir        *diskdir.Dir
-	syncs      *failStop
+	fs         *failstop.FS
 	journal    *journal.Journal
 	space      space
 	nodeNeeds  atomic.Int64 // see KeepFree
@@ -66,9 +66,9 @@ type Disk struct {
 	committing bool       // somebody is in the journal's sync
 	wanted     bool       // there is something that the sync under way may not have
 	groups     []*Group
-	found      histories                  // what the journal had, until the groups have taken it
-	closed     map[replicaKey]journal.LSN // from where on replicas that are not open need it
-	taken      map[replicaKey]bool        // replicas that were opened: the journal is read once
+	found      recovery.Histories           // what the journal had, until the groups have taken it
+	closed     map[recovery.Key]journal.LSN // from where on replicas that are not open need it
+	taken      map[recovery.Key]bool        // replicas that were opened: the journal is read once
 
 	owed  atomic.Bool   // something was delivered since Commit
 	slow  atomic.Bool   // the last sync was not done at once
@@ -81,15 +81,14 @@ type Disk struct {
 
 // OpenDisk opens the journal of a directory and reads it. Closing the Disk closes the directory.
 func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
-	d := &Disk{cfg: cfg.withDefaults(), dir: dir, found: histories{},
+	d := &Disk{cfg: cfg.withDefaults(), dir: dir, found: recovery.Histories{},
 		kick: make(chan struct{}, 1), now: make(chan struct{}, 1), done: make(chan struct{})}
 	d.ended = sync.NewCond(&d.mu)
-	d.syncs = newFailStop(cfg.FS)
-	d.cfg.FS = d.syncs
+	d.fs = failstop.New(cfg.FS)
 	var err error
-	d.journal, err = journal.Open(journal.Options{FS: d.cfg.FS, Dir: dir.JournalDir(), DiskID: dir.DiskID(), SegmentBytes: dir.SegmentBytes(),
-		Rand: cfg.Rand, Logger: cfg.Logger, Arena: &arenas{fs: d.cfg.FS, path: func(id diskdir.ID) string { return diskdir.ArenaPath(dir.Path(), id) },
-			again: func() { clear(d.found) }}}, d.found.visit)
+	d.journal, err = journal.Open(journal.Options{FS: d.fs, Dir: dir.JournalDir(), DiskID: dir.DiskID(),
+		SegmentBytes: dir.SegmentBytes(), Rand: cfg.Rand, Logger: cfg.Logger,
+		Arena: d.found.Arena(d.fs, dir.Path(), func() {})}, d.found.Visit)
 	if err != nil {
 		return nil, fmt.Errorf("open journal: %w", err)
 	}
@@ -102,162 +101,13 @@ func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
 	return d, nil
 }
 
-// background commits what nobody waits for, and keeps the journal's next segment ready.
-func (d *Disk) background() {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		if err := d.journal.Prepare(); err != nil && !errors.Is(err, journal.ErrNoSpace) {
-			return // the journal has failed: every Append and Wait says so
-		}
-		select {
-		case <-d.done:
-			return
-		case <-d.kick:
-		}
-		timer.Reset(d.cfg.MaxDelay)
-		select {
-		case <-d.done:
-			return
-		case <-timer.C:
-		case <-d.now:
-		}
-		d.armed.Store(false) // before the commit: what is appended from here on may miss it
-		d.commit()
-	}
-}
-
-// poke has the background commit soon; at once if much waits. It wakes nobody where that is arranged already: most records are
-// committed by whoever waits for them, and a goroutine woken for each would cost more than the record.
-func (d *Disk) poke(atOnce bool) {
-	if !d.armed.Swap(true) {
-		wake(d.kick)
-	}
-	if atOnce {
-		wake(d.now)
-	}
-}
-
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-// commit binds and syncs everything that was appended before the call.
-func (d *Disk) commit() { d.commitUntil(func() bool { return false }) }
-
-// commitUntil returns when done is true, or after a commit of its own. One caller at a time is in the sync; the others wait for it,
-// and all whom it served go on at once. done is called with d.mu held.
-func (d *Disk) commitUntil(done func() bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for !done() {
-		if d.committing {
-			d.ended.Wait()
-			continue
-		}
-		d.committing = true
-		d.commitLocked()
-		d.endLocked()
-		return
-	}
-}
-
-// commitLocked gives back d.mu meanwhile.
-func (d *Disk) commitLocked() {
-	groups := d.groups
-	d.mu.Unlock()
-	defer d.mu.Lock()
-	d.commitOnce(groups)
-}
-
-// endLocked lets others commit, and has it done if somebody relies on it. d.mu is held.
-func (d *Disk) endLocked() {
-	d.committing = false
-	d.ended.Broadcast()
-	if d.wanted {
-		d.wanted = false
-		d.poke(true)
-	}
-}
-
-// turns are how often somebody commits for others, before the background does.
-const turns = 4
-
-// commitOrLeave commits what was appended before the call, or leaves it to who is in a sync now: that one commits once more. The caller is
-// told by its group when it is done.
-func (d *Disk) commitOrLeave() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.committing {
-		d.wanted = true
-		return
-	}
-	d.committing = true
-	for turn := 0; turn == 0 || d.wanted && (turn < turns || d.cfg.Manual); turn++ {
-		d.wanted = false
-		d.commitLocked()
-	}
-	d.endLocked()
-}
-
-// large tells of a record whether it has content that is written once.
-func (d *Disk) large(bytes int64) bool { return d.cfg.PlaceBytes >= 0 && bytes >= d.cfg.PlaceBytes }
-
-// slowSync, in nanoseconds, is from when on a sync is left to the background by who has other frames to read.
-const slowSync = int64(2 * time.Millisecond)
-
-// Commit makes durable what was delivered (Group.Deliver), and answers for it. It does so here, or, where the disk is slow, has the
-// background do it: signs of life of a peer must not wait for a disk.
-func (d *Disk) Commit() {
-	if !d.owed.Swap(false) {
-		return
-	}
-	if d.slow.Load() {
-		d.poke(true)
-		return
-	}
-	d.commitOrLeave()
-}
-
-func (d *Disk) commitOnce(groups []*Group) {
-	var due []*Group
-	for _, g := range groups {
-		if g.bind() {
-			due = append(due, g)
-		}
-	}
-	if len(due) == 0 {
-		return
-	}
-	start := telemetry.Now()
-	lsn, err := d.sync()
-	end := telemetry.Now()
-	d.slow.Store(end-start > slowSync)
-	for _, g := range due {
-		g.synced(lsn, err, start, end)
-	}
-}
-
-// sync makes everything durable that was appended before the call: first the content that it left in arenas, then the journal.
-func (d *Disk) sync() (journal.LSN, error) {
-	end := d.journal.End()
-	d.mu.Lock()
-	groups := d.groups
-	d.mu.Unlock()
-	for _, g := range groups {
-		if err := g.syncPlaced(); err != nil {
-			return 0, err
-		}
-	}
-	return d.journal.SyncTo(end)
+func keyOf(info diskdir.ReplicaInfo) recovery.Key {
+	return recovery.Key{Group: info.Group, Replica: info.Replica}
 }
 
 // findClosed learns what the directory's replicas need of the journal, before any of them is open.
 func (d *Disk) findClosed() error {
-	d.closed, d.taken = map[replicaKey]journal.LSN{}, map[replicaKey]bool{}
+	d.closed, d.taken = map[recovery.Key]journal.LSN{}, map[recovery.Key]bool{}
 	infos, err := d.dir.Replicas()
 	if err != nil {
 		return err
@@ -268,7 +118,7 @@ func (d *Disk) findClosed() error {
 			return err
 		}
 		if from := r.JournalFrom(); from != 0 {
-			d.closed[replicaKey{info.Group, info.Replica}] = journal.LSN(from)
+			d.closed[keyOf(info)] = journal.LSN(from)
 		}
 		if err := r.Close(); err != nil {
 			return err
@@ -277,23 +127,62 @@ func (d *Disk) findClosed() error {
 	return nil
 }
 
-// Forget says that a replica in the directory that is not open will never be opened again: the journal keeps nothing for it.
+func (d *Disk) wasTaken(key recovery.Key) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.taken[key]
+}
+
+// attach hands over what the journal has of a group's replica, and counts the group among those that are
+// committed for.
+func (d *Disk) attach(g *Group) *recovery.History {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	h := d.found.Of(g.key)
+	kept := h.Start(d.journal.End())
+	if from, ok := d.closed[g.key]; ok {
+		kept = min(kept, from)
+	}
+	g.log.Retention.Keep(kept)
+	delete(d.found, g.key)
+	delete(d.closed, g.key)
+	d.taken[g.key] = true
+	d.groups = append(slices.Clone(d.groups), g)
+	return h
+}
+
+// detach ends that. The journal keeps what the replica's superblock names.
+func (d *Disk) detach(g *Group) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for d.committing {
+		d.ended.Wait()
+	}
+	d.groups = slices.DeleteFunc(slices.Clone(d.groups), func(other *Group) bool { return other == g })
+	if from := g.replica.JournalFrom(); from != 0 {
+		d.closed[g.key] = from
+	}
+}
+
+// Forget says that a replica in the directory that is not open will never be opened again: the journal keeps
+// nothing for it.
 func (d *Disk) Forget(info diskdir.ReplicaInfo) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	key := replicaKey{info.Group, info.Replica}
+	key := keyOf(info)
 	delete(d.found, key)
 	delete(d.closed, key)
 }
 
-// release gives back the journal's segments below a position that no group needs. What it has of a replica that is not open is kept.
-func (d *Disk) release(below journal.LSN) error {
+// Release gives back the journal's segments below a position that no group needs. What it has of a replica
+// that is not open is kept.
+func (d *Disk) Release(below journal.LSN) error {
 	d.mu.Lock()
 	for _, h := range d.found {
-		below = h.start(below)
+		below = h.Start(below)
 	}
 	for _, g := range d.groups {
-		below = min(below, g.keep())
+		below = min(below, g.log.Retention.Kept())
 	}
 	for _, from := range d.closed {
 		below = min(below, from)

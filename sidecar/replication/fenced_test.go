@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -24,6 +24,6 @@ func TestIdleOwnerIsFenced(t *testing.T) {
 	next.own(false)
 	next.file("b", 300_000)
 	c.agree()
-	require.ErrorIs(t, old.group.Append(&record.Record{Header: record.Header{Kind: record.Change, Name: name}}, telemetry.SpanRef{}), replication.ErrFenced)
-	require.ErrorIs(t, old.group.Admit(), replication.ErrFenced)
+	require.ErrorIs(t, old.group.Append(&record.Record{Header: record.Header{Kind: record.Change, Name: name}}, telemetry.SpanRef{}), recordlog.ErrFenced)
+	require.ErrorIs(t, old.group.Admit(), recordlog.ErrFenced)
 }

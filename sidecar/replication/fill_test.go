@@ -19,9 +19,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/check"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
 // TestVerifyTrio: the digests of all replicas are compared at one index, while somebody writes, too.
@@ -199,7 +199,7 @@ func TestACopyWaitsForTheObject(t *testing.T) {
 	c := newTrio(t)
 	c.log = 32 << 10
 	for id := range uint64(3) {
-		c.object = append(c.object, replication.Member{ID: id + 1, Role: replication.Voter})
+		c.object = append(c.object, members.Member{ID: id + 1, Role: members.Voter})
 	}
 	for _, m := range c.object {
 		c.add(m.ID, []uint64{1, 2, 3})
@@ -208,7 +208,7 @@ func TestACopyWaitsForTheObject(t *testing.T) {
 	n.own(true)
 	n.file("first", 300_000)
 	c.mu.Lock()
-	c.object = append(c.object, replication.Member{ID: 4, Role: replication.Learner})
+	c.object = append(c.object, members.Member{ID: 4, Role: members.Learner})
 	c.mu.Unlock()
 	o := c.add(4, nil)
 	require.Eventually(t, func() bool { return o.group.Filled() && !o.group.Unfilled() }, time.Minute, 5*time.Millisecond)

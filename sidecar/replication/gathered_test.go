@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/disk/faultfs"
-	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
 // gathered is a group of which 1 leads and owns, 2 answers first, and what 3 is to get is gathered (docs/decisions/0024) until the test lets it go.
@@ -57,7 +57,7 @@ func newGathered(t *testing.T, slow, seed uint64) *gathered {
 		}
 	}
 	for id := uint64(1); id <= 3; id++ {
-		c.object = append(c.object, replication.Member{ID: id, Role: replication.Voter})
+		c.object = append(c.object, members.Member{ID: id, Role: members.Voter})
 	}
 	for id := uint64(1); id <= 3; id++ {
 		g.disks[id] = faultfs.New(rand.New(rand.NewPCG(seed, 10+id)))

@@ -1,271 +1,168 @@
 package replication
 
 import (
-	"errors"
-	"log/slog"
+	"context"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/apply"
+	"github.com/remora-storage/remora/sidecar/replication/catchup"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
-	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/sidecar/replication/recordlog"
+	"github.com/remora-storage/remora/sidecar/replication/recovery"
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// ErrClosed: the group was closed.
-var ErrClosed = errors.New("the volume's log is closed")
-
-// ErrOpenedBefore: the replica was opened before by this process, which has its journal's history no more.
-var ErrOpenedBefore = errors.New("the replica was opened before by this process: only a new process can open it again")
-
-// ErrSeveral: the replica has or had peers, and only GroupConfig.Peers opens it.
-var ErrSeveral = errors.New("the replica has or had peers: it cannot be opened as if it were alone")
-
-// core is where the log is.
-type core struct {
-	committed  record.Index
-	acceptance record.Acceptance // of what is committed
-}
-
-// GroupConfig of a group.
-type GroupConfig struct {
-	Replica *diskdir.Replica
-	Keys    *seal.Keys // of the volume; nil: sealing is off
-	Trace   *telemetry.VolumeRecorder
-	Logger  *slog.Logger
-	Peers   *PeersConfig // nil: the replica is alone, and gets no peers while it is open
-	// Committed is told of every entry that the group has committed, in order, with its record (nil: an entry of Raft's own); after a restart
-	// again of those behind the checkpoint. It must not call the group. For simulations; may be nil.
-	Committed func(index record.Index, term uint64, r *record.Record)
-}
-
-// stoppedError is a failure of the store that stops the replica.
-type stoppedError struct{ error }
-
-func (e stoppedError) Unwrap() error { return e.error }
-
 // Group is a volume's log and this node's replica of it.
 type Group struct {
-	cfg   GroupConfig
-	disk  *Disk
-	store *store.Store
+	key  recovery.Key
+	disk *Disk
 
-	mu         sync.Mutex
-	changed    *sync.Cond // anything below has changed
-	work       *sync.Cond // the apply loop has something to do
-	core       core
-	queue      []item      // accepted or not, committed, to be applied
-	queued     int64       // bytes
-	due        bool        // the first of queue has waited for long enough
-	urgent     int         // who waits for the apply loop
-	unaccepted int64       // bytes
-	unapplied  int64       // bytes
-	firstKept  journal.LSN // what the superblock says that the journal is needed from, or less
-	applied    record.Index
-	recovered  []item
-	owner      record.Name       // that this process has begun
-	commit     telemetry.SpanRef // the newest group commit
-	appending  journal.LSN       // a payload is being written at or behind it; 0 if none is
-	noSpace    error             // why the last bind was taken back
-	warned     time.Time         // when the log said last that a disk is full
-	failed     error
-	closing    bool
-	onApplied  func([]*record.Record)
+	replica   *local.Replica
+	log       *recordlog.Log
+	apply     *apply.Loop
+	installer *catchup.Installer
+	filler    *catchup.Filler
+	verifier  *catchup.Verifier
+	server    *catchup.Server
 
-	sinceCheckpoint journal.LSN                   // where the journal was then
-	hardAt          journal.LSN                   // where the newest HardState starts, at least
-	checkpoints     int                           // so far
-	saved           record.Index                  // of the newest checkpoint that is durable
-	pressed         bool                          // somebody needs a checkpoint
-	short           bool                          // and all the space that it frees
-	batches         int                           // applied so far
-	placing         sync.Mutex                    // held over a sync of the arena; above mu
-	unsynced        atomic.Bool                   // content was placed since
-	guards          sync.Mutex                    // below mu
-	placed          map[record.BlobID]journal.LSN // ends of frames that name content in the arena and may lack a durable witness; see guard
-	lag             *time.Timer                   // sets due
-	resting         bool                          // nothing is given back to the disk for a while
-	applier         sync.WaitGroup
-
-	peers     *peers
-	replaced  bool         // the state was, or is being, replaced since the replica was opened
-	salts     []byte       // what the file of salts has; nil: not known
-	installed record.Index // what a peer's state has brought: entries up to here are in the store
-	hollow    atomic.Bool  // the store is being replaced: nothing is applied
-	company   atomic.Bool  // the last commit woke several who waited
-	bodies    sync.Pool    // of *bodies, for writePayload
-	applying  sync.Mutex   // held while the store is in use by the apply loop, or being replaced; above mu
+	ctx     context.Context // of its goroutines
+	stop    context.CancelFunc
+	running sync.WaitGroup
+	ticks   int                       // used by who ticks
+	warned  atomic.Pointer[time.Time] // when the log said last that a disk is full
 }
 
-func (g *Group) key() replicaKey {
-	info := g.cfg.Replica.Info()
-	return replicaKey{info.Group, info.Replica}
+// For the owner: cachefs.Log and cachefs.Source.
+
+// Recover proposes again what an earlier owner process here had answered, and returns how many records that
+// were.
+func (g *Group) Recover(ctx context.Context) (int, error) { return g.log.Owner.Recover(ctx) }
+
+// LostAnswers is how many records were answered here and can never be accepted.
+func (g *Group) LostAnswers() int { return g.log.Owner.LostAnswers() }
+
+// BeginEpoch appends the Owner record that opens an epoch, and returns when it is applied.
+func (g *Group) BeginEpoch(ctx context.Context, owner *record.Record) error {
+	return g.log.Owner.BeginEpoch(ctx, owner)
 }
 
-func (g *Group) storeConfig() store.Config {
-	return store.Config{FS: g.disk.cfg.FS, Dir: g.cfg.Replica.Path(), Checkpoint: g.cfg.Replica.Checkpoint(), Keys: g.cfg.Keys, Rand: g.disk.cfg.Rand,
-		MemTableBytes: g.disk.cfg.MemTableBytes, OnFull: g.changed.Broadcast, Replaceable: g.cfg.Replica.GroupState().Members != nil, Offline: g.disk.cfg.Manual, Logger: g.cfg.Logger}
+// Admit waits while too much is unaccepted or unapplied, or the journal too long for a disk that is nearly
+// full. The caller holds no lock.
+func (g *Group) Admit() error {
+	g.shortenJournal()
+	return g.log.Owner.Admit()
 }
 
-// Store is the replica's state; nil while it is being replaced.
-func (g *Group) Store() *store.Store {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.store
+// Append writes the next record to the journal, unsynced.
+func (g *Group) Append(r *record.Record, span telemetry.SpanRef) error {
+	return g.log.Owner.Append(r, span)
 }
 
-func (g *Group) setStore(s *store.Store) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.store = s
-}
-
-// stalled tells whether changes wait for space on the disk. g.mu is held.
-func (g *Group) stalled() bool { return g.store != nil && g.store.Stalled() }
-
-func (g *Group) closeStore() error {
-	if s := g.Store(); s != nil {
-		return s.Close()
-	}
-	return nil
-}
-
-// Acceptance is the acceptance state of what is committed.
-func (g *Group) Acceptance() record.Acceptance {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.core.acceptance
+// Wait returns when every record of this owner up to seq is accepted, with the group commit that did it.
+func (g *Group) Wait(_ context.Context, seq record.Seq) (telemetry.SpanRef, error) {
+	return g.log.Owner.Wait(seq)
 }
 
 // OnApplied names who is told which records the store has.
-func (g *Group) OnApplied(applied func([]*record.Record)) {
-	g.mu.Lock()
-	g.onApplied = applied
-	g.mu.Unlock()
+func (g *Group) OnApplied(applied func([]*record.Record)) { g.apply.OnApplied(applied) }
+
+// Fetch brings content that is absent, or bad, from a peer.
+func (g *Group) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) error {
+	return g.filler.Fetch(ctx, ino, chunk, first, n)
 }
 
-// appendItem puts a record whose payload frame was written at the end of what is to be committed. g.mu is held.
-func (g *Group) appendItem(it item) {
-	g.unaccepted += it.size()
-	g.unapplied += it.size()
-	g.peers.put(&it).own = true
-	g.peers.core.Append(consensus.Entry{Kind: it.rec.Kind, Name: it.rec.Name})
+// For the transport.
+
+// Receive takes a frame of a peer of the group. The body belongs to the group.
+func (g *Group) Receive(kind uint8, from uint64, body []byte) error {
+	unsynced, err := g.log.Receive(kind, from, body)
+	if unsynced {
+		g.disk.RequestCommit(true)
+	}
+	return err
 }
 
-// stopped is why the owner can go on no more. g.mu is held.
-func (g *Group) stopped() error {
-	if g.failed == nil && g.peers != nil { // else it is just being opened
-		return g.peers.fenced
+// Deliver is Receive for who calls Disk.Commit when no more frames are there to be delivered: one sync serves
+// all of them, in the goroutine that brought them. What takes long to be synced is left to the background:
+// the goroutine has the next frame to read.
+func (g *Group) Deliver(kind uint8, from uint64, body []byte) error {
+	unsynced, err := g.log.Receive(kind, from, body)
+	switch {
+	case unsynced && g.log.IsLarge(len(body)):
+		g.disk.RequestCommit(true)
+	case unsynced && !g.disk.owed.Swap(true):
+		g.disk.RequestCommit(false) // whatever becomes of the caller
 	}
-	return g.failed
+	return err
 }
 
-// Admit waits while too much is unaccepted or unapplied, or the journal too long for a disk that is nearly full, but not for space on
-// the disk: deletes must pass, and Room refuses the rest. The caller holds no lock.
-func (g *Group) Admit() error {
-	g.ease()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	committed := int64(-1) // what was unaccepted when a commit was asked for: that wakes who waits here, and once for the same is enough
-	for g.stopped() == nil && !g.closing && !g.stalled() && (g.unaccepted > g.disk.cfg.MaxUnaccepted || g.unapplied > g.disk.cfg.MaxUnapplied || g.stuck()) {
-		if committed != g.unaccepted {
-			committed = g.unaccepted
-			g.disk.poke(true)
-		}
-		done := g.hurry()
-		g.changed.Wait()
-		done()
-	}
-	return g.stopped()
+// Bulk answers a request of a peer.
+func (g *Group) Bulk(ctx context.Context, request []byte, w io.Writer) error {
+	return g.server.Serve(ctx, request, w)
 }
 
-// Append writes the record's payload frame to the journal: it survives the death of the process. Calls come one at a time, in the
-// order of seq.
-func (g *Group) Append(r *record.Record, span telemetry.SpanRef) error {
-	g.mu.Lock()
-	err := g.stopped()
-	if err == nil && g.closing { // the session has ended before: nobody should come
-		err = ErrClosed
-	}
-	if err != nil {
-		g.mu.Unlock()
-		return err
-	}
-	from := g.disk.journal.End()
-	g.appending = from
-	g.mu.Unlock()
-	it, err := g.write(r)
-	g.mu.Lock()
-	g.appending = 0
-	if g.usurped() {
-		g.changed.Broadcast() // stillToApply
-	}
-	if err != nil {
-		if journalStopped := new(journal.FailedError); errors.As(err, &journalStopped) || errors.As(err, new(stoppedError)) {
-			g.failLocked(err)
-		}
-		g.mu.Unlock()
-		return err
-	}
-	it.payload, it.span, it.since = from, span, telemetry.Now()
-	g.appendItem(it)
-	much := g.unaccepted > g.disk.cfg.MaxUnaccepted/4
-	if !g.peers.core.Alone() && g.disk.large(int64(r.DataBytes())) {
-		g.process() // on its way while the one before is being synced: peers would wait for it
-		g.unlock()
-	} else {
-		g.mu.Unlock()
-	}
-	g.disk.poke(much)
-	return nil
+// Gone says that the process that served a peer has ended, or that its connection was closed.
+func (g *Group) Gone(peer uint64) { g.log.Step(func(core *consensus.Core) { core.Gone(peer) }) }
+
+// For who reads the store.
+
+// Store is the replica's state; nil while it is being replaced.
+func (g *Group) Store() *store.Store { return g.replica.Store() }
+
+// Hold keeps the store from being closed or replaced until release is called. The context ends when either
+// waits for that.
+func (g *Group) Hold(ctx context.Context) (held context.Context, release func(), err error) {
+	return g.replica.Hold(ctx)
 }
 
-// reached tells whether a record of this owner is accepted. Another owner's records have the same numbers. g.mu is held.
-func (g *Group) reached(seq record.Seq) bool {
-	a := g.core.acceptance
-	return a.Last >= seq && a.Epoch == g.owner.Epoch && a.Incarnation == g.owner.Incarnation
+// Still calls work while the store stands still: it has everything that was committed here before the call,
+// and nothing is applied to it until work returns. Programs do not wait meanwhile; what they write is in the
+// journal and the overlay.
+func (g *Group) Still(ctx context.Context, work func(*store.Store) error) error {
+	return g.apply.Still(ctx, work)
 }
 
-// fail stops the replica: nothing is written any more, and everybody who waits is told. A sync is not tried again: it may succeed without the data.
-func (g *Group) fail(err error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.failLocked(err)
+// Verify compares the digests of all members; with scrub, each also reads and heals its content.
+func (g *Group) Verify(ctx context.Context, scrub bool) (catchup.Verdict, error) {
+	return g.verifier.Verify(ctx, scrub)
 }
 
-func (g *Group) failLocked(err error) {
-	if g.failed == nil {
-		g.failed = err
-		g.cfg.Logger.Error("replica stopped", "replica", g.key().replica.String(), "err", err)
-	}
-	g.wakeAll()
-	g.changed.Broadcast()
-	g.work.Broadcast()
-}
+// For who keeps the Volume object true.
 
 // Status is where the log is.
 type Status struct {
-	Acceptance record.Acceptance
-	Committed  record.Index
-	Applied    record.Index
-	Err        error // why the replica has stopped
-	Hollow     bool  // its state is being replaced by a peer's
-	Replaced   bool  // it was, or is being, since the replica was opened
-	Group      *consensus.Status
-	Witness    *WitnessStatus // of a witness
+	recordlog.Position
+	Err            error // why the replica has stopped
+	ReplacingState bool  // by a peer's
+	Replaced       bool  // it was, or is being, since the replica was opened
+	Group          *consensus.Status
+	Witness        *recordlog.WitnessStatus // of a witness
 }
 
 // Status returns where the log is.
 func (g *Group) Status() Status {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	s := Status{Acceptance: g.core.acceptance, Committed: g.core.committed, Applied: g.applied, Err: g.failed, Hollow: g.hollow.Load(), Replaced: g.replaced}
-	of := g.peers.core.Status()
-	s.Group = &of
-	s.Witness = g.witnessStatus()
-	return s
+	r := g.replica
+	return Status{Replaced: r.Replaced(), ReplacingState: r.ReplacingState(), Position: g.log.Position(),
+		Err: r.Err(), Group: new(g.log.Status()), Witness: g.log.Witness.Status()}
 }
+
+// FillStatus is how far this replica is with content that it did not have.
+func (g *Group) FillStatus() catchup.FillStatus { return g.filler.Status() }
+
+// Filled tells whether this replica has everything, so that it may become a voter.
+func (g *Group) Filled() bool { return g.filler.Filled() }
+
+// Unfilled tells whether this replica lacks content, or is about to: the object must not call it filled.
+func (g *Group) Unfilled() bool {
+	return !g.log.Alone() && !g.replica.IsWitness() && g.log.Restore.Incomplete()
+}
+
+// WentAlone tells that a replica that was opened with PeersConfig.Force needs that no more.
+func (g *Group) WentAlone() bool { return g.log.Membership.WentAlone() }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
 // bareNode starts a trio that small logs make copy states: node 1 leads and owns, and node 2 has been away and has no content of that time.
@@ -16,7 +16,7 @@ func bareNode(t *testing.T) *trio {
 	c := newTrio(t)
 	c.log, c.bare = 16<<10, 2
 	for id := range uint64(3) {
-		c.object = append(c.object, replication.Member{ID: id + 1, Role: replication.Voter})
+		c.object = append(c.object, members.Member{ID: id + 1, Role: members.Voter})
 	}
 	for _, m := range c.object {
 		c.add(m.ID, []uint64{1, 2, 3})
@@ -37,7 +37,7 @@ func bareNode(t *testing.T) *trio {
 	away.start(nil)
 	require.Eventually(t, func() bool {
 		st := away.group.Status()
-		return st.Replaced && !st.Hollow && st.Applied >= n.group.Status().Applied
+		return st.Replaced && !st.ReplacingState && st.Applied >= n.group.Status().Applied
 	}, time.Minute, time.Millisecond, "it is not caught up by a copy of the state")
 	require.False(t, away.group.FillStatus().Complete)
 	return c
@@ -104,7 +104,7 @@ func TestWhoLeavesStays(t *testing.T) {
 func TestTheOnlyCopyMoves(t *testing.T) {
 	c := newTrio(t)
 	c.log, c.copies = 16<<10, 1
-	c.object = []replication.Member{{ID: 1, Role: replication.Voter}}
+	c.object = []members.Member{{ID: 1, Role: members.Voter}}
 	n := c.add(1, []uint64{1})
 	n.own(true)
 	n.file("first", 3<<20)
@@ -134,7 +134,7 @@ func TestTheOnlyCopyMoves(t *testing.T) {
 	apart(false)
 	require.Eventually(t, func() bool {
 		c.hears(o)
-		return !o.group.Status().Hollow && o.group.Status().Applied >= n.group.Status().Applied && n.group.Status().Group.Peers[4].Match == n.group.Status().Group.Last
+		return !o.group.Status().ReplacingState && o.group.Status().Applied >= n.group.Status().Applied && n.group.Status().Group.Peers[4].Match == n.group.Status().Group.Last
 	}, time.Minute, time.Millisecond, "it is not caught up")
 	require.False(t, o.group.FillStatus().Complete)
 	require.Eventually(t, func() bool { // and now it leads, and who leaves is nobody that it would ask otherwise
@@ -178,7 +178,7 @@ func TestWhoLeavesLeadsOnForWhomItServes(t *testing.T) {
 	c.copies = 1
 	for i := range c.object {
 		if c.object[i].ID != 2 {
-			c.object[i].Role = replication.Leaving
+			c.object[i].Role = members.Leaving
 		}
 	}
 	c.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
 // TestOneIsCaughtUpForLong: what is kept for a replica that is being caught up is bounded, and a leader whose bound is reached goes on with
@@ -16,7 +16,7 @@ func TestOneIsCaughtUpForLong(t *testing.T) {
 	c := newTrio(t)
 	c.log = 32 << 10
 	for id := range uint64(3) {
-		c.object = append(c.object, replication.Member{ID: id + 1, Role: replication.Voter})
+		c.object = append(c.object, members.Member{ID: id + 1, Role: members.Voter})
 	}
 	for _, m := range c.object {
 		c.add(m.ID, []uint64{1, 2, 3})
@@ -27,7 +27,7 @@ func TestOneIsCaughtUpForLong(t *testing.T) {
 	c.nodes[1].own(true)
 	c.nodes[1].file("first", 1000)
 	c.mu.Lock()
-	c.object = append(c.object, replication.Member{ID: 4, Role: replication.Learner})
+	c.object = append(c.object, members.Member{ID: 4, Role: members.Learner})
 	c.mu.Unlock()
 	o := c.add(4, nil) // an owner that cannot lead
 	o.own(false)

@@ -19,7 +19,7 @@ func TestLargeRecordsGoAtOnce(t *testing.T) {
 	c := newSlowTrio(t, 200*time.Millisecond, 1, 2, 3) // ticks send, too
 	var sent atomic.Int64
 	c.mu.Lock()
-	c.wire = true
+	c.batched = true
 	c.tap = func(l letter) {
 		if l.from == 1 && len(l.body) > 1<<20 {
 			sent.Add(1)

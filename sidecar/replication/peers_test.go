@@ -27,6 +27,8 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/sidecar/replication/members"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
 // trio is a group in one process: nodes with a disk in memory each, and a network that can be cut.
@@ -38,7 +40,7 @@ type trio struct {
 	nodes map[uint64]*node
 	cut   map[[2]uint64]bool // from, to
 
-	object   []replication.Member // what the Volume object says
+	object   []members.Member // what the Volume object says
 	at       uint64
 	filled   map[uint64]bool
 	copies   int                 // 0: three
@@ -52,7 +54,7 @@ type trio struct {
 	bare     uint64              // this node is given no content that it asks for
 	after    func(time.Duration, func())
 	unsummed atomic.Int64 // parts of much content whose checksums are not known
-	wire     bool         // frames are delivered as the transport does it
+	batched  bool         // frames are delivered as the transport does it
 }
 
 // node is a replica of a trio.
@@ -79,7 +81,7 @@ func newSlowTrio(t *testing.T, tick time.Duration, founders ...uint64) *trio {
 	c := &trio{t: t, tick: tick, key: make([]byte, seal.KeySize), nodes: map[uint64]*node{}, cut: map[[2]uint64]bool{}, filled: map[uint64]bool{}}
 	_, _ = rand.Read(c.key)
 	for _, id := range founders {
-		c.object = append(c.object, replication.Member{ID: id, Role: replication.Voter})
+		c.object = append(c.object, members.Member{ID: id, Role: members.Voter})
 	}
 	for _, id := range founders {
 		c.add(id, founders)
@@ -219,11 +221,11 @@ func (n *node) send(to uint64, kind uint8, parts ...[]byte) {
 	if c.tap != nil {
 		c.tap(letter{n.id, to, kind, bytes.Clone(body)})
 	}
-	wire := c.wire
+	batched := c.batched
 	select {
 	case peer.inbox <- func(g *replication.Group) {
 		receive, drained := g.Receive, func() {}
-		if wire {
+		if batched {
 			receive, drained = g.Deliver, peer.disk.Commit
 		}
 		if err := receive(kind, n.id, body); err != nil {
@@ -241,7 +243,7 @@ func (n *node) fetch(ctx context.Context, from uint64, request []byte) (io.ReadC
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	peer := c.nodes[from]
-	if peer == nil || peer.group == nil || c.cut[[2]uint64{n.id, from}] || n.id == c.bare && request[0] == replication.BulkContent {
+	if peer == nil || peer.group == nil || c.cut[[2]uint64{n.id, from}] || n.id == c.bare && request[0] == wire.BulkContent {
 		return nil, fmt.Errorf("%d does not answer", from)
 	}
 	g, slow := peer.group, c.slow
@@ -266,12 +268,12 @@ func (c *trio) wanted() int {
 }
 
 // members is what the Volume object would say.
-func (c *trio) members() []replication.Member {
+func (c *trio) members() []members.Member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	all := slices.Clone(c.object)
 	for i := range all {
-		if n := c.nodes[all[i].ID]; n != nil && n.group != nil && all[i].Role == replication.Learner {
+		if n := c.nodes[all[i].ID]; n != nil && n.group != nil && all[i].Role == members.Learner {
 			all[i].Filled = c.filled[all[i].ID]
 		}
 	}
@@ -286,21 +288,21 @@ func (c *trio) changed(index uint64, voters, learners []uint64, leads bool) {
 		return
 	}
 	c.at = index
-	c.object = slices.DeleteFunc(c.object, func(m replication.Member) bool {
-		return m.Role != replication.Learner && !slices.Contains(voters, m.ID) && !slices.Contains(learners, m.ID)
+	c.object = slices.DeleteFunc(c.object, func(m members.Member) bool {
+		return m.Role != members.Learner && !slices.Contains(voters, m.ID) && !slices.Contains(learners, m.ID)
 	})
 	for i := range c.object {
-		if m := &c.object[i]; m.Role == replication.Voter && slices.Contains(learners, m.ID) {
-			m.Role = replication.Learner
+		if m := &c.object[i]; m.Role == members.Voter && slices.Contains(learners, m.ID) {
+			m.Role = members.Learner
 		}
-		if m := &c.object[i]; m.Role == replication.Learner && slices.Contains(voters, m.ID) {
-			m.Role = replication.Voter
+		if m := &c.object[i]; m.Role == members.Learner && slices.Contains(voters, m.ID) {
+			m.Role = members.Voter
 		}
 	}
 }
 
 func (c *trio) isWitness(id uint64) bool {
-	return slices.ContainsFunc(c.members(), func(m replication.Member) bool { return m.ID == id && m.Witness })
+	return slices.ContainsFunc(c.members(), func(m members.Member) bool { return m.ID == id && m.Witness })
 }
 
 // replace has a voter leave for a new replica.
@@ -309,10 +311,10 @@ func (c *trio) replace(old, by uint64) {
 	defer c.mu.Unlock()
 	for i := range c.object {
 		if c.object[i].ID == old {
-			c.object[i].Role = replication.Leaving
+			c.object[i].Role = members.Leaving
 		}
 	}
-	c.object = append(c.object, replication.Member{ID: by, Role: replication.Learner})
+	c.object = append(c.object, members.Member{ID: by, Role: members.Learner})
 }
 
 // own opens an epoch and the file system at a node.

@@ -31,26 +31,26 @@ func TestPlantedBugs(t *testing.T) {
 		{"records are committed before the journal is synced", points, []edit{
 			{core + "consensus/alone.go", "\t\tc.unwritten = 0\n", "\t\tc.unwritten, c.log.hard.Commit = 0, c.log.last()\n\t\tc.commitAll(c.log.entries[c.delivered-c.log.base:], out)\n"}}},
 		{"fsync is acknowledged before the journal is synced", points, []edit{
-			{core + "disk.go", "\tlsn, err := d.sync()\n", "\tlsn, err := d.journal.End(), error(nil)\n\tgo d.sync()\n"}}},
+			{core + "commit.go", "\tlsn, err := d.Sync()\n", "\tlsn, err := d.journal.End(), error(nil)\n\tgo d.Sync()\n"}}},
 		{"recovery starts from the store's index, not from the checkpoint", points, []edit{
-			{core + "rejoin.go", "\tfrom := g.cfg.Replica.Checkpoint()\n\tif err := g.checkJournal", "\tfrom := g.store.Position()\n\tif err := g.checkJournal"},
+			{core + "recordlog/load.go", "\tfrom := l.replica.Dir.Checkpoint()\n", "\tfrom := l.replica.Store().Position()\n"},
 			{store + "store.go", "\ts.position = s.cfg.Checkpoint\n\tif b, ok, err = s.Get(answersKey)", "\ts.position.Index = s.opened\n\tif b, ok, err = s.Get(answersKey)"}}},
 		{"a damaged acknowledged record is cut off like a torn tail", points, []edit{
 			{journal + "syncmark.go", "\tif w.syncMark <= at {\n", "\tif true {\n"}}},
 		{"the checkpoint is saved before the metadata is flushed", points, []edit{
 			{store + "apply.go", "\tcase <-flushed:\n", "\tcase <-flushed:\n\tdefault:\n"}}},
 		{"a checkpoint gives back journal whose records are not applied yet", points, []edit{
-			{core + "checkpoint.go", "\tkept = g.needs(kept)\n", ""}}},
+			{core + "apply/checkpoint.go", "\tneeded := a.log.Retention.NeededFrom()\n", "\tneeded := a.cfg.JournalEnd()\n"}}},
 		{"a freed slot is reused before the checkpoint", rot, []edit{
 			{store + "apply.go", "s.arena.freed = append(s.arena.freed, freed{at: at, slot: b.slot, count: record.ChunkBlocks})", "s.arena.release(b.slot)"}}},
 		{"the journal is not hardened after the death of the process", points, []edit{
 			{journal + "open.go", "\treturn f.SyncData()\n", "\treturn nil\n"}}},
 		{"the journal is synced without the content that its frames name", points, []edit{
-			{core + "place.go", "\tif err := g.store.SyncPlaced(); err != nil {\n", "\tif err := error(nil); err != nil {\n"}}},
+			{core + "recordlog/placer.go", "\tif err := l.replica.Store().SyncPlaced(); err != nil {\n", "\tif err := error(nil); err != nil {\n"}}},
 		{"recovery takes the content that frames name for good", points, []edit{
 			{journal + "walk.go", "; err != nil || !good {\n", "; err != nil || !good && false {\n"}}},
-		{"placed content is changed before its frame has a witness", points, []edit{
-			{core + "place.go", "\treturn g.testify()\n", "\treturn nil\n"}}},
+		{"placed content is changed before its frame has a sync mark", points, []edit{
+			{core + "recordlog/placer.go", "\treturn l.writeSyncMark()\n", "\treturn nil\n"}}},
 		{"placed content is not hardened after the death of the process", points, []edit{
 			{journal + "open.go", "\t\t\terr = w.o.Arena.Harden(f.Group, f.Replica, p.Placed)\n", "\t\t\t_ = p\n"}}},
 		{"blocks with acknowledged content are taken for fresh", points, []edit{

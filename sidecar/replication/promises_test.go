@@ -17,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
 // watched is a group of three whose disks are counted, and may be held.
@@ -68,7 +69,7 @@ func newWatched(t *testing.T) *watched {
 	w := &watched{trio: newSlowTrio(t, 20*time.Millisecond), syncs: map[uint64]*atomic.Int64{}, journal: map[uint64]*atomic.Int64{}, arena: map[uint64]*atomic.Int64{}, gates: map[uint64]*gate{}}
 	founders := []uint64{1, 2, 3}
 	for _, id := range founders {
-		w.object = append(w.object, replication.Member{ID: id, Role: replication.Voter})
+		w.object = append(w.object, members.Member{ID: id, Role: members.Voter})
 	}
 	for _, id := range founders {
 		w.on(id, rand.New(rand.NewPCG(seed, id))).start(founders)
@@ -266,7 +267,7 @@ func TestFillIsSlow(t *testing.T) {
 	w.agree()
 	began := time.Now()
 	w.mu.Lock()
-	w.object = append(w.object, replication.Member{ID: 4, Role: replication.Learner})
+	w.object = append(w.object, members.Member{ID: 4, Role: members.Learner})
 	w.mu.Unlock()
 	n4 := w.on(4, rand.New(rand.NewPCG(4, 4)))
 	n4.start(nil)

@@ -12,7 +12,8 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
 // rotMeta flips a bit in every 512th byte of the files of a node's metadata with an ending, and tells how many files there were.
@@ -83,7 +84,7 @@ func TestDamagedMetadata(t *testing.T) {
 			n.full()
 			st := n.group.Status()
 			require.True(t, st.Replaced)
-			require.False(t, st.Hollow)
+			require.False(t, st.ReplacingState)
 			c.agree()
 			c.nodes[1].stop()
 			n.own(false)
@@ -109,7 +110,7 @@ func TestDamageFoundInUse(t *testing.T) {
 	require.Error(t, scan())
 	c.nodes[1].file("noticed", 1000)
 	require.Eventually(t, func() bool { return n.group.Status().Err != nil }, time.Minute, 5*time.Millisecond)
-	require.ErrorIs(t, n.group.Status().Err, replication.ErrReplace)
+	require.ErrorIs(t, n.group.Status().Err, local.ErrReplace)
 	c.nodes[1].file("meanwhile", 300_000)
 	n.stop()
 	n.start(nil)
@@ -147,7 +148,7 @@ func TestDamagedOnlyCopy(t *testing.T) {
 	for range 2 {
 		err := n.tryStart(nil)
 		require.ErrorIs(t, err, store.ErrDamaged)
-		require.NotErrorIs(t, err, replication.ErrReplace)
+		require.NotErrorIs(t, err, local.ErrReplace)
 	}
 }
 
@@ -160,7 +161,7 @@ func TestDamagedLastOne(t *testing.T) {
 	c.copies = 1
 	for i := range c.object {
 		if c.object[i].ID != 1 {
-			c.object[i].Role = replication.Leaving
+			c.object[i].Role = members.Leaving
 		}
 	}
 	c.mu.Unlock()
@@ -173,12 +174,12 @@ func TestDamagedLastOne(t *testing.T) {
 	for _, told := range []bool{true, false} { // also where the object has not heard yet that they are gone
 		c.mu.Lock()
 		if c.object = object; !told {
-			c.object = []replication.Member{{ID: 1, Role: replication.Voter}, {ID: 2, Role: replication.Leaving}, {ID: 3, Role: replication.Leaving}}
+			c.object = []members.Member{{ID: 1, Role: members.Voter}, {ID: 2, Role: members.Leaving}, {ID: 3, Role: members.Leaving}}
 		}
 		c.mu.Unlock()
 		err := n.tryStart(nil)
 		require.ErrorIs(t, err, store.ErrDamaged)
-		require.NotErrorIs(t, err, replication.ErrReplace)
+		require.NotErrorIs(t, err, local.ErrReplace)
 	}
 }
 
@@ -188,7 +189,7 @@ func TestDamagedAfterACopy(t *testing.T) {
 	c := newTrio(t)
 	c.log = 16 << 10
 	for id := range uint64(3) {
-		c.object = append(c.object, replication.Member{ID: id + 1, Role: replication.Voter})
+		c.object = append(c.object, members.Member{ID: id + 1, Role: members.Voter})
 	}
 	for _, m := range c.object {
 		c.add(m.ID, []uint64{1, 2, 3})
@@ -214,7 +215,7 @@ func TestDamagedAfterACopy(t *testing.T) {
 	away.start(nil)
 	require.Eventually(t, func() bool {
 		st := away.group.Status()
-		return st.Replaced && !st.Hollow
+		return st.Replaced && !st.ReplacingState
 	}, time.Minute, time.Millisecond, "it is not caught up by a copy of the state")
 	n.file("behind", 1000) // of an incarnation whose salt the copy has brought
 	c.agree()
@@ -259,7 +260,7 @@ func TestDamagedLeads(t *testing.T) {
 		n.group.Lead()
 		return n.group.Status().Group.Leads
 	}, time.Minute, 100*time.Millisecond, "it has most")
-	require.True(t, n.group.Status().Hollow)
+	require.True(t, n.group.Status().ReplacingState)
 	c.mu.Lock()
 	clear(c.cut)
 	c.mu.Unlock()

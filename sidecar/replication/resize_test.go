@@ -9,12 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
 // TestGrowAndShrink: a group of one becomes one of three, and one of one again, while it is written to and its processes die.
 func TestGrowAndShrink(t *testing.T) {
 	c := newTrio(t)
-	c.object = []replication.Member{{ID: 1, Role: replication.Voter}}
+	c.object = []members.Member{{ID: 1, Role: members.Voter}}
 	n := c.empty(1)
 	n.alone = true
 	n.start(nil)
@@ -29,7 +30,7 @@ func TestGrowAndShrink(t *testing.T) {
 	n.check("alone", 300_000)
 	require.Equal(t, []uint64{1}, n.group.Status().Group.Voters)
 	c.mu.Lock()
-	c.object = append(c.object, replication.Member{ID: 2, Role: replication.Learner}, replication.Member{ID: 3, Role: replication.Learner})
+	c.object = append(c.object, members.Member{ID: 2, Role: members.Learner}, members.Member{ID: 3, Role: members.Learner})
 	c.mu.Unlock()
 	for id := uint64(2); id <= 3; id++ {
 		c.add(id, nil)
@@ -56,7 +57,7 @@ func TestGrowAndShrink(t *testing.T) {
 	c.copies = 1
 	for i := range c.object {
 		if c.object[i].ID != 1 {
-			c.object[i].Role = replication.Leaving
+			c.object[i].Role = members.Leaving
 		}
 	}
 	c.mu.Unlock()
@@ -73,13 +74,13 @@ func TestGrowAndShrink(t *testing.T) {
 	}
 	n.stop()
 	n.alone = true // what it has voted for must not be forgotten
-	require.ErrorIs(t, n.tryStart(nil), replication.ErrSeveral)
+	require.ErrorIs(t, n.tryStart(nil), replication.ErrNeedsPeers)
 }
 
 // TestGrowsWhileOpen: others join a replica that is open and alone, and leave it, while it is written to. It is opened once.
 func TestGrowsWhileOpen(t *testing.T) {
 	c := newTrio(t)
-	c.object = []replication.Member{{ID: 1, Role: replication.Voter}}
+	c.object = []members.Member{{ID: 1, Role: members.Voter}}
 	n := c.empty(1)
 	n.start([]uint64{1})
 	n.own(true)
@@ -93,7 +94,7 @@ func TestGrowsWhileOpen(t *testing.T) {
 		c.mu.Lock()
 		c.copies = 3
 		for _, id := range others {
-			c.object = append(c.object, replication.Member{ID: id, Role: replication.Learner})
+			c.object = append(c.object, members.Member{ID: id, Role: members.Learner})
 		}
 		c.mu.Unlock()
 		for _, id := range others {
@@ -107,7 +108,7 @@ func TestGrowsWhileOpen(t *testing.T) {
 		c.copies = 1
 		for i := range c.object {
 			if c.object[i].ID != 1 {
-				c.object[i].Role = replication.Leaving
+				c.object[i].Role = members.Leaving
 			}
 		}
 		c.mu.Unlock()
@@ -198,43 +199,5 @@ func TestPlannedHandOver(t *testing.T) {
 			leader.stop()
 			leader.start(nil)
 		}
-	}
-}
-
-// TestNextChange is about whom the next change of members takes in and lets go.
-func TestNextChange(t *testing.T) {
-	member := func(id uint64, role string, filled bool) replication.Member {
-		return replication.Member{ID: id, Role: role, Filled: filled}
-	}
-	witness := func(id uint64) replication.Member {
-		return replication.Member{ID: id, Role: replication.Learner, Filled: true, Witness: true}
-	}
-	one, two, three := member(1, replication.Voter, true), member(2, replication.Voter, true), member(3, replication.Voter, true)
-	gone2, gone3 := member(2, replication.Leaving, true), member(3, replication.Leaving, true)
-	for _, r := range []struct {
-		what             string
-		want             []replication.Member
-		voters, learners []uint64
-		copies           int
-		change           string
-	}{
-		{"nothing", []replication.Member{one, two, three}, []uint64{1, 2, 3}, nil, 3, ""},
-		{"a learner comes", []replication.Member{one, two, three, member(4, replication.Learner, false)}, []uint64{1, 2, 3}, nil, 3, "+learner 4"},
-		{"it is not filled", []replication.Member{one, two, gone3, member(4, replication.Learner, false)}, []uint64{1, 2, 3}, []uint64{4}, 3, ""},
-		{"it takes a place", []replication.Member{one, two, gone3, member(4, replication.Learner, true)}, []uint64{1, 2, 3}, []uint64{4}, 3, "+4 -3"},
-		{"growth", []replication.Member{one, member(2, replication.Learner, true), member(3, replication.Learner, true)}, []uint64{1}, []uint64{2, 3}, 3, "+2 +3"},
-		{"not to two, which survive no loss", []replication.Member{one, member(2, replication.Learner, true), member(3, replication.Learner, false)}, []uint64{1}, []uint64{2, 3}, 3, ""},
-		{"from two to three", []replication.Member{one, two, member(3, replication.Learner, true)}, []uint64{1, 2}, []uint64{3}, 3, "+3"},
-		{"no growth beyond", []replication.Member{one, two, three, member(4, replication.Learner, true)}, []uint64{1, 2, 3}, []uint64{4}, 3, ""},
-		{"fewer, all at once, those that have least first", []replication.Member{one, gone2, gone3}, []uint64{1, 2, 3}, nil, 1, "-3 -2"},
-		{"fewer, and no more than that", []replication.Member{one, gone2, gone3, member(4, replication.Voter, true), member(5, replication.Leaving, true)}, []uint64{1, 2, 3, 4, 5}, nil, 3, "-5 -3"},
-		{"a witness takes the place of a copy where there is none", []replication.Member{gone2, three, member(4, replication.Voter, true), witness(5)}, []uint64{2, 3, 4}, []uint64{5}, 3, "+5 -2"},
-		{"but not where there is one", []replication.Member{gone2, three, member(4, replication.Leaving, true), witness(5)}, []uint64{2, 3, 9}, []uint64{5}, 3, "+5 -9"},
-		{"nobody goes without a substitute", []replication.Member{one, two, gone3}, []uint64{1, 2, 3}, nil, 3, ""},
-		{"one that the object does not name gives its place", []replication.Member{one, two, member(5, replication.Learner, true)}, []uint64{1, 2, 4}, []uint64{5}, 3, "+5 -4"},
-		{"the object could not be read", nil, []uint64{1, 2, 3}, nil, 1, ""},
-		{"a learner that is not named goes", []replication.Member{one, two, three}, []uint64{1, 2, 3}, []uint64{4}, 3, "-4"},
-	} {
-		require.Equal(t, r.change, replication.NextChange(r.want, r.voters, r.learners, r.copies), r.what)
 	}
 }

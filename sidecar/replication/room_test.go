@@ -21,6 +21,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
 // nearlyFull is a disk that says how much is free.
@@ -115,7 +116,7 @@ func TestOlderLeader(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	c.mu.Lock()
 	c.forge = func(l letter) []byte {
-		if l.kind != replication.FrameRaft {
+		if l.kind != wire.FrameRaft {
 			return l.body
 		}
 		var m pb.Message

@@ -5,6 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
 // Another number of copies in the middle of everything else, nodes that are away for long and come back with what they had, and nodes that are
@@ -43,17 +48,17 @@ func (s *sim) changeMembers(n *simNode) {
 func (s *sim) changePlaces(n *simNode) {
 	s.mu.Lock()
 	o := &s.object
-	if n.witness || !slices.ContainsFunc(o.members, func(m Member) bool { return m.ID == n.id }) || !s.begins() {
+	if n.witness || !slices.ContainsFunc(o.members, func(m members.Member) bool { return m.ID == n.id }) || !s.begins() {
 		s.mu.Unlock()
 		return
 	}
 	for i := range o.members {
 		if m := &o.members[i]; m.Witness || m.ID == n.id {
-			m.Role = Leaving
+			m.Role = members.Leaving
 		}
 	}
 	id := uint64(len(s.nodes)) + 1
-	o.members = append(o.members, Member{ID: id, Role: Learner}, Member{ID: id + 1, Role: Learner, Witness: true})
+	o.members = append(o.members, members.Member{ID: id, Role: members.Learner}, members.Member{ID: id + 1, Role: members.Learner, Witness: true})
 	s.mu.Unlock()
 	s.fault("places changed", "node %d and the witness leave, node %d and witness %d come", n.id, id, id+1)
 	s.join(id, false)
@@ -130,7 +135,7 @@ func (s *sim) shrink() {
 	s.object.copies = n
 	for i := range s.object.members {
 		if m := &s.object.members[i]; !slices.Contains(whole[:n], m.ID) {
-			m.Role = Leaving
+			m.Role = members.Leaving
 		}
 	}
 	s.mu.Unlock()
@@ -169,7 +174,7 @@ func (s *sim) comeBack(n *simNode) {
 // whole tells that a node's replica has everything that it knows of.
 func (n *simNode) whole() bool {
 	l := n.life
-	if n.gone || l == nil || !l.opened.Load() || l.closing.Load() || n.rotten || n.damaged.Load() || l.group.hollow.Load() {
+	if n.gone || l == nil || !l.opened.Load() || l.closing.Load() || n.rotten || n.damaged.Load() || l.group.replica.ReplacingState() {
 		return false
 	}
 	st := l.group.Store()
@@ -179,12 +184,12 @@ func (n *simNode) whole() bool {
 // serves tells that a witness runs and has its place in the group's log.
 func (n *simNode) serves() bool {
 	l := n.life
-	return n.witness && !n.gone && l != nil && l.opened.Load() && !l.closing.Load() && l.group.knowsGroup()
+	return n.witness && !n.gone && l != nil && l.opened.Load() && !l.closing.Load() && l.group.Filled()
 }
 
 // spare tells whether the group can spare a node's disk, whatever the object has heard of the members: nobody else is lost or away, all who may
 // be voters have everything, and there are two of them at least.
-func (s *sim) spare(n *simNode, named []Member) bool {
+func (s *sim) spare(n *simNode, named []members.Member) bool {
 	others, copies, voters := 0, 0, 0
 	for _, m := range named {
 		x := s.node(m.ID)
@@ -219,10 +224,9 @@ func (s *sim) outvoted(x *simNode, id uint64) bool {
 	if l == nil || !l.opened.Load() || l.alone {
 		return false
 	}
-	l.group.mu.Lock()
-	members := l.group.peers.core.Members()
-	l.group.mu.Unlock()
-	for _, voters := range [][]uint64{members.Voters, members.VotersOutgoing} {
+	var conf *pb.ConfState
+	l.group.log.Inspect(func(core *consensus.Core) { conf = core.Members() })
+	for _, voters := range [][]uint64{conf.Voters, conf.VotersOutgoing} {
 		left := 0
 		for _, v := range voters {
 			if v != id && !s.node(v).gone {
@@ -247,7 +251,9 @@ func (n *simNode) mourns() bool {
 }
 
 // mayVote tells whether a member may be a voter: a learner that was filled once may be one before the object hears of it.
-func (n *simNode) mayVote(m Member) bool { return m.Role != Learner || m.Filled || n.filled }
+func (n *simNode) mayVote(m members.Member) bool {
+	return m.Role != members.Learner || m.Filled || n.filled
+}
 
 // copies is 1 if a node has a copy, and 0 if it is a witness.
 func (n *simNode) copies() int {
@@ -271,7 +277,7 @@ func (n *simNode) alone(id uint64) bool {
 func (s *sim) lostInTheMiddle(n *simNode) {
 	s.mu.Lock()
 	o := &s.object
-	i := slices.IndexFunc(o.members, func(m Member) bool { return m.ID == n.id })
+	i := slices.IndexFunc(o.members, func(m members.Member) bool { return m.ID == n.id })
 	if i < 0 || n.gone || !s.ready || o.pending || o.survivor != 0 || o.losses >= s.plan.losses() || s.settled() {
 		s.mu.Unlock()
 		return
@@ -279,14 +285,14 @@ func (s *sim) lostInTheMiddle(n *simNode) {
 	named, copies := slices.Clone(o.members), o.copies
 	s.mu.Unlock()
 	role := named[i].Role
-	if n.mayVote(named[i]) && (!s.spare(n, named) || copies < 3 && role != Leaving) {
+	if n.mayVote(named[i]) && (!s.spare(n, named) || copies < 3 && role != members.Leaving) {
 		return
 	}
 	s.mu.Lock()
-	if o.losses++; role == Learner {
+	if o.losses++; role == members.Learner {
 		o.members = slices.Delete(o.members, i, i+1)
 	} else {
-		o.members[i].Role = Leaving
+		o.members[i].Role = members.Leaving
 	}
 	s.mu.Unlock()
 	s.fault("node lost in a change", "node %d, a %s, with its disk", n.id, role)
@@ -299,7 +305,7 @@ func (s *sim) damageMetadata(n *simNode) {
 	named := slices.Clone(s.object.members)
 	may := s.settled() && s.object.copies > 2 // while members change, it may be the only one with what is committed
 	s.mu.Unlock()
-	if !may || !n.whole() || n.life.alone || !s.spare(n, named) || !n.life.group.othersVote(n.life.group.cfg.Replica.GroupState().Members) {
+	if !may || !n.whole() || n.life.alone || !s.spare(n, named) || !n.life.group.replica.OthersVote() {
 		return // who has never heard of others is given up: package sidecar
 	}
 	s.fault("metadata damaged", "node %d", n.id)
@@ -322,16 +328,16 @@ func (s *sim) damageMetadata(n *simNode) {
 func (s *sim) fewEnough() {
 	s.mu.Lock()
 	o := &s.object
-	var join []Member
+	var join []members.Member
 	stay, needs := 0, s.plan.witness
 	for _, m := range o.members {
-		if m.Role != Leaving {
+		if m.Role != members.Leaving {
 			stay++
 			needs = needs && !m.Witness
 		}
 	}
 	for ; stay < o.copies && o.survivor == 0 && !o.pending; stay++ {
-		m := Member{ID: uint64(len(s.nodes)+len(join)) + 1, Role: Learner, Witness: needs}
+		m := members.Member{ID: uint64(len(s.nodes)+len(join)) + 1, Role: members.Learner, Witness: needs}
 		o.members, join, needs = append(o.members, m), append(join, m), false
 	}
 	several, survivor := o.several, o.survivor
@@ -361,7 +367,7 @@ func (s *sim) fewEnough() {
 // unsettled is why the members are not yet what they are to be, at the end.
 func (s *sim) unsettled() string {
 	for _, m := range s.members() {
-		if m.Role != Voter {
+		if m.Role != members.Voter {
 			return fmt.Sprintf("replica %d is a %s", m.ID, m.Role)
 		}
 	}

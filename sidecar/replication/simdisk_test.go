@@ -43,7 +43,7 @@ func (s *sim) rotSoon() {
 			continue
 		}
 		l := n.life
-		if l == nil || l.alone || !l.opened.Load() || l.closing.Load() || l.applying.Load() || n.rotten || l.group.hollow.Load() || !l.group.Store().Complete() {
+		if l == nil || l.alone || !l.opened.Load() || l.closing.Load() || l.applying.Load() || n.rotten || l.group.replica.ReplacingState() || !l.group.Store().Complete() {
 			return
 		}
 		if s.plan.witness && l.group.Status().Applied < s.committed() { // of two copies, the other one would be all that there is
@@ -70,7 +70,7 @@ func (s *sim) committed() record.Index {
 
 // durableBlock draws a block of content that is not in the journal alone. (Rot of what is looks like a torn write: docs/semantics.md, "What remains".)
 func (s *sim) durableBlock(l *simLife) (at int64, ok bool) {
-	saved := l.group.cfg.Replica.Checkpoint().Acceptance
+	saved := l.group.replica.Dir.Checkpoint().Acceptance
 	var places []int64
 	err := l.group.Store().Scan([]byte{meta.LocalPrefix}, []byte{0xff}, func(key, value []byte) error {
 		local, err := store.DecodeLocal(key, value)
@@ -97,12 +97,12 @@ func (s *sim) scrubSoon() {
 	s.after(200*time.Millisecond, s.scrubSoon)
 	for _, n := range s.nodes {
 		l := n.life
-		if !n.rotten || l == nil || !l.opened.Load() || l.closing.Load() || l.scrubbing.Load() || l.group.hollow.Load() {
+		if !n.rotten || l == nil || !l.opened.Load() || l.closing.Load() || l.scrubbing.Load() || l.group.replica.ReplacingState() {
 			continue
 		}
 		l.scrubbing.Store(true)
 		l.run(func() {
-			done, err := l.group.Scrub(l.group.peers.ctx, 0)
+			done, err := l.group.Scrub(l.group.ctx, 0)
 			if err == nil { // what has changed while it was being healed is looked at again: it is well when a scrub finds nothing
 				s.worked("blocks healed", int(done.Healed))
 				l.healed.Store(done.Bad == 0)
@@ -134,7 +134,7 @@ func (s *sim) fullSoon() {
 func (s *sim) space(n *simNode) {
 	n.fs.Limit(0)
 	if l := n.life; l != nil && l.opened.Load() {
-		l.disk.poke(true)
+		l.disk.RequestCommit(true)
 	}
 }
 

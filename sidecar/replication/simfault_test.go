@@ -162,12 +162,9 @@ func (s *sim) faultAt(kind string, n *simNode, l *simLife) {
 	case "transfer":
 		to := s.nodes[s.rng.IntN(len(s.nodes))].id
 		g := l.group
-		g.mu.Lock()
-		if g.peers != nil && g.peers.core.Leads() && to != n.id {
-			g.peers.core.Transfer(to)
-			g.process()
+		if g.log.Status().Leads && to != n.id {
+			g.HandOver(to)
 		}
-		g.mu.Unlock()
 		s.fault(kind, "node %d to %d", n.id, to)
 	}
 }
@@ -313,7 +310,7 @@ func (s *sim) unwell(from record.Name) string {
 		if n.witness {
 			continue
 		}
-		if l.group.hollow.Load() || !l.group.Store().Complete() {
+		if l.group.replica.ReplacingState() || !l.group.Store().Complete() {
 			return "a replica is not filled"
 		}
 		if n.rotten {

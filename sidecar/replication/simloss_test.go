@@ -10,6 +10,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
 // The loss of a majority, and somebody who accepts it: `remora dev accept-loss --accept-data-loss`. The volume goes on with what one replica
@@ -23,7 +24,7 @@ func (s *sim) loseMajority(n *simNode) {
 	s.mu.Unlock()
 	var voters []uint64
 	for _, m := range named {
-		if m.Role != Learner {
+		if m.Role != members.Learner {
 			voters = append(voters, m.ID)
 		}
 	}
@@ -56,7 +57,7 @@ func (s *sim) acceptLoss() {
 	var best *simNode
 	for _, m := range s.members() {
 		n := s.node(m.ID)
-		if m.Role == Learner || n.gone {
+		if m.Role == members.Learner || n.gone {
 			continue
 		}
 		l := n.life
@@ -64,7 +65,7 @@ func (s *sim) acceptLoss() {
 			s.after(100*time.Millisecond, s.acceptLoss)
 			return
 		}
-		if at := l.group.Status(); best == nil || at.Hollow == best.life.group.Status().Hollow && longer(at, best.life.group.Status()) || !at.Hollow && best.life.group.Status().Hollow {
+		if at := l.group.Status(); best == nil || at.ReplacingState == best.life.group.Status().ReplacingState && longer(at, best.life.group.Status()) || !at.ReplacingState && best.life.group.Status().ReplacingState {
 			best = n
 		}
 	}
@@ -75,7 +76,7 @@ func (s *sim) acceptLoss() {
 	}
 	s.note("the loss is accepted: node %d goes on", best.id)
 	s.mu.Lock()
-	s.object.members = []Member{{ID: best.id, Role: Voter, Filled: true}}
+	s.object.members = []members.Member{{ID: best.id, Role: members.Voter, Filled: true}}
 	s.object.survivor, s.object.index, s.object.pending = best.id, 0, false
 	clear(s.oracle.leaders)
 	s.oracle.loss = &simLoss{node: best.id, above: best.part.committed, end: s.oracle.next}
@@ -116,7 +117,7 @@ func (o *simOracle) forced(l *simLife) {
 		return
 	}
 	o.loss.log = map[record.Index]simEntry{}
-	for _, e := range l.group.peers.core.Entries() {
+	for _, e := range l.group.core().Entries() {
 		at := simEntry{term: e.Term}
 		if e.Type == pb.EntryNormal && len(e.Data) > 0 {
 			_, name, err := consensus.DecodeName(e.Data)

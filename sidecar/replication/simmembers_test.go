@@ -5,12 +5,14 @@ import (
 	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
 // simObject is the Volume object, as far as it names members. Guarded by sim.mu.
 type simObject struct {
 	index    uint64 // of the newest change that a leader has told
-	members  []Member
+	members  []members.Member
 	copies   int    // wanted
 	several  bool   // it has several copies, or had
 	survivor uint64 // that goes on alone; 0: none
@@ -19,11 +21,11 @@ type simObject struct {
 }
 
 // members is what the replicas read of the object.
-func (s *sim) members() []Member {
+func (s *sim) members() []members.Member {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if i := slices.IndexFunc(s.object.members, func(m Member) bool { return m.ID == s.object.survivor }); i >= 0 {
-		return []Member{s.object.members[i]}
+	if i := slices.IndexFunc(s.object.members, func(m members.Member) bool { return m.ID == s.object.survivor }); i >= 0 {
+		return []members.Member{s.object.members[i]}
 	}
 	return slices.Clone(s.object.members)
 }
@@ -43,19 +45,19 @@ func (l *simLife) changed(index uint64, voters, learners []uint64, leads bool) {
 		return
 	}
 	s.object.index = index
-	s.object.members = slices.DeleteFunc(s.object.members, func(m Member) bool {
-		gone := m.Role != Learner && !slices.Contains(voters, m.ID) && !slices.Contains(learners, m.ID)
-		if gone && m.Role == Voter {
+	s.object.members = slices.DeleteFunc(s.object.members, func(m members.Member) bool {
+		gone := m.Role != members.Learner && !slices.Contains(voters, m.ID) && !slices.Contains(learners, m.ID)
+		if gone && m.Role == members.Voter {
 			s.work["replicas given up"]++
 		}
 		return gone
 	})
 	for i := range s.object.members {
-		if m := &s.object.members[i]; m.Role == Voter && slices.Contains(learners, m.ID) {
-			m.Role = Learner
+		if m := &s.object.members[i]; m.Role == members.Voter && slices.Contains(learners, m.ID) {
+			m.Role = members.Learner
 		}
-		if m := &s.object.members[i]; m.Role == Learner && slices.Contains(voters, m.ID) {
-			m.Role = Voter
+		if m := &s.object.members[i]; m.Role == members.Learner && slices.Contains(voters, m.ID) {
+			m.Role = members.Voter
 			s.work["learners that became voters"]++
 		}
 	}
@@ -64,15 +66,15 @@ func (l *simLife) changed(index uint64, voters, learners []uint64, leads bool) {
 // exchange takes a voter away, with its disk or in good order, and puts an empty node in its place.
 func (s *sim) exchange(n *simNode) {
 	s.mu.Lock()
-	i := slices.IndexFunc(s.object.members, func(m Member) bool { return m.ID == n.id })
+	i := slices.IndexFunc(s.object.members, func(m members.Member) bool { return m.ID == n.id })
 	if i < 0 || !s.settled() || !s.object.several || s.object.losses == s.plan.losses() {
 		s.mu.Unlock()
 		return
 	}
 	s.object.losses++
-	s.object.members[i].Role = Leaving
+	s.object.members[i].Role = members.Leaving
 	id, copies := uint64(len(s.nodes))+1, s.object.copies
-	s.object.members = append(s.object.members, Member{ID: id, Role: Learner, Witness: n.witness})
+	s.object.members = append(s.object.members, members.Member{ID: id, Role: members.Learner, Witness: n.witness})
 	s.mu.Unlock()
 	fails := copies > 2 && s.chance(0.5) && s.spares(n)
 	switch {
@@ -91,7 +93,7 @@ func (s *sim) exchange(n *simNode) {
 // settled tells that all members are what they are to be. s.mu is held.
 func (s *sim) settled() bool {
 	o := &s.object
-	return s.ready && !slices.ContainsFunc(o.members, func(m Member) bool { return m.Role != Voter }) && len(o.members) == o.copies && o.survivor == 0 && !o.pending &&
+	return s.ready && !slices.ContainsFunc(o.members, func(m members.Member) bool { return m.Role != members.Voter }) && len(o.members) == o.copies && o.survivor == 0 && !o.pending &&
 		!slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.rotten || n.away }) // who is rotten needs its peers to be healed
 }
 
@@ -127,7 +129,7 @@ func (s *sim) spares(lost *simNode) bool {
 			continue
 		}
 		l := n.life
-		if n.damaged.Load() || l == nil || !l.opened.Load() || l.closing.Load() || l.applying.Load() || l.group.hollow.Load() || !l.group.Store().Complete() {
+		if n.damaged.Load() || l == nil || !l.opened.Load() || l.closing.Load() || l.applying.Load() || l.group.replica.ReplacingState() || !l.group.Store().Complete() {
 			return false
 		}
 	}
@@ -142,13 +144,13 @@ func (s *sim) membersSoon() {
 	}
 	named := s.members()
 	for _, n := range s.nodes {
-		i := slices.IndexFunc(named, func(m Member) bool { return m.ID == n.id })
+		i := slices.IndexFunc(named, func(m members.Member) bool { return m.ID == n.id })
 		l := n.life
 		if i < 0 && !n.gone {
 			s.note("node %d is no member any more", n.id)
 			s.lose(n)
 		}
-		if i < 0 || l == nil || !l.opened.Load() || l.closing.Load() || l.applying.Load() || named[i].Role != Learner {
+		if i < 0 || l == nil || !l.opened.Load() || l.closing.Load() || l.applying.Load() || named[i].Role != members.Learner {
 			continue
 		}
 		filled := named[i].Filled && !l.group.Unfilled() || l.group.Filled()
@@ -174,7 +176,7 @@ func (s *sim) membersSoon() {
 
 // hasAll checks that a replica which says that it is filled is.
 func (s *sim) hasAll(l *simLife) {
-	if l.n.rotten || l.n.damaged.Load() || l.group.hollow.Load() {
+	if l.n.rotten || l.n.damaged.Load() || l.group.replica.ReplacingState() {
 		return
 	}
 	st, err := l.stateOf()
@@ -192,10 +194,8 @@ func (n *simNode) changes() bool {
 		return false
 	}
 	g := l.group
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	committed, _ := g.peers.core.Delivered()
-	return len(g.peers.core.Members().Voters) == 1 || slices.ContainsFunc(g.peers.core.Entries(), func(e pb.Entry) bool {
+	committed, _ := g.core().Delivered()
+	return len(g.core().Members().Voters) == 1 || slices.ContainsFunc(g.core().Entries(), func(e pb.Entry) bool {
 		return e.Index > committed && e.Type != pb.EntryNormal
 	})
 }

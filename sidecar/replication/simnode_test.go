@@ -22,13 +22,16 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/sidecar/replication/catchup"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/sidecar/replication/members"
+	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 )
 
 // simNode is a node of a simulated group: a disk, and perhaps a process.
@@ -115,7 +118,7 @@ func (s *sim) setup() {
 	for id := uint64(1); id <= uint64(s.plan.nodes); id++ {
 		n := s.addNode(id)
 		n.founder, n.witness = true, s.plan.witness && id == uint64(s.plan.nodes)
-		s.object.members = append(s.object.members, Member{ID: id, Role: Voter, Witness: n.witness})
+		s.object.members = append(s.object.members, members.Member{ID: id, Role: members.Voter, Witness: n.witness})
 	}
 	s.object.copies, s.object.several = s.plan.nodes, s.plan.nodes > 1
 	for _, n := range s.nodes {
@@ -340,7 +343,7 @@ func (l *simProcess) before(op *faultfs.Op) error {
 	}
 	slow, first := time.Duration(0), false
 	if op.Kind == faultfs.Sync && strings.HasSuffix(op.Path, ".seg") && !l.applying.Load() && !fails {
-		if !l.n.hollow() {
+		if !l.n.replacingState() {
 			slow = l.s.plan.syncTime/2 + time.Duration(l.rng.Int64N(int64(l.s.plan.syncTime)))
 			if l.n.slow.Load() > 0 {
 				slow += time.Duration(l.rng.Int64N(l.n.slow.Load()))
@@ -366,11 +369,11 @@ func (l *simProcess) before(op *faultfs.Op) error {
 	return nil
 }
 
-// hollow tells that the state of its replica is being replaced.
-func (n *simNode) hollow() bool {
+// replacingState tells that the state of its replica is being replaced.
+func (n *simNode) replacingState() bool {
 	n.s.mu.Lock()
 	defer n.s.mu.Unlock()
-	return n.life != nil && n.life.group != nil && n.life.group.hollow.Load()
+	return n.life != nil && n.life.group != nil && n.life.group.replica.ReplacingState()
 }
 
 func (l *simProcess) sleep(d time.Duration) {
@@ -467,31 +470,25 @@ func (s *sim) look() {
 
 func (s *sim) lookAt(l *simLife) {
 	g := l.group
-	g.mu.Lock()
-	failed, queue, pressed := g.failed, len(g.queue), 0
-	if g.pressed {
-		pressed = 1
-	}
-	_, term := g.peers.core.Leader()
-	leads, install, wasAlone := g.peers.core.Leads(), len(g.peers.install), l.wasAlone
-	l.wasAlone = g.peers.core.Alone()
-	g.mu.Unlock()
+	failed, status, wasAlone := g.replica.Err(), g.log.Status(), l.wasAlone
+	queue, checkpoint := g.apply.Pending()
+	l.wasAlone = g.log.Alone()
 	if wasAlone && !l.wasAlone {
 		s.note("node %d lets others join", l.n.id)
 		s.worked("replicas that let others join while they were open", 1)
 	}
-	if leads {
+	if status.Leads {
 		s.mu.Lock()
-		l.part.oracle.led(term, l.n.id)
+		l.part.oracle.led(status.Term, l.n.id)
 		s.mu.Unlock()
 	}
-	if errors.Is(failed, errOpen) {
+	if errors.Is(failed, recordlog.ErrMounted) {
 		s.worked("owners that fell behind", 1)
 		s.crashNow(l, faultfs.Killed)
 		s.restart(l.n)
 		return
 	}
-	if errors.Is(failed, ErrReplace) && l.n.damaged.Load() {
+	if errors.Is(failed, local.ErrReplace) && l.n.damaged.Load() {
 		s.note("node %d: stops, for its metadata is damaged: %v", l.n.id, failed)
 		s.crashNow(l, faultfs.Killed)
 		s.restart(l.n)
@@ -515,11 +512,11 @@ func (s *sim) lookAt(l *simLife) {
 		l.committing.Store(true)
 		s.after(s.between(0, s.plan.lag), func() { l.commit() })
 	}
-	if hollow := g.hollow.Load(); (hollow || install > 0) && !l.catchDue.Load() {
+	if (g.replica.ReplacingState() || len(g.log.Restore.Requests()) > 0) && !l.catchDue.Load() {
 		l.catchDue.Store(true)
-		s.after(s.between(0, catchUpPause), l.catchUp)
+		s.after(s.between(0, catchup.InstallPause), l.catchUp)
 	}
-	if queue += pressed; queue > 0 && !l.applyDue.Load() && !g.hollow.Load() {
+	if (queue > 0 || checkpoint) && !l.applyDue.Load() && !g.replica.ReplacingState() {
 		l.applyDue.Store(true)
 		s.after(s.between(0, s.plan.applyLag), func() { l.apply() })
 	}
@@ -531,7 +528,7 @@ func (l *simLife) commit() {
 	}
 	l.s.note("node %d commits", l.n.id)
 	l.run(func() {
-		l.disk.commit()
+		l.disk.CommitAndWait()
 		l.committing.Store(false)
 	})
 }
@@ -544,20 +541,15 @@ func (l *simLife) apply() {
 		l.s.after(time.Millisecond, l.apply)
 		return
 	}
-	if l.group.hollow.Load() { // it would wait for what waits for it
+	if l.group.replica.ReplacingState() { // it would wait for what waits for it
 		l.applyDue.Store(false)
 		return
 	}
 	l.s.note("node %d applies", l.n.id)
 	l.applying.Store(true)
 	l.run(func() {
-		if g := l.group; g.applyNext() {
-			g.mu.Lock()
-			surplus := g.surplus()
-			g.mu.Unlock()
-			if surplus {
-				g.giveBack()
-			}
+		if g := l.group; g.apply.Next() {
+			g.apply.GiveBack()
 		}
 		l.applying.Store(false)
 		l.applyDue.Store(false)
@@ -571,7 +563,7 @@ func (l *simProcess) hasFailed() bool {
 	return l.injected
 }
 
-// catchUp is one attempt of Group.catcher.
+// catchUp is one attempt of catchup.Installer.Run.
 func (l *simLife) catchUp() {
 	if l.dead.Load() || l.closing.Load() {
 		return
@@ -580,24 +572,20 @@ func (l *simLife) catchUp() {
 		l.s.after(time.Millisecond, l.catchUp)
 		return
 	}
-	var asked *pb.Message
 	select {
-	case asked = <-l.group.peers.install:
+	case <-l.group.log.Restore.Requests():
 	default:
 	}
 	l.s.note("node %d is to be caught up", l.n.id)
 	l.applying.Store(true)
 	l.run(func() {
-		if err := l.group.catchUp(l.group.peers.ctx); err == nil {
+		if err := l.group.installer.Attempt(l.group.ctx); err == nil {
 			l.s.worked("copies of the state", 1)
 		} else {
 			l.s.worked("copies that failed", 1)
 			l.s.aside("node %d is not caught up: %v", l.n.id, err)
-			time.Sleep(catchUpPause)
-			select {
-			case l.group.peers.install <- asked: // again
-			default:
-			}
+			time.Sleep(catchup.InstallPause)
+			l.group.log.Restore.Request() // again
 		}
 		l.applying.Store(false)
 		l.catchDue.Store(false)
@@ -606,7 +594,7 @@ func (l *simLife) catchUp() {
 
 // fillSoon fills what is absent, again and again.
 func (s *sim) fillSoon(n *simNode) {
-	s.after(s.between(fillPause, 2*fillPause), func() { s.fillSoon(n) })
+	s.after(s.between(catchup.FillPause, 2*catchup.FillPause), func() { s.fillSoon(n) })
 	l := n.life
 	if l == nil || !l.opened.Load() || l.closing.Load() || l.filling.Load() || n.thaws() > 0 {
 		return
@@ -616,7 +604,7 @@ func (s *sim) fillSoon(n *simNode) {
 	}
 	l.filling.Store(true)
 	l.run(func() {
-		if err := l.group.fillOnce(l.group.peers.ctx); err != nil {
+		if err := l.group.filler.Attempt(l.group.ctx); err != nil {
 			l.s.worked("fillings that failed", 1)
 			s.aside("node %d is not filled: %v", n.id, err)
 		} else {
@@ -659,7 +647,7 @@ func (s *sim) ask(by, of uint64, request []byte) (io.Reader, error) {
 		return nil, errors.New("no connection")
 	}
 	var answer bytes.Buffer
-	if err := life.group.Bulk(life.group.peers.ctx, request, &answer); err != nil {
+	if err := life.group.Bulk(life.group.ctx, request, &answer); err != nil {
 		return nil, err
 	}
 	time.Sleep(s.plan.latency/2 + time.Duration(rng.Int64N(int64(s.plan.latency))))
@@ -714,8 +702,8 @@ func (l *simLife) fail() {
 	if l == nil || l.group == nil {
 		return
 	}
-	l.group.fail(errSimDeath)
-	l.group.peers.stop()
+	_ = l.group.log.Fail(errSimDeath)
+	l.group.stop()
 }
 
 // letGo closes what a dead process has open.
@@ -724,12 +712,9 @@ func (l *simLife) letGo() {
 	if l == nil || l.group == nil || l.shut {
 		return
 	}
-	l.group.lag.Stop()
-	if s := l.group.Store(); s != nil {
-		s.Release()
-	}
-	_ = l.group.closeStore()
-	_ = l.group.cfg.Replica.Close()
+	l.group.replica.ReleaseStore()
+	_ = l.group.replica.CloseStore()
+	_ = l.group.replica.Dir.Close()
 }
 
 // restart starts a node again after a while.
@@ -759,7 +744,7 @@ func (s *sim) stop(l *simLife) {
 // opens tells that an owner of a group of one in the process is about to read its store.
 func (s *sim) opens(l *simLife) bool {
 	for _, o := range []*simOwner{s.owner, l.n.ownerBeside()} {
-		if o != nil && o.l.group.isAlone() && (o.l == l || o.l == l.beside) && !o.opened.Load() && !o.ended.Load() {
+		if o != nil && o.l.group.log.Alone() && (o.l == l || o.l == l.beside) && !o.opened.Load() && !o.ended.Load() {
 			return true
 		}
 	}
@@ -768,15 +753,13 @@ func (s *sim) opens(l *simLife) bool {
 
 // drain applies all that a group of one has, before it is closed.
 func (l *simLife) drain() {
-	if !l.group.isAlone() {
+	if !l.group.log.Alone() {
 		return
 	}
-	l.disk.commit()
+	l.disk.CommitAndWait()
 	for left := 1; left > 0; {
-		l.group.mu.Lock()
-		left = len(l.group.queue)
-		l.group.mu.Unlock()
-		if left > 0 && !l.group.applyNext() {
+		left, _ = l.group.apply.Pending()
+		if left > 0 && !l.group.apply.Next() {
 			return
 		}
 	}
@@ -904,7 +887,7 @@ func (s *sim) node(id uint64) *simNode {
 // verifySoon compares the stores of nodes with the oracle's, again and again.
 func (s *sim) verifySoon() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
-	if l := n.life; l != nil && l.opened.Load() && !l.closing.Load() && !l.applying.Load() && !l.group.hollow.Load() {
+	if l := n.life; l != nil && l.opened.Load() && !l.closing.Load() && !l.applying.Load() && !l.group.replica.ReplacingState() {
 		s.verify(l)
 		s.verifyBeside(l)
 	}

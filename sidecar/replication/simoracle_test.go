@@ -198,7 +198,7 @@ func (o *simOracle) led(term, node uint64) {
 
 // ascends checks that a replica's log, as its journal has it when it starts, is one that Raft can have written: terms never fall.
 func (o *simOracle) ascends(l *simLife) {
-	core := l.group.peers.core
+	core := l.group.core()
 	term, _, err := core.At(core.Base())
 	if err != nil {
 		o.s.violate("node %d: term of %d: %v", l.n.id, core.Base(), err)

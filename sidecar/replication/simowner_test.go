@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -98,7 +99,7 @@ func (o *simOwner) open() error {
 	g.OnApplied(func([]*record.Record) {}) // from here on a file system is open
 	st := g.Store()
 	if st == nil {
-		return errNotHere
+		return local.ErrUnavailable
 	}
 	return st.Scan([]byte{0}, []byte{meta.LocalPrefix}, func(k, v []byte) (err error) {
 		switch {
@@ -312,7 +313,7 @@ func (c *simChange) seal(r *record.Record) error {
 func (s *sim) owners() {
 	s.after(s.between(s.plan.writeEvery/2, s.plan.writeEvery*3/2), s.owners)
 	o := s.owner
-	if o != nil && o.opened.Load() && !o.checked && !o.l.dead.Load() && !o.l.applying.Load() && !o.l.group.hollow.Load() {
+	if o != nil && o.opened.Load() && !o.checked && !o.l.dead.Load() && !o.l.applying.Load() && !o.l.group.replica.ReplacingState() {
 		o.checked, s.ready = true, true
 		s.worked("epochs opened", 1)
 		s.note("node %d: epoch %d is open", o.l.n.id, o.name.Epoch)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
 // aside says something to who reads the story that is no part of it: it may come from any goroutine.
@@ -19,7 +20,7 @@ func (s *sim) asideFrame(l *simLife, kind uint8, from uint64, body []byte) {
 	if s.tell == nil {
 		return
 	}
-	m, items, err := l.group.decode(kind, from, body)
+	m, items, err := wire.Decoder{Self: l.group.replica.ID, Keys: l.keys, Witness: l.n.witness}.Decode(kind, from, body)
 	switch {
 	case err != nil:
 		s.aside("%v", err)
@@ -50,10 +51,7 @@ func (s *sim) asideAll() {
 		if st.Group != nil {
 			of = *st.Group
 		}
-		g.mu.Lock()
-		first, pending, backlog := g.peers.core.Base(), len(g.peers.pending), len(g.peers.backlog)
-		g.mu.Unlock()
-		s.aside("node %d: gone %v, hollow %v, filled %v, applying %v, committed %d, applied %d, base %d, pending %d, backlog %d, acceptance %+v, fill %+v\n      %+v",
-			n.id, n.gone, g.hollow.Load(), g.Filled(), l.applying.Load(), st.Committed, st.Applied, first, pending, backlog, st.Acceptance, g.FillStatus(), of)
+		s.aside("node %d: gone %v, replacing its state %v, filled %v, applying %v, committed %d, applied %d, base %d, acceptance %+v, fill %+v\n      %+v",
+			n.id, n.gone, g.replica.ReplacingState(), g.Filled(), l.applying.Load(), st.Committed, st.Applied, g.LogBase(), st.Acceptance, g.FillStatus(), of)
 	}
 }

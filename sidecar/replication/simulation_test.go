@@ -23,13 +23,14 @@ import (
 )
 
 var (
-	simSeeds = flag.Int("sim", 5, "simulated groups")
-	simFirst = flag.Uint64("sim-from", 1, "the first seed")
-	simSeed  = flag.Uint64("sim-seed", 0, "simulate this group alone, and tell its story")
-	simStop  = flag.Bool("sim-stop", false, "end at the first violation")
-	simSkip  = flag.Uint64("sim-skip", 0, "leave this seed out: a violation that is known")
-	simDisks = flag.Int("sim-disks", 0, "1: bits that turn over, too; 2: and disks that are full")
-	simTwice = flag.Bool("sim-twice", false, "run every seed twice, and compare the stories: of each event, and each byte of each message")
+	simSeeds   = flag.Int("sim", 5, "simulated groups")
+	simFirst   = flag.Uint64("sim-from", 1, "the first seed")
+	simSeed    = flag.Uint64("sim-seed", 0, "simulate this group alone, and tell its story")
+	simStop    = flag.Bool("sim-stop", false, "end at the first violation")
+	simSkip    = flag.Uint64("sim-skip", 0, "leave this seed out: a violation that is known")
+	simDisks   = flag.Int("sim-disks", 0, "1: bits that turn over, too; 2: and disks that are full")
+	simTwice   = flag.Bool("sim-twice", false, "run every seed twice, and compare the stories: of each event, and each byte of each message")
+	simStories = flag.Bool("sim-stories", false, "print the checksum of every story: a change that only moves code changes none")
 )
 
 // TestSimulation runs groups of replicas in one process, each from a seed: nodes with disks that forget what was not synced, a network
@@ -93,7 +94,7 @@ func (total *simTotal) runAs(t *testing.T, seed uint64, tell, all bool) {
 	for _, v := range s.violations {
 		total.violations = append(total.violations, fmt.Sprintf("seed %d: %s", seed, v))
 	}
-	if len(s.violations) > 0 || tell {
+	if len(s.violations) > 0 || tell || *simStories {
 		fmt.Printf("seed %d: %d violations, story %016x, faults %s\n", seed, len(s.violations), s.story.Sum64(), countsOf(s.faults))
 	}
 }

@@ -3,7 +3,6 @@ package replication
 import (
 	"errors"
 	"sync"
-	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -12,14 +11,15 @@ import (
 
 // space decides whether what makes a volume larger is taken while the disk is nearly full.
 //
-// What was acknowledged must be applied, and applying needs space: for the blocks, for Pebble's files, for the next segments of the
-// journal. So a reserve is kept, into which only deletes, truncates and the like may go: Room refuses the rest. Space comes back with
-// the checkpoint, which the apply loop makes early while Room refuses and something is freed. Should others fill the disk all
-// the same, the store waits for space, and goes on when there is some. What Room does not refuse makes the journal longer, too: when
-// a part of the reserve is in use, Admit has it wait for the checkpoint that makes the journal shorter again.
+// What was acknowledged must be applied, and applying needs space: for the blocks, for Pebble's files, for
+// the next segments of the journal. So a reserve is kept, into which only deletes, truncates and the like may
+// go: Room refuses the rest. Space comes back with the checkpoint, which the apply loop makes early while
+// Room refuses and something is freed. Should others fill the disk all the same, the store waits for space,
+// and goes on when there is some. What Room does not refuse makes the journal longer, too: when a part of the
+// reserve is in use, Admit has it wait for the checkpoint that makes the journal shorter again.
 //
-// What a node must keep free to evict no pod (KeepFree) is refused by Room, too, and is no reserve: deletes and the like go on at
-// full speed in it, and so does what applies them.
+// What a node must keep free to evict no pod (KeepFree) is refused by Room, too, and is no reserve: deletes
+// and the like go on at full speed in it, and so does what applies them.
 type space struct {
 	mu     sync.Mutex
 	budget int64       // bytes that may be taken before the next look at the disk
@@ -30,14 +30,11 @@ type space struct {
 // lookEvery is how many bytes are taken between two looks at the disk, at most.
 const lookEvery = 1 << 20
 
-// overhead is the metadata of one operation.
-const overhead = 16 << 10
-
 // compaction bounds what Pebble may need beside the metadata that it has.
 const compaction = 64 << 20
 
-// room takes n bytes, or tells that the disk has them not.
-func (d *Disk) room(n int64) (bool, error) {
+// takeRoom takes n bytes, or tells that the disk has them not.
+func (d *Disk) takeRoom(n int64) (bool, error) {
 	d.space.mu.Lock()
 	defer d.space.mu.Unlock()
 	if n <= d.space.budget {
@@ -60,7 +57,8 @@ func (d *Disk) room(n int64) (bool, error) {
 	return true, nil
 }
 
-// tight tells whether a quarter of the reserve is in use. It looks at the disk for each half segment of journal, and for each call while it is.
+// tight tells whether a quarter of the reserve is in use. It looks at the disk for each half segment of
+// journal, and for each call while it is.
 func (d *Disk) tight() bool {
 	end := d.journal.End()
 	d.space.mu.Lock()
@@ -69,26 +67,13 @@ func (d *Disk) tight() bool {
 		return false
 	}
 	d.space.look = end + journal.LSN(d.dir.SegmentBytes()/2)
-	usage, err := d.cfg.FS.GetDiskUsage(d.dir.Path())
+	usage, err := d.fs.GetDiskUsage(d.dir.Path())
 	d.space.tight = err == nil && int64(min(usage.AvailBytes, 1<<62)) < d.reserve()*3/4
 	return d.space.tight
 }
 
-// ease waits for a checkpoint while the reserve is in use, as soon as that would make the journal shorter.
-func (g *Group) ease() {
-	if !g.disk.tight() {
-		return
-	}
-	g.mu.Lock()
-	since := g.disk.journal.End() - g.sinceCheckpoint
-	g.mu.Unlock()
-	if int64(since) > g.disk.dir.SegmentBytes() {
-		g.disk.commit()
-		g.reclaim()
-	}
-}
-
-// KeepFree says how many bytes of the disk stay free beside the reserve, whoever fills it: a node that has less evicts its pods. 0: none.
+// KeepFree says how many bytes of the disk stay free beside the reserve, whoever fills it: a node that has
+// less evicts its pods. 0: none.
 func (d *Disk) KeepFree(bytes int64) {
 	if d.nodeNeeds.Swap(bytes) == bytes {
 		return
@@ -98,17 +83,30 @@ func (d *Disk) KeepFree(bytes int64) {
 	d.space.budget = 0
 }
 
-// left is what the disk has beside all that must stay free; less than nothing where others have filled it. A directory with a project quota shows what
-// the quota leaves, and a file in it what the whole file system has, which is what the node looks at.
+// Room is how many bytes the disk may still take, and how many it leaves free; false where it cannot tell.
+func (d *Disk) Room() (room, keptFree int64, known bool) {
+	room, err := d.spare()
+	return room, d.reserve() + d.nodeNeeds.Load(), err == nil
+}
+
+// spare is what the disk may still take, beside what must stay free for what was taken.
+func (d *Disk) spare() (int64, error) {
+	left, err := d.left()
+	return max(left, 0), err
+}
+
+// left is what the disk has beside all that must stay free; less than nothing where others have filled it. A
+// directory with a project quota shows what the quota leaves, and a file in it what the whole file system
+// has, which is what the node looks at.
 func (d *Disk) left() (int64, error) {
 	reserve := d.reserve()
-	usage, err := d.cfg.FS.GetDiskUsage(d.dir.Path())
+	usage, err := d.fs.GetDiskUsage(d.dir.Path())
 	if err != nil {
 		return 0, err
 	}
 	left := int64(min(usage.AvailBytes, 1<<62)) - reserve
 	if needs := d.nodeNeeds.Load(); needs > 0 {
-		if usage, err = d.cfg.FS.GetDiskUsage(d.cfg.FS.PathJoin(d.dir.Path(), "superblock")); err != nil {
+		if usage, err = d.fs.GetDiskUsage(d.fs.PathJoin(d.dir.Path(), "superblock")); err != nil {
 			return 0, err
 		}
 		left = min(left, int64(min(usage.AvailBytes, 1<<62))-reserve-needs)
@@ -122,56 +120,10 @@ func (d *Disk) reserve() int64 {
 	defer d.mu.Unlock()
 	need := d.cfg.ReserveBytes + 2*d.dir.SegmentBytes()
 	for _, g := range d.groups {
-		g.mu.Lock()
-		need += 2 * g.unapplied // blocks or metadata, and slack for what is not full
-		g.mu.Unlock()
+		need += 2 * g.log.Position().UnappliedBytes // blocks or metadata, and slack for what is not full
 		if s := g.Store(); s != nil {
 			need += min(s.MetadataBytes(), compaction)
 		}
 	}
 	return need
-}
-
-// Room takes n bytes of the disk for what makes the volume larger; ENOSPC if it has them not. While something that was freed is on
-// its way back to the disk, it waits for that. The caller holds no lock.
-func (g *Group) Room(n int64) error {
-	for {
-		ok, err := g.disk.room(n + overhead)
-		if err == nil && ok && !g.store.Stalled() {
-			err = g.peersRoom(n + overhead)
-		}
-		if err != nil || ok && !g.store.Stalled() {
-			return err
-		}
-		if !g.reclaim() {
-			g.warnFull(uint64(g.key().replica), 0)
-			return syscall.ENOSPC
-		}
-	}
-}
-
-// reclaim has the apply loop make a checkpoint that gives space back; false if there is nothing to give.
-func (g *Group) reclaim() bool {
-	if g.store.Stalled() || !g.reclaimable() {
-		return false
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	before := g.checkpoints
-	for g.failed == nil && !g.closing && g.checkpoints == before && !g.store.Stalled() {
-		g.pressed, g.short = true, true
-		g.work.Signal()
-		g.changed.Wait()
-	}
-	return g.checkpoints > before
-}
-
-// reclaimable tells whether a checkpoint would give space back.
-func (g *Group) reclaimable() bool {
-	g.mu.Lock()
-	unaccepted, _ := g.peers.core.Unaccepted()
-	busy := len(g.queue)+unaccepted > 0
-	since := g.disk.journal.End() - g.sinceCheckpoint
-	g.mu.Unlock()
-	return busy || int64(since) > g.disk.dir.SegmentBytes() || g.store.Freed()
 }

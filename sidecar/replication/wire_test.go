@@ -13,7 +13,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
 // letter is a frame as one replica sent it to another.
@@ -57,7 +57,7 @@ func TestMessagesThatAreNone(t *testing.T) {
 		for cut := 0; cut < len(l.body); cut += 1 + len(l.body)/500 {
 			refused(l, l.kind, l.from, l.body[:cut], "cut off")
 		}
-		if l.kind == replication.FrameRaft {
+		if l.kind == wire.FrameRaft {
 			refused(l, l.kind, l.from+100, l.body, "not from who it says")
 			refused(l, l.kind, l.from, withEntry(t, l.body, 7), "an entry of a type that nobody knows")
 			refused(l, l.kind, l.from, withEntry(t, l.body, -1), "an entry of a type that is none")
@@ -91,7 +91,7 @@ func TestMessagesThatAreNone(t *testing.T) {
 			l.body[i] = byte(random.Uint32())
 		}
 		binary.LittleEndian.PutUint32(l.body, random.Uint32N(uint32(len(l.body)))) // a length that is possible
-		if l.kind == replication.FrameAck && len(l.body) == 21 {
+		if l.kind == wire.FrameAck && len(l.body) == 21 {
 			l.body[0] = 2
 		}
 		refused(l, l.kind, l.from, l.body, "random bytes")
@@ -121,9 +121,9 @@ func withEntry(t *testing.T, body []byte, of pb.EntryType) []byte {
 func behindNames(l letter) int {
 	first := int(binary.LittleEndian.Uint32(l.body))
 	switch l.kind {
-	case replication.FrameRaft:
+	case wire.FrameRaft:
 		return 4 + first
-	case replication.FramePropose:
+	case wire.FramePropose:
 		return 4 + first*24
 	}
 	return 0

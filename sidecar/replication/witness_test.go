@@ -14,6 +14,8 @@ import (
 
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/members"
+	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 )
 
 // newWitnessed is a group of two replicas and a witness, 3. Who is away for more than a little is too far behind for the leader's log.
@@ -21,7 +23,7 @@ func newWitnessed(t *testing.T) *trio {
 	c := newTrio(t)
 	c.log = 64 << 10
 	for id := range uint64(3) {
-		c.object = append(c.object, replication.Member{ID: id + 1, Role: replication.Voter, Witness: id == 2})
+		c.object = append(c.object, members.Member{ID: id + 1, Role: members.Voter, Witness: id == 2})
 	}
 	for id := range uint64(3) {
 		c.add(id+1, []uint64{1, 2, 3})
@@ -75,7 +77,7 @@ func TestWitnessBringsUpToDate(t *testing.T) {
 	c.replace(1, 4)
 	p := c.add(4, nil)
 	o.awaitGroup("the lost one is replaced, and the object says so: until then it counts, and another loss blocks", func(*consensus.Status) bool {
-		return !slices.ContainsFunc(c.members(), func(m replication.Member) bool { return m.ID == 1 || m.Role != replication.Voter })
+		return !slices.ContainsFunc(c.members(), func(m members.Member) bool { return m.ID == 1 || m.Role != members.Voter })
 	})
 	c.lose(2)
 	p.own(false)
@@ -119,7 +121,7 @@ func TestWitnessTruncates(t *testing.T) {
 	c.nodes[3].start(nil)
 	n := c.nodes[1]
 	n.own(true)
-	kept := func() *replication.WitnessStatus { return c.nodes[3].group.Status().Witness }
+	kept := func() *recordlog.WitnessStatus { return c.nodes[3].group.Status().Witness }
 	require.Nil(t, n.group.Status().Witness)
 	for i := range 6 {
 		n.file(fmt.Sprintf("file-%d", i), 1<<20)
@@ -170,7 +172,7 @@ func TestOneCopy(t *testing.T) {
 	n.file("alone", 1<<20)
 	c.nodes[3].start(nil)
 	c.mu.Lock()
-	c.object = append(c.object, replication.Member{ID: 4, Role: replication.Learner})
+	c.object = append(c.object, members.Member{ID: 4, Role: members.Learner})
 	c.mu.Unlock()
 	c.add(4, nil)
 	n.awaitGroup("three again", func(s *consensus.Status) bool { return slices.Equal(sorted(s.Voters), []uint64{1, 3, 4}) && !s.Joint })
@@ -194,8 +196,8 @@ func TestWitnessReplaced(t *testing.T) {
 	c.lose(3)
 	n.file("without", 3<<20)
 	c.mu.Lock()
-	c.object[2].Role = replication.Leaving
-	c.object = append(c.object, replication.Member{ID: 4, Role: replication.Learner, Witness: true})
+	c.object[2].Role = members.Leaving
+	c.object = append(c.object, members.Member{ID: 4, Role: members.Learner, Witness: true})
 	c.mu.Unlock()
 	c.add(4, nil)
 	n.awaitGroup("another witness", func(s *consensus.Status) bool { return slices.Equal(sorted(s.Voters), []uint64{1, 2, 4}) && !s.Joint })
@@ -262,43 +264,4 @@ func TestWitnessDoesNotLead(t *testing.T) {
 	}
 	n.check("file-3", 100_000)
 	c.agree()
-}
-
-// TestNextChangeWithWitness: witnesses take the places of witnesses, and replicas those of replicas: a majority always has content.
-func TestNextChangeWithWitness(t *testing.T) {
-	voter := func(id uint64) replication.Member { return replication.Member{ID: id, Role: replication.Voter} }
-	leaving := func(id uint64) replication.Member { return replication.Member{ID: id, Role: replication.Leaving} }
-	filled := func(id uint64) replication.Member {
-		return replication.Member{ID: id, Role: replication.Learner, Filled: true}
-	}
-	witness := func(m replication.Member) replication.Member {
-		m.Witness = true
-		return m
-	}
-	for _, c := range []struct {
-		what             string
-		want             []replication.Member
-		voters, learners []uint64
-		change           string
-	}{
-		{"a replica for a replica", []replication.Member{voter(1), leaving(2), witness(voter(3)), filled(4)}, []uint64{1, 2, 3}, []uint64{4}, "+4 -2"},
-		{"a witness for a witness", []replication.Member{voter(1), voter(2), witness(leaving(3)), witness(filled(4))}, []uint64{1, 2, 3}, []uint64{4}, "+4 -3"},
-		{"no witness for a replica", []replication.Member{voter(1), leaving(2), witness(voter(3)), witness(filled(4))}, []uint64{1, 2, 3}, []uint64{4}, ""},
-		{"no replica for a witness", []replication.Member{voter(1), voter(2), witness(leaving(3)), filled(4)}, []uint64{1, 2, 3}, []uint64{4}, ""},
-		{"both at once", []replication.Member{leaving(1), voter(2), witness(leaving(3)), filled(4), witness(filled(5))}, []uint64{1, 2, 3}, []uint64{4, 5}, "+4 -1"},
-		{"a witness alone does not vote", []replication.Member{voter(1), witness(filled(3))}, []uint64{1}, []uint64{3}, ""},
-		{"one that has no vote and leaves, goes", []replication.Member{voter(1), witness(leaving(3)), witness(filled(4)), filled(5)}, []uint64{1}, []uint64{3, 4}, "-3"},
-		{"with a second copy it does", []replication.Member{voter(1), witness(filled(3)), filled(4)}, []uint64{1}, []uint64{3, 4}, "+3 +4"},
-		{"a witness for one that the object gave up before it heard that it votes", []replication.Member{voter(1), voter(2), witness(filled(5))}, []uint64{1, 2, 4}, []uint64{5}, "+5 -4"},
-		{"a replica for such a one", []replication.Member{voter(1), witness(voter(3)), filled(5)}, []uint64{1, 3, 4}, []uint64{5}, "+5 -4"},
-		{"no witness for such a one", []replication.Member{voter(1), witness(voter(3)), witness(filled(5))}, []uint64{1, 3, 4}, []uint64{5}, ""},
-		{"no replica for such a one that was the witness", []replication.Member{voter(1), voter(2), witness(replication.Member{ID: 6, Role: replication.Learner}), filled(5)}, []uint64{1, 2, 4},
-			[]uint64{5, 6}, ""},
-		{"a witness for a replica that leaves two others, as after one copy",
-			[]replication.Member{leaving(1), witness(filled(4)), voter(5), voter(6)}, []uint64{1, 5, 6}, []uint64{4}, "+4 -1"},
-		{"no witness where one replica would be left with it", []replication.Member{leaving(1), witness(filled(4)), leaving(5), voter(6)}, []uint64{1, 5, 6}, []uint64{4}, ""},
-		{"one witness is enough", []replication.Member{voter(1), witness(voter(3)), witness(filled(4))}, []uint64{1, 3}, []uint64{4}, ""},
-	} {
-		require.Equal(t, c.change, replication.NextChange(c.want, c.voters, c.learners, 3), c.what)
-	}
 }

@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
 // diskCheck is the check of one disk directory.
@@ -20,7 +20,7 @@ type diskCheck struct {
 	dir  string
 	info diskdir.DiskInfo
 
-	logs   *replication.Logs
+	logs   recovery.Histories
 	sum    journal.Summary
 	broken bool // the journal cannot be applied
 }
@@ -128,7 +128,7 @@ func (d *diskCheck) copies(path string, s *diskdir.Super, young bool) {
 
 // journal reads every frame. Records are decoded on the way.
 func (d *diskCheck) journal(ctx context.Context, replicas []diskdir.ID) error {
-	d.logs = replication.NewLogs()
+	d.logs = recovery.Histories{}
 	id, err := d.info.Identity()
 	if err != nil {
 		return err
@@ -184,11 +184,11 @@ func (d *diskCheck) journalFinding(dir string, err error) {
 // strangers looks for replicas that the journal knows and that have no directory.
 func (d *diskCheck) strangers(dir string, replicas []diskdir.ID) {
 	var lost []diskdir.ID
-	d.logs.Members(func(_, replica diskdir.ID) {
-		if !slices.Contains(replicas, replica) {
-			lost = append(lost, replica)
+	for key := range d.logs {
+		if !slices.Contains(replicas, key.Replica) {
+			lost = append(lost, key.Replica)
 		}
-	})
+	}
 	slices.Sort(lost)
 	for _, id := range lost {
 		d.find(filepath.Join(d.dir, "replicas", id.String()), "replica", "", "the journal in %s has frames of it and its directory is missing", dir)

@@ -11,9 +11,9 @@ import (
 	"slices"
 
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
 // DumpConfig says what to print. Without a part, superblocks, journal and records are printed.
@@ -149,7 +149,7 @@ func (d *dumper) frames(ctx context.Context, only []diskdir.ID) error {
 	if err != nil {
 		return d.stop(d.dir, err)
 	}
-	d.logs = replication.NewLogs()
+	d.logs = recovery.Histories{}
 	var lines []string
 	dir := filepath.Join(d.dir, "journal")
 	o := journal.Options{FS: d.diskCheck.cfg.FS, Dir: dir, DiskID: id, SegmentBytes: d.info.SegmentBytes,
@@ -238,7 +238,7 @@ func (d *dumper) replica(ctx context.Context, id diskdir.ID) error {
 		return d.stop(path, err)
 	}
 	if d.cfg.Records && d.logs != nil {
-		d.logs.Records(r.state.Group, r.state.Replica, r.keys, d.record(id))
+		d.logs.Of(recovery.Key{Group: r.state.Group, Replica: r.state.Replica}).Records(r.keys, d.record(id))
 	}
 	err = keyErr
 	if d.cfg.Meta && keyErr == nil {

@@ -23,7 +23,7 @@ func (c *frameCheck) place(at journal.LSN) (file, where string) {
 }
 
 // visit notes what is wrong with a frame, as far as that can be told without the volume's key. A body that does not decode is found by
-// replication.Logs, which ends the scan.
+// recovery.Histories, which ends the scan.
 func (c *frameCheck) visit(f journal.Frame) {
 	p, ok, err := journal.PayloadOf(f)
 	if !ok || err != nil {

@@ -14,9 +14,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
 // replicaCheck is the check of one replica.
@@ -26,7 +26,7 @@ type replicaCheck struct {
 	path  string
 	state diskdir.ReplicaState
 	keys  *seal.Keys
-	log   replication.Log
+	log   replicaLog
 
 	overlay  *overlay
 	store    *store.Store
@@ -187,10 +187,9 @@ func (r *replicaCheck) journal() bool {
 func (r *replicaCheck) history() bool {
 	d, path := r.disk, filepath.Join(r.disk.dir, "journal")
 	frames := &frameCheck{scope: r.scope, dir: path, segmentBytes: d.info.SegmentBytes}
-	d.logs.Records(r.state.Group, r.state.Replica, r.keys, frames.record)
-	var err error
-	r.log, err = d.logs.Of(r.state.Group, r.state.Replica, r.state.Checkpoint, r.several(), r.store.Opened(), r.keys)
-	if err != nil {
+	h := d.logs.Of(recovery.Key{Group: r.state.Group, Replica: r.state.Replica})
+	h.Records(r.keys, frames.record)
+	if err := r.readLog(h); err != nil {
 		r.find(path, "log", "replica "+r.state.Replica.String(), "%v: the log cannot be applied", err)
 		return false
 	}
@@ -277,12 +276,12 @@ func (r *replicaCheck) tables(ctx context.Context) error {
 
 // replay applies the log above the checkpoint, as recovery does.
 func (r *replicaCheck) replay(ctx context.Context) bool {
-	if err := r.store.Adopt(entries(slices.Concat(r.log.Bound, r.log.Open, r.log.Unbound))); err != nil {
+	if err := r.store.Adopt(recovery.StoreEntries(slices.Concat(r.log.Bound, r.log.Open, r.log.Unbound))); err != nil {
 		r.find(r.path, "log", "", "recovery cannot apply it: %v", err)
 		return false
 	}
 	for batch := range slices.Chunk(r.log.Bound, applyBatch) {
-		err := r.store.Apply(entries(batch))
+		err := r.store.Apply(recovery.StoreEntries(batch))
 		if ctx.Err() != nil {
 			return false
 		}
@@ -300,12 +299,27 @@ func (r *replicaCheck) replay(ctx context.Context) bool {
 	return true
 }
 
-func entries(log []replication.LogEntry) []store.Entry {
-	es := make([]store.Entry, len(log))
-	for i := range log {
-		es[i] = log[i].Entry
+// replicaLog is what the journal has of a replica above its checkpoint.
+type replicaLog struct {
+	Bound   []recovery.Entry // the log as far as it is committed: what recovery applies
+	Open    []recovery.Entry // the log behind it: a group of several may still decide otherwise
+	Unbound []recovery.Entry // what an owner had answered: the next one proposes it again
+	Last    record.Index
+}
+
+// readLog reads it as recovery does.
+func (r *replicaCheck) readLog(h *recovery.History) error {
+	from, commit := r.state.Checkpoint, h.Last
+	if r.several() { // what the store has applied was committed
+		commit = max(from.Index, r.store.Opened(), record.Index(h.Hard.Commit))
 	}
-	return es
+	log, answered, err := h.Log(from, commit, r.keys)
+	n := 0
+	for n < len(log) && log[n].Index <= commit {
+		n++
+	}
+	r.log = replicaLog{Bound: log[:n], Open: log[n:], Unbound: answered, Last: max(from.Index, h.Last)}
+	return err
 }
 
 // blobName is how findings name blobs.

@@ -125,7 +125,7 @@ func (s *stream) pop(n record.Name) bool {
 // skip drops what an acceptance state of a peer has accepted. (What is of an epoch before that one may have been accepted, too, and nobody
 // can tell any more.)
 func (s *stream) skip(a record.Acceptance) {
-	for len(s.entries) > 0 && counts(a, s.entries[0]) {
+	for len(s.entries) > 0 && a.Includes(s.entries[0].Name) {
 		s.pop(s.entries[0].Name)
 	}
 }
@@ -137,11 +137,6 @@ func (s *stream) review(a record.Acceptance) {
 			s.old = true
 		}
 	}
-}
-
-// counts tells whether a record is among what an acceptance state has accepted.
-func counts(a record.Acceptance, e Entry) bool {
-	return e.Name.Epoch == a.Epoch && e.Name.Incarnation == a.Incarnation && e.Name.Seq <= a.Last
 }
 
 // tick proposes everything anew where nothing moves.
@@ -158,7 +153,7 @@ func (s *stream) acked(from uint64, a Ack, c *Core) {
 		return
 	}
 	n := 0
-	for n < len(s.entries) && counts(a.Tail, s.entries[n]) {
+	for n < len(s.entries) && a.Tail.Includes(s.entries[n].Name) {
 		n++
 	}
 	if n == 0 && s.next > 0 && c.ticks-s.again >= HeartbeatTicks {

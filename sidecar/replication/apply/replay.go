@@ -1,0 +1,37 @@
+package apply
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/remora-storage/remora/sidecar/replication/recovery"
+)
+
+// Replay loads the log from what the journal had, applies what is committed of it, and makes the checkpoint
+// that ends replay.
+func (a *Loop) Replay(h *recovery.History) error {
+	end := a.cfg.JournalEnd()
+	if err := a.log.Load(h, a); err != nil || a.replica.ReplacingState() {
+		return err
+	}
+	if a.replica.IsWitness() { // with who the members are, or the next start takes it for a group of one
+		_, err := a.saveSuperblock(a.replica.Dir.Checkpoint(), a.log.Retention.Kept())
+		return err
+	}
+	a.mu.Lock()
+	items := a.queue
+	a.queue, a.queued = nil, 0
+	a.mu.Unlock()
+	s := a.replica.Store()
+	for batch := range slices.Chunk(items, batchRecords) {
+		if err := s.Apply(entries(batch)); err != nil {
+			return fmt.Errorf("replay: %w", err)
+		}
+	}
+	at, err := s.EndReplay()
+	if err != nil {
+		return err
+	}
+	a.log.Applied(at.Index, items)
+	return a.saveCheckpoint(at, min(end, a.log.Retention.NeededFrom()))
+}

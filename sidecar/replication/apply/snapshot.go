@@ -1,0 +1,114 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/recordlog"
+)
+
+// ErrPassed: the store has more than the index that was asked for.
+var ErrPassed = errors.New("the index has passed")
+
+// snapshotRequest is an index at which somebody wants a snapshot.
+type snapshotRequest struct {
+	index record.Index
+	taken chan snapshotResult
+}
+
+type snapshotResult struct {
+	snapshot *store.Snapshot
+	err      error
+}
+
+// SnapshotAt returns the state at an index, when that is applied; ErrPassed if it was before. The caller
+// holds the store (local.Replica.Hold).
+func (a *Loop) SnapshotAt(ctx context.Context, index record.Index) (*store.Snapshot, error) {
+	request := snapshotRequest{index, make(chan snapshotResult, 1)}
+	a.mu.Lock()
+	ahead := index > max(a.replica.Applied(), a.applyingTo)
+	if ahead {
+		a.snapshots = append(a.snapshots, request)
+	}
+	a.mu.Unlock()
+	if !ahead {
+		return a.snapshotIfAt(index)
+	}
+	select {
+	case r := <-request.taken:
+		return r.snapshot, r.err
+	case <-ctx.Done():
+	}
+	if !a.withdraw(request) { // it comes in the last moment
+		if r := <-request.taken; r.err == nil {
+			return nil, errors.Join(ctx.Err(), r.snapshot.Close())
+		}
+	}
+	return nil, ctx.Err()
+}
+
+func (a *Loop) snapshotIfAt(index record.Index) (*store.Snapshot, error) {
+	if a.replica.Applied() != index {
+		return nil, ErrPassed
+	}
+	s, err := a.replica.Store().Snapshot()
+	if err == nil && s.Position().Index != index {
+		return nil, errors.Join(ErrPassed, s.Close())
+	}
+	return s, err
+}
+
+// withdraw takes a request back; false if it is being answered.
+func (a *Loop) withdraw(request snapshotRequest) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	i := slices.Index(a.snapshots, request)
+	if i >= 0 {
+		a.snapshots = slices.Delete(a.snapshots, i, i+1)
+	}
+	return i >= 0
+}
+
+// applyWithSnapshots gives records to the store, and takes the snapshots that were asked for at their
+// indexes.
+func (a *Loop) applyWithSnapshots(items []recordlog.Item) error {
+	for len(items) > 0 {
+		n, due := a.nextSnapshot(items)
+		err := a.replica.Store().Apply(entries(items[:n]))
+		for _, r := range due {
+			result := snapshotResult{err: err}
+			if err == nil {
+				result.snapshot, result.err = a.replica.Store().Snapshot()
+			}
+			r.taken <- result
+		}
+		if err != nil {
+			return err
+		}
+		items = items[n:]
+	}
+	return nil
+}
+
+// nextSnapshot is how many items may be applied before a snapshot is due, and for whom.
+func (a *Loop) nextSnapshot(items []recordlog.Item) (n int, due []snapshotRequest) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	n = len(items)
+	for _, r := range a.snapshots {
+		if r.index >= items[0].Index && r.index <= items[n-1].Index {
+			n = int(r.index-items[0].Index) + 1
+		}
+	}
+	a.applyingTo = items[n-1].Index
+	a.snapshots = slices.DeleteFunc(a.snapshots, func(r snapshotRequest) bool {
+		if r.index == a.applyingTo {
+			due = append(due, r)
+		}
+		return r.index == a.applyingTo
+	})
+	return n, due
+}

@@ -1,0 +1,136 @@
+package catchup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
+)
+
+const (
+	fetchTime  = 10 * time.Second // for one fetch, after which the reader gets an error
+	retryFetch = 5 * time.Millisecond
+	retryMost  = 100 * time.Millisecond
+)
+
+// ErrNoPeers: there is no other replica.
+var ErrNoPeers = errors.New("the volume has one replica")
+
+var (
+	errLacks = errors.New("it does not have good content either")
+	errLater = errors.New("one of us has not applied enough yet")
+)
+
+// Fetch implements cachefs.Source: it brings content that is absent, or bad, from a peer.
+func (f *Filler) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) error {
+	if f.Log.Alone() {
+		return ErrNoPeers
+	}
+	ctx, done, err := f.Replica.Hold(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	s := f.Replica.Store()
+	want, err := s.Want(ino, chunk, first, n)
+	if err != nil || want.IsZero() {
+		return err
+	}
+	return f.fetchWithin(ctx, s, want)
+}
+
+type chunkID struct {
+	ino   meta.Ino
+	chunk uint64
+}
+
+// fetchWithin fetches content in bounded time. Who comes while the same chunk is being fetched waits for
+// that, and looks again.
+func (f *Filler) fetchWithin(ctx context.Context, s *store.Store, want store.Want) error {
+	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	defer cancel()
+	key := chunkID{want.Ino, want.Chunk}
+	f.mu.Lock()
+	if other := f.fetching[key]; other != nil {
+		f.mu.Unlock()
+		select {
+		case <-other:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	mine := make(chan struct{})
+	f.fetching[key] = mine
+	f.mu.Unlock()
+	defer func() {
+		f.mu.Lock()
+		delete(f.fetching, key)
+		f.mu.Unlock()
+		close(mine)
+	}()
+	return f.fetch(ctx, s, want)
+}
+
+// fetch asks the peers in turn, the leader first, until one has the content, or all have said that they have
+// it not. A peer that cannot be reached, or has not applied enough yet, is asked again.
+func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) error {
+	for pause := retryFetch; ; pause = min(2*pause, retryMost) {
+		var errs []error
+		others := f.peers()
+		again := len(others) == 0
+		for _, peer := range others {
+			err := f.fetchFrom(ctx, s, peer, want)
+			if err == nil {
+				return nil
+			}
+			again = again || !errors.Is(err, errLacks)
+			errs = append(errs, fmt.Errorf("%016x: %w", peer, err))
+		}
+		if !again || ctx.Err() != nil {
+			return fmt.Errorf("content of inode %d, chunk %d: %w", want.Ino, want.Chunk,
+				errors.Join(append(errs, ctx.Err())...))
+		}
+		sleep(ctx, pause)
+	}
+}
+
+// fetchFrom asks one peer. With nil there is reason to look again.
+func (f *Filler) fetchFrom(ctx context.Context, s *store.Store, peer uint64, want store.Want) error {
+	request := want.Append(wire.Request(wire.BulkContent))
+	b, err := f.ask(ctx, peer, request, want.Bytes()+32<<10, store.MaxContent+2)
+	switch {
+	case err != nil:
+		return err
+	case b[0] == wire.ContentBehind:
+		return errLater
+	case b[0] == wire.ContentGone:
+		return nil // so it will be here
+	}
+	c, err := store.DecodeContent(b[1:])
+	if err != nil {
+		return err
+	}
+	filled, err := s.Fill(c)
+	switch {
+	case errors.Is(err, store.ErrBehind):
+		return nil // it has changed: look again
+	case errors.Is(err, store.ErrForged):
+		f.Replica.Logger.Error("content from a peer was refused", "peer", local.Name(peer), "err", err)
+		return fmt.Errorf("%w: %w", errLacks, err)
+	case err != nil:
+		return err
+	case filled.Blocks+filled.Healed > 0:
+		return nil
+	case filled.Newer > 0:
+		return errLater
+	case c.Blocks.IsZero():
+		return errLacks
+	}
+	return nil // somebody else has brought it
+}

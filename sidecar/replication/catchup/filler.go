@@ -1,0 +1,170 @@
+package catchup
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/sidecar/replication/members"
+)
+
+// Filler brings content from peers: what a reader needs at once, and what is absent or bad in the background.
+type Filler struct {
+	Config
+	installed chan struct{} // has an element when there is a new state
+
+	mu       sync.Mutex
+	progress store.Progress
+	filled   int64                     // bytes, when progress was counted
+	fetching map[chunkID]chan struct{} // closed when the fetch is over
+}
+
+// NewFiller returns one that fetches on demand until Run is called.
+func NewFiller(cfg Config) *Filler {
+	return &Filler{Config: cfg, installed: make(chan struct{}, 1), fetching: map[chunkID]chan struct{}{}}
+}
+
+// FillStatus is how far a replica is with content that it did not have, and what it found of its own to be
+// bad.
+type FillStatus struct {
+	Complete bool
+	store.Progress
+	store.Counts
+}
+
+const (
+	// FillPause is between two attempts.
+	FillPause = 100 * time.Millisecond
+	fillBatch = 64
+	// fillUnsaved bytes are filled between two checkpoints: their seals are in memory until then.
+	fillUnsaved = 32 << 20
+)
+
+// Run fills whatever state the replica has or gets, until the context ends.
+func (f *Filler) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		if err := f.Attempt(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, local.ErrUnavailable) {
+			f.Replica.Logger.Warn("content is not filled yet; it is tried again", "err", err)
+		}
+		var unfinished <-chan time.Time
+		if f.Log.Restore.Incomplete() {
+			unfinished = time.After(FillPause)
+		}
+		select {
+		case <-ctx.Done():
+		case <-f.installed:
+		case <-unfinished:
+		}
+	}
+}
+
+func (f *Filler) wake() {
+	select {
+	case f.installed <- struct{}{}:
+	default:
+	}
+}
+
+// Attempt goes once through what is absent, and then through what stayed here while the replica was away.
+func (f *Filler) Attempt(ctx context.Context) error {
+	ctx, done, err := f.Replica.Hold(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	s := f.Replica.Store()
+	if s.Complete() {
+		return nil
+	}
+	if err := f.fillAbsent(ctx, s); err != nil {
+		return err
+	}
+	heal := func(w store.Want) error { return f.fetchWithin(ctx, s, w) }
+	if err := s.Verify(ctx, f.Replica.Peers.FillRate, heal); err != nil {
+		return err
+	}
+	if err := f.Apply.AwaitCheckpoint(ctx); err != nil { // what was filled counts when it is durable
+		return err
+	}
+	return f.countAbsent(ctx, s)
+}
+
+func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
+	if err := f.countAbsent(ctx, s); err != nil {
+		return err
+	}
+	for after := store.Cursor(nil); ; {
+		wants, next, err := s.Missing(ctx, after, fillBatch)
+		if err != nil {
+			return err
+		}
+		for i := range wants {
+			start := time.Now()
+			if err := f.fetchWithin(ctx, s, wants[i]); err != nil {
+				return err
+			}
+			f.pace(ctx, wants[i].Bytes(), time.Since(start))
+			if s.Counts().UnsavedBytes < fillUnsaved {
+				continue
+			}
+			if err := f.Apply.AwaitCheckpoint(ctx); err != nil {
+				return err
+			}
+		}
+		if after = next; after == nil {
+			return nil
+		}
+	}
+}
+
+// pace keeps filling below a rate: what programs do comes first.
+func (f *Filler) pace(ctx context.Context, bytes int64, took time.Duration) {
+	seconds := float64(bytes) / float64(f.Replica.Peers.FillRate)
+	if wait := time.Duration(seconds*float64(time.Second)) - took; wait > 0 {
+		sleep(ctx, wait)
+	}
+}
+
+// countAbsent counts what is absent.
+func (f *Filler) countAbsent(ctx context.Context, s *store.Store) error {
+	filled := s.Counts().FilledBytes
+	progress, err := s.Progress(ctx)
+	if err != nil {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.progress, f.filled = progress, filled
+	return nil
+}
+
+// Status is how far this replica is. Between two counts what was filled is taken off.
+func (f *Filler) Status() FillStatus {
+	s := f.Replica.Store()
+	if s == nil || f.Replica.ReplacingState() {
+		return FillStatus{}
+	}
+	st := FillStatus{Complete: s.Complete(), Counts: s.Counts()}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	st.Progress = f.progress
+	if st.AbsentBytes -= min(st.AbsentBytes, st.FilledBytes-f.filled); st.Complete {
+		st.AbsentBytes, st.AbsentChunks, st.UnverifiedChunks = 0, 0, 0
+	}
+	return st
+}
+
+// Filled tells whether this replica may become a voter: it has all content, and has applied what the group
+// has committed. A witness must only know the group.
+func (f *Filler) Filled() bool {
+	r, s := f.Replica, f.Log.Status()
+	if r.IsWitness() {
+		return r.Err() == nil && s.Leader != 0 && len(s.Voters) > 0
+	}
+	applied := uint64(r.Applied())
+	near := s.Known && applied > 0 && applied+members.Near >= s.Target
+	return near && r.Err() == nil && !f.Log.Restore.Incomplete()
+}

@@ -1,0 +1,112 @@
+package catchup
+
+import (
+	"errors"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+)
+
+// replaceState takes the steps that Installer lists; false if the replica has come as far by its log.
+func (in *Installer) replaceState(rows *store.SnapshotReader, state consensus.State) (bool, error) {
+	r, index := in.Replica, rows.Position().Index
+	unapplied, err := in.Log.Restore.CommitShared(state)
+	if err != nil {
+		return false, err
+	}
+	if unapplied {
+		in.Apply.Flush()
+		return false, errUnapplied
+	}
+	if begun, err := in.Log.Restore.Begin(index); !begun {
+		return false, err
+	}
+	defer in.Apply.Pause()()
+	if !r.Dir.GroupState().Installing {
+		if r.Store() != nil && index <= r.Applied() { // by the batch that was under way
+			in.Log.Restore.Cancel()
+			return false, nil
+		}
+		if err := in.markInstalling(); err != nil {
+			return false, in.Log.Fail(err)
+		}
+	}
+	salts, err := in.installRows(rows)
+	if err != nil {
+		return false, err
+	}
+	if err := in.commitInstalled(state, salts); err != nil {
+		return false, in.Log.Fail(err)
+	}
+	return true, in.Log.Restore.Finish(state)
+}
+
+// markInstalling saves what only the old store has, and says durably that it goes. From there on there is no
+// way back.
+func (in *Installer) markInstalling() error {
+	if err := in.Apply.Checkpoint(); err != nil { // content stays that a checkpoint has
+		return err
+	}
+	if err := in.Log.Restore.MoveContentToJournal(); err != nil {
+		return err
+	}
+	if err := in.Log.ProtectPlaced(nil); err != nil { // slots that frames name may go
+		return err
+	}
+	if err := in.Replica.SaveSalts(nil); err != nil {
+		return err
+	}
+	state := in.Replica.Dir.GroupState()
+	state.Installing = true
+	if state.Members == nil {
+		state.Members = []byte{}
+	}
+	return in.Replica.SaveGroupState(state)
+}
+
+// installRows replaces the store's metadata, and returns the salts that are in it. It may be tried again.
+func (in *Installer) installRows(rows *store.SnapshotReader) (salts local.Salts, err error) {
+	in.Replica.DropStore()
+	err = store.Install(in.Replica.StoreConfig(), rows.Position(), func() (key, value []byte, err error) {
+		if key, value, err = rows.Next(); err == nil {
+			salts.Add(key, value)
+		}
+		return key, value, err
+	})
+	if failed := in.Replica.FS.Failure(); err != nil && failed != nil { // it will never work in this process
+		_ = in.Log.Fail(failed)
+	}
+	return salts, err
+}
+
+// commitInstalled makes the new state the replica's checkpoint, and opens it.
+func (in *Installer) commitInstalled(state consensus.State, salts local.Salts) error {
+	r, restore, index := in.Replica, &in.Log.Restore, record.Index(state.Index)
+	if err := r.RetryWhileFull(func() error { return restore.VoidConflicting(state) }); err != nil {
+		return err
+	}
+	// Nothing else has them if the new state is damaged before its first checkpoint.
+	if err := r.SaveSalts(salts); err != nil {
+		return err
+	}
+	if err := restore.SaveSuperblock(state); err != nil {
+		return err
+	}
+	s, err := store.Open(r.StoreConfig())
+	if err != nil {
+		return err
+	}
+	if err = s.Adopt(restore.PlacedBehind(index)); err == nil {
+		_, err = s.EndReplay()
+	}
+	if err == nil {
+		err = s.Reclaim(index, false) // that checkpoint is durable: slots may be given out
+	}
+	if err != nil {
+		return errors.Join(err, s.Close())
+	}
+	r.SetStore(s)
+	return nil
+}

@@ -1,0 +1,160 @@
+package catchup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
+)
+
+// Server answers the bulk requests of peers.
+type Server struct {
+	Config
+	Verifier *Verifier
+}
+
+// errWitness: a witness has no state to give.
+var errWitness = errors.New("a witness keeps records and no state")
+
+// Serve answers one.
+func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
+	switch {
+	case s.Log.Alone() || len(request) == 0:
+		return fmt.Errorf("%w: an empty bulk request, or one to a replica without peers", wire.ErrMessage)
+	case request[0] == wire.BulkPosition:
+		return s.sendPosition(w)
+	case request[0] == wire.BulkLog:
+		return s.sendLog(ctx, request, w)
+	case s.Replica.IsWitness():
+		return errWitness
+	}
+	ctx, release, err := s.Replica.Hold(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	switch request[0] {
+	case wire.BulkState:
+		defer s.Log.Restore.Serve()()
+		return s.sendState(ctx, w)
+	case wire.BulkContent:
+		return s.sendContent(request[1:], w)
+	case wire.BulkDigest:
+		return s.sendDigest(ctx, request, w)
+	case wire.BulkScrub:
+		return json.NewEncoder(w).Encode(s.Verifier.scrubOf(ctx, s.Replica.ID))
+	}
+	return fmt.Errorf("%w: a bulk request of kind %d, which this version does not know",
+		wire.ErrMessage, request[0])
+}
+
+func (s *Server) sendState(ctx context.Context, w io.Writer) (err error) {
+	snapshot, state, err := s.stateNow(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, snapshot.Close()) }()
+	s.Log.Restore.Gave(snapshot.Position().Index)
+	head, err := wire.EncodeStateHeader(state)
+	if err != nil {
+		return err
+	}
+	if _, err := w.Write(head); err != nil {
+		return err
+	}
+	return snapshot.Send(ctx, w)
+}
+
+// stateNow returns a snapshot, with what Raft must know of its index. It is of no older index than what is
+// committed now: who asks has just become a member, most often, and must find itself there.
+func (s *Server) stateNow(ctx context.Context) (*store.Snapshot, consensus.State, error) {
+	if err := s.Log.AwaitApplied(ctx); err != nil {
+		return nil, consensus.State{}, err
+	}
+	for try := 0; ; try++ {
+		snapshot, err := s.Replica.Store().Snapshot()
+		if err != nil {
+			return nil, consensus.State{}, err
+		}
+		state, err := s.Log.StateAt(snapshot.Position().Index)
+		if err == nil && (state.Index > 0 || len(state.Members.Voters) > 0) { // at 0, they are the founders
+			return snapshot, state, nil
+		}
+		// With an error, the log was compacted in between.
+		if err = errors.Join(err, snapshot.Close()); err == nil || try == 10 {
+			return nil, consensus.State{}, errors.Join(local.ErrUnavailable, err)
+		}
+	}
+}
+
+func (s *Server) sendContent(request []byte, w io.Writer) error {
+	want, err := store.DecodeWant(request)
+	if err != nil {
+		return err
+	}
+	c, err := s.Replica.Store().Export(want)
+	switch {
+	case errors.Is(err, store.ErrBehind):
+		_, err = w.Write([]byte{wire.ContentBehind})
+	case errors.Is(err, store.ErrGone):
+		_, err = w.Write([]byte{wire.ContentGone})
+	case err == nil:
+		_, err = w.Write(c.Append([]byte{wire.ContentHere}))
+	}
+	return err
+}
+
+func (s *Server) sendDigest(ctx context.Context, request []byte, w io.Writer) error {
+	var index uint64
+	if err := wire.ScanRequest(request, &index); err != nil {
+		return err
+	}
+	d, err := s.Verifier.digestHere(ctx, record.Index(index))
+	answer := append([]byte{wire.DigestHere}, d.Sum[:]...)
+	for code, meaning := range digestErrors {
+		if errors.Is(err, meaning) {
+			answer, err = []byte{code}, nil
+		}
+	}
+	if err == nil {
+		_, err = w.Write(answer)
+	}
+	return err
+}
+
+func (s *Server) sendPosition(w io.Writer) error {
+	state, err := s.Log.Restore.GivePosition()
+	if err != nil {
+		return err
+	}
+	answer, err := wire.EncodePosition(state)
+	if err == nil {
+		_, err = w.Write(answer)
+	}
+	return err
+}
+
+func (s *Server) sendLog(ctx context.Context, request []byte, w io.Writer) error {
+	var behind, peer uint64
+	if err := wire.ScanRequest(request, &behind, &peer); err != nil {
+		return err
+	}
+	for ctx.Err() == nil {
+		message, n, err := s.Log.Witness.LogBehind(behind, peer)
+		if err != nil || n == 0 {
+			return err
+		}
+		if _, err := w.Write(message); err != nil {
+			return err
+		}
+		behind += uint64(n)
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,108 @@
+package catchup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
+)
+
+// copyPosition has this witness go on where the leader is.
+func (in *Installer) copyPosition(ctx context.Context, leader uint64) error {
+	state, err := in.fetchPosition(ctx, leader)
+	if err == nil {
+		err = in.checkMember(leader, state)
+	}
+	if err != nil {
+		return err
+	}
+	if state.Index == 0 {
+		return in.found(state)
+	}
+	defer in.Apply.Pause()()
+	if err := in.Log.Witness.BeginAt(state); err != nil {
+		return in.Log.Fail(err)
+	}
+	in.Replica.Logger.Info("this witness goes on where the leader is",
+		"from", local.Name(leader), "index", state.Index)
+	return nil
+}
+
+func (in *Installer) fetchPosition(ctx context.Context, peer uint64) (consensus.State, error) {
+	r, err := in.Replica.Peers.Fetch(ctx, peer, wire.Request(wire.BulkPosition))
+	if err != nil {
+		return consensus.State{}, fmt.Errorf("fetch the position of %016x: %w", peer, err)
+	}
+	defer r.Close()
+	return wire.ReadPosition(r)
+}
+
+// copyFounders has a founder that has nothing take over who the founders are from a witness, whose log goes
+// back to the beginning and brings the rest. Nobody else can be asked where the other one with content is
+// lost.
+func (in *Installer) copyFounders(ctx context.Context, witness uint64) error {
+	if len(in.Log.Status().Voters) > 0 {
+		return errNoLeader
+	}
+	state, err := in.fetchPosition(ctx, witness)
+	if err != nil || state.Index != 0 {
+		return errNoLeader
+	}
+	return in.found(state)
+}
+
+// copyWitnessLog takes what this replica lacks from a witness, if there is one that has it; false if nothing
+// came. A copy of the leader's state would do, too, but for one thing: while a state is being replaced there
+// is none, and if the leader's disk is lost then, everything is.
+func (in *Installer) copyWitnessLog(ctx context.Context, leader uint64) bool {
+	var at uint64
+	in.Log.Inspect(func(core *consensus.Core) {
+		if len(core.Members().Voters) > 0 {
+			at, _ = core.Delivered()
+		}
+	})
+	if at == 0 || in.Replica.ReplacingState() {
+		return false
+	}
+	for _, m := range in.Replica.Wanted() {
+		if !m.Witness || m.ID == leader {
+			continue
+		}
+		n, err := in.fetchLog(ctx, m.ID, at)
+		if err != nil {
+			in.Replica.Logger.Warn("the witness' log did not do", "err", err, "entries", n)
+		}
+		if n > 0 {
+			in.Replica.Logger.Info("caught up with the group by the log of its witness",
+				"from", local.Name(m.ID), "index", at, "entries", n)
+			return true
+		}
+	}
+	return false
+}
+
+// fetchLog returns how many entries came that this replica lacked.
+func (in *Installer) fetchLog(ctx context.Context, witness, behind uint64) (n int, err error) {
+	r, err := in.Replica.Peers.Fetch(ctx, witness, wire.Request(wire.BulkLog, behind, in.Replica.ID))
+	if err != nil {
+		return 0, err
+	}
+	defer r.Close()
+	for {
+		body, err := wire.ReadLogMessage(r)
+		if errors.Is(err, io.EOF) {
+			return n, nil
+		}
+		if err != nil {
+			return n, err
+		}
+		came, err := in.Log.Restore.AppendFromWitness(ctx, witness, body)
+		if n += came; err != nil {
+			return n, err
+		}
+	}
+}

@@ -1,0 +1,127 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/apply"
+	"github.com/remora-storage/remora/sidecar/replication/catchup"
+	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/sidecar/replication/recordlog"
+	"github.com/remora-storage/remora/telemetry"
+)
+
+// ErrOpenedBefore: the replica was opened before by this process, which has its journal's history no more.
+var ErrOpenedBefore = errors.New(
+	"the replica was opened before by this process: only a new process can open it again")
+
+// ErrNeedsPeers: the replica is one of several, and GroupConfig.Peers is nil.
+var ErrNeedsPeers = errors.New("the replica has or had peers: it cannot be opened without a way to them")
+
+// PeersConfig is how a replica reaches others, and learns of them.
+type PeersConfig = local.PeersConfig
+
+// GroupConfig of a group.
+type GroupConfig struct {
+	Replica *diskdir.Replica
+	Keys    *seal.Keys // of the volume; nil: sealing is off
+	Trace   *telemetry.VolumeRecorder
+	Logger  *slog.Logger
+	Peers   *PeersConfig // nil: the replica is alone, and gets no peers while it is open
+	// Committed is told of every entry that the group has committed, in order, with its record (nil: an entry
+	// of Raft's own); after a restart again of those behind the checkpoint. It must not call the group. For
+	// simulations; may be nil.
+	Committed func(index record.Index, term uint64, r *record.Record)
+}
+
+// OpenGroup opens the replica's store and applies the log to its end. It returns when the store is as new as
+// the log and the checkpoint that ends replay is durable.
+func (d *Disk) OpenGroup(cfg GroupConfig) (*Group, error) {
+	info := cfg.Replica.Info()
+	if d.wasTaken(keyOf(info)) {
+		return nil, ErrOpenedBefore
+	}
+	if cfg.Peers == nil {
+		if cfg.Replica.GroupState().Members != nil {
+			return nil, ErrNeedsPeers
+		}
+		cfg.Peers = &PeersConfig{Founders: []uint64{uint64(info.Replica)}, Tick: -1}
+	}
+	g := d.newGroup(cfg)
+	if err := g.replica.OpenStore(); err != nil {
+		return nil, err
+	}
+	if err := g.replay(); err != nil {
+		d.detach(g)
+		return nil, errors.Join(g.replica.MarkIfDamaged(err), g.replica.CloseStore())
+	}
+	g.ctx, g.stop = context.WithCancel(context.Background())
+	if !g.log.Alone() {
+		g.startCatchUp()
+	}
+	if !d.cfg.Manual {
+		g.running.Go(g.apply.Run)
+	}
+	if g.hasClock() {
+		g.running.Go(g.runClock)
+	}
+	return g, nil
+}
+
+// newGroup wires the parts.
+func (d *Disk) newGroup(cfg GroupConfig) *Group {
+	g := &Group{key: keyOf(cfg.Replica.Info()), disk: d}
+	g.replica = local.New(local.Config{
+		Dir: cfg.Replica, FS: d.fs, Keys: cfg.Keys, Peers: *cfg.Peers, Logger: cfg.Logger,
+		StoreOptions: store.Config{
+			Rand: d.cfg.Rand, MemTableBytes: d.cfg.MemTableBytes, Offline: d.cfg.Manual, OnFull: g.stalled},
+	})
+	g.log = recordlog.New(recordlog.Config{
+		Replica: g.replica, Journal: d.journal, Disk: d, Trace: cfg.Trace, OnCommit: cfg.Committed,
+		MaxUnaccepted: d.cfg.MaxUnaccepted, MaxUnapplied: d.cfg.MaxUnapplied, PlaceBytes: d.cfg.PlaceBytes,
+	})
+	g.apply = apply.New(apply.Config{
+		Replica: g.replica, Log: g.log, JournalEnd: d.journal.End, DiskRoom: d.spare,
+		OnOpened: g.startCatchUp, Delay: d.cfg.ApplyDelay, CheckpointBytes: d.cfg.CheckpointBytes,
+	})
+	parts := catchup.Config{Replica: g.replica, Log: g.log, Apply: g.apply}
+	g.filler = catchup.NewFiller(parts)
+	g.installer = &catchup.Installer{Config: parts, Filler: g.filler}
+	g.verifier = &catchup.Verifier{Config: parts, Filler: g.filler}
+	g.server = &catchup.Server{Config: parts, Verifier: g.verifier}
+	return g
+}
+
+// stalled tells those who wait for the store that it waits for space.
+func (g *Group) stalled() {
+	g.apply.Wake()
+	go g.log.Wake() // the log may be who has called the store
+}
+
+// replay refuses a journal that lacks what the last checkpoint left to it, and applies any other.
+func (g *Group) replay() error {
+	from, start, end := g.replica.JournalFrom(), g.disk.journal.Start(), g.disk.journal.End()
+	if from != 0 && (from < start || from > end) {
+		return fmt.Errorf("%w: the replica needs the journal from %d on, and it has %d to %d",
+			store.ErrDamaged, from, start, end)
+	}
+	return g.apply.Replay(g.disk.attach(g))
+}
+
+// startCatchUp starts what only a replica with peers does in the background.
+func (g *Group) startCatchUp() {
+	if !g.hasClock() {
+		return
+	}
+	g.running.Go(func() { g.installer.Run(g.ctx) })
+	if !g.replica.IsWitness() {
+		g.running.Go(func() { g.filler.Run(g.ctx) })
+		g.running.Go(func() { g.filler.RunScrubs(g.ctx) })
+	}
+}

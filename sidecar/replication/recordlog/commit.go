@@ -1,0 +1,179 @@
+package recordlog
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
+)
+
+// Receive takes a frame of a peer, whose body belongs to the log from now on. unsynced: the journal has
+// something that a commit must sync before the peer gets its answer.
+func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err error) {
+	if l.Alone() {
+		return false, fmt.Errorf("%w: this replica has no peers", wire.ErrMessage)
+	}
+	if kind == wire.FrameReport {
+		return false, l.Membership.receiveReport(from, body)
+	}
+	m, payloads, err := l.decoder.Decode(kind, from, body)
+	if err != nil {
+		return false, err
+	}
+	items := received(payloads, l.replica.IsWitness())
+
+	l.mu.Lock()
+	defer l.unlock()
+	if l.replica.Stopped() {
+		return false, nil
+	}
+	l.Membership.planner.Heard(from, l.ticks)
+	if len(items) > 0 && !l.shrinkTable(l.table.limit) {
+		return false, nil // this replica is slower than the others: it gets them again
+	}
+	l.table.putAll(items)
+	if m.Raft != nil {
+		if l.Restore.neededFor(m.Raft) {
+			l.Restore.Request()
+			return false, nil
+		}
+		l.spans.answered(m.Raft, l.committed)
+		l.Room.hear(m.Raft)
+	}
+	_ = l.core.Step(m) // a message that means nothing any more
+	l.process()
+	return len(l.writer.unsynced) > 0, nil
+}
+
+// Propose gives an index to everything that has none, and has it sent, before anything is synced here; false
+// if there is nothing to sync.
+func (l *Log) Propose() (unsynced bool) {
+	l.mu.Lock()
+	defer l.unlock()
+	if l.core == nil || l.replica.Err() != nil {
+		return false
+	}
+	l.process()
+	return len(l.writer.unsynced) > 0
+}
+
+// Synced says that the journal is durable up to a position, by a sync that took from start to end.
+func (l *Log) Synced(lsn journal.LSN, start, end int64) {
+	l.mu.Lock()
+	defer l.unlock()
+	l.spans.synced(start, end, l.core.Alone())
+	n, unsynced := 0, l.writer.unsynced
+	for ; n < len(unsynced) && unsynced[n].end <= lsn; n++ {
+		if h := unsynced[n].write.Hard; h != nil {
+			l.placer.commitIsDurable(h.Commit)
+		}
+		answers := l.core.Wrote(unsynced[n].write)
+		addSyncTimes(answers, unsynced[n].since, start, end)
+		l.sender.send(answers)
+	}
+	l.writer.unsynced = slices.Delete(unsynced, 0, n)
+	if n > 0 {
+		l.process()
+	}
+}
+
+// process does what the protocol wants done: sends, queues what is committed, and writes to the journal.
+func (l *Log) process() {
+	before := l.Membership.announcement()
+	for again := true; again && l.replica.Err() == nil; {
+		out, err := l.core.Ready()
+		if err != nil {
+			l.fail(err)
+			return
+		}
+		l.sender.send(out.Messages)
+		l.takeCommitted(out.Committed)
+		again = l.writer.write(out.Writes)
+	}
+	if l.Membership.announcement() != before {
+		l.Membership.announce()
+	}
+	l.Owner.checkFence()
+	l.scheduleLate()
+	l.changed.Broadcast()
+}
+
+// requestSync has the background sync what process has written.
+func (l *Log) requestSync() {
+	if len(l.writer.unsynced) > 0 {
+		l.cfg.Disk.RequestCommit(true)
+	}
+}
+
+// takeCommitted wakes who waits for what is committed, and leaves it to the applier.
+func (l *Log) takeCommitted(done []consensus.Committed) {
+	items, own, err := l.itemsOf(done)
+	if err != nil {
+		l.fail(err)
+		return
+	}
+	l.taken = items
+	defer clear(items) // the applier has them: a record must not live on here
+	_, l.acceptance = l.core.Delivered()
+	l.Owner.dropRecovered(l.acceptance)
+	if len(items) == 0 {
+		return
+	}
+	l.committed = items[len(items)-1].Index
+	l.Owner.unaccepted -= own.bytes
+	l.Owner.wakeReached()
+	l.spans.committed(items, own, l.core.Alone())
+	if l.replica.IsWitness() { // there is nothing to apply it to
+		l.replica.SetApplied(l.committed)
+		l.unapplied = 0
+		return
+	}
+	l.applier.Enqueue(items)
+}
+
+// accepted sums up the records of the owner here that one commit has accepted.
+type accepted struct {
+	first, last record.Seq
+	bytes       int64
+	since       int64 // when the first was appended
+}
+
+// itemsOf takes the records of committed entries from the table.
+func (l *Log) itemsOf(done []consensus.Committed) (items []Item, own accepted, err error) {
+	items = l.taken[:0]
+	for _, c := range done {
+		if record.Index(c.Index) <= l.installed {
+			continue
+		}
+		var it Item
+		if c.Record {
+			have := l.table.records[c.Name]
+			if have == nil {
+				err = fmt.Errorf("record %v is committed at %d, and its payload is not here", c.Name, c.Index)
+				return nil, own, err
+			}
+			it = *have
+			if c.Accepted {
+				l.Owner.acceptRecovered(c.Name)
+			}
+			if have.own && c.Accepted {
+				have.own = false
+				if own.bytes == 0 {
+					own.first, own.since = c.Name.Seq, it.since
+				}
+				own.last, own.bytes = c.Name.Seq, own.bytes+it.Size()
+			} else {
+				l.unapplied += it.Size()
+			}
+		}
+		it.Index = record.Index(c.Index)
+		items = append(items, it)
+		if l.cfg.OnCommit != nil {
+			l.cfg.OnCommit(it.Index, c.Term, it.Record)
+		}
+	}
+	return items, own, nil
+}

@@ -1,0 +1,114 @@
+package recordlog
+
+import (
+	"fmt"
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/sidecar/replication/recovery"
+)
+
+// Load starts the protocol with what the journal had, and enqueues what is committed of it. The rest goes
+// back into Raft's log, and what an owner had answered waits for Owner.Recover.
+func (l *Log) Load(h *recovery.History, applier Applier) error {
+	from := l.replica.Dir.Checkpoint()
+	cfg, err := coreConfig(l.replica, from, h)
+	if err != nil {
+		return err
+	}
+	var log, answered []recovery.Entry
+	if l.replica.IsWitness() {
+		log, err = h.UnopenedLog(from)
+	} else {
+		log, answered, err = h.Log(from, record.Index(cfg.Hard.Commit), l.replica.Keys)
+	}
+	if err != nil {
+		return err
+	}
+	if s := l.replica.Store(); s != nil {
+		if err := s.Adopt(recovery.StoreEntries(slices.Concat(log, answered))); err != nil {
+			return fmt.Errorf("replay: %w", err)
+		}
+	}
+
+	l.mu.Lock()
+	defer l.unlock()
+	for _, e := range log {
+		cfg.Entries = append(cfg.Entries, l.loadEntry(e))
+	}
+	for _, e := range answered {
+		l.Owner.recovered = append(l.Owner.recovered, recovered(e))
+	}
+	core, err := consensus.New(cfg)
+	if err != nil {
+		return err
+	}
+	l.core, l.applier, l.acceptance = core, applier, from.Acceptance
+	l.beginAt(from.Index)
+	l.placer.commitIsDurable(h.Hard.Commit)
+	l.Membership.recorded.Store(!cfg.Alone)
+	l.Membership.forcedTo, l.Retention.hardAt, l.Witness.floor = record.Index(cfg.Ignore), h.HardAt, from
+	l.process()
+	return l.replica.Err()
+}
+
+// beginAt notes that a durable checkpoint has everything up to an index.
+func (l *Log) beginAt(index record.Index) {
+	l.installed, l.committed = index, max(l.committed, index)
+	l.replica.SetApplied(index)
+	l.replica.SetCheckpointed(index)
+}
+
+// loadEntry puts an entry of the log into the table, and returns it as Raft had it.
+func (l *Log) loadEntry(e recovery.Entry) pb.Entry {
+	entry := pb.Entry{Index: uint64(e.Index), Term: e.Term}
+	l.table.frames[e.Index] = e.LSN
+	if e.Raft != nil {
+		entry.Type, entry.Data = pb.EntryType(e.Raft.Type), e.Raft.Data
+		return entry
+	}
+	entry.Data = consensus.Entry{Kind: e.Record.Kind, Name: e.Record.Name}.Encode()
+	it := recovered(e)
+	l.placer.numbered(&it)
+	l.table.put(&it).Index = e.Index // a record may be in the log twice
+	return entry
+}
+
+// coreConfig is what the checkpoint and the journal have of Raft's state.
+func coreConfig(r *local.Replica, from store.Checkpoint, h *recovery.History) (consensus.Config, error) {
+	state := r.Dir.GroupState()
+	cfg := consensus.Config{ID: r.ID, Witness: r.IsWitness(), Logger: r.Logger,
+		Index: uint64(from.Index), Term: state.Term, Acceptance: from.Acceptance,
+		Members: &pb.ConfState{}, Hard: consensus.HardState(h.Hard)}
+	for _, t := range state.Terms {
+		cfg.Terms = append(cfg.Terms, consensus.TermStart{Index: t[0], Term: t[1]})
+	}
+	switch {
+	case state.Members != nil:
+		if err := cfg.Members.Unmarshal(state.Members); err != nil {
+			return cfg, fmt.Errorf("%w: members in the superblock: %w", store.ErrDamaged, err)
+		}
+	case from.Index > 0 || h.Last > 0 || slices.Equal(r.Peers.Founders, []uint64{r.ID}):
+		cfg.Alone = !cfg.Witness // and so it has committed all of its log
+		cfg.Members.Voters, cfg.Hard.Commit = []uint64{r.ID}, uint64(h.Last)
+		cfg.Term, cfg.Hard.Term = consensus.AloneTerm, consensus.AloneTerm
+	default:
+		cfg.Members.Voters = r.Peers.Founders
+	}
+	// What the store had applied was committed.
+	cfg.Hard.Commit = max(cfg.Hard.Commit, uint64(from.Index))
+	if s := r.Store(); s != nil {
+		cfg.Hard.Commit = max(cfg.Hard.Commit, uint64(s.Opened()))
+	}
+	if r.Peers.Force {
+		r.Logger.Error("this replica is the only member from here on: "+
+			"the loss of what the others had was accepted", "replica", local.Name(r.ID))
+		cfg.Alone, cfg.Members, cfg.Ignore = false, &pb.ConfState{Voters: []uint64{r.ID}}, uint64(h.Last)
+	}
+	return cfg, nil
+}

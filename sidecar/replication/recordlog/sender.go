@@ -1,0 +1,133 @@
+package recordlog
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/members"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
+)
+
+// sender hands the protocol's messages to the transport, with the records that they name.
+type sender struct {
+	log       *Log
+	encoder   wire.Encoder
+	unflushed []uint64 // peers that something was sent to; see Log.unlock
+	// cannotSend: a peer needs what this replica cannot give while its state is being replaced.
+	cannotSend bool
+}
+
+func (s *sender) send(messages []consensus.Message) {
+	for _, m := range messages {
+		switch {
+		case m.Raft != nil:
+			s.sendRaft(m.To, m.Raft)
+		case m.Propose != nil:
+			s.sendPropose(m.To, m.Propose.Entries)
+		case m.Ack != nil:
+			s.sendFrame(m.To, wire.FrameAck, nil, wire.EncodeAck(*m.Ack))
+		}
+	}
+}
+
+// sendRaft sends one message of Raft, in several frames if its records are large.
+func (s *sender) sendRaft(to uint64, m *pb.Message) {
+	defer s.encoder.Reset()
+	s.log.Room.tell(m)
+	for m != nil {
+		first, rest, err := s.encoder.Raft(m, s)
+		if err != nil {
+			s.giveUp(err)
+			return
+		}
+		s.log.spans.sent(to, first)
+		s.sendFrame(to, wire.FrameRaft, s.encoder.Sums(), s.encoder.Parts()...)
+		m = rest
+	}
+}
+
+// giveUp shortens the log, so that Raft has a peer fetch the state for which a record is missing. A witness
+// has no state.
+func (s *sender) giveUp(err error) {
+	l := s.log
+	missing, ok := errors.AsType[*wire.MissingError](err)
+	if !ok || l.replica.IsWitness() {
+		l.fail(err)
+		return
+	}
+	l.replica.Logger.Warn("a peer needs a record that is not here any more: it will be caught up by a copy",
+		"err", err)
+	s.cannotSend = l.replica.ReplacingState()
+	l.forget(min(record.Index(missing.Index), l.replica.Applied()))
+}
+
+func (s *sender) sendPropose(to uint64, entries []consensus.Entry) {
+	defer s.encoder.Reset()
+	for len(entries) > 0 {
+		var err error
+		if entries, err = s.encoder.Propose(entries, s); err != nil {
+			s.log.replica.Logger.Error("a record of the stream is not here", "err", err)
+			return
+		}
+		s.sendFrame(to, wire.FramePropose, s.encoder.Sums(), s.encoder.Parts()...)
+	}
+}
+
+func (s *sender) sendReport(to uint64, r members.Report) {
+	s.sendFrame(to, wire.FrameReport, nil, wire.EncodeReport(r))
+}
+
+func (s *sender) sendFrame(to uint64, kind uint8, sums []func(block int) uint32, parts ...[]byte) {
+	if peers := &s.log.replica.Peers; peers.SendSummed != nil {
+		peers.SendSummed(to, kind, sums, parts...)
+	} else {
+		peers.Send(to, kind, parts...)
+	}
+	if !slices.Contains(s.unflushed, to) {
+		s.unflushed = append(s.unflushed, to)
+	}
+}
+
+// Payload implements wire.Source. The lock is held.
+func (s *sender) Payload(n record.Name) (p wire.Payload, err error) {
+	it := s.log.table.records[n]
+	if it == nil {
+		return p, fmt.Errorf("record %v is not here", n)
+	}
+	p = wire.Payload{Record: it.Record, Sealed: it.sealed}
+	switch {
+	case it.lacksContent():
+		if p.Record, err = withContent(s.log.replica.Store(), it.Entry); err != nil {
+			return p, err
+		}
+		for _, pl := range it.Placed {
+			p.Record.Ops[pl.Op].Fresh = true
+		}
+	case it.sealed == nil:
+		p.Sealed, err = s.readUnopened(it)
+	}
+	if err != nil {
+		return p, fmt.Errorf("record %v: %w", n, err)
+	}
+	return p, nil
+}
+
+// readUnopened reads a record that a witness has left to the journal.
+func (s *sender) readUnopened(it *Item) ([]byte, error) {
+	f, err := s.log.cfg.Journal.Read(it.lsn)
+	if err != nil {
+		return nil, err
+	}
+	p, _, err := journal.PayloadOf(f)
+	if n := it.Record.Name; err == nil && (record.Epoch(p.Epoch) != n.Epoch || record.Seq(p.Seq) != n.Seq) {
+		err = fmt.Errorf("%w: the frame at %d has record %d/%d", store.ErrDamaged, it.lsn, p.Epoch, p.Seq)
+	}
+	return p.Record, err
+}

@@ -1,0 +1,33 @@
+package recordlog
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs/record"
+)
+
+// Who commits next lets others catch up only where the last commit woke several.
+func TestWokeSeveral(t *testing.T) {
+	l := &Log{acceptance: record.Acceptance{Epoch: 1, Incarnation: 1}}
+	o := &Owner{log: l, name: record.Name{Epoch: 1, Incarnation: 1}}
+	accepted := func(seq record.Seq) { l.acceptance.Last = seq; o.wakeReached() }
+	accepted(1)
+	require.False(t, o.wokeSeveral.Load(), "nobody has waited")
+	for seq := record.Seq(2); seq <= 4; seq++ {
+		o.waiters = append(o.waiters, &waiter{seq: seq, wake: make(chan struct{}, 1)})
+	}
+	all := slices.Clone(o.waiters)
+	accepted(3)
+	require.Equal(t, all[2:], o.waiters)
+	require.True(t, o.wokeSeveral.Load())
+	accepted(3)
+	require.True(t, o.wokeSeveral.Load(), "nobody was woken since")
+	accepted(4)
+	require.False(t, o.wokeSeveral.Load(), "one alone")
+	for _, w := range all {
+		require.Len(t, w.wake, 1)
+	}
+}

@@ -1,0 +1,131 @@
+package recovery
+
+import (
+	"fmt"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/journal"
+)
+
+// Entry is a record in the journal, or an entry of Raft's own. Index is 0 where it has none.
+type Entry struct {
+	store.Entry
+	LSN  journal.LSN // of its payload frame
+	Term uint64
+	Raft *journal.Entry // where it has no record
+
+	Sealed   []byte // the record without content, as it was sealed
+	Unopened int    // bytes of a record of which only kind and name were read
+}
+
+// Log returns the log above a checkpoint, which is committed up to commit. answered are the gap-free records
+// behind what is committed: an owner that died had answered them. Errors wrap store.ErrDamaged.
+func (h *History) Log(from store.Checkpoint, commit record.Index, keys *seal.Keys) (
+	log, answered []Entry, err error,
+) {
+	if log, err = h.entries(from.Index, func(p *payload) (Entry, error) { return p.open(keys) }); err != nil {
+		return nil, nil, err
+	}
+	acceptance := from.Acceptance
+	for _, e := range log {
+		if e.Record != nil && e.Index <= commit {
+			acceptance.Step(e.Record.Kind, e.Record.Name)
+		}
+	}
+	for _, p := range h.payloads {
+		head, err := record.DecodeHeader(p.body)
+		if err == nil && acceptance.Step(head.Kind, head.Name) {
+			var e Entry
+			e, err = h.read(nameOf(head.Name), func(p *payload) (Entry, error) { return p.open(keys) })
+			answered = append(answered, e)
+		}
+		if err != nil {
+			return nil, nil, fmt.Errorf("%w: payload at %d: %w", store.ErrDamaged, p.lsn, err)
+		}
+	}
+	return log, answered, nil
+}
+
+// UnopenedLog is the log of a witness, which has no keys: names, and where the records are.
+func (h *History) UnopenedLog(from store.Checkpoint) ([]Entry, error) {
+	return h.entries(from.Index, (*payload).unopened)
+}
+
+// Records calls visit for every payload frame, in order, with its record or why it does not decode.
+func (h *History) Records(keys *seal.Keys, visit func(journal.LSN, *record.Record, error)) {
+	for _, p := range h.payloads {
+		e, err := p.open(keys)
+		visit(p.lsn, e.Record, err)
+	}
+}
+
+// entries reads the log behind an index.
+func (h *History) entries(behind record.Index, decode func(*payload) (Entry, error)) ([]Entry, error) {
+	var log []Entry
+	for i := behind + 1; i <= h.Last; i++ {
+		b, ok := h.bindings[i]
+		if !ok {
+			return nil, fmt.Errorf("%w: the journal has no binding for index %d, and one for %d",
+				store.ErrDamaged, i, h.Last)
+		}
+		e := Entry{LSN: b.lsn, Raft: b.entry}
+		if b.entry == nil {
+			var err error
+			if e, err = h.read(b.name, decode); err != nil {
+				return nil, fmt.Errorf("%w: index %d: %w", store.ErrDamaged, i, err)
+			}
+		}
+		e.Index, e.Term = i, b.term
+		log = append(log, e)
+	}
+	return log, nil
+}
+
+// read decodes the newest payload of a name.
+func (h *History) read(n name, decode func(*payload) (Entry, error)) (Entry, error) {
+	k, ok := h.byName[n]
+	if !ok {
+		return Entry{}, fmt.Errorf("the journal has no payload %d/%d", n.epoch, n.seq)
+	}
+	e, err := decode(&h.payloads[k])
+	if err == nil && nameOf(e.Record.Name) != n {
+		err = fmt.Errorf("payload %d/%d holds record %v", n.epoch, n.seq, e.Record.Name)
+	}
+	return e, err
+}
+
+func nameOf(n record.Name) name { return name{n.Epoch, n.Seq} }
+
+// open reads the record, and where in the arena the content is that the frame lacks.
+func (p *payload) open(keys *seal.Keys) (e Entry, err error) {
+	var absent []int
+	for _, pl := range p.placed {
+		absent = append(absent, int(pl.Op))
+		e.Placed = append(e.Placed, store.Placement{Op: int(pl.Op), Slot: pl.Slot})
+	}
+	if e.Record, err = record.DecodePlaced(p.body, keys.Sealer(), absent); err != nil {
+		return e, err
+	}
+	e.LSN, e.Sealed = p.lsn, p.body
+	for i := range e.Record.Ops {
+		e.Sealed = e.Sealed[:len(e.Sealed)-len(e.Record.Ops[i].Data)]
+	}
+	return e, keys.LearnFrom(e.Record)
+}
+
+func (p *payload) unopened() (Entry, error) {
+	head, err := record.DecodeHeader(p.body)
+	r := &record.Record{Header: record.Header{Kind: head.Kind, Name: head.Name}}
+	return Entry{Entry: store.Entry{Record: r}, LSN: p.lsn, Unopened: len(p.body)}, err
+}
+
+// StoreEntries are entries as a store takes them.
+func StoreEntries(log []Entry) []store.Entry {
+	entries := make([]store.Entry, len(log))
+	for i := range log {
+		entries[i] = log[i].Entry
+	}
+	return entries
+}

@@ -1,0 +1,179 @@
+package wire
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+)
+
+// The first byte of a bulk request says what it asks for.
+const (
+	BulkState    = 1 // the replicated keys at one index
+	BulkContent  = 2 // blocks of a chunk
+	BulkDigest   = 3 // the digest at an index
+	BulkScrub    = 4 // a scrub, now
+	BulkPosition = 5 // what a witness needs to go on behind an index
+	BulkLog      = 6 // the log that a witness keeps
+)
+
+// The first byte of the answer to BulkContent.
+const (
+	ContentHere   = 0
+	ContentBehind = 1
+	ContentGone   = 2
+)
+
+// The first byte of the answer to BulkDigest.
+const (
+	DigestHere       = 0
+	DigestPassed     = 1
+	DigestIncomplete = 2
+	DigestAhead      = 3
+)
+
+// Request is a bulk request whose arguments are numbers.
+func Request(kind byte, args ...uint64) []byte {
+	b := []byte{kind}
+	for _, arg := range args {
+		b = le.AppendUint64(b, arg)
+	}
+	return b
+}
+
+// ScanRequest reads the arguments of such a request.
+func ScanRequest(request []byte, args ...*uint64) error {
+	if len(request) != 1+8*len(args) {
+		return malformed("a bulk request of %d bytes, not %d", len(request), 1+8*len(args))
+	}
+	for i, arg := range args {
+		*arg = le.Uint64(request[1+8*i:])
+	}
+	return nil
+}
+
+// EncodeStateHeader is what ReadStateHeader reads.
+func EncodeStateHeader(state consensus.State) ([]byte, error) {
+	b, err := state.Members.Marshal()
+	if err != nil {
+		return nil, err
+	}
+	head := le.AppendUint32(le.AppendUint64(nil, state.Term), uint32(len(b)))
+	head = le.AppendUint32(append(head, b...), uint32(len(state.Terms)))
+	for _, t := range state.Terms {
+		head = le.AppendUint64(le.AppendUint64(head, t.Index), t.Term)
+	}
+	return head, nil
+}
+
+// ReadStateHeader reads what comes before a snapshot. Index and Acceptance are the snapshot's.
+func ReadStateHeader(r io.Reader) (consensus.State, error) {
+	read := func(n uint32) ([]byte, error) {
+		if n > 64<<10 {
+			return nil, malformed("a state that begins with %d bytes", n)
+		}
+		b := make([]byte, n)
+		if _, err := io.ReadFull(r, b); err != nil {
+			return nil, fmt.Errorf("read a state: %w", err)
+		}
+		return b, nil
+	}
+	head, err := read(12)
+	if err != nil {
+		return consensus.State{}, err
+	}
+	s := consensus.State{Term: le.Uint64(head), Members: &pb.ConfState{}}
+	b, err := read(le.Uint32(head[8:]))
+	if err == nil {
+		err = s.Members.Unmarshal(b)
+	}
+	if err != nil {
+		return s, err
+	}
+	if b, err = read(4); err != nil {
+		return s, err
+	}
+	n := le.Uint32(b)
+	if n > 4<<10 {
+		return s, malformed("%d terms", n)
+	}
+	if b, err = read(16 * n); err != nil {
+		return s, err
+	}
+	for ; len(b) > 0; b = b[16:] {
+		s.Terms = append(s.Terms, consensus.TermStart{Index: le.Uint64(b), Term: le.Uint64(b[8:])})
+	}
+	return s, nil
+}
+
+// EncodePosition is the answer to BulkPosition.
+func EncodePosition(state consensus.State) ([]byte, error) {
+	head, err := EncodeStateHeader(state)
+	if err != nil {
+		return nil, err
+	}
+	return state.Acceptance.Append(le.AppendUint64(head, state.Index)), nil
+}
+
+// ReadPosition reads it.
+func ReadPosition(r io.Reader) (consensus.State, error) {
+	state, err := ReadStateHeader(r)
+	if err != nil {
+		return state, err
+	}
+	b := make([]byte, 8+record.AcceptanceSize)
+	if _, err := io.ReadFull(r, b); err != nil {
+		return state, fmt.Errorf("read a position: %w", err)
+	}
+	state.Index = le.Uint64(b)
+	state.Acceptance, err = record.DecodeAcceptance(b[8:])
+	return state, err
+}
+
+const (
+	logBatch   = 1 << 20 // bytes of records after which a message of a log ends
+	logMessage = 8 << 20 // the longest that is read
+)
+
+// LogMessage is the next message of the answer to BulkLog, with the first n entries of m.
+func (e *Encoder) LogMessage(m pb.Message, records Source) (b []byte, n int, err error) {
+	e.Reset()
+	defer e.Reset()
+	total := 0
+	for ; n < len(m.Entries) && total < logBatch; n++ {
+		size, err := e.entry(&m.Entries[n], records)
+		if err != nil {
+			return nil, 0, err
+		}
+		total += size
+	}
+	m.Entries = m.Entries[:n]
+	if err := e.message(&m); err != nil {
+		return nil, 0, err
+	}
+	e.parts[0] = append(le.AppendUint32(nil, uint32(len(e.parts[0])+total)), e.parts[0]...)
+	return slices.Concat(e.parts...), n, nil
+}
+
+// ReadLogMessage reads one, and returns it as the body of a FrameRaft; io.EOF where the answer ends.
+func ReadLogMessage(r io.Reader) ([]byte, error) {
+	var size uint32
+	if err := binary.Read(r, le, &size); err != nil {
+		return nil, err
+	}
+	if size > logMessage {
+		return nil, malformed("%d bytes of a log", size)
+	}
+	body := make([]byte, size)
+	_, err := io.ReadFull(r, body)
+	if errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
+	return body, err
+}

@@ -1,0 +1,58 @@
+package wire
+
+import (
+	"math"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+)
+
+// Some of Raft's messages carry something of ours in their context.
+
+// SetSyncTimes adds to the answer to an append how long its records waited for the sync of the journal, and
+// how long that took, in nanoseconds.
+func SetSyncTimes(answer *pb.Message, waited, synced int64) {
+	b := le.AppendUint32(make([]byte, 0, 8), nanoseconds(waited))
+	answer.Context = le.AppendUint32(b, nanoseconds(synced))
+}
+
+func nanoseconds(d int64) uint32 { return uint32(min(max(d, 0), math.MaxUint32)) }
+
+// SyncTimes reads them; both are 0 where the peer says nothing.
+func SyncTimes(answer *pb.Message) (waited, synced int64) {
+	if len(answer.Context) != 8 {
+		return 0, 0
+	}
+	return int64(le.Uint32(answer.Context)), int64(le.Uint32(answer.Context[4:]))
+}
+
+// Unlimited is the room of a disk that cannot tell.
+const Unlimited = int64(1) << 62
+
+// Room is how many bytes the disk of a replica may still take.
+type Room struct {
+	Bytes   int64
+	Replica uint64
+}
+
+// AddRoom adds it to a heartbeat, or to the answer to one, where it is the sender's.
+func AddRoom(m *pb.Message, r Room) {
+	m.Context = le.AppendUint64(m.Context, uint64(r.Bytes))
+	if m.Type == pb.MsgHeartbeat {
+		m.Context = le.AppendUint64(m.Context, r.Replica)
+	}
+}
+
+// CutRoom takes it off again: Raft has a meaning of its own for the context. False if there is none.
+func CutRoom(m *pb.Message) (r Room, found bool) {
+	b := m.Context
+	switch n := len(b); {
+	case m.Type == pb.MsgHeartbeatResp && n == 8:
+		r.Replica, m.Context = m.From, nil
+	case m.Type == pb.MsgHeartbeat && n >= 16:
+		r.Replica, m.Context, b = le.Uint64(b[n-8:]), b[:n-16], b[n-16:]
+	default:
+		return r, false
+	}
+	r.Bytes = int64(min(le.Uint64(b), uint64(Unlimited)))
+	return r, true
+}

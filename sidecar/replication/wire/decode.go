@@ -1,0 +1,203 @@
+package wire
+
+import (
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+)
+
+// Decoder reads the frames that come to one replica. It may be used by several goroutines.
+type Decoder struct {
+	Self    uint64
+	Keys    *seal.Keys // learn the salts of Owner records that pass; nil: sealing is off
+	Witness bool       // records stay as they came
+}
+
+// Decode reads a FrameRaft, FramePropose or FrameAck. The payloads point into body.
+func (d Decoder) Decode(kind uint8, from uint64, body []byte) (consensus.Message, []Payload, error) {
+	m := consensus.Message{From: from, To: d.Self}
+	r := reader{Decoder: d, b: body}
+	switch kind {
+	case FrameRaft:
+		m.Raft = r.raft(from)
+	case FramePropose:
+		m.Propose = r.propose()
+	case FrameAck:
+		m.Ack = r.ack()
+	default:
+		r.err = malformed("a frame of kind %d, which this version does not know", kind)
+	}
+	if r.err == nil && len(r.b) > 0 {
+		r.err = malformed("%d bytes left over", len(r.b))
+	}
+	if r.err != nil {
+		return consensus.Message{}, nil, r.err
+	}
+	return m, r.payloads, nil
+}
+
+// reader reads one frame.
+type reader struct {
+	Decoder
+	b        []byte // what is left
+	payloads []Payload
+	arena    *record.DecodeArena
+	err      error
+	noSalt   bool // err is that the last record has no salt here that opens it
+}
+
+// leastEntry is less than an entry that names a record takes in a message of Raft.
+const leastEntry = consensus.EntrySize + 2
+
+func (r *reader) raft(from uint64) *pb.Message {
+	m := &pb.Message{}
+	message := r.bytes(int(r.u32()))
+	if n := len(message) / leastEntry; n > 1 {
+		m.Entries = make([]pb.Entry, 0, n)
+	}
+	if err := m.Unmarshal(message); err != nil {
+		r.err = malformed("%w", err)
+		return nil
+	}
+	if m.From != from || m.To != r.Self {
+		r.err = malformed("from %x to %x in a frame from %x to %x", m.From, m.To, from, r.Self)
+		return nil
+	}
+	r.expect(len(m.Entries))
+	for i := 0; i < len(m.Entries) && r.err == nil; i++ {
+		switch e := &m.Entries[i]; {
+		case e.Type < pb.EntryNormal || e.Type > pb.EntryConfChangeV2:
+			r.err = malformed("an entry of type %d, which this version does not know", e.Type)
+		case namesRecord(e):
+			r.record(e.Data)
+		}
+		if r.noSalt {
+			// It is of an incarnation whose Owner record has not come here. Raft must see the message all the
+			// same: only its answer tells the leader what is missing.
+			m.Entries, r.b, r.err = m.Entries[:i], nil, nil
+		}
+	}
+	return m
+}
+
+func (r *reader) propose() *consensus.Propose {
+	p := &consensus.Propose{}
+	names := r.bytes(int(r.u32()) * consensus.EntrySize)
+	if r.err == nil && len(names) == 0 {
+		r.err = malformed("a proposal of nothing")
+	}
+	r.expect(len(names) / consensus.EntrySize)
+	for ; len(names) > 0 && r.err == nil; names = names[consensus.EntrySize:] {
+		p.Entries = append(p.Entries, r.record(names[:consensus.EntrySize]))
+	}
+	return p
+}
+
+func (r *reader) ack() *consensus.Ack {
+	b := r.bytes(1 + record.AcceptanceSize)
+	if r.err == nil && b[0] > 1 {
+		r.err = malformed("an acknowledgement that begins with %d", b[0])
+	}
+	if r.err != nil {
+		return nil
+	}
+	a := &consensus.Ack{Leads: b[0] == 1}
+	a.Tail, r.err = record.DecodeAcceptance(b[1:])
+	return a
+}
+
+// expect takes memory for so many records, and for no more than the bytes that are left may have.
+func (r *reader) expect(records int) {
+	if records = min(records, len(r.b)/8); records > 0 {
+		r.arena, r.payloads = record.NewDecodeArena(records), make([]Payload, 0, records)
+	}
+}
+
+// record reads the payload that a name announces, and checks that it is that record.
+func (r *reader) record(name []byte) (e consensus.Entry) {
+	if e.Kind, e.Name, r.err = consensus.DecodeName(name); r.err != nil {
+		return e
+	}
+	size, count := int(r.u32()), int(r.u32())
+	if size > maxRecord {
+		r.err = malformed("a record of %d bytes, at most %d", size, maxRecord)
+	}
+	fresh, b := r.bytes(4*count), r.bytes(size)
+	if r.err != nil {
+		return e
+	}
+	var p Payload
+	if r.Witness {
+		p, r.err = unopened(e, b)
+	} else {
+		p, r.err = r.open(e, b, fresh)
+	}
+	if r.err == nil {
+		r.payloads = append(r.payloads, p)
+	}
+	return e
+}
+
+// open checks that a record is sealed for this volume, and marks the operations whose content is fresh.
+func (r *reader) open(e consensus.Entry, b, fresh []byte) (Payload, error) {
+	if err := r.Keys.Knows(e.Name.Incarnation); err != nil && e.Kind != record.Owner {
+		r.noSalt = true
+		return Payload{}, err
+	}
+	rec, err := r.arena.Decode(b, r.Keys.Sealer())
+	if err == nil {
+		err = checkName(&rec.Header, e)
+	}
+	if err == nil {
+		err = r.Keys.LearnFrom(rec)
+	}
+	if err != nil {
+		return Payload{}, err
+	}
+	for ; len(fresh) > 0; fresh = fresh[4:] {
+		i := int(le.Uint32(fresh))
+		if i >= len(rec.Ops) || rec.Ops[i].Kind != record.WriteBlocks {
+			return Payload{}, malformed("operation %d of %v has no content", i, e.Name)
+		}
+		rec.Ops[i].Fresh = true
+	}
+	return Payload{rec, b[:len(b)-rec.DataBytes()]}, nil
+}
+
+// unopened takes a record as it came.
+func unopened(e consensus.Entry, b []byte) (Payload, error) {
+	h, err := record.DecodeHeader(b)
+	if err == nil {
+		err = checkName(&h, e)
+	}
+	return Payload{&record.Record{Header: record.Header{Kind: e.Kind, Name: e.Name}}, b}, err
+}
+
+func checkName(h *record.Header, announced consensus.Entry) error {
+	if h.Name != announced.Name || h.Kind != announced.Kind {
+		return malformed("record %v came as %v", h.Name, announced.Name)
+	}
+	return nil
+}
+
+func (r *reader) bytes(n int) []byte {
+	if n < 0 || n > len(r.b) {
+		if r.err == nil {
+			r.err = malformed("%d bytes expected, %d are there", n, len(r.b))
+		}
+		r.b = nil
+		return nil
+	}
+	b := r.b[:n:n]
+	r.b = r.b[n:]
+	return b
+}
+
+func (r *reader) u32() uint32 {
+	if b := r.bytes(4); r.err == nil {
+		return le.Uint32(b)
+	}
+	return 0
+}

@@ -1,0 +1,171 @@
+package wire
+
+import (
+	"fmt"
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+)
+
+// Source has the records that messages name.
+type Source interface {
+	// Payload returns a record with all of its content, which must never change.
+	Payload(record.Name) (Payload, error)
+}
+
+// MissingError: the Source does not have the record of an entry.
+type MissingError struct {
+	Index uint64 // of the entry
+	Err   error
+}
+
+func (e *MissingError) Error() string { return e.Err.Error() }
+func (e *MissingError) Unwrap() error { return e.Err }
+
+// Encoder puts the body of a frame together without copying content. It uses its memory again for the next
+// one.
+type Encoder struct {
+	parts [][]byte                 // the first is the message
+	sums  []func(block int) uint32 // of parts that are content; may be shorter
+	heads []byte                   // parts point into it, or into what it was before it grew
+}
+
+// Parts are the body that was encoded last.
+func (e *Encoder) Parts() [][]byte { return e.parts }
+
+// Sums are the CRC32C of each 4 KiB of those parts that are content.
+func (e *Encoder) Sums() []func(block int) uint32 { return e.sums[:min(len(e.sums), len(e.parts))] }
+
+// Reset lets go of the records of the last frame.
+func (e *Encoder) Reset() {
+	clear(e.parts)
+	clear(e.sums)
+	e.parts, e.sums, e.heads = append(e.parts[:0], nil), e.sums[:0], e.heads[:0]
+}
+
+// Raft encodes a FrameRaft. Where the records are too large for one, it encodes the first ones as a message
+// of their own, and returns the rest as another. A record that is not there is a *MissingError.
+func (e *Encoder) Raft(m *pb.Message, records Source) (first, rest *pb.Message, err error) {
+	n, err := e.fill(len(m.Entries), func(i int) (int, error) { return e.entry(&m.Entries[i], records) })
+	if err != nil {
+		return nil, nil, &MissingError{m.Entries[n].Index, err}
+	}
+	first = m
+	if n < len(m.Entries) {
+		begin, end, prev := *m, *m, m.Entries[n-1]
+		begin.Entries = m.Entries[:n]
+		end.Index, end.LogTerm, end.Entries = prev.Index, prev.Term, m.Entries[n:]
+		first, rest = &begin, &end
+	}
+	return first, rest, e.message(first)
+}
+
+// Propose encodes a FramePropose of as many entries as it takes, and returns the others.
+func (e *Encoder) Propose(entries []consensus.Entry, records Source) (rest []consensus.Entry, err error) {
+	n, err := e.fill(len(entries), func(i int) (int, error) { return e.record(entries[i].Name, records) })
+	if err != nil {
+		return nil, err
+	}
+	head := le.AppendUint32(nil, uint32(n))
+	for _, entry := range entries[:n] {
+		head = entry.AppendTo(head)
+	}
+	e.parts[0] = head
+	return entries[n:], nil
+}
+
+// EncodeAck is the body of a FrameAck.
+func EncodeAck(a consensus.Ack) []byte {
+	b := []byte{0}
+	if a.Leads {
+		b[0] = 1
+	}
+	return a.Tail.Append(b)
+}
+
+// fill begins a frame, adds up to count records until it is full, and returns how many it has.
+func (e *Encoder) fill(count int, add func(i int) (size int, err error)) (n int, err error) {
+	e.Reset()
+	for total := 0; n < count; n++ {
+		before := len(e.parts)
+		size, err := add(n)
+		if err != nil {
+			return n, err
+		}
+		if total += size; n > 0 && total > messageBytes {
+			clear(e.parts[before:])
+			e.parts = e.parts[:before]
+			break
+		}
+	}
+	return n, nil
+}
+
+// message puts Raft's message before the records.
+func (e *Encoder) message(m *pb.Message) error {
+	head := e.head(4 + m.Size())
+	le.PutUint32(head, uint32(len(head)-4))
+	if _, err := m.MarshalTo(head[4:]); err != nil {
+		return fmt.Errorf("encode a message: %w", err)
+	}
+	e.parts[0] = head
+	return nil
+}
+
+// entry adds the record that an entry names, if it names one.
+func (e *Encoder) entry(entry *pb.Entry, records Source) (size int, err error) {
+	if !namesRecord(entry) {
+		return 0, nil
+	}
+	_, name, err := consensus.DecodeName(entry.Data)
+	if err != nil {
+		return 0, err
+	}
+	return e.record(name, records)
+}
+
+// record adds a record behind its header.
+func (e *Encoder) record(name record.Name, records Source) (size int, err error) {
+	p, err := records.Payload(name)
+	if err != nil {
+		return 0, err
+	}
+	at, fresh, ops := len(e.parts), 0, p.Record.Ops
+	size = len(p.Sealed)
+	e.parts = append(e.parts, nil, p.Sealed)
+	for i := range ops {
+		if ops[i].Fresh {
+			fresh++
+		}
+		if size += len(ops[i].Data); len(ops[i].Data) > 0 {
+			e.content(ops[i].Data, ops[i].Seals)
+		}
+	}
+	head := le.AppendUint32(le.AppendUint32(e.head(8 + 4*fresh)[:0], uint32(size)), uint32(fresh))
+	for i := range ops {
+		if ops[i].Fresh {
+			head = le.AppendUint32(head, uint32(i))
+		}
+	}
+	e.parts[at] = head
+	return size + len(head), nil
+}
+
+// content adds blocks, whose checksums their seals have.
+func (e *Encoder) content(data []byte, seals []record.Seal) {
+	for len(e.sums) < len(e.parts) {
+		e.sums = append(e.sums, nil)
+	}
+	e.sums = append(e.sums[:len(e.parts)], func(block int) uint32 { return seals[block].CRC })
+	e.parts = append(e.parts, data)
+}
+
+// head returns memory for n bytes.
+func (e *Encoder) head(n int) []byte {
+	from := len(e.heads)
+	e.heads = slices.Grow(e.heads, n)[:from+n]
+	return e.heads[from : from+n : from+n]
+}
