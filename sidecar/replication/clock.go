@@ -4,8 +4,10 @@ import (
 	"time"
 )
 
-// lookTicks are between two looks at the disk's room.
-const lookTicks = 8
+const (
+	lookTicks   = 8   // between two looks at the disk's room
+	reloadTicks = 200 // after which placed content that could not be read is tried again
+)
 
 // hasClock tells whether the group goes on by itself.
 func (g *Group) hasClock() bool { return g.replica.Peers.Tick > 0 }
@@ -14,6 +16,12 @@ func (g *Group) hasClock() bool { return g.replica.Peers.Tick > 0 }
 func (g *Group) tick() {
 	if g.ticks++; g.ticks%lookTicks == 1 {
 		g.lookForRoom()
+	}
+	if g.ticks%reloadTicks == 0 {
+		if _, release, err := g.Hold(g.ctx); err == nil {
+			g.log.LoadPlaced(g.replica.Applied())
+			release()
+		}
 	}
 	g.log.Tick()
 }

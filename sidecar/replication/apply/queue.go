@@ -29,7 +29,8 @@ func (a *Loop) Enqueue(items []recordlog.Item) {
 
 // batchIsDue tells whether there is a batch to apply now. a.mu is held.
 func (a *Loop) batchIsDue() bool {
-	return len(a.queue) >= batchRecords || a.queued >= batchBytes || len(a.queue) > 0 && (a.due || a.urgent > 0)
+	return len(a.queue) >= batchRecords || a.queued >= batchBytes ||
+		len(a.queue) > 0 && (a.due || a.urgent > 0)
 }
 
 // Flush has what is queued wait no longer.

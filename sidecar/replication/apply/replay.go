@@ -33,5 +33,6 @@ func (a *Loop) Replay(h *recovery.History) error {
 		return err
 	}
 	a.log.Applied(at.Index, items)
+	a.log.LoadPlaced(at.Index)
 	return a.saveCheckpoint(at, min(end, a.log.Retention.NeededFrom()))
 }

@@ -108,5 +108,6 @@ func (in *Installer) commitInstalled(state consensus.State, salts local.Salts) e
 		return errors.Join(err, s.Close())
 	}
 	r.SetStore(s)
+	in.Log.LoadPlaced(index)
 	return nil
 }

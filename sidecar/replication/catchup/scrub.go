@@ -26,7 +26,8 @@ func (f *Filler) RunScrubs(ctx context.Context) {
 			wait = scrubFirst
 		}
 		if err != nil && ctx.Err() == nil && !errors.Is(err, local.ErrUnavailable) {
-			f.Replica.Logger.Error("the scrub found bad content and no copy of it, or ended early", "err", err)
+			f.Replica.Logger.Error("the scrub found bad content and no copy of it, or ended early",
+				"err", err)
 		}
 	}
 }

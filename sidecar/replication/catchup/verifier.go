@@ -63,7 +63,8 @@ const (
 // every replica also reads all of its content and heals what does not fit them.
 func (v *Verifier) Verify(ctx context.Context, scrub bool) (verdict Verdict, err error) {
 	if v.Log.Alone() {
-		return verdict, fmt.Errorf("%w: there is nothing to compare it with; remora check reads it", ErrNoPeers)
+		return verdict, fmt.Errorf("%w: there is nothing to compare it with; remora check reads it",
+			ErrNoPeers)
 	}
 	step := record.Index(0)
 	for range verifyTries {

@@ -58,7 +58,8 @@ func viewOf(t *testing.T, d *datadriven.TestData, p *members.Planner) *members.V
 		d.MaybeScanArgs(t, name, to)
 	}
 	for name, note := range map[string]func(uint64){
-		"proposed": p.Proposed, "gave-state": p.GaveState, "leaving": p.Leaving, "witness-begins": p.WitnessBegins,
+		"proposed": p.Proposed, "gave-state": p.GaveState,
+		"leaving": p.Leaving, "witness-begins": p.WitnessBegins,
 	} {
 		if index := uint64(0); d.MaybeScanArgs(t, name, &index) {
 			note(index)
@@ -80,7 +81,8 @@ func addMember(t *testing.T, v *members.View, p *members.Planner, words []string
 	id, traits := number(words[0]), map[string]uint64{"match": v.Last}
 	for _, word := range words[3:] {
 		name, value, _ := strings.Cut(word, "=")
-		require.Contains(t, strings.Fields("match silent lagging filled witness reports age complete full-for"), name)
+		const known = "match silent lagging filled witness reports age complete full-for"
+		require.Contains(t, strings.Fields(known), name)
 		traits[name] = number(cmp.Or(value, "1"))
 	}
 	is := func(trait string) bool { return traits[trait] != 0 }

@@ -77,7 +77,8 @@ func (b *batch) entry(e *pb.Entry) error {
 		return nil
 	}
 	b.bind()
-	b.run = journal.Binding{Index: e.Index, Term: e.Term, Epoch: uint64(n.Epoch), Seq: uint64(n.Seq), Count: 1}
+	b.run = journal.Binding{Index: e.Index, Term: e.Term,
+		Epoch: uint64(n.Epoch), Seq: uint64(n.Seq), Count: 1}
 	return nil
 }
 

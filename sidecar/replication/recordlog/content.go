@@ -2,25 +2,53 @@ package recordlog
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/replication/local"
 )
+
+// errNoContent: LoadPlaced has not brought it.
+var errNoContent = errors.New("its content is in the arena alone, and was not read")
+
+// LoadPlaced reads into memory what records behind an index have in the arena alone, because they come from
+// the journal of an earlier process: whoever sends them holds the lock, and must not wait for the disk. What
+// cannot be read stays as it is. The caller keeps the store open.
+func (l *Log) LoadPlaced(behind record.Index) {
+	var lacking []store.Entry
+	l.mu.Lock()
+	for _, it := range l.placedItems() {
+		if it.isBehind(behind) && it.lacksContent() {
+			lacking = append(lacking, it.Entry)
+		}
+	}
+	l.mu.Unlock()
+
+	loaded := map[record.Name]*record.Record{}
+	for _, e := range lacking {
+		if r, err := withContent(l.replica.Store(), e); err == nil {
+			loaded[r.Name] = r
+		} else {
+			l.replica.Logger.Warn("the content of a record that is not applied cannot be read", "err", err)
+		}
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, it := range l.placedItems() {
+		if r := loaded[it.Record.Name]; r != nil && it.lacksContent() {
+			l.setRecord(it, r)
+		}
+	}
+}
 
 // withContent returns a copy of a record that has its placed content in memory.
 func withContent(s *store.Store, e store.Entry) (_ *record.Record, err error) {
 	r := *e.Record
 	r.Ops = slices.Clone(r.Ops)
 	for _, p := range e.Placed {
-		if r.Ops[p.Op].Data != nil {
-			continue
-		}
-		if s == nil {
-			return nil, local.ErrUnavailable
-		}
 		if r.Ops[p.Op].Data, err = s.Placed(p.Slot, &r.Ops[p.Op]); err != nil {
 			return nil, err
 		}

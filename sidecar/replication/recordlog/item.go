@@ -3,6 +3,7 @@ package recordlog
 import (
 	"slices"
 
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
@@ -35,6 +36,9 @@ func (it *Item) memory() int64 {
 	}
 	return it.Size()
 }
+
+// isBehind tells whether the item comes after an index, or has none yet.
+func (it *Item) isBehind(index record.Index) bool { return it.Index == 0 || it.Index > index }
 
 // isPlaced tells whether the content of an operation is in the arena, and not in the frame.
 func (it *Item) isPlaced(op int) bool {

@@ -52,7 +52,7 @@ type Config struct {
 	OnCommit func(index record.Index, term uint64, r *record.Record)
 
 	MaxUnaccepted, MaxUnapplied int64 // bytes beyond which Owner.Admit waits
-	PlaceBytes                  int64 // of new content that goes into the arena at once; less than 0: none does
+	PlaceBytes                  int64 // of new content that goes into the arena at once; below 0: none does
 }
 
 // Log is one replica's log.

@@ -114,9 +114,10 @@ func (o *Owner) beginAppend() (journal.LSN, error) {
 // propose puts a record whose payload frame was written at the end of what is to be committed.
 func (o *Owner) propose(it *Item) {
 	l := o.log
+	it = l.table.put(it)
+	it.own = true
 	o.unaccepted += it.Size()
 	l.unapplied += it.Size()
-	l.table.put(it).own = true
 	l.core.Append(consensus.Entry{Kind: it.Record.Kind, Name: it.Record.Name})
 }
 

@@ -17,7 +17,8 @@ func (m *Membership) report() members.Report {
 
 func (m *Membership) reportToLeader() {
 	l := m.log
-	if leader, _ := l.core.Leader(); l.core.Joint() && !l.replica.IsWitness() && leader != 0 && !l.core.Leads() {
+	leader, _ := l.core.Leader()
+	if l.core.Joint() && !l.replica.IsWitness() && leader != 0 && !l.core.Leads() {
 		l.sender.sendReport(leader, m.report())
 	}
 }

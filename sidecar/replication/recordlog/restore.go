@@ -159,8 +159,9 @@ func (r *Restore) rewritePlaced() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, it := range l.placedItems() {
-		if err := l.whole(it); err != nil {
-			l.replica.Logger.Warn("the content of a record that is not applied cannot be kept", "err", err)
+		if it.lacksContent() {
+			l.replica.Logger.Warn("the content of a record that is not applied cannot be kept",
+				"record", it.Record.Name)
 			continue
 		}
 		from := l.cfg.Journal.End()
@@ -221,7 +222,7 @@ func (r *Restore) PlacedBehind(index record.Index) (placed []store.Entry) {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	for _, it := range r.log.placedItems() {
-		if it.Index == 0 || it.Index > index {
+		if it.isBehind(index) {
 			placed = append(placed, it.Entry)
 		}
 	}
@@ -239,7 +240,7 @@ func (r *Restore) Finish(state consensus.State) error {
 		if at.Acceptance.Includes(n) {
 			l.Owner.withdraw(it)
 			it.applied = true
-		} else if it.Index != 0 && it.Index <= at.Index {
+		} else if !it.isBehind(at.Index) {
 			it.applied = true
 		}
 	}

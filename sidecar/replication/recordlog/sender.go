@@ -104,12 +104,7 @@ func (s *sender) Payload(n record.Name) (p wire.Payload, err error) {
 	p = wire.Payload{Record: it.Record, Sealed: it.sealed}
 	switch {
 	case it.lacksContent():
-		if p.Record, err = withContent(s.log.replica.Store(), it.Entry); err != nil {
-			return p, err
-		}
-		for _, pl := range it.Placed {
-			p.Record.Ops[pl.Op].Fresh = true
-		}
+		err = errNoContent
 	case it.sealed == nil:
 		p.Sealed, err = s.readUnopened(it)
 	}

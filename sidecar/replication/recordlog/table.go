@@ -19,7 +19,7 @@ const laggingFactor = 4
 // the journal from giving back its segment.
 type table struct {
 	records map[record.Name]*Item
-	frames  map[record.Index]journal.LSN // from where on the journal is needed for an index that is not applied
+	frames  map[record.Index]journal.LSN // where the journal has an index that is not applied
 	bytes   int64                        // of records, in memory
 	total   int64                        // of records, also those that a witness has left to the journal
 	// limit of bytes is as much as a replica takes that cannot write or apply them: more than an owner may
@@ -137,7 +137,7 @@ func (t *table) neededFrom(behind record.Index, end journal.LSN) journal.LSN {
 		}
 	}
 	for _, it := range t.records {
-		if it.lsn != 0 && !it.applied && (it.Index == 0 || it.Index > behind) {
+		if it.lsn != 0 && !it.applied && it.isBehind(behind) {
 			end = min(end, it.lsn)
 		}
 	}

@@ -46,7 +46,8 @@ func (w *Witness) tick() {
 	l, m := w.log, &w.log.Membership
 	if l.core.Leads() && l.ticks%consensus.HeartbeatTicks == 0 {
 		v := m.view()
-		m.take(v, members.Successor(v, func(id uint64) bool { return v.Peers[id].Match+members.Near >= v.Last }))
+		near := func(id uint64) bool { return v.Peers[id].Match+members.Near >= v.Last }
+		m.take(v, members.Successor(v, near))
 	}
 	if l.ticks%members.ReportTicks != 0 || l.replica.Peers.Members == nil {
 		return
@@ -93,7 +94,8 @@ func (w *Witness) Truncate() (record.Index, error) {
 func (w *Witness) floorAt(to record.Index) (store.Checkpoint, error) {
 	at := w.floor
 	for _, e := range w.log.core.Entries() {
-		if i := record.Index(e.Index); i <= at.Index || i > to || e.Type != pb.EntryNormal || len(e.Data) == 0 {
+		i := record.Index(e.Index)
+		if i <= at.Index || i > to || e.Type != pb.EntryNormal || len(e.Data) == 0 {
 			continue
 		}
 		kind, n, err := consensus.DecodeName(e.Data)
@@ -120,7 +122,7 @@ func (w *Witness) moveFloor(at store.Checkpoint, needed journal.LSN, state diskd
 	l.core.Forget(uint64(at.Index))
 	l.table.dropFrames(at.Index)
 	for _, it := range l.table.records {
-		if it.Index != 0 && it.Index <= at.Index {
+		if !it.isBehind(at.Index) {
 			l.table.drop(it)
 		}
 	}

@@ -21,7 +21,7 @@ type writer struct {
 	backlog  []consensus.Write // not in the journal yet: it has no space
 	noSpace  error             // says so
 	unsynced []unsyncedWrite   // in the journal
-	batch    batch             // scratch of writeEntries
+	batch    batch             // scratch of write
 	bodies   sync.Pool         // of *bodies, for writePayload
 }
 
@@ -99,9 +99,7 @@ func (w *writer) writePayload(it *Item) error {
 // payloadFrame puts the large new content of a record into the arena, and makes its frame in b.
 func (w *writer) payloadFrame(it *Item, b *bodies) (piece journal.Piece, err error) {
 	if it.lacksContent() { // a frame without it would be none
-		if err := w.log.whole(it); err != nil {
-			return piece, err
-		}
+		return piece, fmt.Errorf("record %v: %w", it.Record.Name, errNoContent)
 	}
 	r, n := it.Record, it.Record.Name
 	p := journal.Payload{Epoch: uint64(n.Epoch), Incarnation: uint32(n.Incarnation), Seq: uint64(n.Seq)}
@@ -129,12 +127,4 @@ type bodies struct {
 func (b *bodies) reset() {
 	clear(b.parts)
 	b.heads, b.parts = b.heads[:0], b.parts[:0]
-}
-
-func (l *Log) whole(it *Item) error {
-	r, err := withContent(l.replica.Store(), it.Entry)
-	if err == nil {
-		l.setRecord(it, r)
-	}
-	return err
 }

@@ -30,6 +30,8 @@ func (s source) Payload(n record.Name) (wire.Payload, error) {
 	return wire.Payload{}, errors.New("not here")
 }
 
+func bodyOf(e *wire.Encoder) []byte { return slices.Concat(e.Parts()...) }
+
 // appendOf is a message from replica 1 to replica 2 with records of so many fresh blocks each.
 func appendOf(t testing.TB, records, blocks int) (*pb.Message, source) {
 	m, s := &pb.Message{Type: pb.MsgApp, From: 1, To: 2, Term: 3, Index: 10, LogTerm: 2}, source{}
@@ -56,9 +58,10 @@ func TestLargeAppendIsSplit(t *testing.T) {
 		var err error
 		_, m, err = e.Raft(m, records)
 		require.NoError(t, err)
-		got, payloads, err := wire.Decoder{Self: 2}.Decode(wire.FrameRaft, 1, slices.Concat(e.Parts()...))
+		got, payloads, err := wire.Decoder{Self: 2}.Decode(wire.FrameRaft, 1, bodyOf(&e))
 		require.NoError(t, err)
-		frames = append(frames, fmt.Sprintf("%d behind %d/%d", len(payloads), got.Raft.LogTerm, got.Raft.Index))
+		frame := fmt.Sprintf("%d behind %d/%d", len(payloads), got.Raft.LogTerm, got.Raft.Index)
+		frames = append(frames, frame)
 		for _, p := range payloads {
 			require.True(t, bytes.Equal(records[p.Record.Name].Record.Ops[0].Data, p.Record.Ops[0].Data))
 			require.True(t, p.Record.Ops[0].Fresh)
@@ -83,7 +86,7 @@ func TestAppendWithoutItsSalt(t *testing.T) {
 	require.NoError(t, err)
 	keys, err := seal.New(bytes.Repeat([]byte{1}, 32), "tenant")
 	require.NoError(t, err)
-	m, payloads, err := wire.Decoder{Self: 2, Keys: keys}.Decode(wire.FrameRaft, 1, slices.Concat(e.Parts()...))
+	m, payloads, err := wire.Decoder{Self: 2, Keys: keys}.Decode(wire.FrameRaft, 1, bodyOf(&e))
 	require.NoError(t, err)
 	require.EqualValues(t, 10, m.Raft.Index)
 	require.Empty(t, m.Raft.Entries)
@@ -96,7 +99,7 @@ func TestThroughAWitness(t *testing.T) {
 	var e wire.Encoder
 	_, _, err := e.Raft(m, records)
 	require.NoError(t, err)
-	_, kept, err := wire.Decoder{Self: 2, Witness: true}.Decode(wire.FrameRaft, 1, slices.Concat(e.Parts()...))
+	_, kept, err := wire.Decoder{Self: 2, Witness: true}.Decode(wire.FrameRaft, 1, bodyOf(&e))
 	require.NoError(t, err)
 	require.Empty(t, kept[1].Record.Ops)
 
@@ -159,8 +162,8 @@ func FuzzDecode(f *testing.F) {
 	var e wire.Encoder
 	_, _, err := e.Raft(appendOf(f, 1, 1))
 	require.NoError(f, err)
-	f.Add(wire.FrameRaft, false, slices.Concat(e.Parts()...))
-	f.Add(wire.FrameRaft, true, slices.Concat(e.Parts()...)[:200])
+	f.Add(wire.FrameRaft, false, bodyOf(&e))
+	f.Add(wire.FrameRaft, true, bodyOf(&e)[:200])
 	f.Add(wire.FrameAck, true, wire.EncodeAck(consensus.Ack{}))
 	f.Fuzz(func(t *testing.T, kind uint8, witness bool, body []byte) {
 		_, _ = wire.DecodeReport(body)
