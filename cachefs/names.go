@@ -1,6 +1,7 @@
 package cachefs
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"strings"
@@ -104,6 +105,23 @@ func (c *change) unlink(parent meta.Ino, dir *meta.Inode, name string, d meta.Di
 	dir.Mtime, dir.Ctime = c.now, c.now
 }
 
+// admitName refuses a new name that is too long, or that the disk has no room for. The caller holds no lock.
+func (fs *FS) admitName(name string) error {
+	if len(name) > MaxName {
+		return syscall.ENAMETOOLONG
+	}
+	return fs.cfg.Log.Room(0)
+}
+
+// checkFree is EEXIST if a directory has the name.
+func (fs *FS) checkFree(parent meta.Ino, name string) error {
+	_, err := fs.dirent(parent, name)
+	if errors.Is(err, syscall.ENOENT) {
+		return nil
+	}
+	return cmp.Or[error](err, syscall.EEXIST)
+}
+
 // Node is what Create makes.
 type Node struct {
 	Mode   uint32 // type and permissions
@@ -114,10 +132,7 @@ type Node struct {
 
 // Create makes a file, directory, symlink or device, and counts a reference of the kernel. EEXIST if the name is taken.
 func (fs *FS) Create(caller *Caller, parent meta.Ino, name string, n Node) (Attr, error) {
-	if len(name) > MaxName {
-		return Attr{}, syscall.ENAMETOOLONG
-	}
-	if err := fs.cfg.Log.Room(0); err != nil {
+	if err := fs.admitName(name); err != nil {
 		return Attr{}, err
 	}
 	fs.mu.Lock()
@@ -126,10 +141,7 @@ func (fs *FS) Create(caller *Caller, parent meta.Ino, name string, n Node) (Attr
 	if err != nil {
 		return Attr{}, err
 	}
-	if _, err := fs.dirent(parent, name); !errors.Is(err, syscall.ENOENT) {
-		if err == nil {
-			err = syscall.EEXIST
-		}
+	if err := fs.checkFree(parent, name); err != nil {
 		return Attr{}, err
 	}
 	c := fs.begin(caller)
@@ -224,10 +236,7 @@ func AnswerIno(b []byte) (meta.Ino, bool) {
 
 // Link gives a file another name.
 func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, error) {
-	if len(name) > MaxName {
-		return Attr{}, syscall.ENAMETOOLONG
-	}
-	if err := fs.cfg.Log.Room(0); err != nil {
+	if err := fs.admitName(name); err != nil {
 		return Attr{}, err
 	}
 	fs.mu.Lock()
@@ -249,10 +258,7 @@ func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, err
 	case in.Nlink >= MaxLinks:
 		return Attr{}, syscall.EMLINK
 	}
-	if _, err := fs.dirent(parent, name); !errors.Is(err, syscall.ENOENT) {
-		if err == nil {
-			err = syscall.EEXIST
-		}
+	if err := fs.checkFree(parent, name); err != nil {
 		return Attr{}, err
 	}
 	c := fs.begin(caller)
