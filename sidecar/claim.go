@@ -154,19 +154,12 @@ func (v *volume) bootstrap(ctx context.Context) (*diskdir.Replica, *openDisk, er
 	if err != nil {
 		return nil, nil, err
 	}
-	id, err := diskdir.NewID(v.s.cfg.rand)
+	replica, err := disk.createReplica(&v.object, false, v.s.cfg.rand)
 	if err != nil {
 		return nil, nil, err
 	}
-	group, err := diskdir.ParseID(v.object.Group)
-	if err != nil {
-		return nil, nil, fmt.Errorf("volume object: %w", err)
-	}
-	replica, err := disk.dir.CreateReplica(diskdir.ReplicaInfo{Replica: id, Group: group, VolumeUID: v.object.UID, Volume: v.object.Name})
-	if err != nil {
-		return nil, nil, err
-	}
-	v.object.Members = []v1alpha1.Member{{Replica: id.String(), Node: v.s.cfg.Node, Disk: disk.name, Role: status.Voter}}
+	v.object.Members = []v1alpha1.Member{
+		{Replica: replica.Info().Replica.String(), Node: v.s.cfg.Node, Disk: disk.name, Role: status.Voter}}
 	v.object.KeyID = v.keys.ID()
 	v.object.Phase = v1alpha1.VolumeBootstrapping
 	if err := v.update(ctx); err != nil {
@@ -197,15 +190,8 @@ func (v *volume) findReplica(ctx context.Context) (*diskdir.Replica, *openDisk, 
 	if err != nil {
 		return nil, nil, fmt.Errorf("the volume exists and its replica %s cannot be opened: %w; an empty disk never takes its place", m.Replica, err)
 	}
-	replica, err := disk.dir.OpenReplica(id)
-	if err != nil {
-		return nil, nil, fmt.Errorf("the volume exists and its replica cannot be opened: %w; an empty disk never takes its place", err)
-	}
-	if info := replica.Info(); info.VolumeUID != v.object.UID || info.Group.String() != v.object.Group {
-		return nil, nil, errors.Join(fmt.Errorf("replica %s belongs to volume %s (%s), not to %s (%s)", m.Replica, info.Volume, info.VolumeUID,
-			v.object.Name, v.object.UID), replica.Close())
-	}
-	return replica, disk, nil
+	replica, err := disk.openReplica(&v.object, id, false)
+	return replica, disk, err
 }
 
 // becomeReady says that the volume has its file system. Nothing was answered before.

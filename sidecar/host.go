@@ -227,7 +227,8 @@ func (h *host) say(volume string, err error) {
 	case text == "":
 		h.cfg.Logger.Info("the trouble with a replica here is over", "volume", volume)
 	default:
-		h.cfg.Logger.Error("a replica that belongs here is not served", "volume", volume, "err", err)
+		h.cfg.Logger.Error("a replica that belongs here is not served", "volume", volume,
+			"err", h.cfg.withCommand(err))
 	}
 }
 

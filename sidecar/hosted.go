@@ -163,15 +163,8 @@ func (h *host) begin(o *v1alpha1.Volume, id diskdir.ID, disk string) *hosted {
 }
 
 func (h *host) openReplica(r *hosted, what opening) (_ hostedGroup, err error) {
-	if what.replica, err = what.disk.dir.OpenReplica(r.id); err != nil {
-		return nil, fmt.Errorf("%w; an empty disk never takes its place", err)
-	}
-	if info := what.replica.Info(); info.VolumeUID != what.object.UID || info.Group.String() != what.object.Group {
-		return nil, errors.Join(fmt.Errorf("replica %s belongs to volume %s (%s), not to %s (%s)", r.id, info.Volume, info.VolumeUID,
-			what.object.Name, what.object.UID), what.replica.Close())
-	} else if info.Witness != r.witness {
-		return nil, errors.Join(fmt.Errorf("replica %s: its superblock (witness: %v) and the Volume object (witness: %v) do not agree", r.id, info.Witness, r.witness),
-			what.replica.Close())
+	if what.replica, err = what.disk.openReplica(&what.object, r.id, r.witness); err != nil {
+		return nil, err
 	}
 	return h.open(h.ctx, h, r, what)
 }
@@ -197,7 +190,7 @@ func (h *host) keys(o *v1alpha1.Volume) (*seal.Keys, error) {
 }
 
 // errOnlyOnce: a replica's journal is read once by a process.
-var errOnlyOnce = errors.New("start this process again when that is mended (in dev: remora dev restart-pod)")
+var errOnlyOnce = errors.New("start this process again when that is mended")
 
 // again tells whether it is time to open it anew after a failure. Damage stays: another try finds the same.
 func (r *hosted) again() bool {

@@ -115,22 +115,14 @@ func (h *host) newReplica(disk *openDisk, o *v1alpha1.Volume, witness bool) (dis
 			return info.Replica, nil
 		}
 	}
-	id, err := diskdir.NewID(h.cfg.rand)
-	if err != nil {
-		return 0, err
-	}
-	group, err := diskdir.ParseID(o.Group)
-	if err != nil {
-		return 0, fmt.Errorf("volume object: %w", err)
-	}
-	r, err := disk.dir.CreateReplica(diskdir.ReplicaInfo{Replica: id, Group: group, VolumeUID: o.UID, Volume: o.Name, Witness: witness})
+	r, err := disk.createReplica(o, witness, h.cfg.rand)
 	if err != nil {
 		return 0, err
 	}
 	if err := writeSession(h.cfg.fs, r.Path(), "0"); err != nil {
 		return 0, errors.Join(fmt.Errorf("make replica: %w", err), r.Close())
 	}
-	return id, r.Close()
+	return r.Info().Replica, r.Close()
 }
 
 // mayJoin looks again, at the object that is about to be changed.
@@ -277,10 +269,10 @@ func (e *MajorityLostError) Error() string {
 	}
 	if len(others) > 0 {
 		return fmt.Sprintf("the volume has lost the majority of its two copies and its witness (lost copies: %s; witness: on %s), and one copy alone cannot tell whether "+
-			"it has everything that was acknowledged; it is not served. Bring a lost disk back, or go on with what %s has and lose what it lacks: "+
-			"`remora dev accept-loss %s --accept-data-loss`", cmp.Or(strings.Join(lost, ", "), "none"), strings.Join(others, ", "), strings.Join(left, " or "), e.Volume.Name)
+			"it has everything that was acknowledged; it is not served. Bring a lost disk back, or go on with what %s has and lose what it lacks",
+			cmp.Or(strings.Join(lost, ", "), "none"), strings.Join(others, ", "), strings.Join(left, " or "))
 	}
 	return fmt.Sprintf("%d of %d disks are lost (%s), and one disk alone cannot tell whether it has everything that was acknowledged; it is not served. "+
-		"Bring a lost disk back, or go on with what %s has and lose what it lacks: `remora dev accept-loss %s --accept-data-loss`",
-		len(lost), len(lost)+len(left), strings.Join(lost, ", "), strings.Join(left, " or "), e.Volume.Name)
+		"Bring a lost disk back, or go on with what %s has and lose what it lacks",
+		len(lost), len(lost)+len(left), strings.Join(lost, ", "), strings.Join(left, " or "))
 }

@@ -61,7 +61,7 @@ func (h *host) report() []status.Hosted {
 			e.Leader = diskdir.ID(st.Leader).String()
 		}
 		if st.Err != nil {
-			e.Error = st.Err.Error()
+			e.Error = h.cfg.withCommand(st.Err).Error()
 		}
 		list = append(list, e)
 	}

@@ -140,7 +140,7 @@ func (v *volume) openLog(ctx context.Context) error {
 	if v.client, err = v.attach(ctx); err != nil {
 		return fmt.Errorf("attach to the mount: %w", err)
 	}
-	return v.advise(v.openReplica(ctx))
+	return v.s.cfg.withCommand(v.advise(v.openReplica(ctx)))
 }
 
 // advise says what to do about a replica that is not served as it is.

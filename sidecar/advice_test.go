@@ -1,0 +1,27 @@
+package sidecar
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// Nobody in a cluster is told to run `remora dev`, and nobody to go on with a copy that is not there.
+func TestCommandsFitTheMode(t *testing.T) {
+	dev, cluster := &Config{Mode: ModeDev, Pod: "db-0"}, &Config{Mode: ModeNode}
+	gone, left := v1alpha1.Member{Role: v1alpha1.RoleVoter, Lost: true}, v1alpha1.Member{Role: v1alpha1.RoleVoter}
+	lost := func(members ...v1alpha1.Member) error {
+		return &MajorityLostError{v1alpha1.Volume{Name: "data-db-0", Members: members}}
+	}
+	for err, command := range map[error]string{
+		lost(gone, gone, left): "remora dev accept-loss data-db-0",
+		errOnlyOnce:            "remora dev restart-pod db-0",
+	} {
+		require.ErrorContains(t, dev.withCommand(err), command)
+		require.ErrorIs(t, dev.withCommand(err), err)
+		require.NotContains(t, cluster.withCommand(err).Error(), "remora dev")
+	}
+	require.NotContains(t, dev.withCommand(lost(gone, gone, gone)).Error(), "accept-loss")
+}
