@@ -71,9 +71,6 @@ type network interface {
 	Close() error
 }
 
-// pollEvery is how often the objects are looked at.
-const pollEvery = 200 * time.Millisecond
-
 func newHost(cfg *Config, auth objects, d *disks, open opener) *host {
 	return &host{cfg: cfg, auth: auth, disks: d, open: open, kick: make(chan struct{}, 1), ended: make(chan error, 1), given: map[string]givenUp{}, alone: map[string]*volume{}, objects: map[string]v1alpha1.Volume{},
 		groups: map[diskdir.ID]string{}, byID: map[string]map[diskdir.ID]v1alpha1.Member{}, traces: map[string]*telemetry.VolumeRecorder{}, hosted: map[diskdir.ID]*hosted{}, said: map[string]string{}}
@@ -82,18 +79,7 @@ func newHost(cfg *Config, auth objects, d *disks, open opener) *host {
 // start begins to look; close ends it.
 func (h *host) start(ctx context.Context) {
 	h.ctx, h.stop = context.WithCancel(context.WithoutCancel(ctx)) // its groups outlive the mounts, which need them to end well
-	h.work.Go(func() {
-		tick := time.NewTicker(pollEvery)
-		defer tick.Stop()
-		for h.ctx.Err() == nil {
-			h.poll(h.ctx)
-			select {
-			case <-h.ctx.Done():
-			case <-tick.C:
-			case <-h.kick:
-			}
-		}
-	})
+	h.work.Go(h.run)
 }
 
 // look has the objects looked at soon.

@@ -169,6 +169,7 @@ func (h *host) peersOf(volume string, replica *diskdir.Replica) *replication.Pee
 		},
 		Members: func() []members.Member { return h.wantedMembers(volume) },
 		Node:    func(replica uint64) string { return h.nodeOf(volume, replica) },
+		Failed:  h.look,
 		Copies: func() int {
 			o, _ := h.object(volume)
 			return o.Voters()

@@ -2,9 +2,13 @@ package replication
 
 import (
 	"time"
+
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
 )
 
 const (
+	restFactor  = 20  // times slower runs the clock of a group that rests
+	aloneTicks  = 10  // are done at once where nobody else goes by this replica's clock
 	lookTicks   = 8   // between two looks at the disk's room
 	reloadTicks = 200 // after which placed content that could not be read is tried again
 )
@@ -26,30 +30,36 @@ func (g *Group) tick() {
 	g.log.Tick()
 }
 
-// restTicks are done at once where nobody else goes by this replica's clock: a process that wakes for each
-// costs more than all they do.
-const restTicks = 10
+// pace is after how long the clock advances, and by how many ticks.
+func (g *Group) pace() (time.Duration, int) {
+	switch tick := g.replica.Peers.Tick; {
+	case g.log.Rest.Resting():
+		return restFactor * consensus.HeartbeatTicks * tick, consensus.HeartbeatTicks
+	case g.log.OnlyMember():
+		return aloneTicks * tick, aloneTicks
+	default:
+		return tick, 1
+	}
+}
 
-// runClock ticks.
+// runClock ticks until the group is closed.
 func (g *Group) runClock() {
-	every := g.replica.Peers.Tick
+	every, ticks := g.replica.Peers.Tick, 1
 	clock := time.NewTicker(every)
 	defer clock.Stop()
-	for due := 1; ; {
+	for {
 		select {
 		case <-g.ctx.Done():
 			return
+		case <-g.log.Rest.Woken():
 		case <-clock.C:
+			for range ticks {
+				g.tick()
+			}
 		}
-		for range due {
-			g.tick()
-		}
-		before := due
-		if due = 1; g.log.OnlyMember() {
-			due = restTicks
-		}
-		if due != before {
-			clock.Reset(time.Duration(due) * every)
+		before := every
+		if every, ticks = g.pace(); every != before {
+			clock.Reset(every)
 		}
 	}
 }

@@ -136,6 +136,9 @@ func (g *Group) Verify(ctx context.Context, scrub bool) (catchup.Verdict, error)
 
 // For who keeps the Volume object true.
 
+// Wake says that the object has changed: a group that rests looks at it soon.
+func (g *Group) Wake() { g.log.Rest.Wake() }
+
 // Status is where the log is.
 type Status struct {
 	recordlog.Position

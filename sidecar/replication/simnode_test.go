@@ -68,6 +68,7 @@ type simPart struct {
 // simLife is a replica in a process: while that lives.
 type simLife struct {
 	*simProcess
+	rested int // ticks
 	part   *simPart
 	group  *Group
 	keys   *seal.Keys
@@ -250,6 +251,9 @@ func (l *simLife) peers() *PeersConfig {
 		return nil
 	}
 	peers := &PeersConfig{Tick: -1, After: l.later, Send: l.send, Fetch: l.fetch, LogBytes: s.plan.logBytes, Force: force, Witness: n.witness, KeepBytes: s.plan.keepBytes}
+	if mix(s.seed, 0, 0, 11)%2 == 0 { // or no group would rest between its faults
+		peers.IdleTicks = 1
+	}
 	if s.plan.exchange || s.plan.witness {
 		peers.Members, peers.Copies, peers.Changed = s.members, s.copies, l.changed
 	}
@@ -775,6 +779,12 @@ func (s *sim) ticks(n *simNode) {
 
 func (s *sim) tick(n *simNode) {
 	if l := n.life; l != nil && !l.alone && l.opened.Load() && !l.closing.Load() && n.thaws() <= 0 {
+		if l.group.log.Rest.Resting() {
+			s.worked("ticks at rest", 1)
+			if l.rested++; l.rested%restFactor != 0 {
+				return
+			}
+		}
 		l.group.tick()
 	}
 }

@@ -53,6 +53,10 @@ type PeersConfig struct {
 	// Tick is the distance of two ticks (consensus.ElectionTicks); 0 means 50 ms, less than 0 that the caller
 	// ticks.
 	Tick time.Duration
+	// IdleTicks without work let a group rest; 0 means 100.
+	IdleTicks int
+	// Failed, if it is set, is called when the replica stops for an error. It must not block.
+	Failed func()
 }
 
 // DefaultLogBytes is what PeersConfig.LogBytes is if it is 0.
@@ -63,6 +67,7 @@ func (c PeersConfig) withDefaults() PeersConfig {
 	c.KeepBytes = cmp.Or(c.KeepBytes, 256<<20)
 	c.FillRate = cmp.Or(c.FillRate, 200<<20)
 	c.Tick = cmp.Or(c.Tick, 50*time.Millisecond)
+	c.IdleTicks = cmp.Or(c.IdleTicks, 100)
 	if c.After == nil {
 		c.After = func(d time.Duration, f func()) { time.AfterFunc(d, f) }
 	}

@@ -90,6 +90,9 @@ func (r *Replica) Err() error {
 func (r *Replica) SetFailed(err error) {
 	if r.failure.CompareAndSwap(nil, &err) {
 		r.Logger.Error("replica stopped", "replica", Name(r.ID), "err", err)
+		if r.Peers.Failed != nil {
+			r.Peers.Failed()
+		}
 	}
 }
 

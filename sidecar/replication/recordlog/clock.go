@@ -42,6 +42,7 @@ func (l *Log) Tick() {
 		l.Membership.reportToWitnesses()
 	}
 	l.Restore.remindLagging()
+	l.Rest.tick()
 	l.requestSync()
 }
 
@@ -50,7 +51,8 @@ func (l *Log) OnlyMember() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.core.Members()
-	return l.core.Leads() && len(m.Voters)+len(m.VotersOutgoing)+len(m.Learners) == 1 && l.writer.noSpace == nil
+	return l.core.Leads() && len(m.Voters)+len(m.VotersOutgoing)+len(m.Learners) == 1 &&
+		l.writer.noSpace == nil
 }
 
 // lateness is for how long appends to the follower that the majority does not need are gathered (consensus:

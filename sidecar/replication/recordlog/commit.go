@@ -31,6 +31,7 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err 
 		return false, nil
 	}
 	l.Membership.planner.Heard(from, l.ticks)
+	l.Rest.hear(m)
 	if len(items) > 0 && !l.shrinkTable(l.table.limit) {
 		return false, nil // this replica is slower than the others: it gets them again
 	}

@@ -15,8 +15,8 @@
 //  4. Log.Applied forgets it, unless a peer needs it. Retention lets its frames go after the next checkpoint.
 //
 // Beside that path, Membership takes the steps that package members decides, Room knows what the peers' disks
-// may take, Restore has the log go on behind a peer's state, and Witness shortens a log that no store stands
-// behind.
+// may take, Restore has the log go on behind a peer's state, Rest lets an idle group's clock run slower, and
+// Witness shortens a log that no store stands behind.
 //
 // # Locks
 //

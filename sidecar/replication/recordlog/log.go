@@ -63,6 +63,7 @@ type Log struct {
 	Retention  Retention
 	Restore    Restore
 	Witness    Witness
+	Rest       Rest
 
 	cfg     Config
 	replica *local.Replica
@@ -100,6 +101,7 @@ func New(cfg Config) *Log {
 	l.Membership = Membership{log: l, planner: members.NewPlanner()}
 	l.Room = Room{log: l, here: wire.Unlimited, peers: map[uint64]told{}}
 	l.Restore = Restore{log: l, requests: make(chan struct{}, 1)}
+	l.Rest = Rest{log: l, idleAt: map[uint64]int{}, woken: make(chan struct{}, 1)}
 	return l
 }
 
@@ -128,6 +130,7 @@ func (l *Log) Step(change func(*consensus.Core)) {
 	l.mu.Lock()
 	defer l.unlock()
 	if !l.replica.Stopped() {
+		l.Rest.wake()
 		change(l.core)
 		l.process()
 	}

@@ -59,6 +59,9 @@ func (m *Membership) review() {
 // take takes a step that was decided on a view.
 func (m *Membership) take(v *members.View, step members.Step) {
 	l, logger := m.log, m.log.replica.Logger
+	if step.Action != members.Wait {
+		l.Rest.wake()
+	}
 	switch step.Action {
 	case members.Announce:
 		m.announce()

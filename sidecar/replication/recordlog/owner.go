@@ -114,6 +114,7 @@ func (o *Owner) beginAppend() (journal.LSN, error) {
 // propose puts a record whose payload frame was written at the end of what is to be committed.
 func (o *Owner) propose(it *Item) {
 	l := o.log
+	l.Rest.wake()
 	it = l.table.put(it)
 	it.own = true
 	o.unaccepted += it.Size()

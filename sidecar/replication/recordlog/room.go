@@ -71,6 +71,7 @@ func (r *Room) Take(n int64) (least wire.Room, ok bool) {
 		if l.ticks-first > roomTicks || l.Owner.err() != nil || l.replica.Closing() {
 			return least, false
 		}
+		l.Rest.wake()
 	}
 }
 

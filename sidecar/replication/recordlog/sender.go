@@ -41,6 +41,7 @@ func (s *sender) send(messages []consensus.Message) {
 func (s *sender) sendRaft(to uint64, m *pb.Message) {
 	defer s.encoder.Reset()
 	s.log.Room.tell(m)
+	s.log.Rest.tell(m)
 	for m != nil {
 		first, rest, err := s.encoder.Raft(m, s)
 		if err != nil {

@@ -198,7 +198,7 @@ func byeError(r *frameReader) error {
 func (l *link) serve(ctx context.Context, c *outgoing) error {
 	defer func() { l.use(nil); _ = c.sock.Close(); <-c.dead }()
 	l.use(c)
-	tick := time.NewTicker(l.t.cfg.Tick)
+	tick := time.NewTimer(l.t.untilTick())
 	defer tick.Stop()
 	var next chan *outgoing // while a new connection is made
 	defer func() {
@@ -239,6 +239,7 @@ func (l *link) serve(ctx context.Context, c *outgoing) error {
 			c = o
 			l.use(c)
 		case <-tick.C:
+			tick.Reset(l.t.untilTick())
 			if err := l.tick(c); err != nil {
 				return c.why(err)
 			}
@@ -263,6 +264,11 @@ func (c *outgoing) why(err error) error {
 		return err
 	}
 	return c.err
+}
+
+// untilTick has all links tick at the same moments, so that an idle process wakes once for them.
+func (t *Transport) untilTick() time.Duration {
+	return t.cfg.Tick - time.Duration(time.Now().UnixNano())%t.cfg.Tick
 }
 
 // tick says a sign of life, and ends what has to end.

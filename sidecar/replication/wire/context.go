@@ -56,3 +56,10 @@ func CutRoom(m *pb.Message) (r Room, found bool) {
 	r.Bytes = int64(min(le.Uint64(b), uint64(Unlimited)))
 	return r, true
 }
+
+// MarkIdle has a heartbeat say that its group rests, or the answer to one that it may. Raft has no use for
+// that field in either, so an older version does not see it.
+func MarkIdle(m *pb.Message) { m.RejectHint = 1 }
+
+// SaysIdle tells whether a heartbeat or its answer has that mark.
+func SaysIdle(m *pb.Message) bool { return m.RejectHint == 1 }

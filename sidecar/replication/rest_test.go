@@ -1,0 +1,102 @@
+package replication_test
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/remora-storage/remora/sidecar/replication/wire"
+)
+
+// restingTrio is a group whose owner, 1, leads and has written nothing for long. Time is simulated.
+func restingTrio(t *testing.T, test func(*testing.T, *trio)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSlowTrio(t, 50*time.Millisecond, 1, 2, 3)
+		c.nodes[1].own(true)
+		c.nodes[1].file("before", 100)
+		time.Sleep(10 * time.Second)
+		require.True(t, c.nodes[1].group.Status().Group.Leads)
+		test(t, c)
+	})
+}
+
+// sentWithin counts the messages of Raft that pass in a while, by type.
+func (c *trio) sentWithin(d time.Duration) map[pb.MessageType]int {
+	sent := map[pb.MessageType]int{}
+	c.mu.Lock()
+	c.tap = func(l letter) {
+		m, _, err := wire.Decoder{Self: l.to}.Decode(l.kind, l.from, l.body)
+		if err == nil && m.Raft != nil {
+			sent[m.Raft.Type]++
+		}
+	}
+	c.mu.Unlock()
+	time.Sleep(d)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.tap = nil
+	return sent
+}
+
+func TestIdleGroupRests(t *testing.T) {
+	restingTrio(t, func(t *testing.T, c *trio) {
+		sent := c.sentWithin(time.Minute)
+		require.InDelta(t, 60, sent[pb.MsgHeartbeat], 2, "one to each follower in 2 s")
+		require.Zero(t, sent[pb.MsgPreVote])
+
+		start := time.Now()
+		c.nodes[1].file("after", 100)
+		require.Less(t, time.Since(start), 50*time.Millisecond, "a write waits for no tick")
+		require.InDelta(t, 40, c.sentWithin(2 * time.Second)[pb.MsgHeartbeat], 2)
+		c.agree()
+	})
+}
+
+// A follower that wakes for a reason of its own does not take the leader for dead.
+func TestFollowerWakesTheLeader(t *testing.T) {
+	restingTrio(t, func(t *testing.T, c *trio) {
+		for i := range 8 { // at any time between two heartbeats
+			c.nodes[2].group.Wake()
+			require.Zero(t, c.sentWithin(10*time.Second + time.Duration(i)*250*time.Millisecond)[pb.MsgPreVote])
+		}
+	})
+}
+
+func TestLeaderIsLostAtRest(t *testing.T) {
+	for woken, limit := range map[bool]time.Duration{false: 8 * time.Second, true: 3 * time.Second} {
+		restingTrio(t, func(t *testing.T, c *trio) {
+			c.nodes[1].crash()
+			if woken {
+				c.nodes[2].group.Wake()
+			}
+			require.Positive(t, c.sentWithin(limit)[pb.MsgVote], "woken: %v", woken)
+			c.nodes[2].own(false)
+			c.nodes[2].file("after", 100)
+			c.agree()
+		})
+	}
+}
+
+// A replica of an older version never says that it is idle, and needs its heartbeats.
+func TestNoRestBesideAnOlderVersion(t *testing.T) {
+	restingTrio(t, func(t *testing.T, c *trio) {
+		c.mu.Lock()
+		c.forge = func(l letter) []byte {
+			m, _, err := wire.Decoder{Self: l.to}.Decode(l.kind, l.from, l.body)
+			if err != nil || l.from != 3 || m.Raft == nil || m.Raft.Type != pb.MsgHeartbeatResp {
+				return l.body
+			}
+			m.Raft.RejectHint = 0
+			var e wire.Encoder
+			_, _, _ = e.Raft(m.Raft, nil)
+			return slices.Concat(e.Parts()...)
+		}
+		c.mu.Unlock()
+		time.Sleep(time.Minute)
+		require.InDelta(t, 200, c.sentWithin(10 * time.Second)[pb.MsgHeartbeat], 2)
+	})
+}
