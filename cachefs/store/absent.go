@@ -71,12 +71,17 @@ type Cursor []byte
 
 // Missing lists up to n chunks behind a cursor with blocks that are absent, and where to go on; a nil cursor: that was all.
 func (s *Store) Missing(ctx context.Context, after Cursor, n int) (wants []Want, next Cursor, err error) {
-	err = s.chunks(ctx, after, func(key []byte, w Want) error {
-		absent, err := s.absent(&w)
-		if err != nil || absent.IsZero() {
+	return s.pageOfChunks(ctx, after, n, s.absent)
+}
+
+// pageOfChunks is Missing for the blocks that a function selects of each chunk.
+func (s *Store) pageOfChunks(ctx context.Context, after Cursor, n int,
+	selected func(*Want) (meta.Bitmap, error),
+) (wants []Want, next Cursor, err error) {
+	err = s.chunks(ctx, after, func(key []byte, w Want) (err error) {
+		if w.Blocks, err = selected(&w); err != nil || w.Blocks.IsZero() {
 			return err
 		}
-		w.Blocks = absent
 		wants = append(wants, w)
 		if len(wants) == n {
 			next = append(Cursor(nil), key...)

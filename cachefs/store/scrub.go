@@ -19,7 +19,7 @@ import (
 func (s *Store) Scrub(ctx context.Context, from Cursor, rate int64, found func(Want) error) (next Cursor, err error) {
 	pace := pacer{rate: rate, start: time.Now()}
 	for next = from; ; {
-		page, err := s.page(ctx, next)
+		page, _, err := s.pageOfChunks(ctx, next, scrubPage, allBlocks)
 		if err != nil {
 			return next, err
 		}
@@ -38,19 +38,7 @@ func (s *Store) Scrub(ctx context.Context, from Cursor, rate int64, found func(W
 // scrubPage chunks are listed at once: an iterator that is open for long keeps files that Pebble does not need.
 const scrubPage = 256
 
-func (s *Store) page(ctx context.Context, after Cursor) (page []Want, err error) {
-	err = s.chunks(ctx, after, func(_ []byte, w Want) error {
-		page = append(page, w)
-		if len(page) == scrubPage {
-			return errEnough
-		}
-		return nil
-	})
-	if errors.Is(err, errEnough) {
-		err = nil
-	}
-	return page, err
-}
+func allBlocks(w *Want) (meta.Bitmap, error) { return w.Blocks, nil }
 
 func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want) error) error {
 	bytes, suspect, err := s.suspect(w)
