@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -37,6 +36,7 @@ type Gateway struct {
 
 	cfg            Config
 	address        string
+	reserved       *os.File // a socket with that address
 	access, secret string
 	cmd            *exec.Cmd
 	ended          chan struct{} // closed when the process has ended
@@ -45,29 +45,25 @@ type Gateway struct {
 
 // Start serves a bucket, and returns when it answers.
 func Start(ctx context.Context, cfg Config, program string) (*Gateway, error) {
-	for {
-		g, err := New(ctx, cfg)
-		if err != nil {
-			return nil, err
-		}
-		if err = g.Serve(ctx, program); err == nil {
-			return g, nil
-		}
-		if !strings.Contains(err.Error(), "address already in use") { // somebody took the port between New and Serve
-			return nil, err
-		}
+	g, err := New(cfg)
+	if err != nil {
+		return nil, err
 	}
+	if err := g.Serve(ctx, program); err != nil {
+		return nil, err
+	}
+	return g, nil
 }
 
 // New makes the bucket, if it is not there. Its URL and its credentials are those of the last time, unless the port is taken.
-func New(ctx context.Context, cfg Config) (*Gateway, error) {
+func New(cfg Config) (*Gateway, error) {
 	for _, dir := range []string{filepath.Join(cfg.Dir, "objects", cfg.Bucket), filepath.Join(cfg.Dir, "attributes")} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
 	}
 	g := &Gateway{cfg: cfg, Credentials: filepath.Join(cfg.Dir, "credentials")}
-	if err := g.chooseAddress(ctx); err != nil {
+	if err := g.chooseAddress(); err != nil {
 		return nil, err
 	}
 	scheme := "http"
@@ -78,22 +74,34 @@ func New(ctx context.Context, cfg Config) (*Gateway, error) {
 	return g, g.readCredentials()
 }
 
-// chooseAddress finds a port of this machine that nobody has.
-func (g *Gateway) chooseAddress(ctx context.Context) error {
-	file := filepath.Join(g.cfg.Dir, "address")
-	last, err := os.ReadFile(file)
-	if err != nil {
-		last = []byte("127.0.0.1:0")
-	}
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", string(last))
-	if err != nil {
-		l, err = new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
-	}
+// chooseAddress finds a port of this machine that nobody has, and keeps it until Serve, which may come after
+// minutes. The socket does not listen: so the program may, and the kernel gives the port to nobody else.
+func (g *Gateway) chooseAddress() error {
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
-	g.address = l.Addr().String()
-	return errors.Join(l.Close(), os.WriteFile(file, []byte(g.address), 0o600))
+	g.reserved = os.NewFile(uintptr(fd), "port of the bucket")
+	if err := syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err != nil {
+		return err
+	}
+	file := filepath.Join(g.cfg.Dir, "address")
+	address := &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}
+	if last, err := os.ReadFile(file); err == nil {
+		_, _ = fmt.Sscanf(string(last), "127.0.0.1:%d", &address.Port) // else any
+	}
+	if syscall.Bind(fd, address) != nil {
+		address.Port = 0
+		if err := syscall.Bind(fd, address); err != nil {
+			return err
+		}
+	}
+	bound, err := syscall.Getsockname(fd)
+	if err != nil {
+		return err
+	}
+	g.address = fmt.Sprint("127.0.0.1:", bound.(*syscall.SockaddrInet4).Port)
+	return os.WriteFile(file, []byte(g.address), 0o600)
 }
 
 // readCredentials makes them with the first start.
@@ -115,6 +123,7 @@ func (g *Gateway) readCredentials() error {
 
 // Serve starts the program, which binaries.Bucket returns, and returns when it answers. It ends with this process, or by Close.
 func (g *Gateway) Serve(ctx context.Context, program string) error {
+	defer g.reserved.Close()
 	healthy := "/" + rand.Text()
 	args := []string{"--port", g.address, "--health", healthy, "--quiet", "--keep-alive", "--disable-acl"}
 	if g.cfg.Certificate != "" {

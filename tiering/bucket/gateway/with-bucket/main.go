@@ -47,7 +47,7 @@ func run(dir string, command []string) error {
 	if err != nil {
 		return err
 	}
-	g, err := gateway.New(ctx, gateway.Config{Dir: dir, Bucket: "volumes"})
+	g, err := gateway.New(gateway.Config{Dir: dir, Bucket: "volumes"})
 	if err != nil {
 		return err
 	}
