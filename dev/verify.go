@@ -88,6 +88,8 @@ func nobodyServes(report *status.Report, volume string) error {
 			case tenant(&p)+v.Volume != volume:
 			case len(v.Replicas) < 2:
 				return fmt.Errorf("it has one copy, so there is nothing to compare; `remora check` verifies what nobody serves, and `remora dev replicas %s 3` gives it three", volume)
+			case v.State == status.Mounted:
+				return errors.New("its other copies are just being made: try again when remora status has them in sync")
 			default:
 				return fmt.Errorf("none of its replicas is served now (it is %s): see remora status", v.State)
 			}

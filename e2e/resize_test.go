@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"flag"
 	"path/filepath"
 	"strconv"
+	"syscall"
 	"testing"
 	"time"
 
@@ -51,24 +53,51 @@ func TestGrowsAndShrinks(t *testing.T) {
 	i.voters("db-0", 3)
 }
 
-// TestGrowsWithoutARestart: a volume gets three copies and has one again, twice, and the sidecar that serves it stays the same process.
+var resizes = flag.Int("resizes", 2, "how often TestGrowsWithoutARestart goes to three copies and back")
+
+// TestGrowsWithoutARestart: under pgbench a volume gets three equal copies and has one again, and the sidecar
+// that serves it stays the same process. What the copies leave on their nodes is no damage.
 func TestGrowsWithoutARestart(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
-	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "1Gi"))
-	l := i.ledger("db-0")
-	l.acknowledged(50)
+	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "4Gi"))
+	remora := func(args ...string) string { return i.program("", nil, programs.Remora, args...).run(5 * time.Minute) }
+	pg := newPostgres(i)
+	pg.program("initdb", "-D", pg.data, "--auth=trust", "--username=postgres").run(5 * time.Minute)
+	pg.start()
+	pg.program("pgbench", "-i", "-q").run(5 * time.Minute)
+	pg.query("CREATE EXTENSION amcheck")
+	bench := pg.program("pgbench", "-n", "-c", "4", "-T", "3600", "--log", "--log-prefix=tx").start()
 	before := *i.pod("db-0").PID
-	for range 2 {
-		for _, n := range []int{3, 1} {
-			i.dev("replicas", "data-db-0", strconv.Itoa(n)).run(time.Minute)
-			l.acknowledged(50)
-			i.voters("db-0", n)
-			l.acknowledged(50)
-			require.Equal(t, before, *i.pod("db-0").PID, "the sidecar was started anew for %d copies", n)
-		}
+	resize := func(n int) {
+		i.dev("replicas", "data-db-0", strconv.Itoa(n)).run(time.Minute)
+		i.voters("db-0", n)
+		require.Equal(t, before, *i.pod("db-0").PID, "the sidecar was started anew for %d copies", n)
 	}
-	l.check()
+	for range *resizes {
+		resize(3)
+		require.Contains(t, remora("verify", "data-db-0", "--dir", i.dir), "3 replicas: the replicas are the same")
+		resize(1)
+	}
+	require.NoError(t, bench.cmd.Process.Signal(syscall.SIGALRM), "by which pgbench learns that its time is over")
+	report := bench.ok(5 * time.Minute)
+	require.Contains(t, report, "number of failed transactions: 0 (0.000%)")
+	done := number(t, report, "number of transactions actually processed: ")
+	require.Equal(t, strconv.Itoa(done), pg.query("SELECT count(*) FROM pgbench_history"))
+	t.Logf("%d times to three copies and back: %d transactions, longest pause %v", *resizes, done, pg.longest())
+	pg.amcheck()
+	pg.stop()
+
+	// The journals go on without those who have left.
+	resize(3)
+	require.Eventually(t, func() bool {
+		marks, _ := filepath.Glob(filepath.Join(i.dir, "nodes/*/*/*/replicas/*/retired"))
+		return len(marks) == 2**resizes
+	}, startLimit, 100*time.Millisecond)
+	file := filepath.Join(filepath.Dir(pg.data), "more")
+	i.program("", nil, "dd", "if=/dev/zero", "of="+file, "bs=64k", "count=640", "conv=fsync").run(5 * time.Minute)
+	i.stop()
+	require.Contains(t, remora("check", i.dir), "it has left its volume's group")
 }
 
 // voters waits until the pod's volume has n replicas, all of them voters that are in sync.

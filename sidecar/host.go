@@ -140,6 +140,8 @@ const forgetEvery = 5 * time.Second
 
 // forget lets the journals of the disks that are served here go on without replicas that are no members any more.
 func (h *host) forget() {
+	h.joining.Lock() // one that is just being made is no member yet
+	defer h.joining.Unlock()
 	for _, d := range h.disks.list() {
 		infos, err := d.dir.Replicas()
 		if err != nil {
@@ -148,7 +150,10 @@ func (h *host) forget() {
 		for _, info := range infos {
 			o, known := h.object(info.Volume)
 			if known && o.UID == info.VolumeUID && o.Phase == v1alpha1.VolumeReady && o.Member(info.Replica.String()) == nil && !h.isHosted(info.Replica) {
-				d.disk.Forget(info)
+				if err := d.disk.Forget(info); err != nil {
+					h.cfg.Logger.Warn("a replica that is no member any more is not marked so; it is tried again",
+						"volume", info.Volume, "replica", info.Replica.String(), "err", err)
+				}
 			}
 		}
 	}

@@ -75,6 +75,9 @@ func writeVerdict(w io.Writer, v *dev.Verdict, output string) error {
 
 // verdict tells replicas that differ from those that have not answered: one that is just being replaced is nothing to be afraid of.
 func verdict(v *dev.Verdict) string {
+	if v.Same && len(v.Replicas) == 1 {
+		return "there is nothing to compare"
+	}
 	if v.Same {
 		return "the replicas are the same"
 	}
@@ -91,7 +94,7 @@ func verdict(v *dev.Verdict) string {
 	case answers > 1:
 		return fmt.Sprintf("only %d have answered, and those are the same", answers)
 	}
-	return fmt.Sprintf("only %d answered: there is nothing to compare", answers)
+	return fmt.Sprintf("only %d with a digest: there is nothing to compare until the others are filled, or back", answers)
 }
 
 func orNone(digest string) string {

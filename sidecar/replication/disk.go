@@ -165,13 +165,14 @@ func (d *Disk) detach(g *Group) {
 }
 
 // Forget says that a replica in the directory that is not open will never be opened again: the journal keeps
-// nothing for it.
-func (d *Disk) Forget(info diskdir.ReplicaInfo) {
+// nothing for it. It does so also with an error, which is of the mark that tells a check why.
+func (d *Disk) Forget(info diskdir.ReplicaInfo) error {
+	err := d.dir.Retire(info.Replica)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	key := keyOf(info)
-	delete(d.found, key)
-	delete(d.closed, key)
+	delete(d.found, keyOf(info))
+	delete(d.closed, keyOf(info))
+	return err
 }
 
 // Release gives back the journal's segments below a position that no group needs. What it has of a replica

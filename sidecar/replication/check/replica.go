@@ -59,6 +59,10 @@ func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 	}
 	r.result.Group, r.result.Volume, r.result.VolumeUID = r.state.Group, r.state.Volume, r.state.VolumeUID
 	r.result.Checkpoint, r.result.Index = r.state.Checkpoint.Index, r.state.Checkpoint.Index
+	if journal.LSN(r.state.JournalFrom) < r.disk.sum.From && diskdir.IsRetired(r.disk.cfg.FS, r.path) {
+		r.note(r.path, "replica", "", "it has left its volume's group, and the journal has gone on without it")
+		return nil
+	}
 	if r.state.Witness {
 		r.note(r.path, "replica", "", "a witness: it has records in the journal, which were checked with it, and nothing else")
 		return nil
