@@ -97,7 +97,7 @@ func TestGrowsWithoutARestart(t *testing.T) {
 	file := filepath.Join(filepath.Dir(pg.data), "more")
 	i.program("", nil, "dd", "if=/dev/zero", "of="+file, "bs=64k", "count=640", "conv=fsync").run(5 * time.Minute)
 	i.stop()
-	require.Contains(t, remora("check", i.dir), "it has left its volume's group")
+	require.Contains(t, remora("check", "-v", i.dir), "it has left its volume's group")
 }
 
 // voters waits until the pod's volume has n replicas, all of them voters that are in sync.

@@ -210,7 +210,7 @@ func TestTheFirstMembersBeginTogether(t *testing.T) {
 	for _, m := range o.Members {
 		require.Equal(t, m.Node+":"+m.Pod, m.Address)
 	}
-	require.NoError(t, b.settled())
+	d.await("readiness", func() bool { return b.settled() == nil }, b) // its replica opens in the background
 }
 
 func TestAReplicaIsMadeOnce(t *testing.T) {
@@ -399,7 +399,7 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 	moved, e := d.process("d", "db-0", "data"), d.process("e", "keeper-e")
 	err := d.joined(moved, "data-db-0", b, c, e)
 	require.ErrorContains(t, err, "2 of 3 disks are lost")
-	require.ErrorContains(t, err, "--accept-data-loss")
+	require.ErrorContains(t, moved.cfg.withCommand(err), "--accept-data-loss")
 	e.poll(e.ctx)
 	o := d.object("data-db-0")
 	require.Len(t, o.Members, 3, "no new replica is made while nobody can decide")

@@ -48,11 +48,10 @@ func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
 	for i := range byte(40) {
 		p.put(logs, "b", 100_000, i)
 	}
-	require.NoError(t, logs.group.(interface{ Checkpoint() error }).Checkpoint())
+	require.NoError(t, p.get(logs, "b", 100_000, 39))
+	require.NoError(t, logs.close()) // with a checkpoint
 	require.NoError(t, p.open(data))
 	require.NoError(t, p.get(data, "a", 9000, 1))
-	require.NoError(t, p.get(logs, "b", 100_000, 39))
 	require.NoError(t, data.close())
-	require.NoError(t, logs.close())
 	require.NoError(t, s.disks.close())
 }
