@@ -60,7 +60,7 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 
 # What `make test` leaves to `make test-all`: tests that take long; tests of much random work, which the race detector makes five times slower, so
 # that they run without it; and packages whose tests need a program that takes minutes to build: a Kubernetes API server, an S3 gateway.
-SLOW := TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLikeExt4|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
+SLOW := TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
 UNRACED := TestAppendAllIsAppend|TestGivesBackBetweenBatches|TestPlantedLies|TestSimulationAgain
 BUILT := ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
 
@@ -105,6 +105,7 @@ test-long: ## what make test leaves out
 	$(call gotest,test-slow,$$(grep -rlE '^func ($(SLOW))\b' --include='*_test.go' */ | xargs dirname | sort -u | sed 's,^,./,'),-race -run '^($(SLOW))$$')
 	$(call gotest,test-random,./sidecar/replication,-args -seeds=12 -points=1000 -sim=30)
 	$(call gotest,test-journal,./sidecar/replication/journal,-args -seeds=100)
+	$(call gotest,test-catalogue,./tiering/catalogue,-args -seeds=300)
 	$(call gotest,test-built,$(BUILT),-race)
 
 image: ## bin/remora-image.tar: the image for all architectures, reproducible, without Docker (IMAGE=, ARCH=)
@@ -149,7 +150,7 @@ crash: ## crash random histories at POINTS points of a simulated disk (SEED= rep
 	go test ./sidecar/replication -run '^TestCrashPoints$$' -v -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
 
 planted: ## plant bugs in the code, one at a time; the crash points must find each
-	go test -tags planted ./sidecar/replication -run '^TestPlanted' -v -count=1 -timeout 2h
+	go test -tags planted ./tiering/catalogue ./sidecar/replication -run '^TestPlanted' -v -count=1 -timeout 2h
 
 sim: ## simulate SEEDS groups of replicas with all faults, from the seed FROM on (SEED= repeats one, and tells its story; TWICE=1)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)$(SEED)' =~ ^[0-9]+$$ ]] || \
