@@ -67,7 +67,7 @@ BUILT := ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tieri
 # The tests of `make e2e` that CI runs: one of each kind of workload, sidecars killed, what is refused and what is left alone.
 SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods
 
-.PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long check bench bench-commit failover extremes posix storm fsx replication crash planted sim powercut realwork admission kernels fuzz clean
+.PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long check bench bench-commit bench-tiering failover extremes posix storm fsx replication crash planted sim powercut realwork admission kernels fuzz clean
 
 help: ## list the commands
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /make \1|/' | column -t -s '|' 2>/dev/null || \
@@ -171,6 +171,12 @@ failover: ## the node of a volume with SIZE MiB and FILES files fails ROUNDS tim
 
 bench-commit: ## a commit of three replicas without the kernel, beside three bare logs (ROUNDS=3 FOR=3s PEERS=tmpfs or disk, COUNT=1: instructions, switches, objects)
 	go test ./e2e/bench/commit -run '^TestCommit$$' -v -count=1 -timeout 1h -args -rounds $(or $(ROUNDS),3) -for $(or $(FOR),3s) -peers $(or $(PEERS),tmpfs) -depths 1,4,16 $(if $(COUNT),-instructions)
+
+bench-tiering: ## snapshots of a PostgreSQL directory beside restic, in one bucket: time and bytes (SCALE=45 of pgbench)
+	@scripts/need bench-tiering
+	@$(MAKE) build ALSO=./tiering/bucket/gateway/with-bucket
+	@go run ./e2e/cluster/binaries/build versitygw >/dev/null
+	e2e/bench/tiering.sh
 
 extremes: ## 100,000 open files, a directory of a million entries, a killed write of 1 GiB
 	@scripts/need test
