@@ -1,9 +1,11 @@
 package cachefs
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/telemetry"
 )
@@ -62,9 +64,9 @@ func (f *fetcher) fetch(err error) error {
 	if f.tries[at]++; f.tries[at] > fetchTries {
 		return err
 	}
-	start := telemetry.Now()
-	why := f.fs.cfg.Source.Fetch(f.fs.fetches, lack.id.ino, lack.id.index, lack.first, lack.count)
-	f.io.Stage(telemetry.StageFetch, start, telemetry.Now())
+	why := f.io.Fetch(f.fs.fetches, int(lack.count)*record.BlockSize, func(ctx context.Context) error {
+		return f.fs.cfg.Source.Fetch(ctx, lack.id.ino, lack.id.index, lack.first, lack.count)
+	})
 	if why != nil {
 		return errors.Join(err, fmt.Errorf("no copy to be had: %w", why))
 	}

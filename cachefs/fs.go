@@ -234,8 +234,7 @@ func (fs *FS) Sync(ctx context.Context, c *Caller) error {
 	fs.mu.RUnlock()
 	start := telemetry.Now()
 	commit, err := fs.cfg.Log.Wait(ctx, seq)
-	c.IO.Stage(telemetry.StageCommit, start, telemetry.Now())
-	c.IO.Link(commit)
+	c.IO.Committed(start, uint64(seq), commit)
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 func (fs *FS) Read(caller *Caller, ino meta.Ino, off uint64, dst []byte) (int, error) {
 	for f := (fetcher{fs: fs, io: caller.IO}); ; {
 		n, err := fs.read(ino, off, dst)
+		caller.IO.ReadDisk()
 		if err != nil {
 			if err = f.fetch(err); err == nil {
 				continue

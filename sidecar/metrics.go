@@ -3,6 +3,7 @@ package sidecar
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 	"github.com/remora-storage/remora/sidecar/status"
 )
@@ -10,6 +11,21 @@ import (
 // Metrics are the collectors that Run registers beside telemetry's own. They have no values: docs/metrics.md is made from their descriptions.
 func Metrics() []prometheus.Collector {
 	return []prometheus.Collector{(*disks)(nil), replicas{}, (*transport.Transport)(nil)}
+}
+
+// nodesOf tells on which node each replica of a volume is.
+func (s *sidecar) nodesOf(volume string) map[uint64]string {
+	if s.host == nil {
+		return nil
+	}
+	o, _ := s.host.object(volume)
+	nodes := map[uint64]string{}
+	for _, m := range o.Members {
+		if id, err := diskdir.ParseID(m.Replica); err == nil {
+			nodes[uint64(id)] = m.Node
+		}
+	}
+	return nodes
 }
 
 func describeReplica(name, help string) *prometheus.Desc {

@@ -51,6 +51,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if cfg.held() {
 		s.auth = s.plugin()
 	}
+	cfg.Telemetry.Nodes = s.nodesOf
 	if s.trace, err = newRecorder(cfg); err != nil {
 		return err
 	}
@@ -82,6 +83,7 @@ func newRecorder(cfg Config) (*telemetry.Recorder, error) {
 	if t.Resource == nil {
 		t.Resource = map[string]string{}
 	}
+	t.Resource["service.instance.id"] = cmp.Or(t.Resource["service.instance.id"], cfg.PodUID, cfg.Pod)
 	maps.Copy(t.Resource, map[string]string{
 		"k8s.pod.name": cfg.Pod, "k8s.namespace.name": cfg.Namespace, "k8s.node.name": cfg.Node, "k8s.pod.uid": cfg.PodUID})
 	r, err := telemetry.New(t)

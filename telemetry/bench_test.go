@@ -28,6 +28,28 @@ func write(v *telemetry.VolumeRecorder, seq uint64) {
 	io.End(0)
 }
 
+// fsync is the telemetry of one fsync on a volume of three copies, with its commit.
+func fsync(v *telemetry.VolumeRecorder, seq uint64) {
+	io := v.Begin(telemetry.OpFsync, seq, 42)
+	io.SetCaller(812)
+	start, end := telemetry.Now(), telemetry.Now()
+	v.Synced(start, end)
+	commit := v.Commit(start, end, 1, 4096, seq, seq, nil)
+	for peer := range uint64(3) {
+		v.Part(commit, telemetry.Part{Peer: peer, Start: start, End: end, Synced: int64(peer)})
+	}
+	io.Committed(start, seq, commit)
+	io.End(0)
+}
+
+func BenchmarkFsync(b *testing.B) {
+	v := blackHole(b).Volume("data-db-0", telemetry.Sampling{Mode: telemetry.SampleOff})
+	b.ReportAllocs()
+	for i := uint64(1); b.Loop(); i++ {
+		fsync(v, i)
+	}
+}
+
 // TestNoAllocations also runs with the race detector, where sync.Pool forgets at random: AllocsPerRun rounds down.
 func TestNoAllocations(t *testing.T) {
 	for _, sampling := range []string{"every", "slow:1s", "off"} {
@@ -39,6 +61,8 @@ func TestNoAllocations(t *testing.T) {
 		v := r.Volume("data-db-0", s)
 		require.Zero(t, testing.AllocsPerRun(1000, func() { write(v, 7) }), sampling)
 		require.Zero(t, testing.AllocsPerRun(1000, func() { v.Commit(1, 2, 3, 4, 5, 6, nil) }), sampling)
+		seq := uint64(7)
+		require.Zero(t, testing.AllocsPerRun(1000, func() { seq++; fsync(v, seq) }), sampling)
 		require.NoError(t, r.Close(context.Background()))
 	}
 }

@@ -30,7 +30,7 @@ func (r *Recorder) Call(name, traceparent string) *Call {
 	c := &Call{r: r, note: note{name: name}, keep: true}
 	c.rec = record{kind: kindCall, ref: r.ids.next(), start: r.now()}
 	if parent, sampled, ok := parseTraceparent(traceparent); ok {
-		c.rec.ref.traceHi, c.rec.ref.traceLo, c.rec.unique = parent.traceHi, parent.traceLo, parent.span
+		c.rec.ref.traceHi, c.rec.ref.traceLo, c.rec.parent = parent.traceHi, parent.traceLo, parent.span
 		c.keep = sampled
 	}
 	return c
@@ -55,7 +55,7 @@ func (r *Recorder) Client(ctx context.Context, name string) *Call {
 	}
 	c.note.client = true
 	if above, ok := ctx.Value(callKey{}).(*Call); ok {
-		c.rec.ref.traceHi, c.rec.ref.traceLo, c.rec.unique = above.rec.ref.traceHi, above.rec.ref.traceLo, above.rec.ref.span
+		c.rec.ref.traceHi, c.rec.ref.traceLo, c.rec.parent = above.rec.ref.traceHi, above.rec.ref.traceLo, above.rec.ref.span
 		c.keep = above.keep
 	}
 	return c
@@ -78,7 +78,6 @@ func (c *Call) End(failed bool) {
 	if failed {
 		c.rec.errno = -1
 	}
-	r.count.created.Add(1)
 	if r.ring == nil || !c.keep {
 		r.count.sampledOut.Add(1)
 		return
@@ -118,7 +117,7 @@ func (r *Recorder) takeNotes(records []record) map[uint64]*note {
 
 func (b *batch) expandCall(rec *record, s *span) {
 	n := b.notes[rec.ref.span]
-	s.name, s.server, s.client, s.parent, s.failed = n.name, !n.client, n.client, rec.unique, rec.errno != 0
+	s.name, s.server, s.client, s.failed = n.name, !n.client, n.client, rec.errno != 0
 	s.attrs = append(s.attrs, n.attrs...)
 }
 

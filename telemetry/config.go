@@ -34,6 +34,9 @@ type Config struct {
 
 	Build map[string]string // labels of remora_build_info; "version" also is every span's service.version
 
+	// Nodes tells on which node each replica of a volume is. The I/O path never calls it. nil: not known.
+	Nodes func(volume string) map[uint64]string `json:"-"`
+
 	// Endpoint says where spans go:
 	//	""                     nowhere; the metrics count all the same
 	//	http://HOST:PORT       OTLP over HTTP, to /v1/traces below it; https:// too
@@ -88,6 +91,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Nodes == nil {
+		c.Nodes = func(string) map[uint64]string { return nil }
 	}
 	if c.Rand == nil {
 		c.Rand = rand.Reader

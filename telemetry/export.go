@@ -49,7 +49,7 @@ func startExporter(cfg Config, r *Recorder) (*exporter, error) {
 	e := &exporter{
 		r: r, cfg: cfg, sink: s, troubles: troubles{log: cfg.Logger.With("endpoint", endpointForLog(cfg.Endpoint)), count: &r.count},
 		wakeup: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}), abandon: cancel,
-		batch: batch{service: cfg.Service, resource: resourceAttrs(cfg)},
+		batch: batch{service: cfg.Service, resource: resourceAttrs(cfg), nodes: cfg.Nodes},
 	}
 	go e.run(ctx)
 	return e, nil

@@ -5,8 +5,10 @@ import "syscall"
 // IO is one FUSE request on its way. It belongs to one goroutine at a time, and to nobody after End: it is used again.
 // All methods do nothing on a nil *IO. None allocates, blocks, or calls the system.
 type IO struct {
-	v   *VolumeRecorder
-	rec record
+	v      *VolumeRecorder
+	waited bool // wait is set
+	rec    record
+	wait   wait
 }
 
 // Begin starts a request's span now. unique is the request's number on its FUSE connection, inode its node ID.
@@ -24,7 +26,17 @@ func (v *VolumeRecorder) Begin(op Op, unique, inode uint64) *IO {
 	rec.volume = v.index
 	rec.epoch, rec.seq, rec.offset, rec.length = 0, 0, 0, 0
 	rec.ranged, rec.stages, rec.links, rec.lostLinks = false, 0, 0, 0
+	rec.parent, rec.peer, rec.fetched, rec.caller = 0, 0, 0, 0
+	rec.cause, rec.leftOut, io.waited = causeCPU, 0, false
 	return io
+}
+
+// SetCaller names the thread that made the request; 0: the kernel does not say.
+func (io *IO) SetCaller(thread uint32) {
+	if io == nil {
+		return
+	}
+	io.rec.caller = thread
 }
 
 // SetRange says which bytes of the file the request is about. After a short read, call it again with what was really
@@ -53,7 +65,7 @@ func (io *IO) Stage(s Stage, start, end int64) {
 	rec := &io.rec
 	n := rec.stages
 	if n >= maxStages {
-		io.v.r.count.created.Add(1)
+		io.v.r.count.kept.Add(1)
 		io.v.r.count.drop(dropStages, 1)
 		return
 	}
@@ -62,7 +74,12 @@ func (io *IO) Stage(s Stage, start, end int64) {
 }
 
 // Began adds the child "queue" from the end of the newest stage, or the request's beginning, to now, if that is worth telling, and returns now.
-func (io *IO) Began() int64 {
+func (io *IO) Began() int64 { return io.stageUntilNow(StageQueue, queueWorthTelling) }
+
+// ReadDisk adds the child "disk" likewise, after a read from this node's store.
+func (io *IO) ReadDisk() { io.stageUntilNow(StageDisk, shortestWait) }
+
+func (io *IO) stageUntilNow(s Stage, atLeast int64) int64 {
 	if io == nil {
 		return 0
 	}
@@ -71,8 +88,8 @@ func (io *IO) Began() int64 {
 	if n := rec.stages; n > 0 {
 		since = rec.stageEnd[n-1]
 	}
-	if now-since >= queueWorthTelling {
-		io.Stage(StageQueue, since, now)
+	if now-since >= atLeast {
+		io.Stage(s, since, now)
 	}
 	return now
 }
@@ -80,7 +97,21 @@ func (io *IO) Began() int64 {
 // queueWorthTelling, in nanoseconds, is more than it takes to look into a request.
 const queueWorthTelling = 20_000
 
-// Link says that another span did work for this request, such as the group commit that served an fsync. Two are kept;
+// Committed adds the child "commit": from start until now, the request waited for the records up to seq.
+// What the log did meanwhile goes below that child, and a link leads to the group commit.
+func (io *IO) Committed(start int64, seq uint64, commit SpanRef) {
+	if io == nil {
+		return
+	}
+	w := &io.wait
+	w.interval, w.stage = interval{start, io.v.r.now()}, io.rec.stages
+	io.waited = w.stage < maxStages
+	io.Stage(StageCommit, w.start, w.end)
+	io.Link(commit)
+	io.v.timeline.explain(w, seq)
+}
+
+// Link says that another span did work for this request, such as the group commit that served an fsync. One is kept;
 // OTLP's dropped_links_count tells of more.
 func (io *IO) Link(ref SpanRef) {
 	if io == nil || ref.IsZero() {
@@ -120,7 +151,36 @@ func (io *IO) End(errno int32) {
 	v, rec := io.v, &io.rec
 	rec.end = v.r.now()
 	rec.errno = errno
+	took, failed := rec.end-rec.start, errno != 0 && !expected(rec.op, syscall.Errno(errno))
+	if io.waited || took >= shortestWait {
+		rec.cause = io.waitedFor()
+	}
 	v.ops[rec.op].observe(rec)
-	v.submit(rec, !expected(rec.op, syscall.Errno(errno)))
+	rule := v.sampling.Load()
+	keep := v.r.ring != nil && rule.keep(rec.ref.traceLo, took, failed)
+	if keep && io.waited {
+		io.queueWithParts(rule.Mode != SampleEvery || failed || took >= slowFloor)
+	} else {
+		v.r.submit(rec, keep)
+	}
 	v.r.pool.Put(io)
+}
+
+// fastWithParts is how many fast requests a second get a copy of their parts where every request is kept. Copies
+// for all would double the spans of a busy database, and the link of the others leads to the same parts.
+const fastWithParts = 100
+
+// queueWithParts gives the exporter a request, and what it waited for.
+func (io *IO) queueWithParts(always bool) {
+	v, rec, w := io.v, &io.rec, &io.wait
+	parts := w.count
+	if !always && !v.withParts.take(rec.end, fastWithParts) {
+		parts = 0
+	}
+	rec.leftOut = w.leftOut + w.count - parts
+	v.r.queue(rec)
+	for i := range int(parts) {
+		part := w.record(rec, i)
+		v.r.queue(&part)
+	}
 }

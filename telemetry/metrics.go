@@ -19,10 +19,10 @@ const (
 
 var dropReasonNames = [numDropReasons]string{"stages", "queue_full", "rejected", "shutdown"}
 
-// spanCounts keeps the books: created = exported + sampledOut + the sum of dropped + what is in the ring.
+// spanCounts keeps the books: kept = exported + the sum of dropped + what is in the ring.
 type spanCounts struct {
-	created, sampledOut, exported atomic.Uint64
-	dropped                       [numDropReasons]atomic.Uint64
+	kept, sampledOut, exported atomic.Uint64
+	dropped                    [numDropReasons]atomic.Uint64
 }
 
 func (c *spanCounts) drop(why dropReason, spans uint64) { c.dropped[why].Add(spans) }
@@ -123,7 +123,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	for why := range count.dropped {
 		sendCounter(ch, spansDropped, &count.dropped[why], dropReasonNames[why])
 	}
-	sendCounter(ch, spansCreated, &count.created)
+	created := count.kept.Load() + count.sampledOut.Load()
+	ch <- prometheus.MustNewConstMetric(spansCreated, prometheus.CounterValue, float64(created))
 	queued := 0
 	if c.r.ring != nil {
 		queued = c.r.ring.len()

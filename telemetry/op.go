@@ -143,7 +143,7 @@ func errnoName(errno int32) string {
 // Stage is a part of a request that becomes a child span named by its String.
 type Stage uint8
 
-// The stages. The bucket gets its own with the issue that brings it.
+// The stages.
 const (
 	StageOther   Stage = iota
 	StageQueue         // waited before it could begin: for room, or for other changes
@@ -151,11 +151,13 @@ const (
 	StageJournal       // its payload was written to the journal, unsynced; of a replica's answer: the sync of its journal
 	StageCommit        // waited for acceptance: the group commit that the request links to
 	StageFetch         // fetched content that is not on this node
+	StageDisk          // read content from the store on this node
 	numStages
 )
 
 var stageNames = [numStages]string{
 	StageOther: "other", StageQueue: "queue", StageOverlay: "overlay", StageJournal: "journal", StageCommit: "commit", StageFetch: "fetch",
+	StageDisk: "disk",
 }
 
 // String is the name of the child span: "journal".

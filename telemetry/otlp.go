@@ -81,9 +81,12 @@ func appendAttr(dst []byte, field protowire.Number, a *attr) []byte {
 	dst, at := open(dst, field)
 	dst = appendText(dst, 1, a.key)
 	dst, value := open(dst, 2)
-	if a.isInt {
+	switch a.typ {
+	case attrBool:
+		dst = appendVarint(dst, 2, uint64(a.num))
+	case attrInt:
 		dst = appendVarint(dst, 3, uint64(a.num))
-	} else {
+	default:
 		dst = appendText(dst, 1, a.text)
 	}
 	return shut(shut(dst, value), at)

@@ -71,10 +71,20 @@ func appendRefJSON(dst []byte, ref SpanRef) []byte {
 	return append(appendHex(dst, ref.span), '"')
 }
 
+// hexPairs are the two digits of each byte. IDs are much of a span, and encoding/hex makes one digit at a time.
+var hexPairs = func() (pairs [256]uint16) {
+	for b := range pairs {
+		pairs[b] = binary.BigEndian.Uint16(hex.AppendEncode(nil, []byte{byte(b)}))
+	}
+	return pairs
+}()
+
 func appendHex(dst []byte, word uint64) []byte {
-	var b [8]byte
-	binary.BigEndian.PutUint64(b[:], word)
-	return hex.AppendEncode(dst, b[:])
+	digits := func(w uint64) uint64 {
+		return uint64(hexPairs[byte(w>>24)])<<48 | uint64(hexPairs[byte(w>>16)])<<32 |
+			uint64(hexPairs[byte(w>>8)])<<16 | uint64(hexPairs[byte(w)])
+	}
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, digits(word>>32)), digits(word))
 }
 
 func appendAttrsJSON(dst []byte, attrs []attr) []byte {
@@ -85,21 +95,30 @@ func appendAttrsJSON(dst []byte, attrs []attr) []byte {
 		}
 		dst = append(dst, `{"key":`...)
 		dst = appendStringJSON(dst, a.key)
-		if a.isInt {
-			dst = append(dst, `,"value":{"intValue":"`...)
-			dst = strconv.AppendInt(dst, a.num, 10)
-			dst = append(dst, `"}}`...)
-			continue
+		switch a.typ {
+		case attrBool:
+			dst = strconv.AppendBool(append(dst, `,"value":{"boolValue":`...), a.num != 0)
+		case attrInt:
+			dst = append(strconv.AppendInt(append(dst, `,"value":{"intValue":"`...), a.num, 10), '"')
+		default:
+			dst = appendStringJSON(append(dst, `,"value":{"stringValue":`...), a.text)
 		}
-		dst = append(dst, `,"value":{"stringValue":`...)
-		dst = append(appendStringJSON(dst, a.text), `}}`...)
+		dst = append(dst, `}}`...)
 	}
 	return dst
 }
 
+// escaped are the bytes that do not stand for themselves in a string of JSON.
+var escaped = func() (is [256]bool) {
+	for c := range is {
+		is[c] = c < ' ' || c > '~' || c == '"' || c == '\\'
+	}
+	return is
+}()
+
 func appendStringJSON(dst []byte, text string) []byte {
 	for i := range len(text) {
-		if c := text[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+		if escaped[text[i]] {
 			quoted, _ := json.Marshal(text) // a string always marshals
 			return append(dst, quoted...)
 		}

@@ -158,8 +158,8 @@ func TestTooManyStagesAndLinks(t *testing.T) {
 	c := requireBooks(t, r)
 	require.EqualValues(t, 2, c["stages"])
 	require.EqualValues(t, 1+1+8, c["remora_trace_spans_exported_total"])
-	require.Len(t, rc.byName(t, "fuse.read").Links, 2)
-	require.EqualValues(t, 8, rc.byName(t, "fuse.read").DroppedLinksCount)
+	require.Len(t, rc.byName(t, "fuse.read").Links, 1)
+	require.EqualValues(t, 9, rc.byName(t, "fuse.read").DroppedLinksCount)
 }
 
 type lockedBuffer struct {

@@ -96,6 +96,8 @@ func attrs(s *trace.Span) map[string]any {
 		switch v := a.Value.Value.(type) {
 		case *common.AnyValue_StringValue:
 			m[a.Key] = v.StringValue
+		case *common.AnyValue_BoolValue:
+			m[a.Key] = v.BoolValue
 		case *common.AnyValue_IntValue:
 			m[a.Key] = v.IntValue
 		}

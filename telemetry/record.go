@@ -4,7 +4,7 @@ import "sync"
 
 const (
 	maxStages = 8
-	maxLinks  = 2
+	maxLinks  = 1
 )
 
 type recordKind uint8
@@ -12,7 +12,8 @@ type recordKind uint8
 const (
 	kindRequest recordKind = iota
 	kindCommit
-	kindPart // of a commit
+	kindPart // of a group commit, or of a request's wait for one
+	kindElection
 	kindAccepted
 	kindCall // its name and attributes are in Recorder.notes, by span ID
 )
@@ -21,23 +22,31 @@ const (
 // collector never looks into the ring.
 type record struct {
 	ref        SpanRef
+	parent     uint64 // span ID, or 0
 	start, end int64  // by the recorder's clock, nanoseconds
 	inode      uint64 // commit: 0
-	unique     uint64 // commit: the first seq; accepted, part and call: the span ID of the parent
+	unique     uint64 // commit: the first seq
 	epoch      uint64
-	seq        uint64 // commit: the last seq; part: the peer
+	seq        uint64 // commit: the last seq
 	offset     int64  // commit: bytes
 	length     int64  // commit: records
+	peer       uint64 // of a part, or of a request's last fetch
+	fetched    uint32 // bytes of that fetch
+	caller     uint32 // thread ID, or 0
 	volume     uint32 // index in Recorder.volumes
 	errno      int32  // commit: -1 is an error that is no errno
 
-	kind      recordKind
-	op        Op
-	ranged    bool // offset and length are set
-	stages    uint8
-	links     uint8
-	lostLinks uint8
-	stageName [maxStages]Stage
+	kind         recordKind
+	op           Op
+	ranged       bool // offset and length are set
+	cause        cause
+	leftOut      uint8 // parts of its wait that are not below it
+	ofRequest    bool  // a part of a wait: needed and late are set
+	needed, late bool
+	stages       uint8
+	links        uint8
+	lostLinks    uint8
+	stageName    [maxStages]Stage
 
 	stageStart [maxStages]int64
 	stageEnd   [maxStages]int64
@@ -45,6 +54,12 @@ type record struct {
 }
 
 func (r *record) spans() uint64 { return 1 + uint64(r.stages) }
+
+func (r *record) addStage(s Stage, i interval) {
+	n := r.stages
+	r.stageName[n], r.stageStart[n], r.stageEnd[n] = s, i.start, i.end
+	r.stages++
+}
 
 // ring is the bounded queue between the I/O path and the exporter. When it is full the oldest record makes room: who looks after an outage
 // asks what happens now.

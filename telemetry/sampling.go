@@ -5,6 +5,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -84,4 +85,17 @@ func (s *Sampling) keep(traceLo uint64, duration int64, failed bool) bool {
 		return failed || float64(traceLo>>11) < s.Ratio*math.Exp2(53)
 	}
 	return false
+}
+
+// slowFloor is the time below which no request counts as slow, unless a rule says so.
+const slowFloor = int64(5 * time.Millisecond)
+
+// quota allows something about so many times a second.
+type quota struct{ until, used atomic.Int64 }
+
+func (q *quota) take(now, limit int64) bool {
+	if until := q.until.Load(); now >= until && q.until.CompareAndSwap(until, now+int64(time.Second)) {
+		q.used.Store(0)
+	}
+	return q.used.Load() < limit && q.used.Add(1) <= limit
 }

@@ -1,7 +1,7 @@
 package telemetry
 
 import (
-	"fmt"
+	"slices"
 	"strconv"
 	"syscall"
 )
@@ -20,20 +20,30 @@ type span struct {
 	lostLinks  uint8
 }
 
-// attr is an attribute: text, or an integer.
+// attr is an attribute: text, or a number of some type.
 type attr struct {
-	key   string
-	text  string
-	num   int64
-	isInt bool
+	key  string
+	text string
+	num  int64
+	typ  attrType
 }
+
+type attrType uint8
+
+const (
+	attrText attrType = iota
+	attrInt
+	attrBool // num is 0 or 1
+)
 
 // batch is what one export carries.
 type batch struct {
 	service  string
 	resource []attr // sorted by key, service.name first
 	records  []record
-	volumes  []string // by record.volume
+	volumes  []string                              // by record.volume
+	nodes    func(volume string) map[uint64]string // Config.Nodes
+	replicas map[uint32]map[uint64]string          // its answers, by record.volume
 	notes    map[uint64]*note
 	skew     int64 // added to every time: what the wall clock has moved against Now
 	spans    uint64
@@ -42,6 +52,7 @@ type batch struct {
 // each calls f with every span of the batch, parents before children. The span is used again after f returns.
 func (b *batch) each(f func(*span)) {
 	var s span
+	clear(b.replicas)
 	for i := range b.records {
 		rec := &b.records[i]
 		b.expand(rec, &s)
@@ -56,6 +67,7 @@ func (b *batch) each(f func(*span)) {
 				end:    rec.stageEnd[n] + b.skew,
 				attrs:  s.attrs[:0],
 			}
+			b.describeStage(rec, n, &s)
 			f(&s)
 		}
 	}
@@ -63,7 +75,7 @@ func (b *batch) each(f func(*span)) {
 
 // expand makes the span of the request, commit or acceptance itself.
 func (b *batch) expand(rec *record, s *span) {
-	*s = span{ref: rec.ref, start: rec.start + b.skew, end: rec.end + b.skew, attrs: s.attrs[:0]}
+	*s = span{ref: rec.ref, parent: rec.parent, start: rec.start + b.skew, end: rec.end + b.skew, attrs: s.attrs[:0]}
 	if rec.kind == kindCall {
 		b.expandCall(rec, s)
 		return
@@ -71,15 +83,13 @@ func (b *batch) expand(rec *record, s *span) {
 	s.addText("remora.volume", b.volumes[rec.volume])
 	switch rec.kind {
 	case kindAccepted:
-		s.name, s.parent, s.links = StageCommit.String(), rec.unique, rec.link[:rec.links]
+		s.name, s.links = StageCommit.String(), rec.link[:rec.links]
 		s.addInt("remora.epoch", int64(rec.epoch))
 		s.addInt("remora.seq", int64(rec.seq))
 	case kindPart:
-		s.name, s.parent = StageJournal.String(), rec.unique
-		if rec.seq != 0 {
-			s.name = "replicate"
-			s.addText("remora.peer", fmt.Sprintf("%016x", rec.seq))
-		}
+		b.expandPart(rec, s)
+	case kindElection:
+		s.name = "election"
 	case kindCommit:
 		s.name = "group_commit"
 		s.addInt("remora.commit.records", rec.length)
@@ -101,6 +111,10 @@ func (b *batch) expandRequest(rec *record, s *span) {
 	s.links, s.lostLinks = rec.link[:rec.links], rec.lostLinks
 	s.addText("remora.op", opNames[rec.op])
 	s.addInt("remora.fuse.unique", int64(rec.unique))
+	s.addText("remora.waited_for", causeNames[rec.cause])
+	if rec.caller != 0 {
+		s.addInt("remora.caller.pid", int64(rec.caller))
+	}
 	if rec.inode != 0 {
 		s.addText("file.inode", strconv.FormatUint(rec.inode, 10)) // text in the semantic conventions
 	}
@@ -120,8 +134,59 @@ func (b *batch) expandRequest(rec *record, s *span) {
 	}
 }
 
+func (b *batch) expandPart(rec *record, s *span) {
+	if rec.peer == 0 {
+		s.name = StageJournal.String()
+		return
+	}
+	s.name = "replicate"
+	b.addPeer(rec, s)
+	if rec.ofRequest {
+		s.addBool("remora.peer.needed", rec.needed)
+	}
+	if rec.late {
+		s.addBool("remora.peer.late", true)
+	}
+}
+
+// describeStage adds the attributes of a request's n-th stage.
+func (b *batch) describeStage(rec *record, n int, s *span) {
+	switch stage := rec.stageName[n]; {
+	case stage == StageCommit && rec.leftOut > 0:
+		s.addInt("remora.commit.parts_left_out", int64(rec.leftOut))
+	case stage == StageFetch && !slices.Contains(rec.stageName[n+1:rec.stages], StageFetch):
+		s.addInt("remora.io.size", int64(rec.fetched))
+		if rec.peer != 0 {
+			b.addPeer(rec, s)
+		}
+	}
+}
+
+func (b *batch) addPeer(rec *record, s *span) {
+	s.addText("remora.peer", string(appendHex(make([]byte, 0, 16), rec.peer)))
+	nodes, asked := b.replicas[rec.volume]
+	if !asked {
+		if b.replicas == nil {
+			b.replicas = map[uint32]map[uint64]string{}
+		}
+		nodes = b.nodes(b.volumes[rec.volume])
+		b.replicas[rec.volume] = nodes
+	}
+	if node := nodes[rec.peer]; node != "" {
+		s.addText("k8s.node.name", node)
+	}
+}
+
+func (s *span) addBool(key string, yes bool) {
+	a := attr{key: key, typ: attrBool}
+	if yes {
+		a.num = 1
+	}
+	s.attrs = append(s.attrs, a)
+}
+
 func (s *span) addText(key, text string) { s.attrs = append(s.attrs, attr{key: key, text: text}) }
 
 func (s *span) addInt(key string, num int64) {
-	s.attrs = append(s.attrs, attr{key: key, num: num, isInt: true})
+	s.attrs = append(s.attrs, attr{key: key, num: num, typ: attrInt})
 }

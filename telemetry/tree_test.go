@@ -85,7 +85,7 @@ func requireTree(t *testing.T, rc *receiver) {
 	require.Equal(t, map[string]any{
 		"remora.volume": "data-db-0", "remora.op": "write", "remora.fuse.unique": int64(10), "file.inode": "42",
 		"remora.io.offset": int64(8192), "remora.io.size": int64(4096), "disk.io.direction": "write",
-		"remora.epoch": int64(3), "remora.seq": int64(77),
+		"remora.epoch": int64(3), "remora.seq": int64(77), "remora.waited_for": "cpu",
 	}, attrs(write))
 	require.Equal(t, map[string]any{
 		"remora.volume": "data-db-0", "remora.commit.records": int64(5), "remora.commit.bytes": int64(20480),

@@ -9,12 +9,14 @@ import (
 // VolumeRecorder records the requests and commits of one volume. A nil *VolumeRecorder records nothing. Safe for
 // concurrent use.
 type VolumeRecorder struct {
-	r        *Recorder
-	name     string
-	index    uint32
-	sampling atomic.Pointer[Sampling]
-	ops      [numOps]opMetrics
-	commits  commitMetrics
+	r         *Recorder
+	name      string
+	index     uint32
+	sampling  atomic.Pointer[Sampling]
+	ops       [numOps]opMetrics
+	commits   commitMetrics
+	timeline  timeline
+	withParts quota // see fastWithParts
 }
 
 // Volume returns the recorder of the volume, made on the first call; later calls only change its sampling. A nil
@@ -56,6 +58,7 @@ func (v *VolumeRecorder) Commit(start, end int64, records int, bytes int64, firs
 		unique: firstSeq, seq: lastSeq, offset: bytes, length: int64(records), errno: errnoOf(err),
 	}
 	v.commits.observe(&rec)
+	v.timeline.add(event{kind: eventCommit, interval: interval{start, end}, lastSeq: lastSeq})
 	v.submit(&rec, err != nil)
 	return rec.ref
 }
@@ -68,7 +71,7 @@ func (v *VolumeRecorder) Accepted(parent SpanRef, start, end int64, epoch, seq u
 	}
 	rec := record{
 		kind: kindAccepted, ref: SpanRef{parent.traceHi, parent.traceLo, parent.child(maxStages)}, start: start, end: end, volume: v.index,
-		unique: parent.span, epoch: epoch, seq: seq,
+		parent: parent.span, epoch: epoch, seq: seq,
 	}
 	if !commit.IsZero() {
 		rec.link[0], rec.links = commit, 1
@@ -85,38 +88,39 @@ type Part struct {
 	Waited, Synced int64
 }
 
-// Part adds a child to a group commit, with what the peer did as its children: in the middle, since nobody knows how much of the rest was the
-// way there and how much the way back. It does nothing for a zero commit.
+// Part adds a child to a group commit, with what the peer did as its children. An answer must be told before
+// the requests go on that waited for it. It does nothing for a zero commit.
 func (v *VolumeRecorder) Part(commit SpanRef, p Part) {
 	if v == nil || commit.IsZero() {
 		return
 	}
-	rec := record{
-		kind: kindPart, ref: SpanRef{commit.traceHi, commit.traceLo, v.r.ids.next().span}, start: p.Start, end: p.End, volume: v.index,
-		unique: commit.span, seq: p.Peer,
+	e := event{kind: eventSync, interval: interval{p.Start, p.End}}
+	if p.Peer != 0 {
+		e.kind, e.peer, e.waited, e.synced = eventAnswer, p.Peer, p.Waited, p.Synced
+		v.timeline.add(e)
 	}
-	if rest := p.End - p.Start - p.Waited - p.Synced; p.Synced > 0 && rest >= 0 {
-		from := p.Start + rest/2
-		rec.stages = 2
-		rec.stageName[0], rec.stageStart[0], rec.stageEnd[0] = StageQueue, from, from+p.Waited
-		rec.stageName[1], rec.stageStart[1], rec.stageEnd[1] = StageJournal, from+p.Waited, from+p.Waited+p.Synced
-	}
+	rec := e.record(commit, v.r.ids.next().span, e.interval)
+	rec.volume = v.index
 	v.submit(&rec, false)
 }
 
-// submit counts the record's spans and queues them if they are to be kept.
+// submit has the volume's rule decide about a record that is no request.
 func (v *VolumeRecorder) submit(rec *record, failed bool) {
-	r, n := v.r, rec.spans()
-	r.count.created.Add(n)
-	if r.ring == nil || !v.sampling.Load().keep(rec.ref.traceLo, rec.end-rec.start, failed) {
-		r.count.sampledOut.Add(n)
-		return
+	v.r.submit(rec, v.sampling.Load().keep(rec.ref.traceLo, rec.end-rec.start, failed))
+}
+
+// submit queues a record's spans, or counts them as not kept.
+func (r *Recorder) submit(rec *record, keep bool) {
+	if keep && r.ring != nil {
+		r.queue(rec)
+	} else {
+		r.count.sampledOut.Add(rec.spans())
 	}
-	r.queue(rec)
 }
 
 // queue gives a record to the exporter.
 func (r *Recorder) queue(rec *record) putResult {
+	r.count.kept.Add(rec.spans())
 	result, queued, old := r.ring.put(rec)
 	switch result {
 	case putClosed:

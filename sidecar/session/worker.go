@@ -128,6 +128,7 @@ func (w *worker) serve() error {
 	w.err = nil
 	w.caller = cachefs.Caller{Unique: unique &^ resendBit, UID: le.Uint32(in[24:]), GID: le.Uint32(in[28:])}
 	w.caller.IO = w.s.cfg.Trace.Begin(opOf(opcode), w.caller.Unique, node)
+	w.caller.IO.SetCaller(le.Uint32(in[32:]))
 	n := 0
 	status, done := w.prepare(opcode, node)
 	if !done {
