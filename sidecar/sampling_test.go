@@ -14,6 +14,7 @@ import (
 func TestSamplingOf(t *testing.T) {
 	for text, want := range map[string]telemetry.Sampling{
 		"every": {}, "off": {Mode: telemetry.SampleOff}, "ratio:0.5": {Mode: telemetry.SampleRatio, Ratio: 0.5},
+		"auto":       {Mode: telemetry.SampleAuto},
 		"slow":       {Mode: telemetry.SampleSlow, Slow: 10 * time.Millisecond},
 		"slow:1.5ms": {Mode: telemetry.SampleSlow, Slow: 1500 * time.Microsecond},
 	} {

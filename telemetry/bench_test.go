@@ -52,7 +52,7 @@ func BenchmarkFsync(b *testing.B) {
 
 // TestNoAllocations also runs with the race detector, where sync.Pool forgets at random: AllocsPerRun rounds down.
 func TestNoAllocations(t *testing.T) {
-	for _, sampling := range []string{"every", "slow:1s", "off"} {
+	for _, sampling := range []string{"auto", "every", "slow:1s", "off"} {
 		s, err := telemetry.ParseSampling(sampling)
 		require.NoError(t, err)
 		r, err := telemetry.New(telemetry.Config{Service: "test", Endpoint: "file:/dev/null", BatchSize: 65536,
@@ -68,7 +68,7 @@ func TestNoAllocations(t *testing.T) {
 }
 
 func BenchmarkWrite(b *testing.B) {
-	for _, sampling := range []string{"every", "slow:1s", "off"} {
+	for _, sampling := range []string{"auto", "every", "slow:1s", "off"} {
 		b.Run(sampling, func(b *testing.B) {
 			s, err := telemetry.ParseSampling(sampling)
 			require.NoError(b, err)

@@ -32,12 +32,12 @@ func TestBadConfig(t *testing.T) {
 }
 
 func TestSampling(t *testing.T) {
-	for _, text := range []string{"every", "off", "slow:10ms", "ratio:0.25"} {
+	for _, text := range []string{"auto", "every", "off", "slow:10ms", "ratio:0.25"} {
 		s, err := telemetry.ParseSampling(text)
 		require.NoError(t, err)
 		require.Equal(t, text, s.String())
 	}
-	for _, text := range []string{"", "all", "slow", "slow:-1s", "slow:10", "ratio:2", "ratio:NaN", "ratio", "off:1"} {
+	for _, text := range []string{"", "all", "slow", "slow:-1s", "slow:10", "ratio:2", "ratio:NaN", "ratio", "off:1", "auto:1"} {
 		_, err := telemetry.ParseSampling(text)
 		require.ErrorContains(t, err, "slow:DURATION", text)
 	}

@@ -7,7 +7,8 @@
 //  2. The request's way through cachefs and the log adds stages, the log record's name, and links, all into the IO.
 //     One that waited for a commit copies from the volume's timeline what the log did meanwhile (wait.go).
 //  3. End takes the time, counts the request in the metrics (atomics, whatever the sampling), and only now decides
-//     whether the span is kept: the result and the duration are known.
+//     whether the span is kept: the result and the duration are known. The slowest of each second also go
+//     to the flight recorder, kept or not.
 //  4. A kept record is copied into the ring, a bounded queue. If the ring is full, the oldest is dropped and counted.
 //     Up to here nothing allocates, blocks on I/O, or makes a system call; it takes about 0.15 us, half of it three readings of the clock.
 //  5. The exporter's goroutine takes batches from the ring, turns every record into a root span and one child per

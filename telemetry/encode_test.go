@@ -29,7 +29,7 @@ func randomBatch(rnd *rand.Rand) *batch {
 			start: rnd.Int64(), end: rnd.Int64(), inode: rnd.Uint64N(3), unique: rnd.Uint64(), epoch: rnd.Uint64(),
 			seq: rnd.Uint64N(2) * rnd.Uint64(), offset: rnd.Int64() - math.MaxInt64/2, length: rnd.Int64(),
 			volume: rnd.Uint32N(2), errno: rnd.Int32N(maxErrno+2) - 1,
-			peer: rnd.Uint64N(3), ofRequest: true, needed: rnd.UintN(2) == 0, late: rnd.UintN(2) == 0,
+			weight: rnd.Float32(), peer: rnd.Uint64N(3), ofRequest: true, needed: rnd.UintN(2) == 0, late: rnd.UintN(2) == 0,
 			kind: recordKind(rnd.UintN(uint(kindCall))), op: Op(rnd.UintN(uint(numOps))), ranged: rnd.UintN(2) == 0,
 			stages: uint8(rnd.UintN(maxStages + 1)), links: uint8(rnd.UintN(maxLinks + 1)), lostLinks: uint8(rnd.UintN(3)),
 		}

@@ -127,7 +127,7 @@ func (e *exporter) exportOne(ctx context.Context) bool {
 	}
 	b.volumes = e.r.volumeNames(b.volumes)
 	b.notes = e.r.takeNotes(b.records)
-	b.skew = e.skew()
+	b.skew = e.r.skew()
 	b.spans = 0
 	for i := range b.records {
 		b.spans += b.records[i].spans()
@@ -191,11 +191,8 @@ func (e *exporter) dropRest() {
 	}
 }
 
-// skew is what the wall clock has moved against Now since the process started, if that is worth a correction.
-func (e *exporter) skew() int64 {
-	if e.cfg.Now != nil {
-		return 0
-	}
+// wallSkew is what the wall clock has moved against Now since the process started, if that is worth a correction.
+func wallSkew() int64 {
 	skew := time.Now().UnixNano() - Now()
 	if time.Duration(skew).Abs() < time.Millisecond {
 		return 0

@@ -3,6 +3,7 @@ package telemetry
 import (
 	"math/bits"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -48,4 +49,46 @@ func (h *log2Histogram) metric(d *prometheus.Desc, unit, sumUnit float64, labels
 func (h *log2Histogram) observeNanos(d int64) {
 	n := uint64(max(d, 0))
 	h.observe((n+999)/1000, n)
+}
+
+func (h *log2Histogram) buckets() (b Buckets) {
+	for i := range b {
+		b[i] = h.bucket[i].Load()
+	}
+	return b
+}
+
+// Buckets counts durations: the i-th those above 2^(i-1) and up to 2^i microseconds, the last all longer ones.
+type Buckets [numBuckets + 1]uint64
+
+// Count is the number of all durations.
+func (b Buckets) Count() (n uint64) {
+	for _, count := range b {
+		n += count
+	}
+	return n
+}
+
+// Since is what was counted after an earlier state; all of b if counting has begun again meanwhile.
+func (b Buckets) Since(earlier Buckets) (added Buckets) {
+	for i := range b {
+		if b[i] < earlier[i] {
+			return b
+		}
+		added[i] = b[i] - earlier[i]
+	}
+	return added
+}
+
+// Quantile estimates as Prometheus does, by a line through its bucket; 0 if nothing was counted.
+func (b Buckets) Quantile(q float64) time.Duration {
+	rank := q * float64(b.Count())
+	for i, count := range b {
+		if count > 0 && rank <= float64(count) {
+			lower, upper := 1<<i/2*time.Microsecond, time.Microsecond<<min(i, numBuckets-1)
+			return lower + time.Duration(float64(upper-lower)*rank/float64(count))
+		}
+		rank -= float64(count)
+	}
+	return 0
 }

@@ -1,6 +1,9 @@
 package telemetry
 
-import "syscall"
+import (
+	"math"
+	"syscall"
+)
 
 // IO is one FUSE request on its way. It belongs to one goroutine at a time, and to nobody after End: it is used again.
 // All methods do nothing on a nil *IO. None allocates, blocks, or calls the system.
@@ -27,7 +30,7 @@ func (v *VolumeRecorder) Begin(op Op, unique, inode uint64) *IO {
 	rec.epoch, rec.seq, rec.offset, rec.length = 0, 0, 0, 0
 	rec.ranged, rec.stages, rec.links, rec.lostLinks = false, 0, 0, 0
 	rec.parent, rec.peer, rec.fetched, rec.caller = 0, 0, 0, 0
-	rec.cause, rec.leftOut, io.waited = causeCPU, 0, false
+	rec.cause, rec.leftOut, rec.weight, io.waited = causeCPU, 0, 0, false
 	return io
 }
 
@@ -157,13 +160,29 @@ func (io *IO) End(errno int32) {
 	}
 	v.ops[rec.op].observe(rec)
 	rule := v.sampling.Load()
-	keep := v.r.ring != nil && rule.keep(rec.ref.traceLo, took, failed)
+	keep := v.r.ring != nil && rule.Mode != SampleOff && io.keep(rule, took, failed)
+	if rank := rank(took, failed); v.flight.wants(rec.end, rank) {
+		v.flight.add(io, rank, keep)
+	}
 	if keep && io.waited {
 		io.queueWithParts(rule.Mode != SampleEvery || failed || took >= slowFloor)
 	} else {
 		v.r.submit(rec, keep)
 	}
 	v.r.pool.Put(io)
+}
+
+// keep has a rule decide about a request that has ended.
+func (io *IO) keep(rule *Sampling, took int64, failed bool) bool {
+	rec := &io.rec
+	if m := &io.v.ops[rec.op]; rule.Mode == SampleAuto && m.outliers.keep(&m.duration, rec.end, took) {
+		return true
+	}
+	keep := rule.keep(rec.ref.traceLo, took, failed)
+	if rule.Mode == SampleRatio && keep && !failed {
+		rec.weight = float32(min(1/rule.Ratio, math.MaxFloat32))
+	}
+	return keep
 }
 
 // fastWithParts is how many fast requests a second get a copy of their parts where every request is kept. Copies

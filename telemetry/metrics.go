@@ -1,7 +1,6 @@
 package telemetry
 
 import (
-	"slices"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,6 +29,7 @@ func (c *spanCounts) drop(why dropReason, spans uint64) { c.dropped[why].Add(spa
 // opMetrics counts the requests of one operation on one volume.
 type opMetrics struct {
 	duration log2Histogram
+	outliers outliers
 	bytes    atomic.Uint64
 	errors   atomic.Pointer[[maxErrno]atomic.Uint64] // by errno, made with the first error; [0] is an unknown one
 }
@@ -58,6 +58,8 @@ func (m *opMetrics) countError(errno int32) {
 
 type commitMetrics struct {
 	duration, records log2Histogram
+	outliers          outliers
+	kept              atomic.Uint64 // under SampleAuto: span ID of the newest that was kept
 	bytes, errors     atomic.Uint64
 }
 
@@ -111,10 +113,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect sends a snapshot of every metric.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	c.r.mu.Lock()
-	volumes := slices.Clone(c.r.volumes)
-	c.r.mu.Unlock()
-	for _, v := range volumes {
+	for _, v := range c.r.allVolumes() {
 		v.collect(ch)
 	}
 	count := &c.r.count

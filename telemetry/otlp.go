@@ -84,6 +84,8 @@ func appendAttr(dst []byte, field protowire.Number, a *attr) []byte {
 	switch a.typ {
 	case attrBool:
 		dst = appendVarint(dst, 2, uint64(a.num))
+	case attrFloat:
+		dst = appendFixed64(dst, 4, uint64(a.num))
 	case attrInt:
 		dst = appendVarint(dst, 3, uint64(a.num))
 	default:

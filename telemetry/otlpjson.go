@@ -98,6 +98,8 @@ func appendAttrsJSON(dst []byte, attrs []attr) []byte {
 		switch a.typ {
 		case attrBool:
 			dst = strconv.AppendBool(append(dst, `,"value":{"boolValue":`...), a.num != 0)
+		case attrFloat:
+			dst = append(append(dst, `,"value":{"doubleValue":`...), a.String()...)
 		case attrInt:
 			dst = append(strconv.AppendInt(append(dst, `,"value":{"intValue":"`...), a.num, 10), '"')
 		default:

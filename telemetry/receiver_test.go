@@ -98,6 +98,8 @@ func attrs(s *trace.Span) map[string]any {
 			m[a.Key] = v.StringValue
 		case *common.AnyValue_BoolValue:
 			m[a.Key] = v.BoolValue
+		case *common.AnyValue_DoubleValue:
+			m[a.Key] = v.DoubleValue
 		case *common.AnyValue_IntValue:
 			m[a.Key] = v.IntValue
 		}

@@ -27,14 +27,15 @@ type record struct {
 	inode      uint64 // commit: 0
 	unique     uint64 // commit: the first seq
 	epoch      uint64
-	seq        uint64 // commit: the last seq
-	offset     int64  // commit: bytes
-	length     int64  // commit: records
-	peer       uint64 // of a part, or of a request's last fetch
-	fetched    uint32 // bytes of that fetch
-	caller     uint32 // thread ID, or 0
-	volume     uint32 // index in Recorder.volumes
-	errno      int32  // commit: -1 is an error that is no errno
+	seq        uint64  // commit: the last seq
+	offset     int64   // commit: bytes
+	length     int64   // commit: records
+	peer       uint64  // of a part, or of a request's last fetch
+	fetched    uint32  // bytes of that fetch
+	caller     uint32  // thread ID, or 0
+	weight     float32 // for how many requests it stands; 0: itself
+	volume     uint32  // index in Recorder.volumes
+	errno      int32   // commit: -1 is an error that is no errno
 
 	kind         recordKind
 	op           Op

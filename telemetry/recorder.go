@@ -3,6 +3,7 @@ package telemetry
 import (
 	"context"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,6 +15,8 @@ import (
 // Recorder owns the ring, the exporter and the metrics of a process. Safe for concurrent use.
 type Recorder struct {
 	now      func() int64
+	skew     func() int64 // to be added to now for the wall clock
+	nodes    func(volume string) map[uint64]string
 	ids      *idSource
 	pool     sync.Pool // of *IO
 	ring     *ring     // nil without an endpoint
@@ -40,9 +43,12 @@ func New(cfg Config) (*Recorder, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Recorder{now: Now, ids: ids, batch: cfg.BatchSize, registry: cfg.Registry, notes: map[uint64]*note{}}
+	r := &Recorder{
+		now: Now, skew: wallSkew, nodes: cfg.Nodes, ids: ids, batch: cfg.BatchSize, registry: cfg.Registry,
+		notes: map[uint64]*note{},
+	}
 	if cfg.Now != nil {
-		r.now = cfg.Now
+		r.now, r.skew = cfg.Now, func() int64 { return 0 }
 	}
 	r.pool.New = func() any { return new(IO) }
 	if r.registry == nil {
@@ -87,6 +93,12 @@ func (r *Recorder) Registry() *prometheus.Registry { return r.registry }
 // Handler serves the metrics in the form of Prometheus.
 func (r *Recorder) Handler() http.Handler {
 	return promhttp.HandlerFor(r.registry, promhttp.HandlerOpts{})
+}
+
+func (r *Recorder) allVolumes() []*VolumeRecorder {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.volumes)
 }
 
 // volumeNames appends to names those of the volumes that it lacks, in the order of record.volume.

@@ -18,6 +18,7 @@ const (
 	SampleSlow                      // requests that took at least Slow, and unexpected errors
 	SampleRatio                     // a share of all requests, chosen by trace ID, and unexpected errors
 	SampleOff                       // none; the metrics still count every request
+	SampleAuto                      // unusually slow requests, one of each operation a second, and unexpected errors
 )
 
 // Sampling is the rule of one volume. The zero value keeps every request.
@@ -27,20 +28,23 @@ type Sampling struct {
 	Ratio float64       // SampleRatio: 0 to 1
 }
 
-const samplingForms = `"every", "off", "slow:DURATION" like slow:10ms, or "ratio:SHARE" like ratio:0.01`
+const samplingForms = `"auto", "every", "off", "slow:DURATION" like slow:10ms, or "ratio:SHARE" like ratio:0.01`
 
-// ParseSampling reads what String writes: "every", "off", "slow:10ms", "ratio:0.01".
+// ParseSampling reads what String writes: "auto", "every", "off", "slow:10ms", "ratio:0.01".
 func ParseSampling(text string) (Sampling, error) {
 	bad := func(why string) (Sampling, error) {
 		return Sampling{}, fmt.Errorf("sampling %q: %s; write %s", text, why, samplingForms)
 	}
 	mode, arg, hasArg := strings.Cut(text, ":")
 	switch mode {
-	case "every", "off":
+	case "auto", "every", "off":
 		if hasArg {
 			return bad("takes no value")
 		}
-		if mode == "off" {
+		switch mode {
+		case "auto":
+			return Sampling{Mode: SampleAuto}, nil
+		case "off":
 			return Sampling{Mode: SampleOff}, nil
 		}
 		return Sampling{}, nil
@@ -67,17 +71,22 @@ func (s Sampling) String() string {
 		return "slow:" + s.Slow.String()
 	case SampleRatio:
 		return "ratio:" + strconv.FormatFloat(s.Ratio, 'g', -1, 64)
+	case SampleAuto:
+		return "auto"
 	case SampleOff:
 		return "off"
 	}
 	return "every"
 }
 
-// keep decides about a span of the given trace, in the middle of the I/O path.
+// keep decides about a span of the given trace, in the middle of the I/O path. SampleAuto keeps
+// more than this: see outliers.
 func (s *Sampling) keep(traceLo uint64, duration int64, failed bool) bool {
 	switch s.Mode {
 	case SampleEvery:
 		return true
+	case SampleAuto:
+		return failed
 	case SampleSlow:
 		return failed || duration >= int64(s.Slow)
 	case SampleRatio:

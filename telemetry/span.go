@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"math"
 	"slices"
 	"strconv"
 	"syscall"
@@ -33,8 +34,21 @@ type attrType uint8
 const (
 	attrText attrType = iota
 	attrInt
-	attrBool // num is 0 or 1
+	attrBool  // num is 0 or 1
+	attrFloat // num has the bits of a float64
 )
+
+func (a attr) String() string {
+	switch a.typ {
+	case attrInt:
+		return strconv.FormatInt(a.num, 10)
+	case attrBool:
+		return strconv.FormatBool(a.num != 0)
+	case attrFloat:
+		return strconv.FormatFloat(math.Float64frombits(uint64(a.num)), 'g', -1, 64)
+	}
+	return a.text
+}
 
 // batch is what one export carries.
 type batch struct {
@@ -112,6 +126,10 @@ func (b *batch) expandRequest(rec *record, s *span) {
 	s.addText("remora.op", opNames[rec.op])
 	s.addInt("remora.fuse.unique", int64(rec.unique))
 	s.addText("remora.waited_for", causeNames[rec.cause])
+	if rec.weight != 0 {
+		bits := math.Float64bits(float64(rec.weight))
+		s.attrs = append(s.attrs, attr{key: "remora.sample_weight", typ: attrFloat, num: int64(bits)})
+	}
 	if rec.caller != 0 {
 		s.addInt("remora.caller.pid", int64(rec.caller))
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // VolumeRecorder records the requests and commits of one volume. A nil *VolumeRecorder records nothing. Safe for
@@ -15,6 +16,7 @@ type VolumeRecorder struct {
 	sampling  atomic.Pointer[Sampling]
 	ops       [numOps]opMetrics
 	commits   commitMetrics
+	flight    flightRecorder
 	timeline  timeline
 	withParts quota // see fastWithParts
 }
@@ -34,6 +36,7 @@ func (r *Recorder) Volume(name string, sampling Sampling) *VolumeRecorder {
 		}
 	}
 	v := &VolumeRecorder{r: r, name: name, index: uint32(len(r.volumes))}
+	v.flight.seconds = make([]flightSecond, FlightWindow/time.Second+1)
 	v.SetSampling(sampling)
 	r.volumes = append(r.volumes, v)
 	return v
@@ -104,9 +107,22 @@ func (v *VolumeRecorder) Part(commit SpanRef, p Part) {
 	v.submit(&rec, false)
 }
 
-// submit has the volume's rule decide about a record that is no request.
+// submit has the volume's rule decide about a record that is no request. Under SampleAuto a part
+// follows its group commit, and no late child of a write is kept: its parent hardly ever is.
 func (v *VolumeRecorder) submit(rec *record, failed bool) {
-	v.r.submit(rec, v.sampling.Load().keep(rec.ref.traceLo, rec.end-rec.start, failed))
+	rule, took, m := v.sampling.Load(), rec.end-rec.start, &v.commits
+	keep := rule.keep(rec.ref.traceLo, took, failed)
+	if rule.Mode == SampleAuto {
+		switch rec.kind {
+		case kindCommit:
+			if keep = keep || m.outliers.keep(&m.duration, rec.end, took); keep {
+				m.kept.Store(rec.ref.span)
+			}
+		case kindPart:
+			keep = rec.parent == m.kept.Load()
+		}
+	}
+	v.r.submit(rec, keep)
 }
 
 // submit queues a record's spans, or counts them as not kept.

@@ -57,9 +57,9 @@ type SnapshotPolicy struct {
 
 // TracePolicy is which I/O traces a class takes by default, and which others its users may choose.
 type TracePolicy struct {
-	// Default is used where a pod says nothing: "every", "slow", "off" or "ratio:R" with 0 < R <= 1. Empty means "every".
+	// Default is used where a pod says nothing: "auto", "every", "slow", "off" or "ratio:R" with 0 < R <= 1. Empty means "every".
 	Default string `json:"default,omitempty"`
-	// Allowed lists what a pod may choose: "every", "slow", "off", "ratio" (any ratio). Nil means all of them; an empty list
+	// Allowed lists what a pod may choose: "auto", "every", "slow", "off", "ratio" (any ratio). Nil means all of them; an empty list
 	// means the default only.
 	Allowed []string `json:"allowed,omitempty"`
 }

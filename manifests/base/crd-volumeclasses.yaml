@@ -54,8 +54,8 @@ spec:
               trace:
                 type: object
                 properties:
-                  default: {type: string, description: 'every, slow, slow:TIME, off or ratio:R. Default every.'}
+                  default: {type: string, description: 'auto, every, slow, slow:TIME, off or ratio:R. Default every.'}
                   allowed:
                     description: What a pod may choose. Without it, all.
                     type: array
-                    items: {type: string, enum: [every, slow, "off", ratio]}
+                    items: {type: string, enum: [auto, every, slow, "off", ratio]}

@@ -37,7 +37,7 @@ func TestParseSize(t *testing.T) {
 }
 
 func TestTraceRoundTrips(t *testing.T) {
-	for _, s := range []string{"every", "slow", "off", "ratio:0.01", "ratio:1", "ratio:1e-06", "slow:10ms", "slow:1.5s", "slow:1h0m0s"} {
+	for _, s := range []string{"auto", "every", "slow", "off", "ratio:0.01", "ratio:1", "ratio:1e-06", "slow:10ms", "slow:1.5s", "slow:1h0m0s"} {
 		trace, err := ParseTrace(s)
 		require.NoError(t, err)
 		require.Equal(t, s, trace.String())

@@ -12,6 +12,7 @@ type TraceKind string
 
 // The kinds of traces.
 const (
+	TraceAuto  TraceKind = "auto"
 	TraceEvery TraceKind = "every"
 	TraceSlow  TraceKind = "slow"
 	TraceOff   TraceKind = "off"
@@ -19,7 +20,7 @@ const (
 )
 
 const (
-	traceAllowed = `every, off, ` + slowForms + `, or ` + ratioForm
+	traceAllowed = `auto, every, off, ` + slowForms + `, or ` + ratioForm
 	slowForms    = `slow (from 10ms on), slow:TIME such as slow:250ms`
 	ratioForm    = `ratio:R with R above 0 and at most 1`
 )
@@ -28,7 +29,7 @@ const (
 const SlowByDefault = 10 * time.Millisecond
 
 func traceKinds() []string {
-	return []string{string(TraceEvery), string(TraceSlow), string(TraceOff), string(TraceRatio)}
+	return []string{string(TraceAuto), string(TraceEvery), string(TraceSlow), string(TraceOff), string(TraceRatio)}
 }
 
 // Trace is which I/Os of a volume are traced. Parse and String round-trip; the zero Trace is not valid.
@@ -40,10 +41,10 @@ type Trace struct {
 	Slow time.Duration
 }
 
-// ParseTrace reads "every", "slow", "slow:TIME", "off" or "ratio:R".
+// ParseTrace reads "auto", "every", "slow", "slow:TIME", "off" or "ratio:R".
 func ParseTrace(s string) (Trace, error) {
 	switch kind := TraceKind(s); kind {
-	case TraceEvery, TraceSlow, TraceOff:
+	case TraceAuto, TraceEvery, TraceSlow, TraceOff:
 		return Trace{Kind: kind}, nil
 	}
 	if text, ok := strings.CutPrefix(s, string(TraceRatio)+":"); ok {
@@ -67,7 +68,7 @@ func traceFix(s, otherwise string) string {
 	if strings.HasPrefix(s, string(TraceSlow)+":") {
 		return `write a time with its unit, such as "slow:10ms"`
 	}
-	return didYouMean(s, traceKinds()[:3], otherwise)
+	return didYouMean(s, traceKinds()[:4], otherwise)
 }
 
 // String is what ParseTrace reads.

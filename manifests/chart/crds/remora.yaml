@@ -107,6 +107,7 @@ spec:
                     description: What a pod may choose. Without it, all.
                     items:
                       enum:
+                      - auto
                       - every
                       - slow
                       - "off"
@@ -114,7 +115,8 @@ spec:
                       type: string
                     type: array
                   default:
-                    description: every, slow, slow:TIME, off or ratio:R. Default every.
+                    description: auto, every, slow, slow:TIME, off or ratio:R. Default
+                      every.
                     type: string
                 type: object
               witness:
