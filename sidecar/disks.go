@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
@@ -18,7 +20,8 @@ const takeOverTime = 5 * time.Second
 
 // disks are the disk directories that this sidecar serves.
 type disks struct {
-	cfg *Config
+	syncs *prometheus.HistogramVec
+	cfg   *Config
 
 	opening sync.Mutex // held while a directory is opened: our own lock on it must not look like another's
 	mu      sync.Mutex

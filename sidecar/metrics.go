@@ -1,6 +1,8 @@
 package sidecar
 
 import (
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
@@ -10,7 +12,7 @@ import (
 
 // Metrics are the collectors that Run registers beside telemetry's own. They have no values: docs/metrics.md is made from their descriptions.
 func Metrics() []prometheus.Collector {
-	return []prometheus.Collector{(*disks)(nil), replicas{}, (*transport.Transport)(nil)}
+	return []prometheus.Collector{(*disks)(nil), replicas{}, space{}, newJournalSyncs(), (*transport.Transport)(nil)}
 }
 
 // nodesOf tells on which node each replica of a volume is.
@@ -135,6 +137,45 @@ func (d *disks) Collect(ch chan<- prometheus.Metric) {
 		if room, kept, known := o.disk.Room(); known {
 			ch <- prometheus.MustNewConstMetric(diskRoom, prometheus.GaugeValue, float64(room), o.name)
 			ch <- prometheus.MustNewConstMetric(diskKept, prometheus.GaugeValue, float64(kept), o.name)
+		}
+	}
+}
+
+// newJournalSyncs has the bounds of telemetry's histograms, so that their quantiles can be compared.
+func newJournalSyncs() *prometheus.HistogramVec {
+	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name: "remora_journal_sync_duration_seconds", Buckets: prometheus.ExponentialBuckets(16e-6, 2, 21),
+		Help: "Time of a sync of the journal in a disk directory, with the content that it refers to.",
+	}, []string{"disk"})
+}
+
+// synced returns who counts the syncs of a disk directory; nil where there are no metrics.
+func (d *disks) synced(name string) func(time.Duration) {
+	if d.syncs == nil {
+		return nil
+	}
+	h := d.syncs.WithLabelValues(name)
+	return func(took time.Duration) { h.Observe(took.Seconds()) }
+}
+
+var (
+	volumeSize = prometheus.NewDesc("remora_volume_size_bytes",
+		"Content that the volume may have before programs get ENOSPC.", []string{"volume"}, nil)
+	volumeUsed = prometheus.NewDesc("remora_volume_used_bytes", "Content that it has.", []string{"volume"}, nil)
+)
+
+// space is a prometheus.Collector of how full the pod's own volumes are.
+type space struct{ s *sidecar }
+
+// Describe sends every description.
+func (space) Describe(ch chan<- *prometheus.Desc) { ch <- volumeSize; ch <- volumeUsed }
+
+// Collect sends the figures of the volumes that are open.
+func (c space) Collect(ch chan<- prometheus.Metric) {
+	for _, v := range c.s.volumes {
+		if st := v.status(); st.State == status.Mounted {
+			ch <- prometheus.MustNewConstMetric(volumeSize, prometheus.GaugeValue, float64(st.Size), st.Volume)
+			ch <- prometheus.MustNewConstMetric(volumeUsed, prometheus.GaugeValue, float64(st.Used), st.Volume)
 		}
 	}
 }

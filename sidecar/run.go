@@ -56,7 +56,8 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	s.openBucket()
-	s.disks = &disks{cfg: &s.cfg}
+	s.disks = &disks{cfg: &s.cfg, syncs: newJournalSyncs()}
+	s.trace.Registry().MustRegister(s.disks.syncs, space{s})
 	if err := errors.Join(s.trace.Registry().Register(s.disks), s.makeHost()); err != nil {
 		return errors.Join(err, s.closeTrace())
 	}

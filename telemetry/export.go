@@ -140,6 +140,9 @@ func (e *exporter) exportOne(ctx context.Context) bool {
 		taken.rejected = min(taken.rejected, b.spans)
 		count.exported.Add(b.spans - taken.rejected)
 		count.drop(dropRejected, taken.rejected)
+		if taken.rejected < b.spans {
+			e.r.exportedAt.Store(time.Now().Unix())
+		}
 		e.troubles.over(taken)
 	case ok && refusal.final:
 		count.drop(dropRejected, b.spans)

@@ -17,6 +17,9 @@ func (io *IO) Fetch(ctx context.Context, bytes int, fetch func(context.Context) 
 	if io.rec.stages < maxStages {
 		io.rec.peer, io.rec.fetched = peer, uint32(bytes)
 	}
+	if peer != 0 {
+		io.v.peers.fetched(peer, interval{start, end}, bytes)
+	}
 	io.Stage(StageFetch, start, end)
 	return err
 }

@@ -21,29 +21,27 @@ type log2Histogram struct {
 
 // observe counts a value of so many units; sum is the same value in a finer unit, if there is one.
 func (h *log2Histogram) observe(units, sum uint64) {
-	i := 0
-	if units > 1 {
-		i = min(bits.Len64(units-1), numBuckets) // 2 -> 1, 3 and 4 -> 2: bounds are inclusive, as Prometheus has them
-	}
-	h.bucket[i].Add(1)
+	h.bucket[bucketOf(units)].Add(1)
 	h.sum.Add(sum)
 }
 
-// metric is a snapshot, with bounds and sum multiplied into the metric's unit; nil while nothing was counted.
-func (h *log2Histogram) metric(d *prometheus.Desc, unit, sumUnit float64, labels ...string) prometheus.Metric {
+// bucketOf: 2 -> 1, 3 and 4 -> 2. Bounds are inclusive, as Prometheus has them.
+func bucketOf(units uint64) int { return min(bits.Len64(max(units, 1)-1), numBuckets) }
+
+func bucketOfNanos(n uint64) int { return bucketOf((n + 999) / 1000) }
+
+// histogram is a metric with the bounds multiplied by unit.
+func histogram(d *prometheus.Desc, b Buckets, unit, sum float64, labels ...string) prometheus.Metric {
 	var count uint64
 	bounds := make(map[float64]uint64, numBuckets)
-	for i := range h.bucket {
-		count += h.bucket[i].Load()
-		if i < numBuckets {
-			bounds[float64(uint64(1)<<i)*unit] = count
-		}
+	for i := range numBuckets {
+		count += b[i]
+		bounds[float64(uint64(1)<<i)*unit] = count
 	}
-	if count == 0 {
-		return nil
-	}
-	return prometheus.MustNewConstHistogram(d, count, float64(h.sum.Load())*sumUnit, bounds, labels...)
+	return prometheus.MustNewConstHistogram(d, b.Count(), sum, bounds, labels...)
 }
+
+func seconds(nanos uint64) float64 { return float64(nanos) * 1e-9 }
 
 // observeNanos counts a duration in microseconds, rounded up. A clock that went back counts as zero.
 func (h *log2Histogram) observeNanos(d int64) {

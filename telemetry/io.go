@@ -8,10 +8,11 @@ import (
 // IO is one FUSE request on its way. It belongs to one goroutine at a time, and to nobody after End: it is used again.
 // All methods do nothing on a nil *IO. None allocates, blocks, or calls the system.
 type IO struct {
-	v      *VolumeRecorder
-	waited bool // wait is set
-	rec    record
-	wait   wait
+	v        *VolumeRecorder
+	progress progress
+	waited   bool // wait is set
+	rec      record
+	wait     wait
 }
 
 // Begin starts a request's span now. unique is the request's number on its FUSE connection, inode its node ID.
@@ -19,12 +20,12 @@ func (v *VolumeRecorder) Begin(op Op, unique, inode uint64) *IO {
 	if v == nil {
 		return nil
 	}
-	io := v.r.pool.Get().(*IO)
-	io.v = v
+	io := v.pool.Get().(*IO)
 	rec := &io.rec
 	rec.ref = v.r.ids.next()
 	rec.start = v.r.now()
 	rec.op = op.valid()
+	io.progress.began.Store(rec.start&^0xff | int64(rec.op))
 	rec.unique, rec.inode = unique, inode
 	rec.volume = v.index
 	rec.epoch, rec.seq, rec.offset, rec.length = 0, 0, 0, 0
@@ -40,6 +41,9 @@ func (io *IO) SetCaller(thread uint32) {
 		return
 	}
 	io.rec.caller = thread
+	if io.progress.caller.Load() != thread { // a load costs less than a store
+		io.progress.caller.Store(thread)
+	}
 }
 
 // SetRange says which bytes of the file the request is about. After a short read, call it again with what was really
@@ -169,7 +173,8 @@ func (io *IO) End(errno int32) {
 	} else {
 		v.r.submit(rec, keep)
 	}
-	v.r.pool.Put(io)
+	io.progress.began.Store(0)
+	v.pool.Put(io)
 }
 
 // keep has a rule decide about a request that has ended.

@@ -1,7 +1,9 @@
 package telemetry
 
 import (
+	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -28,14 +30,17 @@ func (c *spanCounts) drop(why dropReason, spans uint64) { c.dropped[why].Add(spa
 
 // opMetrics counts the requests of one operation on one volume.
 type opMetrics struct {
-	duration log2Histogram
+	duration log2Histogram            // without its sum, which is that of waited
+	waited   [numCauses]atomic.Uint64 // nanoseconds
 	outliers outliers
 	bytes    atomic.Uint64
 	errors   atomic.Pointer[[maxErrno]atomic.Uint64] // by errno, made with the first error; [0] is an unknown one
 }
 
 func (m *opMetrics) observe(rec *record) {
-	m.duration.observeNanos(rec.end - rec.start)
+	took := uint64(max(rec.end-rec.start, 0))
+	m.duration.bucket[bucketOfNanos(took)].Add(1)
+	m.waited[rec.cause].Add(took)
 	switch {
 	case rec.errno != 0:
 		m.countError(rec.errno)
@@ -89,6 +94,22 @@ var (
 	commitBytes    = describe("remora_commit_bytes_total", "Bytes of log records that group commits made durable.", "volume")
 	commitErrors   = describe("remora_commit_errors_total", "Stays 0: a replica whose disk refuses to sync stops, and its process ends.", "volume")
 
+	requestWait = describe("remora_fuse_wait_seconds_total",
+		"Time of the requests, each counted whole under what it waited for longest.", "volume", "op", "waited_for")
+	requestsInFlight = describe("remora_fuse_requests_in_flight", "Requests read and not answered yet.", "volume")
+	oldestRequest    = describe("remora_fuse_oldest_request_seconds",
+		"Age of the oldest request in flight; 0: there is none.", "volume")
+	replicateDuration = describe("remora_replicate_duration_seconds",
+		"Time from sending changes to the peer on a node until it said that its disk had them.", "volume", "node")
+	peerSync = describe("remora_replicate_peer_sync_seconds",
+		"Of that time, the sync of the peer's journal.", "volume", "node")
+	fetchDuration = describe("remora_fetch_duration_seconds",
+		"Time that a request waited for content from the peer on a node.", "volume", "node")
+	fetchBytes = describe("remora_fetch_bytes_total",
+		"Content that requests lacked here, and got from the peer on a node.", "volume", "node")
+
+	lastExport = describe("remora_trace_last_export_timestamp_seconds",
+		"When the receiver last accepted spans; 0: never.")
 	spansCreated = describe("remora_trace_spans_created_total",
 		"Spans begun, children included: exported + sampled out + dropped + those in the queue.")
 	spansExported   = describe("remora_trace_spans_exported_total", "Spans that the receiver accepted.")
@@ -106,7 +127,8 @@ type collector struct{ r *Recorder }
 // Describe sends every description.
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{requestDuration, requestBytes, requestErrors, commitDuration, commitRecords,
-		commitBytes, commitErrors, spansCreated, spansExported, spansSampledOut, spansDropped, queuedRequests} {
+		commitBytes, commitErrors, spansCreated, spansExported, spansSampledOut, spansDropped, queuedRequests, lastExport,
+		requestWait, requestsInFlight, oldestRequest, replicateDuration, peerSync, fetchDuration, fetchBytes} {
 		ch <- d
 	}
 }
@@ -128,36 +150,76 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	if c.r.ring != nil {
 		queued = c.r.ring.len()
 	}
+	ch <- prometheus.MustNewConstMetric(lastExport, prometheus.GaugeValue, float64(c.r.exportedAt.Load()))
 	ch <- prometheus.MustNewConstMetric(queuedRequests, prometheus.GaugeValue, float64(queued))
 }
 
 func (v *VolumeRecorder) collect(ch chan<- prometheus.Metric) {
-	for i := range v.ops {
-		m, op := &v.ops[i], opNames[i]
-		duration := m.duration.metric(requestDuration, 1e-6, 1e-9, v.name, op)
-		if duration == nil {
-			continue
+	exemplars := v.exemplars()
+	for op := range numOps {
+		v.ops[op].collect(ch, v.name, op, exemplars[op])
+	}
+	if m, b := &v.commits, v.commits.duration.buckets(); b.Count() > 0 {
+		ch <- histogram(commitDuration, b, 1e-6, seconds(m.duration.sum.Load()), v.name)
+		ch <- histogram(commitRecords, m.records.buckets(), 1, float64(m.records.sum.Load()), v.name)
+		sendCounter(ch, commitBytes, &m.bytes, v.name)
+		sendCounter(ch, commitErrors, &m.errors, v.name)
+	}
+	f := v.inFlight()
+	ch <- prometheus.MustNewConstMetric(requestsInFlight, prometheus.GaugeValue, float64(f.Requests), v.name)
+	ch <- prometheus.MustNewConstMetric(oldestRequest, prometheus.GaugeValue, f.Oldest.Seconds(), v.name)
+	for node, p := range v.peersByNode() {
+		ch <- histogram(replicateDuration, p.replicate.buckets, 1e-6, seconds(p.replicate.sum), v.name, node)
+		ch <- histogram(peerSync, p.sync.buckets, 1e-6, seconds(p.sync.sum), v.name, node)
+		if p.fetched > 0 {
+			ch <- histogram(fetchDuration, p.fetch.buckets, 1e-6, seconds(p.fetch.sum), v.name, node)
+			ch <- prometheus.MustNewConstMetric(fetchBytes, prometheus.CounterValue, float64(p.fetched), v.name, node)
 		}
-		ch <- duration
-		if Op(i).moves() {
-			sendCounter(ch, requestBytes, &m.bytes, v.name, op)
+	}
+}
+
+func (m *opMetrics) collect(ch chan<- prometheus.Metric, volume string, op Op, exemplars []prometheus.Exemplar) {
+	buckets, name := m.duration.buckets(), op.String()
+	if buckets.Count() == 0 {
+		return
+	}
+	var sum uint64
+	for c, cause := range causeNames {
+		// Also at 0: rate() does not see the first value of a series, and a cause may come once.
+		n := m.waited[c].Load()
+		if sum += n; n > 0 || op.moves() || op == OpFsync {
+			ch <- prometheus.MustNewConstMetric(requestWait, prometheus.CounterValue, seconds(n), volume, name, cause)
 		}
-		if errs := m.errors.Load(); errs != nil {
-			for errno := range errs {
-				if errs[errno].Load() > 0 {
-					sendCounter(ch, requestErrors, &errs[errno], v.name, op, errnoNames[errno])
-				}
+	}
+	duration := histogram(requestDuration, buckets, 1e-6, seconds(sum), volume, name)
+	if len(exemplars) > 0 {
+		duration = prometheus.MustNewMetricWithExemplars(duration, exemplars...)
+	}
+	ch <- duration
+	if op.moves() {
+		sendCounter(ch, requestBytes, &m.bytes, volume, name)
+	}
+	if errs := m.errors.Load(); errs != nil {
+		for errno := range errs {
+			if errs[errno].Load() > 0 {
+				sendCounter(ch, requestErrors, &errs[errno], volume, name, errnoNames[errno])
 			}
 		}
 	}
-	if duration := v.commits.duration.metric(commitDuration, 1e-6, 1e-9, v.name); duration != nil {
-		ch <- duration
-		if records := v.commits.records.metric(commitRecords, 1, 1, v.name); records != nil {
-			ch <- records
+}
+
+// exemplars are the requests of the flight recorder that were kept: they cost the I/O path nothing more.
+func (v *VolumeRecorder) exemplars() map[Op][]prometheus.Exemplar {
+	byOp, skew := map[Op][]prometheus.Exemplar{}, v.r.skew()
+	for _, e := range v.flight.since(nil, v.r.now()-int64(FlightWindow)) {
+		if rec := &e.rec; e.kept {
+			byOp[rec.op] = append(byOp[rec.op], prometheus.Exemplar{
+				Value: time.Duration(rec.end - rec.start).Seconds(), Timestamp: time.Unix(0, rec.end+skew),
+				Labels: prometheus.Labels{"trace_id": fmt.Sprintf("%x", rec.ref.TraceID())},
+			})
 		}
-		sendCounter(ch, commitBytes, &v.commits.bytes, v.name)
-		sendCounter(ch, commitErrors, &v.commits.errors, v.name)
 	}
+	return byOp
 }
 
 func sendCounter(ch chan<- prometheus.Metric, d *prometheus.Desc, n *atomic.Uint64, labels ...string) {

@@ -3,6 +3,7 @@ package telemetry_test
 import (
 	"errors"
 	"net/http/httptest"
+	"runtime"
 	"syscall"
 	"testing"
 
@@ -73,4 +74,67 @@ func TestNilRecordsNothing(t *testing.T) {
 	require.True(t, io.Ref().IsZero())
 	io.End(5)
 	closeNow(t, r)
+}
+
+// scrape asks as Prometheus does.
+func (g *rig) scrape(query string) string {
+	page, q := httptest.NewRecorder(), httptest.NewRequest("GET", "/metrics?"+query, nil)
+	q.Header.Set("Accept", "application/openmetrics-text;version=1.0.0,text/plain;q=0.5")
+	g.r.Handler().ServeHTTP(page, q)
+	return page.Body.String()
+}
+
+func TestMetricsOfWaits(t *testing.T) {
+	g := newRig(t, "off")
+	for gone := range uint64(20) { // replicas that have been replaced
+		g.commit(-1, 6, ack(100+gone, -2, -1, 0))
+	}
+	g.coldRead(t, 70)
+	g.fsync(0, 2000, 7, func(g *rig) { g.commit(2000, 7, ack(1, 0, 2000, 250)) })
+	page := g.scrape("")
+	for _, line := range []string{
+		`remora_fuse_wait_seconds_total{op="fsync",volume="v",waited_for="peer"} 2`,
+		`remora_fuse_wait_seconds_total{op="fsync",volume="v",waited_for="disk"} 0`,
+		`remora_fuse_wait_seconds_total{op="read",volume="v",waited_for="fetch"} 0.1`,
+		`remora_fuse_request_duration_seconds_sum{op="fsync",volume="v"} 2`,
+		`remora_replicate_duration_seconds_sum{node="one",volume="v"} 2`,
+		`remora_replicate_peer_sync_seconds_sum{node="one",volume="v"} 0.25`,
+		`remora_fetch_duration_seconds_sum{node="two",volume="v"} 0.07`,
+		`remora_fetch_bytes_total{node="two",volume="v"} 8192`,
+		`remora_trace_last_export_timestamp_seconds 0`,
+	} {
+		require.Contains(t, page, line+"\n")
+	}
+	require.NotContains(t, page, `node=""`)
+}
+
+func TestAHangIsSeenBeforeItEnds(t *testing.T) {
+	g := newRig(t, "off")
+	expect := func(requests, oldest uint64) {
+		t.Helper()
+		runtime.GC()
+		c := counters(t, g.r)
+		require.Equal(t, requests, c["remora_fuse_requests_in_flight"])
+		require.Equal(t, oldest, c["remora_fuse_oldest_request_seconds"])
+	}
+	first := g.at(0).Begin(telemetry.OpFsync, 1, 1)
+	second := g.at(4000).Begin(telemetry.OpRead, 2, 1)
+	g.at(7000)
+	expect(2, 7)
+	first.End(0)
+	expect(1, 3)
+	second.End(0)
+	expect(0, 0)
+}
+
+func TestExemplars(t *testing.T) {
+	g := newRig(t, "slow:50ms")
+	g.read(100, 100, 0)
+	g.read(101, 10, 0)
+	closeNow(t, g.r)
+	page, id := g.scrape("exemplars=true"), hexID(g.rc.byName(t, "fuse.read").TraceId)
+	require.Contains(t, page, `le="0.131072"} 2 # {trace_id="`+id+`"} 0.1 `)
+	require.Contains(t, page, `le="0.016384"} 1`+"\n", "no receiver has that trace")
+	require.NotContains(t, g.scrape(""), "trace_id")
+	require.NotZero(t, counters(t, g.r)["remora_trace_last_export_timestamp_seconds"])
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -14,16 +15,16 @@ import (
 
 // Recorder owns the ring, the exporter and the metrics of a process. Safe for concurrent use.
 type Recorder struct {
-	now      func() int64
-	skew     func() int64 // to be added to now for the wall clock
-	nodes    func(volume string) map[uint64]string
-	ids      *idSource
-	pool     sync.Pool // of *IO
-	ring     *ring     // nil without an endpoint
-	batch    int       // a queue this long wakes the exporter
-	exporter *exporter // nil without an endpoint
-	count    spanCounts
-	registry *prometheus.Registry
+	now        func() int64
+	skew       func() int64 // to be added to now for the wall clock
+	nodes      func(volume string) map[uint64]string
+	ids        *idSource
+	ring       *ring     // nil without an endpoint
+	batch      int       // a queue this long wakes the exporter
+	exporter   *exporter // nil without an endpoint
+	count      spanCounts
+	exportedAt atomic.Int64 // unix seconds
+	registry   *prometheus.Registry
 
 	notesMu sync.Mutex
 	notes   map[uint64]*note // of calls that wait for export
@@ -50,7 +51,6 @@ func New(cfg Config) (*Recorder, error) {
 	if cfg.Now != nil {
 		r.now, r.skew = cfg.Now, func() int64 { return 0 }
 	}
-	r.pool.New = func() any { return new(IO) }
 	if r.registry == nil {
 		r.registry = prometheus.NewRegistry()
 		r.registry.MustRegister(collectors.NewGoCollector(),
@@ -90,9 +90,13 @@ func (r *Recorder) Close(ctx context.Context) error {
 // Registry is where other packages add their metrics.
 func (r *Recorder) Registry() *prometheus.Registry { return r.registry }
 
-// Handler serves the metrics in the form of Prometheus.
+// Handler serves the metrics in the form of Prometheus. With ?exemplars=true it also offers OpenMetrics, which
+// has them. Not by default: OpenMetrics writes le="4" as le="4.0", which is another series to Prometheus 2.
 func (r *Recorder) Handler() http.Handler {
-	return promhttp.HandlerFor(r.registry, promhttp.HandlerOpts{})
+	return http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
+		opts := promhttp.HandlerOpts{EnableOpenMetrics: q.URL.Query().Get("exemplars") == "true"}
+		promhttp.HandlerFor(r.registry, opts).ServeHTTP(w, q)
+	})
 }
 
 func (r *Recorder) allVolumes() []*VolumeRecorder {

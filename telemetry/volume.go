@@ -16,6 +16,8 @@ type VolumeRecorder struct {
 	sampling  atomic.Pointer[Sampling]
 	ops       [numOps]opMetrics
 	commits   commitMetrics
+	pool      ioPool
+	peers     peerTable
 	flight    flightRecorder
 	timeline  timeline
 	withParts quota // see fastWithParts
@@ -36,6 +38,7 @@ func (r *Recorder) Volume(name string, sampling Sampling) *VolumeRecorder {
 		}
 	}
 	v := &VolumeRecorder{r: r, name: name, index: uint32(len(r.volumes))}
+	v.pool.New = v.newIO
 	v.flight.seconds = make([]flightSecond, FlightWindow/time.Second+1)
 	v.SetSampling(sampling)
 	r.volumes = append(r.volumes, v)
@@ -101,6 +104,7 @@ func (v *VolumeRecorder) Part(commit SpanRef, p Part) {
 	if p.Peer != 0 {
 		e.kind, e.peer, e.waited, e.synced = eventAnswer, p.Peer, p.Waited, p.Synced
 		v.timeline.add(e)
+		v.peers.answered(p)
 	}
 	rec := e.record(commit, v.r.ids.next().span, e.interval)
 	rec.volume = v.index

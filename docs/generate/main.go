@@ -55,13 +55,14 @@ type metric struct{ kind, labels, help string }
 
 // registered are all metrics of Remora's programs, by name.
 func registered() (map[string]metric, error) {
-	r, err := telemetry.New(telemetry.Config{Service: "docs", Registry: prometheus.NewRegistry(), Build: version.Read().Labels()})
+	r, err := telemetry.New(telemetry.Config{Service: "docs", Registry: prometheus.NewRegistry(), Build: version.Read().Labels(),
+		Nodes: func(string) map[uint64]string { return map[uint64]string{1: "node-1"} }})
 	if err != nil {
 		return nil, err
 	}
 	v := r.Volume("data", telemetry.Sampling{}) // histograms are there when something was counted
 	v.Begin(telemetry.OpRead, 1, 1).End(0)
-	v.Commit(0, 1, 1, 1, 1, 1, nil)
+	v.Part(v.Commit(0, 1, 1, 1, 1, 1, nil), telemetry.Part{Peer: 1})
 
 	kinds := map[string]string{}
 	for _, registry := range []*prometheus.Registry{r.Registry(), node.Metrics()} {
