@@ -565,6 +565,11 @@ telemetry:
     k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
     sigs.k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
 
+telemetry/top:
+  files: ["**/telemetry/top/*.go", "!$test"]
+  listMode: strict
+  allow: ["$gostd", github.com/remora-storage/remora/telemetry$]
+
 doctor:
   files: ["**/doctor/*.go", "!$test"]
   listMode: lax
@@ -685,6 +690,7 @@ cmd:
     - github.com/remora-storage/remora/sidecar$
     - github.com/remora-storage/remora/sidecar/
     - github.com/remora-storage/remora/tiering/
+    - github.com/remora-storage/remora/telemetry/top$
     - github.com/remora-storage/remora/telemetry$
     - github.com/remora-storage/remora/version$
     - github.com/remora-storage/remora/doctor$
@@ -841,6 +847,7 @@ unlisted:
     - "!**/tiering/upload/*.go"
     - "!**/tiering/restore/*.go"
     - "!**/telemetry/*.go"
+    - "!**/telemetry/top/*.go"
     - "!**/version/*.go"
     - "!**/doctor/*.go"
     - "!**/doctor/cluster/*.go"

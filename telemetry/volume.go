@@ -12,6 +12,7 @@ import (
 type VolumeRecorder struct {
 	r         *Recorder
 	name      string
+	began     int64
 	index     uint32
 	sampling  atomic.Pointer[Sampling]
 	ops       [numOps]opMetrics
@@ -37,7 +38,7 @@ func (r *Recorder) Volume(name string, sampling Sampling) *VolumeRecorder {
 			return v
 		}
 	}
-	v := &VolumeRecorder{r: r, name: name, index: uint32(len(r.volumes))}
+	v := &VolumeRecorder{r: r, name: name, began: r.now(), index: uint32(len(r.volumes))}
 	v.pool.New = v.newIO
 	v.flight.seconds = make([]flightSecond, FlightWindow/time.Second+1)
 	v.SetSampling(sampling)

@@ -8,6 +8,8 @@ func commands() []*cobra.Command {
 		injectCommand(),
 		devCommand(),
 		statusCommand(),
+		topCommand(),
+		traceCommand(),
 		doctorCommand(),
 		verifyCommand(),
 		snapshotCommand(),

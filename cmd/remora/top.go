@@ -1,0 +1,101 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/telemetry/top"
+)
+
+func topCommand() *cobra.Command {
+	var w watching
+	var interval time.Duration
+	cmd := &cobra.Command{
+		Use:   "top",
+		Short: "Show what the volumes of a running remora dev wait for",
+		Long: `Show for each volume of a running remora dev how long its requests take, what they wait for, how fast
+its peers answer, and the slowest requests. docs/tracing.md explains the causes. Ctrl-C stops.`,
+		Example: `  remora top
+  remora top --once --interval 5s -o json`,
+		Args:    none,
+		PreRunE: w.check,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if interval < 100*time.Millisecond {
+				return fmt.Errorf("--interval %v is too short; write 100ms or more, such as 2s", interval)
+			}
+			return w.top(cmd.Context(), cmd.OutOrStdout(), interval)
+		},
+	}
+	w.flags(cmd, "show one interval, and end")
+	cmd.Flags().DurationVar(&interval, "interval", time.Second, "the `TIME` that one screen covers")
+	return cmd
+}
+
+func (w *watching) top(ctx context.Context, out io.Writer, interval time.Duration) error {
+	view := top.Top{Sidecars: w.sidecars}
+	if _, err := view.Look(ctx); err != nil {
+		return err
+	}
+	for waited(ctx, interval) {
+		report, err := view.Look(ctx)
+		if ctx.Err() != nil {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) && w.output == "text" && !w.once {
+			fmt.Fprint(out, "\x1b[H\x1b[J") // to the top of an empty screen
+		}
+		if err := w.print(out, report); err != nil || w.once {
+			return err
+		}
+	}
+	return nil
+}
+
+// watching has the flags that top and trace share.
+type watching struct {
+	sidecars dev.Sidecars
+	output   string
+	once     bool
+}
+
+func (w *watching) flags(cmd *cobra.Command, once string) {
+	cmd.Flags().StringVar(&w.sidecars.Dir, "dir", defaultDir, "the `DIR` of the running remora dev")
+	cmd.Flags().StringVarP(&w.output, "output", "o", "text", "output `FORMAT`: text, or json with an object a line")
+	cmd.Flags().BoolVar(&w.once, "once", false, once)
+}
+
+func (w *watching) check(*cobra.Command, []string) error {
+	if w.output != "text" && w.output != "json" {
+		return fmt.Errorf("-o %s: unknown output format; allowed: text, json", w.output)
+	}
+	return nil
+}
+
+func (w *watching) print(out io.Writer, v fmt.Stringer) error {
+	if w.output == "json" {
+		return json.NewEncoder(out).Encode(v)
+	}
+	_, err := io.WriteString(out, v.String())
+	return err
+}
+
+// waited is false if ctx ended first.
+func waited(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

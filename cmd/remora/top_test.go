@@ -1,0 +1,22 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestTopAndTraceRefuse(t *testing.T) {
+	for line, message := range map[string]string{
+		"top":               "no remora dev is running",
+		"trace":             "no remora dev is running",
+		"top -o yaml":       "allowed: text, json",
+		"top --interval 0s": "write 100ms or more",
+		"trace --slow -1s":  "write 0 or more",
+	} {
+		root := rootCommand()
+		root.SetArgs(append(strings.Fields(line), "--dir", t.TempDir()))
+		require.ErrorContains(t, root.ExecuteContext(t.Context()), message, line)
+	}
+}

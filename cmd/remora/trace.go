@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/telemetry/top"
+)
+
+func traceCommand() *cobra.Command {
+	var w watching
+	var slow time.Duration
+	cmd := &cobra.Command{
+		Use:   "trace",
+		Short: "Follow the slow and failed requests of a running remora dev",
+		Long: fmt.Sprintf(`Print the slow and failed requests of the last minute with what each waited for, then follow new ones:
+of each volume the %d slowest a second, whatever its trace rule. Ctrl-C stops.`, telemetry.FlightPerSecond),
+		Example: `  remora trace
+  remora trace --slow 250ms --once -o json`,
+		Args:    none,
+		PreRunE: w.check,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if slow < 0 {
+				return fmt.Errorf("--slow %v is negative; write 0 or more, such as 10ms", slow)
+			}
+			return w.trace(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr(), slow)
+		},
+	}
+	w.flags(cmd, "print the last minute, and end")
+	cmd.Flags().DurationVar(&slow, "slow", 10*time.Millisecond, "the least `TIME` of a request that is printed")
+	return cmd
+}
+
+func (w *watching) trace(ctx context.Context, out, warnings io.Writer, slow time.Duration) error {
+	follower := top.Follower{Sidecars: w.sidecars, AtLeast: slow}
+	var warned map[string]string
+	for again := true; again; again = !w.once && waited(ctx, time.Second) {
+		requests, unanswered, err := follower.Next(ctx)
+		if ctx.Err() != nil {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		for pod, why := range unanswered {
+			if warned[pod] == "" {
+				fmt.Fprintf(warnings, "pod %s does not answer: %s\n", pod, why)
+			}
+		}
+		warned = unanswered
+		for _, q := range requests {
+			if err := w.print(out, q); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

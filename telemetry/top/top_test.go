@@ -1,0 +1,122 @@
+package top_test
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/telemetry/top"
+)
+
+// pods are db-0 with a real recorder, and db-1, which is down.
+type pods struct {
+	mux *http.ServeMux
+	v   *telemetry.VolumeRecorder
+	now int64
+	seq uint64
+}
+
+func (p *pods) Pods(context.Context) ([]string, error) { return []string{"db-0", "db-1"}, nil }
+
+func (p *pods) Get(_ context.Context, pod, path string) ([]byte, error) {
+	if pod == "db-1" {
+		return nil, errors.New("connection refused")
+	}
+	w := httptest.NewRecorder()
+	p.mux.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+	return w.Body.Bytes(), nil
+}
+
+func (p *pods) start(t *testing.T) *pods {
+	r, err := telemetry.New(telemetry.Config{Service: "s", Now: func() int64 { return p.now },
+		Nodes: func(string) map[uint64]string { return map[uint64]string{1: "node-1", 2: "node-2"} }})
+	require.NoError(t, err)
+	p.v, p.mux = r.Volume("data-db-0", telemetry.Sampling{}), http.NewServeMux()
+	p.v.SetGroup(9, 9, []uint64{9, 1, 2})
+	p.mux.HandleFunc("/activity", r.ServeActivity)
+	p.mux.HandleFunc("/traces", r.ServeTraces)
+	return p
+}
+
+func (p *pods) begin(op telemetry.Op) *telemetry.IO {
+	io := p.v.Begin(op, 1, 42)
+	io.SetCaller(812)
+	return io
+}
+
+// fsync waits for a peer, whose disk takes 2 ms of that time.
+func (p *pods) fsync(peer uint64, took time.Duration) {
+	io, start := p.begin(telemetry.OpFsync), p.now
+	p.now, p.seq = p.now+int64(took), p.seq+1
+	commit := p.v.Commit(start, p.now, 1, 1, p.seq, p.seq, nil)
+	p.v.Part(commit, telemetry.Part{Peer: peer, Start: start, End: p.now, Synced: 2e6})
+	io.Committed(start, p.seq, commit)
+	io.End(0)
+}
+
+func TestTop(t *testing.T) {
+	p := new(pods).start(t)
+	view := top.Top{Sidecars: p}
+	look := func() string {
+		r, err := view.Look(t.Context())
+		require.NoError(t, err)
+		return r.String()
+	}
+	for range 1000 {
+		p.fsync(2, 3*time.Millisecond)
+	}
+	p.begin(telemetry.OpWrite).End(int32(syscall.ENOSPC))
+	p.begin(telemetry.OpLookup).End(int32(syscall.ENOENT))
+	require.Contains(t, look(), "waits for: peer_disk 100%\n  failed with ENOSPC: 1\n  fsync ")
+	p.now += 40e9
+	require.Contains(t, look(), "data-db-0 (pod db-0)  idle\n")
+
+	defer p.begin(telemetry.OpRead).End(0)
+	p.fsync(1, 2*time.Second)
+	require.Equal(t, `pod db-1 does not answer: connection refused
+data-db-0 (pod db-0)  waits for: peer 100%
+  in flight: 1, the oldest for 2s: read of pid 812
+  fsync            0.5/s  p50 1.57s   p99 2.09s   usual p99 4.08ms
+  peer on node-1: replicate p99 2.09s, its disk 2.04ms
+  peer on node-2: last answer 42s ago
+
+slowest of the last 30s:
+  00:00:43.000Z data-db-0 fsync 2s waited_for=peer inode=42 pid=812
+`, look())
+
+	p.start(t).fsync(1, time.Second)
+	require.Contains(t, look(), "peer 100%\n  fsync            1.0/s", "a new sidecar counts from 0")
+}
+
+func TestFollower(t *testing.T) {
+	p := new(pods).start(t)
+	f := top.Follower{Sidecars: p, AtLeast: 10 * time.Millisecond}
+	next := func() (text string) {
+		requests, unanswered, err := f.Next(t.Context())
+		require.NoError(t, err)
+		require.Contains(t, unanswered, "db-1")
+		for _, q := range requests {
+			text += q.String()
+		}
+		return text
+	}
+	p.fsync(1, 3*time.Millisecond)
+	p.fsync(1, time.Second)
+	require.Equal(t, `00:00:00.003Z data-db-0 fsync 1s waited_for=peer inode=42 pid=812
+    commit 1s
+      replicate 1s node=node-1 needed
+        queue 0s
+        journal 2ms
+      replicate 1s node=node-2 late
+`, next())
+	p.begin(telemetry.OpWrite).End(int32(syscall.EIO))
+	require.Equal(t, "00:00:01.003Z data-db-0 write 0s error=EIO waited_for=cpu inode=42 pid=812\n", next())
+	require.Empty(t, next())
+}
