@@ -3,18 +3,22 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 )
 
 // span is what the test reads of a span in OTLP's JSON.
@@ -93,6 +97,42 @@ func TestSpansOfOneWrite(t *testing.T) {
 	require.GreaterOrEqual(t, commit.number(t, "remora.commit.last_seq"), write.number(t, "remora.seq"))
 
 	balance(t, i)
+	joinsTrace(t, i)
+}
+
+// joinsTrace finds an fsync below the span that its thread has named, and nothing of what it did afterwards.
+func joinsTrace(t *testing.T, i *instance) {
+	const trace, parent = "11112222333344445555666677778888", "aaaabbbbccccdddd"
+	file := filepath.Join(i.mount("db-0"), "file")
+	said := i.worker("", "traceparent", file, "00-"+trace+"-"+parent+"-01").run(time.Minute)
+	var spans []span
+	require.Eventually(t, func() bool {
+		spans = readSpans(t, filepath.Join(i.dir, "traces", "db-0.jsonl"))
+		return find(spans, func(s span) bool { return s.Name == "fuse.unlink" }) != nil &&
+			find(spans, func(s span) bool { return s.Name == "fuse.fsync" && s.TraceID == trace }) != nil
+	}, time.Minute, 100*time.Millisecond)
+	for _, s := range spans {
+		if s.TraceID == trace && strings.HasPrefix(s.Name, "fuse.") {
+			require.NotContains(t, []string{"fuse.unlink", "fuse.setxattr"}, s.Name)
+			require.Equal(t, parent, s.ParentSpanID)
+			require.Equal(t, strings.TrimSpace(said), s.attribute("remora.caller.pid"))
+		}
+	}
+}
+
+// syncInTrace prints its thread, syncs a file under a traceparent, and removes it under none.
+func syncInTrace(args []string) error {
+	runtime.LockOSThread()
+	fmt.Println(unix.Gettid())
+	f, err := os.OpenFile(args[0], os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	set := func(value string) error { return unix.Fsetxattr(int(f.Fd()), "remora.traceparent", []byte(value), 0) }
+	if !errors.Is(set("nonsense"), unix.EINVAL) {
+		return errors.New("a malformed traceparent did not get EINVAL")
+	}
+	return errors.Join(set(args[1]), f.Sync(), set(""), f.Close(), os.Remove(args[0]))
 }
 
 // TestSpansOfReplicas finds, below the group commit of a write to a volume with three copies, the sync here, and each other replica with what

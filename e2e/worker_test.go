@@ -54,6 +54,7 @@ func workers() supervisor.Workers {
 		"stream":           streamFiles,
 		"stream-some":      streamSome,
 		"syncs":            rounds(syncMuch),
+		"traceparent":      syncInTrace,
 		"tree":             makeTree,
 		"unlinked":         useUnlinked,
 		"write-1g":         writeGib,

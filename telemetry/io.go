@@ -10,6 +10,7 @@ import (
 type IO struct {
 	v        *VolumeRecorder
 	progress progress
+	sampled  bool // its caller's trace is
 	waited   bool // wait is set
 	rec      record
 	wait     wait
@@ -31,16 +32,20 @@ func (v *VolumeRecorder) Begin(op Op, unique, inode uint64) *IO {
 	rec.epoch, rec.seq, rec.offset, rec.length = 0, 0, 0, 0
 	rec.ranged, rec.stages, rec.links, rec.lostLinks = false, 0, 0, 0
 	rec.parent, rec.peer, rec.fetched, rec.caller = 0, 0, 0, 0
-	rec.cause, rec.leftOut, rec.weight, io.waited = causeCPU, 0, 0, false
+	rec.cause, rec.leftOut, rec.weight, io.waited, io.sampled = causeCPU, 0, 0, false, false
 	return io
 }
 
-// SetCaller names the thread that made the request; 0: the kernel does not say.
+// SetCaller names the thread that made the request; 0: the kernel does not say. It comes before Ref:
+// the request joins the trace of that thread, if there is one.
 func (io *IO) SetCaller(thread uint32) {
 	if io == nil {
 		return
 	}
 	io.rec.caller = thread
+	if p := &io.v.parents; io.rec.start < p.until.Load() {
+		io.sampled = p.adopt(&io.rec)
+	}
 	if io.progress.caller.Load() != thread { // a load costs less than a store
 		io.progress.caller.Store(thread)
 	}
@@ -169,7 +174,7 @@ func (io *IO) End(errno int32) {
 		v.flight.add(io, rank, keep)
 	}
 	if keep && io.waited {
-		io.queueWithParts(rule.Mode != SampleEvery || failed || took >= slowFloor)
+		io.queueWithParts(rule.Mode != SampleEvery || io.sampled || failed || took >= slowFloor)
 	} else {
 		v.r.submit(rec, keep)
 	}
@@ -180,6 +185,9 @@ func (io *IO) End(errno int32) {
 // keep has a rule decide about a request that has ended.
 func (io *IO) keep(rule *Sampling, took int64, failed bool) bool {
 	rec := &io.rec
+	if io.sampled = io.sampled && io.v.parents.sampled.take(rec.end, sampledPerSecond); io.sampled {
+		return true
+	}
 	if m := &io.v.ops[rec.op]; rule.Mode == SampleAuto && m.outliers.keep(&m.duration, rec.end, took) {
 		return true
 	}

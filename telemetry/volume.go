@@ -18,6 +18,7 @@ type VolumeRecorder struct {
 	ops       [numOps]opMetrics
 	commits   commitMetrics
 	pool      ioPool
+	parents   parents
 	peers     peerTable
 	flight    flightRecorder
 	timeline  timeline

@@ -9,6 +9,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/telemetry"
 )
 
 // Flags of requests that go-fuse does not export (linux/fuse.h).
@@ -168,6 +169,10 @@ func (w *worker) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dst []byte) (uin
 }
 
 func (w *worker) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
+	if name == telemetry.TraceparentXattr { // no change of the volume: it reaches no log, disk or peer
+		w.caller.IO.LeaveTrace()
+		return w.status(w.s.cfg.Trace.SetTraceparent(in.Pid, string(data)))
+	}
 	if w.refusedACL(name) {
 		return fuse.Status(syscall.EOPNOTSUPP)
 	}
