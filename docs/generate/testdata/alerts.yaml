@@ -1,0 +1,101 @@
+# For promtool test rules. In each case "bad" fires the alert, and the others do not.
+rule_files: [rules.json]
+tests:
+- interval: 1m
+  input_series:
+  - {series: 'remora_fuse_oldest_request_seconds{volume="bad"}', values: 0 6 66}
+  - {series: 'remora_fuse_oldest_request_seconds{volume="good"}', values: 0 1 6}
+  alert_rule_test:
+  - alertname: RemoraVolumeHangs
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: critical, volume: bad}
+      exp_annotations: {summary: "A request to volume bad has no answer. Look at its copies and the node's disk."}
+- interval: 1m
+  input_series:
+  - {series: 'up{pod="bad",job="remora-sidecar"}', values: 1 0 0 0}
+  - {series: 'up{pod="good",job="remora-sidecar"}', values: 1 0 1 0}
+  alert_rule_test:
+  - alertname: RemoraSidecarSilent
+    eval_time: 3m
+    exp_alerts:
+    - exp_labels: {severity: warning, pod: bad, job: remora-sidecar}
+      exp_annotations: {summary: "The sidecar of pod bad gives no metrics. Read its log; check NetworkPolicies for port 9440."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_replica_leads{namespace="bad",volume="v",replica="a"}', values: 1 0 0}
+  - {series: 'remora_replica_leads{namespace="good",volume="v",replica="a"}', values: 1 0 0}
+  - {series: 'remora_replica_leads{namespace="bad",volume="v",replica="b"}', values: 0 0 0}
+  - {series: 'remora_replica_leads{namespace="good",volume="v",replica="b"}', values: 0 1 1}
+  alert_rule_test:
+  - alertname: RemoraVolumeHasNoLeader
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: critical, namespace: bad, volume: v}
+      exp_annotations: {summary: "Changes of volume v wait. A majority of its copies is away."}
+- interval: 2m
+  input_series:
+  - {series: 'remora_fuse_request_duration_seconds_bucket{volume="bad",op="fsync",le="0.004096"}', values: 0+100x740 74000x20}
+  - {series: 'remora_fuse_request_duration_seconds_bucket{volume="good",op="fsync",le="0.004096"}', values: 0x760}
+  - {series: 'remora_fuse_request_duration_seconds_bucket{volume="bad",op="fsync",le="0.131072"}', values: 0+100x760}
+  - {series: 'remora_fuse_request_duration_seconds_bucket{volume="good",op="fsync",le="0.131072"}', values: 0+100x760}
+  - {series: 'remora_fuse_request_duration_seconds_bucket{volume="bad",op="fsync",le="+Inf"}', values: 0+100x760}
+  - {series: 'remora_fuse_request_duration_seconds_bucket{volume="good",op="fsync",le="+Inf"}', values: 0+100x760}
+  - {series: 'remora_fuse_wait_seconds_total{volume="bad",op="fsync",waited_for="disk"}', values: 0+1x760}
+  - {series: 'remora_fuse_wait_seconds_total{volume="good",op="fsync",waited_for="disk"}', values: 0+50x760}
+  - {series: 'remora_fuse_wait_seconds_total{volume="bad",op="fsync",waited_for="peer"}', values: 0+9x760}
+  - {series: 'remora_fuse_wait_seconds_total{volume="good",op="fsync",waited_for="peer"}', values: 0x760}
+  alert_rule_test:
+  - alertname: RemoraVolumeSlow
+    eval_time: 25h
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: bad}
+      exp_annotations: {summary: "fsync on volume bad is ten times slower than yesterday. It waits for peer."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_volume_copies{volume="bad"}', values: 2x6}
+  - {series: 'remora_volume_copies{volume="good"}', values: 3x6}
+  - {series: 'remora_replica_in_sync{volume="bad",replica="a"}', values: 1x6}
+  - {series: 'remora_replica_in_sync{volume="good",replica="a"}', values: 1x6}
+  - {series: 'remora_replica_in_sync{volume="bad",replica="b"}', values: 1x6}
+  - {series: 'remora_replica_in_sync{volume="good",replica="b"}', values: 1x6}
+  - {series: 'remora_replica_in_sync{volume="bad",replica="c"}', values: 0x6}
+  - {series: 'remora_replica_in_sync{volume="good",replica="c"}', values: 1x6}
+  alert_rule_test:
+  - alertname: RemoraCopyMissing
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: bad}
+      exp_annotations: {summary: "Volume bad lacks a copy, and may stop at the next failure."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_volume_size_bytes{volume="bad"}', values: 10000x30}
+  - {series: 'remora_volume_size_bytes{volume="good"}', values: 10000x30}
+  - {series: 'remora_volume_used_bytes{volume="bad"}', values: 6000+5x30}
+  - {series: 'remora_volume_used_bytes{volume="good"}', values: 6000+1x30}
+  alert_rule_test:
+  - alertname: RemoraVolumeFullSoon
+    eval_time: 30m
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: bad}
+      exp_annotations: {summary: "At this rate volume bad is full within a day."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_transport_certificate_expiry_timestamp_seconds{pod="bad"}', values: 700x5}
+  - {series: 'remora_transport_certificate_expiry_timestamp_seconds{pod="good"}', values: 3600x5}
+  alert_rule_test:
+  - alertname: RemoraCertificateEnds
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: critical, pod: bad}
+      exp_annotations: {summary: "The certificate of pod bad is not renewed. Without one it loses the other copies."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_trace_spans_dropped_total{pod="bad",reason="rejected"}', values: 0+9x15}
+  - {series: 'remora_trace_spans_dropped_total{pod="good",reason="rejected"}', values: 0 9x15}
+  alert_rule_test:
+  - alertname: RemoraSpansLost
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: info, pod: bad, reason: rejected}
+      exp_annotations: {summary: "Pod bad loses spans (rejected). Its log says why."}

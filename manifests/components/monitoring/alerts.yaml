@@ -1,0 +1,68 @@
+# Without the Prometheus Operator: what stands below spec is a rule file.
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata: {name: remora, namespace: remora-system}
+spec:
+  groups:
+  - name: remora
+    rules:
+    - alert: RemoraVolumeHangs
+      expr: remora_fuse_oldest_request_seconds > 5
+      for: 10s
+      labels: {severity: critical}
+      annotations:
+        summary: A request to volume {{ $labels.volume }} has no answer. Look at its copies and the node's disk.
+    - alert: RemoraSidecarSilent
+      expr: up{job="remora-sidecar"} == 0
+      for: 2m
+      labels: {severity: warning}
+      annotations:
+        summary: The sidecar of pod {{ $labels.pod }} gives no metrics. Read its log; check NetworkPolicies for port 9440.
+    - alert: RemoraVolumeHasNoLeader
+      expr: sum by (namespace, volume) (remora_replica_leads) == 0
+      for: 30s # replicas are scraped at different times
+      labels: {severity: critical}
+      annotations:
+        summary: Changes of volume {{ $labels.volume }} wait. A majority of its copies is away.
+    - alert: RemoraVolumeSlow
+      expr: |
+        histogram_quantile(0.99, sum by (namespace, volume, le) (rate(remora_fuse_request_duration_seconds_bucket{op="fsync"}[5m])))
+        > 0.05
+        > 10 * histogram_quantile(0.99, sum by (namespace, volume, le) (rate(remora_fuse_request_duration_seconds_bucket{op="fsync"}[1h] offset 1d)))
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        # The cause is no label: a change of it would begin the five minutes again.
+        summary: >-
+          fsync on volume {{ $labels.volume }} is ten times slower than yesterday.
+          {{- range printf `topk(1, sum by (waited_for) (rate(remora_fuse_wait_seconds_total{op="fsync",namespace=%q,volume=%q}[5m])))`
+          $labels.namespace $labels.volume | query }} It waits for {{ .Labels.waited_for }}.{{ end }}
+    - alert: RemoraCopyMissing
+      # A group has 3 or 5 replicas, also where one is a witness or has lost its disk.
+      expr: |
+        sum by (namespace, volume) (remora_replica_in_sync)
+        < 3 + 2 * (max by (namespace, volume) (remora_volume_copies) > bool 3)
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: Volume {{ $labels.volume }} lacks a copy, and may stop at the next failure.
+    - alert: RemoraVolumeFullSoon
+      expr: |
+        predict_linear(remora_volume_used_bytes[6h], 86400) > remora_volume_size_bytes
+        and remora_volume_used_bytes > remora_volume_size_bytes / 2
+      for: 15m
+      labels: {severity: warning}
+      annotations:
+        summary: At this rate volume {{ $labels.volume }} is full within a day.
+    - alert: RemoraCertificateEnds
+      expr: remora_transport_certificate_expiry_timestamp_seconds - time() < 600
+      for: 1m
+      labels: {severity: critical}
+      annotations:
+        summary: The certificate of pod {{ $labels.pod }} is not renewed. Without one it loses the other copies.
+    - alert: RemoraSpansLost
+      expr: rate(remora_trace_spans_dropped_total[5m]) > 0
+      for: 10m
+      labels: {severity: info}
+      annotations:
+        summary: Pod {{ $labels.pod }} loses spans ({{ $labels.reason }}). Its log says why.

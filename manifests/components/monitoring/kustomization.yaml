@@ -1,0 +1,10 @@
+# Scraping and alerts for the Prometheus Operator, and a dashboard for Grafana (docs/metrics.md). Lay it over any overlay:
+#   components: [../../components/monitoring]
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources: [podmonitors.yaml, alerts.yaml]
+configMapGenerator:
+- name: remora-dashboard
+  namespace: remora-system
+  files: [remora.json=dashboard.json]
+  options: {disableNameSuffixHash: true, labels: {grafana_dashboard: "1"}}
