@@ -31,7 +31,10 @@ type span struct {
 	End          string `json:"endTimeUnixNano"`
 	Attributes   []struct {
 		Key   string
-		Value struct{ StringValue, IntValue string }
+		Value struct {
+			StringValue, IntValue string
+			BoolValue             json.RawMessage
+		}
 	}
 	Links []struct{ TraceID, SpanID string }
 }
@@ -39,7 +42,7 @@ type span struct {
 func (s span) attribute(key string) string {
 	for _, a := range s.Attributes {
 		if a.Key == key {
-			return a.Value.StringValue + a.Value.IntValue
+			return a.Value.StringValue + a.Value.IntValue + string(a.Value.BoolValue)
 		}
 	}
 	return ""
@@ -90,6 +93,7 @@ func TestSpansOfOneWrite(t *testing.T) {
 
 	fsync := find(spans, func(s span) bool { return s.Name == "fuse.fsync" && s.attribute("file.inode") == inode })
 	require.NotNil(t, child(fsync, "commit"), "fuse.fsync has no child commit")
+	require.NotEmpty(t, fsync.attribute("remora.waited_for"))
 	require.Len(t, fsync.Links, 1)
 	commit := find(spans, func(s span) bool { return s.TraceID == fsync.Links[0].TraceID && s.SpanID == fsync.Links[0].SpanID })
 	require.NotNil(t, commit, "the link of fuse.fsync leads nowhere")
@@ -153,7 +157,10 @@ func TestSpansOfReplicas(t *testing.T) {
 			}
 			commit := find(spans, func(o span) bool { return o.SpanID == s.ParentSpanID && o.TraceID == s.TraceID })
 			require.NotNil(t, commit, "a span of a replica has no parent")
-			require.Equal(t, "group_commit", commit.Name)
+			require.Contains(t, []string{"group_commit", "commit"}, commit.Name)
+			if s.attribute("remora.peer.late") == "true" {
+				continue
+			}
 			for _, stage := range []string{"queue", "journal"} {
 				child := find(spans, func(o span) bool { return o.Name == stage && o.ParentSpanID == s.SpanID && o.TraceID == s.TraceID })
 				require.NotNil(t, child, "replicate has no child %s", stage)
@@ -166,6 +173,7 @@ func TestSpansOfReplicas(t *testing.T) {
 	require.Len(t, peers, 2)
 	balance(t, i)
 	documented(t, i)
+	frozenPeers(t, i)
 }
 
 // documented finds every metric of a sidecar that has replicas of others in docs/metrics.md, with its type and its labels.
