@@ -97,17 +97,21 @@ func appendAttr(dst []byte, field protowire.Number, a *attr) []byte {
 // open begins a nested message; shut ends it, given what open returned.
 func open(dst []byte, field protowire.Number) ([]byte, int) {
 	dst = protowire.AppendTag(dst, field, protowire.BytesType)
-	return dst, len(dst)
+	return append(dst, 0), len(dst) + 1
 }
 
-// shut puts the length before the message, which moves up by the one to four bytes that this takes.
+// shut puts the length before the message, which moves up if the one byte that open has left is too little.
 func shut(dst []byte, at int) []byte {
 	n := len(dst) - at
+	if n < 0x80 {
+		dst[at-1] = byte(n)
+		return dst
+	}
 	var length [binary.MaxVarintLen64]byte
 	size := binary.PutUvarint(length[:], uint64(n))
-	dst = append(dst, length[:size]...)
-	copy(dst[at+size:], dst[at:at+n])
-	copy(dst[at:], length[:size])
+	dst = append(dst, length[1:size]...)
+	copy(dst[at+size-1:], dst[at:at+n])
+	copy(dst[at-1:], length[:size])
 	return dst
 }
 
