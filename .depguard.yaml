@@ -312,6 +312,7 @@ sidecar/replication/catchup:
     - github.com/remora-storage/remora/sidecar/replication/members$
     - github.com/remora-storage/remora/sidecar/replication/recordlog$
     - github.com/remora-storage/remora/sidecar/replication/wire$
+    - github.com/remora-storage/remora/telemetry$
   deny:
     github.com/remora-storage/remora/: "sidecar/replication/catchup does not know this room; see docs/architecture.md"
     k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"

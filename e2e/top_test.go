@@ -46,8 +46,13 @@ func frozenPeers(t *testing.T, i *instance) {
 	require.Eventually(t, func() bool {
 		spans := readSpans(t, filepath.Join(i.dir, "traces", "db-0.jsonl"))
 		commit := find(spans, func(s span) bool { return s.ParentSpanID == slow.SpanID && s.Name == "commit" })
-		return commit != nil && find(spans, func(s span) bool { return s.ParentSpanID == commit.SpanID }) != nil
-	}, time.Minute, 100*time.Millisecond, "the slow fsync has no parts")
+		waits := map[string]bool{}
+		for _, s := range spans {
+			waits[s.SpanID] = s.Name == "commit"
+		}
+		return commit != nil && find(spans, func(s span) bool { return s.ParentSpanID == commit.SpanID }) != nil &&
+			find(spans, func(s span) bool { return s.Name == "journal" && waits[s.ParentSpanID] }) != nil
+	}, time.Minute, 100*time.Millisecond, "the slow fsync has no parts, or none has the sync here")
 
 	text := metricsText(t, filepath.Join(i.dir, "run", "db-0", "sidecar.sock"))
 	for _, series := range []string{

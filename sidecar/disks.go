@@ -219,7 +219,8 @@ func (d *disks) start(o *openDisk) (*openDisk, error) {
 	if err != nil {
 		return nil, errors.Join(err, o.dir.Close())
 	}
-	o.disk, err = replication.OpenDisk(replication.Config{FS: d.cfg.fs, Rand: d.cfg.rand, Logger: d.cfg.Logger}, o.dir)
+	cfg := replication.Config{FS: d.cfg.fs, Rand: d.cfg.rand, Logger: d.cfg.Logger, OnSync: d.synced(o.name)}
+	o.disk, err = replication.OpenDisk(cfg, o.dir)
 	if err != nil {
 		return nil, errors.Join(err, o.dir.Close())
 	}

@@ -26,6 +26,9 @@ func (d *Disk) commitOnce(groups []*Group) {
 	lsn, err := d.Sync()
 	end := telemetry.Now()
 	d.slow.Store(end-start > slowSync)
+	if d.cfg.OnSync != nil {
+		d.cfg.OnSync(time.Duration(end - start))
+	}
 	for _, g := range due {
 		if err != nil { // it is not tried again: it may succeed without the data
 			_ = g.log.Fail(err)

@@ -37,6 +37,8 @@ type Config struct {
 	// ReserveBytes of the disk stay free of what makes volumes larger, beside two segments and what is being
 	// applied; 0 means 16 MiB.
 	ReserveBytes int64
+	// OnSync is told how long the sync of each commit took; it may be nil.
+	OnSync func(time.Duration)
 	// Manual is for simulations: nothing happens in the background.
 	Manual bool
 }

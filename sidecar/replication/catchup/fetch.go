@@ -10,6 +10,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/sidecar/replication/wire"
+	"github.com/remora-storage/remora/telemetry"
 )
 
 const (
@@ -87,6 +88,7 @@ func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) err
 		for _, peer := range others {
 			err := f.fetchFrom(ctx, s, peer, want)
 			if err == nil {
+				telemetry.FetchedFrom(ctx, peer)
 				return nil
 			}
 			again = again || !errors.Is(err, errLacks)

@@ -97,6 +97,7 @@ func (l *Log) process() {
 	if l.Membership.announcement() != before {
 		l.Membership.announce()
 	}
+	l.spans.watchGroup(l.core)
 	l.Owner.checkFence()
 	l.scheduleLate()
 	l.changed.Broadcast()

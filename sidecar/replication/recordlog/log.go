@@ -96,7 +96,7 @@ func New(cfg Config) *Log {
 	l.decoder = wire.Decoder{Self: r.ID, Keys: r.Keys, Witness: r.IsWitness()}
 	l.placer = placer{replica: r, least: cfg.PlaceBytes,
 		unmarked: map[record.BlobID]journal.LSN{}, placedAt: map[record.BlobID]uint64{}}
-	l.spans = spans{trace: cfg.Trace, flights: map[uint64][]flight{}}
+	l.spans = spans{trace: cfg.Trace, self: r.ID, flights: map[uint64][]flight{}}
 	l.writer.log, l.sender.log, l.Owner.log, l.Retention.log, l.Witness.log = l, l, l, l, l
 	l.Membership = Membership{log: l, planner: members.NewPlanner()}
 	l.Room = Room{log: l, here: wire.Unlimited, peers: map[uint64]told{}}
