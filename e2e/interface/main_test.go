@@ -8,11 +8,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// moved are Go types that have another name since the release. Their JSON must be the same.
+var moved = strings.NewReplacer(
+	"sidecar/replication.Verdict", "sidecar/replication/catchup.Verdict",
+	"sidecar/replication.scrubbed", "sidecar/replication/catchup.scrubAnswer",
+)
+
 // TestReleased: what was written against the last release goes on: nothing of its list is gone, or means something else.
 func TestReleased(t *testing.T) {
 	b, err := os.ReadFile("released.txt")
 	require.NoError(t, err)
-	released, err := parse(string(b))
+	released, err := parse(moved.Replace(string(b)))
 	require.NoError(t, err)
 	for _, kind := range []string{"annotation", "command", "environment", "exit", "flag", "http", "json", "metric", "object", "socket"} {
 		require.Contains(t, string(b), kind+" ", "the list lacks a whole kind of things")
