@@ -62,3 +62,23 @@ func Warnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) (all []string) {
 	}
 	return all
 }
+
+// oneCopyWarnings tell the author of an injected pod that the injection keeps autoscalers from its node, and
+// what that does not prevent. An author who wrote both annotations knows it, and gets none.
+func oneCopyWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
+	added := readStatus(t.Annotations).Annotations
+	if !slices.ContainsFunc(stay(), func(w word) bool { return slices.Contains(added, w.key) }) {
+		return nil
+	}
+	return []string{"the only copy of " + strings.Join(onlyCopies(s, m), ", ") + " is on the pod's node: " +
+		"autoscalers are asked to keep that node, but an upgrade that replaces nodes deletes the data " +
+		"(docs/webhook.md)"}
+}
+
+// Warnings are those for the author of a workload.
+func (w Workload) Warnings(m Mode) []string {
+	if contrary := Warnings(w.Template, w.Spec, m); len(contrary) > 0 {
+		return contrary
+	}
+	return oneCopyWarnings(w.Template, w.Spec, m)
+}

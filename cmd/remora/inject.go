@@ -79,6 +79,11 @@ func inject(names []string, o webhook.Options, in io.Reader, out, report io.Writ
 	for _, note := range result.Notes {
 		fmt.Fprintln(report, "note:", note)
 	}
+	for _, w := range result.Workloads {
+		for _, warning := range w.Warnings(o.Mode) {
+			fmt.Fprintf(report, "warning: %s/%s: %s\n", w.Kind, w.Name, warning)
+		}
+	}
 	_, err = out.Write(webhook.Join(result.Files))
 	return err
 }

@@ -29,7 +29,7 @@ func TestInjectFromStandardInput(t *testing.T) {
 	require.NoError(t, err)
 	out, report, err := runInject(string(in), "-f", "-")
 	require.NoError(t, err)
-	require.Empty(t, report)
+	require.Regexp(t, `^warning: \S+: the only copy of data.*\n$`, report)
 	require.Equal(t, string(want), out)
 	out, _, err = runInject(string(in), "-f", "-", "--mode=dev", "--image=me/it:2", "--otlp-endpoint=http://o:4318")
 	require.NoError(t, err)
@@ -57,4 +57,14 @@ func TestInjectFlags(t *testing.T) {
 	require.ErrorContains(t, err, "write -f FILE")
 	_, _, err = runInject("", "-f", "-", "--mode=nodes")
 	require.EqualError(t, err, `--mode: mode "nodes"; allowed: node, privileged, dev`)
+}
+
+func TestInjectWarnsOfAutoscalers(t *testing.T) {
+	const file = "../../webhook/testdata/eviction/in.yaml"
+	_, report, err := runInject("", "-f", file)
+	require.NoError(t, err)
+	require.Regexp(t, `^warning: Pod/said: \S+safe-to-evict: "true": lets an autoscaler delete.*\n$`, report)
+	_, report, err = runInject("", "-f", file, "--mode=dev")
+	require.NoError(t, err)
+	require.Empty(t, report)
 }

@@ -70,7 +70,14 @@ func TestWarnings(t *testing.T) {
 	require.Equal(t, []string{want}, h.ask(t, PathValidateWorkloads, "StatefulSet", typed(t, "apps/v1", "StatefulSet", set)).Warnings)
 	require.Equal(t, []string{want}, h.injected(t, pod).Warnings)
 
+	ofSet := func() []string {
+		return h.ask(t, PathValidateWorkloads, "StatefulSet", typed(t, "apps/v1", "StatefulSet", set)).Warnings
+	}
+	pod.Annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "false"
+	require.Empty(t, ofSet(), "the author has written both")
 	delete(pod.Annotations, "cluster-autoscaler.kubernetes.io/safe-to-evict")
+	require.Len(t, ofSet(), 1)
+	require.Contains(t, ofSet()[0], "the only copy of data is on the pod's node")
 	require.Empty(t, h.injected(t, pod).Warnings)
 	pod.GenerateName, pod.Name = "p-", "p-x7k2p"
 	require.Len(t, h.injected(t, pod).Warnings, 1)

@@ -78,8 +78,7 @@ func (h *workloads) validate(ctx context.Context, req admission.Request) (admiss
 	case len(problems) > 0:
 		return refuse(problems), refused
 	case len(result.Workloads) > 0:
-		w := result.Workloads[0]
-		return admission.Allowed("").WithWarnings(webhook.Warnings(w.Template, w.Spec, h.mode)...), accepted
+		return admission.Allowed("").WithWarnings(result.Workloads[0].Warnings(h.mode)...), accepted
 	}
 	return admission.Allowed(""), unchanged
 }
