@@ -42,6 +42,8 @@ type admission struct {
 	Volumes []admitted `json:"volumes"`
 	// User is as whom the sidecar runs; 0: SidecarUID.
 	User int `json:"user,omitempty"`
+	// UserNamespace says that the pod has hostUsers: false.
+	UserNamespace bool `json:"userNamespace,omitempty"`
 }
 
 // user is the owner of what the sidecar gets.
@@ -235,13 +237,16 @@ func (n *node) admit(ctx context.Context, id podID) (*admission, error) {
 		return nil, refuse("NotInjected", codes.FailedPrecondition,
 			"pod %s/%s %v: it was not injected, or was changed afterwards; delete it, so that its controller makes it anew", id.Namespace, id.Name, err)
 	}
+	if err := n.checkIDMap(pod, volumes); err != nil { // before a new Volume ties the pod to this node
+		return nil, err
+	}
 	slots, err := n.slots(ctx, pod, volumes)
 	if err != nil {
 		return nil, err
 	}
 	a, err := n.claim(ctx, id, slots, volumes)
 	if err == nil && !n.hold {
-		a.User = userOf(pod)
+		a.User, a.UserNamespace = userOf(pod), spec.UserNamespace(&pod.Spec)
 	}
 	return a, err
 }

@@ -170,13 +170,24 @@ func (n *node) openDisks(id podID, a *admission) (trees []host.Tree, err error) 
 		if err != nil {
 			return trees, err
 		}
-		trees = append(trees, host.Tree{Name: name, Dir: d, Flags: host.NoSUID | host.NoDev | host.NoExec})
+		trees = append(trees, host.Tree{Name: name, At: a.subPaths(name), Dir: d,
+			Flags: host.NoSUID | host.NoDev | host.NoExec})
 		if err := d.Give(a.user()); err != nil {
 			return trees, status.Error(codes.Internal, err.Error())
 		}
 		n.limit(id, d, name, a.bytes(name))
 	}
 	return trees, nil
+}
+
+// subPaths are where a sidecar in a user namespace mounts a disk directory; none for other sidecars.
+func (a *admission) subPaths(disk string) (names []string) {
+	for _, v := range a.Volumes {
+		if a.UserNamespace && v.Disk == disk {
+			names = append(names, spec.DiskSubPath(v.Volume))
+		}
+	}
+	return names
 }
 
 func closeTrees(trees []host.Tree) {

@@ -252,12 +252,9 @@ func (c *checker) platform() {
 	if os := c.pod.OS; os != nil && os.Name != corev1.Linux {
 		c.bad("spec.os.name", string(os.Name), "cannot run the sidecar", string(corev1.Linux), "remove the annotations, or run the pod on Linux")
 	}
-	if u := c.pod.HostUsers; c.mode != Dev && u != nil && !*u {
-		what := "would keep the sidecar from its disk directories, whose owners no container runtime maps"
-		if c.mode == Privileged {
-			what = "forbids the mounts of a privileged sidecar"
-		}
-		c.bad("spec.hostUsers", "false", what, "true", "remove hostUsers")
+	if c.mode == Privileged && spec.UserNamespace(c.pod) {
+		c.bad("spec.hostUsers", "false", "forbids the mounts of a privileged sidecar", "true",
+			"remove hostUsers, or use the node plugin (--mode=node)")
 	}
 	if c.mode == Dev || len(c.spec.Served()) == 0 || c.pod.HostNetwork {
 		return

@@ -70,6 +70,9 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 	switch m {
 	case Node:
 		node(&c, cfg, pod)
+		if spec.UserNamespace(pod) {
+			c.VolumeMounts = append(c.VolumeMounts, idMappedMounts(s)...)
+		}
 	case Privileged:
 		privileged(&c, pod)
 	case Dev:
@@ -118,6 +121,18 @@ func node(c *corev1.Container, cfg Config, pod *corev1.PodSpec) {
 	c.VolumeMounts = append([]corev1.VolumeMount{{Name: disksVolume, MountPath: DisksPath}}, statusMounts(pod)...)
 	c.Lifecycle = served(ask)
 	c.ReadinessProbe = readinessProbe(ask)
+}
+
+// idMappedMounts name the socket's folder and each disk directory, so that the runtime maps their owners.
+func idMappedMounts(s spec.Spec) []corev1.VolumeMount {
+	mount := func(name string) corev1.VolumeMount {
+		return corev1.VolumeMount{Name: disksVolume, MountPath: path.Join(DisksPath, name), SubPath: name}
+	}
+	mounts := []corev1.VolumeMount{mount(path.Base(path.Dir(NodeSocket)))}
+	for _, v := range s.Served() {
+		mounts = append(mounts, mount(spec.DiskSubPath(v.Name)))
+	}
+	return mounts
 }
 
 // statusMounts are where the sidecar makes statusSocket, if it does.

@@ -38,6 +38,30 @@ type Tree struct {
 	Name  string
 	Dir   *Dir
 	Flags Flags
+	// At are the names at which it is mounted, and then Name is a symbolic link to the first. None: at Name.
+	At []string
+}
+
+// bindIn shows the tree in root.
+func (t Tree) bindIn(root *Dir) error {
+	names := t.At
+	if len(names) == 0 {
+		names = []string{t.Name}
+	} else if err := unix.Symlinkat(names[0], root.fd(), t.Name); err != nil {
+		return fmt.Errorf("link %s/%s: %w", root.path, t.Name, err)
+	}
+	for _, name := range names {
+		place, err := root.Make(name, 0o755, 0, 0)
+		if err != nil {
+			return err
+		}
+		err = Bind(t.Dir, place, t.Flags)
+		place.Close()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Show mounts a small tmpfs at dst that has a directory for each tree, and nothing else, and binds the trees there. With the flags ReadOnly
@@ -59,13 +83,7 @@ func Show(dst *Dir, trees []Tree, flags Flags) (err error) {
 		}
 	}()
 	for _, t := range trees {
-		place, err := root.Make(t.Name, 0o755, 0, 0)
-		if err != nil {
-			return err
-		}
-		err = Bind(t.Dir, place, t.Flags)
-		place.Close()
-		if err != nil {
+		if err := t.bindIn(root); err != nil {
 			return err
 		}
 	}

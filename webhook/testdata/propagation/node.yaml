@@ -1,0 +1,94 @@
+# Fine in dev and node mode; in privileged mode the volume would not reach the container.
+apiVersion: v1
+kind: Pod
+metadata: {name: p, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1Gi, cluster-autoscaler.kubernetes.io/safe-to-evict: "false", karpenter.sh/do-not-disrupt: "true", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'}}
+spec:
+  hostUsers: false
+  containers:
+  - name: app
+    volumeMounts:
+    - {name: data, mountPath: /data, mountPropagation: None}
+    - {name: data, mountPath: /ro, readOnly: true, recursiveReadOnly: Enabled}
+  volumes:
+  - name: remora-disks
+    csi:
+      driver: remora.dev
+      volumeAttributes:
+        kind: disks
+  - name: data
+    csi:
+      driver: remora.dev
+      volumeAttributes:
+        kind: mount
+        volume: data
+  initContainers:
+  - name: remora
+    image: remora-storage/remora:0.1.0
+    args:
+    - sidecar
+    - --mode=node
+    - --volume=name=data,size=1073741824,class=default,replicas=1,sealing=on,trace=every
+    - --disks=/remora/disks
+    - --holder=unix:/remora/disks/run/node.sock
+    - --authority=unix:/remora/disks/run/node.sock
+    - --keys=unix:/remora/disks/run/node.sock
+    - --listen=:9440
+    env:
+    - name: POD_NAME
+      valueFrom:
+        fieldRef:
+          fieldPath: metadata.name
+    - name: POD_NAMESPACE
+      valueFrom:
+        fieldRef:
+          fieldPath: metadata.namespace
+    - name: POD_UID
+      valueFrom:
+        fieldRef:
+          fieldPath: metadata.uid
+    - name: NODE_NAME
+      valueFrom:
+        fieldRef:
+          fieldPath: spec.nodeName
+    resources:
+      requests:
+        cpu: 50m
+        memory: 64Mi
+    restartPolicy: Always
+    volumeMounts:
+    - name: remora-disks
+      mountPath: /remora/disks
+    - name: remora-disks
+      mountPath: /remora/disks/run
+      subPath: run
+    - name: remora-disks
+      mountPath: /remora/disks/volume-data
+      subPath: volume-data
+    readinessProbe:
+      exec:
+        command:
+        - /bin/remora-init
+        - ready
+        - "09440"
+      timeoutSeconds: 30
+      periodSeconds: 30
+      failureThreshold: 1
+    lifecycle:
+      postStart:
+        exec:
+          command:
+          - /bin/remora-init
+          - ready
+          - "9440"
+    securityContext:
+      capabilities:
+        drop:
+        - ALL
+      privileged: false
+      runAsUser: 65534
+      runAsGroup: 65534
+      runAsNonRoot: true
+      readOnlyRootFilesystem: true
+      allowPrivilegeEscalation: false
+      seccompProfile:
+        type: RuntimeDefault
