@@ -586,6 +586,7 @@ doctor/cluster:
   listMode: lax
   allow:
     - github.com/remora-storage/remora/doctor$
+    - github.com/remora-storage/remora/node/host$
     - github.com/remora-storage/remora/webhook$
     - github.com/remora-storage/remora/webhook/spec$
   deny:

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/version"
 
 	"github.com/remora-storage/remora/doctor"
+	"github.com/remora-storage/remora/node/host"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -72,7 +73,7 @@ func (p *patient) version(ctx context.Context) bool {
 	case err == nil && v.Major == "1" && minor < oldest:
 		p.say(doctor.Stops, "Kubernetes", v.GitVersion+" has no native sidecars", fmt.Sprintf("upgrade the cluster to 1.%d or newer", whole))
 	case err == nil && v.Major == "1" && minor < whole:
-		p.say(doctor.Warns, "Kubernetes", v.GitVersion+" does not take all of the manifests", "docs/webhook.md says what to leave out; or upgrade to 1."+strconv.Itoa(whole))
+		p.say(doctor.Warns, "Kubernetes", v.GitVersion+" does not take all of the manifests", "docs/requirements.md says what to leave out; or upgrade to 1."+strconv.Itoa(whole))
 	default:
 		p.say(doctor.Fine, "Kubernetes", v.GitVersion, "")
 	}
@@ -156,6 +157,10 @@ func (p *patient) nodes(ctx context.Context) {
 			continue
 		}
 		linux++
+		if release := n.Status.NodeInfo.KernelVersion; host.ReleaseBefore(release, 5, 10) {
+			p.say(doctor.Warns, "node "+n.Name, "has Linux "+release+", and volumes need 5.10 or newer",
+				"update its system, or keep pods away: kubectl cordon "+n.Name)
+		}
 		if !slices.ContainsFunc(drivers.Items, func(c storagev1.CSINode) bool {
 			return c.Name == n.Name && slices.ContainsFunc(c.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver })
 		}) {
@@ -173,6 +178,9 @@ func (p *patient) nodes(ctx context.Context) {
 	p.say(level, "nodes", "pods with volumes do not start on "+strings.Join(without, ", ")+": the node plugin is not registered there",
 		"see why: kubectl -n "+p.namespace+" get pods -o wide -l app.kubernetes.io/name=remora-node; taints need tolerations, and another kubelet's folder its component (docs/node.md)")
 }
+
+// saveFirst: a pod without its sidecar may have written into an emptyDir, which a restart deletes.
+const saveFirst = "; the volumes begin empty, so save what the pods have written first (kubectl cp)"
 
 // namespaces finds pods that ask for volumes and have none, and tries one pod where volumes may be asked for.
 func (p *patient) namespaces(ctx context.Context) {
@@ -196,10 +204,10 @@ func (p *patient) namespaces(ctx context.Context) {
 		case len(names) == 0:
 		case !opted:
 			p.say(doctor.Stops, "namespace "+s.Name, "pods ask for volumes and have none, because it lacks the label: "+strings.Join(names, ", "),
-				fmt.Sprintf("kubectl label namespace %s %s=enabled --overwrite, then restart their workloads (kubectl -n %[1]s rollout restart ...)", s.Name, optIn))
+				fmt.Sprintf("kubectl label namespace %s %s=enabled --overwrite, then restart their workloads (kubectl -n %[1]s rollout restart ...)", s.Name, optIn)+saveFirst)
 		default:
 			p.say(doctor.Stops, "namespace "+s.Name, "pods ask for volumes and have none: they are older than the label or the webhook: "+strings.Join(names, ", "),
-				fmt.Sprintf("restart their workloads: kubectl -n %s rollout restart ...", s.Name))
+				fmt.Sprintf("restart their workloads: kubectl -n %s rollout restart ...", s.Name)+saveFirst)
 		}
 	}
 	if len(in) == 0 {
@@ -212,7 +220,8 @@ func (p *patient) namespaces(ctx context.Context) {
 // notInjected are pods that ask for volumes, live, and have no sidecar of any mode.
 func notInjected(pods []corev1.Pod, namespace string) (names []string) {
 	for _, pod := range pods {
-		if pod.Namespace != namespace || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed || pod.Annotations[spec.KeyInject] == "false" {
+		if pod.Namespace != namespace || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed ||
+			pod.Annotations[spec.KeyInject] == "false" || pod.Labels[spec.KeyInject] == "false" {
 			continue
 		}
 		if pod.Annotations[spec.KeyVolumes] != "" && pod.Annotations[spec.KeyStatus] == "" {

@@ -74,7 +74,9 @@ users: [{name: u, user: {}}], clusters: [{name: c, cluster: {server: "`+server.U
 
 func TestLook(t *testing.T) {
 	require.Empty(t, look(t, installed()))
-	const asks = `{"items":[{"metadata":{"name":"db-0","namespace":"%s","annotations":{"remora.dev/volumes":"data"}}},` +
+	const asks = `{"items":[{"metadata":{"name":"labelled","namespace":"%[1]s",` +
+		`"labels":{"remora.dev/inject":"false"},"annotations":{"remora.dev/volumes":"data"}}},` +
+		`{"metadata":{"name":"db-0","namespace":"%[1]s","annotations":{"remora.dev/volumes":"data"}}},` +
 		`{"metadata":{"name":"job","namespace":"%[1]s","annotations":{"remora.dev/volumes":"data"}},"status":{"phase":"Succeeded"}},` +
 		`{"metadata":{"name":"out","namespace":"%[1]s","annotations":{"remora.dev/volumes":"data","remora.dev/inject":"false"}}}]}`
 	for _, c := range []struct {
@@ -83,7 +85,10 @@ func TestLook(t *testing.T) {
 		text, fix          string
 	}{
 		{"too old", "/version", `{"major":"1","minor":"27","gitVersion":"v1.27.3"}`, doctor.Stops, "v1.27.3", "upgrade"},
-		{"old", "/version", `{"major":"1","minor":"29","gitVersion":"v1.29.3"}`, doctor.Warns, "v1.29.3", "docs/webhook.md"},
+		{"old", "/version", `{"major":"1","minor":"29","gitVersion":"v1.29.3"}`, doctor.Warns, "v1.29.3", "docs/requirements.md"},
+		{"old kernel", "/api/v1/nodes",
+			`{"items":[{"metadata":{"name":"a"},"status":{"nodeInfo":{"kernelVersion":"5.4.0-42"}}}]}`,
+			doctor.Warns, "5.4.0-42", "kubectl cordon a"},
 		{"no definitions", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/volumeclasses.remora.dev", "", doctor.Stops, "volumeclasses.remora.dev", "kubectl apply"},
 		{"no webhook", "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/remora", "", doctor.Stops, "no volumes", "kubectl apply"},
 		{"no certificate", "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/remora", `{"webhooks":[{"name":"pods.remora.dev"}]}`, doctor.Stops, "certificate authority", "logs"},
