@@ -226,7 +226,10 @@ func mapTimes(args []string) error {
 		return err
 	}
 	m[200] = 1
-	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(50 * time.Millisecond) {
+	// Looks are counted: a slow machine needs no more of them, and a minute would outlast Linux's own write-back.
+	tick := time.Tick(50 * time.Millisecond)
+	for range 100 {
+		<-tick
 		st, err := os.Stat(path)
 		if err != nil || !st.ModTime().Equal(yesterday) {
 			return err
