@@ -119,6 +119,13 @@ func (c *change) promise(ino meta.Ino) *promise {
 	return &c.promises[len(c.promises)-1].promise
 }
 
+// startPromised says whether a file was promised its first block. Small content goes there then: inline it
+// would need room beside the promise.
+func (c *change) startPromised(ino meta.Ino) bool {
+	p := c.promise(ino)
+	return p != nil && p.has(0)
+}
+
 // spend counts blocks of a promise that get content, or lose it if n is negative.
 func (c *change) spend(p *promise, n int64) {
 	p.empty = uint64(int64(p.empty) - n)

@@ -108,3 +108,25 @@ func TestRuns(t *testing.T) {
 		require.ErrorIs(t, err, meta.ErrMalformed)
 	}
 }
+
+// A log that allocates behind its end can append all of it on a full volume, also while it is small.
+func TestAppendsToAllocatedSpace(t *testing.T) {
+	const k, line = record.BlockSize, 512
+	fs, _ := newFS(t, 11*k)
+	log, err := fs.Create(&Caller{}, meta.Root, "log", Node{Mode: syscall.S_IFREG | 0o644})
+	require.NoError(t, err)
+	require.NoError(t, fs.Fallocate(&Caller{}, log.Ino, FallocKeepSize, 0, 10*k))
+	small, err := fs.Create(&Caller{}, meta.Root, "small", Node{Mode: syscall.S_IFREG | 0o644})
+	require.NoError(t, err)
+	require.NoError(t, fs.Fallocate(&Caller{}, small.Ino, FallocKeepSize, 0, k))
+	_, err = fs.SetAttr(&Caller{}, small.Ino, SetAttr{Size: new(uint64(line))})
+	require.NoError(t, err, "a truncate has the room, too")
+	for off := uint64(0); off < 10*k; off += line {
+		n, err := fs.Write(&Caller{}, log.Ino, off, make([]byte, line), false)
+		require.NoError(t, err, "at %d", off)
+		require.Equal(t, line, n)
+	}
+	_, err = fs.Write(&Caller{}, log.Ino, 10*k, make([]byte, line), false)
+	require.ErrorIs(t, err, syscall.ENOSPC)
+	require.EqualValues(t, 11*k, fs.Statfs().Used)
+}

@@ -66,7 +66,7 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 // resize changes the size of a file and frees the first chunks behind it; more are left if it returns true.
 func (c *change) resize(ino meta.Ino, in *meta.Inode, size uint64) (more bool, err error) {
 	if in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0 && size <= InlineMax {
-		if size <= InlineMax {
+		if size <= InlineMax && (size <= in.Size || !c.startPromised(ino)) {
 			return false, c.resizeInline(ino, in, size)
 		}
 		if err := c.spill(ino, in); err != nil {

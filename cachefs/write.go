@@ -92,7 +92,7 @@ func (fs *FS) regular(ino meta.Ino) (meta.Inode, error) {
 // write puts data into the file: into its inline content while that is small, into blocks otherwise.
 func (c *change) write(ino meta.Ino, in *meta.Inode, off uint64, data []byte) error {
 	end := off + uint64(len(data))
-	if end <= InlineMax && (in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0) {
+	if end <= InlineMax && (in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0) && !c.startPromised(ino) {
 		return c.writeInline(ino, in, off, data)
 	}
 	if err := c.spill(ino, in); err != nil {

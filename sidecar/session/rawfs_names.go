@@ -30,7 +30,7 @@ func fillAttr(a *cachefs.Attr, out *fuse.Attr) {
 	}
 	switch {
 	case a.Flags&meta.FlagInline != 0:
-		out.Blocks = (a.Size + 511) / 512
+		out.Blocks = max(out.Blocks, (a.Size+511)/512) // it has blocks only by fallocate
 	case a.Blocks == 0 && a.Size > 0 && a.Mode&syscall.S_IFMT == syscall.S_IFREG:
 		// The kernel may have content that we have not (ask.go): tar -S, which takes a file without a block for empty, must look.
 		out.Blocks = 1
