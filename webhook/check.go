@@ -125,6 +125,12 @@ func (c *checker) volumes(claims []string) {
 		} else if i >= 0 && ofNode(c.pod.Volumes[i]) != "" {
 			c.bad("spec.volumes", v.Name, "is a Remora volume, and "+ofNode(c.pod.Volumes[i])+" of the node has its name, which only the node can give", "folders that hold a program's data",
 				fmt.Sprintf("take %q out of %s", v.Name, spec.KeyVolumes))
+		} else if i < 0 && v.Replaces != "" {
+			c.problems = append(c.problems, nothingToReplace(v.Name, v.Replaces, claims))
+		} else if i >= 0 && readOnlySource(c.pod.Volumes[i]) {
+			c.bad("spec.volumes", v.Name, "is readOnly: the pod reads what others put there, and a Remora "+
+				"volume would be empty", "volumes that the pod writes",
+				fmt.Sprintf("take %q out of %s, or remove readOnly", v.Name, spec.KeyVolumes))
 		} else if i >= 0 && !isEmptyDir(c.pod.Volumes[i]) && !isInline(c.pod.Volumes[i]) && !c.wasOurs(c.pod.Volumes[i]) {
 			c.taken("spec.volumes", v, sourceOf(c.pod.Volumes[i]))
 		}
@@ -207,7 +213,7 @@ func mountKey(list string, k *container, m corev1.VolumeMount) string {
 	return fmt.Sprintf("spec.%s[%s].volumeMounts[%s].mountPath", list, k.Name, m.Name)
 }
 
-const pathAllowed = "a path without .., not /, /etc, /etc/hosts, /etc/hostname or /etc/resolv.conf, and not at or below /proc, /sys, /dev, /run/secrets"
+const pathAllowed = "a path without .., not /, /etc, /etc/hosts, /etc/hostname or /etc/resolv.conf, and not at or below /proc, /sys, /dev, /run/secrets, /var/run/secrets"
 
 // mountPath refuses paths that hide what every container needs, and spellings that hide the path. Kubernetes takes a slash at the end, two in
 // a row, and none at the beginning; so do we.
@@ -217,8 +223,6 @@ func (c *checker) mountPath(key, p string) {
 	switch {
 	case p == "":
 		c.bad(key, p, "is empty", pathAllowed, other)
-	case slices.Contains(strings.Split(p, "/"), ".."):
-		c.bad(key, p, "has .. in it", pathAllowed, "write "+spec.Quote(clean))
 	case clean == "/":
 		c.bad(key, p, "would hide the whole container", pathAllowed, other)
 	case clean == "/etc":
@@ -227,6 +231,8 @@ func (c *checker) mountPath(key, p string) {
 		c.bad(key, p, "is a file that Kubernetes writes", pathAllowed, other)
 	case slices.ContainsFunc([]string{"/proc", "/sys", "/dev", "/run/secrets", "/var/run/secrets"}, func(dir string) bool { return below(clean, dir) }):
 		c.bad(key, p, "is in a directory of the system", pathAllowed, other)
+	case slices.Contains(strings.Split(p, "/"), ".."):
+		c.bad(key, p, "has .. in it", pathAllowed, "write "+spec.Quote(clean))
 	}
 }
 

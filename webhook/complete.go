@@ -42,7 +42,12 @@ func Complete(data, old []byte, sizeOfClaim func(name string) string) ([]byte, [
 	for _, name := range strings.Split(annotation(spec.KeyVolumes), ",") {
 		name = strings.TrimSpace(name)
 		size := name + "." + spec.Domain + "/" + spec.AttrSize
-		replaces := annotation(name+"."+spec.Domain+"/"+spec.AttrReplaces) == spec.SourceClaim
+		source := annotation(name + "." + spec.Domain + "/" + spec.AttrReplaces)
+		if source != "" && !slices.Contains(claims(root), name) && element(get(pod, "volumes"), name) == nil {
+			problems = append(problems, nothingToReplace(name, source, claims(root)))
+			continue
+		}
+		replaces := source == spec.SourceClaim
 		if replaces && slices.Contains(claims(root), name) {
 			if slices.Contains(had, name) {
 				problems = append(problems, stays(name, text(root, "metadata", "name"), text(root, "metadata", "namespace")))

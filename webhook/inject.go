@@ -64,6 +64,9 @@ func Inject(files []File, o Options) (Result, error) {
 	for i, f := range files {
 		in.result.Files[i].Data = in.file(f, docs[i])
 	}
+	for i, f := range files {
+		in.checkWorkloadRefs(f, docs[i])
+	}
 	if len(in.errors) > 0 {
 		slices.SortStableFunc(in.errors, func(a, b Error) int {
 			if d := fileIndex(files, a.File) - fileIndex(files, b.File); d != 0 {

@@ -63,6 +63,23 @@ func (c *checker) taken(key string, v spec.Volume, source string) {
 	}
 }
 
+// nothingToReplace refuses an annotation that names what the workload does not have: perhaps the claim has
+// another name, and holds the data.
+func nothingToReplace(volume, source string, templates []string) spec.Problem {
+	allowed := "a volume or volumeClaimTemplate of that name"
+	if len(templates) > 0 {
+		allowed += "; the templates are " + strings.Join(templates, ", ")
+	}
+	return spec.Problem{Key: volume + "." + spec.Domain + "/" + spec.AttrReplaces, Value: source, HasValue: true,
+		What: "has nothing to replace: there is no " + source + " named " + spec.Quote(volume), Allowed: allowed,
+		Fix: "give the Remora volume the name of what it replaces, or remove the annotation"}
+}
+
+// readOnlySource says whether the pod may only read a claim or an NFS share: others fill it.
+func readOnlySource(v corev1.Volume) bool {
+	return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ReadOnly || v.NFS != nil && v.NFS.ReadOnly
+}
+
 // replaced returns the sources in whose place the injection puts volumes, or an earlier one did.
 func replaced(p corev1.PodSpec, s spec.Spec, old status) map[string]corev1.VolumeSource {
 	all := map[string]corev1.VolumeSource{}

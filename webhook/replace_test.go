@@ -58,6 +58,13 @@ func TestClaimsOfAStatefulSet(t *testing.T) {
 	require.Len(t, problems, 1)
 	require.Contains(t, problems[0].Fix, "kubectl delete statefulset db --cascade=orphan")
 	require.Equal(t, with, string(same))
+
+	misnamed := strings.NewReplacer(`"metadata":{"name":"data"}`, `"metadata":{"name":"pgdata"}`,
+		`"volumes":[{"name":"data"`, `"volumes":[{"name":"other"`).Replace(with)
+	_, problems, err = Complete([]byte(misnamed), nil, nil)
+	require.NoError(t, err)
+	require.Len(t, problems, 1)
+	require.Contains(t, problems[0].Allowed, "the templates are pgdata")
 }
 
 // TestSizeOfAClaim says that a volume in the place of a claim that is an object of its own has the claim's size, and keeps it when the workload is

@@ -93,7 +93,7 @@ func integer(n *yaml.Node, otherwise int, path ...string) (int, *spec.Problem) {
 // since Kubernetes' default is such a rollout.
 func rollout(o object) (add *yaml.Node, p *spec.Problem) {
 	switch group := group(o.apiVersion); {
-	case group == "argoproj.io" && o.kind == "Rollout":
+	case isArgoRollout(o):
 		return nil, argoRollout(o)
 	case group == "serving.knative.dev":
 		return nil, &spec.Problem{Key: "kind", Value: o.kind, HasValue: true, What: "is of Knative, whose next revision starts before this one has gone, and would begin with empty volumes",
@@ -132,16 +132,6 @@ func rollout(o object) (add *yaml.Node, p *spec.Problem) {
 		what = "is missing, and the default 25% " + what
 	}
 	return nil, &spec.Problem{Key: key, Value: surge, HasValue: surge != "", What: what, Allowed: "0", Fix: fix}
-}
-
-// argoRollout is the same for an Argo Rollout, where only a canary can do it, and not by default.
-func argoRollout(o object) *spec.Problem {
-	const key = "spec.strategy.canary.maxSurge"
-	if surge := text(o.node, "spec", "strategy", "canary", "maxSurge"); surge != "0" && surge != "0%" {
-		return &spec.Problem{Key: key, Value: surge, HasValue: surge != "", What: "is not 0: a new pod would start before the old one has gone, and a volume has one owner", Allowed: "0",
-			Fix: "write maxSurge: 0 and maxUnavailable: 1 below spec.strategy.canary"}
-	}
-	return nil
 }
 
 func oneByOne() *yaml.Node {

@@ -65,3 +65,23 @@ spec:
     spec:
       containers: [{name: app, volumeMounts: [{name: pages, mountPath: /data}]}]
       volumes: [{name: pages, persistentVolumeClaim: {claimName: pages}}]
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: misnamed}
+spec:
+  volumeClaimTemplates: [{metadata: {name: pgdata}}]
+  template:
+    metadata: {annotations: {remora.dev/volumes: data, data.remora.dev/size: 1Gi, data.remora.dev/replaces: claim}}
+    spec:
+      containers: [{name: app, image: web, volumeMounts: [{name: data, mountPath: /data}]}]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: reader}
+spec:
+  template:
+    metadata: {annotations: {remora.dev/volumes: data, data.remora.dev/size: 1Gi, data.remora.dev/replaces: claim}}
+    spec:
+      containers: [{name: app, image: web, volumeMounts: [{name: data, mountPath: /data}]}]
+      volumes: [{name: data, persistentVolumeClaim: {claimName: models, readOnly: true}}]

@@ -1,0 +1,55 @@
+package webhook
+
+import (
+	"cmp"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+func isArgoRollout(o object) bool { return group(o.apiVersion) == "argoproj.io" && o.kind == "Rollout" }
+
+// argoRollout refuses the strategies of an Argo Rollout that run old and new pods side by side.
+func argoRollout(o object) *spec.Problem {
+	const overlap = "a new pod would start before the old one has gone, and a volume has one owner"
+	const allowed = "a canary with maxSurge: 0 and no trafficRouting"
+	strategy := get(o.node, "spec", "strategy")
+	has := func(path ...string) bool {
+		n := get(strategy, path...)
+		return n != nil && n.ShortTag() != "!!null"
+	}
+	switch surge := text(strategy, "canary", "maxSurge"); {
+	case has("blueGreen"):
+		return &spec.Problem{Key: "spec.strategy.blueGreen", What: "runs two revisions at once: " + overlap,
+			Allowed: allowed, Fix: "replace it with canary: {maxSurge: 0, maxUnavailable: 1}"}
+	case has("canary", "trafficRouting"):
+		return &spec.Problem{Key: "spec.strategy.canary.trafficRouting",
+			What: "makes Argo ignore maxSurge: " + overlap, Allowed: allowed, Fix: "remove trafficRouting"}
+	case surge != "0" && surge != "0%":
+		return &spec.Problem{Key: "spec.strategy.canary.maxSurge", Value: surge, HasValue: surge != "",
+			What: "is not 0: " + overlap, Allowed: "0",
+			Fix: "write maxSurge: 0 and maxUnavailable: 1 below spec.strategy.canary"}
+	}
+	return nil
+}
+
+// checkWorkloadRefs does the same for Rollouts that take their pods from a workload that was injected.
+func (in *injector) checkWorkloadRefs(f File, docs []*document) {
+	for _, d := range docs {
+		for _, o := range objects(d.root) {
+			ref := get(o.node, "spec", "workloadRef")
+			referred := func(w Workload) bool {
+				return w.Kind == text(ref, "kind") && w.Name == text(ref, "name") &&
+					w.Namespace == cmp.Or(text(o.node, "metadata", "namespace"), corev1.NamespaceDefault)
+			}
+			if !isArgoRollout(o) || !slices.ContainsFunc(in.result.Workloads, referred) {
+				continue
+			}
+			if p := argoRollout(o); p != nil {
+				in.bad(f, d, o.name(), *p)
+			}
+		}
+	}
+}
