@@ -102,14 +102,17 @@ func there(dir string) string {
 
 func (m machine) disk() Finding {
 	kind, err := host.KindOf(there(m.dir))
+	unusable := unix.Access(there(m.dir)+"/", unix.W_OK) // with the slash, a file is ENOTDIR
 	fix := "choose a folder on a disk of this machine: --dir DIR"
 	switch {
 	case err != nil:
 		return Finding{Stops, "disk", err.Error(), fix}
+	case unusable != nil:
+		return Finding{Stops, "disk", "nothing can be made in " + there(m.dir) + ": " + unusable.Error(), fix}
 	case kind.Volatile:
 		return Finding{Warns, "disk", m.dir + " is " + kind.Name + ": what volumes keep there is gone after a restart", fix}
 	case kind.Remote:
-		return Finding{Warns, "disk", m.dir + " is " + kind.Name + ", which other machines keep: whether syncs and locks hold there is not known", fix}
+		return Finding{Warns, "disk", m.dir + " is " + kind.Name + ", not a local disk: whether syncs and locks hold there is not known", fix}
 	}
 	return Finding{Level: Fine, About: "disk", Text: m.dir + " is on a disk"}
 }

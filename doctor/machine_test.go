@@ -58,6 +58,10 @@ func TestMachine(t *testing.T) {
 	user.uid = 1000
 	require.Equal(t, Stops, user.rights().Level)
 	require.Equal(t, Warns, machine{root: "/", dir: "/proc/../dev/shm/remora/not/there"}.disk().Level, "a folder in memory")
+	file := filepath.Join(patient(t, map[string]string{"file": ""}).root, "file")
+	for _, dir := range []string{file, file + "/below"} {
+		require.Equal(t, Stops, machine{root: "/", dir: dir}.disk().Level, dir)
+	}
 }
 
 func TestReport(t *testing.T) {

@@ -32,7 +32,7 @@ func (n *node) lacks() []lack {
 	case kind.Volatile:
 		all = append(all, lack{"DiskUnfit", root + " is " + kind.Name + ": what volumes keep there is gone when the node, or its container, is started anew; " + mountDisk})
 	case kind.Remote:
-		all = append(all, lack{"DiskUnfit", root + " is " + kind.Name + ", which other machines keep: whether syncs and locks hold there is not known; " + mountDisk})
+		all = append(all, lack{"DiskUnfit", root + " is " + kind.Name + ", not a local disk: whether syncs and locks hold there is not known; " + mountDisk})
 	}
 	if n.unlimited.Load() {
 		all = append(all, lack{text: root + " has directories without a limit of their own: its file system has no project quotas; mount it with prjquota (XFS, ext4)"})

@@ -70,6 +70,10 @@ func runDev(cmd *cobra.Command, cfg dev.Config, names []string) error {
 		return fmt.Errorf("--otlp-endpoint: %w", err)
 	}
 	cfg.Variables, cfg.OTLP = telemetry.ForChild(os.Getenv, cfg.OTLP)
+	if _, err := telemetry.FromList(cfg.Variables); err != nil && cfg.OTLP == "" {
+		// Sidecars get a file in place of an endpoint that cannot be read, and so do not warn of it.
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
+	}
 	load := manifests(names, cmd.InOrStdin())
 	var err error
 	if cfg.Workloads, err = load(); err != nil {
