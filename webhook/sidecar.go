@@ -129,6 +129,7 @@ func idMappedMounts(s spec.Spec) []corev1.VolumeMount {
 		return corev1.VolumeMount{Name: disksVolume, MountPath: path.Join(DisksPath, name), SubPath: name}
 	}
 	mounts := []corev1.VolumeMount{mount(path.Base(path.Dir(NodeSocket)))}
+	mounts[0].ReadOnly = true // as the plugin mounts it: in a user namespace the runtime cannot change that
 	for _, v := range s.Served() {
 		mounts = append(mounts, mount(spec.DiskSubPath(v.Name)))
 	}

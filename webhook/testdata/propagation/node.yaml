@@ -59,6 +59,7 @@ spec:
     - name: remora-disks
       mountPath: /remora/disks
     - name: remora-disks
+      readOnly: true
       mountPath: /remora/disks/run
       subPath: run
     - name: remora-disks
