@@ -14,7 +14,7 @@ import (
 // A request whose answer hangs on them is put off until the kernel was asked for them. It answers with WRITEs, which the workers serve, so that
 // none of them may wait for it.
 
-// mineFor is how long a request waits for pages that may be its own. It needs a millisecond where they are not, or a process to be started.
+// mineFor is how long a request waits for pages that may be its own. It needs a millisecond where they are not.
 const mineFor = time.Second
 
 // pages are a part of a file, in bytes.
@@ -89,6 +89,11 @@ func (s *Session) writeBack(p pages) bool {
 	binary.LittleEndian.PutUint64(out[16:], p.to-p.from)
 	limit := time.Duration(math.MaxInt64)
 	if p.mine {
+		// The asker's start, which takes long on a busy node, must not use the limit up: first it answers a
+		// question about no file.
+		if !s.writeBack(pages{}) {
+			return false
+		}
 		limit = mineFor
 	}
 	err := s.asker.ask(notification(notifyInval, out), s.done, limit)

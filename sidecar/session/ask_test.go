@@ -104,3 +104,19 @@ func TestAskerDies(t *testing.T) {
 	require.Equal(t, unix.ENXIO, errno, "there is no data")
 	require.True(t, exists(dir, "second"), "the kernel was asked")
 }
+
+// A write into the page that a file ends in waits for the kernel, however long the asker takes to start.
+func TestSlowAskerIsWaitedFor(t *testing.T) {
+	k, _, _, dir := asking(t, allFlags, `read x <$0/gate; : >$0/started
+		while head -c 48 >$0/question && test -s $0/question; do head -c 8 $0/question; done`)
+	require.NoError(t, unix.Mkfifo(dir+"/gate", 0o600))
+	node := k.mknod("file")
+	k.write(node, make([]byte, 3000))
+	require.NoError(t, k.answers(1))
+	k.read(node, 4096)
+	k.send(16, node, [2]uint64{1: 4000}, [2]uint32{1}, uint64(0), uint64(0), []byte("x")) // WRITE
+	const pastTheLimit = 1500 * time.Millisecond
+	time.AfterFunc(pastTheLimit, func() { _ = os.WriteFile(dir+"/gate", []byte("\n"), 0) })
+	require.NoError(t, k.answers(1))
+	require.True(t, exists(dir, "started"), "the write was answered, and the kernel not asked")
+}
