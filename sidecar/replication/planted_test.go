@@ -51,13 +51,11 @@ func TestPlantedBugs(t *testing.T) {
 			{journal + "walk.go", "; err != nil || !good {\n", "; err != nil || !good && false {\n"}}},
 		{"placed content is changed before its frame has a sync mark", points, []edit{
 			{core + "recordlog/placer.go", "\treturn l.writeSyncMark()\n", "\treturn nil\n"}}},
-		{"placed content is not hardened after the death of the process", points, []edit{
-			{journal + "open.go", "\t\t\terr = w.o.Arena.Harden(f.Group, f.Replica, p.Placed)\n", "\t\t\t_ = p\n"}}},
 		{"blocks with acknowledged content are taken for fresh", points, []edit{
 			{fs + "fresh.go", "\treturn known && first >= top\n", "\treturn known || first >= top\n"}}},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
-			out := runPlanted(t, bug.test, bug.edits, "-points", "20000")
+			out := runPlanted(t, ".", bug.test, bug.edits, "-points", "20000")
 			require.Contains(t, out, "violations: ", "it does not build or does not end")
 			if strings.Contains(out, "violations: 0") {
 				t.Errorf("not found: %s", regexp.MustCompile(`seeds .*`).FindString(out))
@@ -70,8 +68,16 @@ func TestPlantedBugs(t *testing.T) {
 	}
 }
 
+// TestPlantedInJournal plants a bug that needs the death of a process and then a power cut, both at rare
+// moments. Random crash points find it only at times; the journal's own test always does.
+func TestPlantedInJournal(t *testing.T) {
+	notHardened := edit{"sidecar/replication/journal/open.go",
+		"\t\t\terr = w.o.Arena.Harden(f.Group, f.Replica, p.Placed)\n", "\t\t\t_ = p\n"}
+	require.Contains(t, runPlanted(t, "./journal", "TestPlaced", []edit{notHardened}), "--- FAIL: TestPlaced")
+}
+
 // runPlanted runs a test with the edits made.
-func runPlanted(t *testing.T, test string, edits []edit, args ...string) string {
+func runPlanted(t *testing.T, pkg, test string, edits []edit, args ...string) string {
 	root, err := filepath.Abs("../..")
 	require.NoError(t, err)
 	dir, files := t.TempDir(), map[string]string{}
@@ -91,7 +97,7 @@ func runPlanted(t *testing.T, test string, edits []edit, args ...string) string 
 	require.NoError(t, err)
 	overlay := filepath.Join(dir, "overlay.json")
 	require.NoError(t, os.WriteFile(overlay, b, 0o600))
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-count=1", "-v", "-run", "^"+test+"$", ".", "-args")
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-count=1", "-v", "-run", "^"+test+"$", pkg, "-args")
 	cmd.Args = append(cmd.Args, args...)
 	out, err := cmd.CombinedOutput()
 	t.Logf("go test: %v", err)

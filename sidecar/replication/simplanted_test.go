@@ -69,7 +69,7 @@ func TestPlantedInGroups(t *testing.T) {
 			{core + "catchup/filler.go", " && !f.Log.Restore.Incomplete()\n", " && !r.ReplacingState()\n"}}},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
-			out := runPlanted(t, "TestSimulation", bug.edits, "-sim", "1000", "-sim-stop")
+			out := runPlanted(t, ".", "TestSimulation", bug.edits, "-sim", "1000", "-sim-stop")
 			require.Contains(t, out, "violations: ", "it does not build or does not end")
 			first := regexp.MustCompile(`seed (\d+): VIOLATION [^\n]*`).FindString(out)
 			if len(bug.edits) == 0 {
