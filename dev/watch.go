@@ -63,7 +63,8 @@ func (i *instance) watch(ctx context.Context) {
 		for volume, waited := range i.overdue(budget) {
 			i.giveUp(volume, waited)
 		}
-		if time.Since(asked) >= min(time.Second, budget/8) {
+		// Each answer costs an idle sidecar more than all else that it does, so one that answers is asked rarely.
+		if time.Since(i.snapshot().answered) >= budget/8 && time.Since(asked) >= min(time.Second, budget/8) {
 			i.askAlive(ctx)
 			asked = time.Now()
 		}
