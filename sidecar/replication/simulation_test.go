@@ -367,7 +367,7 @@ func TestSimulationAgain(t *testing.T) {
 	require.Empty(t, total.violations)
 }
 
-// simMended are seeds that found something: 360 to 5077 on 2026-11-22 in the morning, the others in the second session of that day.
+// simMended are seeds that have found a bug.
 var simMended = []uint64{360, 539, 5077, 11308, 12133, 12262, 12469, 12987, 13309, 13520, 13655, 22120, 38080, 70089, 71580, 201054}
 
 // simMendedLater are seeds that found something since groups grow and shrink in the simulation, with a disk that is shared and bits that turn over.
