@@ -1,23 +1,17 @@
 package replication
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"io"
 	"log/slog"
 	mrand "math/rand/v2"
 	"os"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -25,13 +19,9 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
-	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk/faultfs"
-	"github.com/remora-storage/remora/sidecar/replication/catchup"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
-	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/sidecar/replication/members"
-	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 )
 
 // simNode is a node of a simulated group: a disk, and perhaps a process.
@@ -415,255 +405,6 @@ func (l *simProcess) crash(op *faultfs.Op) {
 
 func simCut(rng *mrand.Rand) faultfs.Cut { return faultfs.Cut(rng.IntN(int(faultfs.Cuts))) }
 
-// look sees what has happened to all nodes, and arranges what follows.
-func (s *sim) look() {
-	for _, n := range s.nodes {
-		l := n.life
-		if l == nil {
-			continue
-		}
-		if n.damaged.Load() && l.opened.Load() && !l.dead.Load() && l.group.replacedBy() { // the dead go on in memory
-			n.damaged.Store(false)
-			s.worked("damaged metadata replaced", 1)
-		}
-		if l.healed.Swap(false) {
-			n.rotten = false
-			s.note("node %d: scrubbed", n.id)
-		}
-		switch {
-		case l.dead.Load():
-			s.note("node %d: crashed at call %d of its life, %v", n.id, l.ops, l.crashCut)
-			n.fs = l.image
-			s.bury(l)
-			s.restart(n)
-		case l.ended.Load() && l.closing.Load(): // as it was asked to
-			s.note("node %d: stopped: %v", n.id, l.err)
-			s.crashNow(l, faultfs.Killed)
-			s.restart(n)
-		case l.ended.Load() && (l.hasFailed() || s.plan.disks > 1 && isFull(l.err)):
-			s.note("node %d: did not start: %v", n.id, l.err)
-			s.crashNow(l, simCut(s.rng))
-			s.restart(n)
-		case l.ended.Load() && n.damaged.Load() && errors.Is(l.err, store.ErrDamaged): // who else has the content is to leave: it waits
-			s.note("node %d: did not start: %v", n.id, l.err)
-			s.crashNow(l, faultfs.Killed)
-			s.restart(n)
-		case l.ended.Load():
-			s.violate("node %d does not start: %v", n.id, l.err)
-		case l.opened.Load() && !l.closing.Load():
-			if s.lookAt(l); l.beside != nil && n.life == l && l.beside.opened.Load() {
-				s.lookAt(l.beside)
-			}
-		}
-	}
-	s.mu.Lock()
-	acks := s.acks
-	s.acks = nil
-	slices.SortFunc(acks, func(a, b simAck) int { // who of several waits is woken first depends on the scheduler
-		return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.part.replica, b.part.replica), cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.seq, b.seq))
-	})
-	for _, a := range acks {
-		a.part.oracle.ack(a)
-		s.work["fsyncs acknowledged"]++
-	}
-	s.mu.Unlock()
-	for _, a := range acks {
-		s.note("node %d acknowledges %d/%d", a.node, a.epoch, a.seq)
-	}
-}
-
-func (s *sim) lookAt(l *simLife) {
-	g := l.group
-	failed, status, wasAlone := g.replica.Err(), g.log.Status(), l.wasAlone
-	queue, checkpoint := g.apply.Pending()
-	l.wasAlone = g.log.Alone()
-	if wasAlone && !l.wasAlone {
-		s.note("node %d lets others join", l.n.id)
-		s.worked("replicas that let others join while they were open", 1)
-	}
-	if status.Leads {
-		s.mu.Lock()
-		l.part.oracle.led(status.Term, l.n.id)
-		s.mu.Unlock()
-	}
-	if errors.Is(failed, recordlog.ErrMounted) {
-		s.worked("owners that fell behind", 1)
-		s.crashNow(l, faultfs.Killed)
-		s.restart(l.n)
-		return
-	}
-	if errors.Is(failed, local.ErrReplace) && l.n.damaged.Load() {
-		s.note("node %d: stops, for its metadata is damaged: %v", l.n.id, failed)
-		s.crashNow(l, faultfs.Killed)
-		s.restart(l.n)
-		return
-	}
-	if failed != nil {
-		if !l.hasFailed() && !(s.plan.disks > 1 && isFull(failed)) {
-			s.violate("node %d stopped: %v", l.n.id, failed)
-			return
-		}
-		s.note("node %d: stops after a failed fsync: %v", l.n.id, failed)
-		s.crashNow(l, simCut(s.rng))
-		s.restart(l.n)
-		return
-	}
-	if l.disk.armed.Swap(false) {
-		l.commitDue = true
-	}
-	if l.commitDue && !l.committing.Load() {
-		l.commitDue = false
-		l.committing.Store(true)
-		s.after(s.between(0, s.plan.lag), func() { l.commit() })
-	}
-	if (g.replica.ReplacingState() || len(g.log.Restore.Requests()) > 0) && !l.catchDue.Load() {
-		l.catchDue.Store(true)
-		s.after(s.between(0, catchup.InstallPause), l.catchUp)
-	}
-	if (queue > 0 || checkpoint) && !l.applyDue.Load() && !g.replica.ReplacingState() {
-		l.applyDue.Store(true)
-		s.after(s.between(0, s.plan.applyLag), func() { l.apply() })
-	}
-}
-
-func (l *simLife) commit() {
-	if l.dead.Load() {
-		return
-	}
-	l.s.note("node %d commits", l.n.id)
-	l.run(func() {
-		l.disk.CommitAndWait()
-		l.committing.Store(false)
-	})
-}
-
-func (l *simLife) apply() {
-	if l.dead.Load() || l.closing.Load() {
-		return
-	}
-	if l.syncing.Load() > 0 || l.applying.Load() || l.n.thaws() > 0 {
-		l.s.after(time.Millisecond, l.apply)
-		return
-	}
-	if l.group.replica.ReplacingState() { // it would wait for what waits for it
-		l.applyDue.Store(false)
-		return
-	}
-	l.s.note("node %d applies", l.n.id)
-	l.applying.Store(true)
-	l.run(func() {
-		if g := l.group; g.apply.Next() {
-			g.apply.GiveBack()
-		}
-		l.applying.Store(false)
-		l.applyDue.Store(false)
-	})
-}
-
-// hasFailed tells whether a sync of it was made to fail.
-func (l *simProcess) hasFailed() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.injected
-}
-
-// catchUp is one attempt of catchup.Installer.Run.
-func (l *simLife) catchUp() {
-	if l.dead.Load() || l.closing.Load() {
-		return
-	}
-	if l.syncing.Load() > 0 || l.applying.Load() || l.n.thaws() > 0 {
-		l.s.after(time.Millisecond, l.catchUp)
-		return
-	}
-	select {
-	case <-l.group.log.Restore.Requests():
-	default:
-	}
-	l.s.note("node %d is to be caught up", l.n.id)
-	l.applying.Store(true)
-	l.run(func() {
-		if err := l.group.installer.Attempt(l.group.ctx); err == nil {
-			l.s.worked("copies of the state", 1)
-		} else {
-			l.s.worked("copies that failed", 1)
-			l.s.aside("node %d is not caught up: %v", l.n.id, err)
-			time.Sleep(catchup.InstallPause)
-			l.group.log.Restore.Request() // again
-		}
-		l.applying.Store(false)
-		l.catchDue.Store(false)
-	})
-}
-
-// fillSoon fills what is absent, again and again.
-func (s *sim) fillSoon(n *simNode) {
-	s.after(s.between(catchup.FillPause, 2*catchup.FillPause), func() { s.fillSoon(n) })
-	l := n.life
-	if l == nil || !l.opened.Load() || l.closing.Load() || l.filling.Load() || n.thaws() > 0 {
-		return
-	}
-	if st := l.group.Store(); st == nil || st.Complete() {
-		return
-	}
-	l.filling.Store(true)
-	l.run(func() {
-		if err := l.group.filler.Attempt(l.group.ctx); err != nil {
-			l.s.worked("fillings that failed", 1)
-			s.aside("node %d is not filled: %v", n.id, err)
-		} else {
-			l.s.worked("fillings", 1)
-		}
-		l.filling.Store(false)
-	})
-}
-
-// fetch asks a peer on the second connection.
-func (l *simLife) fetch(ctx context.Context, from uint64, request []byte) (io.ReadCloser, error) {
-	s := l.s
-	answer, err := s.ask(l.n.id, from, request)
-	switch {
-	case l.dead.Load():
-		return nil, errSimDeath
-	case err != nil:
-		return nil, err
-	}
-	return io.NopCloser(answer), nil
-}
-
-// ask has a peer answer a request. The answer may break off.
-func (s *sim) ask(by, of uint64, request []byte) (io.Reader, error) {
-	s.mu.Lock()
-	there, back := s.link(by, of), s.link(of, by)
-	there.asked++
-	rng := mrand.New(mrand.NewPCG(mix(s.seed, by, of, 7), there.asked))
-	s.mu.Unlock()
-	time.Sleep(s.plan.latency/2 + time.Duration(rng.Int64N(int64(s.plan.latency))))
-	n := s.node(of)
-	var life *simLife
-	s.mu.Lock()
-	if n != nil {
-		life = n.life
-	}
-	cut := there.cut || back.cut
-	s.mu.Unlock()
-	if cut || life == nil || life.alone || !life.opened.Load() || life.closing.Load() || n.thaws() > 0 {
-		return nil, errors.New("no connection")
-	}
-	var answer bytes.Buffer
-	if err := life.group.Bulk(life.group.ctx, request, &answer); err != nil {
-		return nil, err
-	}
-	time.Sleep(s.plan.latency/2 + time.Duration(rng.Int64N(int64(s.plan.latency))))
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if life.dead.Load() || back.cut || !s.healing && rng.Float64() < s.plan.loss {
-		s.faults["bulk answer broken off"]++
-		return io.MultiReader(bytes.NewReader(answer.Bytes()[:rng.IntN(answer.Len()+1)]), iotest.ErrReader(io.ErrUnexpectedEOF)), nil
-	}
-	return &answer, nil
-}
-
 // crashNow ends a process, and leaves its disk as the cut says.
 func (s *sim) crashNow(l *simLife, cut faultfs.Cut) {
 	n := l.n
@@ -801,86 +542,6 @@ func (l *simLife) later(d time.Duration, f func()) {
 		}
 		f()
 	})
-}
-
-// simLink is the way from one node to another.
-type simLink struct {
-	cut         bool
-	sent, asked uint64
-	last        time.Time
-}
-
-// link returns a link. s.mu is held.
-func (s *sim) link(from, to uint64) *simLink {
-	l := s.links[[2]uint64{from, to}]
-	if l == nil {
-		l = &simLink{}
-		s.links[[2]uint64{from, to}] = l
-	}
-	return l
-}
-
-// send puts a message on its way.
-func (l *simLife) send(to uint64, kind uint8, parts ...[]byte) {
-	if l.dead.Load() {
-		return
-	}
-	body := bytes.Join(parts, nil)
-	s, from := l.s, l.n.id
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	link := s.link(from, to)
-	link.sent++
-	rng := mrand.New(mrand.NewPCG(mix(s.seed, from, to), link.sent))
-	s.work["messages"]++
-	if link.cut {
-		s.faults["message cut off"]++
-		return
-	}
-	copies := 1
-	if !s.healing && rng.Float64() < s.plan.loss {
-		s.faults["message lost"]++
-		copies = 0
-	} else if !s.healing && rng.Float64() < s.plan.repeat {
-		s.faults["message repeated"]++
-		copies = 2
-	}
-	for c := range copies {
-		delay := s.plan.latency/2 + time.Duration(rng.Int64N(int64(s.plan.latency)))
-		late := !s.healing && rng.Float64() < s.plan.late
-		if late {
-			s.faults["message delayed"]++
-			delay *= time.Duration(2 + rng.IntN(100))
-		}
-		at := time.Now().Add(delay)
-		if (!late && c == 0 || !s.plan.reorder) && at.Before(link.last) {
-			at = link.last.Add(1)
-		}
-		if at.Before(link.last) {
-			s.faults["message reordered"]++
-		} else {
-			link.last = at
-		}
-		s.push(&simEvent{at: at, key: mix(from, to, link.sent, uint64(c)), run: func() { s.deliver(from, to, kind, body) }})
-	}
-}
-
-func (s *sim) deliver(from, to uint64, kind uint8, body []byte) {
-	n := s.node(to)
-	if n == nil || n.life == nil || n.life.alone || !n.life.opened.Load() || n.life.closing.Load() || s.node(from).forgotten {
-		return
-	}
-	if n.thaws() > 0 {
-		s.after(n.thaws(), func() { s.deliver(from, to, kind, body) })
-		return
-	}
-	s.note("%d>%d kind %d, %d bytes, %08x", from, to, kind, len(body), crc32.ChecksumIEEE(body))
-	s.asideFrame(n.life, kind, from, bytes.Clone(body))
-	defer n.life.caught()
-	if err := n.life.group.Receive(kind, from, bytes.Clone(body)); err != nil {
-		s.worked("messages refused", 1)
-		s.note("refused: %v", err)
-	}
 }
 
 func (s *sim) node(id uint64) *simNode {
