@@ -472,8 +472,9 @@ func TestMovedOwner(t *testing.T) {
 	o.check("large", 9<<20)
 	o.file("after", 3<<20)
 	require.Eventually(t, func() bool {
+		filled := o.group.Filled() // not with c.mu: the group sends with its own lock held
 		c.mu.Lock()
-		c.filled[4] = o.group.Filled()
+		c.filled[4] = filled
 		c.mu.Unlock()
 		s := o.group.Status().Group
 		return slices.Contains(s.Voters, 4) && !slices.Contains(s.Voters, 1) && !s.Joint // until then the lost one counts, and another loss blocks
