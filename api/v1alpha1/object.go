@@ -46,6 +46,7 @@ type VolumeObjectStatus struct {
 	OwnerNode    string   `json:"ownerNode,omitempty"`
 	AssignedNode string   `json:"assignedNode,omitempty"`
 	AssignedDisk string   `json:"assignedDisk,omitempty"`
+	FSType       string   `json:"fsType,omitempty"`
 }
 
 // Volume returns the object as sidecars know it.
@@ -55,7 +56,7 @@ func (o *VolumeObject) Volume() Volume {
 		Group: o.Status.Group, KeyID: o.Status.KeyID, Phase: o.Status.Phase, Members: o.Status.Members, Epoch: o.Status.Epoch,
 		Replicas: o.Status.Replicas, Grouped: o.Status.Grouped, Nodes: o.Status.Nodes, Witness: o.Status.Witness, ConfIndex: o.Status.ConfIndex, Survivor: o.Status.Survivor,
 		Incarnation: o.Status.Incarnation, OwnerPod: o.Status.OwnerPod, OwnerUID: o.Status.OwnerUID, OwnerNode: o.Status.OwnerNode,
-		AssignedNode: o.Status.AssignedNode, AssignedDisk: o.Status.AssignedDisk,
+		AssignedNode: o.Status.AssignedNode, AssignedDisk: o.Status.AssignedDisk, FSType: o.Status.FSType,
 	}
 }
 
@@ -67,6 +68,6 @@ func (o *VolumeObject) Set(v Volume) {
 		Generation: v.Generation, Group: v.Group, KeyID: v.KeyID, Phase: v.Phase, Members: v.Members, Epoch: v.Epoch,
 		Replicas: v.Replicas, Grouped: v.Grouped, Nodes: v.Nodes, Witness: v.Witness, ConfIndex: v.ConfIndex, Survivor: v.Survivor,
 		Incarnation: v.Incarnation, OwnerPod: v.OwnerPod, OwnerUID: v.OwnerUID, OwnerNode: v.OwnerNode,
-		AssignedNode: v.AssignedNode, AssignedDisk: v.AssignedDisk,
+		AssignedNode: v.AssignedNode, AssignedDisk: v.AssignedDisk, FSType: v.FSType,
 	}
 }

@@ -50,6 +50,9 @@ type Volume struct {
 	// AssignedNode and AssignedDisk say, in a cluster, which disk directory of which node was chosen for the first replica.
 	AssignedNode string `json:"assignedNode,omitempty"`
 	AssignedDisk string `json:"assignedDisk,omitempty"`
+	// FSType is the file system that was made on the disk of a block volume, ext4 or xfs. Its owner sets it once,
+	// when mkfs is in the log. Empty: a volume of files, or nothing was made yet.
+	FSType string `json:"fsType,omitempty"`
 }
 
 // Member is one replica of a volume.
