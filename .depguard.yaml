@@ -174,6 +174,8 @@ sidecar/replication/check:
   files: ["**/sidecar/replication/check/*.go", "!$test"]
   listMode: lax
   allow:
+    - github.com/remora-storage/remora/block$
+    - github.com/remora-storage/remora/cachefs$
     - github.com/remora-storage/remora/cachefs/
     - github.com/remora-storage/remora/sidecar/replication/recovery$
     - github.com/remora-storage/remora/sidecar/replication/diskdir$
@@ -347,9 +349,20 @@ replicationtest:
   deny:
     github.com/remora-storage/remora/: "replicationtest does not know this room; see docs/architecture.md"
 
+block:
+  files: ["**/block/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/meta$
+  deny:
+    github.com/remora-storage/remora/: "block does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+
 sidecar/session/holder:
   files: ["**/sidecar/session/holder/*.go", "!$test"]
   listMode: lax
+  allow:
+    - github.com/remora-storage/remora/block$
   deny:
     github.com/remora-storage/remora/: "sidecar/session/holder does not know this room; see docs/architecture.md"
     k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
@@ -400,6 +413,7 @@ sidecar:
   files: ["**/sidecar/*.go", "!$test"]
   listMode: lax
   allow:
+    - github.com/remora-storage/remora/block$
     - github.com/remora-storage/remora/api/
     - github.com/remora-storage/remora/webhook/spec$
     - github.com/remora-storage/remora/cachefs$
@@ -431,6 +445,7 @@ node:
   files: ["**/node/*.go", "!$test"]
   listMode: lax
   allow:
+    - github.com/remora-storage/remora/block$
     - github.com/remora-storage/remora/api/
     - github.com/remora-storage/remora/webhook/spec$
     - github.com/remora-storage/remora/sidecar/session/holder$
@@ -681,6 +696,7 @@ cmd:
   files: ["**/cmd/remora/*.go", "!$test"]
   listMode: lax
   allow:
+    - github.com/remora-storage/remora/block$
     - github.com/remora-storage/remora/api/
     - github.com/remora-storage/remora/webhook$
     - github.com/remora-storage/remora/webhook/
@@ -705,6 +721,7 @@ cmd/remora-cluster:
   files: ["**/cmd/remora-cluster/*.go", "!$test"]
   listMode: lax
   allow:
+    - github.com/remora-storage/remora/block$
     - github.com/remora-storage/remora/api/
     - github.com/remora-storage/remora/webhook$
     - github.com/remora-storage/remora/webhook/
@@ -813,6 +830,7 @@ unlisted:
     - "!**/cachefs/seal/sealfs/*.go"
     - "!**/cachefs/store/*.go"
     - "!**/cachefs/*.go"
+    - "!**/block/*.go"
     - "!**/sidecar/replication/consensus/*.go"
     - "!**/disk/failstop/*.go"
     - "!**/sidecar/replication/members/*.go"

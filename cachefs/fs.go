@@ -168,11 +168,7 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 	if cfg.RetryAfter == 0 {
 		cfg.RetryAfter = time.Second
 	}
-	fs := &FS{cfg: cfg, over: newOverlay(), inodes: map[meta.Ino]meta.Inode{}, chunks: map[chunkID]meta.Chunk{}, names: map[nameID]meta.Dirent{},
-		lookups: map[meta.Ino]uint64{}, nameless: map[meta.Ino]bool{}, reap: make(chan meta.Ino, 1024),
-		unfinished: map[meta.Ino]bool{}, tops: map[record.BlobID]uint32{}, late: map[meta.Ino]bool{}, retry: time.NewTimer(cfg.RetryAfter), promises: map[meta.Ino]promise{},
-		unseen: unseen{holes: map[meta.Ino]span{}}, lost: lost{files: map[meta.Ino]bool{}}, tails: tails{cut: map[meta.Ino]span{}},
-		mapped: mapped{files: map[meta.Ino]mappedFile{}}}
+	fs := unopened(cfg)
 	fs.fetches, fs.stop = context.WithCancel(context.WithoutCancel(ctx))
 	cfg.Log.OnApplied(fs.applied)
 	b, ok, err := cfg.State.Get(meta.CountersKey())
@@ -205,6 +201,14 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 	fs.reaped.Add(1)
 	go fs.reaper()
 	return fs, nil
+}
+
+func unopened(cfg Config) *FS {
+	return &FS{cfg: cfg, over: newOverlay(), inodes: map[meta.Ino]meta.Inode{}, chunks: map[chunkID]meta.Chunk{}, names: map[nameID]meta.Dirent{},
+		lookups: map[meta.Ino]uint64{}, nameless: map[meta.Ino]bool{}, reap: make(chan meta.Ino, 1024),
+		unfinished: map[meta.Ino]bool{}, tops: map[record.BlobID]uint32{}, late: map[meta.Ino]bool{}, retry: time.NewTimer(cfg.RetryAfter), promises: map[meta.Ino]promise{},
+		unseen: unseen{holes: map[meta.Ino]span{}}, lost: lost{files: map[meta.Ino]bool{}}, tails: tails{cut: map[meta.Ino]span{}},
+		mapped: mapped{files: map[meta.Ino]mappedFile{}}}
 }
 
 // FirstBlob is the first blob ID that an owner gives in an epoch, of a volume of several replicas. One of an earlier epoch that was fenced may

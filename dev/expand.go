@@ -223,7 +223,7 @@ func checkSizes(ctx context.Context, groups []group, l layout) error {
 	for _, g := range groups {
 		for _, p := range g.pods {
 			for _, v := range p.spec.Volumes {
-				errs = append(errs, checkSize(ctx, p, v, l))
+				errs = append(errs, checkSize(ctx, p, v, l), checkMode(ctx, p, v, l))
 			}
 		}
 	}

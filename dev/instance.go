@@ -58,7 +58,8 @@ func (p *pod) newInstance(ctx context.Context) (*instance, error) {
 	p.s.attendSoon()
 	server := holder.NewServer(holder.Config{Log: p.log, Notify: i.notify})
 	for _, v := range want.spec.Volumes {
-		m, err := holder.Open(p.s.layout.mount(p.title, v.Name), holder.MountOptions{Volume: p.object(v.Name), AllowOther: true})
+		m, err := holder.Open(p.s.layout.mount(p.title, v.Name), holder.MountOptions{Volume: p.object(v.Name), AllowOther: true,
+			Block: v.FSType != "", Log: p.log})
 		if err != nil {
 			return nil, errors.Join(err, i.closeMounts())
 		}

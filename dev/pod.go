@@ -173,7 +173,7 @@ func (p *pod) reloadRunning(ctx context.Context, i *instance) error {
 	}
 	same := len(want.spec.Volumes) == len(i.mounts)
 	for _, v := range want.spec.Volumes {
-		same = same && i.mounts[v.Name] != nil
+		same = same && i.mounts[v.Name] != nil && i.mounts[v.Name].Block() == (v.FSType != "")
 	}
 	if !same {
 		return fmt.Errorf("pod %s is as it was: the manifests give it other volumes now, which needs: remora dev restart-pod %s", p.title, p.title)

@@ -14,8 +14,9 @@ import (
 
 // Limits of stopping. A sidecar needs the second for draining and its last checkpoint.
 const (
-	unmountLimit = 5 * time.Second
-	drainLimit   = 10 * time.Second
+	unmountLimit   = 5 * time.Second
+	writeBackLimit = 2 * time.Minute // to unmount a block volume, of which the kernel may have gigabytes
+	drainLimit     = 10 * time.Second
 )
 
 // unmount takes the mounts away while the sidecar serves: the first step of stopping.
@@ -23,11 +24,9 @@ func (i *instance) unmount() {
 	i.mu.Lock()
 	i.leaving = true
 	i.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), unmountLimit)
-	defer cancel()
 	var all sync.WaitGroup
 	for _, m := range i.mounts {
-		all.Go(func() { i.unmountOne(ctx, m) })
+		all.Go(func() { i.unmountOne(m) })
 	}
 	all.Wait()
 	i.mu.Lock()
@@ -35,7 +34,13 @@ func (i *instance) unmount() {
 	i.mu.Unlock()
 }
 
-func (i *instance) unmountOne(ctx context.Context, m *holder.Mount) {
+func (i *instance) unmountOne(m *holder.Mount) {
+	limit := unmountLimit
+	if m.Block() {
+		limit = writeBackLimit
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
 	err := m.Unmount(ctx)
 	switch {
 	case err == nil:

@@ -40,6 +40,9 @@ func WriteTable(w io.Writer, r status.Report) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
+	if err := writeDisks(w, r); err != nil {
+		return err
+	}
 	return writeReplicas(w, r, leads)
 }
 

@@ -44,7 +44,7 @@ func tempDir(t *testing.T) string {
 
 // statefulSet is a manifest of a StatefulSet "db" with a volume "data".
 func statefulSet(replicas int, size string) string {
-	return fmt.Sprintf(`
+	return withFS(fmt.Sprintf(`
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db}
@@ -59,7 +59,7 @@ spec:
     spec:
       containers:
       - {name: app, image: app, volumeMounts: [{name: data, mountPath: /data}]}
-`, replicas, size)
+`, replicas, size), *blockFS)
 }
 
 var noResend = flag.Bool("no-resend", false, "volumes of one pod are served as on a kernel before 6.9, which sends no request again")

@@ -33,6 +33,7 @@ type admitted struct {
 	Size   int64  `json:"size"`            // bytes, as the pod asks
 	Disk   string `json:"disk"`            // disk directory
 	Local  bool   `json:"local,omitempty"` // of engine local: no sidecar serves it
+	Block  bool   `json:"block,omitempty"` // of mode block
 	// Replica says that the Volume has a replica there: then the directory must be there, and is never made.
 	Replica bool `json:"replica"`
 }

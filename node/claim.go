@@ -174,7 +174,7 @@ func (n *node) take(ctx context.Context, id podID, s *slot, want []spec.Volume) 
 			return nil, status.Errorf(codes.Internal, "Volume %s: %v", o.Name, err)
 		}
 		n.assigned(id.Namespace, disks[i])
-		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: v.Size, Disk: diskOf(o), Local: isLocal(v), Replica: len(o.Status.Members) > 0})
+		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: v.Size, Disk: diskOf(o), Local: isLocal(v), Block: v.Mode == spec.ModeBlock, Replica: len(o.Status.Members) > 0})
 	}
 	return a, nil
 }
@@ -218,6 +218,9 @@ func (n *node) create(ctx context.Context, id podID, slot string, v spec.Volume,
 
 // check tells whether the pod may have the Volume as it asks for it; o is nil for a new one.
 func (n *node) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.Volume) error {
+	if err := n.checkMode(o, v); err != nil {
+		return err
+	}
 	switch {
 	case o != nil && o.DeletionTimestamp != nil:
 		return refuse("VolumeDeleted", codes.FailedPrecondition, "Volume %s is being deleted", o.Name)

@@ -46,6 +46,8 @@ type Config struct {
 	// SELinux is on: the container runtime writes a label on everything that a pod is shown, and starts no container where it cannot. False: it is
 	// found out.
 	SELinux bool
+	// NoBlockVolumes refuses mode block, in which the kernel reads a disk that a tenant's sidecar serves.
+	NoBlockVolumes bool
 	// Sysctls is the folder of the kernel's settings; empty: /proc/sys.
 	Sysctls string
 

@@ -133,7 +133,7 @@ func (k *held) publish(ctx context.Context) error {
 	for _, v := range a.Volumes {
 		names = append(names, v.Volume)
 	}
-	if err := errors.Join(k.mounts.make(names), n.serve(p)); err != nil {
+	if err := errors.Join(k.mounts.make(a.mountPoints()), n.serve(p)); err != nil {
 		return err
 	}
 	for _, name := range names {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
@@ -145,8 +146,10 @@ func (n *node) serve(p *pod) error {
 	d := &podAPI{n: n, p: p}
 	limit := rate.NewLimiter(podAPIRate, podAPIBurst)
 	server := holder.NewServer(holder.Config{
-		Log:    n.cfg.Logger.With("namespace", p.id.Namespace, "pod", p.id.Name),
-		Notify: func(e holder.Event) { n.notify(p, e) },
+		Log:        n.cfg.Logger.With("namespace", p.id.Namespace, "pod", p.id.Name),
+		Notify:     func(e holder.Event) { n.notify(p, e) },
+		Ending:     func(ctx context.Context) bool { return limit.Allow() && n.startsNoMore(ctx, p) },
+		DiskFailed: func(volume string, err *block.Error) { n.diskFailed(p, volume, err) },
 		Other: func(ctx context.Context, op string, line []byte) (any, error) {
 			n.metrics.asked.WithLabelValues(knownOp(op)).Inc()
 			if err := limit.Wait(ctx); err != nil {

@@ -110,6 +110,7 @@ var replicaID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 // its pod was admitted with; nothing else.
 func checkChange(was, now v1alpha1.Volume, size int64, node string) error {
 	allowed := was.Clone()
+	allowed.FSType = allowedFSType(was.FSType, now.FSType)
 	if was.Phase == v1alpha1.VolumePending && now.Phase == v1alpha1.VolumeBootstrapping {
 		if len(now.Members) != 1 {
 			return refused("a new Volume gets one replica here, not %d", len(now.Members))

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/node/host"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
@@ -129,7 +130,7 @@ func (n *node) publishMount(p *pod, q request, a *admission) error {
 		return refuse("NotInjected", codes.PermissionDenied, "volume %q is not one that the pod's sidecar serves", q.target.volume)
 	}
 	n.fence(p, v.Name)
-	m, err := holder.Open(q.target.path, holder.MountOptions{Volume: v.Name, AllowOther: true})
+	m, err := holder.Open(q.target.path, holder.MountOptions{Volume: v.Name, AllowOther: true, Block: v.Block, Log: n.cfg.Logger})
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
@@ -221,5 +222,5 @@ func (n *node) removeTarget(t target) error {
 		return fmt.Errorf("target: %w", err)
 	}
 	defer parent.Close()
-	return parent.Remove(lastName)
+	return errors.Join(parent.Remove(block.BackingDir(lastName)), parent.Remove(lastName))
 }

@@ -91,7 +91,7 @@ func (n *node) recoverPod(file string) error {
 	defer n.release(p)
 	p.admission.Store(s.Admission)
 	for volume, m := range s.Mounts {
-		mount, err := holder.Adopt(m.Target, holder.MountOptions{Volume: m.Name, AllowOther: true})
+		mount, err := holder.Adopt(m.Target, holder.MountOptions{Volume: m.Name, AllowOther: true, Log: n.cfg.Logger})
 		if err != nil {
 			n.cfg.Logger.Info("a mount is gone", "mount", m.Target, "why", err)
 			continue

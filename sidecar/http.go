@@ -122,7 +122,7 @@ func (v *volume) status() status.Volume {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	st := status.Volume{Name: v.spec.Name, Volume: v.object.Name, State: v.state, Epoch: v.object.Epoch,
-		Size: uint64(v.object.Size), Replicas: []status.Replica{}}
+		Size: uint64(v.object.Size), Replicas: []status.Replica{}, Block: v.blockStatus()}
 	replicaState := status.Offline
 	if v.ready {
 		log := v.group.Status()

@@ -31,6 +31,8 @@ type sidecar struct {
 	lacks   atomic.Pointer[[]string] // what the node cannot do, as the node plugin says
 
 	snapshots snapshots
+	blocks    *blockMetrics
+	flusher   bool // see becomeFlusher
 }
 
 // volumes is where the Volume objects are.
@@ -64,6 +66,10 @@ func Run(ctx context.Context, cfg Config) error {
 	for _, v := range cfg.Volumes {
 		s.volumes = append(s.volumes, newVolume(s, v))
 	}
+	s.blocks, s.flusher = newBlockMetrics(s), s.hasDisks() && becomeFlusher()
+	s.trace.Registry().MustRegister(s.blocks)
+	ctx, stop := s.untilUnmounted(ctx)
+	defer stop()
 	stopHTTP, err := s.listen()
 	if err != nil {
 		return errors.Join(err, s.closeTrace())

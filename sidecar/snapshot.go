@@ -168,7 +168,7 @@ func (v *volume) snapshot(ctx context.Context, full bool, keep int) (entry store
 	cfg.Full = full
 	sync := func(ctx context.Context) error { return v.fs.Sync(ctx, &cachefs.Caller{}) }
 	err = v.s.snapshots.observed.Do(ctx, o.Name, "create", func(ctx context.Context) (err error) {
-		entry.Snapshot, err = snapshot.Create(ctx, cfg, replica, sync)
+		entry.Snapshot, err = snapshot.Create(ctx, cfg, v.withFreeze(replica), sync)
 		return err
 	})
 	if err != nil {

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -43,6 +45,7 @@ type volume struct {
 	hosted  *hosted // the replica here, where the host has opened or adopted it
 	replica *hosted // where the volume has opened it, and the host may adopt it
 	fs      *cachefs.FS
+	device  atomic.Pointer[cachefs.Device] // of a block volume, once it is open
 	client  *holder.Client
 	session *session.Session
 	trace   *telemetry.VolumeRecorder
@@ -93,12 +96,20 @@ func (v *volume) open(ctx context.Context) error {
 		v.setState(stateOf(err))
 		return err
 	}
+	if err := v.openDevice(ctx); err != nil {
+		v.setState(stateOf(err))
+		return err
+	}
 	if err := giveToGroup(v.fs, v.s.cfg.FSGroup); err != nil {
 		v.setState(status.Failed)
 		return fmt.Errorf("fsGroup %d: %w", v.s.cfg.FSGroup, err)
 	}
 	if err := v.mount(ctx); err != nil {
 		v.setState(status.Failed)
+		return err
+	}
+	if err := v.mountDisk(ctx); err != nil {
+		v.setState(stateOf(err))
 		return err
 	}
 	v.setState(status.Mounted)
@@ -120,6 +131,8 @@ func stateOf(err error) string {
 	switch {
 	case errors.As(err, &lost):
 		return status.MajorityLost
+	case block.Is(err, block.Damaged):
+		return status.Damaged
 	case errors.Is(err, local.ErrReplace):
 		return status.Failed // the next start mends it
 	case errors.Is(err, store.ErrDamaged) || errors.As(err, &damage) || errors.As(err, &foreign):
@@ -309,7 +322,7 @@ func (v *volume) mount(context.Context) error {
 	var err error
 	v.session, err = session.Start(session.Config{
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests, NoResend: v.s.cfg.NoResend,
-		Ask:    v.s.cfg.Ask,
+		Ask: v.s.cfg.Ask, Device: v.device.Load(),
 		Volume: v.object.Name, Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, v.fs)
 	return err

@@ -21,7 +21,7 @@ func main() {
 	root.Version = build.Version // gives it --version
 	root.SetVersionTemplate(fmt.Sprintf("remora-cluster %s\n%s %s\n", build, build.Go, build.Platform))
 	root.CompletionOptions.HiddenDefaultCmd = true
-	root.AddCommand(webhookCommand(), nodeCommand(), holdCommand(), doctorCommand())
+	root.AddCommand(webhookCommand(), nodeCommand(), holdCommand(), doctorCommand(), blockHelperCommand())
 	err := root.ExecuteContext(ctx)
 	stop()
 	if err != nil {

@@ -50,6 +50,7 @@ func nodeCommand() *cobra.Command {
 	f.DurationVar(&cfg.Linger, "linger", 0, "how long a plugin that is told to stop waits for sidecars that are just restarting (default 15s)")
 	f.DurationVar(&cfg.Orders, "orders", 0, "how often orders to delete replicas are looked for: Volumes with the label remora.dev/delete-replica (default 30s)")
 	f.DurationVar(&cfg.Registration, "registration", 0, "how long to go on with a kubelet that does not register the driver (default 5m)")
+	f.BoolVar(&cfg.NoBlockVolumes, "no-block-volumes", false, "refuse mode block, in which this node's kernel reads a disk that a tenant's sidecar serves (docs/block.md)")
 	f.StringVar(&namespace, "namespace", "remora-system", "where the Secrets with the volumes' keys are")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "how to reach the API server; empty: as a pod does")
 	f.StringVar(&logFormat, "log-format", "json", "text or json")

@@ -24,7 +24,9 @@ func checkCommand() *cobra.Command {
 		Short: "Verify the replicas in a directory that nobody serves",
 		Long: `Check reads every replica below DIR and compares everything in it with its checksums and with everything else: superblocks, journal,
 metadata, references, content. DIR is a replica's directory, a disk directory (disk-N), a tenant's directory on a node, a node's
-directory, or that of a stopped remora dev. Nothing is changed. A line is printed for each finding; the exit code is 1 if there is one.`,
+directory, or that of a stopped remora dev. Nothing is changed. A line is printed for each finding; the exit code is 1 if there is one.
+
+Of a block volume it also runs e2fsck -fn or xfs_repair -n, on a view of the disk; that needs root, /dev/fuse and a loop device.`,
 		Example: "  remora check ./.remora-dev\n  remora check /var/lib/remora/default/disk-0 --keys /etc/remora/keys",
 		Args:    oneDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -22,6 +22,7 @@ func commands() []*cobra.Command {
 		checkCommand(),
 		dumpCommand(),
 		askKernelCommand(),
+		blockHelperCommand(),
 		versionCommand(),
 	}
 }

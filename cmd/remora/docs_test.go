@@ -93,10 +93,10 @@ func TestNamedPages(t *testing.T) {
 }
 
 var (
-	block  = regexp.MustCompile(`(?m)^    +(.*)$`)
-	inline = regexp.MustCompile("`([^`\n]+)`")
-	parts  = regexp.MustCompile(`&&|\|\|?|;|#`)
-	target = regexp.MustCompile(`^[a-z][a-z0-9-]*$`)
+	codeBlock = regexp.MustCompile(`(?m)^    +(.*)$`)
+	inline    = regexp.MustCompile("`([^`\n]+)`")
+	parts     = regexp.MustCompile(`&&|\|\|?|;|#`)
+	target    = regexp.MustCompile(`^[a-z][a-z0-9-]*$`)
 )
 
 // TestCommands: the documents name commands, flags and targets of make that are there.
@@ -105,7 +105,7 @@ func TestCommands(t *testing.T) {
 	require.NoError(t, err)
 	seen := 0
 	for name, page := range pages(t) {
-		for _, m := range append(block.FindAllStringSubmatch(page, -1), inline.FindAllStringSubmatch(page, -1)...) {
+		for _, m := range append(codeBlock.FindAllStringSubmatch(page, -1), inline.FindAllStringSubmatch(page, -1)...) {
 			for _, part := range parts.Split(m[1], -1) {
 				words := strings.Fields(part)
 				if len(words) < 2 {

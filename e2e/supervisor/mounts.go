@@ -60,6 +60,11 @@ func AbortMounts(dir string) error {
 		if err := unix.Unmount(m.Dir, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
 			errs = append(errs, fmt.Errorf("umount %s: %w", m.Dir, err))
 		}
+		if name, ok := strings.CutSuffix(filepath.Base(m.Dir), ".disk"); ok { // of a block volume
+			for range 2 { // its file system, if that is mounted, and what is below it
+				_ = unix.Unmount(filepath.Join(filepath.Dir(m.Dir), strings.TrimPrefix(name, ".")), unix.MNT_DETACH)
+			}
+		}
 	}
 	return errors.Join(errs...)
 }

@@ -73,6 +73,7 @@ type Config struct {
 	NoResend    bool     // do not ask for HAS_RESEND: as on a kernel before 6.9
 	Limits      string   // directory of the node's limits for FUSE; empty means /proc/sys/fs/fuse
 	Volume      string
+	Device      *cachefs.Device // of a block volume; else nil
 	Trace       *telemetry.VolumeRecorder
 	Logger      *slog.Logger
 }
@@ -121,6 +122,9 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 		MaxWrite: maxRequest, MaxReadAhead: maxRequest, MaxBackground: 64, ExplicitDataCacheControl: true,
 		ExtraCapabilities: capabilities, EnableSymlinkCaching: true,
 		Logger: log.New(logWriter{cfg.Logger}, "", 0),
+	}
+	if cfg.Device != nil { // without it, a loop device has one request in flight
+		s.opts.ExtraCapabilities |= fuse.CAP_ASYNC_DIO
 	}
 	if cfg.NoResend {
 		s.opts.ExtraCapabilities &^= fuse.CAP_HAS_RESEND

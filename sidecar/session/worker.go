@@ -46,7 +46,7 @@ const smallReply = 1024
 func (s *Session) newWorker() (w *worker, reply []byte, err error) {
 	w = &worker{RawFileSystem: fuse.NewDefaultRawFileSystem(), s: s, fs: s.fs, wake: make(chan struct{}, 1)}
 	w.kit.Lock()
-	w.server = fuse.NewProtocolServer(w, &s.opts)
+	w.server = fuse.NewProtocolServer(w.handler(), &s.opts)
 	reply = make([]byte, smallReply)
 	n, status := w.server.HandleRequest([][]byte{s.init}, [][]byte{reply})
 	if !status.Ok() || n < outHeader {
@@ -175,7 +175,7 @@ func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done b
 		}
 		w.waits++
 		w.kit.Unlock()
-		err := w.fs.Sync(context.Background(), &w.caller)
+		err := w.sync(context.Background())
 		w.kit.Lock()
 		return w.status(err), true
 	case changes(opcode):

@@ -78,6 +78,14 @@ type Volume struct {
 	Size           uint64    `json:"size"`           // limit, bytes
 	Used           uint64    `json:"used"`           // bytes of content
 	Replicas       []Replica `json:"replicas"`       // as many as the class has
+
+	Block *Block `json:"block,omitempty"` // of a block volume that is open
+}
+
+// Block is the disk of a block volume. Its volume's Used is what was written to it and not discarded.
+type Block struct {
+	FSType    string `json:"fsType"`    // ext4 or xfs
+	Discarded uint64 `json:"discarded"` // bytes that trims have freed since the sidecar started
 }
 
 // Replica is one copy of a volume on one disk.

@@ -125,7 +125,7 @@ func labelFix(name string) string {
 func podKeys() []string { return []string{KeyVolumes, KeyInject} }
 
 func volumeAttrs() []string {
-	return []string{AttrSize, AttrClass, AttrMode, AttrAccess, AttrTrace, AttrReplaces}
+	return []string{AttrSize, AttrClass, AttrMode, AttrFS, AttrAccess, AttrTrace, AttrReplaces}
 }
 
 // administrators are keys that somebody may try, and that no pod is ever given: they would lead out of its own volumes and rights.
@@ -203,7 +203,7 @@ func (p *parser) unknownKey(key string) {
 
 // volume reads the annotations of one listed volume.
 func (p *parser) volume(name string) {
-	key := func(attr string) string { return name + "." + Domain + "/" + attr }
+	key := func(attr string) string { return volumeKey(name, attr) }
 	v := Volume{Name: name, Class: p.unnamed, Mode: ModeFilesystem, Access: ReadWriteOnce}
 	if class, ok := p.annotations[key(AttrClass)]; ok {
 		v.Class = class
@@ -224,7 +224,7 @@ func (p *parser) volume(name string) {
 	if v.Engine == v1alpha1.EngineReplicated {
 		p.resources = append(p.resources, class.Resources)
 	}
-	p.only(key(AttrMode), string(ModeFilesystem), "Block")
+	p.mode(&v)
 	p.only(key(AttrAccess), string(ReadWriteOnce), "ReadOnlyMany", "ReadWriteMany", "ReadWriteOncePod")
 	v.Replaces = p.replaces(key(AttrReplaces))
 	p.spec.Volumes = append(p.spec.Volumes, v)

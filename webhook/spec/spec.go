@@ -34,6 +34,7 @@ const (
 	AttrSize     = "size"
 	AttrClass    = "class"
 	AttrMode     = "mode"
+	AttrFS       = "fs"
 	AttrAccess   = "access"
 	AttrTrace    = "trace"
 	AttrReplaces = "replaces"
@@ -92,6 +93,8 @@ type Volume struct {
 	// Engine is what serves the volume.
 	Engine v1alpha1.Engine
 	Mode   Mode
+	// FSType is the file system on the disk in ModeBlock, and empty otherwise.
+	FSType string
 	Access Access
 	Trace  Trace
 	// Replaces is the source of the volume in whose place this one comes, empty for none.
@@ -101,8 +104,11 @@ type Volume struct {
 // Mode is how a volume is offered to the pod.
 type Mode string
 
-// ModeFilesystem is a mounted file system, the only mode for now.
-const ModeFilesystem Mode = "filesystem"
+// The modes.
+const (
+	ModeFilesystem Mode = "filesystem" // the sidecar serves files
+	ModeBlock      Mode = "block"      // it serves a disk, on which the kernel has ext4 or XFS
+)
 
 // Access is who may mount a volume.
 type Access string
@@ -119,14 +125,18 @@ func (v Volume) Voters() int {
 }
 
 // Flag returns the volume as the value of the sidecar's --volume flag, for example
-// "name=data,size=2147483648,class=default,replicas=1,sealing=on,trace=every". Engine, Mode and Access have one value each
-// for a sidecar, and Replaces means nothing to it: they are not in it.
+// "name=data,size=2147483648,class=default,replicas=1,sealing=on,trace=every". Engine and Access have one value each
+// for a sidecar, and Replaces means nothing to it: they are not in it. A block volume has "fs=ext4" or "fs=xfs", too.
 // ParseVolumeFlag reads it back.
 func (v Volume) Flag() string {
-	return fmt.Sprintf("name=%s,size=%d,class=%s,replicas=%d,sealing=%s,trace=%s", v.Name, v.Size, v.Class, v.Replicas, v.Sealing, v.Trace)
+	flag := fmt.Sprintf("name=%s,size=%d,class=%s,replicas=%d,sealing=%s,trace=%s", v.Name, v.Size, v.Class, v.Replicas, v.Sealing, v.Trace)
+	if v.Mode == ModeBlock {
+		flag += ",fs=" + v.FSType
+	}
+	return flag
 }
 
-// ParseVolumeFlag reads what Flag wrote. Every key must be there, once; the order is free.
+// ParseVolumeFlag reads what Flag wrote. Every key but fs must be there, once; the order is free.
 func ParseVolumeFlag(s string) (Volume, error) {
 	v := Volume{Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce}
 	seen := map[string]bool{}
@@ -175,10 +185,15 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		if v.Sealing != v1alpha1.SealingOn && v.Sealing != v1alpha1.SealingOff {
 			err = fmt.Errorf("sealing %q is not %q or %q", value, v1alpha1.SealingOn, v1alpha1.SealingOff)
 		}
+	case "fs":
+		v.Mode, v.FSType = ModeBlock, value
+		if !slices.Contains(fileSystems(), value) {
+			err = fmt.Errorf("fs %q is not %q or %q", value, Ext4, XFS)
+		}
 	case "trace":
 		v.Trace, err = ParseTrace(value)
 	default:
-		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace", key)
+		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, fs", key)
 	}
 	return err
 }

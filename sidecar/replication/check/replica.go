@@ -95,7 +95,10 @@ func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 			return err
 		}
 	}
-	if err := r.content(ctx); err != nil || !r.replayed || !r.several() {
+	if err := r.content(ctx); err != nil || !r.replayed {
+		return err
+	}
+	if err := r.fileSystem(ctx); err != nil || !r.several() {
 		return err
 	}
 	return r.digest(ctx)

@@ -10,19 +10,24 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/block"
 )
 
 // ErrNotMounted: there is no mount of this package to adopt.
 var ErrNotMounted = errors.New("no mount of remora is there")
 
 // Adopt takes charge of a mount that an earlier holder made at target. Its descriptor comes with the offer of the sidecar that serves it;
-// if a sidecar attaches instead, the mount is made anew.
+// if a sidecar attaches instead, the mount is made anew. It sees by itself whether that is a block volume.
 func Adopt(target string, o MountOptions) (*Mount, error) {
 	m, err := newMount(target, o)
 	if err != nil {
 		return nil, err
 	}
-	entry, mounted, err := topmost(m.target)
+	if _, m.opts.Block, err = topmost(block.BackingDir(m.target)); err != nil {
+		return nil, err
+	}
+	entry, mounted, err := topmost(m.point())
 	if err != nil {
 		return nil, err
 	}
@@ -33,6 +38,9 @@ func Adopt(target string, o MountOptions) (*Mount, error) {
 	defer m.mu.Unlock()
 	m.connection, m.orphan = entry.minor, true
 	m.abort, _ = openAbort(entry.minor)
+	if m.opts.Block {
+		m.disk = block.Adopt(m.target, o.Volume, o.Log)
+	}
 	return m, nil
 }
 
@@ -46,6 +54,9 @@ func (m *Mount) Release() {
 	}
 	if m.fd >= 0 {
 		unix.Close(m.fd)
+	}
+	if m.disk != nil {
+		m.disk.Release()
 	}
 	m.dropRequests()
 	m.fd, m.orphan = -1, false

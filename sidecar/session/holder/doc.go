@@ -19,6 +19,8 @@
 //	{"op":"offer","volume":"data",      {"ok":true}
 //	 "session":"<hex>","init":"..",
 //	 "reply":".."} and the descriptor
+//	{"op":"disk","volume":"data",       {} or {"failure":{"reason":"..","message":".."}}
+//	 "session":"<hex>","disk":{..}}
 //	anything that is refused            {"error":"why"}
 //
 // On a Fresh mount the sidecar reads INIT from the descriptor, sends it and its own reply with "init", writes the reply to the
@@ -40,6 +42,8 @@
 // (memfd_create), and "requests" gives that file to the holder, which keeps it as long as the connection and never looks into it. It goes
 // to each successor that says "requests":true with "attach": as a second descriptor, and the answer says "requests":true, too. It comes
 // back with an offer that says so, before the other descriptor. A side that does not know of the file neither asks for it nor gets it.
+//
+// "disk" is a block.Request for a block volume. It may take long, so it comes on a connection of its own.
 //
 // Config.Other answers what else a sidecar asks for on the same socket.
 //

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/block"
 )
 
 const fusectl = "/sys/fs/fuse/connections"
@@ -66,6 +68,9 @@ func Sweep(dir string, log *slog.Logger) ([]string, error) {
 		}
 		log.Warn("clearing a mount that a killed supervisor left behind", "mount", e.point)
 		errs = append(errs, abortEntry(e), detach(e.point))
+		if target, ok := block.TargetOf(e.point); ok {
+			errs = append(errs, block.Clear(target))
+		}
 		cleared = append(cleared, e.point)
 	}
 	return cleared, errors.Join(errs...)

@@ -6,11 +6,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/block"
 )
 
 // State says how far a mount has come.
@@ -36,6 +39,9 @@ type MountOptions struct {
 	MaxRead    uint32 // longest READ in bytes; zero means 1 MiB
 	// ReadAhead is how far the kernel reads ahead of sequential reads, and around a fault of a mapped page, in KiB; zero means 1024.
 	ReadAhead uint32
+	// Block: the target gets the file system on the volume's disk, and FUSE is beside it, for root alone.
+	Block bool
+	Log   *slog.Logger // of the weekly trim of a disk; may be nil
 }
 
 // Mount is a FUSE mount and its connection. It is safe for concurrent use.
@@ -55,7 +61,8 @@ type Mount struct {
 	orphan     bool // adopted: an earlier holder made the mount, and nobody has brought the descriptor yet
 	init       []byte
 	reply      []byte
-	requests   int // descriptor of the file of requests; -1: there is none
+	requests   int         // descriptor of the file of requests; -1: there is none
+	disk       *block.Disk // of a block volume, for this connection
 }
 
 // Open mounts a new FUSE connection at target, a directory that must exist. Nobody serves it yet: until a sidecar does,
@@ -103,27 +110,33 @@ func (m *Mount) mount() error {
 		return fmt.Errorf("mount %s: %w", m.target, err)
 	}
 	m.hidden = len(below)
+	if err := m.makePoint(); err != nil {
+		return err
+	}
 	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("open /dev/fuse (is the kernel module fuse loaded?): %w", err)
 	}
 	data := fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0,default_permissions,max_read=%d", fd, m.opts.MaxRead)
-	if m.opts.AllowOther {
+	if m.opts.AllowOther && !m.opts.Block {
 		data += ",allow_other"
 	}
-	if err := unix.Mount(m.opts.Volume, m.target, fsType, unix.MS_NODEV, data); err != nil {
+	if err := unix.Mount(m.opts.Volume, m.point(), fsType, unix.MS_NODEV, data); err != nil {
 		unix.Close(fd)
 		return fmt.Errorf("mount %s (root is needed): %w", m.target, err)
 	}
 	m.fd, m.session, m.state, m.handed, m.lost, m.init, m.reply = fd, newSessionID(), Fresh, false, false, nil, nil
 	m.orphan = false
-	entry, mounted, err := topmost(m.target)
+	entry, mounted, err := topmost(m.point())
 	if err != nil || !mounted {
 		m.teardown()
 		return errors.Join(err, fmt.Errorf("mount %s: it does not appear in /proc/self/mountinfo", m.target))
 	}
 	m.connection = entry.minor
 	m.abort, _ = openAbort(entry.minor) // without it, closing the last descriptor still aborts
+	if err := m.openDisk(); err != nil {
+		return errors.Join(err, m.teardown())
+	}
 	return nil
 }
 
@@ -203,6 +216,9 @@ func (m *Mount) abortLocked() error {
 	if err := writeAbort(m.abort); err != nil {
 		return fmt.Errorf("abort %s: %w", m.target, err)
 	}
+	if m.disk != nil {
+		block.Shutdown(m.target)
+	}
 	return nil
 }
 
@@ -210,6 +226,9 @@ func (m *Mount) abortLocked() error {
 // returns ErrBusy while a program has something open, and ctx's error when the sidecar does not answer; the mount may then be
 // half gone and the caller should Close it. The connection stays open until Close.
 func (m *Mount) Unmount(ctx context.Context) error {
+	if m.opts.Block { // FUSE stays until Close: Adopt and Sweep find the rest by it
+		return m.unmountDisk(ctx)
+	}
 	done := make(chan error, 1)
 	go func() { done <- unix.Unmount(m.target, unix.UMOUNT_NOFOLLOW) }() // ends at the latest when Close aborts
 	select {
@@ -228,7 +247,13 @@ func (m *Mount) Unmount(ctx context.Context) error {
 }
 
 // Detach takes the mount out of the tree at once; programs that have something open there go on as long as it is served.
-func (m *Mount) Detach() error { return detach(m.target) }
+// The file system on a disk stays until Close, which must find it to shut it down.
+func (m *Mount) Detach() error {
+	if m.opts.Block {
+		return nil
+	}
+	return detach(m.target)
+}
 
 // Remount aborts and detaches the mount and makes it anew with another connection and session ID.
 func (m *Mount) Remount() error {
@@ -256,7 +281,7 @@ func (m *Mount) Close() error {
 
 // teardown removes all traces of the connection. m.mu is held.
 func (m *Mount) teardown() error {
-	err := errors.Join(m.abortLocked(), detach(m.target))
+	err := errors.Join(m.abortLocked(), detach(m.point()))
 	if m.abort != nil {
 		m.abort.Close()
 		m.abort = nil
@@ -266,6 +291,9 @@ func (m *Mount) teardown() error {
 	if m.fd >= 0 {
 		unix.Close(m.fd) // the last copy of the descriptor aborts the connection by itself
 		m.fd = -1
+	}
+	if m.disk != nil {
+		err, m.disk = errors.Join(err, m.disk.Close()), nil
 	}
 	return err
 }

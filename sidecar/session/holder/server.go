@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/block"
 )
 
 // Kind is what happened to a mount's sidecar.
@@ -40,6 +42,10 @@ type Config struct {
 	Conns  int           // how many connections may be open at once; more are closed. Zero means 64
 	// Other answers lines whose op is not of this package; its answer is sent as JSON, its error as a refusal. May be nil.
 	Other func(ctx context.Context, op string, line []byte) (any, error)
+	// Ending tells whether the pod starts no more containers, so that a sidecar may have its disk unmounted. Nil: no.
+	Ending func(context.Context) bool
+	// DiskFailed is told of an operation on a block volume that failed. May be nil.
+	DiskFailed func(volume string, err *block.Error)
 }
 
 // Server hands the mounts of one pod to its sidecar.
@@ -173,11 +179,13 @@ func (s *Server) do(ctx context.Context, c *conn, r request, text []byte) error 
 		return s.attach(ctx, c, r)
 	case "offer":
 		return s.offer(ctx, c, r)
+	case "disk":
+		return s.doDisk(ctx, c, r)
 	case "init", "requests", "ready", "lost":
 		return s.doAttached(c, r)
 	}
 	if s.cfg.Other == nil {
-		return fmt.Errorf("unknown op %q; known are attach, offer, init, requests, ready and lost", r.Op)
+		return fmt.Errorf("unknown op %q; known are attach, offer, disk, init, requests, ready and lost", r.Op)
 	}
 	a, err := s.cfg.Other(ctx, r.Op, text)
 	if err != nil {

@@ -2,6 +2,8 @@ package holder
 
 import (
 	"encoding/json"
+
+	"github.com/remora-storage/remora/block"
 )
 
 // maxLine bounds a line of the protocol. INIT and its reply have less than 200 bytes each.
@@ -9,12 +11,13 @@ const maxLine = 16 << 10
 
 // request is a line from a sidecar.
 type request struct {
-	Op       string `json:"op"` // attach, offer, init, requests, ready or lost
-	Volume   string `json:"volume,omitempty"`
-	Session  string `json:"session,omitempty"` // hexadecimal; of an offer
-	Init     []byte `json:"init,omitempty"`
-	Reply    []byte `json:"reply,omitempty"`
-	Requests bool   `json:"requests,omitempty"` // of attach: take the file of requests, too; of offer: it comes before the descriptor
+	Op       string        `json:"op"` // attach, offer, init, requests, ready, lost or disk
+	Volume   string        `json:"volume,omitempty"`
+	Session  string        `json:"session,omitempty"` // hexadecimal; of an offer
+	Init     []byte        `json:"init,omitempty"`
+	Reply    []byte        `json:"reply,omitempty"`
+	Requests bool          `json:"requests,omitempty"` // of attach: take the file of requests, too; of offer: it comes before the descriptor
+	Disk     block.Request `json:"disk,omitzero"`
 }
 
 // answer is a line to a sidecar. The descriptor travels with the answer to attach.

@@ -11,7 +11,7 @@ metadata:
     dat.remora.dev/size: 1Gi
     My_Vol.remora.dev/size: 1Gi
     data.remora.dev/class: fast
-    logs.remora.dev/mode: block
+    logs.remora.dev/mode: Block
     logs.remora.dev/access: ReadWriteMany
     logs.remora.dev/trace: ratio:2
     remora.dev/inject: "maybe"

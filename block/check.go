@@ -1,0 +1,118 @@
+package block
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fs"
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+)
+
+// Check runs e2fsck -fn or xfs_repair -n on a disk, which it neither copies nor changes: what the replay of the
+// journal writes stays in memory. An error is Damaged for what they find; any other says that there is no
+// verdict, and wraps that of a read.
+func Check(ctx context.Context, fsType string, disk *io.SectionReader) error {
+	dir, err := os.MkdirTemp("", "remora-check-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(dir)
+	target := filepath.Join(dir, "view")
+	v := &view{disk: disk, written: map[int64][]byte{}}
+	unmount, err := v.mount(BackingDir(target))
+	if err != nil {
+		return fmt.Errorf("mount a view of the disk (root and /dev/fuse are needed): %w", err)
+	}
+	defer unmount()
+	h, err := startHelper(job{Request: Request{Op: opCheck, FSType: fsType}, Target: target})
+	if err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, h.kill)()
+	err = h.finish()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.disk = io.NewSectionReader(nil, 0, 0) // the caller closes it; udev may still be reading
+	if v.readErr != nil {
+		return fmt.Errorf("read the disk: %w", v.readErr)
+	}
+	return err
+}
+
+// view is a disk as a file of FUSE, copy-on-write. Its loop device asks for whole blocks only.
+type view struct {
+	fs.Inode
+
+	mu      sync.Mutex
+	disk    *io.SectionReader
+	written map[int64][]byte // blocks by offset
+	readErr error
+}
+
+func (v *view) mount(dir string) (unmount func(), err error) {
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	root := &fs.Inode{}
+	_, err = fs.Mount(dir, root, &fs.Options{
+		MountOptions: fuse.MountOptions{Name: "remora-check", DirectMountStrict: true, MaxWrite: 1 << 20},
+		AttrTimeout:  new(time.Hour),
+		OnAdd: func(ctx context.Context) {
+			root.AddChild(meta.DiskName, root.NewPersistentInode(ctx, v, fs.StableAttr{}), false)
+		},
+	})
+	if err != nil {
+		return nil, errors.Join(err, os.Remove(dir))
+	}
+	return func() { // the server ends with the loop device
+		_ = unix.Unmount(dir, unix.MNT_DETACH)
+		_ = os.Remove(dir)
+	}, nil
+}
+
+func (v *view) Open(context.Context, uint32) (fs.FileHandle, uint32, syscall.Errno) { return nil, 0, 0 }
+
+func (v *view) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno { return 0 }
+
+func (v *view) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	out.Mode, out.Size = 0o600, uint64(v.disk.Size())
+	return 0
+}
+
+func (v *view) Read(_ context.Context, _ fs.FileHandle, dst []byte, off int64) (fuse.ReadResult, syscall.Errno) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	n, err := v.disk.ReadAt(dst, off)
+	if err != nil && !errors.Is(err, io.EOF) {
+		v.readErr = err
+		return nil, syscall.EIO
+	}
+	for at := 0; at < n; at += blockSize {
+		copy(dst[at:], v.written[off+int64(at)])
+	}
+	return fuse.ReadResultData(dst[:n]), 0
+}
+
+func (v *view) Write(_ context.Context, _ fs.FileHandle, data []byte, off int64) (uint32, syscall.Errno) {
+	if off%blockSize != 0 || len(data)%blockSize != 0 {
+		return 0, syscall.EINVAL
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for at := 0; at < len(data); at += blockSize {
+		v.written[off+int64(at)] = append([]byte(nil), data[at:at+blockSize]...)
+	}
+	return uint32(len(data)), 0
+}

@@ -1,0 +1,181 @@
+package block
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Disk is the holder's side of a block volume, for the life of one FUSE connection. It is safe for concurrent
+// use.
+type Disk struct {
+	target string
+	log    *slog.Logger
+
+	turn   chan struct{} // has an element while an operation runs
+	frozen *helper       // keeps the file system frozen; guarded by turn
+
+	released chan struct{}
+	release  func()
+
+	mu      sync.Mutex
+	helpers map[*helper]bool // that run; nil after Close
+}
+
+// Open covers target, on which nothing is mounted, until the disk is. FUSE belongs at BackingDir(target).
+func Open(target, volume string, log *slog.Logger) (*Disk, error) {
+	const flags = unix.MS_RDONLY | unix.MS_NODEV | unix.MS_NOSUID | unix.MS_NOEXEC
+	if err := unix.Mount(placeholder, target, "tmpfs", flags, "size=4k,mode=0"); err != nil {
+		return nil, fmt.Errorf("cover %s: %w", target, err)
+	}
+	return newDisk(target, volume, log), nil
+}
+
+// Adopt takes charge of what an earlier holder has left at target, and thaws it: that one may have been killed
+// with its helpers in a snapshot.
+func Adopt(target, volume string, log *slog.Logger) *Disk {
+	d := newDisk(target, volume, log)
+	d.turn <- struct{}{}
+	go func() {
+		defer func() { <-d.turn }()
+		if err := d.run(Request{Op: Thaw}); err != nil {
+			d.log.Debug("thaw an adopted disk", "err", err)
+		}
+	}()
+	return d
+}
+
+func newDisk(target, volume string, log *slog.Logger) *Disk {
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	d := &Disk{target: target, log: log.With("volume", volume), turn: make(chan struct{}, 1),
+		released: make(chan struct{}), helpers: map[*helper]bool{}}
+	d.release = sync.OnceFunc(func() { close(d.released) })
+	go weekly(volume, d.released, d.trim)
+	return d
+}
+
+// Do carries a request out, after those that came before it. When ctx ends, Do returns and an operation that
+// has begun goes on: a repair or a resize must not be cut short.
+func (d *Disk) Do(ctx context.Context, r Request) error {
+	switch r.Op {
+	case Format, Mount, Freeze, Thaw, Sync, Unmount:
+	default:
+		return fmt.Errorf("unknown operation %q; allowed: format, mount, freeze, thaw, sync, unmount", r.Op)
+	}
+	select {
+	case d.turn <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	done := make(chan error, 1)
+	go func() {
+		defer func() { <-d.turn }()
+		done <- d.do(r)
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// do thaws before every operation: the Mount of a new sidecar ends the Freeze of a dead one.
+func (d *Disk) do(r Request) error {
+	var thawed error
+	if h := d.frozen; h != nil {
+		d.frozen, thawed = nil, d.finish(h)
+	}
+	switch r.Op {
+	case Thaw:
+		return thawed
+	case Freeze:
+		h, err := d.start(r)
+		if err != nil {
+			return err
+		}
+		if err := h.answer(); err != nil {
+			_ = d.finish(h) // it has no second answer
+			return err
+		}
+		d.frozen = h
+		return nil
+	}
+	return d.run(r)
+}
+
+func (d *Disk) run(r Request) error {
+	h, err := d.start(r)
+	if err != nil {
+		return err
+	}
+	return d.finish(h)
+}
+
+func (d *Disk) start(r Request) (*helper, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.helpers == nil {
+		return nil, errors.New("the disk is closed")
+	}
+	h, err := startHelper(job{Request: r, Target: d.target})
+	if err == nil {
+		d.helpers[h] = true
+	}
+	return h, err
+}
+
+func (d *Disk) finish(h *helper) error {
+	err := h.finish()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.helpers, h)
+	return err
+}
+
+func (d *Disk) trim() {
+	if err := d.run(Request{Op: opTrim}); err != nil {
+		d.log.Warn("the weekly trim failed", "err", err)
+	}
+}
+
+const week = 7 * 24 * time.Hour
+
+// weekly calls work at a time of the week that follows from the name. So a pod that starts again every day has
+// its turn, too, and the volumes of a node have theirs at different times.
+func weekly(name string, stop <-chan struct{}, work func()) {
+	offset := time.Duration(crc32.ChecksumIEEE([]byte(name))) * time.Second % week
+	for {
+		next := time.Now().Add(-offset).Truncate(week).Add(offset + week)
+		select {
+		case <-stop:
+			return
+		case <-time.After(time.Until(next)):
+			work()
+		}
+	}
+}
+
+// Release leaves everything as it is, for the next holder.
+func (d *Disk) Release() { d.release() }
+
+// Close ends the helpers and is Clear. The FUSE connection must have been aborted.
+func (d *Disk) Close() error {
+	d.release()
+	d.mu.Lock()
+	helpers := d.helpers
+	d.helpers = nil
+	d.mu.Unlock()
+	for h := range helpers {
+		h.kill()
+	}
+	return Clear(d.target)
+}

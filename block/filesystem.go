@@ -1,0 +1,73 @@
+package block
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// fileSystem is what differs between ext4 and XFS.
+type fileSystem struct {
+	name    string
+	option  string // of its mounts
+	mkfs    tool
+	check   tool   // changes nothing
+	repair  string // the command for a person
+	prepare func(device *os.File) error
+	grow    func(device, root *os.File, blocks uint64) error // while it is mounted
+}
+
+func fileSystemOf(name string) (fileSystem, error) {
+	switch name {
+	case "ext4":
+		return ext4(), nil
+	case "xfs":
+		return xfs(), nil
+	}
+	return fileSystem{}, fmt.Errorf("unknown file system %q; allowed: ext4, xfs", name)
+}
+
+func (fs fileSystem) mount(device *os.File, target string) error {
+	return fs.mountError(unix.Mount(device.Name(), target, fs.name, unix.MS_NODEV|unix.MS_NOATIME, fs.option))
+}
+
+// mountUnseen mounts the device for work alone, at no path: the mount ends with this process at the latest.
+func (fs fileSystem) mountUnseen(device *os.File, work func(root int) error) error {
+	config, err := unix.Fsopen(fs.name, unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return fs.mountError(err)
+	}
+	defer unix.Close(config)
+	if key, value, ok := strings.Cut(fs.option, "="); ok {
+		err = unix.FsconfigSetString(config, key, value)
+	} else {
+		err = unix.FsconfigSetFlag(config, key)
+	}
+	if err := errors.Join(err, unix.FsconfigSetString(config, "source", device.Name())); err != nil {
+		return fmt.Errorf("options of %s: %w", fs.name, err)
+	}
+	if err := unix.FsconfigCreate(config); err != nil {
+		return fs.mountError(err)
+	}
+	root, err := unix.Fsmount(config, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_NODEV)
+	if err != nil {
+		return fs.mountError(err)
+	}
+	defer unix.Close(root)
+	return work(root)
+}
+
+func (fs fileSystem) mountError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, unix.ENODEV):
+		return fmt.Errorf("this node's kernel has no %s; fix: modprobe %[1]s on the node", fs.name)
+	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.EUCLEAN), errors.Is(err, unix.EBADMSG):
+		return errorf(Damaged, "the kernel refuses to mount it: %v (dmesg says why)", err)
+	}
+	return fmt.Errorf("mount %s: %w", fs.name, err)
+}

@@ -1,0 +1,128 @@
+package block
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+)
+
+// HelperCommand is the argument with which a program that uses this package must call RunHelper.
+const HelperCommand = "block-helper"
+
+const (
+	helperLimit = time.Hour       // for one operation; the longest is a full check of a large ext4
+	killLimit   = 5 * time.Second // for the end of a helper that was killed
+)
+
+// job is the input of a helper. Its output is an *Error as JSON, null for success. Freeze answers twice: when
+// the file system is frozen, and when it is thawed after the end of the input.
+type job struct {
+	Request
+	Target string `json:"target"`
+}
+
+// RunHelper is the helper process.
+func RunHelper(in io.Reader, out io.Writer) error {
+	var j job
+	if err := json.NewDecoder(in).Decode(&j); err != nil {
+		return fmt.Errorf("read the request of a holder: %w", err)
+	}
+	answers := json.NewEncoder(out)
+	var err error
+	switch j.Op {
+	case Format:
+		err = j.format()
+	case Mount:
+		err = j.mount()
+	case Unmount:
+		err = j.unmount()
+	case opCheck:
+		err = j.check()
+	case Freeze:
+		err = freeze(j.Target, in, func() error { return answers.Encode(nil) })
+	case Thaw:
+		err = ifMounted(j.Target, thaw)
+	case Sync:
+		err = ifMounted(j.Target, syncfs)
+	case opTrim:
+		err = ifMounted(j.Target, trim)
+	default:
+		err = fmt.Errorf("unknown operation %q", j.Op)
+	}
+	return answers.Encode(AsError(err))
+}
+
+// helper is a running one, in a process group of its own with the tools that it starts.
+type helper struct {
+	op      Op
+	input   io.Closer
+	answers chan *Error // closed when it has ended
+	cancel  context.CancelFunc
+	ended   chan struct{}
+	exit    error // set before answers is closed
+}
+
+func startHelper(j job) (*helper, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), helperLimit) // it outlives who asks
+	cmd := exec.CommandContext(ctx, "/proc/self/exe", HelperCommand)
+	cmd.Args[0], cmd.Dir, cmd.Stderr = "remora", "/", os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	err := errors.Join(inErr, outErr)
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		cancel()
+		return nil, fmt.Errorf("%s: start a helper: %w", j.Op, err)
+	}
+	h := &helper{op: j.Op, input: in, answers: make(chan *Error, 2), cancel: cancel, ended: make(chan struct{})}
+	sent := json.NewEncoder(in).Encode(j) // the pipe takes it at once
+	go func() {
+		defer cancel()
+		lines := json.NewDecoder(out)
+		for range cap(h.answers) {
+			var answer *Error
+			if lines.Decode(&answer) == nil {
+				h.answers <- answer
+			}
+		}
+		h.exit = errors.Join(sent, cmd.Wait(), ctx.Err())
+		close(h.answers)
+		close(h.ended)
+	}()
+	return h, nil
+}
+
+func (h *helper) answer() error {
+	switch answer, ok := <-h.answers; {
+	case !ok:
+		return errors.Join(fmt.Errorf("%s: the helper ended without an answer", h.op), h.exit)
+	case answer != nil:
+		return answer
+	}
+	return nil
+}
+
+// finish ends the input, and returns the last answer when the helper holds nothing open any more.
+func (h *helper) finish() error {
+	_ = h.input.Close() // it may have ended
+	<-h.ended
+	return h.answer()
+}
+
+func (h *helper) kill() {
+	h.cancel()
+	select {
+	case <-h.ended:
+	case <-time.After(killLimit):
+	}
+}

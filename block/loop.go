@@ -1,0 +1,158 @@
+package block
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+)
+
+const blockSize = 4096
+
+// Device numbers (Documentation/admin-guide/devices.txt).
+const (
+	loopMajor        = 7
+	miscMajor        = 10
+	loopControlMinor = 237
+)
+
+// openBacking opens the disk's file and makes it at least size bytes long. A tenant's sidecar serves the
+// directory, so a link there is never followed.
+func openBacking(target string, size int64) (*os.File, error) {
+	path := filepath.Join(BackingDir(target), meta.DiskName)
+	fd, err := unix.Open(path, unix.O_RDWR|unix.O_DIRECT|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", path, err)
+	}
+	f := os.NewFile(uintptr(fd), path)
+	info, err := f.Stat()
+	switch size -= size % blockSize; {
+	case err != nil:
+	case !info.Mode().IsRegular():
+		err = fmt.Errorf("%s is not a regular file", path)
+	case info.Size() < size:
+		err = f.Truncate(size)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// lock takes the lock of a disk's file. It lasts as long as the open file, which a loop device keeps.
+func lock(backing *os.File) error {
+	err := retry(unix.EWOULDBLOCK, 10*time.Second, func() error {
+		return unix.Flock(int(backing.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+	})
+	if err != nil {
+		return fmt.Errorf("%s is attached already, and a second mount would destroy it; fix: restart the pod: %w",
+			backing.Name(), err)
+	}
+	return nil
+}
+
+// retry waits out what the kernel finishes in the background.
+func retry(while error, limit time.Duration, try func() error) error {
+	for deadline := time.Now().Add(limit); ; time.Sleep(5 * time.Millisecond) {
+		if err := try(); !errors.Is(err, while) || time.Now().After(deadline) {
+			return err
+		}
+	}
+}
+
+// attach returns a loop device on the disk of target. It is detached when it is neither open nor mounted.
+func attach(target string, size int64) (device *os.File, err error) {
+	control, err := openNode("loop-control", unix.S_IFCHR, unix.Mkdev(miscMajor, loopControlMinor))
+	if err != nil {
+		return nil, noLoop(err)
+	}
+	defer control.Close()
+	backing, err := openBacking(target, size)
+	if err != nil {
+		return nil, err
+	}
+	defer backing.Close()
+	if err := lock(backing); err != nil {
+		return nil, err
+	}
+	config := unix.LoopConfig{Fd: uint32(backing.Fd()), Size: blockSize,
+		Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO}}
+	err = retry(unix.EBUSY, 10*time.Second, func() error { // another program may take the free one first
+		n, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
+		if err != nil {
+			return err
+		}
+		if device, err = openLoop(fmt.Sprint("loop", n)); err != nil {
+			return err
+		}
+		if err := configure(device, &config); err != nil {
+			return errors.Join(err, device.Close())
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, noLoop(err)
+	}
+	if err := passFlushes(device); err != nil {
+		return nil, errors.Join(err, device.Close())
+	}
+	return device, nil
+}
+
+// configure opens the device once more, for writing: else it would become read-only.
+func configure(device *os.File, config *unix.LoopConfig) error {
+	f, err := os.OpenFile(device.Name(), os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.IoctlLoopConfigure(int(f.Fd()), config), f.Close())
+}
+
+func noLoop(err error) error {
+	return fmt.Errorf("this node gives no loop device, which mode block needs: %w; "+
+		"fix: modprobe loop on the node (Linux 5.8 or newer), or use mode filesystem", err)
+}
+
+// passFlushes undoes "write through", which stays with a loop device from an earlier user. The kernel would
+// drop every flush, and fsync would promise nothing.
+func passFlushes(device *os.File) error {
+	const want = "write back\n"
+	path := filepath.Join("/sys/block", filepath.Base(device.Name()), "queue/write_cache")
+	if have, err := os.ReadFile(path); err != nil || string(have) == want {
+		return err
+	}
+	return os.WriteFile(path, []byte(want), 0)
+}
+
+func openLoop(name string) (*os.File, error) {
+	number, err := os.ReadFile(filepath.Join("/sys/block", name, "dev"))
+	if err != nil {
+		return nil, err
+	}
+	var major, minor uint32
+	if _, err := fmt.Sscanf(string(number), "%d:%d", &major, &minor); err != nil {
+		return nil, fmt.Errorf("number of %s: %w", name, err)
+	}
+	return openNode(name, unix.S_IFBLK, unix.Mkdev(major, minor))
+}
+
+// openNode makes the node if it is missing: a container's /dev has only the devices of when it was started.
+// It opens for reading: some kernels mount no device that is open for writing.
+func openNode(name string, kind uint32, number uint64) (*os.File, error) {
+	path := "/dev/" + name
+	if err := unix.Mknod(path, kind|0o600, int(number)); err != nil && !errors.Is(err, unix.EEXIST) {
+		return nil, fmt.Errorf("make %s: %w", path, err)
+	}
+	return os.Open(path)
+}
+
+func blocksOf(device *os.File) (uint64, error) {
+	size, err := device.Seek(0, io.SeekEnd)
+	return uint64(size) / blockSize, err
+}

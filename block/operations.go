@@ -1,0 +1,187 @@
+package block
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+)
+
+func (j job) format() error {
+	fs, err := fileSystemOf(j.FSType)
+	if err != nil {
+		return err
+	}
+	if err := j.unformatted(); err != nil {
+		return err
+	}
+	device, err := attach(j.Target, j.Size)
+	if err != nil {
+		return err
+	}
+	defer device.Close()
+	if err := fs.mkfs.run(device.Name()); err != nil {
+		return err
+	}
+	// As an emptyDir, which the volume replaces.
+	err = fs.mountUnseen(device, func(root int) error { return unix.Fchmodat(root, ".", 0o777, 0) })
+	return errors.Join(err, device.Sync())
+}
+
+// unformatted asks the volume itself: a request may be that of a sidecar which has died since.
+func (j job) unformatted() error {
+	value := make([]byte, 64)
+	n, err := unix.Getxattr(BackingDir(j.Target), meta.XattrDisk, value)
+	if err != nil {
+		return fmt.Errorf("ask the volume whether it is formatted: %w", err)
+	}
+	if have := string(value[:n]); have != meta.DiskUnformatted {
+		return fmt.Errorf("the disk has %q, and is never formatted again", have)
+	}
+	return nil
+}
+
+func (j job) mount() error {
+	fs, err := fileSystemOf(j.FSType)
+	if err != nil {
+		return err
+	}
+	m, err := mountOf(j.Target)
+	if err != nil {
+		return err
+	}
+	var device *os.File
+	if m != nil {
+		device, err = openLoop(filepath.Base(m.Source))
+	} else {
+		device, err = attach(j.Target, j.Size)
+	}
+	if err != nil {
+		return err
+	}
+	defer device.Close()
+	if m == nil {
+		if err = fs.prepare(device); err == nil {
+			err = fs.mount(device, j.Target)
+		}
+		if err != nil {
+			return j.advise(fs, err)
+		}
+	}
+	return ifMounted(j.Target, func(root *os.File) error {
+		if err := giveToGroup(root, j.FSGroup); err != nil {
+			return fmt.Errorf("fsGroup %d: %w", j.FSGroup, err)
+		}
+		if err := j.grow(fs, device, root); err != nil {
+			return errorf(NotGrown, "%s does not grow to %d bytes in use: %v; fix: restart the pod",
+				fs.name, j.Size, err)
+		}
+		return nil
+	})
+}
+
+func (j job) advise(fs fileSystem, err error) error {
+	if !Is(err, Damaged) {
+		return err
+	}
+	return fmt.Errorf("its %s is damaged, and is neither mounted nor made anew; fix: see `remora check` and "+
+		"docs/block.md, then run `%s %s` and restart the pod: %w",
+		fs.name, fs.repair, filepath.Join(BackingDir(j.Target), meta.DiskName), err)
+}
+
+// grow enlarges the file, then the loop device, then the file system. Each step can be done again.
+func (j job) grow(fs fileSystem, device, root *os.File) error {
+	have, err := blocksOf(device)
+	if err != nil {
+		return err
+	}
+	want := max(have, uint64(j.Size)/blockSize)
+	if have < want {
+		backing, err := openBacking(j.Target, j.Size)
+		if err != nil {
+			return err
+		}
+		defer backing.Close()
+		if err := unix.IoctlSetInt(int(device.Fd()), unix.LOOP_SET_CAPACITY, 0); err != nil {
+			return fmt.Errorf("resize %s: %w", device.Name(), err)
+		}
+	}
+	return fs.grow(device, root, want)
+}
+
+// giveToGroup does for the root directory what kubelet does for a pod with fsGroup.
+func giveToGroup(root *os.File, group uint32) error {
+	var st unix.Stat_t
+	if err := unix.Fstat(int(root.Fd()), &st); err != nil || group == 0 || st.Gid == group {
+		return err
+	}
+	return errors.Join(unix.Fchmod(int(root.Fd()), st.Mode&0o7777|0o2070), root.Chown(-1, int(group)))
+}
+
+func (j job) unmount() error {
+	m, err := mountOf(j.Target)
+	if m == nil {
+		return err
+	}
+	fs, err := fileSystemOf(m.FSType)
+	if err == nil {
+		err = ifMounted(j.Target, func(root *os.File) error { return errors.Join(thaw(root), syncfs(root)) })
+	}
+	if err != nil {
+		return err
+	}
+	device, err := openLoop(filepath.Base(m.Source))
+	if err != nil {
+		return err
+	}
+	defer device.Close()
+	if err := unix.Unmount(j.Target, unix.UMOUNT_NOFOLLOW); errors.Is(err, unix.EBUSY) {
+		return errorf(Busy, "%s is in use", j.Target)
+	} else if err != nil {
+		return fmt.Errorf("unmount %s: %w", j.Target, err)
+	}
+	if mountedElsewhere(device) { // in a container, or as a subPath: it must stay where it can be found
+		if err := fs.mount(device, j.Target); err != nil {
+			return err
+		}
+		return errorf(Busy, "%s is mounted elsewhere, too", j.Target)
+	}
+	return device.Sync()
+}
+
+func mountedElsewhere(device *os.File) bool {
+	return nil != retry(unix.EBUSY, 500*time.Millisecond, func() error {
+		f, err := os.OpenFile(device.Name(), os.O_RDONLY|os.O_EXCL, 0)
+		if err != nil {
+			return err
+		}
+		return f.Close()
+	})
+}
+
+// check replays the journal as a mount would, and runs the file system's own check.
+func (j job) check() error {
+	fs, err := fileSystemOf(j.FSType)
+	if err != nil {
+		return err
+	}
+	device, err := attach(j.Target, 0)
+	if err != nil {
+		return err
+	}
+	defer device.Close()
+	replayed := fs.mountUnseen(device, func(int) error { return nil })
+	if replayed != nil && !Is(replayed, Damaged) {
+		return replayed
+	}
+	if err := AsError(errors.Join(replayed, asDamage(fs.check.run(device.Name())))); err != nil {
+		return &Error{err.Reason, strings.ReplaceAll(err.Message, device.Name(), meta.DiskName)}
+	}
+	return nil
+}

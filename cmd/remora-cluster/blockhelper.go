@@ -1,0 +1,19 @@
+package main
+
+import (
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/remora-storage/remora/block"
+)
+
+func blockHelperCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:    block.HelperCommand,
+		Short:  "Started by a holder for one operation on the disk of a block volume",
+		Hidden: true,
+		Args:   cobra.NoArgs,
+		RunE:   func(*cobra.Command, []string) error { return block.RunHelper(os.Stdin, os.Stdout) },
+	}
+}

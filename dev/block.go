@@ -1,0 +1,41 @@
+package dev
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"text/tabwriter"
+
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// checkMode refuses another mode or file system for a block volume. Whether a volume has files, only its sidecar
+// sees.
+func checkMode(ctx context.Context, p *podSpec, v spec.Volume, l layout) error {
+	object, err := authority.Files{Dir: l.volumes(p.namespace)}.Get(ctx, p.object(v.Name))
+	if err != nil || object.FSType == "" {
+		return nil // a Volume that cannot be read is the sidecar's to report
+	}
+	if err := v.CheckMode(object.Name, object.FSType); err != nil {
+		return fmt.Errorf("pod %s: %w", p.title, err)
+	}
+	return nil
+}
+
+// writeDisks writes a line for each block volume, if there are any.
+func writeDisks(w io.Writer, r status.Report) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	head := "\nBLOCK VOLUME\tFS\tSIZE\tUSED\tDISCARDED\n"
+	for _, p := range r.Pods {
+		for _, v := range p.Volumes {
+			if v.Block != nil {
+				fmt.Fprintf(t, "%s%s\t%s\t%s\t%s\t%s\n", head, tenant(&p)+v.Volume, v.Block.FSType,
+					humanSize(v.Size), humanSize(v.Used), humanSize(v.Block.Discarded))
+				head = ""
+			}
+		}
+	}
+	return t.Flush()
+}

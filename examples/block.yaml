@@ -1,0 +1,31 @@
+# A build machine whose work folder is a block volume: ext4 on a disk that Remora serves (docs/block.md).
+#
+#     make dev F=examples/block.yaml     # mounted at .remora-dev/pods/build-0/data
+#     kubectl apply -f examples/block.yaml
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: build
+spec:
+  serviceName: build
+  replicas: 1
+  selector:
+    matchLabels:
+      app: build
+  template:
+    metadata:
+      labels:
+        app: build
+      annotations:
+        remora.dev/volumes: data
+        data.remora.dev/size: 4Gi
+        data.remora.dev/mode: block
+        data.remora.dev/fs: ext4 # the default; or xfs
+    spec:
+      containers:
+        - name: build
+          image: golang:1.26
+          command: [sleep, infinity]
+          volumeMounts:
+            - name: data
+              mountPath: /src

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// checkMode refuses what the Volume object, nil for a new one, shows to be wrong. Whether a volume has files,
+// only its sidecar sees.
+func (n *node) checkMode(o *v1alpha1.VolumeObject, v spec.Volume) error {
+	if v.Mode == spec.ModeBlock && n.cfg.NoBlockVolumes {
+		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: mode block is turned off on node %s "+
+			"(--no-block-volumes); use mode filesystem, or ask the administrator", v.Name, n.cfg.Node)
+	}
+	if o == nil || o.Status.FSType == "" {
+		return nil
+	}
+	if err := v.CheckMode(o.Name, o.Status.FSType); err != nil {
+		return refuse("VolumeRefused", codes.FailedPrecondition, "%v", err)
+	}
+	return nil
+}
+
+// allowedFSType lets a sidecar say once which file system was made.
+func allowedFSType(was, now string) string {
+	if was == "" && (now == spec.Ext4 || now == spec.XFS) {
+		return now
+	}
+	return was
+}
+
+// startsNoMore tells whether a pod whose sidecar ends needs its targets for no other container. In doubt it
+// does: then its disks are only synced.
+func (n *node) startsNoMore(ctx context.Context, p *pod) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	pod, err := n.cfg.API.Pod(ctx, p.id.Namespace, p.id.Name)
+	if ending, _ := fate(pod, err, p.id.UID); ending || err != nil {
+		return ending
+	}
+	for _, c := range pod.Status.ContainerStatuses { // of a Job
+		end := c.State.Terminated
+		if end == nil || end.ExitCode != 0 && pod.Spec.RestartPolicy != corev1.RestartPolicyNever {
+			return false
+		}
+	}
+	return len(pod.Status.ContainerStatuses) > 0 && pod.Spec.RestartPolicy != corev1.RestartPolicyAlways
+}
+
+func (n *node) diskFailed(p *pod, volume string, err *block.Error) {
+	n.tell(p.id, true, string(err.Reason), fmt.Sprintf("volume %s: %v", volume, err))
+}
+
+// mountPoints are the folders that the pod's volumes need in privileged mode.
+func (a *admission) mountPoints() (names []string) {
+	for _, v := range a.Volumes {
+		if names = append(names, v.Volume); v.Block {
+			names = append(names, block.BackingDir(v.Volume))
+		}
+	}
+	return names
+}

@@ -1,0 +1,176 @@
+package sidecar
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/session/holder"
+	"github.com/remora-storage/remora/sidecar/status"
+)
+
+// A block volume goes on from where a volume of files is served:
+//
+//  1. openDevice, before the first request: the volume is what the pod asks for, and has its disk.
+//  2. formatOnce: the holder runs mkfs. That it has is written to the log, and then to the Volume object.
+//     Programs get the disk only afterwards, and either record forbids another mkfs.
+//  3. mountDisk: the holder mounts it, or finds it mounted. Only now the volume is Mounted.
+//  4. unmountDisks, when the sidecar is told to end: it serves until the kernel has written everything back.
+
+const (
+	mountPause   = 5 * time.Second // between tries to mount
+	unmountLimit = 2 * time.Minute // the pod's grace period may end it earlier
+)
+
+// openDevice refuses a volume with data of another mode, in both modes.
+func (v *volume) openDevice(ctx context.Context) error {
+	have, err := v.fs.DiskType()
+	switch {
+	case err != nil:
+	case have != "" && have != meta.DiskUnformatted:
+		err = v.spec.CheckMode(v.object.Name, have)
+	case v.object.FSType != "":
+		err = &block.Error{Reason: block.Damaged, Message: "the Volume says that " + v.object.FSType +
+			" was made, and this replica has none; it is not made anew: restore a snapshot, or delete the Volume"}
+	}
+	if err != nil {
+		return err
+	}
+	if v.spec.FSType == "" {
+		return v.fs.DropUnformatted()
+	}
+	device, err := v.fs.OpenDevice(ctx)
+	if errors.Is(err, cachefs.ErrHasFiles) {
+		return v.spec.CheckMode(v.object.Name, "")
+	}
+	v.device.Store(device)
+	return err
+}
+
+// becomeFlusher tells the kernel that this process writes dirty pages back, so that it does not wait for such
+// pages when it needs memory. That takes CAP_SYS_RESOURCE.
+func becomeFlusher() bool {
+	_, _, errno := syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0, 0)
+	return errno == 0
+}
+
+// mountDisk tries until it is mounted or found damaged: a node may get what it lacks, and programs of an earlier
+// sidecar are served meanwhile.
+func (v *volume) mountDisk(ctx context.Context) error {
+	if v.spec.FSType == "" {
+		return nil
+	}
+	log := v.s.cfg.Logger.With("volume", v.object.Name, "fs", v.spec.FSType)
+	for {
+		err := v.formatOnce(ctx)
+		if err == nil {
+			err = v.askHolder(ctx, block.Mount)
+		}
+		switch {
+		case block.Is(err, block.NotGrown):
+			log.Warn("the disk is mounted with its old size", "err", err)
+			return nil
+		case err == nil:
+			log.Info("the disk is mounted", "ioFlusher", v.s.flusher)
+			return nil
+		case v.group.Status().Err != nil: // what a checker says then is not about the disk
+			return v.group.Status().Err
+		case block.Is(err, block.Damaged) || !errors.As(err, new(*block.Error)):
+			return err
+		}
+		v.setState(status.Failed)
+		log.Error("the disk is not mounted", "err", err, "retry", mountPause)
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-v.session.Done():
+			return err
+		case <-time.After(mountPause):
+		}
+	}
+}
+
+func (v *volume) formatOnce(ctx context.Context) error {
+	have, err := v.fs.DiskType()
+	if err == nil && have == meta.DiskUnformatted {
+		if err = v.askHolder(ctx, block.Format); err == nil {
+			err = v.fs.SetDiskType(ctx, v.spec.FSType)
+		}
+	}
+	if err != nil || v.object.FSType != "" {
+		return err
+	}
+	return v.modify(ctx, func(o *v1alpha1.Volume) { o.FSType = cmp.Or(o.FSType, v.spec.FSType) })
+}
+
+// askHolder has an operation done on the disk; by a node plugin that is away, when it is back.
+func (v *volume) askHolder(ctx context.Context, op block.Op) (err error) {
+	v.mu.Lock()
+	name := v.object.Name
+	r := block.Request{Op: op, FSType: v.spec.FSType, Size: v.object.Size, FSGroup: v.s.cfg.FSGroup}
+	v.mu.Unlock()
+	end := v.s.blocks.begin(name, op)
+	defer func() { end(err) }()
+	for {
+		err := v.client.Disk(ctx, v.s.socket(v.s.cfg.Holder), r)
+		if err == nil {
+			return nil
+		}
+		err = fmt.Errorf("%s the disk: %w", op, err)
+		if errors.As(err, new(*block.Error)) || errors.As(err, new(*holder.RefusedError)) || !v.s.cfg.held() {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(offerPause):
+		}
+	}
+}
+
+// untilUnmounted returns a context that ends after ctx, when the disks are written back: all that serves them,
+// their copies too, is needed until then. In dev mode the supervisor unmounts before it ends a sidecar.
+func (s *sidecar) untilUnmounted(ctx context.Context) (_ context.Context, stop func()) {
+	if !s.cfg.held() || !s.hasDisks() {
+		return ctx, func() {}
+	}
+	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	forget := context.AfterFunc(ctx, func() {
+		defer cancel()
+		s.unmountDisks(serving)
+	})
+	return serving, func() { forget(); cancel() }
+}
+
+func (s *sidecar) hasDisks() bool {
+	return slices.ContainsFunc(s.volumes, func(v *volume) bool { return v.spec.FSType != "" })
+}
+
+func (s *sidecar) unmountDisks(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, unmountLimit)
+	defer cancel()
+	var all sync.WaitGroup
+	for _, v := range s.volumes {
+		if v.device.Load() == nil {
+			continue
+		}
+		all.Go(func() {
+			if err := v.askHolder(ctx, block.Unmount); err != nil && !block.Is(err, block.Busy) {
+				s.cfg.Logger.Error("if the pod ends now, what programs have not synced is lost",
+					"volume", v.status().Volume, "err", err)
+			}
+		})
+	}
+	all.Wait()
+}

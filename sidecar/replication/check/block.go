@@ -1,0 +1,34 @@
+package check
+
+import (
+	"context"
+	"errors"
+
+	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/store"
+)
+
+// fileSystem runs the check of the file system on the disk of a block volume.
+func (r *replicaCheck) fileSystem(ctx context.Context) error {
+	const what = "file system"
+	fsType, disk, err := cachefs.ViewDisk(r.store, r.keys)
+	if err == nil && disk == nil {
+		return nil
+	}
+	if err == nil {
+		err = block.Check(ctx, fsType, disk)
+	}
+	switch {
+	case ctx.Err() != nil:
+	case err == nil:
+		r.note(r.path, what, fsType, "clean after the replay of its journal")
+	case errors.As(err, new(*store.AbsentError)):
+		r.note(r.path, what, fsType, "not checked: this replica has not all content")
+	case block.Is(err, block.Damaged):
+		r.find(r.path, what, fsType, "damaged (docs/block.md says how to repair it): %v", err)
+	default:
+		r.find(r.path, what, fsType, "not checked: %v", err)
+	}
+	return ctx.Err()
+}

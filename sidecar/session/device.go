@@ -1,0 +1,62 @@
+package session
+
+import (
+	"context"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+)
+
+// deviceWorker is a worker of a block volume: it gives what the loop device asks of the disk's file to
+// cachefs.Device.
+type deviceWorker struct {
+	*worker
+	device *cachefs.Device
+}
+
+// handler is what serves the worker's requests.
+func (w *worker) handler() fuse.RawFileSystem {
+	if w.s.cfg.Device == nil {
+		return w
+	}
+	return deviceWorker{w, w.s.cfg.Device}
+}
+
+// sync is fsync, and the flush of a disk.
+func (w *worker) sync(ctx context.Context) error {
+	if d := w.s.cfg.Device; d != nil {
+		return d.Flush(ctx, w.caller.IO)
+	}
+	return w.fs.Sync(ctx, &w.caller)
+}
+
+func (w deviceWorker) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
+	if meta.Ino(in.NodeId) != w.device.Ino() {
+		return w.worker.Read(cancel, in, buf)
+	}
+	w.caller.IO.SetRange(int64(in.Offset), int(in.Size))
+	n, err := w.device.Read(w.caller.IO, in.Offset, buf)
+	if err != nil {
+		return nil, w.status(err)
+	}
+	return fuse.ReadResultData(buf[:n]), fuse.OK
+}
+
+func (w deviceWorker) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
+	if meta.Ino(in.NodeId) != w.device.Ino() {
+		return w.worker.Write(cancel, in, data)
+	}
+	w.caller.IO.SetRange(int64(in.Offset), len(data))
+	return uint32(len(data)), w.status(w.device.Write(w.caller.IO, in.Offset, data))
+}
+
+// Fallocate is how a loop device discards, and how it writes zeros.
+func (w deviceWorker) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
+	if meta.Ino(in.NodeId) != w.device.Ino() || in.Mode&(cachefs.FallocPunchHole|cachefs.FallocZeroRange) == 0 {
+		return w.worker.Fallocate(cancel, in)
+	}
+	w.caller.IO.SetRange(int64(in.Offset), int(in.Length))
+	return w.status(w.device.Discard(w.caller.IO, in.Offset, in.Length))
+}

@@ -1,0 +1,110 @@
+package holder
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+
+	"github.com/remora-storage/remora/block"
+)
+
+// diskAnswer is the answer to "disk".
+type diskAnswer struct {
+	Failure *block.Error `json:"failure,omitempty"`
+}
+
+// Disk asks the holder at path for an operation on the disk of a block volume, which this process must be
+// serving. It is safe for concurrent use. Errors are a *block.Error, or those of Call.
+func (c *Client) Disk(ctx context.Context, path string, r block.Request) error {
+	var a diskAnswer
+	ask := request{Op: "disk", Volume: c.volume, Session: strconv.FormatUint(c.SessionID, 16), Disk: r}
+	if err := Call(ctx, path, ask, &a); err != nil || a.Failure == nil {
+		return err
+	}
+	return a.Failure
+}
+
+func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
+	s.mu.Lock()
+	v := s.mounts[r.Volume]
+	s.mu.Unlock()
+	if v == nil {
+		return fmt.Errorf("unknown volume %q", r.Volume)
+	}
+	disk, err := v.mount.diskOf(r.Session)
+	if err != nil {
+		return err
+	}
+	// A sidecar cannot tell the end of its pod from its own upgrade.
+	if r.Disk.Op == block.Unmount && (s.cfg.Ending == nil || !s.cfg.Ending(ctx)) {
+		r.Disk.Op = block.Sync
+	}
+	failure := block.AsError(disk.Do(ctx, r.Disk))
+	if ctx.Err() != nil {
+		return c.Close() // without an answer, the sidecar asks the next holder
+	}
+	if failure != nil && failure.Reason != block.Busy && s.cfg.DiskFailed != nil {
+		s.cfg.DiskFailed(r.Volume, failure)
+	}
+	b, err := line(diskAnswer{failure})
+	if err == nil {
+		_, err = c.Write(b)
+	}
+	return err
+}
+
+// diskOf returns the disk to who serves the present connection. Of an orphan, the session is not known yet.
+func (m *Mount) diskOf(session string) (*block.Disk, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case !m.opts.Block:
+		return nil, errors.New("the volume was mounted in mode filesystem; fix: restart the pod")
+	case m.disk == nil || m.lost || !m.orphan && (m.state != Ready || session != strconv.FormatUint(m.session, 16)):
+		return nil, errors.New("the connection of that session has ended")
+	}
+	return m.disk, nil
+}
+
+// Block tells whether it is the mount of a block volume.
+func (m *Mount) Block() bool { return m.opts.Block }
+
+// point is where FUSE is mounted.
+func (m *Mount) point() string {
+	if m.opts.Block {
+		return block.BackingDir(m.target)
+	}
+	return m.target
+}
+
+// openDisk comes when FUSE is mounted, by which Adopt and Sweep find the rest. m.mu is held.
+func (m *Mount) openDisk() (err error) {
+	if m.opts.Block {
+		m.disk, err = block.Open(m.target, m.opts.Volume, m.opts.Log)
+	}
+	return err
+}
+
+func (m *Mount) makePoint() error {
+	if err := os.Mkdir(m.point(), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return err
+	}
+	return refuseSymlink(m.point())
+}
+
+// unmountDisk writes the disk's file system back, and unmounts it unless that is ErrBusy.
+func (m *Mount) unmountDisk(ctx context.Context) error {
+	m.mu.Lock()
+	disk, lost := m.disk, m.lost
+	m.mu.Unlock()
+	if disk == nil || lost {
+		return nil
+	}
+	err := disk.Do(ctx, block.Request{Op: block.Unmount})
+	if block.Is(err, block.Busy) {
+		return fmt.Errorf("%w: %w", ErrBusy, err)
+	}
+	return err
+}
