@@ -398,6 +398,7 @@ sidecar/authority:
   allow:
     - github.com/remora-storage/remora/api/
     - github.com/remora-storage/remora/sidecar/session/holder$
+    - github.com/remora-storage/remora/volume/health$
   deny:
     github.com/remora-storage/remora/: "sidecar/authority does not know this room; see docs/architecture.md"
 
@@ -422,6 +423,8 @@ sidecar:
     - github.com/remora-storage/remora/sidecar/
     - github.com/remora-storage/remora/tiering/
     - github.com/remora-storage/remora/telemetry$
+    - github.com/remora-storage/remora/volume$
+    - github.com/remora-storage/remora/volume/health$
   deny:
     github.com/remora-storage/remora/: "sidecar does not know this room; see docs/architecture.md"
 
@@ -451,6 +454,7 @@ node:
     - github.com/remora-storage/remora/sidecar/session/holder$
     - github.com/remora-storage/remora/sidecar/authority$
     - github.com/remora-storage/remora/node/
+    - github.com/remora-storage/remora/volume$
   deny:
     github.com/remora-storage/remora/: "node does not know this room; see docs/architecture.md"
 
@@ -467,6 +471,8 @@ dev:
     - github.com/remora-storage/remora/sidecar/status$
     - github.com/remora-storage/remora/examples$
     - github.com/remora-storage/remora/dev/process$
+    - github.com/remora-storage/remora/volume$
+    - github.com/remora-storage/remora/volume/placement$
   deny:
     github.com/remora-storage/remora/: "dev does not know this room; see docs/architecture.md"
 
@@ -816,11 +822,47 @@ slog: # but for go-fuse, which takes a *log.Logger
   deny:
     log$: "log/slog, from Config"
 
+api/v1alpha1/definition:
+  files: ["**/api/v1alpha1/definition/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+  deny:
+    github.com/remora-storage/remora/: "api/v1alpha1/definition does not know this room; see docs/architecture.md"
+
+volume:
+  files: ["**/volume/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/sidecar/status$
+  deny:
+    github.com/remora-storage/remora/: "volume does not know this room; see docs/architecture.md"
+
+volume/health:
+  files: ["**/volume/health/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/sidecar/status$
+  deny:
+    github.com/remora-storage/remora/: "volume/health does not know this room; see docs/architecture.md"
+
+volume/placement:
+  files: ["**/volume/placement/*.go", "!$test"]
+  listMode: lax
+  deny:
+    github.com/remora-storage/remora/: "volume/placement does not know this room; see docs/architecture.md"
+
 unlisted:
   files:
     - "$all"
     - "!$test"
     - "!**/api/v1alpha1/*.go"
+    - "!**/api/v1alpha1/definition/*.go"
+    - "!**/volume/*.go"
+    - "!**/volume/health/*.go"
+    - "!**/volume/placement/*.go"
     - "!**/webhook/spec/*.go"
     - "!**/webhook/*.go"
     - "!**/webhook/admission/*.go"

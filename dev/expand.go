@@ -39,7 +39,7 @@ type group struct {
 }
 
 // expand makes the pods of all workloads and places them. nodes as in Config.
-func expand(workloads []webhook.Workload, nodes int, placed *placement, log *slog.Logger) ([]group, error) {
+func expand(workloads []webhook.Workload, nodes int, placed *podPlacement, log *slog.Logger) ([]group, error) {
 	var groups []group
 	var daemons []webhook.Workload
 	count := 0
@@ -146,8 +146,8 @@ func unique(groups []group) error {
 	return nil
 }
 
-// placement says on which node each pod is, DIR/placement.json. A pod stays where its data is, whatever --nodes says later.
-type placement struct {
+// podPlacement says on which node each pod is, DIR/placement.json. A pod stays where its data is, whatever --nodes says later.
+type podPlacement struct {
 	Nodes    []string          `json:"nodes"`
 	Pods     map[string]string `json:"pods"`               // <namespace>/<pod> -> node
 	Failed   []string          `json:"failed,omitempty"`   // nodes that are no more; their names are not used again
@@ -157,8 +157,8 @@ type placement struct {
 	homes map[string]string // <namespace>/<Volume> -> node, of volumes that are on one node alone: a new pod that has one runs there
 }
 
-func loadPlacement(path string) (*placement, error) {
-	p := &placement{Pods: map[string]string{}}
+func loadPlacement(path string) (*podPlacement, error) {
+	p := &podPlacement{Pods: map[string]string{}}
 	b, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return p, nil
@@ -175,7 +175,7 @@ func loadPlacement(path string) (*placement, error) {
 	return p, nil
 }
 
-func (p *placement) save(path string) error {
+func (p *podPlacement) save(path string) error {
 	b, err := json.MarshalIndent(p, "", "  ")
 	if err != nil {
 		return err
@@ -184,14 +184,14 @@ func (p *placement) save(path string) error {
 }
 
 // grow adds nodes until there are n.
-func (p *placement) grow(n int) {
+func (p *podPlacement) grow(n int) {
 	for len(p.Nodes) < n {
 		p.Nodes = append(p.Nodes, p.newName())
 	}
 }
 
 // assign gives every pod its old node or, to a new one, the node with the fewest pods.
-func (p *placement) assign(groups []group) {
+func (p *podPlacement) assign(groups []group) {
 	load := map[string]int{}
 	for _, node := range p.Pods {
 		load[node]++

@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/status"
+	transition "github.com/remora-storage/remora/volume"
 )
 
 // The loss of a node, as far as one machine can play it:
@@ -196,7 +197,7 @@ func (s *supervisor) replaceNode(node string, replaceAfter time.Duration, keep b
 func (s *supervisor) tellVolumes(ctx context.Context, node, by string, now, keep bool) error {
 	var errs []error
 	for _, o := range s.objects(ctx) {
-		if !slices.Contains(o.Nodes, node) && !hasMember(&o, node) && o.OwnerNode != node {
+		if !slices.Contains(o.Nodes, node) && !transition.HasMember(&o, node) && o.OwnerNode != node {
 			continue
 		}
 		_, err := authority.Modify(ctx, s.auth(o.Namespace), o.Name, func(o *v1alpha1.Volume) error {
@@ -204,41 +205,16 @@ func (s *supervisor) tellVolumes(ctx context.Context, node, by string, now, keep
 			if moves {
 				o.OwnerNode = by
 			}
-			if now || moves || o.Copies() == 1 {
-				replace(o, node, by, !keep)
-				return nil
-			}
-			for i := range o.Members {
-				if m := &o.Members[i]; m.Node == node {
-					m.Lost = !keep
-				}
+			if (now || moves) && o.Copies() > 1 { // nothing can take the place of an only copy
+				transition.Replace(o, node, by, !keep)
+			} else {
+				transition.SetLost(o, node, !keep)
 			}
 			return nil
 		})
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
-}
-
-// replace wants a replica on another node in the place of one.
-func replace(o *v1alpha1.Volume, node, by string, lost bool) {
-	if o.Copies() == 1 { // nothing can take its place
-		for i := range o.Members {
-			if m := &o.Members[i]; m.Node == node {
-				m.Lost = lost
-			}
-		}
-		return
-	}
-	leave(o, node, lost)
-	for i := range o.Nodes {
-		if o.Nodes[i] == node {
-			o.Nodes[i] = by
-		}
-	}
-	if o.Witness == node {
-		o.Witness = by
-	}
 }
 
 // replaceDue replaces the replicas of nodes whose delay is over.
@@ -338,7 +314,7 @@ func majorityLost(o *v1alpha1.Volume, dir layout) string {
 		return fmt.Sprintf("volume %s had one copy, and it is lost", title(o.Namespace, o.Name))
 	}
 	return fmt.Sprintf("volume %s has lost the majority of its disks (%s): bring one back (remora dev return-node), or go on with what is left by: remora dev accept-loss %s --accept-data-loss --dir %s",
-		title(o.Namespace, o.Name), describe(o), title(o.Namespace, o.Name), dir)
+		title(o.Namespace, o.Name), transition.Describe(o), title(o.Namespace, o.Name), dir)
 }
 
 // kept are the nodes that return-node can bring back.
@@ -375,7 +351,7 @@ func (s *supervisor) returnNode(node string) error {
 }
 
 // newName is a node's name that was never used.
-func (p *placement) newName() string {
+func (p *podPlacement) newName() string {
 	next := 0
 	for _, name := range slices.Concat(p.Nodes, p.Failed) {
 		if n, err := strconv.Atoi(strings.TrimPrefix(name, "node-")); err == nil {

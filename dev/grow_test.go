@@ -22,7 +22,7 @@ func TestAVolumeDoesNotShrink(t *testing.T) {
 	check := func(size int64) error {
 		w := workload("StatefulSet", "default", "db", 3) // db-2 is new
 		w.Spec.Volumes[0].Size = size
-		groups, err := expand([]webhook.Workload{w}, 0, &placement{Pods: map[string]string{}}, slog.New(slog.DiscardHandler))
+		groups, err := expand([]webhook.Workload{w}, 0, &podPlacement{Pods: map[string]string{}}, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
 		return checkSizes(t.Context(), groups, l)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/status"
+	transition "github.com/remora-storage/remora/volume"
 )
 
 // Loss is a volume that goes on with what one replica has.
@@ -33,7 +34,7 @@ func (s *supervisor) acceptLoss(ctx context.Context, volume string) (Loss, error
 	}
 	lost := o.MajorityLost()
 	if !lost && !s.awaitStuck(ctx, &o) {
-		return Loss{}, fmt.Errorf("volume %s has not lost the majority of its disks (%s): there is nothing to accept, and nothing was changed", volume, describe(&o))
+		return Loss{}, fmt.Errorf("volume %s has not lost the majority of its disks (%s): there is nothing to accept, and nothing was changed", volume, transition.Describe(&o))
 	}
 	best, loss, err := s.awaitSurvivor(ctx, &o)
 	if err != nil {
@@ -44,9 +45,7 @@ func (s *supervisor) acceptLoss(ctx context.Context, volume string) (Loss, error
 		if m == nil || lost && !o.MajorityLost() {
 			return fmt.Errorf("volume %s has changed meanwhile; look at `remora status` and try again", volume)
 		}
-		survivor := *m
-		survivor.Role, survivor.Filled = v1alpha1.RoleVoter, true
-		o.Members, o.Survivor, o.ConfIndex = []v1alpha1.Member{survivor}, best, 0 // its log may end before what was told last
+		transition.AcceptLoss(o, *m)
 		return nil
 	})
 	if err != nil {
@@ -126,26 +125,14 @@ func survivorOf(o *v1alpha1.Volume, hosted map[string]status.Hosted) (best strin
 		if !ok || h.Error != "" {
 			return "", loss, fmt.Errorf("replica %s on node %s does not answer, and may be the one that has most: mend that first (%s)", m.Replica, m.Node, cmp.Or(h.Error, "nobody serves it"))
 		}
-		if best == "" || hasMore(&h, &chosen) {
+		if best == "" || transition.HasMore(&h, &chosen) {
 			best, chosen, loss = m.Replica, h, Loss{Volume: o.Name, Survivor: m.Replica, Node: m.Node, Applied: h.Applied}
 		}
 	}
 	if best == "" {
-		return "", loss, fmt.Errorf("every disk of volume %s is lost (%s): %w", o.Name, describe(o), errNothingLeft)
+		return "", loss, fmt.Errorf("every disk of volume %s is lost (%s): %w", o.Name, transition.Describe(o), errNothingLeft)
 	}
 	return best, loss, nil
-}
-
-// hasMore tells whether one replica has more than another: a state, if the other one's was being replaced by that of a peer that is lost; and
-// the log that Raft would have led. What was acknowledged is in it, also if this replica has not heard that it was.
-func hasMore(a, b *status.Hosted) bool {
-	stateOf := func(h *status.Hosted) int {
-		if h.State == status.Rebuilding {
-			return 0
-		}
-		return 1
-	}
-	return cmp.Or(cmp.Compare(stateOf(a), stateOf(b)), cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last)) > 0
 }
 
 // reopen starts the processes anew that must see the volume with other eyes: the one that has the survivor, and the volume's pod.
@@ -188,18 +175,3 @@ func (s *supervisor) volume(ctx context.Context, called string) (v1alpha1.Volume
 }
 
 var errUnknownVolume = errors.New("unknown volume")
-
-func describe(o *v1alpha1.Volume) string {
-	var list []string
-	for _, m := range o.Members {
-		text := m.Role + " on " + m.Node
-		if m.Witness {
-			text = "witness (" + m.Role + ") on " + m.Node
-		}
-		if m.Lost {
-			text += ", lost"
-		}
-		list = append(list, text)
-	}
-	return strings.Join(list, "; ")
-}

@@ -93,9 +93,9 @@ func TestAKeeperMakesWayForAPod(t *testing.T) {
 
 func TestTooFewNodes(t *testing.T) {
 	t.Parallel()
-	_, err := expand(workloads(t, replicated("db", "default", 1)), 2, &placement{Pods: map[string]string{}}, slog.New(slog.DiscardHandler))
+	_, err := expand(workloads(t, replicated("db", "default", 1)), 2, &podPlacement{Pods: map[string]string{}}, slog.New(slog.DiscardHandler))
 	require.ErrorContains(t, err, "--nodes 2: a volume with 3 copies needs 3 nodes")
-	p := &placement{Pods: map[string]string{}}
+	p := &podPlacement{Pods: map[string]string{}}
 	_, err = expand(workloads(t, replicated("db", "default", 1)), 0, p, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	require.Len(t, p.Nodes, 3)
@@ -149,7 +149,7 @@ func TestANodeFails(t *testing.T) {
 
 // TestWhatVolumesHearOfAFailure is tellVolumes, on objects alone.
 func TestWhatVolumesHearOfAFailure(t *testing.T) {
-	s := &supervisor{layout: layout(t.TempDir()), placed: &placement{Nodes: []string{"a", "b", "c", "d"}}}
+	s := &supervisor{layout: layout(t.TempDir()), placed: &podPlacement{Nodes: []string{"a", "b", "c", "d"}}}
 	member := func(node, role string) v1alpha1.Member { return v1alpha1.Member{Replica: node, Node: node, Role: role} }
 	make := func(name string, o v1alpha1.Volume) {
 		o.Namespace, o.Name, o.Phase = "default", name, v1alpha1.VolumeReady
@@ -193,7 +193,7 @@ func TestWhatVolumesHearOfAFailure(t *testing.T) {
 }
 
 func TestReplacementWaitsForItsTime(t *testing.T) {
-	s := &supervisor{layout: layout(t.TempDir()), placed: &placement{Nodes: []string{"a", "b"}, Pods: map[string]string{"default/p": "a"}}}
+	s := &supervisor{layout: layout(t.TempDir()), placed: &podPlacement{Nodes: []string{"a", "b"}, Pods: map[string]string{"default/p": "a"}}}
 	s.cfg.Log = slog.New(slog.DiscardHandler)
 	name, err := s.replaceNode("a", time.Hour, true)
 	require.NoError(t, err)

@@ -21,7 +21,7 @@ func workload(kind, namespace, name string, replicas int) webhook.Workload {
 }
 
 // places maps titles to nodes, in the order of start.
-func places(t *testing.T, nodes int, placed *placement, workloads ...webhook.Workload) (titles []string, node map[string]string) {
+func places(t *testing.T, nodes int, placed *podPlacement, workloads ...webhook.Workload) (titles []string, node map[string]string) {
 	t.Helper()
 	groups, err := expand(workloads, nodes, placed, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
@@ -36,21 +36,21 @@ func places(t *testing.T, nodes int, placed *placement, workloads ...webhook.Wor
 }
 
 func TestExpand(t *testing.T) {
-	titles, node := places(t, 0, &placement{Pods: map[string]string{}},
+	titles, node := places(t, 0, &podPlacement{Pods: map[string]string{}},
 		workload("StatefulSet", "default", "db", 2), workload("DaemonSet", "default", "agent", 1), workload("Job", "default", "once", 1),
 		workload("CronJob", "default", "nightly", 1), workload("Pod", "other", "single", 1), workload("Deployment", "default", "web", 0))
 	require.Equal(t, []string{"db-0", "db-1", "once-0", "other.single", "agent-node-0", "agent-node-1", "agent-node-2", "agent-node-3"}, titles)
 	require.Equal(t, "node-1", node["db-1"])
 	require.Equal(t, "node-3", node["agent-node-3"])
 
-	_, err := expand([]webhook.Workload{workload("Pod", "default", "a.b", 1), workload("Pod", "a", "b", 1)}, 0, &placement{Pods: map[string]string{}}, nil)
+	_, err := expand([]webhook.Workload{workload("Pod", "default", "a.b", 1), workload("Pod", "a", "b", 1)}, 0, &podPlacement{Pods: map[string]string{}}, nil)
 	require.ErrorContains(t, err, "two pods are called a.b")
 }
 
 func TestVolumesAreUnique(t *testing.T) {
 	a, b := workload("Pod", "default", "b-c", 1), workload("Pod", "default", "c", 1)
 	a.Spec.Volumes[0].Name, b.Spec.Volumes[0].Name = "a", "a-b"
-	_, err := expand([]webhook.Workload{a, b}, 0, &placement{Pods: map[string]string{}}, nil)
+	_, err := expand([]webhook.Workload{a, b}, 0, &podPlacement{Pods: map[string]string{}}, nil)
 	require.ErrorContains(t, err, "pods b-c and c would both have the Volume default/a-b-c")
 }
 

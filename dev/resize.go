@@ -2,15 +2,14 @@ package dev
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/status"
+	transition "github.com/remora-storage/remora/volume"
 )
 
 // Another number of copies for a volume that exists:
@@ -44,73 +43,53 @@ func (s *supervisor) resize(ctx context.Context, volume string, n int) (Resized,
 	if o.Witness != "" {
 		return r, fmt.Errorf("volume %s has two copies and a witness, and this number cannot be changed: nothing was; make a volume of class replicated, and copy the files", volume)
 	}
-	if err := mayResize(&o); err != nil {
+	if err := transition.CheckResize(&o); err != nil {
 		return r, fmt.Errorf("volume %s: %w; nothing was changed", volume, err)
 	}
 	if n == r.Before {
 		return r, fmt.Errorf("volume %s has %d replicas already; nothing was changed", volume, n)
 	}
-	var nodes, keep []string
+	var nodes []string
+	var inSync func(replica string) bool
 	if n > r.Before {
 		nodes, err = s.moreNodes(ctx, &o, n)
 	} else {
-		nodes, keep, err = s.awaitFewer(ctx, &o, n)
+		inSync, err = s.awaitInSync(ctx, &o, n)
 	}
 	if err != nil {
 		return r, err
 	}
-	_, err = authority.Modify(ctx, s.auth(o.Namespace), o.Name, func(now *v1alpha1.Volume) error {
-		if err := mayResize(now); err != nil {
+	resized, err := authority.Modify(ctx, s.auth(o.Namespace), o.Name, func(now *v1alpha1.Volume) error {
+		if err := transition.CheckResize(now); err != nil {
 			return err
 		}
 		if now.Copies() != r.Before || !slices.Equal(now.Nodes, o.Nodes) {
 			return fmt.Errorf("volume %s has changed meanwhile; look at `remora status` and try again", volume)
 		}
-		if !now.Several() {
-			now.OwnerNode = now.Members[0].Node
+		if n < r.Before {
+			return transition.Shrink(now, n, inSync)
 		}
-		now.Replicas, now.Nodes, now.Grouped = n, nodes, true
-		now.Members = slices.DeleteFunc(now.Members, func(m v1alpha1.Member) bool {
-			return keep != nil && m.Role == v1alpha1.RoleLearner && !slices.Contains(keep, m.Replica)
-		})
-		for i := range now.Members {
-			if m := &now.Members[i]; keep != nil && !slices.Contains(keep, m.Replica) {
-				m.Role = v1alpha1.RoleLeaving
-			}
-		}
+		transition.Grow(now, nodes[len(transition.Nodes(now)):])
 		return nil
 	})
 	if err != nil {
 		return r, err
 	}
-	r.Nodes = nodes
-	s.cfg.Log.Info("a volume gets another number of replicas", "volume", volume, "replicas", n, "before", r.Before, "nodes", nodes)
+	r.Nodes = resized.Nodes
+	s.cfg.Log.Info("a volume gets another number of replicas", "volume", volume, "replicas", n, "before", r.Before, "nodes", r.Nodes)
 	s.attendSoon()
 	return r, nil
 }
 
-func mayResize(o *v1alpha1.Volume) error {
-	switch {
-	case o.Phase != v1alpha1.VolumeReady || len(o.Members) == 0:
-		return errors.New("it has not been mounted yet: its number of copies is what its class says")
-	case o.MajorityLost() || o.Survivor != "":
-		return fmt.Errorf("it has lost the majority of its disks (%s): see to that first", describe(o))
-	}
-	return nil
-}
-
 // moreNodes are where n replicas shall be: where they are, and where the fewest of others are.
 func (s *supervisor) moreNodes(ctx context.Context, o *v1alpha1.Volume, n int) ([]string, error) {
-	if err := mayResize(o); err != nil {
+	if err := transition.CheckResize(o); err != nil {
 		return nil, fmt.Errorf("volume %s: %w", o.Name, err)
 	}
 	if err := s.ensureNodes(n); err != nil {
 		return nil, err
 	}
-	have := slices.Clone(o.Nodes)
-	if !o.Several() {
-		have = []string{o.Members[0].Node}
-	}
+	have := transition.Nodes(o)
 	all, err := s.choose(ctx, have[0], len(s.nodes()))
 	if err != nil {
 		return nil, err
@@ -137,51 +116,18 @@ func (s *supervisor) ensureNodes(n int) error {
 	return s.placed.save(s.layout.placement())
 }
 
-// awaitFewer is fewerNodes, for as long as somebody may be just catching up.
-func (s *supervisor) awaitFewer(ctx context.Context, o *v1alpha1.Volume, n int) (nodes, keep []string, err error) {
+// awaitInSync waits until enough replicas are in sync for the volume to go on with n, and tells which are.
+func (s *supervisor) awaitInSync(ctx context.Context, o *v1alpha1.Volume, n int) (func(string) bool, error) {
 	for end := time.Now().Add(answerLimit); ; {
-		if nodes, keep, err = s.fewerNodes(ctx, o, n); err == nil || time.Now().After(end) {
-			return nodes, keep, err
+		hosted := s.hosted(ctx)
+		inSync := func(replica string) bool { return hosted[replica].State == status.InSync }
+		err := transition.Shrink(new(o.Clone()), n, inSync)
+		if err == nil {
+			return inSync, nil
 		}
-		select {
-		case <-ctx.Done():
-			return nodes, keep, err
-		case <-time.After(50 * time.Millisecond):
+		if time.Now().After(end) || ctx.Err() != nil {
+			return nil, fmt.Errorf("volume %s: %w: wait, and try again; nothing was changed", o.Name, err)
 		}
+		time.Sleep(50 * time.Millisecond)
 	}
-}
-
-// fewerNodes are where the n replicas are that stay, and which: the owner's first. All of them must be voters that are in sync.
-func (s *supervisor) fewerNodes(ctx context.Context, o *v1alpha1.Volume, n int) (nodes, keep []string, err error) {
-	if err := mayResize(o); err != nil {
-		return nil, nil, fmt.Errorf("volume %s: %w", o.Name, err)
-	}
-	hosted := s.hosted(ctx)
-	members := slices.Clone(o.Members)
-	slices.SortStableFunc(members, func(a, b v1alpha1.Member) int { return rank(o, &a) - rank(o, &b) })
-	var not []string
-	for i := range members {
-		m := &members[i]
-		switch {
-		case len(keep) == n:
-		case m.Role == v1alpha1.RoleVoter && !m.Lost && hosted[m.Replica].State == status.InSync:
-			nodes, keep = append(nodes, m.Node), append(keep, m.Replica)
-		case m.Node == o.OwnerNode && !m.Lost:
-			return nil, nil, fmt.Errorf("volume %s: the replica on %s, where its pod is, is no voter in sync yet (%s): wait, and try again; nothing was changed", o.Name, m.Node, m.Role)
-		default:
-			not = append(not, m.Node)
-		}
-	}
-	if len(keep) < n {
-		return nil, nil, fmt.Errorf("volume %s: only %d replicas are voters in sync (not: %s): wait, and try again; nothing was changed", o.Name, len(keep), strings.Join(not, ", "))
-	}
-	return nodes, keep, nil
-}
-
-// rank puts the owner's replica before the others.
-func rank(o *v1alpha1.Volume, m *v1alpha1.Member) int {
-	if m.Node == o.OwnerNode {
-		return 0
-	}
-	return 1
 }

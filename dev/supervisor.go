@@ -35,7 +35,7 @@ type supervisor struct {
 	changing sync.Mutex    // held while the nodes change, and while tend looks: no keeper is started on a node that is just failing; below pod.life
 
 	mu     sync.Mutex
-	placed *placement
+	placed *podPlacement
 }
 
 // Run runs the workloads until ctx is done, and returns nil if everything was stopped cleanly. It returns early when something

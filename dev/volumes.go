@@ -15,6 +15,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/status"
+	transition "github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/placement"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -69,10 +71,8 @@ func (s *supervisor) makeVolume(ctx context.Context, p *podSpec, name string, v 
 	if err != nil {
 		return err
 	}
-	o.Class, o.Size, o.Replicas, o.Nodes, o.OwnerNode = v.Class, v.Size, v.Replicas, nodes, p.node
-	if v.Witness {
-		o.Witness = nodes[len(nodes)-1]
-	}
+	o.Class, o.Size, o.OwnerNode = v.Class, v.Size, p.node
+	transition.Place(&o, nodes, v.Witness)
 	_, err = s.auth(p.namespace).Update(ctx, o)
 	return err
 }
@@ -83,83 +83,31 @@ func (s *supervisor) choose(ctx context.Context, first string, n int) ([]string,
 	if len(nodes) < n {
 		return nil, fmt.Errorf("%d copies (a witness counts like one) need %d nodes, and there are %d (%v): start remora dev with --nodes %d", n, n, len(nodes), nodes, n)
 	}
-	load := map[string]int{}
+	load := map[string]int64{}
 	for _, o := range s.objects(ctx) {
 		for _, node := range o.Nodes {
 			load[node]++
 		}
 	}
 	at := max(slices.Index(nodes, first), 0)
-	others := slices.DeleteFunc(slices.Concat(nodes[at:], nodes[:at]), func(node string) bool { return node == first })
-	slices.SortStableFunc(others, func(a, b string) int { return load[a] - load[b] })
-	return append([]string{first}, others[:n-1]...), nil
+	var candidates []placement.Node
+	for _, node := range slices.Concat(nodes[at:], nodes[:at]) {
+		candidates = append(candidates, placement.Node{Name: node, Load: load[node]})
+	}
+	return append([]string{first}, placement.Choose(candidates, []string{first}, n-1)...), nil
 }
 
-// bringReplica has a replica of an existing volume where its pod is about to run: in the place of one on a node that is gone, or of the
-// last.
+// bringReplica has a replica of an existing volume where its pod is about to run.
 func (s *supervisor) bringReplica(ctx context.Context, p *podSpec, name string) error {
 	nodes := s.nodes()
 	_, err := authority.Modify(ctx, s.auth(p.namespace), name, func(o *v1alpha1.Volume) error {
 		if !o.Several() || o.OwnerNode == p.node && slices.Contains(o.Nodes, p.node) {
 			return authority.ErrUnchanged
 		}
-		o.OwnerNode = p.node
-		if o.Witness == p.node {
-			changePlaces(o, p.node, nodes)
-			return nil
-		}
-		if slices.Contains(o.Nodes, p.node) {
-			return nil
-		}
-		gives := len(o.Nodes) - 1
-		if gives >= 0 && o.Nodes[gives] == o.Witness { // a copy is wanted here: it takes a copy's place
-			gives--
-		}
-		if i := slices.IndexFunc(o.Nodes, func(n string) bool { return !slices.Contains(nodes, n) }); i >= 0 {
-			gives = i
-		}
-		if gives < 0 {
-			o.Nodes = []string{p.node}
-			return nil
-		}
-		leave(o, o.Nodes[gives], false)
-		if o.Nodes[gives] == o.Witness { // its node is gone; another copy's place is the witness' then
-			changePlaces(o, p.node, nodes)
-		}
-		o.Nodes[gives] = p.node
+		transition.BringTo(o, p.node, func(node string) bool { return !slices.Contains(nodes, node) })
 		return nil
 	})
 	return err
-}
-
-// changePlaces has a copy on the node where the witness was: the pod runs there now. The witness goes where a copy was.
-func changePlaces(o *v1alpha1.Volume, node string, nodes []string) {
-	leave(o, o.Witness, false)
-	others := slices.DeleteFunc(slices.Clone(o.Nodes), func(n string) bool { return n == o.Witness || n == node })
-	if len(others) == 0 {
-		return
-	}
-	to := others[len(others)-1]
-	if i := slices.IndexFunc(others, func(n string) bool { return !slices.Contains(nodes, n) }); i >= 0 {
-		to = others[i]
-	}
-	leave(o, to, false)
-	o.Witness = to
-}
-
-// leave has the members on a node exchanged for others. lost says that their disk is gone.
-func leave(o *v1alpha1.Volume, node string, lost bool) {
-	o.Members = slices.DeleteFunc(o.Members, func(m v1alpha1.Member) bool { // one that does not count yet needs no exchange
-		return m.Node == node && m.Role == v1alpha1.RoleLearner && o.Phase != v1alpha1.VolumePending
-	})
-	for i := range o.Members {
-		if m := &o.Members[i]; m.Node == node {
-			m.Lost = m.Lost || lost
-			if m.Role == v1alpha1.RoleVoter {
-				m.Role = v1alpha1.RoleLeaving
-			}
-		}
-	}
 }
 
 // certify writes the certificate of a process at a place: it names all volumes that have a replica there, or shall.
@@ -170,15 +118,11 @@ func (s *supervisor) certify(ctx context.Context, title string, at place, pod st
 
 func volumesAt(list []v1alpha1.Volume, at place) (names []string) {
 	for _, o := range list {
-		if o.Namespace == at.namespace && o.Several() && (slices.Contains(o.Nodes, at.node) || hasMember(&o, at.node)) {
+		if o.Namespace == at.namespace && o.Several() && (slices.Contains(o.Nodes, at.node) || transition.HasMember(&o, at.node)) {
 			names = append(names, o.Name)
 		}
 	}
 	return names
-}
-
-func hasMember(o *v1alpha1.Volume, node string) bool {
-	return slices.ContainsFunc(o.Members, func(m v1alpha1.Member) bool { return m.Node == node && !m.Lost })
 }
 
 // tendEvery is how often dev looks whether certificates and keepers are what the Volume objects ask for.
@@ -211,7 +155,7 @@ func (s *supervisor) tendOnce(ctx context.Context) {
 			continue
 		}
 		for _, node := range nodes {
-			if slices.Contains(o.Nodes, node) || hasMember(&o, node) {
+			if slices.Contains(o.Nodes, node) || transition.HasMember(&o, node) {
 				places[place{node, o.Namespace}] = true
 			}
 		}

@@ -29,14 +29,6 @@ func (n *node) checkMode(o *v1alpha1.VolumeObject, v spec.Volume) error {
 	return nil
 }
 
-// allowedFSType lets a sidecar say once which file system was made.
-func allowedFSType(was, now string) string {
-	if was == "" && (now == spec.Ext4 || now == spec.XFS) {
-		return now
-	}
-	return was
-}
-
 // startsNoMore tells whether a pod whose sidecar ends needs its targets for no other container. In doubt it
 // does: then its disks are only synced.
 func (n *node) startsNoMore(ctx context.Context, p *pod) bool {

@@ -5,12 +5,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"reflect"
 	"regexp"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/node/kube"
 	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/volume"
 )
 
 // podAPI answers one pod's sidecar. Whoever can run a command in the sidecar's container can ask anything here, so everything is held
@@ -89,8 +89,9 @@ func (d *podAPI) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volu
 	if was.Generation != now.Generation {
 		return now, fmt.Errorf("%w: %s is at generation %d, not %d", authority.ErrConflict, now.Name, was.Generation, now.Generation)
 	}
-	if err := checkChange(was, now, v.Size, d.n.cfg.Node); err != nil {
-		return now, err
+	by := volume.Server{Node: d.n.cfg.Node, Disk: v.Disk, Owner: true, Size: v.Size}
+	if err := volume.Permit(was, now, by); err != nil {
+		return now, refused("%w", err)
 	}
 	now.Generation++
 	o.Set(now)
@@ -105,49 +106,6 @@ func (d *podAPI) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volu
 }
 
 var replicaID = regexp.MustCompile(`^[0-9a-f]{16}$`)
-
-// checkChange lets through what a sidecar does when it makes the first replica, opens an epoch, becomes ready, or grows to the size that
-// its pod was admitted with; nothing else.
-func checkChange(was, now v1alpha1.Volume, size int64, node string) error {
-	allowed := was.Clone()
-	allowed.FSType = allowedFSType(was.FSType, now.FSType)
-	if was.Phase == v1alpha1.VolumePending && now.Phase == v1alpha1.VolumeBootstrapping {
-		if len(now.Members) != 1 {
-			return refused("a new Volume gets one replica here, not %d", len(now.Members))
-		}
-		m := now.Members[0]
-		if m.Node != node || m.Disk != was.AssignedDisk || m.Role != v1alpha1.RoleVoter || !replicaID.MatchString(m.Replica) || m.Lost || m.Filled {
-			return refused("replica %q in %s of node %s, as %s: a new Volume's replica is a voter in %s of node %s", m.Replica, m.Disk, m.Node, m.Role, was.AssignedDisk, node)
-		}
-		allowed.Phase, allowed.KeyID, allowed.Members = now.Phase, now.KeyID, now.Members
-	}
-	if was.Phase == v1alpha1.VolumeBootstrapping && now.Phase == v1alpha1.VolumeReady {
-		allowed.Phase = now.Phase
-	}
-	if now.Epoch == was.Epoch+1 && now.Incarnation == was.Incarnation+1 {
-		allowed.Epoch, allowed.Incarnation = now.Epoch, now.Incarnation
-	}
-	if now.Size > was.Size && now.Size <= size {
-		allowed.Size = now.Size
-	}
-	if now.OwnerNode == node {
-		allowed.OwnerNode = node
-	}
-	if len(now.Members) == len(allowed.Members) {
-		for i := range now.Members { // who serves it, and where
-			if allowed.Members[i].Node == node && len(now.Members[i].Pod)+len(now.Members[i].Address) < 512 {
-				allowed.Members[i].Pod, allowed.Members[i].Address = now.Members[i].Pod, now.Members[i].Address
-			}
-		}
-	}
-	if len(allowed.Members) == 0 && len(now.Members) == 0 {
-		allowed.Members = now.Members // nil or empty
-	}
-	if !reflect.DeepEqual(allowed, now) {
-		return refused("a sidecar may not change Volume %s like that", was.Name)
-	}
-	return nil
-}
 
 // Key returns the volume's key. A volume that was never served gets one; one that was never gets another.
 func (d *podAPI) Key(ctx context.Context, name string) ([]byte, error) {

@@ -20,7 +20,7 @@ const sessionFile = "session"
 // answeredElsewhere tells that an owner with another replica has answered programs of this session. Replicas of older versions have no such
 // file: they are taken for the right ones.
 func (v *volume) answeredElsewhere() (bool, error) {
-	if v.hosted == nil {
+	if !v.object.Several() {
 		return false, nil
 	}
 	have, err := readSession(v.s.cfg.fs, v.hosted.path)
@@ -32,9 +32,6 @@ func (v *volume) answeredElsewhere() (bool, error) {
 
 // noteSession names the session in the replica.
 func (v *volume) noteSession() error {
-	if v.hosted == nil {
-		return nil
-	}
 	name := sessionName(v.client.SessionID)
 	if have, err := readSession(v.s.cfg.fs, v.hosted.path); err == nil && have == name {
 		return nil

@@ -11,7 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -44,20 +44,17 @@ func (p *place) config() Config {
 	return cfg
 }
 
-// start claims the volume as a sidecar does before it opens the log; end gives it back.
+// start opens the volume as a sidecar does before it serves the mount; end gives it back.
 func (p *place) start() (v *volume, end func(), err error) {
 	cfg := p.config()
 	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: filepath.Join(p.dir, "volumes")}}
-	s.disks = &disks{cfg: &s.cfg}
+	s.startHost(p.t)
 	v = newVolume(s, cfg.Volumes[0])
-	var replica *diskdir.Replica
-	if err = v.prepare(p.t.Context()); err == nil {
-		replica, _, err = v.claim(p.t.Context())
-	}
+	v.client = &holder.Client{}
+	err = v.openReplica(p.t.Context())
 	return v, func() {
-		if replica != nil {
-			require.NoError(p.t, replica.Close())
-		}
+		v.close()
+		require.NoError(p.t, s.host.close())
 		require.NoError(p.t, s.disks.close())
 	}, err
 }
@@ -165,4 +162,23 @@ func TestAReplicaOfAnotherVolumeOrDisk(t *testing.T) {
 	b[4096+100] ^= 1
 	require.NoError(t, os.WriteFile(replica, b, 0o600))
 	p.refused("superblock is damaged")
+}
+
+// startHost gives a sidecar its disks and its host.
+func (s *sidecar) startHost(t *testing.T) {
+	s.disks = &disks{cfg: &s.cfg}
+	s.host = newHost(&s.cfg, s.auth, s.disks, openGroup)
+	s.host.start(t.Context())
+	t.Cleanup(func() {
+		s.host.stop()
+		s.host.work.Wait()
+	})
+}
+
+// closeReplica closes a volume and its replica, while the sidecar goes on.
+func (v *volume) closeReplica() error {
+	if v.close(); v.hosted == nil {
+		return nil
+	}
+	return v.hosted.close()
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -54,6 +55,10 @@ type Config struct {
 	// Telemetry says where spans go, and may name the service and add to its resource; the sidecar fills the rest.
 	Telemetry telemetry.Config
 
+	// Of a keeper in a cluster: the connections of its tenant's peers, and what it shows the node plugin.
+	Peers net.Listener
+	Token string
+
 	names map[string]string // of the Volume objects, by the pod's names, as the node plugin says; nil: <volume>-<pod>
 
 	fs   disk.FS
@@ -76,9 +81,9 @@ func (c Config) withDefaults() (Config, error) {
 	switch {
 	case c.Keeper && len(c.Volumes) > 0:
 		errs = append(errs, errors.New("--keeper and --volume: a keeper has no volumes of its own; leave one of the two out"))
-	case c.Keeper && c.Mode != ModeDev:
-		errs = append(errs, fmt.Errorf("--keeper with --mode %q; allowed: dev (keepers of a cluster come with a later release)", c.Mode))
-	case c.Keeper && c.Identity == "":
+	case c.Keeper && c.Mode != ModeDev && c.Peers == nil:
+		errs = append(errs, fmt.Errorf("--keeper with --mode %q; allowed: dev (in a cluster `remora keeper` starts keepers)", c.Mode))
+	case c.Keeper && c.Mode == ModeDev && c.Identity == "":
 		errs = append(errs, errors.New("--keeper needs --identity=file:DIR: without a certificate it cannot talk to other sidecars"))
 	case !c.Keeper && len(c.Volumes) == 0:
 		errs = append(errs, errors.New("--volume is missing: at least one is needed"))
@@ -103,8 +108,8 @@ func (c Config) withDefaults() (Config, error) {
 		}
 	}
 	for _, v := range c.Volumes {
-		if v.Replicas > 1 && c.Identity == "" {
-			errs = append(errs, fmt.Errorf("--volume %s: replicas=%d needs --identity=file:DIR, and --mode dev; without: 1", v.Name, v.Replicas))
+		if v.Replicas > 1 && c.Identity == "" && c.Mode != ModeNode {
+			errs = append(errs, fmt.Errorf("--volume %s: replicas=%d needs --identity=file:DIR, and --mode dev, or --mode node; without: 1", v.Name, v.Replicas))
 		}
 	}
 	if c.SegmentBytes == 0 {

@@ -248,3 +248,13 @@ func (d *disks) close() error {
 	}
 	return errors.Join(errs...)
 }
+
+// release closes one directory, whose groups are closed.
+func (d *disks) release(o *openDisk) error {
+	d.opening.Lock()
+	defer d.opening.Unlock()
+	d.mu.Lock()
+	d.open = slices.DeleteFunc(d.open, func(other *openDisk) bool { return other == o })
+	d.mu.Unlock()
+	return o.disk.Close()
+}

@@ -40,7 +40,7 @@ func TestGiveToGroup(t *testing.T) {
 	require.NoError(t, giveToGroup(data.fs, 1000))
 	_, mode = root()
 	require.Equal(t, private, mode, "an application that closed its root, as PostgreSQL does")
-	require.NoError(t, data.close())
+	require.NoError(t, data.closeReplica())
 	_ = logs
 	require.NoError(t, s.disks.close())
 }

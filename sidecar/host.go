@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -18,21 +19,22 @@ import (
 // host serves the replicas of the tenant's volumes that belong on this node: those of the pod's own volumes, and those of other pods.
 // It looks at the Volume objects again and again, and makes true what they say:
 //
-//  1. poll reads the objects. The replica of a volume of one copy is opened by its owner, and adopted here
-//     when the volume is to have others.
+//  1. poll reads the objects. The pod's own volumes do not wait for that (joinOwn).
 //  2. join makes the replica that an object wants here, durable before the object names it (it is empty, and only the phase
 //     Bootstrapping, which the last of a volume's first members sets, lets it begin a log).
 //  3. serve opens each member of this node whose disk directory is ours, and says in the object who serves it and where.
 //  4. drop closes what is no longer a member.
 //  5. mend (hostmend.go) sees to what has stopped, or is damaged.
 //
-// A disk directory has one server. A pod's sidecar takes disk-0 unless that is another pod's; a keeper takes all that are free. A volume
+// A disk directory has one server. In a cluster the node plugin names it (hostcluster.go). In dev mode
+// a pod's sidecar takes disk-0 unless that is another pod's; a keeper takes all that are free. A volume
 // whose pod runs here is left to that pod's sidecar until a replica of it is in a directory of ours.
 type host struct {
-	cfg   *Config
-	auth  objects
-	disks *disks
-	open  opener
+	cfg     *Config
+	auth    objects
+	disks   *disks
+	open    opener
+	cluster *cluster // auth, in a cluster; nil in dev mode
 	// listen begins to listen for peers; nil where there is no certificate.
 	listen func(*host) (network, error)
 
@@ -42,20 +44,23 @@ type host struct {
 	kick  chan struct{} // look now
 	ended chan error    // why the process shall end
 
+	givenUpClosing sync.WaitGroup
+	leaving        atomic.Bool // see leave.go
+	unjoined       sync.Map    // IDs of empty replicas whose object could not be written: the next try takes them
+
 	forgot  time.Time  // by poll alone
 	joining sync.Mutex // held by join, over the making of a replica; above mu
 
 	mu      sync.Mutex
 	net     network                                   // nil until the first replica is here
 	all     []v1alpha1.Volume                         // as listed last, those of one copy among them
-	objects map[string]v1alpha1.Volume                // those of several copies
+	objects map[string]v1alpha1.Volume                // those of several copies, and the pod's own
 	groups  map[diskdir.ID]string                     // name of the volume by its group
 	byID    map[string]map[diskdir.ID]v1alpha1.Member // a volume's members
 	traces  map[string]*telemetry.VolumeRecorder      // of the pod's own volumes, once their owner is there
 	hosted  map[diskdir.ID]*hosted
 	given   map[string]givenUp
-	alone   map[string]*volume // the pod's own volumes that have opened their only replica themselves
-	said    map[string]string  // what was logged last about a volume, so that it is said once
+	said    map[string]string // what was logged last about a volume, so that it is said once
 	polled  bool
 }
 
@@ -72,7 +77,7 @@ type network interface {
 }
 
 func newHost(cfg *Config, auth objects, d *disks, open opener) *host {
-	return &host{cfg: cfg, auth: auth, disks: d, open: open, kick: make(chan struct{}, 1), ended: make(chan error, 1), given: map[string]givenUp{}, alone: map[string]*volume{}, objects: map[string]v1alpha1.Volume{},
+	return &host{cfg: cfg, auth: auth, disks: d, open: open, kick: make(chan struct{}, 1), ended: make(chan error, 1), given: map[string]givenUp{}, objects: map[string]v1alpha1.Volume{},
 		groups: map[diskdir.ID]string{}, byID: map[string]map[diskdir.ID]v1alpha1.Member{}, traces: map[string]*telemetry.VolumeRecorder{}, hosted: map[diskdir.ID]*hosted{}, said: map[string]string{}}
 }
 
@@ -97,6 +102,7 @@ func (h *host) close() error {
 	}
 	h.stop()
 	h.work.Wait()
+	h.givenUpClosing.Wait()
 	h.mu.Lock()
 	all := slices.Collect(maps.Values(h.hosted))
 	net := h.net
@@ -119,6 +125,8 @@ func (h *host) poll(ctx context.Context) {
 		return
 	}
 	h.say("", err)
+	h.follow()
+	h.prune()
 	h.mu.Lock()
 	all := slices.SortedFunc(maps.Values(h.objects), func(a, b v1alpha1.Volume) int { return strings.Compare(a.Name, b.Name) })
 	h.polled = h.polled || err == nil
@@ -149,7 +157,8 @@ func (h *host) forget() {
 		}
 		for _, info := range infos {
 			o, known := h.object(info.Volume)
-			if known && o.UID == info.VolumeUID && o.Phase == v1alpha1.VolumeReady && o.Member(info.Replica.String()) == nil && !h.isHosted(info.Replica) {
+			_, unjoined := h.unjoined.Load(info.Replica)
+			if known && !unjoined && o.Several() && o.UID == info.VolumeUID && o.Phase == v1alpha1.VolumeReady && o.Member(info.Replica.String()) == nil && !h.isHosted(info.Replica) {
 				if err := d.disk.Forget(info); err != nil {
 					h.cfg.Logger.Warn("a replica that is no member any more is not marked so; it is tried again",
 						"volume", info.Volume, "replica", info.Replica.String(), "err", err)
@@ -174,15 +183,40 @@ func (h *host) refresh(ctx context.Context) error {
 		h.all = all
 	}
 	for _, o := range all {
-		if o.Several() {
+		if o.Several() || h.owns(o.Name) {
 			h.learnLocked(o)
 		}
 	}
 	return err
 }
 
+// prune forgets the volumes that a keeper in a cluster is to serve no more.
+func (h *host) prune() {
+	if h.cluster == nil || !h.cfg.Keeper {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for group, name := range h.groups {
+		if h.objects[name].Group != group.String() {
+			delete(h.groups, group)
+		} else if !slices.ContainsFunc(h.all, func(o v1alpha1.Volume) bool { return o.Name == name }) {
+			delete(h.groups, group)
+			delete(h.objects, name)
+			delete(h.byID, name)
+			delete(h.said, name)
+		}
+	}
+}
+
+func (h *host) learn(o v1alpha1.Volume) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.learnLocked(o)
+}
+
 func (h *host) learnLocked(o v1alpha1.Volume) {
-	if known, ok := h.objects[o.Name]; ok && known.Generation > o.Generation {
+	if known, ok := h.objects[o.Name]; ok && known.UID == o.UID && known.Generation > o.Generation {
 		return
 	}
 	h.objects[o.Name] = o
@@ -198,9 +232,10 @@ func (h *host) learnLocked(o v1alpha1.Volume) {
 	h.byID[o.Name] = members
 }
 
-// concerns tells whether the object says anything about this node.
+// concerns tells whether a volume of several copies wants anything of this node.
 func (h *host) concerns(o *v1alpha1.Volume) bool {
-	return slices.Contains(o.Nodes, h.cfg.Node) || slices.ContainsFunc(o.Members, func(m v1alpha1.Member) bool { return m.Node == h.cfg.Node })
+	here := func(m v1alpha1.Member) bool { return m.Node == h.cfg.Node }
+	return o.Several() && (slices.Contains(o.Nodes, h.cfg.Node) || slices.ContainsFunc(o.Members, here))
 }
 
 // say logs what is wrong with a volume, once.
@@ -238,8 +273,13 @@ func (h *host) sayInUse(disk string, err error) {
 	}
 }
 
+// tendPatience is how long one volume may wait for the API server, and the others for that one.
+const tendPatience = 3 * time.Second
+
 // tend does for one volume what its object asks of this node.
 func (h *host) tend(ctx context.Context, o *v1alpha1.Volume) error {
+	ctx, cancel := context.WithTimeout(ctx, tendPatience)
+	defer cancel()
 	h.claimDisks(o)
 	if h.wanted(o) {
 		joined, err := h.join(ctx, o.Name, nil)
@@ -247,11 +287,6 @@ func (h *host) tend(ctx context.Context, o *v1alpha1.Volume) error {
 			return err
 		}
 		*o = joined
-	}
-	if v := h.openAlone(o.Name); v != nil {
-		if adopted, err := h.adopt(v); !adopted {
-			return err
-		}
 	}
 	if o.Phase == v1alpha1.VolumePending || h.owns(o.Name) && !h.ownerIsHere(o.Name) {
 		return nil
@@ -283,25 +318,15 @@ func (h *host) wanted(o *v1alpha1.Volume) bool {
 	if h.owns(o.Name) {
 		return o.Phase != v1alpha1.VolumePending // before, the volume itself joins, with its key
 	}
-	return o.OwnerNode != h.cfg.Node && h.disks.served(h.hostDisk()) != nil
+	// In a cluster a keeper is shown no volume while its pod is here.
+	leftToPod := o.OwnerNode == h.cfg.Node && (h.cluster == nil || o.Phase == v1alpha1.VolumePending)
+	return !leftToPod && h.disks.served(h.hostDisk(o)) != nil
 }
 
 func (h *host) owns(volume string) bool { return h.disks.owns(volume) }
 
 // witnessHere tells whether it is the volume's witness that is wanted on this node.
 func (h *host) witnessHere(o *v1alpha1.Volume) bool { return o.Witness == h.cfg.Node }
-
-// hostedNow returns the replica of a volume that is served here, if one is. A witness is none.
-func (h *host) hostedNow(volume string) *hosted {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, r := range h.hosted {
-		if r.volume == volume && !r.witness {
-			return r
-		}
-	}
-	return nil
-}
 
 // object returns the newest that is known of a volume.
 func (h *host) object(volume string) (v1alpha1.Volume, bool) {
@@ -315,9 +340,7 @@ func (h *host) object(volume string) (v1alpha1.Volume, bool) {
 func (h *host) modify(ctx context.Context, volume string, change func(*v1alpha1.Volume) error) (v1alpha1.Volume, error) {
 	o, err := authority.Modify(ctx, h.auth, volume, change)
 	if err == nil {
-		h.mu.Lock()
-		h.learnLocked(o)
-		h.mu.Unlock()
+		h.learn(o)
 	}
 	return o, err
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/identity"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -441,12 +442,12 @@ func TestWhoMaySpeak(t *testing.T) {
 	group, err := diskdir.ParseID(o.Group)
 	require.NoError(t, err)
 	from, to := ids(o, "b")[0], ids(o, "c")[0]
-	good := peer{"default", "keeper-b", []string{"data-db-0"}}
+	good := identity.Identity{Tenant: "default", Pod: "keeper-b", Volumes: []string{"data-db-0"}}
 	require.NoError(t, c.authorize(good, uint64(group), from, to))
-	for want, p := range map[string]peer{
-		"has no business":                {"other", "keeper-b", good.volumes},
-		"is served by \"keeper-b\"":      {"default", "keeper-x", good.volumes},
-		"does not name volume data-db-0": {"default", "keeper-b", []string{"data-db-1"}},
+	for want, p := range map[string]identity.Identity{
+		"has no business":                {Tenant: "other", Pod: "keeper-b", Volumes: good.Volumes},
+		"is served by \"keeper-b\"":      {Tenant: "default", Pod: "keeper-x", Volumes: good.Volumes},
+		"does not name volume data-db-0": {Tenant: "default", Pod: "keeper-b", Volumes: []string{"data-db-1"}},
 	} {
 		require.ErrorContains(t, c.authorize(p, uint64(group), from, to), want)
 	}
@@ -456,11 +457,11 @@ func TestWhoMaySpeak(t *testing.T) {
 
 	// The object has changed, and c has not looked yet: it looks before it refuses.
 	d.change("data-db-0", func(o *v1alpha1.Volume) { o.Members[memberOn(*o, "b")].Pod = "keeper-x" })
-	require.NoError(t, c.authorize(peer{"default", "keeper-x", good.volumes}, uint64(group), from, to))
+	require.NoError(t, c.authorize(identity.Identity{Tenant: "default", Pod: "keeper-x", Volumes: good.Volumes}, uint64(group), from, to))
 	require.ErrorContains(t, c.authorize(good, uint64(group), from, to), "is served by \"keeper-x\"")
 	d.change("data-db-0", func(o *v1alpha1.Volume) { o.Members[memberOn(*o, "b")].Lost = true })
 	require.NoError(t, c.refresh(t.Context()))
-	require.ErrorContains(t, c.authorize(peer{"default", "keeper-x", good.volumes}, uint64(group), from, to), "given up as lost")
+	require.ErrorContains(t, c.authorize(identity.Identity{Tenant: "default", Pod: "keeper-x", Volumes: good.Volumes}, uint64(group), from, to), "given up as lost")
 }
 
 // TestACopyOfAnotherVolumesReplica: a replica directory is what its superblock says, whatever it is called.
@@ -503,4 +504,14 @@ func TestASurvivorIsServedThoughItsVolumeIsNot(t *testing.T) {
 	var lost *MajorityLostError
 	require.ErrorAs(t, d.joined(again, "data-db-0"), &lost)
 	d.await("the survivor", func() bool { r := again.report(); return len(r) == 1 && r[0].Error == "" }, again)
+}
+
+// hostedNow returns the replica of a volume that is served here, if one is. A witness is none.
+func (h *host) hostedNow(volume string) *hosted {
+	for _, r := range h.list() {
+		if r.volume == volume && !r.witness {
+			return r
+		}
+	}
+	return nil
 }

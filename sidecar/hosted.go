@@ -15,16 +15,22 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // hosted is one replica that this process serves: of the pod's own volume or of another's.
 type hosted struct {
-	volume  string
-	id      diskdir.ID
-	witness bool
-	path    string        // its directory
-	done    chan struct{} // closed when it is open, or has failed
-	left    atomic.Bool   // to the end of the process: its owner has requests under way that cannot be answered
+	volume   string
+	id       diskdir.ID
+	witness  bool
+	survivor bool // it was opened as the one that goes on alone
+	disk     *openDisk
+	path     string        // its directory
+	done     chan struct{} // closed when it is open, or has failed
+	left     atomic.Bool   // to the end of the process: its owner has requests under way that cannot be answered
+
+	verifying string // the request to compare that was taken last; by poll alone
+	verdict   atomic.Pointer[health.Verdict]
 
 	mu      sync.Mutex
 	group   hostedGroup // set when it is open
@@ -83,7 +89,7 @@ func (h *host) serve(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Member
 	if err != nil {
 		return err
 	}
-	if m.Pod != h.cfg.Pod || m.Address != net.Addr() {
+	if h.cluster == nil && (m.Pod != h.cfg.Pod || m.Address != net.Addr()) {
 		changed, err := h.register(ctx, o.Name, m.Replica, net.Addr())
 		if err != nil {
 			return err
@@ -143,6 +149,8 @@ func (h *host) begin(o *v1alpha1.Volume, id diskdir.ID, disk string) *hosted {
 	if m := what.object.Member(id.String()); m != nil {
 		r.witness = m.Witness
 	}
+	r.disk, r.survivor = what.disk, o.Survivor == id.String()
+	h.unjoined.Delete(id)
 	h.hosted[id] = r
 	h.work.Go(func() {
 		defer close(r.done)
@@ -174,8 +182,7 @@ func (h *host) keys(o *v1alpha1.Volume) (*seal.Keys, error) {
 	if o.KeyID == "" {
 		return nil, nil
 	}
-	path := filepath.Join(strings.TrimPrefix(h.cfg.Keys, "file:"), o.Name+".key")
-	key, err := readKey(path)
+	key, path, err := h.readKey(o.Name)
 	if err != nil {
 		return nil, fmt.Errorf("key of the volume: %w", err)
 	}
@@ -187,6 +194,23 @@ func (h *host) keys(o *v1alpha1.Volume) (*seal.Keys, error) {
 		return nil, fmt.Errorf("%s has key %s, and the volume is sealed with key %s: put the right key file back; nothing was changed", path, keys.ID(), o.KeyID)
 	}
 	return keys, nil
+}
+
+// readKey returns a volume's key, and where that is kept.
+func (h *host) readKey(volume string) (key []byte, where string, err error) {
+	if h.cluster == nil {
+		where = filepath.Join(strings.TrimPrefix(h.cfg.Keys, "file:"), volume+".key")
+		key, err = readKey(where)
+		return key, where, err
+	}
+	ctx := h.ctx
+	if h.cfg.Keeper { // which tries again, and may have to give the directory back meanwhile
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, tendPatience)
+		defer cancel()
+	}
+	key, err = h.cluster.Key(ctx, volume)
+	return key, "the volume's Secret", err
 }
 
 // errOnlyOnce: a replica's journal is read once by a process.

@@ -12,19 +12,20 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	transition "github.com/remora-storage/remora/volume"
 )
 
 // claimDisks opens the disk directories that this process shall serve for the object's sake: those of its members here, and the first
 // one for a replica to come. What another process serves stays its own.
 func (h *host) claimDisks(o *v1alpha1.Volume) {
-	names := []string{h.hostDisk()}
+	names := []string{h.hostDisk(o)}
 	for i := range o.Members {
-		if m := &o.Members[i]; m.Node == h.cfg.Node && !m.Lost && !slices.Contains(names, m.Disk) && (h.owns(o.Name) || h.cfg.Keeper) {
+		if m := &o.Members[i]; m.Node == h.cfg.Node && !m.Lost && !slices.Contains(names, m.Disk) && (h.owns(o.Name) || h.cfg.Keeper) && h.cluster == nil {
 			names = append(names, m.Disk)
 		}
 	}
 	for _, name := range names {
-		if h.disks.served(name) != nil || !h.free(name) {
+		if name == "" || h.disks.served(name) != nil || !h.free(name) {
 			continue
 		}
 		err := h.disks.take(name)
@@ -61,7 +62,7 @@ func (h *host) join(ctx context.Context, volume string, also func(*v1alpha1.Volu
 	if err != nil {
 		return o, err
 	}
-	disk, err := h.disks.forNew(ctx)
+	disk, err := h.diskForNew(ctx, &o)
 	if err != nil {
 		return o, err
 	}
@@ -87,15 +88,21 @@ func (h *host) join(ctx context.Context, volume string, also func(*v1alpha1.Volu
 	if err != nil {
 		return o, err
 	}
+	member := v1alpha1.Member{Replica: id.String(), Node: h.cfg.Node, Disk: disk.name}
+	if o.Several() && h.cluster == nil {
+		member.Pod = h.cfg.Pod
+	}
 	was := o.Phase
 	o, err = h.modify(ctx, volume, func(o *v1alpha1.Volume) error {
 		if err := may(o); err != nil {
 			return err
 		}
-		o.Members = append(o.Members, v1alpha1.Member{Replica: id.String(), Node: h.cfg.Node, Disk: disk.name, Role: v1alpha1.RoleLearner, Pod: h.cfg.Pod, Witness: h.witnessHere(o)})
-		h.complete(o)
+		transition.Join(o, member)
 		return nil
 	})
+	if err != nil {
+		h.unjoined.Store(id, true)
+	}
 	if err == nil && was != v1alpha1.VolumePending && o.Member(id.String()) == nil { // while Pending, the next one takes it
 		if err := disk.dir.RemoveUnused(id, sessionFile); err != nil {
 			h.cfg.Logger.Warn("an empty replica that is not wanted any more stays where it is", "volume", volume, "replica", id.String(), "err", err)
@@ -111,7 +118,9 @@ func (h *host) newReplica(disk *openDisk, o *v1alpha1.Volume, witness bool) (dis
 		return 0, err
 	}
 	for _, info := range infos {
-		if info.VolumeUID == o.UID && info.Group.String() == o.Group && o.Phase == v1alpha1.VolumePending && o.Member(info.Replica.String()) == nil && info.Witness == witness {
+		_, empty := h.unjoined.Load(info.Replica)
+		empty = empty || o.Phase == v1alpha1.VolumePending && o.Several()
+		if empty && info.VolumeUID == o.UID && info.Group.String() == o.Group && o.Member(info.Replica.String()) == nil && info.Witness == witness {
 			return info.Replica, nil
 		}
 	}
@@ -127,7 +136,7 @@ func (h *host) newReplica(disk *openDisk, o *v1alpha1.Volume, witness bool) (dis
 
 // mayJoin looks again, at the object that is about to be changed.
 func (h *host) mayJoin(o *v1alpha1.Volume, disk string) error {
-	if !slices.Contains(o.Nodes, h.cfg.Node) || o.Survivor != "" {
+	if !transition.WantedOn(o, h.cfg.Node) || o.Survivor != "" {
 		return authority.ErrUnchanged
 	}
 	for i := range o.Members {
@@ -145,61 +154,66 @@ func (h *host) mayJoin(o *v1alpha1.Volume, disk string) error {
 	return nil
 }
 
-// complete lets the first members begin, once all of them are there.
-func (h *host) complete(o *v1alpha1.Volume) {
-	if o.Phase != v1alpha1.VolumePending || len(o.Members) < o.Voters() || len(o.Nodes) < o.Voters() {
-		return
-	}
-	for _, node := range o.Nodes {
-		if !slices.ContainsFunc(o.Members, func(m v1alpha1.Member) bool { return m.Node == node }) {
-			return
-		}
-	}
-	for i := range o.Members {
-		o.Members[i].Role, o.Members[i].Filled = v1alpha1.RoleVoter, true
-	}
-	o.Phase = v1alpha1.VolumeBootstrapping
-}
-
-// joinOwn makes the replica of the pod's own volume here, if there is none that this process can serve, and returns it when the volume's
-// first members are all there and it is open. keyID goes into a new volume's object.
+// joinOwn makes the replica of the pod's own volume here, if there is none that this process can serve, and
+// returns it when the volume's first members are all there and it is open. keyID goes into a new volume's
+// object.
 func (h *host) joinOwn(ctx context.Context, volume, keyID string) (*hosted, error) {
+	first, err := h.auth.Get(ctx, volume)
+	if err != nil {
+		return nil, err
+	}
+	if first.Several() && h.listen == nil {
+		return nil, fmt.Errorf("the volume has %d copies, which this sidecar cannot keep: "+
+			"it has no certificate (--identity)", first.Copies())
+	}
+	h.learn(first)
 	for said := false; ; said = true {
-		if err := h.refresh(ctx); err != nil {
-			return nil, err
-		}
-		o, ok := h.object(volume)
-		if !ok {
-			return nil, fmt.Errorf("%w: %s", authority.ErrNotFound, volume)
-		}
-		if o.MajorityLost() {
-			return nil, &MajorityLostError{o}
-		}
-		here, err := h.ownHere(ctx, &o)
+		_ = h.refresh(ctx) // poll says what cannot be read
+		o, _ := h.object(volume)
+		own, err := h.ensureOwn(ctx, &o, keyID)
 		if err != nil {
 			return nil, err
 		}
-		if !here && slices.Contains(o.Nodes, h.cfg.Node) {
-			if o, err = h.join(ctx, volume, func(o *v1alpha1.Volume) error { return decideKey(o, keyID) }); err != nil {
+		if own == nil || o.Phase == v1alpha1.VolumePending {
+			if !said {
+				h.cfg.Logger.Info("waiting for the volume's first replicas", "volume", volume, "nodes", o.Nodes)
+			}
+			if err := pause(ctx, pollEvery/8); err != nil {
 				return nil, err
 			}
+			continue
 		}
+		id, err := diskdir.ParseID(own.Replica)
+		if err != nil {
+			return nil, fmt.Errorf("volume object: %w", err)
+		}
+		r := h.begin(&o, id, own.Disk)
 		h.look()
-		if r := h.hostedNow(volume); r != nil {
-			done, err := r.opened(ctx, pollEvery)
-			if done || err != nil && !damaged(err) {
-				return r, err
-			}
-			if err != nil && h.mend(ctx, &o, r, err) != nil {
-				return r, err
-			}
-		} else if err := pause(ctx, pollEvery/4); err != nil {
-			return nil, err
-		}
-		if !said && o.Phase == v1alpha1.VolumePending {
-			h.cfg.Logger.Info("waiting for the volume's first replicas", "volume", volume, "nodes", o.Nodes)
+		done, err := r.opened(ctx, pollEvery)
+		if done || err != nil && (!damaged(err) || h.mend(ctx, &o, r, err) != nil) {
+			return r, err
 		}
 	}
+}
+
+// ensureOwn returns the member of the pod's own volume that this process serves, made now if one is wanted
+// here; nil if there is none yet. An empty disk never makes a volume anew.
+func (h *host) ensureOwn(ctx context.Context, o *v1alpha1.Volume, keyID string) (*v1alpha1.Member, error) {
+	if o.MajorityLost() {
+		return nil, &MajorityLostError{*o}
+	}
+	if node := transition.Bound(o); !o.Several() && node != "" && node != h.cfg.Node {
+		return nil, fmt.Errorf("its only replica %s is on node %s, and this is %s: run the pod there",
+			o.Members[0].Replica, node, h.cfg.Node)
+	}
+	own, err := h.ownHere(ctx, o)
+	if own != nil || err != nil || !transition.WantedOn(o, h.cfg.Node) {
+		return own, err
+	}
+	if *o, err = h.join(ctx, o.Name, func(o *v1alpha1.Volume) error { return decideKey(o, keyID) }); err != nil {
+		return nil, err
+	}
+	return h.ownHere(ctx, o)
 }
 
 // decideKey names the key of a new volume, before the volume can begin.
@@ -213,29 +227,43 @@ func decideKey(o *v1alpha1.Volume, keyID string) error {
 	return nil
 }
 
-// ownHere tells whether a member of the pod's own volume is in a disk directory that this process serves, and takes the directory if need
-// be. One that another sidecar serves does not count.
-func (h *host) ownHere(ctx context.Context, o *v1alpha1.Volume) (bool, error) {
-	h.claimDisks(o)
-	for i := range o.Members {
-		m := &o.Members[i]
+// ownHere returns the member of the pod's own volume in a disk directory that this process serves, and takes
+// the directory if need be. In dev mode, one of several that another sidecar serves does not count.
+func (h *host) ownHere(ctx context.Context, o *v1alpha1.Volume) (*v1alpha1.Member, error) {
+	if o.Several() {
+		h.claimDisks(o)
+	}
+	for _, m := range slices.Backward(o.Members) {
 		if m.Node != h.cfg.Node || m.Lost || m.Witness {
 			continue
 		}
 		_, err := h.disks.get(ctx, m.Disk)
 		if err == nil {
-			return true, nil
+			return &m, nil
 		}
 		if damaged(err) {
 			if gone, giveErr := h.giveUp(ctx, o, m.Replica, err); gone || giveErr != nil {
-				return false, giveErr
+				return nil, giveErr
 			}
 		}
-		if !errors.Is(err, diskdir.ErrInUse) {
-			return false, fmt.Errorf("replica %s cannot be opened: %w; an empty disk never takes its place", m.Replica, err)
+		if !errors.Is(err, diskdir.ErrInUse) || !o.Several() || h.cluster != nil {
+			return nil, fmt.Errorf("the volume exists and its replica %s cannot be opened: %w; "+
+				"an empty disk never takes its place", m.Replica, err)
 		}
 	}
-	return false, nil
+	return nil, nil
+}
+
+// diskForNew opens the directory for a new replica.
+func (h *host) diskForNew(ctx context.Context, o *v1alpha1.Volume) (*openDisk, error) {
+	if h.cluster == nil {
+		return h.disks.forNew(ctx)
+	}
+	name := h.hostDisk(o)
+	if name == "" {
+		return nil, errors.New("the node plugin gives it no disk directory")
+	}
+	return h.disks.assigned(ctx, name)
 }
 
 func pause(ctx context.Context, d time.Duration) error {

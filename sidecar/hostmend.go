@@ -50,7 +50,7 @@ func (h *host) mend(ctx context.Context, o *v1alpha1.Volume, r *hosted, why erro
 		h.mu.Lock()
 		delete(h.hosted, r.id)
 		h.mu.Unlock()
-		h.work.Go(func() {
+		h.givenUpClosing.Go(func() {
 			if err := r.close(); err != nil {
 				h.cfg.Logger.Warn("a replica that was given up did not close well", "volume", r.volume, "replica", r.id.String(), "err", err)
 			}
@@ -120,7 +120,7 @@ func (h *host) endSoon(r *hosted, why error) {
 	since := r.stopped
 	r.mu.Unlock()
 	if time.Since(since) >= limit {
-		h.end(fmt.Errorf("replica %s of volume %s has stopped; another process opens it: %w", r.id, r.volume, why))
+		h.reopen(r, fmt.Errorf("replica %s of volume %s has stopped; another process opens it: %w", r.id, r.volume, why))
 	}
 }
 
@@ -144,8 +144,15 @@ func (h *host) mendDisk(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Mem
 	return nil
 }
 
-// hostDisk is the disk directory in which replicas of other pods' volumes are kept: the first that is not damaged.
-func (h *host) hostDisk() string {
+// hostDisk is the disk directory in which replicas of other pods' volumes are kept: the one that the
+// node plugin names, or in dev mode the first that is not damaged.
+func (h *host) hostDisk(o *v1alpha1.Volume) string {
+	if h.cluster != nil && h.cfg.Keeper {
+		return h.cluster.assigned(o.Name).Disk
+	}
+	if h.cluster != nil {
+		return o.AssignedDisk
+	}
 	for n := 0; ; n++ {
 		if name := fmt.Sprintf("disk-%d", n); h.disks.damaged(name) == nil {
 			return name

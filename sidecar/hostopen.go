@@ -16,8 +16,14 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// openNetwork listens for the tenant's other sidecars, at any port of this machine: `remora dev` has all nodes on one.
+// openNetwork opens the way to the tenant's other processes. In a cluster keepers alone listen; in dev mode all
+// do, at any port of this machine.
 func openNetwork(h *host) (*transport.Transport, error) {
+	if h.cluster != nil {
+		return transport.Open(h.ctx, transport.Config{Listener: h.cfg.Peers, TLS: h.cluster.credentials.TLS,
+			Self: identity.Identity{Tenant: h.cfg.Namespace, Pod: h.cfg.Pod}, Handler: handler{h}, Lost: h.lost,
+			Logger: h.cfg.Logger})
+	}
 	files, err := identity.Open(identity.FilesConfig{Dir: strings.TrimPrefix(h.cfg.Identity, "file:"), Logger: h.cfg.Logger})
 	if err != nil {
 		return nil, err
@@ -33,7 +39,7 @@ func openNetwork(h *host) (*transport.Transport, error) {
 type handler struct{ h *host }
 
 func (a handler) Authorize(p transport.Identity, group, from, to uint64) error {
-	return a.h.authorize(peer{p.Tenant, p.Pod, p.Volumes}, group, from, to)
+	return a.h.authorize(p, group, from, to)
 }
 
 func (a handler) Receive(p transport.Identity, f transport.Frame) {
@@ -51,13 +57,16 @@ func (a handler) Drained() { a.h.disks.commit() }
 
 // Allows is Authorize without looking at the object again.
 func (a handler) Allows(p transport.Identity, group, from, to uint64) bool {
-	return a.h.allowed(peer{p.Tenant, p.Pod, p.Volumes}, diskdir.ID(group), diskdir.ID(from), diskdir.ID(to)) == nil && p.Tenant == a.h.cfg.Namespace
+	return a.h.allowed(p, diskdir.ID(group), diskdir.ID(from), diskdir.ID(to)) == nil && p.Tenant == a.h.cfg.Namespace
 }
 
 func (a handler) Bulk(ctx context.Context, _ transport.Identity, r transport.Request, w io.Writer) error {
 	g := a.h.peerGroup(r.To)
 	if g == nil {
 		return errors.New("the replica is not open here")
+	}
+	if r.Kind == leaveKind {
+		return a.h.stays(g.Member())
 	}
 	return g.Bulk(ctx, r.Body, w)
 }
@@ -66,9 +75,11 @@ func (a handler) Bulk(ctx context.Context, _ transport.Identity, r transport.Req
 func (h *host) lost(addr string) {
 	gone := map[*hosted]uint64{}
 	h.mu.Lock()
+	net, _ := h.net.(*transport.Transport)
 	for _, r := range h.hosted {
 		for id, m := range h.byID[r.volume] {
-			if m.Address == addr && id != r.id {
+			pod := transport.CallerAddr(m.Node, h.objects[r.volume].OwnerPod)
+			if id != r.id && (addr == pod || addr == h.addressLocked(net, r.volume, &m)) {
 				gone[r] = uint64(id)
 			}
 		}
@@ -124,8 +135,11 @@ func openGroup(_ context.Context, h *host, r *hosted, what opening) (hostedGroup
 	peers := h.peersOf(r.volume, what.replica)
 	peers.Force = what.object.Survivor == r.id.String()
 	peers.Witness, peers.KeepBytes = r.witness, h.cfg.WitnessBytes
-	if what.object.Phase == v1alpha1.VolumeBootstrapping {
-		for _, m := range what.object.Members {
+	if o := &what.object; !o.Several() || o.Phase == v1alpha1.VolumeBootstrapping && o.Member(r.id.String()).Votes() {
+		for _, m := range o.Members {
+			if !m.Votes() {
+				continue // it came later
+			}
 			id, err := diskdir.ParseID(m.Replica)
 			if err != nil {
 				return nil, errors.Join(fmt.Errorf("volume object: %w", err), what.replica.Close())
@@ -160,12 +174,8 @@ func (h *host) peersOf(volume string, replica *diskdir.Replica) *replication.Pee
 			}
 		},
 		Fetch: func(ctx context.Context, from uint64, request []byte) (io.ReadCloser, error) {
-			net, addr := h.route(volume, from)
-			if net == nil {
-				return nil, fmt.Errorf("replica %s has no address", diskdir.ID(from))
-			}
 			head := header(bulkKind, from)
-			return net.Bulk(ctx, addr, transport.Request{Kind: head.Kind, Group: head.Group, From: head.From, To: head.To, Body: request})
+			return h.bulk(ctx, volume, transport.Request{Kind: head.Kind, Group: head.Group, From: head.From, To: head.To, Body: request})
 		},
 		Members: func() []members.Member { return h.wantedMembers(volume) },
 		Node:    func(replica uint64) string { return h.nodeOf(volume, replica) },
@@ -175,7 +185,7 @@ func (h *host) peersOf(volume string, replica *diskdir.Replica) *replication.Pee
 			return o.Voters()
 		},
 		Changed: func(index uint64, voters, learners []uint64, leads bool) {
-			if !leads {
+			if o, _ := h.object(volume); !leads || !o.Several() {
 				h.look()
 				return
 			}
@@ -186,7 +196,7 @@ func (h *host) peersOf(volume string, replica *diskdir.Replica) *replication.Pee
 	}
 }
 
-// bulkKind is the only kind of bulk request: what it asks is in its body.
+// bulkKind is a group's own bulk request: what it asks is in its body.
 const bulkKind = 1
 
 // wantedMembers are the members that the object names, for the group's leader.
@@ -204,12 +214,40 @@ func (h *host) wantedMembers(volume string) []members.Member {
 func (h *host) route(volume string, replica uint64) (*transport.Transport, string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	m := h.byID[volume][diskdir.ID(replica)]
+	m, addr := h.byID[volume][diskdir.ID(replica)], ""
 	net, ok := h.net.(*transport.Transport)
-	if !ok || m.Lost || m.Address == "" {
+	if ok && !m.Lost {
+		addr = h.addressLocked(net, volume, &m)
+	}
+	if addr == "" {
 		return nil, ""
 	}
-	return net, m.Address
+	return net, addr
+}
+
+func (h *host) addressLocked(net *transport.Transport, volume string, m *v1alpha1.Member) string {
+	if h.cluster == nil {
+		return m.Address
+	}
+	o := h.objects[volume]
+	return h.cluster.route(net, &o, m)
+}
+
+// transport is what carries frames; nil while none was needed.
+func (h *host) transport() *transport.Transport {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	net, _ := h.net.(*transport.Transport)
+	return net
+}
+
+// bulk asks a member of a volume.
+func (h *host) bulk(ctx context.Context, volume string, r transport.Request) (io.ReadCloser, error) {
+	net, addr := h.route(volume, r.To)
+	if net == nil {
+		return nil, fmt.Errorf("replica %s has no address", diskdir.ID(r.To))
+	}
+	return net.Bulk(ctx, addr, r)
 }
 
 // nodeOf is where a member's disk is; empty where the object does not name it.
@@ -231,33 +269,6 @@ func (h *host) owner(volume string, trace *telemetry.VolumeRecorder) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.traces[volume] = trace
-}
-
-// openedByOwner notes that the only replica of one of the pod's own volumes is opened by the volume itself. The host adopts it when the volume is
-// to have others.
-func (h *host) openedByOwner(v *volume) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.alone[v.object.Name] = v
-}
-
-// adopt takes over such a replica, open as it is; false if there is none any more, or not yet.
-func (h *host) adopt(v *volume) (bool, error) {
-	r, err := v.handOver()
-	if r == nil || err != nil {
-		return false, err
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	delete(h.alone, r.volume)
-	h.traces[r.volume], h.hosted[r.id] = v.trace, r
-	return true, nil
-}
-
-func (h *host) openAlone(volume string) *volume {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.alone[volume]
 }
 
 func (h *host) ownerIsHere(volume string) bool {

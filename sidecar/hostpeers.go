@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/identity"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	transition "github.com/remora-storage/remora/volume"
 )
 
 // network returns what carries frames, and begins to listen when it is needed for the first time.
@@ -26,21 +27,15 @@ func (h *host) network() (network, error) {
 	return h.net, err
 }
 
-// peer is who is at the other end of a connection, as its certificate says.
-type peer struct {
-	tenant, pod string
-	volumes     []string
-}
-
 // authorize says whether a peer may speak as replica from of a group to our replica to. The object decides: the peer's certificate names
 // the volume, and the peer is who serves that member. An object that says otherwise is read again first, since it may have changed.
-func (h *host) authorize(p peer, group, from, to uint64) error {
-	if p.tenant != h.cfg.Namespace {
-		return fmt.Errorf("tenant %q has no business with tenant %q", p.tenant, h.cfg.Namespace)
+func (h *host) authorize(p identity.Identity, group, from, to uint64) error {
+	if p.Tenant != h.cfg.Namespace {
+		return fmt.Errorf("tenant %q has no business with tenant %q", p.Tenant, h.cfg.Namespace)
 	}
 	err := h.allowed(p, diskdir.ID(group), diskdir.ID(from), diskdir.ID(to))
-	if err == nil {
-		return nil
+	if err == nil || h.cluster != nil { // which is told of every change
+		return err
 	}
 	h.mu.Lock()
 	name, known := h.groups[diskdir.ID(group)]
@@ -53,29 +48,32 @@ func (h *host) authorize(p peer, group, from, to uint64) error {
 	if getErr != nil {
 		return err
 	}
-	h.mu.Lock()
-	h.learnLocked(o)
-	h.mu.Unlock()
+	h.learn(o)
 	return h.allowed(p, diskdir.ID(group), diskdir.ID(from), diskdir.ID(to))
 }
 
-func (h *host) allowed(p peer, group, from, to diskdir.ID) error {
+func (h *host) allowed(p identity.Identity, group, from, to diskdir.ID) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	name, ok := h.groups[group]
 	if !ok {
 		return fmt.Errorf("group %s is of no volume of tenant %s", group, h.cfg.Namespace)
 	}
-	if !slices.Contains(p.volumes, name) {
-		return fmt.Errorf("the certificate of %s/%s does not name volume %s", p.tenant, p.pod, name)
+	if !p.Keeper && !p.Has(name) {
+		return fmt.Errorf("the certificate of %s/%s does not name volume %s", p.Tenant, p.Pod, name)
 	}
 	switch m, known := h.byID[name][from]; {
 	case !known:
 		return fmt.Errorf("replica %s is not a member of volume %s", from, name)
 	case m.Lost:
 		return fmt.Errorf("replica %s of volume %s was given up as lost", from, name)
-	case m.Pod != p.pod:
-		return fmt.Errorf("replica %s of volume %s is served by %q, not by %q", from, name, m.Pod, p.pod)
+	case h.cluster != nil:
+		o := h.objects[name]
+		if err := vouched(p, &o, &m); err != nil {
+			return err
+		}
+	case m.Pod != p.Pod:
+		return fmt.Errorf("replica %s of volume %s is served by %q, not by %q", from, name, m.Pod, p.Pod)
 	}
 	if _, known := h.byID[name][to]; !known {
 		return fmt.Errorf("replica %s is not a member of volume %s", to, name)
@@ -95,24 +93,13 @@ func (h *host) members(volume string) []v1alpha1.Member {
 	return o.Members
 }
 
-// changed writes into the object what the leader's log says about the members, unless it knows something newer.
+// changed writes into the object what the leader's log says about the members, unless it knows that.
 func (h *host) changed(ctx context.Context, volume string, index uint64, voters, learners []uint64) error {
-	votes, learns := names(voters), names(learners)
+	ctx, cancel := context.WithTimeout(ctx, tendPatience)
+	defer cancel()
 	_, err := h.modify(ctx, volume, func(o *v1alpha1.Volume) error {
-		if index <= o.ConfIndex {
+		if !transition.Announce(o, index, names(voters), names(learners)) {
 			return authority.ErrUnchanged
-		}
-		o.ConfIndex = index
-		o.Members = slices.DeleteFunc(o.Members, func(m v1alpha1.Member) bool {
-			return m.Votes() && !slices.Contains(votes, m.Replica) && !slices.Contains(learns, m.Replica)
-		})
-		for i := range o.Members {
-			switch m := &o.Members[i]; {
-			case m.Role == v1alpha1.RoleLearner && slices.Contains(votes, m.Replica):
-				m.Role = v1alpha1.RoleVoter
-			case m.Role == v1alpha1.RoleVoter && slices.Contains(learns, m.Replica): // a witness, beside one copy
-				m.Role = v1alpha1.RoleLearner
-			}
 		}
 		return nil
 	})

@@ -15,10 +15,10 @@ import (
 
 // settled tells what readiness waits for: every voter here that can catch up has done so.
 func (h *host) settled() error {
-	if !h.hasPolled() {
+	if h.listen != nil && !h.hasPolled() {
 		return errors.New("the Volume objects are not read yet")
 	}
-	for _, r := range h.list() {
+	for _, r := range h.withPeers() {
 		o, _ := h.object(r.volume)
 		m := o.Member(r.id.String())
 		if m == nil || !m.Votes() || o.MajorityLost() {
@@ -46,26 +46,38 @@ func (h *host) list() []*hosted {
 	})
 }
 
+// withPeers is list without the replicas that have always been alone.
+func (h *host) withPeers() []*hosted {
+	return slices.DeleteFunc(h.list(), func(r *hosted) bool {
+		o, _ := h.object(r.volume)
+		return !o.Several()
+	})
+}
+
 // report is what is served here.
 func (h *host) report() []status.Hosted {
 	list := []status.Hosted{}
-	for _, r := range h.list() {
-		st := r.status()
-		o, _ := h.object(r.volume)
-		e := status.Hosted{Volume: r.volume, ID: r.id.String(), State: stateOfReplica(st), Term: st.Term, Applied: st.Applied,
-			Committed: st.Committed, Last: st.Last, LastTerm: st.LastTerm, Missing: uint64(max(st.Missing, 0)), Kept: uint64(max(st.Kept, 0)), Full: st.Full}
-		if m := o.Member(e.ID); m != nil {
-			e.Role, e.Disk = roleOf(m), m.Disk
-		}
-		if st.Leader != 0 {
-			e.Leader = diskdir.ID(st.Leader).String()
-		}
-		if st.Err != nil {
-			e.Error = h.cfg.withCommand(st.Err).Error()
-		}
-		list = append(list, e)
+	for _, r := range h.withPeers() {
+		list = append(list, h.describe(r, r.status()))
 	}
 	return list
+}
+
+func (h *host) describe(r *hosted, st memberStatus) status.Hosted {
+	e := status.Hosted{Volume: r.volume, ID: r.id.String(), State: stateOfReplica(st), Term: st.Term,
+		Applied: st.Applied, Committed: st.Committed, Last: st.Last, LastTerm: st.LastTerm,
+		Missing: uint64(max(st.Missing, 0)), Kept: uint64(max(st.Kept, 0)), Full: st.Full}
+	o, _ := h.object(r.volume)
+	if m := o.Member(e.ID); m != nil {
+		e.Role, e.Disk = roleOf(m), m.Disk
+	}
+	if st.Leader != 0 {
+		e.Leader = diskdir.ID(st.Leader).String()
+	}
+	if st.Err != nil {
+		e.Error = h.cfg.withCommand(st.Err).Error()
+	}
+	return e
 }
 
 func stateOfReplica(st memberStatus) string {

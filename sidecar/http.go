@@ -37,6 +37,8 @@ func (s *sidecar) listen() (stop func(), err error) {
 		mux.HandleFunc("GET /activity", s.trace.ServeActivity)
 		mux.HandleFunc("GET /traces", s.trace.ServeTraces)
 		mux.HandleFunc("GET /verify", s.verify)
+		mux.HandleFunc("POST /leave", s.host.serveLeave)
+		mux.HandleFunc("DELETE /leave", s.host.serveLeave)
 		mux.HandleFunc("POST /snapshots", s.createSnapshot)
 		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 		mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
@@ -84,11 +86,9 @@ func (s *sidecar) readyz(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	if s.host != nil {
-		if err := s.host.settled(); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
+	if err := s.host.settled(); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
 	}
 	_, _ = w.Write([]byte("ok\n"))
 }
@@ -105,9 +105,7 @@ func (s *sidecar) mounted() bool {
 func (s *sidecar) status(w http.ResponseWriter, _ *http.Request) {
 	pid := os.Getpid()
 	p := status.Pod{Name: s.cfg.Pod, Node: s.cfg.Node, PID: &pid, Volumes: []status.Volume{}, Hosted: []status.Hosted{}}
-	if s.host != nil {
-		p.Hosted = s.host.report()
-	}
+	p.Hosted = s.host.report()
 	if lacks := s.lacks.Load(); lacks != nil {
 		p.Lacks = *lacks
 	}
@@ -136,8 +134,7 @@ func (v *volume) status() status.Volume {
 	if v.state == status.Damaged {
 		replicaState = status.Damaged
 	}
-	if v.s.host != nil && (v.object.Several() || v.hosted != nil) {
-		o, _ := v.s.host.object(v.object.Name)
+	if o, _ := v.s.host.object(v.object.Name); o.Several() || v.object.Several() {
 		if o.MajorityLost() {
 			st.State = status.MajorityLost
 		}

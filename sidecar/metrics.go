@@ -17,9 +17,6 @@ func Metrics() []prometheus.Collector {
 
 // nodesOf tells on which node each replica of a volume is.
 func (s *sidecar) nodesOf(volume string) map[uint64]string {
-	if s.host == nil {
-		return nil
-	}
 	o, _ := s.host.object(volume)
 	nodes := map[uint64]string{}
 	for _, m := range o.Members {
@@ -76,7 +73,7 @@ func (c replicas) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(volumeCopies, prometheus.GaugeValue, float64(n), volume)
 		}
 	}()
-	for _, r := range c.h.list() {
+	for _, r := range c.h.withPeers() {
 		standing(ch, r)
 		r.mu.Lock()
 		g, ok := r.group.(*peerGroup)

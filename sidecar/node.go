@@ -13,9 +13,13 @@ import (
 
 // plugin is the node plugin as this pod's socket shows it.
 func (s *sidecar) plugin() authority.Node {
-	return authority.Node{Socket: s.socket(s.cfg.Authority), Waiting: func(err error) {
+	plugin := authority.Node{Socket: s.socket(s.cfg.Authority), Waiting: func(err error) {
 		s.cfg.Logger.Warn("waiting for the node plugin or the API server", "err", err)
 	}}
+	if s.cfg.Keeper {
+		plugin.Keeper = authority.Keeper{Tenant: s.cfg.Namespace, Token: s.cfg.Token}
+	}
+	return plugin
 }
 
 func (*sidecar) socket(flag string) string { return strings.TrimPrefix(flag, "unix:") }
@@ -85,7 +89,8 @@ func (s *sidecar) learnNode(ctx context.Context) {
 func (s *sidecar) askNode(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	plugin := authority.Node{Socket: s.socket(s.cfg.Authority)}
+	plugin := s.plugin()
+	plugin.Waiting = nil
 	if pod, err := plugin.Pod(ctx); err == nil {
 		s.learn(pod)
 	}

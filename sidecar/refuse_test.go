@@ -29,12 +29,12 @@ func (p *place) serve(now func() time.Time) (v *volume, end func(), err error) {
 	cfg := p.config()
 	cfg.now = now
 	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: filepath.Join(p.dir, "volumes")}}
-	s.disks = &disks{cfg: &s.cfg}
+	s.startHost(p.t)
 	v = newVolume(s, cfg.Volumes[0])
 	v.client = &holder.Client{SessionID: 7, State: holder.Fresh}
 	err = v.openReplica(p.t.Context())
 	return v, func() {
-		closed := v.close()
+		closed := v.closeReplica()
 		if err == nil {
 			require.NoError(p.t, closed)
 		}

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
@@ -23,24 +22,16 @@ const drainTime = 2 * time.Second
 // sidecar is a running one.
 type sidecar struct {
 	cfg     Config
-	auth    volumes
+	auth    objects
 	trace   *telemetry.Recorder
 	disks   *disks
-	host    *host // nil: without a certificate, volumes of one copy only
+	host    *host
 	volumes []*volume
 	lacks   atomic.Pointer[[]string] // what the node cannot do, as the node plugin says
 
 	snapshots snapshots
 	blocks    *blockMetrics
 	flusher   bool // see becomeFlusher
-}
-
-// volumes is where the Volume objects are.
-type volumes interface {
-	// Get reads a Volume; authority.ErrNotFound.
-	Get(ctx context.Context, name string) (v1alpha1.Volume, error)
-	// Update is a compare-and-swap on Generation; authority.ErrConflict.
-	Update(ctx context.Context, v v1alpha1.Volume) (v1alpha1.Volume, error)
 }
 
 // Run serves the pod's volumes until ctx ends, a mount's holder is gone, or every mount has ended.
@@ -51,7 +42,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: strings.TrimPrefix(cfg.Authority, "file:")}}
 	if cfg.held() {
-		s.auth = s.plugin()
+		s.auth = newCluster(s.plugin())
 	}
 	cfg.Telemetry.Nodes = s.nodesOf
 	if s.trace, err = newRecorder(cfg); err != nil {
@@ -115,23 +106,20 @@ func (s *sidecar) serve(ctx context.Context) error {
 	if s.cfg.held() {
 		var asking sync.WaitGroup
 		asking.Go(func() { s.learnNode(ctx) })
+		asking.Go(func() { s.reportHealth(ctx) })
 		defer asking.Wait()
 		defer cancel(nil)
 	}
-	if s.host != nil {
-		s.host.start(ctx)
-	}
-	if s.host != nil {
-		done := make(chan struct{})
-		defer close(done)
-		go func() {
-			select {
-			case err := <-s.host.ended:
-				cancel(err)
-			case <-done:
-			}
-		}()
-	}
+	s.host.start(ctx)
+	done := make(chan struct{})
+	defer close(done)
+	go func() {
+		select {
+		case err := <-s.host.ended:
+			cancel(err)
+		case <-done:
+		}
+	}()
 	if s.cfg.Keeper {
 		<-ctx.Done()
 		return unlessAsked(ctx)
@@ -178,29 +166,23 @@ func (s *sidecar) close() error {
 	var errs []error
 	left := false
 	for _, v := range s.volumes {
-		errs = append(errs, v.close())
+		v.close()
 		left = left || v.left
 	}
-	if s.host != nil {
-		errs = append(errs, s.host.close())
-	}
+	errs = append(errs, s.host.close())
 	if left { // its group still writes
 		return errors.Join(errs...)
 	}
 	return errors.Join(append(errs, s.disks.close())...)
 }
 
-// makeHost gives the sidecar a host if it has a certificate, and the Volume objects of the whole tenant.
+// makeHost makes what serves the replicas.
 func (s *sidecar) makeHost() error {
-	if s.cfg.Identity == "" {
-		return nil
+	s.host = newHost(&s.cfg, s.auth, s.disks, openGroup)
+	s.host.cluster, _ = s.auth.(*cluster)
+	if s.cfg.Identity != "" || s.cfg.Mode == ModeNode {
+		s.host.listen = s.openNetwork
 	}
-	auth, ok := s.auth.(objects)
-	if !ok {
-		return fmt.Errorf("--identity with --authority %q: it does not show the tenant's volumes; allowed: file:DIR", s.cfg.Authority)
-	}
-	s.host = newHost(&s.cfg, auth, s.disks, openGroup)
-	s.host.listen = s.openNetwork
 	return s.trace.Registry().Register(replicas{s.host})
 }
 

@@ -19,7 +19,7 @@ func (p *place) pair() (s *sidecar, data, logs *volume) {
 	other.Name = "logs"
 	cfg.Volumes = append(cfg.Volumes, other)
 	s = &sidecar{cfg: cfg, auth: authority.Files{Dir: filepath.Join(p.dir, "volumes")}}
-	s.disks = &disks{cfg: &s.cfg}
+	s.startHost(p.t)
 	return s, newVolume(s, cfg.Volumes[0]), newVolume(s, cfg.Volumes[1])
 }
 
@@ -35,12 +35,12 @@ func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
 	require.NoError(t, p.open(data))
 	require.NoError(t, p.open(logs))
 	p.put(data, "a", 9000, 1)
-	require.NoError(t, data.close())
+	require.NoError(t, data.closeReplica())
 	p.put(logs, "small", 100, 2)
 	for i := range byte(40) { // small enough to go through the journal
 		p.put(logs, "b", 100_000, i)
 	}
-	require.NoError(t, logs.close())
+	require.NoError(t, logs.closeReplica())
 	require.NoError(t, s.disks.close())
 
 	s, data, logs = p.pair() // and one that is not open yet
@@ -49,9 +49,9 @@ func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
 		p.put(logs, "b", 100_000, i)
 	}
 	require.NoError(t, p.get(logs, "b", 100_000, 39))
-	require.NoError(t, logs.close()) // with a checkpoint
+	require.NoError(t, logs.closeReplica()) // with a checkpoint
 	require.NoError(t, p.open(data))
 	require.NoError(t, p.get(data, "a", 9000, 1))
-	require.NoError(t, data.close())
+	require.NoError(t, data.closeReplica())
 	require.NoError(t, s.disks.close())
 }

@@ -29,10 +29,7 @@ func (s *sidecar) verify(w http.ResponseWriter, r *http.Request) {
 
 // hostedGroup is the group of a volume with several replicas of which one is open here, or nil.
 func (s *sidecar) hostedGroup(volume string) *peerGroup {
-	if s.host == nil {
-		return nil
-	}
-	for _, r := range s.host.list() {
+	for _, r := range s.host.withPeers() {
 		if r.volume != volume {
 			continue
 		}

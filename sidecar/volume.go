@@ -30,9 +30,9 @@ import (
 
 // volume is one volume of the pod on its way from an object to a mount:
 //
-//  1. claim: the Volume object exists, its member is on this node (made now if the volume is new), and the next epoch is ours.
+//  1. claim: the Volume object exists, and its member is on this node (made now if the volume is new).
 //  2. log: the disk directory's journal is read, the replica's store is as new as its log.
-//  3. own: what an earlier owner had answered is accepted, and then our Owner record; the file system is open. A new volume
+//  3. own: what an earlier owner had answered is accepted, then the next epoch is ours; the file system is open. A new volume
 //     becomes Ready.
 //  4. mount: the FUSE connection is taken from its holder, and the first request is read.
 type volume struct {
@@ -42,8 +42,7 @@ type volume struct {
 	object  v1alpha1.Volume
 	keys    *seal.Keys // nil: sealing is off
 	group   volumeLog
-	hosted  *hosted // the replica here, where the host has opened or adopted it
-	replica *hosted // where the volume has opened it, and the host may adopt it
+	hosted  *hosted // the replica here, which the host opens and closes
 	fs      *cachefs.FS
 	device  atomic.Pointer[cachefs.Device] // of a block volume, once it is open
 	client  *holder.Client
@@ -71,7 +70,7 @@ type volumeLog interface {
 	BeginEpoch(ctx context.Context, owner *record.Record) error
 	Store() *store.Store
 	Status() replication.Status
-	Close(ctx context.Context) error
+	AwaitNewestEpoch(ctx context.Context) (record.Epoch, error)
 }
 
 func newVolume(s *sidecar, v spec.Volume) *volume {
@@ -173,68 +172,6 @@ func (v *volume) advise(err error) error {
 	return fmt.Errorf("%w; nothing that the volume needs was changed; keep a copy of %s, run `remora check %s`, and see docs/check.md", err, dir, dir)
 }
 
-// openReplica takes the next epoch, brings the replica up to its log, and opens the file system.
-func (v *volume) openReplica(ctx context.Context) error {
-	if err := v.prepare(ctx); err != nil {
-		return err
-	}
-	if v.object.Several() {
-		return v.openHosted(ctx)
-	}
-	replica, disk, err := v.claim(ctx)
-	if err != nil {
-		return err
-	}
-	cfg := replication.GroupConfig{Replica: replica, Keys: v.keys, Trace: v.trace, Logger: v.s.cfg.Logger.With("volume", v.object.Name)}
-	if v.s.host != nil {
-		v.s.host.openedByOwner(v)
-		cfg.Peers = v.s.host.peersOf(v.object.Name, replica)
-		cfg.Peers.Founders = []uint64{uint64(replica.Info().Replica)}
-	}
-	group, err := disk.disk.OpenGroup(cfg)
-	if err != nil {
-		return errors.Join(err, replica.Close())
-	}
-	v.group = &peerGroup{group}
-	if err := v.own(ctx); err != nil {
-		return err
-	}
-	v.mu.Lock()
-	v.replica = &hosted{volume: v.object.Name, id: replica.Info().Replica, path: replica.Path(), done: closedChannel(), group: &peerGroup{group}, keys: v.keys}
-	v.mu.Unlock()
-	return nil
-}
-
-func closedChannel() chan struct{} {
-	c := make(chan struct{})
-	close(c)
-	return c
-}
-
-// handOver leaves the only replica to the host, because the volume gets others; nil while it is not open, or being closed.
-func (v *volume) handOver() (*hosted, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	r := v.replica
-	if r == nil {
-		return nil, nil
-	}
-	// Whoever owns the volume next may have another replica, and must know whom this one has answered.
-	if err := writeSession(v.s.cfg.fs, r.path, sessionName(v.client.SessionID)); err != nil {
-		return nil, fmt.Errorf("note the session: %w", err)
-	}
-	v.hosted, v.replica = r, nil
-	return r, nil
-}
-
-// keptByHost returns who closes the replica, nil if that is the volume, from here on for good.
-func (v *volume) keptByHost() *hosted {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.replica = nil
-	return v.hosted
-}
-
 // attach takes the mount from its holder. One that cannot be taken over is made anew: a new session, of which the kernel knows nothing.
 func (v *volume) attach(ctx context.Context) (*holder.Client, error) {
 	path := strings.TrimPrefix(v.s.cfg.Holder, "unix:")
@@ -259,6 +196,9 @@ func (v *volume) own(ctx context.Context) error {
 	if err := v.abandon(ctx); err != nil {
 		return err
 	}
+	if err := v.takeEpoch(ctx); err != nil {
+		return fmt.Errorf("take the next epoch: %w", err)
+	}
 	owner, err := v.ownerRecord()
 	if err != nil {
 		return err
@@ -266,12 +206,8 @@ func (v *volume) own(ctx context.Context) error {
 	if err := v.group.BeginEpoch(ctx, owner); err != nil {
 		return fmt.Errorf("open epoch %d: %w", owner.Name.Epoch, err)
 	}
-	var source cachefs.Source // nil: what is not here is nowhere
-	if v.s.host != nil {      // it may get other copies while it is open
-		source = v.group
-	}
 	fs, err := cachefs.Open(ctx, cachefs.Config{
-		Log: v.group, State: v.group.Store(), Source: source, Keys: v.keys, Epoch: owner.Name.Epoch, Incarnation: owner.Name.Incarnation,
+		Log: v.group, State: v.group.Store(), Source: v.group, Keys: v.keys, Epoch: owner.Name.Epoch, Incarnation: owner.Name.Incarnation,
 		Session: v.client.SessionID, NewSession: v.client.State == holder.Fresh, Size: uint64(v.object.Size), Free: v.group.Free,
 		Now: v.s.cfg.now, Logger: v.s.cfg.Logger.With("volume", v.object.Name),
 	}, v.object.Phase == v1alpha1.VolumeBootstrapping)
@@ -304,7 +240,7 @@ func (v *volume) abandon(ctx context.Context) error {
 	return err
 }
 
-// ownerRecord opens the epoch that claim won, with a salt of its own to seal with.
+// ownerRecord opens the epoch that takeEpoch won, with a salt of its own to seal with.
 func (v *volume) ownerRecord() (*record.Record, error) {
 	value := make([]byte, 8+seal.SaltSize)
 	meta.PutEpoch(value, record.Epoch(v.object.Epoch))
@@ -348,25 +284,18 @@ func (v *volume) wait(ctx context.Context) error {
 
 // close ends what is open, in the order of dependence. Where requests cannot be answered in time it leaves all open, for the process to end as
 // if it were killed: the kernel keeps the requests for the next process. To close the group would answer them with errors.
-func (v *volume) close() error {
+func (v *volume) close() {
 	if v.session != nil && !v.answerAll() {
 		v.left = true
-		if r := v.keptByHost(); r != nil {
-			r.left.Store(true)
-		}
+		v.hosted.left.Store(true)
 		v.setState(status.Offline)
-		return nil
+		return
 	}
 	if v.fs != nil {
 		v.fs.Close()
 	}
-	var err error
-	if v.group != nil && v.keptByHost() == nil {
-		err = v.group.Close(context.Background())
-	}
 	v.setState(status.Offline)
 	// The descriptor stays open until the process ends: workers may still be in a read.
-	return err
 }
 
 // How long a process that ends waits for the requests that it has read.

@@ -1,6 +1,8 @@
 package v1alpha1
 
 import (
+	"cmp"
+
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -11,7 +13,7 @@ const (
 )
 
 // VolumeObject is a Volume as Kubernetes keeps it: namespaced, and changed as a whole, so that its resourceVersion is the compare-and-swap.
-// metadata.uid is the volume's UID. Users read it; only the node plugin (and later the controller) writes it.
+// People change its spec; node plugins and the controller write the rest.
 type VolumeObject struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -21,38 +23,73 @@ type VolumeObject struct {
 }
 
 // VolumeObjectSpec is what was asked for.
+//
+// +kubebuilder:validation:XValidation:rule="has(self.witness) && self.witness ? has(self.replicas) && self.replicas == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]",message="replicas: allowed are 1, 3 and 5, since an even number survives no more losses than one less; a volume that was made with a witness has 2"
+// +kubebuilder:validation:XValidation:rule="(has(self.witness) && self.witness) == (has(oldSelf.witness) && oldSelf.witness)",message="a witness comes and goes with the volume alone: make a volume of another class, and copy the files"
 type VolumeObjectSpec struct {
 	Class string `json:"class"`
-	Size  int64  `json:"size"` // bytes; grows only
+	// Size is in bytes.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:XValidation:rule="self >= oldSelf",message="a volume cannot shrink: make a smaller one, and copy the files"
+	Size int64 `json:"size"`
+	// Replicas is how many copies are wanted; it can be changed while the volume is in use. Without it, the
+	// volume keeps what it has.
+	Replicas int `json:"replicas,omitempty"`
+	// Witness is a voter without content, beside two copies.
+	Witness bool `json:"witness,omitempty"`
+	// Reclaim says what becomes of the volume when its workload is gone. Default: the class's, or Retain.
+	// +kubebuilder:validation:Enum=Retain;Delete
+	Reclaim Reclaim `json:"reclaim,omitempty"`
+	// KeepFor is how long Delete waits, and how long a deletion can be undone. Default: the class's, or 24h.
+	// +kubebuilder:validation:MaxLength=24
+	// +kubebuilder:validation:XValidation:rule="self.matches('^([0-9]{1,5}[hms])+$')",message="keepFor: allowed are hours, minutes and seconds: write for example 168h for a week"
+	KeepFor string `json:"keepFor,omitempty"`
 }
 
+// ID is the volume's: the UID of its first object.
+func (o *VolumeObject) ID() string { return cmp.Or(o.Status.ID, string(o.UID)) }
+
 // VolumeObjectStatus is what is true of a volume whoever serves it. The fields are Volume's.
+//
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.phase) || oldSelf.phase != 'Ready' || has(self.phase) && self.phase in ['Ready', 'Deleted']",message="a volume that was Ready never begins again: empty disks would pass for its content"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch",message="the epoch never goes back: it would be given twice"
 type VolumeObjectStatus struct {
-	Generation   uint64   `json:"generation"`
-	Group        string   `json:"group,omitempty"`
-	KeyID        string   `json:"keyID,omitempty"`
-	Phase        Phase    `json:"phase,omitempty"`
-	Replicas     int      `json:"replicas,omitempty"`
-	Grouped      bool     `json:"grouped,omitempty"`
-	Nodes        []string `json:"nodes,omitempty"`
-	Witness      string   `json:"witness,omitempty"`
-	Members      []Member `json:"members,omitempty"`
-	ConfIndex    uint64   `json:"confIndex,omitempty"`
-	Survivor     string   `json:"survivor,omitempty"`
-	Epoch        uint64   `json:"epoch,omitempty"`
-	Incarnation  uint32   `json:"incarnation,omitempty"`
-	OwnerPod     string   `json:"ownerPod,omitempty"`
-	OwnerUID     string   `json:"ownerUID,omitempty"`
-	OwnerNode    string   `json:"ownerNode,omitempty"`
-	AssignedNode string   `json:"assignedNode,omitempty"`
-	AssignedDisk string   `json:"assignedDisk,omitempty"`
-	FSType       string   `json:"fsType,omitempty"`
+	// ID is what replicas and the key know the volume by. It stays when the object is restored from a backup.
+	// +kubebuilder:validation:MaxLength=64
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="the id is the volume's for good"
+	ID string `json:"id,omitempty"`
+
+	ClusterStatus `json:",inline"`
+
+	// +optional
+	Generation uint64   `json:"generation"`
+	Group      string   `json:"group,omitempty"`
+	KeyID      string   `json:"keyID,omitempty"`
+	Phase      Phase    `json:"phase,omitempty"`
+	Replicas   int      `json:"replicas,omitempty"`
+	Grouped    bool     `json:"grouped,omitempty"`
+	Nodes      []string `json:"nodes,omitempty"`
+	Witness    string   `json:"witness,omitempty"`
+	// +listType=map
+	// +listMapKey=replica
+	Members   []Member `json:"members,omitempty"`
+	ConfIndex uint64   `json:"confIndex,omitempty"`
+	Survivor  string   `json:"survivor,omitempty"`
+	Epoch     uint64   `json:"epoch,omitempty"`
+	// +kubebuilder:validation:Format=int64
+	Incarnation  uint32 `json:"incarnation,omitempty"`
+	OwnerPod     string `json:"ownerPod,omitempty"`
+	OwnerUID     string `json:"ownerUID,omitempty"`
+	OwnerNode    string `json:"ownerNode,omitempty"`
+	AssignedNode string `json:"assignedNode,omitempty"`
+	AssignedDisk string `json:"assignedDisk,omitempty"`
+	FSType       string `json:"fsType,omitempty"`
 }
 
 // Volume returns the object as sidecars know it.
 func (o *VolumeObject) Volume() Volume {
 	return Volume{
-		Generation: o.Status.Generation, UID: string(o.UID), Namespace: o.Namespace, Name: o.Name, Class: o.Spec.Class, Size: o.Spec.Size,
+		Generation: o.Status.Generation, UID: o.ID(), Namespace: o.Namespace, Name: o.Name, Class: o.Spec.Class, Size: o.Spec.Size,
 		Group: o.Status.Group, KeyID: o.Status.KeyID, Phase: o.Status.Phase, Members: o.Status.Members, Epoch: o.Status.Epoch,
 		Replicas: o.Status.Replicas, Grouped: o.Status.Grouped, Nodes: o.Status.Nodes, Witness: o.Status.Witness, ConfIndex: o.Status.ConfIndex, Survivor: o.Status.Survivor,
 		Incarnation: o.Status.Incarnation, OwnerPod: o.Status.OwnerPod, OwnerUID: o.Status.OwnerUID, OwnerNode: o.Status.OwnerNode,
@@ -63,8 +100,9 @@ func (o *VolumeObject) Volume() Volume {
 // Set makes the object say what v says. Its identity (name, namespace, UID) stays its own.
 func (o *VolumeObject) Set(v Volume) {
 	o.APIVersion, o.Kind = APIVersion, KindVolume
-	o.Spec = VolumeObjectSpec{Class: v.Class, Size: v.Size}
+	o.Spec.Class, o.Spec.Size = v.Class, v.Size
 	o.Status = VolumeObjectStatus{
+		ID: o.ID(), ClusterStatus: o.Status.ClusterStatus,
 		Generation: v.Generation, Group: v.Group, KeyID: v.KeyID, Phase: v.Phase, Members: v.Members, Epoch: v.Epoch,
 		Replicas: v.Replicas, Grouped: v.Grouped, Nodes: v.Nodes, Witness: v.Witness, ConfIndex: v.ConfIndex, Survivor: v.Survivor,
 		Incarnation: v.Incarnation, OwnerPod: v.OwnerPod, OwnerUID: v.OwnerUID, OwnerNode: v.OwnerNode,

@@ -31,14 +31,20 @@ func (o *VolumeObject) DeepCopyInto(to *VolumeObject) {
 	o.ObjectMeta.DeepCopyInto(&to.ObjectMeta)
 	to.Status.Nodes = slices.Clone(o.Status.Nodes)
 	to.Status.Members = slices.Clone(o.Status.Members)
+	to.Status.Garbage = slices.Clone(o.Status.Garbage)
+	to.Status.Avoid = slices.Clone(o.Status.Avoid)
+	to.Status.Conditions = slices.Clone(o.Status.Conditions)
 }
 
-// DeepCopyObject copies the object.
-func (o *VolumeObject) DeepCopyObject() runtime.Object {
+// DeepCopy copies the object.
+func (o *VolumeObject) DeepCopy() *VolumeObject {
 	to := &VolumeObject{}
 	o.DeepCopyInto(to)
 	return to
 }
+
+// DeepCopyObject copies the object.
+func (o *VolumeObject) DeepCopyObject() runtime.Object { return o.DeepCopy() }
 
 // DeepCopyObject copies the list.
 func (l *VolumeObjectList) DeepCopyObject() runtime.Object {

@@ -47,12 +47,14 @@ type Volume struct {
 	OwnerPod    string   `json:"ownerPod"`
 	OwnerUID    string   `json:"ownerUID"`
 	OwnerNode   string   `json:"ownerNode,omitempty"` // where its pod runs or is to run
-	// AssignedNode and AssignedDisk say, in a cluster, which disk directory of which node was chosen for the first replica.
+	// AssignedNode and AssignedDisk say, in a cluster, which disk directory of which node its newest pod was given.
 	AssignedNode string `json:"assignedNode,omitempty"`
 	AssignedDisk string `json:"assignedDisk,omitempty"`
 	// FSType is the file system that was made on the disk of a block volume, ext4 or xfs. Its owner sets it once,
 	// when mkfs is in the log. Empty: a volume of files, or nothing was made yet.
 	FSType string `json:"fsType,omitempty"`
+	// EvictAbove is how many bytes of content each replica keeps on its disk; 0: all.
+	EvictAbove int64 `json:"evictAbove,omitempty"`
 }
 
 // Member is one replica of a volume.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/session/holder"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // Pod is what a sidecar must know of its pod and node before it opens anything.
@@ -39,6 +40,8 @@ const (
 	opGet    = "get"
 	opUpdate = "update"
 	opKey    = "key"
+	opWatch  = "watch"
+	opReport = "report"
 
 	wrongConflict = "conflict"
 	wrongNotFound = "notFound"
@@ -48,9 +51,12 @@ const (
 
 // deskRequest and deskAnswer are lines of the holder's socket, see package holder.
 type deskRequest struct {
-	Op     string           `json:"op"`
-	Volume string           `json:"volume,omitempty"`
-	Object *v1alpha1.Volume `json:"object,omitempty"`
+	Op      string           `json:"op"`
+	Volume  string           `json:"volume,omitempty"`
+	Object  *v1alpha1.Volume `json:"object,omitempty"`
+	Version string           `json:"version,omitempty"`
+	Report  health.Process   `json:"report,omitzero"`
+	Keeper
 }
 
 type deskAnswer struct {
@@ -62,6 +68,7 @@ type deskAnswer struct {
 	Lacks    []string         `json:"lacks,omitempty"`
 	Object   *v1alpha1.Volume `json:"object,omitempty"`
 	Key      []byte           `json:"key,omitempty"`
+	View     View             `json:"view,omitzero"`
 }
 
 // Answer answers one line of a sidecar. It is a holder.Config.Other.
@@ -73,7 +80,15 @@ func Answer(ctx context.Context, d Desk, op string, line []byte) (any, error) {
 	var a deskAnswer
 	var v v1alpha1.Volume
 	var err error
+	groups, grouped := d.(GroupDesk)
+	if !grouped && (op == opWatch || op == opReport) {
+		return nil, fmt.Errorf("op %q: no copies are kept here", op)
+	}
 	switch op {
+	case opWatch:
+		a.View, err = groups.Watch(ctx, r.Version)
+	case opReport:
+		groups.Report(r.Report)
 	case opNames:
 		var p Pod
 		p, err = d.Pod(ctx)
@@ -115,6 +130,7 @@ func wrong(err error) deskAnswer {
 // or ctx ends: a sidecar that starts while they are away has nothing better to do.
 type Node struct {
 	Socket  string
+	Keeper  Keeper      // of who asks on the socket of keepers
 	Waiting func(error) // told why a call waits, at the first try and then now and then; may be nil
 }
 
@@ -179,6 +195,7 @@ func (n Node) ask(ctx context.Context, r deskRequest) (deskAnswer, error) {
 }
 
 func (n Node) once(ctx context.Context, r deskRequest) (a deskAnswer, err error) {
+	r.Keeper = n.Keeper
 	if err := holder.Call(ctx, n.Socket, r, &a); err != nil {
 		return a, err
 	}

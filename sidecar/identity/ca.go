@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -28,14 +29,15 @@ const (
 	// Validity of a certificate where the caller has no wish.
 	Validity = time.Hour
 	// skew is how far the clocks of two nodes may be apart: a certificate is valid a little before it is issued.
-	skew = time.Minute
+	skew = 5 * time.Minute
 )
 
-// CA is the certificate authority of dev mode: a directory with a root's key. One process at a time opens it (the supervisor, which
-// holds the lock of its folder). Safe for concurrent use.
+// CA is the certificate authority of dev mode, or of a node: a directory with a root's key. One process at a time opens it (the
+// supervisor, or the node plugin). Safe for concurrent use.
 type CA struct {
-	dir string
-	now func() time.Time
+	dir  string
+	node string // in a cluster
+	now  func() time.Time
 
 	mu    sync.Mutex // guards what follows; held over the writing of files, which is rare
 	cert  *x509.Certificate
@@ -45,14 +47,17 @@ type CA struct {
 
 // OpenCA opens the authority in a directory, and makes one where there is none. A root that ends within a tenth of its life is
 // rotated. now is the clock; nil means time.Now.
-func OpenCA(dir string, now func() time.Time) (*CA, error) {
+func OpenCA(dir string, now func() time.Time) (*CA, error) { return OpenNodeCA(dir, "", now) }
+
+// OpenNodeCA is OpenCA for the authority of one node of a cluster.
+func OpenNodeCA(dir, node string, now func() time.Time) (*CA, error) {
 	if now == nil {
 		now = time.Now
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("certificate authority: %w", err)
 	}
-	ca := &CA{dir: dir, now: now}
+	ca := &CA{dir: dir, node: node, now: now}
 	err := ca.read()
 	if errors.Is(err, fs.ErrNotExist) {
 		err = ca.Rotate()
@@ -98,7 +103,8 @@ func (ca *CA) Rotate() error {
 	}
 	now := ca.now()
 	root := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: "remora dev " + now.UTC().Format("2006-01-02 15:04:05")},
+		Subject:   pkix.Name{CommonName: fmt.Sprintf("remora %.36s %s", cmp.Or(ca.node, "dev"), now.UTC().Format(time.DateTime))},
+		URIs:      nodeURIs(ca.node),
 		NotBefore: now.Add(-skew), NotAfter: now.Add(rootValidity),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}

@@ -170,7 +170,7 @@ var errNotInTime = errors.New("the certificate is not in its time")
 func inTime(c *x509.Certificate, now time.Time) error {
 	switch {
 	case now.After(c.NotAfter):
-		return fmt.Errorf("%w: it expired at %s, and now is %s; whoever issues it (in dev mode the supervisor) must run and be able to "+
+		return fmt.Errorf("%w: it expired at %s, and now is %s; whoever issues it (the node plugin; in dev mode the supervisor) must run and be able to "+
 			"write here", errNotInTime, c.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	case now.Before(c.NotBefore):
 		return fmt.Errorf("%w: it begins at %s, and now is %s: compare this machine's clock with the issuer's",

@@ -13,6 +13,7 @@ import (
 //
 //	remora://TENANT/pod/POD          one
 //	remora://TENANT/volume/VOLUME    one for each volume that the pod owns or holds a replica of
+//	remora://TENANT/role/keeper      of a keeper in a cluster
 const scheme = "remora"
 
 // maxVolumes bounds what a certificate names: each handshake carries all of it.
@@ -23,6 +24,8 @@ type Identity struct {
 	Tenant  string   // the namespace
 	Pod     string   // or keeper
 	Volumes []string // names of Volume objects, sorted: those that it owns or holds replicas of
+	Keeper  bool     // of a cluster: it may serve any replica on its node
+	Node    string   // whose root vouches for it (NodeOf); who verifies the certificate sets it
 }
 
 // Has says whether the identity names the volume.
@@ -50,6 +53,9 @@ func (i Identity) URIs() []*url.URL {
 	uris := []*url.URL{uri("pod", i.Pod)}
 	for _, v := range i.Volumes {
 		uris = append(uris, uri("volume", v))
+	}
+	if i.Keeper {
+		uris = append(uris, uri("role", "keeper"))
 	}
 	return uris
 }
@@ -79,6 +85,8 @@ func Parse(uris []*url.URL) (Identity, error) {
 				return Identity{}, fmt.Errorf("the certificate names two pods, %s and %s", id.Pod, name)
 			}
 			id.Pod = name
+		case "role":
+			id.Keeper = id.Keeper || name == "keeper"
 		case "volume":
 			id.Volumes = append(id.Volumes, name)
 		}

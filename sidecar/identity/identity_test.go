@@ -36,7 +36,7 @@ func TestIdentityRoundTrip(t *testing.T) {
 	got, err := parseText(t, "remora://shop/volume/b", "spiffe://shop/pod/other", "remora://shop/pod/db-0", "remora://shop/volume/a",
 		"remora://shop/volume/b", "remora://shop/shelf/9")
 	require.NoError(t, err)
-	require.Equal(t, Identity{"shop", "db-0", []string{"a", "b"}}, got, "sorted, once each; what is not known grants nothing")
+	require.Equal(t, Identity{Tenant: "shop", Pod: "db-0", Volumes: []string{"a", "b"}}, got, "sorted, once each; what is not known grants nothing")
 	require.True(t, got.Has("a"))
 	require.False(t, got.Has("9"))
 }

@@ -37,14 +37,7 @@ func Write(dir string, c *Credentials) error {
 
 // writePEM replaces a file in one step: whoever reads it, and whatever crashes, finds all of the old one or all of the new one.
 func writePEM(path string, mode os.FileMode, certs []*x509.Certificate, key crypto.Signer) (err error) {
-	var b bytes.Buffer
-	for _, c := range certs {
-		err = errors.Join(err, pem.Encode(&b, &pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}))
-	}
-	if key != nil {
-		der, keyErr := x509.MarshalPKCS8PrivateKey(key)
-		err = errors.Join(err, keyErr, pem.Encode(&b, &pem.Block{Type: "PRIVATE KEY", Bytes: der}))
-	}
+	text, err := encodePEM(certs, key)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -57,7 +50,7 @@ func writePEM(path string, mode os.FileMode, certs []*x509.Certificate, key cryp
 			_ = os.Remove(f.Name()) // the first error is the one to tell
 		}
 	}()
-	_, err = f.Write(b.Bytes())
+	_, err = f.Write(text)
 	if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err != nil {
 		return err
 	}
@@ -126,4 +119,16 @@ func parsePEM(b []byte) (certs []*x509.Certificate, key crypto.Signer, err error
 func samePublic(cert *x509.Certificate, key crypto.Signer) bool {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	return ok && public.Equal(cert.PublicKey)
+}
+
+func encodePEM(certs []*x509.Certificate, key crypto.Signer) (_ []byte, err error) {
+	var b bytes.Buffer
+	for _, c := range certs {
+		err = errors.Join(err, pem.Encode(&b, &pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}))
+	}
+	if key != nil {
+		der, keyErr := x509.MarshalPKCS8PrivateKey(key)
+		err = errors.Join(err, keyErr, pem.Encode(&b, &pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+	}
+	return b.Bytes(), err
 }

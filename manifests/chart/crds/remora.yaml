@@ -133,6 +133,8 @@ spec:
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
   name: volumes.remora.dev
 spec:
   group: remora.dev
@@ -164,26 +166,304 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.copies
+      name: Copies
+      type: string
+    - jsonPath: .status.used
+      name: Used
+      type: string
+    - jsonPath: .status.nodes
+      name: Nodes
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
+        description: |-
+          Volume says where the copies of a pod's volume are, and which pod has it. People change its spec alone. It
+          has no status subresource: one write is one decision.
         properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
           spec:
+            description: VolumeObjectSpec is what was asked for.
             properties:
               class:
                 type: string
+              keepFor:
+                description: 'KeepFor is how long Delete waits, and how long a deletion
+                  can be undone. Default: the class''s, or 24h.'
+                maxLength: 24
+                type: string
+                x-kubernetes-validations:
+                - message: 'keepFor: allowed are hours, minutes and seconds: write
+                    for example 168h for a week'
+                  rule: self.matches('^([0-9]{1,5}[hms])+$')
+              reclaim:
+                description: 'Reclaim says what becomes of the volume when its workload
+                  is gone. Default: the class''s, or Retain.'
+                enum:
+                - Retain
+                - Delete
+                type: string
+              replicas:
+                description: |-
+                  Replicas is how many copies are wanted; it can be changed while the volume is in use. Without it, the
+                  volume keeps what it has.
+                type: integer
               size:
-                description: Bytes.
+                description: Size is in bytes.
                 format: int64
                 minimum: 1
                 type: integer
+                x-kubernetes-validations:
+                - message: 'a volume cannot shrink: make a smaller one, and copy the
+                    files'
+                  rule: self >= oldSelf
+              witness:
+                description: Witness is a voter without content, beside two copies.
+                type: boolean
+            required:
+            - class
+            - size
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: 'replicas: allowed are 1, 3 and 5, since an even number survives
+                no more losses than one less; a volume that was made with a witness
+                has 2'
+              rule: 'has(self.witness) && self.witness ? has(self.replicas) && self.replicas
+                == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]'
+            - message: 'a witness comes and goes with the volume alone: make a volume
+                of another class, and copy the files'
+              rule: (has(self.witness) && self.witness) == (has(oldSelf.witness) &&
+                oldSelf.witness)
           status:
-            description: Members, owner and epoch; api/v1alpha1/volume.go has the
-              fields.
+            description: VolumeObjectStatus is what is true of a volume whoever serves
+              it. The fields are Volume's.
+            properties:
+              acceptedLosses:
+                description: AcceptedLosses counts how often the volume went on with
+                  one copy. ConfIndex begins anew each time.
+                type: integer
+              assignedDisk:
+                type: string
+              assignedNode:
+                type: string
+              avoid:
+                description: Avoid are nodes on which the next pod could not get the
+                  volume.
+                items:
+                  type: string
+                type: array
+              conditions:
+                description: Conditions are Ready, Copies, Room, OwnerHeard and Orphaned.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              confIndex:
+                format: int64
+                type: integer
+              copies:
+                description: 'Copies is how many are in sync, of how many that are
+                  wanted: "3/3".'
+                type: string
+              epoch:
+                format: int64
+                type: integer
+              fsType:
+                type: string
+              garbage:
+                description: Garbage are replicas that are no members any more, and
+                  still on a disk.
+                items:
+                  description: Garbage is a replica that has left its group.
+                  properties:
+                    disk:
+                      type: string
+                    due:
+                      description: Due is the controller's word that the node may
+                        delete it.
+                      type: boolean
+                    node:
+                      type: string
+                    replica:
+                      type: string
+                    since:
+                      format: date-time
+                      type: string
+                  required:
+                  - disk
+                  - node
+                  - replica
+                  - since
+                  type: object
+                type: array
+              generation:
+                format: int64
+                type: integer
+              group:
+                type: string
+              grouped:
+                type: boolean
+              id:
+                description: ID is what replicas and the key know the volume by. It
+                  stays when the object is restored from a backup.
+                maxLength: 64
+                type: string
+                x-kubernetes-validations:
+                - message: the id is the volume's for good
+                  rule: self == oldSelf
+              incarnation:
+                format: int64
+                type: integer
+              keyID:
+                type: string
+              members:
+                items:
+                  description: Member is one replica of a volume.
+                  properties:
+                    address:
+                      type: string
+                    disk:
+                      type: string
+                    filled:
+                      type: boolean
+                    lost:
+                      type: boolean
+                    node:
+                      type: string
+                    pod:
+                      type: string
+                    replica:
+                      type: string
+                    role:
+                      type: string
+                    witness:
+                      type: boolean
+                  required:
+                  - disk
+                  - node
+                  - replica
+                  - role
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - replica
+                x-kubernetes-list-type: map
+              namespaceUID:
+                description: NamespaceUID tells the volume's namespace from a later
+                  one of the same name.
+                type: string
+              nodes:
+                items:
+                  type: string
+                type: array
+              ownerNode:
+                type: string
+              ownerPod:
+                type: string
+              ownerUID:
+                type: string
+              phase:
+                description: Phase is how far the life of a volume has come.
+                type: string
+              replicas:
+                type: integer
+              survivor:
+                type: string
+              used:
+                description: Used is how much of its size the volume has filled, in
+                  steps of 5 %.
+                type: string
+              witness:
+                type: string
+              workload:
+                description: Workload is KIND/NAME of what makes the volume's pods;
+                  empty for kinds that are not Kubernetes' own.
+                type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            x-kubernetes-validations:
+            - message: 'a volume that was Ready never begins again: empty disks would
+                pass for its content'
+              rule: '!has(oldSelf.phase) || oldSelf.phase != ''Ready'' || has(self.phase)
+                && self.phase in [''Ready'', ''Deleted'']'
+            - message: 'the epoch never goes back: it would be given twice'
+              rule: '!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch'
+        required:
+        - spec
         type: object
     served: true
     storage: true
+    subresources: {}

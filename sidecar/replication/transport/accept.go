@@ -48,7 +48,6 @@ func (t *Transport) admit(nc net.Conn) {
 	}
 	started := t.start(func(ctx context.Context) {
 		defer t.count.connections[inbound].Add(-1)
-		defer context.AfterFunc(ctx, func() { _ = nc.Close() })()
 		t.serve(ctx, nc)
 	})
 	if !started {
@@ -66,20 +65,36 @@ func (t *Transport) refuse(nc net.Conn, err error) {
 
 // serve is the life of an accepted connection.
 func (t *Transport) serve(ctx context.Context, nc net.Conn) {
-	defer nc.Close()
-	c, err := t.handshake(ctx, nc, true, protoFrames, protoBulk)
+	c, err := t.handshake(ctx, nc, true, protoFrames, protoBulk, protoCaller, protoFramesBack, protoBulkBack)
 	if err != nil {
 		if ctx.Err() == nil {
 			t.refuse(nc, err)
 		}
+		_ = nc.Close()
 		return
 	}
-	if err := c.write(appendFrame(nil, Header{Kind: kindHello})); err != nil {
+	t.hear(c.peer)
+	if protocol := c.ConnectionState().NegotiatedProtocol; protocol != protoFramesBack && protocol != protoBulkBack {
+		t.converse(ctx, c)
+	} else if !t.calledBack(c, protocol) {
+		_ = nc.Close()
+	}
+}
+
+// converse says hello, and takes what the other end sends.
+func (t *Transport) converse(ctx context.Context, c *conn) {
+	defer c.sock.Close()
+	defer context.AfterFunc(ctx, func() { _ = c.sock.Close() })()
+	err := c.write(appendFrame(nil, Header{Kind: kindHello}))
+	if err != nil {
 		return // gone already
 	}
-	if c.ConnectionState().NegotiatedProtocol == protoBulk {
+	switch c.ConnectionState().NegotiatedProtocol {
+	case protoBulk, protoBulkBack:
 		err = t.serveBulk(ctx, c)
-	} else {
+	case protoCaller:
+		err = t.serveCaller(c)
+	default:
 		err = t.receive(c)
 	}
 	t.ended(ctx, c, err)
@@ -143,6 +158,7 @@ func (t *Transport) receive(c *conn) error {
 			if err := t.still(c); err != nil {
 				return err
 			}
+			t.hear(c.peer)
 			unanswered = pongEvery
 		} else if err := t.cfg.Handler.Authorize(c.peer, h.Group, h.From, h.To); err != nil {
 			if refused++; refused > maxRefused {
@@ -206,5 +222,6 @@ func (t *Transport) still(c *conn) error {
 		return nil
 	}
 	c.roots = roots
-	return t.verifyChain(c, roots, x509.ExtKeyUsageClientAuth)
+	_, err = t.verifyChain(c, roots, x509.ExtKeyUsageClientAuth)
+	return err
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/remora-storage/remora/sidecar/identity"
@@ -54,8 +55,11 @@ type Handler interface {
 
 // Config of a Transport.
 type Config struct {
-	// Listen is the address to listen at, HOST:PORT; port 0 is any.
+	// Listen is the address to listen at, HOST:PORT; port 0 is any. Without it and Listener, this process is
+	// reached through KeepInTouch alone.
 	Listen string
+	// Listener is one that is open already.
+	Listener net.Listener
 	// TLS answers this process's certificate, and the roots that it trusts. It is called often: it must be cheap, and answer the
 	// same pointers while nothing changed (identity.Files does).
 	TLS     func() (*tls.Certificate, *x509.CertPool, error)

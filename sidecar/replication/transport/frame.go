@@ -17,13 +17,14 @@ const frameMagic = 0x46544D52 // "RMTF"
 const (
 	firstOwnKind uint8 = 240
 
-	kindFailed uint8 = 249 // bulk: the end of an answer that failed: code u32, text
-	kindEnd    uint8 = 250 // bulk: the end of an answer: bytes u64, CRC of them u32, reserved u32
-	kindData   uint8 = 251 // bulk: a part of an answer; an empty one is a sign of life
-	kindBye    uint8 = 252 // the reason for which the sender of it closes: text
-	kindPong   uint8 = 253
-	kindPing   uint8 = 254
-	kindHello  uint8 = 255 // what an accepted connection begins with: both ends know and accept each other
+	kindCallBack uint8 = 248 // to a caller: dial, with this protocol: text
+	kindFailed   uint8 = 249 // bulk: the end of an answer that failed: code u32, text
+	kindEnd      uint8 = 250 // bulk: the end of an answer: bytes u64, CRC of them u32, reserved u32
+	kindData     uint8 = 251 // bulk: a part of an answer; an empty one is a sign of life
+	kindBye      uint8 = 252 // the reason for which the sender of it closes: text
+	kindPong     uint8 = 253
+	kindPing     uint8 = 254
+	kindHello    uint8 = 255 // what an accepted connection begins with: both ends know and accept each other
 )
 
 const maxText = 1024 // of kindBye and kindFailed

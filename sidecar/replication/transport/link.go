@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -140,6 +141,9 @@ func (t *Transport) dial(ctx context.Context, addr, protocol string) (*conn, err
 	if _, _, err := t.cfg.TLS(); err != nil { // the peer is not to be bothered
 		t.count.dial("own_certificate")
 		return nil, err
+	}
+	if strings.HasPrefix(addr, callerPrefix) {
+		return t.dialCaller(ctx, addr, protocol)
 	}
 	dialer := net.Dialer{Timeout: t.cfg.DialTimeout}
 	nc, err := dialer.DialContext(ctx, "tcp", addr)

@@ -44,6 +44,7 @@ func (t *Transport) tlsConfig(c *conn, server bool, protocols []string) *tls.Con
 	}
 	return &tls.Config{
 		GetConfigForClient:          look,
+		ServerName:                  t.cfg.Self.Tenant, // by which a node's keeper finds the tenant's process
 		MinVersion:                  tls.VersionTLS13,
 		Certificates:                []tls.Certificate{*c.own},
 		ClientAuth:                  tls.RequireAnyClientCert,
@@ -65,7 +66,8 @@ func (t *Transport) verify(c *conn, s tls.ConnectionState, usage x509.ExtKeyUsag
 		return &refusal{"no_certificate", errors.New("the peer shows no certificate")}
 	}
 	c.leaf, c.chain = s.PeerCertificates[0], s.PeerCertificates
-	if err := t.verifyChain(c, c.roots, usage); err != nil {
+	node, err := t.verifyChain(c, c.roots, usage)
+	if err != nil {
 		return err
 	}
 	peer, err := identity.FromCertificate(c.leaf)
@@ -75,29 +77,30 @@ func (t *Transport) verify(c *conn, s tls.ConnectionState, usage x509.ExtKeyUsag
 	if peer.Tenant != t.cfg.Self.Tenant {
 		return &refusal{"tenant", fmt.Errorf("the peer is %s, and only those of tenant %s are talked to", peer, t.cfg.Self.Tenant)}
 	}
-	c.peer = peer
+	c.peer, c.peer.Node = peer, node
 	return nil
 }
 
-func (t *Transport) verifyChain(c *conn, roots *x509.CertPool, usage x509.ExtKeyUsage) error {
+// verifyChain returns the node whose root vouches for the peer.
+func (t *Transport) verifyChain(c *conn, roots *x509.CertPool, usage x509.ExtKeyUsage) (node string, _ error) {
 	between := x509.NewCertPool()
 	for _, cert := range c.chain[1:] {
 		between.AddCert(cert)
 	}
-	_, err := c.leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: t.cfg.Now(),
+	chains, err := c.leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: t.cfg.Now(),
 		KeyUsages: []x509.ExtKeyUsage{usage}})
 	if err == nil {
-		return nil
+		return identity.NodeOf(chains[0][len(chains[0])-1]), nil
 	}
 	var invalid x509.CertificateInvalidError
 	if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
-		return &refusal{"expired", fmt.Errorf("the peer's certificate is not in its time: %w; its issuer must run, and clocks must agree", err)}
+		return "", &refusal{"expired", fmt.Errorf("the peer's certificate is not in its time: %w; its issuer must run, and clocks must agree", err)}
 	}
 	var unknown x509.UnknownAuthorityError
 	if errors.As(err, &unknown) {
-		return &refusal{"unknown_authority", fmt.Errorf("the peer's certificate is of an authority that is not trusted here: %w", err)}
+		return "", &refusal{"unknown_authority", fmt.Errorf("the peer's certificate is of an authority that is not trusted here: %w", err)}
 	}
-	return &refusal{"certificate", err}
+	return "", &refusal{"certificate", err}
 }
 
 // handshakeReason names what ended a handshake.

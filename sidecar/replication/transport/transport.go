@@ -15,6 +15,9 @@ type Transport struct {
 	listener net.Listener
 	count    counters
 	lines    *lines
+	callers  callers
+	opened   time.Time
+	heard    sync.Map // time.Time by node
 
 	spawn  func(func(ctx context.Context)) bool // as start, for who holds mu
 	cancel context.CancelFunc
@@ -36,14 +39,18 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 	if _, _, err := cfg.TLS(); err != nil {
 		return nil, fmt.Errorf("transport: %w", err)
 	}
-	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", cfg.Listen)
+	listener := cfg.Listener
+	if cfg.Listen != "" {
+		listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cfg.Listen)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("transport: %w; choose another address, or port 0 for any", err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	t := &Transport{cfg: cfg, listener: listener, cancel: cancel, lines: newLines(cfg.Logger, cfg.LogEvery),
 		links: map[string]*link{}, bulk: map[string]*bulkPeer{},
-		asking: map[*bulkConn]struct{}{}}
+		asking: map[*bulkConn]struct{}{}, opened: time.Now(),
+		callers: callers{present: map[callerKey]string{}, byAddr: map[string]*caller{}, calling: map[string]*touch{}}}
 	t.spawn = func(f func(context.Context)) bool {
 		if t.closed {
 			return false
@@ -52,7 +59,9 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 		go func() { defer t.wg.Done(); f(ctx) }()
 		return true
 	}
-	t.spawn(t.accept)
+	if listener != nil {
+		t.spawn(t.accept)
+	}
 	return t, nil
 }
 
@@ -77,7 +86,10 @@ func (t *Transport) Close() error {
 	t.mu.Unlock()
 	t.cancel()
 	t.closeBulk()
-	err := t.listener.Close()
+	var err error
+	if t.listener != nil {
+		err = t.listener.Close()
+	}
 	if errors.Is(err, net.ErrClosed) { // ctx was done
 		err = nil
 	}

@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// maxReply bounds the answer of a Call, which may have all volumes of a tenant.
+const maxReply = 32 << 20
+
 // Call sends one line to the socket at path and reads the answer to it, for what Config.Other answers. A *RefusedError is the other side's
 // word; other errors mean that nobody answered, and the request may have been carried out or not.
 func Call(ctx context.Context, path string, request, reply any) error {
@@ -26,7 +29,7 @@ func Call(ctx context.Context, path string, request, reply any) error {
 		return fmt.Errorf("ask %s: %w", path, err)
 	}
 	lines := bufio.NewScanner(conn)
-	lines.Buffer(nil, maxLine)
+	lines.Buffer(nil, maxReply)
 	if !lines.Scan() {
 		return fmt.Errorf("ask %s: it closed the connection: %w", path, lines.Err())
 	}

@@ -1,0 +1,88 @@
+package v1alpha1
+
+import (
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Labels, annotations and other names of a Volume in a cluster.
+const (
+	// LabelSlot names the pod, or the place in a workload, whose volumes share a disk directory.
+	LabelSlot = Group + "/slot"
+	// FinalizerData keeps a deleted Volume until its pod is gone and it can be brought back.
+	FinalizerData = Group + "/data"
+	// TaintEvacuate on a node moves its copies to others.
+	TaintEvacuate = Group + "/evacuate"
+	// AnnotationVerify has the copies compared, once for each value. One that begins with "scrub" reads all
+	// content.
+	AnnotationVerify = Group + "/verify"
+	// AnnotationAcceptLoss lets a volume without a majority go on with one copy. Its value is
+	// status.generation.
+	AnnotationAcceptLoss = Group + "/accept-loss"
+	// AnnotationAdopt on a namespace lists Volumes that nodes may bring back from an earlier one of its name.
+	AnnotationAdopt = Group + "/adopt"
+	// KeysNamespace has the keys of volumes, and the records of deleted ones. Removing Remora does not remove
+	// it.
+	KeysNamespace = "remora-keys"
+	// PeerPort is where keepers listen.
+	PeerPort = 9442
+)
+
+// Types of a Volume's conditions.
+const (
+	ConditionReady      = "Ready"      // a majority of its members is in sync
+	ConditionCopies     = "Copies"     // it has all the copies that are wanted
+	ConditionRoom       = "Room"       // no disk with a copy is full
+	ConditionOwnerHeard = "OwnerHeard" // its pod's node answers
+	ConditionOrphaned   = "Orphaned"   // its workload is gone, and reclaim is Delete
+)
+
+// Reclaim says what becomes of a volume whose workload is gone.
+type Reclaim string
+
+// The policies.
+const (
+	ReclaimRetain Reclaim = "Retain"
+	ReclaimDelete Reclaim = "Delete" // after KeepFor
+)
+
+// Failover says whether the pods of a lost node are moved.
+type Failover string
+
+// The policies.
+const (
+	FailoverAuto  Failover = "auto"
+	FailoverNever Failover = "never"
+)
+
+// ClusterStatus is the part of a Volume's status that sidecars do not know.
+type ClusterStatus struct {
+	// NamespaceUID tells the volume's namespace from a later one of the same name.
+	NamespaceUID string `json:"namespaceUID,omitempty"`
+	// Workload is KIND/NAME of what makes the volume's pods; empty for kinds that are not Kubernetes' own.
+	Workload string `json:"workload,omitempty"`
+	// AcceptedLosses counts how often the volume went on with one copy. ConfIndex begins anew each time.
+	AcceptedLosses int `json:"acceptedLosses,omitempty"`
+	// Garbage are replicas that are no members any more, and still on a disk.
+	Garbage []Garbage `json:"garbage,omitempty"`
+
+	// Copies is how many are in sync, of how many that are wanted: "3/3".
+	Copies string `json:"copies,omitempty"`
+	// Used is how much of its size the volume has filled, in steps of 5 %.
+	Used string `json:"used,omitempty"`
+	// Avoid are nodes on which the next pod could not get the volume.
+	Avoid []string `json:"avoid,omitempty"`
+	// Conditions are Ready, Copies, Room, OwnerHeard and Orphaned.
+	// +listType=map
+	// +listMapKey=type
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
+}
+
+// Garbage is a replica that has left its group.
+type Garbage struct {
+	Replica string      `json:"replica"`
+	Node    string      `json:"node"`
+	Disk    string      `json:"disk"`
+	Since   metav1.Time `json:"since"`
+	// Due is the controller's word that the node may delete it.
+	Due bool `json:"due,omitempty"`
+}

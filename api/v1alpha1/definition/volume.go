@@ -1,0 +1,37 @@
+// Package definition is what controller-gen makes the CustomResourceDefinition of Volumes from: it names a
+// kind after its Go type, and in v1alpha1 that name is another type's.
+//
+// +groupName=remora.dev
+// +versionName=v1alpha1
+package definition
+
+import (
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+//go:generate sh -c "go tool -modfile=tools.mod controller-gen crd paths=. output:stdout >crd.tmp && mv crd.tmp ../../../manifests/base/crd-volumes.yaml"
+
+// Volume says where the copies of a pod's volume are, and which pod has it. People change its spec alone. It
+// has no status subresource: one write is one decision.
+//
+// +kubebuilder:resource:categories=remora
+// +kubebuilder:printcolumn:name=Class,type=string,JSONPath=.spec.class
+// +kubebuilder:printcolumn:name=Size,type=integer,JSONPath=.spec.size
+// +kubebuilder:printcolumn:name=Phase,type=string,JSONPath=.status.phase
+// +kubebuilder:printcolumn:name=Node,type=string,JSONPath=.status.assignedNode
+// +kubebuilder:printcolumn:name=Owner,type=string,JSONPath=.status.ownerPod
+// +kubebuilder:printcolumn:name=Age,type=date,JSONPath=.metadata.creationTimestamp
+// +kubebuilder:printcolumn:name=Copies,type=string,JSONPath=.status.copies
+// +kubebuilder:printcolumn:name=Used,type=string,JSONPath=.status.used
+// +kubebuilder:printcolumn:name=Nodes,type=string,JSONPath=.status.nodes,priority=1
+type Volume struct {
+	metav1.TypeMeta   `json:",inline"`
+	metav1.ObjectMeta `json:"metadata,omitempty"`
+
+	// +kubebuilder:pruning:PreserveUnknownFields
+	Spec v1alpha1.VolumeObjectSpec `json:"spec"`
+	// +kubebuilder:pruning:PreserveUnknownFields
+	Status v1alpha1.VolumeObjectStatus `json:"status,omitempty"`
+}

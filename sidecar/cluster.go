@@ -1,0 +1,91 @@
+package sidecar
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/sidecar/replication/transport"
+)
+
+// cluster is the Volume objects, the peers and the certificate of a process, as the node plugin says them.
+// While the plugin is away, what it said last holds.
+type cluster struct {
+	authority.Node
+	credentials identity.Handed
+	view        atomic.Pointer[authority.View]
+	watched     atomic.Bool // the plugin has shown a view
+}
+
+func newCluster(plugin authority.Node) *cluster {
+	c := &cluster{Node: plugin}
+	c.view.Store(&authority.View{})
+	return c
+}
+
+// List returns the volumes that this process is to serve.
+func (c *cluster) List(context.Context) (all []v1alpha1.Volume, _ error) {
+	for _, v := range c.view.Load().Volumes {
+		all = append(all, v.Clone())
+	}
+	return all, nil
+}
+
+// assigned is what the view has of a volume; nothing where it is not this process's to serve.
+func (c *cluster) assigned(volume string) authority.Assigned {
+	for _, v := range c.view.Load().Volumes {
+		if v.Name == volume {
+			return v
+		}
+	}
+	return authority.Assigned{}
+}
+
+// askAgain is after how long a plugin is asked again that shows no views: it may have been upgraded.
+const askAgain = 10 * time.Second
+
+// Watch implements watcher.
+func (c *cluster) Watch(ctx context.Context, changed func()) error {
+	for changed(); ctx.Err() == nil; {
+		view, err := c.Node.Watch(ctx, c.view.Load().Version)
+		if err == nil {
+			err = c.credentials.Set(view.Certificate, view.Roots)
+		}
+		if err != nil {
+			_ = pause(ctx, askAgain) // the loop looks at ctx
+			continue
+		}
+		c.view.Store(&view)
+		c.watched.Store(true)
+		changed()
+	}
+	return nil
+}
+
+// route is where a member is served: by the volume's pod while that keeps in touch, else by its node's
+// keeper.
+func (c *cluster) route(net *transport.Transport, o *v1alpha1.Volume, m *v1alpha1.Member) string {
+	if m.Node == o.OwnerNode {
+		if addr := net.Caller(m.Node, o.OwnerPod); addr != "" {
+			return addr
+		}
+	}
+	return c.view.Load().Keepers[m.Node]
+}
+
+// vouched tells why a peer in a cluster may not speak as a member. A node vouches for its own replicas only.
+// A pod that is the owner no more is not heard: it might lead the group, and the new owner cannot reach it.
+func vouched(p identity.Identity, o *v1alpha1.Volume, m *v1alpha1.Member) error {
+	switch {
+	case p.Node != m.Node:
+		return fmt.Errorf("replica %s of volume %s is on node %s, not on %q", m.Replica, o.Name, m.Node, p.Node)
+	case !p.Keeper && (p.Node != o.OwnerNode || p.Pod != o.OwnerPod):
+		return fmt.Errorf("volume %s belongs to pod %s on node %s, not to %s on %s",
+			o.Name, o.OwnerPod, o.OwnerNode, p.Pod, p.Node)
+	}
+	return nil
+}

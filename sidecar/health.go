@@ -1,0 +1,46 @@
+package sidecar
+
+import (
+	"context"
+	"time"
+
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// isolatedAfter is for how long a sidecar tries its keepers before it says that it reaches none.
+const isolatedAfter = 4 * time.Second
+
+// reportHealth tells the node plugin of the replicas here until ctx ends.
+func (s *sidecar) reportHealth(ctx context.Context) {
+	for pause(ctx, health.Every) == nil {
+		if s.host.cluster.watched.Load() {
+			limited, cancel := context.WithTimeout(ctx, health.Every)
+			_ = s.host.cluster.Report(limited, s.health()) // a plugin that is away gets the next
+			cancel()
+		}
+	}
+}
+
+func (s *sidecar) health() health.Process {
+	h := s.host
+	p := health.Process{Silent: map[string]time.Duration{}}
+	used := map[string]uint64{}
+	for _, v := range s.volumes {
+		st := v.status()
+		used[st.Volume] = st.Used
+	}
+	for _, r := range h.list() {
+		st := r.status()
+		p.Replicas = append(p.Replicas,
+			health.Replica{Hosted: h.describe(r, st), Behind: st.Behind, Used: used[r.volume], Verdict: r.verdict.Load()})
+	}
+	if net := h.transport(); net != nil {
+		for node := range h.cluster.view.Load().Keepers {
+			p.Silent[node] = net.Silence(node)
+		}
+		if err := net.Isolated(isolatedAfter); err != nil {
+			p.Isolated = err.Error()
+		}
+	}
+	return p
+}

@@ -1,0 +1,35 @@
+package replication
+
+import (
+	"context"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/sidecar/replication/consensus"
+)
+
+// AwaitNewestEpoch returns the epoch of the newest owner that the group has accepted, once this replica has
+// heard from a leader what was committed. It stands for election meanwhile where nobody leads: peers that
+// were not open at the first try may be by now.
+func (g *Group) AwaitNewestEpoch(ctx context.Context) (record.Epoch, error) {
+	const look, firstCampaign = 5 * time.Millisecond, 100 * time.Millisecond
+	var goal, term uint64
+	for began, campaign := time.Now(), firstCampaign; ; {
+		st := g.Status()
+		if of := st.Group; of.Known && of.LastTerm == of.Term && of.Term != term {
+			goal, term = max(of.Target, of.Last), of.Term
+		}
+		if st.Err != nil || g.log.Alone() || term != 0 && uint64(st.Committed) >= goal {
+			return st.Acceptance.Epoch, st.Err
+		}
+		if st.Group.Leader == 0 && time.Since(began) > campaign {
+			campaign *= 2
+			g.log.Step((*consensus.Core).Campaign)
+		}
+		select {
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		case <-time.After(min(look+time.Since(began)/20, time.Second)):
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package volume
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// HasMember tells whether a node has a member whose disk is not lost.
+func HasMember(v *v1alpha1.Volume, node string) bool {
+	return slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool { return m.Node == node && !m.Lost })
+}
+
+// Join adds an empty replica as a learner. The last of a new volume's members makes all of them voters.
+func Join(v *v1alpha1.Volume, m v1alpha1.Member) {
+	m.Role, m.Witness = v1alpha1.RoleLearner, v.Witness == m.Node
+	v.Members = append(v.Members, m)
+	bootstrap(v)
+}
+
+func bootstrap(v *v1alpha1.Volume) {
+	nodes, absent := Nodes(v), func(node string) bool { return !HasMember(v, node) }
+	if v.Phase != v1alpha1.VolumePending || len(nodes) < v.Voters() || slices.ContainsFunc(nodes, absent) {
+		return
+	}
+	for i := range v.Members {
+		v.Members[i].Role, v.Members[i].Filled = v1alpha1.RoleVoter, v.Several()
+	}
+	v.Phase = v1alpha1.VolumeBootstrapping
+}
+
+// Announce takes over who votes and who learns as of an index of the log. False: the object says so already,
+// or knows something newer.
+func Announce(v *v1alpha1.Volume, index uint64, voters, learners []string) bool {
+	if index <= v.ConfIndex {
+		return false
+	}
+	var members []v1alpha1.Member
+	for _, m := range v.Members {
+		switch votes, learns := slices.Contains(voters, m.Replica), slices.Contains(learners, m.Replica); {
+		case m.Votes() && !votes && !learns:
+			continue
+		case m.Role == v1alpha1.RoleLearner && votes:
+			m.Role = v1alpha1.RoleVoter
+		case m.Role == v1alpha1.RoleVoter && learns: // a witness, beside one copy
+			m.Role = v1alpha1.RoleLearner
+		}
+		members = append(members, m)
+	}
+	if slices.Equal(members, v.Members) {
+		return false
+	}
+	v.Members, v.ConfIndex = members, index
+	return true
+}
+
+// leave has the members on a node exchanged for others. Who does not count yet needs no exchange.
+func leave(v *v1alpha1.Volume, node string, lost bool) {
+	v.Members = slices.DeleteFunc(v.Members, func(m v1alpha1.Member) bool { return m.Node == node && !m.Votes() })
+	for i := range v.Members {
+		if m := &v.Members[i]; m.Node == node {
+			m.Role, m.Lost = v1alpha1.RoleLeaving, m.Lost || lost
+		}
+	}
+}
+
+// stay takes that back for a node that is wanted again.
+func stay(v *v1alpha1.Volume, node string) {
+	for i := range v.Members {
+		m := &v.Members[i]
+		if m.Node == node && m.Role == v1alpha1.RoleLeaving && !m.Lost && m.Witness == (v.Witness == node) {
+			m.Role = v1alpha1.RoleVoter
+			return
+		}
+	}
+}
+
+// SetLost says whether the disk of a node is gone for good.
+func SetLost(v *v1alpha1.Volume, node string, lost bool) {
+	for i := range v.Members {
+		if m := &v.Members[i]; m.Node == node {
+			m.Lost = lost
+		}
+	}
+}
+
+// Describe lists the members for a message.
+func Describe(v *v1alpha1.Volume) string {
+	var list []string
+	for _, m := range v.Members {
+		text := m.Role + " on " + m.Node
+		if m.Witness {
+			text = "witness (" + m.Role + ") on " + m.Node
+		}
+		if m.Lost {
+			text += ", lost"
+		}
+		list = append(list, text)
+	}
+	return strings.Join(list, "; ")
+}
+
+// WantedOn tells whether a node is to have a member. The only one of a new volume is where its owner is.
+func WantedOn(v *v1alpha1.Volume, node string) bool {
+	return slices.Contains(v.Nodes, node) || !v.Several() && v.Phase == v1alpha1.VolumePending
+}

@@ -1,0 +1,147 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// Place names the nodes of a volume that is Pending, the owner's first. With witness, the last has the
+// witness.
+func Place(v *v1alpha1.Volume, nodes []string, witness bool) {
+	v.Nodes, v.Replicas, v.Witness = nodes, len(nodes), ""
+	if witness {
+		v.Replicas, v.Witness = len(nodes)-1, nodes[len(nodes)-1]
+	}
+	v.Grouped = v.Replicas == 1
+	v.Members = slices.DeleteFunc(v.Members, func(m v1alpha1.Member) bool {
+		return !slices.Contains(nodes, m.Node) || m.Witness != (m.Node == v.Witness)
+	})
+	bootstrap(v)
+}
+
+// Replace wants a replica on another node in the place of one. lost says that the old one's disk is gone.
+func Replace(v *v1alpha1.Volume, node, by string, lost bool) {
+	leave(v, node, lost)
+	if i := slices.Index(v.Nodes, node); i >= 0 {
+		v.Nodes[i] = by
+	}
+	if v.Witness == node {
+		v.Witness = by
+	}
+	stay(v, by)
+}
+
+// BringTo wants a copy on the node where the volume's pod is about to run. Where there is none, the node
+// gives way that is missed least: one that is away, one that has no voter yet, or the one that the pod comes
+// from.
+func BringTo(v *v1alpha1.Volume, node string, away func(node string) bool) {
+	from := v.OwnerNode
+	v.OwnerNode = node
+	leastMissed := func(except ...string) string {
+		nodes := slices.DeleteFunc(slices.Clone(v.Nodes), func(n string) bool { return slices.Contains(except, n) })
+		for _, spare := range []func(string) bool{
+			away,
+			func(n string) bool { return !hasVoter(v, n) },
+			func(n string) bool { return n == from },
+			func(n string) bool { return n != v.Witness },
+		} {
+			for _, n := range slices.Backward(nodes) {
+				if spare(n) {
+					return n
+				}
+			}
+		}
+		return ""
+	}
+	if len(v.Nodes) == 0 {
+		v.Nodes = []string{node}
+	} else if !slices.Contains(v.Nodes, node) {
+		Replace(v, leastMissed(), node, false)
+	}
+	if to := leastMissed(node); v.Witness == node && to != "" { // the witness and a copy change places
+		leave(v, node, false)
+		leave(v, to, false)
+		v.Witness = to
+		stay(v, node)
+		stay(v, to)
+	}
+}
+
+func hasVoter(v *v1alpha1.Volume, node string) bool {
+	return slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool { return m.Node == node && m.Votes() && !m.Lost })
+}
+
+// Nodes are where the volume's members shall be.
+func Nodes(v *v1alpha1.Volume) []string {
+	if !v.Several() && len(v.Members) > 0 {
+		return []string{v.Members[0].Node}
+	}
+	return slices.Clone(v.Nodes)
+}
+
+// Bound returns the node on which alone a pod can have the volume, because its only copy is there; "" if any
+// will do.
+func Bound(v *v1alpha1.Volume) string {
+	for _, m := range v.Members {
+		only := v.Have() == 1 && m.Votes() && !m.Lost && !m.Witness
+		if !v.Several() || only {
+			return m.Node
+		}
+	}
+	return ""
+}
+
+// CheckResize tells why the number of copies cannot be changed now.
+func CheckResize(v *v1alpha1.Volume) error {
+	switch {
+	case v.Phase != v1alpha1.VolumeReady || len(v.Members) == 0:
+		return errors.New("it has not been mounted yet: its number of copies is what its class says")
+	case v.MajorityLost() || v.Survivor != "":
+		return fmt.Errorf("it has lost the majority of its disks (%s): see to that first", Describe(v))
+	}
+	return nil
+}
+
+// Grow wants copies on more nodes. They are filled while the volume is in use.
+func Grow(v *v1alpha1.Volume, more []string) {
+	if !v.Several() {
+		v.OwnerNode = v.Members[0].Node
+	}
+	v.Nodes = append(Nodes(v), more...)
+	v.Replicas, v.Grouped = len(v.Nodes), true
+	for _, node := range more {
+		stay(v, node)
+	}
+}
+
+// Shrink keeps n copies, the owner's among them, and lets the others leave. Those that stay must be voters in
+// sync.
+func Shrink(v *v1alpha1.Volume, n int, inSync func(replica string) bool) error {
+	var nodes, behind []string
+	for _, m := range v.Members {
+		switch good := m.Role == v1alpha1.RoleVoter && !m.Lost && inSync(m.Replica); {
+		case good && m.Node == v.OwnerNode:
+			nodes = slices.Insert(nodes, 0, m.Node)
+		case good:
+			nodes = append(nodes, m.Node)
+		case m.Node == v.OwnerNode && !m.Lost:
+			return fmt.Errorf("the replica on %s, where its pod is, is no voter in sync yet (%s)", m.Node, m.Role)
+		default:
+			behind = append(behind, m.Node)
+		}
+	}
+	if len(nodes) < n {
+		return fmt.Errorf("only %d replicas are voters in sync (not: %s)", len(nodes), strings.Join(behind, ", "))
+	}
+	v.Replicas, v.Nodes, v.Grouped = n, nodes[:n], true
+	for _, m := range slices.Clone(v.Members) {
+		if !slices.Contains(v.Nodes, m.Node) {
+			leave(v, m.Node, false)
+		}
+	}
+	return nil
+}

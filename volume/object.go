@@ -1,0 +1,123 @@
+package volume
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+const nodeLabelPrefix = "on." + v1alpha1.Group + "/"
+
+// NodeLabel is on the Volumes that a node has to know. A node's name may be longer than a label's.
+func NodeLabel(node string) string {
+	sum := sha256.Sum256([]byte(node))
+	return nodeLabelPrefix + hex.EncodeToString(sum[:8])
+}
+
+// Concerned are the nodes that have something of a volume, or shall.
+func Concerned(o *v1alpha1.VolumeObject) []string {
+	nodes := append([]string{o.Status.AssignedNode}, o.Status.Nodes...)
+	for _, m := range o.Status.Members {
+		nodes = append(nodes, m.Node)
+	}
+	for _, g := range o.Status.Garbage {
+		nodes = append(nodes, g.Node)
+	}
+	slices.Sort(nodes)
+	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool { return node == "" })
+}
+
+// Store makes the next generation of an object say what v says. Members that are gone become garbage.
+func Store(o *v1alpha1.VolumeObject, v v1alpha1.Volume, now time.Time) {
+	for _, m := range o.Status.Members {
+		o.Status.Garbage = append(o.Status.Garbage,
+			v1alpha1.Garbage{Replica: m.Replica, Node: m.Node, Disk: m.Disk, Since: metav1.NewTime(now).Rfc3339Copy()})
+	}
+	o.Status.Garbage = slices.DeleteFunc(o.Status.Garbage, func(g v1alpha1.Garbage) bool {
+		return v.Member(g.Replica) != nil
+	})
+	v.Generation = o.Status.Generation + 1
+	o.Set(v)
+	Label(o)
+	if v.Several() {
+		Protect(o)
+	}
+}
+
+// Label brings the labels of nodes up to date.
+func Label(o *v1alpha1.VolumeObject) {
+	maps.DeleteFunc(o.Labels, func(key, _ string) bool { return strings.HasPrefix(key, nodeLabelPrefix) })
+	for _, node := range Concerned(o) {
+		metav1.SetMetaDataLabel(&o.ObjectMeta, NodeLabel(node), "")
+	}
+}
+
+// Protect has the controller see to the volume's deletion.
+func Protect(o *v1alpha1.VolumeObject) {
+	if !Protected(o) && o.DeletionTimestamp == nil {
+		o.Finalizers = append(o.Finalizers, v1alpha1.FinalizerData)
+	}
+}
+
+// Protected tells whether it does.
+func Protected(o *v1alpha1.VolumeObject) bool {
+	return slices.Contains(o.Finalizers, v1alpha1.FinalizerData)
+}
+
+// Revived is an object that is gone, as it is made again: the same volume.
+func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
+	o := gone.DeepCopy()
+	v := o.Volume()
+	o.ObjectMeta = metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, Labels: o.Labels}
+	o.Status.Conditions, o.Status.Copies, o.Status.Avoid = nil, "", nil
+	Store(o, v, time.Time{})
+	Protect(o)
+	return o
+}
+
+// compareMembers orders two objects of one volume by how far they have followed its log.
+func compareMembers(a, b *v1alpha1.VolumeObjectStatus) int {
+	phases := []v1alpha1.Phase{
+		v1alpha1.VolumePending, v1alpha1.VolumeBootstrapping, v1alpha1.VolumeReady, v1alpha1.VolumeDeleted}
+	return cmp.Or(
+		cmp.Compare(a.AcceptedLosses, b.AcceptedLosses),
+		cmp.Compare(slices.Index(phases, a.Phase), slices.Index(phases, b.Phase)),
+		cmp.Compare(a.ConfIndex, b.ConfIndex),
+		cmp.Compare(a.Generation, b.Generation))
+}
+
+// Behind tells whether an object lacks something that was seen of the same volume before.
+func Behind(o, seen *v1alpha1.VolumeObject) bool {
+	return compareMembers(&o.Status, &seen.Status) < 0 || o.Status.Epoch < seen.Status.Epoch ||
+		o.Status.Generation < seen.Status.Generation
+}
+
+// Restore mends an object that is Behind because etcd went back to a backup. Members and epochs are the
+// log's, which has not gone back. The owner stays: the pods are those of the backup, too.
+func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
+	live, v := o.Volume(), o.Volume()
+	if compareMembers(&o.Status, &seen.Status) < 0 {
+		seen = seen.DeepCopy()
+		v = seen.Volume()
+		v.OwnerPod, v.OwnerUID, v.OwnerNode = live.OwnerPod, live.OwnerUID, live.OwnerNode
+		v.AssignedNode, v.AssignedDisk = live.AssignedNode, live.AssignedDisk
+		o.Spec.Replicas, o.Status.AcceptedLosses = seen.Spec.Replicas, seen.Status.AcceptedLosses
+	}
+	v.Epoch, v.Incarnation = max(live.Epoch, seen.Status.Epoch), max(live.Incarnation, seen.Status.Incarnation)
+	v.Size = max(live.Size, seen.Spec.Size)
+	o.Status.Generation = max(o.Status.Generation, seen.Status.Generation)
+	Store(o, v, now)
+}
+
+// Slot is the same for the volumes that one pod has together.
+func Slot(o *v1alpha1.VolumeObject) string {
+	return o.Namespace + "/" + cmp.Or(o.Labels[v1alpha1.LabelSlot], o.Status.OwnerPod)
+}

@@ -1,0 +1,120 @@
+package volume
+
+import (
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// Server is a process that asks for a change: the owner's sidecar, or a keeper. Whoever can run a command in
+// a sidecar's container can ask for anything.
+type Server struct {
+	Node  string
+	Disk  string // the directory that it was given for the volume
+	Owner bool
+	Size  int64 // that the owner's pod was admitted with
+}
+
+// maxMembers and maxLeap bound what a process can add to an object.
+const (
+	maxMembers = 16
+	maxLeap    = 1 << 20
+)
+
+var replicaID = regexp.MustCompile(`^[0-9a-f]{16}$`)
+
+// Permit refuses a change that no honest process makes. Above all, none names another node or directory.
+func Permit(was, now v1alpha1.Volume, by Server) error {
+	allowed := was.Clone()
+	if err := permitMembers(&was, &now, by); err != nil {
+		return err
+	}
+	allowed.Members = now.Members
+	if was.Phase == v1alpha1.VolumePending && now.Phase == v1alpha1.VolumeBootstrapping {
+		if len(now.Members) != was.Voters() {
+			return fmt.Errorf("a new Volume begins with %d replicas, not %d", was.Voters(), len(now.Members))
+		}
+		allowed.Phase = now.Phase
+	}
+	if was.Several() {
+		allowed.ConfIndex = max(was.ConfIndex, now.ConfIndex)
+	}
+	if m := was.Member(was.Survivor); m != nil && m.Node == by.Node && now.Survivor == "" {
+		allowed.Survivor = ""
+	}
+	if by.Owner {
+		permitOwner(&allowed, &was, &now, by)
+	}
+	if !Equal(allowed, now) {
+		return fmt.Errorf("a sidecar may not change Volume %s like that", was.Name)
+	}
+	return nil
+}
+
+// Equal compares two volumes. An empty list is none.
+func Equal(a, b v1alpha1.Volume) bool {
+	lists := slices.Equal(a.Members, b.Members) && slices.Equal(a.Nodes, b.Nodes)
+	a.Members, a.Nodes, b.Members, b.Nodes = nil, nil, nil, nil
+	return lists && reflect.DeepEqual(a, b)
+}
+
+func permitOwner(allowed, was, now *v1alpha1.Volume, by Server) {
+	if was.Phase == v1alpha1.VolumePending && len(now.Members) > len(was.Members) {
+		allowed.KeyID = now.KeyID
+	}
+	if was.Phase == v1alpha1.VolumeBootstrapping && now.Phase == v1alpha1.VolumeReady {
+		allowed.Phase = now.Phase
+	}
+	if leap := now.Epoch - was.Epoch; leap == 1 || leap >= Grant && leap <= maxLeap {
+		AdvanceEpoch(allowed, leap)
+	}
+	if now.Size > was.Size && now.Size <= by.Size {
+		allowed.Size = now.Size
+	}
+	if now.OwnerNode == by.Node {
+		allowed.OwnerNode = by.Node
+	}
+	if was.FSType == "" && (now.FSType == "ext4" || now.FSType == "xfs") {
+		allowed.FSType = now.FSType
+	}
+}
+
+func permitMembers(was, now *v1alpha1.Volume, by Server) error {
+	begins := was.Phase == v1alpha1.VolumePending && now.Phase == v1alpha1.VolumeBootstrapping
+	announced := was.Several() && now.ConfIndex > was.ConfIndex
+	for _, m := range was.Members {
+		if now.Member(m.Replica) == nil && !announced && (m.Node != by.Node || m.Votes()) {
+			return fmt.Errorf("replica %s leaves by the group's log alone", m.Replica)
+		}
+	}
+	for i, m := range now.Members {
+		allowed := v1alpha1.Member{
+			Replica: m.Replica, Node: by.Node, Disk: by.Disk, Role: v1alpha1.RoleLearner, Witness: was.Witness == by.Node}
+		if before := was.Member(m.Replica); before != nil {
+			allowed = *before
+		} else if !WantedOn(was, by.Node) || !begins && !was.Several() {
+			return fmt.Errorf("no new replica is wanted on node %s", by.Node)
+		}
+		switch own := allowed.Node == by.Node && was.Several(); {
+		case begins:
+			allowed.Role, allowed.Filled = v1alpha1.RoleVoter, was.Several()
+		case announced && (m.Role == v1alpha1.RoleVoter || m.Role == v1alpha1.RoleLearner):
+			allowed.Role = m.Role
+		case own && allowed.Votes() && m.Role == v1alpha1.RoleLeaving:
+			allowed.Role, allowed.Lost = m.Role, m.Lost || allowed.Lost
+		case own:
+			allowed.Filled = m.Filled
+		}
+		if allowed.Node == by.Node && len(m.Pod)+len(m.Address) < 512 {
+			allowed.Pod, allowed.Address = m.Pod, m.Address
+		}
+		if m != allowed || i >= maxMembers || now.Member(m.Replica) != &now.Members[i] || !replicaID.MatchString(m.Replica) {
+			return fmt.Errorf("replica %q in %s of node %s, as %s: this process has %s of node %s",
+				m.Replica, m.Disk, m.Node, m.Role, by.Disk, by.Node)
+		}
+	}
+	return nil
+}
