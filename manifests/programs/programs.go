@@ -49,7 +49,7 @@ func Build(dir, arch, ldflags string) error {
 	return nil
 }
 
-// Platform is Remora's image for one architecture: the programs in dir, the authorities that TLS trusts, more, and nothing else.
+// Platform is Remora's image for one architecture: the programs in dir, the authorities that TLS trusts, the tools of block volumes, more, and nothing else.
 func Platform(dir, arch string, more ...image.File) (image.Platform, error) {
 	authorities, err := image.Authorities()
 	if err != nil {
@@ -67,5 +67,9 @@ func Platform(dir, arch string, more ...image.File) (image.Platform, error) {
 	for _, n := range Names() {
 		files = append(files, image.File{Path: "/bin/" + n, Mode: 0o755, From: filepath.Join(dir, n)})
 	}
-	return image.Platform{Architecture: arch, Files: append(files, more...), Entrypoint: []string{"/bin/remora-init", "/bin/remora"}, User: "65534:65534"}, nil
+	tools, err := blockTools(arch)
+	if err != nil {
+		return image.Platform{}, err
+	}
+	return image.Platform{Architecture: arch, Files: slices.Concat(files, tools, more), Entrypoint: []string{"/bin/remora-init", "/bin/remora"}, User: "65534:65534"}, nil
 }

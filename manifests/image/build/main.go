@@ -1,5 +1,5 @@
 // Command build makes Remora's image: the static programs (remora, and remora-init that runs it) for every
-// architecture, the authorities that TLS trusts, and nothing else.
+// architecture, the authorities that TLS trusts, mkfs and fsck for block volumes, and nothing else.
 //
 //	go run ./manifests/image/build -name remora:dev -arch amd64,arm64 -o bin/remora-image.tar
 package main

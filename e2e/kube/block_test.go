@@ -1,0 +1,57 @@
+//go:build kube
+
+package kube
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func withFS(manifest, fs, size string) string {
+	return strings.Replace(manifest, "data.remora.dev/size: 8Gi",
+		"data.remora.dev/mode: block, data.remora.dev/fs: "+fs+", data.remora.dev/size: "+size, 1)
+}
+
+// TestBlockVolume: a writer on ext4 and on XFS sees no error while sidecar and node plugin are killed. The next
+// pod finds a larger disk with everything on it, also what was written last and never synced.
+func TestBlockVolume(t *testing.T) {
+	const script = "trap 'echo farewell >/data/last; exit 0' TERM; while :; do sleep 0.2; done"
+	for _, fs := range []string{"ext4", "xfs"} {
+		t.Run(fs, func(t *testing.T) {
+			s := newSpace(t)
+			manifest := strings.Replace(statefulSet("db", 1, writerContainer("data"), shell("sh", "data", script)),
+				"terminationGracePeriodSeconds: 5", "terminationGracePeriodSeconds: 60", 1)
+			says := func(script string) string { return s.kubectl("exec", "db-0", "-c", "sh", "--", "sh", "-ec", script) }
+			s.apply(withFS(manifest, fs, "1Gi"))
+			p := s.ready("db-0")
+			s.resumes("db-0")
+			require.Contains(t, says("cat /proc/mounts"), " /data "+fs+" rw,")
+			require.Contains(t, says("stat -c '%a %g' /data"), "2777 1000")
+			s.killAndReturn("db-0")
+
+			system := &space{t: t, k: s.k, name: "remora-system"}
+			plugin := system.ready(system.pluginOn(p.Spec.NodeName))
+			system.kill(plugin, "node")
+			s.until("the plugin's return", func() bool {
+				return strings.Contains(s.logs("db-0", "remora"), "the node plugin is back")
+			})
+			s.killAndReturn("db-0")
+			require.Zero(t, restarts(s.ready("db-0"), "writer"), "the writer saw an error")
+
+			s.apply(withFS(manifest, fs, "2Gi"))
+			s.until("the next pod", func() bool { next := s.pod("db-0"); return next != nil && next.UID != p.UID })
+			s.ready("db-0")
+			require.Positive(t, s.resumes("db-0"))
+			require.Contains(t, says("cat /data/last"), "farewell")
+			says("[ $(stat -f -c %b /data) -gt 450000 ]")
+
+			s.apply(manifest)
+			s.until("the refusal of another mode", func() bool {
+				out, err := s.try("get", "events", "--field-selector=reason=VolumeRefused")
+				return err == nil && strings.Contains(out, "is never converted")
+			})
+		})
+	}
+}

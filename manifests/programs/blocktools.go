@@ -1,0 +1,96 @@
+package programs
+
+import (
+	"bytes"
+	"debug/elf"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/remora-storage/remora/manifests/image"
+)
+
+// blockTools are the programs that package block runs, from Debian's packages, with the libraries that they load.
+func blockTools(arch string) ([]image.File, error) {
+	if _, err := exec.LookPath("apt-get"); err != nil {
+		fmt.Fprintln(os.Stderr, "image: without apt-get it gets no mkfs and fsck; for block volumes, build it on Debian")
+		return nil, nil
+	}
+	var said bytes.Buffer
+	cmd := exec.Command("scripts/block-tools", arch)
+	cmd.Stderr = &said
+	dir, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("get e2fsprogs and xfsprogs for %s: %w\n%s", arch, err, &said)
+	}
+	p := packages{dir: strings.TrimSpace(string(dir)), files: map[string]image.File{}}
+	for _, tool := range []string{"mke2fs", "e2fsck", "resize2fs", "mkfs.xfs", "xfs_repair"} {
+		if err := p.take("/sbin/" + tool); err != nil {
+			return nil, err
+		}
+	}
+	// By which the tools see that a device is not mounted.
+	mtab := image.File{Path: "/etc/mtab", Mode: os.ModeSymlink | 0o777, Link: "/proc/self/mounts"}
+	return append(slices.Collect(maps.Values(p.files)), mtab), nil
+}
+
+// packages is a folder with one for each unpacked package, and what the image takes of them.
+type packages struct {
+	dir   string
+	files map[string]image.File
+}
+
+// take puts the program or library of that name at path, with all that it needs.
+func (p packages) take(path string) error {
+	if _, ok := p.files[path]; ok {
+		return nil
+	}
+	for _, folder := range []string{"sbin", "usr/sbin", "lib/*-linux-gnu", "usr/lib/*-linux-gnu"} {
+		found, _ := filepath.Glob(filepath.Join(p.dir, "*", folder, filepath.Base(path)))
+		if len(found) == 0 {
+			continue
+		}
+		p.files[path] = image.File{Path: path, Mode: 0o755, From: found[0]}
+		name, _, _ := strings.Cut(strings.TrimPrefix(found[0], p.dir+"/"), "/")
+		p.credit(name)
+		needs, err := needed(found[0])
+		for i := 0; i < len(needs) && err == nil; i++ {
+			err = p.take(needs[i])
+		}
+		return err
+	}
+	return fmt.Errorf("no package in %s has %s; add it in scripts/block-tools", p.dir, filepath.Base(path))
+}
+
+// credit adds a package's licence, and its version where scanners of images look for it.
+func (p packages) credit(name string) {
+	licence := "/usr/share/doc/" + name + "/copyright"
+	for path, from := range map[string]string{licence: licence, "/var/lib/dpkg/status.d/" + name: "control"} {
+		if data, err := os.ReadFile(filepath.Join(p.dir, name, from)); err == nil {
+			p.files[path] = image.File{Path: path, Mode: 0o644, Data: data}
+		}
+	}
+}
+
+// needed are the paths of the loader and the libraries of an ELF file.
+func needed(file string) ([]string, error) {
+	f, err := elf.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	paths, err := f.ImportedLibraries()
+	for i := range paths {
+		paths[i] = "/lib/" + paths[i]
+	}
+	if s := f.Section(".interp"); s != nil && err == nil {
+		loader, err := io.ReadAll(s.Open())
+		return append(paths, strings.TrimRight(string(loader), "\x00")), err
+	}
+	return paths, err
+}
