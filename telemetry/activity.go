@@ -15,6 +15,11 @@ type Activity struct {
 	Errors    map[string]uint64        `json:"errors"` // by errno, without the ordinary answers
 	WaitedFor map[string]time.Duration `json:"waitedForNanos"`
 	Peers     map[string]PeerActivity  `json:"peers"` // by node
+
+	Rule        string              `json:"rule"`         // which spans are kept
+	Stalled     time.Duration       `json:"stalledNanos"` // the process had no processor
+	Directories []DirectoryActivity `json:"directories"`  // the busiest first
+	History     []Buckets           `json:"history"`      // all requests by HistoryStep, the newest last
 }
 
 // PeerActivity is the answers of one peer.
@@ -34,10 +39,13 @@ func (r *Recorder) ServeActivity(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (v *VolumeRecorder) activity() Activity {
+	directories := v.directoryActivity() // first: it may take a while
 	now := v.r.now()
 	a := Activity{
 		Volume: v.name, Uptime: time.Duration(now - v.began), InFlight: v.inFlight(), Ops: map[string]Buckets{},
 		Errors: map[string]uint64{}, WaitedFor: map[string]time.Duration{}, Peers: map[string]PeerActivity{},
+		Rule: v.sampling.Load().String(), Stalled: v.r.stalls.stalled(), Directories: directories,
+		History: v.recentSteps(),
 	}
 	for op := range numOps {
 		m := &v.ops[op]

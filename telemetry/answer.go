@@ -36,6 +36,9 @@ func (s *netSink) httpAnswer(answer *http.Response, body []byte) (receipt, error
 		return receipt{}, s.unreachable(&strangerError{protocol: ProtocolGRPC})
 	}
 	if answer.StatusCode/100 == 2 {
+		if strings.HasPrefix(http.DetectContentType(body), "text/html") { // as Jaeger's pages do, at any path
+			return receipt{}, &exportError{reason: "the answer is a web page", final: true, fix: s.askReceiver()}
+		}
 		if s.protocol == ProtocolJSON {
 			return receiptJSON(body), nil
 		}
@@ -61,13 +64,18 @@ func (s *netSink) byStatus(answer *http.Response) *exportError {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		e.fix = askHeaders
 	case http.StatusNotFound, http.StatusMethodNotAllowed:
-		e.fix = "nothing takes spans at " + endpointForLog(s.address()) + ": write the endpoint of an OTLP receiver, mostly port 4318, for gRPC 4317"
+		e.fix = s.askReceiver()
 	default:
 		if to := answer.Header.Get("Location"); code/100 == 3 && to != "" {
 			e.fix = "the receiver moved: write " + strings.TrimSuffix(endpointForLog(to), "/v1/traces")
 		}
 	}
 	return e
+}
+
+func (s *netSink) askReceiver() string {
+	return "nothing takes spans at " + endpointForLog(s.address()) +
+		": write the endpoint of an OTLP receiver, mostly port 4318, for gRPC 4317"
 }
 
 const askHeaders = "set " + forAll + "HEADERS to what the receiver asks for, such as authorization=Bearer%20TOKEN"

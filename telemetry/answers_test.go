@@ -257,3 +257,28 @@ func TestPartialSuccess(t *testing.T) {
 		require.Equal(t, 1, strings.Count(log.String(), "refused in part; those spans are dropped and counted"), log.String())
 	}
 }
+
+func TestAWebPageTakesNoSpans(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte("<!doctype html>\n<title>Search</title>"))
+	}))
+	defer server.Close()
+	counted, log := exportOne(t, telemetry.Config{Endpoint: server.URL})
+	require.Zero(t, counted["remora_trace_spans_exported_total"])
+	require.Contains(t, log, "the answer is a web page")
+	require.Contains(t, log, "mostly port 4318")
+}
+
+func TestEndpointThatLooksWrong(t *testing.T) {
+	for endpoint, fix := range map[string]string{
+		"http://127.0.0.1":                 "write 127.0.0.1:4318",
+		"http://127.0.0.1:4318/v1/metrics": "write /v1/traces for /v1/metrics",
+	} {
+		var log lockedBuffer
+		r, err := telemetry.New(telemetry.Config{
+			Service: "s", Endpoint: endpoint, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		require.NoError(t, err)
+		closeNow(t, r) // without a span, nothing is sent
+		require.Contains(t, log.String(), fix)
+	}
+}

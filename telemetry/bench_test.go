@@ -2,6 +2,7 @@ package telemetry_test
 
 import (
 	"context"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -104,4 +105,20 @@ func BenchmarkWriteParallel(b *testing.B) {
 			write(v, i)
 		}
 	})
+}
+
+// BenchmarkExported is all that a write with fsync on three copies costs, encoding included, with -cpu 1.
+func BenchmarkExported(b *testing.B) {
+	r, err := telemetry.New(telemetry.Config{Service: "bench", Endpoint: "file:/dev/null"})
+	require.NoError(b, err)
+	v := r.Volume("data-db-0", telemetry.Sampling{})
+	b.ReportAllocs()
+	for i := uint64(1); b.Loop(); i++ {
+		write(v, i)
+		if fsync(v, i); i%32 == 0 {
+			runtime.Gosched() // to the exporter
+		}
+	}
+	closeNow(b, r)
+	require.Zero(b, counters(b, r)["queue_full"])
 }

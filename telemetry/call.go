@@ -8,10 +8,11 @@ import (
 // Call is the span of something that is no FUSE request, such as an admission or a request to a bucket. It belongs to one goroutine; all methods do nothing
 // on a nil *Call.
 type Call struct {
-	r    *Recorder
-	rec  record
-	note note
-	keep bool
+	r     *Recorder
+	rec   record
+	note  note
+	keep  bool
+	fetch *fetching // that it is made for, or nil
 }
 
 // note is what a record has no room for.
@@ -54,6 +55,7 @@ func (r *Recorder) Client(ctx context.Context, name string) *Call {
 		return nil
 	}
 	c.note.client = true
+	c.fetch, _ = ctx.Value(fetchKey{}).(*fetching)
 	if above, ok := ctx.Value(callKey{}).(*Call); ok {
 		c.rec.ref.traceHi, c.rec.ref.traceLo, c.rec.parent = above.rec.ref.traceHi, above.rec.ref.traceLo, above.rec.ref.span
 		c.keep = above.keep
@@ -73,12 +75,18 @@ func (c *Call) End(failed bool) {
 	if c == nil {
 		return
 	}
-	r := c.r
-	c.rec.end = r.now()
+	c.rec.end = c.r.now()
 	if failed {
 		c.rec.errno = -1
 	}
-	if r.ring == nil || !c.keep {
+	if c.fetch == nil || !c.fetch.adopt(c) {
+		c.submit(c.keep)
+	}
+}
+
+func (c *Call) submit(keep bool) {
+	r := c.r
+	if r.ring == nil || !keep {
 		r.count.sampledOut.Add(1)
 		return
 	}
@@ -118,7 +126,7 @@ func (r *Recorder) takeNotes(records []record) map[uint64]*note {
 func (b *batch) expandCall(rec *record, s *span) {
 	n := b.notes[rec.ref.span]
 	s.name, s.server, s.client, s.failed = n.name, !n.client, n.client, rec.errno != 0
-	s.attrs = append(s.attrs, n.attrs...)
+	s.attrs, s.foreignKeys = append(s.attrs, n.attrs...), true
 }
 
 // parseTraceparent reads the header of W3C Trace Context, version 00 or a later one that begins alike.

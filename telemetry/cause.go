@@ -12,11 +12,12 @@ const (
 	causePeerDisk              // of the peer whose answer made the majority
 	causePeer                  // the way to that peer and back, or its silence
 	causeElection              // no replica led the group
-	causeFetch                 // content that was not on this node
+	causeFetch                 // content that a peer had
+	causeBucket                // content that was in the bucket only
 	numCauses
 )
 
-var causeNames = [numCauses]string{"cpu", "queue", "disk", "peer_disk", "peer", "election", "fetch"}
+var causeNames = [numCauses]string{"cpu", "queue", "disk", "peer_disk", "peer", "election", "fetch", "bucket"}
 
 // breakdown is the critical path of a request: nanoseconds by cause.
 type breakdown [numCauses]int64
@@ -54,7 +55,11 @@ func (io *IO) waitedFor() cause {
 		case StageJournal, StageDisk:
 			b[causeDisk] += d
 		case StageFetch:
-			b[causeFetch] += d
+			if rec.fromBucket>>i&1 != 0 {
+				b[causeBucket] += d
+			} else {
+				b[causeFetch] += d
+			}
 		}
 	}
 	return b.largest(rec.end - rec.start)

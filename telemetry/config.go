@@ -37,6 +37,9 @@ type Config struct {
 	// Nodes tells on which node each replica of a volume is. The I/O path never calls it. nil: not known.
 	Nodes func(volume string) map[uint64]string `json:"-"`
 
+	// WatchStalls tells a lack of processors from other causes, by a timer that runs while requests are slow.
+	WatchStalls bool
+
 	// Endpoint says where spans go:
 	//	""                     nowhere; the metrics count all the same
 	//	http://HOST:PORT       OTLP over HTTP, to /v1/traces below it; https:// too

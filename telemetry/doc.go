@@ -1,5 +1,6 @@
 // Package telemetry records what Remora does: a span for every FUSE request and every group commit, metrics, and logs.
-// Files are named by inode only, never by their names. docs/tracing.md has every attribute, docs/metrics.md every metric.
+// Files are named by inode only, never by their names; directories in metrics only where SetTree allows it.
+// docs/tracing.md has every attribute, docs/metrics.md every metric.
 //
 // # The path of a span
 //
@@ -26,5 +27,5 @@
 // What is no FUSE request (an admission) is a Call: a span by name, with attributes, below the span of its caller. There are few of
 // them, so their names and attributes wait in a map beside the ring.
 //
-// Lock order: all mutexes are leaves; none is held while another is taken.
+// Lock order: treeSearch.mu, then directories.mu. All others are leaves.
 package telemetry

@@ -20,7 +20,7 @@ import (
 func randomBatch(rnd *rand.Rand) *batch {
 	b := &batch{
 		resource: []attr{{key: "service.name", text: "s"}, {key: "empty"}, {key: "odd", text: "\"é\\\n\x00<"}},
-		volumes:  []string{"data-db-0", ""}, skew: rnd.Int64N(5),
+		volumes:  []string{"data-db-0", ""}, skew: rnd.Int64N(5), version: "v1.2.3"[:rnd.IntN(2)*6],
 		nodes: func(string) map[uint64]string { return map[uint64]string{1: "node-1"} },
 	}
 	for range rnd.IntN(20) {

@@ -49,7 +49,10 @@ func startExporter(cfg Config, r *Recorder) (*exporter, error) {
 	e := &exporter{
 		r: r, cfg: cfg, sink: s, troubles: troubles{log: cfg.Logger.With("endpoint", endpointForLog(cfg.Endpoint)), count: &r.count},
 		wakeup: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}), abandon: cancel,
-		batch: batch{service: cfg.Service, resource: resourceAttrs(cfg), nodes: cfg.Nodes},
+		batch: batch{service: cfg.Service, version: cfg.Build["version"], resource: resourceAttrs(cfg), nodes: cfg.Nodes},
+	}
+	if t, err := cfg.target(); err == nil && t.advice != "" {
+		e.troubles.log.Warn("the endpoint for spans looks wrong", "fix", t.advice)
 	}
 	go e.run(ctx)
 	return e, nil

@@ -10,8 +10,9 @@ import (
 type IO struct {
 	v        *VolumeRecorder
 	progress progress
-	sampled  bool // its caller's trace is
-	waited   bool // wait is set
+	sampled  bool    // its caller's trace is
+	waited   bool    // wait is set
+	calls    []*Call // to a bucket, for its fetches
 	rec      record
 	wait     wait
 }
@@ -31,7 +32,7 @@ func (v *VolumeRecorder) Begin(op Op, unique, inode uint64) *IO {
 	rec.volume = v.index
 	rec.epoch, rec.seq, rec.offset, rec.length = 0, 0, 0, 0
 	rec.ranged, rec.stages, rec.links, rec.lostLinks = false, 0, 0, 0
-	rec.parent, rec.peer, rec.fetched, rec.caller = 0, 0, 0, 0
+	rec.parent, rec.peer, rec.fetched, rec.caller, rec.stalled, rec.fromBucket = 0, 0, 0, 0, 0, 0
 	rec.cause, rec.leftOut, rec.weight, io.waited, io.sampled = causeCPU, 0, 0, false, false
 	return io
 }
@@ -166,8 +167,15 @@ func (io *IO) End(errno int32) {
 	took, failed := rec.end-rec.start, errno != 0 && !expected(rec.op, syscall.Errno(errno))
 	if io.waited || took >= shortestWait {
 		rec.cause = io.waitedFor()
+		if took >= stallsMatter && v.r.stalls != nil {
+			io.blameStalls(v.r.stalls)
+		}
+	}
+	if rec.end >= v.history.until.Load() {
+		v.advanceHistory(rec.end)
 	}
 	v.ops[rec.op].observe(rec)
+	v.directories.observe(rec)
 	rule := v.sampling.Load()
 	keep := v.r.ring != nil && rule.Mode != SampleOff && io.keep(rule, took, failed)
 	if rank := rank(took, failed); v.flight.wants(rec.end, rank) {
@@ -178,6 +186,10 @@ func (io *IO) End(errno int32) {
 	} else {
 		v.r.submit(rec, keep)
 	}
+	for _, c := range io.calls {
+		c.submit(keep)
+	}
+	io.calls = nil
 	io.progress.began.Store(0)
 	v.pool.Put(io)
 }
@@ -200,7 +212,7 @@ func (io *IO) keep(rule *Sampling, took int64, failed bool) bool {
 
 // fastWithParts is how many fast requests a second get a copy of their parts where every request is kept. Copies
 // for all would double the spans of a busy database, and the link of the others leads to the same parts.
-const fastWithParts = 100
+const fastWithParts = 10
 
 // queueWithParts gives the exporter a request, and what it waited for.
 func (io *IO) queueWithParts(always bool) {

@@ -108,6 +108,9 @@ var (
 	fetchBytes = describe("remora_fetch_bytes_total",
 		"Content that requests lacked here, and got from the peer on a node.", "volume", "node")
 
+	cpuStall = describe("remora_cpu_stall_seconds_total",
+		"Time in which the sidecar got no processor. Measured only within 2 s after a request of 20 ms or more.")
+
 	lastExport = describe("remora_trace_last_export_timestamp_seconds",
 		"When the receiver last accepted spans; 0: never.")
 	spansCreated = describe("remora_trace_spans_created_total",
@@ -128,7 +131,8 @@ type collector struct{ r *Recorder }
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{requestDuration, requestBytes, requestErrors, commitDuration, commitRecords,
 		commitBytes, commitErrors, spansCreated, spansExported, spansSampledOut, spansDropped, queuedRequests, lastExport,
-		requestWait, requestsInFlight, oldestRequest, replicateDuration, peerSync, fetchDuration, fetchBytes} {
+		requestWait, requestsInFlight, oldestRequest, replicateDuration, peerSync, fetchDuration, fetchBytes,
+		directoryDuration, directorySize, cpuStall} {
 		ch <- d
 	}
 }
@@ -138,6 +142,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	for _, v := range c.r.allVolumes() {
 		v.collect(ch)
 	}
+	ch <- prometheus.MustNewConstMetric(cpuStall, prometheus.CounterValue, c.r.stalls.stalled().Seconds())
 	count := &c.r.count
 	sendCounter(ch, spansExported, &count.exported)
 	sendCounter(ch, spansSampledOut, &count.sampledOut)
@@ -165,6 +170,7 @@ func (v *VolumeRecorder) collect(ch chan<- prometheus.Metric) {
 		sendCounter(ch, commitBytes, &m.bytes, v.name)
 		sendCounter(ch, commitErrors, &m.errors, v.name)
 	}
+	v.collectDirectories(ch)
 	f := v.inFlight()
 	ch <- prometheus.MustNewConstMetric(requestsInFlight, prometheus.GaugeValue, float64(f.Requests), v.name)
 	ch <- prometheus.MustNewConstMetric(oldestRequest, prometheus.GaugeValue, f.Oldest.Seconds(), v.name)

@@ -152,12 +152,13 @@ const (
 	StageCommit        // waited for acceptance: the group commit that the request links to
 	StageFetch         // fetched content that is not on this node
 	StageDisk          // read content from the store on this node
+	StageStall         // the longest time in which the process got no processor
 	numStages
 )
 
 var stageNames = [numStages]string{
 	StageOther: "other", StageQueue: "queue", StageOverlay: "overlay", StageJournal: "journal", StageCommit: "commit", StageFetch: "fetch",
-	StageDisk: "disk",
+	StageDisk: "disk", StageStall: "cpu_stall",
 }
 
 // String is the name of the child span: "journal".

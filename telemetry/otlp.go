@@ -9,6 +9,9 @@ import (
 // scope is the instrumentation scope of all spans.
 const scope = "github.com/remora-storage/remora/telemetry"
 
+// schemaURL names the version of the semantic conventions that attributes follow.
+const schemaURL = "https://opentelemetry.io/schemas/1.37.0"
+
 // appendProto appends the batch as an ExportTraceServiceRequest of OTLP 1 (opentelemetry-proto, trace/v1/trace.proto,
 // whose field numbers stand here). Written by hand because the generated types cost 5 us and 21 allocations a span.
 func appendProto(dst []byte, b *batch) []byte {
@@ -21,10 +24,13 @@ func appendProto(dst []byte, b *batch) []byte {
 	dst, scopeSpans := open(dst, 2)
 	dst, sc := open(dst, 1)
 	dst = appendText(dst, 1, scope)
+	if b.version != "" {
+		dst = appendText(dst, 2, b.version)
+	}
 	dst = shut(dst, sc)
 	b.each(func(s *span) { dst = appendSpan(dst, s) })
-	dst = shut(dst, scopeSpans)
-	return shut(dst, resourceSpans)
+	dst = shut(appendText(dst, 3, schemaURL), scopeSpans)
+	return shut(appendText(dst, 3, schemaURL), resourceSpans)
 }
 
 func appendSpan(dst []byte, s *span) []byte {
@@ -78,6 +84,18 @@ func (s *span) kind() int {
 }
 
 func appendAttr(dst []byte, field protowire.Number, a *attr) []byte {
+	// Nearly all are so short that each of their lengths is one byte, and known beforehand.
+	if k, t := len(a.key), len(a.text); k+t < 100 && a.typ <= attrInt {
+		value := 2 + t
+		if a.typ == attrInt {
+			value = 1 + protowire.SizeVarint(uint64(a.num))
+		}
+		dst = append(append(dst, bytesTag(field), byte(4+k+value), bytesTag(1), byte(k)), a.key...)
+		if dst = append(dst, bytesTag(2), byte(value)); a.typ == attrInt {
+			return appendVarint(dst, 3, uint64(a.num))
+		}
+		return append(append(dst, bytesTag(1), byte(t)), a.text...)
+	}
 	dst, at := open(dst, field)
 	dst = appendText(dst, 1, a.key)
 	dst, value := open(dst, 2)
@@ -94,10 +112,14 @@ func appendAttr(dst []byte, field protowire.Number, a *attr) []byte {
 	return shut(shut(dst, value), at)
 }
 
+// tag is one byte: no field here has a number above 15.
+func tag(field protowire.Number, typ protowire.Type) byte { return byte(field)<<3 | byte(typ) }
+
+func bytesTag(field protowire.Number) byte { return tag(field, protowire.BytesType) }
+
 // open begins a nested message; shut ends it, given what open returned.
 func open(dst []byte, field protowire.Number) ([]byte, int) {
-	dst = protowire.AppendTag(dst, field, protowire.BytesType)
-	return append(dst, 0), len(dst) + 1
+	return append(dst, bytesTag(field), 0), len(dst) + 2
 }
 
 // shut puts the length before the message, which moves up if the one byte that open has left is too little.
@@ -116,20 +138,19 @@ func shut(dst []byte, at int) []byte {
 }
 
 func appendText(dst []byte, field protowire.Number, text string) []byte {
-	return protowire.AppendString(protowire.AppendTag(dst, field, protowire.BytesType), text)
+	return protowire.AppendString(append(dst, bytesTag(field)), text)
 }
 
 func appendVarint(dst []byte, field protowire.Number, v uint64) []byte {
-	return protowire.AppendVarint(protowire.AppendTag(dst, field, protowire.VarintType), v)
+	return binary.AppendUvarint(append(dst, tag(field, protowire.VarintType)), v)
 }
 
 func appendFixed64(dst []byte, field protowire.Number, v uint64) []byte {
-	return protowire.AppendFixed64(protowire.AppendTag(dst, field, protowire.Fixed64Type), v)
+	return binary.LittleEndian.AppendUint64(append(dst, tag(field, protowire.Fixed64Type)), v)
 }
 
 func appendID(dst []byte, field protowire.Number, words ...uint64) []byte {
-	dst = protowire.AppendTag(dst, field, protowire.BytesType)
-	dst = protowire.AppendVarint(dst, uint64(8*len(words)))
+	dst = append(dst, bytesTag(field), byte(8*len(words)))
 	for _, w := range words {
 		dst = binary.BigEndian.AppendUint64(dst, w)
 	}

@@ -11,20 +11,45 @@ import (
 // like protojson, but trace and span IDs are hexadecimal and enums are numbers; 64-bit integers are strings as there.
 func appendJSON(dst []byte, b *batch) []byte {
 	dst = append(dst, `{"resourceSpans":[{"resource":{"attributes":[`...)
-	dst = appendAttrsJSON(dst, b.resource)
-	dst = append(dst, `]},"scopeSpans":[{"scope":{"name":"`+scope+`"},"spans":[`...)
-	first := true
+	dst = appendAttrsJSON(dst, b.resource, false)
+	dst = append(dst, `]},"scopeSpans":[{"scope":{"name":"`+scope+`"`...)
+	if b.version != "" {
+		dst = appendStringJSON(append(dst, `,"version":`...), b.version)
+	}
+	dst = append(dst, `},"spans":[`...)
+	first, times := true, timeText{}
 	b.each(func(s *span) {
 		if !first {
 			dst = append(dst, ',')
 		}
 		first = false
-		dst = appendSpanJSON(dst, s)
+		dst = appendSpanJSON(dst, s, &times)
 	})
-	return append(dst, "]}]}]}\n"...)
+	const end = `],"schemaUrl":"` + schemaURL + `"}`
+	return append(dst, end+end+"]}\n"...)
 }
 
-func appendSpanJSON(dst []byte, s *span) []byte {
+// timeText writes times. Those of a batch differ mostly in their last eight digits of nineteen.
+type timeText struct {
+	high   int64
+	digits []byte // of high
+}
+
+func (t *timeText) append(dst []byte, nanos int64) []byte {
+	high, low := nanos/1e8, uint32(nanos%1e8)
+	if high <= 0 {
+		return strconv.AppendInt(dst, nanos, 10)
+	}
+	if high != t.high {
+		t.high, t.digits = high, strconv.AppendInt(t.digits[:0], high, 10)
+	}
+	two := func(n uint32) uint64 { return uint64(n/10<<8 | n%10) }
+	four := func(n uint32) uint64 { return two(n/100)<<16 | two(n%100) }
+	const zeros = 0x3030303030303030
+	return binary.BigEndian.AppendUint64(append(dst, t.digits...), zeros|four(low/1e4)<<32|four(low%1e4))
+}
+
+func appendSpanJSON(dst []byte, s *span, times *timeText) []byte {
 	dst = append(dst, '{')
 	dst = appendRefJSON(dst, s.ref)
 	if s.parent != 0 {
@@ -34,15 +59,15 @@ func appendSpanJSON(dst []byte, s *span) []byte {
 	dst = append(dst, `,"name":`...)
 	dst = appendStringJSON(dst, s.name)
 	dst = append(dst, `,"kind":`...)
-	dst = strconv.AppendInt(dst, int64(s.kind()), 10)
+	dst = append(dst, '0'+byte(s.kind()))
 	dst = append(dst, `,"startTimeUnixNano":"`...)
-	dst = strconv.AppendInt(dst, s.start, 10)
+	dst = times.append(dst, s.start)
 	dst = append(dst, `","endTimeUnixNano":"`...)
-	dst = strconv.AppendInt(dst, s.end, 10)
+	dst = times.append(dst, s.end)
 	dst = append(dst, '"')
 	if len(s.attrs) > 0 {
 		dst = append(dst, `,"attributes":[`...)
-		dst = append(appendAttrsJSON(dst, s.attrs), ']')
+		dst = append(appendAttrsJSON(dst, s.attrs, !s.foreignKeys), ']')
 	}
 	if len(s.links) > 0 {
 		dst = append(dst, `,"links":[`...)
@@ -87,14 +112,18 @@ func appendHex(dst []byte, word uint64) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, digits(word>>32)), digits(word))
 }
 
-func appendAttrsJSON(dst []byte, attrs []attr) []byte {
+// appendAttrsJSON does not look for what must be escaped in keys that are this package's constants.
+func appendAttrsJSON(dst []byte, attrs []attr, ownKeys bool) []byte {
 	for i := range attrs {
 		a := &attrs[i]
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = append(dst, `{"key":`...)
-		dst = appendStringJSON(dst, a.key)
+		if ownKeys {
+			dst = append(append(append(dst, `{"key":"`...), a.key...), '"')
+		} else {
+			dst = appendStringJSON(append(dst, `{"key":`...), a.key)
+		}
 		switch a.typ {
 		case attrBool:
 			dst = strconv.AppendBool(append(dst, `,"value":{"boolValue":`...), a.num != 0)

@@ -32,6 +32,7 @@ type record struct {
 	length     int64   // commit: records
 	peer       uint64  // of a part, or of a request's last fetch
 	fetched    uint32  // bytes of that fetch
+	stalled    uint32  // milliseconds of a slow request in which the process could not run
 	caller     uint32  // thread ID, or 0
 	weight     float32 // for how many requests it stands; 0: itself
 	volume     uint32  // index in Recorder.volumes
@@ -44,6 +45,7 @@ type record struct {
 	leftOut      uint8 // parts of its wait that are not below it
 	ofRequest    bool  // a part of a wait: needed and late are set
 	needed, late bool
+	fromBucket   uint8 // a bit for each stage: that fetch waited for the bucket
 	stages       uint8
 	links        uint8
 	lostLinks    uint8

@@ -19,9 +19,10 @@ type Recorder struct {
 	skew       func() int64 // to be added to now for the wall clock
 	nodes      func(volume string) map[uint64]string
 	ids        *idSource
-	ring       *ring     // nil without an endpoint
-	batch      int       // a queue this long wakes the exporter
-	exporter   *exporter // nil without an endpoint
+	ring       *ring       // nil without an endpoint
+	batch      int         // a queue this long wakes the exporter
+	exporter   *exporter   // nil without an endpoint
+	stalls     *stallWatch // nil without Config.WatchStalls
 	count      spanCounts
 	exportedAt atomic.Int64 // unix seconds
 	registry   *prometheus.Registry
@@ -50,6 +51,9 @@ func New(cfg Config) (*Recorder, error) {
 	}
 	if cfg.Now != nil {
 		r.now, r.skew = cfg.Now, func() int64 { return 0 }
+	}
+	if cfg.WatchStalls {
+		r.stalls = &stallWatch{now: r.now}
 	}
 	if r.registry == nil {
 		r.registry = prometheus.NewRegistry()

@@ -19,6 +19,8 @@ type span struct {
 	attrs      []attr
 	links      []SpanRef
 	lostLinks  uint8
+
+	foreignKeys bool // another package has named its attributes
 }
 
 // attr is an attribute: text, or a number of some type.
@@ -53,23 +55,28 @@ func (a attr) String() string {
 // batch is what one export carries.
 type batch struct {
 	service  string
+	version  string // of the scope; may be empty
 	resource []attr // sorted by key, service.name first
 	records  []record
 	volumes  []string                              // by record.volume
 	nodes    func(volume string) map[uint64]string // Config.Nodes
-	replicas map[uint32]map[uint64]string          // its answers, by record.volume
+	peers    []peerNames                           // those that the batch has named so far
 	notes    map[uint64]*note
 	skew     int64 // added to every time: what the wall clock has moved against Now
 	spans    uint64
+	inode    attr // the last one, as a number and as text
 }
 
 // each calls f with every span of the batch, parents before children. The span is used again after f returns.
 func (b *batch) each(f func(*span)) {
 	var s span
-	clear(b.replicas)
+	b.peers = b.peers[:0]
 	for i := range b.records {
 		rec := &b.records[i]
 		b.expand(rec, &s)
+		if rec.kind == kindCommit && rec.end-rec.start >= slowFloor {
+			s.linkWaiters(b.records[i+1:])
+		}
 		f(&s)
 		root := rec.ref.span
 		for n := range int(rec.stages) {
@@ -83,6 +90,23 @@ func (b *batch) each(f func(*span)) {
 			}
 			b.describeStage(rec, n, &s)
 			f(&s)
+		}
+	}
+}
+
+// maxWaiters is how many links a slow group commit has to the requests that waited for it.
+const maxWaiters = 8
+
+// linkWaiters finds them among the records that are exported with the commit: they end just after it.
+func (s *span) linkWaiters(later []record) {
+	for i := range later {
+		if rec := &later[i]; rec.kind != kindRequest || rec.links == 0 || rec.link[0] != s.ref {
+			continue
+		}
+		if len(s.links) < maxWaiters {
+			s.links = append(s.links, later[i].ref)
+		} else if s.lostLinks < math.MaxUint8 {
+			s.lostLinks++
 		}
 	}
 }
@@ -130,11 +154,14 @@ func (b *batch) expandRequest(rec *record, s *span) {
 		bits := math.Float64bits(float64(rec.weight))
 		s.attrs = append(s.attrs, attr{key: "remora.sample_weight", typ: attrFloat, num: int64(bits)})
 	}
+	if rec.stalled != 0 {
+		s.addInt("remora.cpu.stalled_ms", int64(rec.stalled))
+	}
 	if rec.caller != 0 {
 		s.addInt("remora.caller.pid", int64(rec.caller))
 	}
 	if rec.inode != 0 {
-		s.addText("file.inode", strconv.FormatUint(rec.inode, 10)) // text in the semantic conventions
+		s.addText("file.inode", b.inodeText(rec.inode)) // text in the semantic conventions
 	}
 	if rec.ranged {
 		s.addInt("remora.io.offset", rec.offset)
@@ -169,6 +196,9 @@ func (b *batch) expandPart(rec *record, s *span) {
 
 // describeStage adds the attributes of a request's n-th stage.
 func (b *batch) describeStage(rec *record, n int, s *span) {
+	if rec.fromBucket>>n&1 != 0 {
+		s.addBool("remora.fetch.from_bucket", true)
+	}
 	switch stage := rec.stageName[n]; {
 	case stage == StageCommit && rec.leftOut > 0:
 		s.addInt("remora.commit.parts_left_out", int64(rec.leftOut))
@@ -180,19 +210,30 @@ func (b *batch) describeStage(rec *record, n int, s *span) {
 	}
 }
 
+// peerNames are made once for each batch.
+type peerNames struct {
+	volume   uint32
+	peer     uint64
+	id, node string
+}
+
 func (b *batch) addPeer(rec *record, s *span) {
-	s.addText("remora.peer", string(appendHex(make([]byte, 0, 16), rec.peer)))
-	nodes, asked := b.replicas[rec.volume]
-	if !asked {
-		if b.replicas == nil {
-			b.replicas = map[uint32]map[uint64]string{}
-		}
-		nodes = b.nodes(b.volumes[rec.volume])
-		b.replicas[rec.volume] = nodes
+	i := slices.IndexFunc(b.peers, func(p peerNames) bool { return p.peer == rec.peer && p.volume == rec.volume })
+	if i < 0 {
+		id, node := string(appendHex(nil, rec.peer)), b.nodes(b.volumes[rec.volume])[rec.peer]
+		i, b.peers = len(b.peers), append(b.peers, peerNames{rec.volume, rec.peer, id, node})
 	}
-	if node := nodes[rec.peer]; node != "" {
+	s.addText("remora.peer", b.peers[i].id)
+	if node := b.peers[i].node; node != "" {
 		s.addText("k8s.node.name", node)
 	}
+}
+
+func (b *batch) inodeText(inode uint64) string {
+	if b.inode.num != int64(inode) {
+		b.inode = attr{num: int64(inode), text: strconv.FormatUint(inode, 10)}
+	}
+	return b.inode.text
 }
 
 func (s *span) addBool(key string, yes bool) {

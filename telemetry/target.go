@@ -19,6 +19,7 @@ type target struct {
 	url      *url.URL // http or https
 	protocol string   // a Protocol constant
 	certain  bool     // somebody chose the protocol; otherwise the receiver's answer may change it
+	advice   string   // what is allowed, but seldom meant
 }
 
 const grpcMethod = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
@@ -63,6 +64,14 @@ func (c Config) target() (target, error) {
 	}
 	if t.protocol == "" {
 		t.protocol = ProtocolHTTP
+	}
+	for _, signal := range []string{"metrics", "logs"} {
+		if t.protocol != ProtocolGRPC && strings.HasSuffix(strings.TrimSuffix(u.Path, "/"), "/v1/"+signal) {
+			t.advice = "the path is that of " + signal + ": write /v1/traces for /v1/" + signal
+		}
+	}
+	if u.Port() == "" && !t.secure() {
+		t.advice = "it has no port, so port 80 is used: write " + u.Host + ":4318, for gRPC " + u.Host + ":4317"
 	}
 	switch {
 	case c.AsIs && u.Path == "":

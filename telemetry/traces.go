@@ -31,9 +31,15 @@ type Span struct {
 }
 
 // Slowest returns up to n requests of the flight recorders that ended within last, the slowest first.
-func (r *Recorder) Slowest(last time.Duration, n int) []Request {
+func (r *Recorder) Slowest(last time.Duration, n int) []Request { return r.slowest("", last, n) }
+
+// slowest is of one volume, or of all for "".
+func (r *Recorder) slowest(volume string, last time.Duration, n int) []Request {
 	var entries []flightEntry
 	for _, v := range r.allVolumes() {
+		if volume != "" && v.name != volume {
+			continue
+		}
 		entries = v.flight.since(entries, r.now()-int64(last))
 		slices.SortFunc(entries, func(a, b flightEntry) int { return cmp.Compare(b.rank, a.rank) })
 		entries = entries[:min(n, len(entries))]
@@ -72,7 +78,7 @@ func (e *flightEntry) request(b *batch) Request {
 	}
 }
 
-// ServeTraces answers GET /traces?last=30s&slowest=20 with Slowest, as JSON.
+// ServeTraces answers GET /traces?last=30s&slowest=20[&volume=NAME] with Slowest, as JSON.
 func (r *Recorder) ServeTraces(w http.ResponseWriter, q *http.Request) {
 	lastText, slowestText := cmp.Or(q.FormValue("last"), "30s"), cmp.Or(q.FormValue("slowest"), "20")
 	last, err := time.ParseDuration(lastText)
@@ -87,7 +93,7 @@ func (r *Recorder) ServeTraces(w http.ResponseWriter, q *http.Request) {
 			http.StatusBadRequest)
 		return
 	}
-	answerJSON(w, r.Slowest(last, n))
+	answerJSON(w, r.slowest(q.FormValue("volume"), last, n))
 }
 
 func answerJSON(w http.ResponseWriter, v any) {

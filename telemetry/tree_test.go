@@ -3,6 +3,7 @@ package telemetry_test
 import (
 	"bufio"
 	"bytes"
+	"encoding/json"
 	"flag"
 	"os"
 	"path/filepath"
@@ -130,7 +131,7 @@ func TestFileRotates(t *testing.T) {
 		require.LessOrEqual(t, len(data), 4000)
 		for lines := bufio.NewScanner(bytes.NewReader(data)); lines.Scan(); {
 			require.True(t, bytes.HasPrefix(lines.Bytes(), []byte(`{"resourceSpans":[`)))
-			require.True(t, bytes.HasSuffix(lines.Bytes(), []byte(`]}]}]}`)))
+			require.True(t, json.Valid(lines.Bytes()))
 		}
 	}
 }

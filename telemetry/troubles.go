@@ -12,8 +12,9 @@ type troubles struct {
 	log   *slog.Logger
 	count *spanCounts
 
-	downAt time.Time            // zero while exports are answered
-	told   map[string]time.Time // reasons of refusals
+	downAt  time.Time            // zero while exports are answered
+	told    map[string]time.Time // reasons of refusals
+	dropped uint64               // from a full queue, as of the last export that was taken
 }
 
 // sayAgain is when a refusal is told once more: not with every batch, and not in a year's old log only.
@@ -23,6 +24,9 @@ const sayAgain = time.Hour
 func (t *troubles) fails(err error) {
 	if t.downAt.IsZero() {
 		t.downAt = time.Now()
+		if e, ok := errors.AsType[*exportError](err); ok && e.fix == "" {
+			e.fix = "see that the receiver runs and is not overloaded, or write the endpoint of another one"
+		}
 		t.log.Warn("span export fails; spans wait, and the oldest are dropped and counted when the queue is full", explain(err)...)
 	}
 }
@@ -37,6 +41,7 @@ func (t *troubles) refused(err *exportError, spans uint64) {
 
 // over tells of the end of an outage, and of what the receiver had to say.
 func (t *troubles) over(r receipt) {
+	t.behind()
 	if !t.downAt.IsZero() {
 		t.log.Info("span export works again", "after", time.Since(t.downAt).Round(time.Millisecond),
 			"dropped_total", t.count.dropped[dropQueueFull].Load()+t.count.dropped[dropRejected].Load())
@@ -50,6 +55,16 @@ func (t *troubles) over(r receipt) {
 		return
 	}
 	t.log.Info("the receiver of spans has a message", "message", r.message)
+}
+
+// behind tells of spans that were dropped although the receiver took all that it was sent.
+func (t *troubles) behind() {
+	dropped := t.count.dropped[dropQueueFull].Load()
+	if dropped > t.dropped && t.downAt.IsZero() && t.first("behind") {
+		t.log.Warn("span export is too slow; the oldest spans are dropped and counted",
+			"fix", `keep fewer, with the trace rule "auto", or give the receiver more resources`)
+	}
+	t.dropped = dropped
 }
 
 // first is true of a reason that was not told lately. Reasons with numbers in them are bounded by forgetting all.

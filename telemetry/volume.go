@@ -23,6 +23,10 @@ type VolumeRecorder struct {
 	flight    flightRecorder
 	timeline  timeline
 	withParts quota // see fastWithParts
+
+	history     history
+	directories directories
+	search      treeSearch
 }
 
 // Volume returns the recorder of the volume, made on the first call; later calls only change its sampling. A nil
@@ -41,6 +45,7 @@ func (r *Recorder) Volume(name string, sampling Sampling) *VolumeRecorder {
 	}
 	v := &VolumeRecorder{r: r, name: name, began: r.now(), index: uint32(len(r.volumes))}
 	v.pool.New = v.newIO
+	v.directories.places, v.directories.counts = new([placesSize]place), new([sketchSize]directoryCounts)
 	v.flight.seconds = make([]flightSecond, FlightWindow/time.Second+1)
 	v.SetSampling(sampling)
 	r.volumes = append(r.volumes, v)
@@ -54,6 +59,9 @@ func (v *VolumeRecorder) SetSampling(s Sampling) {
 	}
 	v.sampling.Store(&s)
 }
+
+// Sampling is the rule in force.
+func (v *VolumeRecorder) Sampling() Sampling { return *v.sampling.Load() }
 
 // Commit records a group commit that is over: from start to end of the clock Now, it made records firstSeq to lastSeq
 // durable. Requests that waited for it link to the span it returns. A zero SpanRef comes from a nil *VolumeRecorder.

@@ -158,7 +158,7 @@ func TestOnlySoManyFastRequestsGetTheirParts(t *testing.T) {
 			got[fmt.Sprintf("%s+%d", g.below(t, s), leftOut)]++
 		}
 	}
-	require.Equal(t, map[string]int{"journal 1+0": 100, "+1": 50, "journal 10+0": 1, "journal 2+0": 1}, got)
+	require.Equal(t, map[string]int{"journal 1+0": 10, "+1": 140, "journal 10+0": 1, "journal 2+0": 1}, got)
 }
 
 // coldRead fetches 8 KiB from peer 2 until fetched, and reads the disk until 100.
@@ -185,5 +185,51 @@ func TestColdRead(t *testing.T) {
 		require.Subset(t, attrs(read), map[string]any{"remora.waited_for": cause, "remora.caller.pid": int64(812)})
 		require.Equal(t, fmt.Sprintf("fetch %d two, disk %d", fetched, 100-fetched), g.below(t, read))
 		require.EqualValues(t, 8192, attrs(g.rc.byName(t, "fetch"))["remora.io.size"])
+	}
+}
+
+func TestReadFromBucket(t *testing.T) {
+	g := newRig(t, "slow:50ms")
+	var ahead *telemetry.Call
+	for _, took := range []int64{10, 90} { // the first is not kept, nor is its request to the bucket
+		io := g.at(0).Begin(telemetry.OpRead, 1, 42)
+		require.NoError(t, io.Fetch(t.Context(), 8192, func(ctx context.Context) error {
+			ahead = g.r.Client(ctx, "ahead")
+			get := g.r.Client(ctx, "bucket.get")
+			g.at(took)
+			get.End(false)
+			return nil
+		}))
+		io.End(0)
+	}
+	ahead.End(false)
+	closeNow(t, g.r)
+	read := g.rc.byName(t, "fuse.read")
+	require.Equal(t, "bucket", attrs(read)["remora.waited_for"])
+	require.Equal(t, "fetch 90 (bucket.get 90)", g.below(t, read))
+	require.Empty(t, g.rc.byName(t, "ahead").ParentSpanId)
+	require.Len(t, g.rc.spans, 4)
+}
+
+func TestSlowCommitLinksToItsRequests(t *testing.T) {
+	rc := newReceiver(t)
+	r, err := telemetry.New(telemetry.Config{Service: "s", Endpoint: rc.URL, FlushEvery: time.Hour, Timeout: time.Minute})
+	require.NoError(t, err)
+	v := r.Volume("v", telemetry.Sampling{})
+	commit := v.Commit(ms(0), ms(50), 1, 1, 1, 1, nil)
+	v.Begin(telemetry.OpRead, 1, 1).End(0)
+	var waiters [][8]byte
+	for range 11 {
+		io := v.Begin(telemetry.OpFsync, 1, 1)
+		waiters = append(waiters, io.Ref().SpanID())
+		io.Link(commit)
+		io.End(0)
+	}
+	closeNow(t, r)
+	span := rc.byName(t, "group_commit")
+	require.Len(t, span.Links, 8)
+	require.EqualValues(t, 3, span.DroppedLinksCount)
+	for i, link := range span.Links {
+		require.Equal(t, waiters[i][:], link.SpanId)
 	}
 }

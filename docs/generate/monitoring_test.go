@@ -67,7 +67,7 @@ func requireExported(t *testing.T, expr string) {
 	require.NoError(t, err)
 	labels := []string{"namespace", "pod", "job"} // Prometheus adds them
 	for _, name := range named.FindAllString(expr, -1) {
-		base := strings.TrimSuffix(strings.TrimSuffix(name, "_bucket"), "_count")
+		base := regexp.MustCompile(`_(bucket|count|sum)$`).ReplaceAllString(name, "")
 		m, ok := all[base]
 		require.True(t, ok && (m.kind == "histogram") == (base != name), "no program has the series %s", name)
 		labels = append(labels, strings.Split(m.labels, ", ")...)

@@ -50,6 +50,7 @@ func (w *worker) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *f
 	status := w.status(err)
 	switch status {
 	case fuse.OK:
+		w.found(&a, h.NodeId)
 		fillEntry(&a, out)
 	case fuse.ENOENT:
 		out.NodeId = 0
@@ -65,6 +66,7 @@ func (w *worker) Forget(node, n uint64) { w.fs.Forget(meta.Ino(node), n) }
 func (w *worker) create(parent uint64, name string, n cachefs.Node, out *fuse.EntryOut) fuse.Status {
 	a, err := w.firstEntry(func() (cachefs.Attr, error) { return w.fs.Create(&w.caller, meta.Ino(parent), name, n) })
 	if err == nil {
+		w.found(&a, parent)
 		fillEntry(&a, out)
 	}
 	return w.status(err)
@@ -133,6 +135,7 @@ func (w *worker) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateO
 		return w.fs.Tmpfile(&w.caller, meta.Ino(in.NodeId), w.regular(in))
 	})
 	if err == nil {
+		w.found(&a, in.NodeId)
 		fillEntry(&a, &out.EntryOut)
 	}
 	return w.status(err)
@@ -157,6 +160,9 @@ func (w *worker) Rmdir(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.St
 }
 
 func (w *worker) Rename(_ <-chan struct{}, in *fuse.RenameIn, name, newName string) fuse.Status {
+	if in.NodeId != in.Newdir {
+		defer w.s.cfg.Trace.Moved()
+	}
 	return w.once(func() error {
 		return w.fs.Rename(&w.caller, meta.Ino(in.NodeId), name, meta.Ino(in.Newdir), newName, in.Flags)
 	})
@@ -182,6 +188,7 @@ func (w *worker) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEn
 	return w.status(w.fs.ReadDirAttr(meta.Ino(in.NodeId), in.Offset, func(e meta.CookieEntry, a *cachefs.Attr) bool {
 		entry := out.AddDirLookupEntry(dirEntry(e))
 		if entry != nil && a != nil {
+			w.found(a, in.NodeId)
 			fillEntry(a, entry)
 			w.fs.Remembered(a.Ino)
 		}

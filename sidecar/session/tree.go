@@ -1,0 +1,36 @@
+package session
+
+import (
+	"syscall"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/telemetry"
+)
+
+// entriesAtOnce bounds for how long Entries keeps changes waiting.
+const entriesAtOnce = 128
+
+// Entries implements telemetry.Tree. After Stop there are none.
+func (s *Session) Entries(dir, after uint64) (entries []telemetry.Entry) {
+	s.inFlight.RLock()
+	defer s.inFlight.RUnlock()
+	if s.stopping.Load() {
+		return nil
+	}
+	_ = s.fs.ReadDir(meta.Ino(dir), after, func(e meta.CookieEntry) bool { // it may have been removed
+		entries = append(entries, telemetry.Entry{
+			Name: e.Name, Inode: uint64(e.Ino), Cookie: e.Cookie, IsDir: e.Type == syscall.DT_DIR,
+		})
+		return len(entries) < entriesAtOnce
+	})
+	return entries
+}
+
+// found tells the metrics to which directory the requests for an inode belong.
+func (w *worker) found(a *cachefs.Attr, dir uint64) {
+	if a.Mode&syscall.S_IFMT == syscall.S_IFDIR {
+		dir = uint64(a.Ino)
+	}
+	w.s.cfg.Trace.Found(uint64(a.Ino), dir)
+}

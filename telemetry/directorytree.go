@@ -1,0 +1,190 @@
+package telemetry
+
+import (
+	"maps"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Tree reads the directories of a volume. The I/O path never calls it.
+type Tree interface {
+	// Entries returns some entries behind a cookie, 0 for the first; "." and ".." are among them. It returns
+	// none at the end, and for a directory that cannot be read.
+	Entries(dir, after uint64) []Entry
+}
+
+// Entry is a name in a directory.
+type Entry struct {
+	Name          string
+	Inode, Cookie uint64
+	IsDir         bool
+}
+
+const (
+	rootInode    = 1
+	walkEntries  = 10_000  // that one search reads to find files
+	nameEntries  = 200_000 // that it reads to find paths
+	searchWait   = 200 * time.Millisecond
+	searchEvery  = int64(time.Second) // at most
+	pathLasts    = int64(time.Minute) // then it is looked up again: it may have been renamed
+	longestLabel = 256
+)
+
+// treeSearch finds what the requests do not say: the directories of files, and the paths of directories.
+type treeSearch struct {
+	paths atomic.Pointer[map[uint64]foundPath] // never changed once stored
+
+	mu    sync.Mutex // held during a search, above directories.mu
+	tree  Tree
+	named bool
+	next  int64      // when another search may begin
+	walk  []position // what the walk has still to read; empty: none is under way
+}
+
+type position struct{ dir, after uint64 }
+
+type foundPath struct {
+	label string // empty: there is none
+	at    int64
+}
+
+// SetTree tells where the volume's directories are read, and whether metrics may have their names.
+func (v *VolumeRecorder) SetTree(tree Tree, named bool) {
+	if v != nil {
+		v.search.mu.Lock()
+		defer v.search.mu.Unlock()
+		v.search.tree, v.search.named = tree, named
+	}
+}
+
+// busiestDirectories returns their counts and labels. It does not wait long for the tree: the volume may hang.
+func (v *VolumeRecorder) busiestDirectories() (counts []directoryCounts, labels []string) {
+	counts = v.directories.busiest()
+	if s := &v.search; s.mu.TryLock() {
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			defer s.mu.Unlock()
+			s.run(&v.directories, counts, v.r.now())
+		}()
+		select {
+		case <-done:
+		case <-time.After(searchWait):
+		}
+	}
+	paths, taken := v.search.knownPaths(), map[string]bool{"": true}
+	for i := range counts {
+		inode := counts[i].inode
+		label := paths[inode].label
+		if inode == dirUnknown {
+			label = "unknown"
+		} else if taken[label] { // two have one path for a while after a rename
+			label = strconv.FormatUint(inode, 10)
+		}
+		labels, taken[label] = append(labels, label), true
+	}
+	return counts, labels
+}
+
+func (s *treeSearch) knownPaths() map[uint64]foundPath {
+	if paths := s.paths.Load(); paths != nil {
+		return *paths
+	}
+	return map[uint64]foundPath{}
+}
+
+func (s *treeSearch) run(d *directories, busiest []directoryCounts, now int64) {
+	if s.tree == nil || now < s.next {
+		return
+	}
+	s.next = now + searchEvery
+	if s.named {
+		s.findPaths(busiest, now)
+	}
+	s.findFiles(d)
+}
+
+func (s *treeSearch) findPaths(busiest []directoryCounts, now int64) {
+	paths, budget := maps.Clone(s.knownPaths()), nameEntries
+	maps.DeleteFunc(paths, func(_ uint64, p foundPath) bool { return now-p.at >= pathLasts })
+	for i := range busiest {
+		dir := busiest[i].inode
+		if _, known := paths[dir]; !known && dir != dirUnknown && budget > 0 {
+			paths[dir] = foundPath{s.pathOf(dir, &budget), now}
+		}
+	}
+	s.paths.Store(&paths)
+}
+
+// pathOf is printable UTF-8, with Go's escapes for all else; empty if it is too long or was not found.
+func (s *treeSearch) pathOf(dir uint64, budget *int) (path string) {
+	for dir != rootInode {
+		parent := s.find(dir, budget, func(e Entry) bool { return e.Name == ".." }).Inode
+		name := s.find(parent, budget, func(e Entry) bool { return e.Inode == dir }).Name
+		quoted := strconv.Quote(name)
+		if path = "/" + quoted[1:len(quoted)-1] + path; name == "" || len(path) > longestLabel {
+			return ""
+		}
+		dir = parent
+	}
+	return "/" + strings.TrimPrefix(path, "/")
+}
+
+func (s *treeSearch) find(dir uint64, budget *int, is func(Entry) bool) Entry {
+	for after := uint64(0); *budget > 0; {
+		entries := s.tree.Entries(dir, after)
+		if *budget -= len(entries); len(entries) == 0 {
+			break
+		}
+		for _, e := range entries {
+			if after = e.Cookie; is(e) {
+				return e
+			}
+		}
+	}
+	return Entry{}
+}
+
+// findFiles walks a part of the tree, and corrects the places of the files that it meets.
+func (s *treeSearch) findFiles(d *directories) {
+	if len(s.walk) == 0 {
+		if !d.takeStale() {
+			return
+		}
+		s.walk = []position{{dir: rootInode}}
+	}
+	for budget := walkEntries; budget > 0 && len(s.walk) > 0; {
+		at := s.walk[len(s.walk)-1]
+		s.walk = s.walk[:len(s.walk)-1]
+		entries := s.tree.Entries(at.dir, at.after)
+		if budget -= 1 + len(entries); len(entries) > 0 {
+			s.walk = append(s.walk, position{at.dir, entries[len(entries)-1].Cookie})
+		}
+		for _, e := range entries {
+			if !e.IsDir {
+				d.correct(e.Inode, at.dir)
+			} else if e.Name != "." && e.Name != ".." {
+				d.correct(e.Inode, e.Inode)
+				s.walk = append(s.walk, position{dir: e.Inode})
+			}
+		}
+	}
+}
+
+func (d *directories) takeStale() (stale bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	stale, d.stale = d.stale, false
+	return stale
+}
+
+func (d *directories) correct(file, dir uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if p := &d.places[file%placesSize]; p.file == file {
+		p.dir = dir
+	}
+}

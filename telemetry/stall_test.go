@@ -1,0 +1,46 @@
+package telemetry_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/telemetry"
+)
+
+// TestStalls: a stall is time that passes for the recorder's clock and not for timers.
+func TestStalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var lost, readings atomic.Int64
+		r, err := telemetry.New(telemetry.Config{Service: "s", WatchStalls: true,
+			Now: func() int64 { readings.Add(1); return time.Now().UnixNano() + lost.Load() }})
+		require.NoError(t, err)
+		v := r.Volume("v", telemetry.Sampling{})
+		read := func(stall, disk time.Duration) telemetry.Request {
+			io := v.Begin(telemetry.OpRead, 1, 2)
+			lost.Add(int64(stall))
+			time.Sleep(disk)
+			synctest.Wait()
+			io.ReadDisk()
+			io.End(0)
+			return r.Slowest(1, 1)[0]
+		}
+		const ms = time.Millisecond
+		require.Equal(t, "disk", read(0, 100*ms).WaitedFor)
+		q := read(30*ms, 70*ms)
+		require.Subset(t, q.Attributes, map[string]string{"remora.waited_for": "disk", "remora.cpu.stalled_ms": "30"})
+		q = read(70*ms, 30*ms)
+		require.Equal(t, "cpu", q.WaitedFor)
+		require.Equal(t, "cpu_stall", q.Children[1].Name)
+		require.Equal(t, 70*ms, q.Children[1].Duration)
+		require.Equal(t, "cpu", read(100*ms, 0).WaitedFor, "before the timer has run")
+
+		time.Sleep(3 * time.Second)
+		before := readings.Load()
+		time.Sleep(time.Hour)
+		require.Equal(t, before, readings.Load(), "the timer runs while nothing is slow")
+	})
+}
