@@ -592,6 +592,35 @@ telemetry/top:
   listMode: strict
   allow: ["$gostd", github.com/remora-storage/remora/telemetry$]
 
+telemetry/page:
+  files: ["**/telemetry/page/*.go", "!$test"]
+  listMode: strict
+  allow:
+    - $gostd
+    - github.com/remora-storage/remora/sidecar/status$
+    - github.com/remora-storage/remora/telemetry$
+    - github.com/remora-storage/remora/telemetry/top$
+
+telemetry/portforward:
+  files: ["**/telemetry/portforward/*.go", "!$test"]
+  listMode: strict
+  allow:
+    - $gostd
+    - github.com/remora-storage/remora/sidecar/status$
+    - github.com/remora-storage/remora/webhook$
+    - k8s.io/
+
+cmd/observe:
+  files: ["**/cmd/observe/*.go", "!$test"]
+  listMode: strict
+  allow:
+    - $gostd
+    - github.com/remora-storage/remora/telemetry$
+    - github.com/remora-storage/remora/telemetry/top$
+    - github.com/remora-storage/remora/telemetry/page$
+    - github.com/spf13/cobra
+    - golang.org/x/term
+
 doctor:
   files: ["**/doctor/*.go", "!$test"]
   listMode: lax
@@ -714,7 +743,8 @@ cmd:
     - github.com/remora-storage/remora/sidecar$
     - github.com/remora-storage/remora/sidecar/
     - github.com/remora-storage/remora/tiering/
-    - github.com/remora-storage/remora/telemetry/top$
+    - github.com/remora-storage/remora/telemetry/page$
+    - github.com/remora-storage/remora/cmd/observe$
     - github.com/remora-storage/remora/telemetry$
     - github.com/remora-storage/remora/version$
     - github.com/remora-storage/remora/doctor$
@@ -742,6 +772,8 @@ cmd/remora-cluster:
     - github.com/remora-storage/remora/version$
     - github.com/remora-storage/remora/doctor$
     - github.com/remora-storage/remora/doctor/cluster$
+    - github.com/remora-storage/remora/cmd/observe$
+    - github.com/remora-storage/remora/telemetry/portforward$
     - github.com/remora-storage/remora/disk$
     - github.com/remora-storage/remora/examples$
   deny:
@@ -910,6 +942,9 @@ unlisted:
     - "!**/tiering/restore/*.go"
     - "!**/telemetry/*.go"
     - "!**/telemetry/top/*.go"
+    - "!**/telemetry/page/*.go"
+    - "!**/telemetry/portforward/*.go"
+    - "!**/cmd/observe/*.go"
     - "!**/version/*.go"
     - "!**/doctor/*.go"
     - "!**/doctor/cluster/*.go"

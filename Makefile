@@ -7,6 +7,12 @@ MAKEFLAGS += --no-print-directory
 # Variables of `make dev`: where everything lives, and the manifests (F="a.yaml b.yaml"; none: the example in the binary).
 DIR ?= .remora-dev
 F ?=
+# Where it serves the page of volumes; more flags of `remora dev`.
+UI ?= 127.0.0.1:0
+FLAGS =
+# Ports of `make traces`: Jaeger's pages, and where it takes spans.
+JAEGER_PORT ?= 16686
+OTLP_PORT ?= 4318
 # Another bucket than the one that `make dev` starts; tests of buckets run on it, too.
 BUCKET ?=
 # Packages that `make build` builds besides: one run of go build takes less time than two.
@@ -80,7 +86,17 @@ build: ## build bin/remora, and bin/remora-cluster, which is the part of it that
 dev: ## run an annotated StatefulSet and an S3 bucket on this machine, no Kubernetes (DIR=, F=, BUCKET=URL of another bucket); Ctrl-C stops it
 	@scripts/need dev
 	@$(MAKE) build ALSO=$(if $(BUCKET),,./tiering/bucket/gateway/with-bucket)
-	exec $(if $(BUCKET),,bin/with-bucket $(DIR)/bucket) bin/remora dev --dir $(DIR) --bucket $(or $(BUCKET),BUCKET) $(foreach f,$(F),-f $(f))
+	exec $(if $(BUCKET),,bin/with-bucket $(DIR)/bucket) bin/remora dev --dir $(DIR) --ui $(UI) $(FLAGS) --bucket $(or $(BUCKET),BUCKET) $(foreach f,$(F),-f $(f))
+
+.PHONY: traces test-traces
+traces: ## make dev beside a Jaeger that gets its spans; the first time Jaeger is built, which takes minutes
+	@scripts/need dev
+	@exec scripts/with-jaeger $(JAEGER_PORT) $(OTLP_PORT) $(MAKE) dev \
+		FLAGS='--otlp-endpoint http://127.0.0.1:$(OTLP_PORT) --jaeger http://127.0.0.1:$(JAEGER_PORT)'
+
+test-traces: ## on a quiet machine: a real Jaeger, seven causes told apart, the cost of spans, broken collectors (RUN='-run TestTracesCost')
+	@scripts/need test-traces
+	go test -tags traces ./e2e -count=1 -v -timeout 2h $(or $(RUN),-run '^TestTraces')
 
 # $(call gotest,NAME,PACKAGES,FLAGS) runs tests; then it lists the slowest, and those that were skipped.
 define gotest

@@ -46,6 +46,7 @@ type Config struct {
 	HangBudget  time.Duration                      // how long a volume may go unserved before its connection is aborted; zero: for ever
 	Reload      func() ([]webhook.Workload, error) // reads the manifests again, for restart-pod and upgrade; nil: they never change
 	Command     string                             // how the user calls remora, for the text; empty: remora
+	Links       []string                           // more lines for that text
 	Bucket      *Bucket                            // nil: none
 	Log         *slog.Logger                       // the supervisor's own log
 	Console     io.Writer                          // gets the sidecars' output, line by line

@@ -233,7 +233,8 @@ Logs: %[6]s
 %[8]s
 Ctrl-C stops. The data stays in %[3]s: start again and it is there.
 
-`, cmp.Or(s.cfg.Command, "remora"), mount, string(s.layout), first.title, s.otlp(first.title), s.layout.log(first.title), s.nodeHint(first), s.bucketHint())
+`, cmp.Or(s.cfg.Command, "remora"), mount, string(s.layout), first.title, s.otlp(first.title),
+		strings.Join(append([]string{s.layout.log(first.title)}, s.cfg.Links...), "\n"), s.nodeHint(first), s.bucketHint())
 	return b.String()
 }
 

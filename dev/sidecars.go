@@ -3,16 +3,62 @@ package dev
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net/http"
+	"os"
+	"slices"
+	"strings"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// Sidecars reaches the sidecars of the remora dev that runs on Dir.
-type Sidecars struct{ Dir string }
+// Sidecars reaches the sidecars of one namespace of the remora dev that runs on Dir.
+type Sidecars struct{ Dir, Namespace string }
+
+// FindSidecars refuses a namespace without pods. An empty one is that of the first pod.
+func FindSidecars(ctx context.Context, dir, namespace string) (Sidecars, error) {
+	s := Sidecars{dir, namespace}
+	report, err := Status(ctx, dir)
+	if err != nil {
+		return s, err
+	}
+	var known []string
+	for _, p := range report.Pods {
+		if n := s.namespaceOf(p.Name); !slices.Contains(known, n) {
+			known = append(known, n)
+		}
+	}
+	if namespace == "" {
+		s.Namespace = append(known, corev1.NamespaceDefault)[0]
+	} else if !slices.Contains(known, namespace) {
+		return s, fmt.Errorf("namespace %q has no pod here; write one of: %s", namespace, strings.Join(known, ", "))
+	}
+	return s, nil
+}
+
+// namespaceOf undoes title. A pod of the default namespace may have a dot in its name, too.
+func (s Sidecars) namespaceOf(title string) string {
+	if namespace, _, ok := strings.Cut(title, "."); ok {
+		if _, err := os.Stat(layout(s.Dir).volumes(namespace)); err == nil {
+			return namespace
+		}
+	}
+	return corev1.NamespaceDefault
+}
+
+// Status is that of the namespace.
+func (s Sidecars) Status(ctx context.Context) (status.Report, error) {
+	report, err := Status(ctx, s.Dir)
+	report.Pods = slices.DeleteFunc(report.Pods, func(p status.Pod) bool { return s.namespaceOf(p.Name) != s.Namespace })
+	return report, err
+}
 
 // Pods names those that have volumes, as Status does.
 func (s Sidecars) Pods(ctx context.Context) ([]string, error) {
-	report, err := Status(ctx, s.Dir)
+	report, err := s.Status(ctx)
 	var pods []string
 	for _, p := range report.Pods {
 		if len(p.Volumes) > 0 {
@@ -27,9 +73,18 @@ const getLimit = 3 * time.Second
 
 // Get asks a pod's sidecar.
 func (s Sidecars) Get(ctx context.Context, pod, path string) ([]byte, error) {
+	return s.do(ctx, http.MethodGet, pod, path)
+}
+
+// Put changes a setting of it.
+func (s Sidecars) Put(ctx context.Context, pod, path string) ([]byte, error) {
+	return s.do(ctx, http.MethodPut, pod, path)
+}
+
+func (s Sidecars) do(ctx context.Context, method, pod, path string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, getLimit)
 	defer cancel()
 	var b bytes.Buffer
-	err := call(ctx, layout(s.Dir).sidecar(pod), http.MethodGet, path, &b)
+	err := call(ctx, layout(s.Dir).sidecar(pod), method, path, &b)
 	return b.Bytes(), err
 }

@@ -36,6 +36,7 @@ func workers() supervisor.Workers {
 		"kinds":            makeKinds,
 		"ledger":           keepLedger,
 		"list":             listWhileItChanges,
+		"load":             makeLoad,
 		"lsm":              runLSM,
 		"many-open":        manyOpen,
 		"map":              writeByMap,

@@ -33,9 +33,8 @@ func (s *sidecar) listen() (stop func(), err error) {
 	mux.HandleFunc("GET /readyz", s.readyz)
 	mux.HandleFunc("GET /status", s.status)
 	mux.Handle("GET /metrics", s.trace.Handler())
+	s.observe(mux)
 	if l.Addr().Network() == "unix" { // for this user alone
-		mux.HandleFunc("GET /activity", s.trace.ServeActivity)
-		mux.HandleFunc("GET /traces", s.trace.ServeTraces)
 		mux.HandleFunc("GET /verify", s.verify)
 		mux.HandleFunc("POST /leave", s.host.serveLeave)
 		mux.HandleFunc("DELETE /leave", s.host.serveLeave)

@@ -111,6 +111,7 @@ func (v *volume) open(ctx context.Context) error {
 		v.setState(stateOf(err))
 		return err
 	}
+	v.trace.SetTree(v.session, v.spec.DirectoryNames())
 	v.setState(status.Mounted)
 	return nil
 }

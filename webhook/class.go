@@ -19,7 +19,7 @@ var (
 	snapshotFields = []string{"keep"}
 	sidecarFields  = []string{"resources"}
 	resourceFields = []string{"requests", "limits"}
-	traceFields    = []string{"default", "allowed"}
+	traceFields    = []string{"default", "allowed", "directoryNames"}
 )
 
 // ParseClass reads a VolumeClass as JSON. Where there are problems, the class is not to be used.
@@ -56,6 +56,9 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		DefaultSize: r.text("spec.defaultSize", s),
 		Trace:       v1alpha1.TracePolicy{Default: r.text("spec.trace.default", trace), Allowed: r.texts("spec.trace.allowed", trace)},
 		Snapshots:   v1alpha1.SnapshotPolicy{Keep: keep},
+	}
+	if names := r.flag("spec.trace.directoryNames", trace); names != nil {
+		v.Trace.DirectoryNames = *names
 	}
 	c, problems := spec.NewClass(text(root, "metadata", "name"), v)
 	return c, append(r.problems, problems...)

@@ -60,6 +60,9 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 		v.changed(key+".lifecycle.postStart", "", "was changed", "as the injector wrote it")
 	}
 	for _, e := range want.Env {
+		if e.Name == spec.TracePolicyVariable { // an older webhook, beside this one in an upgrade, does not set it
+			continue
+		}
 		if !slices.ContainsFunc(have.Env, func(h corev1.EnvVar) bool { return h.Name == e.Name && sameSource(h, e) }) {
 			v.changed(key+".env", e.Name, "was changed", "as the injector wrote it")
 		}

@@ -62,6 +62,8 @@ type TracePolicy struct {
 	// Allowed lists what a pod may choose: "auto", "every", "slow", "off", "ratio" (any ratio). Nil means all of them; an empty list
 	// means the default only.
 	Allowed []string `json:"allowed,omitempty"`
+	// DirectoryNames lets metrics name directories by their paths instead of their inode numbers.
+	DirectoryNames bool `json:"directoryNames,omitempty"`
 }
 
 // Engine says what serves a volume.

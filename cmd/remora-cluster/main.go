@@ -22,6 +22,7 @@ func main() {
 	root.SetVersionTemplate(fmt.Sprintf("remora-cluster %s\n%s %s\n", build, build.Go, build.Platform))
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.AddCommand(webhookCommand(), nodeCommand(), holdCommand(), doctorCommand(), blockHelperCommand())
+	root.AddCommand(observeCommands())
 	err := root.ExecuteContext(ctx)
 	stop()
 	if err != nil {

@@ -4,12 +4,14 @@ import "github.com/spf13/cobra"
 
 // commands lists the sub-commands in the order in which a user meets them.
 func commands() []*cobra.Command {
+	top, trace, ui := observeCommands()
 	return []*cobra.Command{
 		injectCommand(),
 		devCommand(),
 		statusCommand(),
-		topCommand(),
-		traceCommand(),
+		top,
+		trace,
+		ui,
 		doctorCommand(),
 		verifyCommand(),
 		snapshotCommand(),

@@ -19,6 +19,7 @@ import (
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/examples"
 	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/telemetry/page"
 	"github.com/remora-storage/remora/webhook"
 )
 
@@ -28,6 +29,7 @@ const defaultDir = "./.remora-dev"
 func devCommand() *cobra.Command {
 	var files []string
 	var bucketURL string
+	var ui page.Config
 	cfg := dev.Config{}
 	cmd := &cobra.Command{
 		Use:   "dev [-f FILE]... [FILE...]",
@@ -48,9 +50,10 @@ stops; the next start on the same DIR finds the data again. Root is needed.`,
 			if cfg.Bucket, err = devBucket(bucketURL); err != nil {
 				return err
 			}
-			return runDev(cmd, cfg, append(files, args...))
+			return runDev(cmd, cfg, ui, append(files, args...))
 		},
 	}
+	pageFlags(cmd, &ui)
 	f := cmd.Flags()
 	f.StringArrayVarP(&files, "file", "f", nil, "manifest `FILE`, - for stdin; may be repeated (default: an example StatefulSet)")
 	f.StringVar(&cfg.Dir, "dir", defaultDir, "keep data, sockets, logs and mounts in `DIR`; made if missing")
@@ -65,7 +68,7 @@ stops; the next start on the same DIR finds the data again. Root is needed.`,
 	return cmd
 }
 
-func runDev(cmd *cobra.Command, cfg dev.Config, names []string) error {
+func runDev(cmd *cobra.Command, cfg dev.Config, ui page.Config, names []string) error {
 	if err := telemetry.CheckEndpoint(cfg.OTLP); err != nil {
 		return fmt.Errorf("--otlp-endpoint: %w", err)
 	}
@@ -90,7 +93,7 @@ func runDev(cmd *cobra.Command, cfg dev.Config, names []string) error {
 		defer stop()
 	}
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a reader of the log that goes away is none
-	return dev.Run(ctx, cfg)
+	return runDevWithPage(ctx, cfg, ui)
 }
 
 // manifests returns what reads and injects the named manifests, as often as it is called. Standard input is read once.

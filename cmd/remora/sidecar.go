@@ -44,6 +44,9 @@ func sidecarCommand() *cobra.Command {
 				}
 				cfg.Volumes = append(cfg.Volumes, parsed)
 			}
+			if err := spec.ParseTracePolicies(os.Getenv(spec.TracePolicyVariable), cfg.Volumes); err != nil {
+				return err
+			}
 			cfg.Pod, cfg.Namespace = os.Getenv("POD_NAME"), os.Getenv("POD_NAMESPACE")
 			cfg.PodUID, cfg.Node = os.Getenv("POD_UID"), os.Getenv("NODE_NAME")
 			cfg.Bucket = s3.FromEnvironment(os.Getenv, bucketURL)
@@ -52,7 +55,7 @@ func sidecarCommand() *cobra.Command {
 			if cfg.Telemetry, unread = telemetry.FromEnvironment(os.Getenv); unread != nil {
 				cfg.Logger.Warn("variables of OpenTelemetry are not as they should be; the volumes are served all the same", "err", unread)
 			}
-			cfg.Telemetry.Build = version.Read().Labels()
+			cfg.Telemetry.Build, cfg.Telemetry.WatchStalls = version.Read().Labels(), true
 			if os.Getenv("GOGC") == "" {
 				defer heap.Keep()()
 			}

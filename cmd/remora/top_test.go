@@ -11,6 +11,8 @@ func TestTopAndTraceRefuse(t *testing.T) {
 	for line, message := range map[string]string{
 		"top":               "no remora dev is running",
 		"trace":             "no remora dev is running",
+		"ui":                "no remora dev is running",
+		"trace rule":        "remora trace rule data-db-0 auto",
 		"top -o yaml":       "allowed: text, json",
 		"top --interval 0s": "write 100ms or more",
 		"trace --slow -1s":  "write 0 or more",

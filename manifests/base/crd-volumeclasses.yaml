@@ -59,3 +59,4 @@ spec:
                     description: What a pod may choose. Without it, all.
                     type: array
                     items: {type: string, enum: [auto, every, slow, "off", ratio]}
+                  directoryNames: {type: boolean, description: Metrics name directories by their paths.}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math/bits"
 	"slices"
 	"strings"
 	"time"
@@ -11,8 +12,8 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// opsShown of a volume in text; JSON has all.
-const opsShown = 4
+// So many of a volume are shown in text; JSON has all.
+const opsShown, directoriesShown = 4, 3
 
 // String is the screen.
 func (r Report) String() string {
@@ -34,8 +35,11 @@ func (r Report) String() string {
 
 func (v Volume) write(b *strings.Builder) {
 	fmt.Fprintf(b, "%s (pod %s)  %s\n", v.Volume, v.Pod, v.summary())
+	for _, f := range v.Findings {
+		fmt.Fprintf(b, "  ! %s\n", f.Text)
+	}
 	if f := v.InFlight; f.Requests > 0 {
-		fmt.Fprintf(b, "  in flight: %d, the oldest for %s: %s", f.Requests, short(f.Oldest), f.OldestOp)
+		fmt.Fprintf(b, "  in flight: %d, the oldest for %s: %s", f.Requests, Short(f.Oldest), f.OldestOp)
 		if f.OldestPID != 0 {
 			fmt.Fprintf(b, " of pid %d", f.OldestPID)
 		}
@@ -46,13 +50,17 @@ func (v Volume) write(b *strings.Builder) {
 	}
 	for _, o := range v.Ops[:min(len(v.Ops), opsShown)] {
 		fmt.Fprintf(b, "  %-11s %8.1f/s  p50 %-7s p99 %-7s usual p99 %s\n",
-			o.Op, o.PerSecond, short(o.P50), short(o.P99), short(o.UsualP99))
+			o.Op, o.PerSecond, Short(o.P50), Short(o.P99), Short(o.UsualP99))
+	}
+	for _, d := range v.Directories[:min(len(v.Directories), directoriesShown)] {
+		fmt.Fprintf(b, "  directory %s: %.1f/s, p99 %s, read %s/s, written %s/s\n",
+			d.Directory, d.PerSecond, Short(d.P99), Bytes(d.Read), Bytes(d.Written))
 	}
 	for _, p := range v.Peers {
 		if p.Answers > 0 {
-			fmt.Fprintf(b, "  peer on %s: replicate p99 %s, its disk %s\n", p.Node, short(p.P99), short(p.DiskP99))
+			fmt.Fprintf(b, "  peer on %s: replicate p99 %s, its disk %s\n", p.Node, Short(p.P99), Short(p.DiskP99))
 		} else if !v.idle() {
-			fmt.Fprintf(b, "  peer on %s: last answer %s ago\n", p.Node, short(p.Silent))
+			fmt.Fprintf(b, "  peer on %s: last answer %s ago\n", p.Node, Short(p.Silent))
 		}
 	}
 }
@@ -63,12 +71,10 @@ func (v Volume) summary() string {
 	if v.idle() {
 		return "idle"
 	}
-	causes := slices.Sorted(maps.Keys(v.WaitedFor))
+	causes := v.Causes()
 	if len(causes) == 0 {
 		return "no request has ended"
 	}
-	slices.SortStableFunc(causes, func(a, b string) int { return cmp.Compare(v.WaitedFor[b], v.WaitedFor[a]) })
-	causes = slices.DeleteFunc(causes, func(c string) bool { return v.WaitedFor[c] < 0.01 })
 	for i, c := range causes {
 		causes[i] = fmt.Sprintf("%s %.0f%%", c, 100*v.WaitedFor[c])
 	}
@@ -98,13 +104,18 @@ var shown = [][2]string{
 	{"error.type", "error"}, {"remora.waited_for", "waited_for"}, {"file.inode", "inode"},
 	{"remora.io.size", "bytes"}, {"remora.caller.pid", "pid"}, {"k8s.node.name", "node"},
 	{"remora.peer.needed", "needed"}, {"remora.peer.late", "late"},
-	{"remora.commit.parts_left_out", "parts_left_out"},
+	{"remora.commit.parts_left_out", "parts_left_out"}, {"remora.cpu.stalled_ms", "stalled_ms"},
+	{"remora.fetch.from_bucket", "from_bucket"},
 }
 
 func describe(s *telemetry.Span) string {
-	text := strings.TrimPrefix(s.Name, "fuse.") + " " + short(s.Duration)
+	return strings.TrimPrefix(s.Name, "fuse.") + " " + Short(s.Duration) + Attributes(s.Attributes)
+}
+
+// Attributes are those of a span that people look for, each behind a space.
+func Attributes(all map[string]string) (text string) {
 	for _, names := range shown {
-		switch value := s.Attributes[names[0]]; value {
+		switch value := all[names[0]]; value {
 		case "", "false":
 		case "true":
 			text += " " + names[1]
@@ -115,11 +126,20 @@ func describe(s *telemetry.Span) string {
 	return text
 }
 
-// short rounds to three digits.
-func short(d time.Duration) string {
+// Short rounds to three digits.
+func Short(d time.Duration) string {
 	unit := time.Microsecond
 	for d/unit >= 1000 {
 		unit *= 10
 	}
 	return d.Round(unit).String()
+}
+
+// Bytes is a size in binary units.
+func Bytes(n uint64) string {
+	if n < 1024 {
+		return fmt.Sprint(n, " B")
+	}
+	power := (bits.Len64(n) - 1) / 10
+	return fmt.Sprintf("%.1f %ciB", float64(n)/float64(uint64(1)<<(10*power)), "KMGTPE"[power-1])
 }

@@ -39,6 +39,12 @@ type Volume struct {
 	InFlight  telemetry.InFlight `json:"inFlight"`
 	Ops       []Op               `json:"ops"` // the slowest first
 	Peers     []Peer             `json:"peers"`
+
+	Findings    []Finding           `json:"findings"`
+	Directories []Directory         `json:"directories"`
+	Stalled     time.Duration       `json:"stalledNanos"` // its sidecar had no processor
+	Rule        string              `json:"rule"`
+	History     []telemetry.Buckets `json:"-"`
 }
 
 // Op is the requests of one operation.
@@ -54,6 +60,8 @@ type Op struct {
 type Peer struct {
 	Node    string        `json:"node"`
 	Answers uint64        `json:"answers"`
+	P50     time.Duration `json:"p50Nanos"`
+	DiskP50 time.Duration `json:"diskP50Nanos"`
 	P99     time.Duration `json:"p99Nanos"`
 	DiskP99 time.Duration `json:"diskP99Nanos"`
 	Silent  time.Duration `json:"silentNanos"` // since its last answer
@@ -105,8 +113,10 @@ func (t *Top) Look(ctx context.Context) (Report, error) {
 func between(pod string, before, now telemetry.Activity) Volume {
 	v := Volume{
 		Pod: pod, Volume: now.Volume, InFlight: now.InFlight, WaitedFor: shares(before.WaitedFor, now.WaitedFor),
-		Errors: map[string]uint64{}, Ops: []Op{}, Peers: []Peer{},
+		Errors: map[string]uint64{}, Ops: []Op{}, Peers: []Peer{}, Directories: directories(before, now),
+		Stalled: now.Stalled - before.Stalled, Rule: now.Rule, History: now.History,
 	}
+	var slowTime time.Duration
 	for errno, n := range now.Errors {
 		if n > before.Errors[errno] {
 			v.Errors[errno] = n - before.Errors[errno]
@@ -114,6 +124,7 @@ func between(pod string, before, now telemetry.Activity) Volume {
 	}
 	for op, all := range now.Ops {
 		if b := all.Since(before.Ops[op]); b.Count() > 0 {
+			slowTime += timeOfSlow(b)
 			rate := float64(b.Count()) / (now.Uptime - before.Uptime).Seconds()
 			v.Ops = append(v.Ops, Op{op, rate, b.Quantile(0.5), b.Quantile(0.99), all.Quantile(0.99)})
 		}
@@ -122,8 +133,12 @@ func between(pod string, before, now telemetry.Activity) Volume {
 	for _, node := range slices.Sorted(maps.Keys(now.Peers)) {
 		p, old := now.Peers[node], before.Peers[node]
 		answers, syncs := p.Replicate.Since(old.Replicate), p.Sync.Since(old.Sync)
-		v.Peers = append(v.Peers, Peer{node, answers.Count(), answers.Quantile(0.99), syncs.Quantile(0.99), p.Silent})
+		v.Peers = append(v.Peers, Peer{
+			Node: node, Answers: answers.Count(), P50: answers.Quantile(0.5), P99: answers.Quantile(0.99),
+			DiskP50: syncs.Quantile(0.5), DiskP99: syncs.Quantile(0.99), Silent: p.Silent,
+		})
 	}
+	v.Findings = v.findings(now.Uptime-before.Uptime, slowTime)
 	return v
 }
 

@@ -74,7 +74,8 @@ func TestTop(t *testing.T) {
 	}
 	p.begin(telemetry.OpWrite).End(int32(syscall.ENOSPC))
 	p.begin(telemetry.OpLookup).End(int32(syscall.ENOENT))
-	require.Contains(t, look(), "waits for: peer_disk 100%\n  failed with ENOSPC: 1\n  fsync ")
+	require.Contains(t, look(), "waits for: peer_disk 100%\n"+
+		"  ! the volume or a disk of it is full: programs get ENOSPC\n  failed with ENOSPC: 1\n  fsync ")
 	p.now += 40e9
 	require.Contains(t, look(), "data-db-0 (pod db-0)  idle\n")
 
@@ -82,8 +83,12 @@ func TestTop(t *testing.T) {
 	p.fsync(1, 2*time.Second)
 	require.Equal(t, `pod db-1 does not answer: connection refused
 data-db-0 (pod db-0)  waits for: peer 100%
+  ! a request hangs: read, for 2s
+  ! requests wait for the answer of a peer
+  ! the way to node-1, or its process, is slow: an answer takes about 1.57s
   in flight: 1, the oldest for 2s: read of pid 812
   fsync            0.5/s  p50 1.57s   p99 2.09s   usual p99 4.08ms
+  directory unknown: 0.5/s, p99 2.09s, read 0 B/s, written 0 B/s
   peer on node-1: replicate p99 2.09s, its disk 2.04ms
   peer on node-2: last answer 42s ago
 
@@ -92,7 +97,7 @@ slowest of the last 30s:
 `, look())
 
 	p.start(t).fsync(1, time.Second)
-	require.Contains(t, look(), "peer 100%\n  fsync            1.0/s", "a new sidecar counts from 0")
+	require.Contains(t, look(), "\n  fsync            1.0/s", "a new sidecar counts from 0")
 }
 
 func TestFollower(t *testing.T) {
@@ -119,4 +124,34 @@ func TestFollower(t *testing.T) {
 	p.begin(telemetry.OpWrite).End(int32(syscall.EIO))
 	require.Equal(t, "00:00:01.003Z data-db-0 write 0s error=EIO waited_for=cpu inode=42 pid=812\n", next())
 	require.Empty(t, next())
+}
+
+// TestFindings: the peer on node-2 is in trouble, and that on node-1 makes up for it.
+func TestFindings(t *testing.T) {
+	for cause, answer := range map[string]telemetry.Part{
+		"":            {Peer: 2, Start: -3e6, Synced: 2e6},
+		"peer":        {Peer: 2, Start: -100e6, Synced: 2e6},
+		"peer_disk":   {Peer: 2, Start: -100e6, Synced: 90e6},
+		"peer_silent": {},
+	} {
+		p := new(pods).start(t)
+		p.fsync(2, time.Millisecond)
+		view := top.Top{Sidecars: p}
+		_, err := view.Look(t.Context())
+		require.NoError(t, err)
+		for range 500 {
+			p.fsync(1, 3*time.Millisecond)
+			late := answer
+			late.Start, late.End = p.now+answer.Start, p.now
+			p.v.Part(p.v.Commit(p.now, p.now, 1, 1, p.seq, p.seq, nil), late)
+		}
+		r, err := view.Look(t.Context())
+		require.NoError(t, err)
+		found := ""
+		for _, f := range r.Volumes[0].Findings {
+			found += f.Cause
+			require.Equal(t, "node-2", f.Node)
+		}
+		require.Equal(t, cause, found)
+	}
 }

@@ -220,7 +220,7 @@ func (p *parser) volume(name string) {
 	v.Sealing = class.Sealing
 	v.Engine = class.Engine
 	v.Size = p.size(key(AttrSize), class, known)
-	v.Trace = p.trace(key(AttrTrace), class)
+	v.Trace, v.TracePolicy = p.trace(key(AttrTrace), class), class.TracePolicy
 	if v.Engine == v1alpha1.EngineReplicated {
 		p.resources = append(p.resources, class.Resources)
 	}

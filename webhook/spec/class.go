@@ -38,6 +38,8 @@ type Class struct {
 	// Trace is used where the pod says nothing; Allowed are the kinds that it may say.
 	Trace   Trace
 	Allowed []TraceKind
+	// TracePolicy is for the sidecar.
+	TracePolicy *TracePolicy
 	// KeepSnapshots is how many snapshots of a volume stay; zero means all.
 	KeepSnapshots int
 }
@@ -173,7 +175,7 @@ func (c *Class) setEngine(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 	if s.Sealing == v1alpha1.SealingOn {
 		ps = append(ps, Problem{Key: "spec.sealing", Value: string(s.Sealing), HasValue: true, What: "is not what the engine local does", Allowed: `"off"`, Fix: `write "off", or leave it out`})
 	}
-	if s.Trace.Default != "" || s.Trace.Allowed != nil {
+	if s.Trace.Default != "" || s.Trace.Allowed != nil || s.Trace.DirectoryNames {
 		ps = append(ps, Problem{Key: "spec.trace", What: "is there, and the engine local has no traces", Allowed: "no trace", Fix: "remove it"})
 	}
 	if s.Sidecar.Resources != nil {
@@ -219,7 +221,7 @@ func (c *Class) sizes() string {
 }
 
 func (c *Class) setTrace(t v1alpha1.TracePolicy) (ps []Problem) {
-	c.Trace = Trace{Kind: TraceEvery}
+	c.Trace, c.TracePolicy = Trace{Kind: TraceEvery}, tracePolicyOf(t)
 	known := traceKinds()
 	if t.Allowed == nil {
 		for _, k := range known {

@@ -97,6 +97,8 @@ type Volume struct {
 	FSType string
 	Access Access
 	Trace  Trace
+	// TracePolicy is the class's. It is not in Flag: see TracePolicyVariable.
+	TracePolicy *TracePolicy
 	// Replaces is the source of the volume in whose place this one comes, empty for none.
 	Replaces string
 }

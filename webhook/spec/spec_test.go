@@ -77,7 +77,8 @@ func TestParse(t *testing.T) {
 	require.Empty(t, problems)
 	require.Equal(t, Spec{Volumes: []Volume{
 		{Name: "data", Size: 2 << 30, Class: "default", Replicas: 1, Sealing: v1alpha1.SealingOn, Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce, Trace: Trace{Kind: TraceSlow}},
-		{Name: "logs", Size: 1 << 30, Class: "small", Replicas: 1, Sealing: v1alpha1.SealingOn, Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce, Trace: Trace{Kind: TraceRatio, Ratio: 0.5}},
+		{Name: "logs", Size: 1 << 30, Class: "small", Replicas: 1, Sealing: v1alpha1.SealingOn, Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce, Trace: Trace{Kind: TraceRatio, Ratio: 0.5},
+			TracePolicy: &TracePolicy{Default: "ratio:0.5", Allowed: []string{}}},
 	}}, s)
 	_, problems = Parse(map[string]string{"remora.dev/volumes": "logs", "logs.remora.dev/class": "small", "logs.remora.dev/trace": "slow"}, classes, DefaultClass)
 	require.Len(t, problems, 1)

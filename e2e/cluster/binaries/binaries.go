@@ -33,6 +33,8 @@ const (
 	certManager Program = "certmanager"
 	// VersityGW is an S3 bucket, of a module of its own (Bucket).
 	VersityGW Program = "versitygw"
+	// Jaeger receives spans and answers queries, of a module of its own (TraceStore).
+	Jaeger Program = "jaeger"
 )
 
 // names are what a program is called by.
@@ -40,7 +42,7 @@ func (p Program) names() []string {
 	switch p {
 	case APIServer:
 		return []string{"etcd"}
-	case certManager, VersityGW:
+	case certManager, VersityGW, Jaeger:
 		return nil
 	}
 	return []string{"kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl"}
@@ -54,6 +56,8 @@ func (p Program) source() string {
 		return "."
 	case VersityGW:
 		return "github.com/versity/versitygw/cmd/versitygw"
+	case Jaeger:
+		return "github.com/jaegertracing/jaeger/cmd/all-in-one"
 	}
 	return "./rest"
 }
@@ -124,6 +128,16 @@ func CertManager(ctx context.Context, progress io.Writer) (program, definitions 
 
 // Bucket returns the program versitygw of the module tiering/bucket/gateway/versitygw, built if it is not there yet.
 func Bucket(ctx context.Context, progress io.Writer) (program string, err error) {
+	return tool(ctx, progress, VersityGW, "tiering/bucket/gateway/versitygw")
+}
+
+// TraceStore returns Jaeger, of the module e2e/jaeger, likewise.
+func TraceStore(ctx context.Context, progress io.Writer) (program string, err error) {
+	return tool(ctx, progress, Jaeger, "e2e/jaeger")
+}
+
+// tool returns a program of a module that has nothing but go.mod and go.sum.
+func tool(ctx context.Context, progress io.Writer, p Program, module string) (string, error) {
 	cache, err := Cache()
 	if err != nil {
 		return "", err
@@ -132,15 +146,15 @@ func Bucket(ctx context.Context, progress io.Writer) (program string, err error)
 	if err != nil {
 		return "", err
 	}
-	sources := filepath.Join(root, "tiering", "bucket", "gateway", "versitygw")
+	sources := filepath.Join(root, module)
 	dir, err := dirOf(cache, sources, "go.mod", "go.sum")
 	if err != nil {
 		return "", err
 	}
-	if err := ensure(ctx, progress, sources, dir, VersityGW); err != nil {
-		return "", fmt.Errorf("build versitygw: %w", err)
+	if err := ensure(ctx, progress, sources, dir, p); err != nil {
+		return "", fmt.Errorf("build %s: %w", p, err)
 	}
-	return filepath.Join(dir, string(VersityGW)), nil
+	return filepath.Join(dir, string(p)), nil
 }
 
 // Root is the folder of this project's go.mod, seen from the working directory.

@@ -118,6 +118,9 @@ spec:
                     description: auto, every, slow, slow:TIME, off or ratio:R. Default
                       every.
                     type: string
+                  directoryNames:
+                    description: Metrics name directories by their paths.
+                    type: boolean
                 type: object
               witness:
                 description: 'Beside two copies, a witness on a third node: it keeps

@@ -73,6 +73,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: spec.nodeName
+        - name: REMORA_TRACE_POLICY
+          value: '{"notes":{"default":"slow","allowed":["every","slow","ratio"]}}'
       resources:
         requests:
           cpu: 50m

@@ -1,5 +1,5 @@
 // Command build makes the programs of Kubernetes that its arguments name, if they are not in the cache yet, and prints their
-// folder. Its argument can also be versitygw, a bucket: then it prints the program's path.
+// folder. Its argument can also be versitygw, a bucket, or jaeger: then it prints the program's path.
 package main
 
 import (
@@ -16,13 +16,17 @@ func main() {
 		end(program, err)
 		return
 	}
+	if len(os.Args) == 2 && binaries.Program(os.Args[1]) == binaries.Jaeger {
+		end(binaries.TraceStore(context.Background(), os.Stderr))
+		return
+	}
 	var programs []binaries.Program
 	for _, a := range os.Args[1:] {
 		switch p := binaries.Program(a); p {
 		case binaries.APIServer, binaries.Kube:
 			programs = append(programs, p)
 		default:
-			fmt.Fprintf(os.Stderr, "build: %q is not a program; allowed: %s, %s, or %s alone\n", a, binaries.APIServer, binaries.Kube, binaries.VersityGW)
+			fmt.Fprintf(os.Stderr, "build: %q is not a program; allowed: %s, %s, or %s or jaeger alone\n", a, binaries.APIServer, binaries.Kube, binaries.VersityGW)
 			os.Exit(2)
 		}
 	}

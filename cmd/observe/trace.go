@@ -1,4 +1,4 @@
-package main
+package observe
 
 import (
 	"context"
@@ -12,16 +12,15 @@ import (
 	"github.com/remora-storage/remora/telemetry/top"
 )
 
-func traceCommand() *cobra.Command {
-	var w watching
+func traceCommand(program string, t Target) *cobra.Command {
+	w := watching{target: t}
 	var slow time.Duration
 	cmd := &cobra.Command{
 		Use:   "trace",
-		Short: "Follow the slow and failed requests of a running remora dev",
+		Short: "Follow the slow and failed requests of the volumes of a namespace",
 		Long: fmt.Sprintf(`Print the slow and failed requests of the last minute with what each waited for, then follow new ones:
 of each volume the %d slowest a second, whatever its trace rule. Ctrl-C stops.`, telemetry.FlightPerSecond),
-		Example: `  remora trace
-  remora trace --slow 250ms --once -o json`,
+		Example: fmt.Sprintf("  %[1]s trace\n  %[1]s trace --slow 250ms --once -o json", program),
 		Args:    none,
 		PreRunE: w.check,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -33,11 +32,16 @@ of each volume the %d slowest a second, whatever its trace rule. Ctrl-C stops.`,
 	}
 	w.flags(cmd, "print the last minute, and end")
 	cmd.Flags().DurationVar(&slow, "slow", 10*time.Millisecond, "the least `TIME` of a request that is printed")
+	cmd.AddCommand(ruleCommand(program, t))
 	return cmd
 }
 
 func (w *watching) trace(ctx context.Context, out, warnings io.Writer, slow time.Duration) error {
-	follower := top.Follower{Sidecars: w.sidecars, AtLeast: slow}
+	sidecars, _, err := w.target.Open(ctx)
+	if err != nil {
+		return err
+	}
+	follower := top.Follower{Sidecars: sidecars, AtLeast: slow}
 	var warned map[string]string
 	for again := true; again; again = !w.once && waited(ctx, time.Second) {
 		requests, unanswered, err := follower.Next(ctx)

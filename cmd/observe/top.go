@@ -1,4 +1,4 @@
-package main
+package observe
 
 import (
 	"context"
@@ -11,20 +11,18 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/telemetry/top"
 )
 
-func topCommand() *cobra.Command {
-	var w watching
+func topCommand(program string, t Target) *cobra.Command {
+	w := watching{target: t}
 	var interval time.Duration
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Show what the volumes of a running remora dev wait for",
-		Long: `Show for each volume of a running remora dev how long its requests take, what they wait for, how fast
+		Short: "Show what the volumes of a namespace wait for",
+		Long: `Show for each volume what is wrong with it, how long its requests take, what they wait for, how fast
 its peers answer, and the slowest requests. docs/tracing.md explains the causes. Ctrl-C stops.`,
-		Example: `  remora top
-  remora top --once --interval 5s -o json`,
+		Example: fmt.Sprintf("  %[1]s top\n  %[1]s top -n shop --once --interval 5s -o json", program),
 		Args:    none,
 		PreRunE: w.check,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -40,7 +38,11 @@ its peers answer, and the slowest requests. docs/tracing.md explains the causes.
 }
 
 func (w *watching) top(ctx context.Context, out io.Writer, interval time.Duration) error {
-	view := top.Top{Sidecars: w.sidecars}
+	sidecars, _, err := w.target.Open(ctx)
+	if err != nil {
+		return err
+	}
+	view := top.Top{Sidecars: sidecars}
 	if _, err := view.Look(ctx); err != nil {
 		return err
 	}
@@ -64,13 +66,13 @@ func (w *watching) top(ctx context.Context, out io.Writer, interval time.Duratio
 
 // watching has the flags that top and trace share.
 type watching struct {
-	sidecars dev.Sidecars
-	output   string
-	once     bool
+	target Target
+	output string
+	once   bool
 }
 
 func (w *watching) flags(cmd *cobra.Command, once string) {
-	cmd.Flags().StringVar(&w.sidecars.Dir, "dir", defaultDir, "the `DIR` of the running remora dev")
+	w.target.Flags(cmd)
 	cmd.Flags().StringVarP(&w.output, "output", "o", "text", "output `FORMAT`: text, or json with an object a line")
 	cmd.Flags().BoolVar(&w.once, "once", false, once)
 }

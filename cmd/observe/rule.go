@@ -1,0 +1,77 @@
+package observe
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+func ruleCommand(program string, t Target) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rule VOLUME [RULE]",
+		Short: "Show or change which spans of a volume are exported, without a restart",
+		Long: `Show or change which spans of a volume are exported. RULE is auto, every, off, slow:TIME or ratio:SHARE,
+as far as the volume's class allows. It holds until the sidecar starts again; then the annotation does.`,
+		Example: fmt.Sprintf("  %[1]s trace rule data-db-0\n  %[1]s trace rule data-db-0 slow:50ms", program),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 || len(args) > 2 {
+				return fmt.Errorf("rule needs a volume, and a rule to change it: %s trace rule data-db-0 auto", program)
+			}
+			sidecars, _, err := t.Open(cmd.Context())
+			if err != nil {
+				return err
+			}
+			return rule(cmd.Context(), cmd.OutOrStdout(), sidecars, args[0], args[1:])
+		},
+	}
+	t.Flags(cmd)
+	return cmd
+}
+
+func rule(ctx context.Context, out io.Writer, s Sidecars, volume string, to []string) error {
+	pod, err := ownerOf(ctx, s, volume)
+	if err != nil {
+		return err
+	}
+	ask := s.Get
+	if len(to) > 0 {
+		ask = s.Put
+	}
+	var answer struct{ Rule, AtStart string }
+	b, err := ask(ctx, pod, "/trace-rule?"+url.Values{"volume": {volume}, "rule": to}.Encode())
+	if err == nil {
+		err = json.Unmarshal(b, &answer)
+	}
+	if err != nil {
+		return fmt.Errorf("volume %s of pod %s: %w", volume, pod, err)
+	}
+	if answer.Rule != answer.AtStart {
+		answer.Rule += " (" + answer.AtStart + " again when its sidecar restarts)"
+	}
+	_, err = fmt.Fprintf(out, "%s: %s\n", volume, answer.Rule)
+	return err
+}
+
+func ownerOf(ctx context.Context, s Sidecars, volume string) (pod string, err error) {
+	report, err := s.Status(ctx)
+	if err != nil {
+		return "", err
+	}
+	var known []string
+	for _, p := range report.Pods {
+		for _, v := range p.Volumes {
+			if v.Volume == volume {
+				return p.Name, nil
+			}
+			known = append(known, v.Volume)
+		}
+	}
+	return "", fmt.Errorf("no pod of this namespace serves a volume %q; it has: %s; -n names another namespace",
+		volume, cmp.Or(strings.Join(known, ", "), "none"))
+}

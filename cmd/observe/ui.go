@@ -1,0 +1,41 @@
+package observe
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/remora-storage/remora/telemetry/page"
+)
+
+// JaegerUsage explains the flag --jaeger.
+const JaegerUsage = "the `URL` of Jaeger's pages, such as http://localhost:16686: requests link to their traces"
+
+func uiCommand(program string, t Target) *cobra.Command {
+	var cfg page.Config
+	cmd := &cobra.Command{
+		Use:   "ui",
+		Short: "Serve a web page of the volumes of a namespace",
+		Long: `Serve a web page of the volumes of a namespace: copies, room, snapshots, latency over time, and the slowest
+requests with their parts. It changes nothing. Its address, which is printed, holds a secret. Ctrl-C stops.`,
+		Example: fmt.Sprintf("  %[1]s ui\n  %[1]s ui -n shop --listen 127.0.0.1:8080 --jaeger http://localhost:16686",
+			program),
+		Args: none,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if cfg.Sidecars, cfg.Namespace, err = t.Open(cmd.Context()); err != nil {
+				return err
+			}
+			server, err := page.Open(cfg)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "Volumes of namespace %s: %s\n", cfg.Namespace, server.URL)
+			<-cmd.Context().Done()
+			return server.Close()
+		},
+	}
+	t.Flags(cmd)
+	cmd.Flags().StringVar(&cfg.Listen, "listen", "127.0.0.1:0", "serve at `HOST:PORT`; port 0 is any free one")
+	cmd.Flags().StringVar(&cfg.Jaeger, "jaeger", "", JaegerUsage)
+	return cmd
+}

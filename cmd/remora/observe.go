@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/remora-storage/remora/cmd/observe"
+	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/telemetry/page"
+)
+
+func observeCommands() (top, trace, ui *cobra.Command) {
+	return observe.Commands("remora", &devTarget{})
+}
+
+// devTarget is a running remora dev.
+type devTarget struct{ dir, namespace string }
+
+func (t *devTarget) Flags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&t.dir, "dir", defaultDir, "the `DIR` of the running remora dev")
+	cmd.Flags().StringVarP(&t.namespace, "namespace", "n", "", "the `NAMESPACE` (default: that of the first pod)")
+}
+
+func (t *devTarget) Open(ctx context.Context) (observe.Sidecars, string, error) {
+	s, err := dev.FindSidecars(ctx, t.dir, t.namespace)
+	return s, s.Namespace, err
+}
+
+func pageFlags(cmd *cobra.Command, ui *page.Config) {
+	cmd.Flags().StringVar(&ui.Listen, "ui", "", "serve the page of volumes at `HOST:PORT`; port 0 is any free one")
+	cmd.Flags().StringVar(&ui.Jaeger, "jaeger", "", observe.JaegerUsage)
+}
+
+// runDevWithPage serves the page of the first workload's namespace meanwhile, if it is asked for.
+func runDevWithPage(ctx context.Context, cfg dev.Config, ui page.Config) error {
+	if ui.Listen != "" && len(cfg.Workloads) > 0 {
+		ui.Namespace = cfg.Workloads[0].Namespace
+		ui.Sidecars = dev.Sidecars{Dir: cfg.Dir, Namespace: ui.Namespace}
+		server, err := page.Open(ui)
+		if err != nil {
+			return err
+		}
+		defer server.Close()
+		cfg.Links = append(cfg.Links, "Page of volumes: "+server.URL)
+	}
+	if ui.Jaeger != "" {
+		cfg.Links = append(cfg.Links, "Jaeger: "+page.SearchURL(ui.Jaeger, ""))
+	}
+	return dev.Run(ctx, cfg)
+}

@@ -1,0 +1,58 @@
+//go:build kube
+
+package kube
+
+import (
+	"bufio"
+	"io"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestObserve: top, trace and ui reach a sidecar by a port-forward, and the pod network does not.
+func TestObserve(t *testing.T) {
+	s := newSpace(t)
+	s.apply(statefulSet("db", 1, writerContainer("data")))
+	program := filepath.Join(t.TempDir(), "kubectl-remora")
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "./cmd/remora-cluster")
+	build.Dir = s.k.root
+	said, err := build.CombinedOutput()
+	require.NoError(t, err, string(said))
+	s.ready("db-0")
+	command := func(namespace, line string) *exec.Cmd {
+		args := append(strings.Fields(line), "--kubeconfig", s.k.config, "-n", namespace)
+		return exec.CommandContext(t.Context(), program, args...)
+	}
+	run := func(namespace, line string) string {
+		out, err := command(namespace, line).CombinedOutput()
+		require.NoError(t, err, string(out))
+		return string(out)
+	}
+	s.until("top shows fsyncs", func() bool { return strings.Contains(run(s.name, "top --once"), "  fsync ") })
+	require.Contains(t, run(s.name, "trace --once --slow 0"), "data-db-0 fsync")
+	require.Contains(t, run(s.name, "trace rule data-db-0 slow:7ms"), "data-db-0: slow:7ms")
+	require.Equal(t, "no volume is open\n", run("kube-public", "top --once"))
+
+	ui := command(s.name, "ui")
+	out, err := ui.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, ui.Start())
+	t.Cleanup(func() { _ = ui.Wait() }) // killed with the test's context
+	line, err := bufio.NewReader(out).ReadString('\n')
+	require.NoError(t, err)
+	_, address, _ := strings.Cut(strings.TrimSpace(line), ": ")
+	answer, err := http.Get(address + "?volume=data-db-0")
+	require.NoError(t, err)
+	defer answer.Body.Close()
+	page, err := io.ReadAll(answer.Body)
+	require.NoError(t, err)
+	require.Contains(t, string(page), "trace rule slow:7ms")
+
+	_, err = s.k.run(t.Context(), "", "get", "--raw", "/api/v1/namespaces/"+s.name+"/pods/db-0:9440/proxy/traces")
+	require.ErrorContains(t, err, "not answered on the pod network")
+}

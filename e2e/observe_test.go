@@ -1,0 +1,104 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestTwoTenantsObserved: the class of the shop allows names of directories and few rules; that of the bank is
+// the default. Neither sees anything of the other.
+func TestTwoTenantsObserved(t *testing.T) {
+	t.Parallel()
+	needRoot(t)
+	tenant := func(namespace, name, class string) string {
+		return strings.NewReplacer("{name: db}", "{name: "+name+", namespace: "+namespace+"}",
+			"class: default", "class: "+class).Replace(statefulSet(1, "1Gi")) + "---\n"
+	}
+	i := start(t, filepath.Join(tempDir(t), "dev"), tenant("shop", "cart", "named")+tenant("bank", "loans", "default")+`
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: named}
+spec: {replicas: 1, trace: {default: "off", allowed: [every], directoryNames: true}}
+`, "--ui=127.0.0.1:0")
+	const shop, bank = "shop.cart-0", "bank.loans-0"
+	in := func(pod, script string) {
+		i.program("", nil, "sh", "-ec", "cd "+i.mount(pod)+"; "+script).run(time.Minute)
+	}
+	in(shop, `mkdir -p "orders/$(printf '<b>\377')"; cd orders/*; echo >file`)
+	in(bank, "mkdir debtors; echo >debtors/file")
+
+	i.killSidecar(shop) // the kernel does not tell the next one where the file is
+	scrape := func(pod string) string { return metricsText(t, filepath.Join(i.dir, "run", pod, "sidecar.sock")) }
+	shows(t, `directory="/orders/<b>\\xff",op="write"`, func() string {
+		in(shop, `echo >>"orders/$(printf '<b>\377')/file"`)
+		return scrape(shop)
+	})
+	require.Regexp(t, `directory="\d+",op="write"`, scrape(bank))
+	require.NotContains(t, scrape(bank), "debtors")
+
+	spans := func() string {
+		b, err := os.ReadFile(filepath.Join(i.dir, "traces", shop+".jsonl"))
+		require.NoError(t, err)
+		return string(b)
+	}
+	require.Empty(t, spans())
+	for line, answer := range map[string]string{
+		"data-cart-0 every":          "data-cart-0: every (off again when its sidecar restarts)",
+		"data-cart-0 auto":           `is not allowed by class "named"; allowed: off, every`,
+		"data-cart-0 ratio:2":        "above 0 and at most 1",
+		"data-cart-0 slow:-1s":       "such as slow:250ms",
+		"data-loans-0 off":           `serves a volume "data-loans-0"; it has: data-cart-0`,
+		"data-loans-0 -n bank":       "data-loans-0: every\n",
+		"data-loans-0 -n none every": "write one of: shop, bank",
+	} {
+		shows(t, answer, i.asker("trace rule "+line))
+	}
+	in(shop, "sync orders/*/file")
+	require.NotRegexp(t, "loans|orders", shows(t, "fuse.fsync", spans))
+
+	require.NotContains(t, shows(t, "data-cart-0", i.asker("top --once --interval 100ms")), "loans")
+	in(bank, "sync debtors")
+	require.NotRegexp(t, "cart|debtors", shows(t, "data-loans-0", i.asker("trace --once --slow 0 -n bank")))
+	page := regexp.MustCompile(`Page of volumes: (\S+)`).FindStringSubmatch(shows(t, "Ctrl-C stops", i.out.String))[1]
+	require.NotContains(t, shows(t, "data-cart-0", func() string { return download(t, page) }), "loans")
+	require.Contains(t, download(t, page+"?volume=data-loans-0"), "no pod of namespace shop serves")
+}
+
+// asker returns what runs a command of remora and gives its output and its error.
+func (i *instance) asker(line string) func() string {
+	return func() string {
+		out, err := i.supervised.Command(time.Minute, append(strings.Fields(line), "--dir", i.dir)...)
+		return fmt.Sprint(string(out), err)
+	}
+}
+
+// shows asks until the answer has a text, and returns that answer.
+func shows(t *testing.T, text string, ask func() string) string {
+	t.Helper()
+	for began, tick := time.Now(), time.Tick(100*time.Millisecond); ; <-tick {
+		answer := ask()
+		if strings.Contains(answer, text) {
+			return answer
+		}
+		require.Less(t, time.Since(began), time.Minute, "no %q in:\n%s", text, answer)
+	}
+}
+
+func download(t *testing.T, url string) string {
+	t.Helper()
+	answer, err := (&http.Client{Timeout: time.Minute}).Get(url)
+	require.NoError(t, err)
+	defer answer.Body.Close()
+	b, err := io.ReadAll(answer.Body)
+	require.NoError(t, err)
+	return string(b)
+}

@@ -1,0 +1,134 @@
+// Package page is the web page of the volumes of one namespace: HTML without scripts, which loads nothing else
+// and changes nothing. Sidecars are asked only while somebody looks.
+package page
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"embed"
+	"encoding/json"
+	"fmt"
+	"html/template"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/telemetry/top"
+)
+
+// Sidecars are those of one namespace.
+type Sidecars interface {
+	top.Sidecars
+	// Status also has those that only keep replicas.
+	Status(ctx context.Context) (status.Report, error)
+}
+
+// Config of a Server.
+type Config struct {
+	Sidecars  Sidecars
+	Namespace string // for the heading
+	Listen    string // HOST:PORT
+	Jaeger    string // URL of its pages; empty: no links
+}
+
+// Server serves the page.
+type Server struct {
+	// URL has a secret as its path: a local port is open to all users of a machine, and to the sites they visit.
+	URL string
+
+	cfg       Config
+	path      string
+	templates *template.Template
+	http      *http.Server
+	serving   sync.WaitGroup
+
+	mu     sync.Mutex // held while sidecars are asked
+	top    top.Top
+	last   overview
+	looked time.Time
+}
+
+//go:embed page.html page.css
+var files embed.FS
+
+// Open serves until Close.
+func Open(cfg Config) (*Server, error) {
+	if u, err := url.Parse(cfg.Jaeger); cfg.Jaeger != "" &&
+		(err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+		return nil, fmt.Errorf("--jaeger %q is no URL of a web page; write for example http://localhost:16686", cfg.Jaeger)
+	}
+	cfg.Jaeger = strings.TrimSuffix(cfg.Jaeger, "/")
+	templates, err := template.New("page.html").Funcs(functions()).ParseFS(files, "*")
+	if err != nil {
+		return nil, err
+	}
+	l, err := net.Listen("tcp", cfg.Listen)
+	if err != nil {
+		return nil, fmt.Errorf("page of volumes: %w; write a free HOST:PORT, or 127.0.0.1:0 for any", err)
+	}
+	s := &Server{cfg: cfg, path: "/" + strings.ToLower(rand.Text()), templates: templates}
+	s.URL, s.top.Sidecars = "http://"+l.Addr().String()+s.path, cfg.Sidecars
+	s.http = &http.Server{Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: 10 * time.Second}
+	s.serving.Go(func() { _ = s.http.Serve(l) }) // always ends with an error: Close
+	return s, nil
+}
+
+// Close ends all connections.
+func (s *Server) Close() error {
+	defer s.serving.Wait()
+	return s.http.Close()
+}
+
+// view is what page.html shows: the overview, or one volume.
+type view struct {
+	Namespace, Jaeger string
+	Name              string // of the volume that was asked for
+	Paused            bool
+	Problem           error
+	Overview          overview
+	Detail            *detail
+}
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+	if subtle.ConstantTimeCompare([]byte(r.URL.Path), []byte(s.path)) != 1 {
+		http.Error(w, "Open the whole address that remora printed. It is new at each start.", http.StatusNotFound)
+		return
+	}
+	v := view{Namespace: s.cfg.Namespace, Jaeger: s.cfg.Jaeger, Name: r.FormValue("volume")}
+	v.Paused = r.URL.Query().Has("paused")
+	code := http.StatusOK
+	if v.Overview, v.Problem = s.look(r.Context()); v.Problem != nil {
+		code = http.StatusBadGateway
+	} else if v.Name != "" {
+		if v.Detail, v.Problem = s.detail(r.Context(), v.Overview, v.Name); v.Problem != nil {
+			code = http.StatusNotFound
+		}
+	}
+	var b bytes.Buffer
+	if err := s.templates.Execute(&b, v); err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
+	w.Header().Set("Referrer-Policy", "no-referrer")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(code)
+	_, _ = b.WriteTo(w) // who asked is gone
+}
+
+// SearchURL is Jaeger's search for the fsyncs of a volume, or of all.
+func SearchURL(jaeger, volume string) string {
+	query := url.Values{"service": {"remora-sidecar"}, "operation": {"fuse.fsync"}}
+	if volume != "" {
+		tags, _ := json.Marshal(map[string]string{"remora.volume": volume}) // strings always marshal
+		query.Set("tags", string(tags))
+	}
+	return strings.TrimSuffix(jaeger, "/") + "/search?" + query.Encode()
+}

@@ -1,0 +1,165 @@
+package page
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/telemetry/top"
+)
+
+// overview is all volumes at one look. It is not changed afterwards.
+type overview struct {
+	Volumes    []volume // those with warnings first
+	Unanswered map[string]string
+	Warned     int
+	Used, Size uint64
+	PerSecond  float64
+}
+
+type volume struct {
+	status.Volume
+	Pod, Node string
+	Now       top.Volume
+	PerSecond float64
+	Copies    []replica
+	Warnings  []string
+}
+
+type replica struct {
+	status.Replica
+	Behind uint64 // records
+	Peer   top.Peer
+}
+
+// Rates are of the time between two looks, which lies between these.
+const (
+	shortestInterval = 500 * time.Millisecond
+	longestInterval  = 15 * time.Second
+)
+
+func (s *Server) look(ctx context.Context) (overview, error) {
+	ctx = context.WithoutCancel(ctx) // others get this answer, too; each question has its own limit
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if age := time.Since(s.looked); age < shortestInterval {
+		return s.last, nil
+	} else if age > longestInterval {
+		if _, err := s.top.Look(ctx); err != nil {
+			return overview{}, err
+		}
+		time.Sleep(shortestInterval)
+	}
+	now, err := s.top.Look(ctx)
+	if err != nil {
+		return overview{}, err
+	}
+	report, err := s.cfg.Sidecars.Status(ctx)
+	if err != nil {
+		return overview{}, err
+	}
+	s.last, s.looked = newOverview(report, now), time.Now()
+	return s.last, nil
+}
+
+func newOverview(report status.Report, now top.Report) overview {
+	o, hosted := overview{Unanswered: now.Unanswered}, map[string]status.Hosted{}
+	for _, p := range report.Pods {
+		for _, h := range p.Hosted {
+			hosted[h.ID] = h
+		}
+	}
+	for _, p := range report.Pods {
+		for _, st := range p.Volumes {
+			v := volume{Volume: st, Pod: p.Name, Node: p.Node}
+			if i := slices.IndexFunc(now.Volumes, func(n top.Volume) bool { return n.Volume == st.Volume }); i >= 0 {
+				v.Now = now.Volumes[i]
+			}
+			for _, op := range v.Now.Ops {
+				v.PerSecond += op.PerSecond
+			}
+			v.addCopies(hosted)
+			v.addWarnings()
+			o.Volumes, o.Warned = append(o.Volumes, v), o.Warned+min(len(v.Warnings), 1)
+			o.Used, o.Size, o.PerSecond = o.Used+v.Used, o.Size+v.Size, o.PerSecond+v.PerSecond
+		}
+	}
+	slices.SortStableFunc(o.Volumes, func(a, b volume) int { return cmp.Compare(len(b.Warnings), len(a.Warnings)) })
+	return o
+}
+
+// addCopies believes the process that serves a replica, where that has answered.
+func (v *volume) addCopies(hosted map[string]status.Hosted) {
+	for _, st := range v.Replicas {
+		r := replica{Replica: st}
+		if h, ok := hosted[r.ID]; ok && r.State != status.Lost {
+			r.State, r.MatchIndex, r.Missing = h.State, h.Last, h.Missing
+		}
+		r.Behind = v.CommittedIndex - min(r.MatchIndex, v.CommittedIndex)
+		if i := slices.IndexFunc(v.Now.Peers, func(p top.Peer) bool { return p.Node == r.Node }); i >= 0 {
+			r.Peer = v.Now.Peers[i]
+		}
+		v.Copies = append(v.Copies, r)
+	}
+}
+
+func (v *volume) addWarnings() {
+	if v.State != status.Mounted {
+		v.Warnings = append(v.Warnings, "the volume is "+v.State)
+	}
+	for _, f := range v.Now.Findings {
+		v.Warnings = append(v.Warnings, f.Text)
+	}
+	for _, r := range v.Copies {
+		if r.Node == "" {
+			v.Warnings = append(v.Warnings, "a copy is "+r.State)
+		} else if r.State != status.InSync {
+			v.Warnings = append(v.Warnings, "the copy on "+r.Node+" is "+r.State)
+		}
+	}
+	if v.Used > v.Size/10*9 {
+		v.Warnings = append(v.Warnings, "less than a tenth of its room is left")
+	}
+}
+
+// detail is one volume, with what is asked for its own page only.
+type detail struct {
+	volume
+	Slowest                          []telemetry.Request
+	Snapshots                        []snapshot // the newest first
+	SlowestProblem, SnapshotsProblem error
+}
+
+type snapshot struct {
+	Number      uint64
+	Phase       string
+	Time        time.Time
+	Bytes, Sent uint64
+}
+
+const slowestShown = 6
+
+func (s *Server) detail(ctx context.Context, o overview, name string) (*detail, error) {
+	i := slices.IndexFunc(o.Volumes, func(v volume) bool { return v.Volume.Volume == name })
+	if i < 0 {
+		return nil, fmt.Errorf("no pod of namespace %s serves a volume %s", s.cfg.Namespace, name)
+	}
+	d := &detail{volume: o.Volumes[i]}
+	get := func(path string, to any) error {
+		b, err := s.cfg.Sidecars.Get(ctx, d.Pod, path+"volume="+url.QueryEscape(name))
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(b, to)
+	}
+	d.SlowestProblem = get(fmt.Sprintf("/traces?last=1m&slowest=%d&", slowestShown), &d.Slowest)
+	d.SnapshotsProblem = get("/snapshots?", &d.Snapshots)
+	slices.Reverse(d.Snapshots)
+	return d, nil
+}

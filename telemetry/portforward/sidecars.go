@@ -1,0 +1,157 @@
+// Package portforward reaches the sidecars of a namespace through the API server. Who may list pods and create
+// pods/portforward there gets answers, and nobody else (docs/decisions/0036).
+package portforward
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/rest"
+
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/webhook"
+)
+
+const (
+	askLimit      = 10 * time.Second
+	listLasts     = 5 * time.Second
+	longestAnswer = 64 << 20
+)
+
+// Sidecars is safe for concurrent use. A port-forward stays open while it is used.
+type Sidecars struct {
+	config    *rest.Config
+	api       *rest.RESTClient
+	namespace string
+	transport *http.Transport // a URL's host is the name of a pod
+
+	mu     sync.Mutex // held while pods are listed
+	pods   []pod
+	listed time.Time
+}
+
+type pod struct {
+	name                    string
+	hasVolumes, hostNetwork bool
+}
+
+// New makes no request.
+func New(config *rest.Config, namespace string) (*Sidecars, error) {
+	config = rest.CopyConfig(config)
+	config.APIPath, config.GroupVersion = "/api", &corev1.SchemeGroupVersion
+	config.NegotiatedSerializer = scheme.Codecs.WithoutConversion()
+	api, err := rest.RESTClientFor(config)
+	s := &Sidecars{config: config, api: api, namespace: namespace}
+	s.transport = &http.Transport{DialContext: s.dial, IdleConnTimeout: time.Minute}
+	return s, err
+}
+
+// list returns the running pods with a sidecar.
+func (s *Sidecars) list(ctx context.Context) ([]pod, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.listed) < listLasts {
+		return s.pods, nil
+	}
+	var all corev1.PodList
+	err := s.api.Get().Namespace(s.namespace).Resource("pods").Param("fieldSelector", "status.phase=Running").
+		Timeout(askLimit).Do(ctx).Into(&all)
+	if err != nil {
+		return nil, fmt.Errorf("list the pods of namespace %s: %w", s.namespace, err)
+	}
+	s.pods, s.listed = nil, time.Now()
+	for _, p := range all.Items {
+		for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
+			if slices.Contains(c.Args, "sidecar") && (c.Name == webhook.ContainerName || slices.Contains(c.Args, "--keeper")) {
+				volumes := slices.ContainsFunc(c.Args, func(a string) bool { return strings.HasPrefix(a, "--volume=") })
+				s.pods = append(s.pods, pod{p.Name, volumes, p.Spec.HostNetwork})
+			}
+		}
+	}
+	return s.pods, nil
+}
+
+// Pods names those that have volumes.
+func (s *Sidecars) Pods(ctx context.Context) (names []string, err error) {
+	pods, err := s.list(ctx)
+	for _, p := range pods {
+		if p.hasVolumes {
+			names = append(names, p.name)
+		}
+	}
+	return names, err
+}
+
+// Status is what each sidecar says. One that does not answer has no volumes; it is an error if none does.
+func (s *Sidecars) Status(ctx context.Context) (status.Report, error) {
+	pods, err := s.list(ctx)
+	report, errs := status.Report{Pods: make([]status.Pod, len(pods))}, make([]error, len(pods))
+	var all sync.WaitGroup
+	for i, p := range pods {
+		all.Go(func() {
+			b, err := s.Get(ctx, p.name, "/status")
+			if err == nil {
+				err = json.Unmarshal(b, &report.Pods[i])
+			}
+			report.Pods[i].Name, errs[i] = p.name, err
+		})
+	}
+	all.Wait()
+	if len(pods) > 0 && !slices.Contains(errs, nil) {
+		err = fmt.Errorf("pod %s: %w", pods[0].name, errs[0])
+	}
+	return report, err
+}
+
+// Get asks a pod's sidecar.
+func (s *Sidecars) Get(ctx context.Context, pod, path string) ([]byte, error) {
+	return s.do(ctx, http.MethodGet, pod, path)
+}
+
+// Put changes a setting of it.
+func (s *Sidecars) Put(ctx context.Context, pod, path string) ([]byte, error) {
+	return s.do(ctx, http.MethodPut, pod, path)
+}
+
+func (s *Sidecars) do(ctx context.Context, method, name, path string) ([]byte, error) {
+	pods, err := s.list(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(pods, func(p pod) bool { return p.name == name && p.hostNetwork }) {
+		return nil, errors.New("it has hostNetwork: true, so its sidecar has no port; its spans are exported all the same")
+	}
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	q, err := http.NewRequestWithContext(ctx, method, "http://"+url.PathEscape(name)+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := s.transport.RoundTrip(q)
+	if err != nil {
+		return nil, err
+	}
+	defer answer.Body.Close()
+	b, err := io.ReadAll(io.LimitReader(answer.Body, longestAnswer))
+	var failure struct{ Error string }
+	switch {
+	case answer.StatusCode == http.StatusOK:
+		return b, err
+	case json.Unmarshal(b, &failure) == nil:
+		return nil, errors.New(failure.Error)
+	case answer.StatusCode == http.StatusNotFound:
+		return nil, errors.New("its sidecar is older than this command: upgrade it (docs/upgrade.md)")
+	}
+	return nil, errors.New(answer.Status)
+}

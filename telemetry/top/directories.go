@@ -1,0 +1,45 @@
+package top
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/telemetry"
+)
+
+// Directory is the requests for a directory and its files.
+type Directory struct {
+	Directory string        `json:"directory"`
+	PerSecond float64       `json:"perSecond"`
+	P99       time.Duration `json:"p99Nanos"`
+	Time      time.Duration `json:"timeNanos"` // of all of them
+	Read      uint64        `json:"readBytesPerSecond"`
+	Written   uint64        `json:"writtenBytesPerSecond"`
+}
+
+// directories are those with requests between two looks, the one with the most time first.
+func directories(before, now telemetry.Activity) []Directory {
+	all, seconds := []Directory{}, (now.Uptime - before.Uptime).Seconds()
+	for _, d := range now.Directories {
+		var old telemetry.DirectoryActivity
+		i := slices.IndexFunc(before.Directories, func(o telemetry.DirectoryActivity) bool { return o.Inode == d.Inode })
+		if i >= 0 {
+			old = before.Directories[i]
+		} else if len(before.Directories) == telemetry.BusiestDirectories {
+			continue // it may have been counted for long
+		}
+		if d.Time <= old.Time || d.ReadBytes < old.ReadBytes || d.WrittenBytes < old.WrittenBytes {
+			continue // it is idle, or counted anew
+		}
+		b := d.Requests.Since(old.Requests)
+		all = append(all, Directory{
+			Directory: d.Directory, PerSecond: float64(b.Count()) / seconds, P99: b.Quantile(0.99),
+			Time:    d.Time - old.Time,
+			Read:    uint64(float64(d.ReadBytes-old.ReadBytes) / seconds),
+			Written: uint64(float64(d.WrittenBytes-old.WrittenBytes) / seconds),
+		})
+	}
+	slices.SortStableFunc(all, func(a, b Directory) int { return cmp.Compare(b.Time, a.Time) })
+	return all
+}
