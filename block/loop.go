@@ -102,7 +102,23 @@ func attach(target string, size int64) (device *os.File, err error) {
 	if err := passFlushes(device); err != nil {
 		return nil, errors.Join(err, device.Close())
 	}
+	tune(device)
 	return device, nil
+}
+
+// tune is for speed alone, so a kernel may refuse any of it.
+func tune(device *os.File) {
+	for _, setting := range [][2]string{
+		{"max_sectors_kb", "1024"}, // one request of FUSE, and one chunk: a whole one is written once
+		{"read_ahead_kb", "1024"},
+		{"wbt_lat_usec", "0"}, // it takes a read that waits 2 ms for congestion, and holds writes back
+	} {
+		_ = os.WriteFile(queueFile(device, setting[0]), []byte(setting[1]), 0)
+	}
+}
+
+func queueFile(device *os.File, name string) string {
+	return filepath.Join("/sys/block", filepath.Base(device.Name()), "queue", name)
 }
 
 // configure opens the device once more, for writing: else it would become read-only.
@@ -123,7 +139,7 @@ func noLoop(err error) error {
 // drop every flush, and fsync would promise nothing.
 func passFlushes(device *os.File) error {
 	const want = "write back\n"
-	path := filepath.Join("/sys/block", filepath.Base(device.Name()), "queue/write_cache")
+	path := queueFile(device, "write_cache")
 	if have, err := os.ReadFile(path); err != nil || string(have) == want {
 		return err
 	}

@@ -126,7 +126,8 @@ func freeze(target string, input io.Reader, frozen func() error) error {
 func Shutdown(target string) {
 	// An error means that it has shut itself down.
 	_ = ifMounted(target, func(root *os.File) error {
-		return errors.Join(ioctl(root, ioctlShutdown, new(uint32(shutdownNoFlush))), thaw(root))
+		lifted := limitDirty(root, 0)
+		return errors.Join(lifted, ioctl(root, ioctlShutdown, new(uint32(shutdownNoFlush))), thaw(root))
 	})
 }
 

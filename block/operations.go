@@ -75,12 +75,17 @@ func (j job) mount() error {
 		}
 	}
 	return ifMounted(j.Target, func(root *os.File) error {
+		unbounded := limitDirty(root, j.Dirty)
 		if err := giveToGroup(root, j.FSGroup); err != nil {
 			return fmt.Errorf("fsGroup %d: %w", j.FSGroup, err)
 		}
 		if err := j.grow(fs, device, root); err != nil {
 			return errorf(NotGrown, "%s does not grow to %d bytes in use: %v; fix: restart the pod",
 				fs.name, j.Size, err)
+		}
+		if unbounded != nil {
+			return errorf(NoDirtyLimit, "its dirty pages cannot be bounded, and writing may hang at a memory limit that "+
+				"programs share with the sidecar; fix: cgroup v2, Linux 6.2, or a limit for each container: %v", unbounded)
 		}
 		return nil
 	})
@@ -131,7 +136,9 @@ func (j job) unmount() error {
 	}
 	fs, err := fileSystemOf(m.FSType)
 	if err == nil {
-		err = ifMounted(j.Target, func(root *os.File) error { return errors.Join(thaw(root), syncfs(root)) })
+		err = ifMounted(j.Target, func(root *os.File) error {
+			return errors.Join(thaw(root), syncfs(root), limitDirty(root, 0))
+		})
 	}
 	if err != nil {
 		return err

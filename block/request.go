@@ -31,6 +31,7 @@ type Request struct {
 	FSType  string `json:"fsType,omitempty"`  // of Format and Mount: ext4 or xfs
 	Size    int64  `json:"size,omitempty"`    // of Format and Mount, bytes; a disk never shrinks
 	FSGroup uint32 `json:"fsGroup,omitempty"` // of Mount: the group of the root directory; 0: none
+	Dirty   int64  `json:"dirty,omitempty"`   // of Mount: its part of DirtyLimit, bytes
 }
 
 // Reason is the kind of an Error, and the reason of its event in Kubernetes.
@@ -38,10 +39,11 @@ type Reason string
 
 // The reasons.
 const (
-	Failed   Reason = "DiskFailed"   // another try may succeed
-	Damaged  Reason = "DiskDamaged"  // the file system needs a person
-	Busy     Reason = "DiskBusy"     // of Unmount: all is written back, and it stays mounted
-	NotGrown Reason = "DiskNotGrown" // of Mount: it is mounted, with its old size
+	Failed       Reason = "DiskFailed"       // another try may succeed
+	Damaged      Reason = "DiskDamaged"      // the file system needs a person
+	Busy         Reason = "DiskBusy"         // of Unmount: all is written back, and it stays mounted
+	NotGrown     Reason = "DiskNotGrown"     // of Mount: it is mounted, with its old size
+	NoDirtyLimit Reason = "DiskNoDirtyLimit" // of Mount: it is mounted, and the kernel cannot bound its dirty pages
 )
 
 // Error is why an operation failed. It travels as JSON, from the helper to the holder and on to the sidecar.

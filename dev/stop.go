@@ -38,6 +38,7 @@ func (i *instance) unmountOne(m *holder.Mount) {
 	limit := unmountLimit
 	if m.Block() {
 		limit = writeBackLimit
+		i.log.Info("writing the disk back", "mount", m.Target(), "limit", limit)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()

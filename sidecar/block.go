@@ -5,12 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/block"
@@ -58,13 +56,6 @@ func (v *volume) openDevice(ctx context.Context) error {
 	return err
 }
 
-// becomeFlusher tells the kernel that this process writes dirty pages back, so that it does not wait for such
-// pages when it needs memory. That takes CAP_SYS_RESOURCE.
-func becomeFlusher() bool {
-	_, _, errno := syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0, 0)
-	return errno == 0
-}
-
 // mountDisk tries until it is mounted or found damaged: a node may get what it lacks, and programs of an earlier
 // sidecar are served meanwhile.
 func (v *volume) mountDisk(ctx context.Context) error {
@@ -78,8 +69,8 @@ func (v *volume) mountDisk(ctx context.Context) error {
 			err = v.askHolder(ctx, block.Mount)
 		}
 		switch {
-		case block.Is(err, block.NotGrown):
-			log.Warn("the disk is mounted with its old size", "err", err)
+		case block.Is(err, block.NotGrown), block.Is(err, block.NoDirtyLimit):
+			log.Warn("the disk is mounted, but not as it should be", "err", err)
 			return nil
 		case err == nil:
 			log.Info("the disk is mounted", "ioFlusher", v.s.flusher)
@@ -120,6 +111,7 @@ func (v *volume) askHolder(ctx context.Context, op block.Op) (err error) {
 	name := v.object.Name
 	r := block.Request{Op: op, FSType: v.spec.FSType, Size: v.object.Size, FSGroup: v.s.cfg.FSGroup}
 	v.mu.Unlock()
+	r.Dirty = block.DirtyLimit(os.DirFS("/")) / int64(len(v.s.volumes))
 	end := v.s.blocks.begin(name, op)
 	defer func() { end(err) }()
 	for {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
@@ -31,7 +32,7 @@ type sidecar struct {
 
 	snapshots snapshots
 	blocks    *blockMetrics
-	flusher   bool // see becomeFlusher
+	flusher   bool // see block.BecomeFlusher
 }
 
 // Run serves the pod's volumes until ctx ends, a mount's holder is gone, or every mount has ended.
@@ -57,7 +58,7 @@ func Run(ctx context.Context, cfg Config) error {
 	for _, v := range cfg.Volumes {
 		s.volumes = append(s.volumes, newVolume(s, v))
 	}
-	s.blocks, s.flusher = newBlockMetrics(s), s.hasDisks() && becomeFlusher()
+	s.blocks, s.flusher = newBlockMetrics(s), s.hasDisks() && block.BecomeFlusher()
 	s.trace.Registry().MustRegister(s.blocks)
 	ctx, stop := s.untilUnmounted(ctx)
 	defer stop()

@@ -1,0 +1,108 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/e2e/supervisor"
+)
+
+var (
+	blockKills  = flag.Int("block-kills", 3, "how often TestBlockPostgres kills the sidecar")
+	blockLosses = flag.Int("block-losses", 1, "how often TestBlockPostgres loses the pod's node")
+	dirtyTime   = flag.Duration("dirty", 3*time.Second, "how long TestBlockDirtyMemory keeps the memory full")
+)
+
+// TestBlockPostgres kills sidecars and loses nodes under pgbench: every commit that a client was told of is
+// there, and the file system is clean.
+func TestBlockPostgres(t *testing.T) {
+	eachFS(t, func(t *testing.T, fs string) {
+		i := startBlock(t, fs, replicated(1))
+		pg := newPostgres(i)
+		pg.program("initdb", "-D", pg.data, "--data-checksums", "--auth=trust", "--username=postgres").
+			run(5 * time.Minute)
+		pg.start()
+		pg.program("pgbench", "-i", "-q").run(5 * time.Minute)
+		pg.query("CREATE EXTENSION amcheck; CREATE TABLE acknowledged (n int PRIMARY KEY)")
+		for round := range 1 + *blockLosses {
+			load := pg.program("pgbench", "-n", "-c", "4", "-R", "200", "-T", "36000", "--max-tries=1").start()
+			acks := pg.acknowledge(round * 1_000_000)
+			acks.more(50)
+			if round == 0 {
+				for range *blockKills {
+					i.killSidecar("db-0")
+					acks.more(20)
+				}
+				require.NotRegexp(t, "error|aborted", load.out.String())
+			} else {
+				i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
+				_ = pg.server.cmd.Process.Signal(syscall.SIGQUIT) // it may have ended; so it waits for its children
+				_ = pg.server.wait(time.Minute)
+				pg.start()
+			}
+			load.kill()
+			acks.check()
+			i.inSync("db-0")
+		}
+		pg.amcheck()
+		pg.stop()
+		pg.program("pg_checksums", "--check", "-D", pg.data).run(5 * time.Minute)
+		i.stop()
+		i.checkClean()
+		t.Logf("%d kills, %d lost nodes", *blockKills, *blockLosses)
+	})
+}
+
+// TestBlockDirtyMemory writes twice as much as a cgroup has memory, again and again. In "container" the limit is
+// the program's own. In "pod" it shares the limit with the sidecar, which needs memory to write those pages back.
+func TestBlockDirtyMemory(t *testing.T) {
+	const limit = 256 << 20
+	for _, shared := range []string{"container", "pod"} {
+		t.Run(shared, func(t *testing.T) {
+			needRoot(t)
+			g := newCgroup(t)
+			require.True(t, g.limit(limit))
+			i := startBlock(t, "ext4", statefulSet(1, "2Gi"), "--hang-budget=0")
+			join := "echo $$ >" + filepath.Join(g.dir, "cgroup.procs")
+			if shared == "pod" {
+				i.upgrade("--binary", wrapped(t, "[ $2 = --help ] || "+join, "")).run(time.Minute)
+			}
+			pid, passes := i.served("db-0", 0), 0
+			for began := time.Now(); time.Since(began) < *dirtyTime; passes++ {
+				dd := i.onDisk(fmt.Sprintf("%s; dd if=/dev/zero of=file bs=1M count=%d conv=notrunc", join, 2*limit>>20))
+				select {
+				case <-dd.start().done:
+					dd.ok(time.Minute)
+				case <-time.After(time.Minute):
+					stacks := kernelStacks(pid)
+					require.NoError(t, supervisor.AbortMounts(i.dir))
+					require.FailNow(t, "writing has stopped", stacks)
+				}
+			}
+			require.Equal(t, pid, i.served("db-0", 0))
+			require.NotEqual(t, "0", g.read("memory.failcnt"), "the limit was never reached")
+			t.Logf("%d MiB written; the limit was met %s times", passes*2*limit>>20, g.read("memory.failcnt"))
+			i.stop()
+			i.checkClean()
+		})
+	}
+}
+
+func kernelStacks(pid int) string {
+	var all strings.Builder
+	files, _ := filepath.Glob(filepath.Join("/proc", strconv.Itoa(pid), "task/*/stack"))
+	for _, file := range files {
+		stack, _ := os.ReadFile(file) // the thread may have ended
+		fmt.Fprintf(&all, "%s\n", stack)
+	}
+	return all.String()
+}
