@@ -66,14 +66,14 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 
 # What `make test` leaves to `make test-all`: tests that take long; tests of much random work, which the race detector makes five times slower, so
 # that they run without it; and packages whose tests need a program that takes minutes to build: a Kubernetes API server, an S3 gateway.
-SLOW := TestBlockDamagedSuperblock|TestBlockDirtyMemory|TestBlockHangBudget|TestBlockModeStays|TestBlockNodeLacks|TestBlockPostgres|TestBlockSnapshot|TestBlockSpace|TestBlockVolume|TestPowerCutsBlock|TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
+SLOW := TestCrashPointsOfDevices|TestDiskOfAPod|TestTwoPodsForADisk|TestBlockDamagedSuperblock|TestBlockDirtyMemory|TestBlockHangBudget|TestBlockModeStays|TestBlockNodeLacks|TestBlockPostgres|TestBlockSnapshot|TestBlockSpace|TestBlockVolume|TestPowerCutsBlock|TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
 UNRACED := TestAppendAllIsAppend|TestGivesBackBetweenBatches|TestPlantedLies|TestSimulationAgain
 BUILT := ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
 
 # The tests of `make e2e` that CI runs: one of each kind of workload, sidecars killed, what is refused and what is left alone.
 SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods
 
-.PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long check bench bench-commit bench-tiering failover extremes posix storm fsx replication crash planted sim powercut realwork admission kernels fuzz clean
+.PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long check bench bench-commit bench-tiering failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
 
 help: ## list the commands
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /make \1|/' | column -t -s '|' 2>/dev/null || \
@@ -163,7 +163,7 @@ bench: ## compare a volume with a plain directory of the same disk, and with an 
 	@[ -n '$(BENCH)' ] || bin/bench -against unsealed -only w1,w2,w4,w5 -json bin/bench-sealing.json
 
 crash: ## crash random histories at POINTS points of a simulated disk (SEED= repeats one)
-	go test ./sidecar/replication -run '^TestCrashPoints$$' -v -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
+	go test ./sidecar/replication -run '^TestCrashPoints(OfDevices)?$$' -v -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
 
 planted: ## plant bugs in the code, one at a time; the crash points must find each
 	go test -tags planted ./tiering/catalogue ./sidecar/replication -run '^TestPlanted' -v -count=1 -timeout 2h
@@ -215,6 +215,11 @@ powercut: ## cut the power of ext4 IMAGES times and of XFS a fifth of that, shut
 	@scripts/need test
 	go test ./e2e/powercut -count=1 -v -timeout 6h -args -images=$(IMAGES) -xfs-images=$$(($(IMAGES) / 5)) -shutdowns=50 -faults=100 -steps=300 \
 		$(if $(SEED),-seed=$(SEED))
+
+block: ## block volumes: KILLS of the sidecar and a fifth as many lost nodes under pgbench, IMAGES power cuts, MINUTES at a memory limit
+	@scripts/need test
+	go test ./e2e -run '^TestBlock' -count=1 -v -timeout 12h -args -block-kills=$$(($(KILLS) / 2)) -block-losses=$$(($(KILLS) / 10)) -dirty=$(MINUTES)m
+	go test ./e2e/powercut -run '^TestPowerCutsBlock$$' -count=1 -v -timeout 6h -args -block-images=$$(($(IMAGES) / 2))
 
 realwork: ## Linux and PostgreSQL untarred, built, diffed, in git and rsync on a volume, PostgreSQL's own tests, an LSM tree (WORK=TestTrees)
 	@scripts/need realwork

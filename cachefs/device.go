@@ -25,6 +25,9 @@ type Device struct {
 	fullSince atomic.Pointer[time.Time] // nil: the last write found room
 }
 
+// Device returns a regular file as a disk.
+func (fs *FS) Device(ino meta.Ino) *Device { return &Device{fs: fs, ino: ino} }
+
 // Ino is the inode of the disk's file.
 func (d *Device) Ino() meta.Ino { return d.ino }
 

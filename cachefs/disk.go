@@ -50,7 +50,7 @@ func (fs *FS) OpenDevice(ctx context.Context) (*Device, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the disk's file: %w", err)
 	}
-	return &Device{fs: fs, ino: file.Ino}, nil
+	return fs.Device(file.Ino), nil
 }
 
 // DropUnformatted makes an empty volume of files of one whose disk was never formatted, and leaves others alone.
@@ -75,7 +75,7 @@ func ViewDisk(state State, keys *seal.Keys) (fsType string, disk *io.SectionRead
 	if err != nil {
 		return "", nil, fmt.Errorf("the disk's file: %w", err)
 	}
-	return string(value), io.NewSectionReader(diskReader{&Device{fs: fs, ino: file.Ino}}, 0, int64(file.Size)), nil
+	return string(value), io.NewSectionReader(diskReader{fs.Device(file.Ino)}, 0, int64(file.Size)), nil
 }
 
 type diskReader struct{ *Device }

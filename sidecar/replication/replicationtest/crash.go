@@ -35,6 +35,8 @@ type Crashes struct {
 	Lie func(*faultfs.Op) bool
 	// StopEarly ends the exploration with the first violation.
 	StopEarly bool
+	// Devices has writes, holes and syncs go through cachefs.Device, as those of a block volume.
+	Devices bool
 }
 
 // Found is what an exploration found.
@@ -91,6 +93,7 @@ func (c Crashes) Run(t testing.TB) *Found {
 	require.NoError(t, disk.SyncDir(fs, "/"))
 	r := &crashes{Crashes: c, t: t, rng: rng, found: &Found{Histories: 1}}
 	r.h = newHistory(t, rand.New(rand.NewPCG(c.Seed, 0)), fs, "node", c.Tuning)
+	r.h.devices = c.Devices
 	for g := range c.Generations {
 		if !r.generation(g) {
 			break

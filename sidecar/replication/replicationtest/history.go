@@ -24,6 +24,7 @@ type History struct {
 	syncing      bool // the last step was an fsync
 	acknowledged bool // which returned well
 	planning     bool // there is no machine: see TryStep
+	devices      bool // see Crashes.Devices
 	notes        *notebook
 
 	// For whoever takes an image of the disk while steps run: states whose operation has begun, is answered, is durable.

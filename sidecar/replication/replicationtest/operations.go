@@ -36,6 +36,9 @@ func (h *History) on() volume {
 	if h.planning {
 		return nowhere{}
 	}
+	if h.devices {
+		return devices{h.vol}
+	}
 	return h.vol
 }
 
