@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/node"
 	"github.com/remora-storage/remora/node/kube"
 	"github.com/remora-storage/remora/sidecar"
@@ -52,7 +53,13 @@ func TestMain(m *testing.M) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	switch os.Getenv(roleVariable) {
+	role := os.Getenv(roleVariable)
+	if len(os.Args) == 2 && os.Args[1] == block.HelperCommand {
+		role = block.HelperCommand
+	}
+	switch role {
+	case block.HelperCommand:
+		err = block.RunHelper(os.Stdin, os.Stdout)
 	case "":
 		os.Exit(m.Run())
 	case rolePlugin:
