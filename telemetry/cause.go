@@ -48,7 +48,7 @@ func (io *IO) waitedFor() cause {
 		b = io.wait.spent
 	}
 	for i, stage := range rec.stageName[:rec.stages] {
-		d := rec.stageEnd[i] - rec.stageStart[i]
+		d := rec.stageTime[i].length()
 		switch stage {
 		case StageQueue:
 			b[causeQueue] += d

@@ -38,7 +38,7 @@ func randomBatch(rnd *rand.Rand) *batch {
 		}
 		for i := range rec.stages {
 			rec.stageName[i] = Stage(rnd.UintN(uint(numStages) + 1))
-			rec.stageStart[i], rec.stageEnd[i] = rnd.Int64(), rnd.Int64()
+			rec.stageTime[i].start, rec.stageTime[i].end = rnd.Int64(), rnd.Int64()
 		}
 		for i := range rec.links {
 			rec.link[i] = SpanRef{rnd.Uint64(), rnd.Uint64(), rnd.Uint64()}

@@ -82,7 +82,7 @@ func (io *IO) Stage(s Stage, start, end int64) {
 		io.v.r.count.drop(dropStages, 1)
 		return
 	}
-	rec.stageName[n], rec.stageStart[n], rec.stageEnd[n] = s, start, end
+	rec.stageName[n], rec.stageTime[n].start, rec.stageTime[n].end = s, start, end
 	rec.stages++
 }
 
@@ -99,7 +99,7 @@ func (io *IO) stageUntilNow(s Stage, atLeast int64) int64 {
 	rec := &io.rec
 	now, since := io.v.r.now(), rec.start
 	if n := rec.stages; n > 0 {
-		since = rec.stageEnd[n-1]
+		since = rec.stageTime[n-1].end
 	}
 	if now-since >= atLeast {
 		io.Stage(s, since, now)
@@ -179,6 +179,9 @@ func (io *IO) End(errno int32) {
 	rule := v.sampling.Load()
 	keep := v.r.ring != nil && rule.Mode != SampleOff && io.keep(rule, took, failed)
 	if rank := rank(took, failed); v.flight.wants(rec.end, rank) {
+		if io.waited {
+			v.timeline.complete(&io.wait)
+		}
 		v.flight.add(io, rank, keep)
 	}
 	if keep && io.waited {
@@ -217,9 +220,10 @@ const fastWithParts = 10
 // queueWithParts gives the exporter a request, and what it waited for.
 func (io *IO) queueWithParts(always bool) {
 	v, rec, w := io.v, &io.rec, &io.wait
-	parts := w.count
-	if !always && !v.withParts.take(rec.end, fastWithParts) {
-		parts = 0
+	var parts uint8
+	if always || v.withParts.take(rec.end, fastWithParts) {
+		v.timeline.complete(w)
+		parts = w.count
 	}
 	rec.leftOut = w.leftOut + w.count - parts
 	v.r.queue(rec)

@@ -1,6 +1,10 @@
 package telemetry
 
-import "sync"
+import (
+	"slices"
+	"sync"
+	"unsafe"
+)
 
 const (
 	maxStages = 8
@@ -51,16 +55,22 @@ type record struct {
 	lostLinks    uint8
 	stageName    [maxStages]Stage
 
-	stageStart [maxStages]int64
-	stageEnd   [maxStages]int64
-	link       [maxLinks]SpanRef
+	link      [maxLinks]SpanRef
+	stageTime [maxStages]interval // the last field: see copyFrom
+}
+
+// copyFrom leaves out the stages that are not used: the ring's memory is seldom in the processor's cache.
+func (r *record) copyFrom(from *record) {
+	type bytes = [unsafe.Sizeof(record{})]byte
+	used := unsafe.Offsetof(r.stageTime) + uintptr(from.stages)*unsafe.Sizeof(interval{})
+	copy((*bytes)(unsafe.Pointer(r))[:], (*bytes)(unsafe.Pointer(from))[:used])
 }
 
 func (r *record) spans() uint64 { return 1 + uint64(r.stages) }
 
 func (r *record) addStage(s Stage, i interval) {
 	n := r.stages
-	r.stageName[n], r.stageStart[n], r.stageEnd[n] = s, i.start, i.end
+	r.stageName[n], r.stageTime[n] = s, i
 	r.stages++
 }
 
@@ -123,7 +133,7 @@ func (q *ring) put(rec *record) (result putResult, queued int, old evicted) {
 		}
 		q.pop()
 	}
-	q.slots[slot] = *rec
+	q.slots[slot].copyFrom(rec)
 	tail := q.head + q.length
 	if tail >= len(q.queue) {
 		tail -= len(q.queue)
@@ -151,7 +161,8 @@ func (q *ring) take(dst []record, max int) []record {
 		n := min(run, max, q.length)
 		for range n {
 			slot := q.queue[q.head]
-			dst = append(dst, q.slots[slot])
+			dst = slices.Grow(dst, 1)[:len(dst)+1]
+			dst[len(dst)-1].copyFrom(&q.slots[slot])
 			q.free = append(q.free, slot)
 			q.pop()
 		}

@@ -84,8 +84,8 @@ func (b *batch) each(f func(*span)) {
 				ref:    SpanRef{rec.ref.traceHi, rec.ref.traceLo, rec.ref.child(n)},
 				parent: root,
 				name:   rec.stageName[n].String(),
-				start:  rec.stageStart[n] + b.skew,
-				end:    rec.stageEnd[n] + b.skew,
+				start:  rec.stageTime[n].start + b.skew,
+				end:    rec.stageTime[n].end + b.skew,
 				attrs:  s.attrs[:0],
 			}
 			b.describeStage(rec, n, &s)

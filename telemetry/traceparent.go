@@ -23,8 +23,22 @@ type parents struct {
 	sampled quota
 
 	mu       sync.Mutex
-	byThread map[uint32]parent
+	byCaller map[caller]parent
 	sweeps   quota
+}
+
+// caller is a thread. The kernel names none from outside the PID namespace in which the mount was made, as in
+// a cluster: there it is whoever uses a file.
+type caller struct {
+	thread uint32
+	inode  uint64
+}
+
+func callerOf(thread uint32, inode uint64) caller {
+	if thread != 0 {
+		return caller{thread: thread}
+	}
+	return caller{inode: inode}
 }
 
 type parent struct {
@@ -34,16 +48,16 @@ type parent struct {
 }
 
 // SetTraceparent makes the thread's requests of the next 10 s children of the span that a W3C traceparent
-// names; an empty one ends that. It returns EINVAL for a malformed one, EOPNOTSUPP where the kernel does not
-// name threads, and EBUSY where too many have one. After an error the thread has no parent.
-func (v *VolumeRecorder) SetTraceparent(thread uint32, traceparent string) error {
-	if v == nil || thread == 0 {
+// names; an empty one ends that. For thread 0 they are the requests for the inode. It returns EINVAL for a
+// malformed one, and EBUSY where too many have one. After an error the thread has no parent.
+func (v *VolumeRecorder) SetTraceparent(thread uint32, inode uint64, traceparent string) error {
+	if v == nil {
 		return syscall.EOPNOTSUPP
 	}
-	p, now := &v.parents, v.r.now()
+	p, now, who := &v.parents, v.r.now(), callerOf(thread, inode)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.byThread, thread)
+	delete(p.byCaller, who)
 	if traceparent == "" {
 		return nil
 	}
@@ -51,16 +65,16 @@ func (v *VolumeRecorder) SetTraceparent(thread uint32, traceparent string) error
 	if !ok {
 		return syscall.EINVAL
 	}
-	if len(p.byThread) == maxParents && p.sweeps.take(now, 1) {
-		maps.DeleteFunc(p.byThread, func(_ uint32, old parent) bool { return old.until <= now })
+	if len(p.byCaller) == maxParents && p.sweeps.take(now, 1) {
+		maps.DeleteFunc(p.byCaller, func(_ caller, old parent) bool { return old.until <= now })
 	}
-	if len(p.byThread) == maxParents {
+	if len(p.byCaller) == maxParents {
 		return syscall.EBUSY
 	}
-	if p.byThread == nil {
-		p.byThread = map[uint32]parent{}
+	if p.byCaller == nil {
+		p.byCaller = map[caller]parent{}
 	}
-	p.byThread[thread] = parent{ref, sampled, now + parentLasts}
+	p.byCaller[who] = parent{ref, sampled, now + parentLasts}
 	p.until.Store(now + parentLasts)
 	return nil
 }
@@ -68,7 +82,7 @@ func (v *VolumeRecorder) SetTraceparent(thread uint32, traceparent string) error
 // adopt moves a request into the trace of its thread, if that has one, and tells whether it is sampled.
 func (p *parents) adopt(rec *record) (sampled bool) {
 	p.mu.Lock()
-	found, ok := p.byThread[rec.caller]
+	found, ok := p.byCaller[callerOf(rec.caller, rec.inode)]
 	p.mu.Unlock()
 	if !ok || found.until <= rec.start {
 		return false

@@ -27,20 +27,19 @@ func (g *rig) joins(thread uint32) bool {
 func TestTraceparentOfAThread(t *testing.T) {
 	g := newRig(t, "off")
 	for next, want := range map[string]error{"": nil, appParent: syscall.EINVAL, "\xff": syscall.EINVAL} {
-		require.NoError(t, g.SetTraceparent(7, appParent+"-01"))
+		require.NoError(t, g.SetTraceparent(7, 2, appParent+"-01"))
 		require.True(t, g.joins(7))
 		require.False(t, g.joins(8))
-		require.Equal(t, want, g.SetTraceparent(7, next))
+		require.Equal(t, want, g.SetTraceparent(7, 2, next))
 		require.False(t, g.joins(7))
 	}
-	require.Equal(t, syscall.EOPNOTSUPP, g.SetTraceparent(0, appParent+"-01"))
 	for thread := range uint32(4096) {
-		require.NoError(t, g.SetTraceparent(1+thread, appParent+"-01"))
+		require.NoError(t, g.SetTraceparent(1+thread, 2, appParent+"-01"))
 	}
-	require.Equal(t, syscall.EBUSY, g.SetTraceparent(5000, appParent+"-01"))
-	require.NoError(t, g.at(5000).SetTraceparent(8, appParent+"-01"))
+	require.Equal(t, syscall.EBUSY, g.SetTraceparent(5000, 2, appParent+"-01"))
+	require.NoError(t, g.at(5000).SetTraceparent(8, 2, appParent+"-01"))
 	require.False(t, g.at(10_000).joins(7))
-	require.NoError(t, g.SetTraceparent(5000, appParent+"-01"))
+	require.NoError(t, g.SetTraceparent(5000, 2, appParent+"-01"))
 	require.True(t, g.joins(8))
 }
 
@@ -50,7 +49,7 @@ func TestSampledCallerKeepsSoMany(t *testing.T) {
 		kept        int
 	}{{"slow:1s", "-01", 100}, {"slow:1s", "-00", 0}, {"off", "-01", 0}, {"every", "-00", 150}} {
 		g := newRig(t, c.rule)
-		require.NoError(t, g.SetTraceparent(7, appParent+c.flags))
+		require.NoError(t, g.SetTraceparent(7, 2, appParent+c.flags))
 		for range 150 {
 			g.joins(7)
 		}
@@ -60,4 +59,13 @@ func TestSampledCallerKeepsSoMany(t *testing.T) {
 			require.Equal(t, appSpan, hexID(s.ParentSpanId))
 		}
 	}
+}
+
+func TestTraceparentOfAFile(t *testing.T) {
+	g := newRig(t, "off")
+	require.NoError(t, g.SetTraceparent(0, 2, appParent+"-01"))
+	require.False(t, g.joins(0), "another file")
+	require.NoError(t, g.SetTraceparent(0, 1, appParent+"-01"))
+	require.True(t, g.joins(0))
+	require.False(t, g.joins(1), "a thread that the kernel names")
 }

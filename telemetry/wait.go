@@ -12,7 +12,14 @@ type wait struct {
 	count   uint8 // of parts
 	leftOut uint8 // parts for which there was no room
 	spent   breakdown
-	parts   [maxParts]part
+
+	// Of a fast wait, few get their parts. Until then they are left out, and these say where they are.
+	deferred bool
+	first    uint64   // event
+	before   interval // its commit
+	peer     uint64   // that was needed
+
+	parts [maxParts]part
 }
 
 // part is an event as one request saw it.
@@ -29,7 +36,7 @@ type part struct {
 //  2. Syncs between the commit and the end of the wait count, too: a waiter syncs the journal itself, and
 //     stays in that call even if two peers are faster.
 func (t *timeline) explain(w *wait, seq uint64) {
-	w.count, w.leftOut, w.spent = 0, 0, breakdown{}
+	w.count, w.leftOut, w.spent, w.deferred = 0, 0, breakdown{}, false
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	first, committed := t.count, w.end
@@ -48,12 +55,31 @@ func (t *timeline) explain(w *wait, seq uint64) {
 	if committed < w.start { // there was nothing to wait for
 		return
 	}
-	before := interval{w.start, committed}
-	peer := t.decidedBy(first, before)
-	t.divide(w, first, before, peer)
-	t.copyParts(w, first, before, peer)
-	w.addLate(t.voters)
+	w.first, w.before = first, interval{w.start, committed}
+	w.peer = t.decidedBy(first, w.before)
+	t.divide(w, first, w.before, w.peer)
+	if w.deferred = w.length() < slowFloor; !w.deferred {
+		t.copyParts(w)
+		return
+	}
+	for n := first; n < t.count; n++ {
+		if w.has(t.at(n)) {
+			w.leftOut++
+		}
+	}
 }
+
+// complete gives a fast wait its parts, unless newer events have taken their place.
+func (t *timeline) complete(w *wait) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if w.deferred && t.count-w.first <= timelineEvents {
+		w.deferred, w.leftOut = false, 0
+		t.copyParts(w)
+	}
+}
+
+func (w *wait) has(e *event) bool { return e.kind != eventCommit && e.within(w.interval).length() > 0 }
 
 // decidedBy is the peer whose answer was the last thing to end in an interval; 0 if it was no answer.
 func (t *timeline) decidedBy(first uint64, in interval) (peer uint64) {
@@ -104,17 +130,17 @@ func (t *timeline) syncing(first uint64, in interval) (sum int64) {
 }
 
 // copyParts gives a wait the events of its time.
-func (t *timeline) copyParts(w *wait, first uint64, before interval, peer uint64) {
-	for n := first; n < t.count; n++ {
-		e := t.at(n)
-		if e.kind == eventCommit || e.within(w.interval).length() == 0 {
-			continue
+func (t *timeline) copyParts(w *wait) {
+	for n := w.first; n < t.count; n++ {
+		if e := t.at(n); w.has(e) {
+			needed := w.peer != 0 && e.peer == w.peer && e.end <= w.before.end
+			w.add(part{event: *e, needed: needed, late: e.end > w.end})
 		}
-		w.add(part{event: *e, needed: peer != 0 && e.peer == peer && e.end <= before.end, late: e.end > w.end})
 	}
 	if t.leaderless != 0 {
 		w.add(part{event: event{kind: eventElection, interval: interval{t.leaderless, w.end}}})
 	}
+	w.addLate(t.voters)
 }
 
 // addLate adds a part for each voter that has not answered what another one has. If something was sent during

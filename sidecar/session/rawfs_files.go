@@ -171,7 +171,7 @@ func (w *worker) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dst []byte) (uin
 func (w *worker) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
 	if name == telemetry.TraceparentXattr { // no change of the volume: it reaches no log, disk or peer
 		w.caller.IO.LeaveTrace()
-		return w.status(w.s.cfg.Trace.SetTraceparent(in.Pid, string(data)))
+		return w.status(w.s.cfg.Trace.SetTraceparent(in.Pid, in.NodeId, string(data)))
 	}
 	if w.refusedACL(name) {
 		return fuse.Status(syscall.EOPNOTSUPP)

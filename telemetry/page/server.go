@@ -125,7 +125,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 
 // SearchURL is Jaeger's search for the fsyncs of a volume, or of all.
 func SearchURL(jaeger, volume string) string {
-	query := url.Values{"service": {"remora-sidecar"}, "operation": {"fuse.fsync"}}
+	query := url.Values{"service": {"remora-sidecar"}, "operation": {"fuse.fsync"}, "limit": {"200"}}
 	if volume != "" {
 		tags, _ := json.Marshal(map[string]string{"remora.volume": volume}) // strings always marshal
 		query.Set("tags", string(tags))

@@ -107,6 +107,7 @@ func (v *volume) addCopies(hosted map[string]status.Hosted) {
 		}
 		v.Copies = append(v.Copies, r)
 	}
+	slices.SortStableFunc(v.Copies, func(a, b replica) int { return cmp.Compare(a.Node, b.Node) })
 }
 
 func (v *volume) addWarnings() {
