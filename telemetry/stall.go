@@ -29,14 +29,22 @@ type stallWatch struct {
 	total  int64
 }
 
-// during returns how much of a request's time was a stall, and the longest one. It keeps the watch going.
-func (w *stallWatch) during(request interval) (sum int64, longest interval) {
+// wakeups is about how often a request needs a processor. More stalls than that cannot have held it up: it was
+// waiting for something else during the others.
+const wakeups = 3
+
+// during returns how much of a request's time was a stall, and the longest ones in order. It keeps the watch
+// going.
+func (w *stallWatch) during(request interval) (sum int64, longest [wakeups]interval) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	add := func(stall interval) {
 		stall = stall.within(request)
-		if sum += stall.length(); stall.length() > longest.length() {
-			longest = stall
+		sum += stall.length()
+		for i := range longest {
+			if stall.length() > longest[i].length() {
+				longest[i], stall = stall, longest[i]
+			}
 		}
 	}
 	for _, stall := range w.stalls[:min(w.count, len(w.stalls))] {
@@ -83,13 +91,17 @@ func (w *stallWatch) stalled() time.Duration {
 	return time.Duration(w.total)
 }
 
-// blameStalls gives a slow request the cause cpu if the process could not run for most of its time.
+// blameStalls gives a slow request the cause cpu if stalls held it up for most of its time.
 func (io *IO) blameStalls(w *stallWatch) {
 	rec := &io.rec
 	sum, longest := w.during(interval{rec.start, rec.end})
 	rec.stalled = uint32(min(sum/1e6, math.MaxUint32))
-	if 2*sum > rec.end-rec.start {
+	var heldUp int64
+	for _, stall := range longest {
+		heldUp += stall.length()
+	}
+	if 2*heldUp > rec.end-rec.start {
 		rec.cause = causeCPU
-		io.Stage(StageStall, longest.start, longest.end)
+		io.Stage(StageStall, longest[0].start, longest[0].end)
 	}
 }

@@ -19,11 +19,14 @@ func TestStalls(t *testing.T) {
 			Now: func() int64 { readings.Add(1); return time.Now().UnixNano() + lost.Load() }})
 		require.NoError(t, err)
 		v := r.Volume("v", telemetry.Sampling{})
+		times := 1
 		read := func(stall, disk time.Duration) telemetry.Request {
 			io := v.Begin(telemetry.OpRead, 1, 2)
-			lost.Add(int64(stall))
-			time.Sleep(disk)
-			synctest.Wait()
+			for range times {
+				lost.Add(int64(stall))
+				time.Sleep(disk)
+				synctest.Wait()
+			}
 			io.ReadDisk()
 			io.End(0)
 			return r.Slowest(1, 1)[0]
@@ -37,6 +40,8 @@ func TestStalls(t *testing.T) {
 		require.Equal(t, "cpu_stall", q.Children[1].Name)
 		require.Equal(t, 70*ms, q.Children[1].Duration)
 		require.Equal(t, "cpu", read(100*ms, 0).WaitedFor, "before the timer has run")
+		times = 50
+		require.Equal(t, "disk", read(10*ms, 5*ms).WaitedFor, "a slow disk on a busy node")
 
 		time.Sleep(3 * time.Second)
 		before := readings.Load()

@@ -47,14 +47,13 @@ func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 		text := fmt.Sprintf("a request hangs: %s, for %s", f.OldestOp, Short(f.Oldest))
 		all = append(all, Finding{Cause: "hang", Text: text})
 	}
-	if causes := v.Causes(); len(causes) > 0 && 4*slowTime >= interval {
+	starved := false
+	if causes := v.Causes(); len(causes) > 0 && 4*slowTime.Seconds()*v.WaitedFor[causes[0]] >= interval.Seconds() {
 		all = append(all, Finding{Cause: causes[0], Text: cmp.Or(causeTexts[causes[0]], causes[0])})
-		if causes[0] == "cpu" { // the times of peers were measured by that process
-			return all
-		}
+		starved = causes[0] == "cpu"
 	}
 	for _, p := range v.Peers {
-		if f, ok := p.finding(v); ok {
+		if f, ok := p.finding(v); ok && !(starved && f.Cause == "peer") { // a starved sidecar reads answers late
 			all = append(all, f)
 		}
 	}
