@@ -35,6 +35,7 @@ webhook/admission:
     - github.com/remora-storage/remora/webhook$
     - github.com/remora-storage/remora/webhook/spec$
     - github.com/remora-storage/remora/telemetry$
+    - github.com/remora-storage/remora/volume$
   deny:
     github.com/remora-storage/remora/: "webhook/admission does not know this room; see docs/architecture.md"
 
@@ -441,6 +442,7 @@ node/kube:
   listMode: lax
   allow:
     - github.com/remora-storage/remora/api/
+    - github.com/remora-storage/remora/volume$
   deny:
     github.com/remora-storage/remora/: "node/kube does not know this room; see docs/architecture.md"
 
@@ -750,6 +752,7 @@ cmd:
     - github.com/remora-storage/remora/doctor$
     - github.com/remora-storage/remora/disk$
     - github.com/remora-storage/remora/examples$
+    - github.com/remora-storage/remora/keeper$
   deny:
     github.com/remora-storage/remora/: "cmd does not know this room; see docs/architecture.md"
 
@@ -776,6 +779,10 @@ cmd/remora-cluster:
     - github.com/remora-storage/remora/telemetry/portforward$
     - github.com/remora-storage/remora/disk$
     - github.com/remora-storage/remora/examples$
+    - github.com/remora-storage/remora/admin$
+    - github.com/remora-storage/remora/controller$
+    - github.com/remora-storage/remora/controller/rules$
+    - github.com/remora-storage/remora/volume/health$
   deny:
     github.com/remora-storage/remora/: "cmd does not know this room; see docs/architecture.md"
 
@@ -827,6 +834,8 @@ docs:
     - github.com/remora-storage/remora/tiering/bucket/observed$
     - github.com/remora-storage/remora/version$
     - github.com/remora-storage/remora/webhook/admission$
+    - github.com/remora-storage/remora/controller$
+    - github.com/remora-storage/remora/keeper$
   deny:
     github.com/remora-storage/remora/: "docs does not know this room; see docs/architecture.md"
 
@@ -886,6 +895,96 @@ volume/placement:
   deny:
     github.com/remora-storage/remora/: "volume/placement does not know this room; see docs/architecture.md"
 
+node/ledger:
+  files: ["**/node/ledger/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/node/kube$
+    - github.com/remora-storage/remora/sidecar/authority$
+    - github.com/remora-storage/remora/volume$
+  deny:
+    github.com/remora-storage/remora/: "node/ledger does not know this room; see docs/architecture.md"
+
+node/copies:
+  files: ["**/node/copies/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/node/kube$
+    - github.com/remora-storage/remora/node/ledger$
+    - github.com/remora-storage/remora/sidecar/authority$
+    - github.com/remora-storage/remora/sidecar/identity$
+    - github.com/remora-storage/remora/sidecar/session/holder$
+    - github.com/remora-storage/remora/sidecar/status$
+    - github.com/remora-storage/remora/volume$
+    - github.com/remora-storage/remora/volume/health$
+  deny:
+    github.com/remora-storage/remora/: "node/copies does not know this room; see docs/architecture.md"
+
+keeper:
+  files: ["**/keeper/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/sidecar/authority$
+    - github.com/remora-storage/remora/sidecar/session/holder$
+    - github.com/remora-storage/remora/volume/health$
+  deny:
+    github.com/remora-storage/remora/: "keeper does not know this room; see docs/architecture.md"
+
+controller:
+  files: ["**/controller/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/controller/rules$
+    - github.com/remora-storage/remora/sidecar/identity$
+    - github.com/remora-storage/remora/telemetry$
+    - github.com/remora-storage/remora/volume$
+    - github.com/remora-storage/remora/volume/health$
+    - github.com/remora-storage/remora/webhook/spec$
+  deny:
+    github.com/remora-storage/remora/: "controller does not know this room; see docs/architecture.md"
+
+controller/rules:
+  files: ["**/controller/rules/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/sidecar/status$
+    - github.com/remora-storage/remora/volume$
+    - github.com/remora-storage/remora/volume/health$
+    - github.com/remora-storage/remora/volume/placement$
+    - github.com/remora-storage/remora/webhook$
+    - github.com/remora-storage/remora/webhook/spec$
+  deny:
+    github.com/remora-storage/remora/: "controller/rules does not know this room; see docs/architecture.md"
+
+admin:
+  files: ["**/admin/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/controller$
+    - github.com/remora-storage/remora/controller/rules$
+    - github.com/remora-storage/remora/doctor$
+    - github.com/remora-storage/remora/sidecar/identity$
+    - github.com/remora-storage/remora/sidecar/status$
+    - github.com/remora-storage/remora/volume$
+    - github.com/remora-storage/remora/volume/health$
+  deny:
+    github.com/remora-storage/remora/: "admin does not know this room; see docs/architecture.md"
+
+volume/volumetest:
+  files: ["**/volume/volumetest/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/node/kube$
+    - github.com/remora-storage/remora/volume$
+  deny:
+    github.com/remora-storage/remora/: "volume/volumetest does not know this room; see docs/architecture.md"
+
 unlisted:
   files:
     - "$all"
@@ -895,6 +994,13 @@ unlisted:
     - "!**/volume/*.go"
     - "!**/volume/health/*.go"
     - "!**/volume/placement/*.go"
+    - "!**/node/ledger/*.go"
+    - "!**/node/copies/*.go"
+    - "!**/keeper/*.go"
+    - "!**/controller/*.go"
+    - "!**/controller/rules/*.go"
+    - "!**/admin/*.go"
+    - "!**/volume/volumetest/*.go"
     - "!**/webhook/spec/*.go"
     - "!**/webhook/*.go"
     - "!**/webhook/admission/*.go"

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/node/kube"
@@ -121,27 +122,27 @@ func away(what string, err error) error {
 }
 
 // identify asks the API server who the pod is, and refuses one that is not what the kubelet or its author say.
-func (n *node) identify(ctx context.Context, id podID) (*corev1.Pod, error) {
+func (n *node) identify(ctx context.Context, id podID) (*corev1.Pod, *corev1.Namespace, error) {
 	pod, err := n.cfg.API.Pod(ctx, id.Namespace, id.Name)
 	switch {
 	case errors.Is(err, kube.ErrNotFound):
-		return nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s does not exist (any more)", id.Namespace, id.Name)
+		return nil, nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s does not exist (any more)", id.Namespace, id.Name)
 	case err != nil:
-		return nil, away("read the pod", err)
+		return nil, nil, away("read the pod", err)
 	case string(pod.UID) != id.UID:
-		return nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s is %s by now, not %s", id.Namespace, id.Name, pod.UID, id.UID)
+		return nil, nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s is %s by now, not %s", id.Namespace, id.Name, pod.UID, id.UID)
 	case pod.Spec.NodeName != n.cfg.Node:
-		return nil, status.Errorf(codes.PermissionDenied, "pod %s/%s is on node %q, and this is %q", id.Namespace, id.Name, pod.Spec.NodeName, n.cfg.Node)
+		return nil, nil, status.Errorf(codes.PermissionDenied, "pod %s/%s is on node %q, and this is %q", id.Namespace, id.Name, pod.Spec.NodeName, n.cfg.Node)
 	}
 	ns, err := n.cfg.API.Namespace(ctx, id.Namespace)
 	if err != nil {
-		return nil, away("read the namespace", err)
+		return nil, nil, away("read the namespace", err)
 	}
 	if ns.Labels[injectionLabel] != injectionOn {
-		return nil, refuse("NotOptedIn", codes.PermissionDenied, "namespace %s has no label %s: %s: its pods get no volumes of Remora; fix: kubectl label namespace %[1]s %[2]s=%[3]s",
+		return nil, nil, refuse("NotOptedIn", codes.PermissionDenied, "namespace %s has no label %s: %s: its pods get no volumes of Remora; fix: kubectl label namespace %[1]s %[2]s=%[3]s",
 			id.Namespace, injectionLabel, injectionOn)
 	}
-	return pod, nil
+	return pod, ns, nil
 }
 
 // injected reads what the injector wrote into the sidecar's arguments, which cannot be changed in a pod.
@@ -225,7 +226,7 @@ func cutFlag(arg, name string) (string, bool) {
 
 // admit finds out what a pod may have, and claims it.
 func (n *node) admit(ctx context.Context, id podID) (*admission, error) {
-	pod, err := n.identify(ctx, id)
+	pod, namespace, err := n.identify(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -241,11 +242,11 @@ func (n *node) admit(ctx context.Context, id podID) (*admission, error) {
 	if err := n.checkIDMap(pod, volumes); err != nil { // before a new Volume ties the pod to this node
 		return nil, err
 	}
-	slots, err := n.slots(ctx, pod, volumes)
+	slots, workload, err := n.slots(ctx, pod, volumes)
 	if err != nil {
 		return nil, err
 	}
-	a, err := n.claim(ctx, id, slots, volumes)
+	a, err := n.claim(ctx, claimant{id, workload, string(namespace.UID)}, slots, volumes)
 	if err == nil && !n.hold {
 		a.User, a.UserNamespace = userOf(pod), spec.UserNamespace(&pod.Spec)
 	}
@@ -280,7 +281,7 @@ func (n *node) admitNext(ctx context.Context, id podID) (*admission, error) {
 
 // slots are the names that the pod's volumes may have behind "<volume>-": the pod's own, or, where pods come and go under names of their own,
 // those that its workload gives them one after another.
-func (n *node) slots(ctx context.Context, pod *corev1.Pod, volumes []spec.Volume) ([]string, error) {
+func (n *node) slots(ctx context.Context, pod *corev1.Pod, volumes []spec.Volume) (_ []string, workload string, _ error) {
 	names := make([]string, len(volumes))
 	for i, v := range volumes {
 		names[i] = v.Name
@@ -288,7 +289,7 @@ func (n *node) slots(ctx context.Context, pod *corev1.Pod, volumes []spec.Volume
 	owners := spec.Owners{API: n.cfg.API}
 	slot, err := owners.Slot(ctx, pod, names)
 	if err == nil && slot.Name != "" {
-		return []string{slot.Name}, nil
+		return []string{slot.Name}, workloadOf(pod, slot), nil
 	}
 	replicas := 1
 	if err == nil {
@@ -297,18 +298,37 @@ func (n *node) slots(ctx context.Context, pod *corev1.Pod, volumes []spec.Volume
 	var problem spec.Problem
 	switch {
 	case errors.As(err, &problem):
-		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "pod %s/%s: %v", pod.Namespace, pod.Name, problem)
+		return nil, "", refuse("VolumeRefused", codes.FailedPrecondition, "pod %s/%s: %v", pod.Namespace, pod.Name, problem)
 	case errors.Is(err, spec.ErrOwnerGone):
-		return nil, status.Error(codes.FailedPrecondition, err.Error())
+		return nil, "", status.Error(codes.FailedPrecondition, err.Error())
 	case err != nil:
-		return nil, away("read the pod's owner", err)
+		return nil, "", away("read the pod's owner", err)
 	}
 	var slots []string
 	for i := range min(max(replicas, 1), maxSlots) {
 		slots = append(slots, slot.Workload+"-"+strconv.Itoa(i))
 	}
-	return slots, nil
+	return slots, workloadOf(pod, slot), nil
 }
 
 // maxSlots bounds how many Volumes of a workload are looked at for one pod.
 const maxSlots = 1000
+
+// workloadOf is KIND/NAME of what makes a pod, where that is surely one of Kubernetes' own kinds; else "".
+func workloadOf(pod *corev1.Pod, slot spec.Slot) string {
+	if len(pod.OwnerReferences) == 0 {
+		return "Pod/" + pod.Name
+	}
+	by := metav1.GetControllerOf(pod)
+	switch {
+	case by == nil || by.APIVersion != "apps/v1" && by.APIVersion != "batch/v1":
+		return ""
+	case by.Kind == "ReplicaSet" && by.Name == slot.Workload+"-"+pod.Labels["pod-template-hash"]:
+		return "Deployment/" + slot.Workload
+	case by.Kind == "ReplicaSet":
+		return ""
+	case by.Kind == "Job" && by.Name != slot.Workload:
+		return "CronJob/" + slot.Workload
+	}
+	return by.Kind + "/" + by.Name
+}

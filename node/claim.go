@@ -6,23 +6,33 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/node/copies"
 	"github.com/remora-storage/remora/node/kube"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // claimTries is how often a claim begins again when somebody else changed a Volume meanwhile.
 const claimTries = 5
 
+// claimant is a pod, with what its Volumes note of it.
+type claimant struct {
+	podID
+	workload, namespaceUID string
+}
+
 // claim gives the pod the Volumes of one slot: its own; or those of a pod that is gone, whose replicas are here; or new ones. It never makes
 // a new Volume while one that the pod could have waits on another node.
-func (n *node) claim(ctx context.Context, id podID, slots []string, want []spec.Volume) (*admission, error) {
+func (n *node) claim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
 	var err error
 	for range claimTries {
 		var a *admission
@@ -38,17 +48,18 @@ type slot struct {
 	name    string
 	objects []*v1alpha1.VolumeObject // nil: there is none yet
 	mine    bool                     // this pod has claimed one of them
+	near    bool                     // a copy of one is on this node
 	missing bool                     // there are none at all
 	busy    *refusal                 // a pod that lives has one of them
 	far     error                    // a replica is on another node
 }
 
-func (n *node) tryClaim(ctx context.Context, id podID, slots []string, want []spec.Volume) (*admission, error) {
+func (n *node) tryClaim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
 	var here, missing *slot
 	var busy *refusal
 	var far error
 	for _, name := range slots {
-		s, err := n.look(ctx, id, name, want)
+		s, err := n.look(ctx, id.podID, name, want)
 		if err != nil {
 			return nil, err
 		}
@@ -63,7 +74,7 @@ func (n *node) tryClaim(ctx context.Context, id podID, slots []string, want []sp
 			return n.take(ctx, id, s, want)
 		case s.missing && missing == nil:
 			missing = s
-		case !s.missing && here == nil:
+		case !s.missing && (here == nil || s.near && !here.near):
 			here = s
 		}
 		if missing != nil {
@@ -85,7 +96,7 @@ func (n *node) tryClaim(ctx context.Context, id podID, slots []string, want []sp
 func (n *node) look(ctx context.Context, id podID, name string, want []spec.Volume) (*slot, error) {
 	s := &slot{name: name, missing: true}
 	for _, v := range want {
-		o, err := n.cfg.API.Volume(ctx, id.Namespace, v.Name+"-"+name)
+		o, err := n.readVolume(ctx, id.Namespace, v.Name+"-"+name)
 		if errors.Is(err, kube.ErrNotFound) {
 			s.objects = append(s.objects, nil)
 			continue
@@ -94,6 +105,7 @@ func (n *node) look(ctx context.Context, id podID, name string, want []spec.Volu
 			return nil, away("read Volume "+v.Name+"-"+name, err)
 		}
 		s.objects, s.missing = append(s.objects, o), false
+		s.near = s.near || volume.HasMember(new(o.Volume()), n.cfg.Node)
 		switch owner, err := n.livingOwner(ctx, id, o); {
 		case err != nil:
 			return nil, err
@@ -103,27 +115,12 @@ func (n *node) look(ctx context.Context, id podID, name string, want []spec.Volu
 			s.busy = &refusal{reason: "VolumeBusy", soon: owner.DeletionTimestamp != nil, err: status.Errorf(codes.FailedPrecondition, "Volume %s belongs to pod %s, which still exists: "+
 				"a volume has one pod at a time; the pod starts when that one is gone (a Deployment needs strategy Recreate)", o.Name, o.Status.OwnerPod)}
 		}
-		if node := nodeOf(o); node != "" && node != n.cfg.Node && len(o.Status.Members) > 0 {
+		if node := volume.Bound(new(o.Volume())); node != "" && node != n.cfg.Node {
 			s.far = refuse("VolumeElsewhere", codes.FailedPrecondition, "the only replica of Volume %s is on node %s, and this is %s: the pod must run there; "+
 				"delete the pod if that node is back, so that it is scheduled again", o.Name, node, n.cfg.Node)
 		}
 	}
 	return s, nil
-}
-
-// nodeOf is where a Volume's replica is, or shall be.
-func nodeOf(o *v1alpha1.VolumeObject) string {
-	if len(o.Status.Members) > 0 {
-		return o.Status.Members[0].Node
-	}
-	return o.Status.AssignedNode
-}
-
-func diskOf(o *v1alpha1.VolumeObject) string {
-	if len(o.Status.Members) > 0 {
-		return o.Status.Members[0].Disk
-	}
-	return o.Status.AssignedDisk
 }
 
 // livingOwner is another pod than id's that has the Volume and may still use it; nil if there is none.
@@ -146,7 +143,7 @@ func (n *node) livingOwner(ctx context.Context, id podID, o *v1alpha1.VolumeObje
 
 // take claims the Volumes of a slot, one compare-and-swap each, and makes those that are missing. What was claimed when it fails stays the
 // pod's, and is found at the next try.
-func (n *node) take(ctx context.Context, id podID, s *slot, want []spec.Volume) (*admission, error) {
+func (n *node) take(ctx context.Context, id claimant, s *slot, want []spec.Volume) (*admission, error) {
 	for i, v := range want {
 		if err := n.check(ctx, s.objects[i], v); err != nil {
 			return nil, err
@@ -160,21 +157,18 @@ func (n *node) take(ctx context.Context, id podID, s *slot, want []spec.Volume) 
 	for i, v := range want {
 		o := s.objects[i]
 		if o == nil {
-			o, err = n.create(ctx, id, s.name, v, disks[i])
-		} else {
-			o, err = n.takeOver(ctx, id, o, disks[i])
+			o = n.newObject(id.Namespace, s.name, v, disks[i])
 		}
-		if err != nil {
+		if o, err = n.takeOver(ctx, id, o, disks[i]); err != nil {
 			if errors.Is(err, kube.ErrRefused) { // otherwise it may be done, and only the answer was lost
 				n.giveBack(id.Namespace, want[i:], disks[i:])
 			}
 			return nil, err
 		}
-		if err := checkDisk(v, diskOf(o)); err != nil {
+		if err := checkDisk(v, disks[i]); err != nil {
 			return nil, status.Errorf(codes.Internal, "Volume %s: %v", o.Name, err)
 		}
-		n.assigned(id.Namespace, disks[i])
-		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: v.Size, Disk: diskOf(o), Local: isLocal(v), Block: v.Mode == spec.ModeBlock, Replica: len(o.Status.Members) > 0})
+		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: v.Size, Disk: disks[i], Local: isLocal(v), Block: v.Mode == spec.ModeBlock, Replica: volume.HasMember(new(o.Volume()), n.cfg.Node)})
 	}
 	return a, nil
 }
@@ -190,30 +184,26 @@ func random() string {
 	return hex.EncodeToString(b[:])
 }
 
-// create makes a Volume, which the pod has from the start. One of engine local is its directory, and nothing comes later.
-func (n *node) create(ctx context.Context, id podID, slot string, v spec.Volume, disk string) (*v1alpha1.VolumeObject, error) {
-	var o v1alpha1.VolumeObject
-	o.Namespace, o.Name = id.Namespace, v.Name+"-"+slot
-	o.Labels = map[string]string{}
-	for key, value := range map[string]string{"volume": v.Name, "slot": slot} {
+// newObject is a Volume that is not there yet. One of engine local is its directory, and nothing comes later.
+func (n *node) newObject(namespace, slot string, v spec.Volume, disk string) *v1alpha1.VolumeObject {
+	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: v.Name + "-" + slot}}
+	for key, value := range map[string]string{spec.Domain + "/volume": v.Name, v1alpha1.LabelSlot: slot} {
 		if len(validation.IsValidLabelValue(value)) == 0 {
-			o.Labels[spec.Domain+"/"+key] = value
+			metav1.SetMetaDataLabel(&o.ObjectMeta, key, value)
 		}
 	}
-	volume := v1alpha1.Volume{Generation: 1, Class: v.Class, Size: v.Size, Group: random(),
-		OwnerPod: id.Name, OwnerUID: id.UID, AssignedNode: n.cfg.Node, AssignedDisk: disk}
+	o.Set(v1alpha1.Volume{Class: v.Class, Size: v.Size, Group: random()})
+	if v.Replicas > 1 {
+		o.Spec.Replicas, o.Spec.Witness = v.Replicas, v.Witness
+		if n.copies != nil { // else it gets them when the manifests are this version's
+			o.Status.Replicas = v.Replicas
+		}
+	}
 	if isLocal(v) {
-		volume.Phase = v1alpha1.VolumeReady
-		volume.Members = []v1alpha1.Member{{Replica: random(), Node: n.cfg.Node, Disk: disk, Role: v1alpha1.RoleVoter}}
+		o.Status.Phase = v1alpha1.VolumeReady
+		o.Status.Members = []v1alpha1.Member{{Replica: random(), Node: n.cfg.Node, Disk: disk, Role: v1alpha1.RoleVoter}}
 	}
-	o.Set(volume)
-	made, err := n.cfg.API.CreateVolume(ctx, &o)
-	if err != nil {
-		return nil, fmt.Errorf("make Volume %s: %w", o.Name, err)
-	}
-	n.cfg.Logger.Info("made a Volume", "namespace", id.Namespace, "volume", o.Name, "disk", disk)
-	n.tell(id, false, "VolumeCreated", fmt.Sprintf("made Volume %s in %s of node %s", o.Name, disk, n.cfg.Node))
-	return made, nil
+	return o
 }
 
 // check tells whether the pod may have the Volume as it asks for it; o is nil for a new one.
@@ -227,6 +217,12 @@ func (n *node) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.Volum
 	case o != nil && o.Status.Phase == v1alpha1.VolumeDeleted:
 		return refuse("VolumeDeleted", codes.FailedPrecondition, "the only replica of Volume %s was deleted by an order, and its content with it; "+
 			"to begin with an empty volume of that name: kubectl delete volumes.remora.dev %[1]s", o.Name)
+	case o != nil && new(o.Volume()).Several() && n.copies == nil:
+		return refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s has copies on other nodes, which need node mode "+
+			"and keepers: apply the manifests of this version", o.Name)
+	case o != nil && new(o.Volume()).Several() && n.copies.Missing(o):
+		return refuse("DiskMissing", codes.FailedPrecondition, "the copy of Volume %s is not on this node's disk any more: "+
+			"mount that at %s again; else the node gets a new copy while the others have a majority", o.Name, n.cfg.Root)
 	case o == nil || v.Size > o.Spec.Size:
 		return n.checkClass(ctx, v)
 	case v.Size < o.Spec.Size:
@@ -236,25 +232,50 @@ func (n *node) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.Volum
 	return nil
 }
 
-// takeOver makes the pod the owner of a Volume that is there, if it is not.
-func (n *node) takeOver(ctx context.Context, id podID, o *v1alpha1.VolumeObject, disk string) (*v1alpha1.VolumeObject, error) {
-	now := o.Volume()
-	now.OwnerPod, now.OwnerUID = id.Name, id.UID
-	if len(now.Members) == 0 && (now.AssignedNode != n.cfg.Node || now.AssignedDisk == "") {
-		now.AssignedNode, now.AssignedDisk = n.cfg.Node, disk // nothing was ever kept where it was to be
-	}
+// takeOver makes the pod the owner of a Volume, if it is not, and grants it its epochs in the same write.
+func (n *node) takeOver(ctx context.Context, by claimant, o *v1alpha1.VolumeObject, disk string) (_ *v1alpha1.VolumeObject, err error) {
 	was := o.Volume()
-	if was.OwnerUID == now.OwnerUID && was.AssignedNode == now.AssignedNode && was.AssignedDisk == now.AssignedDisk {
+	now := was.Clone()
+	volume.Claim(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: n.cfg.Node}, disk, o.Status.Avoid)
+	owns := volume.Equal(was, now)
+	if n.copies != nil {
+		n.copies.Reserve(copies.Dir{Namespace: o.Namespace, Name: disk})
+		if owns {
+			return o, n.copies.Ledger().Observe(ctx, o)
+		}
+		volume.AdvanceEpoch(&now, volume.Grant)
+	} else if owns {
 		return o, nil
 	}
-	now.Generation++
-	o.Set(now)
-	updated, err := n.cfg.API.UpdateVolume(ctx, o)
-	if err != nil {
-		return nil, fmt.Errorf("claim Volume %s: %w", o.Name, err)
+	o.Status.Workload, o.Status.NamespaceUID = by.workload, by.namespaceUID
+	volume.Store(o, now, time.Now())
+	if o.UID != "" {
+		if o, err = n.cfg.API.UpdateVolume(ctx, o); err != nil {
+			return nil, fmt.Errorf("claim Volume %s: %w", now.Name, err)
+		}
+		n.cfg.Logger.Info("claimed a Volume", "namespace", by.Namespace, "volume", o.Name, "pod", by.Name, "before", was.OwnerPod)
+	} else {
+		if o, err = n.cfg.API.CreateVolume(ctx, o); err != nil {
+			return nil, fmt.Errorf("make Volume %s: %w", now.Name, err)
+		}
+		n.cfg.Logger.Info("made a Volume", "namespace", by.Namespace, "volume", o.Name, "disk", disk)
+		n.tell(by.podID, false, "VolumeCreated", fmt.Sprintf("made Volume %s in %s of node %s", o.Name, disk, n.cfg.Node))
 	}
-	n.cfg.Logger.Info("claimed a Volume", "namespace", id.Namespace, "volume", o.Name, "pod", id.Name, "before", was.OwnerPod)
-	return updated, nil
+	n.assigned(by.Namespace, disk)
+	if n.copies != nil {
+		err = n.copies.Ledger().Granted(ctx, o)
+	}
+	return o, err
+}
+
+// readVolume asks the API server, after that has heard what this node knows better.
+func (n *node) readVolume(ctx context.Context, namespace, name string) (*v1alpha1.VolumeObject, error) {
+	if n.copies != nil {
+		if err := n.copies.Revive(ctx, namespace, name); err != nil {
+			return nil, err
+		}
+	}
+	return n.cfg.API.Volume(ctx, namespace, name)
 }
 
 // checkClass holds a new volume, or a new size, against the class once more: not every pod comes by way of the webhook.

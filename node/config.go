@@ -41,6 +41,7 @@ type Config struct {
 	EvictionHard string
 	API          API          // required
 	Keys         Keys         // required
+	Cluster      *Cluster     // nil: every volume has one copy
 	Logger       *slog.Logger // required
 
 	// SELinux is on: the container runtime writes a label on everything that a pod is shown, and starts no container where it cannot. False: it is

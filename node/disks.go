@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/node/host"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -46,7 +47,7 @@ func (n *node) tenantDir(namespace string, make bool) (*host.Dir, error) {
 	return root.Open(namespace)
 }
 
-// disks are the directories that the Volumes of a slot get that have none here, in their order; "" for one that has.
+// disks are the directories of the Volumes of a slot, in their order.
 type disks []string
 
 // chooseDisks is where Volumes of a slot that have no directory here get one: a sidecar's together, with those that have one; each of
@@ -56,12 +57,12 @@ func (n *node) chooseDisks(namespace string, s *slot, want []spec.Volume) (disks
 	chosen := make(disks, len(want))
 	shared := ""
 	for i, o := range s.objects {
-		if o != nil && nodeOf(o) == n.cfg.Node && !isLocal(want[i]) {
-			shared = diskOf(o)
+		if chosen[i] = n.diskHere(o); chosen[i] != "" && !isLocal(want[i]) {
+			shared = chosen[i]
 		}
 	}
-	for i, o := range s.objects {
-		if o != nil && nodeOf(o) == n.cfg.Node {
+	for i := range s.objects {
+		if chosen[i] != "" {
 			continue
 		}
 		if !isLocal(want[i]) && shared != "" {
@@ -127,8 +128,15 @@ func (n *node) newDir(namespace, prefix string, uid int, mode uint32) (string, e
 		return "", status.Error(codes.Internal, err.Error())
 	}
 	defer tenant.Close()
+	var named []string // also those that a replaced disk has no more
+	if n.copies != nil {
+		named = n.copies.Named(namespace)
+	}
 	for i := 0; ; i++ {
 		name := prefix + strconv.Itoa(i)
+		if slices.Contains(named, name) {
+			continue
+		}
 		d, err := tenant.Make(name, mode, uid, uid)
 		if errors.Is(err, os.ErrExist) {
 			continue
@@ -172,7 +180,7 @@ func (n *node) openDisks(id podID, a *admission) (trees []host.Tree, err error) 
 		}
 		trees = append(trees, host.Tree{Name: name, At: a.subPaths(name), Dir: d,
 			Flags: host.NoSUID | host.NoDev | host.NoExec})
-		if err := d.Give(a.user()); err != nil {
+		if err := giveUnlocked(d, a.user()); err != nil {
 			return trees, status.Error(codes.Internal, err.Error())
 		}
 		n.limit(id, d, name, a.bytes(name))
@@ -202,16 +210,32 @@ func (a *admission) replicaOn(disk string) bool {
 	return ok
 }
 
-// bytes is what a disk directory may hold: its volumes, a quarter for seals, metadata and what waits to be punched, and the journal.
-func (a *admission) bytes(disk string) int64 {
-	const journal = 1 << 30
-	sum := int64(journal)
+// bytes is what a disk directory may hold.
+func (a *admission) bytes(disk string) (sum int64) {
 	for _, v := range a.Volumes {
 		if v.Disk == disk {
-			sum += v.Size + v.Size/4
+			sum += v.Size
 		}
 	}
-	return sum
+	return withOverhead(sum)
+}
+
+// withOverhead adds to the size of volumes a quarter for seals, metadata and what waits to be punched, and the
+// journal.
+func withOverhead(size int64) int64 { return size + size/4 + 1<<30 }
+
+// diskHere is the directory on this node that has a Volume's replica, or was chosen for it; "" if there is none.
+func (n *node) diskHere(o *v1alpha1.VolumeObject) string {
+	switch {
+	case o == nil:
+	case n.copies != nil:
+		return n.copies.Disk(o)
+	case len(o.Status.Members) > 0:
+		return o.Status.Members[0].Disk
+	case o.Status.AssignedNode == n.cfg.Node:
+		return o.Status.AssignedDisk
+	}
+	return ""
 }
 
 // limit sets a project quota where the file system has them. Where not, a volume's own size still bounds what its pod can write through

@@ -15,8 +15,12 @@ const (
 
 // tell has an event written. It never waits: where the API server is slow or away, events are dropped and counted.
 func (n *node) tell(id podID, warning bool, reason, message string) {
+	n.event(kube.Event{Namespace: id.Namespace, Pod: id.Name, UID: id.UID, Warning: warning, Reason: reason, Message: message})
+}
+
+func (n *node) event(e kube.Event) {
 	select {
-	case n.events <- kube.Event{Namespace: id.Namespace, Pod: id.Name, UID: id.UID, Warning: warning, Reason: reason, Message: message}:
+	case n.events <- e:
 	default:
 		n.metrics.eventsDropped.Inc()
 	}

@@ -117,6 +117,9 @@ func (n *node) release(p *pod) {
 		n.cfg.Logger.Warn("cannot remove what was kept of a pod", "pod", p.id.Name, "err", err)
 	}
 	p.gone = true
+	if n.copies != nil {
+		defer n.copies.Reassign()
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.pods, p.id.UID)
@@ -143,8 +146,9 @@ func (n *node) serve(p *pod) error {
 	if err := os.Lchown(socket, user, user); err != nil {
 		return errors.Join(err, l.Close())
 	}
-	d := &podAPI{n: n, p: p}
-	limit := rate.NewLimiter(podAPIRate, podAPIBurst)
+	d := n.deskOf(p)
+	limit := rate.NewLimiter(podAPIRate, max(podAPIBurst, 10*len(p.given().Volumes)))
+	local := rate.NewLimiter(20*podAPIRate, 20*podAPIBurst) // what the API server never hears of
 	server := holder.NewServer(holder.Config{
 		Log:        n.cfg.Logger.With("namespace", p.id.Namespace, "pod", p.id.Name),
 		Notify:     func(e holder.Event) { n.notify(p, e) },
@@ -152,6 +156,10 @@ func (n *node) serve(p *pod) error {
 		DiskFailed: func(volume string, err *block.Error) { n.diskFailed(p, volume, err) },
 		Other: func(ctx context.Context, op string, line []byte) (any, error) {
 			n.metrics.asked.WithLabelValues(knownOp(op)).Inc()
+			limit := limit
+			if n.copies != nil && op != "update" && op != "key" {
+				limit = local
+			}
 			if err := limit.Wait(ctx); err != nil {
 				return nil, err
 			}
@@ -202,23 +210,26 @@ func (p *pod) remove(volume string) error {
 // and its sidecar would keep the disk directory locked.
 func (n *node) fence(p *pod, name string) {
 	for _, other := range n.allPods() {
-		if other == p || other.id.Namespace != p.id.Namespace {
+		if other != p && other.id.Namespace == p.id.Namespace {
+			n.fencePod(other, name, p.id)
+		}
+	}
+}
+
+func (n *node) fencePod(other *pod, name string, by podID) {
+	other.live.Lock()
+	for volume, s := range other.serving {
+		if s.name != name || s.aborted {
 			continue
 		}
-		other.live.Lock()
-		for volume, s := range other.serving {
-			if s.name != name || s.aborted {
-				continue
-			}
-			s.aborted = true
-			if err := s.mount.Abort(); err != nil {
-				n.cfg.Logger.Error("cannot abort a mount", "volume", s.name, "err", err)
-			}
-			n.cfg.Logger.Warn("fenced a pod", "namespace", p.id.Namespace, "pod", other.id.Name, "uid", other.id.UID, "volume", name, "by", p.id.UID)
-			n.tell(other.id, true, "VolumeFenced", fmt.Sprintf("volume %s (Volume %s) belongs to pod %s (%s) now: this pod's mount was ended", volume, name, p.id.Name, p.id.UID))
+		s.aborted = true
+		if err := s.mount.Abort(); err != nil {
+			n.cfg.Logger.Error("cannot abort a mount", "volume", s.name, "err", err)
 		}
-		other.live.Unlock()
+		n.cfg.Logger.Warn("fenced a pod", "namespace", by.Namespace, "pod", other.id.Name, "uid", other.id.UID, "volume", name, "by", by.UID)
+		n.tell(other.id, true, "VolumeFenced", fmt.Sprintf("volume %s (Volume %s) belongs to pod %s (%s) now: this pod's mount was ended", volume, name, by.Name, by.UID))
 	}
+	other.live.Unlock()
 }
 
 // notify is told by the holder what sidecars do.

@@ -2,10 +2,10 @@ package node
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"regexp"
+	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/node/kube"
@@ -13,15 +13,13 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// podAPI answers one pod's sidecar. Whoever can run a command in the sidecar's container can ask anything here, so everything is held
+// podAPI answers one pod's sidecar from the API server, where no copies are kept (else: package copies).
+// Whoever can run a command in the sidecar's container can ask anything here, so everything is held
 // against what the pod was admitted for.
 type podAPI struct {
 	n *node
 	p *pod
 }
-
-// keySize is AES-256's.
-const keySize = 32
 
 func refused(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{authority.ErrRefused}, args...)...)
@@ -29,7 +27,7 @@ func refused(format string, args ...any) error {
 
 func knownOp(op string) string {
 	switch op {
-	case "names", "get", "update", "key":
+	case "names", "get", "update", "key", "watch", "report":
 		return op
 	}
 	return "other"
@@ -93,8 +91,7 @@ func (d *podAPI) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volu
 	if err := volume.Permit(was, now, by); err != nil {
 		return now, refused("%w", err)
 	}
-	now.Generation++
-	o.Set(now)
+	volume.Store(o, now, time.Now())
 	updated, err := d.n.cfg.API.UpdateVolume(ctx, o)
 	if errors.Is(err, kube.ErrConflict) {
 		return now, fmt.Errorf("%w: %w", authority.ErrConflict, err)
@@ -107,21 +104,11 @@ func (d *podAPI) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volu
 
 var replicaID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
-// Key returns the volume's key. A volume that was never served gets one; one that was never gets another.
+// Key returns the volume's key.
 func (d *podAPI) Key(ctx context.Context, name string) ([]byte, error) {
 	o, _, err := d.read(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	v := o.Volume()
-	key, err := d.n.cfg.Keys.Key(ctx, v)
-	if !errors.Is(err, kube.ErrNotFound) {
-		return key, err
-	}
-	if v.Phase != v1alpha1.VolumePending || v.KeyID != "" {
-		return nil, refused("the key of Volume %s is gone, and without it so is its content: put the Secret back; %w", name, err)
-	}
-	fresh := make([]byte, keySize)
-	_, _ = rand.Read(fresh) // never fails (crypto/rand)
-	return d.n.cfg.Keys.Make(ctx, v, fresh)
+	return d.n.key(ctx, o.Volume(), true)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/node/host"
 	"github.com/remora-storage/remora/node/kube"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -127,8 +128,8 @@ func (n *node) deleteDisk(ctx context.Context, orders []order) (why string, err 
 		n.tellVolume(o.volume, "ReplicaDeleted", fmt.Sprintf("replica %s in %s of node %s was deleted, as ordered", o.replica, disk, n.cfg.Node))
 		v := o.volume.Volume()
 		v.Members, v.AssignedNode, v.AssignedDisk = nil, "", ""
-		v.Generation++
-		o.volume.Set(v)
+		o.volume.Status.Members = nil // it leaves no garbage
+		volume.Store(o.volume, v, time.Now())
 		delete(o.volume.Labels, labelDelete)
 		if _, err := n.cfg.API.UpdateVolume(ctx, o.volume); err != nil {
 			return "", fmt.Errorf("replica %s is deleted, and Volume %s does not say so yet: %w", o.replica, o.volume.Name, err)
@@ -190,8 +191,7 @@ func (n *node) markDeleted(ctx context.Context, o *order) error {
 	}
 	v := o.volume.Volume()
 	v.Phase, v.OwnerPod, v.OwnerUID = v1alpha1.VolumeDeleted, "", ""
-	v.Generation++
-	o.volume.Set(v)
+	volume.Store(o.volume, v, time.Now())
 	updated, err := n.cfg.API.UpdateVolume(ctx, o.volume)
 	if err != nil {
 		return fmt.Errorf("mark Volume %s as deleted: %w", o.volume.Name, err)
@@ -202,9 +202,5 @@ func (n *node) markDeleted(ctx context.Context, o *order) error {
 
 // tellVolume has an event of a Volume written.
 func (n *node) tellVolume(o *v1alpha1.VolumeObject, reason, message string) {
-	select {
-	case n.events <- kube.Event{Namespace: o.Namespace, Pod: o.Name, UID: string(o.UID), Volume: true, Warning: reason != "ReplicaDeleted", Reason: reason, Message: message}:
-	default:
-		n.metrics.eventsDropped.Inc()
-	}
+	n.event(kube.Event{Namespace: o.Namespace, Pod: o.Name, UID: string(o.UID), Volume: true, Warning: reason != "ReplicaDeleted", Reason: reason, Message: message})
 }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
+	"github.com/remora-storage/remora/node/copies"
 	"github.com/remora-storage/remora/node/kube"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
@@ -33,6 +34,7 @@ type node struct {
 	cfg         Config
 	ctx         context.Context // of the pods' sockets: outlives the kubelet's calls
 	metrics     *metrics
+	copies      *copies.Service // nil without Config.Cluster
 	events      chan kube.Event
 	background  sync.WaitGroup
 	registered  atomic.Bool
@@ -73,6 +75,9 @@ func Run(ctx context.Context, cfg Config) error {
 	socketsCtx, stopSockets := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopSockets()
 	n := newNode(socketsCtx, cfg)
+	if err := n.openCopies(); err != nil {
+		return err
+	}
 	n.background.Go(func() { n.watch(socketsCtx) })
 	n.background.Go(func() { n.tellAll(socketsCtx) })
 	obeying, stopObeying := context.WithCancel(ctx)
@@ -80,6 +85,13 @@ func Run(ctx context.Context, cfg Config) error {
 	n.background.Go(func() { n.obey(obeying) })
 	if err := n.recover(); err != nil {
 		return err
+	}
+	if n.copies != nil {
+		n.background.Go(func() {
+			if err := n.copies.Run(socketsCtx); err != nil {
+				n.fail(err)
+			}
+		})
 	}
 	n.learnEviction(ctx)
 	n.background.Go(func() { n.watchEviction(socketsCtx) })

@@ -121,3 +121,9 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 func Slot(o *v1alpha1.VolumeObject) string {
 	return o.Namespace + "/" + cmp.Or(o.Labels[v1alpha1.LabelSlot], o.Status.OwnerPod)
 }
+
+// KeySecret is the name of the Secret with a volume's key. Its LabelKeyNamespace says whose it is.
+func KeySecret(id string) string { return "volume-" + id }
+
+// LabelKeyNamespace is on such a Secret.
+const LabelKeyNamespace = v1alpha1.Group + "/namespace"

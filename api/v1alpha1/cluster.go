@@ -86,3 +86,14 @@ type Garbage struct {
 	// Due is the controller's word that the node may delete it.
 	Due bool `json:"due,omitempty"`
 }
+
+// ClusterPolicy is what the controller reads of a class. A change counts for the volumes that exist, too.
+type ClusterPolicy struct {
+	// Reclaim and KeepFor are those of volumes whose spec has none. Empty means Retain, and 24h.
+	Reclaim Reclaim `json:"reclaim,omitempty"`
+	KeepFor string  `json:"keepFor,omitempty"`
+	// NodeSelector are labels of the nodes that get the copies beside the pod's own.
+	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
+	// Failover says whether the pods of a lost node are moved. Empty means "auto".
+	Failover Failover `json:"failover,omitempty"`
+}

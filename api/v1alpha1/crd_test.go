@@ -55,10 +55,16 @@ func fieldsOf(t reflect.Type, path string) []string {
 	case reflect.Struct:
 		for f := range t.Fields() {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			all = append(all, fieldsOf(f.Type, path+"."+name)...)
+			if f.Anonymous {
+				all = append(all, fieldsOf(f.Type, path)[1:]...)
+			} else {
+				all = append(all, fieldsOf(f.Type, path+"."+name)...)
+			}
 		}
 	case reflect.Map:
-		all = append(all, path+".cpu", path+".memory")
+		if strings.Contains(path, ".resources.") {
+			all = append(all, path+".cpu", path+".memory")
+		}
 	}
 	return all
 }

@@ -26,6 +26,8 @@ type VolumeClass struct {
 // VolumeClassSpec holds what a class decides (replicas, durability, sealing) and what it lets users decide within bounds
 // (size, trace). Sizes are Kubernetes quantities of whole bytes. A zero field means the default that its comment names.
 type VolumeClassSpec struct {
+	ClusterPolicy `json:",inline"`
+
 	// Replicas is the number of synchronous copies. Nil means 1.
 	Replicas *int `json:"replicas,omitempty"`
 	// Witness adds a voter that keeps the log and no content to two copies, on a third node: less disk than a third copy. Nil means no.

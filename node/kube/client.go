@@ -1,5 +1,5 @@
-// Package kube is the node plugin's view of the API server: the few objects that it reads and the three that it writes (Volumes, Secrets
-// with keys, events). Plain JSON over client-go's transport: no caches, no watches, nothing that grows with the cluster.
+// Package kube is the node plugin's view of the API server: the few objects that it reads and those that it writes (Volumes, Secrets
+// with keys, its entry in the address book, events). Plain JSON over client-go's transport, without caches.
 package kube
 
 import (
@@ -22,8 +22,8 @@ import (
 // callTimeout bounds one request.
 const callTimeout = 10 * time.Second
 
-// maxAnswer bounds what the API server may send; an object has at most 1.5 MiB.
-const maxAnswer = 4 << 20
+// maxAnswer bounds what the API server may send; a list has all Volumes of a node.
+const maxAnswer = 32 << 20
 
 // ErrNotFound: there is no such object.
 var ErrNotFound = errors.New("not found")
@@ -33,6 +33,8 @@ var ErrRefused = errors.New("refused")
 
 // ErrConflict: the object is there already, or has changed since it was read.
 var ErrConflict = errors.New("changed meanwhile")
+
+var errBadRequest = errors.New("not understood")
 
 // Client asks the API server. It is safe for concurrent use.
 type Client struct {
@@ -112,6 +114,8 @@ func refusal(method, path string, code int, body []byte) error {
 	switch {
 	case code == http.StatusNotFound:
 		return fmt.Errorf("%w: %w: %w", ErrRefused, ErrNotFound, err)
+	case code == http.StatusBadRequest:
+		return fmt.Errorf("%w: %w: %w", ErrRefused, errBadRequest, err)
 	case code == http.StatusConflict:
 		return fmt.Errorf("%w: %w: %w", ErrRefused, ErrConflict, err)
 	case code/100 == 4 && code != http.StatusTooManyRequests:

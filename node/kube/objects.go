@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
 )
 
 // Pod reads a pod. ErrNotFound.
@@ -56,14 +57,22 @@ func (c *Client) LabelledVolumes(ctx context.Context, label string) ([]v1alpha1.
 
 // CreateVolume makes a Volume. ErrConflict if there is one of that name.
 func (c *Client) CreateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
-	var made v1alpha1.VolumeObject
-	return &made, c.do(ctx, http.MethodPost, volumes(v.Namespace), v, &made)
+	return c.writeVolume(ctx, http.MethodPost, volumes(v.Namespace), v)
 }
 
 // UpdateVolume changes a Volume if it is what was read. ErrConflict if it is not.
 func (c *Client) UpdateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
+	return c.writeVolume(ctx, http.MethodPut, volumes(v.Namespace)+"/"+v.Name, v)
+}
+
+// writeVolume is strict: an older definition would drop new fields without a word.
+func (c *Client) writeVolume(ctx context.Context, method, path string, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
 	var now v1alpha1.VolumeObject
-	return &now, c.do(ctx, http.MethodPut, volumes(v.Namespace)+"/"+v.Name, v, &now)
+	err := c.do(ctx, method, path+"?fieldValidation="+metav1.FieldValidationStrict, v, &now)
+	if errors.Is(err, errBadRequest) {
+		err = fmt.Errorf("%w; apply the manifests of this version", err)
+	}
+	return &now, err
 }
 
 // Read reads what is at a path; found is false where nothing is. It is what spec.Owners asks.
@@ -79,26 +88,25 @@ func (c *Client) Read(ctx context.Context, path string, into any) (found bool, e
 type Keys struct {
 	Client    *Client
 	Namespace string
+	Fallback  string // namespace with copies of them that outlive the installation; may be empty
 }
 
-// The labels of a key's Secret: whose it is.
-const (
-	labelNamespace = "remora.dev/namespace"
-	keyField       = "key"
-)
+const keyField = "key"
 
 func (k Keys) path() string { return "/api/v1/namespaces/" + k.Namespace + "/secrets" }
-
-func secretName(uid string) string { return "volume-" + uid }
 
 // Key reads the key of a volume. ErrNotFound.
 func (k Keys) Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error) {
 	var s corev1.Secret
-	if err := k.Client.do(ctx, http.MethodGet, k.path()+"/"+secretName(v.UID), nil, &s); err != nil {
+	err := k.Client.do(ctx, http.MethodGet, k.path()+"/"+volume.KeySecret(v.UID), nil, &s)
+	if errors.Is(err, ErrNotFound) && v.KeyID != "" && k.Fallback != "" {
+		return Keys{Client: k.Client, Namespace: k.Fallback}.Key(ctx, v)
+	}
+	if err != nil {
 		return nil, err
 	}
-	if s.Labels[labelNamespace] != v.Namespace {
-		return nil, fmt.Errorf("secret %s/%s belongs to namespace %q, not to %q", k.Namespace, s.Name, s.Labels[labelNamespace], v.Namespace)
+	if s.Labels[volume.LabelKeyNamespace] != v.Namespace {
+		return nil, fmt.Errorf("secret %s/%s belongs to namespace %q, not to %q", k.Namespace, s.Name, s.Labels[volume.LabelKeyNamespace], v.Namespace)
 	}
 	key, err := ParseKey(s.Data[keyField])
 	if err != nil {
@@ -124,7 +132,7 @@ func (k Keys) Make(ctx context.Context, v v1alpha1.Volume, key []byte) ([]byte, 
 	immutable := true
 	s := corev1.Secret{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"},
-		ObjectMeta: metav1.ObjectMeta{Name: secretName(v.UID), Namespace: k.Namespace, Labels: map[string]string{labelNamespace: v.Namespace},
+		ObjectMeta: metav1.ObjectMeta{Name: volume.KeySecret(v.UID), Namespace: k.Namespace, Labels: map[string]string{volume.LabelKeyNamespace: v.Namespace},
 			Annotations: map[string]string{"remora.dev/volume": v.Namespace + "/" + v.Name}},
 		Immutable: &immutable,
 		Type:      "remora.dev/volume-key",

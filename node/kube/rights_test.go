@@ -126,8 +126,14 @@ func TestRights(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
-		if x := right(r.Method, r.URL.Path); x != "" {
+		if x := right(r.Method, r.URL.Path); r.URL.Query().Has("watch") {
+			asked[strings.Replace(x, "list", "watch", 1)] = true
+			return
+		} else if x != "" {
 			asked[x] = true
+		}
+		if strings.HasSuffix(r.URL.Path, "/node.new") {
+			w.WriteHeader(http.StatusNotFound)
 		}
 		_ = json.NewEncoder(w).Encode(answer(r.URL.Path))
 	}))
@@ -151,6 +157,12 @@ func TestRights(t *testing.T) {
 	ctx, v, keys := t.Context(), &v1alpha1.VolumeObject{}, kube.Keys{Client: c, Namespace: "remora-system"}
 	v.Namespace, v.Name = "shop", "data-db-0"
 	calls := map[string]func() error{
+		"ConfigMaps": func() error { _, err := c.ConfigMaps(ctx, "remora-system", "label"); return err },
+		"PutConfigMap": func() error {
+			return c.PutConfigMap(ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "remora-system", Name: "node.new"}})
+		},
+		"WatchConfigMaps": func() error { return c.WatchConfigMaps(ctx, "remora-system", "label", ignore[corev1.ConfigMap]()) },
+		"WatchVolumes":    func() error { return c.WatchVolumes(ctx, "label", ignore[v1alpha1.VolumeObject]()) },
 		"Pod":             func() error { _, err := c.Pod(ctx, "shop", "db-0"); return err },
 		"Namespace":       func() error { _, err := c.Namespace(ctx, "shop"); return err },
 		"Class":           func() error { _, err := c.Class(ctx, "fast"); return err },
@@ -171,10 +183,13 @@ func TestRights(t *testing.T) {
 	require.Error(t, err, "the server has no keys")
 	require.Equal(t, slices.Sorted(maps.Keys(asked)), given(t, "base/rbac-node.yaml", "remora-node"))
 
-	// A privileged sidecar asks no kubelet, and has its keys on the node. Classes are everybody's to read.
-	for _, not := range []string{"get nodes/configz", "get secrets", "create secrets", "get volumeclasses.remora.dev"} {
+	// A privileged sidecar asks no kubelet, has no peers, and has its keys on the node. Classes are everybody's to read.
+	for _, not := range []string{"get nodes/configz", "get secrets", "create secrets", "get volumeclasses.remora.dev",
+		"watch volumes.remora.dev", "list configmaps", "watch configmaps", "create configmaps", "update configmaps"} {
 		require.Contains(t, asked, not)
 		delete(asked, not)
 	}
 	require.Equal(t, slices.Sorted(maps.Keys(asked)), given(t, "components/privileged/rbac.yaml", "remora-pod"))
 }
+
+func ignore[T any]() kube.Watcher[T] { return kube.Watcher[T]{Listed: func([]T) error { return nil }} }

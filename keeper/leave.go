@@ -1,0 +1,46 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net/http"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// awaitLeave returns when every tenant's volumes can spare this node, or after Config.LeaveWait.
+func (k *keeper) awaitLeave(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, k.cfg.LeaveWait)
+	defer cancel()
+	for try := 0; ; try++ {
+		err := k.askAll(ctx, http.MethodPost)
+		if err == nil {
+			return
+		}
+		_ = k.askAll(ctx, http.MethodDelete) // two keepers that each have a part of it would wait for ever
+		if try%20 == 0 {
+			k.cfg.Logger.Info("waiting for leave to end", "limit", k.cfg.LeaveWait, "err", err)
+		}
+		if !pause(ctx, 100*time.Millisecond+rand.N(time.Second)) {
+			k.cfg.Logger.Warn("ending without leave: writes may wait until the next keeper is here", "err", err)
+			return
+		}
+	}
+}
+
+func (k *keeper) askAll(ctx context.Context, method string) error {
+	var asking errgroup.Group
+	for _, t := range k.all() {
+		asking.Go(func() error {
+			_, err := t.ask(ctx, method, "/leave")
+			if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED) {
+				return nil // it is not running, and will not be missed
+			}
+			return err
+		})
+	}
+	return asking.Wait()
+}

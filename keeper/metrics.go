@@ -1,0 +1,74 @@
+package keeper
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	dto "github.com/prometheus/client_model/go"
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+)
+
+type metrics struct {
+	registry    *prometheus.Registry
+	connections *prometheus.CounterVec
+	restarts    prometheus.Counter
+}
+
+// Metrics are the keeper's own: docs/metrics.md is made from them.
+func Metrics() *prometheus.Registry { return newMetrics().registry }
+
+func newMetrics() metrics {
+	m := metrics{
+		registry: prometheus.NewRegistry(),
+		connections: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_keeper_connections_total",
+			Help: "Connections to the port of peers: handed_over, no_hello, unknown_tenant, process_away."}, []string{"outcome"}),
+		restarts: prometheus.NewCounter(prometheus.CounterOpts{Name: "remora_keeper_restarts_total",
+			Help: "Processes of tenants that ended unasked, and were started again."}),
+	}
+	m.registry.MustRegister(m.connections, m.restarts)
+	return m
+}
+
+// serveHTTP answers until the listener is closed. A keeper that waits for its turn is healthy: only then is
+// the one before it told to end.
+func (k *keeper) serveHTTP(l net.Listener) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
+		all := prometheus.Gatherers{k.metrics.registry}
+		for _, t := range k.all() {
+			all = append(all, prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return t.gather(r.Context()) }))
+		}
+		promhttp.HandlerFor(all, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
+	})
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	defer server.Close()
+	_ = server.Serve(l) // always ends with an error
+}
+
+// gather returns the metrics of a tenant's process, with the label tenant.
+func (t *tenant) gather(ctx context.Context) ([]*dto.MetricFamily, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	text, err := t.ask(ctx, http.MethodGet, "/metrics")
+	if err != nil {
+		return nil, err
+	}
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(bytes.NewReader(text))
+	for _, family := range families {
+		for _, m := range family.Metric {
+			m.Label = append(m.Label, &dto.LabelPair{Name: new("tenant"), Value: &t.name})
+		}
+	}
+	return slices.Collect(maps.Values(families)), err
+}

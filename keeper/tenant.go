@@ -1,0 +1,104 @@
+package keeper
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/session/holder"
+)
+
+// TokenVariable has what a tenant's process shows the node plugin. A sidecar that finds it is such a process.
+const TokenVariable = "REMORA_KEEPER_TOKEN"
+
+// stopTime is how long a process may take to close its replicas.
+const stopTime = 20 * time.Second
+
+// tenant is the process of one namespace, started again whenever it ends.
+type tenant struct {
+	k     *keeper
+	name  string
+	dir   string // of its socket; other tenants' processes cannot guess it
+	stop  context.CancelFunc
+	peers atomic.Pointer[net.UnixConn] // takes connections to it
+}
+
+func newTenant(ctx context.Context, k *keeper, name string) (*tenant, context.Context) {
+	ctx, stop := context.WithCancel(ctx)
+	return &tenant{k: k, name: name, dir: filepath.Join(k.cfg.RunDir, rand.Text()), stop: stop}, ctx
+}
+
+func (t *tenant) socket() string { return filepath.Join(t.dir, "sidecar.sock") }
+
+func (t *tenant) run(ctx context.Context) {
+	const firstPause, longestPause = 50 * time.Millisecond, 10 * time.Second
+	defer os.RemoveAll(t.dir)
+	for wait := firstPause; ; wait = min(2*wait, longestPause) {
+		began := time.Now()
+		err := t.runOnce(ctx)
+		if time.Since(began) > longestPause {
+			wait = firstPause
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		t.k.metrics.restarts.Inc()
+		t.k.cfg.Logger.Warn("a tenant's process has ended; starting another", "namespace", t.name, "err", err)
+		pause(ctx, wait)
+	}
+}
+
+func (t *tenant) runOnce(ctx context.Context) error {
+	if err := os.MkdirAll(t.dir, 0o700); err != nil {
+		return err
+	}
+	ours, theirs, err := socketPair()
+	if err != nil {
+		return err
+	}
+	defer ours.Close()
+	defer theirs.Close()
+	t.peers.Store(ours)
+	cfg := &t.k.cfg
+	plugin := "unix:" + filepath.Join(cfg.Root, authority.KeeperSocket)
+	cmd := exec.CommandContext(ctx, cfg.Command[0], slices.Concat(cfg.Command[1:], []string{"--mode=node", "--keeper",
+		"--disks=" + filepath.Join(cfg.Root, t.name), "--authority=" + plugin, "--keys=" + plugin,
+		"--listen=unix:" + t.socket()})...)
+	cmd.Env = slices.Concat(cfg.Env, []string{"POD_NAME=keeper", "POD_UID=keeper-" + cfg.Node, "POD_NAMESPACE=" + t.name,
+		"NODE_NAME=" + cfg.Node, TokenVariable + "=" + authority.KeeperToken(t.k.secret, t.name)})
+	cmd.Stderr, cmd.ExtraFiles, cmd.WaitDelay = os.Stderr, []*os.File{theirs}, stopTime
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	return cmd.Run()
+}
+
+// ask makes a request of the process.
+func (t *tenant) ask(ctx context.Context, method, path string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, method, "http://sidecar"+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	over := http.Transport{DisableKeepAlives: true, DisableCompression: true,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return holder.Dial(ctx, t.socket()) }}
+	res, err := over.RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	if err == nil && res.StatusCode != http.StatusOK {
+		err = fmt.Errorf("namespace %s: %s", t.name, bytes.TrimSpace(body))
+	}
+	return body, err
+}

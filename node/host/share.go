@@ -1,0 +1,33 @@
+package host
+
+import (
+	"errors"
+
+	"golang.org/x/sys/unix"
+)
+
+// LetIn lets a group enter, list and sync the directory.
+func (d *Dir) LetIn(gid int) error {
+	f, err := d.open(".", unix.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Chown(-1, gid), f.Chmod(0o750), f.Close())
+}
+
+// OwnedBy tells whether the directory is a user's.
+func (d *Dir) OwnedBy(uid int) bool {
+	var st unix.Stat_t
+	return unix.Fstat(d.fd(), &st) == nil && int(st.Uid) == uid
+}
+
+// Locked tells whether a process has a lock of fcntl(2) on a file below the directory.
+func (d *Dir) Locked(rel string) bool {
+	fd, err := unix.Openat2(d.fd(), rel, &unix.OpenHow{Flags: unix.O_RDONLY | unix.O_NONBLOCK | unix.O_CLOEXEC, Resolve: resolve})
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	lock := unix.Flock_t{Type: unix.F_WRLCK}
+	return unix.FcntlFlock(uintptr(fd), unix.F_OFD_GETLK, &lock) != nil || lock.Type != unix.F_UNLCK
+}

@@ -1,0 +1,109 @@
+package ledger
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/volume"
+)
+
+// Grant counts the epochs that the object has given a pod at once. Where it does not fit the object, all
+// count as used.
+type Grant struct {
+	Pod  string `json:"pod"`  // UID
+	Used uint64 `json:"used"` // the newest that a sidecar has got
+	Last uint64 `json:"last"` // the object's epoch
+}
+
+// unused is how many epochs can be given without the API server.
+func (r Record) unused() uint64 {
+	if s := &r.Object.Status; r.Grant.Pod != s.OwnerUID || r.Grant.Last != s.Epoch {
+		return 0
+	}
+	return r.Grant.Last - r.Grant.Used
+}
+
+// Volume is the volume as a process sees it. Its owner sees the newest epoch that was used, and a generation
+// that rises with that: so to take the next is a compare-and-swap like any other.
+func (r Record) Volume(owner bool) v1alpha1.Volume {
+	v := r.Object.DeepCopy().Volume()
+	if owner {
+		v.Epoch -= r.unused()
+		v.Incarnation -= uint32(r.unused())
+		v.Generation = v.Generation<<32 + v.Epoch
+	}
+	return v
+}
+
+// Granted takes an object that this node has just written with a new grant for its owner.
+func (l *Ledger) Granted(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	if err := l.Observe(ctx, o); err != nil {
+		return err
+	}
+	l.grant(o, o.Status.Epoch-volume.Grant)
+	return nil
+}
+
+func (l *Ledger) grant(o *v1alpha1.VolumeObject, used uint64) {
+	err := l.Note(o, func(r *Record) error {
+		if r.Grant.Last <= used { // else the object was a backup's, and these may have been given
+			r.Grant = Grant{Pod: o.Status.OwnerUID, Used: used, Last: o.Status.Epoch}
+		}
+		return nil
+	})
+	if err != nil {
+		l.cfg.Logger.Warn("a grant of epochs is not noted: each start needs the API server", "volume", o.Name, "err", err)
+	}
+}
+
+// Update is the compare-and-swap of a process that has read r. The API server is not asked for an epoch of
+// the grant. authority.ErrConflict, authority.ErrRefused.
+func (l *Ledger) Update(ctx context.Context, r Record, now v1alpha1.Volume, by volume.Server) (v1alpha1.Volume, error) {
+	was, stored := r.Volume(by.Owner), r.Volume(false)
+	conflict := fmt.Errorf("%w: %s", authority.ErrConflict, was.Name)
+	if was.Generation != now.Generation {
+		return now, conflict
+	}
+	if err := volume.Permit(was, now, by); err != nil {
+		return now, fmt.Errorf("%w: %w", authority.ErrRefused, err)
+	}
+	next := now.Clone()
+	next.Generation, next.Epoch, next.Incarnation = stored.Generation, stored.Epoch, stored.Incarnation
+	if now.Epoch > was.Epoch && !l.use(r, now.Epoch) {
+		// None is left, or the disk takes no note of it: then the epoch is one of a new grant.
+		volume.AdvanceEpoch(&now, max(now.Epoch, stored.Epoch+1)-now.Epoch)
+		volume.AdvanceEpoch(&next, now.Epoch+volume.Grant-1-next.Epoch)
+	}
+	if !volume.Equal(next, stored) {
+		err := l.Modify(ctx, was.Namespace, was.Name, func(o *v1alpha1.VolumeObject) error {
+			if !volume.Equal(o.Volume(), stored) {
+				return conflict
+			}
+			volume.Store(o, next, time.Now())
+			r.Object = o
+			return nil
+		})
+		if err != nil {
+			return now, err
+		}
+	}
+	if next.Epoch > stored.Epoch {
+		l.grant(r.Object, now.Epoch)
+	}
+	r.Grant = Grant{Pod: next.OwnerUID, Used: now.Epoch, Last: next.Epoch}
+	return r.Volume(by.Owner), nil
+}
+
+// use counts an epoch of the grant as given, durably; false if it cannot be.
+func (l *Ledger) use(read Record, epoch uint64) bool {
+	return nil == l.Note(read.Object, func(r *Record) error {
+		if r.Object == nil || r.Grant != read.Grant || r.unused() == 0 || epoch > r.Grant.Last {
+			return authority.ErrConflict
+		}
+		r.Grant.Used = epoch
+		return nil
+	})
+}

@@ -1,0 +1,86 @@
+// Package volumetest has Volumes for tests, and an API server for them in memory.
+package volumetest
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/node/kube"
+	"github.com/remora-storage/remora/volume"
+)
+
+// Replica is the ID of the first member on a node called n1 to n9.
+func Replica(node string) string { return strings.Repeat(node[1:], 16) }
+
+// Ready is the volume data of a pod in the namespace shop, with a voter in disk-0 of each node. The pod's UID
+// is its name, and it is on the first.
+func Ready(pod string, nodes ...string) *v1alpha1.VolumeObject {
+	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data-" + pod,
+		UID: types.UID("uid-" + pod), Labels: map[string]string{v1alpha1.Group + "/volume": "data"}}}
+	o.Spec.Replicas, o.Status.NamespaceUID = len(nodes), "shop"
+	v := v1alpha1.Volume{Class: "replicated", Size: 1 << 30, Group: Replica("n9")}
+	volume.Claim(&v, volume.Owner{Pod: pod, UID: pod, Node: nodes[0]}, "disk-0", nil)
+	volume.AdvanceEpoch(&v, volume.Grant)
+	volume.Place(&v, nodes, false)
+	for _, node := range nodes {
+		volume.Join(&v, v1alpha1.Member{Replica: Replica(node), Node: node, Disk: "disk-0"})
+	}
+	v.Phase = v1alpha1.VolumeReady
+	volume.Store(o, v, time.Time{})
+	return o
+}
+
+// API has at most one Volume. It is not safe for concurrent use.
+type API struct {
+	Object *v1alpha1.VolumeObject
+	Writes int
+	Away   error // what every request fails with
+}
+
+// Volume reads it.
+func (a *API) Volume(context.Context, string, string) (*v1alpha1.VolumeObject, error) {
+	if a.Away != nil || a.Object == nil {
+		return nil, cmp.Or(a.Away, kube.ErrNotFound)
+	}
+	return a.Object.DeepCopy(), nil
+}
+
+// CreateVolume makes it.
+func (a *API) CreateVolume(ctx context.Context, o *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
+	if a.Away != nil || a.Object != nil {
+		return nil, cmp.Or(a.Away, kube.ErrConflict)
+	}
+	a.Object = o.DeepCopy()
+	a.Object.UID = types.UID(fmt.Sprint("made-", a.Writes))
+	return a.UpdateVolume(ctx, a.Object)
+}
+
+// UpdateVolume is a compare-and-swap.
+func (a *API) UpdateVolume(ctx context.Context, o *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
+	if was, err := a.Volume(ctx, o.Namespace, o.Name); err != nil || was.ResourceVersion != o.ResourceVersion {
+		return nil, cmp.Or(err, kube.ErrConflict)
+	}
+	a.Writes++
+	a.Object = o.DeepCopy()
+	a.Object.ResourceVersion = strconv.Itoa(a.Writes)
+	return a.Object.DeepCopy(), nil
+}
+
+// Change is a write of somebody else.
+func (a *API) Change(change func(*v1alpha1.Volume)) *v1alpha1.VolumeObject {
+	v := a.Object.DeepCopy().Volume()
+	change(&v)
+	a.Writes++
+	a.Object = a.Object.DeepCopy()
+	volume.Store(a.Object, v, time.Time{})
+	a.Object.ResourceVersion = strconv.Itoa(a.Writes)
+	return a.Object.DeepCopy()
+}
