@@ -42,12 +42,12 @@ func (c *checker) bad(key, value, what, allowed, fix string) {
 	c.problems = append(c.problems, spec.Problem{Key: key, Value: value, HasValue: true, What: what, Allowed: allowed, Fix: fix})
 }
 
-// copies refuses more than one where no sidecar keeps them yet.
+// copies refuses more than one where there cannot be more.
 func (c *checker) copies() {
 	for _, v := range c.spec.Volumes {
-		if v.Replicas > 1 && c.mode != Dev {
-			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class, fmt.Sprintf("keeps %d copies, which mode %s cannot do in this release", v.Replicas, c.mode),
-				"a class whose spec.replicas is 1", "write "+spec.Quote(spec.DefaultClass)+", or use mode dev")
+		if why := oneCopyOnly(c.mode, c.pod); v.Replicas > 1 && why != "" {
+			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class, fmt.Sprintf("keeps %d copies, which a pod with %s cannot have", v.Replicas, why),
+				"a class whose spec.replicas is 1", "write "+spec.Quote(spec.DefaultClass)+", or do without "+why)
 		}
 	}
 }

@@ -14,8 +14,9 @@ import (
 
 // The fields of a VolumeClass. Another one is refused: a setting that is ignored in silence is worse than none.
 var (
-	classFields    = []string{"apiVersion", "kind", "metadata", "spec"}
-	specFields     = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots"}
+	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
+	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
+		"reclaim", "keepFor", "nodeSelector", "failover"}
 	snapshotFields = []string{"keep"}
 	sidecarFields  = []string{"resources"}
 	resourceFields = []string{"requests", "limits"}
@@ -60,6 +61,12 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 	if names := r.flag("spec.trace.directoryNames", trace); names != nil {
 		v.Trace.DirectoryNames = *names
 	}
+	v.ClusterPolicy = v1alpha1.ClusterPolicy{
+		Reclaim:      v1alpha1.Reclaim(r.text("spec.reclaim", s)),
+		KeepFor:      r.text("spec.keepFor", s),
+		NodeSelector: r.textsByKey("spec.nodeSelector", s),
+		Failover:     v1alpha1.Failover(r.text("spec.failover", s)),
+	}
 	c, problems := spec.NewClass(text(root, "metadata", "name"), v)
 	return c, append(r.problems, problems...)
 }
@@ -70,10 +77,10 @@ func (r *classReader) resources(key string, n *yaml.Node) *v1alpha1.SidecarResou
 		return nil
 	}
 	r.fields(key+".", m, resourceFields)
-	return &v1alpha1.SidecarResources{Requests: r.quantities(key+".requests", m), Limits: r.quantities(key+".limits", m)}
+	return &v1alpha1.SidecarResources{Requests: r.textsByKey(key+".requests", m), Limits: r.textsByKey(key+".limits", m)}
 }
 
-func (r *classReader) quantities(key string, n *yaml.Node) map[string]string {
+func (r *classReader) textsByKey(key string, n *yaml.Node) map[string]string {
 	m := r.mapping(key, n)
 	if m == nil {
 		return nil
@@ -81,7 +88,7 @@ func (r *classReader) quantities(key string, n *yaml.Node) map[string]string {
 	all := map[string]string{}
 	for i := 0; i+1 < len(m.Content); i += 2 {
 		name := m.Content[i].Value
-		all[name] = r.text(key+"."+name, m)
+		all[name] = r.scalar(key+"."+name, m.Content[i+1])
 	}
 	return all
 }
@@ -154,9 +161,10 @@ func (r *classReader) flag(key string, n *yaml.Node) *bool {
 }
 
 // text reads a string. A bare on or 5 is taken as it is written: to YAML 1.2 the one is a string, and the other is a size.
-func (r *classReader) text(key string, n *yaml.Node) string {
-	v := value(key, n)
-	if v == nil {
+func (r *classReader) text(key string, n *yaml.Node) string { return r.scalar(key, value(key, n)) }
+
+func (r *classReader) scalar(key string, v *yaml.Node) string {
+	if v == nil || v.ShortTag() == "!!null" {
 		return ""
 	}
 	if v.Kind != yaml.ScalarNode {

@@ -29,7 +29,7 @@ func onlyCopies(s spec.Spec, m Mode) (names []string) {
 
 // holdNode adds the words that the pod's author did not say otherwise, and takes those of an earlier injection away. It returns the keys of its own.
 func holdNode(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
-	needed := len(onlyCopies(s, m)) > 0
+	needed := len(s.Volumes) > 0 && m != Dev // whatever its class, a volume may have one copy: old, or on few nodes
 	for _, w := range stay() {
 		value, there := t.Annotations[w.key]
 		if there && (value != w.value || !slices.Contains(old.Annotations, w.key)) {
@@ -67,7 +67,7 @@ func Warnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) (all []string) {
 // what that does not prevent. An author who wrote both annotations knows it, and gets none.
 func oneCopyWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
 	added := readStatus(t.Annotations).Annotations
-	if !slices.ContainsFunc(stay(), func(w word) bool { return slices.Contains(added, w.key) }) {
+	if len(onlyCopies(s, m)) == 0 || !slices.ContainsFunc(stay(), func(w word) bool { return slices.Contains(added, w.key) }) {
 		return nil
 	}
 	return []string{"the only copy of " + strings.Join(onlyCopies(s, m), ", ") + " is on the pod's node: " +

@@ -33,6 +33,8 @@ type Options struct {
 	Classes spec.Classes
 	// Place says on which nodes alone a Pod may run, because its volumes are there; no nodes: anywhere. Nil: anywhere.
 	Place func(Workload) (nodes []string, problems []spec.Problem)
+	// Prefer says where a Pod had better run; it is asked after Place. Nil: anywhere.
+	Prefer func() Preference
 	// SizeOfClaim says what a PersistentVolumeClaim of the object's namespace asks for that is not in the files; empty if there is none. Nil: nobody knows.
 	SizeOfClaim func(name string) string
 }
@@ -50,10 +52,8 @@ type Result struct {
 // Inject patches the pods of the files. VolumeClasses of any file count for all of them. The error is of type Errors and has
 // every problem of every document; then there is no Result. Data of the files is not changed, and may be shared with the Result.
 func Inject(files []File, o Options) (Result, error) {
-	in := injector{options: o, classes: spec.BuiltIn(), unnamed: spec.DefaultClass, result: Result{Files: slices.Clone(files)}, sizeOfClaim: map[string]string{}, usersOfClaim: map[string][]object{}}
-	if _, named := o.Classes[spec.DefaultClass]; o.Mode == Dev && !named { // the other modes keep one copy in this release
-		in.unnamed = spec.ReplicatedClass
-	}
+	in := injector{options: o, classes: spec.BuiltIn(), result: Result{Files: slices.Clone(files)}, sizeOfClaim: map[string]string{}, usersOfClaim: map[string][]object{}}
+	_, in.hasDefault = o.Classes[spec.DefaultClass]
 	maps.Copy(in.classes, o.Classes)
 	docs := make([][]*document, len(files))
 	for i, f := range files {
@@ -123,9 +123,9 @@ func separator(data []byte) string {
 }
 
 type injector struct {
-	options Options
-	classes spec.Classes
-	unnamed string // the class of volumes that name none
+	options    Options
+	classes    spec.Classes
+	hasDefault bool // the administrator has made a class of that name
 	// sizeOfClaim has what the PersistentVolumeClaims of the input ask for, by namespace/name.
 	sizeOfClaim map[string]string
 	// usersOfClaim has the objects of the input whose pods mount a PersistentVolumeClaim, by namespace/name.
@@ -203,7 +203,7 @@ func (in *injector) readClasses(files []File, docs [][]*document) {
 				in.bad(f, d, o.name(), problems...)
 				in.classes[c.Name] = c
 				if c.Name == spec.DefaultClass { // the administrator's word
-					in.unnamed = c.Name
+					in.hasDefault = true
 				}
 			}
 		}

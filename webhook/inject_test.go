@@ -53,7 +53,8 @@ func TestUnnamedClass(t *testing.T) {
 		copies   int
 	}{
 		{Dev, pod, nil, "replicated", 3},
-		{Node, pod, nil, "default", 1},
+		{Node, pod, nil, "replicated", 3},
+		{Node, pod + "\n---\n" + class, nil, "default", 1},
 		{Privileged, pod, nil, "default", 1},
 		{Dev, pod + "\n---\n" + class, nil, "default", 1},
 		{Dev, pod, spec.Classes{spec.DefaultClass: given}, "default", 1},

@@ -27,6 +27,7 @@ type status struct {
 	Claims   []json.RawMessage              `json:"claims,omitempty"`
 	// Nodes are those to which the pod was pinned.
 	Nodes []string `json:"nodes,omitempty"`
+	Preference
 	// Annotations are the keys of those that were added, beside the status.
 	Annotations []string `json:"annotations,omitempty"`
 	// Injector is Config.Revision.
@@ -43,6 +44,7 @@ func readStatus(annotations map[string]string) (s status) {
 type Live struct {
 	// Nodes are those on which alone the pod may run, because its volumes are there. None: anywhere.
 	Nodes []string
+	Preference
 	// Keep says that the pod went through admission already: the sidecar keeps what the API server gave it there.
 	Keep bool
 	// Claims are the volumeClaimTemplates that went from the pod's workload, for who takes the injection away.
@@ -63,17 +65,19 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	added := placeVolumes(&out.Spec, s, m, cfg, old)
 	reach(&out.Spec, s, m, old)
 	if len(s.Volumes) == 0 {
-		live.Nodes = nil
+		live.Nodes, live.Preference = nil, Preference{}
 	}
+	unprefer(&out.Spec, old.Preference)
 	pin(&out.Spec, live.Nodes, old.Nodes)
+	prefer(&out.Spec, live.Preference)
 	delete(out.Annotations, spec.KeyStatus)
-	held := holdNode(&out, s, m, old)
+	held := append(holdNode(&out, s, m, old), passMeshes(&out, s, m, old)...)
 	if len(s.Volumes) == 0 {
 		return out
 	}
 	now := status{
 		Revision: Revision, Mode: m, Containers: []string{}, Added: added, Nodes: live.Nodes, Annotations: held, Injector: cfg.Revision,
-		Replaced: replaced(t.Spec, s, old), Claims: live.Claims,
+		Replaced: replaced(t.Spec, s, old), Claims: live.Claims, Preference: live.Preference,
 	}
 	if len(s.Served()) > 0 {
 		c := sidecar(s, m, cfg, &out.Spec)

@@ -42,7 +42,7 @@ func (w *work) run() {
 	s, problems := spec.Spec{}, []spec.Problem(nil)
 	if !optedOut && spec.Wanted(annotations) {
 		w.sizes(node, annotations)
-		s, problems = spec.Parse(annotations, w.classes, w.unnamed)
+		s, problems = spec.Parse(annotations, w.classes, w.unnamedClass(node))
 		w.whereSizesAre(node, problems)
 	}
 	for _, p := range unquoted {
@@ -72,6 +72,9 @@ func (w *work) run() {
 		if len(w.problems) > 0 {
 			return
 		}
+		if w.options.Prefer != nil {
+			live.Preference = w.options.Prefer()
+		}
 	}
 	live.Claims = w.templates(s, readStatus(annotations))
 	if len(w.problems) > 0 {
@@ -93,6 +96,18 @@ func (w *work) run() {
 			What: "is injected at spec.template, and how it exchanges its pods is not known: a new pod waits until the one before it has gone",
 			Fix:  "let it remove the old pod first, where it has a setting for that"})
 	}
+}
+
+// unnamedClass reads no more of a template than it needs: what is wrong with the rest is said later.
+func (w *work) unnamedClass(template *yaml.Node) string {
+	var pod corev1.PodSpec
+	if s := get(template, "spec"); s != nil && s.Kind == yaml.MappingNode {
+		fields := &yaml.Node{Kind: yaml.MappingNode, Content: slices.Concat(pick(s, "hostNetwork"), pick(s, "hostUsers"))}
+		if data, err := toJSON(fields); err == nil {
+			_ = json.Unmarshal(data, &pod)
+		}
+	}
+	return UnnamedClass(w.options.Mode, &pod, w.hasDefault)
 }
 
 // misplaced refuses annotations at the workload: they would do nothing there, and nobody would notice.
@@ -205,7 +220,11 @@ func (w *work) write(node *yaml.Node, before, after corev1.PodTemplateSpec) {
 	}
 	w.changed = true
 	if before.Annotations[spec.KeyStatus] != after.Annotations[spec.KeyStatus] {
-		remove(get(node, "metadata", "annotations"), spec.KeyStatus) // it goes behind what else the injection adds, whatever an earlier one added
+		// What the injection adds comes in one order, whatever an earlier one added.
+		for _, key := range append(readStatus(before.Annotations).Annotations, spec.KeyStatus) {
+			remove(get(node, "metadata", "annotations"), key)
+			remove(get(b, "metadata", "annotations"), key)
+		}
 	}
 	apply(node, b, a)
 }

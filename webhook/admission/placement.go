@@ -1,32 +1,39 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// placement finds the nodes on which alone a pod can have its volumes: those that hold their replicas. It only reads. Where it
+// placement finds the nodes on which alone a pod can have its volumes: those with an only copy. It only reads. Where it
 // guesses wrong because two pods came at once, the node plugin lets the second wait and says so; no pod ever gets an empty volume
 // in place of its own.
 type placement struct {
 	volumes client.Reader // Volume objects, cached
 	live    client.Reader // everything else, and rarely
 	owners  spec.Owners
+
+	found []*v1alpha1.VolumeObject // that the pod may get, by the last call of nodes
 }
 
 // nodes returns where the pod may run; none: anywhere. The pod's namespace must be set.
-func (p placement) nodes(ctx context.Context, pod *corev1.Pod, s spec.Spec) (nodes []string, problems []spec.Problem, err error) {
-	if pod.Spec.NodeName != "" {
+func (p *placement) nodes(ctx context.Context, pod *corev1.Pod, s spec.Spec) (nodes []string, problems []spec.Problem, err error) {
+	if p.found = nil; pod.Spec.NodeName != "" {
 		return nil, nil, nil
 	}
 	names := make([]string, len(s.Volumes))
@@ -79,7 +86,7 @@ func list(names []string) (text string) {
 }
 
 // volume returns the nodes for one pod volume.
-func (p placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot, want spec.Volume) ([]string, error) {
+func (p *placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot, want spec.Volume) ([]string, error) {
 	if slot.Name != "" {
 		v := &v1alpha1.VolumeObject{}
 		if err := p.volumes.Get(ctx, client.ObjectKey{Namespace: pod.Namespace, Name: slot.Volume(want.Name, slot.Name)}, v); apierrors.IsNotFound(err) {
@@ -87,6 +94,7 @@ func (p placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot, 
 		} else if err != nil {
 			return nil, err
 		}
+		p.found = append(p.found, v)
 		return nodesOf(v, want.Engine), nil
 	}
 	all := &v1alpha1.VolumeObjectList{}
@@ -95,7 +103,7 @@ func (p placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot, 
 	}
 	slots := map[int]*v1alpha1.VolumeObject{}
 	for i := range all.Items {
-		if n, ok := slot.Index(want.Name, all.Items[i].Name); ok && len(nodesOf(&all.Items[i], want.Engine)) > 0 {
+		if n, ok := slot.Index(want.Name, all.Items[i].Name); ok && len(all.Items[i].Status.Members)+len(nodesOf(&all.Items[i], want.Engine)) > 0 {
 			slots[n] = &all.Items[i]
 		}
 	}
@@ -110,28 +118,32 @@ func (p placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot, 
 	return p.choose(ctx, pod.Namespace, slots, want.Engine, replicas)
 }
 
-// choose returns the nodes of the slots whose owner has gone; if there is none, none as long as the pod may make a new slot,
-// otherwise those of all slots, one of which will be free.
-func (p placement) choose(ctx context.Context, namespace string, slots map[int]*v1alpha1.VolumeObject, engine v1alpha1.Engine, replicas int) (nodes []string, err error) {
-	var all []string
+// choose returns the nodes of the slots whose owner has gone; if there is none, none as long as the pod may make
+// a new slot, otherwise those of all slots, one of which will be free.
+func (p *placement) choose(ctx context.Context, namespace string, slots map[int]*v1alpha1.VolumeObject, engine v1alpha1.Engine, replicas int) (nodes []string, err error) {
+	var free []*v1alpha1.VolumeObject
 	for _, v := range slots {
-		all = append(all, nodesOf(v, engine)...)
-		gone, err := p.gone(ctx, namespace, v)
-		if err != nil {
+		if gone, err := p.gone(ctx, namespace, v); err != nil {
 			return nil, err
-		}
-		if gone {
-			nodes = append(nodes, nodesOf(v, engine)...)
+		} else if gone {
+			free = append(free, v)
 		}
 	}
-	if len(nodes) > 0 || len(slots) < replicas {
-		return nodes, nil
+	if len(free) == 0 && len(slots) >= replicas {
+		free = slices.Collect(maps.Values(slots))
 	}
-	return all, nil
+	p.found = append(p.found, free...)
+	for _, v := range free {
+		if len(nodesOf(v, engine)) == 0 {
+			return nil, nil
+		}
+		nodes = append(nodes, nodesOf(v, engine)...)
+	}
+	return nodes, nil
 }
 
 // gone says whether the pod that owned a volume is no more, or on its way out.
-func (p placement) gone(ctx context.Context, namespace string, v *v1alpha1.VolumeObject) (bool, error) {
+func (p *placement) gone(ctx context.Context, namespace string, v *v1alpha1.VolumeObject) (bool, error) {
 	if v.Status.OwnerPod == "" {
 		return true, nil
 	}
@@ -145,16 +157,29 @@ func (p placement) gone(ctx context.Context, namespace string, v *v1alpha1.Volum
 	return owner.UID != types.UID(v.Status.OwnerUID) || owner.DeletionTimestamp != nil || ended, nil
 }
 
-// nodesOf are the nodes that hold the data of a volume. One that has no replica yet may still be made elsewhere; a local one has no
-// other sign of its data than the node that was chosen.
-func nodesOf(v *v1alpha1.VolumeObject, engine v1alpha1.Engine) (nodes []string) {
-	for _, m := range v.Status.Members {
-		if m.Node != "" {
-			nodes = append(nodes, m.Node)
+// nodesOf is the node with a volume's only copy. One that has no replica yet may still be made elsewhere; a local
+// one has no other sign of its data than the node that was chosen.
+func nodesOf(v *v1alpha1.VolumeObject, engine v1alpha1.Engine) []string {
+	node := volume.Bound(new(v.Volume()))
+	if engine == v1alpha1.EngineLocal {
+		node = cmp.Or(node, v.Status.AssignedNode)
+	}
+	return strings.Fields(node)
+}
+
+// preference is where the pod had better run; nowhere if an only copy decides.
+func (p *placement) preference() webhook.Preference {
+	preferred, avoided := sets.New[string](), sets.New[string]()
+	for _, v := range p.found {
+		if volume.Bound(new(v.Volume())) != "" {
+			return webhook.Preference{}
+		}
+		avoided.Insert(v.Status.Avoid...)
+		for _, m := range v.Status.Members {
+			if m.Role == v1alpha1.RoleVoter && !m.Lost && !m.Witness {
+				preferred.Insert(m.Node)
+			}
 		}
 	}
-	if engine == v1alpha1.EngineLocal && len(nodes) == 0 && v.Status.AssignedNode != "" {
-		nodes = []string{v.Status.AssignedNode}
-	}
-	return nodes
+	return webhook.Preference{Preferred: sets.List(preferred.Difference(avoided)), Avoided: sets.List(avoided)}
 }

@@ -42,14 +42,16 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 		return admission.Errored(http.StatusBadRequest, err), failed
 	}
 	var lookup error
+	places := h.places
 	place := func(w webhook.Workload) (nodes []string, problems []spec.Problem) {
 		pod := &corev1.Pod{ObjectMeta: object.Metadata, Spec: w.Template.Spec}
 		pod.Namespace = req.Namespace
-		nodes, problems, lookup = h.places.nodes(ctx, pod, w.Spec)
+		nodes, problems, lookup = places.nodes(ctx, pod, w.Spec)
 		return nodes, problems
 	}
 	asked := &claims{live: h.places.live, namespace: req.Namespace}
-	now, result, problems, err := h.classes.inject(ctx, req.Object.Raw, webhook.Options{Mode: h.mode, Config: h.config, Place: place, SizeOfClaim: asked.size(ctx)})
+	now, result, problems, err := h.classes.inject(ctx, req.Object.Raw, webhook.Options{Mode: h.mode, Config: h.config, Place: place,
+		Prefer: places.preference, SizeOfClaim: asked.size(ctx)})
 	if err == nil && len(problems)+len(result.Workloads) > 0 {
 		var more []spec.Problem
 		more, err = h.permits.problems(ctx, req.Namespace)
@@ -131,11 +133,13 @@ func (h *pods) verify(ctx context.Context, req admission.Request, pod *corev1.Po
 	for name, c := range good {
 		known[name] = c
 	}
-	s, problems := spec.Parse(pod.Annotations, known, spec.DefaultClass)
+	_, hasDefault := good[spec.DefaultClass]
+	unnamed := webhook.UnnamedClass(h.mode, &pod.Spec, hasDefault)
+	s, problems := spec.Parse(pod.Annotations, known, unnamed)
 	if found, err := h.classes.unknown(ctx, problems, known, bad); err != nil {
 		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up classes: %w", err)), failed
 	} else if found {
-		s, problems = spec.Parse(pod.Annotations, known, spec.DefaultClass)
+		s, problems = spec.Parse(pod.Annotations, known, unnamed)
 	}
 	if len(problems) > 0 {
 		return refuse(explain(problems, bad)), refused

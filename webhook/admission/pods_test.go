@@ -39,7 +39,7 @@ func TestPodAsInjectedByHand(t *testing.T) {
 	require.Equal(t, byHand.Spec, pod.Spec)
 	require.Equal(t, byHand.Annotations, pod.Annotations)
 	require.Equal(t, "remora", pod.Spec.InitContainers[0].Name)
-	require.Equal(t, "injected with data (class default, 1073741824 bytes)", k.event(t, pod, "Injected"))
+	require.Equal(t, "injected with data (class replicated, 1073741824 bytes)", k.event(t, pod, "Injected"))
 
 	again := &corev1.Pod{}
 	again.Namespace, again.Name, again.Annotations, again.Spec = ns, "db-1", pod.Annotations, *pod.Spec.DeepCopy()

@@ -65,6 +65,7 @@ func TestWarnings(t *testing.T) {
 	pod := annotated("default", "p", nil)
 	pod.Annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "true"
 	pod.Annotations["karpenter.sh/do-not-disrupt"] = "true"
+	pod.Annotations["data.remora.dev/class"] = "default"
 	const want = `cluster-autoscaler.kubernetes.io/safe-to-evict: "true": lets an autoscaler delete the pod's node, and with it the only copy of data; fix: remove the annotation, and Remora writes "false"`
 	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: "db"}, Spec: appsv1.StatefulSetSpec{Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: pod.Annotations}, Spec: pod.Spec}}}
 	require.Equal(t, []string{want}, h.ask(t, PathValidateWorkloads, "StatefulSet", typed(t, "apps/v1", "StatefulSet", set)).Warnings)

@@ -105,7 +105,7 @@ func TestReplacedClaims(t *testing.T) {
 	pod := annotated(ns, "db-0", set.Spec.Template.Annotations)
 	pod.Spec = set.Spec.Template.Spec
 	require.NoError(t, k.client.Create(t.Context(), pod))
-	require.Contains(t, pod.Spec.InitContainers[0].Args, "--volume=name=data,size=3221225472,class=default,replicas=1,sealing=on,trace=every")
+	require.Contains(t, pod.Spec.InitContainers[0].Args, "--volume=name=data,size=3221225472,class=replicated,replicas=3,sealing=on,trace=every")
 
 	old := withClaim(ns, "old")
 	old.Spec.Template.Annotations = nil
@@ -206,7 +206,9 @@ func TestClasses(t *testing.T) {
 	class("broken", map[string]any{"minSize": "2Gi", "maxSize": "1Gi"})
 	require.ErrorContains(t, k.client.Create(t.Context(), pod("broken")), `"broken": is a class that cannot be used: VolumeClass/broken: spec.minSize: "2Gi": is above spec.maxSize "1Gi"`)
 	class("witnessing", map[string]any{"replicas": int64(2), "witness": true, "defaultSize": "1Gi"})
-	require.ErrorContains(t, k.client.Create(t.Context(), pod("witnessing")), "keeps 2 copies, which mode node cannot do", "the API server keeps the field; copies need dev mode so far")
+	p = pod("witnessing")
+	require.NoError(t, k.client.Create(t.Context(), p))
+	require.Regexp(t, "replicas=2.*witness=", p.Spec.InitContainers[0].Args[2], "the API server keeps the field")
 	class("scratch", map[string]any{"engine": "local", "defaultSize": "1Gi"})
 	local := pod("scratch")
 	require.NoError(t, k.client.Create(t.Context(), local))

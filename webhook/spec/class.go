@@ -14,9 +14,9 @@ import (
 
 // The built-in classes. A VolumeClass of the same name replaces one.
 const (
-	// DefaultClass keeps one copy. It is the class of a volume that names none, but in dev mode (webhook.Options.Mode).
+	// DefaultClass keeps one copy. It is the class of a volume that names none where there cannot be three.
 	DefaultClass = "default"
-	// ReplicatedClass keeps three copies, on three nodes. In dev mode it is the class of a volume that names none.
+	// ReplicatedClass keeps three copies, on three nodes. Elsewhere it is the class of a volume that names none.
 	ReplicatedClass = "replicated"
 	// WitnessedClass keeps two copies, and a witness on a third node.
 	WitnessedClass = "witnessed"
@@ -88,6 +88,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 		ps = append(ps, checkReplicas(c.Replicas)...)
 	}
 	ps = append(ps, checkChoices(s)...)
+	ps = append(ps, checkClusterPolicy(s.ClusterPolicy)...)
 	ps = append(ps, c.setSealing(s.Sealing)...)
 	ps = append(ps, c.setEngine(s)...)
 	ps = append(ps, c.setResources(s.Sidecar.Resources)...)

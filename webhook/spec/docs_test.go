@@ -31,7 +31,7 @@ func TestClassDocumented(t *testing.T) {
 			continue
 		}
 		for below := range f.Type.Fields() {
-			fields = append(fields, key(f)+"."+key(below))
+			fields = append(fields, strings.TrimPrefix(key(f)+"."+key(below), "."))
 		}
 	}
 	require.ElementsMatch(t, fields, documented)

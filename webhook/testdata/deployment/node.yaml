@@ -20,8 +20,10 @@ spec:
         data.remora.dev/size: 20Gi
         data.remora.dev/trace: slow # only I/O that took long
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+        config.linkerd.io/skip-outbound-ports: "9442"
         karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       containers:
         - name: gitea
@@ -50,7 +52,7 @@ spec:
           args:
             - sidecar
             - --mode=node
-            - --volume=name=data,size=21474836480,class=default,replicas=1,sealing=on,trace=slow
+            - --volume=name=data,size=21474836480,class=replicated,replicas=3,sealing=on,trace=slow
             - --disks=/remora/disks
             - --holder=unix:/remora/disks/run/node.sock
             - --authority=unix:/remora/disks/run/node.sock

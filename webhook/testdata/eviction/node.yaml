@@ -7,8 +7,10 @@ metadata:
     remora.dev/volumes: data
     data.remora.dev/size: 1Gi
     cluster-autoscaler.kubernetes.io/safe-to-evict: "true"
+    config.linkerd.io/skip-outbound-ports: "9442"
     karpenter.sh/do-not-disrupt: "true"
-    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["karpenter.sh/do-not-disrupt"]}'
+    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+    traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
 spec:
   containers:
     - name: app
@@ -32,7 +34,7 @@ spec:
       args:
         - sidecar
         - --mode=node
-        - --volume=name=data,size=1073741824,class=default,replicas=1,sealing=on,trace=every
+        - --volume=name=data,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every
         - --disks=/remora/disks
         - --holder=unix:/remora/disks/run/node.sock
         - --authority=unix:/remora/disks/run/node.sock

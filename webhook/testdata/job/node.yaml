@@ -12,8 +12,10 @@ spec:
         work.remora.dev/size: 5Gi
         work.remora.dev/trace: "off" # in quotes: a bare off is false to Kubernetes
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+        config.linkerd.io/skip-outbound-ports: "9442"
         karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["work"],"added":["remora-disks","work"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["work"],"added":["remora-disks","work"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       restartPolicy: Never
       containers:
@@ -41,7 +43,7 @@ spec:
           args:
             - sidecar
             - --mode=node
-            - --volume=name=work,size=5368709120,class=default,replicas=1,sealing=on,trace=off
+            - --volume=name=work,size=5368709120,class=replicated,replicas=3,sealing=on,trace=off
             - --disks=/remora/disks
             - --holder=unix:/remora/disks/run/node.sock
             - --authority=unix:/remora/disks/run/node.sock

@@ -6,8 +6,10 @@ metadata:
     remora.dev/volumes: data
     data.remora.dev/size: 1Gi
     cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+    config.linkerd.io/skip-outbound-ports: "9442"
     karpenter.sh/do-not-disrupt: "true"
-    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+    traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
 spec:
   initContainers:
   - name: remora
@@ -15,7 +17,7 @@ spec:
     args:
     - sidecar
     - --mode=node
-    - --volume=name=data,size=1073741824,class=default,replicas=1,sealing=on,trace=every
+    - --volume=name=data,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every
     - --disks=/remora/disks
     - --holder=unix:/remora/disks/run/node.sock
     - --authority=unix:/remora/disks/run/node.sock
@@ -110,8 +112,10 @@ spec:
         remora.dev/volumes: data
         data.remora.dev/size: 1Gi
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+        config.linkerd.io/skip-outbound-ports: "9442"
         karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       containers:
       - {name: app, image: busybox, volumeMounts: [{name: data, mountPath: /data}]}
@@ -133,7 +137,7 @@ spec:
         args:
         - sidecar
         - --mode=node
-        - --volume=name=data,size=1073741824,class=default,replicas=1,sealing=on,trace=every
+        - --volume=name=data,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every
         - --disks=/remora/disks
         - --holder=unix:/remora/disks/run/node.sock
         - --authority=unix:/remora/disks/run/node.sock
@@ -204,7 +208,7 @@ metadata: {name: daemon}
 spec:
   selector: {matchLabels: {app: d}}
   template:
-    metadata: {labels: {app: d}, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1.5Gi, cluster-autoscaler.kubernetes.io/safe-to-evict: "false", karpenter.sh/do-not-disrupt: "true", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'}}
+    metadata: {labels: {app: d}, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1.5Gi, cluster-autoscaler.kubernetes.io/safe-to-evict: "false", config.linkerd.io/skip-outbound-ports: "9442", karpenter.sh/do-not-disrupt: "true", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}', traffic.sidecar.istio.io/excludeOutboundPorts: "9442"}}
     spec:
       containers:
       - name: app
@@ -228,7 +232,7 @@ spec:
         args:
         - sidecar
         - --mode=node
-        - --volume=name=data,size=1610612736,class=default,replicas=1,sealing=on,trace=every
+        - --volume=name=data,size=1610612736,class=replicated,replicas=3,sealing=on,trace=every
         - --disks=/remora/disks
         - --holder=unix:/remora/disks/run/node.sock
         - --authority=unix:/remora/disks/run/node.sock

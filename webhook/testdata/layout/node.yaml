@@ -14,8 +14,10 @@ metadata:
         # tail of annotations
 
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+        config.linkerd.io/skip-outbound-ports: "9442"
         karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data","logs"],"added":["remora-disks","logs"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data","logs"],"added":["remora-disks","logs"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     # before spec
 spec:
     # containers comment
@@ -73,8 +75,8 @@ spec:
         args:
           - sidecar
           - --mode=node
-          - --volume=name=data,size=1073741824,class=default,replicas=1,sealing=on,trace=every
-          - --volume=name=logs,size=2147483648,class=default,replicas=1,sealing=on,trace=every
+          - --volume=name=data,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every
+          - --volume=name=logs,size=2147483648,class=replicated,replicas=3,sealing=on,trace=every
           - --disks=/remora/disks
           - --holder=unix:/remora/disks/run/node.sock
           - --authority=unix:/remora/disks/run/node.sock

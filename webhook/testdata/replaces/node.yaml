@@ -13,9 +13,11 @@ spec:
         remora.dev/volumes: data
         data.remora.dev/replaces: claim
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+        config.linkerd.io/skip-outbound-ports: "9442"
         data.remora.dev/size: 10Gi
         karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks"],"replaced":{"data":{"persistentVolumeClaim":{"claimName":"data"}}},"claims":[{"metadata":{"name":"data"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"10Gi"}}}}],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks"],"replaced":{"data":{"persistentVolumeClaim":{"claimName":"data"}}},"claims":[{"metadata":{"name":"data"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"10Gi"}}}}],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       containers:
       - name: postgres
@@ -41,7 +43,7 @@ spec:
         args:
         - sidecar
         - --mode=node
-        - --volume=name=data,size=10737418240,class=default,replicas=1,sealing=on,trace=every
+        - --volume=name=data,size=10737418240,class=replicated,replicas=3,sealing=on,trace=every
         - --disks=/remora/disks
         - --holder=unix:/remora/disks/run/node.sock
         - --authority=unix:/remora/disks/run/node.sock
@@ -127,9 +129,11 @@ spec:
         cache.remora.dev/replaces: hostPath
         cache.remora.dev/size: 1Gi
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+        config.linkerd.io/skip-outbound-ports: "9442"
         karpenter.sh/do-not-disrupt: "true"
         pages.remora.dev/size: 3Gi
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["pages","media","cache"],"added":["remora-disks"],"replaced":{"cache":{"hostPath":{"path":"/var/cache/wiki"}},"media":{"nfs":{"server":"nas","path":"/media"}},"pages":{"persistentVolumeClaim":{"claimName":"wiki"}}},"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["pages","media","cache"],"added":["remora-disks"],"replaced":{"cache":{"hostPath":{"path":"/var/cache/wiki"}},"media":{"nfs":{"server":"nas","path":"/media"}},"pages":{"persistentVolumeClaim":{"claimName":"wiki"}}},"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       containers:
       - name: wiki
@@ -168,9 +172,9 @@ spec:
         args:
         - sidecar
         - --mode=node
-        - --volume=name=pages,size=3221225472,class=default,replicas=1,sealing=on,trace=every
-        - --volume=name=media,size=1073741824,class=default,replicas=1,sealing=on,trace=every
-        - --volume=name=cache,size=1073741824,class=default,replicas=1,sealing=on,trace=every
+        - --volume=name=pages,size=3221225472,class=replicated,replicas=3,sealing=on,trace=every
+        - --volume=name=media,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every
+        - --volume=name=cache,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every
         - --disks=/remora/disks
         - --holder=unix:/remora/disks/run/node.sock
         - --authority=unix:/remora/disks/run/node.sock

@@ -21,8 +21,10 @@ spec:
         remora.dev/volumes: data # the volumes of the pod that Remora provides
         data.remora.dev/size: 2Gi
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+        config.linkerd.io/skip-outbound-ports: "9442"
         karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       containers:
         - name: postgres
@@ -57,7 +59,7 @@ spec:
           args:
             - sidecar
             - --mode=node
-            - --volume=name=data,size=2147483648,class=default,replicas=1,sealing=on,trace=every
+            - --volume=name=data,size=2147483648,class=replicated,replicas=3,sealing=on,trace=every
             - --disks=/remora/disks
             - --holder=unix:/remora/disks/run/node.sock
             - --authority=unix:/remora/disks/run/node.sock

@@ -3,7 +3,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: p
-  annotations: {remora.dev/volumes: "data, more", data.remora.dev/size: 1Gi, more.remora.dev/size: 1Gi, cluster-autoscaler.kubernetes.io/safe-to-evict: "false", karpenter.sh/do-not-disrupt: "true", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data","more"],"added":["remora-disks","data","more"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'}
+  annotations: {remora.dev/volumes: "data, more", data.remora.dev/size: 1Gi, more.remora.dev/size: 1Gi, cluster-autoscaler.kubernetes.io/safe-to-evict: "false", config.linkerd.io/skip-outbound-ports: "9442", karpenter.sh/do-not-disrupt: "true", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data","more"],"added":["remora-disks","data","more"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}', traffic.sidecar.istio.io/excludeOutboundPorts: "9442"}
 spec:
   initContainers:
   - name: remora
@@ -11,8 +11,8 @@ spec:
     args:
     - sidecar
     - --mode=node
-    - --volume=name=data,size=1073741824,class=default,replicas=1,sealing=on,trace=every
-    - --volume=name=more,size=1073741824,class=default,replicas=1,sealing=on,trace=every
+    - --volume=name=data,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every
+    - --volume=name=more,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every
     - --disks=/remora/disks
     - --holder=unix:/remora/disks/run/node.sock
     - --authority=unix:/remora/disks/run/node.sock

@@ -1,0 +1,139 @@
+// Package admin is what `kubectl remora` does with the copies in a cluster, with the rights of who runs it.
+// It never changes the status of a Volume: it asks the controller and the nodes, and waits for what they do.
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/controller"
+	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// Cluster is one, as a person sees it.
+type Cluster struct {
+	Namespace string // of the volumes that are named; empty: all, where that makes sense
+	Out       io.Writer
+
+	REST *rest.Config
+
+	objects client.Client
+	pods    kubernetes.Interface
+}
+
+// Connect sends nothing yet.
+func Connect(cfg *rest.Config, namespace string, out io.Writer) (*Cluster, error) {
+	cfg = rest.CopyConfig(cfg)
+	cfg.QPS, cfg.Timeout = -1, 30*time.Second
+	objects, err := controller.NewClient(cfg)
+	if err != nil {
+		return nil, err
+	}
+	pods, err := kubernetes.NewForConfig(cfg)
+	return &Cluster{Namespace: namespace, Out: out, REST: cfg, objects: objects, pods: pods}, err
+}
+
+func (c *Cluster) say(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }
+
+// system is the namespace in which Remora is installed.
+func (c *Cluster) system(ctx context.Context) (string, error) {
+	var binding rbacv1.ClusterRoleBinding
+	err := c.objects.Get(ctx, client.ObjectKey{Name: "remora-controller"}, &binding)
+	if apierrors.IsNotFound(err) || err == nil && len(binding.Subjects) == 0 {
+		return "", errNoController
+	} else if err != nil {
+		return "", err
+	}
+	return binding.Subjects[0].Namespace, nil
+}
+
+var errNoController = errors.New("the cluster has no controller of Remora: apply the manifests of this version, in node mode")
+
+// state reads the cluster, and asks every node for its report.
+func (c *Cluster) state(ctx context.Context) (*rules.State, error) {
+	system, err := c.system(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s, err := controller.Read(ctx, c.objects, system)
+	if err == nil {
+		err = c.askNodes(ctx, s)
+	}
+	return s, err
+}
+
+func (c *Cluster) askNodes(ctx context.Context, s *rules.State) error {
+	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
+	defer cancel()
+	reports := make([]*health.Node, len(s.Contacts))
+	var asking errgroup.Group
+	for i, m := range s.Contacts {
+		asking.Go(func() error {
+			text, err := c.pods.CoreV1().Pods(m.Namespace).
+				ProxyGet("https", health.ParseContact(m.Name, m.Data).Pod, strconv.Itoa(health.Port), health.Path, nil).DoRaw(ctx)
+			switch {
+			case apierrors.IsForbidden(err):
+				return err
+			case err != nil:
+				return nil // it does not answer, which is an answer
+			}
+			return json.Unmarshal(text, &reports[i])
+		})
+	}
+	err := asking.Wait()
+	for i, m := range s.Contacts {
+		name := health.ParseContact(m.Name, nil).Node
+		if n, exists := s.Nodes[name]; exists {
+			n.Report = reports[i]
+			s.Nodes[name] = n
+		}
+	}
+	return err
+}
+
+func (c *Cluster) volume(ctx context.Context, name string) (*v1alpha1.VolumeObject, error) {
+	o := &v1alpha1.VolumeObject{}
+	err := c.objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: name}, o)
+	if apierrors.IsNotFound(err) {
+		err = fmt.Errorf("namespace %s: %w; kubectl remora status -A lists all", c.Namespace, err)
+	}
+	return o, err
+}
+
+// annotate sets an annotation; with nil it takes it away.
+func (c *Cluster) annotate(ctx context.Context, o client.Object, key string, value any) error {
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]any{key: value}}})
+	if err != nil {
+		return err
+	}
+	return c.objects.Patch(ctx, o, client.RawPatch(types.MergePatchType, patch))
+}
+
+// await asks until done; false if it is not within the time.
+func await(ctx context.Context, limit time.Duration, done func() (bool, error)) (bool, error) {
+	for end := time.Now().Add(limit); ; {
+		if ok, err := done(); ok || err != nil || time.Now().After(end) {
+			return ok, err
+		}
+		select {
+		case <-ctx.Done():
+			return false, ctx.Err()
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package admin
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/volumetest"
+)
+
+func TestExamine(t *testing.T) {
+	ca, err := identity.OpenNodeCA(t.TempDir(), "n1", nil)
+	require.NoError(t, err)
+	fails := func(kind, reason string) func(*rules.State) {
+		return func(s *rules.State) {
+			s.Volumes[0].Status.Conditions = []metav1.Condition{{Type: kind, Reason: reason, Message: "so"}}
+		}
+	}
+	pool := func(key, value string, copies int) func(*rules.State) {
+		return func(s *rules.State) {
+			s.Nodes["n1"].Object.Labels, s.Nodes["n2"] = map[string]string{key: value}, s.Nodes["n1"]
+			s.Volumes[0].Status.Members = s.Volumes[0].Status.Members[:copies]
+		}
+	}
+	for want, change := range map[string]func(*rules.State){
+		"every volume has its copies": func(*rules.State) {},
+		"new volumes wait":            func(s *rules.State) { s.OwnPods = nil },
+		"has no keeper":               func(s *rules.State) { s.Nodes["n1"].Report.Keeper = false },
+		"delete pod plugin-1":         func(s *rules.State) { s.Now = s.Now.AddDate(9, 11, 0) },
+		"delete pod db-0":             func(s *rules.State) { s.Pods[0].Status.Conditions = nil },
+		"port: 9442":                  func(s *rules.State) { s.Pods[0].UID = "db-0" },
+		"remora status -n shop":       fails(v1alpha1.ConditionReady, "NoMajority"),
+		"remora-keeper --prefix":      fails(v1alpha1.ConditionCopies, rules.ReasonStuck),
+		"add nodes":                   fails(v1alpha1.ConditionCopies, rules.ReasonTooFew),
+		`{"spec":{"replicas":3}}`:     pool("cloud.google.com/gke-nodepool", "a", 1),
+		"spot nodes":                  pool("karpenter.sh/capacity-type", "spot", 3),
+	} {
+		ready := corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}
+		s := &rules.State{Now: time.Now(), Volumes: []*v1alpha1.VolumeObject{volumetest.Ready("db-0", "n1", "n2", "n3")},
+			Nodes: map[string]rules.Node{"n1": {Object: &corev1.Node{}, Report: &health.Node{Keeper: true}}},
+			Contacts: []*corev1.ConfigMap{{ObjectMeta: metav1.ObjectMeta{Name: health.ContactName("n1")},
+				Data: health.Contact{Authority: ca.Roots(), Pod: "plugin-1"}.Data()}},
+			OwnPods: []*corev1.Pod{{Status: ready,
+				ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app.kubernetes.io/name": "remora-controller"}}}},
+			Pods: []*corev1.Pod{{Status: ready, ObjectMeta: metav1.ObjectMeta{Name: "db-0",
+				OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}}}}}
+		change(s)
+		found := examine(s, []corev1.Event{{InvolvedObject: corev1.ObjectReference{UID: "db-0"}}},
+			func(*corev1.Pod, string) string { return "newer" })
+		require.Len(t, found, 1, want)
+		require.Contains(t, found[0].Text+found[0].Fix, want)
+	}
+}

@@ -1,0 +1,118 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/util/retry"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/volume"
+)
+
+func knownNode(s *rules.State, node string) error {
+	if s.Nodes[node].Object == nil {
+		return fmt.Errorf("no node %q; there are: %s", node, strings.Join(slices.Sorted(maps.Keys(s.Nodes)), ", "))
+	}
+	return nil
+}
+
+// DrainCheck says whether the volumes can spare a node, and fails if not.
+func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
+	s, err := c.state(ctx)
+	if err != nil {
+		return err
+	}
+	if err := knownNode(s, node); err != nil {
+		return err
+	}
+	c.sayOnlyCopies(s, node)
+	blocking := s.Blocking(node)
+	for _, o := range blocking {
+		var others []string
+		for _, r := range statusOf(o, s).Replicas {
+			if s.Drained(r.Node) {
+				r.State = "drained (kubectl uncordon " + r.Node + ", or kubectl remora evacuate " + r.Node + ")"
+			}
+			if r.Node != node {
+				others = append(others, r.Node+" is "+r.State)
+			}
+		}
+		c.say("%s/%s would have no majority: %s", o.Namespace, o.Name, strings.Join(others, "; "))
+	}
+	if len(blocking) > 0 {
+		return fmt.Errorf("a drain of %s waits until these volumes can spare it", node)
+	}
+	c.say("%s can be drained: every volume with several copies keeps a majority in sync", node)
+	return nil
+}
+
+func (c *Cluster) sayOnlyCopies(s *rules.State, node string) {
+	for _, o := range s.Volumes {
+		if v := o.Volume(); v.Voters() == 1 && volume.Bound(&v) == node {
+			c.say("%s/%s has its only copy there, and is away for as long as the node is; for more: %s",
+				o.Namespace, o.Name, growCommand(o))
+		}
+	}
+}
+
+func growCommand(o *v1alpha1.VolumeObject) string {
+	return fmt.Sprintf(`kubectl -n %s patch volumes.remora.dev %s --type=merge -p '{"spec":{"replicas":3}}'`, o.Namespace, o.Name)
+}
+
+// Evacuate has a node's copies moved to others, and waits a while until it has none; or calls that off.
+func (c *Cluster) Evacuate(ctx context.Context, node string, cancel bool, wait time.Duration) error {
+	s, err := c.state(ctx)
+	if err != nil {
+		return err
+	}
+	if err := knownNode(s, node); err != nil {
+		return err
+	}
+	if err := c.taint(ctx, node, !cancel); err != nil {
+		return err
+	}
+	if cancel {
+		c.say("%s takes pods and copies again", node)
+		return nil
+	}
+	c.say("%s has the taint %s: it gets no new pods, and its copies move to other nodes. A pod's own copy moves when "+
+		"the pod does: kubectl drain %[1]s --ignore-daemonsets", node, v1alpha1.TaintEvacuate)
+	c.sayOnlyCopies(s, node)
+	var left v1alpha1.VolumeObjectList
+	empty, err := await(ctx, wait, func() (bool, error) {
+		err := c.objects.List(ctx, &left, client.HasLabels{volume.NodeLabel(node)})
+		left.Items = slices.DeleteFunc(left.Items, func(o v1alpha1.VolumeObject) bool {
+			return !volume.HasMember(new(o.Volume()), node)
+		})
+		return err == nil && len(left.Items) == 0, err
+	})
+	if empty {
+		c.say("no volume needs %s any more", node)
+	} else if err == nil && wait > 0 {
+		err = fmt.Errorf("copies on %s after %v: %d; kubectl remora status -A says why", node, wait, len(left.Items))
+	}
+	return err
+}
+
+func (c *Cluster) taint(ctx context.Context, node string, evacuate bool) error {
+	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
+		var n corev1.Node
+		if err := c.objects.Get(ctx, client.ObjectKey{Name: node}, &n); err != nil {
+			return err
+		}
+		patch := client.MergeFromWithOptions(n.DeepCopy(), client.MergeFromWithOptimisticLock{})
+		n.Spec.Taints = slices.DeleteFunc(n.Spec.Taints, func(t corev1.Taint) bool { return t.Key == v1alpha1.TaintEvacuate })
+		if evacuate {
+			n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: v1alpha1.TaintEvacuate, Effect: corev1.TaintEffectNoSchedule})
+		}
+		return c.objects.Patch(ctx, &n, patch)
+	})
+}

@@ -1,0 +1,166 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"text/tabwriter"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+)
+
+// patience is how long the controller and the nodes may take to notice a request.
+const patience = time.Minute
+
+// tombstones are those of the namespace that can be brought back, the newest deletion first, with their
+// versions.
+func (c *Cluster) tombstones(ctx context.Context) (all []volume.Tombstone, versions map[types.UID]string, _ error) {
+	var list corev1.ConfigMapList
+	err := c.objects.List(ctx, &list, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelTombstone})
+	slices.SortFunc(list.Items, func(a, b corev1.ConfigMap) int { return b.CreationTimestamp.Compare(a.CreationTimestamp.Time) })
+	versions = map[types.UID]string{}
+	for _, m := range list.Items {
+		if t, err := volume.ParseTombstone(&m); err == nil && !t.Purge && (c.Namespace == "" || t.Volume.Namespace == c.Namespace) {
+			all, versions[t.Volume.UID] = append(all, t), m.ResourceVersion
+		}
+	}
+	return all, versions, err
+}
+
+// Deleted lists the volumes that can be brought back.
+func (c *Cluster) Deleted(ctx context.Context) error {
+	all, _, err := c.tombstones(ctx)
+	if err != nil {
+		return err
+	}
+	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "NAMESPACE\tVOLUME\tID\tMADE\tKEPT UNTIL")
+	for _, t := range all {
+		o := t.Volume
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, o.ID(),
+			o.CreationTimestamp.UTC().Format(time.RFC3339), t.Until.UTC().Format(time.RFC3339))
+	}
+	return table.Flush()
+}
+
+// vacancy returns the namespace, if it can take a volume of a name.
+func (c *Cluster) vacancy(ctx context.Context, name string) (*corev1.Namespace, error) {
+	var namespace corev1.Namespace
+	if err := c.objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &namespace); err != nil {
+		return nil, fmt.Errorf("%w; a volume comes back into a namespace of its old name: kubectl create namespace %s", err, c.Namespace)
+	}
+	_, err := c.volume(ctx, name)
+	if err == nil {
+		err = fmt.Errorf("there is a Volume %s/%s; if it is a new, empty one: scale its workload to 0, delete it, and try again",
+			c.Namespace, name)
+	}
+	return &namespace, client.IgnoreNotFound(err)
+}
+
+// Undelete brings a deleted volume back, by its name or its ID.
+func (c *Cluster) Undelete(ctx context.Context, which string) error {
+	all, versions, err := c.tombstones(ctx)
+	if err != nil {
+		return err
+	}
+	all = slices.DeleteFunc(all, func(t volume.Tombstone) bool { return t.Volume.Name != which && t.Volume.ID() != which })
+	if len(all) == 0 {
+		return fmt.Errorf("no deleted volume %s/%s is kept: kubectl remora undelete -A lists those that are", c.Namespace, which)
+	}
+	if len(all) > 1 {
+		return fmt.Errorf("%d deleted volumes were called %s: name one by its ID, which kubectl remora undelete -n %s lists",
+			len(all), which, c.Namespace)
+	}
+	t, o := all[0], volume.Revived(all[0].Volume)
+	namespace, err := c.vacancy(ctx, o.Name)
+	if err != nil {
+		return err
+	}
+	// By compare-and-swap, so that its time cannot run out between here and the next request.
+	if soon := time.Now().Add(time.Hour); t.Until.Before(soon) {
+		t.Until = soon
+	}
+	if err := c.objects.Update(ctx, t.ConfigMap(versions[t.Volume.UID])); err != nil {
+		return err
+	}
+	o.Status.NamespaceUID, o.Spec.Reclaim = string(namespace.UID), v1alpha1.ReclaimRetain
+	if err := c.objects.Create(ctx, o); err != nil {
+		return err
+	}
+	c.say("%s/%s is back, with reclaim Retain: start its workload", o.Namespace, o.Name)
+	return nil
+}
+
+// Adopt has the nodes make a volume's object again from their disks.
+func (c *Cluster) Adopt(ctx context.Context, name string) error {
+	namespace, err := c.vacancy(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := c.annotate(ctx, namespace, v1alpha1.AnnotationAdopt, name); err != nil {
+		return err
+	}
+	c.say("asking the nodes for %s/%s, for up to %v", c.Namespace, name, patience)
+	found, err := await(ctx, patience, func() (bool, error) {
+		_, err := c.volume(ctx, name)
+		return err == nil, client.IgnoreNotFound(err)
+	})
+	if err = errors.Join(err, c.annotate(context.WithoutCancel(ctx), namespace, v1alpha1.AnnotationAdopt, nil)); err != nil {
+		return err
+	}
+	if !found {
+		return fmt.Errorf("no node has brought it back. The nodes need their old names and disks, and namespace %s the "+
+			"volume's key; for one that was deleted: kubectl remora undelete", v1alpha1.KeysNamespace)
+	}
+	c.say("%s/%s is back: start its workload", c.Namespace, name)
+	return nil
+}
+
+// AcceptLoss lets a volume without a majority go on with one copy. Unless confirmed, it only says what that
+// would mean.
+func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) error {
+	o, err := c.volume(ctx, name)
+	if err != nil {
+		return err
+	}
+	s, err := c.state(ctx)
+	if err != nil {
+		return err
+	}
+	survivor, err := s.Survivor(o)
+	if err != nil {
+		return fmt.Errorf("%s: %w; nothing was changed", name, err)
+	}
+	if !confirmed {
+		return fmt.Errorf("%s would go on with its copy on %s, and lose for good what only the others have, also if their "+
+			"nodes come back. Make sure that they are off, and repeat this with --accept-data-loss; nothing was changed",
+			name, survivor.Node)
+	}
+	before := o.Status.AcceptedLosses
+	if err := c.annotate(ctx, o, v1alpha1.AnnotationAcceptLoss, strconv.FormatUint(o.Status.Generation, 10)); err != nil {
+		return err
+	}
+	_, err = await(ctx, patience, func() (bool, error) {
+		now, err := c.volume(ctx, name)
+		return now.Annotations[v1alpha1.AnnotationAcceptLoss] == "", err
+	})
+	// An order that nobody has taken must not wait for another day.
+	if err = errors.Join(err, c.annotate(context.WithoutCancel(ctx), o, v1alpha1.AnnotationAcceptLoss, nil)); err != nil {
+		return err
+	}
+	if o.Status.AcceptedLosses == before {
+		return fmt.Errorf("the controller has not done it, and nothing was changed: see kubectl remora doctor, and "+
+			"kubectl -n %s describe volumes.remora.dev %s", o.Namespace, name)
+	}
+	c.say("%s goes on with its copy on %s, and gets others when there are nodes. Delete the lost nodes "+
+		"(kubectl delete node), so that their pods are made anew", name, o.Status.Members[0].Node)
+	return nil
+}

@@ -1,0 +1,122 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/resource"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/sidecar/status"
+)
+
+// VolumeStatus is one volume of `kubectl remora status -o json`.
+type VolumeStatus struct {
+	Namespace string           `json:"namespace"`
+	Name      string           `json:"name"`
+	Pod       string           `json:"pod"`
+	Node      string           `json:"node"`
+	Size      int64            `json:"size"`
+	Used      string           `json:"used"`
+	Copies    string           `json:"copies"`
+	Replicas  []status.Replica `json:"replicas"`
+	Problems  []string         `json:"problems"`
+}
+
+// Status prints volumes with their copies. Who may not ask the nodes sees what the objects say.
+func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error {
+	var list v1alpha1.VolumeObjectList
+	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if !slices.ContainsFunc(list.Items, func(o v1alpha1.VolumeObject) bool { return o.Name == name }) {
+			return fmt.Errorf("no Volume %q in namespace %q; kubectl remora status -A lists all", name, c.Namespace)
+		}
+	}
+	s, err := c.state(ctx)
+	if apierrors.IsForbidden(err) || errors.Is(err, errNoController) {
+		s = nil
+	} else if err != nil {
+		return err
+	}
+	all := []VolumeStatus{}
+	for _, o := range list.Items {
+		if len(names) == 0 || slices.Contains(names, o.Name) {
+			all = append(all, statusOf(&o, s))
+		}
+	}
+	if asJSON {
+		e := json.NewEncoder(c.Out)
+		e.SetIndent("", "  ")
+		return e.Encode(map[string]any{"volumes": all})
+	}
+	return c.printStatus(all)
+}
+
+func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
+	st := &o.Status
+	v := VolumeStatus{Namespace: o.Namespace, Name: o.Name, Pod: st.OwnerPod, Node: st.AssignedNode, Size: o.Spec.Size,
+		Used: st.Used, Copies: st.Copies, Replicas: []status.Replica{}, Problems: []string{}}
+	for _, m := range st.Members {
+		r := status.Replica{ID: m.Replica, Node: m.Node, Role: m.Role, Witness: m.Witness}
+		if m.Lost {
+			r.State = status.Lost
+		} else if s != nil {
+			said := s.Replica(m)
+			r.State, r.MatchIndex, r.Missing, r.Full = cmp.Or(said.State, status.Offline), said.Applied, said.Missing, said.Full
+		}
+		v.Replicas = append(v.Replicas, r)
+	}
+	slices.SortStableFunc(v.Replicas, func(a, b status.Replica) int { return cmp.Compare(a.Node, b.Node) })
+	for _, condition := range st.Conditions {
+		if condition.Message != "" {
+			v.Problems = append(v.Problems, condition.Message)
+		}
+	}
+	return v
+}
+
+func (c *Cluster) printStatus(all []VolumeStatus) error {
+	if len(all) == 0 {
+		c.say("no volumes in %s", cmp.Or(c.Namespace, "any namespace"))
+		return nil
+	}
+	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "NAMESPACE\tVOLUME\tSIZE\tUSED\tPOD\tNODE\tCOPIES\tREPLICAS")
+	var problems []string
+	for _, v := range all {
+		var replicas []string
+		for _, r := range v.Replicas {
+			text := strings.TrimSpace(r.Node + " " + r.State)
+			if r.Role != v1alpha1.RoleVoter {
+				text += " " + r.Role
+			}
+			if r.Witness {
+				text += " witness"
+			}
+			if r.Missing > 0 {
+				text += fmt.Sprintf(" (%d MiB to come)", r.Missing>>20+1)
+			}
+			replicas = append(replicas, text)
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, v.Name, resource.NewQuantity(v.Size, resource.BinarySI),
+			cmp.Or(v.Used, "-"), v.Pod, v.Node, cmp.Or(v.Copies, "-"), strings.Join(replicas, ", "))
+		for _, problem := range v.Problems {
+			problems = append(problems, v.Namespace+"/"+v.Name+": "+problem)
+		}
+	}
+	if len(problems) > 0 {
+		fmt.Fprintln(table, "\n"+strings.Join(problems, "\n"))
+	}
+	return table.Flush()
+}

@@ -1,0 +1,65 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// Verify has a volume's copies compared while it is in use, and fails if they differ.
+func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit time.Duration) error {
+	o, err := c.volume(ctx, name)
+	if err != nil {
+		return err
+	}
+	if len(o.Status.Members) < 2 {
+		return fmt.Errorf("%s has one copy, so there is nothing to compare; for more: %s", name, growCommand(o))
+	}
+	s, err := c.state(ctx)
+	if err != nil {
+		return err
+	}
+	if !s.Majority(o) {
+		return fmt.Errorf("%s has no majority in sync: see kubectl remora status -n %s", name, o.Namespace)
+	}
+	request := strconv.FormatInt(time.Now().UnixNano(), 36)
+	if scrub {
+		request = "scrub-" + request
+	}
+	if err := c.annotate(ctx, o, v1alpha1.AnnotationVerify, request); err != nil {
+		return err
+	}
+	var verdict *health.Verdict
+	_, err = await(ctx, limit, func() (bool, error) {
+		err := c.askNodes(ctx, s)
+		for _, m := range o.Status.Members {
+			if v := s.Replica(m).Verdict; v != nil && v.Request == request {
+				verdict = v
+			}
+		}
+		return verdict != nil, err
+	})
+	switch err = errors.Join(err, c.annotate(context.WithoutCancel(ctx), o, v1alpha1.AnnotationVerify, nil)); {
+	case err != nil:
+		return err
+	case verdict == nil:
+		return fmt.Errorf("%s: no answer within %v; give it more with --timeout", name, limit)
+	case !verdict.Same || len(verdict.Problems) > 0:
+		problems := strings.Join(verdict.Problems, "; ")
+		for _, m := range o.Status.Members {
+			problems = strings.ReplaceAll(problems, "replica "+m.Replica, "the copy on "+m.Node)
+		}
+		return fmt.Errorf("%s: the copies are not shown to be the same: %s", name, problems)
+	}
+	c.say("%s: all copies are the same at position %d of the log", name, verdict.Index)
+	if scrub {
+		c.say("all content was read; blocks healed: %d", verdict.Healed)
+	}
+	return nil
+}

@@ -1,0 +1,89 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	kruntime "k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/rest"
+	toolscache "k8s.io/client-go/tools/cache"
+	"sigs.k8s.io/controller-runtime/pkg/cache"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// NewClient knows Kubernetes' kinds and Remora's.
+func NewClient(cfg *rest.Config) (client.Client, error) {
+	kinds := kruntime.NewScheme()
+	if err := errors.Join(scheme.AddToScheme(kinds), v1alpha1.AddToScheme(kinds)); err != nil {
+		return nil, err
+	}
+	return client.New(cfg, client.Options{Scheme: kinds})
+}
+
+// startCache watches what is read from it. changed gets an element when a Volume has.
+func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, changed chan<- struct{}) (client.Reader, error) {
+	in := func(namespaces ...string) cache.ByObject {
+		by := cache.ByObject{Namespaces: map[string]cache.Config{}}
+		for _, name := range namespaces {
+			by.Namespaces[name] = cache.Config{}
+		}
+		return by
+	}
+	cached, err := cache.New(c.cfg.REST, cache.Options{
+		Scheme: c.live.Scheme(), Mapper: c.live.RESTMapper(), DefaultTransform: c.slim, DefaultUnsafeDisableDeepCopy: new(true),
+		ByObject: map[client.Object]cache.ByObject{
+			&coordinationv1.Lease{}:         in(corev1.NamespaceNodeLease),
+			&corev1.ConfigMap{}:             in(c.cfg.Namespace, v1alpha1.KeysNamespace),
+			&corev1.Secret{}:                in(v1alpha1.KeysNamespace),
+			&policyv1.PodDisruptionBudget{}: in(c.cfg.Namespace),
+		}})
+	if err != nil {
+		return nil, err
+	}
+	volumes, err := cached.GetInformer(ctx, &v1alpha1.VolumeObject{})
+	if err != nil {
+		return nil, fmt.Errorf("watch Volumes (apply the manifests of this version): %w", err)
+	}
+	wake := func(any) {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	}
+	_, err = volumes.AddEventHandler(toolscache.ResourceEventHandlerFuncs{
+		AddFunc: wake, UpdateFunc: func(_, o any) { wake(o) }})
+	running.Go(func() { _ = cached.Start(ctx) }) // fails when started twice
+	cached.WaitForCacheSync(ctx)
+	return cached, cmp.Or(err, ctx.Err())
+}
+
+// slim keeps of an object what the rules read: a cluster has many pods that are none of their business.
+func (c *controller) slim(object any) (any, error) {
+	switch o := object.(type) {
+	case *corev1.Pod:
+		if o.Namespace != c.cfg.Namespace && o.Annotations[spec.KeyStatus] == "" {
+			*o = corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, ResourceVersion: o.ResourceVersion}}
+		} else {
+			metav1.SetMetaDataLabel(&o.ObjectMeta, labelRead, "")
+		}
+	case *corev1.Node:
+		o.Status, o.Annotations = corev1.NodeStatus{}, nil
+	case *corev1.Secret:
+		o.Data, o.Annotations, o.Labels = nil, nil, nil
+	}
+	return cache.TransformStripManagedFields()(object)
+}
+
+// labelRead is on the pods that the rules read, in the cache alone.
+const labelRead = v1alpha1.Group + "/read"

@@ -1,0 +1,72 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+)
+
+// ensureKeysNamespace makes what no manifest may have, because it would go with it.
+func (c *controller) ensureKeysNamespace(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTime)
+	defer cancel()
+	objects := []client.Object{&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.KeysNamespace}}}
+	for role, account := range map[string]string{"remora-keys-reader": "remora-node", "remora-keys-writer": leaseName} {
+		objects = append(objects, &rbacv1.RoleBinding{
+			ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: c.cfg.Namespace + "-" + account},
+			RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: role},
+			Subjects:   []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: c.cfg.Namespace, Name: account}}})
+	}
+	for _, o := range objects {
+		if err := client.IgnoreAlreadyExists(c.live.Create(ctx, o)); err != nil {
+			return fmt.Errorf("namespace %s: %w", v1alpha1.KeysNamespace, err)
+		}
+	}
+	return nil
+}
+
+// create makes an object; for the next try, also that namespace, should somebody have deleted it.
+func (c *controller) create(ctx context.Context, o client.Object) error {
+	err := c.live.Create(ctx, o)
+	if o.GetNamespace() == v1alpha1.KeysNamespace && client.IgnoreAlreadyExists(err) != nil {
+		return errors.Join(err, c.ensureKeysNamespace(ctx))
+	}
+	return err
+}
+
+func (c *controller) keepKey(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	var key corev1.Secret
+	if err := c.live.Get(ctx, client.ObjectKey{Namespace: c.cfg.Namespace, Name: volume.KeySecret(o.ID())}, &key); err != nil {
+		return err
+	}
+	key.ObjectMeta = metav1.ObjectMeta{
+		Namespace: v1alpha1.KeysNamespace, Name: key.Name, Labels: key.Labels, Annotations: key.Annotations}
+	return c.create(ctx, &key)
+}
+
+// dropKey is the last step of a deletion.
+func (c *controller) dropKey(ctx context.Context, record *corev1.ConfigMap) error {
+	t, err := volume.ParseTombstone(record)
+	if err != nil {
+		return err
+	}
+	for _, namespace := range []string{c.cfg.Namespace, v1alpha1.KeysNamespace} {
+		var key corev1.Secret
+		err := c.live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: volume.KeySecret(t.Volume.ID())}, &key)
+		if err == nil && key.Labels[volume.LabelKeyNamespace] == t.Volume.Namespace {
+			err = c.live.Delete(ctx, &key)
+		}
+		if client.IgnoreNotFound(err) != nil {
+			return err
+		}
+	}
+	return c.live.Delete(ctx, record)
+}

@@ -1,0 +1,304 @@
+package rules
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+const (
+	joinTime   = 10 * time.Second // that a new volume waits for a node
+	stuckAfter = 30 * time.Second // without progress
+	goneAfter  = time.Minute      // that a Node object is gone, or a replica fails on a node that answers
+	maxFills   = 2                // at a time to one node
+)
+
+// judgeVolumes makes at most one change of each, those with the fewest copies in sync first.
+func (p *pass) judgeVolumes() {
+	p.load, p.fills, p.slots = map[string]int64{}, map[string]int{}, map[string][]string{}
+	for _, o := range p.Volumes {
+		p.account(o, nil)
+	}
+	fewest := func(a, b *v1alpha1.VolumeObject) int {
+		return cmp.Or(p.copiesInSync(a)-p.copiesInSync(b), len(a.Status.Nodes)-len(b.Status.Nodes))
+	}
+	for _, was := range slices.SortedStableFunc(slices.Values(p.Volumes), fewest) {
+		if was.Status.KeyID != "" && !p.KeptKeys[was.ID()] {
+			p.do(KeepKey, was, Event{})
+		}
+		if p.judgeDeletion(was) {
+			continue
+		}
+		o := was.DeepCopy()
+		v := o.Volume()
+		v = v.Clone()
+		event := p.judgeCopies(o, &v)
+		if p.condemnGarbage(o) || !volume.Equal(v, was.Volume()) {
+			volume.Store(o, v, p.Now)
+			p.account(o, was.Status.Nodes)
+		}
+		event = cmp.Or(event, p.summarise(o))
+		p.judgeOrphan(o)
+		o.Set(o.Volume()) // one of an older version gets its ID and its labels
+		volume.Label(o)
+		if o.Status.Generation != was.Status.Generation || v.Phase == v1alpha1.VolumeReady && !reflect.DeepEqual(o.Status, was.Status) ||
+			!maps.Equal(o.Labels, was.Labels) || len(o.Finalizers)+len(o.Annotations) != len(was.Finalizers)+len(was.Annotations) {
+			p.do(Update, o, event)
+		} else if event.Reason != "" {
+			p.do(Tell, o, event)
+		}
+	}
+}
+
+// account counts a volume on its nodes, but for those where it was counted.
+func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
+	v, slot := o.Volume(), volume.Slot(o)
+	for _, node := range volume.Nodes(&v) {
+		if slices.Contains(counted, node) {
+			continue
+		}
+		p.load[node] += v.Size
+		p.slots[slot] = append(p.slots[slot], node)
+		if m := memberOn(&v, node); v.Phase == v1alpha1.VolumeReady && !m.Votes() && !m.Filled && p.Majority(o) {
+			p.fills[node]++
+		}
+	}
+}
+
+// memberOn is a volume's newest member on a node; one without an ID if there is none.
+func memberOn(v *v1alpha1.Volume, node string) v1alpha1.Member {
+	for _, m := range slices.Backward(v.Members) {
+		if m.Node == node && !m.Lost {
+			return m
+		}
+	}
+	return v1alpha1.Member{Node: node}
+}
+
+func (p *pass) judgeCopies(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+	if v.Phase == v1alpha1.VolumePending && v.Several() {
+		return p.place(o, v)
+	}
+	if v.Phase != v1alpha1.VolumeReady {
+		return Event{}
+	}
+	for _, rule := range []func(*v1alpha1.VolumeObject, *v1alpha1.Volume) Event{
+		p.acceptLoss, p.followOwner, p.giveUpMissing, p.exchange, p.resize,
+	} {
+		if event := rule(o, v); event.Reason != "" {
+			return event
+		}
+	}
+	return Event{}
+}
+
+// place gives a new volume its nodes, and others for those that do not join.
+func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+	want := max(o.Spec.Replicas, 1)
+	if o.Spec.Witness {
+		want++
+	}
+	waited := p.lasted(joinTime, fact{"pending", string(o.UID), v.Generation})
+	nodes, absent := []string{v.OwnerNode}, []string(nil)
+	for _, node := range v.Nodes {
+		if node != v.OwnerNode && volume.HasMember(v, node) {
+			nodes = append(nodes, node)
+		} else if node != v.OwnerNode {
+			absent = append(absent, node)
+		}
+	}
+	if len(v.Nodes) > 0 && (!waited || len(absent) == 0) {
+		return Event{}
+	}
+	nodes = append(nodes, p.choose(o, nodes, want-len(nodes), absent...)...)
+	if !p.lasted(goneAfter, fact{"pending", string(o.UID), v.Generation}) { // a busy keeper is better than none
+		nodes = append(nodes, p.choose(o, nodes, want-len(nodes))...)
+	}
+	switch {
+	case len(nodes) >= want:
+		if slices.ContainsFunc(nodes, func(node string) bool { return !slices.Contains(v.Nodes, node) }) {
+			volume.Place(v, nodes[:want], o.Spec.Witness)
+		}
+		return Event{}
+	case !waited && strings.Contains(p.otherNodes(o), noKeeper): // it may be just starting
+		return Event{}
+	case o.Spec.Witness:
+		return warning("TooFewNodes", "two copies and a witness need three nodes (%s): the pod waits; add a node, "+
+			"or use the class replicated, which begins with one copy", p.otherNodes(o))
+	}
+	volume.Place(v, nodes[:odd(len(nodes))], false)
+	return warning("TooFewNodes", "it begins with %d of %d copies, and gets the others when there are nodes for them",
+		v.Replicas, want)
+}
+
+// odd rounds down: an even number of copies survives no more losses than one less.
+func odd(n int) int { return n - 1 + n%2 }
+
+func (p *pass) acceptLoss(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+	order, given := o.Annotations[v1alpha1.AnnotationAcceptLoss]
+	if !given {
+		return Event{}
+	}
+	delete(o.Annotations, v1alpha1.AnnotationAcceptLoss)
+	survivor, err := p.Survivor(o)
+	if order != strconv.FormatUint(v.Generation, 10) {
+		err = errors.New("the volume has changed since the order was given: look again with kubectl remora status")
+	}
+	if err != nil {
+		return warning("LossNotAccepted", "nothing was changed: %v", err)
+	}
+	volume.AcceptLoss(v, survivor)
+	o.Status.AcceptedLosses++
+	return warning("LossAccepted", "it goes on with the copy on node %s; what only the others had is gone", survivor.Node)
+}
+
+// followOwner is for a pod that a restored etcd has brought back to a node whose copy was exchanged since.
+func (p *pass) followOwner(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+	if !v.Several() || p.owner(o) == nil || slices.Contains(v.Nodes, v.OwnerNode) || p.Nodes[v.OwnerNode].Report == nil {
+		return Event{}
+	}
+	volume.BringTo(v, v.OwnerNode, func(node string) bool { return p.suspect[node] })
+	return normal("CopyExchanged", "node %s has the pod, and gets a copy", v.OwnerNode)
+}
+
+func (p *pass) owner(o *v1alpha1.VolumeObject) *corev1.Pod {
+	return p.pods[types.UID(o.Status.OwnerUID)]
+}
+
+// giveUpMissing has a node that came back with an empty disk make a new replica. While the others have no
+// majority it waits: the disk may only not be mounted.
+func (p *pass) giveUpMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+	for _, m := range v.Members {
+		if p.Replica(m).State == status.Missing && p.lasted(joinTime, fact{what: "missing", of: m.Replica}) &&
+			p.Majority(o, m.Node) && v.CanSpare(m.Replica) {
+			v.GiveUp(m.Replica)
+			return warning("CopyLost", "the disk of node %s has its copy no more; the others fill a new one", m.Node)
+		}
+	}
+	return Event{}
+}
+
+// failing tells what is wrong with a replica on a node that answers; "" if nothing is.
+func (p *pass) failing(m v1alpha1.Member) string {
+	r := p.Replica(m)
+	switch progress := (fact{"progress", m.Replica, [2]uint64{r.Applied, r.Missing}}); {
+	case r.State == status.Offline || r.State == status.Damaged:
+		return "has stopped with an error"
+	case r.Full:
+		return "has a full disk"
+	case r.State == status.Syncing && r.Leader != "" && r.Behind+r.Missing > 0 && p.lasted(stuckAfter, progress):
+		return "is stuck"
+	}
+	return ""
+}
+
+// trouble tells what speaks against a volume's copy on a node, and whether it is time for another node.
+func (p *pass) trouble(o *v1alpha1.VolumeObject, node string) (why string, due bool) {
+	n, m := p.Nodes[node], memberOn(new(o.Volume()), node)
+	wait := p.ReplaceAfter
+	switch failing := p.failing(m); {
+	case n.tainted(v1alpha1.TaintEvacuate):
+		why, wait = "is to be evacuated", 0
+	case n.Object == nil:
+		why, wait = "is on a node that is gone", min(wait, goneAfter)
+	case failing != "":
+		why, wait = failing, min(wait, goneAfter)
+	case p.Drained(node):
+		why, wait = drainedText, p.DrainedAfter
+	case !working(p.Replica(m)):
+		why = "is away"
+	default:
+		return "", false
+	}
+	return why, p.lasted(wait, fact{why, string(o.UID), node})
+}
+
+const drainedText = "is on a drained node"
+
+// exchange wants another node for one copy. The pod's own stays until the pod goes.
+func (p *pass) exchange(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+	for _, node := range v.Nodes {
+		why, due := p.trouble(o, node)
+		if !due || p.paralysed || !p.Majority(o) || node == v.OwnerNode && p.owner(o) != nil {
+			continue
+		}
+		staying := slices.DeleteFunc(slices.Clone(v.Nodes), func(other string) bool { return other == node })
+		if by := p.choose(o, staying, 1, node); len(by) == 1 && !p.busy(by[0]) {
+			volume.Replace(v, node, by[0], false)
+			return normal("CopyExchanged", "the copy on %s %s: node %s is filled, and takes its place", node, why, by[0])
+		}
+	}
+	return Event{}
+}
+
+func (p *pass) busy(node string) bool { return p.fills[node] >= maxFills }
+
+// resize makes spec.replicas true.
+func (p *pass) resize(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+	have, want := v.Copies(), o.Spec.Replicas
+	if want == 0 || want == have || v.Witness != "" || p.cannotResize(o) != "" {
+		return Event{}
+	}
+	if want < have {
+		if volume.Shrink(v, want, func(replica string) bool { return p.inSync(*v.Member(replica)) }) != nil {
+			return Event{}
+		}
+	} else {
+		more := p.choose(o, volume.Nodes(v), want-have)
+		if more = more[:odd(have+len(more))-have]; len(more) == 0 || slices.ContainsFunc(more, p.busy) {
+			return Event{}
+		}
+		volume.Grow(v, more)
+	}
+	return normal("Resized", "it goes from %d to %d copies, on %s", have, v.Copies(), strings.Join(v.Nodes, ", "))
+}
+
+// cannotResize tells why a volume keeps its number of copies whatever nodes there are.
+func (p *pass) cannotResize(o *v1alpha1.VolumeObject) string {
+	v, pod := o.Volume(), p.owner(o)
+	switch err := volume.CheckResize(&v); {
+	case err != nil:
+		return err.Error()
+	case v.Several():
+		return ""
+	case strings.HasPrefix(v.Members[0].Disk, "local-"):
+		return "the engine local keeps one copy: copy the files to a volume of the class replicated"
+	case pod != nil && spec.OneCopyOnly(&pod.Spec) != "":
+		return "a pod with " + spec.OneCopyOnly(&pod.Spec) + " keeps one copy: take that out of the workload"
+	case p.Nodes[v.Members[0].Node].Report == nil:
+		return "the plugin of its node does not answer"
+	case pod != nil && !working(p.Replica(v.Members[0])):
+		return "its sidecar is not running, or older than copies in a cluster: restart the pod"
+	}
+	return ""
+}
+
+// condemnGarbage lets nodes delete what has left long ago, while nothing could want it back.
+func (p *pass) condemnGarbage(o *v1alpha1.VolumeObject) bool {
+	if len(o.Status.Garbage) == 0 || !p.Settled(o) {
+		return false
+	}
+	var kept []v1alpha1.Garbage
+	for _, g := range o.Status.Garbage {
+		g.Due = g.Due || p.Now.Sub(g.Since.Time) >= p.GarbageAfter
+		if !g.Due || p.Nodes[g.Node].Object != nil {
+			kept = append(kept, g)
+		}
+	}
+	changed := !slices.Equal(kept, o.Status.Garbage)
+	o.Status.Garbage = kept
+	return changed
+}

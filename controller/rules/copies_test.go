@@ -1,0 +1,171 @@
+package rules
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+func (w *world) addPending(pod string) *v1alpha1.VolumeObject {
+	o := w.addPod(pod, "n1", "n2", "n3")
+	o.Status.Phase, o.Status.Nodes, o.Status.Members = v1alpha1.VolumePending, nil, nil
+	return o
+}
+
+func TestNothingIsWrittenAtRest(t *testing.T) {
+	w := newWorld(t, 3)
+	require.Equal(t, "3/3", w.Volumes[0].Status.Copies)
+	w.run(time.Hour)
+	require.Empty(t, w.taken)
+	w.says["n2"] = replica("")
+	w.run(10 * time.Second)
+	require.Empty(t, w.taken, "nor for a process that restarts")
+}
+
+func TestPlace(t *testing.T) {
+	w := newWorld(t, 6)
+	w.taint("n4", "node-role.kubernetes.io/control-plane")
+	o := w.addPending("db-1")
+	w.run(9 * time.Second)
+	require.Equal(t, []string{"n1", "n5", "n6"}, o.Status.Nodes)
+	o.Status.Members = []v1alpha1.Member{{Replica: "5", Node: "n5"}}
+	w.run(5 * time.Second)
+	require.Equal(t, []string{"n1", "n5", "n2"}, o.Status.Nodes, "n6 has not joined")
+}
+
+func TestMoreCopiesThanNodes(t *testing.T) {
+	w := newWorld(t, 3)
+	w.Volumes = nil
+	delete(w.Nodes, "n3")
+	o := w.addPending("db-1")
+	require.Equal(t, []string{ReasonTooFew}, w.run(time.Second))
+	o.Status.Phase, o.Status.Members = v1alpha1.VolumeReady, []v1alpha1.Member{{Replica: "1", Node: "n1", Role: v1alpha1.RoleVoter}}
+	w.run(time.Minute)
+	require.Equal(t, "1/3", o.Status.Copies)
+	require.Contains(t, message(o, v1alpha1.ConditionCopies), "other nodes: 1 that could")
+	w.addNode("n3")
+	require.Equal(t, []string{"Resized"}, w.run(time.Second))
+	require.Equal(t, []string{"n1", "n2", "n3"}, o.Status.Nodes)
+}
+
+func TestVolumesThatKeepOneCopy(t *testing.T) {
+	for want, change := range map[string]func(*world){
+		"hostNetwork":     func(w *world) { w.Pods[1].Spec.HostNetwork = true },
+		"restart the pod": func(w *world) { w.says["n4"] = replica("") },
+		"engine local":    func(w *world) { w.Volumes[1].Status.Members[0].Disk = "local-0" },
+	} {
+		w := newWorld(t, 4)
+		o := w.addPod("old", "n4")
+		o.Spec.Replicas, o.Status.Grouped, o.Status.Nodes = 3, false, nil
+		change(w)
+		require.Equal(t, []string{ReasonCannot}, w.run(time.Minute))
+		require.Contains(t, message(o, v1alpha1.ConditionCopies), want)
+	}
+}
+
+func TestWhenACopyIsExchanged(t *testing.T) {
+	for after, fault := range map[time.Duration]func(*world){
+		15 * time.Minute: func(w *world) { w.switchOff("n3") },
+		time.Minute:      func(w *world) { delete(w.Nodes, "n3") },
+		time.Hour: func(w *world) {
+			w.Nodes["n3"].Object.Spec.Unschedulable = true
+			w.remove(w.guard("n3"))
+			w.switchOff("n3")
+		},
+	} {
+		w := newWorld(t, 4)
+		fault(w)
+		require.NotContains(t, w.run(after*9/10), "CopyExchanged", after)
+		require.Contains(t, w.run(after/5), "CopyExchanged", after)
+		require.Equal(t, v1alpha1.RoleLeaving, w.Volumes[0].Status.Members[2].Role)
+	}
+}
+
+func TestEvacuate(t *testing.T) {
+	w := newWorld(t, 3)
+	w.addPod("db-1", "n1", "n2", "n3")
+	w.addPod("db-2", "n1", "n2", "n3")
+	w.taint("n3", v1alpha1.TaintEvacuate)
+	w.run(time.Minute)
+	require.Contains(t, message(w.Volumes[0], v1alpha1.ConditionCopies), "waits for a node")
+	w.addNode("n4")
+	w.run(time.Minute)
+	for i, want := range []string{"n4", "n4", "n3"} {
+		require.Equal(t, want, w.Volumes[i].Status.Nodes[2], "two fills at a time")
+	}
+}
+
+func TestAMissingDiskMayOnlyNotBeMounted(t *testing.T) {
+	w := newWorld(t, 3)
+	w.says["n2"], w.says["n3"] = replica(status.Missing), replica("")
+	require.NotContains(t, w.run(time.Hour), "CopyLost")
+	delete(w.says, "n3")
+	require.Contains(t, w.run(time.Minute), "CopyLost")
+}
+
+func TestAcceptLoss(t *testing.T) {
+	w := newWorld(t, 3)
+	o := w.Volumes[0]
+	order := func(generation uint64) []string {
+		o.Annotations = map[string]string{v1alpha1.AnnotationAcceptLoss: fmt.Sprint(generation)}
+		return w.run(2 * time.Second)
+	}
+	require.Equal(t, []string{"LossNotAccepted"}, order(o.Status.Generation))
+	w.switchOff("n1", "n3")
+	w.says["n2"] = health.Replica{Hosted: status.Hosted{State: status.Syncing}}
+	require.Equal(t, []string{"LossNotAccepted"}, order(o.Status.Generation-1))
+	require.Equal(t, []string{"LossAccepted"}, order(o.Status.Generation))
+	require.Equal(t, "n2", o.Status.Members[0].Node)
+	w.run(3 * time.Hour)
+	require.False(t, o.Status.Garbage[0].Due, "not before it has all copies again")
+}
+
+func TestGarbageWaitsAnHour(t *testing.T) {
+	w := newWorld(t, 4)
+	o := w.Volumes[0]
+	o.Status.Garbage = []v1alpha1.Garbage{{Replica: "4", Node: "n4", Since: metav1.NewTime(w.Now)}}
+	w.run(59 * time.Minute)
+	require.False(t, o.Status.Garbage[0].Due)
+	w.run(2 * time.Minute)
+	require.True(t, o.Status.Garbage[0].Due)
+}
+
+func TestReclaim(t *testing.T) {
+	w := newWorld(t, 3)
+	o := w.Volumes[0]
+	w.Pods, o.Spec.Reclaim = nil, v1alpha1.ReclaimDelete
+	for _, gone := range []bool{true, false, true} {
+		w.Orphans = map[types.UID]bool{o.UID: gone}
+		require.Empty(t, w.run(23*time.Hour))
+	}
+	require.Equal(t, []string{"VolumeReclaimed", "VolumeDeleted"}, w.run(2*time.Hour))
+	w.run(22 * time.Hour)
+	require.Empty(t, w.taken, "it can be brought back")
+	w.switchOff("n3")
+	w.run(3 * time.Hour)
+	record, err := volume.ParseTombstone(w.Tombstones[0])
+	require.NoError(t, err)
+	require.True(t, record.Purge)
+	clear(w.off)
+	w.run(time.Second)
+	require.Equal(t, DropKey, w.taken[0].Verb, "when no node has anything of it")
+}
+
+func TestRemovingTheDefinitionDeletesNothing(t *testing.T) {
+	w := newWorld(t, 3)
+	w.Volumes[0].DeletionTimestamp = new(metav1.NewTime(w.Now))
+	require.Equal(t, []string{"DeletionWaits"}, w.run(time.Minute))
+	w.Uninstalling = true
+	w.run(time.Minute)
+	require.Empty(t, w.Volumes)
+	require.Empty(t, w.Tombstones)
+}

@@ -1,0 +1,97 @@
+package rules
+
+import (
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	apimeta "k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+)
+
+// judgeOrphan notes since when a volume that goes with its workload has none.
+func (p *pass) judgeOrphan(o *v1alpha1.VolumeObject) {
+	deletes := p.Reclaim(o) == v1alpha1.ReclaimDelete
+	if deletes {
+		volume.Protect(o)
+	}
+	switch gone, known := p.Orphans[o.UID]; {
+	case !deletes || known && !gone || p.owner(o) != nil:
+		apimeta.RemoveStatusCondition(&o.Status.Conditions, v1alpha1.ConditionOrphaned)
+	case gone:
+		c := holds(v1alpha1.ConditionOrphaned, "WorkloadGone")
+		c.LastTransitionTime = metav1.NewTime(p.Now)
+		c.Message = fmt.Sprintf("%s is gone: the volume is deleted %v later, unless that is made again or "+
+			"spec.reclaim is set to Retain", o.Status.Workload, p.keepFor(o))
+		apimeta.SetStatusCondition(&o.Status.Conditions, c)
+	}
+}
+
+// judgeDeletion takes a volume's next step towards its end; false if there is none.
+func (p *pass) judgeDeletion(o *v1alpha1.VolumeObject) bool {
+	if o.DeletionTimestamp == nil {
+		c := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionOrphaned)
+		due := c != nil && p.Orphans[o.UID] && p.owner(o) == nil && p.Now.Sub(c.LastTransitionTime.Time) >= p.keepFor(o)
+		if due {
+			p.do(Delete, o, normal("VolumeReclaimed", "%s is gone, and reclaim is Delete", o.Status.Workload))
+		}
+		return due
+	}
+	record := volume.Tombstone{Volume: o, Until: p.Now.Add(p.keepFor(o))}.ConfigMap("")
+	released := o.DeepCopy()
+	released.Finalizers = slices.DeleteFunc(released.Finalizers, func(f string) bool { return f == v1alpha1.FinalizerData })
+	switch {
+	case !volume.Protected(o):
+	case p.Uninstalling: // no record, so no data goes; and the nodes make the object again when they can
+		p.do(Update, released, Event{})
+	case p.owner(o) != nil:
+		p.do(Tell, o, warning("DeletionWaits", "pod %s has the volume: it goes when that is gone", o.Status.OwnerPod))
+		return false
+	case !slices.ContainsFunc(p.Tombstones, func(m *corev1.ConfigMap) bool { return m.Name == record.Name }):
+		p.do(Create, record, Event{})
+	default:
+		p.do(Update, released, normal("VolumeDeleted", "its data stays for %v: kubectl remora undelete -n %s %s",
+			p.keepFor(o), o.Namespace, o.Name))
+	}
+	return true
+}
+
+// judgeTombstones lets the data of deleted volumes go, and then their keys.
+func (p *pass) judgeTombstones() {
+	tombstones, uses := map[*corev1.ConfigMap]volume.Tombstone{}, map[string]int{}
+	for _, m := range p.Tombstones {
+		if t, err := volume.ParseTombstone(m); err != nil {
+			p.do(Tell, m, warning("Unreadable", "%v; nothing is deleted for it", err))
+		} else {
+			tombstones[m] = t
+			uses[t.Volume.ID()]++
+		}
+	}
+	for _, o := range p.Volumes { // a backup that was restored into another namespace names the same key
+		uses[o.ID()]++
+	}
+	for m, t := range tombstones {
+		keeps := func(node string) bool {
+			n := p.Nodes[node]
+			return n.Object != nil && (n.Report == nil || slices.Contains(n.Report.Volumes, t.Volume.ID()))
+		}
+		switch i := slices.IndexFunc(p.Volumes, t.Of); {
+		case i >= 0:
+			if p.Volumes[i].UID != t.Volume.UID { // it was brought back
+				p.do(Delete, m, Event{})
+			}
+		case !t.Purge:
+			if t.Purge = p.Now.After(t.Until); t.Purge {
+				p.do(Update, t.ConfigMap(m.ResourceVersion), Event{})
+			}
+		case slices.ContainsFunc(volume.Concerned(t.Volume), keeps):
+		case uses[t.Volume.ID()] > 1:
+			p.do(Delete, m, Event{})
+		default:
+			p.do(DropKey, m, Event{})
+		}
+	}
+}

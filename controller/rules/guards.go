@@ -1,0 +1,147 @@
+package rules
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+)
+
+// A drain leaves keepers alone, as it does every DaemonSet. So each node with copies has a guard: a pod that
+// does nothing, and that the drain has to evict. Two budgets decide: no guard may go without LabelMayGo, and
+// of those with it one at a time.
+const (
+	Guard       = "remora-guard" // the guards' name, and that of the first budget, which owns them
+	mayGoBudget = Guard + "-may-go"
+	LabelMayGo  = v1alpha1.Group + "/may-go"
+	labelName   = "app.kubernetes.io/name"
+)
+
+// guard is a node's; nil if it has none that stays.
+func (s *State) guard(node string) *corev1.Pod {
+	for _, pod := range s.OwnPods {
+		if pod.Spec.NodeName == node && pod.Labels[labelName] == Guard && pod.DeletionTimestamp == nil {
+			return pod
+		}
+	}
+	return nil
+}
+
+// Drained tells that a node may be switched off at any moment.
+func (s *State) Drained(node string) bool { return s.Nodes[node].cordoned() && s.guard(node) == nil }
+
+// Blocking are the volumes that cannot spare a node, because they would have no majority on nodes that were
+// not drained.
+func (s *State) Blocking(node string) (volumes []*v1alpha1.VolumeObject) {
+	without := []string{node}
+	for name := range s.Nodes {
+		if s.Drained(name) {
+			without = append(without, name)
+		}
+	}
+	for _, o := range s.Volumes {
+		if v := o.Volume(); guarded(&v) && volume.HasMember(&v, node) && !s.Majority(o, without...) {
+			volumes = append(volumes, o)
+		}
+	}
+	return volumes
+}
+
+// guarded: a drain would wait for ever for a volume that is meant to have one copy.
+func guarded(v *v1alpha1.Volume) bool { return v.Phase == v1alpha1.VolumeReady && v.Voters() > 1 }
+
+func (p *pass) guardNodes() {
+	owner := p.Budgets[Guard]
+	if owner == nil || p.Self == nil {
+		return
+	}
+	hasCopies := map[string]bool{}
+	for _, o := range p.Volumes {
+		for _, m := range o.Status.Members {
+			hasCopies[m.Node] = hasCopies[m.Node] || !m.Lost && guarded(new(o.Volume()))
+		}
+	}
+	var mayGo, stay []*corev1.Pod
+	for _, node := range slices.Sorted(maps.Keys(p.Nodes)) {
+		switch guard, cordoned := p.guard(node), p.Nodes[node].cordoned(); {
+		case guard == nil:
+			if hasCopies[node] && !cordoned {
+				p.do(Create, p.newGuard(node, owner), Event{})
+			}
+		case !hasCopies[node] || guard.Status.Phase == corev1.PodFailed || guard.Status.Phase == corev1.PodSucceeded:
+			p.do(Delete, guard, Event{})
+		case cordoned && len(p.Blocking(node)) == 0:
+			mayGo = append(mayGo, guard)
+		case cordoned:
+			p.do(Tell, guard, warning("DrainWaits", "volumes cannot spare this node now: kubectl remora drain-check %s", node))
+			fallthrough
+		default:
+			stay = append(stay, guard)
+		}
+	}
+	// In this order, a pass each, so that at no moment two may be evicted.
+	if !p.label(stay, false) && !p.allowOne(mayGo, owner) {
+		p.label(mayGo, true)
+	}
+}
+
+// label tells whether any guard had to be changed.
+func (p *pass) label(guards []*corev1.Pod, mayGo bool) (changed bool) {
+	value := "null"
+	if mayGo {
+		value = `"true"`
+	}
+	for _, guard := range guards {
+		if _, has := guard.Labels[LabelMayGo]; has != mayGo {
+			changed = true
+			p.actions = append(p.actions,
+				Action{Verb: Patch, Object: guard, Patch: fmt.Sprintf(`{"metadata":{"labels":{%q:%s}}}`, LabelMayGo, value)})
+		}
+	}
+	return changed
+}
+
+// allowOne has the second budget keep all of these guards but one, and tells whether it had to be changed.
+// maxUnavailable would say that once for all, but counts the pods of workloads only.
+func (p *pass) allowOne(guards []*corev1.Pod, owner *policyv1.PodDisruptionBudget) bool {
+	ready := slices.DeleteFunc(slices.Clone(guards), func(pod *corev1.Pod) bool { return !Ready(pod) })
+	keep := intstr.FromInt(max(len(ready)-1, 0))
+	budget, verb := p.Budgets[mayGoBudget].DeepCopy(), Update
+	if budget == nil {
+		budget, verb = &policyv1.PodDisruptionBudget{ObjectMeta: ownedBy(owner, mayGoBudget)}, Create
+	} else if reflect.DeepEqual(budget.Spec.MinAvailable, &keep) {
+		return false
+	}
+	budget.Spec = policyv1.PodDisruptionBudgetSpec{MinAvailable: &keep, UnhealthyPodEvictionPolicy: new(policyv1.AlwaysAllow),
+		Selector: &metav1.LabelSelector{MatchLabels: map[string]string{labelName: Guard, LabelMayGo: "true"}}}
+	p.do(verb, budget, Event{})
+	return true
+}
+
+// ownedBy lets an object go with Remora's manifests. A drain also wants pods to have a controller.
+func ownedBy(budget *policyv1.PodDisruptionBudget, name string) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Namespace: budget.Namespace, Name: name,
+		Labels: map[string]string{labelName: Guard, "app.kubernetes.io/part-of": "remora"},
+		OwnerReferences: []metav1.OwnerReference{
+			{APIVersion: "policy/v1", Kind: "PodDisruptionBudget", Name: budget.Name, UID: budget.UID, Controller: new(true)}}}
+}
+
+func (p *pass) newGuard(node string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
+	own := p.Self.Spec.DeepCopy()
+	return &corev1.Pod{ObjectMeta: ownedBy(owner, Guard+"-"+node), Spec: corev1.PodSpec{
+		NodeName: node, Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
+		PriorityClassName: own.PriorityClassName, ImagePullSecrets: own.ImagePullSecrets,
+		ServiceAccountName: own.ServiceAccountName, AutomountServiceAccountToken: new(false),
+		SecurityContext: own.SecurityContext, TerminationGracePeriodSeconds: new(int64(1)),
+		Containers: []corev1.Container{{Name: "guard", Image: own.Containers[0].Image,
+			Command: []string{"/bin/remora-init", "wait"}, SecurityContext: own.Containers[0].SecurityContext}},
+	}}
+}

@@ -1,0 +1,134 @@
+package rules
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/webhook"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// waitedInVain is how long a pod waits for a volume that its node cannot give.
+const waitedInVain = 2 * time.Minute
+
+func (p *pass) judgePods() {
+	for _, pod := range p.OwnPods { // or the API server asks it about the pods that take the place of the node's
+		if pod.Labels[labelName] == "remora-webhook" && p.suspect[pod.Spec.NodeName] && Ready(pod) {
+			p.do(Delete, pod, normal("NodeSilent", "its node does not answer: another takes its place"))
+		}
+	}
+	volumes := map[string][]*v1alpha1.VolumeObject{} // by pod; a StatefulSet's next one has the same name
+	for _, o := range p.Volumes {
+		owner := o.Namespace + "/" + o.Status.OwnerPod
+		volumes[owner] = append(volumes[owner], o)
+	}
+	for _, pod := range p.Pods {
+		own := slices.DeleteFunc(volumes[nameOf(pod)], func(o *v1alpha1.VolumeObject) bool { return !usesVolume(pod, o) })
+		volumes[nameOf(pod)] = own
+		switch node := pod.Spec.NodeName; {
+		case node == "":
+			p.judgeUnscheduled(pod)
+		case p.lost[node]:
+			p.failOver(pod, own)
+		case pod.DeletionTimestamp == nil:
+			p.judgeWaiting(pod, own)
+		}
+	}
+	p.rollSidecars(volumes)
+}
+
+// Ready tells whether a pod is, and is not being deleted.
+func Ready(pod *corev1.Pod) bool {
+	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+	})
+}
+
+// usesVolume tells a pod's Volumes from those that only an earlier pod of its name had.
+func usesVolume(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
+	return slices.Contains(webhook.VolumesOf(pod.Annotations), o.Labels[spec.Domain+"/volume"])
+}
+
+// immovable tells why a pod is not deleted for the sake of another node; "" if it may be.
+func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
+	claimed := func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil }
+	switch maker := metav1.GetControllerOf(pod); {
+	case maker == nil || maker.Kind == "DaemonSet":
+		return "nothing would make it anew on another node"
+	case slices.ContainsFunc(pod.Spec.Volumes, claimed):
+		return "it has a PersistentVolumeClaim, which Remora cannot fence"
+	case len(volumes) == 0 || len(volumes) != len(webhook.VolumesOf(pod.Annotations)):
+		return "it has not got its volumes"
+	case !p.deleted[nameOf(pod)].IsZero():
+		return fmt.Sprintf("a pod of its name was moved less than %v ago", p.FailoverEvery)
+	}
+	for _, o := range volumes {
+		if p.Classes[o.Spec.Class].Failover == v1alpha1.FailoverNever {
+			return "class " + o.Spec.Class + " says failover: never"
+		}
+		if !p.Majority(o, pod.Spec.NodeName) {
+			return "Volume " + o.Name + " has no majority in sync on other nodes"
+		}
+	}
+	return ""
+}
+
+// failOver deletes a pod of a lost node. Should it run after all, the next pod's epoch fences it.
+func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
+	node := pod.Spec.NodeName
+	untold := func(o *v1alpha1.VolumeObject) bool {
+		return slices.Contains(o.Status.Nodes, node) && !slices.Contains(o.Status.Avoid, node)
+	}
+	switch why := p.immovable(pod, volumes); {
+	case why != "":
+		if p.lasted(badNewsAfter, fact{what: "stays", of: string(pod.UID)}) {
+			p.do(Tell, pod, warning("PodNotFailedOver", "node %s is lost, and the pod stays: %s. Bring the node back; "+
+				"or, if it is off: kubectl -n %s delete pod %s --force", node, why, pod.Namespace, pod.Name))
+		}
+	case !slices.ContainsFunc(volumes, untold):
+		p.do(ForceDelete, pod, warning("PodFailedOver", "node %s is lost: it renews no Lease, and no keeper hears it. "+
+			"The pod was deleted by force; the next one finds everything that was synced on another node", node))
+	}
+}
+
+// judgeWaiting deletes a pod whose node cannot give it a volume that others could.
+func (p *pass) judgeWaiting(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
+	node := pod.Spec.NodeName
+	for _, o := range volumes {
+		v := o.Volume()
+		m := memberOn(&v, node)
+		why := p.failing(m)
+		if why == "" && p.Nodes[node].Report != nil && !working(p.Replica(m)) && !Ready(pod) {
+			why = "is not served"
+		}
+		elsewhere := slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool {
+			return m.Node != node && !m.Witness && p.inSync(m) && !p.Replica(m).Full
+		})
+		if why != "" && elsewhere && (!p.Replica(m).Full || len(p.choose(o, v.Nodes, 1)) > 0) &&
+			p.lasted(waitedInVain, fact{what: "waits", of: string(pod.UID)}) && p.immovable(pod, volumes) == "" {
+			p.do(Delete, pod, warning("PodMoved", "the copy of Volume %s on node %s %s since %v, and other nodes have "+
+				"it: the pod was deleted, so that it is scheduled again", o.Name, node, why, waitedInVain))
+			return
+		}
+	}
+}
+
+// judgeUnscheduled deletes a pod that finds no node while it avoids one that is back: its affinity cannot be
+// changed.
+func (p *pass) judgeUnscheduled(pod *corev1.Pod) {
+	for _, node := range webhook.AvoidedBy(pod.Annotations) {
+		avoided := func(o *v1alpha1.VolumeObject) bool {
+			return o.Namespace == pod.Namespace && slices.Contains(o.Status.Avoid, node)
+		}
+		if p.Nodes[node].Report != nil && !slices.ContainsFunc(p.Volumes, avoided) && metav1.GetControllerOf(pod) != nil &&
+			p.lasted(joinTime, fact{what: "unscheduled", of: string(pod.UID)}) {
+			p.do(Delete, pod, normal("PodMoved", "it has found no node, and %s is back: the next pod may run there", node))
+			return
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package rules
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+func TestFailover(t *testing.T) {
+	w := newWorld(t, 3)
+	pod := w.Pods[0]
+	w.switchOff("n1")
+	require.NotContains(t, w.run(19*time.Second), "PodFailedOver")
+	require.Equal(t, []string{"n1"}, w.Volumes[0].Status.Avoid, "before the next pod is made")
+	require.Equal(t, "2/3", w.Volumes[0].Status.Copies)
+	require.Equal(t, []string{"PodFailedOver"}, w.run(2*time.Second))
+	w.Pods = append(w.Pods, pod)
+	require.NotContains(t, w.run(4*time.Minute), "PodFailedOver")
+	require.Contains(t, w.run(2*time.Minute), "PodFailedOver")
+}
+
+func TestFailoverNeedsTwoWitnesses(t *testing.T) {
+	for name, fault := range map[string]func(*world){
+		"the Lease stands still": func(w *world) { w.still["n1"] = true },
+		"the Node is gone":       func(w *world) { delete(w.Nodes, "n1") },
+		"it is out of service":   func(w *world) { w.taint("n1", corev1.TaintNodeOutOfService) },
+		"no keeper hears it":     func(w *world) { w.off["n1"] = w.Now },
+	} {
+		w := newWorld(t, 3)
+		fault(w)
+		w.run(10 * time.Minute)
+		require.Len(t, w.Pods, 1, "deleted on one witness: %s", name)
+	}
+}
+
+func TestPodsThatStay(t *testing.T) {
+	for name, change := range map[string]func(*world){
+		"no controller":  func(w *world) { w.Pods[0].OwnerReferences = nil },
+		"a DaemonSet's":  func(w *world) { w.Pods[0].OwnerReferences[0].Kind = "DaemonSet" },
+		"no majority":    func(w *world) { w.says["n2"] = replica(status.Syncing) },
+		"another volume": func(w *world) { w.Pods[0].Annotations[spec.KeyStatus] = `{"volumes":["data","logs"]}` },
+		"a claim": func(w *world) {
+			w.Pods[0].Spec.Volumes = []corev1.Volume{{}}
+			w.Pods[0].Spec.Volumes[0].PersistentVolumeClaim = &corev1.PersistentVolumeClaimVolumeSource{}
+		},
+		"failover: never": func(w *world) {
+			w.Classes = map[string]v1alpha1.VolumeClassSpec{"replicated": {ClusterPolicy: v1alpha1.ClusterPolicy{Failover: "never"}}}
+		},
+	} {
+		w := newWorld(t, 3)
+		change(w)
+		w.switchOff("n1")
+		require.Contains(t, w.run(time.Minute), "PodNotFailedOver", name)
+		require.Len(t, w.Pods, 1, name)
+	}
+}
+
+func TestMoreThanAThirdIsNotBelieved(t *testing.T) {
+	w := newWorld(t, 5)
+	w.switchOff("n1")
+	w.run(5 * time.Second) // Leases are renewed at different moments
+	w.switchOff("n5")
+	require.Contains(t, w.run(time.Minute), "FailoverSuspended")
+	require.NotContains(t, w.run(time.Hour), "CopyExchanged")
+	require.Len(t, w.Pods, 1)
+}
+
+func TestBadDisks(t *testing.T) {
+	full, hanging := replica(status.InSync), replica(status.Syncing)
+	full.Full, hanging.Behind = true, 7
+	for name, says := range map[string]health.Replica{"full": full, "read-only": replica(status.Offline), "hanging": hanging} {
+		w := newWorld(t, 4)
+		w.says["n1"] = says
+		require.NotEmpty(t, w.run(time.Minute), "%s: an event", name)
+		require.Equal(t, []string{"n1"}, w.Volumes[0].Status.Avoid, name)
+		require.Subset(t, w.run(2*time.Minute), []string{"PodMoved", "CopyExchanged"}, name)
+		require.Equal(t, []string{"n4", "n2", "n3"}, w.Volumes[0].Status.Nodes, name)
+	}
+}
+
+func TestAPodDoesNotAvoidANodeForEver(t *testing.T) {
+	w := newWorld(t, 3)
+	w.switchOff("n1")
+	w.Pods[0].Spec.NodeName, w.Pods[0].Annotations[spec.KeyStatus] = "", `{"avoided":["n1"]}`
+	require.NotContains(t, w.run(time.Minute), "PodMoved")
+	clear(w.off)
+	require.Contains(t, w.run(time.Minute), "PodMoved")
+}
+
+func TestSidecarsRollOneAtATime(t *testing.T) {
+	w := newWorld(t, 3)
+	w.addPod("db-1", "n2", "n1", "n3")
+	require.Empty(t, w.run(time.Minute), "a new controller alone restarts nothing")
+	w.decider.SidecarImage = "new"
+	require.Equal(t, []string{reasonSidecar}, w.run(time.Minute))
+	first := &w.Pods[0].Status.InitContainerStatuses[0]
+	first.RestartCount, first.Ready = 1, false
+	require.Empty(t, w.run(time.Minute), "a bad image stops at the first")
+	first.Ready = true
+	require.Equal(t, []string{reasonSidecar}, w.run(time.Minute))
+}
+
+func TestGuardsGoOneAtATime(t *testing.T) {
+	w := newWorld(t, 4)
+	require.Len(t, w.OwnPods, 3)
+	w.says["n3"] = replica(status.Syncing)
+	w.Nodes["n1"].Object.Spec.Unschedulable, w.Nodes["n2"].Object.Spec.Unschedulable = true, true
+	w.run(5 * time.Second)
+	require.False(t, w.evict("n1"), "a guard went that a volume needs")
+	clear(w.says)
+	w.run(5 * time.Second)
+	require.True(t, w.evict("n2"))
+	for range 10 {
+		require.False(t, w.evict("n1"), "a guard went that a volume needs")
+		w.run(time.Second)
+	}
+	w.Nodes["n2"].Object.Spec.Unschedulable = false
+	w.run(5 * time.Second)
+	require.True(t, w.evict("n1"))
+	require.NotNil(t, w.guard("n2"))
+}

@@ -1,0 +1,161 @@
+package rules
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	apimeta "k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+const (
+	// badNewsAfter is how long a volume may be less than whole unsaid: a process that restarts costs no
+	// write.
+	badNewsAfter = 15 * time.Second
+	usedEvery    = 10 * time.Minute
+	usedStep     = 5 // per cent
+)
+
+// Reasons of the condition Copies.
+const (
+	ReasonInSync     = "InSync"
+	ReasonStuck      = "Stuck"
+	ReasonDegraded   = "Degraded"
+	ReasonTooFew     = "TooFewNodes"
+	ReasonCannot     = "CannotResize"
+	ReasonEvacuating = "Evacuating"
+)
+
+func (p *pass) copiesInSync(o *v1alpha1.VolumeObject) (n int) {
+	several := new(o.Volume()).Several()
+	for _, m := range o.Status.Members {
+		// An only copy has no server without its pod, and nothing to be behind of.
+		r := p.Replica(m)
+		if !m.Witness && p.inSync(m) || !several && p.Nodes[m.Node].Report != nil && (r.State == "" || working(r)) {
+			n++
+		}
+	}
+	return n
+}
+
+// summarise brings what people read up to date.
+func (p *pass) summarise(o *v1alpha1.VolumeObject) (event Event) {
+	st, v := &o.Status, o.Volume()
+	if v.Phase != v1alpha1.VolumeReady {
+		return event
+	}
+	avoid := p.avoid(o)
+	conditions := []metav1.Condition{p.readyCondition(o), p.copiesCondition(o), p.roomCondition(o), p.heardCondition(o)}
+	bad := slices.ContainsFunc(conditions, func(c metav1.Condition) bool { return c.Status == metav1.ConditionFalse })
+	if bad && !p.lasted(badNewsAfter, fact{"unwell", string(o.UID), o.ResourceVersion}) && slices.Equal(avoid, st.Avoid) {
+		return event
+	}
+	st.Avoid, st.Copies = avoid, fmt.Sprintf("%d/%d", p.copiesInSync(o), cmp.Or(o.Spec.Replicas, v.Copies()))
+	for _, c := range conditions {
+		c.LastTransitionTime = metav1.NewTime(p.Now)
+		if apimeta.SetStatusCondition(&st.Conditions, c) && c.Status == metav1.ConditionFalse {
+			event = cmp.Or(event, warning(c.Reason, "%s", c.Message))
+		}
+	}
+	used := int64(p.Replica(memberOn(&v, v.OwnerNode)).Used)
+	percent := min(used/max(v.Size/100, 1), 100) / usedStep * usedStep
+	if st.Used == "" || p.lasted(usedEvery, fact{"used", string(o.UID), st.Used}) && used > 0 {
+		st.Used = fmt.Sprintf("%d%%", percent)
+	}
+	return event
+}
+
+func usedPercent(o *v1alpha1.VolumeObject) int64 {
+	n, _ := strconv.ParseInt(strings.TrimSuffix(o.Status.Used, "%"), 10, 64) // 0 while it is not known
+	return n
+}
+
+// avoid are the nodes that the volume's next pod shall not get: the scheduler takes a dead node for ready
+// much longer than we do.
+func (p *pass) avoid(o *v1alpha1.VolumeObject) (nodes []string) {
+	v := o.Volume()
+	for _, node := range v.Nodes {
+		if p.suspect[node] || p.failing(memberOn(&v, node)) != "" && p.Majority(o, node) {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+func holds(kind, reason string) metav1.Condition {
+	return metav1.Condition{Type: kind, Status: metav1.ConditionTrue, Reason: reason}
+}
+
+func fails(kind, reason, format string, args ...any) metav1.Condition {
+	return metav1.Condition{Type: kind, Status: metav1.ConditionFalse, Reason: reason, Message: fmt.Sprintf(format, args...)}
+}
+
+func (p *pass) readyCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+	switch v := o.Volume(); {
+	case p.Majority(o) || !v.Several() && p.copiesInSync(o) == 1:
+		return holds(v1alpha1.ConditionReady, "Majority")
+	case len(v.Members) == 1:
+		return fails(v1alpha1.ConditionReady, "NoMajority", "its only copy does not answer: see to node %s", v.Members[0].Node)
+	}
+	return fails(v1alpha1.ConditionReady, "NoMajority", "too few copies say that they are in sync, so writes wait. "+
+		"Bring their nodes back; if these are gone for good: kubectl remora accept-loss -n %s %s", o.Namespace, o.Name)
+}
+
+func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+	const kind = v1alpha1.ConditionCopies
+	v := o.Volume()
+	reason, lines := ReasonDegraded, []string(nil)
+	for _, node := range v.Nodes {
+		why, due := p.trouble(o, node)
+		switch inSync := p.inSync(memberOn(&v, node)); {
+		case inSync && (why == "" || why == drainedText):
+			continue
+		case why == "":
+			why = "is catching up"
+		case why == "is stuck":
+			reason = ReasonStuck
+		case p.Nodes[node].tainted(v1alpha1.TaintEvacuate):
+			reason = ReasonEvacuating
+		}
+		if due && node == v.OwnerNode && p.owner(o) != nil {
+			why += ", and stays while pod " + v.OwnerPod + " is there"
+		} else if due {
+			why += ", and waits for a node to take its place (" + p.otherNodes(o) + ")"
+		}
+		lines = append(lines, "the copy on "+node+" "+why)
+	}
+	switch want := o.Spec.Replicas; {
+	case len(lines) > 0:
+		return fails(kind, reason, "%s", strings.Join(lines, "; "))
+	case want <= v.Copies():
+		return holds(kind, ReasonInSync)
+	case p.cannotResize(o) != "":
+		return fails(kind, ReasonCannot, "%d of %d copies: %s", v.Copies(), want, p.cannotResize(o))
+	default:
+		return fails(kind, ReasonTooFew, "%d of %d copies; it grows by two at a time, when nodes can take them (%s)",
+			v.Copies(), want, p.otherNodes(o))
+	}
+}
+
+func (p *pass) roomCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+	for _, m := range o.Status.Members {
+		if p.Replica(m).Full {
+			return fails(v1alpha1.ConditionRoom, "DiskFull",
+				"the disk of node %s is full, so programs get ENOSPC: free space there, or add a node", m.Node)
+		}
+	}
+	return holds(v1alpha1.ConditionRoom, "Room")
+}
+
+func (p *pass) heardCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+	if node := o.Status.OwnerNode; p.suspect[node] {
+		return fails(v1alpha1.ConditionOwnerHeard, "NodeSilent", "node %s renews no Lease, and no keeper hears it", node)
+	}
+	return holds(v1alpha1.ConditionOwnerHeard, "Heard")
+}

@@ -1,0 +1,49 @@
+package spec
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// OneCopyOnly names the setting of a pod with which its volumes have one copy; "" if it has none.
+func OneCopyOnly(p *corev1.PodSpec) string {
+	switch {
+	case p.HostNetwork:
+		return "hostNetwork: true"
+	case UserNamespace(p):
+		return "hostUsers: false"
+	}
+	return ""
+}
+
+var keepFor = regexp.MustCompile(`^([0-9]{1,5}[hms])*$`)
+
+// checkClusterPolicy checks what the controller reads of a class.
+func checkClusterPolicy(p v1alpha1.ClusterPolicy) (ps []Problem) {
+	oneOf := func(key, value string, allowed ...string) {
+		if value != "" && !slices.Contains(allowed, value) {
+			ps = append(ps, Problem{Key: key, Value: value, HasValue: true, What: "is unknown",
+				Allowed: strings.Join(allowed, ", "), Fix: didYouMean(value, allowed, "leave it out")})
+		}
+	}
+	oneOf("spec.reclaim", string(p.Reclaim), string(v1alpha1.ReclaimRetain), string(v1alpha1.ReclaimDelete))
+	oneOf("spec.failover", string(p.Failover), string(v1alpha1.FailoverAuto), string(v1alpha1.FailoverNever))
+	if !keepFor.MatchString(p.KeepFor) {
+		ps = append(ps, Problem{Key: "spec.keepFor", Value: p.KeepFor, HasValue: true, What: "is not a time",
+			Allowed: "hours, minutes and seconds", Fix: "write for example 168h for a week"})
+	}
+	for _, key := range slices.Sorted(maps.Keys(p.NodeSelector)) {
+		if value := p.NodeSelector[key]; len(validation.IsQualifiedName(key))+len(validation.IsValidLabelValue(value)) > 0 {
+			ps = append(ps, Problem{Key: "spec.nodeSelector." + key, Value: value, HasValue: true, What: "is not a label",
+				Allowed: "labels of nodes", Fix: "take one from kubectl get nodes --show-labels"})
+		}
+	}
+	return ps
+}
