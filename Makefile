@@ -42,7 +42,7 @@ FROM ?= 1
 WORK ?= TestTrees|TestGitOfATree|TestRsync|TestLinuxBuild|TestPostgresRegression|TestLSM
 # The vulnerability database of `make check`, for machines that do not reach the public one: VULNDB=file:///srv/vulndb
 VULNDB ?=
-# Flags of the tests of `make e2e`: -kills=20 -pods=50 -crowd=100 -keep.
+# Flags of the tests of `make e2e`: -kills=20 -pods=50 -crowd=100 -rounds=20 -outage=5m -full -keep.
 ARGS ?=
 # Debian's suites whose kernels `make kernels` starts.
 SUITES ?=
@@ -68,10 +68,10 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 # that they run without it; and packages whose tests need a program that takes minutes to build: a Kubernetes API server, an S3 gateway.
 SLOW := TestCrashPointsOfDevices|TestDiskOfAPod|TestTwoPodsForADisk|TestBlockDamagedSuperblock|TestBlockDirtyMemory|TestBlockHangBudget|TestBlockModeStays|TestBlockNodeLacks|TestBlockPostgres|TestBlockSnapshot|TestBlockSpace|TestBlockVolume|TestPowerCutsBlock|TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
 UNRACED := TestAppendAllIsAppend|TestGivesBackBetweenBatches|TestPlantedLies|TestSimulationAgain
-BUILT := ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
+BUILT := ./controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
 
-# The tests of `make e2e` that CI runs: one of each kind of workload, sidecars killed, what is refused and what is left alone.
-SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods
+# The tests of `make e2e` that CI runs: one of each kind of workload, sidecars killed, a node lost, what is refused and what is left alone.
+SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies
 
 .PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long check bench bench-commit bench-tiering failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
 
@@ -79,9 +79,10 @@ help: ## list the commands
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /make \1|/' | column -t -s '|' 2>/dev/null || \
 		grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST)
 
-build: ## build bin/remora, and bin/remora-cluster, which is the part of it that talks to an API server
+build: ## build bin/remora, and bin/remora-cluster, which talks to an API server and is bin/kubectl-remora, too
 	@scripts/need build
 	CGO_ENABLED=0 go build -trimpath -ldflags "$(STAMP)" -o bin/ ./cmd/remora ./cmd/remora-cluster $(ALSO)
+	@ln -sf remora-cluster bin/kubectl-remora
 
 dev: ## run an annotated StatefulSet and an S3 bucket on this machine, no Kubernetes (DIR=, F=, BUCKET=URL of another bucket); Ctrl-C stops it
 	@scripts/need dev
@@ -144,7 +145,7 @@ cluster-down: ## stop it; nothing of it is left but the programs in the cache
 e2e: ## tests in a real Kubernetes: the cluster of `make cluster`, or that of KUBECONFIG (RUN='-run TestStatefulSet', ARGS='-kills=3')
 	@scripts/need cluster
 	@[ -n "$${KUBECONFIG:-}" ] || $(MAKE) cluster
-	@$(MAKE) image ARCH=$$(go env GOARCH) IMAGE=remora:dev,remora:dev-next
+	@$(MAKE) build image ARCH=$$(go env GOARCH) IMAGE=remora:dev,remora:dev-next
 	go vet -tags kube ./e2e/kube/...
 	go run ./manifests/chart/generate -kubectl "$$(go run ./e2e/cluster/binaries/build kube)/kubectl" -check
 	go tool gotestsum --format standard-verbose --jsonfile bin/e2e.json -- -tags kube ./e2e/kube -count=1 -timeout 60m $(RUN) -args $(ARGS)
@@ -153,7 +154,7 @@ e2e: ## tests in a real Kubernetes: the cluster of `make cluster`, or that of KU
 e2e-short: ## what CI runs of it, on a new cluster of this machine that is gone afterwards; a cluster that does not come up fails it
 	@scripts/need cluster
 	@go build -o bin/cluster ./e2e/cluster
-	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE) e2e RUN='-run "^($(SHORT))"' ARGS='-kills=3'
+	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE) e2e RUN='-run "^($(SHORT))"' ARGS='-kills=3 -rounds=1'
 
 bench: ## compare a volume with a plain directory of the same disk, and with an unsealed one (BENCH='-only w1 -rounds 5')
 	@scripts/need bench

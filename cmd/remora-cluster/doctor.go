@@ -1,31 +1,31 @@
 package main
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/admin"
 	"github.com/remora-storage/remora/doctor"
 	"github.com/remora-storage/remora/doctor/cluster"
 )
 
-// doctorCommand is `remora doctor --kubeconfig`.
+// doctorCommand is `kubectl remora doctor`, and `remora doctor --kubeconfig`.
 func doctorCommand() *cobra.Command {
-	var kubeconfig, output string
-	c := &cobra.Command{
-		Use:   "doctor",
-		Short: "Say what would stop Remora in a cluster, and what mends it",
-		Args:  cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := doctor.CheckFormat(output); err != nil {
-				return err
-			}
-			all, err := cluster.Look(cmd.Context(), kubeconfig)
-			if err != nil {
-				return err
-			}
-			return doctor.Report(cmd.OutOrStdout(), output, all)
-		},
-	}
-	c.Flags().StringVar(&kubeconfig, "kubeconfig", "", "look at the cluster of this `FILE`; empty: as a pod does")
-	c.Flags().StringVarP(&output, "output", "o", "text", "output `FORMAT`: text or json")
-	return c
+	c := &cobra.Command{Use: "doctor", Args: cobra.NoArgs,
+		Short: "Say what would stop Remora in a cluster, what threatens its copies, and what mends it"}
+	output := c.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
+		if err := doctor.CheckFormat(*output); err != nil {
+			return err
+		}
+		all, err := cluster.Look(ctx, in.REST)
+		if err != nil {
+			return err
+		}
+		if len(all) > 1 { // else the API server does not answer
+			all = append(all, in.Examine(ctx)...)
+		}
+		return doctor.Report(in.Out, *output, all)
+	})
 }

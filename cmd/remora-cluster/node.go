@@ -2,19 +2,24 @@ package main
 
 import (
 	"log/slog"
+	"net"
 	"os"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/node"
 	"github.com/remora-storage/remora/node/kube"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // nodeCommand is what the DaemonSet remora-node runs.
 func nodeCommand() *cobra.Command {
 	var cfg node.Config
+	var cluster node.Cluster
 	var kubeconfig, namespace, logFormat string
 	c := &cobra.Command{
 		Use:   "node",
@@ -34,7 +39,12 @@ func nodeCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			cfg.API, cfg.Keys = client, kube.Keys{Client: client, Namespace: namespace}
+			keys := kube.Keys{Client: client, Namespace: namespace}
+			if cluster.Address != "" {
+				cluster.API, cluster.Namespace, cluster.Pod = client, namespace, os.Getenv("POD_NAME")
+				cfg.Cluster, keys.Fallback = &cluster, v1alpha1.KeysNamespace
+			}
+			cfg.API, cfg.Keys = client, keys
 			return node.Run(cmd.Context(), cfg)
 		},
 	}
@@ -51,6 +61,12 @@ func nodeCommand() *cobra.Command {
 	f.DurationVar(&cfg.Orders, "orders", 0, "how often orders to delete replicas are looked for: Volumes with the label remora.dev/delete-replica (default 30s)")
 	f.DurationVar(&cfg.Registration, "registration", 0, "how long to go on with a kubelet that does not register the driver (default 5m)")
 	f.BoolVar(&cfg.NoBlockVolumes, "no-block-volumes", false, "refuse mode block, in which this node's kernel reads a disk that a tenant's sidecar serves (docs/block.md)")
+	if ip := os.Getenv("POD_IP"); ip != "" {
+		cluster.Address = net.JoinHostPort(ip, strconv.Itoa(health.Port))
+	}
+	f.StringVar(&cluster.Address, "report-address", cluster.Address,
+		"HOST:PORT at which the controller asks how the copies are; empty: volumes have one copy (default POD_IP of the environment, port 9444)")
+	f.StringVar(&cluster.KeyCache, "key-cache", "/run/remora", "a folder in memory, for keys while the API server is away")
 	f.StringVar(&namespace, "namespace", "remora-system", "where the Secrets with the volumes' keys are")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "how to reach the API server; empty: as a pod does")
 	f.StringVar(&logFormat, "log-format", "json", "text or json")

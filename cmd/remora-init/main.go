@@ -8,6 +8,8 @@
 // `remora-init ready PORT` is the hook behind the container's start: it ends when the sidecar serves every mount, and kubelet starts the pod's
 // other containers then. `remora-init ready 0PORT`, with a 0, is kubelet's probe: it does not wait as long. In the place of PORT may stand unix:PATH.
 //
+// `remora-init wait` does nothing until it is told to end: it is all that the guard of a node runs.
+//
 // It is a program of its own, without imports, because it stays in the memory of every pod.
 package main
 
@@ -29,6 +31,12 @@ func main() {
 			fmt.Println("remora-init: ready:", err)
 			os.Exit(1)
 		}
+		return
+	}
+	if os.Args[1] == "wait" {
+		end := make(chan os.Signal, 1)
+		signal.Notify(end, syscall.SIGTERM, syscall.SIGINT)
+		<-end
 		return
 	}
 	if len(os.Args) < 3 || os.Args[2] != "sidecar" {

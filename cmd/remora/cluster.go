@@ -22,6 +22,10 @@ func nodeCommand() *cobra.Command {
 	return elsewhere("node", "Run the node plugin: makes the mounts of a node's pods; the DaemonSet runs this, people do not")
 }
 
+func controllerCommand() *cobra.Command {
+	return elsewhere("controller", "Run the controller: places copies, moves pods off lost nodes; the Deployment runs this, people do not")
+}
+
 func holdCommand() *cobra.Command {
 	return elsewhere("hold", "Make and hold the mounts of one pod, in privileged mode; remora-init runs this, people do not")
 }

@@ -1,6 +1,8 @@
 package main
 
-import "github.com/spf13/cobra"
+import (
+	"github.com/spf13/cobra"
+)
 
 // commands lists the sub-commands in the order in which a user meets them.
 func commands() []*cobra.Command {
@@ -20,6 +22,8 @@ func commands() []*cobra.Command {
 		webhookCommand(),
 		sidecarCommand(),
 		nodeCommand(),
+		keeperCommand(),
+		controllerCommand(),
 		holdCommand(),
 		checkCommand(),
 		dumpCommand(),

@@ -29,8 +29,12 @@ func TestInjectFromStandardInput(t *testing.T) {
 	require.NoError(t, err)
 	out, report, err := runInject(string(in), "-f", "-")
 	require.NoError(t, err)
-	require.Regexp(t, `^warning: \S+: the only copy of data.*\n$`, report)
+	require.Empty(t, report)
 	require.Equal(t, string(want), out)
+
+	_, report, err = runInject(string(in), "-f", "-", "--mode=privileged")
+	require.NoError(t, err)
+	require.Regexp(t, `^warning: \S+: the only copy of data.*\n$`, report)
 	out, _, err = runInject(string(in), "-f", "-", "--mode=dev", "--image=me/it:2", "--otlp-endpoint=http://o:4318")
 	require.NoError(t, err)
 	require.Contains(t, out, "image: me/it:2\n")
@@ -61,7 +65,7 @@ func TestInjectFlags(t *testing.T) {
 
 func TestInjectWarnsOfAutoscalers(t *testing.T) {
 	const file = "../../webhook/testdata/eviction/in.yaml"
-	_, report, err := runInject("", "-f", file)
+	_, report, err := runInject("", "-f", file, "--mode=privileged")
 	require.NoError(t, err)
 	require.Regexp(t, `^warning: Pod/said: \S+safe-to-evict: "true": lets an autoscaler delete.*\n$`, report)
 	_, report, err = runInject("", "-f", file, "--mode=dev")

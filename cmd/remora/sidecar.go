@@ -59,6 +59,9 @@ func sidecarCommand() *cobra.Command {
 			if os.Getenv("GOGC") == "" {
 				defer heap.Keep()()
 			}
+			if err := asTenantsKeeper(&cfg); err != nil {
+				return err
+			}
 			return sidecar.Run(cmd.Context(), cfg)
 		},
 	}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/remora-storage/remora/controller"
+	"github.com/remora-storage/remora/keeper"
 	"github.com/remora-storage/remora/node"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/telemetry"
@@ -65,7 +67,7 @@ func registered() (map[string]metric, error) {
 	v.Part(v.Commit(0, 1, 1, 1, 1, 1, nil), telemetry.Part{Peer: 1})
 
 	kinds := map[string]string{}
-	for _, registry := range []*prometheus.Registry{r.Registry(), node.Metrics()} {
+	for _, registry := range []*prometheus.Registry{r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics()} {
 		families, err := registry.Gather()
 		if err != nil {
 			return nil, err
@@ -75,7 +77,7 @@ func registered() (map[string]metric, error) {
 		}
 	}
 	all := map[string]metric{}
-	for _, c := range append(append(sidecar.Metrics(), observed.Metrics()...), r.Registry(), node.Metrics(), admission.Metrics()) {
+	for _, c := range append(append(sidecar.Metrics(), observed.Metrics()...), r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics(), admission.Metrics()) {
 		if err := describe(c, kinds, all); err != nil {
 			return nil, err
 		}

@@ -11,7 +11,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 )
 
 // patience bounds one question to the API server.
@@ -20,11 +19,8 @@ const patience = 15 * time.Second
 // api asks the API server by path.
 type api struct{ rest.Interface }
 
-func connect(kubeconfig string) (api, error) {
-	cfg, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
-	if err != nil {
-		return api{}, err
-	}
+func connect(cfg *rest.Config) (api, error) {
+	cfg = rest.CopyConfig(cfg)
 	cfg.UserAgent, cfg.Timeout = "remora-doctor", patience
 	cfg.NegotiatedSerializer = scheme.Codecs.WithoutConversion()
 	c, err := rest.UnversionedRESTClientFor(cfg)

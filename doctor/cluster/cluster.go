@@ -13,6 +13,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/version"
+	"k8s.io/client-go/rest"
 
 	"github.com/remora-storage/remora/doctor"
 	"github.com/remora-storage/remora/node/host"
@@ -36,11 +37,11 @@ type patient struct {
 	all        []doctor.Finding
 }
 
-// Look connects with a kubeconfig and answers what it finds there.
-func Look(ctx context.Context, kubeconfig string) ([]doctor.Finding, error) {
-	a, err := connect(kubeconfig)
+// Look answers what it finds in a cluster.
+func Look(ctx context.Context, cfg *rest.Config) ([]doctor.Finding, error) {
+	a, err := connect(cfg)
 	if err != nil {
-		return nil, fmt.Errorf("--kubeconfig %s: %w", kubeconfig, err)
+		return nil, err
 	}
 	p := &patient{api: a, namespace: "remora-system"}
 	if !p.version(ctx) {

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/remora-storage/remora/doctor"
 )
@@ -60,7 +62,9 @@ func look(t *testing.T, answers map[string]string) []doctor.Finding {
 	config := filepath.Join(t.TempDir(), "config")
 	require.NoError(t, os.WriteFile(config, []byte(`{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c, user: u}}],
 users: [{name: u, user: {}}], clusters: [{name: c, cluster: {server: "`+server.URL+`"}}]}`), 0o600))
-	all, err := Look(t.Context(), config)
+	cfg, err := clientcmd.BuildConfigFromFlags("", config)
+	require.NoError(t, err)
+	all, err := Look(t.Context(), cfg)
 	require.NoError(t, err)
 	require.NotEmpty(t, all)
 	var bad []doctor.Finding
@@ -134,6 +138,6 @@ func TestLook(t *testing.T) {
 		answers["/apis/apps/v1/namespaces/remora-system/deployments/remora-webhook"] = `{"spec":{"template":{"spec":{"containers":[{"args":["webhook","--mode=privileged"]}]}}},"status":{"replicas":2,"readyReplicas":2}}`
 		require.Empty(t, look(t, answers))
 	})
-	_, err := Look(t.Context(), "/not/there")
+	_, err := Look(t.Context(), &rest.Config{TLSClientConfig: rest.TLSClientConfig{CAFile: "/not/there"}})
 	require.ErrorContains(t, err, "/not/there")
 }

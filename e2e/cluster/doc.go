@@ -4,6 +4,11 @@
 //	cluster down                    stop, and leave no process, namespace, link, mount or cgroup; node data goes, programs stay
 //	cluster load TAR...             import images into every node
 //	cluster node-up|node-kill NODE  power on and off; off is SIGKILL to everything of the node at once
+//	cluster node-cut NODE           its network drops everything
+//	cluster node-freeze NODE [NAME] its processes stand still, or those of one name
+//	cluster node-mend NODE [NAME]   ends both, but for the processes of one name
+//	cluster api-down|api-up         the API server
+//	cluster etcd-save|etcd-restore  a backup of etcd, and the way back to it
 //	cluster exec NODE PROGRAM...    run a program in a node's namespaces
 //	cluster env                     print KUBECONFIG and PATH for a shell
 //

@@ -23,9 +23,12 @@ func main() {
 	}
 }
 
+const commands = "up, down, load, node-up, node-kill, node-cut, node-freeze, node-mend, api-down, api-up, " +
+	"etcd-save, etcd-restore, exec, env"
+
 func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
-		return errors.New("a command is missing; one of up, down, load, node-up, node-kill, exec, env")
+		return errors.New("a command is missing; one of " + commands)
 	}
 	c, err := open()
 	if err != nil {
@@ -39,6 +42,14 @@ func run(ctx context.Context, args []string) error {
 		return c.down(ctx)
 	case "load":
 		return c.load(ctx, args)
+	case "api-down":
+		return c.kill("kube-apiserver", false)
+	case "api-up":
+		return c.control(ctx)
+	case "etcd-save":
+		return c.copyEtcd(ctx, "etcd", "etcd-saved")
+	case "etcd-restore":
+		return c.copyEtcd(ctx, "etcd-saved", "etcd")
 	case "env":
 		fmt.Printf("export KUBECONFIG=%s PATH=%s:$PATH\n", c.kubeconfig(), c.path("bin"))
 		return nil
@@ -54,8 +65,15 @@ func run(ctx context.Context, args []string) error {
 		return c.nodeUp(ctx, n)
 	case command == "node-kill":
 		return c.nodeKill(ctx, n)
+	case command == "node-cut":
+		return each(ctx, "ip", "link set "+n.link()+" nomaster")
+	case command == "node-freeze":
+		return c.signal(n, syscall.SIGSTOP, func(name string) bool { return len(args) == 1 || name == args[1] })
+	case command == "node-mend":
+		return errors.Join(each(ctx, "ip", "link set "+n.link()+" master "+bridge),
+			c.signal(n, syscall.SIGCONT, func(name string) bool { return len(args) == 1 || name != args[1] }))
 	case command == "exec":
 		return c.exec(n, args[1:])
 	}
-	return fmt.Errorf("unknown command %q; one of up, down, load, node-up, node-kill, exec, env", command)
+	return fmt.Errorf("unknown command %q; one of %s", command, commands)
 }

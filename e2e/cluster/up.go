@@ -153,7 +153,7 @@ func (c cluster) down(ctx context.Context) error {
 	if err := errors.Join(errs...); err != nil {
 		return err // the data stays for a look
 	}
-	for _, d := range []string{"nodes", "etcd", "pki", "run", "log"} {
+	for _, d := range []string{"nodes", "etcd", "etcd-saved", "pki", "run", "log"} {
 		errs = append(errs, os.RemoveAll(c.path(d)))
 	}
 	return errors.Join(errs...)

@@ -14,11 +14,23 @@ var moved = strings.NewReplacer(
 	"sidecar/replication.scrubbed", "sidecar/replication/catchup.scrubAnswer",
 )
 
+// threeCopies is the one meaning that is another on purpose: in node mode, a new volume that names no class
+// (docs/decisions/0013).
+func threeCopies(list string) (now string) {
+	for line := range strings.Lines(list) {
+		if strings.Contains(line, "(mode node)") && !strings.Contains(line, "/class default") {
+			line = strings.Replace(line, "class=default,replicas=1", "class=replicated,replicas=3", 1)
+		}
+		now += line
+	}
+	return now
+}
+
 // TestReleased: what was written against the last release goes on: nothing of its list is gone, or means something else.
 func TestReleased(t *testing.T) {
 	b, err := os.ReadFile("released.txt")
 	require.NoError(t, err)
-	released, err := parse(moved.Replace(string(b)))
+	released, err := parse(threeCopies(moved.Replace(string(b))))
 	require.NoError(t, err)
 	for _, kind := range []string{"annotation", "command", "environment", "exit", "flag", "http", "json", "metric", "object", "socket"} {
 		require.Contains(t, string(b), kind+" ", "the list lacks a whole kind of things")

@@ -102,7 +102,7 @@ func TestNodeRestart(t *testing.T) {
 	if !s.k.own {
 		t.Skip("taking the power from a node needs the cluster of `make cluster`")
 	}
-	s.apply(statefulSet("db", 1, writerContainer("data")))
+	s.apply(oneCopy(statefulSet("db", 1, writerContainer("data"))))
 	p := s.ready("db-0")
 	s.resumes("db-0")
 	s.until("some records", func() bool { return strings.Contains(s.logs("db-0", "writer"), "at ") })
@@ -160,7 +160,7 @@ func TestWebhookDown(t *testing.T) {
 // deleted.
 func TestDamaged(t *testing.T) {
 	s := newSpace(t)
-	pod := barePod("p", annotated("data"), "", writerContainer("data"))
+	pod := barePod("p", oneCopy(annotated("data")), "", writerContainer("data"))
 	s.apply(pod)
 	node := s.ready("p").Spec.NodeName
 	s.resumes("p")
@@ -187,7 +187,7 @@ func TestDamaged(t *testing.T) {
 // the Volume is deleted, and then has an empty one.
 func TestDeleteReplica(t *testing.T) {
 	s := newSpace(t)
-	pod := barePod("p", annotated("data"), "", writerContainer("data"))
+	pod := barePod("p", oneCopy(annotated("data")), "", writerContainer("data"))
 	s.apply(pod)
 	node := s.ready("p").Spec.NodeName
 	s.resumes("p")

@@ -301,7 +301,7 @@ func TestCrowd(t *testing.T) {
 	// A node of two cores has no room for a hundred times the default request of 50m.
 	s.class("e2e-crowd", "{sidecar: {resources: {requests: {cpu: 5m, memory: 16Mi}}}}")
 	started := time.Now()
-	s.apply(strings.Replace(strings.Replace(strings.Replace(statefulSet("many", *crowd, shell("app", "data", "echo x >/data/x; exec sleep 100000")), "serviceName: many,",
+	s.apply(strings.Replace(strings.Replace(strings.Replace(oneCopy(statefulSet("many", *crowd, shell("app", "data", "echo x >/data/x; exec sleep 100000"))), "serviceName: many,",
 		"serviceName: many, podManagementPolicy: Parallel,", 1), "data.remora.dev/size: 8Gi", "data.remora.dev/size: 8Gi, data.remora.dev/class: e2e-crowd", 1), "terminationGracePeriodSeconds: 5,", "terminationGracePeriodSeconds: 1, nodeSelector: {kubernetes.io/hostname: "+s.someNode()+"},", 1))
 	deadline := time.Now().Add(8 * time.Minute)
 	for ready := ""; ready != strconv.Itoa(*crowd); ready = s.kubectl("get", "statefulset", "many", "-o", "jsonpath={.status.readyReplicas}") {

@@ -5,7 +5,6 @@ package kube
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,18 +16,23 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/tools/clientcmd"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/controller"
 )
 
 // kube is a cluster, as its administrator sees it through kubectl.
 type kube struct {
 	root, config, kubectl string
-	own                   bool // the cluster is bin/cluster's, and its nodes can lose their power
+	objects               client.Client // for what is asked often
+	own                   bool          // the cluster is bin/cluster's, and its nodes can lose their power
 }
 
 // run runs kubectl with this standard input, and returns what it printed.
 func (k *kube) run(ctx context.Context, stdin string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, k.kubectl, args...)
-	cmd.Env = append(os.Environ(), "KUBECONFIG="+k.config)
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+k.config, "PATH="+filepath.Join(k.root, "bin")+":"+os.Getenv("PATH"))
 	if strings.HasPrefix(stdin, "{") {
 		stdin = "---\n" + stdin // before 1.33 kubectl takes YAML that begins like JSON for JSON
 	}
@@ -148,12 +152,10 @@ func (s *space) tryApply(manifest string) error {
 
 // pod returns a pod, or nil.
 func (s *space) pod(name string) *corev1.Pod {
-	out, err := s.try("get", "pod", name, "-o", "json")
-	if err != nil {
+	var p corev1.Pod
+	if s.k.objects.Get(s.t.Context(), client.ObjectKey{Namespace: s.name, Name: name}, &p) != nil {
 		return nil
 	}
-	var p corev1.Pod
-	require.NoError(s.t, json.Unmarshal([]byte(out), &p))
 	return &p
 }
 
@@ -177,13 +179,13 @@ func condition(p *corev1.Pod, c corev1.PodConditionType) bool {
 	return false
 }
 
-// until waits up to five minutes for something that the cluster does on its own: the machine may be busy with other things.
+// until waits long for something that the cluster does on its own: the machine may be busy with other things.
 func (s *space) until(what string, ok func() bool) {
 	s.t.Helper()
-	deadline := time.Now().Add(5 * time.Minute)
+	deadline := time.Now().Add(*patience)
 	for !ok() {
 		if time.Now().After(deadline) {
-			require.FailNow(s.t, "waited five minutes for "+what)
+			require.FailNow(s.t, fmt.Sprintf("waited %v for %s", *patience, what))
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
@@ -203,4 +205,13 @@ func restarts(p *corev1.Pod, container string) int {
 		}
 	}
 	return -1
+}
+
+func connect(kubeconfig string) (client.Client, error) {
+	cfg, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
+	if err != nil {
+		return nil, err
+	}
+	cfg.QPS, cfg.Timeout = -1, time.Minute
+	return controller.NewClient(cfg)
 }

@@ -20,6 +20,10 @@ var (
 	kills      = flag.Int("kills", 20, "how often a sidecar is killed under load")
 	pods       = flag.Int("pods", 50, "pods whose start is measured")
 	crowd      = flag.Int("crowd", 100, "pods on one node")
+	rounds     = flag.Int("rounds", 2, "how often a node is lost, cut off or frozen")
+	outage     = flag.Duration("outage", 20*time.Second, "for how long the API server is away, and Leases stand still")
+	full       = flag.Bool("full", false, "volumes of 2 GiB and of a million files, and 200 of them at rest")
+	patience   = flag.Duration("patience", 5*time.Minute, "how long the cluster may take for one thing")
 	keep       = flag.Bool("keep", false, "leave Remora installed, and the namespaces of tests that failed")
 	installed  = flag.Bool("installed", false, "Remora is installed: leave it as it is")
 	offline    = flag.Bool("offline", false, "there is no webhook: inject with bin/remora inject")
@@ -76,6 +80,9 @@ func setUp(ctx context.Context) (*kube, error) {
 			return nil, err
 		}
 	}
+	if k.objects, err = connect(k.config); err != nil {
+		return nil, err
+	}
 	if !*installed {
 		_, none := k.run(ctx, "", "get", "namespace", "remora-system")
 		if err := k.install(ctx, "self-signed"); err != nil {
@@ -111,7 +118,12 @@ patches:
   patch: |
     - {op: replace, path: /spec/template/spec/containers/0/args/2, value: %q}
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: %q}
-`, overlay, name, tag, "--image="+image, "--allow-image="+image+"*")
+- target: {kind: Deployment, name: remora-controller}
+  patch: |
+    - {op: add, path: /spec/template/spec/containers/0/args/-, value: --lost-after=%v}
+    - {op: add, path: /spec/template/spec/containers/0/args/-, value: --failover-every=5s}
+    - {op: add, path: /spec/template/spec/containers/0/args/-, value: --garbage-after=5s}
+`, overlay, name, tag, "--image="+image, "--allow-image="+image+"*", lostAfter)
 	if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte(text), 0o644); err != nil {
 		return err
 	}
@@ -122,17 +134,21 @@ patches:
 	return k.rolledOut(ctx)
 }
 
-// restart exchanges the processes of node plugin and webhook.
+// restart exchanges Remora's processes.
 func (k *kube) restart(ctx context.Context) error {
-	if _, err := k.run(ctx, "", "-n", "remora-system", "rollout", "restart", "daemonset/remora-node", "deployment/remora-webhook"); err != nil {
+	if _, err := k.run(ctx, "", "-n", "remora-system", "rollout", "restart", "daemonset,deployment"); err != nil {
 		return err
 	}
 	return k.rolledOut(ctx)
 }
 
-// rolledOut waits until node plugin and webhook are as they were applied last.
+// rolledOut waits until they are as they were applied last.
 func (k *kube) rolledOut(ctx context.Context) error {
-	for _, o := range []string{"daemonset/remora-node", "deployment/remora-webhook"} {
+	all, err := k.run(ctx, "", "-n", "remora-system", "get", "daemonset,deployment", "-o", "name")
+	if err != nil {
+		return err
+	}
+	for _, o := range strings.Fields(all) {
 		if _, err := k.run(ctx, "", "-n", "remora-system", "rollout", "status", o, "--timeout=240s"); err != nil {
 			return err
 		}
@@ -142,6 +158,9 @@ func (k *kube) rolledOut(ctx context.Context) error {
 
 func (k *kube) tearDown(ctx context.Context) error {
 	if !*installed {
+		if _, err := k.run(ctx, "", "delete", "crd", "volumes.remora.dev", "--ignore-not-found", "--timeout=240s"); err != nil {
+			return err
+		}
 		if _, err := k.run(ctx, "", "delete", "-k", filepath.Join(k.root, "bin", "e2e-kustomize"), "--ignore-not-found", "--timeout=240s"); err != nil {
 			return err
 		}

@@ -21,7 +21,7 @@ import (
 // pods again, it goes on.
 func TestDrain(t *testing.T) {
 	s := newSpace(t)
-	s.apply(statefulSet("db", 1, writerContainer("data")))
+	s.apply(oneCopy(statefulSet("db", 1, writerContainer("data"))))
 	p := s.ready("db-0")
 	s.resumes("db-0")
 	s.drain(p.Spec.NodeName, "app=db")
@@ -163,7 +163,7 @@ func TestElsewhere(t *testing.T) {
 	}
 	for name, class := range map[string]string{"replicated": "default", "local": "e2e-local"} {
 		pod := func(more string) string {
-			return strings.Replace(barePod(name, annotated("data"), more, writerContainer("data")), "size: 8Gi", "size: 8Gi, data.remora.dev/class: "+class, 1)
+			return strings.Replace(barePod(name, oneCopy(annotated("data")), more, writerContainer("data")), "size: 8Gi", "size: 8Gi, data.remora.dev/class: "+class, 1)
 		}
 		s.apply(pod(""))
 		p := s.ready(name)

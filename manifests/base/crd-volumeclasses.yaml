@@ -34,6 +34,10 @@ spec:
               maxSize: {x-kubernetes-int-or-string: true, description: The largest size that a pod may ask for.}
               defaultSize: {x-kubernetes-int-or-string: true, description: The size where a pod gives none. Without it the pod must.}
               engine: {type: string, enum: [replicated, local], description: 'What serves the volumes: the sidecar (default), or a directory of the node.'}
+              reclaim: {type: string, enum: [Retain, Delete], description: What becomes of a volume whose workload is gone. Default Retain.}
+              keepFor: {type: string, pattern: '^([0-9]{1,5}[hms])+$', description: 'How long Delete waits, and how long a deletion can be undone. Default 24h.'}
+              failover: {type: string, enum: [auto, never], description: Whether the pods of a lost node are moved. Default auto.}
+              nodeSelector: {type: object, additionalProperties: {type: string}, description: Labels of the nodes that get the other copies.}
               sidecar:
                 type: object
                 properties:

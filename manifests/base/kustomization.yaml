@@ -8,9 +8,13 @@ resources:
 - crd-volumes.yaml
 - csidriver.yaml
 - rbac-node.yaml
+- rbac-controller.yaml
 - rbac-webhook.yaml
 - rbac-users.yaml
 - rbac-openshift.yaml
 - node.yaml
+- keeper.yaml
+- controller.yaml
 - injector
 - policies.yaml
+- policies-copies.yaml

@@ -27,7 +27,9 @@ spec:
         - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
         - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
         - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-        ports: [{name: http, containerPort: 9441}]
+        - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+        - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+        ports: [{name: http, containerPort: 9441}, {name: report, containerPort: 9444}]
         livenessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 10, failureThreshold: 6}
         readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2}
         resources: {requests: {cpu: 20m, memory: 48Mi}}
@@ -39,8 +41,10 @@ spec:
         - {name: plugin, mountPath: /var/lib/kubelet/plugins/remora.dev}
         - {name: registry, mountPath: /var/lib/kubelet/plugins_registry}
         - {name: root, mountPath: /var/lib/remora, mountPropagation: HostToContainer}
+        - {name: keys, mountPath: /run/remora}
       volumes:
       - {name: pods, hostPath: {path: /var/lib/kubelet/pods, type: Directory}}
       - {name: plugin, hostPath: {path: /var/lib/kubelet/plugins/remora.dev, type: DirectoryOrCreate}}
       - {name: registry, hostPath: {path: /var/lib/kubelet/plugins_registry, type: Directory}}
       - {name: root, hostPath: {path: /var/lib/remora, type: DirectoryOrCreate}}
+      - {name: keys, emptyDir: {medium: Memory}}

@@ -17,7 +17,7 @@ rules:
 # The same of any other controller (Argo Rollouts, Kruise, a DeploymentConfig): a scale is a number of pods, and nothing else.
 - {apiGroups: ["*"], resources: ["*/scale"], verbs: [get]}
 # The volumes' members and owners. Never delete: a volume outlives its pods.
-- {apiGroups: [remora.dev], resources: [volumes], verbs: [get, list, create, update]}
+- {apiGroups: [remora.dev], resources: [volumes], verbs: [get, list, watch, create, update]}
 - {apiGroups: [remora.dev], resources: [volumeclasses], verbs: [get]}
 # Why a pod waits.
 - {apiGroups: [""], resources: [events], verbs: [create]}
@@ -36,6 +36,8 @@ kind: Role
 metadata: {name: remora-node, namespace: remora-system}
 rules:
 - {apiGroups: [""], resources: [secrets], verbs: [get, create]}
+# The address book. A policy lets it write its own entry only.
+- {apiGroups: [""], resources: [configmaps], verbs: [list, watch, create, update]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -1,4 +1,4 @@
-# Who may look into a namespace may look at its volumes. Nobody but the node plugin may change them: whoever could write a Volume
+# Who may look into a namespace may look at its volumes. Only administrators may change them: whoever could write a Volume
 # object could name another as the owner of its data.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

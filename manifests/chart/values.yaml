@@ -27,6 +27,10 @@ webhookResources: {requests: {cpu: 20m, memory: 48Mi}}
 webhookTolerations: []
 nodeResources: {requests: {cpu: 20m, memory: 48Mi}}
 nodeTolerations: [{operator: Exists}]
+# Keepers have the plugin's tolerations, and the controller the webhook's.
+keeperResources: {requests: {cpu: 100m, memory: 128Mi}}
+# More flags of the controller (docs/cluster.md): [--lost-after=40s]
+controllerArgs: []
 # VolumeClasses by their names, with what their spec may say (docs/annotations.md). "default" is that of volumes which name none:
 #   default: {defaultSize: 10Gi, maxSize: 100Gi}
 classes: {}

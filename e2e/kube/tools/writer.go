@@ -25,6 +25,7 @@ const recordSize = 4096
 func writer(args []string) error {
 	flags := flag.NewFlagSet("writer", flag.ContinueOnError)
 	records := flags.Uint64("records", 0, "end after so many records; 0: at SIGTERM")
+	pause := flags.Duration("pause", 0, "between two records")
 	if len(args) == 0 {
 		return errors.New("the folder is missing")
 	}
@@ -49,6 +50,7 @@ func writer(args []string) error {
 		if err := w.step(); err != nil {
 			return err
 		}
+		time.Sleep(*pause)
 		if time.Since(said) > time.Second {
 			fmt.Printf("at %d, longest %s\n", w.next, w.longest.Round(time.Millisecond))
 			said = time.Now()

@@ -55,12 +55,35 @@ spec:
                 - replicated
                 - local
                 type: string
+              failover:
+                description: Whether the pods of a lost node are moved. Default auto.
+                enum:
+                - auto
+                - never
+                type: string
+              keepFor:
+                description: How long Delete waits, and how long a deletion can be
+                  undone. Default 24h.
+                pattern: ^([0-9]{1,5}[hms])+$
+                type: string
               maxSize:
                 description: The largest size that a pod may ask for.
                 x-kubernetes-int-or-string: true
               minSize:
                 description: The least size that a pod may ask for.
                 x-kubernetes-int-or-string: true
+              nodeSelector:
+                additionalProperties:
+                  type: string
+                description: Labels of the nodes that get the other copies.
+                type: object
+              reclaim:
+                description: What becomes of a volume whose workload is gone. Default
+                  Retain.
+                enum:
+                - Retain
+                - Delete
+                type: string
               replicas:
                 description: Synchronous copies. Default 1.
                 maximum: 7

@@ -276,7 +276,7 @@ func TestCABundle(t *testing.T) {
 // TestMovedPlaces: a value whose place the overlays no longer have is an error, and not a value without effect.
 func TestMovedPlaces(t *testing.T) {
 	_, err := values("image: remora-storage/remora:0.1.0\n")
-	require.ErrorContains(t, err, "1 times, and 3 were expected")
+	require.ErrorContains(t, err, "1 times, and 5 were expected")
 }
 
 // TestKubeletsFolder: the components for distributions that have it elsewhere change what the chart's value does: every place.

@@ -20,10 +20,10 @@ func places() []place {
 	node := func(text string) string { return text + "        securityContext:\n          privileged: true\n" }
 	return []place{
 		{"remora-system", "{{ .Release.Namespace }}", 0},
-		{"remora-storage/remora:0.1.0", "{{ .Values.image }}", 3},
+		{"remora-storage/remora:0.1.0", "{{ .Values.image }}", 5},
 		{"--mode=node", "--mode={{ .Values.mode }}", 1},
 		{"/var/lib/kubelet", "{{ .Values.kubeletDir }}", 7},
-		{"/var/lib/remora", "{{ .Values.dataDir }}", 3},
+		{"/var/lib/remora", "{{ .Values.dataDir }}", 6},
 		{"--eviction-hard=", "--eviction-hard={{ .Values.evictionHard }}", 1},
 		{"--listen=:9443", "--listen=:{{ .Values.webhookPort }}", 1},
 		{"containerPort: 9443", "containerPort: {{ .Values.webhookPort }}", 1},
@@ -33,9 +33,11 @@ func places() []place {
 		{"containerPort: 9441", "containerPort: {{ .Values.nodeMetricsPort }}", 1},
 		{webhook(resources), webhook("        resources: {{ toJson .Values.webhookResources }}\n"), 1},
 		{node(resources), node("        resources: {{ toJson .Values.nodeResources }}\n"), 1},
-		{"      tolerations:\n      - operator: Exists\n", "      tolerations: {{ toJson .Values.nodeTolerations }}\n", 1},
-		before("      topologySpreadConstraints:\n", "{{- with .Values.webhookTolerations }}\n      tolerations: {{ toJson . }}\n{{- end }}\n", 1),
-		before("      nodeSelector:\n", "{{- with .Values.imagePullSecrets }}\n      imagePullSecrets: {{ toJson . }}\n{{- end }}\n", 2),
+		{"      tolerations:\n      - operator: Exists\n", "      tolerations: {{ toJson .Values.nodeTolerations }}\n", 2},
+		before("      topologySpreadConstraints:\n", "{{- with .Values.webhookTolerations }}\n      tolerations: {{ toJson . }}\n{{- end }}\n", 2),
+		before("      nodeSelector:\n", "{{- with .Values.imagePullSecrets }}\n      imagePullSecrets: {{ toJson . }}\n{{- end }}\n", 4),
+		{"resources:\n          requests:\n            cpu: 100m\n            memory: 128Mi\n", "resources: {{ toJson .Values.keeperResources }}\n", 1},
+		before("        - --listen=:9446\n", "{{- range .Values.controllerArgs }}\n        - {{ toJson . }}\n{{- end }}\n", 1),
 		before("        - --health=:8081\n", when(`eq .Values.mode "privileged"`, "        - --root={{ .Values.dataDir }}\n")+
 			"{{- with .Values.otlpEndpoint }}\n        - --otlp-endpoint={{ . }}\n{{- end }}\n", 1),
 		before("    service:\n      name: remora-webhook\n", when(`eq .Values.certificate "secret"`, "    caBundle: {{ .Values.caBundle }}\n"), 5),

@@ -104,6 +104,27 @@ spec:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-controller
+  namespace: {{ .Release.Namespace }}
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-keeper
+  namespace: {{ .Release.Namespace }}
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
   name: remora-node
   namespace: {{ .Release.Namespace }}
 {{- end }}
@@ -113,6 +134,55 @@ kind: ServiceAccount
 metadata:
   name: remora-webhook
   namespace: {{ .Release.Namespace }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-controller
+  namespace: {{ .Release.Namespace }}
+rules:
+- apiGroups:
+  - coordination.k8s.io
+  resources:
+  - leases
+  verbs:
+  - get
+  - create
+  - update
+- apiGroups:
+  - ""
+  resources:
+  - configmaps
+  verbs:
+  - list
+  - watch
+  - delete
+- apiGroups:
+  - ""
+  resources:
+  - secrets
+  verbs:
+  - get
+  - delete
+- apiGroups:
+  - ""
+  resources:
+  - pods
+  verbs:
+  - create
+- apiGroups:
+  - policy
+  resources:
+  - poddisruptionbudgets
+  verbs:
+  - list
+  - watch
+  - create
+  - update
+{{- end }}
 {{- if eq .Values.mode "node" }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -128,6 +198,15 @@ rules:
   verbs:
   - get
   - create
+- apiGroups:
+  - ""
+  resources:
+  - configmaps
+  verbs:
+  - list
+  - watch
+  - create
+  - update
 {{- end }}
 {{- if eq .Values.certificate "self-signed" }}
 ---
@@ -167,6 +246,150 @@ rules:
   - get
   - list
   - watch
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-controller
+rules:
+- apiGroups:
+  - remora.dev
+  resources:
+  - volumes
+  verbs:
+  - list
+  - watch
+  - update
+  - delete
+- apiGroups:
+  - remora.dev
+  resources:
+  - volumeclasses
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - nodes
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - coordination.k8s.io
+  resources:
+  - leases
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - pods
+  verbs:
+  - get
+  - list
+  - watch
+  - patch
+  - delete
+- apiGroups:
+  - ""
+  resources:
+  - events
+  verbs:
+  - create
+- apiGroups:
+  - apps
+  resources:
+  - statefulsets
+  - deployments
+  - daemonsets
+  verbs:
+  - get
+- apiGroups:
+  - batch
+  resources:
+  - jobs
+  - cronjobs
+  verbs:
+  - get
+- apiGroups:
+  - apiextensions.k8s.io
+  resourceNames:
+  - volumes.remora.dev
+  resources:
+  - customresourcedefinitions
+  verbs:
+  - get
+- apiGroups:
+  - ""
+  resources:
+  - namespaces
+  verbs:
+  - create
+- apiGroups:
+  - rbac.authorization.k8s.io
+  resources:
+  - rolebindings
+  verbs:
+  - create
+- apiGroups:
+  - rbac.authorization.k8s.io
+  resourceNames:
+  - remora-keys-reader
+  - remora-keys-writer
+  resources:
+  - clusterroles
+  verbs:
+  - bind
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-keys-reader
+rules:
+- apiGroups:
+  - ""
+  resources:
+  - secrets
+  verbs:
+  - get
+- apiGroups:
+  - ""
+  resources:
+  - configmaps
+  verbs:
+  - list
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-keys-writer
+rules:
+- apiGroups:
+  - ""
+  resources:
+  - secrets
+  - configmaps
+  verbs:
+  - get
+  - list
+  - watch
+  - create
+  - update
+  - delete
+{{- end }}
 {{- if eq .Values.mode "node" }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -213,6 +436,7 @@ rules:
   verbs:
   - get
   - list
+  - watch
   - create
   - update
 - apiGroups:
@@ -332,6 +556,60 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-controller
+  namespace: {{ .Release.Namespace }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: remora-controller
+subjects:
+- kind: ServiceAccount
+  name: remora-controller
+  namespace: {{ .Release.Namespace }}
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-controller-openshift
+  namespace: {{ .Release.Namespace }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: system:openshift:scc:nonroot-v2
+subjects:
+- kind: ServiceAccount
+  name: remora-controller
+  namespace: {{ .Release.Namespace }}
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-keeper-openshift
+  namespace: {{ .Release.Namespace }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: system:openshift:scc:privileged
+subjects:
+- kind: ServiceAccount
+  name: remora-keeper
+  namespace: {{ .Release.Namespace }}
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
   name: remora-node
   namespace: {{ .Release.Namespace }}
 roleRef:
@@ -407,6 +685,23 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-controller
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: remora-controller
+subjects:
+- kind: ServiceAccount
+  name: remora-controller
+  namespace: {{ .Release.Namespace }}
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
   name: remora-node
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -458,6 +753,92 @@ spec:
     targetPort: webhook
   selector:
     app.kubernetes.io/name: remora-webhook
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+    app.kubernetes.io/name: remora-controller
+    app.kubernetes.io/part-of: remora
+  name: remora-controller
+  namespace: {{ .Release.Namespace }}
+spec:
+  replicas: 2
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: remora-controller
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: remora-controller
+        app.kubernetes.io/part-of: remora
+    spec:
+      containers:
+      - args:
+        - controller
+        - --namespace=$(POD_NAMESPACE)
+{{- range .Values.controllerArgs }}
+        - {{ toJson . }}
+{{- end }}
+        - --listen=:9446
+        env:
+        - name: POD_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.name
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
+        image: {{ .Values.image }}
+        name: controller
+        ports:
+        - containerPort: 9446
+          name: http
+        readinessProbe:
+          httpGet:
+            path: /healthz
+            port: http
+          periodSeconds: 2
+        resources:
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+{{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{ toJson . }}
+{{- end }}
+      nodeSelector:
+        kubernetes.io/os: linux
+      priorityClassName: system-cluster-critical
+      securityContext:
+        runAsGroup: 65534
+        runAsNonRoot: true
+        runAsUser: 65534
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: remora-controller
+{{- with .Values.webhookTolerations }}
+      tolerations: {{ toJson . }}
+{{- end }}
+      topologySpreadConstraints:
+      - labelSelector:
+          matchLabels:
+            app.kubernetes.io/name: remora-controller
+        matchLabelKeys:
+        - pod-template-hash
+        maxSkew: 1
+        nodeTaintsPolicy: Honor
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: DoNotSchedule
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -570,6 +951,24 @@ spec:
           defaultMode: 292
           secretName: remora-webhook-tls
 {{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-guard
+  namespace: {{ .Release.Namespace }}
+spec:
+  minAvailable: 1000000
+  selector:
+    matchExpressions:
+    - key: remora.dev/may-go
+      operator: DoesNotExist
+    matchLabels:
+      app.kubernetes.io/name: remora-guard
+{{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -581,6 +980,81 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: remora-webhook
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: address-book.remora.dev
+spec:
+  matchConditions:
+  - expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:remora-node'
+    name: a-node-plugin
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - ""
+      apiVersions:
+      - v1
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - configmaps
+  validations:
+  - expression: object.metadata.name == 'node.' + request.userInfo.extra['authentication.kubernetes.io/node-name'][0]
+    message: a node plugin writes the entry of its own node, and no other
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: controller.remora.dev
+spec:
+  matchConditions:
+  - expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:remora-controller'
+    name: the-controller
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - ""
+      apiVersions:
+      - v1
+      operations:
+      - UPDATE
+      - DELETE
+      resources:
+      - pods
+    - apiGroups:
+      - ""
+      apiVersions:
+      - v1
+      operations:
+      - CREATE
+      resources:
+      - namespaces
+    - apiGroups:
+      - rbac.authorization.k8s.io
+      apiVersions:
+      - v1
+      operations:
+      - CREATE
+      resources:
+      - rolebindings
+  validations:
+  - expression: request.kind.kind != 'Pod' || request.namespace == '{{ .Release.Namespace }}'
+      || has(oldObject.metadata.annotations) && 'remora.dev/status' in oldObject.metadata.annotations
+    message: the controller touches injected pods and Remora's own, and no others
+  - expression: 'request.kind.kind == ''Pod'' || (request.kind.kind == ''Namespace''
+      ? object.metadata.name : request.namespace) == ''remora-keys'''
+    message: the controller makes the namespace remora-keys and binds roles there,
+      and nowhere else
+{{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -698,6 +1172,61 @@ spec:
       has(m.annotations) && ''remora.dev/volumes'' in m.annotations)'
     message: 'remora.dev/volumes does nothing here: the namespace did not opt in;
       fix: kubectl label namespace NAME remora.dev/injection=enabled'
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: volume-status.remora.dev
+spec:
+  matchConditions:
+  - expression: '!request.userInfo.username.startsWith(''system:serviceaccount:'')'
+    name: a-person
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - remora.dev
+      apiVersions:
+      - '*'
+      operations:
+      - UPDATE
+      resources:
+      - volumes
+  validations:
+  - expression: '!has(oldObject.status) || has(object.status) && object.status ==
+      oldObject.status'
+    message: 'the status of a Volume follows its log, and a wrong one can lose data;
+      allowed: spec.replicas, spec.reclaim, spec.keepFor; for the rest see kubectl
+      remora --help'
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: address-book.remora.dev
+spec:
+  policyName: address-book.remora.dev
+  validationActions:
+  - Deny
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: controller.remora.dev
+spec:
+  policyName: controller.remora.dev
+  validationActions:
+  - Deny
+{{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -748,6 +1277,109 @@ spec:
   - Warn
 {{- if eq .Values.mode "node" }}
 ---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: volume-status.remora.dev
+spec:
+  policyName: volume-status.remora.dev
+  validationActions:
+  - Deny
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+    app.kubernetes.io/name: remora-keeper
+    app.kubernetes.io/part-of: remora
+  name: remora-keeper
+  namespace: {{ .Release.Namespace }}
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: remora-keeper
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: remora-keeper
+        app.kubernetes.io/part-of: remora
+    spec:
+      containers:
+      - args:
+        - keeper
+        - --root={{ .Values.dataDir }}
+        env:
+        - name: NODE_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
+        - name: POD_IP
+          valueFrom:
+            fieldRef:
+              fieldPath: status.podIP
+        image: {{ .Values.image }}
+        name: keeper
+        ports:
+        - containerPort: 9442
+          name: peers
+        - containerPort: 9445
+          name: http
+        readinessProbe:
+          httpGet:
+            path: /healthz
+            port: http
+          periodSeconds: 2
+        resources: {{ toJson .Values.keeperResources }}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - mountPath: {{ .Values.dataDir }}
+          mountPropagation: HostToContainer
+          name: root
+        - mountPath: /run/remora
+          name: run
+{{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{ toJson . }}
+{{- end }}
+      nodeSelector:
+        kubernetes.io/os: linux
+      priorityClassName: system-node-critical
+      securityContext:
+        runAsGroup: 59442
+        runAsNonRoot: true
+        runAsUser: 65534
+        seLinuxOptions:
+          type: spc_t
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: remora-keeper
+      terminationGracePeriodSeconds: 330
+      tolerations: {{ toJson .Values.nodeTolerations }}
+      volumes:
+      - hostPath:
+          path: {{ .Values.dataDir }}
+          type: DirectoryOrCreate
+        name: root
+      - emptyDir:
+          medium: Memory
+        name: run
+  updateStrategy:
+    rollingUpdate:
+      maxSurge: 1
+      maxUnavailable: 0
+    type: RollingUpdate
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -789,6 +1421,14 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.namespace
+        - name: POD_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.name
+        - name: POD_IP
+          valueFrom:
+            fieldRef:
+              fieldPath: status.podIP
         image: {{ .Values.image }}
         livenessProbe:
           failureThreshold: 6
@@ -800,6 +1440,8 @@ spec:
         ports:
         - containerPort: {{ .Values.nodeMetricsPort }}
           name: http
+        - containerPort: 9444
+          name: report
         readinessProbe:
           httpGet:
             path: /readyz
@@ -822,6 +1464,8 @@ spec:
         - mountPath: {{ .Values.dataDir }}
           mountPropagation: HostToContainer
           name: root
+        - mountPath: /run/remora
+          name: keys
 {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{ toJson . }}
 {{- end }}
@@ -848,6 +1492,9 @@ spec:
           path: {{ .Values.dataDir }}
           type: DirectoryOrCreate
         name: root
+      - emptyDir:
+          medium: Memory
+        name: keys
   updateStrategy:
     rollingUpdate:
       maxUnavailable: 1

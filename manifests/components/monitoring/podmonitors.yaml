@@ -24,5 +24,9 @@ metadata: {name: remora, namespace: remora-system}
 spec:
   jobLabel: app.kubernetes.io/name
   selector:
-    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [remora-node, remora-webhook]}]
-  podMetricsEndpoints: [{port: http}, {port: metrics}]
+    matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [remora-node, remora-webhook, remora-keeper, remora-controller]}]
+  podMetricsEndpoints:
+  - port: metrics
+  - port: http
+    # The copies that a keeper serves belong beside their pod's.
+    metricRelabelings: [{sourceLabels: [tenant], regex: (.+), targetLabel: namespace}]

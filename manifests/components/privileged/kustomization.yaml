@@ -18,3 +18,5 @@ patches:
 - {patch: '{$patch: delete, apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: remora-node, namespace: remora-system}}'}
 - {patch: '{$patch: delete, apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: remora-node, namespace: remora-system}}'}
 - {patch: '{$patch: delete, apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: remora-node-openshift, namespace: remora-system}}'}
+- target: {labelSelector: app.kubernetes.io/component=copies}
+  patch: '{$patch: delete, apiVersion: v1, kind: Any, metadata: {name: any}}'

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/remora-storage/remora/admin"
+	"github.com/remora-storage/remora/doctor"
+)
+
+// adminCommands are those of `kubectl remora` that are about copies.
+func adminCommands() []*cobra.Command {
+	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
+		undeleteCommand(), adoptCommand(), acceptLossCommand()}
+}
+
+// kubectlFlags gives a command kubectl's ways to name a cluster.
+func kubectlFlags(c *cobra.Command) clientcmd.ClientConfig {
+	files, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
+	c.Flags().StringVar(&files.ExplicitPath, "kubeconfig", "", "the cluster of this `FILE` (default as kubectl)")
+	c.Flags().StringVar(&overrides.CurrentContext, "context", "", "this context of the kubeconfig")
+	c.Flags().StringVarP(&overrides.Context.Namespace, "namespace", "n", "", "of the volumes (default that of the context)")
+	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(files, overrides)
+}
+
+// inCluster makes a command of something that is done in a cluster. Without Args, it takes the one of its
+// Use.
+func inCluster(c *cobra.Command, run func(context.Context, *admin.Cluster, []string) error) *cobra.Command {
+	config := kubectlFlags(c)
+	if c.Args == nil {
+		c.Args = func(c *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return fmt.Errorf("%d arguments; usage: %s", len(args), c.UseLine())
+			}
+			return nil
+		}
+	}
+	c.RunE = func(c *cobra.Command, args []string) error {
+		cfg, err := config.ClientConfig()
+		if err != nil {
+			return fmt.Errorf("no cluster: name one with --kubeconfig or KUBECONFIG: %w", err)
+		}
+		namespace, _, err := config.Namespace()
+		if err != nil {
+			return err
+		}
+		cluster, err := admin.Connect(cfg, namespace, c.OutOrStdout())
+		if err != nil {
+			return err
+		}
+		return run(c.Context(), cluster, args)
+	}
+	return c
+}
+
+func statusCommand() *cobra.Command {
+	c := &cobra.Command{Use: "status [VOLUME...]", Args: cobra.ArbitraryArgs,
+		Short: "Show volumes, their copies, and what is wrong with them", Example: "  kubectl remora status -n shop"}
+	all := c.Flags().BoolP("all-namespaces", "A", false, "of all namespaces")
+	output := c.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, names []string) error {
+		if err := doctor.CheckFormat(*output); err != nil {
+			return err
+		}
+		if *all {
+			in.Namespace = ""
+		}
+		return in.Status(ctx, names, *output == "json")
+	})
+}
+
+func verifyCommand() *cobra.Command {
+	c := &cobra.Command{Use: "verify VOLUME", Short: "Compare the copies of a volume, while it is in use",
+		Example: "  kubectl remora verify -n shop data-db-0 --scrub"}
+	scrub := c.Flags().Bool("scrub", false, "also read all content, and heal bad blocks from the other copies")
+	limit := c.Flags().Duration("timeout", time.Hour, "how long to wait for the answer")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
+		return in.Verify(ctx, args[0], *scrub, *limit)
+	})
+}
+
+func drainCheckCommand() *cobra.Command {
+	c := &cobra.Command{Use: "drain-check NODE", Short: "Say whether the volumes can spare a node, and if not, why",
+		Example: "  kubectl remora drain-check n1"}
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error { return in.DrainCheck(ctx, args[0]) })
+}
+
+func evacuateCommand() *cobra.Command {
+	c := &cobra.Command{Use: "evacuate NODE", Short: "Move all copies off a node that is to go for good",
+		Example: "  kubectl remora evacuate n1 --wait 1h"}
+	cancel := c.Flags().Bool("cancel", false, "call it off")
+	wait := c.Flags().Duration("wait", 0, "wait so long until the node has no copy, and fail if it has")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
+		return in.Evacuate(ctx, args[0], *cancel, *wait)
+	})
+}
+
+func undeleteCommand() *cobra.Command {
+	c := &cobra.Command{Use: "undelete [VOLUME | ID]", Args: cobra.MaximumNArgs(1),
+		Short:   "Bring a deleted volume back; without a name, list those that can be",
+		Example: "  kubectl remora undelete -A\n  kubectl remora undelete -n shop data-db-0"}
+	all := c.Flags().BoolP("all-namespaces", "A", false, "list those of all namespaces")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
+		if len(args) == 1 {
+			return in.Undelete(ctx, args[0])
+		}
+		if *all {
+			in.Namespace = ""
+		}
+		return in.Deleted(ctx)
+	})
+}
+
+func adoptCommand() *cobra.Command {
+	c := &cobra.Command{Use: "adopt VOLUME", Short: "Make a volume's object again from the nodes' disks, after etcd was lost",
+		Example: "  kubectl remora adopt -n shop data-db-0"}
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error { return in.Adopt(ctx, args[0]) })
+}
+
+func acceptLossCommand() *cobra.Command {
+	c := &cobra.Command{Use: "accept-loss VOLUME", Short: "Go on with one copy of a volume whose other nodes are gone for good",
+		Example: "  kubectl remora accept-loss -n shop data-db-0 --accept-data-loss"}
+	confirmed := c.Flags().Bool("accept-data-loss", false, "do it: what only the other copies have is lost")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
+		return in.AcceptLoss(ctx, args[0], *confirmed)
+	})
+}

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// signal sends one to the processes of a node; to those whose name it chooses.
+func (c cluster) signal(n node, s syscall.Signal, chosen func(name string) bool) error {
+	root := c.pid(n.String())
+	if root == 0 {
+		return fmt.Errorf("%s is not running; start it with `cluster node-up %[1]s`", n)
+	}
+	for _, pid := range descendants(root) {
+		name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+		if chosen(strings.TrimSpace(string(name))) {
+			_ = syscall.Kill(pid, s) // it may have ended
+		}
+	}
+	return nil
+}
+
+func descendants(pid int) (all []int) {
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
+	for _, list := range lists {
+		text, _ := os.ReadFile(list)
+		for _, field := range strings.Fields(string(text)) {
+			if child, err := strconv.Atoi(field); err == nil {
+				all = append(append(all, child), descendants(child)...)
+			}
+		}
+	}
+	return all
+}
+
+// copyEtcd copies etcd's data while the control plane is stopped. Revisions are not raised, which is the
+// worst that an administrator can do.
+func (c cluster) copyEtcd(ctx context.Context, from, to string) error {
+	if _, err := os.Stat(c.path(from)); err != nil {
+		return fmt.Errorf("%w; `cluster etcd-save` makes a backup", err)
+	}
+	for _, name := range []string{"kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"} {
+		if err := c.kill(name, false); err != nil {
+			return err
+		}
+	}
+	if err := cmp.Or(os.RemoveAll(c.path(to)), os.CopyFS(c.path(to), os.DirFS(c.path(from)))); err != nil {
+		return err
+	}
+	return c.control(ctx)
+}

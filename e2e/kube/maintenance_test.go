@@ -1,0 +1,167 @@
+//go:build kube
+
+package kube
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	apimeta "k8s.io/apimachinery/pkg/api/meta"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// TestDrains: of two nodes that are drained at once, one waits for the other's return. The application has a
+// budget of its own.
+func TestDrains(t *testing.T) {
+	s := newFaultySpace(t)
+	p := s.startDatabase()
+	s.apply(`{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: db}, spec: {maxUnavailable: 1, selector: {matchLabels: {app: db}}}}`)
+	s.until("the guards", func() bool { return len(s.own("guard")) == 3 })
+	both := []string{p.Spec.NodeName, otherThan(p.Spec.NodeName)[0]}
+	require.Contains(t, s.mustRemora("drain-check", both[0]), "can be drained")
+	drained := make(chan string, 2)
+	for _, node := range both {
+		go func() {
+			if _, err := s.try("drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=240s"); err != nil {
+				node = err.Error()
+			}
+			drained <- node
+		}()
+	}
+	first := <-drained
+	require.Contains(t, both, first)
+	second := both[1-slices.Index(both, first)]
+	s.harm("node-kill", first)
+	p = s.podAfter(p)
+	require.Positive(t, s.resumes("db-0"))
+	out, err := s.remora("drain-check", second)
+	require.Error(t, err)
+	require.Contains(t, out, first+" is drained")
+	s.harm("node-up", first)
+	s.inSync("data-db-0", 3)
+	require.Contains(t, s.own("guard"), second, "two copies would be away")
+	s.kubectl("uncordon", first)
+	require.Equal(t, second, <-drained)
+	s.kubectl("uncordon", second)
+	t.Logf("FIGURE 3/3 after %v; longest call %s", s.same("data-db-0"), s.writes(p))
+
+	s.mustRemora("evacuate", first)
+	defer s.mustRemora("evacuate", first, "--cancel")
+	s.until("the condition", func() bool {
+		c := apimeta.FindStatusCondition(s.object("data-db-0").Status.Conditions, v1alpha1.ConditionCopies)
+		return strings.Contains(c.Message, "waits for a node")
+	})
+}
+
+func (s *space) system(args ...string) {
+	s.t.Helper()
+	_, err := s.k.run(s.t.Context(), "", append([]string{"-n", "remora-system"}, args...)...)
+	require.NoError(s.t, err)
+}
+
+// TestKeeperRollout: the keepers get another image under load, and the old one back.
+func TestKeeperRollout(t *testing.T) {
+	s := newFaultySpace(t)
+	p := s.startDatabase()
+	for _, image := range []string{*remoraName + "-next", *remoraName} {
+		old := s.own("keeper")
+		s.system("set", "image", "daemonset/remora-keeper", "keeper="+image)
+		for _, keeper := range old {
+			s.until("the end of "+keeper.Name, func() bool {
+				return apierrors.IsNotFound(s.k.objects.Get(t.Context(), client.ObjectKeyFromObject(keeper), &corev1.Pod{}))
+			})
+		}
+		s.same("data-db-0")
+	}
+	t.Log("FIGURE longest call:", s.writes(p))
+}
+
+// TestSidecarRollout: the controller gives running pods another sidecar, and the old one back.
+func TestSidecarRollout(t *testing.T) {
+	s := newFaultySpace(t)
+	s.apply(database(2))
+	pods := []*corev1.Pod{s.ready("db-0"), s.ready("db-1")}
+	defer s.system("set", "env", "deployment/remora-controller", "SIDECAR_IMAGE-")
+	for i, image := range []string{*remoraName + "-next", *remoraName} {
+		s.system("set", "env", "deployment/remora-controller", "SIDECAR_IMAGE="+image)
+		for _, p := range pods {
+			s.until("the sidecar of "+p.Name, func() bool { return restarts(s.pod(p.Name), "remora") > i })
+			require.Equal(t, image, s.ready(p.Name).Spec.InitContainers[0].Image)
+			t.Logf("FIGURE %s to %s: longest call %s", p.Name, image, s.writes(p))
+		}
+	}
+	s.same("data-db-1")
+}
+
+// TestManyVolumes measures what volumes at rest cost. It asserts that none is written, and nothing about
+// time.
+func TestManyVolumes(t *testing.T) {
+	s := newFaultySpace(t)
+	count, span := 2, 10*time.Second
+	if *full {
+		count, span = 20, time.Minute
+	}
+	names := strings.Fields("data a b c d e f g h i")
+	app := shell("app", "data", "exec tools wait")
+	for _, name := range names[1:] {
+		app = strings.Replace(app, "volumeMounts: [", fmt.Sprintf("volumeMounts: [{name: %s, mountPath: /%[1]s}, ", name), 1)
+	}
+	for i := range count {
+		s.apply(barePod(fmt.Sprint("p", i), annotated(names...), "", app))
+		s.ready(fmt.Sprint("p", i))
+	}
+	s.until("all copies", func() bool { return strings.Count(s.kubectl("get", "volumes.remora.dev"), "3/3") == count*len(names) })
+	time.Sleep(10 * time.Second) // groups rest after 5
+	versions := func() string { return s.kubectl("get", "volumes.remora.dev", "-o=jsonpath={..resourceVersion}") }
+	written, requests, before := versions(), s.requestsOfRemora(), s.usage()
+	time.Sleep(span)
+	after := s.usage()
+	t.Logf("FIGURE %d volumes: %.0f requests of service accounts a minute", count*len(names), (s.requestsOfRemora()-requests)/span.Minutes())
+	for _, kind := range slices.Sorted(maps.Keys(after)) {
+		u := after[kind]
+		t.Logf("FIGURE %s: %d processes, together %.2f %% of a core; each %d MiB, %d of it its own", kind, u.processes,
+			float64(u.ticks-before[kind].ticks)/span.Seconds(), u.resident/u.processes>>8, (u.resident-u.shared)/u.processes>>8)
+	}
+	require.Equal(t, written, versions())
+}
+
+type usage struct{ processes, ticks, resident, shared int } // pages of 4 KiB
+
+// usage is that of Remora's processes on all nodes, by their command.
+func (s *space) usage() map[string]usage {
+	all := map[string]usage{}
+	for _, node := range allNodes {
+		for line := range strings.Lines(s.inNode(node, `for d in /proc/[0-9]*; do
+set -- $(tr '\0' ' ' <$d/cmdline); case $1 in *remora) case "$*" in *--keeper*) kind=tenants-keeper;; *) kind=$2;; esac
+echo $kind $(cut -d' ' -f14,15 $d/stat) $(cut -d' ' -f2,3 $d/statm);; esac; done 2>/dev/null`)) {
+			var kind string
+			var user, system, resident, shared int
+			if _, err := fmt.Sscan(line, &kind, &user, &system, &resident, &shared); err == nil {
+				u := all[kind]
+				all[kind] = usage{u.processes + 1, u.ticks + user + system, u.resident + resident, u.shared + shared}
+			}
+		}
+	}
+	return all
+}
+
+// requestsOfRemora counts those of service accounts outside of kube-system: the cluster has no others.
+func (s *space) requestsOfRemora() float64 {
+	m := regexp.MustCompile(`flowcontrol_dispatched_requests_total\{flow_schema="service-accounts".*\} (\S+)`).
+		FindStringSubmatch(s.kubectl("get", "--raw=/metrics"))
+	require.NotNil(s.t, m)
+	n, err := strconv.ParseFloat(m[1], 64)
+	require.NoError(s.t, err)
+	return n
+}

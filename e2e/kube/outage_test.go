@@ -1,0 +1,140 @@
+//go:build kube
+
+package kube
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+)
+
+// TestAPIServerAway: plugins, keepers and the sidecar are killed meanwhile, and the application sees no
+// error.
+func TestAPIServerAway(t *testing.T) {
+	s := newFaultySpace(t)
+	p := s.startDatabase()
+	type victim struct{ node, pid string }
+	find := func(p *corev1.Pod, container string, which func([]string) string) victim {
+		return victim{p.Spec.NodeName, strings.Fields(which(s.processes(p, container)))[0]}
+	}
+	first, last := func(all []string) string { return all[0] }, func(all []string) string { return all[len(all)-1] }
+	sidecar, plugins := find(p, "remora", last), s.own("node")
+	var before, after []victim
+	for _, node := range allNodes {
+		before, after = append(before, find(plugins[node], "node", first)), append(after, find(s.own("keeper")[node], "keeper", first))
+	}
+	s.harm("api-down")
+	back := time.After(*outage)
+	for _, v := range before {
+		s.inNode(v.node, "kill -9 "+v.pid)
+	}
+	s.until("the next plugin", func() bool { return strings.Contains(s.logOnNode(p, "remora"), "holds the mount again") })
+	for _, v := range append(after, sidecar) {
+		s.inNode(v.node, "kill -9 "+v.pid)
+		s.writes(p)
+	}
+	<-back
+	t.Logf("FIGURE API server away for %v: no error, longest call %s", *outage, s.writes(p))
+	s.harm("api-up")
+	s.same("data-db-0")
+	require.Equal(t, p.UID, s.pod("db-0").UID)
+}
+
+// TestEtcdRestored: the backup is from before a failover, an exchange of members, and a volume.
+func TestEtcdRestored(t *testing.T) {
+	s := newFaultySpace(t)
+	old := s.startDatabase()
+	s.harm("etcd-save")
+	s.apply(barePod("later", annotated("data"), "", shell("app", "data", "exec tools wait")))
+	s.inSync("data-later", 3)
+	s.kubectl("delete", "pod", "later")
+	s.harm("node-kill", old.Spec.NodeName)
+	p := s.podAfter(old)
+	s.harm("node-up", old.Spec.NodeName)
+	s.wholeCluster()
+	for _, n := range []int{1, 3} {
+		require.NoError(t, s.setSpec("data-db-0", fmt.Sprintf(`{"replicas":%d}`, n)))
+		s.inSync("data-db-0", n)
+	}
+	want, later := s.object("data-db-0").Status, s.object("data-later")
+	told, _ := progress(s.logOnNode(p, "writer"))
+
+	s.harm("etcd-restore")
+	restored := time.Now()
+	s.until("the objects", func() bool {
+		st := s.object("data-db-0").Status
+		return st.Epoch >= want.Epoch && slices.Equal(st.Members, want.Members) && s.object("data-later").ID() == later.ID()
+	})
+	t.Log("FIGURE the objects are right after", time.Since(restored).Round(time.Millisecond))
+	for _, node := range allNodes { // Kubernetes wants its kubelets restarted after a restore
+		s.harm("node-kill", node)
+		s.harm("node-up", node)
+	}
+	s.until("the writer", func() bool { return s.resumed("db-0") >= told })
+	t.Log("FIGURE the pod of the backup has everything after", time.Since(restored).Round(time.Millisecond))
+	s.same("data-db-0")
+	s.same("data-later")
+}
+
+// TestUndo: a volume is deleted, then its namespace, then Remora; each time it comes back. At last it goes
+// for good.
+func TestUndo(t *testing.T) {
+	s := newFaultySpace(t)
+	s.startDatabase()
+	first := s.object("data-db-0")
+	stop := func() { s.kubectl("delete", "statefulset", "db", "--cascade=foreground") }
+	back := func() {
+		t.Helper()
+		s.until("the object", func() bool { return s.object("data-db-0").ID() == first.ID() })
+		s.until("the webhook", func() bool { return s.tryApply(database(1)) == nil })
+		require.Positive(t, s.resumes("db-0"))
+		s.same("data-db-0")
+	}
+	s.kubectl("delete", "volumes.remora.dev", "data-db-0", "--wait=false")
+	s.until("the event", func() bool { return len(s.eventsOf(s.name, "DeletionWaits")) > 0 })
+	s.writes(s.ready("db-0"))
+	stop()
+	s.until("its end", func() bool { return s.object("data-db-0").UID == "" })
+	require.Contains(t, s.mustRemora("undelete"), first.ID())
+	s.mustRemora("undelete", "data-db-0")
+	back()
+
+	remake := func() {
+		s.kubectl("delete", "namespace", s.name)
+		s.apply(`{apiVersion: v1, kind: Namespace, metadata: {name: ` + s.name + `, labels: {remora.dev/injection: enabled}}}`)
+	}
+	remake()
+	s.mustRemora("undelete", "data-db-0")
+	back()
+
+	stop()
+	s.kubectl("delete", "crd", "volumes.remora.dev")
+	_, err := s.k.run(t.Context(), "", "delete", "-k", filepath.Join(s.k.root, "bin", "e2e-kustomize"), "--ignore-not-found")
+	require.NoError(t, err)
+	remake()
+	require.NoError(t, s.k.install(t.Context(), "self-signed"))
+	require.Empty(t, s.object("data-db-0").UID, "a new namespace of the name may be another tenant's")
+	s.mustRemora("adopt", "data-db-0")
+	back()
+
+	require.NoError(t, s.setSpec("data-db-0", `{"reclaim":"Delete","keepFor":"1s"}`))
+	stop()
+	s.until("the key's end", func() bool {
+		key := client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: volume.KeySecret(first.ID())}
+		return apierrors.IsNotFound(s.k.objects.Get(t.Context(), key, &corev1.Secret{}))
+	})
+	for _, m := range first.Status.Members {
+		require.NoDirExists(t, s.nodePath(m.Node, "remora", s.name, m.Disk))
+	}
+}

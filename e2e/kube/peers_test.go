@@ -1,0 +1,128 @@
+//go:build kube
+
+package kube
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/sidecar/replication/transport"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// TestClosedEgress: packets from the pod to the keepers are dropped, as by a NetworkPolicy.
+func TestClosedEgress(t *testing.T) {
+	s := newFaultySpace(t)
+	p := s.startDatabase()
+	rule := "ip rule %s pref 10 from " + p.Status.PodIP + " ipproto tcp dport 9442 blackhole"
+	open := sync.OnceFunc(func() { s.inNode(p.Spec.NodeName, fmt.Sprintf(rule, "del")) })
+	s.inNode(p.Spec.NodeName, fmt.Sprintf(rule, "add"))
+	defer open()
+	closed := time.Now()
+	s.until("the event", func() bool { return len(s.eventsOf(s.name, health.ReasonUnreachable)) > 0 })
+	t.Log("FIGURE event after", time.Since(closed).Round(time.Millisecond))
+	_, advice, _ := strings.Cut(s.eventsOf(s.name, health.ReasonUnreachable)[0].Message, "add to it: ")
+	require.Contains(t, advice, "port: 9442")
+	s.apply(`{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: advised}, spec: {podSelector: {}, ` + advice + `}}`)
+	out, _ := s.remora("doctor")
+	require.Contains(t, out, advice)
+	open()
+	s.writes(p)
+	s.same("data-db-0")
+}
+
+// TestMesh does to a pod what a mesh's rules do while its proxy is not there: nothing comes in, and nothing
+// goes out but to the ports that its annotation excludes.
+func TestMesh(t *testing.T) {
+	s := newFaultySpace(t)
+	p := s.startDatabase()
+	ports := p.Annotations["traffic.sidecar.istio.io/excludeOutboundPorts"]
+	require.Equal(t, ports, p.Annotations["config.linkerd.io/skip-outbound-ports"])
+	s.inNode(p.Spec.NodeName, fmt.Sprintf(`nsenter -t %s -n nft 'table ip mesh {
+chain in { type filter hook input priority 0; iifname "eth0" tcp flags syn / syn,ack drop; }
+chain out { type filter hook output priority 0; oifname "eth0" tcp dport != { %s } drop; }
+}'`, strings.Fields(s.processes(p, "remora")[0])[0], ports))
+	s.killAndReturn("db-0")
+	s.writes(p)
+	s.same("data-db-0")
+}
+
+// TestStrangers: who has a valid certificate of the cluster and knows a volume's names is refused by its
+// keeper, and counted.
+func TestStrangers(t *testing.T) {
+	s := newFaultySpace(t)
+	p := s.startDatabase()
+	o, home, others := s.object("data-db-0"), p.Spec.NodeName, otherThan(p.Spec.NodeName)
+	keeperIP := s.own("keeper")[others[0]].Status.PodIP
+	ids := map[string]uint64{}
+	ids["group"], _ = strconv.ParseUint(o.Status.Group, 16, 64)
+	for _, m := range o.Status.Members {
+		ids[m.Node], _ = strconv.ParseUint(m.Replica, 16, 64)
+	}
+	authorityOf := func(node string) *identity.CA {
+		ca, err := identity.OpenNodeCA(s.nodePath(node, "remora", ".node", "authority", node), node, nil)
+		require.NoError(t, err)
+		return ca
+	}
+	// ask speaks as the owner's replica, and asks whether the keeper's is in sync.
+	ask := func(ca *identity.CA, id identity.Identity) error {
+		issued, err := ca.Issue(id, time.Hour)
+		require.NoError(t, err)
+		text, err := issued.PEM()
+		var credentials identity.Handed
+		require.NoError(t, errors.Join(err, credentials.Set(text, authorityOf(others[0]).Roots())))
+		way, err := transport.Open(t.Context(), transport.Config{TLS: credentials.TLS, Handler: trusting{},
+			Self: identity.Identity{Tenant: s.name, Pod: id.Pod}, Logger: slog.New(slog.DiscardHandler)})
+		require.NoError(t, err)
+		defer way.Close()
+		_, err = way.Bulk(t.Context(), keeperIP+":9442", transport.Request{Kind: 2, Group: ids["group"], From: ids[home], To: ids[others[0]]})
+		return err
+	}
+	refused := func(reason string) string {
+		res, err := http.Get("http://" + keeperIP + ":9445/metrics")
+		require.NoError(t, err)
+		defer res.Body.Close()
+		text, err := io.ReadAll(res.Body)
+		require.NoError(t, err)
+		return string(regexp.MustCompile(`refused\w*\{reason="` + reason + `",tenant="` + s.name + `"\} .*`).Find(text))
+	}
+	as := func(tenant, pod string) identity.Identity {
+		return identity.Identity{Tenant: tenant, Pod: pod, Volumes: []string{o.Name}}
+	}
+	require.NoError(t, ask(authorityOf(home), as(s.name, "db-0")), "the owner itself; else the rest proves nothing")
+	selfMade, err := identity.OpenNodeCA(t.TempDir(), home, nil)
+	require.NoError(t, err)
+	for who, c := range map[string]struct {
+		ca     *identity.CA
+		id     identity.Identity
+		reason string
+	}{
+		"another tenant":              {authorityOf(home), as("other", "db-0"), "tenant"},
+		"another pod":                 {authorityOf(home), as(s.name, "web-0"), "not_a_member"},
+		"the owner's name, elsewhere": {authorityOf(others[1]), as(s.name, "db-0"), "not_a_member"},
+		"another node's keeper":       {authorityOf(others[1]), identity.Identity{Tenant: s.name, Pod: "keeper", Keeper: true}, "not_a_member"},
+		"an authority of its own":     {selfMade, as(s.name, "db-0"), "unknown_authority"},
+	} {
+		before := refused(c.reason)
+		require.Error(t, ask(c.ca, c.id), who)
+		s.until("the count of "+who, func() bool { return refused(c.reason) != before })
+	}
+	s.writes(p)
+	s.same("data-db-0")
+}
+
+type trusting struct{ transport.Handler }
+
+func (trusting) Authorize(transport.Identity, uint64, uint64, uint64) error { return nil }

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// fill writes MIB of random bytes and makes FILES empty files below DIR.
+func fill(args []string) error {
+	var dir string
+	var mib, files int
+	if _, err := fmt.Sscan(strings.Join(args, " "), &dir, &mib, &files); err != nil {
+		return fmt.Errorf("want DIR MIB FILES: %w", err)
+	}
+	const perFolder = 1000
+	for i := range files {
+		folder := filepath.Join(dir, strconv.Itoa(i/perFolder))
+		if i%perFolder == 0 {
+			if err := os.Mkdir(folder, 0o700); err != nil {
+				return err
+			}
+		}
+		if err := syscall.Mknod(filepath.Join(folder, strconv.Itoa(i)), syscall.S_IFREG|0o600, 0); err != nil {
+			return err
+		}
+	}
+	f, err := os.Create(filepath.Join(dir, "content"))
+	if err != nil {
+		return err
+	}
+	_, err = io.CopyBuffer(struct{ io.Writer }{f}, io.LimitReader(rand.Reader, int64(mib)<<20), make([]byte, 1<<20))
+	return errors.Join(err, f.Sync(), f.Close())
+}

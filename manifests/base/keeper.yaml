@@ -1,0 +1,44 @@
+# The keeper: serves the copies on its node whose pods run elsewhere (docs/cluster.md). It has no rights and no token.
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: remora-keeper, namespace: remora-system, labels: {app.kubernetes.io/component: copies}}
+automountServiceAccountToken: false
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: remora-keeper
+  namespace: remora-system
+  labels: {app.kubernetes.io/name: remora-keeper, app.kubernetes.io/part-of: remora, app.kubernetes.io/component: copies}
+spec:
+  selector: {matchLabels: {app.kubernetes.io/name: remora-keeper}}
+  # The new one is there, and waits for the lock, before the old one asks for leave.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: remora-keeper, app.kubernetes.io/part-of: remora}
+    spec:
+      serviceAccountName: remora-keeper
+      priorityClassName: system-node-critical
+      nodeSelector: {kubernetes.io/os: linux}
+      tolerations: [{operator: Exists}]
+      terminationGracePeriodSeconds: 330 # --leave-wait, and time to close
+      # The node plugin lets this group into the tenants' folders. With SELinux, each directory has its last pod's label.
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 59442, seccompProfile: {type: RuntimeDefault}, seLinuxOptions: {type: spc_t}}
+      containers:
+      - name: keeper
+        image: remora-storage/remora:0.1.0
+        args: [keeper, --root=/var/lib/remora]
+        env:
+        - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+        - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+        ports: [{name: peers, containerPort: 9442}, {name: http, containerPort: 9445}]
+        readinessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2}
+        resources: {requests: {cpu: 100m, memory: 128Mi}}
+        securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+        volumeMounts:
+        - {name: root, mountPath: /var/lib/remora, mountPropagation: HostToContainer}
+        - {name: run, mountPath: /run/remora}
+      volumes:
+      - {name: root, hostPath: {path: /var/lib/remora, type: DirectoryOrCreate}}
+      - {name: run, emptyDir: {medium: Memory}}

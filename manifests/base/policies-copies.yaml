@@ -1,0 +1,61 @@
+# People change the spec of a Volume, and nothing else.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: volume-status.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [remora.dev], apiVersions: ["*"], operations: [UPDATE], resources: [volumes]}]
+  matchConditions:
+  - {name: a-person, expression: "!request.userInfo.username.startsWith('system:serviceaccount:')"}
+  validations:
+  - expression: "!has(oldObject.status) || has(object.status) && object.status == oldObject.status"
+    message: >-
+      the status of a Volume follows its log, and a wrong one can lose data; allowed: spec.replicas, spec.reclaim, spec.keepFor;
+      for the rest see kubectl remora --help
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: volume-status.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec: {policyName: volume-status.remora.dev, validationActions: [Deny]}
+---
+# A node vouches for itself alone. The API server notes a pod's node in its token.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: address-book.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [configmaps]}]
+  matchConditions:
+  - {name: a-node-plugin, expression: "request.userInfo.username == 'system:serviceaccount:remora-system:remora-node'"}
+  validations:
+  - expression: "object.metadata.name == 'node.' + request.userInfo.extra['authentication.kubernetes.io/node-name'][0]"
+    message: a node plugin writes the entry of its own node, and no other
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: address-book.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec: {policyName: address-book.remora.dev, validationActions: [Deny]}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: controller.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec:
+  matchConstraints:
+    resourceRules:
+    - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE, DELETE], resources: [pods]}
+    - {apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [namespaces]}
+    - {apiGroups: [rbac.authorization.k8s.io], apiVersions: [v1], operations: [CREATE], resources: [rolebindings]}
+  matchConditions:
+  - {name: the-controller, expression: "request.userInfo.username == 'system:serviceaccount:remora-system:remora-controller'"}
+  validations:
+  - expression: >-
+      request.kind.kind != 'Pod' || request.namespace == 'remora-system' ||
+      has(oldObject.metadata.annotations) && 'remora.dev/status' in oldObject.metadata.annotations
+    message: the controller touches injected pods and Remora's own, and no others
+  - expression: "request.kind.kind == 'Pod' || (request.kind.kind == 'Namespace' ? object.metadata.name : request.namespace) == 'remora-keys'"
+    message: the controller makes the namespace remora-keys and binds roles there, and nowhere else
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: controller.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec: {policyName: controller.remora.dev, validationActions: [Deny]}
