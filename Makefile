@@ -71,7 +71,7 @@ UNRACED := TestAppendAllIsAppend|TestGivesBackBetweenBatches|TestPlantedLies|Tes
 BUILT := ./controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
 
 # The tests of `make e2e` that CI runs: one of each kind of workload, sidecars killed, a node lost, what is refused and what is left alone.
-SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies
+SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies|TestObserve
 
 .PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long check bench bench-commit bench-tiering failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
 

@@ -69,6 +69,8 @@ type controller struct {
 	spans   *telemetry.Recorder
 	metrics metrics
 	quiet   map[attempt]time.Time // until when an action is not taken again
+
+	askedUninstalling time.Time
 }
 
 // Run is the controller, until ctx ends.

@@ -134,9 +134,14 @@ func (c *controller) metadata(ctx context.Context, apiVersion, kind, namespace, 
 // uninstalling asks the API server itself, and after the Volumes were read: a cache might show their deletion
 // before that of their definition.
 func (c *controller) uninstalling(ctx context.Context, s *rules.State) (bool, error) {
-	if !slices.ContainsFunc(s.Volumes, func(o *v1alpha1.VolumeObject) bool { return o.DeletionTimestamp != nil }) {
+	matters := func(o *v1alpha1.VolumeObject) bool { // one that waits for its pod may do so for weeks
+		return o.DeletionTimestamp != nil && volume.Protected(o) &&
+			(!hasPod(s, o) || time.Since(c.askedUninstalling) > lookupEvery)
+	}
+	if !slices.ContainsFunc(s.Volumes, matters) {
 		return false, nil
 	}
+	c.askedUninstalling = time.Now()
 	definition, err := c.metadata(ctx, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
 		v1alpha1.VolumeResource+"."+v1alpha1.Group)
 	return definition.GetDeletionTimestamp() != nil, err
@@ -152,9 +157,8 @@ func (c *controller) findOrphans(ctx context.Context, s *rules.State, looked map
 	s.Orphans = map[types.UID]bool{}
 	for _, o := range s.Volumes {
 		kind, name, _ := strings.Cut(o.Status.Workload, "/")
-		owns := func(pod *corev1.Pod) bool { return string(pod.UID) == o.Status.OwnerUID }
 		if s.Reclaim(o) != v1alpha1.ReclaimDelete || versions[kind] == "" || !looked[o.UID].IsZero() ||
-			slices.ContainsFunc(s.Pods, owns) || len(s.Orphans) >= workers {
+			hasPod(s, o) || len(s.Orphans) >= workers {
 			continue
 		}
 		looked[o.UID] = s.Now
@@ -162,4 +166,8 @@ func (c *controller) findOrphans(ctx context.Context, s *rules.State, looked map
 			s.Orphans[o.UID] = err != nil
 		}
 	}
+}
+
+func hasPod(s *rules.State, o *v1alpha1.VolumeObject) bool {
+	return slices.ContainsFunc(s.Pods, func(pod *corev1.Pod) bool { return string(pod.UID) == o.Status.OwnerUID })
 }

@@ -10,6 +10,10 @@ import (
 // isolatedAfter is for how long a sidecar tries its keepers before it says that it reaches none.
 const isolatedAfter = 4 * time.Second
 
+// newestFormat stands for all formats on disk and wire together. Who raises it writes nothing new before
+// status.format of the Volume has it.
+const newestFormat = 1
+
 // reportHealth tells the node plugin of the replicas here until ctx ends.
 func (s *sidecar) reportHealth(ctx context.Context) {
 	for pause(ctx, health.Every) == nil {
@@ -32,7 +36,8 @@ func (s *sidecar) health() health.Process {
 	for _, r := range h.list() {
 		st := r.status()
 		p.Replicas = append(p.Replicas,
-			health.Replica{Hosted: h.describe(r, st), Behind: st.Behind, Used: used[r.volume], Verdict: r.verdict.Load()})
+			health.Replica{Hosted: h.describe(r, st), Behind: st.Behind, Used: used[r.volume],
+				Format: newestFormat, Verdict: r.verdict.Load()})
 	}
 	if net := h.transport(); net != nil {
 		for node := range h.cluster.view.Load().Keepers {

@@ -65,6 +65,8 @@ type ClusterStatus struct {
 	// Garbage are replicas that are no members any more, and still on a disk.
 	Garbage []Garbage `json:"garbage,omitempty"`
 
+	// Format is the newest that all members read. Nobody writes a newer one.
+	Format int `json:"format,omitempty"`
 	// Copies is how many are in sync, of how many that are wanted: "3/3".
 	Copies string `json:"copies,omitempty"`
 	// Used is how much of its size the volume has filled, in steps of 5 %.

@@ -169,3 +169,14 @@ func TestRemovingTheDefinitionDeletesNothing(t *testing.T) {
 	require.Empty(t, w.Volumes)
 	require.Empty(t, w.Tombstones)
 }
+
+func TestTheFormatIsThatOfTheOldestMember(t *testing.T) {
+	w := newWorld(t, 3)
+	for _, c := range [][4]int{{1, 1, 1, 1}, {2, 2, 1, 1}, {2, 2, 0, 1}, {2, 3, 2, 2}, {1, 2, 2, 2}} {
+		for i, m := range w.Volumes[0].Status.Members {
+			w.says[m.Node] = health.Replica{Hosted: replica(status.InSync).Hosted, Format: c[i]}
+		}
+		w.run(time.Second)
+		require.Equal(t, c[3], w.Volumes[0].Status.Format, c)
+	}
+}

@@ -2,11 +2,13 @@ package rules
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/webhook"
@@ -22,6 +24,7 @@ func (p *pass) judgePods() {
 			p.do(Delete, pod, normal("NodeSilent", "its node does not answer: another takes its place"))
 		}
 	}
+	p.spreadControllers()
 	volumes := map[string][]*v1alpha1.VolumeObject{} // by pod; a StatefulSet's next one has the same name
 	for _, o := range p.Volumes {
 		owner := o.Namespace + "/" + o.Status.OwnerPod
@@ -129,6 +132,24 @@ func (p *pass) judgeUnscheduled(pod *corev1.Pod) {
 			p.lasted(joinTime, fact{what: "unscheduled", of: string(pod.UID)}) {
 			p.do(Delete, pod, normal("PodMoved", "it has found no node, and %s is back: the next pod may run there", node))
 			return
+		}
+	}
+}
+
+// spreadControllers parts two that drains have left on one node: nobody would see that node die.
+func (p *pass) spreadControllers() {
+	if p.Self == nil {
+		return
+	}
+	selector, free := labels.SelectorFromValidatedSet(p.Self.Spec.NodeSelector), false
+	for name, n := range p.Nodes {
+		free = free || name != p.Self.Spec.NodeName && n.Report != nil && len(n.Object.Spec.Taints) == 0 &&
+			selector.Matches(labels.Set(n.Object.Labels))
+	}
+	for _, pod := range p.OwnPods {
+		twin := pod != p.Self && maps.Equal(pod.Labels, p.Self.Labels) && pod.Spec.NodeName == p.Self.Spec.NodeName
+		if twin && free && Ready(pod) && p.lasted(p.FailoverEvery, fact{what: "twin", of: pod.Name}) {
+			p.do(Delete, pod, normal("PodMoved", "both controllers were on node %s", pod.Spec.NodeName))
 		}
 	}
 }

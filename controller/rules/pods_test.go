@@ -126,3 +126,14 @@ func TestGuardsGoOneAtATime(t *testing.T) {
 	require.True(t, w.evict("n1"))
 	require.NotNil(t, w.guard("n2"))
 }
+
+func TestControllersArePartedAgain(t *testing.T) {
+	w := newWorld(t, 3)
+	w.Self.Spec.NodeName, w.Self.Status = "n1", running()
+	w.OwnPods = append(w.OwnPods, w.Self, w.Self.DeepCopy())
+	w.taint("n2", corev1.TaintNodeUnschedulable)
+	w.taint("n3", corev1.TaintNodeUnschedulable)
+	require.Empty(t, w.run(time.Hour))
+	w.addNode("n3")
+	require.Equal(t, []string{"PodMoved"}, w.run(time.Hour))
+}

@@ -63,12 +63,23 @@ func (p *pass) summarise(o *v1alpha1.VolumeObject) (event Event) {
 			event = cmp.Or(event, warning(c.Reason, "%s", c.Message))
 		}
 	}
+	st.Format = max(st.Format, p.formatOfAll(o))
 	used := int64(p.Replica(memberOn(&v, v.OwnerNode)).Used)
 	percent := min(used/max(v.Size/100, 1), 100) / usedStep * usedStep
 	if st.Used == "" || p.lasted(usedEvery, fact{"used", string(o.UID), st.Used}) && used > 0 {
 		st.Used = fmt.Sprintf("%d%%", percent)
 	}
 	return event
+}
+
+// formatOfAll is the newest that every member reads; 0 while one does not say.
+func (p *pass) formatOfAll(o *v1alpha1.VolumeObject) (format int) {
+	for i, m := range o.Status.Members {
+		if reads := p.Replica(m).Format; i == 0 || reads < format {
+			format = reads
+		}
+	}
+	return format
 }
 
 func usedPercent(o *v1alpha1.VolumeObject) int64 {

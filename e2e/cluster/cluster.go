@@ -27,12 +27,14 @@ const (
 	port         = 6443
 )
 
-// node is one of the three.
+// node is one of the three that `up` starts, or the spare one.
 type node int
 
-func names() []string { return []string{"n1", "n2", "n3"} }
+func names() []string { return []string{"n1", "n2", "n3", "n4"} }
 
-func nodes() []node { return []node{1, 2, 3} }
+func nodes() []node { return []node{1, 2, 3, 4} }
+
+func usualNodes() []node { return nodes()[:3] }
 
 func nodeOf(name string) (node, bool) {
 	for _, n := range nodes() {

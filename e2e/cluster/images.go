@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
 	"github.com/remora-storage/remora/manifests/image"
@@ -39,7 +40,8 @@ func (c cluster) pauseImage(ctx context.Context) error {
 // load imports archives of images into every node that is up. A tag that is there already moves to the new image.
 func (c cluster) load(ctx context.Context, archives []string) error {
 	results := make(chan error)
-	for _, n := range nodes() {
+	up := slices.DeleteFunc(nodes(), func(n node) bool { return !c.alive(n.String()) && !slices.Contains(usualNodes(), n) })
+	for _, n := range up {
 		go func() {
 			for _, a := range archives {
 				if err := c.importInto(ctx, n, a); err != nil {
@@ -51,7 +53,7 @@ func (c cluster) load(ctx context.Context, archives []string) error {
 		}()
 	}
 	var errs []error
-	for range nodes() {
+	for range up {
 		errs = append(errs, <-results)
 	}
 	return errors.Join(errs...)

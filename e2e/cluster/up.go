@@ -39,7 +39,7 @@ func (c cluster) up(ctx context.Context) error {
 	if err := c.pauseImage(ctx); err != nil {
 		return err
 	}
-	for _, n := range nodes() {
+	for _, n := range usualNodes() {
 		if err := c.nodeUp(ctx, n); err != nil {
 			return fmt.Errorf("%s: %w", n, err)
 		}
@@ -123,7 +123,7 @@ func (c cluster) nodesReady(ctx context.Context) error {
 	err := until(ctx, 3*time.Minute, func() bool {
 		out, err := c.kubectl(ctx, "get", "nodes", `-o=jsonpath={range .items[*]}{.metadata.name}={.status.conditions[?(@.type=="Ready")].status} {end}`)
 		last = fmt.Sprint(out, err)
-		return strings.Count(out, "=True") == len(nodes())
+		return strings.Count(out, "=True") >= len(usualNodes())
 	})
 	if err != nil {
 		return fmt.Errorf("%w (%s)", err, last)

@@ -51,8 +51,7 @@ func newFaultySpace(t *testing.T) *space {
 	return s
 }
 
-// wholeCluster waits until all nodes take pods and copies, and no one of them has both controllers or
-// webhooks.
+// wholeCluster waits until all nodes take pods and copies, and no one of them has both controllers.
 func (s *space) wholeCluster() {
 	s.t.Helper()
 	s.until("Remora's own pods", func() bool {

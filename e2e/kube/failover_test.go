@@ -243,3 +243,30 @@ func TestDiskLost(t *testing.T) {
 	s.writes(p)
 	s.same("data-db-0")
 }
+
+// TestWitness: the pod of two copies and a witness loses its node, and later has to run where the witness is.
+func TestWitness(t *testing.T) {
+	s := newFaultySpace(t)
+	s.apply(withClass(database(1), "witnessed"))
+	p := s.ready("db-0")
+	whole := func() {
+		s.until("two copies and the witness", func() bool {
+			out := s.mustRemora("status")
+			return strings.Count(out, "InSync") == 3 && len(s.object("data-db-0").Status.Members) == 3 && !strings.Contains(out, "leaving")
+		})
+		s.writes(p)
+	}
+	whole()
+	lost := p.Spec.NodeName
+	s.harm("node-kill", lost)
+	p = s.podAfter(p)
+	require.Positive(t, s.resumes("db-0"))
+	s.harm("node-up", lost)
+	whole()
+	s.kubectl(append([]string{"cordon"}, otherThan(s.object("data-db-0").Status.Witness)...)...)
+	s.kubectl("delete", "pod", "db-0")
+	p = s.podAfter(p)
+	require.Positive(t, s.resumes("db-0"))
+	whole()
+	s.mustRemora("verify", "data-db-0")
+}

@@ -5,10 +5,12 @@ package kube
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,6 +21,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
 )
 
 // TestDrains: of two nodes that are drained at once, one waits for the other's return. The application has a
@@ -164,4 +167,43 @@ func (s *space) requestsOfRemora() float64 {
 	n, err := strconv.ParseFloat(m[1], 64)
 	require.NoError(s.t, err)
 	return n
+}
+
+// TestSpareNode: a copy moves to a new node under load; then the pod starts on a node without a copy; then the
+// new node goes for good.
+func TestSpareNode(t *testing.T) {
+	s := newFaultySpace(t)
+	p := s.startDatabase()
+	s.kubectl("exec", "db-0", "-c", "writer", "--", "tools", "fill", "/data", "50", "1000")
+	sum := func() string { return s.kubectl("exec", "db-0", "-c", "writer", "--", "md5sum", "/data/content") }
+	want, emptied := sum(), otherThan(p.Spec.NodeName)[0]
+	s.harm("node-up", "n4")
+	remove := sync.OnceFunc(func() {
+		s.harm("node-kill", "n4")
+		s.kubectl("delete", "node", "n4")
+	})
+	defer remove()
+	bin := filepath.Join(s.k.root, "bin")
+	s.until("its runtime", func() bool { _, err := s.try("get", "node", "n4"); return err == nil })
+	s.harm("load", filepath.Join(bin, "remora-image.tar"), filepath.Join(bin, "e2e-images.tar"))
+
+	before := s.object("data-db-0").Status.Generation
+	_, err := s.remora("evacuate", emptied, "--wait", patience.String())
+	decisions := s.object("data-db-0").Status.Generation - before
+	s.mustRemora("evacuate", emptied, "--cancel")
+	require.NoError(t, err)
+	s.same("data-db-0")
+	t.Logf("FIGURE a copy on another node: %d decisions; longest call %s", decisions, s.writes(p))
+
+	s.kubectl("patch", "statefulset", "db", "-p",
+		`{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"`+emptied+`"}}}}}`)
+	p = s.podAfter(p)
+	require.Positive(t, s.resumes("db-0"))
+	require.Equal(t, want, sum())
+	t.Logf("FIGURE on a node without a copy: mounted in %v, 3/3 after %v", s.mountTime(p), s.same("data-db-0"))
+
+	remove()
+	s.until("the exchange", func() bool { return !volume.HasMember(new(s.object("data-db-0").Volume()), "n4") })
+	s.same("data-db-0")
+	s.writes(p)
 }

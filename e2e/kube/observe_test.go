@@ -18,11 +18,7 @@ import (
 func TestObserve(t *testing.T) {
 	s := newSpace(t)
 	s.apply(statefulSet("db", 1, writerContainer("data")))
-	program := filepath.Join(t.TempDir(), "kubectl-remora")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "./cmd/remora-cluster")
-	build.Dir = s.k.root
-	said, err := build.CombinedOutput()
-	require.NoError(t, err, string(said))
+	program := filepath.Join(s.k.root, "bin", "kubectl-remora")
 	s.ready("db-0")
 	command := func(namespace, line string) *exec.Cmd {
 		args := append(strings.Fields(line), "--kubeconfig", s.k.config, "-n", namespace)

@@ -25,6 +25,7 @@ type Replica struct {
 	status.Hosted
 	Behind  uint64   `json:"behind,omitempty"` // positions of the log that it has not applied
 	Used    uint64   `json:"used,omitempty"`   // bytes of content; the owner's replica knows
+	Format  int      `json:"format,omitempty"` // the newest that its server reads
 	Verdict *Verdict `json:"verdict,omitempty"`
 }
 

@@ -25,7 +25,7 @@ const recordSize = 4096
 func writer(args []string) error {
 	flags := flag.NewFlagSet("writer", flag.ContinueOnError)
 	records := flags.Uint64("records", 0, "end after so many records; 0: at SIGTERM")
-	pause := flags.Duration("pause", 0, "between two records")
+	pause := flags.Duration("pause", 2*time.Millisecond, "between two records")
 	if len(args) == 0 {
 		return errors.New("the folder is missing")
 	}
