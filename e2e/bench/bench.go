@@ -22,7 +22,7 @@ type bench struct {
 	cfg   Config
 	dir   string       // both sides are below it, on one disk
 	rig   *rig         // nil with -target
-	other *rig         // nil without -against binary:PATH
+	other *rig         // of -against binary:PATH, or the files beside -mode block; else nil
 	floor *floorDaemon // nil without -floor
 	sides []side       // plain, the volume, and with -floor the floor
 	// requests per operation of the volume, in the order in which they were counted
@@ -101,7 +101,11 @@ func (b *bench) makeSides(ctx context.Context) error {
 	if err := b.mountPeers(); err != nil {
 		return err
 	}
-	r, err := startRig(ctx, b.cfg, filepath.Join(b.dir, "remora"), b.logf)
+	cfg, err := b.inMode()
+	if err != nil {
+		return err
+	}
+	r, err := startRig(ctx, cfg, filepath.Join(b.dir, "remora"), b.logf)
 	if err != nil {
 		return err
 	}
@@ -112,6 +116,8 @@ func (b *bench) makeSides(ctx context.Context) error {
 	}
 	b.sides = []side{plain, sealed}
 	switch b.cfg.Against {
+	case "plain":
+		err = b.addFiles(ctx)
 	case "unsealed":
 		b.sides[1].name = "sealed"
 		b.sides[0], err = b.volume(ctx, b.rig, "unsealed", "open")
@@ -142,7 +148,10 @@ func (b *bench) makeSides(ctx context.Context) error {
 
 // otherBuild is the side on a volume that another build of the binary serves.
 func (b *bench) otherBuild(ctx context.Context) (side, error) {
-	cfg := b.cfg
+	cfg, err := b.inMode()
+	if err != nil {
+		return side{}, err
+	}
 	cfg.Remora = cfg.other()
 	r, err := startRig(ctx, cfg, filepath.Join(b.dir, "other"), b.logf)
 	if err != nil {

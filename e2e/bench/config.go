@@ -17,6 +17,9 @@ type Config struct {
 	Volume  string        // manifest with one pod and one volume
 	Dir     string        // where both sides live: one disk; empty: a fresh folder of /var/tmp
 	Against string        // what it is compared with: see againsts
+	Mode    string        // of the volumes: filesystem or block
+	FS      string        // of block volumes
+	Linux   string        // a tar of the sources of Linux, for the workload tree
 	Peers   string        // with -against one and bare: where the other replicas are: disk, or tmpfs (as if each had a disk of its own)
 	Target  string        // measure this directory in place of a volume; empty: start `remora dev`
 	Floor   bool          // measure package floor, too
@@ -45,6 +48,9 @@ func parse(args []string) (Config, error) {
 	flags.StringVar(&cfg.Target, "target", "", "measure this existing directory in place of a volume")
 	flags.StringVar(&cfg.Against, "against", "plain", "what the volume is compared with: "+againsts)
 	flags.StringVar(&cfg.Peers, "peers", "disk", "with -against one and bare: where the two other replicas are: disk (all on one), or tmpfs")
+	flags.StringVar(&cfg.Mode, "mode", "filesystem", "of the volumes: filesystem, or block; against plain, block has a volume of files beside it")
+	flags.StringVar(&cfg.FS, "fs", "ext4", "with -mode block: ext4 or xfs")
+	flags.StringVar(&cfg.Linux, "linux", "", "for the workload tree: the sources of Linux as a tar, not compressed")
 	flags.BoolVar(&cfg.Floor, "floor", false, "also measure a file system in memory: the least that a FUSE daemon costs here")
 	only := flags.String("only", "", "workloads, with commas: "+strings.Join(names(), ","))
 	flags.BoolVar(&cfg.All, "all", false, "extra workloads too")
@@ -94,6 +100,9 @@ func (cfg Config) rival() string {
 func (cfg Config) validate(rest []string) error {
 	if len(rest) > 0 {
 		return fmt.Errorf("unexpected argument %q: everything is a flag, see -help", rest[0])
+	}
+	if err := cfg.validateMode(); err != nil {
+		return err
 	}
 	if cfg.Rounds < 1 {
 		return fmt.Errorf("-rounds %d: at least 1", cfg.Rounds)

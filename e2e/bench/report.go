@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -38,9 +39,10 @@ type Result struct {
 	Metric   string      `json:"metric"`
 	Title    string      `json:"title"`
 	Unit     string      `json:"unit"`
-	Medians  [2]*float64 `json:"medians"` // plain, remora
-	Ratio    *float64    `json:"ratio"`   // remora / plain
-	Floor    *float64    `json:"floor"`   // median of -floor
+	Medians  [2]*float64 `json:"medians"`         // plain, remora
+	Ratio    *float64    `json:"ratio"`           // remora / plain
+	Floor    *float64    `json:"floor"`           // median of -floor
+	Files    *float64    `json:"files,omitempty"` // median of the volume of files beside -mode block
 	Low      *float64    `json:"lowestRatio"`
 	High     *float64    `json:"highestRatio"` // of single rounds
 	Goal     float64     `json:"goal"`         // least ratio; 0: none
@@ -70,6 +72,7 @@ func (r *Report) finish() {
 				result.compare(values(plain, row.metric), values(remora, row.metric))
 			}
 			result.Floor = median(values(r.Samples[w.name+" floor"], row.metric))
+			result.Files = median(values(r.Samples[w.name+" files"], row.metric))
 			if result.Medians[0] != nil || result.Medians[1] != nil {
 				r.Rows = append(r.Rows, result)
 			}
@@ -131,9 +134,12 @@ func (r *Report) write(cfg Config) error {
 // table is Markdown that also reads well on a terminal.
 func (r *Report) table(out io.Writer) error {
 	t := tabwriter.NewWriter(out, 0, 0, 1, ' ', 0)
-	columns := 9
+	columns, third := 9, "floor"
 	if slices.ContainsFunc(r.Rows, func(row Result) bool { return row.Floor != nil }) {
 		columns = 11
+	}
+	if slices.ContainsFunc(r.Rows, func(row Result) bool { return row.Files != nil }) {
+		columns, third = 11, "files"
 	}
 	line := func(cells ...string) {
 		for _, cell := range cells[:columns] {
@@ -141,7 +147,7 @@ func (r *Report) table(out io.Writer) error {
 		}
 		_, _ = fmt.Fprintln(t, "|")
 	}
-	line("", "what", "unit", r.Sides[0], r.Sides[1], "ratio", "rounds", "goal", "met", "floor", "its ratio")
+	line("", "what", "unit", r.Sides[0], r.Sides[1], "ratio", "rounds", "goal", "met", third, "its ratio")
 	line(slices.Repeat([]string{"---"}, 11)...)
 	for _, row := range r.Rows {
 		spread := ""
@@ -150,7 +156,7 @@ func (r *Report) table(out io.Writer) error {
 		}
 		goal, met := row.verdict()
 		line(row.Workload, row.Title, row.Unit, number(row.Medians[0]), number(row.Medians[1]), ratio(row.Ratio), spread, goal, met,
-			number(row.Floor), ratio(row.floorRatio()))
+			number(cmp.Or(row.Floor, row.Files)), ratio(row.thirdRatio()))
 	}
 	for _, when := range []string{"idle", "after"} {
 		if v, ok := r.Memory[when+"_mib"]; ok {
@@ -171,12 +177,13 @@ func (r *Report) table(out io.Writer) error {
 	return err
 }
 
-// floorRatio is floor / plain: the ratio that no FUSE daemon of this kind can pass.
-func (r *Result) floorRatio() *float64 {
-	if r.Floor == nil || r.Medians[0] == nil || *r.Medians[0] == 0 {
+// thirdRatio is files / plain, or floor / plain: the ratio that no FUSE daemon of this kind can pass.
+func (r *Result) thirdRatio() *float64 {
+	third := cmp.Or(r.Floor, r.Files)
+	if third == nil || r.Medians[0] == nil || *r.Medians[0] == 0 {
 		return nil
 	}
-	q := *r.Floor / *r.Medians[0]
+	q := *third / *r.Medians[0]
 	return &q
 }
 

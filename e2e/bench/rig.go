@@ -33,6 +33,7 @@ type status struct {
 		PID        *int
 		Volumes    []struct {
 			Name, Mount, State string
+			Block              *struct{}
 			Replicas           []struct {
 				Role, State, Node string
 				Missing           int64
@@ -95,22 +96,25 @@ func (r *rig) status(ctx context.Context) (status, error) {
 	return st, json.Unmarshal(out, &st)
 }
 
-// mount is where the volume of that name is. It refuses anything but a FUSE file system: two plain directories compare well.
+// mount is where the volume of that name is. It refuses anything but a volume: two plain directories compare well.
 func (r *rig) mount(ctx context.Context, name string) (string, error) {
 	st, err := r.status(ctx)
 	if err != nil {
 		return "", err
 	}
-	dir := ""
+	dir, block := "", false
 	for _, pod := range st.Pods {
 		for _, v := range pod.Volumes {
 			if v.Name == name {
-				dir = v.Mount
+				dir, block = v.Mount, v.Block != nil
 			}
 		}
 	}
 	if dir == "" {
 		return "", fmt.Errorf("remora status: no volume %q in %+v", name, st)
+	}
+	if block { // where its disk is not mounted, nothing can be written
+		return dir, nil
 	}
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {

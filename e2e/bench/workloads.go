@@ -34,7 +34,7 @@ type row struct {
 
 // workloads is everything that bench can measure. Sizes are chosen so that a run of the default set takes seven minutes.
 func workloads() []workload {
-	return slices.Concat(writes(), replication(), reads(), metadata(), databases())
+	return slices.Concat(writes(), replication(), reads(), metadata(), databases(), trees())
 }
 
 func writes() []workload {
@@ -136,10 +136,10 @@ func names() []string {
 
 // chosen are the workloads of a run, in the order of the table.
 func chosen(cfg Config) []workload {
-	return slices.DeleteFunc(workloads(), func(w workload) bool {
+	return slices.DeleteFunc(withGoals(cfg, workloads()), func(w workload) bool {
 		if len(cfg.Only) > 0 {
 			return !slices.Contains(cfg.Only, w.name)
 		}
-		return w.extra && !cfg.All
+		return w.extra && !cfg.All || w.name == "tree" && cfg.Linux == ""
 	})
 }

@@ -50,7 +50,7 @@ func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
 	}
 	b, err := line(diskAnswer{failure})
 	if err == nil {
-		_, err = c.Write(b)
+		_, _ = c.Write(b) // the sidecar may have died meanwhile
 	}
 	return err
 }
