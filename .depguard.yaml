@@ -581,6 +581,24 @@ tiering/snapshot:
     net$: "the bucket is reached through package bucket"
     net/: "the bucket is reached through package bucket"
 
+tiering/cold:
+  files: ["**/tiering/cold/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/meta$
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/cachefs/seal$
+    - github.com/remora-storage/remora/cachefs/store$
+    - github.com/remora-storage/remora/disk$
+    - github.com/remora-storage/remora/tiering/
+  deny:
+    github.com/remora-storage/remora/: "tiering/cold does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+    sigs.k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+    os$: "the disk is reached through the file-system seam, package disk"
+    net$: "the bucket is reached through package bucket"
+    net/: "the bucket is reached through package bucket"
+
 telemetry:
   files: ["**/telemetry/*.go", "!$test"]
   listMode: lax
@@ -814,7 +832,7 @@ e2e/cluster:
     sigs.k8s.io/: "Kubernetes is built as programs, in the module e2e/cluster/kube, and not linked"
 
 e2e:
-  files: ["**/e2e/*.go", "**/e2e/bench/*.go", "**/e2e/bench/commit/*.go", "**/e2e/bench/floor/*.go", "**/e2e/bench/quorum/*.go", "**/e2e/conformance/*.go", "**/e2e/fsx/*.go", "**/e2e/interface/*.go", "**/e2e/kernels/*.go", "**/e2e/powercut/*.go", "**/e2e/readme/*.go", "**/e2e/skips/*.go", "**/e2e/supervisor/*.go", "**/e2e/kube/*.go", "**/e2e/kube/tools/*.go", "!$test"]
+  files: ["**/e2e/*.go", "**/e2e/bench/*.go", "**/e2e/bench/commit/*.go", "**/e2e/bench/floor/*.go", "**/e2e/bench/quorum/*.go", "**/e2e/conformance/*.go", "**/e2e/fsx/*.go", "**/e2e/interface/*.go", "**/e2e/kernels/*.go", "**/e2e/planted/*.go", "**/e2e/powercut/*.go", "**/e2e/readme/*.go", "**/e2e/skips/*.go", "**/e2e/supervisor/*.go", "**/e2e/kube/*.go", "**/e2e/kube/tools/*.go", "!$test"]
   listMode: lax
   allow:
     - github.com/remora-storage/remora/e2e/bench/floor$
@@ -832,6 +850,7 @@ docs:
     - github.com/remora-storage/remora/sidecar$
     - github.com/remora-storage/remora/telemetry$
     - github.com/remora-storage/remora/tiering/bucket/observed$
+    - github.com/remora-storage/remora/tiering/cold$
     - github.com/remora-storage/remora/version$
     - github.com/remora-storage/remora/webhook/admission$
     - github.com/remora-storage/remora/controller$
@@ -848,8 +867,8 @@ otel-sdk:
     go.opentelemetry.io/otel/sdk: "only telemetry imports the SDK; libraries use the API"
     go.opentelemetry.io/otel/exporters: "only telemetry exports"
 
-libraries: # replicationtest, buckettest and supervisor are for tests only
-  files: ["$all", "!**/sidecar/replication/replicationtest/*.go", "!**/tiering/bucket/buckettest/*.go", "!**/e2e/supervisor/*.go", "!$test"]
+libraries: # replicationtest, planted, buckettest and supervisor are for tests only
+  files: ["$all", "!**/sidecar/replication/replicationtest/*.go", "!**/e2e/planted/*.go", "!**/tiering/bucket/buckettest/*.go", "!**/e2e/supervisor/*.go", "!$test"]
   listMode: lax
   deny:
     github.com/stretchr/testify: "tests only"
@@ -1044,6 +1063,7 @@ unlisted:
     - "!**/tiering/pack/*.go"
     - "!**/tiering/catalogue/*.go"
     - "!**/tiering/snapshot/*.go"
+    - "!**/tiering/cold/*.go"
     - "!**/tiering/upload/*.go"
     - "!**/tiering/restore/*.go"
     - "!**/telemetry/*.go"
@@ -1078,6 +1098,7 @@ unlisted:
     - "!**/e2e/powercut/*.go"
     - "!**/e2e/readme/*.go"
     - "!**/e2e/skips/*.go"
+    - "!**/e2e/planted/*.go"
     - "!**/e2e/supervisor/*.go"
     - "!**/e2e/kube/*.go"
     - "!**/e2e/kube/tools/*.go"

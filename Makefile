@@ -66,7 +66,7 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 
 # What `make test` leaves to `make test-all`: tests that take long; tests of much random work, which the race detector makes five times slower, so
 # that they run without it; and packages whose tests need a program that takes minutes to build: a Kubernetes API server, an S3 gateway.
-SLOW := TestCrashPointsOfDevices|TestDiskOfAPod|TestTwoPodsForADisk|TestBlockDamagedSuperblock|TestBlockDirtyMemory|TestBlockHangBudget|TestBlockModeStays|TestBlockNodeLacks|TestBlockPostgres|TestBlockSnapshot|TestBlockSpace|TestBlockVolume|TestPowerCutsBlock|TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
+SLOW := TestCrashPointsOfDevices|TestDiskOfAPod|TestTwoPodsForADisk|TestBlockDamagedSuperblock|TestBlockDirtyMemory|TestBlockHangBudget|TestBlockModeStays|TestBlockNodeLacks|TestBlockPostgres|TestBlockSnapshot|TestBlockSpace|TestBlockVolume|TestPowerCutsBlock|TestColdData|TestColdFiles|TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLazyRestore|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
 UNRACED := TestAppendAllIsAppend|TestGivesBackBetweenBatches|TestPlantedLies|TestSimulationAgain
 BUILT := ./controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
 
@@ -123,6 +123,7 @@ test-long: ## what make test leaves out
 	$(call gotest,test-random,./sidecar/replication,-args -seeds=12 -points=1000 -sim=30)
 	$(call gotest,test-journal,./sidecar/replication/journal,-args -seeds=100)
 	$(call gotest,test-catalogue,./tiering/catalogue,-args -seeds=300)
+	$(call gotest,test-cold,./tiering/cold,-args -seeds=100)
 	$(call gotest,test-built,$(BUILT),-race)
 
 image: ## bin/remora-image.tar: the image for all architectures, reproducible, without Docker (IMAGE=, ARCH=)
@@ -189,11 +190,12 @@ failover: ## the node of a volume with SIZE MiB and FILES files fails ROUNDS tim
 bench-commit: ## a commit of three replicas without the kernel, beside three bare logs (ROUNDS=3 FOR=3s PEERS=tmpfs or disk, COUNT=1: instructions, switches, objects)
 	go test ./e2e/bench/commit -run '^TestCommit$$' -v -count=1 -timeout 1h -args -rounds $(or $(ROUNDS),3) -for $(or $(FOR),3s) -peers $(or $(PEERS),tmpfs) -depths 1,4,16 $(if $(COUNT),-instructions)
 
-bench-tiering: ## snapshots of a PostgreSQL directory beside restic, in one bucket: time and bytes (SCALE=45 of pgbench)
+bench-tiering: ## snapshots of a PostgreSQL directory beside restic, cold reads beside minio-go, in one bucket: time and bytes (SCALE=45 of pgbench)
 	@scripts/need bench-tiering
 	@$(MAKE) build ALSO=./tiering/bucket/gateway/with-bucket
 	@go run ./e2e/cluster/binaries/build versitygw >/dev/null
 	e2e/bench/tiering.sh
+	go test -tags tiering ./e2e -run '^Test(Tiering|LazyRestore)' -v -count=1 -timeout 30m -args -lazy-scale=$(or $(SCALE),45)
 
 extremes: ## 100,000 open files, a directory of a million entries, a killed write of 1 GiB
 	@scripts/need test

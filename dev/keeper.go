@@ -69,12 +69,13 @@ func (k *keeper) start(ctx context.Context) error {
 
 func (k *keeper) command() process.Command {
 	l := k.s.layout
+	bucket, variables := k.s.cfg.Bucket.flags()
 	return process.Command{
 		Args: append([]string{"sidecar", "--mode=dev", "--keeper", "--disks=" + l.disks(k.at.node, k.at.namespace), "--listen=unix:" + l.sidecar(k.title),
 			"--authority=file:" + l.volumes(k.at.namespace), "--keys=file:" + l.keys(k.at.namespace), "--identity=file:" + l.identity(k.title)},
-			k.s.cfg.SidecarArgs...),
+			append(bucket, k.s.cfg.SidecarArgs...)...),
 		Env: append([]string{"PATH=" + os.Getenv("PATH"), "HOME=/root", "POD_NAME=" + k.name, "POD_NAMESPACE=" + k.at.namespace, "POD_UID=" + k.name,
-			"NODE_NAME=" + k.at.node}, k.s.otlpVariables(k.title)...),
+			"NODE_NAME=" + k.at.node}, append(k.s.otlpVariables(k.title), variables...)...),
 	}
 }
 

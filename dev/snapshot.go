@@ -63,6 +63,8 @@ func (s *supervisor) createSnapshot(ctx context.Context, volume string, full boo
 type BucketAccess struct {
 	URL       string   `json:"url"`
 	Variables []string `json:"variables"` // NAME=VALUE
+	// MaxSizes are those of the classes that pods have now, in bytes: a larger volume is not restored.
+	MaxSizes map[string]int64 `json:"maxSizes,omitempty"`
 }
 
 // flags are what tells sidecars of the bucket: an argument, and variables, which no other user can read.
@@ -77,7 +79,24 @@ func (s *supervisor) bucketAccess() (BucketAccess, error) {
 	if s.cfg.Bucket == nil {
 		return BucketAccess{}, errors.New("this remora dev has no bucket")
 	}
-	return s.cfg.Bucket.Access, nil
+	a := s.cfg.Bucket.Access
+	a.MaxSizes = map[string]int64{}
+	for _, p := range s.pods() {
+		for _, v := range p.spec.Volumes {
+			a.MaxSizes[v.Class] = v.MaxSize
+		}
+	}
+	return a, nil
+}
+
+// CheckSize refuses a volume that is too large for its class, if a remora dev on dir knows the class.
+func CheckSize(ctx context.Context, dir, class string, size int64) error {
+	a, _ := AccessOf(ctx, dir) // without one, the pod is told when it starts
+	if most := a.MaxSizes[class]; most > 0 && size > most {
+		return fmt.Errorf("the volume had a size of %s, its class %s allows %s now, and a volume cannot "+
+			"shrink: raise maxSize of the class", humanSize(uint64(size)), class, humanSize(uint64(most)))
+	}
+	return nil
 }
 
 // AccessOf asks the remora dev on dir for its bucket.

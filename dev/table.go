@@ -30,6 +30,9 @@ func WriteTable(w io.Writer, r status.Report) error {
 			if v.State == status.Mounted && len(v.Replicas) > 1 && leads[tenant(&p)+v.Volume] == "" {
 				have += ", no leader: changes wait"
 			}
+			if v.InBucket > 0 {
+				have += ", " + humanSize(v.InBucket) + " in the bucket"
+			}
 			if full := fullNodes(v.Replicas); len(full) > 0 {
 				have += ", no room on " + strings.Join(full, ", ") + ": ENOSPC"
 			}

@@ -124,7 +124,7 @@ func (v *volume) status() status.Volume {
 	if v.ready {
 		log := v.group.Status()
 		st.AppliedIndex, st.CommittedIndex = uint64(log.Applied), uint64(log.Committed)
-		st.Used = v.fs.Used()
+		st.Used, st.InBucket = v.fs.Used(), v.s.inBucket(v.object.Name)
 		replicaState = status.InSync
 		if log.Err != nil {
 			st.State, replicaState = status.Failed, status.Offline

@@ -179,7 +179,7 @@ func (s *sidecar) close() error {
 
 // makeHost makes what serves the replicas.
 func (s *sidecar) makeHost() error {
-	s.host = newHost(&s.cfg, s.auth, s.disks, openGroup)
+	s.host = newHost(&s.cfg, s.auth, s.disks, s.withTier(openGroup))
 	s.host.cluster, _ = s.auth.(*cluster)
 	if s.cfg.Identity != "" || s.cfg.Mode == ModeNode {
 		s.host.listen = s.openNetwork

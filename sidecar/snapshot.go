@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/observed"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/tiering/upload"
@@ -26,6 +27,7 @@ type snapshots struct {
 	bucket   *bucket.Bucket
 	observed *observed.Operations
 	refused  error // why there is no bucket
+	tiers    cold.Tiers
 
 	mu      sync.Mutex
 	running map[string]*making // by volume
@@ -35,9 +37,21 @@ type snapshots struct {
 
 // making is a snapshot on its way.
 type making struct {
-	cancel context.CancelFunc
-	done   chan struct{}
+	cancel    context.CancelFunc
+	done      chan struct{}
+	automatic bool
 }
+
+// snapshotRequest says how a snapshot is made.
+type snapshotRequest struct {
+	full, automatic bool
+	keep            int
+}
+
+var (
+	errBeingMade  = errors.New("is being made already: wait until that one is done")
+	errNotMounted = errors.New("is not mounted yet: try again")
+)
 
 // makeWay is how long one that was broken off may take to end.
 const makeWay = 5 * time.Second
@@ -55,15 +69,20 @@ func (s *sidecar) openBucket() {
 		s.cfg.Logger.Error("there are no snapshots; the volumes are served all the same", "err", s.snapshots.refused)
 		return
 	}
+	s.trace.Registry().MustRegister(&s.snapshots.tiers)
 	s.snapshots.observed = observed.NewOperations(s.trace)
 	s.snapshots.bucket = bucket.New(observed.New(end, end.String(), s.trace), bucket.Config{})
 }
 
 // begin notes a snapshot; done must be called behind it.
-func (s *snapshots) begin(ctx context.Context, volume string) (_ context.Context, done func(), err error) {
+func (s *snapshots) begin(ctx context.Context, volume string, automatic bool,
+) (_ context.Context, done func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if other := s.running[volume]; other != nil {
+		if other.automatic { // this one goes on from what it has sent
+			other.cancel()
+		}
 		s.mu.Unlock()
 		select {
 		case <-other.done:
@@ -76,12 +95,12 @@ func (s *snapshots) begin(ctx context.Context, volume string) (_ context.Context
 	case s.refused != nil:
 		return nil, nil, s.refused
 	case s.running[volume] != nil:
-		return nil, nil, fmt.Errorf("a snapshot of volume %s is being made already: wait until that one is done", volume)
+		return nil, nil, fmt.Errorf("a snapshot of volume %s %w", volume, errBeingMade)
 	case s.ended:
 		return nil, nil, errors.New("the sidecar is ending: try again")
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	m := &making{cancel, make(chan struct{})}
+	m := &making{cancel, make(chan struct{}), automatic}
 	s.running[volume] = m
 	s.work.Add(1)
 	return ctx, func() {
@@ -123,7 +142,7 @@ func (s *sidecar) createSnapshot(w http.ResponseWriter, r *http.Request) {
 		if v.status().Volume != name {
 			continue
 		}
-		entry, err := v.snapshot(r.Context(), r.FormValue("full") == "true", keep)
+		entry, err := v.snapshot(r.Context(), snapshotRequest{full: r.FormValue("full") == "true", keep: keep})
 		if err != nil {
 			answer(http.StatusInternalServerError, map[string]string{"error": err.Error()})
 			return
@@ -143,12 +162,12 @@ type storedSnapshot struct {
 	Warning string        `json:"warning,omitempty"`
 }
 
-func (v *volume) snapshot(ctx context.Context, full bool, keep int) (entry storedSnapshot, err error) {
+func (v *volume) snapshot(ctx context.Context, r snapshotRequest) (entry storedSnapshot, err error) {
 	v.mu.Lock()
 	o, ready := v.object, v.ready
 	v.mu.Unlock()
 	if !ready {
-		return entry, fmt.Errorf("volume %s is not mounted yet: try again", o.Name)
+		return entry, fmt.Errorf("volume %s %w", o.Name, errNotMounted)
 	}
 	replica, ok := v.group.(snapshot.Replica)
 	if !ok {
@@ -158,24 +177,30 @@ func (v *volume) snapshot(ctx context.Context, full bool, keep int) (entry store
 	if err != nil {
 		return entry, err
 	}
-	ctx, done, err := v.s.snapshots.begin(ctx, o.Name)
+	ctx, done, err := v.s.snapshots.begin(ctx, o.Name, r.automatic)
 	if err != nil {
 		return entry, err
 	}
 	defer done()
 	cfg := upload.Config{Bucket: v.s.snapshots.bucket, Volume: id, Name: o.Namespace + "/" + o.Name, Class: o.Class, Size: o.Size, Keys: v.keys,
 		FS: v.s.cfg.fs, Dir: v.s.cfg.Disks, Rand: v.s.cfg.rand, Now: v.s.cfg.now, Logger: v.s.cfg.Logger}
-	cfg.Full = full
+	cfg.Full, cfg.Automatic = r.full, r.automatic
+	if !r.automatic { // a freeze would wait for writes that wait for this snapshot to make room
+		replica = v.withFreeze(replica)
+	}
 	sync := func(ctx context.Context) error { return v.fs.Sync(ctx, &cachefs.Caller{}) }
 	err = v.s.snapshots.observed.Do(ctx, o.Name, "create", func(ctx context.Context) (err error) {
-		entry.Snapshot, err = snapshot.Create(ctx, cfg, v.withFreeze(replica), sync)
+		entry.Snapshot, err = snapshot.Create(ctx, cfg, replica, sync)
 		return err
 	})
 	if err != nil {
 		return entry, err
 	}
+	if t := v.s.snapshots.tiers.Get(o.Name); t != nil && o.EvictAbove > 0 {
+		t.Wake()
+	}
 	err = v.s.snapshots.observed.Do(ctx, o.Name, "clean", func(ctx context.Context) (err error) {
-		if entry.Deleted, err = cfg.Catalogue().Prune(ctx, keep); err != nil {
+		if entry.Deleted, err = cfg.Catalogue().Prune(ctx, r.keep); err != nil {
 			return err
 		}
 		_, err = cfg.Catalogue().Sweep(ctx, catalogue.SweepOptions{})

@@ -11,18 +11,18 @@ import (
 func TestOneSnapshotAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &snapshots{running: map[string]*making{}}
-		first, end, err := s.begin(t.Context(), "data-db-0")
+		first, end, err := s.begin(t.Context(), "data-db-0", false)
 		require.NoError(t, err)
-		_, _, err = s.begin(t.Context(), "data-db-0")
+		_, _, err = s.begin(t.Context(), "data-db-0", false)
 		require.ErrorContains(t, err, "is being made already")
-		_, endOther, err := s.begin(t.Context(), "data-db-1")
+		_, endOther, err := s.begin(t.Context(), "data-db-1", false)
 		require.NoError(t, err)
 		endOther()
 		go func() {
 			synctest.Wait() // until the next one waits
 			end()
 		}()
-		second, end, err := s.begin(t.Context(), "data-db-0")
+		second, end, err := s.begin(t.Context(), "data-db-0", false)
 		require.NoError(t, err)
 		require.Error(t, first.Err())
 		go func() {
@@ -30,7 +30,7 @@ func TestOneSnapshotAtATime(t *testing.T) {
 			end()
 		}()
 		s.end()
-		_, _, err = s.begin(t.Context(), "data-db-0")
+		_, _, err = s.begin(t.Context(), "data-db-0", false)
 		require.ErrorContains(t, err, "ending")
 	})
 }

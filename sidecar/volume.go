@@ -207,6 +207,9 @@ func (v *volume) own(ctx context.Context) error {
 	if err := v.group.BeginEpoch(ctx, owner); err != nil {
 		return fmt.Errorf("open epoch %d: %w", owner.Name.Epoch, err)
 	}
+	if err := v.checkTier(ctx); err != nil {
+		return err
+	}
 	fs, err := cachefs.Open(ctx, cachefs.Config{
 		Log: v.group, State: v.group.Store(), Source: v.group, Keys: v.keys, Epoch: owner.Name.Epoch, Incarnation: owner.Name.Incarnation,
 		Session: v.client.SessionID, NewSession: v.client.State == holder.Fresh, Size: uint64(v.object.Size), Free: v.group.Free,

@@ -84,6 +84,7 @@ type VolumeObjectStatus struct {
 	AssignedNode string `json:"assignedNode,omitempty"`
 	AssignedDisk string `json:"assignedDisk,omitempty"`
 	FSType       string `json:"fsType,omitempty"`
+	EvictAbove   int64  `json:"evictAbove,omitempty"`
 }
 
 // Volume returns the object as sidecars know it.
@@ -94,6 +95,7 @@ func (o *VolumeObject) Volume() Volume {
 		Replicas: o.Status.Replicas, Grouped: o.Status.Grouped, Nodes: o.Status.Nodes, Witness: o.Status.Witness, ConfIndex: o.Status.ConfIndex, Survivor: o.Status.Survivor,
 		Incarnation: o.Status.Incarnation, OwnerPod: o.Status.OwnerPod, OwnerUID: o.Status.OwnerUID, OwnerNode: o.Status.OwnerNode,
 		AssignedNode: o.Status.AssignedNode, AssignedDisk: o.Status.AssignedDisk, FSType: o.Status.FSType,
+		EvictAbove: o.Status.EvictAbove,
 	}
 }
 
@@ -106,6 +108,6 @@ func (o *VolumeObject) Set(v Volume) {
 		Generation: v.Generation, Group: v.Group, KeyID: v.KeyID, Phase: v.Phase, Members: v.Members, Epoch: v.Epoch,
 		Replicas: v.Replicas, Grouped: v.Grouped, Nodes: v.Nodes, Witness: v.Witness, ConfIndex: v.ConfIndex, Survivor: v.Survivor,
 		Incarnation: v.Incarnation, OwnerPod: v.OwnerPod, OwnerUID: v.OwnerUID, OwnerNode: v.OwnerNode,
-		AssignedNode: v.AssignedNode, AssignedDisk: v.AssignedDisk, FSType: v.FSType,
+		AssignedNode: v.AssignedNode, AssignedDisk: v.AssignedDisk, FSType: v.FSType, EvictAbove: v.EvictAbove,
 	}
 }

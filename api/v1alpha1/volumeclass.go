@@ -47,6 +47,8 @@ type VolumeClassSpec struct {
 	Sidecar SidecarPolicy `json:"sidecar,omitempty"`
 	// Trace bounds <volume>.remora.dev/trace.
 	Trace TracePolicy `json:"trace,omitempty"`
+	// EvictAbove is how much content each copy keeps on its disk; colder content is in the bucket. Empty means all.
+	EvictAbove string `json:"evictAbove,omitempty"`
 	// Snapshots is about those in the bucket.
 	Snapshots SnapshotPolicy `json:"snapshots,omitzero"`
 }

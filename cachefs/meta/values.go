@@ -2,6 +2,7 @@ package meta
 
 import (
 	"encoding/binary"
+	"iter"
 	"math/bits"
 	"time"
 
@@ -265,4 +266,26 @@ func DecodeCounters(b []byte) (Counters, error) {
 	}
 	le := binary.LittleEndian
 	return Counters{le.Uint64(b), le.Uint64(b[8:]), le.Uint64(b[16:]), le.Uint64(b[24:]), le.Uint64(b[32:])}, nil
+}
+
+// BitmapOf has blocks [first, first+n), as far as a chunk goes.
+func BitmapOf(first, n uint32) (m Bitmap) {
+	for i := first; i < min(first+n, record.ChunkBlocks); i++ {
+		m.Set(i)
+	}
+	return m
+}
+
+// Runs yields the first block and the length of each run of neighbours.
+func (m Bitmap) Runs() iter.Seq2[uint32, uint32] {
+	return func(yield func(first, n uint32) bool) {
+		for first, end := uint32(0), uint32(0); first < record.ChunkBlocks; first = end + 1 {
+			for end = first; end < record.ChunkBlocks && m.Has(end); {
+				end++
+			}
+			if end > first && !yield(first, end-first) {
+				return
+			}
+		}
+	}
 }

@@ -47,6 +47,8 @@ type Counts struct {
 	FilledBytes   int64 // content that was absent and came from a peer
 	Unhealed      int64 // bad blocks that are not healed, now
 	UnsavedBytes  int64 // filled since the last checkpoint, which makes it durable
+	ResidentBytes int64 // of content in the arena, now
+	EvictedBytes  int64 // that has left it, now
 }
 
 // Counts returns what the store met.
@@ -59,6 +61,8 @@ func (s *Store) Counts() Counts {
 		c.Unhealed += int64(m.Count())
 	}
 	c.UnsavedBytes = s.unsaved
+	c.EvictedBytes = s.evictions.evicted.Load() * record.BlockSize
+	c.ResidentBytes = s.evictions.sealed.Load()*record.BlockSize - c.EvictedBytes
 	return c
 }
 
@@ -137,7 +141,10 @@ func (s *Store) complete() error {
 		return err
 	}
 	s.mu.RLock()
-	unsaved := len(s.filled) > 0
+	unsaved := false
+	for _, b := range s.filled {
+		unsaved = unsaved || !b.filled.IsZero()
+	}
 	s.mu.RUnlock()
 	if unsaved {
 		return nil
@@ -214,7 +221,7 @@ func (s *Store) row(ino meta.Ino, chunk uint64) (Want, error) {
 	return wantAll(key, v)
 }
 
-// Want is what is to be fetched so that blocks [first, first+count) of a chunk can be read: all that is absent of the chunk, if one of
+// Want is what is to be fetched so that blocks [first, first+count) of a chunk can be read: all that is absent or evicted of it, if one of
 // them is, and those of them that are bad. It is zero when nothing is wrong with them.
 func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) {
 	s.applyMu.Lock()
@@ -223,15 +230,12 @@ func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) 
 	if err != nil || w.Blob == 0 {
 		return Want{}, err
 	}
-	asked := meta.Bitmap{}
-	for i := first; i < min(first+n, record.ChunkBlocks); i++ {
-		asked.Set(i)
-	}
+	asked := meta.BitmapOf(first, n)
 	s.mu.Lock()
 	b, err := s.blob(w.Blob, 0, record.ChunkBlocks)
 	have := meta.Bitmap{}
 	if b != nil {
-		have = b.have()
+		have = b.resident()
 	}
 	s.mu.Unlock()
 	if err != nil {

@@ -111,7 +111,7 @@ func (s *Store) applyOne(newest map[string]*newestOf, e Entry, touched map[recor
 		case !redo:
 			err = s.applyOp(e.Index, r.Name, &r.Ops[i], touched, slot, placed)
 		case !placed:
-			err = s.redoOp(&r.Ops[i])
+			err = s.redoOp(&r.Ops[i], touched)
 		}
 		if err != nil {
 			return err
@@ -137,13 +137,15 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.evictions.count(b, -1)
+	defer s.evictions.count(b, 1)
 	b.last = meta.Change{Epoch: n.Epoch, Seq: n.Seq}
 	switch o.Kind {
 	case record.WriteBlocks:
 		for i := range o.Seals {
 			b.setSeal(o.First+uint32(i), o.Seals[i])
 			b.here.Set(o.First + uint32(i))
-			b.filled.Clear(o.First + uint32(i))
+			b.changed(o.First + uint32(i))
 		}
 		s.overwritten(o)
 	case record.PunchBlocks:
@@ -151,14 +153,15 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 			if b.here.Has(i) || b.filled.Has(i) {
 				b.setSeal(i, record.Seal{})
 				b.here.Clear(i)
-				b.filled.Clear(i)
+				b.changed(i)
 			}
 		}
 		s.overwritten(o)
 		s.arena.freed = append(s.arena.freed, freed{at: at, slot: b.slot, blob: o.Blob, first: o.First, count: o.Count})
 	case record.FreeBlob:
 		b.gone = true
-		b.filled = meta.Bitmap{}
+		none := meta.Bitmap{}
+		b.here, b.filled, b.evicted, b.returned = none, none, none, none
 		delete(s.bad, o.Blob)
 		s.arena.freed = append(s.arena.freed, freed{at: at, slot: b.slot, count: record.ChunkBlocks})
 	}
@@ -194,7 +197,7 @@ func (s *Store) blobForChange(o *record.BlockOp, touched map[record.BlobID]*blob
 }
 
 // redoOp writes blocks again that the arena may have lost, where the store still has them under the record's own seal.
-func (s *Store) redoOp(o *record.BlockOp) error {
+func (s *Store) redoOp(o *record.BlockOp, touched map[record.BlobID]*blob) error {
 	if o.Kind != record.WriteBlocks {
 		return nil
 	}
@@ -212,6 +215,13 @@ func (s *Store) redoOp(o *record.BlockOp) error {
 		if err := s.arena.write(b.slot, block, o.Data[i*record.BlockSize:(i+1)*record.BlockSize]); err != nil {
 			return err
 		}
+		if b.evicted.Has(block) {
+			s.mu.Lock()
+			b.evicted.Clear(block)
+			s.evictions.evicted.Add(-1)
+			b.pinned, touched[o.Blob] = true, b
+			s.mu.Unlock()
+		}
 	}
 	return nil
 }
@@ -223,6 +233,9 @@ func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) err
 	var buf []byte
 	for _, id := range slices.Sorted(maps.Keys(touched)) {
 		b := touched[id]
+		if err := b.saveEvicted(batch, id, nil); err != nil {
+			return err
+		}
 		if b.gone {
 			if err := s.drop(batch, id, b); err != nil {
 				return err
@@ -258,9 +271,11 @@ func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) err
 		return err
 	}
 	for id, b := range touched {
-		b.dirty, b.pinned = 0, !b.filled.IsZero()
+		b.dirty, b.pinned = 0, b.unsaved()
 		if b.gone {
 			delete(s.blobs, id)
+		}
+		if !b.unsaved() { // it may leave the cache, and then a checkpoint must not save it as it is now
 			delete(s.filled, id)
 		}
 	}
@@ -308,6 +323,7 @@ func (s *Store) Checkpoint() (Checkpoint, error) {
 	if err := s.flush(); err != nil {
 		return Checkpoint{}, err
 	}
+	s.evictions.flushed++
 	return s.position, nil
 }
 

@@ -173,12 +173,12 @@ func (a *arena) clean(f disk.File, slot uint32) error {
 }
 
 // place writes blocks whose content nobody needs, and does not wait for space.
-func (a *arena) place(slot, block uint32, data []byte) error {
+func (a *arena) place(slot, block uint32, data []byte, cached bool) error {
 	if err := a.clean(a.direct, slot); err != nil {
 		return err
 	}
 	done := 0
-	if len(data) == record.ChunkSize { // nobody else writes to this slot, or reads it, before the record is applied: see disk.DirectWriter
+	if len(data) == record.ChunkSize && !cached { // nobody else writes to this slot, or reads it, before the record is applied: see disk.DirectWriter
 		var err error
 		if done, err = a.uncached.WriteAt(data, offset(slot, block)); err != nil {
 			return fmt.Errorf("write arena slot %d: %w", slot, err)

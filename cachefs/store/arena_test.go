@@ -63,7 +63,7 @@ func TestCleanOnce(t *testing.T) {
 		slot := a.allocate(false)
 		var wg sync.WaitGroup
 		errs := make([]error, 2)
-		wg.Go(func() { errs[0] = a.place(slot, 0, content(0)) })
+		wg.Go(func() { errs[0] = a.place(slot, 0, content(0), false) })
 		wg.Go(func() { errs[1] = a.write(slot, blocks, content(1)) })
 		wg.Wait()
 		require.NoError(t, errs[0])

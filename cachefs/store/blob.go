@@ -26,6 +26,10 @@ type blob struct {
 	dirty  uint32                              // bit a group: to be put into the batch
 	gone   bool                                // freed
 	pinned bool                                // part of the batch that is being applied
+
+	evicted  meta.Bitmap // blocks of here that the arena has not
+	returned meta.Bitmap // were evicted, and Fill has put them back since the last checkpoint
+	marked   bool        // Pebble has an Eviction
 }
 
 // residency is which blocks are here, and of which change.
@@ -73,7 +77,20 @@ func (b *blob) seal(block uint32) *record.Seal {
 	return nil
 }
 
-// have is which blocks can be read here.
+// resident is which blocks can be read here.
+func (b *blob) resident() meta.Bitmap { return b.have().Without(b.evicted) }
+
+// unsaved tells that Pebble does not know all that Fill has done.
+func (b *blob) unsaved() bool { return !b.filled.IsZero() || !b.returned.IsZero() }
+
+// changed forgets where a block came from, or went: a record has written or punched it.
+func (b *blob) changed(block uint32) {
+	b.filled.Clear(block)
+	b.evicted.Clear(block)
+	b.returned.Clear(block)
+}
+
+// have is which blocks have their seals here.
 func (b *blob) have() meta.Bitmap { return b.here.Or(b.filled) }
 
 // appendSeals encodes a group of seals for Pebble, without those of blocks that are not durable.
@@ -111,7 +128,11 @@ func (s *Store) blob(id record.BlobID, first, count uint32) (*blob, error) {
 		if err != nil {
 			return nil, err
 		}
-		b = &blob{residency: r}
+		evicted, err := s.loadEvicted(id)
+		if err != nil {
+			return nil, err
+		}
+		b = &blob{residency: r, evicted: evicted, marked: !evicted.IsZero()}
 		s.remember(id, b)
 	}
 	if count == 0 {

@@ -18,6 +18,8 @@ type Content struct {
 	Blocks meta.Bitmap   // which of the wanted blocks the sender has, and found to be good
 	Seals  []record.Seal // of these, in their order
 	Data   []byte        // likewise
+	// Awaited content is about to be read, so Fill leaves it in the page cache. This does not travel.
+	Awaited bool
 }
 
 // MaxContent is the most bytes that an encoded Content has.

@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -16,7 +18,18 @@ var ErrGone = errors.New("the blob is gone")
 
 // Export is what a peer that wants content is sent. Every block is compared with its seal first; those that are not here, or bad, are left
 // out. ErrBehind: the blob here is of an earlier change than the peer's. ErrGone: it is not there any more.
-func (s *Store) Export(w Want) (Content, error) {
+func (s *Store) Export(w Want) (Content, error) { return s.exportTo(w, Content{}, s.arena.file) }
+
+// ExportTo is Export for who goes through a volume once: into the memory of content that is needed no more,
+// and whole chunks past the page cache, which saves a copy and leaves the cache to programs.
+func (s *Store) ExportTo(w Want, old Content) (Content, error) {
+	if w.Bytes() == record.ChunkSize {
+		return s.exportTo(w, old, s.arena.medium)
+	}
+	return s.exportTo(w, old, s.arena.file)
+}
+
+func (s *Store) exportTo(w Want, old Content, arena io.ReaderAt) (Content, error) {
 	s.applyMu.Lock()
 	row, seals, slot, blocks, err := s.exportable(&w)
 	s.applyMu.Unlock()
@@ -24,25 +37,23 @@ func (s *Store) Export(w Want) (Content, error) {
 		return Content{}, err
 	}
 	c := Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: row.Last, Blocks: blocks}
-	if blocks.IsZero() || s.exportRuns(&c, slot, &seals) {
+	c.Seals, c.Data = old.Seals[:0], old.Data[:0]
+	if blocks.IsZero() || exportRuns(&c, arena, slot, &seals) {
 		return c, nil
 	}
 	return s.exportAgain(w)
 }
 
 // exportRuns reads the blocks of c, neighbours at once, and tells whether all are what their seals say.
-func (s *Store) exportRuns(c *Content, slot uint32, seals *[record.ChunkBlocks]record.Seal) bool {
-	c.Seals = make([]record.Seal, 0, c.Blocks.Count())
-	c.Data = make([]byte, c.Blocks.Count()*record.BlockSize)
-	for first, end := uint32(0), uint32(0); first < record.ChunkBlocks; first = end + 1 {
-		for end = first; end < record.ChunkBlocks && c.Blocks.Has(end); {
-			end++
-		}
-		run := c.Data[len(c.Seals)*record.BlockSize:][:(end-first)*record.BlockSize]
-		if end > first && s.arena.read(slot, first, run) != nil {
+func exportRuns(c *Content, arena io.ReaderAt, slot uint32, seals *[record.ChunkBlocks]record.Seal) bool {
+	n := c.Blocks.Count()
+	c.Seals, c.Data = slices.Grow(c.Seals, n), slices.Grow(c.Data, n*record.BlockSize)[:n*record.BlockSize]
+	for first, n := range c.Blocks.Runs() {
+		run := c.Data[len(c.Seals)*record.BlockSize:][:n*record.BlockSize]
+		if got, _ := arena.ReadAt(run, offset(slot, first)); got < len(run) {
 			return false
 		}
-		c.Seals = append(c.Seals, seals[first:end]...)
+		c.Seals = append(c.Seals, seals[first:first+n]...)
 	}
 	for i := range c.Seals {
 		if record.Checksum(c.Data[i*record.BlockSize:][:record.BlockSize]) != c.Seals[i].CRC {
@@ -99,11 +110,14 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.blobs[w.Blob] == nil { // an upload or a new peer must not fill the cache with what nobody here uses
+		defer delete(s.blobs, w.Blob)
+	}
 	b, err := s.blob(w.Blob, 0, record.ChunkBlocks)
 	if err != nil || b == nil {
 		return row, seals, 0, blocks, err
 	}
-	blocks = row.Blocks.And(b.have()).And(w.Blocks)
+	blocks = row.Blocks.And(b.resident()).And(w.Blocks)
 	for i := range uint32(record.ChunkBlocks) {
 		if blocks.Has(i) {
 			seal := b.seal(i)

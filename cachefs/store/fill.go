@@ -22,7 +22,7 @@ type Filled struct {
 	Newer  int // are of a record that is not applied here, and were refused: ask again when it is
 }
 
-// Fill takes in content of a peer: blocks that are absent, and bad blocks under the seals that they have here. Blocks that are here and
+// Fill takes in content of a peer: blocks that are absent, and bad or evicted ones under the seals that they have here. Blocks that are here and
 // good stay as they are. It can be read when Fill returns, and is durable after the next checkpoint: until then Pebble does not hear of it,
 // because the arena, which has it, may lose it in a power cut, and no log would bring it back.
 // ErrBehind: the blob has changed here since the content was sent. ErrForged: the peer is not to be trusted.
@@ -34,6 +34,11 @@ func (s *Store) Fill(c Content) (Filled, error) {
 	if err := s.verify(&c); err != nil {
 		return Filled{}, err
 	}
+	return s.FillSealed(c)
+}
+
+// FillSealed is Fill for blocks that this process has just sealed with the store's keys: they are not opened.
+func (s *Store) FillSealed(c Content) (Filled, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	if err := s.failure(); err != nil {
@@ -97,9 +102,9 @@ func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 		return f, err
 	}
 	defer func() { s.unpin(b) }()
-	have, bad := meta.Bitmap{}, meta.Bitmap{}
+	var have, bad, sealed meta.Bitmap
 	if b != nil {
-		have = b.have()
+		have, sealed = b.resident(), b.have()
 		if bad, err = s.findBad(c.Blob, b, have.And(c.Blocks).And(row.Blocks)); err != nil {
 			return f, err
 		}
@@ -113,7 +118,7 @@ func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 		if err != nil {
 			return f, err
 		}
-		if newer || bad.Has(block) && c.Seals[i] != *b.seal(block) {
+		if newer || sealed.Has(block) && c.Seals[i] != *b.seal(block) {
 			f.Newer++
 			continue
 		}
@@ -148,7 +153,7 @@ func (s *Store) unpin(b *blob) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if b != nil {
-		b.pinned = !b.filled.IsZero()
+		b.pinned = b.unsaved()
 	}
 }
 
@@ -184,7 +189,7 @@ func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap)
 				err = disk.PunchHole(s.arena.direct, offset(b.slot, blocks[i]), int64(n)*record.BlockSize)
 			}
 			if err == nil {
-				err = s.arena.place(b.slot, blocks[i], c.Data[i*record.BlockSize:(i+n)*record.BlockSize])
+				err = s.arena.place(b.slot, blocks[i], c.Data[i*record.BlockSize:(i+n)*record.BlockSize], c.Awaited)
 			}
 			if err != nil {
 				if !isNoSpace(err) {
@@ -208,8 +213,12 @@ func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap)
 func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.evictions.count(b, -1)
+	defer s.evictions.count(b, 1)
+	back := take.And(b.evicted)
+	b.evicted, b.returned = b.evicted.Without(back), b.returned.Or(back)
 	for i, block := range list(c.Blocks) {
-		if take.Has(block) && !bad.Has(block) {
+		if take.Has(block) && !bad.Has(block) && !back.Has(block) {
 			b.setSeal(block, c.Seals[i])
 			b.filled.Set(block)
 		}
@@ -221,7 +230,7 @@ func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 		b.pinned = true
 		s.filled[c.Blob] = b
 		s.unsaved += bytes
-		s.counts.filled.Add(bytes)
+		s.counts.filled.Add(bytes - int64(back.Count())*record.BlockSize)
 	}
 	s.counts.healed.Add(int64(healed))
 	if healed > 0 {
@@ -234,6 +243,7 @@ func (s *Store) saveFilled() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.filled) == 0 {
+		s.unsaved = 0
 		return nil
 	}
 	batch := s.db.NewBatch()
@@ -244,7 +254,10 @@ func (s *Store) saveFilled() error {
 		for _, block := range list(b.filled) {
 			groups |= 1 << (block / sealGroup)
 		}
-		b.here, b.filled = b.have(), meta.Bitmap{}
+		b.here, b.filled, b.returned = b.have(), meta.Bitmap{}, meta.Bitmap{}
+		if err := b.saveEvicted(batch, id, nil); err != nil {
+			return err
+		}
 		buf = b.append(buf[:0])
 		if err := batch.Set(residencyKey(id), buf, nil); err != nil {
 			return err

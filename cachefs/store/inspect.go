@@ -21,6 +21,7 @@ type Local struct {
 	Applied    *Checkpoint
 	Residency  *Residency
 	Seals      *Seals
+	Eviction   *Eviction
 }
 
 // Residency is which blocks of a blob are here, and where.
@@ -65,6 +66,12 @@ func DecodeLocal(key, value []byte) (Local, error) {
 			return bad(err)
 		}
 		return Local{Incomplete: true}, nil
+	case len(key) == 9 && key[0] == evictedPrefix:
+		e, err := decodeEviction(key, value)
+		if err != nil {
+			return bad(err)
+		}
+		return Local{Eviction: &e}, nil
 	case len(key) == 9 && key[0] == residencyPrefix:
 		r, err := decodeResidency(value)
 		if err != nil {

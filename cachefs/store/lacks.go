@@ -87,6 +87,21 @@ func (l *lacks) add(since meta.Change, blocks meta.Bitmap) {
 	}
 }
 
+// Unchanged is which of a blob's absent blocks are known to be as they were at a change of the volume.
+func (s *Store) Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) (same meta.Bitmap, _ error) {
+	value, ok, err := s.Get(lackKey(id))
+	if err != nil || !ok {
+		return same, err
+	}
+	l, err := decodeLacks(value)
+	for _, p := range l.parts {
+		if before(p.since, at) {
+			same = same.Or(p.blocks.And(absent))
+		}
+	}
+	return same, err
+}
+
 // absences visits what is absent in a snapshot of an incomplete store, and since when, in the order of blobs.
 func (n *Snapshot) absences(visit func(key, value []byte) error) error {
 	return n.scan([]byte{lackPrefix}, []byte{lackPrefix + 1}, func(key, value []byte) error {

@@ -14,7 +14,7 @@ import (
 func (s *Store) Place(o *record.BlockOp) (uint32, error) {
 	slot, err := s.slotOf(o.Blob, o.Count == record.ChunkBlocks)
 	if err == nil {
-		err = s.arena.place(slot, o.First, o.Data)
+		err = s.arena.place(slot, o.First, o.Data, false)
 	}
 	if err != nil && !isNoSpace(err) {
 		err = s.fail(err)

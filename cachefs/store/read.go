@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 )
@@ -17,8 +18,8 @@ type Extent struct {
 	slot  uint32
 }
 
-// AbsentError: a block of a blob is not here. A replica that is being filled fetches it from a peer; for one that is complete it is
-// damage.
+// AbsentError: a block of a blob is not here. Unless it is evicted, or the replica is being filled,
+// that is damage.
 type AbsentError struct {
 	Blob  record.BlobID
 	Block uint32
@@ -33,12 +34,25 @@ func (e *AbsentError) Is(target error) bool { return target == ErrDamaged }
 
 // Locate looks up blocks [first, first+count) of a blob. An AbsentError names the first that is not here.
 func (s *Store) Locate(id record.BlobID, first, count uint32) (Extent, error) {
+	return s.locate(id, first, count, false)
+}
+
+// Seals is Locate for who reads no content: evicted blocks count as here.
+func (s *Store) Seals(id record.BlobID, first, count uint32) ([]record.Seal, error) {
+	e, err := s.locate(id, first, count, true)
+	return e.Seals, err
+}
+
+// OnRead names who is told of the blocks of each Read.
+func (s *Store) OnRead(read func(record.BlobID, meta.Bitmap)) { s.onRead.Store(&read) }
+
+func (s *Store) locate(id record.BlobID, first, count uint32, evicted bool) (Extent, error) {
 	e := Extent{Blob: id, First: first, Seals: make([]record.Seal, count)}
 	s.mu.RLock()
 	b, ok := s.blobs[id]
 	if ok && b.has(first, count) {
 		defer s.mu.RUnlock()
-		return e, e.fill(b)
+		return e, e.fill(b, evicted)
 	}
 	s.mu.RUnlock()
 	s.mu.Lock()
@@ -50,7 +64,7 @@ func (s *Store) Locate(id record.BlobID, first, count uint32) (Extent, error) {
 	if b == nil {
 		return e, &AbsentError{id, first}
 	}
-	return e, e.fill(b)
+	return e, e.fill(b, evicted)
 }
 
 // has tells whether the seals of the blocks are loaded.
@@ -63,11 +77,11 @@ func (b *blob) has(first, count uint32) bool {
 	return true
 }
 
-func (e *Extent) fill(b *blob) error {
+func (e *Extent) fill(b *blob, evicted bool) error {
 	e.slot = b.slot
 	for i := range e.Seals {
 		seal := b.seal(e.First + uint32(i))
-		if seal == nil {
+		if seal == nil || !evicted && b.evicted.Has(e.First+uint32(i)) {
 			return &AbsentError{e.Blob, e.First + uint32(i)}
 		}
 		e.Seals[i] = *seal
@@ -82,6 +96,9 @@ func (s *Store) Read(e Extent, dst []byte) error {
 		return fmt.Errorf("%w: the arena ends before slot %d block %d", ErrDamaged, e.slot, e.First)
 	} else if err != nil {
 		return err
+	}
+	if read := s.onRead.Load(); read != nil {
+		(*read)(e.Blob, meta.BitmapOf(e.First, uint32(len(e.Seals))))
 	}
 	return seal.InParts(len(e.Seals), func(from, to int) error {
 		for i := from; i < to; i++ {

@@ -10,6 +10,7 @@ func (s *Store) Reclaim(at record.Index, all bool) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	s.arena.endReplay()
+	s.evictions.reclaimed = s.evictions.flushed
 	for _, f := range s.arena.take(at) {
 		if f.blob != 0 {
 			s.arena.due = append(s.arena.due, f)

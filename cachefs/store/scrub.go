@@ -104,7 +104,7 @@ func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 		s.mu.Unlock()
 		return 0, false, err
 	}
-	slot, blocks := b.slot, list(w.Blocks.And(b.have()))
+	slot, blocks := b.slot, list(w.Blocks.And(b.resident()))
 	seals := make([]record.Seal, len(blocks))
 	for i, block := range blocks {
 		if sl := b.seal(block); sl != nil {
@@ -151,7 +151,7 @@ func (s *Store) badOf(w *Want) (now Want, bad meta.Bitmap, err error) {
 	b, err := s.blob(w.Blob, 0, record.ChunkBlocks)
 	have := meta.Bitmap{}
 	if b != nil {
-		have = b.have()
+		have = b.resident()
 	}
 	s.mu.Unlock()
 	if err != nil || b == nil {

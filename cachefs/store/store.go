@@ -111,6 +111,8 @@ type Store struct {
 	incomplete atomic.Bool // something may be absent: Install left it so
 	epochs     sync.Map    // record.Epoch by record.Incarnation: what epochOf has read
 	counts     counts
+	evictions  evictions
+	onRead     atomic.Pointer[func(record.BlobID, meta.Bitmap)]
 
 	salts    sync.RWMutex
 	saltless bool // closed: no salt can be read any more
@@ -241,6 +243,9 @@ func (s *Store) load() error {
 	if s.arena, err = openArena(s.disk, filepath.Join(s.cfg.Dir, "arena"), used); err != nil {
 		return err
 	}
+	if err := s.loadEvictions(); err != nil {
+		return err
+	}
 	// The names of meta/ and arena must survive what is in them.
 	return disk.SyncDir(s.cfg.FS, s.cfg.Dir)
 }
@@ -265,6 +270,9 @@ func (s *Store) Position() Checkpoint {
 	defer s.applyMu.Unlock()
 	return s.position
 }
+
+// Dir is the replica's directory.
+func (s *Store) Dir() string { return s.cfg.Dir }
 
 // Get returns a copy of the value of key.
 func (s *Store) Get(key []byte) ([]byte, bool, error) {

@@ -22,6 +22,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
@@ -29,7 +30,8 @@ import (
 // restoring is what the command was asked for.
 type restoring struct {
 	origin
-	to string
+	to   string
+	lazy bool
 }
 
 func restoreCommand() *cobra.Command {
@@ -42,6 +44,9 @@ func restoreCommand() *cobra.Command {
 The new volume has one copy and a key of its own. It is complete when the command ends: stop remora dev, and start it with a manifest whose
 pod has a volume of that name, <volume>-<pod>. A volume that exists is never changed.
 
+With --lazy it ends when the names and sizes of the files are here. The volume then fetches what programs
+read, and the rest in the background: remora dev needs the same bucket until that is done.
+
 With --key it works where nothing is known of the old volume: the bucket and the key are enough.`,
 		Example: `  remora restore data-db-0@1 --to data-copy-0
   remora restore data-db-0 --to data-db-0 --dir /tmp/other --key data-db-0.key --bucket https://HOST/BUCKET`,
@@ -49,7 +54,7 @@ With --key it works where nothing is known of the old volume: the bucket and the
 		RunE: func(cmd *cobra.Command, args []string) error {
 			text, err := r.run(cmd.Context(), cmd.ErrOrStderr(), args[0])
 			if err != nil && cmd.Context().Err() != nil {
-				err = errors.New("it was broken off, and nothing is left of it")
+				err = errors.New("it was broken off, and there is no new volume; the same command goes on from here")
 			}
 			if err != nil {
 				return fmt.Errorf("restore %s: %w", args[0], err)
@@ -59,6 +64,7 @@ With --key it works where nothing is known of the old volume: the bucket and the
 		},
 	}
 	cmd.Flags().StringVar(&r.to, "to", "", "the `NAME` of the new volume: <volume>-<pod>, as data-copy-0")
+	cmd.Flags().BoolVar(&r.lazy, "lazy", false, "leave the content in the bucket until the volume is mounted")
 	r.flags(cmd, "the `DIR` of remora dev where the new volume goes")
 	return cmd
 }
@@ -92,11 +98,16 @@ func (r *restoring) run(ctx context.Context, warnings io.Writer, from string) (s
 	if err := checkKeyUnused(ctx, source.Bucket, target); err != nil {
 		return "", fmt.Errorf("--to %s: %w", r.to, err)
 	}
+	if err := dev.CheckSize(ctx, r.dir, s.Class, s.Size); err != nil {
+		return "", err
+	}
 	switch release, err := source.Hold(ctx, s.Number, r.to); {
 	case err == nil:
 		defer release()
 	case errors.Is(err, catalogue.ErrNoSnapshot) || ctx.Err() != nil:
 		return "", err
+	case r.lazy:
+		return "", fmt.Errorf("--lazy must pin the snapshot: %w; allow that, or restore without --lazy", err)
 	default: // a bucket that is full, or may only be read, must still give the data back
 		fmt.Fprintf(warnings, "warning: the snapshot is not pinned; do not delete it meanwhile: %v\n", err)
 	}
@@ -104,11 +115,16 @@ func (r *restoring) run(ctx context.Context, warnings io.Writer, from string) (s
 	if err != nil {
 		return "", err
 	}
-	o, err := r.found(ctx, s, &home, source.Keys != nil)
+	o, err := r.found(ctx, s, &home, source)
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%s: %s@%d, %s; a pod that has it runs on %s", r.to, name, s.Number, mebibytes(s.Blocks*4096), o.Members[0].Node), nil
+	content := mebibytes(s.Blocks * 4096)
+	if r.lazy {
+		content += " still in the bucket"
+	}
+	return fmt.Sprintf("%s: %s@%d, %s; a pod that has it runs on %s", r.to, name, s.Number, content,
+		o.Members[0].Node), nil
 }
 
 // checkKeyUnused refuses the key that an earlier volume of the name has left: it leads to that one's snapshots.
@@ -130,7 +146,8 @@ func checkKeyUnused(ctx context.Context, b *bucket.Bucket, target dev.Known) err
 }
 
 // found makes the volume: its key, its replica and, when both are durable, its object.
-func (r *restoring) found(ctx context.Context, s *restore.Snapshot, home *dev.Home, sealed bool) (v1alpha1.Volume, error) {
+func (r *restoring) found(ctx context.Context, s *restore.Snapshot, home *dev.Home, source *catalogue.Client,
+) (v1alpha1.Volume, error) {
 	o, err := authority.New(home.Namespace, home.Name)
 	if err != nil {
 		return o, err
@@ -141,12 +158,21 @@ func (r *restoring) found(ctx context.Context, s *restore.Snapshot, home *dev.Ho
 	}
 	place := snapshot.Place{FS: disk.OS, Disks: home.Disks, Tenant: home.Namespace, Volume: o.Name, UID: o.UID, Group: group, Rand: rand.Reader,
 		Logger: slog.New(slog.DiscardHandler)}
-	if sealed {
+	if source.Keys != nil {
 		if place.Keys, err = newKey(home); err != nil {
 			return o, fmt.Errorf("key of the new volume: %w", err)
 		}
 	}
+	if r.lazy {
+		if place.Origin, err = r.originOf(s, o.UID, source.Keys != nil); err != nil {
+			return o, err
+		}
+	}
 	name, id, err := snapshot.Found(ctx, s, place)
+	if err == nil && r.lazy { // Ctrl-C must not leave this pin without its volume
+		ctx = context.WithoutCancel(ctx)
+		err = source.PinForever(ctx, s.Number, o.UID, r.to)
+	}
 	if err != nil {
 		return o, err
 	}
@@ -154,6 +180,19 @@ func (r *restoring) found(ctx context.Context, s *restore.Snapshot, home *dev.Ho
 	o.Epoch, o.Incarnation = uint64(s.Position.Epoch), uint32(s.Position.Incarnation)
 	o.Members = []v1alpha1.Member{{Replica: id.String(), Node: home.Node, Disk: name, Role: v1alpha1.RoleVoter}}
 	return home.Objects.Update(ctx, o)
+}
+
+// originOf is what a volume needs to read its snapshot later.
+func (r *restoring) originOf(s *restore.Snapshot, pin string, sealed bool) (*pack.Origin, error) {
+	o := &pack.Origin{Bucket: r.url, Volume: s.Volume(), Number: s.Number, Tenant: r.tenant, Pin: pin}
+	if !sealed {
+		return o, nil
+	}
+	text, err := os.ReadFile(r.keyFile)
+	if err == nil {
+		o.Key, err = seal.ParseKeyFile(text)
+	}
+	return o, err
 }
 
 // newKey draws the key of a volume and writes its file. One that is there belongs to a restore that did not end, and nothing else uses it.

@@ -232,3 +232,23 @@ tenant.data-db-0 +2 +\S+ \S+ +\S+ MiB +uid +`+b.cfg.Keys.ID(), b.succeeds("bucke
 	require.Regexp(t, `\(needs its key\) .* uid +`+b.cfg.Keys.ID(), b.succeeds("bucket", "ls"))
 	b.fails("give the right one with --key", "bucket", "verify", volume, "--id=uid")
 }
+
+// TestRestoreLazy: its snapshot stays until somebody insists, and without a pin there is no volume.
+func TestRestoreLazy(t *testing.T) {
+	b := newInBucket(t)
+	const volume = "tenant.data-db-0"
+	b.create()
+	b.before(func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method == http.MethodPut {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		return r.Method == http.MethodPut
+	})
+	b.fails("or restore without --lazy", "restore", volume, "--to", "copy-0", "--lazy")
+	require.NoDirExists(t, b.flags[1])
+	b.intercept.Store(nil)
+	require.Contains(t, b.succeeds("restore", volume, "--to", "copy-0", "--lazy"), "still in the bucket")
+	require.Contains(t, b.succeeds("snapshot", "list", volume), "stored,pinned")
+	b.fails("copy-0 still fetches content from it", "snapshot", "delete", volume+"@1")
+	b.succeeds("snapshot", "delete", volume+"@1", "--force")
+}

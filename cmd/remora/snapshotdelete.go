@@ -12,18 +12,18 @@ import (
 
 func snapshotDeleteCommand() *cobra.Command {
 	var from origin
-	var abort bool
+	var abort, force bool
 	cmd := &cobra.Command{
 		Use:   "delete VOLUME@N",
 		Short: "Delete a snapshot from the bucket",
 		Long: `Delete a snapshot from the bucket. This cannot be undone.
 
-All other snapshots stay complete. One that is being restored is refused. The objects that it alone needed
+All other snapshots stay complete. One that a volume needs is refused. The objects that it alone needed
 stay for a day; then the next snapshot create, or remora bucket gc, removes them.`,
 		Example: "  remora snapshot delete data-db-0@1",
 		Args:    oneSnapshot("data-db-0@1"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := from.delete(cmd.Context(), args[0], abort); err != nil {
+			if err := from.delete(cmd.Context(), args[0], abort, force); err != nil {
 				return fmt.Errorf("delete %s: %w", args[0], err)
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", args[0])
@@ -32,10 +32,12 @@ stay for a day; then the next snapshot create, or remora bucket gc, removes them
 	}
 	from.flags(cmd, dirUsage)
 	cmd.Flags().BoolVar(&abort, "abort", false, "delete an unfinished snapshot; if its upload still runs, that fails")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"delete it although a volume needs it: that volume LOSES what it has not on its disk")
 	return cmd
 }
 
-func (o *origin) delete(ctx context.Context, text string, abort bool) error {
+func (o *origin) delete(ctx context.Context, text string, abort, force bool) error {
 	name, number, err := parseSnapshot(text)
 	if err != nil {
 		return err
@@ -46,6 +48,9 @@ func (o *origin) delete(ctx context.Context, text string, abort bool) error {
 	source, err := o.source(ctx, name)
 	if err != nil {
 		return err
+	}
+	if force {
+		return source.ForceDelete(ctx, number)
 	}
 	if err = source.Delete(ctx, number, abort); errors.Is(err, catalogue.ErrUnfinished) {
 		return fmt.Errorf("%w; the next snapshot create goes on from it. To give it up, add --abort", err)

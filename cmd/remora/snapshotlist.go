@@ -28,9 +28,14 @@ type entry struct {
 	Time   time.Time   `json:"time"`
 	Bytes  int64       `json:"bytes"` // of content
 	Sent   int64       `json:"sent"`  // bytes that were uploaded for it
+
+	Automatic bool `json:"automatic,omitempty"` // made so that cold data can leave the disk
+	Pinned    bool `json:"pinned,omitempty"`    // a restore or a volume needs it
 }
 
-func entryOf(s *pack.Snapshot) entry { return entry{s.Number, s.Phase, s.Time, s.Bytes, s.Sent} }
+func entryOf(s *pack.Snapshot) entry {
+	return entry{s.Number, s.Phase, s.Time, s.Bytes, s.Sent, s.Automatic, len(s.PinsAt(time.Now())) > 0}
+}
 
 const outputUsage = "output `FORMAT`: text or json"
 
@@ -115,15 +120,22 @@ func writeList(w io.Writer, name string, all listed) error {
 		if s.Phase == pack.Stored {
 			content, sent = mebibytes(s.Bytes), mebibytes(s.Sent)
 		}
-		fmt.Fprintf(t, "%s@%d\t%s\t%s\t%s\t%s\n", name, s.Number, s.Time.Local().Format(time.DateTime), state(s.Phase), content, sent)
+		fmt.Fprintf(t, "%s@%d\t%s\t%s\t%s\t%s\n", name, s.Number, s.Time.Local().Format(time.DateTime), s.state(), content, sent)
 	}
 	return t.Flush()
 }
 
-// state is a phase, for people.
-func state(p pack.Phase) string {
-	if p == pack.Uploading {
-		return "unfinished"
+// state is for people.
+func (e *entry) state() string {
+	text := string(e.Phase)
+	if e.Phase == pack.Uploading {
+		text = "unfinished"
 	}
-	return string(p)
+	if e.Automatic {
+		text += ",automatic"
+	}
+	if e.Pinned {
+		text += ",pinned"
+	}
+	return text
 }

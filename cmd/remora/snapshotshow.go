@@ -89,7 +89,7 @@ func showManifest(c *pack.Catalogue, m *restore.Snapshot) shown {
 
 func writeShown(w io.Writer, s *shown) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(t, "volume\t%s\nsnapshot\t@%d\ntime\t%s\nstate\t%s\n", s.Volume, s.Number, s.Time.Local().Format(time.DateTime), state(s.Phase))
+	fmt.Fprintf(t, "volume\t%s\nsnapshot\t@%d\ntime\t%s\nstate\t%s\n", s.Volume, s.Number, s.Time.Local().Format(time.DateTime), s.state())
 	if s.Phase == pack.Stored {
 		limit := "none"
 		if s.Size > 0 {

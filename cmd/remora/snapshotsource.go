@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,10 @@ import (
 )
 
 // origin is where a command finds the snapshots of a volume, which may be gone.
-type origin struct{ dir, bucket, key, id string }
+type origin struct {
+	dir, bucket, key, id string // flags
+	url, keyFile, tenant string // as source has found them
+}
 
 const dirUsage = "the `DIR` of remora dev that has the volume, or had it"
 
@@ -71,13 +75,11 @@ func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, er
 	if err != nil {
 		return nil, err
 	}
+	o.keyFile, o.tenant = cmp.Or(o.key, known.Key), known.Namespace
 	if o.id != "" {
 		return o.byID(ctx, known)
 	}
-	file := o.key
-	if file == "" {
-		file = known.Key
-	}
+	file := o.keyFile
 	if file == "" && known.UID == "" {
 		return nil, fmt.Errorf("%s knows neither volume %s nor its key: say with --dir where it was, or give its key with --key FILE, "+
 			"or, if it had none, its --id", o.dir, name)
@@ -170,5 +172,6 @@ func (o *origin) open(ctx context.Context) (*bucket.Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--bucket: %w", err)
 	}
+	o.url = end.String()
 	return bucket.New(end, bucket.Config{}), nil
 }

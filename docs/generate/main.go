@@ -20,6 +20,7 @@ import (
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/observed"
+	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook/admission"
 )
@@ -77,7 +78,8 @@ func registered() (map[string]metric, error) {
 		}
 	}
 	all := map[string]metric{}
-	for _, c := range append(append(sidecar.Metrics(), observed.Metrics()...), r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics(), admission.Metrics()) {
+	for _, c := range append(append(sidecar.Metrics(), observed.Metrics()...), &cold.Tiers{},
+		r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics(), admission.Metrics()) {
 		if err := describe(c, kinds, all); err != nil {
 			return nil, err
 		}

@@ -51,6 +51,7 @@ spec:
                           cpu: {x-kubernetes-int-or-string: true}
                           memory: {x-kubernetes-int-or-string: true}
                       limits: *quantities
+              evictAbove: {x-kubernetes-int-or-string: true, description: How much content each copy keeps on its disk. Dev mode only. Default all.}
               snapshots:
                 type: object
                 properties:

@@ -210,6 +210,9 @@ spec:
               epoch:
                 format: int64
                 type: integer
+              evictAbove:
+                format: int64
+                type: integer
               format:
                 description: Format is the newest that all members read. Nobody writes
                   a newer one.

@@ -3,15 +3,13 @@
 package replication_test
 
 import (
-	"encoding/json"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/e2e/planted"
 )
 
 // edit changes one place of the source.
@@ -78,28 +76,9 @@ func TestPlantedInJournal(t *testing.T) {
 
 // runPlanted runs a test with the edits made.
 func runPlanted(t *testing.T, pkg, test string, edits []edit, args ...string) string {
-	root, err := filepath.Abs("../..")
-	require.NoError(t, err)
-	dir, files := t.TempDir(), map[string]string{}
+	var all []planted.Edit
 	for _, e := range edits {
-		from := filepath.Join(root, e.file)
-		if files[from] != "" {
-			from = files[from]
-		}
-		b, err := os.ReadFile(from)
-		require.NoError(t, err)
-		require.Equal(t, 1, strings.Count(string(b), e.old), "%s has changed: %q", e.file, e.old)
-		to := filepath.Join(dir, strings.ReplaceAll(e.file, "/", "_"))
-		require.NoError(t, os.WriteFile(to, []byte(strings.Replace(string(b), e.old, e.new, 1)), 0o600))
-		files[filepath.Join(root, e.file)] = to
+		all = append(all, planted.Edit{File: e.file, Old: e.old, New: e.new})
 	}
-	b, err := json.Marshal(map[string]any{"Replace": files})
-	require.NoError(t, err)
-	overlay := filepath.Join(dir, "overlay.json")
-	require.NoError(t, os.WriteFile(overlay, b, 0o600))
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-count=1", "-v", "-run", "^"+test+"$", pkg, "-args")
-	cmd.Args = append(cmd.Args, args...)
-	out, err := cmd.CombinedOutput()
-	t.Logf("go test: %v", err)
-	return string(out)
+	return planted.Run(t, "../..", all, append([]string{"-v", "-run", "^" + test + "$", pkg, "-args"}, args...)...)
 }

@@ -78,6 +78,8 @@ type Volume struct {
 	Size           uint64    `json:"size"`           // limit, bytes
 	Used           uint64    `json:"used"`           // bytes of content
 	Replicas       []Replica `json:"replicas"`       // as many as the class has
+	// InBucket is how many bytes of Used are not on the disk of the pod's node, but in the bucket.
+	InBucket uint64 `json:"inBucket,omitempty"`
 
 	Block *Block `json:"block,omitempty"` // of a block volume that is open
 }

@@ -65,6 +65,26 @@ func (cl *Client) Manifest(ctx context.Context, n pack.Number) (*pack.Manifest, 
 	return pack.OpenManifest(cl.Volume.Manifest(n), b, cl.Keys)
 }
 
+// Index reads that of a pack.
+func (cl *Client) Index(ctx context.Context, info pack.Info) (*pack.Index, error) {
+	key := cl.Volume.Pack(info.ID)
+	r, err := pack.NewReader(key, cl.Keys, info.Head)
+	if err != nil {
+		return nil, err
+	}
+	for n := int(min(info.Size, int64(1024+16*info.Blocks))); ; { // a guess that saves most second requests
+		tail := make([]byte, n)
+		if _, _, err := cl.Bucket.Get(ctx, key, tail, info.Size-int64(n)); err != nil {
+			return nil, err
+		}
+		if n, err = r.IndexBytes(tail, info.Size); err != nil {
+			return nil, err
+		} else if n <= len(tail) {
+			return r.Index(tail, info.Size)
+		}
+	}
+}
+
 // errDone is how a change says that the catalogue is as it shall be.
 var errDone = errors.New("nothing to change")
 
@@ -90,6 +110,7 @@ func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) 
 			}
 			return refusal
 		}
+		cl.removeAutomatic(c)
 		cl.condemn(c)
 		b, err := c.Seal(key, cl.Keys, rand.Reader)
 		if err != nil {
@@ -100,6 +121,15 @@ func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) 
 		}
 	}
 	return fmt.Errorf("write %s: %w, %d times in a row; try again", key, bucket.ErrChanged, tries)
+}
+
+// removeAutomatic removes the automatic snapshots that are neither pinned nor the newest.
+func (cl *Client) removeAutomatic(c *pack.Catalogue) {
+	for _, s := range slices.Clone(c.Snapshots) {
+		if s.Automatic && s.Phase == pack.Stored && s.Number != c.Newest().Number && len(s.PinsAt(cl.now())) == 0 {
+			cl.remove(c, s.Number)
+		}
+	}
 }
 
 // condemn makes garbage of the packs that no snapshot holds.

@@ -10,7 +10,7 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrPinned: a restore needs the snapshot.
+// ErrPinned: a restore or a volume needs the snapshot.
 var ErrPinned = errors.New("the snapshot is in use")
 
 // ErrUnfinished: the snapshot may be on its way.
@@ -19,6 +19,15 @@ var ErrUnfinished = errors.New("the snapshot is being uploaded, or was broken of
 // Delete removes a snapshot; one that is unfinished only with abort, which makes its upload fail. It returns
 // ErrNoSnapshot, ErrPinned or ErrUnfinished. What other snapshots need stays.
 func (cl *Client) Delete(ctx context.Context, n pack.Number, abort bool) error {
+	return cl.delete(ctx, n, abort, false)
+}
+
+// ForceDelete removes a snapshot whoever needs it. Those who have pinned it lose content.
+func (cl *Client) ForceDelete(ctx context.Context, n pack.Number) error {
+	return cl.delete(ctx, n, true, true)
+}
+
+func (cl *Client) delete(ctx context.Context, n pack.Number, abort, force bool) error {
 	tried := false
 	return cl.edit(ctx, func(c *pack.Catalogue) error {
 		s := c.Find(n)
@@ -33,14 +42,27 @@ func (cl *Client) Delete(ctx context.Context, n pack.Number, abort bool) error {
 		case s.Phase == pack.Uploading && !abort:
 			return ErrUnfinished
 		}
-		if pins := s.PinsAt(cl.now()); len(pins) > 0 {
-			return fmt.Errorf("%w: %s is being restored from it; try again when that has ended, or, if it was "+
-				"killed, in %v", ErrPinned, pins[0].For, pins[0].Until.Sub(cl.now()).Round(time.Second))
+		if pins := s.PinsAt(cl.now()); len(pins) > 0 && !force {
+			return cl.inUse(pins[0])
 		}
 		cl.remove(c, n)
 		tried = true
 		return nil
 	})
+}
+
+func (cl *Client) inUse(p pack.Pin) error {
+	const gone = "if that volume is gone for good, add --force"
+	switch {
+	case p.Replica != "":
+		return fmt.Errorf("%w: %s has cold data only there; make a newer snapshot, and try again in a "+
+			"minute; %s", ErrPinned, p.For, gone)
+	case p.Until.Equal(pack.Forever):
+		return fmt.Errorf("%w: %s still fetches content from it; let a pod run on that volume until remora "+
+			"status shows nothing in the bucket, or make a snapshot of it; %s", ErrPinned, p.For, gone)
+	}
+	return fmt.Errorf("%w: %s is being restored from it; try again when that has ended, or, if it was "+
+		"killed, in %v", ErrPinned, p.For, p.Until.Sub(cl.now()).Round(time.Second))
 }
 
 // Prune deletes the stored snapshots that are older than the newest keep and not pinned. 0 keeps all.
@@ -50,8 +72,8 @@ func (cl *Client) Prune(ctx context.Context, keep int) (deleted []pack.Number, e
 	}
 	err = cl.edit(ctx, func(c *pack.Catalogue) error {
 		deleted = nil
-		unfinished := func(s pack.Snapshot) bool { return s.Phase != pack.Stored }
-		stored := slices.DeleteFunc(slices.Clone(c.Snapshots), unfinished)
+		uncounted := func(s pack.Snapshot) bool { return s.Phase != pack.Stored || s.Automatic }
+		stored := slices.DeleteFunc(slices.Clone(c.Snapshots), uncounted)
 		for _, s := range stored[:max(len(stored)-keep, 0)] {
 			if len(s.PinsAt(cl.now())) == 0 {
 				cl.remove(c, s.Number)

@@ -8,7 +8,7 @@
 //  2. Reserve adds names of packs. Nothing is put under a name that was not reserved, so all objects are
 //     known without a LIST.
 //  3. Commit makes the snapshot count, and lets go of the packs that its manifest does not name.
-//  4. Delete and Prune remove snapshots, unless a restore has pinned them.
+//  4. Delete and Prune remove snapshots, unless a restore or a replica that evicts has pinned them.
 //  5. What no snapshot holds after a change is condemned by the same PUT.
 //  6. Sweep deletes what was condemned a day ago, and again a day later, for PUTs that came late.
 //

@@ -20,10 +20,19 @@ const (
 // Pin keeps a stored snapshot from being deleted for the time of Lease, or returns ErrNoSnapshot. With the
 // same id it renews the pin. volume is the one that is made of the snapshot, for people.
 func (cl *Client) Pin(ctx context.Context, n pack.Number, id, volume string) error {
+	return cl.pin(ctx, n, pack.Pin{ID: id, For: volume, Until: cl.now().Add(Lease)})
+}
+
+// PinForever is Pin for a volume that has content nowhere else: only Unpin ends it.
+func (cl *Client) PinForever(ctx context.Context, n pack.Number, id, volume string) error {
+	return cl.pin(ctx, n, pack.Pin{ID: id, For: volume, Until: pack.Forever})
+}
+
+func (cl *Client) pin(ctx context.Context, n pack.Number, p pack.Pin) error {
 	return cl.edit(ctx, func(c *pack.Catalogue) error {
 		s, err := Stored(c, n)
 		if err == nil {
-			s.Pins = append(cl.otherPins(s, id), pack.Pin{ID: id, For: volume, Until: cl.now().Add(Lease)})
+			s.Pins = append(cl.otherPins(s, p.ID), p)
 		}
 		return err
 	})

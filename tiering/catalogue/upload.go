@@ -22,9 +22,10 @@ type Request struct {
 	Name  string     // of the volume, for people
 	Owner pack.Owner // who uploads
 	// Admit decides whether this owner may follow the one who has begun the last upload.
-	Admit func(last pack.Owner) error
-	Names uint32 // of packs to reserve, at least 1
-	Full  bool   // the snapshot builds on nothing
+	Admit     func(last pack.Owner) error
+	Names     uint32 // of packs to reserve, at least 1
+	Full      bool   // the snapshot builds on nothing
+	Automatic bool   // see pack.Snapshot
 }
 
 // Begun is a snapshot that is being uploaded.
@@ -62,7 +63,8 @@ func (cl *Client) Begin(ctx context.Context, r Request) (b Begun, err error) {
 			}
 		}
 		c.Volume, c.Owner, c.Numbers = r.Name, r.Owner, b.Number
-		c.Snapshots = append(c.Snapshots, pack.Snapshot{Number: b.Number, Phase: pack.Uploading, Time: cl.now()})
+		c.Snapshots = append(c.Snapshots,
+			pack.Snapshot{Number: b.Number, Phase: pack.Uploading, Time: cl.now(), Automatic: r.Automatic})
 		c.Packs = append(c.Packs, pack.Held{Range: pack.Range{Upload: b.Number, End: r.Names}, Until: b.Number})
 		return nil
 	})
@@ -112,6 +114,7 @@ func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pa
 		} else if s.Phase == pack.Stored {
 			return errDone
 		}
+		entry.Automatic = s.Automatic
 		*s = entry
 		own := &c.Packs[len(c.Packs)-1]
 		own.End = min(own.End, used)

@@ -55,7 +55,12 @@ type Pin struct {
 	ID    string    `json:"id"`
 	For   string    `json:"for"` // the volume that is made of it, for people
 	Until time.Time `json:"until"`
+	// Replica has evicted content that the snapshot has; "": the pin is another volume's.
+	Replica string `json:"replica,omitempty"`
 }
+
+// Forever is when a pin ends that does not run out.
+var Forever = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Phase of a snapshot.
 type Phase string
@@ -74,6 +79,8 @@ type Snapshot struct {
 	Bytes  int64     `json:"bytes"` // of content
 	Sent   int64     `json:"sent"`  // bytes that were uploaded for it
 	Pins   []Pin     `json:"pins,omitempty"`
+	// Automatic: it was made so that content can leave a disk, and goes when it is neither pinned nor the newest.
+	Automatic bool `json:"automatic,omitempty"`
 }
 
 // PinsAt are the pins that have not run out.
@@ -177,4 +184,14 @@ func (c *Catalogue) Newest() *Snapshot {
 		}
 	}
 	return nil
+}
+
+// PinnedBy is the snapshot that a replica has pinned; 0: none.
+func (c *Catalogue) PinnedBy(replica string) Number {
+	for _, s := range c.Snapshots {
+		if slices.ContainsFunc(s.Pins, func(p Pin) bool { return p.Replica == replica }) {
+			return s.Number
+		}
+	}
+	return 0
 }

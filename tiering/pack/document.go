@@ -33,7 +33,6 @@ func openDocument(object string, magic [4]byte, b []byte, keys *seal.Keys, v any
 	if err != nil {
 		return err
 	}
-	defer s.close()
 	content, err := s.open(nil, frameDocument, 0, b[HeadSize:], MaxDocument)
 	if err != nil {
 		return err

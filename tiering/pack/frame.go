@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"sync"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -29,6 +31,7 @@ var (
 	packMagic      = [4]byte{'R', 'M', 'P', 'K'}
 	manifestMagic  = [4]byte{'R', 'M', 'M', 'F'}
 	catalogueMagic = [4]byte{'R', 'M', 'C', 'A'}
+	originMagic    = [4]byte{'R', 'M', 'O', 'R'}
 	pointerMagic   = [4]byte{'R', 'M', 'P', 'T'}
 )
 
@@ -50,10 +53,25 @@ const (
 type sealer struct {
 	aead   cipher.AEAD
 	object string
-	packer *zstd.Encoder
-	opener *zstd.Decoder
 	plain  []byte
 }
+
+// Codecs are kept for the next frame: their tables cost more than a frame does. Their options are valid.
+var (
+	encoders = sync.Pool{New: func() any {
+		// A frame is small, and one processor is all that an upload may take.
+		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+			zstd.WithEncoderCRC(false), zstd.WithWindowSize(128<<10), zstd.WithLowerEncoderMem(true))
+		return e
+	}}
+	decoders = sync.Pool{New: func() any {
+		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true))
+		return d
+	}}
+)
+
+// overrun is room behind its output that lets the decoder copy in whole words.
+const overrun = 64
 
 // wellKnown is what objects of volumes without a key are sealed with.
 func wellKnown() (*seal.Keys, error) { return seal.New(make([]byte, seal.KeySize), "") }
@@ -73,12 +91,7 @@ func newSealer(object string, magic [4]byte, keys *seal.Keys, random io.Reader) 
 	if _, err := io.ReadFull(random, head[16:]); err != nil {
 		return nil, nil, fmt.Errorf("draw a salt for %s: %w", object, err)
 	}
-	if s, err = sealerOf(object, keys, head); err != nil {
-		return nil, nil, err
-	}
-	// A frame is small, and one processor is all that an upload may take.
-	s.packer, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false),
-		zstd.WithWindowSize(128<<10), zstd.WithLowerEncoderMem(true))
+	s, err = sealerOf(object, keys, head)
 	return head, s, err
 }
 
@@ -105,12 +118,7 @@ func openSealer(object string, magic [4]byte, keys *seal.Keys, head []byte) (*se
 	if id != keys.ID() {
 		return nil, fmt.Errorf("%w: %s needs %s, and this is %s", ErrWrongKey, object, keyName(id), keyName(keys.ID()))
 	}
-	s, err := sealerOf(object, keys, head)
-	if err != nil {
-		return nil, err
-	}
-	s.opener, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecodeAllCapLimit(true))
-	return s, err
+	return sealerOf(object, keys, head)
 }
 
 // checkHead returns the ID of the key that an object was sealed with; "" if it was sealed with none.
@@ -137,13 +145,6 @@ func keyName(id string) string {
 	return "key " + id
 }
 
-// close gives back what the codecs hold.
-func (s *sealer) close() {
-	if s.opener != nil {
-		s.opener.Close()
-	}
-}
-
 // additional data of a frame: what it is, and of which object.
 func (s *sealer) data(kind byte) []byte { return append([]byte{kind}, s.object...) }
 
@@ -155,9 +156,11 @@ func frameNonce(n uint32) (b [12]byte) {
 // seal compresses content where that makes it smaller, and appends it to dst as frame n. It is not called twice for one n.
 func (s *sealer) seal(dst []byte, kind byte, n uint32, content []byte) []byte {
 	head := binary.LittleEndian.AppendUint32([]byte{zstdFrame}, uint32(len(content)))
-	small := kind == frameDocument && len(content) < 8<<10 // not worth the encoder's tables
+	small := kind == frameDocument && len(content) < 2<<10 // not worth the encoder's tables
 	if !small {
-		s.plain = s.packer.EncodeAll(content, append(s.plain[:0], head...))
+		e := encoders.Get().(*zstd.Encoder)
+		s.plain = e.EncodeAll(content, append(s.plain[:0], head...))
+		encoders.Put(e)
 	}
 	if small || len(s.plain) >= frameHead+len(content) {
 		head[0] = rawFrame
@@ -195,12 +198,14 @@ func (s *sealer) decode(dst, plain []byte, limit int) ([]byte, error) {
 		}
 		return append(dst, plain[frameHead:]...), nil
 	case zstdFrame:
-		room := append(dst, make([]byte, size)...)
-		b, err := s.opener.DecodeAll(plain[frameHead:], room[:len(dst):len(dst)+size])
-		if err == nil && len(b) != len(dst)+size {
+		d := decoders.Get().(*zstd.Decoder)
+		defer decoders.Put(d)
+		dst = slices.Grow(dst, size+overrun)
+		b, err := d.DecodeAll(plain[frameHead:], dst[len(dst):len(dst):len(dst)+size+overrun])
+		if err == nil && len(b) != size {
 			err = io.ErrUnexpectedEOF
 		}
-		return b, err
+		return append(dst, b...), err // as a rule it is there already, and nothing is moved
 	}
 	return nil, errors.New("an unknown encoding")
 }

@@ -24,6 +24,7 @@ func FuzzDecodeIndex(f *testing.F) {
 		}
 		blocks, parts := 0, []byte{}
 		for _, p := range x.Parts {
+			p.Seals = p.Names()
 			parts = p.append(parts)
 			blocks += len(p.Seals)
 		}
@@ -48,7 +49,6 @@ func FuzzDecodeFrame(f *testing.F) {
 		require.NoError(t, err)
 		s, err := openSealer("x", packMagic, nil, head)
 		require.NoError(t, err)
-		defer s.close()
 		if content, err := s.decode([]byte("before"), b, 1<<16); err == nil {
 			require.LessOrEqual(t, len(content), 1<<16+6)
 			require.Equal(t, "before", string(content[:6]))
@@ -62,7 +62,7 @@ func FuzzNextPair(f *testing.F) {
 	_, _ = p.Add([]byte("kez"), nil)
 	f.Add(p.Last())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		again := Pages{}
+		again, before := Pages{}, 0
 		for rest := b; len(rest) > 0; {
 			k, v, next, err := NextPair(rest)
 			if err != nil {
@@ -71,10 +71,10 @@ func FuzzNextPair(f *testing.F) {
 			}
 			full, err := again.Add(k, v)
 			require.NoError(t, err)
-			require.Nil(t, full)
+			before += len(full)
 			rest = next
 		}
-		require.Equal(t, len(b), len(again.Last()))
+		require.Equal(t, len(b), before+len(again.Last()))
 	})
 }
 

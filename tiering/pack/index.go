@@ -25,9 +25,10 @@ func (o Owner) Equal(p Owner) bool {
 // Index says what a pack has.
 type Index struct {
 	Owner  Owner  // the newest that the store knew when the pack was complete
-	Parts  []Part // without Data
+	Parts  []Part // without Data, and with Names in place of Seals
 	Pages  []Page // with Hash and Place only
 	Blocks int    // of all parts
+	Chunks Chunks
 
 	frames []frame
 }
@@ -107,8 +108,10 @@ func decodeIndex(b []byte, end int64) (*Index, error) {
 		if err != nil {
 			return nil, err
 		}
+		p.first = blocks
 		x.Parts, b = append(x.Parts, p), rest
-		blocks += len(p.Seals)
+		x.Chunks.add(&p)
+		blocks += p.Count()
 	}
 	if at != end || blocks != x.Blocks || len(b) > 0 {
 		return nil, damaged("parts that are not in its frames")

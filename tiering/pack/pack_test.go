@@ -91,7 +91,6 @@ func TestPack(t *testing.T) {
 		whole, info, places := write(t, object, k, parts, pages...)
 		r, err := NewReader(object, k, info.Head)
 		require.NoError(t, err)
-		defer r.Close()
 		n, err := r.IndexBytes(whole[len(whole)-8:], info.Size)
 		require.NoError(t, err)
 		index, err := r.Index(bytes.Clone(whole[len(whole)-n:]), info.Size)
@@ -158,7 +157,6 @@ func TestFull(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, r.Parts(out.Bytes(), func(p *Part, _ func() error) error { blocks -= len(p.Seals); return nil }))
 		require.Zero(t, blocks)
-		r.Close()
 	}
 }
 
@@ -173,7 +171,6 @@ func TestRefused(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		defer r.Close()
 		return r.Parts(b, func(_ *Part, read func() error) error { return read() })
 	}
 	require.NoError(t, read(object, k, bytes.Clone(good)))
@@ -310,7 +307,7 @@ func sampleCatalogue() *Catalogue {
 	at := time.Unix(1_700_000_000, 0).UTC()
 	return &Catalogue{Volume: "default/data-db-0", Numbers: 4, Owner: owner,
 		Snapshots: []Snapshot{
-			{Number: 1, Phase: Stored, Time: at, Bytes: 4096, Sent: 5000, Pins: []Pin{{"id", "copy-0", at}}},
+			{Number: 1, Phase: Stored, Time: at, Bytes: 4096, Sent: 5000, Pins: []Pin{{ID: "id", For: "copy-0", Until: at}}},
 			{Number: 4, Phase: Uploading, Time: at}},
 		Packs:   []Held{{Range{1, 0, 2}, 4}, {Range{1, 2, 3}, 1}, {Range{4, 0, 64}, 4}},
 		Garbage: []Garbage{{Manifest: 2, Since: at}, {Packs: Range{2, 0, 5}, Deleted: true, Since: at}}}
@@ -334,7 +331,6 @@ func TestGolden(t *testing.T) {
 	whole := golden("pack", func() []byte { b, _, _ := write(t, object, k, parts, []byte("a page")); return b })
 	r, err := NewReader(object, k, whole)
 	require.NoError(t, err)
-	defer r.Close()
 	page, err := r.Page(Place{0, 48, 0}, bytes.Clone(whole[48:48+5+6+16]))
 	require.NoError(t, err)
 	require.Equal(t, "a page", string(page))
@@ -367,6 +363,14 @@ func TestGolden(t *testing.T) {
 	}), k)
 	require.NoError(t, err)
 	require.Equal(t, volume, p.Volume)
+	origin := Origin{Bucket: "s3://b", Volume: volume, Number: 3, Key: []byte("key"), Tenant: "t", Pin: "pin"}
+	o, err := OpenOrigin(golden("origin", func() []byte {
+		b, err := origin.Seal(k, random(5))
+		require.NoError(t, err)
+		return b
+	}), k)
+	require.NoError(t, err)
+	require.Equal(t, origin, o)
 }
 
 // TestDocumentsRefused: a manifest is never written or read that names a pack it does not list.
@@ -409,4 +413,14 @@ func TestDocumentsRefused(t *testing.T) {
 	require.NoError(t, err)
 	_, err = OpenManifest("x", b, nil)
 	require.ErrorIs(t, err, ErrDamaged, "a catalogue is no manifest")
+}
+
+// TestDecodeKeepsItsBuffer: a restore must not allocate for each frame.
+func TestDecodeKeepsItsBuffer(t *testing.T) {
+	_, s, err := newSealer("x", packMagic, nil, random(1))
+	require.NoError(t, err)
+	s.seal(nil, framePage, 0, make([]byte, 5000))
+	b, err := s.decode(make([]byte, 0, 1<<20), s.plain, 5000)
+	require.NoError(t, err)
+	require.Equal(t, 1<<20, cap(b))
 }

@@ -10,24 +10,30 @@ import (
 
 // Sizes of what a page has. A key and its value are those of store.Snapshot.
 const (
-	MaxPage  = 2 << 20
-	minPage  = 128 << 10 // else too many are too small to compress
-	goodPage = 1 << 20
-	maxKey   = 4 << 10
-	maxValue = 1 << 20
-	pairHead = 8
+	MaxPage   = 2 << 20
+	minPage   = 128 << 10 // else too many are too small to compress
+	minOfKind = 16 << 10  // behind so much, keys of another kind begin a page: a write changes no names
+	goodPage  = 1 << 20
+	maxKey    = 4 << 10
+	maxValue  = 1 << 20
+	pairHead  = 8
 )
 
 // Pages cuts the metadata of a volume, keys in order with their values, into pages. Whether a page ends is said by the next key itself, so
 // that pages stay as they are where nothing has changed, also behind keys that came or went: they are in the bucket already.
-type Pages struct{ page []byte }
+type Pages struct {
+	page []byte
+	kind byte // the first byte of the last key
+}
 
 // Add takes the next key. If it begins a new page, the old one is returned; it is valid until the next call.
 func (p *Pages) Add(key, value []byte) (full []byte, err error) {
 	if len(key) == 0 || len(key) > maxKey || len(value) > maxValue {
 		return nil, fmt.Errorf("a key of %d bytes with a value of %d does not fit on a page", len(key), len(value))
 	}
-	if n := len(p.page) + pairHead + len(key) + len(value); n > goodPage && len(p.page) > 0 || len(p.page) >= minPage && record.Checksum(key)%1024 == 0 {
+	ends := len(p.page) >= minPage && record.Checksum(key)%1024 == 0 || len(p.page) >= minOfKind && key[0] != p.kind
+	p.kind = key[0]
+	if n := len(p.page) + pairHead + len(key) + len(value); n > goodPage && len(p.page) > 0 || ends {
 		full, p.page = p.page, nil
 	}
 	p.page = binary.LittleEndian.AppendUint32(p.page, uint32(len(key)))

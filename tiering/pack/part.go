@@ -20,6 +20,9 @@ type Part struct {
 	Seals []record.Seal
 	// Data is the blocks as programs wrote them. An index has none.
 	Data []byte
+
+	names []byte // an index has these in place of Seals, at a third of the memory
+	first int    // of its blocks, counted through the pack
 }
 
 const (
@@ -80,14 +83,26 @@ func decodePart(b []byte) (p Part, rest []byte, err error) {
 	if p.Blob == 0 || n == 0 || len(b) < n*nameSize {
 		return p, nil, fmt.Errorf("%w: blob %d with %d blocks, and %d bytes of names", ErrDamaged, p.Blob, n, len(b))
 	}
-	p.Seals = make([]record.Seal, 0, n)
+	p.names = b[:n*nameSize]
+	return p, b[n*nameSize:], nil
+}
+
+// Names are the Seals of a part of an index.
+func (p *Part) Names() []record.Seal {
+	le, b := binary.LittleEndian, p.names
+	seals := make([]record.Seal, 0, p.Count())
 	for i := range uint32(record.ChunkBlocks) {
 		if p.Blocks.Has(i) {
-			p.Seals = append(p.Seals, record.Seal{Incarnation: record.Incarnation(le.Uint32(b)),
+			seals = append(seals, record.Seal{Incarnation: record.Incarnation(le.Uint32(b)),
 				Seq: record.Seq(uint64(le.Uint32(b[4:])) | uint64(le.Uint16(b[8:]))<<32), N: le.Uint16(b[10:]), CRC: le.Uint32(b[12:]),
 				Origin: p.Blob, Block: i})
 			b = b[nameSize:]
 		}
 	}
-	return p, b, nil
+	return seals
+}
+
+// SameWrite tells whether two seals of a block name the same write.
+func SameWrite(a, b *record.Seal) bool {
+	return a.Incarnation == b.Incarnation && a.Seq == b.Seq && a.N == b.N
 }

@@ -2,6 +2,7 @@ package pack
 
 import (
 	"fmt"
+	"sort"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -13,12 +14,11 @@ const MaxSize = Target + (FrameBlocks+record.ChunkBlocks)*record.BlockSize + Max
 // Reader opens what is in one pack. It is not safe for concurrent use.
 type Reader struct {
 	seal   *sealer
-	frames []frame
 	opened int // frame whose content is in plain
 	plain  []byte
 }
 
-// NewReader reads a pack that is stored under the key object, by its first bytes (Info.Head). Close gives back what it holds.
+// NewReader reads a pack that is stored under the key object, by its first bytes (Info.Head).
 func NewReader(object string, keys *seal.Keys, head []byte) (*Reader, error) {
 	s, err := openSealer(object, packMagic, keys, head)
 	if err != nil {
@@ -26,9 +26,6 @@ func NewReader(object string, keys *seal.Keys, head []byte) (*Reader, error) {
 	}
 	return &Reader{seal: s, opened: -1}, nil
 }
-
-// Close ends the use of a Reader.
-func (r *Reader) Close() { r.seal.close() }
 
 // Page opens a page, by the bytes of its frame, which are void afterwards.
 func (r *Reader) Page(at Place, frame []byte) ([]byte, error) {
@@ -42,46 +39,73 @@ func (r *Reader) Parts(whole []byte, visit func(p *Part, read func() error) erro
 	if err != nil {
 		return err
 	}
-	r.frames, r.opened = index.frames, -1
-	first := 0
-	var data []byte
+	data := make([]byte, 0, min(index.Blocks, record.ChunkBlocks)*record.BlockSize+overrun)
 	for _, p := range index.Parts {
-		err = visit(&p, func() error {
-			var err error
-			data, err = r.read(data[:0], whole, first, len(p.Seals))
+		run := index.Run(&p, 0, p.Count())
+		p.Seals, p.names, p.first = p.Names(), nil, 0
+		err = visit(&p, func() (err error) {
+			data, err = r.Blocks(data[:0], run, whole, 0)
 			p.Data = data
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		first += len(p.Seals)
 	}
 	return nil
 }
 
-// read appends blocks to data. They follow what was read before, so that each frame is opened once.
-func (r *Reader) read(data, whole []byte, first, n int) ([]byte, error) {
-	for i := max(r.opened, 0); n > 0; i++ {
-		f := &r.frames[i]
-		if first >= f.first+f.blocks {
-			continue
-		}
-		if i != r.opened {
-			plain, err := r.seal.open(r.plain[:0], frameBlocks, uint32(i), whole[f.offset:f.offset+int64(f.length)], f.blocks*record.BlockSize)
-			if err == nil && len(plain) != f.blocks*record.BlockSize {
-				err = fmt.Errorf("%w: frame %d of %s has %d bytes, and not %d blocks", ErrDamaged, i, r.seal.object, len(plain), f.blocks)
+// Run is blocks that follow each other in a pack, and the bytes of the pack that have them.
+type Run struct {
+	Offset int64
+	Length int
+
+	frames        []frame
+	number        int // of the first of them
+	first, blocks int
+}
+
+// Run finds n blocks of one of the index' parts, behind the first skip. n is at least 1.
+func (x *Index) Run(p *Part, skip, n int) Run {
+	frameOf := func(block int) int {
+		return sort.Search(len(x.frames), func(i int) bool { return x.frames[i].first+x.frames[i].blocks > block })
+	}
+	first := p.first + skip
+	from, to := frameOf(first), frameOf(first+n-1)
+	at := x.frames[from].offset
+	return Run{at, int(x.frames[to].offset-at) + x.frames[to].length, x.frames[from : to+1], from, first, n}
+}
+
+// Blocks appends a run to data. b are the pack's bytes from offset on; those of the run are void afterwards.
+// A frame that the next run shares is kept for it.
+func (r *Reader) Blocks(data []byte, run Run, b []byte, offset int64) (_ []byte, err error) {
+	for i, f := range run.frames {
+		from, to := max(run.first-f.first, 0), min(run.first+run.blocks-f.first, f.blocks)
+		number, sealed := run.number+i, b[f.offset-offset:][:f.length]
+		switch {
+		case f.blocks == 0: // a page
+		case to-from == f.blocks:
+			if data, err = r.frame(data, number, sealed, f.blocks); err != nil {
+				return nil, err
 			}
-			if err != nil {
-				r.opened = -1
-				return data, err
+		case number != r.opened:
+			r.opened = -1
+			if r.plain, err = r.frame(r.plain[:0], number, sealed, f.blocks); err != nil {
+				return nil, err
 			}
-			r.opened, r.plain = i, plain
+			r.opened = number
+			fallthrough
+		default:
+			data = append(data, r.plain[from*record.BlockSize:to*record.BlockSize]...)
 		}
-		skip := first - f.first
-		take := min(n, f.blocks-skip)
-		data = append(data, r.plain[skip*record.BlockSize:(skip+take)*record.BlockSize]...)
-		first, n = first+take, n-take
 	}
 	return data, nil
+}
+
+func (r *Reader) frame(dst []byte, number int, sealed []byte, blocks int) ([]byte, error) {
+	b, err := r.seal.open(dst, frameBlocks, uint32(number), sealed, blocks*record.BlockSize)
+	if err == nil && len(b)-len(dst) != blocks*record.BlockSize {
+		err = fmt.Errorf("%w: frame %d of %s has not %d blocks", ErrDamaged, number, r.seal.object, blocks)
+	}
+	return b, err
 }

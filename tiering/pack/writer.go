@@ -42,6 +42,7 @@ type Writer struct {
 	parts  []byte // of the index
 	made   int    // parts
 	blocks int
+	chunks Chunks
 	pages  int
 	plain  []byte // of the next frame of blocks
 	sealed []byte
@@ -87,8 +88,21 @@ func (w *Writer) Add(p *Part) error {
 	}
 	w.parts = p.append(w.parts)
 	w.made++
+	w.chunks.add(p)
+	if len(p.Seals) == record.ChunkBlocks { // reads of large files then need no frame of a neighbour
+		if err := w.flush(); err != nil {
+			return err
+		}
+	}
 	for data := p.Data; len(data) > 0; {
 		n := min(len(data), FrameBlocks*record.BlockSize-len(w.plain))
+		if n == FrameBlocks*record.BlockSize {
+			if _, err := w.frame(frameBlocks, data[:n], FrameBlocks); err != nil {
+				return err
+			}
+			data = data[n:]
+			continue
+		}
 		w.plain, data = append(w.plain, data[:n]...), data[n:]
 		if len(w.plain) == FrameBlocks*record.BlockSize {
 			if err := w.flush(); err != nil {
@@ -157,7 +171,7 @@ func (w *Writer) Close(owner Owner) (Info, error) {
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(b)))
 	err := w.write(append(b, packMagic[:]...))
 	w.err = errors.Join(w.err, errors.New("the pack is closed"))
-	return Info{Size: w.size, Blocks: w.blocks, Head: w.head}, err
+	return Info{Size: w.size, Blocks: w.blocks, Head: w.head, Chunks: w.chunks}, err
 }
 
 // Info is what a manifest says of a pack.
@@ -166,4 +180,5 @@ type Info struct {
 	Size   int64  `json:"size"`
 	Blocks int    `json:"blocks"`
 	Head   []byte `json:"head"` // its first bytes: with them, a frame can be read alone
+	Chunks Chunks `json:"chunks,omitzero"`
 }

@@ -1,7 +1,7 @@
 // Package restore makes a volume of a snapshot in a bucket.
 //
 // To a store, a bucket is one more peer. Install gives it the metadata, as a peer's snapshot does; everything is absent then. Fill brings the
-// content, and gives it to store.Fill, which checks it like any peer's.
+// content, pack by pack. Locate and Read bring a few blocks, for package cold.
 //
 // Packs are read from the newest to the oldest, and a store takes only what it lacks: so it gets each block as it was at the snapshot. The
 // volume has a key of its own. Blocks are sealed with it under the names that they had, so that all replicas that are made of a snapshot are

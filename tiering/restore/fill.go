@@ -2,7 +2,11 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -12,27 +16,25 @@ import (
 )
 
 // unsaved bytes are filled between two checkpoints: their seals are in memory until then.
-const unsaved = 32 << 20
+const unsaved = 128 << 20
 
 // Fill brings all content that the store lacks, which Install has made and nobody has changed since. keys are the store's; save makes a
 // checkpoint. When it returns, everything is here and durable.
 func (s *Snapshot) Fill(ctx context.Context, to *store.Store, keys *seal.Keys, save func() error) error {
-	s.source.Keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
-		b, _, err := to.Get(meta.SaltKey(uint32(i)))
-		if err != nil {
-			return nil, err
-		}
-		return saltOf(i, b)
-	})
+	s.SaltsFrom(to)
+	packs, err := s.needed(ctx, to)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	f := &filler{s: s, to: to, keys: keys}
-	next := s.fetch(ctx, len(s.Packs)-1)
-	for i := len(s.Packs) - 1; i >= 0; i-- {
+	next, spare := s.fetch(ctx, packs, nil), []byte(nil)
+	for i := range packs {
 		got := <-next
-		next = s.fetch(ctx, i-1)
+		next, spare = s.fetch(ctx, packs[i+1:], spare), got.pack
 		if got.err == nil {
-			got.err = f.take(&s.Packs[i], got.pack)
+			got.err = f.take(&packs[i], got.pack)
 		}
 		if got.err == nil && to.Counts().UnsavedBytes >= unsaved {
 			got.err = save()
@@ -40,7 +42,7 @@ func (s *Snapshot) Fill(ctx context.Context, to *store.Store, keys *seal.Keys, s
 		if got.err != nil {
 			cancel()
 			<-next
-			return got.err
+			return errors.Join(got.err, save()) // for the next Fill
 		}
 	}
 	if err := save(); err != nil {
@@ -58,16 +60,57 @@ type fetched struct {
 	err  error
 }
 
-// fetch gets a pack while the one before is taken in.
-func (s *Snapshot) fetch(ctx context.Context, i int) <-chan fetched {
+// SaltsFrom has the keys of the source look for salts in a store that was made of the snapshot.
+func (s *Snapshot) SaltsFrom(to *store.Store) {
+	s.source.Keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
+		b, _, err := to.Get(meta.SaltKey(uint32(i)))
+		if err != nil {
+			return nil, err
+		}
+		return saltOf(i, b)
+	})
+}
+
+// needed are the packs to read, the newest first: all, unless an earlier Fill has taken in some.
+func (s *Snapshot) needed(ctx context.Context, to *store.Store) (packs []pack.Info, err error) {
+	done := to.Counts().ResidentBytes > 0
+	for _, info := range slices.Backward(s.Packs) {
+		if done {
+			if done, err = s.taken(ctx, info, to); err != nil {
+				return nil, err
+			}
+		}
+		if !done && info.Blocks > 0 {
+			packs = append(packs, info)
+		}
+	}
+	return packs, nil
+}
+
+// taken tells whether a store lacks nothing of a pack.
+func (s *Snapshot) taken(ctx context.Context, info pack.Info, to *store.Store) (bool, error) {
+	index, err := s.source.Index(ctx, info)
+	if err != nil {
+		return false, err
+	}
+	for _, p := range index.Parts {
+		if h, err := to.Holding(p.Ino, p.Chunk); err != nil || h.Blob == p.Blob && h.Absent.And(p.Blocks).Count() > 0 {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// fetch gets the first of some packs into the memory of b, while the one before is taken in.
+func (s *Snapshot) fetch(ctx context.Context, packs []pack.Info, b []byte) <-chan fetched {
 	c := make(chan fetched, 1)
-	if i < 0 || s.Packs[i].Blocks == 0 {
+	if len(packs) == 0 {
 		c <- fetched{}
 		return c
 	}
 	go func() {
-		b := make([]byte, s.Packs[i].Size)
-		_, _, err := s.source.Bucket.Get(ctx, s.source.Volume.Pack(s.Packs[i].ID), b, 0)
+		b = slices.Grow(b[:0], int(packs[0].Size))[:packs[0].Size]
+		_, _, err := s.source.Bucket.Get(ctx, s.source.Volume.Pack(packs[0].ID), b, 0)
 		c <- fetched{b, err}
 	}()
 	return c
@@ -81,72 +124,77 @@ type filler struct {
 
 // take gives the store what it lacks of a pack.
 func (f *filler) take(info *pack.Info, whole []byte) error {
-	if info.Blocks == 0 {
-		return nil
-	}
 	r, err := pack.NewReader(f.s.source.Volume.Pack(info.ID), f.s.source.Keys, info.Head)
 	if err != nil {
 		return err
 	}
-	defer r.Close()
-	return r.Parts(whole, func(p *pack.Part, read func() error) error {
-		want, err := f.to.Want(p.Ino, p.Chunk, 0, record.ChunkBlocks)
-		if err != nil || want.Blob != p.Blob {
+	var ready store.Content // sealed, and not written yet
+	var spare []byte
+	err = r.Parts(whole, func(p *pack.Part, read func() error) error {
+		h, err := f.to.Holding(p.Ino, p.Chunk)
+		if err != nil || h.Blob != p.Blob {
 			return err // the file was gone at the snapshot
 		}
-		for i := range want.Blocks {
-			want.Blocks[i] &= p.Blocks[i]
-		}
+		want := h.Want
+		want.Blocks = h.Absent.And(p.Blocks)
 		if want.IsZero() {
 			return nil
 		}
-		if err := read(); err != nil {
-			return err
+		var writing errgroup.Group // the disk takes a part while the next one is opened
+		before := ready
+		writing.Go(func() error { return f.write(info, before) })
+		if err = read(); err == nil {
+			spare = slices.Grow(spare[:0], len(p.Data)+seal.Spare)
+			ready, err = f.s.reseal(spare[:cap(spare)], want, p.Seals, p.Data, f.keys)
 		}
-		c, err := f.content(p, want)
-		if err != nil {
-			return err
-		}
-		filled, err := f.to.Fill(c)
-		if err == nil && filled.Blocks != len(c.Seals) {
-			err = fmt.Errorf("%w: pack %v has blocks of blob %d that are newer than the snapshot", pack.ErrDamaged, info.ID, p.Blob)
-		}
+		spare = before.Data
+		return errors.Join(err, writing.Wait())
+	})
+	if err != nil {
 		return err
-	})
-}
-
-// content is blocks of a part as the store keeps them.
-func (f *filler) content(p *pack.Part, want store.Want) (store.Content, error) {
-	c := store.Content{Ino: p.Ino, Chunk: p.Chunk, Blob: p.Blob, Last: want.Last, Blocks: want.Blocks}
-	c.Data = make([]byte, 0, int(want.Bytes()))
-	for i := range p.Seals {
-		if want.Blocks.Has(p.Seals[i].Block) {
-			c.Seals = append(c.Seals, p.Seals[i])
-			c.Data = append(c.Data, p.Data[i*record.BlockSize:(i+1)*record.BlockSize]...)
-		}
 	}
-	return c, seal.InParts(len(c.Seals), func(from, to int) error {
-		stored := make([]byte, record.BlockSize+seal.Spare)
-		for i := from; i < to; i++ {
-			is, block := c.Seals[i], c.Data[i*record.BlockSize:(i+1)*record.BlockSize]
-			if err := checkBlock(f.s.source.Keys, is, block, stored); err != nil {
-				return err
-			}
-			if err := f.keys.Block(&is, stored, block); err != nil {
-				return err
-			}
-			c.Seals[i] = is
-			copy(block, stored)
-		}
-		return nil
-	})
+	return f.write(info, ready)
 }
 
-// checkBlock seals a block as the old volume did, into scratch, and compares the checksums.
-func checkBlock(keys *seal.Keys, was record.Seal, block, scratch []byte) error {
-	again := was
-	err := keys.Block(&again, scratch, block)
-	if err == nil && again.CRC != was.CRC {
+func (f *filler) write(from *pack.Info, c store.Content) error {
+	filled, err := f.to.FillSealed(c)
+	if err == nil && filled.Blocks != len(c.Seals) {
+		err = fmt.Errorf("%w: pack %v has blocks of blob %d that are newer than the snapshot",
+			pack.ErrDamaged, from.ID, c.Blob)
+	}
+	return err
+}
+
+// reseal makes content, in dst, of those of some blocks that are wanted. Each has the checksum that the
+// volume had.
+func (s *Snapshot) reseal(dst []byte, w store.Want, names []record.Seal, data []byte, keys *seal.Keys,
+) (store.Content, error) {
+	c := store.Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: w.Last, Blocks: w.Blocks,
+		Seals: make([]record.Seal, 0, w.Blocks.Count()), Data: dst[:w.Bytes()]}
+	for i, was := range names {
+		if !w.Blocks.Has(was.Block) {
+			continue
+		}
+		block, stored := data[i*record.BlockSize:][:record.BlockSize], dst[len(c.Seals)*record.BlockSize:]
+		is := was
+		err := checkBlock(s.source.Keys, &is, block, stored)
+		if err == nil && keys != s.source.Keys {
+			is = was
+			err = keys.Block(&is, stored, block)
+		}
+		if err != nil {
+			return c, err
+		}
+		c.Seals = append(c.Seals, is)
+	}
+	return c, nil
+}
+
+// checkBlock seals a block as the old volume did, into dst, and compares the checksums.
+func checkBlock(keys *seal.Keys, name *record.Seal, block, dst []byte) error {
+	was := *name
+	err := keys.Block(name, dst, block)
+	if err == nil && name.CRC != was.CRC {
 		err = fmt.Errorf("%w: blob %d block %d is not what the volume had", pack.ErrDamaged, was.Origin, was.Block)
 	}
 	return err

@@ -16,11 +16,16 @@ const readAhead = 4 << 20
 // Install makes the metadata in the directory of a store that nobody has open; see store.Install. index is that of the new volume's log at
 // which the state stands; epochs go on from the snapshot's.
 func (s *Snapshot) Install(ctx context.Context, cfg store.Config, index record.Index) (store.Checkpoint, error) {
-	p := s.Position
-	at := store.Checkpoint{Index: index, Acceptance: record.Acceptance{Epoch: p.Epoch, Incarnation: p.Incarnation, Last: p.Seq}}
+	at := s.Checkpoint(index)
 	pages := &pages{ctx: ctx, s: s, readers: map[pack.ID]*pack.Reader{}}
-	defer pages.close()
 	return at, store.Install(cfg, at, pages.next)
+}
+
+// Checkpoint is where a store stands that was made of the snapshot at an index.
+func (s *Snapshot) Checkpoint(index record.Index) store.Checkpoint {
+	p := s.Position
+	at := record.Acceptance{Epoch: p.Epoch, Incarnation: p.Incarnation, Last: p.Seq}
+	return store.Checkpoint{Index: index, Acceptance: at}
 }
 
 // pages reads the keys of a snapshot, in order.
@@ -31,12 +36,6 @@ type pages struct {
 	page    int    // the next
 	rest    []byte // of the page before it
 	ahead   []byte // frames from the next page on
-}
-
-func (p *pages) close() {
-	for _, r := range p.readers {
-		r.Close()
-	}
 }
 
 func (p *pages) next() (key, value []byte, err error) {

@@ -27,8 +27,22 @@ func ByKey(ctx context.Context, b *bucket.Bucket, keys *seal.Keys) (pack.Volume,
 // Snapshot is one that is stored.
 type Snapshot struct {
 	*pack.Manifest
-	source *catalogue.Client
+	source  *catalogue.Client
+	indexes *indexes
 }
+
+// New returns the snapshot of a manifest.
+func New(source *catalogue.Client, m *pack.Manifest) *Snapshot {
+	return &Snapshot{Manifest: m, source: source, indexes: &indexes{byPack: map[pack.ID]*cachedIndex{}}}
+}
+
+// Sibling returns another snapshot of the same volume. The two share what they know of packs.
+func (s *Snapshot) Sibling(m *pack.Manifest) *Snapshot {
+	return &Snapshot{Manifest: m, source: s.source, indexes: s.indexes}
+}
+
+// Volume is the one that it is a snapshot of.
+func (s *Snapshot) Volume() pack.Volume { return s.source.Volume }
 
 // Find returns a snapshot, or catalogue.ErrNoSnapshot; 0 is the newest. The keys of the source must not be
 // a store's, too: they are taught the snapshot's salts.
@@ -42,5 +56,5 @@ func Find(ctx context.Context, source *catalogue.Client, n pack.Number) (*Snapsh
 		return nil, err
 	}
 	m, err := source.Manifest(ctx, entry.Number)
-	return &Snapshot{m, source}, err
+	return New(source, m), err
 }

@@ -41,7 +41,7 @@ func Verify(ctx context.Context, source *catalogue.Client, n pack.Number) ([]Ver
 		}
 		verdict := Verdict{Number: s.Number, Damage: []string{}}
 		for _, err := range v.snapshot(ctx, s.Number) {
-			if !isDamage(err) {
+			if !IsDamage(err) {
 				return nil, err
 			}
 			verdict.Damage = append(verdict.Damage, err.Error())
@@ -51,7 +51,8 @@ func Verify(ctx context.Context, source *catalogue.Client, n pack.Number) ([]Ver
 	return verdicts, nil
 }
 
-func isDamage(err error) bool {
+// IsDamage tells whether an error means that an object is missing, or is not what was stored.
+func IsDamage(err error) bool {
 	kinds := []error{pack.ErrDamaged, pack.ErrWrongKey, bucket.ErrNotFound, bucket.ErrDamaged, io.ErrUnexpectedEOF}
 	return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }
@@ -81,7 +82,7 @@ func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error) {
 	if err != nil {
 		return []error{err}
 	}
-	lacks, err := v.metadata(ctx, &Snapshot{m, v.source})
+	lacks, err := v.metadata(ctx, New(v.source, m))
 	if err != nil {
 		return []error{err}
 	}
@@ -95,7 +96,7 @@ func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error) {
 			v.packs[info.ID] = p
 		}
 		if p.err != nil {
-			if errs = append(errs, p.err); !isDamage(p.err) {
+			if errs = append(errs, p.err); !IsDamage(p.err) {
 				return errs
 			}
 		}
@@ -114,7 +115,6 @@ func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error) {
 // metadata reads all pages, teaches the keys their salts, and returns the blocks that the volume had.
 func (v *verifier) metadata(ctx context.Context, s *Snapshot) (blocks, error) {
 	pages := &pages{ctx: ctx, s: s, readers: map[pack.ID]*pack.Reader{}}
-	defer pages.close()
 	had, salts := blocks{}, map[string][]byte{}
 	v.source.Keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
 		return saltOf(i, salts[string(meta.SaltKey(uint32(i)))])
@@ -153,7 +153,6 @@ func (v *verifier) pack(ctx context.Context, info pack.Info) (blocks, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer r.Close()
 	has, scratch := blocks{}, make([]byte, record.BlockSize+seal.Spare)
 	return has, r.Parts(whole, func(p *pack.Part, read func() error) error {
 		if err := read(); err != nil {
@@ -161,7 +160,7 @@ func (v *verifier) pack(ctx context.Context, info pack.Info) (blocks, error) {
 		}
 		for i, was := range p.Seals {
 			block := p.Data[i*record.BlockSize:][:record.BlockSize]
-			if err := checkBlock(v.source.Keys, was, block, scratch); err != nil {
+			if err := checkBlock(v.source.Keys, &was, block, scratch); err != nil {
 				return fmt.Errorf("%s: %w", key, err)
 			}
 		}

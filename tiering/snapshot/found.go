@@ -10,9 +10,10 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
-	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
@@ -27,6 +28,8 @@ type Place struct {
 	Keys   *seal.Keys // of the new volume; nil: sealing is off
 	Rand   io.Reader
 	Logger *slog.Logger
+	// Origin, if it is set, is where the replica finds its content later: Found brings the metadata alone.
+	Origin *pack.Origin
 }
 
 // SegmentBytes of the journal of a new disk directory.
@@ -35,34 +38,42 @@ const SegmentBytes = 16 << 20
 // founded is the position in a new volume's log of what a snapshot had.
 const founded record.Index = 1
 
-// unfinished is a file in a replica's directory while a snapshot is restored there. Nobody was told of the replica yet.
+// unfinished is a file in a replica's directory while a store is moved there. Nobody was told of the replica yet.
 const unfinished = "restoring"
 
-// Found makes a replica that has all of a snapshot, in a disk directory of its own, and names both. They are durable, and nobody serves them: the
-// caller makes the Volume object. With an error nothing is left.
+// Found makes a replica of a snapshot, in a disk directory of its own, and names both. They are durable, and
+// nobody serves them: the caller makes the Volume object. If the context ends or the bucket stays away, the
+// next Found goes on from there; after other errors nothing is left.
 func Found(ctx context.Context, s *restore.Snapshot, p Place) (diskName string, id diskdir.ID, err error) {
+	lock, err := p.lockStaging()
+	if err != nil {
+		return "", 0, err
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	if err = p.stage(ctx, s); err == nil {
+		diskName, id, err = p.settle(s)
+	} else if ctx.Err() != nil || bucket.Temporary(err) {
+		return "", 0, fmt.Errorf("%w; the same command goes on from here, or remove %s", err, p.Staging())
+	}
+	return diskName, id, errors.Join(err, p.remove(p.Staging(), installedFile), p.FS.RemoveAll(p.Staging()))
+}
+
+// settle makes a replica of what is staged.
+func (p *Place) settle(s *restore.Snapshot) (diskName string, id diskdir.ID, err error) {
 	dir, diskName, err := p.free()
 	if err != nil {
 		return "", 0, err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
-	needs := uint64(s.Blocks) * record.BlockSize
-	for _, page := range s.Pages {
-		needs += uint64(page.Length)
-	}
-	if room, err := p.FS.GetDiskUsage(p.Disks); err == nil && room.AvailBytes < needs {
-		return "", 0, fmt.Errorf("the snapshot needs at least %d MiB, and %s has %d MiB free: make room, or "+
-			"restore to another disk", needs>>20+1, p.Disks, room.AvailBytes>>20)
-	}
 	if id, err = diskdir.NewID(p.Rand); err != nil {
 		return "", 0, err
 	}
 	path := dir.ReplicaPath(id)
-	if err = p.mark(path); err == nil {
-		err = p.fill(ctx, s, dir, id)
+	if err = errors.Join(p.FS.MkdirAll(path, 0o700), p.write(path, unfinished, nil)); err == nil {
+		err = p.move(s, dir, id)
 	}
 	if err == nil {
-		err = errors.Join(p.FS.Remove(filepath.Join(path, unfinished)), disk.SyncDir(p.FS, path))
+		err = p.remove(path, unfinished)
 	}
 	if err != nil {
 		return "", 0, errors.Join(err, p.FS.RemoveAll(path))
@@ -100,51 +111,29 @@ func (p *Place) free() (*diskdir.Dir, string, error) {
 	}
 }
 
-// mark says that a replica is not one yet.
-func (p *Place) mark(path string) error {
-	if err := p.FS.MkdirAll(path, 0o700); err != nil {
-		return err
-	}
-	f, err := p.FS.Create(filepath.Join(path, unfinished), disk.Category)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close(), disk.SyncDir(p.FS, path))
-}
-
-func (p *Place) fill(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir, id diskdir.ID) (err error) {
+func (p *Place) move(s *restore.Snapshot, dir *diskdir.Dir, id diskdir.ID) (err error) {
 	replica, err := dir.CreateReplica(diskdir.ReplicaInfo{Replica: id, Group: p.Group, VolumeUID: p.UID, Volume: p.Volume})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, replica.Close()) }()
-	cfg := store.Config{FS: p.FS, Dir: replica.Path(), Keys: p.Keys, Rand: p.Rand, Logger: p.Logger}
-	if cfg.Checkpoint, err = s.Install(ctx, cfg, founded); err != nil {
+	if err := p.remove(p.Staging(), installedFile); err != nil {
 		return err
 	}
-	to, err := store.Open(cfg)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, to.Close()) }()
-	at, err := to.EndReplay()
-	save := func(at store.Checkpoint) error {
-		if err := replica.SaveCheckpoint(at, 0); err != nil { // there is no journal
+	for _, name := range []string{"meta", "arena"} {
+		if err := p.FS.Rename(filepath.Join(p.Staging(), name), filepath.Join(replica.Path(), name)); err != nil {
 			return err
 		}
-		return to.Reclaim(at.Index, false)
 	}
-	if err == nil {
-		err = save(at)
-	}
-	if err != nil {
-		return err
-	}
-	return s.Fill(ctx, to, p.Keys, func() error {
-		at, err := to.Checkpoint()
+	if p.Origin != nil {
+		b, err := p.Origin.Seal(p.Keys, p.Rand)
+		if err == nil {
+			err = p.write(replica.Path(), pack.OriginFile, b)
+		}
 		if err != nil {
 			return err
 		}
-		return save(at)
-	})
+	}
+	return errors.Join(disk.SyncDir(p.FS, replica.Path()), disk.SyncDir(p.FS, p.Staging()),
+		replica.SaveCheckpoint(s.Checkpoint(founded), 0)) // there is no journal
 }

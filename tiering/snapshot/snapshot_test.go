@@ -107,7 +107,7 @@ func TestFound(t *testing.T) {
 	}
 }
 
-// TestFoundBreaksOff: a restore that ends in the middle leaves nothing, and one that is killed nothing that the next does not remove.
+// TestFoundBreaksOff: a restore that ends in the middle makes no replica, and one that is killed leaves nothing that the next does not remove.
 func TestFoundBreaksOff(t *testing.T) {
 	from, _ := source(t)
 	s, err := restore.Find(t.Context(), from, 1)
@@ -124,14 +124,17 @@ func TestFoundBreaksOff(t *testing.T) {
 	cancel()
 	_, _, err = snapshot.Found(ctx, s, place)
 	require.ErrorIs(t, err, context.Canceled)
-	require.Empty(t, there())
+	require.DirExists(t, place.Staging())
 
 	s.Blocks += 1 << 45
 	_, _, err = snapshot.Found(t.Context(), s, place)
 	require.ErrorContains(t, err, "MiB free: make room")
-	require.Empty(t, there())
+	require.NoDirExists(t, place.Staging())
+	require.NoDirExists(t, replicas)
 	s.Blocks -= 1 << 45
 
+	dir, err := diskdir.Open(disk.OS, filepath.Dir(replicas), "tenant", snapshot.SegmentBytes, rand.Reader)
+	require.NoError(t, errors.Join(err, dir.Close()))
 	killed := filepath.Join(replicas, "00000000000000aa")
 	require.NoError(t, disk.OS.MkdirAll(killed, 0o700))
 	f, err := disk.OS.Create(filepath.Join(killed, "restoring"), disk.Category)

@@ -28,7 +28,8 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 		return nil, err
 	}
 	begun, err := u.catalogue.Begin(ctx, catalogue.Request{Name: cfg.Name, Owner: owner, Names: cfg.Names,
-		Full: cfg.Full, Admit: func(last pack.Owner) error { return u.admit(owner, last) }})
+		Full: cfg.Full, Automatic: cfg.Automatic,
+		Admit: func(last pack.Owner) error { return u.admit(owner, last) }})
 	if err != nil {
 		return nil, err
 	}

@@ -1,10 +1,13 @@
 package upload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/bits"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -75,7 +78,7 @@ func (u *Upload) changed(id record.BlobID, blocks meta.Bitmap) (changed meta.Bit
 			first++
 			continue
 		}
-		e, err := u.cfg.Store.Locate(id, first, n)
+		seals, err := u.cfg.Store.Seals(id, first, n)
 		if absent := new(store.AbsentError); errors.As(err, &absent) {
 			changed.Set(absent.Block)
 			blocks.Clear(absent.Block)
@@ -84,12 +87,12 @@ func (u *Upload) changed(id record.BlobID, blocks meta.Bitmap) (changed meta.Bit
 		if err != nil {
 			return changed, err
 		}
-		for i := range e.Seals {
-			by, err := u.writer(e.Seals[i].Incarnation)
+		for i := range seals {
+			by, err := u.writer(seals[i].Incarnation)
 			if err != nil {
 				return changed, err
 			}
-			if later(meta.Change{Epoch: by.Epoch, Seq: e.Seals[i].Seq}, u.since) {
+			if later(meta.Change{Epoch: by.Epoch, Seq: seals[i].Seq}, u.since) {
 				changed.Set(first + uint32(i))
 			}
 		}
@@ -103,29 +106,44 @@ func later(a, b meta.Change) bool {
 	return a.Epoch > b.Epoch || a.Epoch == b.Epoch && a.Seq > b.Seq
 }
 
-// add puts blocks into a pack, as they are now, and returns how many bytes. What was freed since it was listed is left out. While the store
-// stands still, full packs wait for Finish.
-func (u *Upload) add(ctx context.Context, w store.Want, still bool) (int64, error) {
-	c, err := u.export(ctx, w, still)
-	if err != nil || c.Blocks.IsZero() {
-		return 0, err
+// addAll puts blocks into packs, as they are now, and returns how many bytes. What was freed since it was
+// listed is left out. The disk reads a chunk while the one before is compressed.
+func (u *Upload) addAll(ctx context.Context, wants []store.Want, still bool) (bytes int64, err error) {
+	for i := 0; i <= len(wants) && err == nil; i++ {
+		var reading errgroup.Group
+		if next := &u.read[i%2]; i < len(wants) {
+			reading.Go(func() (err error) {
+				*next, err = u.export(ctx, wants[i], *next, still)
+				return err
+			})
+		}
+		if c := &u.read[(i+1)%2]; i > 0 && !c.Blocks.IsZero() {
+			bytes += int64(len(c.Data))
+			err = u.add(ctx, c, still)
+		}
+		err = cmp.Or(err, reading.Wait())
 	}
+	return bytes, err
+}
+
+// add puts content into a pack. While the store stands still, full packs wait for Finish.
+func (u *Upload) add(ctx context.Context, c *store.Content, still bool) (err error) {
 	for i := range c.Seals {
 		if err := u.cfg.Keys.OpenBlock(&c.Seals[i], c.Data[i*record.BlockSize:(i+1)*record.BlockSize]); err != nil {
-			return 0, fmt.Errorf("%w: blob %d: %w", store.ErrDamaged, c.Blob, err)
+			return fmt.Errorf("%w: blob %d: %w", store.ErrDamaged, c.Blob, err)
 		}
 	}
 	if u.pack == nil {
 		if u.pack, err = u.newPack(); err != nil {
-			return 0, err
+			return err
 		}
 	}
 	p := pack.Part{Ino: c.Ino, Chunk: c.Chunk, Blob: c.Blob, Last: c.Last, Blocks: c.Blocks, Seals: c.Seals, Data: c.Data}
 	if err := u.pack.Add(&p); err != nil {
-		return 0, err
+		return err
 	}
 	if !u.pack.Full() && u.pack.Blocks() < u.cfg.PackBlocks {
-		return int64(len(c.Data)), nil
+		return nil
 	}
 	grown, err := u.endPack()
 	switch {
@@ -135,13 +153,14 @@ func (u *Upload) add(ctx context.Context, w store.Want, still bool) (int64, erro
 	default:
 		err = u.sender.send(ctx, u, grown)
 	}
-	return int64(len(c.Data)), err
+	return err
 }
 
 // export reads blocks, and has what is lacking fetched.
-func (u *Upload) export(ctx context.Context, w store.Want, still bool) (store.Content, error) {
+func (u *Upload) export(ctx context.Context, w store.Want, old store.Content, still bool,
+) (store.Content, error) {
 	for tries := 0; ; tries++ {
-		c, err := u.cfg.Store.Export(w)
+		c, err := u.cfg.Store.ExportTo(w, old)
 		if errors.Is(err, store.ErrGone) {
 			return store.Content{}, nil
 		}
@@ -149,12 +168,16 @@ func (u *Upload) export(ctx context.Context, w store.Want, still bool) (store.Co
 			return c, err
 		}
 		first, n := span(w.Blocks, c.Blocks)
-		lacks, err := u.cfg.Store.Want(w.Ino, w.Chunk, first, n)
-		if err != nil || lacks.IsZero() || lacks.Blob != w.Blob {
-			return c, err // they are holes by now
+		now, err := u.cfg.Store.Holding(w.Ino, w.Chunk)
+		if err != nil || now.Blob != w.Blob {
+			return c, err
 		}
-		if still || u.cfg.Fetch == nil || tries == 3 {
-			return c, fmt.Errorf("%w: %d bytes of inode %d", ErrLacking, lacks.Bytes(), w.Ino)
+		lacks := w.Blocks.And(now.Blocks).Without(c.Blocks)
+		if lacks.IsZero() {
+			return c, nil // they are holes by now
+		}
+		if still || u.cfg.Fetch == nil || tries == 8 {
+			return c, fmt.Errorf("%w: %d blocks of inode %d", ErrLacking, lacks.Count(), w.Ino)
 		}
 		if err := u.cfg.Fetch(ctx, w.Ino, w.Chunk, first, n); err != nil {
 			return c, fmt.Errorf("%w: %w", ErrLacking, err)

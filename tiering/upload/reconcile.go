@@ -42,7 +42,7 @@ func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.M
 		return err
 	}
 	for _, info := range slices.Backward(packs) {
-		index, err := u.readIndex(ctx, info)
+		index, err := u.catalogue.Index(ctx, info)
 		if u.unusable(err) {
 			continue
 		} else if err != nil {
@@ -62,6 +62,7 @@ func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.M
 			p.Pack = info.ID
 			u.pages[string(p.Hash)] = p
 		}
+		info.Chunks = index.Chunks
 		u.packs = append(u.packs, info)
 	}
 	slices.Reverse(u.packs)
@@ -103,26 +104,6 @@ func (u *Upload) unusable(err error) bool {
 	u.cfg.Logger.Error("an object in the bucket is missing or damaged: this snapshot does not build on it; "+
 		"remora bucket verify tells which older ones need it", "volume", u.cfg.Name, "err", err)
 	return true
-}
-
-func (u *Upload) readIndex(ctx context.Context, info pack.Info) (*pack.Index, error) {
-	key := u.cfg.Volume.Pack(info.ID)
-	r, err := pack.NewReader(key, u.cfg.Keys, info.Head)
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
-	for n := int(min(info.Size, int64(1024+16*info.Blocks))); ; { // a guess that saves most second requests
-		tail := make([]byte, n)
-		if _, _, err := u.cfg.Bucket.Get(ctx, key, tail, info.Size-int64(n)); err != nil {
-			return nil, err
-		}
-		if n, err = r.IndexBytes(tail, info.Size); err != nil {
-			return nil, err
-		} else if n <= len(tail) {
-			return r.Index(tail, info.Size)
-		}
-	}
 }
 
 // compare returns the coverage of a pack's blobs if the pack is kept, and how many blocks that spares.
@@ -172,26 +153,25 @@ func (u *Upload) row(p *pack.Part) (meta.Chunk, error) {
 // being filled has no seals of what it lacks, and fetches it.
 func (u *Upload) unchanged(ctx context.Context, p *pack.Part, of meta.Bitmap) (same meta.Bitmap, err error) {
 	fetch := u.cfg.Fetch
-	for _, was := range p.Seals {
+	for _, was := range p.Names() {
 		if !of.Has(was.Block) {
 			continue
 		}
 		absent := new(store.AbsentError)
-		e, err := u.cfg.Store.Locate(p.Blob, was.Block, 1)
+		seals, err := u.cfg.Store.Seals(p.Blob, was.Block, 1)
 		if errors.As(err, &absent) && fetch != nil {
 			if err := fetch(ctx, p.Ino, p.Chunk, 0, record.ChunkBlocks); err != nil {
 				return same, fmt.Errorf("%w: %w", ErrLacking, err)
 			}
 			fetch = nil
-			e, err = u.cfg.Store.Locate(p.Blob, was.Block, 1)
+			seals, err = u.cfg.Store.Seals(p.Blob, was.Block, 1)
 		}
 		if errors.As(err, &absent) {
 			continue
 		} else if err != nil {
 			return same, err
 		}
-		is := e.Seals[0]
-		if is.Incarnation == was.Incarnation && is.Seq == was.Seq && is.N == was.N && is.CRC == was.CRC {
+		if pack.SameWrite(&seals[0], &was) && seals[0].CRC == was.CRC {
 			same.Set(was.Block)
 		}
 	}

@@ -30,7 +30,9 @@ type Config struct {
 	Class  string     // of the volume
 	Size   int64      // of the volume, bytes; 0: not limited
 	Full   bool       // everything is sent, whatever the bucket has
-	Store  *store.Store
+	// Automatic: nobody has asked for it; it lets content leave the disk.
+	Automatic bool
+	Store     *store.Store
 	// Fetch brings blocks of a chunk that the store lacks, or has damaged; nil: they are an error. It is not called while the store stands still.
 	Fetch  func(ctx context.Context, ino meta.Ino, chunk uint64, first, count uint32) error
 	FS     disk.FS
@@ -62,6 +64,7 @@ type Upload struct {
 	reserved uint32               // packs below it may be put
 	pack     *growing             // nil: none was begun
 	sender   sender
+	read     [2]store.Content // the last that were read, for their memory
 	owners   map[record.Incarnation]pack.Owner
 
 	frozen  *store.Snapshot
@@ -83,12 +86,9 @@ func (u *Upload) Pass(ctx context.Context) (int64, error) {
 		if err != nil {
 			return bytes, err
 		}
-		for i := range wants {
-			n, err := u.add(ctx, wants[i], false)
-			if err != nil {
-				return bytes, err
-			}
-			bytes += n
+		n, err := u.addAll(ctx, wants, false)
+		if bytes += n; err != nil {
+			return bytes, err
 		}
 		if after = next; after == nil {
 			break
@@ -115,10 +115,8 @@ func (u *Upload) Freeze(ctx context.Context, limit int64) (bool, error) {
 	if err != nil || next != nil {
 		return false, err
 	}
-	for i := range wants {
-		if _, err := u.add(ctx, wants[i], true); err != nil {
-			return false, err
-		}
+	if _, err := u.addAll(ctx, wants, true); err != nil {
+		return false, err
 	}
 	grown, err := u.endPack()
 	if err != nil {

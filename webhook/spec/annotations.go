@@ -216,7 +216,10 @@ func (p *parser) volume(name string) {
 		class = BuiltIn()[DefaultClass]
 	}
 	v.Replicas, v.Witness = class.Replicas, class.Witness
-	v.KeepSnapshots = class.KeepSnapshots
+	v.KeepSnapshots, v.EvictAbove = class.KeepSnapshots, class.EvictAbove
+	if class.MaxSize < MaxSize {
+		v.MaxSize = class.MaxSize
+	}
 	v.Sealing = class.Sealing
 	v.Engine = class.Engine
 	v.Size = p.size(key(AttrSize), class, known)

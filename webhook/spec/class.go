@@ -42,6 +42,8 @@ type Class struct {
 	TracePolicy *TracePolicy
 	// KeepSnapshots is how many snapshots of a volume stay; zero means all.
 	KeepSnapshots int
+	// EvictAbove is how many bytes of content each copy keeps on its disk; zero means all.
+	EvictAbove int64
 }
 
 // Classes are the known classes by name.
@@ -95,6 +97,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	ps = append(ps, c.setSizes(s)...)
 	ps = append(ps, c.setTrace(s.Trace)...)
 	ps = append(ps, c.setKeep(s.Snapshots.Keep)...)
+	ps = append(ps, c.setEvictAbove(s.EvictAbove)...)
 	return c, ps
 }
 
@@ -111,6 +114,26 @@ func (c *Class) setKeep(keep *int) []Problem {
 	}
 	c.KeepSnapshots = *keep
 	return nil
+}
+
+func (c *Class) setEvictAbove(text string) []Problem {
+	if text == "" {
+		return nil
+	}
+	p := Problem{Key: "spec.evictAbove", Value: text, HasValue: true, Allowed: "a size of 16Mi or more",
+		Fix: `write for example "10Gi", or leave it out to keep all on the disk`}
+	switch n, bad := ParseSize(text); {
+	case c.Engine == v1alpha1.EngineLocal:
+		p.What, p.Allowed, p.Fix = "is there, and the engine local has no bucket", "no evictAbove", "remove it"
+	case bad != nil:
+		p.What = bad.What
+	case n < 16<<20:
+		p.What = "leaves programs too little to work with"
+	default:
+		c.EvictAbove = n
+		return nil
+	}
+	return []Problem{p}
 }
 
 // checkReplicas takes odd numbers: an even one survives no more losses than the odd one below it.

@@ -88,6 +88,10 @@ type Volume struct {
 	Witness bool
 	// KeepSnapshots is how many snapshots stay, zero for all. It comes with each request, and is not in Flag.
 	KeepSnapshots int
+	// EvictAbove is how many bytes of content each copy keeps on its disk. Zero is all, and is not in Flag.
+	EvictAbove int64
+	// MaxSize is the class's, zero if it has none of its own. It is not in Flag.
+	MaxSize int64
 	// Sealing says whether what leaves the sidecar's memory is encrypted and authenticated, or checksummed only.
 	Sealing v1alpha1.Sealing
 	// Engine is what serves the volume.
@@ -134,6 +138,9 @@ func (v Volume) Flag() string {
 	flag := fmt.Sprintf("name=%s,size=%d,class=%s,replicas=%d,sealing=%s,trace=%s", v.Name, v.Size, v.Class, v.Replicas, v.Sealing, v.Trace)
 	if v.Mode == ModeBlock {
 		flag += ",fs=" + v.FSType
+	}
+	if v.EvictAbove > 0 {
+		flag += fmt.Sprintf(",evictAbove=%d", v.EvictAbove)
 	}
 	return flag
 }
@@ -192,10 +199,14 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		if !slices.Contains(fileSystems(), value) {
 			err = fmt.Errorf("fs %q is not %q or %q", value, Ext4, XFS)
 		}
+	case "evictAbove":
+		if v.EvictAbove, err = strconv.ParseInt(value, 10, 64); err == nil && v.EvictAbove < 0 {
+			err = fmt.Errorf("evictAbove %d is less than 0", v.EvictAbove)
+		}
 	case "trace":
 		v.Trace, err = ParseTrace(value)
 	default:
-		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, fs", key)
+		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, evictAbove, fs", key)
 	}
 	return err
 }

@@ -55,6 +55,10 @@ spec:
                 - replicated
                 - local
                 type: string
+              evictAbove:
+                description: How much content each copy keeps on its disk. Dev mode
+                  only. Default all.
+                x-kubernetes-int-or-string: true
               failover:
                 description: Whether the pods of a lost node are moved. Default auto.
                 enum:
@@ -365,6 +369,9 @@ spec:
                   wanted: "3/3".'
                 type: string
               epoch:
+                format: int64
+                type: integer
+              evictAbove:
                 format: int64
                 type: integer
               format:

@@ -15,6 +15,9 @@ func (a *Loop) Checkpoint() error {
 	if a.replica.IsWitness() {
 		return a.truncateWitness()
 	}
+	a.mu.Lock()
+	a.checkpointing = true
+	a.mu.Unlock()
 	needed := a.log.Retention.NeededFrom()
 	at, err := a.replica.Store().Checkpoint()
 	if err != nil {
@@ -86,6 +89,7 @@ func (a *Loop) releaseJournal(index record.Index) error {
 	defer a.mu.Unlock()
 	a.checkpointedAt, a.checkpointWanted, a.spaceWanted = end, false, false
 	a.checkpoints++
+	a.checkpointing = false
 	a.changed.Broadcast()
 	return err
 }
@@ -120,6 +124,19 @@ func (a *Loop) AwaitCheckpoint(ctx context.Context) error {
 		a.await(a.request(false), func() bool { return ctx.Err() != nil })
 	}
 	return errors.Join(a.replica.Err(), ctx.Err())
+}
+
+// AwaitNewCheckpoint is AwaitCheckpoint for one that begins after the call.
+func (a *Loop) AwaitNewCheckpoint(ctx context.Context) error {
+	a.mu.Lock()
+	underWay := a.checkpointing
+	a.mu.Unlock()
+	if underWay {
+		if err := a.AwaitCheckpoint(ctx); err != nil {
+			return err
+		}
+	}
+	return a.AwaitCheckpoint(ctx)
 }
 
 // AwaitSpace is RequestSpace, and waits for it; false if the replica stops, or the store itself waits for

@@ -58,6 +58,7 @@ type Loop struct {
 	checkpointWanted bool
 	spaceWanted      bool        // and all the space that it frees
 	checkpoints      int         // so far
+	checkpointing    bool        // one is under way
 	checkpointedAt   journal.LSN // where the journal ended at the last
 	diskRests        bool        // nothing is given back to it for a while
 

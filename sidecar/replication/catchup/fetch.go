@@ -27,9 +27,9 @@ var (
 	errLater = errors.New("one of us has not applied enough yet")
 )
 
-// Fetch implements cachefs.Source: it brings content that is absent, or bad, from a peer.
+// Fetch implements cachefs.Source: it brings content that is absent, or bad, from a peer or the tier.
 func (f *Filler) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) error {
-	if f.Log.Alone() {
+	if f.Log.Alone() && f.Tier() == nil {
 		return ErrNoPeers
 	}
 	ctx, done, err := f.Replica.Hold(ctx)
@@ -37,12 +37,23 @@ func (f *Filler) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n
 		return err
 	}
 	defer done()
+	cold, errCold := f.fetchCold(ctx, ino, chunk, first, n)
+	if cold && errCold == nil {
+		return nil
+	}
 	s := f.Replica.Store()
 	want, err := s.Want(ino, chunk, first, n)
 	if err != nil || want.IsZero() {
 		return err
 	}
-	return f.fetchWithin(ctx, s, want)
+	if !cold {
+		return f.heal(ctx, s, want)
+	}
+	want.Blocks = want.Blocks.And(meta.BitmapOf(first, n)) // a peer may have evicted the rest, too
+	if err := f.fetchWithin(ctx, s, want); err != nil {
+		return errors.Join(errCold, err)
+	}
+	return nil
 }
 
 type chunkID struct {
@@ -53,6 +64,9 @@ type chunkID struct {
 // fetchWithin fetches content in bounded time. Who comes while the same chunk is being fetched waits for
 // that, and looks again.
 func (f *Filler) fetchWithin(ctx context.Context, s *store.Store, want store.Want) error {
+	if f.Log.Alone() {
+		return ErrNoPeers
+	}
 	ctx, cancel := context.WithTimeout(ctx, fetchTime)
 	defer cancel()
 	key := chunkID{want.Ino, want.Chunk}

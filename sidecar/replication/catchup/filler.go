@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/store"
@@ -15,6 +16,7 @@ import (
 type Filler struct {
 	Config
 	installed chan struct{} // has an element when there is a new state
+	tier      atomic.Value  // Tier
 
 	mu       sync.Mutex
 	progress store.Progress
@@ -82,7 +84,7 @@ func (f *Filler) Attempt(ctx context.Context) error {
 	if err := f.fillAbsent(ctx, s); err != nil {
 		return err
 	}
-	heal := func(w store.Want) error { return f.fetchWithin(ctx, s, w) }
+	heal := func(w store.Want) error { return f.heal(ctx, s, w) }
 	if err := s.Verify(ctx, f.Replica.Peers.FillRate, heal); err != nil {
 		return err
 	}

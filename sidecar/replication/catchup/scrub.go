@@ -61,7 +61,7 @@ func (f *Filler) Scrub(ctx context.Context, rate int64) (Scrubbed, error) {
 	_, err = s.Scrub(ctx, nil, rate, func(w store.Want) error {
 		bad := w.Bytes() / record.BlockSize
 		r.Bad += bad
-		if err := f.fetchWithin(ctx, s, w); err != nil {
+		if err := f.heal(ctx, s, w); err != nil {
 			left = errors.Join(left, err)
 			return ctx.Err()
 		}

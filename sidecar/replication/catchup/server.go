@@ -45,7 +45,7 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 		defer s.Log.Restore.Serve()()
 		return s.sendState(ctx, w)
 	case wire.BulkContent:
-		return s.sendContent(request[1:], w)
+		return s.sendContent(ctx, request[1:], w)
 	case wire.BulkDigest:
 		return s.sendDigest(ctx, request, w)
 	case wire.BulkScrub:
@@ -94,12 +94,12 @@ func (s *Server) stateNow(ctx context.Context) (*store.Snapshot, consensus.State
 	}
 }
 
-func (s *Server) sendContent(request []byte, w io.Writer) error {
+func (s *Server) sendContent(ctx context.Context, request []byte, w io.Writer) error {
 	want, err := store.DecodeWant(request)
 	if err != nil {
 		return err
 	}
-	c, err := s.Replica.Store().Export(want)
+	c, err := s.Verifier.Filler.export(ctx, want)
 	switch {
 	case errors.Is(err, store.ErrBehind):
 		_, err = w.Write([]byte{wire.ContentBehind})

@@ -22,15 +22,8 @@ func (c *content) arena() error {
 			return err
 		}
 		b := c.blobs[id]
-		for first := uint32(0); first < record.ChunkBlocks; first++ {
-			n := uint32(0)
-			for first+n < record.ChunkBlocks && b.here.Has(first+n) && b.sealed.Has(first+n) {
-				n++
-			}
-			if n > 0 {
-				c.run(id, b, first, n, buf)
-				first += n
-			}
+		for first, n := range b.here.And(b.sealed).Without(b.evicted).Runs() {
+			c.run(id, b, first, n, buf)
 		}
 	}
 	return nil

@@ -23,10 +23,11 @@ type chunk struct {
 
 // blob is what this replica has of a blob.
 type blob struct {
-	slot   uint32
-	last   meta.Change
-	here   meta.Bitmap
-	sealed meta.Bitmap // blocks that have a seal
+	slot    uint32
+	last    meta.Change
+	here    meta.Bitmap
+	sealed  meta.Bitmap // blocks that have a seal
+	evicted meta.Bitmap // blocks that are in the bucket
 }
 
 func blockCount(m *meta.Bitmap) (n uint64) {
@@ -139,8 +140,11 @@ func (c *content) checkBlobs() {
 	for _, id := range slices.Sorted(maps.Keys(c.blobs)) {
 		c.checkBlob(id, c.blobs[id], c.owners[id])
 	}
+	if n := c.store.Counts().EvictedBytes; n > 0 {
+		c.note(c.path, "residency", "", "%d bytes are evicted: remora bucket verify checks them", n)
+	}
 	if c.absent > 0 {
-		c.note(c.path, "residency", "", "content of %s is not here yet, or not all of it: the replica was being filled by its peers", count(c.absent, "chunk"))
+		c.note(c.path, "residency", "", "content of %s is not here yet, or not all of it: the replica was being filled by its peers or the bucket", count(c.absent, "chunk"))
 	}
 }
 

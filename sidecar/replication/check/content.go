@@ -126,6 +126,8 @@ func (c *content) local(key, value []byte) error {
 		c.residency(l.Residency)
 	case l.Seals != nil:
 		c.seals(l.Seals)
+	case l.Eviction != nil && c.blobs[l.Eviction.Blob] != nil:
+		c.blobs[l.Eviction.Blob].evicted = l.Eviction.Blocks
 	}
 	return nil
 }

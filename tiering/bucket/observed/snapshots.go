@@ -24,8 +24,9 @@ func NewOperations(r *telemetry.Recorder) *Operations {
 
 func newOperationDuration() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name:    "remora_bucket_snapshot_duration_seconds",
-		Help:    "Time to store a snapshot (create), and to delete old ones and garbage after it (clean).",
+		Name: "remora_bucket_snapshot_duration_seconds",
+		Help: "Time to store a snapshot (create), to delete old ones and garbage after it (clean), " +
+			"and to move cold data (evict, fill, readahead).",
 		Buckets: []float64{.1, 1, 10, 60, 600, 3600},
 	}, []string{"volume", "operation", "outcome"})
 }

@@ -60,3 +60,18 @@ apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: keeps-local}
 spec: {engine: local, snapshots: {keep: 7}}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: evicts-all}
+spec: {evictAbove: 1Mi}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: evicts-half}
+spec: {evictAbove: 50%}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: evicts-local}
+spec: {engine: local, evictAbove: 1Gi}

@@ -1,0 +1,105 @@
+package store
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+)
+
+// evictedPrefix, with the blob, is the key of its Eviction.
+const evictedPrefix = meta.LocalPrefix + 5
+
+// Eviction says which blocks of a blob have left the arena.
+type Eviction struct {
+	Blob   record.BlobID
+	Last   meta.Change // of the blob, when this was written
+	Blocks meta.Bitmap
+}
+
+func evictedKey(id record.BlobID) []byte {
+	return binary.BigEndian.AppendUint64([]byte{evictedPrefix}, uint64(id))
+}
+
+func (e *Eviction) append(b []byte) []byte {
+	le := binary.LittleEndian
+	return e.Blocks.Append(le.AppendUint64(le.AppendUint64(b, uint64(e.Last.Epoch)), uint64(e.Last.Seq)))
+}
+
+func decodeEviction(key, value []byte) (Eviction, error) {
+	if len(key) != 9 || len(value) != 16+32 {
+		return Eviction{}, fmt.Errorf("%w: evicted blocks in %d bytes", ErrDamaged, len(value))
+	}
+	le := binary.LittleEndian
+	last := meta.Change{Epoch: record.Epoch(le.Uint64(value)), Seq: record.Seq(le.Uint64(value[8:]))}
+	return Eviction{Blob: keyBlob(key), Last: last, Blocks: meta.DecodeBitmap(value[16:])}, nil
+}
+
+func (s *Store) loadEvicted(id record.BlobID) (meta.Bitmap, error) {
+	if !s.evictions.any.Load() {
+		return meta.Bitmap{}, nil
+	}
+	key := evictedKey(id)
+	value, ok, err := s.Get(key)
+	if err != nil || !ok {
+		return meta.Bitmap{}, err
+	}
+	e, err := decodeEviction(key, value)
+	return e.Blocks, err
+}
+
+// saveEvicted writes or deletes the blob's Eviction, as needed.
+func (b *blob) saveEvicted(to pebble.Writer, id record.BlobID, o *pebble.WriteOptions) error {
+	e, had := Eviction{Last: b.last, Blocks: b.evicted.Or(b.returned)}, b.marked
+	if b.marked = !e.Blocks.IsZero(); b.marked {
+		return to.Set(evictedKey(id), e.append(nil), o)
+	} else if had {
+		return to.Delete(evictedKey(id), o)
+	}
+	return nil
+}
+
+// loadEvictions counts the evicted blocks when the store is opened. Install, and releases that do not evict,
+// change blobs without a look at their marks: of such blobs, the arena says what is there.
+func (s *Store) loadEvictions() error {
+	s.evictions.unpunched = map[record.BlobID]int{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.Scan([]byte{evictedPrefix}, []byte{evictedPrefix + 1}, func(key, value []byte) error {
+		s.evictions.any.Store(true)
+		e, err := decodeEviction(key, value)
+		if err != nil {
+			return err
+		}
+		b, err := s.blob(e.Blob, 0, 0)
+		if err != nil {
+			return err
+		} else if b == nil {
+			return s.db.Delete(key, pebble.NoSync)
+		}
+		if b.last != e.Last || b.evicted.And(b.here) != b.evicted {
+			err = s.keepHoles(e.Blob, b)
+		}
+		s.evictions.evicted.Add(int64(b.evicted.Count()))
+		s.evictions.unpunched[e.Blob] = 0
+		return err
+	})
+}
+
+// keepHoles takes the marks off the blocks that the arena has, or the blob has not. s.mu is held.
+func (s *Store) keepHoles(id record.BlobID, b *blob) error {
+	if _, err := s.blob(id, 0, record.ChunkBlocks); err != nil {
+		return err
+	}
+	buf := make([]byte, record.BlockSize)
+	for _, i := range list(b.evicted) {
+		seal := b.seal(i)
+		if seal == nil || s.arena.read(b.slot, i, buf) != nil || record.Checksum(buf) == seal.CRC {
+			b.evicted.Clear(i)
+		}
+	}
+	return b.saveEvicted(s.db, id, pebble.NoSync)
+}

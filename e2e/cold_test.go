@@ -1,0 +1,165 @@
+package e2e
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http/httptest"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+)
+
+var lazyScale = flag.Int("lazy-scale", 1, "of pgbench in TestLazyRestore")
+
+// memoryBucket returns the flag for a bucket that ends with the test.
+func memoryBucket(t *testing.T) string {
+	server := httptest.NewServer(faulty.New())
+	t.Cleanup(server.Close)
+	t.Setenv("AWS_ACCESS_KEY_ID", "access")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	return "--bucket=" + server.URL + "/volumes"
+}
+
+func withClass(spec string) string {
+	return statefulSet(1, "20Gi") +
+		"---\napiVersion: remora.dev/v1alpha1\nkind: VolumeClass\nmetadata: {name: default}\nspec: " + spec + "\n"
+}
+
+// printed is what a command prints, with its error. A --dir among the arguments counts.
+func (i *instance) printed(args ...string) string {
+	if !strings.Contains(fmt.Sprint(args), "--dir") {
+		args = append(args, "--dir", i.dir)
+	}
+	out, err := i.supervised.Command(5*time.Minute, args...)
+	return fmt.Sprint(string(out), err)
+}
+
+func (i *instance) inVolume(script string) string {
+	return i.program("", nil, "sh", "-ec", "cd "+i.mount("db-0")+"; "+script).run(5 * time.Minute)
+}
+
+// content is how many bytes the volume has, and how many of them only in the bucket.
+func (i *instance) content() (used, inBucket int64) {
+	var all struct {
+		Pods []struct {
+			Volumes []struct{ Used, InBucket int64 }
+		}
+	}
+	require.NoError(i.t, json.Unmarshal(i.statusJSON(), &all))
+	for _, p := range all.Pods {
+		for _, v := range p.Volumes {
+			return v.Used, v.InBucket
+		}
+	}
+	return 0, 0
+}
+
+// disksHaveAtMost waits until no arena takes more.
+func (i *instance) disksHaveAtMost(mebibytes int) {
+	i.t.Helper()
+	require.Eventually(i.t, func() bool {
+		script := "du -m " + i.dir + "/nodes/*/*/*/replicas/*/arena | cut -f1 | sort -n | tail -n 1"
+		n, err := strconv.Atoi(strings.TrimSpace(i.program("", nil, "sh", "-c", script).run(time.Minute)))
+		return err == nil && n <= mebibytes
+	}, 2*time.Minute, 200*time.Millisecond, "%s", i.out)
+}
+
+// restoreLazily makes data-db-0 in a new directory, from the bucket and the key alone.
+func (i *instance) restoreLazily(bucket string) string {
+	dir, key := filepath.Join(tempDir(i.t), "other"), filepath.Join(i.dir, "keys", "default", "data-db-0.key")
+	said := i.printed("restore", "data-db-0", "--to", "data-db-0", "--lazy", "--dir", dir, "--key", key, bucket)
+	require.Contains(i.t, said, "still in the bucket")
+	return dir
+}
+
+// TestColdData: three copies of a volume five times their room survive a kill, the loss of a node and of all
+// nodes; and without the limit everything comes back.
+func TestColdData(t *testing.T) {
+	needRoot(t)
+	bucket, manifest := memoryBucket(t), withClass("{replicas: 3, evictAbove: 16Mi}")
+	i := start(t, filepath.Join(tempDir(t), "dev"), manifest, bucket)
+	i.inSync("db-0")
+	const read = "dd if=file bs=1M iflag=direct status=none | cksum"
+	sum := i.inVolume("head -c 80M /dev/urandom | tee file | cksum; sync file")
+	i.disksHaveAtMost(17)
+	require.Contains(t, i.printed("snapshot", "list", "data-db-0"), "stored,automatic,pinned")
+	require.Contains(t, i.printed("status"), "Mi in the bucket")
+	i.killSidecar("db-0")
+	require.Equal(t, sum, i.inVolume(read))
+
+	i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
+	i.inSync("db-0")
+	require.Equal(t, sum, i.inVolume(read))
+	require.Contains(t, i.printed("verify", "data-db-0", "--scrub"), "<nil>")
+	require.Contains(t, i.printed("snapshot", "create", "data-db-0"), "80.0 MiB")
+	i.disksHaveAtMost(17)
+	i.stop()
+	out, err := i.supervised.Command(2*time.Minute, "check", i.dir)
+	require.NoError(t, err, "%s", out)
+
+	i = start(t, i.restoreLazily(bucket), manifest, bucket)
+	require.Equal(t, sum, i.inVolume(read))
+	i.disksHaveAtMost(17)
+	i.stop()
+	i = start(t, i.dir, withClass("{}"), bucket)
+	i.needsNoBucket()
+	i.stop()
+	i = start(t, i.dir, withClass("{}"))
+	require.Equal(t, sum, i.inVolume(read))
+	i.stop()
+}
+
+func (i *instance) needsNoBucket() {
+	require.Eventually(i.t, func() bool {
+		origins, _ := filepath.Glob(i.dir + "/nodes/*/*/*/replicas/*/origin")
+		_, inBucket := i.content()
+		return inBucket == 0 && len(origins) == 0
+	}, 2*time.Minute, 200*time.Millisecond, "%s", i.out)
+}
+
+// TestLazyRestore starts PostgreSQL on a volume whose content is still in the bucket.
+func TestLazyRestore(t *testing.T) {
+	needRoot(t)
+	bucket := memoryBucket(t)
+	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{}"), bucket)
+	pg := newPostgres(i)
+	pg.program("initdb", "-D", pg.data, "--data-checksums", "--auth=trust", "--username=postgres", "--no-sync").
+		run(2 * time.Minute)
+	pg.start()
+	pg.query("CREATE EXTENSION amcheck")
+	pg.program("pgbench", "-i", "-q", "-s", strconv.Itoa(*lazyScale)).run(5 * time.Minute)
+	pg.query("CHECKPOINT")
+	pg.program("pgbench", "-n", "-t", "20").run(time.Minute)
+	require.Contains(t, i.printed("snapshot", "create", "data-db-0"), "data-db-0@1")
+	pg.stop()
+	dir := i.restoreLazily(bucket)
+	require.Contains(t, i.printed("snapshot", "delete", "data-db-0@1"), "still fetches content")
+
+	there := start(t, dir, withClass("{}"), bucket)
+	there.inVolume("rm pg/postmaster.pid")
+	pg = newPostgres(there)
+	pg.start()
+	require.Equal(t, 20, pg.rows())
+	used, inBucket := there.content()
+	t.Logf("after the first query, %d of %d MiB are here", (used-inBucket)>>20, used>>20)
+	pg.program("pg_amcheck", "--all", "--heapallindexed", "--parent-check").run(5 * time.Minute)
+	pg.stop()
+	there.needsNoBucket()
+	require.Contains(t, i.printed("snapshot", "delete", "data-db-0@1"), "is deleted")
+	pg.program("pg_checksums", "--check", "-D", pg.data).run(2 * time.Minute)
+	require.Contains(t, i.printed("snapshot", "create", "data-db-0"), "data-db-0@2")
+	there.stop()
+	i.stop()
+
+	small := strings.Replace(withClass("{maxSize: 1Gi}"), "20Gi", "1Gi", 1)
+	i = start(t, i.dir, strings.Replace(small, "name: db", "name: small", 1), bucket)
+	require.Contains(t, i.printed("restore", "data-db-0", "--to", "data-copy-0"), "raise maxSize of the class")
+	i.stop()
+}

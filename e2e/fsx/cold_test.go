@@ -1,0 +1,90 @@
+package fsx
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/e2e/supervisor"
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+)
+
+var coldTime = flag.Duration("cold-time", 0, "TestColdFiles begins batches for so long")
+
+// TestColdFiles is TestFiles on a volume five times its room, with a bucket that fails in passing. A file
+// that must stay takes all that room, so the files that are worked on leave as soon as they can.
+func TestColdFiles(t *testing.T) {
+	supervisor.Need(t)
+	objects := faulty.New()
+	var gets atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/pack/") {
+			gets.Add(1)
+		}
+		objects.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	t.Setenv("AWS_ACCESS_KEY_ID", "access")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	class := "---\n{apiVersion: remora.dev/v1alpha1, kind: VolumeClass, metadata: {name: default}, " +
+		"spec: {evictAbove: 16Mi}}\n"
+	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), fmt.Sprintf(manifest, sealed)+class,
+		"--bucket="+server.URL+"/volumes")
+	i := &instance{t: t, dir: dev.Dir, mount: dev.Mount("db-0"), out: dev.Out, supervised: dev}
+	run(t, "sh", "-ec", "cd "+i.mount+"; touch kept; setfattr -n user.remora.keep kept; "+
+		"head -c 16M /dev/zero >kept; seq 9000000 >old; sha256sum old >sum")
+	objects.Fail(faulty.Faults{Seed: rand.Uint64(), Passing: .01, Lost: .01, Late: .01, Stall: time.Millisecond})
+	k, done := newKiller(i, rand.Uint64()), 0
+	for end := time.Now().Add(*coldTime); done == 0 || time.Now().Before(end); done += *seeds * *ops {
+		batches(t, batch{dir: i.mount, place: "volume", does: "exercise", looks: "verify"}, func(b *batch, _ int) {
+			all := b.exercise()
+			for turn := 0; slices.ContainsFunc(all, (*worker).runs) && (turn == 0 || time.Now().Before(end)); turn++ {
+				i.pushOut(all)
+				if k.left > 0 && k.r.IntN(4) == 0 {
+					k.kill()
+				}
+			}
+			k.wait(t, all, false, func(n int) string { return repeatFiles(t.Name(), b.seeds[n]) })
+			k.remount()
+			b.finish(all)
+		})
+	}
+	t.Logf("%d operations, %d reads of packs, %v", done, gets.Load(), k)
+	run(t, "sh", "-ec", "cd "+i.mount+"; sha256sum -c sum")
+	i.check()
+}
+
+func (w *worker) runs() bool {
+	select {
+	case <-w.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// pushOut lets workers work for a moment. Then they stand still, while other content takes the place of
+// their files on the disk, and the kernel forgets what it may.
+func (i *instance) pushOut(all []*worker) {
+	signal := func(after time.Duration, s syscall.Signal) {
+		time.Sleep(after) // it only sets the pace
+		for _, w := range all {
+			_ = w.cmd.Process.Signal(s) // it may have ended
+		}
+	}
+	signal(300*time.Millisecond, syscall.SIGSTOP)
+	run(i.t, "sh", "-c", fmt.Sprintf("cd %s; find [0-9]* -type f -exec dd if={} iflag=nocache count=0 ';'; "+
+		"dd if=old of=/dev/null bs=1M iflag=direct count=5 skip=%d", i.mount, rand.IntN(60)))
+	signal(2*time.Second, syscall.SIGCONT)
+}

@@ -1,0 +1,193 @@
+//go:build tiering
+
+package e2e
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/e2e/cluster/binaries"
+	"github.com/remora-storage/remora/tiering/bucket/gateway"
+)
+
+// These tests measure, for `make bench-tiering`.
+
+func startGateway(t *testing.T) *url.URL {
+	needRoot(t)
+	program, err := binaries.Bucket(t.Context(), os.Stderr)
+	require.NoError(t, err)
+	g, err := gateway.Start(t.Context(), gateway.Config{Dir: tempDir(t), Bucket: "volumes"}, program)
+	require.NoError(t, err)
+	t.Cleanup(g.Close)
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", g.Credentials)
+	u, err := url.Parse(g.URL)
+	require.NoError(t, err)
+	return u
+}
+
+// slowLink is 1 Gbit/s and 10 ms on the way to a bucket. It counts requests.
+type slowLink struct {
+	puts, gets, lists atomic.Int64
+
+	mu   sync.Mutex
+	free time.Time
+}
+
+func (l *slowLink) carry(n int) {
+	l.mu.Lock()
+	if idle := time.Now().Add(-5 * time.Millisecond); l.free.Before(idle) {
+		l.free = idle
+	}
+	l.free = l.free.Add(time.Duration(8 * n))
+	wait := time.Until(l.free)
+	l.mu.Unlock()
+	time.Sleep(wait)
+}
+
+type slowBody struct {
+	io.ReadCloser
+	link *slowLink
+}
+
+func (b slowBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.link.carry(n)
+	return n, err
+}
+
+func (l *slowLink) before(t *testing.T, host string) string {
+	server := httptest.NewServer(&httputil.ReverseProxy{Transport: &http.Transport{MaxIdleConnsPerHost: 16},
+		Rewrite: func(r *httputil.ProxyRequest) {
+			time.Sleep(10 * time.Millisecond)
+			switch r.Out.URL.Scheme, r.Out.URL.Host = "http", host; {
+			case r.Out.Body != nil:
+				l.puts.Add(1)
+				r.Out.Body = slowBody{r.Out.Body, l}
+			case r.In.URL.Query().Has("list-type"):
+				l.lists.Add(1)
+			case r.In.Method == http.MethodGet && strings.Contains(r.In.URL.Path, "/pack/"):
+				l.gets.Add(1)
+			}
+		},
+		ModifyResponse: func(r *http.Response) error { r.Body = slowBody{r.Body, l}; return nil }})
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+func medianTime(n int, work func(i int)) time.Duration {
+	took := make([]time.Duration, n)
+	for i := range took {
+		start := time.Now()
+		work(i)
+		took[i] = time.Since(start)
+	}
+	slices.Sort(took)
+	return took[n/2].Round(10 * time.Microsecond)
+}
+
+// TestTieringBesideMinio moves bytes that do not compress, with the same requests at a time.
+func TestTieringBesideMinio(t *testing.T) {
+	t.Run("loopback", func(t *testing.T) { besideMinio(t, startGateway(t).Host, nil) })
+	t.Run("1Gbit", func(t *testing.T) {
+		link := &slowLink{}
+		besideMinio(t, link.before(t, startGateway(t).Host), link)
+	})
+}
+
+func besideMinio(t *testing.T, host string, link *slowLink) {
+	const size, cold, samples = 512, 320, 19 // MiB, MiB, reads
+	bare, err := minio.NewCore(host, &minio.Options{Creds: credentials.NewFileAWSCredentials("", ""), Region: "us-east-1"})
+	require.NoError(t, err)
+	get := func(at, n int64) error {
+		var o minio.GetObjectOptions
+		_ = o.SetRange(at%(16<<20), at%(16<<20)+n-1) // it is one
+		body, _, _, err := bare.GetObject(t.Context(), "volumes", fmt.Sprint(at>>24), o)
+		if err == nil {
+			defer body.Close()
+			_, err = io.Copy(io.Discard, body)
+		}
+		return err
+	}
+	compare := func(what string, n int, ours, theirs func(int)) {
+		counted := ""
+		if link != nil {
+			link.puts.Store(0)
+			link.gets.Store(0)
+		}
+		a := medianTime(n, ours)
+		if link != nil {
+			counted = fmt.Sprintf("; %d PUTs, %d GETs of packs, %d LISTs", link.puts.Load(), link.gets.Load(), link.lists.Load())
+		}
+		b := medianTime(n, theirs)
+		t.Logf("%s: Remora %v, minio-go %v: %.2f of its speed%s", what, a, b, b.Seconds()/a.Seconds(), counted)
+	}
+	bucket, object := "--bucket=http://"+host+"/volumes", make([]byte, 16<<20)
+	_, _ = rand.Read(object)
+	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{}"), bucket)
+	i.inVolume(fmt.Sprint("dd if=/dev/urandom of=file bs=1M conv=fsync count=", size))
+	compare(fmt.Sprint("upload of ", size, " MiB"), 1,
+		func(int) { require.Contains(t, i.printed("snapshot", "create", "data-db-0"), "@1") },
+		func(int) {
+			for n := range size / 16 {
+				_, err := bare.PutObject(t.Context(), "volumes", fmt.Sprint(n), bytes.NewReader(object), 16<<20, "", "",
+					minio.PutObjectOptions{DisableContentSha256: true})
+				require.NoError(t, err)
+			}
+		})
+	i.stop()
+	i = start(t, i.dir, withClass("{evictAbove: 192Mi}"), bucket)
+	i.disksHaveAtMost(170)
+	fd, err := unix.Open(filepath.Join(i.mount("db-0"), "file"), unix.O_DIRECT|unix.O_CLOEXEC, 0)
+	require.NoError(t, err)
+	compare(fmt.Sprint("cold 4 KiB, median of ", samples), samples,
+		func(n int) { _, err := unix.Pread(fd, object[:4096], int64(n)*17<<20); require.NoError(t, err) },
+		func(n int) { require.NoError(t, get(int64(n)*17<<20, 4096)) })
+	require.NoError(t, unix.Close(fd))
+	compare(fmt.Sprint("cold read of ", cold, " MiB"), 1,
+		func(int) { i.inVolume(fmt.Sprint("dd if=file of=/dev/null bs=1M count=", cold)) },
+		func(int) {
+			var requests errgroup.Group
+			requests.SetLimit(8)
+			for n := range int64(cold) {
+				requests.Go(func() error { return get(n<<20, 1<<20) })
+			}
+			require.NoError(t, requests.Wait())
+		})
+	i.stop()
+}
+
+// TestTieringMount restores 10 GiB in 10,240 files, of zeros, which are stored like any content.
+func TestTieringMount(t *testing.T) {
+	bucket := "--bucket=" + startGateway(t).String()
+	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{}"), bucket)
+	i.inVolume(`perl -e '$b = "\0" x 2**20; for (1 .. 10240) { open F, ">$_" or die; syswrite F, $b or die }'`)
+	require.Contains(t, i.printed("snapshot", "create", "data-db-0"), "10240.0 MiB")
+	i.stop()
+	begin := time.Now()
+	dir := i.restoreLazily(bucket)
+	restored := time.Since(begin)
+	i = start(t, dir, withClass("{}"), bucket)
+	i.inVolume("cmp -n 4096 5000 /dev/zero")
+	t.Logf("restore --lazy: %v; with the start of remora dev and a first read: %v", restored, time.Since(begin))
+	i.stop()
+}

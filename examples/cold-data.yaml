@@ -1,0 +1,31 @@
+# A volume of 10 GiB of which each copy keeps 64 MiB on its disk. The rest is in the bucket: docs/cold-data.md.
+#     make dev F=examples/cold-data.yaml
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: archive}
+spec:
+  replicas: 3
+  evictAbove: 64Mi
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: archive}
+spec:
+  replicas: 1
+  serviceName: archive
+  selector:
+    matchLabels: {app: archive}
+  template:
+    metadata:
+      labels: {app: archive}
+      annotations:
+        remora.dev/volumes: data
+        data.remora.dev/size: 10Gi
+        data.remora.dev/class: archive
+    spec:
+      containers:
+      - name: archive
+        image: busybox
+        command: [sleep, infinity]
+        volumeMounts:
+        - {name: data, mountPath: /data}

@@ -1,0 +1,122 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/cold"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// withTier has the replicas that a host opens keep cold data in the bucket.
+func (s *sidecar) withTier(open opener) opener {
+	return func(ctx context.Context, h *host, r *hosted, what opening) (hostedGroup, error) {
+		group, err := open(ctx, h, r, what)
+		if g, ok := group.(*peerGroup); ok && !r.witness {
+			s.attachTier(g.Group, &what.object, what.replica, what.keys)
+		}
+		return group, err
+	}
+}
+
+// attachTier gives a replica its part of the bucket, if there is one.
+func (s *sidecar) attachTier(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Replica, keys *seal.Keys) {
+	id, err := pack.ParseVolume(o.UID)
+	if s.snapshots.bucket == nil || err != nil {
+		return
+	}
+	name, limit, logger := o.Name, o.EvictAbove, s.cfg.Logger.With("volume", o.Name)
+	t, err := cold.Open(cold.Config{
+		Replica: g, ID: r.Info().Replica.String(), FS: s.cfg.fs, Dir: r.Path(), Logger: logger,
+		Catalogue: &catalogue.Client{Bucket: s.snapshots.bucket, Volume: id, Keys: keys, Now: s.cfg.now},
+		Limit: func() int64 {
+			if v := s.mountedAs(name); v != nil {
+				return v.spec.EvictAbove
+			} else if now, ok := s.host.object(name); ok {
+				return now.EvictAbove
+			}
+			return limit
+		},
+		Members: func(ctx context.Context) (ids []string, _ error) {
+			now, err := s.auth.Get(ctx, name)
+			for _, m := range now.Members {
+				ids = append(ids, m.Replica)
+			}
+			return ids, err
+		},
+		Upload: func(ctx context.Context) (bool, error) {
+			v := s.mountedAs(name)
+			if v == nil {
+				return false, nil
+			}
+			_, err := v.snapshot(ctx, snapshotRequest{automatic: true})
+			if errors.Is(err, errNotMounted) {
+				return false, nil
+			} else if errors.Is(err, errBeingMade) || errors.Is(err, context.Canceled) {
+				return true, nil // somebody's own snapshot does as well
+			}
+			return true, err
+		},
+		Observe: func(ctx context.Context, operation string, work func(context.Context) error) error {
+			return s.snapshots.observed.Do(ctx, name, operation, work)
+		},
+	})
+	if err != nil {
+		logger.Error("what the volume has not fetched of its snapshot cannot be read: restore it again", "err", err)
+	}
+	g.AttachTier(s.snapshots.tiers.Add(name, t))
+}
+
+// mountedAs is the pod's volume of an object's name; nil if it has none.
+func (s *sidecar) mountedAs(name string) *volume {
+	for _, v := range s.volumes {
+		if s.cfg.volumeName(v.spec) == name {
+			return v
+		}
+	}
+	return nil
+}
+
+// checkTier refuses to mount a volume that could not read its files, and tells the other replicas the limit.
+func (v *volume) checkTier(ctx context.Context) error {
+	refused := v.s.snapshots.refused
+	if refused == nil {
+		if v.object.EvictAbove == v.spec.EvictAbove {
+			return nil
+		}
+		o, err := v.s.host.modify(ctx, v.object.Name, func(o *v1alpha1.Volume) error {
+			o.EvictAbove = v.spec.EvictAbove
+			return nil
+		})
+		if err == nil {
+			v.setObject(o)
+		}
+		return err
+	}
+	s := v.group.Store()
+	_, err := v.s.cfg.fs.Stat(filepath.Join(s.Dir(), pack.OriginFile))
+	if s.Counts().EvictedBytes > 0 || err == nil && !s.Complete() {
+		return fmt.Errorf("a part of its content is only in a bucket, and %w", refused)
+	}
+	if v.spec.EvictAbove > 0 {
+		v.s.cfg.Logger.Warn("the class has evictAbove, and all content stays on the disk",
+			"volume", v.object.Name, "err", refused)
+	}
+	return nil
+}
+
+// inBucket is how many bytes of a volume's content the replica here would have to fetch from the bucket.
+func (s *sidecar) inBucket(name string) uint64 {
+	if t := s.snapshots.tiers.Get(name); t != nil {
+		st := t.Status()
+		return uint64(st.Evicted + st.Absent)
+	}
+	return 0
+}

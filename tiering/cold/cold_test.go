@@ -1,0 +1,301 @@
+package cold_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/cold"
+)
+
+const fileSize = 4 * block
+
+// fiveTimes is a volume of a hundred files with room for twenty, all in a snapshot.
+func fiveTimes(t *testing.T) *volume {
+	v := newWorld(t, 1).newVolume("source", true).start()
+	for range 100 {
+		v.create(fileSize)
+	}
+	v.limit.Store(20 * fileSize)
+	v.settle()
+	require.Equal(t, cold.Result{Unsent: true}, v.round())
+	v.snapshot()
+	return v
+}
+
+// misses reads files, with a round behind each, and counts those that came from the bucket.
+func (v *volume) misses(inodes []meta.Ino) int {
+	before := v.tier.Status().Fetches
+	for _, ino := range inodes {
+		require.NoError(v.t, v.read(ino, 0, fileSize))
+		v.round()
+	}
+	return int(v.tier.Status().Fetches - before)
+}
+
+func (v *volume) clone(lazy bool) *volume {
+	c := v.newVolume("clone", true)
+	c.files = maps.Clone(v.files)
+	require.NoError(v.t, c.restoreFrom(v.t.Context(), v, v.snapshot(), lazy))
+	return c.start()
+}
+
+func TestEvictionFreesTheDisk(t *testing.T) {
+	v := fiveTimes(t)
+	kept := v.inodes()[:3]
+	for _, ino := range kept {
+		require.NoError(t, v.vol.SetXattr(&cachefs.Caller{}, ino, cold.KeepAttribute, nil, 0))
+	}
+	v.settle()
+	s, used := v.group.Store(), v.fs.Used()
+	digest, err := s.Digest(t.Context())
+	require.NoError(t, err)
+	require.EqualValues(t, 83*fileSize, v.round().Evicted)
+	require.Less(t, v.fs.Used(), used-70*fileSize)
+	after, err := s.Digest(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, digest, after)
+	_, err = s.Scrub(t.Context(), nil, 0, func(store.Want) error { return store.ErrDamaged })
+	require.NoError(t, err)
+	require.Zero(t, v.misses(kept))
+	require.ErrorContains(t, v.client().Delete(t.Context(), 1, false), "has cold data only there")
+
+	v.stop()
+	v.start().snapshot()
+	require.Zero(t, v.tier.Status().Fetches, "a snapshot needs no content that the last one has")
+	v.round()
+	require.NoError(t, v.client().Delete(t.Context(), 1, false))
+	v.readAll()
+}
+
+// TestScan: reading everything once costs a working set nothing, and a new working set takes its place.
+func TestScan(t *testing.T) {
+	v := fiveTimes(t)
+	v.round()
+	for _, hot := range [][]meta.Ino{v.inodes()[10:20], v.inodes()[40:50]} {
+		for range 10 {
+			v.misses(hot)
+		}
+		require.Zero(t, v.misses(hot))
+		require.GreaterOrEqual(t, v.misses(v.inodes()), 80)
+		require.Zero(t, v.misses(hot))
+	}
+}
+
+func TestNothingLeavesForAMissingPack(t *testing.T) {
+	v := fiveTimes(t)
+	v.round()
+	v.readAll()
+	require.NoError(t, v.Delete(t.Context(), "v/source/pack/1-0"))
+	res, err := v.tier.Round(t.Context())
+	require.ErrorIs(t, err, bucket.ErrNotFound)
+	require.Zero(t, res.Evicted)
+	_, err = v.upload(t.Context(), false, true)
+	require.NoError(t, err)
+	require.NotZero(t, v.round().Evicted)
+	v.readAll()
+}
+
+// TestBucketAway: while a round, an upload and a reader hang on the bucket, local I/O goes on. Nothing leaves.
+// After an hour it is back, and so is everything.
+func TestBucketAway(t *testing.T) {
+	v := fiveTimes(t)
+	v.round()
+	evicted, hanging, back := v.tier.Status().Evicted, make(chan bool, 100), make(chan bool)
+	v.intercept(func(ctx context.Context) error {
+		hanging <- true
+		select {
+		case <-back:
+		case <-ctx.Done():
+		}
+		return bucket.ErrDenied
+	})
+	first := v.inodes()[0]
+	v.tier.Hurry(time.Millisecond)
+	require.Error(t, v.read(first, 0, block), "a reader gives up")
+	<-hanging
+	v.tier.Hurry(time.Hour)
+	var waiting sync.WaitGroup
+	waiting.Go(func() { _, _ = v.tier.Round(t.Context()) })
+	waiting.Go(func() { _, _ = v.upload(t.Context(), true, false) })
+	waiting.Go(func() { _ = v.group.Fetch(t.Context(), first, 0, 0, 1) })
+	for range 3 {
+		<-hanging
+	}
+	for range 60 {
+		ino := v.create(fileSize)
+		require.NoError(t, v.write(first, block, v.bytes(block)))
+		v.settle()
+		require.NoError(t, v.read(ino, 0, fileSize))
+		v.skew.Add(int64(time.Minute))
+	}
+	close(back)
+	waiting.Wait()
+	require.Equal(t, evicted-block, v.tier.Status().Evicted)
+	v.intercept(nil)
+	v.snapshot()
+	v.round()
+	require.LessOrEqual(t, v.tier.Status().Resident, v.limit.Load())
+	v.readAll()
+}
+
+// TestByItself: nobody asks for snapshots, and those that were made for eviction do not pile up.
+func TestByItself(t *testing.T) {
+	v := newWorld(t, 1).newVolume("source", true)
+	v.runs = true
+	v.limit.Store(10 * fileSize)
+	v.start()
+	for range 3 {
+		for range 20 {
+			v.create(fileSize)
+		}
+		v.settle()
+		require.Eventually(t, func() bool { return v.tier.Status().Resident <= v.limit.Load() },
+			time.Minute, time.Millisecond)
+	}
+	v.readAll()
+	c, err := v.client().Catalogue(t.Context())
+	require.NoError(t, err)
+	require.Nil(t, c.Find(1))
+}
+
+func TestRequestsOfColdReads(t *testing.T) {
+	v := newWorld(t, 1).newVolume("source", true).start()
+	ino := v.create(12 << 20)
+	c := v.clone(true)
+	require.Zero(t, c.tier.Status().Resident)
+	require.NoError(t, c.read(ino, 5<<20, block))
+	v.gets.Store(0)
+	require.NoError(t, c.read(ino, 0, block))
+	require.EqualValues(t, 1, v.gets.Load())
+	require.EqualValues(t, 2*128<<10, c.tier.Status().Resident)
+	for at := 0; at < 12<<20; at += 128 << 10 {
+		require.NoError(t, c.read(ino, at, 128<<10))
+		c.tier.ReadAhead(t.Context())
+	}
+	require.EqualValues(t, 3, c.tier.Status().Fetches, "the rest was read ahead")
+	require.EqualValues(t, 13, v.gets.Load())
+	require.ErrorIs(t, v.client().Delete(t.Context(), 1, false), catalogue.ErrPinned)
+	require.NoError(t, c.tier.Fill(t.Context()))
+	c.round()
+	require.NoError(t, v.client().Delete(t.Context(), 1, false))
+}
+
+// TestOriginHasOnlyOldBlocks: a replica that took in a peer's state lacks blocks that were written since.
+func TestOriginHasOnlyOldBlocks(t *testing.T) {
+	v := newWorld(t, 1).newVolume("source", true).start()
+	ino := v.create(fileSize)
+	c := v.clone(true)
+	require.NoError(t, c.write(ino, 0, c.bytes(block)))
+	c.settle()
+	state, err := c.group.Store().Snapshot()
+	require.NoError(t, err)
+	var stream bytes.Buffer
+	require.NoError(t, state.Send(t.Context(), &stream))
+	require.NoError(t, state.Close())
+	rows, err := store.ReadSnapshot(&stream)
+	require.NoError(t, err)
+	f := &follower{of: c, fs: c.fs}
+	require.NoError(t, c.fs.Link(c.group.Store().Dir()+"/origin", "disks/origin"))
+	require.NoError(t, store.Install(f.config(), rows.Position(), rows.Next))
+	f.at = rows.Position()
+	f.start()
+	defer f.store.Close()
+	_, err = f.tier.Fetch(t.Context(), ino, 0, 0, record.ChunkBlocks)
+	require.Error(t, err)
+	h, err := f.store.Holding(ino, 0)
+	require.NoError(t, err)
+	require.Equal(t, meta.BitmapOf(0, 1), h.Absent)
+}
+
+func TestHealsTheOnlyCopy(t *testing.T) {
+	v := newWorld(t, 1).newVolume("source", true).start()
+	ino := v.create(fileSize)
+	v.snapshot()
+	require.NoError(t, v.write(ino, block, v.bytes(block)))
+	v.settle()
+	for i := range int64(2) {
+		require.NoError(t, v.fs.Flip(v.group.Store().Dir()+"/arena", i*block, 1))
+	}
+	require.NoError(t, v.read(ino, 0, block))
+	require.Error(t, v.read(ino, block, block), "the snapshot has an older one")
+}
+
+// TestRestoreGoesOn: Ctrl-C after a few requests, again and again, and the restore comes to its end.
+func TestRestoreGoesOn(t *testing.T) {
+	v := newWorld(t, 1).newVolume("source", true).start()
+	v.packs = 4
+	for range 8 {
+		v.create(fileSize)
+	}
+	n, c := v.snapshot(), v.newVolume("clone", true)
+	for requests, err := int64(0), context.Canceled; err != nil; requests++ {
+		require.ErrorIs(t, err, context.Canceled)
+		ctx, cancel := context.WithCancel(t.Context())
+		v.gets.Store(0)
+		v.got.Store(0)
+		v.intercept(func(context.Context) error {
+			if v.gets.Load() == requests {
+				cancel()
+			}
+			return ctx.Err()
+		})
+		err = c.restoreFrom(ctx, v, n, false)
+		cancel()
+	}
+	require.Less(t, v.got.Load(), int64(3*fileSize))
+	c.files = v.files
+	c.start().readAll()
+}
+
+// TestAfterAnOlderRelease: a release that knows no marks writes over an evicted block, and leaves its mark.
+func TestAfterAnOlderRelease(t *testing.T) {
+	v := newWorld(t, 1).newVolume("source", false).start()
+	ino := v.create(fileSize)
+	v.snapshot()
+	v.limit.Store(block)
+	require.EqualValues(t, fileSize, v.round().Evicted)
+	var key, value []byte
+	require.NoError(t, v.group.Store().Scan([]byte{0xf5}, []byte{0xf6}, func(k, b []byte) error {
+		key, value = bytes.Clone(k), bytes.Clone(b)
+		return nil
+	}))
+	require.Equal(t, "f50000000100000000 010000000000000003000000000000000f"+strings.Repeat("00", 31),
+		fmt.Sprintf("%x %x", key, value))
+	require.NoError(t, v.write(ino, 0, v.bytes(block)))
+	dir := v.group.Store().Dir()
+	v.stop()
+	db, err := pebble.Open(dir+"/meta", &pebble.Options{FS: v.fs, DisableWAL: true})
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(db.Set(key, value, pebble.NoSync), db.Flush(), db.Close()))
+	v.start().round()
+	v.readAll()
+}
+
+// TestSmallDisk: a write that the disk has no room for waits until older content has left.
+func TestSmallDisk(t *testing.T) {
+	v := newWorld(t, 1).newVolume("source", false)
+	v.runs = true
+	v.limit.Store(1 << 40)
+	v.fs.Limit(1 << 30)
+	v.start().disk.KeepFree(v.group.DiskRoom() - 24<<20)
+	for range 40 {
+		v.create(1 << 20)
+	}
+	require.Positive(t, v.tier.Status().Evicted)
+}

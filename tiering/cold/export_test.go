@@ -1,0 +1,16 @@
+package cold
+
+import (
+	"context"
+	"time"
+)
+
+// Hurry has the filler yield to nobody, and readers wait for so long.
+func (t *Tier) Hurry(patience time.Duration) { t.patience, t.yield = patience, 0 }
+
+// ReadAhead fetches what is queued.
+func (t *Tier) ReadAhead(ctx context.Context) {
+	for len(t.ahead.queue) > 0 {
+		_ = t.prefetch(ctx, t.cfg.Replica.Store(), <-t.ahead.queue)
+	}
+}

@@ -1,0 +1,222 @@
+package cold
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
+)
+
+const (
+	// Patience is how long a reader waits for the bucket.
+	Patience = 30 * time.Second
+	// attempts are made at content that arrives damaged, or is not where it was.
+	attempts = 4
+)
+
+// errNotThere: the snapshots that were asked have other blocks in that place, or none.
+var errNotThere = errors.New("no snapshot in this bucket has the content")
+
+// Fetch brings blocks [first, first+n) of a chunk into the store, as far as they are only in the bucket;
+// false if none is. The caller holds the store.
+func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) (bool, error) {
+	s, id := t.cfg.Replica.Store(), chunkID{ino, chunk}
+	h, err := s.Holding(ino, chunk)
+	if err != nil || t.cold(h).And(meta.BitmapOf(first, n)).Count() == 0 {
+		return false, err
+	}
+	t.watch(s)
+	t.fetches.Add(1)
+	t.demanded.Store(time.Now().UnixNano())
+	t.throttle(ctx)
+	ctx, cancel := context.WithTimeout(ctx, t.patience)
+	defer cancel()
+	t.usage.touch(h.Blob)
+	if err = t.bring(ctx, s, id, t.ahead.missed(id, first, n, t.cfg.Limit()), false); err != nil {
+		t.failures.Add(1)
+	}
+	t.usage.touch(h.Blob)
+	return true, err
+}
+
+// Heal brings blocks that are bad on the disk, if a snapshot has them. The caller holds the store.
+func (t *Tier) Heal(ctx context.Context, w store.Want) error {
+	ctx, cancel := context.WithTimeout(ctx, t.patience)
+	defer cancel()
+	return t.bring(ctx, t.cfg.Replica.Store(), chunkID{w.Ino, w.Chunk}, w.Blocks, true)
+}
+
+// cold is which blocks of a chunk are the bucket's to give.
+func (t *Tier) cold(h *store.Holding) meta.Bitmap {
+	if t.origin.Load() == nil {
+		return h.Evicted
+	}
+	return h.Evicted.Or(h.Absent)
+}
+
+// bring fetches those of some blocks that are cold, or with heal all of them.
+func (t *Tier) bring(ctx context.Context, s *store.Store, id chunkID, blocks meta.Bitmap, heal bool) error {
+	unlock, err := t.chunks.lock(ctx, id)
+	if err != nil {
+		return fmt.Errorf("wait for the bucket: %w", err)
+	}
+	defer unlock()
+	for attempt := 1; ; attempt++ {
+		h, err := s.Holding(id.ino, id.chunk)
+		if blocks = blocks.And(h.Blocks); !heal {
+			blocks = blocks.And(t.cold(h))
+		}
+		if err != nil || blocks.IsZero() {
+			return err
+		}
+		f := &fetch{t: t, s: s, h: h, left: blocks}
+		errOrigin := f.fromOrigin(ctx)
+		err = cmp.Or(f.fromOwn(ctx, attempt > 1), errOrigin, errNotThere)
+		if f.left.IsZero() {
+			return nil
+		}
+		again := restore.IsDamage(err) || errors.Is(err, errNotThere) || errors.Is(err, catalogue.ErrNoSnapshot)
+		if !again || attempt == attempts {
+			return err
+		}
+	}
+}
+
+// fetch is one attempt at blocks of a chunk.
+type fetch struct {
+	t    *Tier
+	s    *store.Store
+	h    *store.Holding
+	left meta.Bitmap
+}
+
+func (f *fetch) fromOrigin(ctx context.Context) error {
+	o := f.t.origin.Load()
+	if o == nil {
+		return nil
+	}
+	from, err := o.open(ctx, f.s)
+	if err != nil {
+		return err
+	}
+	// After a peer's state was installed here, blocks are absent that have changed since the snapshot.
+	at := meta.Change{Epoch: from.Position.Epoch, Seq: from.Position.Seq}
+	unchanged, err := f.s.Unchanged(f.h.Blob, f.h.Absent, at)
+	if err != nil {
+		return err
+	}
+	return f.from(ctx, from, unchanged)
+}
+
+// fromOwn asks the snapshot that has served last; with anew, the pinned one and then the newest.
+func (f *fetch) fromOwn(ctx context.Context, anew bool) error {
+	if f.left.Without(f.h.Absent).Count() == 0 {
+		return nil
+	}
+	if from := f.t.reading.Load(); from != nil && !anew {
+		return f.from(ctx, from, meta.Bitmap{})
+	}
+	c, err := f.t.cfg.Catalogue.Catalogue(ctx)
+	if err != nil || c.Newest() == nil {
+		return err
+	}
+	for _, n := range []pack.Number{c.PinnedBy(f.t.cfg.ID), c.Newest().Number} {
+		if n == 0 || f.left.IsZero() {
+			continue
+		}
+		var from *restore.Snapshot
+		if from, err = f.t.snapshot(ctx, n); err == nil {
+			f.t.reading.Store(from)
+			err = f.from(ctx, from, meta.Bitmap{})
+		}
+	}
+	return err
+}
+
+// from reads the blocks that a snapshot has under their seals here, and absent ones that are unchanged.
+func (f *fetch) from(ctx context.Context, from *restore.Snapshot, unchanged meta.Bitmap) error {
+	w := f.h.Want
+	w.Blocks = f.left
+	pieces, err := from.Locate(ctx, w)
+	for i := 0; i < len(pieces) && err == nil; i++ {
+		p := pieces[i]
+		if p.Blocks = same(&p, f.h, false).Or(p.Blocks.And(unchanged)); !p.Blocks.IsZero() {
+			err = from.Read(ctx, p, f.t.cfg.Catalogue.Keys, f.fill)
+		}
+	}
+	return err
+}
+
+func (f *fetch) fill(c store.Content) error {
+	// Whatever was written to the blob meanwhile: a block that is still absent has not changed, and the store
+	// compares the seals of all others.
+	c.Last = meta.Change{Epoch: math.MaxInt64}
+	c.Awaited = true
+	filled, err := f.s.FillSealed(c)
+	if err == nil && filled.Newer == 0 {
+		f.left = f.left.Without(c.Blocks)
+	}
+	f.t.brought.Add(int64(len(c.Data)))
+	if f.s.Counts().UnsavedBytes >= maxUnsaved {
+		f.t.signal()
+	}
+	return err
+}
+
+// same is which blocks of a piece are of the writes that the store has. Checksums are of ciphertext, and can
+// be compared only with the volume's own snapshots.
+func same(p *restore.Piece, h *store.Holding, checksums bool) (blocks meta.Bitmap) {
+	for i := range p.Names {
+		was, is := &p.Names[i], &h.Seals[p.Names[i].Block]
+		if pack.SameWrite(was, is) && (!checksums || was.CRC == is.CRC) {
+			blocks.Set(was.Block)
+		}
+	}
+	return blocks.And(p.Blocks).Without(h.Absent)
+}
+
+// snapshot opens one of the volume's own.
+func (t *Tier) snapshot(ctx context.Context, n pack.Number) (*restore.Snapshot, error) {
+	last := t.reading.Load()
+	if last != nil && last.Number == n {
+		return last, nil
+	}
+	m, err := t.cfg.Catalogue.Manifest(ctx, n)
+	if err != nil {
+		return nil, err
+	} else if last != nil {
+		return last.Sibling(m), nil
+	}
+	return restore.New(t.cfg.Catalogue, m), nil
+}
+
+type chunkID struct {
+	ino   meta.Ino
+	chunk uint64
+}
+
+// chunkLocks keep a chunk from being fetched twice at once.
+type chunkLocks struct{ held sync.Map } // of channels that are closed at the end
+
+func (l *chunkLocks) lock(ctx context.Context, id chunkID) (unlock func(), err error) {
+	for mine := make(chan struct{}); ; {
+		other, taken := l.held.LoadOrStore(id, mine)
+		if !taken {
+			return func() { l.held.Delete(id); close(mine) }, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,84 @@
+package cold_test
+
+import (
+	"context"
+	"crypto/rand"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/tiering/cold"
+)
+
+// follower is a second replica, which applies the owner's log when it is told to.
+type follower struct {
+	of    *volume
+	fs    *faultfs.FS
+	at    store.Checkpoint
+	store *store.Store
+	tier  *cold.Tier
+}
+
+func (f *follower) Hold(ctx context.Context) (context.Context, func(), error) {
+	return ctx, func() {}, nil
+}
+func (f *follower) Store() *store.Store { return f.store }
+func (f *follower) DiskRoom() int64     { return 1 << 40 }
+
+func (f *follower) Checkpoint(context.Context) (err error) {
+	if f.at, err = f.store.Checkpoint(); err != nil {
+		return err
+	}
+	return f.store.Reclaim(f.at.Index, false)
+}
+
+func (f *follower) config() store.Config {
+	return store.Config{FS: f.fs, Dir: "disks", Checkpoint: f.at, Keys: f.of.keys(f.of.key), Rand: rand.Reader,
+		Logger: quiet, MemTableBytes: 64 << 10, BlobCache: 2}
+}
+
+// start replays no more than it must, as a replica does that is left alone.
+func (f *follower) start() {
+	cfg := f.config()
+	var err error
+	f.store, err = store.Open(cfg)
+	require.NoError(f.of.t, err)
+	f.apply(f.store.Opened())
+	require.NoError(f.of.t, f.Checkpoint(f.of.t.Context()))
+	f.tier = f.of.openTier("follower", f, f.fs, cfg.Keys)
+}
+
+func (f *follower) apply(upTo record.Index) {
+	f.of.mu.Lock()
+	defer f.of.mu.Unlock()
+	for i := f.store.Position().Index + 1; i <= upTo; i++ {
+		require.NoError(f.of.t, f.store.Apply([]store.Entry{f.of.log[i]}))
+	}
+}
+
+func (f *follower) powerCut() {
+	f.fs = f.fs.Image(f.of.rng, faultfs.LoseAll, nil)
+	require.NoError(f.of.t, f.store.Close())
+	f.start()
+}
+
+// readAll fetches what is evicted, and compares all blocks with their seals.
+func (f *follower) readAll() {
+	t := f.of.t
+	evicted, _, err := f.store.Evicted(t.Context(), nil, 1<<20)
+	require.NoError(t, err)
+	for _, w := range evicted {
+		_, err := f.tier.Fetch(t.Context(), w.Ino, w.Chunk, 0, record.ChunkBlocks)
+		require.NoError(t, err)
+	}
+	require.Zero(t, f.store.Counts().EvictedBytes)
+	all, _, err := f.store.Resident(t.Context(), nil, 1<<20)
+	require.NoError(t, err)
+	for _, w := range all {
+		c, err := f.store.Export(w)
+		require.NoError(t, err)
+		require.Equal(t, w.Blocks, c.Blocks)
+	}
+}

@@ -1,0 +1,55 @@
+package cold
+
+import (
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+var (
+	contentDesc = prometheus.NewDesc("remora_bucket_content_bytes",
+		"Content of the replica here: resident on its disk, evicted, or absent until a lazy restore brings it.",
+		[]string{"volume", "state"}, nil)
+	fetchesDesc = prometheus.NewDesc("remora_bucket_fetches_total",
+		"Times that a program, an upload or a peer has waited for content from the bucket.",
+		[]string{"volume"}, nil)
+	failuresDesc = prometheus.NewDesc("remora_bucket_fetch_failures_total",
+		"Those of them that have failed. A program then gets EIO, unless another copy has the content.",
+		[]string{"volume"}, nil)
+)
+
+// Tiers are those of a process, by volume. It is a prometheus.Collector of the ones that run.
+type Tiers struct{ byVolume sync.Map }
+
+// Add notes a tier, and returns it.
+func (ts *Tiers) Add(volume string, t *Tier) *Tier {
+	ts.byVolume.Store(volume, t)
+	t.ended = func() { ts.byVolume.CompareAndDelete(volume, t) }
+	return t
+}
+
+// Get returns that of a volume, or nil.
+func (ts *Tiers) Get(volume string) *Tier {
+	found, _ := ts.byVolume.Load(volume)
+	t, _ := found.(*Tier)
+	return t
+}
+
+// Describe implements prometheus.Collector.
+func (*Tiers) Describe(to chan<- *prometheus.Desc) {
+	to <- contentDesc
+	to <- fetchesDesc
+	to <- failuresDesc
+}
+
+// Collect implements prometheus.Collector.
+func (ts *Tiers) Collect(to chan<- prometheus.Metric) {
+	for name, t := range ts.byVolume.Range {
+		volume, st := name.(string), t.(*Tier).Status()
+		for state, n := range map[string]int64{"resident": st.Resident, "evicted": st.Evicted, "absent": st.Absent} {
+			to <- prometheus.MustNewConstMetric(contentDesc, prometheus.GaugeValue, float64(n), volume, state)
+		}
+		to <- prometheus.MustNewConstMetric(fetchesDesc, prometheus.CounterValue, float64(st.Fetches), volume)
+		to <- prometheus.MustNewConstMetric(failuresDesc, prometheus.CounterValue, float64(st.Failures), volume)
+	}
+}

@@ -1,0 +1,93 @@
+package cold
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"sync/atomic"
+
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
+)
+
+// origin is the snapshot that the replica was restored from.
+type origin struct {
+	pack.Origin
+	source   *catalogue.Client
+	snapshot atomic.Pointer[restore.Snapshot]
+}
+
+func readOrigin(cfg *Config) (*origin, error) {
+	path := cfg.FS.PathJoin(cfg.Dir, pack.OriginFile)
+	f, err := cfg.FS.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	b, err := io.ReadAll(f)
+	o := &origin{}
+	if err = errors.Join(err, f.Close()); err == nil {
+		o.Origin, err = pack.OpenOrigin(b, cfg.Catalogue.Keys)
+	}
+	o.source = &catalogue.Client{Bucket: cfg.Catalogue.Bucket, Volume: o.Volume, Now: cfg.Catalogue.Now}
+	if err == nil && o.Key != nil {
+		o.source.Keys, err = seal.New(o.Key, o.Tenant)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return o, nil
+}
+
+// open returns the snapshot, to be read into a store.
+func (o *origin) open(ctx context.Context, s *store.Store) (*restore.Snapshot, error) {
+	if o.snapshot.Load() == nil {
+		m, err := o.source.Manifest(ctx, o.Number)
+		if err != nil {
+			return nil, fmt.Errorf("the volume was restored from the bucket %s, and needs it: %w", o.Bucket, err)
+		}
+		o.snapshot.CompareAndSwap(nil, restore.New(o.source, m))
+	}
+	snapshot := o.snapshot.Load()
+	snapshot.SaltsFrom(s)
+	return snapshot, nil
+}
+
+// openPinned is open for who is about to evict.
+func (o *origin) openPinned(ctx context.Context, s *store.Store) (*restore.Snapshot, error) {
+	c, err := o.source.Catalogue(ctx)
+	if err != nil {
+		return nil, err
+	}
+	entry := c.Find(o.Number)
+	if entry == nil || !slices.ContainsFunc(entry.Pins, func(p pack.Pin) bool { return p.ID == o.Pin }) {
+		return nil, fmt.Errorf("%s@%d is not pinned for this volume any more", c.Volume, o.Number)
+	}
+	return o.open(ctx, s)
+}
+
+// leaveOrigin lets the snapshot go when nothing is only there. t.rounding is held.
+func (t *Tier) leaveOrigin(ctx context.Context, s *store.Store) error {
+	o := t.origin.Load()
+	if o == nil || !s.Complete() || s.Counts().EvictedBytes > 0 && t.pinned == nil {
+		return nil
+	}
+	if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
+		return err
+	}
+	if err := o.source.Unpin(ctx, o.Number, o.Pin); err != nil {
+		return err
+	}
+	t.origin.Store(nil)
+	t.cfg.Logger.Info("the restore is complete: the volume needs its snapshot no more")
+	err := t.cfg.FS.Remove(t.cfg.FS.PathJoin(t.cfg.Dir, pack.OriginFile))
+	return errors.Join(err, disk.SyncDir(t.cfg.FS, t.cfg.Dir))
+}

@@ -1,0 +1,79 @@
+package cold
+
+import (
+	"bytes"
+	"context"
+	"errors"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
+)
+
+// repin moves the replica's pin as far as it may go, or takes it off. Afterwards t.pinned is where it is, or
+// nil. t.rounding is held.
+func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
+	sure := t.pinned
+	t.pinned = nil
+	c, err := t.cfg.Catalogue.Catalogue(ctx)
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
+		c = &pack.Catalogue{}
+	} else if err != nil {
+		return err
+	}
+	move := catalogue.Move{Replica: t.cfg.ID, From: c.PinnedBy(t.cfg.ID), Members: t.cfg.Members}
+	var to *restore.Snapshot
+	if evicting || s.Counts().EvictedBytes > 0 {
+		if to, err = t.choose(ctx, s, c); err != nil {
+			return err
+		} else if to != nil {
+			move.To = to.Number
+		}
+	}
+	t.unpinned.Store(move.From == 0 && move.To == 0)
+	if move.From != move.To || to != nil && (sure == nil || sure.Number != to.Number) {
+		// A power cut must not bring back a state that needs the older snapshot.
+		if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
+			return err
+		}
+		if err := t.cfg.Catalogue.MovePin(ctx, move); err != nil {
+			return err
+		}
+	}
+	if t.pinned = to; to != nil {
+		t.reading.Store(to)
+	}
+	return nil
+}
+
+// choose returns the newest snapshot if that will do, else the pinned one; nil if there is none.
+func (t *Tier) choose(ctx context.Context, s *store.Store, c *pack.Catalogue) (*restore.Snapshot, error) {
+	if c.Newest() == nil {
+		return nil, nil
+	}
+	newest, err := t.snapshot(ctx, c.Newest().Number)
+	if err != nil {
+		return nil, err
+	}
+	if ok, err := hasEvicted(newest, s); ok || err != nil {
+		return newest, err
+	}
+	if n := c.PinnedBy(t.cfg.ID); n != 0 {
+		return t.snapshot(ctx, n)
+	}
+	return nil, nil
+}
+
+// hasEvicted tells whether a snapshot that is newer than the pinned one has all that the store has evicted.
+// It has if the store went through its very state: an evicted block has not changed since before that. Of an
+// earlier owner's snapshot that is not known, because the end of its records may have been lost.
+func hasEvicted(newer *restore.Snapshot, s *store.Store) (bool, error) {
+	p, at := newer.Position, s.Position().Acceptance
+	owner, _, err := s.Get(meta.SaltKey(uint32(p.Incarnation)))
+	if err != nil || !bytes.HasSuffix(owner, p.Salt) {
+		return false, err // of another history, where the same names mean other blocks
+	}
+	return s.Counts().EvictedBytes == 0 || at.Incarnation == p.Incarnation && at.Last >= p.Seq, nil
+}

@@ -1,0 +1,114 @@
+package restore
+
+import (
+	"context"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+const (
+	// indexMemory is what indexes may take: enough for 3 GiB of large files.
+	indexMemory = 16 << 20
+	// indexRequests are made at once.
+	indexRequests = 8
+)
+
+// indexes keeps those of the packs that were used last.
+type indexes struct {
+	mu     sync.Mutex
+	byPack map[pack.ID]*cachedIndex
+	bytes  int
+	clock  int
+}
+
+type cachedIndex struct {
+	loading chan struct{} // has an element while somebody reads it
+
+	// Set under indexes.mu.
+	*pack.Index
+	parts       map[record.BlobID]*pack.Part
+	bytes, used int
+}
+
+// entry returns that of a pack, and whether it is loaded.
+func (x *indexes) entry(id pack.ID) (*cachedIndex, bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	e := x.byPack[id]
+	if e == nil {
+		e = &cachedIndex{loading: make(chan struct{}, 1)}
+		x.byPack[id] = e
+	}
+	x.clock++
+	e.used = x.clock
+	return e, e.Index != nil
+}
+
+func (x *indexes) keep(e *cachedIndex, index *pack.Index) {
+	parts := make(map[record.BlobID]*pack.Part, len(index.Parts))
+	for i := range index.Parts {
+		parts[index.Parts[i].Blob] = &index.Parts[i]
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	e.Index, e.parts, e.bytes = index, parts, 512+18*index.Blocks+300*len(parts)
+	for x.bytes += e.bytes; x.bytes > indexMemory; {
+		oldest, used := pack.ID{}, x.clock+1
+		for id, other := range x.byPack {
+			if other.Index != nil && other.used < used {
+				oldest, used = id, other.used
+			}
+		}
+		x.bytes -= x.byPack[oldest].bytes
+		delete(x.byPack, oldest)
+	}
+}
+
+// index returns that of a pack. Of several who lack it at once, one asks the bucket.
+func (s *Snapshot) index(ctx context.Context, info *pack.Info) (*cachedIndex, error) {
+	e, loaded := s.indexes.entry(info.ID)
+	if loaded {
+		return e, nil
+	}
+	select {
+	case e.loading <- struct{}{}:
+		defer func() { <-e.loading }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if e.Index != nil {
+		return e, nil
+	}
+	index, err := s.source.Index(ctx, *info)
+	if err == nil {
+		s.indexes.keep(e, index)
+	}
+	return e, err
+}
+
+// preload reads indexes side by side. Who needs one that fails meets the error again.
+func (s *Snapshot) preload(ctx context.Context, packs []*pack.Info) {
+	var requests errgroup.Group
+	requests.SetLimit(indexRequests)
+	for _, info := range packs {
+		if _, loaded := s.indexes.entry(info.ID); !loaded {
+			requests.Go(func() error { _, err := s.index(ctx, info); return err })
+		}
+	}
+	_ = requests.Wait()
+}
+
+// Warm reads the indexes of the newest packs, as many as are kept. A read from these is one request.
+func (s *Snapshot) Warm(ctx context.Context) {
+	var packs []*pack.Info
+	for i, bytes := len(s.Packs)-1, 0; i >= 0; i-- {
+		if bytes += 512 + 20*s.Packs[i].Blocks; bytes < indexMemory && s.Packs[i].Blocks > 0 {
+			packs = append(packs, &s.Packs[i])
+		}
+	}
+	s.preload(ctx, packs)
+}

@@ -1,0 +1,96 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// Piece is blocks of a chunk that a snapshot has in one pack.
+type Piece struct {
+	Pack   *pack.Info
+	Blocks meta.Bitmap   // some may be taken off before Read
+	Names  []record.Seal // of all that the pack has of the chunk
+
+	index *pack.Index
+	part  *pack.Part
+}
+
+// Locate finds the blocks of w as the snapshot has them. Those that it has not are in no piece.
+func (s *Snapshot) Locate(ctx context.Context, w store.Want) (pieces []Piece, err error) {
+	var packs []*pack.Info
+	for i := range slices.Backward(s.Packs) {
+		if p := &s.Packs[i]; p.Blocks > 0 && p.Chunks.MayHave(w.Ino, w.Chunk) {
+			packs = append(packs, p)
+		}
+	}
+	for i := 0; i < len(packs) && !w.IsZero(); i++ {
+		if i%indexRequests == 1 {
+			s.preload(ctx, packs[i:min(i+indexRequests, len(packs))])
+		}
+		x, err := s.index(ctx, packs[i])
+		if err != nil {
+			return nil, err
+		}
+		if p := x.parts[w.Blob]; p != nil && p.Blocks.And(w.Blocks).Count() > 0 {
+			pieces = append(pieces, Piece{packs[i], p.Blocks.And(w.Blocks), p.Names(), x.Index, p})
+			w.Blocks = w.Blocks.Without(p.Blocks)
+		}
+	}
+	return pieces, nil
+}
+
+// Check asks the bucket whether a pack is still there.
+func (s *Snapshot) Check(ctx context.Context, p *pack.Info) error {
+	key := s.source.Volume.Pack(p.ID)
+	info, err := s.source.Bucket.Head(ctx, key)
+	if err == nil && info.Size != p.Size {
+		err = fmt.Errorf("%w: %s has %d bytes, and had %d", pack.ErrDamaged, key, info.Size, p.Size)
+	}
+	return err
+}
+
+// buffer is the memory of one Read.
+type buffer struct{ frames, plain, sealed []byte }
+
+var buffers = sync.Pool{New: func() any { return &buffer{sealed: make([]byte, record.ChunkSize+seal.Spare)} }}
+
+// Read gets a piece, which has a block or more, by one request, and gives it to take, sealed with keys. The
+// content has no Last, and is valid until take returns.
+func (s *Snapshot) Read(ctx context.Context, p Piece, keys *seal.Keys, take func(store.Content) error) error {
+	first, end := 0, len(p.Names)
+	for !p.Blocks.Has(p.Names[first].Block) {
+		first++
+	}
+	for !p.Blocks.Has(p.Names[end-1].Block) {
+		end--
+	}
+	key, run := s.source.Volume.Pack(p.Pack.ID), p.index.Run(p.part, first, end-first)
+	buf := buffers.Get().(*buffer)
+	defer buffers.Put(buf)
+	buf.frames = slices.Grow(buf.frames[:0], run.Length)[:run.Length]
+	if _, _, err := s.source.Bucket.Get(ctx, key, buf.frames, run.Offset); err != nil {
+		return err
+	}
+	r, err := pack.NewReader(key, s.source.Keys, p.Pack.Head)
+	if err != nil {
+		return err
+	}
+	buf.plain = slices.Grow(buf.plain[:0], (end-first+1)*record.BlockSize)
+	if buf.plain, err = r.Blocks(buf.plain, run, buf.frames, run.Offset); err != nil {
+		return err
+	}
+	w := store.Want{Ino: p.part.Ino, Chunk: p.part.Chunk, Blob: p.part.Blob, Blocks: p.Blocks}
+	c, err := s.reseal(buf.sealed, w, p.Names[first:end], buf.plain, keys)
+	if err != nil {
+		return fmt.Errorf("%s: %w", key, err)
+	}
+	return take(c)
+}
