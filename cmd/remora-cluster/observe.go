@@ -1,13 +1,18 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/remora-storage/remora/admin"
 	"github.com/remora-storage/remora/cmd/observe"
+	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry/portforward"
 )
 
@@ -16,27 +21,23 @@ func observeCommands() (top, trace, ui *cobra.Command) {
 }
 
 // clusterTarget is the cluster and namespace that kubectl would use.
-type clusterTarget struct {
-	kubeconfig string
-	overrides  clientcmd.ConfigOverrides
-}
+type clusterTarget struct{ config clientcmd.ClientConfig }
 
 func (t *clusterTarget) Flags(cmd *cobra.Command) {
-	f := cmd.Flags()
-	f.StringVar(&t.kubeconfig, "kubeconfig", "", "the kubeconfig `FILE` (default: as kubectl)")
-	f.StringVar(&t.overrides.CurrentContext, "context", "", "the `NAME` of a context in it")
-	f.StringVarP(&t.overrides.Context.Namespace, "namespace", "n", "", "the `NAMESPACE` (default: that of the context)")
+	config := kubectlFlags(cmd)
+	cmd.PersistentPreRun = func(*cobra.Command, []string) { t.config = config }
 }
 
 func (t *clusterTarget) Open(ctx context.Context) (observe.Sidecars, string, error) {
-	rules := clientcmd.NewDefaultClientConfigLoadingRules()
-	rules.ExplicitPath = t.kubeconfig
-	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &t.overrides)
-	config, err := loader.ClientConfig()
+	config, err := t.config.ClientConfig()
 	if err != nil {
-		return nil, "", fmt.Errorf("%w; name a cluster with KUBECONFIG or --kubeconfig FILE", err)
+		return nil, "", fmt.Errorf("no cluster: name one with --kubeconfig or KUBECONFIG: %w", err)
 	}
-	namespace, _, err := loader.Namespace()
+	namespace, _, err := t.config.Namespace()
+	if err != nil {
+		return nil, "", err
+	}
+	cluster, err := admin.Connect(config, namespace, nil)
 	if err != nil {
 		return nil, "", err
 	}
@@ -44,5 +45,49 @@ func (t *clusterTarget) Open(ctx context.Context) (observe.Sidecars, string, err
 	if err == nil {
 		_, err = s.Pods(ctx)
 	}
-	return s, namespace, err
+	return withCopies{s, *cluster}, namespace, err
+}
+
+// withCopies adds what `kubectl remora status` says of copies: their keepers are no pods of the namespace.
+type withCopies struct {
+	*portforward.Sidecars
+	cluster admin.Cluster
+}
+
+// Status leaves the state of a copy empty where the user may not learn it.
+func (s withCopies) Status(ctx context.Context) (status.Report, error) {
+	var out bytes.Buffer
+	var known struct{ Volumes []admin.VolumeStatus }
+	if s.cluster.Out = &out; s.cluster.Status(ctx, nil, true) == nil {
+		if err := json.Unmarshal(out.Bytes(), &known); err != nil {
+			return status.Report{}, err
+		}
+	}
+	report, err := s.Sidecars.Status(ctx)
+	for _, p := range report.Pods {
+		for i := range p.Volumes {
+			setCopies(&p.Volumes[i], known.Volumes)
+		}
+	}
+	return report, err
+}
+
+func setCopies(v *status.Volume, known []admin.VolumeStatus) {
+	n := slices.IndexFunc(known, func(k admin.VolumeStatus) bool { return k.Name == v.Volume })
+	v.CommittedIndex = 0 // the lag is between positions of one moment
+	for i := range v.Replicas {
+		r := &v.Replicas[i]
+		if r.State == status.Offline { // as a sidecar calls every replica that another one serves
+			r.State = ""
+		}
+		if n < 0 {
+			continue
+		}
+		for _, said := range known[n].Replicas {
+			if said.ID == r.ID && said.State != "" {
+				r.State, r.MatchIndex, r.Missing = said.State, said.MatchIndex, said.Missing
+				v.CommittedIndex = max(v.CommittedIndex, said.MatchIndex)
+			}
+		}
+	}
 }

@@ -32,6 +32,9 @@ type volume struct {
 	Warnings  []string
 }
 
+// unknown is the state of a replica about which the user may not ask.
+const unknown = "Unknown"
+
 type replica struct {
 	status.Replica
 	Behind uint64 // records
@@ -101,6 +104,7 @@ func (v *volume) addCopies(hosted map[string]status.Hosted) {
 		if h, ok := hosted[r.ID]; ok && r.State != status.Lost {
 			r.State, r.MatchIndex, r.Missing = h.State, h.Last, h.Missing
 		}
+		r.State = cmp.Or(r.State, unknown)
 		r.Behind = v.CommittedIndex - min(r.MatchIndex, v.CommittedIndex)
 		if i := slices.IndexFunc(v.Now.Peers, func(p top.Peer) bool { return p.Node == r.Node }); i >= 0 {
 			r.Peer = v.Now.Peers[i]
@@ -120,7 +124,7 @@ func (v *volume) addWarnings() {
 	for _, r := range v.Copies {
 		if r.Node == "" {
 			v.Warnings = append(v.Warnings, "a copy is "+r.State)
-		} else if r.State != status.InSync {
+		} else if r.State != status.InSync && r.State != unknown {
 			v.Warnings = append(v.Warnings, "the copy on "+r.Node+" is "+r.State)
 		}
 	}

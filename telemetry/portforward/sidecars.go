@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -42,8 +41,8 @@ type Sidecars struct {
 }
 
 type pod struct {
-	name                    string
-	hasVolumes, hostNetwork bool
+	name        string
+	hostNetwork bool
 }
 
 // New makes no request.
@@ -72,10 +71,9 @@ func (s *Sidecars) list(ctx context.Context) ([]pod, error) {
 	}
 	s.pods, s.listed = nil, time.Now()
 	for _, p := range all.Items {
-		for _, c := range slices.Concat(p.Spec.InitContainers, p.Spec.Containers) {
-			if slices.Contains(c.Args, "sidecar") && (c.Name == webhook.ContainerName || slices.Contains(c.Args, "--keeper")) {
-				volumes := slices.ContainsFunc(c.Args, func(a string) bool { return strings.HasPrefix(a, "--volume=") })
-				s.pods = append(s.pods, pod{p.Name, volumes, p.Spec.HostNetwork})
+		for _, c := range p.Spec.InitContainers {
+			if c.Name == webhook.ContainerName {
+				s.pods = append(s.pods, pod{p.Name, p.Spec.HostNetwork})
 			}
 		}
 	}
@@ -86,9 +84,7 @@ func (s *Sidecars) list(ctx context.Context) ([]pod, error) {
 func (s *Sidecars) Pods(ctx context.Context) (names []string, err error) {
 	pods, err := s.list(ctx)
 	for _, p := range pods {
-		if p.hasVolumes {
-			names = append(names, p.name)
-		}
+		names = append(names, p.name)
 	}
 	return names, err
 }
