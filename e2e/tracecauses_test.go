@@ -1,0 +1,152 @@
+//go:build traces
+
+package e2e
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+)
+
+var (
+	causeRounds = flag.Int("cause-rounds", 20, "how often TestTracesTellCausesApart injects each cause")
+	causeSeed   = flag.Uint64("cause-seed", 0, "of their order; 0: any")
+)
+
+// tiered starts a volume of three copies with the files "hot", and "cold", most of which is in the bucket only.
+func tiered(t *testing.T, args ...string) (i *instance, toBucket *way) {
+	needRoot(t)
+	objects, toBucket := faulty.New(), &way{}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(time.Duration(toBucket.delay.Load())) // the fault itself
+		objects.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	t.Setenv("AWS_ACCESS_KEY_ID", "access")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	i = start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "256Mi")+`---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: default}
+spec: {replicas: 3, evictAbove: 16Mi}
+`, append(args, "--bucket="+server.URL+"/volumes")...)
+	i.inSync("db-0")
+	i.onVolume("head -c 48M /dev/urandom >cold; head -c 64K /dev/urandom | tee hot0 hot1 hot2 >hot; sync hot")
+	i.evicted()
+	return i, toBucket
+}
+
+// evicted waits until most of the file "cold" is in the bucket only.
+func (i *instance) evicted() {
+	require.Eventually(i.t, func() bool {
+		return sumsBy(metricsText(i.t, i.socket()), "remora_bucket_content_bytes", "state")["evicted"] > 28<<20
+	}, 5*time.Minute, 200*time.Millisecond)
+}
+
+// fault is something that makes a volume slow under a load.
+type fault struct {
+	cause      string
+	peers      int // that have it, at most
+	load, file string
+	inject     func(node string) (mend func())
+}
+
+// TestTracesTellCausesApart injects seven causes in random order. Spans, metrics and top must each name the cause,
+// the peers that have it, and nothing else. Where one peer has it, programs feel nothing.
+func TestTracesTellCausesApart(t *testing.T) {
+	i, toBucket := tiered(t)
+	ways := map[string]*way{"node-1": i.wayTo("node-1"), "node-2": i.wayTo("node-2")}
+	i.killSidecar("db-0") // the next one takes these ways
+	pids := map[string]int{}
+	for _, p := range i.status().Pods {
+		pids[p.Node] = *p.PID
+	}
+	faults := []fault{
+		{"disk", 0, "write", "hot", func(node string) func() { return i.slowDisk(pids[node]) }},
+		{"peer_disk", 2, "write", "hot", func(node string) func() { return i.slowDisk(pids[node]) }},
+		{"peer", 2, "write", "hot", func(node string) func() { return ways[node].slow() }},
+		{"peer_silent", 1, "write", "hot", func(node string) func() { return i.freeze(pids[node]) }},
+		{"bucket", 0, "read", "cold", func(string) func() { i.evicted(); return toBucket.slow() }},
+		{"full", 0, "append", "filler", func(string) func() { return i.fillUp() }},
+		{"cpu", 0, "write", "hot", func(node string) func() { return i.busyCPU(pids[node]) }},
+	}
+	seed := cmp.Or(*causeSeed, rand.Uint64())
+	t.Log("-cause-seed", seed)
+	random, right := rand.New(rand.NewPCG(seed, 0)), map[string]int{}
+	for range *causeRounds {
+		for _, n := range random.Perm(len(faults)) {
+			f, nodes, want := faults[n], []string{"node-0"}, faults[n].cause
+			if f.peers > 0 {
+				nodes = [][]string{peerNodes[:1], peerNodes[1:], peerNodes, peerNodes}[random.IntN(2*f.peers)]
+				want += " " + strings.Join(nodes, " ")
+			}
+			diagnoses, top := i.diagnose(f, nodes)
+			for source, got := range diagnoses {
+				if assert.True(t, got == want, "%s: %q, and it was %q\n%s", source, got, want, top) {
+					right[source]++
+				}
+			}
+		}
+	}
+	t.Logf("right of %d: %v", *causeRounds*len(faults), right)
+}
+
+func (i *instance) fillUp() (mend func()) {
+	i.onVolume(`fallocate -l $(($(stat -f -c '%f * %S' .))) filler`)
+	return func() { i.onVolume("rm filler") }
+}
+
+// diagnose returns what each source makes of a fault.
+func (i *instance) diagnose(f fault, nodes []string) (diagnoses map[string]string, top string) {
+	t, file := i.t, filepath.Join(i.dir, "traces", "db-0.jsonl")
+	i.recovered()
+	require.NoError(t, os.Truncate(file, 0))
+	for _, node := range nodes {
+		defer f.inject(node)()
+	}
+	const pause = 20 * time.Millisecond
+	if f.cause == "cpu" { // a stall between two requests is in no span: keep some in flight
+		for n := range 3 {
+			defer i.load(f.load, fmt.Sprint(f.file, n), time.Minute, 0).kill()
+		}
+	}
+	i.load(f.load, f.file, 2*faultDelay, pause).result()
+	defer i.load(f.load, f.file, time.Minute, pause).kill()
+	from, before := time.Now(), metricsText(t, i.socket())
+	top = i.once("top", "--interval", "1200ms")
+	after, to := metricsText(t, i.socket()), time.Now()
+	var spans []span
+	require.Eventually(t, func() bool {
+		spans = readSpans(t, file)
+		return slices.ContainsFunc(spans, func(s span) bool { return s.nanoseconds(t, "end") > to.UnixNano() })
+	}, time.Minute, 300*time.Millisecond)
+	return map[string]string{
+		"traces":  fromTraces(t, spans, from, to).diagnosis(to.Sub(from).Seconds()),
+		"metrics": fromMetrics(before, after).diagnosis(to.Sub(from).Seconds()),
+		"top":     fromTop(t, top),
+	}, top
+}
+
+// recovered waits until the owner leads, both peers answer, and nothing is slow.
+func (i *instance) recovered() {
+	require.Eventually(i.t, func() bool {
+		before := metricsText(i.t, i.socket())
+		i.load("write", "hot", 100*time.Millisecond, 10*time.Millisecond).result()
+		e := fromMetrics(before, metricsText(i.t, i.socket()))
+		return len(e.answers) == 2 && e.diagnosis(0.2) == ""
+	}, time.Minute, time.Millisecond)
+}

@@ -1,0 +1,95 @@
+//go:build traces
+
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+var costRounds = flag.Int("cost-rounds", 30, "how often TestTracesCost measures each workload under each rule")
+
+// TestTracesCost measures one volume of three copies under each rule in turn. Spans go over HTTP to a receiver
+// that throws them away.
+func TestTracesCost(t *testing.T) {
+	needRoot(t)
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+	}))
+	t.Cleanup(receiver.Close)
+	for _, kind := range []string{"write", "read", "create", "pgbench"} {
+		t.Run(kind, func(t *testing.T) {
+			i := start(t, filepath.Join(tempDir(t), "dev"), replicated(1), "--otlp-endpoint="+receiver.URL)
+			i.inSync("db-0")
+			measure, rules, rates := i.workload(kind), []string{"off", "auto", "every"}, map[string][]float64{}
+			measure()
+			for range *costRounds {
+				for _, n := range rand.Perm(len(rules)) {
+					shows(t, ": "+rules[n], i.asker("trace rule data-db-0 "+rules[n]))
+					rates[rules[n]] = append(rates[rules[n]], measure())
+				}
+			}
+			off := median(rates["off"])
+			auto, every := median(rates["auto"])/off, median(rates["every"])/off
+			t.Logf("off %.0f/s (%.0f to %.0f), auto %.3f, every %.3f",
+				off, slices.Min(rates["off"]), slices.Max(rates["off"]), auto, every)
+			require.Zero(t, metrics(t, i.socket())["remora_trace_spans_dropped_total"])
+			require.GreaterOrEqual(t, min(auto, every), 0.95)
+		})
+	}
+}
+
+// workload prepares one, and returns what measures its rate.
+func (i *instance) workload(kind string) func() float64 {
+	if kind != "pgbench" {
+		i.onVolume("head -c 32M /dev/urandom >file; sync file")
+		return func() float64 { return i.load(kind, "file", 150*time.Millisecond, 0).result().rate }
+	}
+	pg := newPostgres(i)
+	pg.program("initdb", "-D", pg.data, "--auth=trust", "--username=postgres").run(2 * time.Minute)
+	pg.start()
+	i.t.Cleanup(pg.stop)
+	pg.program("pgbench", "-i", "-q", "-s", "4").run(3 * time.Minute)
+	return func() (rate float64) {
+		_, tps, _ := strings.Cut(pg.program("pgbench", "-n", "-c", "4", "-t", "100").run(time.Minute), "tps = ")
+		_, err := fmt.Sscan(tps, &rate)
+		require.NoError(i.t, err)
+		return rate
+	}
+}
+
+func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
+
+func (i *instance) socket() string { return filepath.Join(i.dir, "run", "db-0", "sidecar.sock") }
+
+func (i *instance) onVolume(script string) string {
+	return i.program("", nil, "sh", "-ec", "cd "+i.mount("db-0")+"; "+script).run(time.Minute)
+}
+
+// load is a running makeLoad.
+type load struct {
+	*child
+	lasts time.Duration
+}
+
+func (i *instance) load(kind, file string, lasts, pause time.Duration) load {
+	file = filepath.Join(i.mount("db-0"), file)
+	return load{i.worker("", "load", kind, file, lasts.String(), pause.String()).start(), lasts}
+}
+
+func (l load) result() (r struct{ rate, p50, p99 float64 }) {
+	_, err := fmt.Sscan(l.ok(l.lasts+time.Minute), &r.rate, &r.p50, &r.p99)
+	require.NoError(l.t, err)
+	return r
+}

@@ -1,0 +1,125 @@
+//go:build traces
+
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// faultDelay is what a slow disk, way or bucket adds.
+const faultDelay = 150 * time.Millisecond
+
+// slowDisk delays every sync of a process.
+func (i *instance) slowDisk(pid int) (mend func()) {
+	c := i.program("", nil, "strace", "-f", "-o", "/dev/null", "-p", strconv.Itoa(pid), "-e", "trace=fsync,fdatasync",
+		"-e", fmt.Sprint("inject=fsync,fdatasync:delay_enter=", faultDelay.Microseconds())).start()
+	shows(i.t, "attached", c.out.String)
+	return func() {
+		require.NoError(i.t, c.cmd.Process.Signal(syscall.SIGINT))
+		_ = c.wait(time.Minute) // it ends by that signal
+	}
+}
+
+func (i *instance) freeze(pid int) (mend func()) {
+	require.NoError(i.t, syscall.Kill(pid, syscall.SIGSTOP))
+	return func() { require.NoError(i.t, syscall.Kill(pid, syscall.SIGCONT)) }
+}
+
+// busyCPU has a process share a twentieth of a processor with one that spins.
+func (i *instance) busyCPU(pid int) (mend func()) {
+	root, file, limit := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "5000"
+	if _, err := os.Stat(root); err != nil {
+		root, file = "/sys/fs/cgroup", "cpu.max"
+	}
+	group := filepath.Join(root, fmt.Sprint("remora-e2e-busy-", pid))
+	set := func(dir, file string, value any) {
+		require.NoError(i.t, os.WriteFile(filepath.Join(dir, file), fmt.Append(nil, value), 0))
+	}
+	require.NoError(i.t, os.Mkdir(group, 0o755))
+	set(group, file, limit)
+	spinner := i.program("", nil, "sh", "-c", "while :; do :; done").start()
+	set(group, "cgroup.procs", spinner.cmd.Process.Pid)
+	set(group, "cgroup.procs", pid)
+	return func() {
+		set(root, "cgroup.procs", pid)
+		spinner.kill()
+		require.NoError(i.t, os.Remove(group))
+	}
+}
+
+// way is something between two processes that can be slow.
+type way struct{ delay atomic.Int64 }
+
+func (w *way) slow() (mend func()) {
+	w.delay.Store(int64(faultDelay))
+	return func() { w.delay.Store(0) }
+}
+
+// wayTo leads new connections to the replica on a node through a proxy.
+func (i *instance) wayTo(node string) *way {
+	b, err := os.ReadFile(filepath.Join(i.dir, "volumes", "default", "data-db-0.json"))
+	require.NoError(i.t, err)
+	var object struct {
+		Members []struct{ Node, Address string }
+	}
+	require.NoError(i.t, json.Unmarshal(b, &object))
+	var port string
+	for _, m := range object.Members {
+		if m.Node == node {
+			_, port, _ = net.SplitHostPort(m.Address)
+		}
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(i.t, err)
+	table := "remora_e2e_way_" + port
+	i.program("", nil, "nft", "-f", "-").input(fmt.Sprintf(`table ip %s {
+		chain c { type nat hook output priority -100; ip saddr 127.0.0.1 ip daddr 127.0.0.1 tcp dport %s dnat to %s; }
+	}
+	`, table, port, l.Addr())).run(time.Minute)
+	i.t.Cleanup(func() { l.Close(); _ = exec.Command("nft", "delete", "table", "ip", table).Run() })
+	w := &way{}
+	go func() {
+		for from, err := l.Accept(); err == nil; from, err = l.Accept() {
+			go w.carry(from, "127.0.0.1:"+port)
+		}
+	}()
+	return w
+}
+
+func (w *way) carry(from net.Conn, address string) {
+	defer from.Close()
+	to, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", address)
+	if err != nil {
+		return
+	}
+	defer to.Close()
+	go func() { _, _ = io.Copy(from, to); from.Close() }()
+	underWay := make(chan func(), 4096)
+	defer close(underWay)
+	go func() {
+		for deliver := range underWay {
+			deliver()
+		}
+	}()
+	for {
+		b := make([]byte, 16<<10)
+		n, err := from.Read(b)
+		if err != nil {
+			return
+		}
+		due := time.Now().Add(time.Duration(w.delay.Load()))
+		underWay <- func() { time.Sleep(time.Until(due)); _, _ = to.Write(b[:n]) }
+	}
+}
