@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/require"
-
 	"github.com/remora-storage/remora/e2e/supervisor"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
