@@ -72,7 +72,7 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		if m.Lost {
 			r.State = status.Lost
 		} else if s != nil {
-			said := s.Replica(m)
+			said := s.Replica(o, m)
 			r.State, r.MatchIndex, r.Missing, r.Full = cmp.Or(said.State, status.Offline), said.Applied, said.Missing, said.Full
 		}
 		v.Replicas = append(v.Replicas, r)

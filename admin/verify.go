@@ -39,7 +39,7 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 	_, err = await(ctx, limit, func() (bool, error) {
 		err := c.askNodes(ctx, s)
 		for _, m := range o.Status.Members {
-			if v := s.Replica(m).Verdict; v != nil && v.Request == request {
+			if v := s.Replica(o, m).Verdict; v != nil && v.Request == request {
 				verdict = v
 			}
 		}

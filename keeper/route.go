@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"syscall"
 	"time"
 
@@ -18,13 +19,22 @@ import (
 // Bounds of what a stranger can make the keeper hold.
 const (
 	helloTime   = 5 * time.Second
-	maxGreeting = 1024 // connections that have not said their hello
+	maxGreeting = 128 // connections from one address that have not said their hello
 	maxRecord   = 5 + 16<<10
 )
 
 // route hands connections to the tenants' processes until the listener is closed.
 func (k *keeper) route(l net.Listener) {
-	greeting := make(chan struct{}, maxGreeting)
+	var mu sync.Mutex
+	greeting := map[string]int{}
+	count := func(from string, n int) int {
+		mu.Lock()
+		defer mu.Unlock()
+		if greeting[from] += n; greeting[from] == 0 {
+			delete(greeting, from)
+		}
+		return greeting[from]
+	}
 	for {
 		conn, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -34,11 +44,14 @@ func (k *keeper) route(l net.Listener) {
 			time.Sleep(100 * time.Millisecond)
 			continue
 		}
-		greeting <- struct{}{}
 		k.running.Go(func() {
-			defer func() { <-greeting }()
+			from, outcome := conn.RemoteAddr().(*net.TCPAddr).IP.String(), "no_hello"
+			defer count(from, -1)
 			defer conn.Close()
-			k.metrics.connections.WithLabelValues(k.handOver(conn.(*net.TCPConn))).Inc()
+			if count(from, 1) <= maxGreeting {
+				outcome = k.handOver(conn.(*net.TCPConn))
+			}
+			k.metrics.connections.WithLabelValues(outcome).Inc()
 		})
 	}
 }

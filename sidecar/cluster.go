@@ -70,7 +70,7 @@ func (c *cluster) Watch(ctx context.Context, changed func()) error {
 // keeper.
 func (c *cluster) route(net *transport.Transport, o *v1alpha1.Volume, m *v1alpha1.Member) string {
 	if m.Node == o.OwnerNode {
-		if addr := net.Caller(m.Node, o.OwnerPod); addr != "" {
+		if addr := net.Caller(m.Node, o.OwnerPod, o.Name); addr != "" {
 			return addr
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -257,4 +258,11 @@ func (d *disks) release(o *openDisk) error {
 	d.open = slices.DeleteFunc(d.open, func(other *openDisk) bool { return other == o })
 	d.mu.Unlock()
 	return o.disk.Close()
+}
+
+// forgetDamage is for directories whose names may come to be those of new ones.
+func (d *disks) forgetDamage(gone func(name string) bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.broken, func(name string, _ error) bool { return gone(name) })
 }

@@ -48,8 +48,9 @@ type host struct {
 	leaving        atomic.Bool // see leave.go
 	unjoined       sync.Map    // IDs of empty replicas whose object could not be written: the next try takes them
 
-	forgot  time.Time  // by poll alone
-	joining sync.Mutex // held by join, over the making of a replica; above mu
+	parked  map[diskdir.ID]*hosted // by poll alone
+	forgot  time.Time              // by poll alone
+	joining sync.Mutex             // held by join, over the making of a replica; above mu
 
 	mu      sync.Mutex
 	net     network                                   // nil until the first replica is here
@@ -77,7 +78,7 @@ type network interface {
 }
 
 func newHost(cfg *Config, auth objects, d *disks, open opener) *host {
-	return &host{cfg: cfg, auth: auth, disks: d, open: open, kick: make(chan struct{}, 1), ended: make(chan error, 1), given: map[string]givenUp{}, objects: map[string]v1alpha1.Volume{},
+	return &host{cfg: cfg, auth: auth, disks: d, open: open, kick: make(chan struct{}, 1), ended: make(chan error, 1), given: map[string]givenUp{}, parked: map[diskdir.ID]*hosted{}, objects: map[string]v1alpha1.Volume{},
 		groups: map[diskdir.ID]string{}, byID: map[string]map[diskdir.ID]v1alpha1.Member{}, traces: map[string]*telemetry.VolumeRecorder{}, hosted: map[diskdir.ID]*hosted{}, said: map[string]string{}}
 }
 
@@ -104,7 +105,7 @@ func (h *host) close() error {
 	h.work.Wait()
 	h.givenUpClosing.Wait()
 	h.mu.Lock()
-	all := slices.Collect(maps.Values(h.hosted))
+	all := slices.AppendSeq(slices.Collect(maps.Values(h.hosted)), maps.Values(h.parked))
 	net := h.net
 	h.mu.Unlock()
 	errs := make([]error, len(all))
@@ -137,6 +138,9 @@ func (h *host) poll(ctx context.Context) {
 		}
 	}
 	h.drop()
+	if h.cluster != nil {
+		h.park(h.cluster.view.Load())
+	}
 	if err == nil && time.Since(h.forgot) > forgetEvery {
 		h.forget()
 		h.forgot = time.Now()
@@ -158,7 +162,8 @@ func (h *host) forget() {
 		for _, info := range infos {
 			o, known := h.object(info.Volume)
 			_, unjoined := h.unjoined.Load(info.Replica)
-			if known && !unjoined && o.Several() && o.UID == info.VolumeUID && o.Phase == v1alpha1.VolumeReady && o.Member(info.Replica.String()) == nil && !h.isHosted(info.Replica) {
+			left := known && !unjoined && o.Several() && o.UID == info.VolumeUID && o.Phase == v1alpha1.VolumeReady && o.Member(info.Replica.String()) == nil
+			if (left || h.hasLeft(info)) && !h.isHosted(info.Replica) {
 				if err := d.disk.Forget(info); err != nil {
 					h.cfg.Logger.Warn("a replica that is no member any more is not marked so; it is tried again",
 						"volume", info.Volume, "replica", info.Replica.String(), "err", err)

@@ -21,8 +21,12 @@ func (h *host) follow() {
 	}
 	view := h.cluster.view.Load()
 	if h.cfg.Keeper {
+		gone := func(disk string) bool {
+			return !slices.ContainsFunc(view.Volumes, func(v authority.Assigned) bool { return v.Disk == disk })
+		}
+		h.disks.forgetDamage(gone)
 		for _, d := range h.disks.list() {
-			if !slices.ContainsFunc(view.Volumes, func(v authority.Assigned) bool { return v.Disk == d.name }) {
+			if gone(d.name) {
 				h.release(d)
 			}
 		}
@@ -70,7 +74,7 @@ func (h *host) reopen(r *hosted, why error) {
 // release closes a disk directory with its replicas, which hand leadership on.
 func (h *host) release(d *openDisk) {
 	var closing errgroup.Group
-	in := slices.DeleteFunc(h.list(), func(r *hosted) bool { return r.disk != d })
+	in := slices.DeleteFunc(slices.AppendSeq(h.list(), maps.Values(h.parked)), func(r *hosted) bool { return r.disk != d })
 	for _, r := range in {
 		closing.Go(r.close)
 	}
@@ -79,6 +83,7 @@ func (h *host) release(d *openDisk) {
 	h.mu.Lock()
 	for _, r := range in {
 		delete(h.hosted, r.id)
+		delete(h.parked, r.id)
 	}
 	h.mu.Unlock()
 	if err := errors.Join(err, h.disks.release(d)); err != nil {

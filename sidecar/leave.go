@@ -70,7 +70,7 @@ func (h *host) serveLeave(w http.ResponseWriter, q *http.Request) {
 	defer cancel()
 	err := h.askLeave(func(r *hosted, voter diskdir.ID) error {
 		o, _ := h.object(r.volume)
-		if net := h.transport(); net == nil || net.Caller(o.OwnerNode, o.OwnerPod) == "" {
+		if net := h.transport(); net == nil || net.Caller(o.OwnerNode, o.OwnerPod, o.Name) == "" {
 			return nil // no pod waits for this copy
 		}
 		group, err := diskdir.ParseID(o.Group)

@@ -1,12 +1,15 @@
 package sidecar
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
@@ -54,4 +57,26 @@ func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
 	require.NoError(t, p.get(data, "a", 9000, 1))
 	require.NoError(t, data.closeReplica())
 	require.NoError(t, s.disks.close())
+}
+
+func TestAnIdleVolumeLetsTheJournalGo(t *testing.T) {
+	p := newPlace(t)
+	p.seal = v1alpha1.SealingOff
+	s, data, logs := p.pair()
+	require.NoError(t, p.open(data))
+	require.NoError(t, p.open(logs))
+	p.put(data, "a", 9000, 1)
+	segments, err := filepath.Glob(filepath.Join(p.dir, "disks", "disk-0", "journal", "*.seg"))
+	require.NoError(t, err)
+	for i := 0; err == nil; i++ {
+		require.Less(t, i, 3000, "300 MB of journal are kept")
+		p.put(logs, "b", 100_000, byte(i))
+		_, err = os.Stat(segments[0])
+	}
+	require.NoError(t, errors.Join(data.closeReplica(), logs.closeReplica(), s.disks.close()))
+
+	s, data, _ = p.pair()
+	require.NoError(t, p.open(data))
+	require.NoError(t, p.get(data, "a", 9000, 1))
+	require.NoError(t, errors.Join(data.closeReplica(), s.disks.close()))
 }

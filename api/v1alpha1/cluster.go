@@ -20,6 +20,8 @@ const (
 	AnnotationAcceptLoss = Group + "/accept-loss"
 	// AnnotationAdopt on a namespace lists Volumes that nodes may bring back from an earlier one of its name.
 	AnnotationAdopt = Group + "/adopt"
+	// AnnotationAbandon on a namespace lists IDs of volumes that nodes shall not bring back.
+	AnnotationAbandon = Group + "/abandon"
 	// KeysNamespace has the keys of volumes, and the records of deleted ones. Removing Remora does not remove
 	// it.
 	KeysNamespace = "remora-keys"

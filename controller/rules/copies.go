@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -43,6 +44,9 @@ func (p *pass) judgeVolumes() {
 			continue
 		}
 		o := was.DeepCopy()
+		if _, own := p.Classes[o.Spec.Class]; !own && o.Spec.Class == spec.ReplicatedClass && o.Spec.Replicas == 0 {
+			o.Spec.Replicas = 3 // an older plugin has made it, in the middle of an upgrade
+		}
 		v := o.Volume()
 		v = v.Clone()
 		event := p.judgeCopies(o, &v)
@@ -55,7 +59,7 @@ func (p *pass) judgeVolumes() {
 		o.Set(o.Volume()) // one of an older version gets its ID and its labels
 		volume.Label(o)
 		if o.Status.Generation != was.Status.Generation || v.Phase == v1alpha1.VolumeReady && !reflect.DeepEqual(o.Status, was.Status) ||
-			!maps.Equal(o.Labels, was.Labels) || len(o.Finalizers)+len(o.Annotations) != len(was.Finalizers)+len(was.Annotations) {
+			o.Spec != was.Spec || !maps.Equal(o.Labels, was.Labels) || len(o.Finalizers)+len(o.Annotations) != len(was.Finalizers)+len(was.Annotations) {
 			p.do(Update, o, event)
 		} else if event.Reason != "" {
 			p.do(Tell, o, event)
@@ -72,7 +76,9 @@ func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
 		}
 		p.load[node] += v.Size
 		p.slots[slot] = append(p.slots[slot], node)
-		if m := memberOn(&v, node); v.Phase == v1alpha1.VolumeReady && !m.Votes() && !m.Filled && p.Majority(o) {
+		// Not the pod's own, nor one that fails: these could keep others waiting for ever.
+		m := memberOn(&v, node)
+		if !m.Votes() && !m.Filled && node != v.OwnerNode && p.Majority(o) && p.failing(o, m) == "" {
 			p.fills[node]++
 		}
 	}
@@ -182,7 +188,7 @@ func (p *pass) owner(o *v1alpha1.VolumeObject) *corev1.Pod {
 // majority it waits: the disk may only not be mounted.
 func (p *pass) giveUpMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	for _, m := range v.Members {
-		if p.Replica(m).State == status.Missing && p.lasted(joinTime, fact{what: "missing", of: m.Replica}) &&
+		if p.Replica(o, m).State == status.Missing && p.lasted(joinTime, fact{"missing", o.ID(), m.Replica}) &&
 			p.Majority(o, m.Node) && v.CanSpare(m.Replica) {
 			v.GiveUp(m.Replica)
 			return warning("CopyLost", "the disk of node %s has its copy no more; the others fill a new one", m.Node)
@@ -192,9 +198,9 @@ func (p *pass) giveUpMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event
 }
 
 // failing tells what is wrong with a replica on a node that answers; "" if nothing is.
-func (p *pass) failing(m v1alpha1.Member) string {
-	r := p.Replica(m)
-	switch progress := (fact{"progress", m.Replica, [2]uint64{r.Applied, r.Missing}}); {
+func (p *pass) failing(o *v1alpha1.VolumeObject, m v1alpha1.Member) string {
+	r := p.Replica(o, m)
+	switch progress := (fact{"progress", health.ReplicaKey(o.ID(), m.Replica), [2]uint64{r.Applied, r.Missing}}); {
 	case r.State == status.Offline || r.State == status.Damaged:
 		return "has stopped with an error"
 	case r.Full:
@@ -209,7 +215,7 @@ func (p *pass) failing(m v1alpha1.Member) string {
 func (p *pass) trouble(o *v1alpha1.VolumeObject, node string) (why string, due bool) {
 	n, m := p.Nodes[node], memberOn(new(o.Volume()), node)
 	wait := p.ReplaceAfter
-	switch failing := p.failing(m); {
+	switch failing := p.failing(o, m); {
 	case n.tainted(v1alpha1.TaintEvacuate):
 		why, wait = "is to be evacuated", 0
 	case n.Object == nil:
@@ -218,7 +224,7 @@ func (p *pass) trouble(o *v1alpha1.VolumeObject, node string) (why string, due b
 		why, wait = failing, min(wait, goneAfter)
 	case p.Drained(node):
 		why, wait = drainedText, p.DrainedAfter
-	case !working(p.Replica(m)):
+	case !working(p.Replica(o, m)):
 		why = "is away"
 	default:
 		return "", false
@@ -253,7 +259,7 @@ func (p *pass) resize(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		return Event{}
 	}
 	if want < have {
-		if volume.Shrink(v, want, func(replica string) bool { return p.inSync(*v.Member(replica)) }) != nil {
+		if volume.Shrink(v, want, func(replica string) bool { return p.inSync(o, *v.Member(replica)) }) != nil {
 			return Event{}
 		}
 	} else {
@@ -280,7 +286,7 @@ func (p *pass) cannotResize(o *v1alpha1.VolumeObject) string {
 		return "a pod with " + spec.OneCopyOnly(&pod.Spec) + " keeps one copy: take that out of the workload"
 	case p.Nodes[v.Members[0].Node].Report == nil:
 		return "the plugin of its node does not answer"
-	case pod != nil && !working(p.Replica(v.Members[0])):
+	case pod != nil && !working(p.Replica(o, v.Members[0])):
 		return "its sidecar is not running, or older than copies in a cluster: restart the pod"
 	}
 	return ""

@@ -21,7 +21,7 @@ import (
 const longestSilence = 10 * time.Second
 
 // judgeNodes finds the nodes that are lost: their Lease stands still, and no keeper hears them. One is
-// suspect when half of that time is over, so that the next pod knows to avoid it.
+// suspect when most of that time is over, so that the next pod knows to avoid it.
 func (p *pass) judgeNodes() {
 	p.suspect, p.lost = map[string]bool{}, map[string]bool{}
 	silence := map[string]time.Duration{}
@@ -53,7 +53,9 @@ func (p *pass) judgeNodes() {
 	}
 	for name, silent := range silence {
 		if silent >= min(longestSilence, p.LostAfter/2) {
-			p.suspect[name], p.lost[name] = p.leaseStill(name, p.LostAfter/2), p.leaseStill(name, p.LostAfter)
+			p.lost[name] = p.leaseStill(name, p.LostAfter)
+			// Followers do not talk to each other, so a node that is well may be silent.
+			p.suspect[name] = p.lost[name] || p.Nodes[name].Report == nil && p.leaseStill(name, p.LostAfter*6/10)
 		}
 	}
 }

@@ -57,6 +57,8 @@ func usesVolume(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 	return slices.Contains(webhook.VolumesOf(pod.Annotations), o.Labels[spec.Domain+"/volume"])
 }
 
+func begun(o *v1alpha1.VolumeObject) bool { return o.Status.Phase != v1alpha1.VolumePending }
+
 // immovable tells why a pod is not deleted for the sake of another node; "" if it may be.
 func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
 	claimed := func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil }
@@ -65,10 +67,12 @@ func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) stri
 		return "nothing would make it anew on another node"
 	case slices.ContainsFunc(pod.Spec.Volumes, claimed):
 		return "it has a PersistentVolumeClaim, which Remora cannot fence"
-	case len(volumes) == 0 || len(volumes) != len(webhook.VolumesOf(pod.Annotations)):
-		return "it has not got its volumes"
 	case !p.deleted[nameOf(pod)].IsZero():
 		return fmt.Sprintf("a pod of its name was moved less than %v ago", p.FailoverEvery)
+	case pod.Status.Phase == corev1.PodPending && !slices.ContainsFunc(volumes, begun):
+		return "" // nothing was ever written
+	case len(volumes) == 0 || len(volumes) != len(webhook.VolumesOf(pod.Annotations)):
+		return "it has not got its volumes"
 	}
 	for _, o := range volumes {
 		if p.Classes[o.Spec.Class].Failover == v1alpha1.FailoverNever {
@@ -85,7 +89,7 @@ func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) stri
 func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	untold := func(o *v1alpha1.VolumeObject) bool {
-		return slices.Contains(o.Status.Nodes, node) && !slices.Contains(o.Status.Avoid, node)
+		return begun(o) && slices.Contains(o.Status.Nodes, node) && !slices.Contains(o.Status.Avoid, node)
 	}
 	switch why := p.immovable(pod, volumes); {
 	case why != "":
@@ -105,14 +109,16 @@ func (p *pass) judgeWaiting(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	for _, o := range volumes {
 		v := o.Volume()
 		m := memberOn(&v, node)
-		why := p.failing(m)
-		if why == "" && p.Nodes[node].Report != nil && !working(p.Replica(m)) && !Ready(pod) {
+		why := p.failing(o, m)
+		sidecar := sidecarStatus(pod)
+		starting := p.owner(o) == pod && sidecar.RestartCount == 0 && sidecar.State.Running == nil // a slow image, say
+		if why == "" && !starting && p.Nodes[node].Report != nil && !working(p.Replica(o, m)) && !Ready(pod) {
 			why = "is not served"
 		}
 		elsewhere := slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool {
-			return m.Node != node && !m.Witness && p.inSync(m) && !p.Replica(m).Full
+			return m.Node != node && !m.Witness && p.inSync(o, m) && !p.Replica(o, m).Full
 		})
-		if why != "" && elsewhere && (!p.Replica(m).Full || len(p.choose(o, v.Nodes, 1)) > 0) &&
+		if why != "" && elsewhere && (!p.Replica(o, m).Full || len(p.choose(o, v.Nodes, 1)) > 0) &&
 			p.lasted(waitedInVain, fact{what: "waits", of: string(pod.UID)}) && p.immovable(pod, volumes) == "" {
 			p.do(Delete, pod, warning("PodMoved", "the copy of Volume %s on node %s %s since %v, and other nodes have "+
 				"it: the pod was deleted, so that it is scheduled again", o.Name, node, why, waitedInVain))

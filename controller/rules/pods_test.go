@@ -137,3 +137,31 @@ func TestControllersArePartedAgain(t *testing.T) {
 	w.addNode("n3")
 	require.Equal(t, []string{"PodMoved"}, w.run(time.Hour))
 }
+
+func TestFollowersAreNotSuspect(t *testing.T) {
+	w := newWorld(t, 3)
+	for range 3 { // a kubelet renews its Lease a little later than every 10 s
+		w.unheard, w.still["n2"] = "n2", true
+		w.run(13 * time.Second)
+		require.Empty(t, w.taken)
+		clear(w.still)
+		w.run(time.Second)
+	}
+}
+
+func TestASlowStartIsNoFault(t *testing.T) {
+	w := newWorld(t, 3)
+	w.Pods[0].Status.Conditions, w.says["n1"] = nil, replica("")
+	require.NotContains(t, w.run(10*time.Minute), "PodMoved")
+	w.Pods[0].Status.InitContainerStatuses[0].RestartCount = 3
+	require.Contains(t, w.run(3*time.Minute), "PodMoved")
+}
+
+func TestAPodWithoutDataLeavesALostNode(t *testing.T) {
+	w := newWorld(t, 3)
+	w.addPending("db-1")
+	w.Pods[1].Status = corev1.PodStatus{Phase: corev1.PodPending}
+	w.switchOff("n1")
+	w.run(time.Minute)
+	require.Empty(t, w.Pods)
+}

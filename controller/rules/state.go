@@ -52,15 +52,15 @@ func (n Node) tainted(key string) bool {
 func (n Node) cordoned() bool { return n.Object != nil && n.Object.Spec.Unschedulable }
 
 // Replica is what a member's server says of it; without a State where none does.
-func (s *State) Replica(m v1alpha1.Member) health.Replica {
+func (s *State) Replica(o *v1alpha1.VolumeObject, m v1alpha1.Member) health.Replica {
 	if report := s.Nodes[m.Node].Report; report != nil && !m.Lost {
-		return report.Replicas[m.Replica]
+		return report.Replicas[health.ReplicaKey(o.ID(), m.Replica)]
 	}
 	return health.Replica{}
 }
 
-func (s *State) inSync(m v1alpha1.Member) bool {
-	return m.Votes() && s.Replica(m).State == status.InSync
+func (s *State) inSync(o *v1alpha1.VolumeObject, m v1alpha1.Member) bool {
+	return m.Votes() && s.Replica(o, m).State == status.InSync
 }
 
 // Majority tells whether a volume has one in sync without some nodes, and a copy of the content among it.
@@ -70,7 +70,7 @@ func (s *State) Majority(o *v1alpha1.VolumeObject, without ...string) bool {
 		if m.Votes() {
 			voters++
 		}
-		if s.inSync(m) && !slices.Contains(without, m.Node) {
+		if s.inSync(o, m) && !slices.Contains(without, m.Node) {
 			good, content = good+1, content || !m.Witness
 		}
 	}
@@ -81,7 +81,7 @@ func (s *State) Majority(o *v1alpha1.VolumeObject, without ...string) bool {
 func (s *State) Settled(o *v1alpha1.VolumeObject) bool {
 	v := o.Volume()
 	return len(v.Members) == v.Voters() && !slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool {
-		return m.Role != v1alpha1.RoleVoter || !s.inSync(m)
+		return m.Role != v1alpha1.RoleVoter || !s.inSync(o, m)
 	})
 }
 
@@ -89,11 +89,11 @@ func (s *State) Settled(o *v1alpha1.VolumeObject) bool {
 // has most.
 func (s *State) Survivor(o *v1alpha1.VolumeObject) (best v1alpha1.Member, _ error) {
 	for _, m := range o.Status.Members {
-		r := s.Replica(m)
+		r := s.Replica(o, m)
 		if r.Leader != "" {
 			return best, fmt.Errorf("its copy on %s knows a leader, so it has a majority: there is no loss to accept", m.Node)
 		}
-		if m.Votes() && !m.Witness && working(r) && (best.Replica == "" || volume.HasMore(&r.Hosted, new(s.Replica(best).Hosted))) {
+		if m.Votes() && !m.Witness && working(r) && (best.Replica == "" || volume.HasMore(&r.Hosted, new(s.Replica(o, best).Hosted))) {
 			best = m
 		}
 	}

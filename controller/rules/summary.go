@@ -36,8 +36,8 @@ func (p *pass) copiesInSync(o *v1alpha1.VolumeObject) (n int) {
 	several := new(o.Volume()).Several()
 	for _, m := range o.Status.Members {
 		// An only copy has no server without its pod, and nothing to be behind of.
-		r := p.Replica(m)
-		if !m.Witness && p.inSync(m) || !several && p.Nodes[m.Node].Report != nil && (r.State == "" || working(r)) {
+		r := p.Replica(o, m)
+		if !m.Witness && p.inSync(o, m) || !several && p.Nodes[m.Node].Report != nil && (r.State == "" || working(r)) {
 			n++
 		}
 	}
@@ -64,7 +64,7 @@ func (p *pass) summarise(o *v1alpha1.VolumeObject) (event Event) {
 		}
 	}
 	st.Format = max(st.Format, p.formatOfAll(o))
-	used := int64(p.Replica(memberOn(&v, v.OwnerNode)).Used)
+	used := int64(p.Replica(o, memberOn(&v, v.OwnerNode)).Used)
 	percent := min(used/max(v.Size/100, 1), 100) / usedStep * usedStep
 	if st.Used == "" || p.lasted(usedEvery, fact{"used", string(o.UID), st.Used}) && used > 0 {
 		st.Used = fmt.Sprintf("%d%%", percent)
@@ -75,7 +75,7 @@ func (p *pass) summarise(o *v1alpha1.VolumeObject) (event Event) {
 // formatOfAll is the newest that every member reads; 0 while one does not say.
 func (p *pass) formatOfAll(o *v1alpha1.VolumeObject) (format int) {
 	for i, m := range o.Status.Members {
-		if reads := p.Replica(m).Format; i == 0 || reads < format {
+		if reads := p.Replica(o, m).Format; i == 0 || reads < format {
 			format = reads
 		}
 	}
@@ -92,7 +92,7 @@ func usedPercent(o *v1alpha1.VolumeObject) int64 {
 func (p *pass) avoid(o *v1alpha1.VolumeObject) (nodes []string) {
 	v := o.Volume()
 	for _, node := range v.Nodes {
-		if p.suspect[node] || p.failing(memberOn(&v, node)) != "" && p.Majority(o, node) {
+		if p.suspect[node] || p.failing(o, memberOn(&v, node)) != "" && p.Majority(o, node) {
 			nodes = append(nodes, node)
 		}
 	}
@@ -124,7 +124,7 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	reason, lines := ReasonDegraded, []string(nil)
 	for _, node := range v.Nodes {
 		why, due := p.trouble(o, node)
-		switch inSync := p.inSync(memberOn(&v, node)); {
+		switch inSync := p.inSync(o, memberOn(&v, node)); {
 		case inSync && (why == "" || why == drainedText):
 			continue
 		case why == "":
@@ -156,7 +156,7 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 
 func (p *pass) roomCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	for _, m := range o.Status.Members {
-		if p.Replica(m).Full {
+		if p.Replica(o, m).Full {
 			return fails(v1alpha1.ConditionRoom, "DiskFull",
 				"the disk of node %s is full, so programs get ENOSPC: free space there, or add a node", m.Node)
 		}

@@ -32,6 +32,7 @@ type world struct {
 	still   map[string]bool           // Leases
 	off     map[string]time.Time      // nodes, since when
 	says    map[string]health.Replica // by node, of all replicas there
+	unheard string                    // a node that is well, and that no keeper talks to
 	reasons []string                  // of the events since the last run
 	told    map[Event]bool
 	taken   []Action
@@ -90,8 +91,11 @@ func (w *world) report(name string) *health.Node {
 	for _, o := range w.Volumes {
 		for _, m := range o.Status.Members {
 			r.Silent[m.Node] = w.Now.Sub(cmp.Or(w.off[m.Node], w.Now))
-			r.Replicas[m.Replica] = cmp.Or(w.says[name], replica(status.InSync))
+			r.Replicas[health.ReplicaKey(o.ID(), m.Replica)] = cmp.Or(w.says[name], replica(status.InSync))
 		}
+	}
+	if w.unheard != "" {
+		r.Silent[w.unheard] = time.Hour
 	}
 	return r
 }

@@ -301,3 +301,35 @@ func oneCopy(manifest string) string { return withClass(manifest, "default") }
 func withClass(manifest, class string) string {
 	return strings.Replace(manifest, "data.remora.dev/size", "data.remora.dev/class: "+class+", data.remora.dev/size", 1)
 }
+
+// TestSharedDirectory: a pod goes on without two of its three volumes, of which one is deleted. Neither keeps a
+// journal from getting shorter, and both come back.
+func TestSharedDirectory(t *testing.T) {
+	s := newFaultySpace(t)
+	all := barePod("p", annotated("data", "kept", "deleted"), "", shell("app", "data", "exec tools wait"),
+		shell("a", "kept", "cat /data/f; echo kept >/data/f; exec tools wait"),
+		shell("b", "deleted", "cat /data/f; echo deleted >/data/f; exec tools wait"))
+	s.apply(all)
+	s.ready("p")
+	s.inSync("deleted-p", 3)
+	s.kubectl("delete", "pod/p", "volumes.remora.dev/deleted-p")
+	s.apply(barePod("p", annotated("data"), "", shell("app", "data", "exec tools wait")))
+	s.ready("p")
+	for _, m := range s.object("data-p").Status.Members {
+		segments, err := filepath.Glob(s.nodePath(m.Node, "remora", s.name, m.Disk, "journal", "*.seg"))
+		require.NoError(t, err)
+		s.until("a shorter journal on "+m.Node, func() bool {
+			s.kubectl("exec", "p", "-c", "app", "--", "dd", "if=/dev/urandom", "of=/data/f", "bs=64k", "count=512", "oflag=direct", "conv=notrunc,fsync")
+			_, err := os.Stat(segments[0])
+			return err != nil
+		})
+	}
+	s.same("kept-p")
+	s.kubectl("delete", "pod", "p")
+	s.mustRemora("undelete", "deleted-p")
+	s.apply(all)
+	p := s.ready("p")
+	s.same("deleted-p")
+	require.Contains(t, s.logOnNode(p, "a"), "F kept")
+	require.Contains(t, s.logOnNode(p, "b"), "F deleted")
+}

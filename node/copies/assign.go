@@ -8,6 +8,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/node/ledger"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // PodGrace is how long a directory waits for the next pod before the keeper takes it.
@@ -96,6 +97,10 @@ func (s *Service) assign() {
 			s.tell(r.Object, true, "ReplicaFailed", "node %s cannot make a directory for a copy: %v", s.cfg.Node, err)
 		} else if !ofPods[dir] {
 			byDir[dir] = append(byDir[dir], r.Object)
+		} else if strands(pods, dir, r.Object.Name) {
+			for id := range s.replicasHere(r.Object) { // the keeper makes another, in a directory of its own
+				missing[health.ReplicaKey(r.Object.ID(), id)] = true
+			}
 		}
 	}
 	kept := s.giveToKeepers(byDir)
@@ -132,6 +137,19 @@ func (s *Service) dirsOfPods(pods []Pod, records []ledger.Record) map[Dir]bool {
 	return dirs
 }
 
+// strands tells whether a pod has a directory, and a volume in it no more.
+func strands(pods []Pod, dir Dir, volume string) (stranded bool) {
+	for _, p := range pods {
+		for name, given := range p.Volumes {
+			if p.Namespace == dir.Namespace && name == volume {
+				return false
+			}
+			stranded = stranded || Dir{p.Namespace, given.Disk} == dir
+		}
+	}
+	return stranded
+}
+
 // findMissing notes the members of a volume that should be on this node's disk, and are not.
 func (s *Service) findMissing(o *v1alpha1.VolumeObject, missing map[string]bool) (found bool) {
 	for _, m := range o.Status.Members {
@@ -139,7 +157,7 @@ func (s *Service) findMissing(o *v1alpha1.VolumeObject, missing map[string]bool)
 			continue
 		}
 		if have, err := s.cfg.Disks.Replicas(Dir{o.Namespace, m.Disk}); err == nil && !slices.Contains(have, m.Replica) {
-			missing[m.Replica], found = true, true
+			missing[health.ReplicaKey(o.ID(), m.Replica)], found = true, true
 		}
 	}
 	return found

@@ -109,7 +109,7 @@ func TestAnEmptyDiskIsNoReplica(t *testing.T) {
 	w := newWorld(t)
 	clear(w.disks)
 	require.Empty(t, w.kept())
-	require.Equal(t, status.Missing, w.s.Health().Replicas[here].State)
+	require.Equal(t, status.Missing, w.s.Health().Replicas["uid-db-0/"+here].State)
 	w.Change(func(v *v1alpha1.Volume) { v.GiveUp(here) })
 	require.Equal(t, []string{"disk-7"}, w.kept())
 }
@@ -168,7 +168,7 @@ func TestAPodReportsOfItselfAlone(t *testing.T) {
 	}
 	w.s.PodDesk(owner, nil).Report(health.Process{
 		Replicas: []health.Replica{says(here), says(volumetest.Replica("n8"))}, Silent: map[string]time.Duration{"n2": time.Hour}})
-	require.Equal(t, map[string]health.Replica{here: {Hosted: status.Hosted{ID: here}}}, w.s.Health().Replicas)
+	require.Equal(t, map[string]health.Replica{"uid-db-0/" + here: {Hosted: status.Hosted{Volume: "uid-db-0", ID: here}}}, w.s.Health().Replicas)
 	require.Empty(t, w.s.Health().Silent)
 }
 
@@ -183,4 +183,18 @@ func TestAKeeperAsksAsItsOwnTenant(t *testing.T) {
 		require.ErrorIs(t, w.s.answerKeeper(t.Context(), ours, secret), want)
 		require.NoError(t, ours.Close())
 	}
+}
+
+func TestNoEmptyVolumeForOneThatLacksItsKey(t *testing.T) {
+	w := newWorld(t)
+	w.Object.Status.NamespaceUID = "" // as of an older version
+	w.Change(func(v *v1alpha1.Volume) { v.KeyID = "k" })
+	w.kept()
+	w.Object, w.s.cfg.EnsureKey = nil, func(context.Context, v1alpha1.Volume) error { return kube.ErrNotFound }
+	err := w.s.Revive(t.Context(), "shop", "data-db-0")
+	require.ErrorContains(t, err, "restore the Secret volume-uid-db-0")
+	require.NotErrorIs(t, err, kube.ErrNotFound)
+	w.namespace.Annotations = map[string]string{v1alpha1.AnnotationAbandon: "uid-db-0"}
+	require.NoError(t, w.s.Revive(t.Context(), "shop", "data-db-0"))
+	require.Nil(t, w.Object)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -86,6 +87,9 @@ func (d *Desk) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volume
 
 // Key returns a volume's key. A node that has its witness alone gets none.
 func (d *Desk) Key(ctx context.Context, name string) ([]byte, error) {
+	if strings.HasPrefix(name, parkedPrefix) {
+		return d.parkedKey(ctx, name)
+	}
 	r, by, err := d.read(ctx, name)
 	if err != nil {
 		return nil, err
@@ -154,6 +158,7 @@ func (d *Desk) view(ctx context.Context) (view authority.View, err error) {
 	for _, node := range slices.Sorted(maps.Keys(view.Keepers)) {
 		view.Roots += contacts[node].Authority
 	}
+	d.addOthers(&view)
 	view.Certificate, err = d.certificate.get(s.ca, d.self)
 	return view, err
 }

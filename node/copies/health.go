@@ -34,7 +34,7 @@ func (d *Desk) Report(p health.Process) {
 		if replica.Error != "" {
 			s.tell(r.Object, true, "ReplicaFailed", "the copy on node %s is not served: %s", s.cfg.Node, replica.Error)
 		}
-		replica.Volume, replica.Error = "", ""
+		replica.Volume, replica.Error = r.Object.ID(), ""
 		own = append(own, replica)
 	}
 	if p.Isolated != "" && d.pod != nil {
@@ -66,7 +66,7 @@ func (s *Service) Health() health.Node {
 			continue
 		}
 		for _, replica := range r.Replicas {
-			n.Replicas[replica.ID] = replica
+			n.Replicas[health.ReplicaKey(replica.Volume, replica.ID)] = replica
 		}
 		for node, silent := range r.Silent {
 			if least, said := n.Silent[node]; d.pod == nil && (!said || silent < least) { // a tenant's pod is no witness
@@ -74,8 +74,8 @@ func (s *Service) Health() health.Node {
 			}
 		}
 	}
-	for id := range s.missing {
-		n.Replicas[id] = health.Replica{Hosted: status.Hosted{ID: id, State: status.Missing}}
+	for key := range s.missing {
+		n.Replicas[key] = health.Replica{Hosted: status.Hosted{State: status.Missing}}
 	}
 	return n
 }

@@ -3,6 +3,7 @@ package copies
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -63,7 +64,7 @@ func (s *Service) settleGone(ctx context.Context, match func(*v1alpha1.VolumeObj
 		}
 		errs = append(errs, s.ledger.Note(r.Object, func(r *ledger.Record) error {
 			if r.Retired, r.Deleted = r.Gone, r.Gone; r.Gone && tombstones[i].Purge {
-				purged = append(purged, r.Object)
+				r.Purged, purged = true, append(purged, r.Object)
 			}
 			return nil
 		}))
@@ -81,8 +82,13 @@ func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 	} else if err != nil {
 		return err
 	}
-	adopted := slices.Contains(strings.Split(namespace.Annotations[v1alpha1.AnnotationAdopt], ","), o.Name)
-	if !adopted && (r.Deleted || string(namespace.UID) != o.Status.NamespaceUID) || namespace.DeletionTimestamp != nil {
+	lists := func(key, name string) bool {
+		return slices.Contains(strings.Split(namespace.Annotations[key], ","), name)
+	}
+	same := string(namespace.UID) == o.Status.NamespaceUID ||
+		o.Status.NamespaceUID == "" && !r.Object.CreationTimestamp.Before(&namespace.CreationTimestamp)
+	if !lists(v1alpha1.AnnotationAdopt, o.Name) && (r.Deleted || !same) || lists(v1alpha1.AnnotationAbandon, o.ID()) ||
+		namespace.DeletionTimestamp != nil {
 		return nil
 	}
 	if _, taken := s.ledger.Find(o.Namespace, o.Name); taken && r.Retired {
@@ -90,7 +96,9 @@ func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 	}
 	if o.Status.KeyID != "" {
 		if err := s.cfg.EnsureKey(ctx, o.Volume()); errors.Is(err, kube.ErrNotFound) {
-			return nil // as after it was purged while this node was off
+			return fmt.Errorf("node %s has the data of an earlier Volume %s, whose key is gone: restore the Secret %s in "+
+				"namespace %s; or, to begin with an empty volume: kubectl annotate namespace %s %s=%s", s.cfg.Node, o.Name,
+				volume.KeySecret(o.ID()), v1alpha1.KeysNamespace, o.Namespace, v1alpha1.AnnotationAbandon, o.ID())
 		} else if err != nil {
 			return err
 		}
@@ -126,7 +134,7 @@ func (s *Service) deleteCondemned(ctx context.Context, purged []*v1alpha1.Volume
 		}
 	}
 	var errs []error
-	deleted := map[string]bool{}
+	deleted := map[Dir]bool{}
 	for dir, ids := range condemned {
 		have, err := s.cfg.Disks.Replicas(dir)
 		if needed[dir] || slices.ContainsFunc(have, func(id string) bool { return !slices.Contains(ids, id) }) {
@@ -135,9 +143,7 @@ func (s *Service) deleteCondemned(ctx context.Context, purged []*v1alpha1.Volume
 		if err == nil {
 			err = s.cfg.Disks.Remove(dir)
 		}
-		for _, id := range ids {
-			deleted[id] = err == nil
-		}
+		deleted[dir] = err == nil
 		errs = append(errs, err)
 	}
 	for _, r := range records {
@@ -147,18 +153,20 @@ func (s *Service) deleteCondemned(ctx context.Context, purged []*v1alpha1.Volume
 }
 
 // forget takes deleted replicas out of what is known of a volume.
-func (s *Service) forget(ctx context.Context, r ledger.Record, deleted map[string]bool, purged bool) error {
-	here := slices.Collect(maps.Keys(s.replicasHere(r.Object)))
-	left := slices.DeleteFunc(slices.Clone(here), func(id string) bool { return deleted[id] })
+func (s *Service) forget(ctx context.Context, r ledger.Record, deleted map[Dir]bool, purged bool) error {
+	here := slices.Collect(maps.Values(s.replicasHere(r.Object)))
+	left := slices.DeleteFunc(slices.Clone(here), func(name string) bool { return deleted[Dir{r.Object.Namespace, name}] })
 	switch {
 	case purged && len(left) == 0:
 		return s.ledger.Note(r.Object, func(r *ledger.Record) error { *r = ledger.Record{}; return nil })
-	case purged || len(left) == len(here):
+	case r.Gone || len(left) == len(here):
 		return nil
 	}
 	s.tell(r.Object, false, "ReplicaDeleted", "node %s has deleted a copy that had left the volume", s.cfg.Node)
 	return s.ledger.Modify(ctx, r.Object.Namespace, r.Object.Name, func(o *v1alpha1.VolumeObject) error {
-		o.Status.Garbage = slices.DeleteFunc(o.Status.Garbage, func(g v1alpha1.Garbage) bool { return deleted[g.Replica] })
+		o.Status.Garbage = slices.DeleteFunc(o.Status.Garbage, func(g v1alpha1.Garbage) bool {
+			return g.Node == s.cfg.Node && deleted[Dir{o.Namespace, g.Disk}]
+		})
 		volume.Store(o, o.Volume(), time.Now())
 		return nil
 	})

@@ -3,12 +3,16 @@ package ledger
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/volume"
 )
+
+// maxGarbage bounds how large a sidecar can make an object.
+const maxGarbage = 64
 
 // Grant counts the epochs that the object has given a pod at once. Where it does not fit the object, all
 // count as used.
@@ -69,6 +73,9 @@ func (l *Ledger) Update(ctx context.Context, r Record, now v1alpha1.Volume, by v
 	}
 	if err := volume.Permit(was, now, by); err != nil {
 		return now, fmt.Errorf("%w: %w", authority.ErrRefused, err)
+	}
+	if len(r.Object.Status.Garbage) >= maxGarbage && by.Owner && !slices.Equal(was.Members, now.Members) {
+		return now, fmt.Errorf("%w: %d old replicas wait to be deleted", authority.ErrRefused, maxGarbage)
 	}
 	next := now.Clone()
 	next.Generation, next.Epoch, next.Incarnation = stored.Generation, stored.Epoch, stored.Incarnation

@@ -46,6 +46,7 @@ type Record struct {
 	Gone    bool `json:"gone,omitempty"`
 	Retired bool `json:"retired,omitempty"`
 	Deleted bool `json:"deleted,omitempty"`
+	Purged  bool `json:"purged,omitempty"` // and it cannot be brought back any more
 }
 
 // Ledger is safe for concurrent use.
@@ -83,7 +84,8 @@ func (l *Ledger) All() []Record {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.SortedFunc(maps.Values(l.records), func(a, b Record) int {
-		return cmp.Or(cmp.Compare(a.Object.Namespace, b.Object.Namespace), cmp.Compare(a.Object.Name, b.Object.Name))
+		return cmp.Or(cmp.Compare(a.Object.Namespace, b.Object.Namespace), cmp.Compare(a.Object.Name, b.Object.Name),
+			cmp.Compare(a.Object.ID(), b.Object.ID()))
 	})
 }
 

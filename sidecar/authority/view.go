@@ -14,6 +14,10 @@ import (
 type View struct {
 	Version string     `json:"version"` // differs when anything else does
 	Volumes []Assigned `json:"volumes"`
+	// Other replicas in their directories: those that may be needed again, as the only members of their volumes,
+	// and those that never are, by health.ReplicaKey.
+	Parked []Assigned `json:"parked,omitempty"`
+	Left   []string   `json:"left,omitempty"`
 	// Keepers are the addresses of those of the volumes' other nodes, by node.
 	Keepers     map[string]string `json:"keepers,omitempty"`
 	Certificate string            `json:"certificate,omitempty"` // PEM, with its key

@@ -186,6 +186,9 @@ func (d *Disk) Release(below journal.LSN) error {
 	}
 	for _, g := range d.groups {
 		below = min(below, g.log.Retention.Kept())
+		if g.apply.SinceCheckpoint() > 2*d.cfg.CheckpointBytes { // it is idle, and would keep the others' journal for ever
+			g.apply.RequestCheckpoint()
+		}
 	}
 	for _, from := range d.closed {
 		below = min(below, from)

@@ -49,9 +49,12 @@ type Process struct {
 
 // Node is the report of a node plugin. It has IDs and numbers, and no name that a tenant chose.
 type Node struct {
-	Keeper   bool                     `json:"keeper"` // one runs
-	Free     int64                    `json:"free"`   // bytes that volumes may still take
-	Replicas map[string]Replica       `json:"replicas"`
+	Keeper   bool                     `json:"keeper"`           // one runs
+	Free     int64                    `json:"free"`             // bytes that volumes may still take
+	Replicas map[string]Replica       `json:"replicas"`         // by ReplicaKey
 	Silent   map[string]time.Duration `json:"silent,omitempty"` // the least that a keeper here says
 	Volumes  []string                 `json:"volumes"`          // IDs of all that it has something of
 }
+
+// ReplicaKey names a replica among all of a node. Its own ID does not: a tenant's sidecar chooses that.
+func ReplicaKey(volumeID, replica string) string { return volumeID + "/" + replica }

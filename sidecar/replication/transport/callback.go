@@ -56,11 +56,14 @@ type touch struct {
 	err     error
 }
 
-// Caller is the address of a pod's process while it keeps in touch; else "".
-func (t *Transport) Caller(node, pod string) string {
+// Caller is the address of a pod's process while it keeps in touch, if it has the volume; else "".
+func (t *Transport) Caller(node, pod, volume string) string {
 	t.callers.mu.RLock()
 	defer t.callers.mu.RUnlock()
-	return t.callers.present[callerKey{node, pod}]
+	if addr := t.callers.present[callerKey{node, pod}]; addr != "" && t.callers.byAddr[addr].c.peer.Has(volume) {
+		return addr
+	}
+	return ""
 }
 
 func (t *Transport) callerAt(addr string) *caller {

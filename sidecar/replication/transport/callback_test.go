@@ -35,7 +35,9 @@ func onNodes(t *testing.T, ahead time.Duration) (listening, calling *peer) {
 
 func TestWhoDoesNotListenIsReached(t *testing.T) {
 	listening, calling := onNodes(t, 4*time.Minute)
-	eventually(t, "the call", func() bool { return listening.Caller("n1", "db-0") != "" && calling.Isolated(0) == nil })
+	eventually(t, "the call", func() bool {
+		return listening.Caller("n1", "db-0", calling.id.Volumes[0]) != "" && calling.Isolated(0) == nil
+	})
 	addr := CallerAddr("n1", "db-0")
 	require.True(t, listening.Send(addr, Header{Kind: 1}, []byte("frame")))
 	require.Equal(t, "frame", string(calling.frames(t, 1)[0].Body))
@@ -51,7 +53,7 @@ func TestWhoDoesNotListenIsReached(t *testing.T) {
 	require.Equal(t, "echo", string(got))
 
 	calling.KeepInTouch(nil)
-	eventually(t, "the end of the call", func() bool { return listening.Caller("n1", "db-0") == "" })
+	eventually(t, "the end of the call", func() bool { return listening.Caller("n1", "db-0", calling.id.Volumes[0]) == "" })
 }
 
 func TestClocksTooFarApart(t *testing.T) {

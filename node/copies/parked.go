@@ -1,0 +1,51 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// parkedPrefix and a volume's ID are its name where it is parked: its own may be another's by now.
+const parkedPrefix = "parked/"
+
+// addOthers adds to a view the replicas that share a directory with those that the process serves.
+func (d *Desk) addOthers(view *authority.View) {
+	s := d.s
+	for _, r := range s.ledger.All() {
+		v := r.Object.Volume()
+		if v.Namespace != d.self.Tenant || slices.ContainsFunc(view.Volumes, func(a authority.Assigned) bool { return a.UID == v.UID }) {
+			continue
+		}
+		here, parked := s.replicasHere(r.Object), []v1alpha1.Member(nil)
+		for _, id := range slices.Sorted(maps.Keys(here)) {
+			switch m := v.Member(id); {
+			case !slices.ContainsFunc(view.Volumes, func(a authority.Assigned) bool { return a.Disk == here[id] }):
+			case v.Phase != v1alpha1.VolumeReady:
+			case m == nil || r.Purged:
+				view.Left = append(view.Left, health.ReplicaKey(v.UID, id))
+			case !m.Lost:
+				parked = append(parked, *m)
+			}
+		}
+		if v.Name, v.Members = parkedPrefix+v.UID, parked; len(parked) > 0 {
+			view.Parked = append(view.Parked, authority.Assigned{Volume: v})
+		}
+	}
+}
+
+func (d *Desk) parkedKey(ctx context.Context, name string) ([]byte, error) {
+	view, err := d.view(ctx)
+	for _, v := range view.Parked {
+		if v.Name == name && slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool { return !m.Witness }) {
+			return d.s.cfg.Key(ctx, v.Volume, false)
+		}
+	}
+	return nil, cmp.Or(err, fmt.Errorf("%w: %s is in no directory of this process", authority.ErrRefused, name))
+}
