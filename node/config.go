@@ -140,8 +140,9 @@ func (c Config) withDefaults() (Config, error) {
 func (c *Config) tick() time.Duration { return min(time.Second, c.HangBudget/5, c.EndBudget/5) }
 
 // The plugin's own places.
-func (c *Config) pluginDir() string { return filepath.Join(c.KubeletDir, "plugins", Driver) }
-func (c *Config) csiSocket() string { return filepath.Join(c.pluginDir(), "csi.sock") }
+func (c *Config) pluginDir() string    { return filepath.Join(c.KubeletDir, "plugins", Driver) }
+func (c *Config) csiSocket() string    { return filepath.Join(c.pluginDir(), "csi.sock") }
+func (c *Config) evictionFile() string { return filepath.Join(c.pluginDir(), "eviction.json") }
 func (c *Config) registrySocket() string {
 	return filepath.Join(c.KubeletDir, "plugins_registry", Driver+"-reg.sock")
 }

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/remora-storage/remora/node/host"
+	"github.com/remora-storage/remora/node/ledger"
 )
 
 // The kubelet evicts pods when the node's disk has less free than its thresholds say, long before the disk is full. So volumes must not fill
@@ -104,12 +105,19 @@ func (n *node) watchEviction(ctx context.Context) {
 	}
 }
 
-// learnEviction asks the kubelet once; false if it does not say. Then what it has said before holds, or its defaults.
+// learnEviction asks the kubelet once; false if it does not say. Then what it has said before holds, also to an earlier plugin,
+// or its defaults: without the API server a kubelet answers nobody, and volumes must not be full for that.
 func (n *node) learnEviction(ctx context.Context) bool {
 	t, err := n.askKubelet(ctx)
 	if err == nil {
 		n.eviction.Store(&t)
 		return true
+	}
+	var said map[string]string
+	if ledger.ReadFile(n.cfg.evictionFile(), &said) == nil && said != nil {
+		if t, err := parseThresholds(said); err == nil {
+			n.eviction.CompareAndSwap(nil, &t)
+		}
 	}
 	if n.eviction.CompareAndSwap(nil, &kubeletDefaults) {
 		n.cfg.Logger.Warn("the kubelet does not say when it evicts pods: taking its defaults; --eviction-hard sets others",
@@ -131,6 +139,13 @@ func (n *node) askKubelet(ctx context.Context) (thresholds, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := ledger.WriteFile(n.cfg.evictionFile(), said); err != nil {
+		n.cfg.Logger.Warn("cannot note when the kubelet evicts pods", "err", err)
+	}
+	return parseThresholds(said)
+}
+
+func parseThresholds(said map[string]string) (thresholds, error) {
 	t := thresholds{}
 	for signal, value := range said {
 		if err := t.set(signal, value); err != nil {

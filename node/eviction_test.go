@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -39,6 +40,11 @@ func TestEviction(t *testing.T) {
 	says("0%")
 	r.eventually("the volume takes something", func() bool { return os.WriteFile(file, []byte("x"), 0o600) == nil })
 	require.Zero(t, r.metric("remora_node_disk_kept_free_bytes"))
+
+	r.plugin.end(syscall.SIGTERM)
+	r.cfg.Kubelet = "127.0.0.1:1"
+	r.start()
+	require.Zero(t, r.metric("remora_node_disk_kept_free_bytes"), "a kubelet that does not answer: what it said last")
 }
 
 func TestEvictionHard(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -93,6 +94,9 @@ func (h *host) release(d *openDisk) {
 	h.cfg.Logger.Info("gave a disk directory back", "disk", d.name)
 }
 
+// verifyTries is how often a comparison is begun while a copy gives no digest: it may just be changing hands, or catching up.
+const verifyTries = 4
+
 // verifyOnce compares the copies of a group that is led here, once for each request.
 func (h *host) verifyOnce(r *hosted, request string) {
 	g, open := r.open().(*peerGroup)
@@ -101,7 +105,18 @@ func (h *host) verifyOnce(r *hosted, request string) {
 	}
 	r.verifying = request
 	h.work.Go(func() {
-		found, err := g.Verify(h.ctx, strings.HasPrefix(request, "scrub"))
+		scrub := strings.HasPrefix(request, "scrub")
+		found, err := g.Verify(h.ctx, scrub)
+		silent := func() (some bool) {
+			for _, d := range found.Replicas {
+				some = some || d.Err != ""
+			}
+			return some
+		}
+		for try := 1; try < verifyTries && err == nil && silent(); try++ {
+			time.Sleep(time.Second)
+			found, err = g.Verify(h.ctx, scrub)
+		}
 		verdict := &health.Verdict{Request: request, Index: uint64(found.Index), Same: found.Same}
 		if err != nil {
 			h.cfg.Logger.Warn("the copies cannot be compared", "volume", r.volume, "err", err)

@@ -196,6 +196,10 @@ func (s *Store) pebbleOptions() *pebble.Options {
 			},
 		},
 	}
+	// The usual scheduler wakes ten times a second, which is most of what an idle replica costs, to see whether
+	// more compactions may run at once. Here that is always one, and its end starts the next.
+	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, 1 }
+	o.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	if s.cfg.Offline {
 		o.DisableAutomaticCompactions, o.L0StopWritesThreshold = true, 1<<20
 	}

@@ -182,7 +182,7 @@ func (n Node) ask(ctx context.Context, r deskRequest) (deskAnswer, error) {
 		if err == nil || errors.As(err, &refused) || errors.Is(err, ErrConflict) || errors.Is(err, ErrNotFound) || errors.Is(err, ErrRefused) {
 			return a, err
 		}
-		if n.Waiting != nil && tries%20 == 0 {
+		if n.Waiting != nil && tries%20 == 0 && ctx.Err() == nil {
 			n.Waiting(err)
 		}
 		select {

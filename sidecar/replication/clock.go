@@ -34,7 +34,12 @@ func (g *Group) tick() {
 func (g *Group) pace() (time.Duration, int) {
 	switch tick := g.replica.Peers.Tick; {
 	case g.log.Rest.Resting():
-		return restFactor * consensus.HeartbeatTicks * tick, consensus.HeartbeatTicks
+		// All leaders at one moment and all followers at another, so that a process wakes twice for all of them.
+		period, now := restFactor*consensus.HeartbeatTicks*tick, time.Duration(time.Now().UnixNano())
+		if !g.log.Status().Leads {
+			now += period / 2
+		}
+		return period - now%period, consensus.HeartbeatTicks
 	case g.log.OnlyMember():
 		return aloneTicks * tick, aloneTicks
 	default:

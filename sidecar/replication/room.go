@@ -57,7 +57,11 @@ func (g *Group) RoomHere() (bytes int64, known bool) { return g.log.Room.Here() 
 
 // lookForRoom looks how much that is.
 func (g *Group) lookForRoom() {
-	free, err := g.disk.spare()
+	spare := g.disk.spare
+	if g.hasClock() && g.log.Rest.Resting() {
+		spare = g.disk.recentSpare
+	}
+	free, err := spare()
 	switch {
 	case errors.Is(err, vfs.ErrUnsupported):
 		free = wire.Unlimited

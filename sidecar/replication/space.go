@@ -3,6 +3,8 @@ package replication
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -25,6 +27,13 @@ type space struct {
 	budget int64       // bytes that may be taken before the next look at the disk
 	tight  bool        // a part of the reserve is in use
 	look   journal.LSN // of the journal's end, for tight
+
+	recent atomic.Pointer[sighting]
+}
+
+type sighting struct {
+	spare int64
+	at    time.Time
 }
 
 // lookEvery is how many bytes are taken between two looks at the disk, at most.
@@ -93,6 +102,18 @@ func (d *Disk) Room() (room, keptFree int64, known bool) {
 func (d *Disk) spare() (int64, error) {
 	left, err := d.left()
 	return max(left, 0), err
+}
+
+// recentSpare is spare for groups that rest: one look asks every store of the directory, so they share it.
+func (d *Disk) recentSpare() (int64, error) {
+	if last := d.space.recent.Load(); last != nil && time.Since(last.at) < 10*time.Second {
+		return last.spare, nil
+	}
+	spare, err := d.spare()
+	if err == nil {
+		d.space.recent.Store(&sighting{spare, time.Now()})
+	}
+	return spare, err
 }
 
 // left is what the disk has beside all that must stay free; less than nothing where others have filled it. A
