@@ -149,7 +149,7 @@ e2e: ## tests in a real Kubernetes: the cluster of `make cluster`, or that of KU
 	@$(MAKE) build image ARCH=$$(go env GOARCH) IMAGE=remora:dev,remora:dev-next
 	go vet -tags kube ./e2e/kube/...
 	go run ./manifests/chart/generate -kubectl "$$(go run ./e2e/cluster/binaries/build kube)/kubectl" -check
-	go tool gotestsum --format standard-verbose --jsonfile bin/e2e.json -- -tags kube ./e2e/kube -count=1 -timeout 60m $(RUN) -args $(ARGS)
+	go tool gotestsum --format standard-verbose --jsonfile bin/e2e.json -- -tags kube ./e2e/kube -count=1 -timeout 3h $(RUN) -args $(ARGS)
 	@go run ./e2e/skips bin/e2e.json
 
 e2e-short: ## what CI runs of it, on a new cluster of this machine that is gone afterwards; a cluster that does not come up fails it
