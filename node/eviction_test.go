@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
