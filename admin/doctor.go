@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -57,7 +58,7 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 	e := &examination{State: s, system: "remora-system"}
 	controllers := 0
 	for _, pod := range s.OwnPods {
-		if e.system = pod.Namespace; pod.Labels["app.kubernetes.io/name"] == "remora-controller" && rules.Ready(pod) {
+		if e.system = pod.Namespace; readyController(pod) {
 			controllers++
 		}
 	}
@@ -109,12 +110,18 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 		rules.ReasonEvacuating: "add a node, or call it off: kubectl remora evacuate NODE --cancel",
 	}
 	for _, c := range o.Status.Conditions {
+		fix := cmp.Or(fixes[c.Reason], "see its events: "+describe)
+		for _, m := range o.Status.Members {
+			if strings.Contains(c.Message, "copy on "+m.Node+" ") {
+				fix = strings.ReplaceAll(fix, "NODE", m.Node)
+			}
+		}
 		level := doctor.Warns
 		if c.Type == v1alpha1.ConditionReady {
 			level = doctor.Stops
 		}
 		if c.Message != "" {
-			e.say(level, about, c.Message, cmp.Or(fixes[c.Reason], "see its events: "+describe))
+			e.say(level, about, c.Message, fix)
 		}
 	}
 	members := o.Status.Members

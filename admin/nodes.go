@@ -50,8 +50,29 @@ func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 	if len(blocking) > 0 {
 		return fmt.Errorf("a drain of %s waits until these volumes can spare it", node)
 	}
+	if err := drainable(s, node); err != nil {
+		return err
+	}
 	c.say("%s can be drained: every volume with several copies keeps a majority in sync", node)
 	return nil
+}
+
+// drainable says what else than volumes holds a drain back.
+func drainable(s *rules.State, node string) error {
+	takesPods := func(n rules.Node) bool {
+		return n.Object != nil && n.Object.Name != node && !n.Object.Spec.Unschedulable
+	}
+	if !slices.ContainsFunc(slices.Collect(maps.Values(s.Nodes)), takesPods) {
+		return fmt.Errorf("no other node takes the pods of %s, Remora's own among them: kubectl uncordon one, or add one", node)
+	}
+	if !slices.ContainsFunc(s.OwnPods, readyController) {
+		return fmt.Errorf("a drain of %s waits for a controller, and none is ready: see kubectl remora doctor", node)
+	}
+	return nil
+}
+
+func readyController(pod *corev1.Pod) bool {
+	return pod.Labels["app.kubernetes.io/name"] == "remora-controller" && rules.Ready(pod)
 }
 
 func (c *Cluster) sayOnlyCopies(s *rules.State, node string) {
@@ -97,7 +118,8 @@ func (c *Cluster) Evacuate(ctx context.Context, node string, cancel bool, wait t
 	if empty {
 		c.say("no volume needs %s any more", node)
 	} else if err == nil && wait > 0 {
-		err = fmt.Errorf("copies on %s after %v: %d; kubectl remora status -A says why", node, wait, len(left.Items))
+		err = fmt.Errorf("copies on %s after %v: %d; kubectl remora status -A says why, once one has waited for 15 s",
+			node, wait, len(left.Items))
 	}
 	return err
 }

@@ -10,7 +10,9 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	apimeta "k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -35,7 +37,9 @@ type VolumeStatus struct {
 // Status prints volumes with their copies. Who may not ask the nodes sees what the objects say.
 func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error {
 	var list v1alpha1.VolumeObjectList
-	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); err != nil {
+	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); apimeta.IsNoMatchError(err) {
+		return errors.New("this cluster knows no Volumes: install Remora (docs/install.md), or choose another with --context")
+	} else if err != nil {
 		return err
 	}
 	for _, name := range names {
@@ -67,6 +71,14 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	st := &o.Status
 	v := VolumeStatus{Namespace: o.Namespace, Name: o.Name, Pod: st.OwnerPod, Node: st.AssignedNode, Size: o.Spec.Size,
 		Used: st.Used, Copies: st.Copies, Replicas: []status.Replica{}, Problems: []string{}}
+	if s != nil {
+		if st.Copies != "" { // the object tells bad news late
+			v.Copies = s.Copies(o)
+		}
+		if !slices.ContainsFunc(s.Pods, func(pod *corev1.Pod) bool { return string(pod.UID) == st.OwnerUID }) {
+			v.Pod = ""
+		}
+	}
 	for _, m := range st.Members {
 		r := status.Replica{ID: m.Replica, Node: m.Node, Role: m.Role, Witness: m.Witness}
 		if m.Lost {
@@ -110,7 +122,7 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			replicas = append(replicas, text)
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, v.Name, resource.NewQuantity(v.Size, resource.BinarySI),
-			cmp.Or(v.Used, "-"), v.Pod, v.Node, cmp.Or(v.Copies, "-"), strings.Join(replicas, ", "))
+			cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), v.Node, cmp.Or(v.Copies, "-"), strings.Join(replicas, ", "))
 		for _, problem := range v.Problems {
 			problems = append(problems, v.Namespace+"/"+v.Name+": "+problem)
 		}

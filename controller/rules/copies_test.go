@@ -180,3 +180,11 @@ func TestTheFormatIsThatOfTheOldestMember(t *testing.T) {
 		require.Equal(t, c[3], w.Volumes[0].Status.Format, c)
 	}
 }
+
+func TestANewVolumeIsToldOfTheDeletedOne(t *testing.T) {
+	w := newWorld(t, 3)
+	old := w.Volumes[0].DeepCopy()
+	old.UID, old.Status.ID = "old", "old"
+	w.Tombstones = append(w.Tombstones, volume.Tombstone{Volume: old, Until: w.Now.Add(time.Hour)}.ConfigMap(""))
+	require.Contains(t, w.run(time.Second), "DeletedVolumeKept")
+}

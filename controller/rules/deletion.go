@@ -3,6 +3,7 @@ package rules
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
@@ -86,12 +87,25 @@ func (p *pass) judgeTombstones() {
 		case !t.Purge:
 			if t.Purge = p.Now.After(t.Until); t.Purge {
 				p.do(Update, t.ConfigMap(m.ResourceVersion), Event{})
+			} else {
+				p.tellSuccessor(t)
 			}
 		case slices.ContainsFunc(volume.Concerned(t.Volume), keeps):
 		case uses[t.Volume.ID()] > 1:
 			p.do(Delete, m, Event{})
 		default:
 			p.do(DropKey, m, Event{})
+		}
+	}
+}
+
+// tellSuccessor warns whoever finds an empty volume under the name of a deleted one.
+func (p *pass) tellSuccessor(t volume.Tombstone) {
+	for _, o := range p.Volumes {
+		if o.Name == t.Volume.Name && o.Namespace == t.Volume.Namespace {
+			p.do(Tell, o, warning("DeletedVolumeKept", "another volume of this name was deleted, and is kept until %s. "+
+				"To have that one back: stop the workload, delete this Volume, and kubectl remora undelete -n %s %s",
+				t.Until.UTC().Format(time.RFC3339), o.Namespace, t.Volume.ID()))
 		}
 	}
 }

@@ -32,12 +32,17 @@ const (
 	ReasonEvacuating = "Evacuating"
 )
 
-func (p *pass) copiesInSync(o *v1alpha1.VolumeObject) (n int) {
+// Copies is how many of a volume's copies are in sync, of those that are wanted: "2/3".
+func (s *State) Copies(o *v1alpha1.VolumeObject) string {
+	return fmt.Sprintf("%d/%d", s.copiesInSync(o), cmp.Or(o.Spec.Replicas, new(o.Volume()).Copies()))
+}
+
+func (s *State) copiesInSync(o *v1alpha1.VolumeObject) (n int) {
 	several := new(o.Volume()).Several()
 	for _, m := range o.Status.Members {
 		// An only copy has no server without its pod, and nothing to be behind of.
-		r := p.Replica(o, m)
-		if !m.Witness && p.inSync(o, m) || !several && p.Nodes[m.Node].Report != nil && (r.State == "" || working(r)) {
+		r := s.Replica(o, m)
+		if !m.Witness && s.inSync(o, m) || !several && s.Nodes[m.Node].Report != nil && (r.State == "" || working(r)) {
 			n++
 		}
 	}
@@ -56,7 +61,7 @@ func (p *pass) summarise(o *v1alpha1.VolumeObject) (event Event) {
 	if bad && !p.lasted(badNewsAfter, fact{"unwell", string(o.UID), o.ResourceVersion}) && slices.Equal(avoid, st.Avoid) {
 		return event
 	}
-	st.Avoid, st.Copies = avoid, fmt.Sprintf("%d/%d", p.copiesInSync(o), cmp.Or(o.Spec.Replicas, v.Copies()))
+	st.Avoid, st.Copies = avoid, p.Copies(o)
 	for _, c := range conditions {
 		c.LastTransitionTime = metav1.NewTime(p.Now)
 		if apimeta.SetStatusCondition(&st.Conditions, c) && c.Status == metav1.ConditionFalse {

@@ -169,7 +169,7 @@ func (p *patient) nodes(ctx context.Context) {
 		}
 	}
 	if len(without) == 0 {
-		p.say(doctor.Fine, "nodes", fmt.Sprintf("the node plugin serves all %d", linux), "")
+		p.say(doctor.Fine, "nodes", fmt.Sprintf("the node plugin is registered on all %d", linux), "")
 		return
 	}
 	level := doctor.Warns

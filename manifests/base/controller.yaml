@@ -36,6 +36,15 @@ spec:
         resources: {requests: {cpu: 50m, memory: 64Mi}}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 ---
+# Without a controller, no drain would ever end.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: remora-controller, namespace: remora-system, labels: {app.kubernetes.io/component: copies}}
+spec:
+  minAvailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector: {matchLabels: {app.kubernetes.io/name: remora-controller}}
+---
 # No guard is evicted before the controller has said that its node can be spared. The guards go with this object.
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -958,6 +958,22 @@ kind: PodDisruptionBudget
 metadata:
   labels:
     app.kubernetes.io/component: copies
+  name: remora-controller
+  namespace: {{ .Release.Namespace }}
+spec:
+  minAvailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: remora-controller
+  unhealthyPodEvictionPolicy: AlwaysAllow
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
   name: remora-guard
   namespace: {{ .Release.Namespace }}
 spec:

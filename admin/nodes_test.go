@@ -1,0 +1,28 @@
+package admin
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/volume/volumetest"
+)
+
+func TestADrainNeedsANodeAndAController(t *testing.T) {
+	other := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n2"}}
+	s := &rules.State{Nodes: map[string]rules.Node{"n2": {Object: other}}}
+	require.ErrorContains(t, drainable(s, "n1"), "waits for a controller")
+	other.Spec.Unschedulable = true
+	require.ErrorContains(t, drainable(s, "n1"), "uncordon")
+}
+
+func TestStatusBelievesTheNodes(t *testing.T) {
+	o := volumetest.Ready("db-0", "n1", "n2", "n3")
+	o.Status.Copies = "3/3"
+	v := statusOf(o, &rules.State{})
+	require.Equal(t, "0/3", v.Copies)
+	require.Empty(t, v.Pod, "it is gone")
+}
