@@ -56,13 +56,16 @@ func (e *examination) say(level doctor.Level, about, text, fix string) {
 // examine has no I/O but revision, which is that of a StatefulSet's template.
 func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *corev1.Pod, set string) string) []doctor.Finding {
 	e := &examination{State: s, system: "remora-system"}
-	controllers := 0
+	controllers := map[string]bool{} // their nodes
 	for _, pod := range s.OwnPods {
 		if e.system = pod.Namespace; readyController(pod) {
-			controllers++
+			controllers[pod.Spec.NodeName] = true
 		}
 	}
-	if controllers == 0 {
+	if len(controllers) == 1 && len(s.Contacts) > 1 {
+		e.say(doctor.Warns, "controller", "runs on one node only: if that is lost, its pods wait for minutes",
+			"kubectl uncordon another; or see why: kubectl -n "+e.system+" describe pods -l app.kubernetes.io/name=remora-controller")
+	} else if len(controllers) == 0 {
 		e.say(doctor.Stops, "controller", "none is ready: new volumes wait, and no pod leaves a lost node",
 			"see why: kubectl -n "+e.system+" describe pods -l app.kubernetes.io/name=remora-controller")
 	}

@@ -30,6 +30,7 @@ func TestExamine(t *testing.T) {
 		}
 	}
 	for want, change := range map[string]func(*rules.State){
+		"on one node only":            func(s *rules.State) { s.Contacts = append(s.Contacts, &corev1.ConfigMap{}) },
 		"every volume has its copies": func(*rules.State) {},
 		"new volumes wait":            func(s *rules.State) { s.OwnPods = nil },
 		"has no keeper":               func(s *rules.State) { s.Nodes["n1"].Report.Keeper = false },

@@ -144,6 +144,7 @@ func (p *pass) judgeUnscheduled(pod *corev1.Pod) {
 
 // spreadControllers parts two that drains have left on one node: nobody would see that node die.
 func (p *pass) spreadControllers() {
+	const partAfter = 5 * time.Second // the scheduler has heard of the free node by then
 	if p.Self == nil {
 		return
 	}
@@ -154,7 +155,7 @@ func (p *pass) spreadControllers() {
 	}
 	for _, pod := range p.OwnPods {
 		twin := pod != p.Self && maps.Equal(pod.Labels, p.Self.Labels) && pod.Spec.NodeName == p.Self.Spec.NodeName
-		if twin && free && Ready(pod) && p.lasted(p.FailoverEvery, fact{what: "twin", of: pod.Name}) {
+		if twin && free && Ready(pod) && p.lasted(partAfter, fact{what: "twin", of: pod.Name}) {
 			p.do(Delete, pod, normal("PodMoved", "both controllers were on node %s", pod.Spec.NodeName))
 		}
 	}

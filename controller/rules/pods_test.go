@@ -135,7 +135,7 @@ func TestControllersArePartedAgain(t *testing.T) {
 	w.taint("n3", corev1.TaintNodeUnschedulable)
 	require.Empty(t, w.run(time.Hour))
 	w.addNode("n3")
-	require.Equal(t, []string{"PodMoved"}, w.run(time.Hour))
+	require.Equal(t, []string{"PodMoved"}, w.run(10*time.Second))
 }
 
 func TestFollowersAreNotSuspect(t *testing.T) {

@@ -49,7 +49,7 @@ func TestClaims(t *testing.T) {
 	moved := s.resumed("db-0")
 	require.GreaterOrEqual(t, moved, had, "the writer does not find what was in the claim")
 
-	s.kubectl("delete", "volumes.remora.dev", "store-db-0") // to begin anew: the claim is as it was
+	s.kubectl("delete", "volumes.remora.dev", "store-db-0", "--wait=false") // to begin anew: the claim is as it was
 	s.kubectl("delete", "pod", "db-0")
 	s.ready("db-0")
 	s.until("its writer", func() bool { return s.resumed("db-0") >= 0 })
