@@ -97,5 +97,8 @@ func (v *volume) listSnapshots(r *http.Request) (any, error) {
 	} else if err != nil {
 		return nil, err
 	}
+	for i := range c.Snapshots {
+		c.Snapshots[i].Pins = c.Snapshots[i].PinsAt(v.s.cfg.now())
+	}
 	return c.Snapshots, nil
 }

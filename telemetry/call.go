@@ -56,6 +56,7 @@ func (r *Recorder) Client(ctx context.Context, name string) *Call {
 	}
 	c.note.client = true
 	c.fetch, _ = ctx.Value(fetchKey{}).(*fetching)
+	FetchedFromBucket(ctx)
 	if above, ok := ctx.Value(callKey{}).(*Call); ok {
 		c.rec.ref.traceHi, c.rec.ref.traceLo, c.rec.parent = above.rec.ref.traceHi, above.rec.ref.traceLo, above.rec.ref.span
 		c.keep = above.keep

@@ -31,7 +31,9 @@ func (io *IO) Fetch(ctx context.Context, bytes int, fetch func(context.Context) 
 		f.room = maxCalls - len(io.calls)
 	}
 	start := io.v.r.now()
+	io.progress.fetch.Store(f)
 	err := fetch(context.WithValue(ctx, fetchKey{}, f))
+	io.progress.fetch.Store(nil)
 	f.mu.Lock()
 	peer, bucket, calls := f.peer, f.bucket, f.calls
 	f.room = 0
@@ -73,11 +75,23 @@ func FetchedFromBucket(ctx context.Context) {
 	}
 }
 
+// cause is what the fetch waits for; empty if there is none.
+func (f *fetching) cause() string {
+	if f == nil {
+		return ""
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.bucket {
+		return causeNames[causeBucket]
+	}
+	return causeNames[causeFetch]
+}
+
 // adopt takes a call that has ended, to be kept or not with the request; false if there is no room.
 func (f *fetching) adopt(c *Call) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.bucket = true
 	if len(f.calls) >= f.room {
 		return false
 	}

@@ -21,6 +21,7 @@ type ioPool struct {
 type progress struct {
 	began  atomic.Int64 // the start, with the Op in its lowest byte; 0: the IO is idle
 	caller atomic.Uint32
+	fetch  atomic.Pointer[fetching] // that is under way
 }
 
 func (v *VolumeRecorder) newIO() any {
@@ -40,6 +41,8 @@ type InFlight struct {
 	Oldest    time.Duration `json:"oldestNanos"`
 	OldestOp  string        `json:"oldestOp,omitempty"`
 	OldestPID uint32        `json:"oldestPid,omitempty"`
+
+	OldestWaitsFor string `json:"oldestWaitsFor,omitempty"` // fetch or bucket; other causes are known at its end
 }
 
 func (v *VolumeRecorder) inFlight() (f InFlight) {
@@ -55,6 +58,7 @@ func (v *VolumeRecorder) inFlight() (f InFlight) {
 			f.Requests++
 			if age := time.Duration(v.r.now() - began&^0xff); age >= f.Oldest {
 				f.Oldest, f.OldestOp, f.OldestPID = age, Op(began).String(), io.progress.caller.Load()
+				f.OldestWaitsFor = io.progress.fetch.Load().cause()
 			}
 		}
 	}

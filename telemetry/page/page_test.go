@@ -40,6 +40,7 @@ func (p *pod) Status(context.Context) (status.Report, error) {
 		v := status.Volume{Volume: name, State: status.Mounted, Size: 200 << 30, Used: uint64(i%182) << 30}
 		v.CommittedIndex, v.Replicas = 5000, []status.Replica{{Node: "node-0", Role: status.Voter, State: status.InSync}}
 		if name == markup {
+			v.InBucket = 5 << 20
 			v.Replicas = append(v.Replicas, status.Replica{ID: "1", Node: markup, Role: status.Voter})
 		}
 		owner.Volumes = append(owner.Volumes, v)
@@ -54,7 +55,7 @@ func (p *pod) Get(_ context.Context, pod, path string) ([]byte, error) {
 	case pod == "db-1":
 		return nil, errors.New("connection refused")
 	case q.URL.Path == "/snapshots":
-		return []byte(`[{"number": 7, "phase": "done", "time": "2020-01-02T03:04:05Z", "bytes": 3145728}]`), nil
+		return []byte(`[{"number": 7, "phase": "stored", "automatic": true, "pins": [{"id": "a"}], "bytes": 3145728}]`), nil
 	case q.URL.Path == "/traces":
 		p.r.ServeTraces(w, q)
 	default:
@@ -116,6 +117,7 @@ func TestPage(t *testing.T) {
 	one := get(t, s.URL+"?volume="+url.QueryEscape(markup), 200, "markup")
 	for _, text := range []string{
 		"<h1>&lt;img src=x&gt;", "requests wait for the disk of a peer", "is Syncing", "<td>4711", "3.0 MiB",
+		">automatic<", ">pinned<", "5.0 MiB only in the bucket",
 		"fsync 300ms", "margin-left:5.0%;width:90.0%", `href="http://jaeger/trace/`, "1 of 262ms to 524ms, 1m0s ago",
 	} {
 		require.Contains(t, one, text)

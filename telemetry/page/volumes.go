@@ -146,6 +146,8 @@ type snapshot struct {
 	Phase       string
 	Time        time.Time
 	Bytes, Sent uint64
+	Automatic   bool
+	Pins        []struct{}
 }
 
 const slowestShown = 6

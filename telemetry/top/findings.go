@@ -45,6 +45,9 @@ func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 	}
 	if f := v.InFlight; f.Oldest >= long {
 		text := fmt.Sprintf("a request hangs: %s, for %s", f.OldestOp, Short(f.Oldest))
+		if why := causeTexts[f.OldestWaitsFor]; why != "" {
+			text += "; " + why
+		}
 		all = append(all, Finding{Cause: "hang", Text: text})
 	}
 	starved := false

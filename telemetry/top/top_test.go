@@ -155,3 +155,16 @@ func TestFindings(t *testing.T) {
 		require.Equal(t, cause, found)
 	}
 }
+
+func TestAHangNamesTheBucket(t *testing.T) {
+	p := new(pods).start(t)
+	io := p.begin(telemetry.OpRead)
+	defer io.End(0)
+	require.NoError(t, io.Fetch(t.Context(), 1, func(ctx context.Context) error {
+		telemetry.FetchedFromBucket(ctx)
+		p.now += 13e9
+		r, err := (&top.Top{Sidecars: p}).Look(ctx)
+		require.Contains(t, r.String(), "! a request hangs: read, for 13s; reads wait for the bucket\n")
+		return err
+	}))
+}
