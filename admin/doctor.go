@@ -112,7 +112,7 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 		rules.ReasonTooFew:     "add nodes, or kubectl uncordon those that there are",
 		rules.ReasonEvacuating: "add a node, or call it off: kubectl remora evacuate NODE --cancel",
 	}
-	for _, c := range o.Status.Conditions {
+	for _, c := range e.Conditions(o) {
 		fix := cmp.Or(fixes[c.Reason], "see its events: "+describe)
 		for _, m := range o.Status.Members {
 			if strings.Contains(c.Message, "copy on "+m.Node+" ") {

@@ -24,5 +24,6 @@ func TestStatusBelievesTheNodes(t *testing.T) {
 	o.Status.Copies = "3/3"
 	v := statusOf(o, &rules.State{})
 	require.Equal(t, "0/3", v.Copies)
+	require.Contains(t, v.Problems[0], "writes wait")
 	require.Empty(t, v.Pod, "it is gone")
 }

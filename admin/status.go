@@ -71,7 +71,9 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	st := &o.Status
 	v := VolumeStatus{Namespace: o.Namespace, Name: o.Name, Pod: st.OwnerPod, Node: st.AssignedNode, Size: o.Spec.Size,
 		Used: st.Used, Copies: st.Copies, Replicas: []status.Replica{}, Problems: []string{}}
+	conditions := st.Conditions
 	if s != nil {
+		conditions = s.Conditions(o)
 		if st.Copies != "" { // the object tells bad news late
 			v.Copies = s.Copies(o)
 		}
@@ -90,7 +92,7 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		v.Replicas = append(v.Replicas, r)
 	}
 	slices.SortStableFunc(v.Replicas, func(a, b status.Replica) int { return cmp.Compare(a.Node, b.Node) })
-	for _, condition := range st.Conditions {
+	for _, condition := range conditions {
 		if condition.Message != "" {
 			v.Problems = append(v.Problems, condition.Message)
 		}

@@ -112,9 +112,19 @@ func fails(kind, reason, format string, args ...any) metav1.Condition {
 	return metav1.Condition{Type: kind, Status: metav1.ConditionFalse, Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
-func (p *pass) readyCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+// Conditions are a volume's, with Ready as the nodes say now: the object tells bad news late, and not at all
+// without a controller.
+func (s *State) Conditions(o *v1alpha1.VolumeObject) []metav1.Condition {
+	conditions := slices.Clone(o.Status.Conditions)
+	if o.Status.Copies != "" {
+		apimeta.SetStatusCondition(&conditions, s.readyCondition(o))
+	}
+	return conditions
+}
+
+func (s *State) readyCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	switch v := o.Volume(); {
-	case p.Majority(o) || !v.Several() && p.copiesInSync(o) == 1:
+	case s.Majority(o) || !v.Several() && s.copiesInSync(o) == 1:
 		return holds(v1alpha1.ConditionReady, "Majority")
 	case len(v.Members) == 1:
 		return fails(v1alpha1.ConditionReady, "NoMajority", "its only copy does not answer: see to node %s", v.Members[0].Node)
