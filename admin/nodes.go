@@ -105,7 +105,7 @@ func (c *Cluster) Evacuate(ctx context.Context, node string, cancel bool, wait t
 		return nil
 	}
 	c.say("%s has the taint %s: it gets no new pods, and its copies move to other nodes. A pod's own copy moves when "+
-		"the pod does: kubectl drain %[1]s --ignore-daemonsets", node, v1alpha1.TaintEvacuate)
+		"the pod does: kubectl drain %[1]s --ignore-daemonsets --delete-emptydir-data", node, v1alpha1.TaintEvacuate)
 	c.sayOnlyCopies(s, node)
 	var left v1alpha1.VolumeObjectList
 	empty, err := await(ctx, wait, func() (bool, error) {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,11 +43,11 @@ func (c *Cluster) Deleted(ctx context.Context) error {
 		return err
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "NAMESPACE\tVOLUME\tID\tMADE\tKEPT UNTIL")
+	fmt.Fprintln(table, "NAMESPACE\tVOLUME\tID\tUSED\tDELETED\tKEPT UNTIL")
 	for _, t := range all {
 		o := t.Volume
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, o.ID(),
-			o.CreationTimestamp.UTC().Format(time.RFC3339), t.Until.UTC().Format(time.RFC3339))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, o.ID(), cmp.Or(o.Status.Used, "-"),
+			cmp.Or(o.DeletionTimestamp, &o.CreationTimestamp).UTC().Format(time.RFC3339), t.Until.UTC().Format(time.RFC3339))
 	}
 	return table.Flush()
 }
@@ -104,6 +105,9 @@ func (c *Cluster) Adopt(ctx context.Context, name string) error {
 	namespace, err := c.vacancy(ctx, name)
 	if err != nil {
 		return err
+	}
+	if deleted, _, _ := c.tombstones(ctx); slices.ContainsFunc(deleted, func(t volume.Tombstone) bool { return t.Volume.Name == name }) {
+		c.say("a volume of this name was deleted; for that one: kubectl remora undelete -n %s %s", c.Namespace, name)
 	}
 	if err := c.annotate(ctx, namespace, v1alpha1.AnnotationAdopt, name); err != nil {
 		return err

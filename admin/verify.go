@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -25,8 +27,8 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 	if err != nil {
 		return err
 	}
-	if !s.Majority(o) {
-		return fmt.Errorf("%s has no majority in sync: see kubectl remora status -n %s", name, o.Namespace)
+	if err := c.awaitCopies(ctx, s, o); err != nil {
+		return err
 	}
 	request := strconv.FormatInt(time.Now().UnixNano(), 36)
 	if scrub {
@@ -62,4 +64,25 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 		c.say("all content was read; blocks healed: %d", verdict.Healed)
 	}
 	return nil
+}
+
+// awaitCopies fails if a copy stays out of sync for longer than it takes to change hands when a pod ends.
+func (c *Cluster) awaitCopies(ctx context.Context, s *rules.State, o *v1alpha1.VolumeObject) error {
+	const changeOfHands = 20 * time.Second
+	var behind []string
+	ok, err := await(ctx, changeOfHands, func() (bool, error) {
+		err := c.askNodes(ctx, s)
+		behind = nil
+		for _, r := range statusOf(o, s).Replicas {
+			if r.Role == v1alpha1.RoleVoter && r.State != status.InSync {
+				behind = append(behind, "the copy on "+r.Node+" is "+r.State)
+			}
+		}
+		return len(behind) == 0, err
+	})
+	if ok || err != nil {
+		return err
+	}
+	return fmt.Errorf("%s was not compared: %s. Try again when kubectl remora status -n %s shows all in sync",
+		o.Name, strings.Join(behind, ", "), o.Namespace)
 }

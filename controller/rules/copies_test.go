@@ -188,3 +188,15 @@ func TestANewVolumeIsToldOfTheDeletedOne(t *testing.T) {
 	w.Tombstones = append(w.Tombstones, volume.Tombstone{Volume: old, Until: w.Now.Add(time.Hour)}.ConfigMap(""))
 	require.Contains(t, w.run(time.Second), "DeletedVolumeKept")
 }
+
+func TestAMomentWithoutAMajorityIsNoNews(t *testing.T) {
+	w := newWorld(t, 3)
+	w.switchOff("n3")
+	w.run(2 * time.Minute)
+	w.switchOff("n2")
+	require.NotContains(t, w.run(5*time.Second), "NoMajority")
+	require.Contains(t, w.run(time.Minute), "NoMajority")
+	delete(w.off, "n2")
+	w.run(2 * time.Second)
+	require.Empty(t, message(w.Volumes[0], v1alpha1.ConditionReady))
+}

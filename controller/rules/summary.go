@@ -57,8 +57,14 @@ func (p *pass) summarise(o *v1alpha1.VolumeObject) (event Event) {
 	}
 	avoid := p.avoid(o)
 	conditions := []metav1.Condition{p.readyCondition(o), p.copiesCondition(o), p.roomCondition(o), p.heardCondition(o)}
+	ready := conditions[0].Status == metav1.ConditionTrue
+	recovered := ready && apimeta.IsStatusConditionFalse(st.Conditions, v1alpha1.ConditionReady)
 	bad := slices.ContainsFunc(conditions, func(c metav1.Condition) bool { return c.Status == metav1.ConditionFalse })
-	if bad && !p.lasted(badNewsAfter, fact{"unwell", string(o.UID), o.ResourceVersion}) && slices.Equal(avoid, st.Avoid) {
+	if !ready && !p.lasted(badNewsAfter, fact{what: "no majority", of: string(o.UID)}) {
+		conditions = conditions[1:] // every failover has such a moment, while a copy changes hands
+	}
+	urgent := recovered || !slices.Equal(avoid, st.Avoid)
+	if bad && !p.lasted(badNewsAfter, fact{"unwell", string(o.UID), o.ResourceVersion}) && !urgent {
 		return event
 	}
 	st.Avoid, st.Copies = avoid, p.Copies(o)
