@@ -185,7 +185,7 @@ func (v *volume) snapshot(ctx context.Context, r snapshotRequest) (entry storedS
 	cfg := upload.Config{Bucket: v.s.snapshots.bucket, Volume: id, Name: o.Namespace + "/" + o.Name, Class: o.Class, Size: o.Size, Keys: v.keys,
 		FS: v.s.cfg.fs, Dir: v.s.cfg.Disks, Rand: v.s.cfg.rand, Now: v.s.cfg.now, Logger: v.s.cfg.Logger}
 	cfg.Full, cfg.Automatic = r.full, r.automatic
-	if !r.automatic { // a freeze would wait for writes that wait for this snapshot to make room
+	if v.spec.EvictAbove == 0 { // else a freeze may wait for writes that wait for a snapshot to make room
 		replica = v.withFreeze(replica)
 	}
 	sync := func(ctx context.Context) error { return v.fs.Sync(ctx, &cachefs.Caller{}) }

@@ -36,6 +36,7 @@ func (s *sidecar) attachTier(g *replication.Group, o *v1alpha1.Volume, r *diskdi
 	t, err := cold.Open(cold.Config{
 		Replica: g, ID: r.Info().Replica.String(), FS: s.cfg.fs, Dir: r.Path(), Logger: logger,
 		Catalogue: &catalogue.Client{Bucket: s.snapshots.bucket, Volume: id, Keys: keys, Now: s.cfg.now},
+		PeersRoom: g.PeersRoom,
 		Limit: func() int64 {
 			if v := s.mountedAs(name); v != nil {
 				return v.spec.EvictAbove

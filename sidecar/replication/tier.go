@@ -42,6 +42,9 @@ func (g *Group) DiskRoom() int64 {
 	return 1 << 62
 }
 
+// PeersRoom is the same of the fullest disk of the other voters.
+func (g *Group) PeersRoom() int64 { return g.log.Room.AtPeers() }
+
 // evict waits for cold content to leave the disk; false if n bytes will not fit.
 func (g *Group) evict(n int64) bool {
 	t := g.Tier()

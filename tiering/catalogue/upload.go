@@ -76,7 +76,7 @@ func (cl *Client) checkUnused(ctx context.Context, n pack.Number) error {
 	for _, key := range []string{cl.Volume.Manifest(n), cl.Volume.Pack(pack.ID{Upload: n})} {
 		if _, err := cl.Bucket.Head(ctx, key); err == nil {
 			return fmt.Errorf("%w: it does not know %s; put the newest %s back, or take another prefix in the "+
-				"bucket's URL", ErrOutdated, key, cl.Volume.Catalogue())
+				"bucket's URL if the volume has no cold data", ErrOutdated, key, cl.Volume.Catalogue())
 		} else if !errors.Is(err, bucket.ErrNotFound) {
 			return err
 		}

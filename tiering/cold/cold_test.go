@@ -299,3 +299,28 @@ func TestSmallDisk(t *testing.T) {
 	}
 	require.Positive(t, v.tier.Status().Evicted)
 }
+
+// TestRestoredLargerThanItsRoom: content goes on leaving when all of it was here once, and the volume has no
+// snapshot of its own yet.
+func TestRestoredLargerThanItsRoom(t *testing.T) {
+	c := fiveTimes(t).clone(true)
+	c.limit.Store(20 * fileSize)
+	c.readAll()
+	require.Positive(t, c.round().Evicted)
+	require.NoError(t, c.tier.Fill(t.Context()))
+	require.True(t, c.group.Store().Complete())
+	c.readAll()
+	require.Positive(t, c.round().Evicted)
+	c.snapshot()
+	c.round()
+	c.readAll()
+}
+
+func TestSnapshotForAFullPeer(t *testing.T) {
+	v := newWorld(t, 1).newVolume("source", true)
+	v.runs = true
+	v.limit.Store(1 << 30)
+	v.start().create(fileSize)
+	v.peerHas.Store(1 << 40)
+	require.Eventually(t, func() bool { return v.Object(v.id.Manifest(1)) != nil }, time.Minute, time.Millisecond)
+}

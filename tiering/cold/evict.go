@@ -84,7 +84,7 @@ type round struct {
 
 func (r *round) evictColdest(ctx context.Context) (err error) {
 	t := r.t
-	if o := t.origin.Load(); r.from == nil && t.restoring(r.s) { // a volume comes back that no disk holds
+	if o := t.origin.Load(); r.from == nil && o != nil { // a volume comes back that no disk holds
 		if r.from, err = o.openPinned(ctx, r.s); err != nil {
 			return err
 		}

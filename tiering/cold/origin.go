@@ -1,6 +1,7 @@
 package cold
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ type origin struct {
 	pack.Origin
 	source   *catalogue.Client
 	snapshot atomic.Pointer[restore.Snapshot]
+	sure     bool // of its pin; guarded by Tier.rounding
 }
 
 func readOrigin(cfg *Config) (*origin, error) {
@@ -61,15 +63,22 @@ func (o *origin) open(ctx context.Context, s *store.Store) (*restore.Snapshot, e
 	return snapshot, nil
 }
 
-// openPinned is open for who is about to evict.
+// openPinned is open for who is about to evict; nil if the pin is gone. Tier.rounding is held.
 func (o *origin) openPinned(ctx context.Context, s *store.Store) (*restore.Snapshot, error) {
 	c, err := o.source.Catalogue(ctx)
 	if err != nil {
 		return nil, err
 	}
-	entry := c.Find(o.Number)
-	if entry == nil || !slices.ContainsFunc(entry.Pins, func(p pack.Pin) bool { return p.ID == o.Pin }) {
-		return nil, fmt.Errorf("%s@%d is not pinned for this volume any more", c.Volume, o.Number)
+	entry := cmp.Or(c.Find(o.Number), &pack.Snapshot{})
+	i := slices.IndexFunc(entry.Pins, func(p pack.Pin) bool { return p.ID == o.Pin })
+	if i < 0 {
+		return nil, nil
+	}
+	if !o.sure { // after this write, no earlier Unpin can arrive late
+		if err := o.source.PinForever(ctx, o.Number, o.Pin, entry.Pins[i].For); err != nil {
+			return nil, err
+		}
+		o.sure = true
 	}
 	return o.open(ctx, s)
 }
@@ -83,6 +92,7 @@ func (t *Tier) leaveOrigin(ctx context.Context, s *store.Store) error {
 	if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
 		return err
 	}
+	o.sure = false
 	if err := o.source.Unpin(ctx, o.Number, o.Pin); err != nil {
 		return err
 	}

@@ -32,6 +32,9 @@ func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 			move.To = to.Number
 		}
 	}
+	if to == nil && s.Counts().EvictedBytes > 0 && t.origin.Load() == nil {
+		t.warn(ctx, "cold data cannot be read: give --bucket the URL that it was evicted to", errNotThere)
+	}
 	t.unpinned.Store(move.From == 0 && move.To == 0)
 	if move.From != move.To || to != nil && (sure == nil || sure.Number != to.Number) {
 		// A power cut must not bring back a state that needs the older snapshot.

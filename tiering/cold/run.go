@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/remora-storage/remora/cachefs/store"
 )
 
 const (
@@ -65,7 +67,12 @@ func (t *Tier) Run(ctx context.Context) {
 		}
 	})
 	t.asked.Store(t.Status().Evicted > 0)
+	peers := peerWatch{most: 1 << 62}
 	for last, rest := time.Now(), time.Duration(0); t.idle(ctx); {
+		if !t.uploading.Load() && peers.needSnapshot(t) {
+			t.uploading.Store(true)
+			work.Go(func() { t.upload(ctx) })
+		}
 		since := time.Since(last)
 		tidy := !t.unpinned.Load() || t.origin.Load() != nil || t.usage.crowded()
 		if !t.asked.Swap(false) && (since < rest || t.excess() == 0) && (since < repinEvery || !tidy) {
@@ -79,6 +86,29 @@ func (t *Tier) Run(ctx context.Context) {
 			work.Go(func() { t.upload(ctx) })
 		}
 	}
+}
+
+// peerWatch finds that a replica with a smaller disk runs full. It can evict only what the owner uploads.
+type peerWatch struct {
+	most int64            // room since the last upload for it
+	at   store.Checkpoint // of that upload
+}
+
+func (w *peerWatch) needSnapshot(t *Tier) bool {
+	s := t.cfg.Replica.Store()
+	if s == nil || t.cfg.Limit() == 0 {
+		return false
+	}
+	room := t.cfg.PeersRoom()
+	if w.most = max(w.most, room); room > max(s.Counts().ResidentBytes/8, 4*leastLimit) {
+		return false
+	}
+	at := s.Position()
+	if !t.unsent.Load() && (at == w.at || room > max(w.most/4*3, leastLimit/8)) {
+		return false
+	}
+	w.most, w.at = room, at
+	return true
 }
 
 // idle waits until it is time to look again, and saves what was fetched; false if the context has ended.

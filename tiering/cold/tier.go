@@ -38,6 +38,8 @@ type Config struct {
 	Limit func() int64
 	// Members are the IDs of the volume's replicas; see catalogue.Move.
 	Members func(context.Context) ([]string, error)
+	// PeersRoom is how many bytes the fullest disk of the other replicas may still take.
+	PeersRoom func() int64
 	// Upload stores an automatic snapshot; false if the volume's owner is not here.
 	Upload func(context.Context) (bool, error)
 	// Observe runs work as an operation: evict, fill or readahead.

@@ -44,8 +44,9 @@ type volume struct {
 	replica diskdir.ID
 	epoch   record.Epoch
 	limit   atomic.Int64
-	runs    bool // the tier works by itself
-	packs   int  // blocks in each
+	peerHas atomic.Int64 // bytes of another replica's disk of 1 TiB
+	runs    bool         // the tier works by itself
+	packs   int          // blocks in each
 	files   files
 
 	mu  sync.Mutex
@@ -76,9 +77,10 @@ func (v *volume) client() *catalogue.Client { return v.catalogue(v.keys(v.key)) 
 func (v *volume) openTier(id string, r cold.Replica, fs *faultfs.FS, keys *seal.Keys) *cold.Tier {
 	t, err := cold.Open(cold.Config{Replica: r, ID: id, Catalogue: v.catalogue(keys), FS: fs,
 		Dir: r.Store().Dir(), Limit: v.limit.Load, Logger: quiet,
-		Members: func(context.Context) ([]string, error) { return []string{"owner", "follower"}, nil },
-		Upload:  func(ctx context.Context) (bool, error) { _, err := v.upload(ctx, true, false); return true, err },
-		Observe: func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }})
+		PeersRoom: func() int64 { return 1<<40 - v.peerHas.Load() },
+		Members:   func(context.Context) ([]string, error) { return []string{"owner", "follower"}, nil },
+		Upload:    func(ctx context.Context) (bool, error) { _, err := v.upload(ctx, true, false); return true, err },
+		Observe:   func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }})
 	require.NoError(v.t, err)
 	t.Hurry(time.Minute)
 	return t

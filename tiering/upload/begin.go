@@ -49,7 +49,8 @@ func (u *Upload) admit(owner, last pack.Owner) error {
 	known, err := u.owner(last.Incarnation)
 	if err == nil && (last.Epoch > owner.Epoch || known.Salt != nil && !known.Equal(last)) {
 		err = fmt.Errorf("%w (epoch %d; this one has %d): make the snapshot where the pod runs now, or, if this "+
-			"is a copy of that cluster, take another prefix in the bucket's URL", ErrNotOwner, last.Epoch, owner.Epoch)
+			"is a copy of that cluster and has no cold data, take another prefix in the bucket's URL",
+			ErrNotOwner, last.Epoch, owner.Epoch)
 	}
 	return err
 }

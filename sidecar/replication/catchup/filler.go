@@ -98,6 +98,7 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 	if err := f.countAbsent(ctx, s); err != nil {
 		return err
 	}
+	var lacking error
 	for after := store.Cursor(nil); ; {
 		wants, next, err := s.Missing(ctx, after, fillBatch)
 		if err != nil {
@@ -105,7 +106,9 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 		}
 		for i := range wants {
 			start := time.Now()
-			if err := f.fetchWithin(ctx, s, wants[i]); err != nil {
+			if err := f.fetchWithin(ctx, s, wants[i]); errors.Is(err, errLacks) && f.Tier() != nil {
+				lacking = err // all peers share the bucket: what it has lost must not keep the rest away
+			} else if err != nil {
 				return err
 			}
 			f.pace(ctx, wants[i].Bytes(), time.Since(start))
@@ -117,7 +120,7 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 			}
 		}
 		if after = next; after == nil {
-			return nil
+			return lacking
 		}
 	}
 }

@@ -136,6 +136,8 @@ func localEntry(key, value []byte) string {
 	case l.Residency != nil:
 		r := l.Residency
 		return fmt.Sprintf("local blob=%d slot=%d offset=%d last=%d/%d here=%s", r.Blob, r.Slot, store.BlockOffset(r.Slot, 0), r.Last.Epoch, r.Last.Seq, ranges(&r.Here))
+	case l.Eviction != nil:
+		return fmt.Sprintf("local blob=%d evicted=%s", l.Eviction.Blob, ranges(&l.Eviction.Blocks))
 	case l.Seals != nil:
 		var b strings.Builder
 		fmt.Fprintf(&b, "local seals blob=%d", l.Seals.Blob)
