@@ -250,5 +250,7 @@ func TestRestoreLazy(t *testing.T) {
 	require.Contains(t, b.succeeds("restore", volume, "--to", "copy-0", "--lazy"), "still in the bucket")
 	require.Contains(t, b.succeeds("snapshot", "list", volume), "stored,pinned")
 	b.fails("copy-0 still fetches content from it", "snapshot", "delete", volume+"@1")
+	b.fails("would lose content", "snapshot", "delete", volume+"@1", "--force")
+	require.NoError(t, os.RemoveAll(b.flags[1]))
 	b.succeeds("snapshot", "delete", volume+"@1", "--force")
 }

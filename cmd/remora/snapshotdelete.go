@@ -1,13 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
 )
 
 func snapshotDeleteCommand() *cobra.Command {
@@ -33,7 +36,7 @@ stay for a day; then the next snapshot create, or remora bucket gc, removes them
 	from.flags(cmd, dirUsage)
 	cmd.Flags().BoolVar(&abort, "abort", false, "delete an unfinished snapshot; if its upload still runs, that fails")
 	cmd.Flags().BoolVar(&force, "force", false,
-		"delete it although a volume needs it: that volume LOSES what it has not on its disk")
+		"delete it although it is pinned, for a volume that is gone; one that runs elsewhere LOSES content")
 	return cmd
 }
 
@@ -50,10 +53,29 @@ func (o *origin) delete(ctx context.Context, text string, abort, force bool) err
 		return err
 	}
 	if force {
-		return source.ForceDelete(ctx, number)
+		return o.forceDelete(ctx, source, number)
 	}
 	if err = source.Delete(ctx, number, abort); errors.Is(err, catalogue.ErrUnfinished) {
 		return fmt.Errorf("%w; the next snapshot create goes on from it. To give it up, add --abort", err)
 	}
 	return err
+}
+
+// forceDelete passes over the pins of volumes that the directory does not have.
+func (o *origin) forceDelete(ctx context.Context, source *catalogue.Client, n pack.Number) error {
+	c, err := source.Catalogue(ctx)
+	if err != nil {
+		return err
+	}
+	for _, p := range cmp.Or(c.Find(n), &pack.Snapshot{}).Pins {
+		known, err := dev.Lookup(ctx, o.dir, called(p.For))
+		if err != nil {
+			return err
+		}
+		if known.UID == p.ID || p.Replica != "" && known.UID == string(source.Volume) {
+			return fmt.Errorf("--force: volume %s is still in %s, and would lose content; without --force, the "+
+				"command says how to free the snapshot", called(p.For), o.dir)
+		}
+	}
+	return source.ForceDelete(ctx, n)
 }
