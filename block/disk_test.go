@@ -124,3 +124,14 @@ func TestDiskIsNoLink(t *testing.T) {
 	_, err := openBacking(target, 0)
 	require.ErrorIs(t, err, unix.ELOOP)
 }
+
+func TestDiskIsNoLargerThanItsVolume(t *testing.T) {
+	d, _ := mounted(t)
+	device, err := mountOf(d.target)
+	require.NoError(t, err)
+	f, err := os.Open(device.Source)
+	require.NoError(t, err)
+	defer f.Close()
+	require.NoError(t, within(f, 16<<20))
+	require.ErrorContains(t, within(f, 8<<20), "the disk has 16777216 bytes")
+}

@@ -99,11 +99,20 @@ func attach(target string, size int64) (device *os.File, err error) {
 	if err != nil {
 		return nil, noLoop(err)
 	}
-	if err := passFlushes(device); err != nil {
+	if err := errors.Join(passFlushes(device), within(device, size)); err != nil {
 		return nil, errors.Join(err, device.Close())
 	}
 	tune(device)
 	return device, nil
+}
+
+// within keeps the tools from a disk that its sidecar shows larger than the volume may be; size 0 allows any.
+func within(device *os.File, size int64) error {
+	blocks, err := blocksOf(device)
+	if err == nil && size > 0 && blocks > uint64(size)/blockSize {
+		return fmt.Errorf("the disk has %d bytes, and the volume only %d; fix: raise its size", blocks*blockSize, size)
+	}
+	return err
 }
 
 // tune is for speed alone, so a kernel may refuse any of it.

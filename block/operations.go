@@ -95,8 +95,8 @@ func (j job) advise(fs fileSystem, err error) error {
 	if !Is(err, Damaged) {
 		return err
 	}
-	return fmt.Errorf("its %s is damaged, and is neither mounted nor made anew; fix: see `remora check` and "+
-		"docs/block.md, then run `%s %s` and restart the pod: %w",
+	return fmt.Errorf("its %s is damaged, and is neither mounted nor made anew; fix: if the volume's state "+
+		"stays Damaged, see `remora check` and docs/block.md, then run `%s %s` and restart the pod: %w",
 		fs.name, fs.repair, filepath.Join(BackingDir(j.Target), meta.DiskName), err)
 }
 

@@ -22,6 +22,7 @@ type Device struct {
 	fs        *FS
 	ino       meta.Ino
 	discarded atomic.Uint64
+	failures  atomic.Uint64
 	fullSince atomic.Pointer[time.Time] // nil: the last write found room
 }
 
@@ -33,7 +34,18 @@ func (d *Device) Ino() meta.Ino { return d.ino }
 
 // Read fills dst from off, as far as the disk goes.
 func (d *Device) Read(span *telemetry.IO, off uint64, dst []byte) (int, error) {
-	return d.fs.Read(&Caller{IO: span}, d.ino, off, dst)
+	n, err := d.fs.Read(&Caller{IO: span}, d.ino, off, dst)
+	return n, d.count(err)
+}
+
+// Failures is how many requests have failed in this process.
+func (d *Device) Failures() uint64 { return d.failures.Load() }
+
+func (d *Device) count(err error) error {
+	if err != nil {
+		d.failures.Add(1)
+	}
+	return err
 }
 
 // Write writes up to 1 MiB as one record: all of it or nothing, because a loop device takes a short write for
@@ -46,7 +58,7 @@ func (d *Device) Write(span *telemetry.IO, off uint64, data []byte) error {
 			return nil
 		case !d.awaitRoom(err):
 			if err := f.fetch(err); err != nil { // only tools such as e2fsck write parts of blocks
-				return err
+				return d.count(err)
 			}
 		}
 	}
@@ -80,7 +92,7 @@ func (d *Device) write(span *telemetry.IO, off uint64, data []byte) error {
 func (d *Device) Flush(ctx context.Context, span *telemetry.IO) error {
 	for {
 		if err := d.fs.Sync(ctx, &Caller{IO: span}); !d.awaitRoom(err) {
-			return err
+			return d.count(err)
 		}
 	}
 }
@@ -93,7 +105,7 @@ func (d *Device) Discard(span *telemetry.IO, off, n uint64) error {
 			return nil
 		case !d.awaitRoom(err):
 			if err := f.fetch(err); err != nil {
-				return err
+				return d.count(err)
 			}
 		}
 	}

@@ -76,6 +76,7 @@ func TestDeviceWaitsForRoom(t *testing.T) {
 			require.ErrorIs(t, d.Write(nil, 0, data), syscall.ENOSPC)
 		}
 		require.Equal(t, roomPatience, time.Since(start), "only the first one waits")
+		require.EqualValues(t, 2, d.Failures())
 	})
 }
 

@@ -78,6 +78,11 @@ func TestBlockNodeLacks(t *testing.T) {
 	i.setManifest(withFS(files, "xfs"))
 	i.refuses("mount --bind /dev/null /dev/loop-control", "this node gives no loop device")()
 	i.refuses("mount --bind /dev/null /sbin/mkfs.xfs", "mkfs.xfs is missing; fix: apt-get install xfsprogs")()
+	// The pod's next volume does not wait for it.
+	i.setManifest(strings.NewReplacer(
+		"volumes: data", "volumes: data,b\n        b.remora.dev/size: 16Mi\n        b.remora.dev/mode: block",
+		"/data}", "/data}, {name: b, mountPath: /b}").Replace(withFS(files, "xfs")))
+	i.refuses("mount --bind /dev/null /sbin/mkfs.xfs", "the disk is mounted volume=b-db-0")()
 	i.setManifest(files)
 	i.again()
 	require.Empty(t, i.says("ls -A"))

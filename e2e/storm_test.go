@@ -129,7 +129,9 @@ func (s *storm) finish() {
 	used := s.i.pod("db-0").Volumes[0].Used
 	s.i.stop()
 	s.i.again()
-	require.Equal(t, used, s.i.pod("db-0").Volumes[0].Used, "files that nobody had open and that had no name took space until the mount ended")
+	if *blockFS == "" { // a disk gets more blocks by the unmount
+		require.Equal(t, used, s.i.pod("db-0").Volumes[0].Used, "files that nobody had open and that had no name took space until the mount ended")
+	}
 	s.pg.start()
 	same("after a new start")
 	s.pg.stop()

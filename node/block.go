@@ -47,6 +47,11 @@ func (n *node) startsNoMore(ctx context.Context, p *pod) bool {
 	return len(pod.Status.ContainerStatuses) > 0 && pod.Spec.RestartPolicy != corev1.RestartPolicyAlways
 }
 
+func (p *pod) diskSize(volume string) int64 {
+	v, _ := p.admission.Load().byVolume(volume)
+	return v.Size
+}
+
 func (n *node) diskFailed(p *pod, volume string, err *block.Error) {
 	n.tell(p.id, true, string(err.Reason), fmt.Sprintf("volume %s: %v", volume, err))
 }

@@ -153,6 +153,7 @@ func (n *node) serve(p *pod) error {
 		Log:        n.cfg.Logger.With("namespace", p.id.Namespace, "pod", p.id.Name),
 		Notify:     func(e holder.Event) { n.notify(p, e) },
 		Ending:     func(ctx context.Context) bool { return limit.Allow() && n.startsNoMore(ctx, p) },
+		DiskSize:   p.diskSize,
 		DiskFailed: func(volume string, err *block.Error) { n.diskFailed(p, volume, err) },
 		Other: func(ctx context.Context, op string, line []byte) (any, error) {
 			n.metrics.asked.WithLabelValues(knownOp(op)).Inc()

@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
 )
@@ -56,17 +57,45 @@ func (v *volume) openDevice(ctx context.Context) error {
 	return err
 }
 
-// mountDisk tries until it is mounted or found damaged: a node may get what it lacks, and programs of an earlier
-// sidecar are served meanwhile.
-func (v *volume) mountDisk(ctx context.Context) error {
+// bringUpDisk runs beside the pod's other volumes, which must not wait for a long check or a broken disk.
+func (v *volume) bringUpDisk(ctx context.Context) error {
 	if v.spec.FSType == "" {
 		return nil
 	}
+	switch err := v.mountDisk(ctx); {
+	case err == nil:
+		v.setState(status.Mounted)
+	case ctx.Err() != nil:
+	case block.Is(err, block.Damaged): // its file stays served, for the repair
+		v.setState(status.Damaged)
+		v.s.cfg.Logger.Error("volume is not mounted", "volume", v.object.Name, "state", status.Damaged, "err", err)
+	default:
+		v.setState(status.Failed)
+		return fmt.Errorf("volume %s: %w", v.object.Name, err)
+	}
+	return nil
+}
+
+// unlessUnreadable takes back a verdict of damage if requests failed while it was reached. A repair would
+// overwrite blocks that are only out of reach.
+func unlessUnreadable(err error, failures uint64) error {
+	if failures == 0 || !block.Is(err, block.Damaged) {
+		return err
+	}
+	return &block.Error{Reason: block.Failed, Message: fmt.Sprintf("%d requests to the disk failed while it was "+
+		"checked; do not repair it; fix: bring back the bucket, the copies or the space that this log names", failures)}
+}
+
+// mountDisk tries until it is mounted or found damaged: a node may get what it lacks, and programs of an earlier
+// sidecar are served meanwhile.
+func (v *volume) mountDisk(ctx context.Context) error {
 	log := v.s.cfg.Logger.With("volume", v.object.Name, "fs", v.spec.FSType)
 	for {
 		err := v.formatOnce(ctx)
 		if err == nil {
+			before := v.device.Load().Failures()
 			err = v.askHolder(ctx, block.Mount)
+			err = unlessUnreadable(err, v.device.Load().Failures()-before)
 		}
 		switch {
 		case block.Is(err, block.NotGrown), block.Is(err, block.NoDirtyLimit):
@@ -102,7 +131,16 @@ func (v *volume) formatOnce(ctx context.Context) error {
 	if err != nil || v.object.FSType != "" {
 		return err
 	}
-	return v.modify(ctx, func(o *v1alpha1.Volume) { o.FSType = cmp.Or(o.FSType, v.spec.FSType) })
+	_, err = authority.Modify(ctx, v.s.auth, v.object.Name, func(o *v1alpha1.Volume) error {
+		o.FSType = cmp.Or(o.FSType, v.spec.FSType)
+		return nil
+	})
+	if err == nil { // this field alone: others are being read without the lock
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.object.FSType = v.spec.FSType
+	}
+	return err
 }
 
 // askHolder has an operation done on the disk; by a node plugin that is away, when it is back.

@@ -143,6 +143,11 @@ func (s *sidecar) serve(ctx context.Context) error {
 	var ended sync.WaitGroup
 	for _, v := range s.volumes {
 		ended.Go(func() {
+			if err := v.bringUpDisk(ctx); err != nil {
+				cancel(err)
+			}
+		})
+		ended.Go(func() {
 			if err := v.wait(ctx); err != nil {
 				cancel(err)
 			}

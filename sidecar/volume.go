@@ -107,12 +107,10 @@ func (v *volume) open(ctx context.Context) error {
 		v.setState(status.Failed)
 		return err
 	}
-	if err := v.mountDisk(ctx); err != nil {
-		v.setState(stateOf(err))
-		return err
-	}
 	v.trace.SetTree(v.session, v.spec.DirectoryNames())
-	v.setState(status.Mounted)
+	if v.spec.FSType == "" { // else bringUpDisk does
+		v.setState(status.Mounted)
+	}
 	return nil
 }
 

@@ -15,6 +15,8 @@ dataDir: /var/lib/remora
 kubeletDir: /var/lib/kubelet
 # When the kubelet evicts pods, as its flag --eviction-hard says it; volumes leave that much free. Empty: the kubelet is asked.
 evictionHard: ""
+# false: nodes refuse mode block, in which their kernel reads a disk that a tenant's sidecar serves. For tenants that you do not trust.
+blockVolumes: true
 # Port of the webhook's pods. Where a firewall stands between control plane and nodes, as in private clusters of GKE, take one that it lets through: 10250.
 webhookPort: 9443
 # Ports of /metrics: of the webhook's pods, and of the node plugin's.

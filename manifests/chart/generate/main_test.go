@@ -159,7 +159,7 @@ func TestDefaults(t *testing.T) {
 // TestValues: each value reaches its place, and a certificate of the administrator's own is mounted and trusted.
 func TestValues(t *testing.T) {
 	given := map[string]any{"certificate": "secret", "caBundle": "QUJD", "image": "registry.example:5000/remora:1", "imagePullSecrets": []any{map[string]any{"name": "pull"}},
-		"dataDir": "/srv/fast", "evictionHard": "nodefs.available<5%", "webhookPort": 10250, "webhookMetricsPort": 9090, "nodeMetricsPort": 9091, "otlpEndpoint": "http://collector:4318",
+		"blockVolumes": false, "dataDir": "/srv/fast", "evictionHard": "nodefs.available<5%", "webhookPort": 10250, "webhookMetricsPort": 9090, "nodeMetricsPort": 9091, "otlpEndpoint": "http://collector:4318",
 		"webhookResources": map[string]any{"limits": map[string]any{"memory": "1Gi"}}, "webhookTolerations": []any{map[string]any{"key": "a"}},
 		"nodeResources": map[string]any{"limits": map[string]any{"memory": "2Gi"}}, "nodeTolerations": []any{map[string]any{"key": "b"}}}
 	require.Empty(t, problems(t, given))
@@ -170,7 +170,7 @@ func TestValues(t *testing.T) {
 		require.Contains(t, webhook, want)
 	}
 	for _, want := range []string{"image:registry.example:5000/remora:1 ", "imagePullSecrets:[map[name:pull]]", "--root=/srv/fast", "mountPath:/srv/fast", "path:/srv/fast", "--eviction-hard=nodefs.available<5%",
-		"--listen=:9091", "containerPort:9091", "resources:map[limits:map[memory:2Gi]]", "tolerations:[map[key:b]]"} {
+		"--no-block-volumes", "--listen=:9091", "containerPort:9091", "resources:map[limits:map[memory:2Gi]]", "tolerations:[map[key:b]]"} {
 		require.Contains(t, node, want)
 	}
 	require.Contains(t, fmt.Sprint(all["Service remora-system/remora-webhook"]), "targetPort:webhook")

@@ -24,7 +24,8 @@ func places() []place {
 		{"--mode=node", "--mode={{ .Values.mode }}", 1},
 		{"/var/lib/kubelet", "{{ .Values.kubeletDir }}", 7},
 		{"/var/lib/remora", "{{ .Values.dataDir }}", 6},
-		{"--eviction-hard=", "--eviction-hard={{ .Values.evictionHard }}", 1},
+		{"--eviction-hard=", "--eviction-hard={{ .Values.evictionHard }}" +
+			"\n        {{- if not .Values.blockVolumes }}\n        - --no-block-volumes\n        {{- end }}", 1},
 		{"--listen=:9443", "--listen=:{{ .Values.webhookPort }}", 1},
 		{"containerPort: 9443", "containerPort: {{ .Values.webhookPort }}", 1},
 		{"--metrics=:8080", "--metrics=:{{ .Values.webhookMetricsPort }}", 1},

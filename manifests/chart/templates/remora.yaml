@@ -1424,6 +1424,9 @@ spec:
         - --listen=:{{ .Values.nodeMetricsPort }}
         - --kubelet=$(HOST_IP)
         - --eviction-hard={{ .Values.evictionHard }}
+        {{- if not .Values.blockVolumes }}
+        - --no-block-volumes
+        {{- end }}
         env:
         - name: NODE_NAME
           valueFrom:

@@ -37,6 +37,9 @@ func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
 	if err != nil {
 		return err
 	}
+	if s.cfg.DiskSize != nil {
+		r.Disk.Size = s.cfg.DiskSize(r.Volume)
+	}
 	// A sidecar cannot tell the end of its pod from its own upgrade.
 	if r.Disk.Op == block.Unmount && (s.cfg.Ending == nil || !s.cfg.Ending(ctx)) {
 		r.Disk.Op = block.Sync

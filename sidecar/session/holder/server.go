@@ -44,6 +44,8 @@ type Config struct {
 	Other func(ctx context.Context, op string, line []byte) (any, error)
 	// Ending tells whether the pod starts no more containers, so that a sidecar may have its disk unmounted. Nil: no.
 	Ending func(context.Context) bool
+	// DiskSize is the size that the pod was admitted with for a block volume. Nil: its sidecar says it.
+	DiskSize func(volume string) int64
 	// DiskFailed is told of an operation on a block volume that failed. May be nil.
 	DiskFailed func(volume string, err *block.Error)
 }

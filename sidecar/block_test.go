@@ -1,0 +1,16 @@
+package sidecar
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/block"
+)
+
+func TestUnreadableIsNotDamaged(t *testing.T) {
+	verdict := &block.Error{Reason: block.Damaged}
+	require.True(t, block.Is(unlessUnreadable(verdict, 0), block.Damaged))
+	require.True(t, block.Is(unlessUnreadable(verdict, 1), block.Failed))
+	require.NoError(t, unlessUnreadable(nil, 1))
+}
