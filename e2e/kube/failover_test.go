@@ -94,6 +94,7 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), t
 	}
 	s.until("PostgreSQL", commits)
 	run("pgbench", "-i", "-q")
+	run("psql", "-c", "create extension amcheck")
 	times, told := map[bool][]time.Duration{}, 0
 	for range *rounds {
 		s.inSync("data-pg-0", 3)
@@ -122,7 +123,7 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), t
 		s.harm("node-up", lost)
 		require.Equal(t, strconv.Itoa(len(numbers)), run("psql", "-Atc", "select count(*) from told where n in ("+strings.Join(numbers, ",")+")"))
 		require.Equal(t, "t", run("psql", "-Atc", "select (select sum(abalance) from pgbench_accounts) = (select coalesce(sum(delta), 0) from pgbench_history)"))
-		require.Empty(t, run("pg_amcheck", "--install-missing", "--heapallindexed", "--schema=public"))
+		require.Empty(t, run("pg_amcheck", "--heapallindexed", "--schema=public"))
 		s.wholeCluster()
 	}
 	s.same("data-pg-0")

@@ -164,6 +164,9 @@ func (s *Server) handle(ctx context.Context, u *net.UnixConn) {
 		if err == nil {
 			err = s.do(ctx, c, r, lines.Bytes())
 		}
+		if unsent := new(net.OpError); errors.As(err, &unsent) && unsent.Op == "write" && unsent.Net == "unix" {
+			return // who asked is gone: every sidecar leaves a watch behind
+		}
 		if err != nil {
 			s.cfg.Log.Warn("holder refused a request", "volume", r.Volume, "pid", c.pid, "err", err)
 			b, _ := line(answer{Error: err.Error()})
