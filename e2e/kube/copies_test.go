@@ -197,8 +197,13 @@ func (s *space) writes(p *corev1.Pod) (longest string) {
 // podAfter waits for the pod that comes after one.
 func (s *space) podAfter(old *corev1.Pod) *corev1.Pod {
 	s.t.Helper()
-	s.until("the pod after "+old.Name, func() bool { p := s.pod(old.Name); return p != nil && p.UID != old.UID })
-	return s.ready(old.Name)
+	var p *corev1.Pod
+	// Running, not Ready: in its first 30 s a kubelet puts the sidecar's probe off by up to as long.
+	s.until("the pod after "+old.Name, func() bool {
+		p = s.pod(old.Name)
+		return p != nil && p.UID != old.UID && p.Status.Phase == corev1.PodRunning && p.Status.PodIP != ""
+	})
+	return p
 }
 
 func quantiles(times []time.Duration) string {
