@@ -105,19 +105,26 @@ func (n *node) watchEviction(ctx context.Context) {
 	}
 }
 
-// learnEviction asks the kubelet once; false if it does not say. Then what it has said before holds, also to an earlier plugin,
-// or its defaults: without the API server a kubelet answers nobody, and volumes must not be full for that.
-func (n *node) learnEviction(ctx context.Context) bool {
-	t, err := n.askKubelet(ctx)
-	if err == nil {
-		n.eviction.Store(&t)
-		return true
+// recallEviction takes what the kubelet told an earlier plugin. Keepers and sidecars ask before it has
+// answered, and without the API server it answers nobody: volumes must not be full for that.
+func (n *node) recallEviction() {
+	if n.cfg.eviction != nil {
+		n.eviction.Store(&n.cfg.eviction)
 	}
 	var said map[string]string
 	if ledger.ReadFile(n.cfg.evictionFile(), &said) == nil && said != nil {
 		if t, err := parseThresholds(said); err == nil {
 			n.eviction.CompareAndSwap(nil, &t)
 		}
+	}
+}
+
+// learnEviction asks the kubelet once; false if it does not say. Then what it has said before holds, or its defaults.
+func (n *node) learnEviction(ctx context.Context) bool {
+	t, err := n.askKubelet(ctx)
+	if err == nil {
+		n.eviction.Store(&t)
+		return true
 	}
 	if n.eviction.CompareAndSwap(nil, &kubeletDefaults) {
 		n.cfg.Logger.Warn("the kubelet does not say when it evicts pods: taking its defaults; --eviction-hard sets others",

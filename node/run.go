@@ -75,6 +75,7 @@ func Run(ctx context.Context, cfg Config) error {
 	socketsCtx, stopSockets := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopSockets()
 	n := newNode(socketsCtx, cfg)
+	n.recallEviction()
 	if err := n.openCopies(); err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ hostname "$name"
 # --- mounts ---------------------------------------------------------------------------------------------------------------
 
 # This namespace has a copy of every mount of the machine. A copy of somebody's FUSE mount or loop device would pin it.
-awk '$2 !~ /^\/($|proc|sys|dev|run)/ {print $2}' /proc/mounts | tac | while read -r m; do umount -l "$(printf '%b' "$m")"; done
+awk '$2 !~ /^\/($|proc|sys|dev|run)/ {print $2}' /proc/mounts | tac | while read -r m; do umount -l "$(printf '%b' "$m")" || true; done # it may be gone
 mount -t proc proc /proc
 # The machine's own v1 hierarchies, in a /sys of this network namespace. `unified` is left out: kubelet would take it for v2.
 mount -t sysfs sysfs /sys
