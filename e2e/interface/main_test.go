@@ -10,6 +10,7 @@ import (
 
 // moved are Go types that have another name since the release. Their JSON must be the same.
 var moved = strings.NewReplacer(
+	"json dev.placement ", "json dev.podPlacement ",
 	"sidecar/replication.Verdict", "sidecar/replication/catchup.Verdict",
 	"sidecar/replication.scrubbed", "sidecar/replication/catchup.scrubAnswer",
 )
