@@ -16,7 +16,7 @@ import (
 var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
-		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove"}
+		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "ship", "shipKeep"}
 	snapshotFields = []string{"keep"}
 	sidecarFields  = []string{"resources"}
 	resourceFields = []string{"requests", "limits"}
@@ -57,6 +57,8 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		DefaultSize: r.text("spec.defaultSize", s),
 		Trace:       v1alpha1.TracePolicy{Default: r.text("spec.trace.default", trace), Allowed: r.texts("spec.trace.allowed", trace)},
 		EvictAbove:  r.text("spec.evictAbove", s),
+		Ship:        r.text("spec.ship", s),
+		ShipKeep:    r.text("spec.shipKeep", s),
 		Snapshots:   v1alpha1.SnapshotPolicy{Keep: keep},
 	}
 	if names := r.flag("spec.trace.directoryNames", trace); names != nil {

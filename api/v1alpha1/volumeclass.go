@@ -49,6 +49,12 @@ type VolumeClassSpec struct {
 	Trace TracePolicy `json:"trace,omitempty"`
 	// EvictAbove is how much content each copy keeps on its disk; colder content is in the bucket. Empty means all.
 	EvictAbove string `json:"evictAbove,omitempty"`
+	// Ship is how often the log goes to the bucket, for example "5s". Empty means never.
+	Ship string `json:"ship,omitempty"`
+
+	// ShipKeep is how far back any moment can be restored. Empty means 24h.
+	ShipKeep string `json:"shipKeep,omitempty"`
+
 	// Snapshots is about those in the bucket.
 	Snapshots SnapshotPolicy `json:"snapshots,omitzero"`
 }

@@ -52,6 +52,8 @@ spec:
                           memory: {x-kubernetes-int-or-string: true}
                       limits: *quantities
               evictAbove: {x-kubernetes-int-or-string: true, description: How much content each copy keeps on its disk. Dev mode only. Default all.}
+              ship: {type: string, description: 'How often the log goes to the bucket, from 1s to 1h. Default never.'}
+              shipKeep: {type: string, description: 'How far back any moment can be restored, from 1m to 720h. Default 24h.'}
               snapshots:
                 type: object
                 properties:

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -44,6 +45,8 @@ type Class struct {
 	KeepSnapshots int
 	// EvictAbove is how many bytes of content each copy keeps on its disk; zero means all.
 	EvictAbove int64
+	// Ship is how often the log goes to the bucket, zero for never. ShipKeep is for how long, zero for a day.
+	Ship, ShipKeep time.Duration
 }
 
 // Classes are the known classes by name.
@@ -98,6 +101,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	ps = append(ps, c.setTrace(s.Trace)...)
 	ps = append(ps, c.setKeep(s.Snapshots.Keep)...)
 	ps = append(ps, c.setEvictAbove(s.EvictAbove)...)
+	ps = append(ps, c.setShip(s)...)
 	return c, ps
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -90,6 +91,8 @@ type Volume struct {
 	KeepSnapshots int
 	// EvictAbove is how many bytes of content each copy keeps on its disk. Zero is all, and is not in Flag.
 	EvictAbove int64
+	// Ship is how often the log goes to the bucket, zero for never. ShipKeep is for how long, zero for a day.
+	Ship, ShipKeep time.Duration
 	// MaxSize is the class's, zero if it has none of its own. It is not in Flag.
 	MaxSize int64
 	// Sealing says whether what leaves the sidecar's memory is encrypted and authenticated, or checksummed only.
@@ -141,6 +144,12 @@ func (v Volume) Flag() string {
 	}
 	if v.EvictAbove > 0 {
 		flag += fmt.Sprintf(",evictAbove=%d", v.EvictAbove)
+	}
+	if v.Ship > 0 {
+		flag += ",ship=" + v.Ship.String()
+	}
+	if v.ShipKeep > 0 {
+		flag += ",shipKeep=" + v.ShipKeep.String()
 	}
 	return flag
 }
@@ -203,10 +212,14 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		if v.EvictAbove, err = strconv.ParseInt(value, 10, 64); err == nil && v.EvictAbove < 0 {
 			err = fmt.Errorf("evictAbove %d is less than 0", v.EvictAbove)
 		}
+	case "ship":
+		v.Ship, err = positiveDuration(value)
+	case "shipKeep":
+		v.ShipKeep, err = positiveDuration(value)
 	case "trace":
 		v.Trace, err = ParseTrace(value)
 	default:
-		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, evictAbove, fs", key)
+		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, evictAbove, ship, shipKeep, fs", key)
 	}
 	return err
 }

@@ -99,6 +99,14 @@ spec:
                 - "on"
                 - "off"
                 type: string
+              ship:
+                description: How often the log goes to the bucket, from 1s to 1h.
+                  Default never.
+                type: string
+              shipKeep:
+                description: How far back any moment can be restored, from 1m to 720h.
+                  Default 24h.
+                type: string
               sidecar:
                 properties:
                   resources:

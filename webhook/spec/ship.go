@@ -1,0 +1,45 @@
+package spec
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// setShip reads how often the log goes to the bucket, and for how long it stays.
+func (c *Class) setShip(s v1alpha1.VolumeClassSpec) (ps []Problem) {
+	read := func(p Problem, least, most time.Duration) time.Duration {
+		d, err := time.ParseDuration(p.Value)
+		switch {
+		case p.Value == "":
+			return 0
+		case c.Engine == v1alpha1.EngineLocal:
+			p.What, p.Allowed, p.Fix = "is there, and the engine local has no bucket", "no shipping", "remove it"
+		case s.Ship == "":
+			p.What, p.Fix = "means nothing without spec.ship", `add ship: "5s", or remove it`
+		case err != nil:
+			p.What = "is not a time in h, m or s"
+		case d < least || d > most:
+			p.What = "is out of range"
+		default:
+			return d
+		}
+		p.HasValue = true
+		ps = append(ps, p)
+		return 0
+	}
+	c.Ship = read(Problem{Key: "spec.ship", Value: s.Ship, Allowed: "from 1s to 1h",
+		Fix: `write for example "5s", or leave it out`}, time.Second, time.Hour)
+	c.ShipKeep = read(Problem{Key: "spec.shipKeep", Value: s.ShipKeep, Allowed: "from 1m to 720h",
+		Fix: `write for example "48h", or leave it out for 24h`}, time.Minute, 720*time.Hour)
+	return ps
+}
+
+func positiveDuration(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if err == nil && d <= 0 {
+		err = fmt.Errorf("time %s is not above 0", text)
+	}
+	return d, err
+}
