@@ -43,6 +43,7 @@ func WriteTable(w io.Writer, r status.Report) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
+	writeBucket(w, r)
 	if err := writeDisks(w, r); err != nil {
 		return err
 	}

@@ -36,6 +36,7 @@ func (s *sidecar) listen() (stop func(), err error) {
 	s.observe(mux)
 	if l.Addr().Network() == "unix" { // for this user alone
 		mux.HandleFunc("GET /verify", s.verify)
+		mux.HandleFunc("GET /verify-cold", s.ofVolume((*volume).verifyCold))
 		mux.HandleFunc("POST /leave", s.host.serveLeave)
 		mux.HandleFunc("DELETE /leave", s.host.serveLeave)
 		mux.HandleFunc("POST /snapshots", s.createSnapshot)
@@ -101,7 +102,7 @@ func (s *sidecar) mounted() bool {
 	})
 }
 
-func (s *sidecar) status(w http.ResponseWriter, _ *http.Request) {
+func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 	pid := os.Getpid()
 	p := status.Pod{Name: s.cfg.Pod, Node: s.cfg.Node, PID: &pid, Volumes: []status.Volume{}, Hosted: []status.Hosted{}}
 	p.Hosted = s.host.report()
@@ -109,7 +110,7 @@ func (s *sidecar) status(w http.ResponseWriter, _ *http.Request) {
 		p.Lacks = *lacks
 	}
 	for _, v := range s.volumes {
-		p.Volumes = append(p.Volumes, v.status())
+		p.Volumes = append(p.Volumes, v.withBucket(r.Context(), v.status()))
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(p) // who asked is gone

@@ -8,6 +8,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -37,6 +38,12 @@ func (s *sidecar) attachTier(g *replication.Group, o *v1alpha1.Volume, r *diskdi
 		Replica: g, ID: r.Info().Replica.String(), FS: s.cfg.fs, Dir: r.Path(), Logger: logger,
 		Catalogue: &catalogue.Client{Bucket: s.snapshots.bucket, Volume: id, Keys: keys, Now: s.cfg.now},
 		PeersRoom: g.PeersRoom,
+		PeersHot: func(ctx context.Context) []store.Want {
+			if s.mountedAs(name) != nil {
+				return nil
+			}
+			return g.PeersHot(ctx)
+		},
 		Limit: func() int64 {
 			if v := s.mountedAs(name); v != nil {
 				return v.spec.EvictAbove

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/sidecar/replication/catchup"
 	"github.com/remora-storage/remora/sidecar/replication/local"
 )
@@ -44,6 +45,9 @@ func (g *Group) DiskRoom() int64 {
 
 // PeersRoom is the same of the fullest disk of the other voters.
 func (g *Group) PeersRoom() int64 { return g.log.Room.AtPeers() }
+
+// PeersHot lists the chunks that programs use at another replica.
+func (g *Group) PeersHot(ctx context.Context) []store.Want { return g.filler.PeersHot(ctx) }
 
 // evict waits for cold content to leave the disk; false if n bytes will not fit.
 func (g *Group) evict(n int64) bool {

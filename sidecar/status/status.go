@@ -2,6 +2,8 @@
 // always present; sizes are integers in bytes.
 package status
 
+import "time"
+
 // Volume states.
 const (
 	Pending    = "Pending"    // no sidecar has opened it yet
@@ -80,8 +82,16 @@ type Volume struct {
 	Replicas       []Replica `json:"replicas"`       // as many as the class has
 	// InBucket is how many bytes of Used are not on the disk of the pod's node, but in the bucket.
 	InBucket uint64 `json:"inBucket,omitempty"`
+	// BucketOutage is there while requests to the bucket fail.
+	BucketOutage *Outage `json:"bucketOutage,omitempty"`
 
 	Block *Block `json:"block,omitempty"` // of a block volume that is open
+}
+
+// Outage is a time in which requests fail.
+type Outage struct {
+	Since time.Time `json:"since"`
+	Error string    `json:"error"` // of the last one
 }
 
 // Block is the disk of a block volume. Its volume's Used is what was written to it and not discarded.

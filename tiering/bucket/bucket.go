@@ -33,8 +33,9 @@ func (c Config) withDefaults() Config {
 
 // Bucket is a bucket that can be relied on; see the package comment. All methods may be called at once.
 type Bucket struct {
-	end Endpoint
-	cfg Config
+	end    Endpoint
+	cfg    Config
+	health health
 }
 
 // New returns the bucket behind an endpoint.
@@ -182,6 +183,7 @@ func (b *Bucket) try(ctx context.Context, verb, key string, request func() (prog
 	pause, end := b.cfg.FirstPause, time.Time{}
 	for {
 		progress, err := request()
+		b.health.note(verb == "put" || verb == "replace", err)
 		if err == nil {
 			return nil
 		}

@@ -72,7 +72,7 @@ func (cl *Client) Prune(ctx context.Context, keep int) (deleted []pack.Number, e
 	}
 	err = cl.edit(ctx, func(c *pack.Catalogue) error {
 		deleted = nil
-		uncounted := func(s pack.Snapshot) bool { return s.Phase != pack.Stored || s.Automatic }
+		uncounted := func(s pack.Snapshot) bool { return s.Phase != pack.Stored || s.Automatic || s.Schedule != "" }
 		stored := slices.DeleteFunc(slices.Clone(c.Snapshots), uncounted)
 		for _, s := range stored[:max(len(stored)-keep, 0)] {
 			if len(s.PinsAt(cl.now())) == 0 {

@@ -1,10 +1,12 @@
 package catalogue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -26,6 +28,9 @@ type Request struct {
 	Names     uint32 // of packs to reserve, at least 1
 	Full      bool   // the snapshot builds on nothing
 	Automatic bool   // see pack.Snapshot
+
+	SnapshotName, Schedule string
+	Time                   time.Time // zero: now
 }
 
 // Begun is a snapshot that is being uploaded.
@@ -63,8 +68,8 @@ func (cl *Client) Begin(ctx context.Context, r Request) (b Begun, err error) {
 			}
 		}
 		c.Volume, c.Owner, c.Numbers = r.Name, r.Owner, b.Number
-		c.Snapshots = append(c.Snapshots,
-			pack.Snapshot{Number: b.Number, Phase: pack.Uploading, Time: cl.now(), Automatic: r.Automatic})
+		c.Snapshots = append(c.Snapshots, pack.Snapshot{Number: b.Number, Phase: pack.Uploading,
+			Time: cmp.Or(r.Time, cl.now()).UTC(), Automatic: r.Automatic, Name: r.SnapshotName, Schedule: r.Schedule})
 		c.Packs = append(c.Packs, pack.Held{Range: pack.Range{Upload: b.Number, End: r.Names}, Until: b.Number})
 		return nil
 	})
@@ -107,14 +112,14 @@ func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pa
 			entry.Sent += p.Size
 		}
 	}
-	return entry, cl.edit(ctx, func(c *pack.Catalogue) error {
+	err := cl.edit(ctx, func(c *pack.Catalogue) error {
 		s := c.Find(m.Number)
 		if s == nil {
 			return ErrSuperseded
 		} else if s.Phase == pack.Stored {
 			return errDone
 		}
-		entry.Automatic = s.Automatic
+		entry.Automatic, entry.Name, entry.Schedule = s.Automatic, s.Name, s.Schedule
 		*s = entry
 		own := &c.Packs[len(c.Packs)-1]
 		own.End = min(own.End, used)
@@ -124,6 +129,7 @@ func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pa
 		}
 		return nil
 	})
+	return entry, err
 }
 
 // release has the newest snapshot, n, let go of the packs that it does not name.

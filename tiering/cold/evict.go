@@ -123,21 +123,17 @@ func (r *round) evictColdest(ctx context.Context) (err error) {
 // resident lists the chunks on the disk whose files do not ask to stay.
 func (r *round) resident(ctx context.Context) (all []store.Want, _ error) {
 	ino, keep := meta.Ino(0), false
-	for after := store.Cursor(nil); ; {
-		page, next, err := r.s.Resident(ctx, after, 1024)
-		for _, w := range page {
-			if w.Ino != ino && err == nil {
-				ino = w.Ino
-				_, keep, err = r.s.Get(meta.XattrKey(ino, KeepAttribute))
-			}
-			if !keep {
-				all = append(all, w)
-			}
+	err := lister(r.s.Resident).each(ctx, func(w store.Want) (err error) {
+		if w.Ino != ino {
+			ino = w.Ino
+			_, keep, err = r.s.Get(meta.XattrKey(ino, KeepAttribute))
 		}
-		if after = next; err != nil || after == nil {
-			return all, err
+		if !keep {
+			all = append(all, w)
 		}
-	}
+		return err
+	})
+	return all, err
 }
 
 // evict lets go of the blocks of a chunk that the pinned snapshot has.

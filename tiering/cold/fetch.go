@@ -79,16 +79,15 @@ func (t *Tier) bring(ctx context.Context, s *store.Store, id chunkID, blocks met
 			return err
 		}
 		f := &fetch{t: t, s: s, h: h, left: blocks}
-		errOrigin := f.fromOrigin(ctx)
-		err = cmp.Or(f.fromOwn(ctx, attempt > 1), errOrigin, errNotThere)
-		if f.left.IsZero() {
-			return nil
-		}
-		again := restore.IsDamage(err) || errors.Is(err, errNotThere) || errors.Is(err, catalogue.ErrNoSnapshot)
-		if !again || attempt == attempts {
+		if err = f.run(ctx, attempt > 1); !isLost(err) || attempt == attempts {
 			return err
 		}
 	}
+}
+
+// isLost tells that the bucket has answered, and not with the content.
+func isLost(err error) bool {
+	return restore.IsDamage(err) || errors.Is(err, errNotThere) || errors.Is(err, catalogue.ErrNoSnapshot)
 }
 
 // fetch is one attempt at blocks of a chunk.
@@ -97,6 +96,16 @@ type fetch struct {
 	s    *store.Store
 	h    *store.Holding
 	left meta.Bitmap
+	// instead, if it is set, gets the pieces in the place of the store.
+	instead func(*restore.Snapshot, restore.Piece) error
+}
+
+func (f *fetch) run(ctx context.Context, anew bool) error {
+	errOrigin := f.fromOrigin(ctx)
+	if err := f.fromOwn(ctx, anew); !f.left.IsZero() {
+		return cmp.Or(err, errOrigin, errNotThere)
+	}
+	return nil
 }
 
 func (f *fetch) fromOrigin(ctx context.Context) error {
@@ -149,7 +158,11 @@ func (f *fetch) from(ctx context.Context, from *restore.Snapshot, unchanged meta
 	pieces, err := from.Locate(ctx, w)
 	for i := 0; i < len(pieces) && err == nil; i++ {
 		p := pieces[i]
-		if p.Blocks = same(&p, f.h, false).Or(p.Blocks.And(unchanged)); !p.Blocks.IsZero() {
+		switch p.Blocks = same(&p, f.h, false).Or(p.Blocks.And(unchanged)); {
+		case p.Blocks.IsZero():
+		case f.instead != nil:
+			err = f.instead(from, p)
+		default:
 			err = from.Read(ctx, p, f.t.cfg.Catalogue.Keys, f.fill)
 		}
 	}

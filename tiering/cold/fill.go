@@ -72,6 +72,19 @@ func (t *Tier) countAbsent(ctx context.Context, s *store.Store) error {
 
 type lister func(context.Context, store.Cursor, int) ([]store.Want, store.Cursor, error)
 
+// each visits all that is listed, without an iterator of the store open meanwhile.
+func (list lister) each(ctx context.Context, visit func(store.Want) error) error {
+	for after := store.Cursor(nil); ; {
+		page, next, err := list(ctx, after, 1024)
+		for i := 0; i < len(page) && err == nil; i++ {
+			err = visit(page[i])
+		}
+		if after = next; err != nil || after == nil {
+			return err
+		}
+	}
+}
+
 // fillAll goes on behind a chunk that fails: one damaged pack must not keep the others away.
 func (t *Tier) fillAll(ctx context.Context, s *store.Store, list lister) error {
 	var requests errgroup.Group

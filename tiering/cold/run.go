@@ -66,6 +66,11 @@ func (t *Tier) Run(ctx context.Context) {
 			t.warn(ctx, "content is not fetched from the bucket yet; it is tried again", t.Fill(ctx))
 		}
 	})
+	work.Go(func() {
+		for sleep(ctx, learnEvery) {
+			t.warn(ctx, "what the pod uses is not brought to this copy", t.LearnHot(ctx))
+		}
+	})
 	t.asked.Store(t.Status().Evicted > 0)
 	peers := peerWatch{most: 1 << 62}
 	for last, rest := time.Now(), time.Duration(0); t.idle(ctx); {

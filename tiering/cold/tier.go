@@ -40,9 +40,11 @@ type Config struct {
 	Members func(context.Context) ([]string, error)
 	// PeersRoom is how many bytes the fullest disk of the other replicas may still take.
 	PeersRoom func() int64
+	// PeersHot is what Hot returns at the owner; nil if that is here, or does not answer.
+	PeersHot func(context.Context) []store.Want
 	// Upload stores an automatic snapshot; false if the volume's owner is not here.
 	Upload func(context.Context) (bool, error)
-	// Observe runs work as an operation: evict, fill or readahead.
+	// Observe runs work as an operation: evict, fill, warm or readahead.
 	Observe func(ctx context.Context, operation string, work func(context.Context) error) error
 	Logger  *slog.Logger
 }

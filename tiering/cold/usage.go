@@ -29,6 +29,7 @@ type usage struct {
 	ordered int64                  // the clock at the last order
 	kept    int                    // entries after it
 	left    int64                  // bytes that were evicted so far
+	told    map[record.BlobID]bool // hot at the owner
 
 	cooled   int64 // the clock at the last cooling
 	warmLeft int64 // bytes with rereads that were evicted since
@@ -75,6 +76,33 @@ func (u *usage) read(id record.BlobID, blocks meta.Bitmap) {
 		e.read, e.rereads = meta.Bitmap{}, min(e.rereads+1, maxRereads)
 	}
 	e.read = e.read.Or(blocks)
+}
+
+func (u *usage) reread(id record.BlobID) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.blobs[id] != nil && u.blobs[id].rereads > 0
+}
+
+func (u *usage) anyReread() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, e := range u.blobs {
+		if e.rereads > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// tell replaces what is known to be hot at the owner.
+func (u *usage) tell(hot []store.Want) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.told = make(map[record.BlobID]bool, len(hot))
+	for i := range hot {
+		u.told[hot[i].Blob] = true
+	}
 }
 
 // usedSinceOrder tells that a blob is warmer than order has said.
@@ -144,6 +172,9 @@ func (u *usage) age(resident []store.Want, limit int64, now time.Time) []candida
 			e.rereads, e.warm = max(e.rereads-int(idle/coolsIn), 0), now
 		}
 		e.left, kept[w.Blob], all[i] = u.left, e, candidate{w, e.rereads, e.clock}
+		if u.told[w.Blob] {
+			all[i].rereads = max(e.rereads, 1)
+		}
 	}
 	for id, e := range u.blobs {
 		if u.left-e.left < limit && !e.read.IsZero() && len(kept) < 2*len(resident) {

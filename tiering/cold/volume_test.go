@@ -78,6 +78,7 @@ func (v *volume) openTier(id string, r cold.Replica, fs *faultfs.FS, keys *seal.
 	t, err := cold.Open(cold.Config{Replica: r, ID: id, Catalogue: v.catalogue(keys), FS: fs,
 		Dir: r.Store().Dir(), Limit: v.limit.Load, Logger: quiet,
 		PeersRoom: func() int64 { return 1<<40 - v.peerHas.Load() },
+		PeersHot:  func(ctx context.Context) []store.Want { hot, _ := v.tier.Hot(ctx); return hot },
 		Members:   func(context.Context) ([]string, error) { return []string{"owner", "follower"}, nil },
 		Upload:    func(ctx context.Context) (bool, error) { _, err := v.upload(ctx, true, false); return true, err },
 		Observe:   func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }})

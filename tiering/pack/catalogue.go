@@ -81,6 +81,9 @@ type Snapshot struct {
 	Pins   []Pin     `json:"pins,omitempty"`
 	// Automatic: it was made so that content can leave a disk, and goes when it is neither pinned nor the newest.
 	Automatic bool `json:"automatic,omitempty"`
+
+	Name     string `json:"name,omitempty"`
+	Schedule string `json:"schedule,omitempty"` // that has made it, and decides how long it stays
 }
 
 // PinsAt are the pins that have not run out.

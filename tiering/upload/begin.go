@@ -29,7 +29,8 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 	}
 	begun, err := u.catalogue.Begin(ctx, catalogue.Request{Name: cfg.Name, Owner: owner, Names: cfg.Names,
 		Full: cfg.Full, Automatic: cfg.Automatic,
-		Admit: func(last pack.Owner) error { return u.admit(owner, last) }})
+		SnapshotName: cfg.SnapshotName, Schedule: cfg.Schedule, Time: cfg.Time,
+		Admit: func(last pack.Owner) error { return Admit(cfg.Store, owner, last) }})
 	if err != nil {
 		return nil, err
 	}
@@ -43,10 +44,10 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 	return u, err
 }
 
-// admit refuses an owner that was replaced, and a copy of the volume that has gone its own way: their
+// Admit refuses an owner that was replaced, and a copy of the volume that has gone its own way: their
 // snapshots would pass for the newest, and push the right ones out.
-func (u *Upload) admit(owner, last pack.Owner) error {
-	known, err := u.owner(last.Incarnation)
+func Admit(s Source, owner, last pack.Owner) error {
+	known, err := OwnerOf(s, last.Incarnation)
 	if err == nil && (last.Epoch > owner.Epoch || known.Salt != nil && !known.Equal(last)) {
 		err = fmt.Errorf("%w (epoch %d; this one has %d): make the snapshot where the pod runs now, or, if this "+
 			"is a copy of that cluster and has no cold data, take another prefix in the bucket's URL",

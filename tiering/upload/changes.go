@@ -177,10 +177,10 @@ func (u *Upload) export(ctx context.Context, w store.Want, old store.Content, st
 			return c, nil // they are holes by now
 		}
 		if still || u.cfg.Fetch == nil || tries == 8 {
-			return c, fmt.Errorf("%w: %d blocks of inode %d", ErrLacking, lacks.Count(), w.Ino)
+			return c, u.lacking(w.Ino, fmt.Errorf("%d blocks", lacks.Count()))
 		}
 		if err := u.cfg.Fetch(ctx, w.Ino, w.Chunk, first, n); err != nil {
-			return c, fmt.Errorf("%w: %w", ErrLacking, err)
+			return c, u.lacking(w.Ino, err)
 		}
 	}
 }

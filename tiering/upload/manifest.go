@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -15,7 +16,8 @@ func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &pack.Manifest{Number: u.number, Time: u.cfg.Now().UTC(), Class: u.cfg.Class, Size: u.cfg.Size,
+	m := &pack.Manifest{Number: u.number, Time: cmp.Or(u.cfg.Time, u.cfg.Now()).UTC(),
+		Class: u.cfg.Class, Size: u.cfg.Size,
 		Position: pack.Position{Index: at.Index, Owner: owner, Seq: at.Acceptance.Last}}
 	cut := pack.Pages{}
 	chunks, _ := meta.ChunkRange()

@@ -9,12 +9,9 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// owner is who had an incarnation; the zero Owner if the store knows of none.
-func (u *Upload) owner(i record.Incarnation) (pack.Owner, error) {
-	if o, ok := u.owners[i]; ok {
-		return o, nil
-	}
-	b, ok, err := u.cfg.Store.Get(meta.SaltKey(uint32(i)))
+// OwnerOf is who had an incarnation; the zero Owner if the source knows of none.
+func OwnerOf(s Source, i record.Incarnation) (pack.Owner, error) {
+	b, ok, err := s.Get(meta.SaltKey(uint32(i)))
 	if err != nil || !ok {
 		return pack.Owner{}, err
 	}
@@ -22,8 +19,15 @@ func (u *Upload) owner(i record.Incarnation) (pack.Owner, error) {
 	if err != nil {
 		return pack.Owner{}, err
 	}
-	u.owners[i] = pack.Owner{Epoch: epoch, Incarnation: i, Salt: b[8:]}
-	return u.owners[i], nil
+	return pack.Owner{Epoch: epoch, Incarnation: i, Salt: b[8:]}, nil
+}
+
+// owner is OwnerOf, remembered.
+func (u *Upload) owner(i record.Incarnation) (_ pack.Owner, err error) {
+	if u.owners[i].Salt == nil {
+		u.owners[i], err = OwnerOf(u.cfg.Store, i)
+	}
+	return u.owners[i], err
 }
 
 // writer is the owner of an incarnation that has written to the store.

@@ -3,7 +3,6 @@ package upload
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 
@@ -161,7 +160,7 @@ func (u *Upload) unchanged(ctx context.Context, p *pack.Part, of meta.Bitmap) (s
 		seals, err := u.cfg.Store.Seals(p.Blob, was.Block, 1)
 		if errors.As(err, &absent) && fetch != nil {
 			if err := fetch(ctx, p.Ino, p.Chunk, 0, record.ChunkBlocks); err != nil {
-				return same, fmt.Errorf("%w: %w", ErrLacking, err)
+				return same, u.lacking(p.Ino, err)
 			}
 			fetch = nil
 			seals, err = u.cfg.Store.Seals(p.Blob, was.Block, 1)

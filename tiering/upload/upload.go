@@ -18,9 +18,6 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrLacking: blocks are not in the store, or are damaged there.
-var ErrLacking = errors.New("this replica lacks content")
-
 // Config of an upload.
 type Config struct {
 	Bucket *bucket.Bucket
@@ -32,7 +29,10 @@ type Config struct {
 	Full   bool       // everything is sent, whatever the bucket has
 	// Automatic: nobody has asked for it; it lets content leave the disk.
 	Automatic bool
-	Store     *store.Store
+	// SnapshotName and Schedule are kept in the catalogue; both may be empty.
+	SnapshotName, Schedule string
+	Time                   time.Time // of the snapshot's moment; zero: when it is stored
+	Store                  Source
 	// Fetch brings blocks of a chunk that the store lacks, or has damaged; nil: they are an error. It is not called while the store stands still.
 	Fetch  func(ctx context.Context, ino meta.Ino, chunk uint64, first, count uint32) error
 	FS     disk.FS
@@ -69,6 +69,22 @@ type Upload struct {
 
 	frozen  *store.Snapshot
 	pending []*growing // of Freeze
+}
+
+// Run stores a snapshot of a source that does not change.
+func Run(ctx context.Context, cfg Config) (s pack.Snapshot, err error) {
+	u, err := Begin(ctx, cfg)
+	if err != nil {
+		return s, err
+	}
+	defer func() { err = errors.Join(err, u.Close()) }()
+	if _, err = u.Pass(ctx); err != nil {
+		return s, err
+	}
+	if u.frozen, err = cfg.Store.Snapshot(); err != nil {
+		return s, err
+	}
+	return u.Finish(ctx)
 }
 
 // Number of the snapshot.

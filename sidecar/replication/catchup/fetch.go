@@ -98,7 +98,10 @@ func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) err
 	for pause := retryFetch; ; pause = min(2*pause, retryMost) {
 		var errs []error
 		others := f.peers()
-		again := len(others) == 0
+		again := len(others) == 0 // a new replica does not know them yet
+		if again && f.Log.Status().Leader == f.Replica.ID && len(f.Log.Status().Voters) == 1 {
+			return ErrNoPeers
+		}
 		for _, peer := range others {
 			err := f.fetchFrom(ctx, s, peer, want)
 			if err == nil {

@@ -48,6 +48,8 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 		return s.sendContent(ctx, request[1:], w)
 	case wire.BulkDigest:
 		return s.sendDigest(ctx, request, w)
+	case wire.BulkHot:
+		return s.Verifier.Filler.sendHot(ctx, w)
 	case wire.BulkScrub:
 		return json.NewEncoder(w).Encode(s.Verifier.scrubOf(ctx, s.Replica.ID))
 	}

@@ -18,6 +18,8 @@ type Tier interface {
 	Heal(ctx context.Context, want store.Want) error
 	// MakeRoom waits until so much content has left a full disk that bytes fit; false if they will not.
 	MakeRoom(ctx context.Context, bytes int64) bool
+	// Hot lists the chunks that programs here use. The caller holds the store.
+	Hot(ctx context.Context) ([]store.Want, error)
 	// Run works in the background until the context ends.
 	Run(ctx context.Context)
 }

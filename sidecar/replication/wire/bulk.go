@@ -21,6 +21,7 @@ const (
 	BulkScrub    = 4 // a scrub, now
 	BulkPosition = 5 // what a witness needs to go on behind an index
 	BulkLog      = 6 // the log that a witness keeps
+	BulkHot      = 7 // the chunks that programs use
 )
 
 // The first byte of the answer to BulkContent.

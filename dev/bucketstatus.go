@@ -1,0 +1,62 @@
+package dev
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/remora-storage/remora/sidecar/status"
+)
+
+// writeBucket writes a line for each thing that there is to say of a volume's bucket.
+func writeBucket(w io.Writer, r status.Report) {
+	space := "\n"
+	for _, p := range r.Pods {
+		for _, v := range p.Volumes {
+			for _, note := range bucketNotes(&v) {
+				fmt.Fprintf(w, "%s%s: %s\n", space, tenant(&p)+v.Volume, note)
+				space = ""
+			}
+		}
+	}
+}
+
+func bucketNotes(v *status.Volume) (notes []string) {
+	local := func(t time.Time) string { return t.Local().Format(time.DateTime) }
+	if o := v.BucketOutage; o != nil {
+		notes = append(notes, fmt.Sprintf("requests to the bucket fail since %s: %s", local(o.Since), o.Error))
+	}
+	return notes
+}
+
+// ColdVerdict is what a sidecar has found of the content that a volume has only in the bucket.
+type ColdVerdict struct {
+	Bytes  int64    `json:"bytes"`
+	Lost   []string `json:"lost"` // paths of files
+	Damage string   `json:"damage,omitempty"`
+}
+
+// VerifyCold has a volume's sidecar look for its cold data, and with read download all of it. It returns nil
+// if no remora dev on dir has the volume mounted with such data.
+func VerifyCold(ctx context.Context, dir, volume string, read bool) (verdict *ColdVerdict, err error) {
+	r, _ := Status(ctx, dir) // none need run
+	for _, p := range r.Pods {
+		for _, v := range p.Volumes {
+			if tenant(&p)+v.Volume != volume || v.InBucket == 0 || v.State != status.Mounted {
+				continue
+			}
+			var b bytes.Buffer
+			query := url.Values{"volume": {v.Volume}, "read": {strconv.FormatBool(read)}}.Encode()
+			if err = call(ctx, layout(dir).sidecar(p.Name), http.MethodGet, "/verify-cold?"+query, &b); err == nil {
+				err = json.Unmarshal(b.Bytes(), &verdict)
+			}
+		}
+	}
+	return verdict, err
+}

@@ -1,0 +1,48 @@
+package catchup
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
+)
+
+// maxHot chunks are named in an answer.
+const maxHot = 32 << 10
+
+// PeersHot asks the peers what their programs use; only the owner has an answer.
+func (f *Filler) PeersHot(ctx context.Context) (hot []store.Want) {
+	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	defer cancel()
+	for _, peer := range f.peers() {
+		b, err := f.ask(ctx, peer, wire.Request(wire.BulkHot), 0, maxHot*store.WantSize)
+		if err != nil {
+			continue // it has none, is away, or is of a release that does not evict
+		}
+		for encoded := range slices.Chunk(b, store.WantSize) {
+			if w, err := store.DecodeWant(encoded); err == nil {
+				hot = append(hot, w)
+			}
+		}
+		break
+	}
+	return hot
+}
+
+func (f *Filler) sendHot(ctx context.Context, w io.Writer) error {
+	if f.Tier() == nil {
+		return nil
+	}
+	hot, err := f.Tier().Hot(ctx)
+	if err != nil || len(hot) == 0 {
+		return err
+	}
+	var b []byte
+	for i := range min(len(hot), maxHot) {
+		b = hot[i].Append(b)
+	}
+	_, err = w.Write(b)
+	return err
+}

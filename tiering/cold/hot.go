@@ -1,0 +1,59 @@
+package cold
+
+import (
+	"context"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/store"
+)
+
+// learnEvery is how often a replica without programs asks what is hot.
+const learnEvery = time.Minute
+
+// Hot lists the chunks on this disk that programs here read again and again. The caller holds the store.
+func (t *Tier) Hot(ctx context.Context) (hot []store.Want, err error) {
+	if !t.usage.anyReread() {
+		return nil, nil
+	}
+	err = lister(t.cfg.Replica.Store().Resident).each(ctx, func(w store.Want) error {
+		if t.usage.reread(w.Blob) {
+			hot = append(hot, w)
+		}
+		return nil
+	})
+	return hot, err
+}
+
+// LearnHot keeps on this disk what is hot at the owner, up to half the limit, and fetches what has left of
+// it: a pod that moves here is not cold.
+func (t *Tier) LearnHot(ctx context.Context) error {
+	st := t.Status()
+	room := t.limit(st.Resident) / 2
+	if room == 0 || st.Evicted == 0 && st.Resident < room {
+		return nil
+	}
+	hot := t.cfg.PeersHot(ctx)
+	for i := range hot {
+		if room -= hot[i].Bytes(); room < 0 {
+			hot = hot[:i]
+			break
+		}
+	}
+	if len(hot) == 0 { // the pod may be on its way here
+		return nil
+	}
+	t.usage.tell(hot)
+	return t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
+		return t.cfg.Observe(ctx, "warm", func(ctx context.Context) error {
+			for _, w := range hot {
+				if t.throttle(ctx); t.cfg.Replica.DiskRoom() < fillRoom {
+					return nil
+				}
+				if err := t.bring(ctx, s, chunkID{w.Ino, w.Chunk}, w.Blocks, false); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	})
+}
