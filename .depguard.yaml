@@ -599,6 +599,20 @@ tiering/cold:
     net$: "the bucket is reached through package bucket"
     net/: "the bucket is reached through package bucket"
 
+tiering/ship:
+  files: ["**/tiering/ship/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/tiering/
+  deny:
+    github.com/remora-storage/remora/: "tiering/ship does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+    sigs.k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+    os$: "the disk is reached through the file-system seam, package disk"
+    net$: "the bucket is reached through package bucket"
+    net/: "the bucket is reached through package bucket"
+
 telemetry:
   files: ["**/telemetry/*.go", "!$test"]
   listMode: lax
@@ -1064,6 +1078,7 @@ unlisted:
     - "!**/tiering/catalogue/*.go"
     - "!**/tiering/snapshot/*.go"
     - "!**/tiering/cold/*.go"
+    - "!**/tiering/ship/*.go"
     - "!**/tiering/upload/*.go"
     - "!**/tiering/restore/*.go"
     - "!**/telemetry/*.go"

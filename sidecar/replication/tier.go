@@ -35,6 +35,14 @@ func (g *Group) Checkpoint(ctx context.Context) error {
 	return nil
 }
 
+// Settle returns when all that is committed is applied. Without a leader it is not known what that is.
+func (g *Group) Settle(ctx context.Context) error {
+	if g.log.Status().Leader == 0 {
+		return local.ErrUnavailable
+	}
+	return g.log.AwaitApplied(ctx)
+}
+
 // DiskRoom is how many bytes the disk may still take; very many where it cannot tell.
 func (g *Group) DiskRoom() int64 {
 	if room, err := g.disk.spare(); err == nil {

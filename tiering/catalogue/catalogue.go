@@ -98,6 +98,7 @@ func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) 
 		if err != nil {
 			return err
 		}
+		segments := c.HeldSegments()
 		if refusal := change(c); refusal != nil {
 			info, err := cl.Bucket.Head(ctx, key) // no If-Match tells that this catalogue was an old one
 			switch {
@@ -112,6 +113,7 @@ func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) 
 		}
 		cl.removeAutomatic(c)
 		cl.condemn(c)
+		cl.condemnSegments(c, segments)
 		b, err := c.Seal(key, cl.Keys, rand.Reader)
 		if err != nil {
 			return err

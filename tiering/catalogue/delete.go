@@ -45,6 +45,9 @@ func (cl *Client) delete(ctx context.Context, n pack.Number, abort, force bool) 
 		if pins := s.PinsAt(cl.now()); len(pins) > 0 && !force {
 			return cl.inUse(pins[0])
 		}
+		if s == c.Base() || len(c.Snapshots) == 1 {
+			endChain(c)
+		}
 		cl.remove(c, n)
 		tried = true
 		return nil
@@ -54,6 +57,9 @@ func (cl *Client) delete(ctx context.Context, n pack.Number, abort, force bool) 
 func (cl *Client) inUse(p pack.Pin) error {
 	const gone = "if that volume is gone for good, add --force"
 	switch {
+	case p.ID == pack.LogPin:
+		return fmt.Errorf("%w: the shipped log of %s builds on it, and it goes by itself after shipKeep; to "+
+			"delete it now, with the moments behind it, add --force", ErrPinned, p.For)
 	case p.Replica != "":
 		return fmt.Errorf("%w: %s has cold data only there; make a newer snapshot, and try again in a "+
 			"minute; %s", ErrPinned, p.For, gone)

@@ -12,6 +12,9 @@
 //  5. What no snapshot holds after a change is condemned by the same PUT.
 //  6. Sweep deletes what was condemned a day ago, and again a day later, for PUTs that came late.
 //
+// Segments of the shipped log have their names reserved, too. They are held by the snapshot that is their
+// base, and until there is one by the newest chain.
+//
 // What must always hold: a name that is condemned is never held again. That is why a sweep is safe whatever
 // its clock says, however old the catalogue is that it has read, and however long it pauses.
 package catalogue

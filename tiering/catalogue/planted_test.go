@@ -17,8 +17,9 @@ func TestPlantedBugs(t *testing.T) {
 	const sim = "../catalogue -run TestSimulation -seeds 1000"
 	const lost = "../restore -run TestLostRecords -seeds 8"
 	const cold, store = "../cold -run TestSimulation -seeds 1000", "../../cachefs/store/"
+	const ship, nonces = "../ship -run ", "../pack -run TestNoNonceTwice"
 	for _, bug := range []struct{ name, test, file, old, new string }{
-		{"only the newest snapshot holds packs", sim, "catalogue.go", "h.By(s.Number)", "h.By(c.Numbers)"},
+		{"T3: only the newest snapshot holds packs", sim, "catalogue.go", "h.By(s.Number)", "h.By(c.Numbers)"},
 		{"an old catalogue is believed", sim, "catalogue.go", "info.ETag != tag:", "info.Size < 0:"},
 		{"keep passes no pin", sim, "delete.go", "len(s.PinsAt(cl.now())) == 0", "true"},
 		{"keep counts an unfinished snapshot", sim, "delete.go", "s.Phase != pack.Stored", "false"},
@@ -33,13 +34,26 @@ func TestPlantedBugs(t *testing.T) {
 			"f.from(ctx, from, unchanged.Or(f.h.Absent))"},
 		{"lazy: the origin goes before what was evicted to it", cold, "../cold/origin.go",
 			" || s.Counts().EvictedBytes > 0 && t.pinned == nil", ""},
-		{"evict: what has changed since the snapshot", cold, "../cold/evict.go",
+		{"T2: what has changed since the snapshot is evicted", cold, "../cold/evict.go",
 			"same(&p, h, r.from == r.t.pinned)", "p.Blocks"},
 		{"evict: a replica that lags moves its pin", cold, "../cold/pin.go", " && at.Last >= p.Seq", ""},
 		{"evict: the pin moves before a checkpoint", cold, "../cold/pin.go", "t.cfg.Replica.Checkpoint(ctx)",
 			"ctx.Err()"},
 		{"evict: marks are believed after an older release", "../cold -run TestAfterAnOlder",
 			store + "evicted.go", "b.last != e.Last || ", ""},
+		{"T3: a base does not hold its segments", ship + "TestKeep", "../pack/log.go",
+			"held = append(held, s.Log.Segments)", "_ = s"},
+		{"T3: a pack that has failed is named", "../restore -run TestFaults -seeds 20", "../upload/growing.go",
+			"s.done <- errors.Join(err, g.file.Close())", "_ = err; s.done <- g.file.Close()"},
+		{"T5: frames share a nonce", nonces, "../pack/frame.go", "PutUint32(b[:], n)", "PutUint32(b[:], n/2)"},
+		{"T5: objects share a key", nonces, "../pack/frame.go", "head[16:HeadSize]", "make([]byte, 32)"},
+		{"T6: the end of the log is listed", ship + "TestNoList", "../restore/segments.go", "return n, err",
+			`return n, l.source.Bucket.List(ctx, "v", func(bucket.Object) {})`},
+		{"log: a moment has later records", ship + "TestAnyMoment", "../restore/moment.go", "r.Name.Seq-1", "r.Name.Seq"},
+		{"log: a gap passes for a time without writes", ship + "TestGap", "../ship/encode.go", "whole && settled",
+			"whole || settled"},
+		{"log: a snapshot from before the gap is the base", ship + "TestSimulation -seeds 1000", "../ship/send.go",
+			" || m.Position.Seq < d.candidates[0].After", ""},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			edit := planted.Edit{File: bug.file, Old: bug.old, New: bug.new}

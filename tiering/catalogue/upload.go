@@ -121,6 +121,10 @@ func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pa
 		}
 		entry.Automatic, entry.Name, entry.Schedule = s.Automatic, s.Name, s.Schedule
 		*s = entry
+		if m.Position.Epoch > c.Shipping.Owner.Epoch { // this owner may not ship at all
+			endChain(c)
+			cl.retireBases(c)
+		}
 		own := &c.Packs[len(c.Packs)-1]
 		own.End = min(own.End, used)
 		c.Packs = release(c.Packs, m.Number, named)

@@ -19,6 +19,7 @@ type Catalogue struct {
 	Snapshots []Snapshot `json:"snapshots"` // by their numbers; only the newest number can be uploading
 	Packs     []Held     `json:"packs"`     // oldest first
 	Garbage   []Garbage  `json:"garbage,omitempty"`
+	Shipping  Shipping   `json:"shipping,omitzero"`
 }
 
 // Held is packs that snapshots need, or that an upload may put. A snapshot takes over packs only from the
@@ -31,10 +32,11 @@ type Held struct {
 // By tells whether a snapshot of the catalogue holds the packs.
 func (h Held) By(n Number) bool { return h.Upload <= n && n <= h.Until }
 
-// Garbage is a manifest, or packs, that nobody needs and nobody will.
+// Garbage is a manifest, packs or segments that nobody needs and nobody will.
 type Garbage struct {
 	Manifest Number    `json:"manifest,omitempty"`
 	Packs    Range     `json:"packs,omitzero"`
+	Segments Segments  `json:"segments,omitzero"`
 	Deleted  bool      `json:"deleted,omitempty"` // once; a PUT that was late may bring it back
 	Since    time.Time `json:"since"`             // when it was condemned, or deleted; UTC
 }
@@ -46,6 +48,9 @@ func (g Garbage) Keys(v Volume) (keys []string) {
 	}
 	for id := range g.Packs.IDs() {
 		keys = append(keys, v.Pack(id))
+	}
+	for n := g.Segments.First; n < g.Segments.End; n++ {
+		keys = append(keys, v.Segment(g.Segments.Epoch, n))
 	}
 	return keys
 }
@@ -84,6 +89,7 @@ type Snapshot struct {
 
 	Name     string `json:"name,omitempty"`
 	Schedule string `json:"schedule,omitempty"` // that has made it, and decides how long it stays
+	Log      Log    `json:"log,omitzero"`
 }
 
 // PinsAt are the pins that have not run out.
@@ -141,7 +147,7 @@ func (c *Catalogue) check() error {
 			return fmt.Errorf("garbage %+v is in use", g)
 		}
 	}
-	return nil
+	return c.checkLog()
 }
 
 // order is negative if a comes before b, and 0 if they overlap.

@@ -33,6 +33,7 @@ var (
 	catalogueMagic = [4]byte{'R', 'M', 'C', 'A'}
 	originMagic    = [4]byte{'R', 'M', 'O', 'R'}
 	pointerMagic   = [4]byte{'R', 'M', 'P', 'T'}
+	segmentMagic   = [4]byte{'R', 'M', 'L', 'G'}
 )
 
 // What a frame is; the numbers reach the bucket.
@@ -41,6 +42,8 @@ const (
 	framePage     = 'p'
 	frameIndex    = 'i'
 	frameDocument = 'd'
+	frameSummary  = 's'
+	frameRecords  = 'r'
 )
 
 // How the content of a frame is encoded; the numbers reach the bucket.
@@ -156,7 +159,7 @@ func frameNonce(n uint32) (b [12]byte) {
 // seal compresses content where that makes it smaller, and appends it to dst as frame n. It is not called twice for one n.
 func (s *sealer) seal(dst []byte, kind byte, n uint32, content []byte) []byte {
 	head := binary.LittleEndian.AppendUint32([]byte{zstdFrame}, uint32(len(content)))
-	small := kind == frameDocument && len(content) < 2<<10 // not worth the encoder's tables
+	small := kind == frameSummary || kind == frameDocument && len(content) < 2<<10 // not worth the encoder's tables
 	if !small {
 		e := encoders.Get().(*zstd.Encoder)
 		s.plain = e.EncodeAll(content, append(s.plain[:0], head...))
@@ -167,7 +170,7 @@ func (s *sealer) seal(dst []byte, kind byte, n uint32, content []byte) []byte {
 		s.plain = append(append(s.plain[:0], head...), content...)
 	}
 	nonce := frameNonce(n)
-	return s.aead.Seal(dst, nonce[:], s.plain, s.data(kind))
+	return s.aead.Seal(slices.Grow(dst, len(s.plain)+tagSize), nonce[:], s.plain, s.data(kind))
 }
 
 // open appends to dst what was given to seal, if that is at most limit bytes. The frame is void afterwards.

@@ -8,5 +8,7 @@
 // the same. Before that each is sealed with the old key, and compared with the checksum that the old volume had: a mistake anywhere on its
 // way ends the restore.
 //
+// At and Latest find a moment in the shipped log. Install then applies its records, too, sealed likewise.
+//
 // Nothing is changed in the bucket. What breaks off can be called again.
 package restore

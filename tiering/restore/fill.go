@@ -176,18 +176,22 @@ func (s *Snapshot) reseal(dst []byte, w store.Want, names []record.Seal, data []
 			continue
 		}
 		block, stored := data[i*record.BlockSize:][:record.BlockSize], dst[len(c.Seals)*record.BlockSize:]
-		is := was
-		err := checkBlock(s.source.Keys, &is, block, stored)
-		if err == nil && keys != s.source.Keys {
-			is = was
-			err = keys.Block(&is, stored, block)
-		}
-		if err != nil {
+		c.Seals = append(c.Seals, was)
+		if err := s.resealBlock(&c.Seals[len(c.Seals)-1], stored, block, keys); err != nil {
 			return c, err
 		}
-		c.Seals = append(c.Seals, is)
 	}
 	return c, nil
+}
+
+// resealBlock checks a block, seals it with keys into dst, and completes its seal.
+func (s *Snapshot) resealBlock(name *record.Seal, dst, block []byte, keys *seal.Keys) error {
+	was := *name
+	if err := checkBlock(s.source.Keys, name, block, dst); err != nil || keys == s.source.Keys {
+		return err
+	}
+	*name = was
+	return keys.Block(name, dst, block)
 }
 
 // checkBlock seals a block as the old volume did, into dst, and compares the checksums.

@@ -14,18 +14,28 @@ import (
 const readAhead = 4 << 20
 
 // Install makes the metadata in the directory of a store that nobody has open; see store.Install. index is that of the new volume's log at
-// which the state stands; epochs go on from the snapshot's.
+// which the state stands; epochs go on from the snapshot's. The records up to a moment follow it.
 func (s *Snapshot) Install(ctx context.Context, cfg store.Config, index record.Index) (store.Checkpoint, error) {
-	at := s.Checkpoint(index)
 	pages := &pages{ctx: ctx, s: s, readers: map[pack.ID]*pack.Reader{}}
-	return at, store.Install(cfg, at, pages.next)
+	err := store.Install(cfg, s.base(index), pages.next)
+	if cfg.Checkpoint = s.base(index); err == nil && s.Records > 0 {
+		err = s.replay(ctx, cfg)
+	}
+	return s.Checkpoint(index), err
 }
 
 // Checkpoint is where a store stands that was made of the snapshot at an index.
 func (s *Snapshot) Checkpoint(index record.Index) store.Checkpoint {
 	p := s.Position
 	at := record.Acceptance{Epoch: p.Epoch, Incarnation: p.Incarnation, Last: p.Seq}
-	return store.Checkpoint{Index: index, Acceptance: at}
+	return store.Checkpoint{Index: index + record.Index(s.Records), Acceptance: at}
+}
+
+// base is the same before the log is replayed.
+func (s *Snapshot) base(index record.Index) store.Checkpoint {
+	at := s.Checkpoint(index)
+	at.Index, at.Acceptance.Last = index, at.Acceptance.Last-s.Records
+	return at
 }
 
 // pages reads the keys of a snapshot, in order.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -24,9 +25,12 @@ func ByKey(ctx context.Context, b *bucket.Bucket, keys *seal.Keys) (pack.Volume,
 	return p.Volume, err
 }
 
-// Snapshot is one that is stored.
+// Snapshot is one that is stored, or a moment behind it (At).
 type Snapshot struct {
 	*pack.Manifest
+	Records record.Seq // of the shipped log, from the stored snapshot to the Position
+
+	log     segments
 	source  *catalogue.Client
 	indexes *indexes
 }
@@ -51,6 +55,10 @@ func Find(ctx context.Context, source *catalogue.Client, n pack.Number) (*Snapsh
 	if err != nil {
 		return nil, err
 	}
+	return find(ctx, source, c, n)
+}
+
+func find(ctx context.Context, source *catalogue.Client, c *pack.Catalogue, n pack.Number) (*Snapshot, error) {
 	entry, err := catalogue.Stored(c, n)
 	if err != nil {
 		return nil, err

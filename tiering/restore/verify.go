@@ -40,7 +40,13 @@ func Verify(ctx context.Context, source *catalogue.Client, n pack.Number) ([]Ver
 			continue
 		}
 		verdict := Verdict{Number: s.Number, Damage: []string{}}
-		for _, err := range v.snapshot(ctx, s.Number) {
+		errs := v.snapshot(ctx, s.Number)
+		if s.Log != (pack.Log{}) && len(errs) == 0 {
+			if err := (segments{source, s.Log}).verify(ctx, s.Number); err != nil {
+				errs = append(errs, fmt.Errorf("the log behind it: %w", err))
+			}
+		}
+		for _, err := range errs {
 			if !IsDamage(err) {
 				return nil, err
 			}

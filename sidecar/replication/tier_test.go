@@ -1,0 +1,92 @@
+package replication_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/catchup"
+	"github.com/remora-storage/remora/sidecar/replication/members"
+)
+
+// lostTier is a bucket that gives nothing back.
+type lostTier struct {
+	catchup.Tier
+	hot   []store.Want
+	asked func(context.Context) // may be nil
+}
+
+func (lostTier) Run(context.Context)                         {}
+func (l lostTier) Hot(context.Context) ([]store.Want, error) { return l.hot, nil }
+
+func (l lostTier) Fetch(ctx context.Context, _ meta.Ino, _ uint64, _, _ uint32) (bool, error) {
+	if l.asked != nil {
+		l.asked(ctx)
+	}
+	return true, errors.New("the bucket has lost it")
+}
+
+// coldTrio has two files; so many of its replicas have evicted the first.
+func coldTrio(t *testing.T, evicting uint64, tier lostTier) (*trio, []store.Want) {
+	c := newTrio(t, 1, 2, 3)
+	c.nodes[1].own(true)
+	c.nodes[1].file("cold", 8192)
+	c.nodes[1].file("warm", 8192)
+	c.agree()
+	chunks, _, err := c.nodes[1].group.Store().Resident(t.Context(), nil, 10)
+	require.NoError(t, err)
+	for id := range evicting {
+		g := c.nodes[id+1].group
+		g.AttachTier(tier)
+		h, err := g.Store().Holding(chunks[0].Ino, 0)
+		require.NoError(t, err)
+		_, err = g.Store().Evict(h, h.Blocks)
+		require.NoError(t, err)
+	}
+	return c, chunks
+}
+
+func TestPeersAreAskedWhatIsHot(t *testing.T) {
+	c, chunks := coldTrio(t, 1, lostTier{})
+	require.Empty(t, c.nodes[2].group.PeersHot(t.Context()))
+	c.nodes[3].group.AttachTier(lostTier{hot: chunks})
+	require.Equal(t, chunks, c.nodes[2].group.PeersHot(t.Context()))
+}
+
+// TestColdReadAsksEveryPeer: one that waits for the bucket itself leaves time for the one that has the content.
+func TestColdReadAsksEveryPeer(t *testing.T) {
+	waits := make(chan time.Duration, 100)
+	c, chunks := coldTrio(t, 2, lostTier{asked: func(ctx context.Context) {
+		if end, ok := ctx.Deadline(); ok {
+			waits <- time.Until(end)
+		}
+	}})
+	require.NoError(t, c.nodes[2].group.Fetch(t.Context(), chunks[0].Ino, 0, 0, 2))
+	require.Zero(t, c.nodes[2].group.Store().Counts().EvictedBytes)
+	require.NotEmpty(t, waits)
+	require.LessOrEqual(t, <-waits, 3*time.Second)
+}
+
+func TestTheLastReplicaWaitsForNoPeer(t *testing.T) {
+	c, chunks := coldTrio(t, 1, lostTier{})
+	c.mu.Lock()
+	c.copies, c.object[1].Role, c.object[2].Role = 1, members.Leaving, members.Leaving
+	c.mu.Unlock()
+	c.voters(c.nodes[1], 1)
+	require.ErrorIs(t, c.nodes[1].group.Fetch(t.Context(), chunks[0].Ino, 0, 0, 2), catchup.ErrNoPeers)
+}
+
+func TestFillingGoesOnBehindALostPack(t *testing.T) {
+	c, chunks := coldTrio(t, 3, lostTier{})
+	c.lose(3)
+	c.replace(3, 4)
+	g := c.add(4, nil).group
+	g.AttachTier(lostTier{})
+	require.Eventually(t, func() bool { return g.FillStatus().FilledBytes == chunks[1].Bytes() },
+		time.Minute, 10*time.Millisecond)
+}

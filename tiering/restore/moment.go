@@ -1,0 +1,153 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// ErrNoMoment: the shipped log does not have the volume as it was then.
+var ErrNoMoment = errors.New("the bucket does not have that moment")
+
+// FormatTime is a moment as people can give it back, to the bit.
+func FormatTime(t time.Time) string { return t.Local().Format(time.RFC3339Nano) }
+
+// Window is a time of which every moment can be restored.
+type Window struct {
+	From  time.Time `json:"from"`
+	Until time.Time `json:"until"`
+}
+
+// Windows are those of a catalogue, the oldest first. Damage is Verify's to find.
+func Windows(ctx context.Context, source *catalogue.Client, c *pack.Catalogue) (all []Window, _ error) {
+	bases, from := c.Bases(), time.Time{}
+	for i, base := range bases {
+		l := segments{source, base.Log}
+		from = cmp.Or(from, l.Since)
+		if i+1 < len(bases) && bases[i+1].Log.Epoch == l.Epoch && bases[i+1].Log.First < l.End {
+			continue
+		}
+		last, err := l.last(ctx)
+		if err != nil {
+			return nil, err
+		}
+		s, err := l.summary(ctx, last)
+		for ; IsDamage(err) && last > l.First; last-- {
+			s, err = l.summary(ctx, last-1)
+		}
+		if err != nil && !IsDamage(err) {
+			return nil, err
+		}
+		all, from = append(all, Window{from, cmp.Or(s.Until, l.Since)}), time.Time{}
+	}
+	return all, nil
+}
+
+// At returns the volume as it was at a moment: a base, and its log up to there. The result has the number of
+// the base, and the time and position of the moment. ErrNoMoment names the nearest ones.
+func At(ctx context.Context, source *catalogue.Client, t time.Time) (*Snapshot, error) {
+	c, err := source.Catalogue(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, base := range slices.Backward(c.Bases()) {
+		l := segments{source, base.Log}
+		if l.Since.After(t) {
+			continue
+		}
+		last, err := l.last(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if n, err := l.reaching(ctx, t, last); err != nil {
+			return nil, err
+		} else if n <= last {
+			return l.moment(ctx, base.Number, n, t)
+		}
+		break
+	}
+	windows, err := Windows(ctx, source, c)
+	if err != nil {
+		return nil, err
+	}
+	return nil, nearest(windows, t)
+}
+
+func nearest(windows []Window, t time.Time) error {
+	switch i := slices.IndexFunc(windows, func(w Window) bool { return w.From.After(t) }); {
+	case len(windows) == 0:
+		return fmt.Errorf("%w: it has no log of the volume; that needs ship in the class. "+
+			"Leave out --at to restore a snapshot", ErrNoMoment)
+	case i == 0:
+		return fmt.Errorf("%w: the first is %s; give that, or an older snapshot with @N",
+			ErrNoMoment, FormatTime(windows[0].From))
+	case i < 0:
+		return fmt.Errorf("%w: the last so far is %s; give that, or leave out --at for the newest state",
+			ErrNoMoment, FormatTime(windows[len(windows)-1].Until))
+	default:
+		return fmt.Errorf("%w: the log has a gap there; the nearest are %s and %s",
+			ErrNoMoment, FormatTime(windows[i-1].Until), FormatTime(windows[i].From))
+	}
+}
+
+// Latest returns the newest state that the bucket has: the end of the log, or a snapshot that is as new.
+func Latest(ctx context.Context, source *catalogue.Client) (*Snapshot, error) {
+	c, err := source.Catalogue(ctx)
+	if err != nil {
+		return nil, err
+	}
+	newest, err := find(ctx, source, c, 0)
+	bases := c.Bases()
+	if err != nil || len(bases) == 0 {
+		return newest, err
+	}
+	base := bases[len(bases)-1]
+	l := segments{source, base.Log}
+	if newest.Position.Epoch > l.Epoch {
+		return newest, nil
+	}
+	last, err := l.last(ctx)
+	if err != nil {
+		return nil, err
+	}
+	end, err := l.moment(ctx, base.Number, last, pack.Forever)
+	if err == nil && newest.Position.Epoch == l.Epoch && newest.Position.Seq >= end.Position.Seq {
+		return newest, nil
+	}
+	return end, err
+}
+
+// moment ends in segment n, before the first record that is later than t.
+func (l segments) moment(ctx context.Context, base pack.Number, n uint32, t time.Time) (*Snapshot, error) {
+	m, err := l.source.Manifest(ctx, base)
+	if err != nil {
+		return nil, err
+	}
+	summary, err := l.summary(ctx, n)
+	if err == nil && t.Before(summary.Until) {
+		summary.Until = t
+		err = l.read(ctx, n, func(records []*record.Record) error {
+			for _, r := range records {
+				if r.Time > t.UnixNano() {
+					summary.Last = min(summary.Last, r.Name.Seq-1)
+				}
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		return nil, l.advise(ctx, n, err)
+	}
+	s := New(l.source, m)
+	l.End, m.Time = n+1, summary.Until
+	s.log, s.Records = l, max(summary.Last, m.Position.Seq)-m.Position.Seq
+	m.Position.Seq += s.Records
+	return s, nil
+}

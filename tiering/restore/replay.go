@@ -1,0 +1,128 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// replayRoom is free on the disk before records are applied: a store would wait for room without end.
+const replayRoom = 32 << 20
+
+// replay applies the log to a store that has the metadata of its base, durably. The base's content comes
+// later, and only as far as the log has left it.
+func (s *Snapshot) replay(ctx context.Context, cfg store.Config) (err error) {
+	to, err := store.Open(cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, to.Close()) }()
+	r := &replayer{cfg: cfg, to: to}
+	if err = r.save(); err == nil {
+		err = s.records(ctx, cfg.Keys, r.apply)
+	}
+	if err != nil {
+		return err
+	}
+	p, err := to.Progress(ctx)
+	s.Blocks = p.Bytes / record.BlockSize
+	return errors.Join(err, r.save())
+}
+
+type replayer struct {
+	cfg     store.Config
+	to      *store.Store
+	unsaved int // bytes
+}
+
+func (r *replayer) apply(records []*record.Record) error {
+	if room, err := r.cfg.FS.GetDiskUsage(r.cfg.Dir); err == nil && room.AvailBytes < replayRoom {
+		return fmt.Errorf("what the log has written does not fit in %s: make room, or restore to another disk",
+			r.cfg.Dir)
+	}
+	entries, index := make([]store.Entry, len(records)), r.to.Position().Index
+	for i, next := range records {
+		entries[i] = store.Entry{Index: index + 1 + record.Index(i), Record: next}
+		r.unsaved += next.DataBytes()
+	}
+	if err := r.to.Apply(entries); err != nil || r.unsaved < unsaved {
+		return err
+	}
+	return r.save()
+}
+
+// save also frees the room of what was deleted.
+func (r *replayer) save() error {
+	at, err := r.to.Checkpoint()
+	if r.unsaved = 0; err != nil {
+		return err
+	}
+	return r.to.Reclaim(at.Index, false)
+}
+
+// records visits those from the base to the moment, each once and none left out, sealed with keys.
+func (s *Snapshot) records(ctx context.Context, keys *seal.Keys, visit func([]*record.Record) error) error {
+	p := s.Position
+	if err := s.source.Keys.Learn(p.Incarnation, p.Salt); err != nil {
+		return err
+	}
+	at, scratch := s.base(0).Acceptance, make([]byte, record.BlockSize+seal.Spare)
+	for n := s.log.First; n < s.log.End; n++ {
+		err := s.log.read(ctx, n, func(records []*record.Record) error {
+			next := at
+			records = slices.DeleteFunc(records, func(r *record.Record) bool {
+				return r.Name.Seq <= at.Last || r.Name.Seq > p.Seq
+			})
+			for _, r := range records {
+				if !next.Step(r.Kind, r.Name) {
+					return fmt.Errorf("%w: %s has record %v behind %d", pack.ErrDamaged, s.log.key(n), r.Name, next.Last)
+				}
+				if err := s.resealRecord(r, keys, scratch); err != nil {
+					return fmt.Errorf("%s: %w", s.log.key(n), err)
+				}
+			}
+			at = next
+			return visit(records)
+		})
+		if err != nil {
+			return s.log.advise(ctx, n, err)
+		}
+	}
+	if at.Last != p.Seq {
+		return fmt.Errorf("%w: the log ends with record %d, not %d", pack.ErrDamaged, at.Last, p.Seq)
+	}
+	return nil
+}
+
+// resealRecord seals a record's blocks in place. Each has the checksum that the volume had.
+func (s *Snapshot) resealRecord(r *record.Record, keys *seal.Keys, scratch []byte) error {
+	for _, o := range r.Ops {
+		for i := range o.Seals {
+			block := o.Data[i*record.BlockSize:][:record.BlockSize]
+			if err := s.resealBlock(&o.Seals[i], scratch, block, keys); err != nil {
+				return err
+			}
+			copy(block, scratch)
+		}
+	}
+	return nil
+}
+
+// verify reads all of the log behind a base.
+func (l segments) verify(ctx context.Context, base pack.Number) error {
+	last, err := l.last(ctx)
+	if err != nil {
+		return err
+	}
+	s, err := l.moment(ctx, base, last, pack.Forever)
+	if err != nil {
+		return err
+	}
+	return s.records(ctx, l.source.Keys, func([]*record.Record) error { return nil })
+}

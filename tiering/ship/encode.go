@@ -1,0 +1,141 @@
+package ship
+
+import (
+	"context"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// heartbeat is the time between empty segments, which say that nothing was written.
+const heartbeat = time.Minute
+
+// segment is one that is ready to be sent.
+type segment struct {
+	pack.Summary
+	chain, n uint32
+	content  int64 // bytes that its records have written
+	bytes    []byte
+}
+
+// encoder makes segments of records.
+type encoder struct {
+	chain   uint32 // changed under Shipper.mu
+	next    uint32
+	writer  *pack.SegmentWriter // nil: the next one has no record yet
+	content int64
+	last    record.Seq
+	until   time.Time // it never goes back, whatever the clock does
+}
+
+func (e *encoder) reach(t time.Time) {
+	if t.After(e.until) {
+		e.until = t
+	}
+}
+
+// Cut ends a segment that has all that is committed. If nothing was written, it does so only with force, at
+// the start of a chain, or for a heartbeat.
+func (s *Shipper) Cut(ctx context.Context, force bool) error {
+	e, now := &s.encoder, s.cfg.Now().UTC()
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Every)
+	defer cancel()
+	settled := s.cfg.Settle(ctx) == nil
+	s.resume()
+	whole, err := s.encode()
+	switch current := whole && settled; {
+	case err != nil:
+		return err
+	case current && (e.writer != nil || force || e.next == e.chain || now.Sub(e.until) >= heartbeat):
+		e.reach(now)
+	case current:
+		s.noteLevel(now)
+		return nil
+	case e.writer == nil:
+		return nil
+	}
+	return s.endSegment()
+}
+
+// resume begins a chain when all of the last one is sent. Its names begin a reservation.
+func (s *Shipper) resume() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e := &s.encoder; s.dropping && s.queued == 0 && e.writer == nil && s.at.Epoch == s.owner.Epoch {
+		e.next += s.cfg.Names - e.next%s.cfg.Names
+		e.chain, e.last = e.next, s.at.Last
+		e.reach(s.cfg.Now().UTC())
+		s.dropping, s.based = false, false
+	}
+}
+
+func (s *Shipper) noteLevel(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.based && len(s.segments) == 0 {
+		s.level = now
+	}
+}
+
+// encode compresses the records that wait; whole tells that none was dropped.
+func (s *Shipper) encode() (whole bool, err error) {
+	s.mu.Lock()
+	records, whole := s.records, !s.dropping
+	s.records = nil
+	s.mu.Unlock()
+	for i, r := range records {
+		if records[i] = nil; err == nil {
+			err = s.add(r)
+		}
+		s.mu.Lock()
+		s.queued -= memory(r)
+		s.mu.Unlock()
+	}
+	if err != nil {
+		s.endChain()
+	}
+	return whole, err
+}
+
+func (s *Shipper) add(r *record.Record) error {
+	e := &s.encoder
+	if err := s.beginSegment(); err != nil {
+		return err
+	}
+	if err := e.writer.Add(r); err != nil {
+		return err
+	}
+	e.last, e.content = r.Name.Seq, e.content+int64(r.DataBytes())
+	if e.reach(time.Unix(0, r.Time)); e.writer.Full() {
+		return s.endSegment()
+	}
+	return nil
+}
+
+func (s *Shipper) beginSegment() error {
+	e, c := &s.encoder, s.cfg.Catalogue
+	if e.writer != nil {
+		return nil
+	}
+	w, err := pack.NewSegmentWriter(c.Volume.Segment(s.owner.Epoch, e.next), e.last, c.Keys, s.cfg.Rand)
+	if err == nil {
+		e.writer, e.content = w, 0
+	}
+	return err
+}
+
+func (s *Shipper) endSegment() error {
+	if err := s.beginSegment(); err != nil {
+		return err
+	}
+	e := &s.encoder
+	made := &segment{chain: e.chain, n: e.next, content: e.content}
+	made.bytes, made.Summary = e.writer.Close(e.until)
+	e.writer, e.next = nil, e.next+1
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.segments = append(s.segments, made)
+	s.queued += int64(cap(made.bytes))
+	return nil
+}

@@ -1,0 +1,126 @@
+package ship
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+const (
+	retryFirst = time.Second // after a failure, and between two snapshots
+	retryMost  = time.Minute
+)
+
+// What a problem is of.
+const (
+	ofSegment = iota
+	ofSnapshot
+)
+
+// running is how the goroutines of Run ask each other.
+type running struct {
+	*Shipper
+	cut, send chan struct{}
+	snapshot  chan struct{} // without room: a wish that comes during a snapshot is void
+}
+
+// Run ships until the context ends.
+func (s *Shipper) Run(ctx context.Context) {
+	r := running{s, make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{})}
+	signal(r.cut)
+	var work sync.WaitGroup
+	work.Go(func() { r.runSnapshots(ctx) })
+	work.Go(func() { r.runSender(ctx) })
+	r.runEncoder(ctx)
+	work.Wait()
+}
+
+// Flush ships all that is committed, while Run does not run.
+func (s *Shipper) Flush(ctx context.Context) error {
+	if err := errors.Join(s.Cut(ctx, true), s.Send(ctx)); err != nil {
+		return err
+	}
+	_, err := s.Rebase(ctx)
+	return err
+}
+
+func (r running) runEncoder(ctx context.Context) {
+	tick := time.NewTicker(r.cfg.Every)
+	defer tick.Stop()
+	for gaps := int64(0); ; {
+		var err error
+		next, due := r.encoder.next, true
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.grown:
+			_, err = r.encode()
+			due = r.encoder.next != next
+		case <-r.cut:
+			err = r.Cut(ctx, false)
+		case <-tick.C:
+			err = r.Cut(ctx, false)
+		}
+		if st := r.Status(); st.Gaps > gaps {
+			gaps = st.Gaps
+			r.cfg.Logger.Warn("the shipped log has a gap; a snapshot will close it", "err", errors.Join(err, st.Err))
+		}
+		if due {
+			signal(r.send)
+		}
+	}
+}
+
+func (r running) runSender(ctx context.Context) {
+	for again := (<-chan time.Time)(nil); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.send:
+		case <-again:
+		}
+		snapshot, err := false, r.Send(ctx)
+		if err == nil {
+			snapshot, err = r.Rebase(ctx)
+		}
+		r.note(ctx, ofSegment, err)
+		if again = nil; snapshot || err != nil {
+			again = time.After(5 * retryFirst)
+		}
+		if snapshot {
+			signal(r.snapshot)
+		}
+	}
+}
+
+func (r running) runSnapshots(ctx context.Context) {
+	for pause := retryFirst; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.snapshot:
+		}
+		err := r.cfg.Snapshot(ctx)
+		r.note(ctx, ofSnapshot, err)
+		if pause = min(2*pause, retryMost); err == nil {
+			pause = retryFirst
+			signal(r.cut)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause):
+		}
+	}
+}
+
+// note keeps an outcome for Status, and logs the first failure of a row.
+func (r running) note(ctx context.Context, of int, err error) {
+	r.mu.Lock()
+	first := r.problems[of] == nil
+	r.problems[of] = err
+	r.mu.Unlock()
+	if err != nil && first && ctx.Err() == nil {
+		r.cfg.Logger.Warn("shipping the log has failed, and is tried again", "err", err)
+	}
+}

@@ -1,0 +1,132 @@
+package ship
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/upload"
+)
+
+const (
+	// baseBytes are written behind a base before they ask for the next, or as many as that one has.
+	baseBytes = 4 << 30
+	// checkEvery is how soon it is noticed that a base was deleted by force.
+	checkEvery = time.Minute
+)
+
+// sender is what is known of the chain that is being sent.
+type sender struct {
+	chain    uint32
+	reserved uint32        // names below it may be put
+	base     pack.Snapshot // zero: there is none yet
+	content  int64         // bytes that were written behind it
+	checked  time.Time
+	// candidates are the segments since a base is wanted, without their bytes; nil: none is.
+	candidates []*segment
+}
+
+// Send puts the segments that wait at the call. After an error, the next call goes on.
+func (s *Shipper) Send(ctx context.Context) error {
+	s.mu.Lock()
+	waiting := slices.Clone(s.segments)
+	s.mu.Unlock()
+	for _, next := range waiting {
+		err := s.cfg.Observe(ctx, "ship", func(ctx context.Context) error { return s.put(ctx, next) })
+		if err != nil {
+			return err
+		}
+		s.sent(next)
+	}
+	return nil
+}
+
+func (s *Shipper) put(ctx context.Context, next *segment) error {
+	c := s.cfg.Catalogue
+	if next.chain != s.sender.chain {
+		s.sender = sender{chain: next.chain}
+	}
+	if next.n >= s.sender.reserved {
+		r := catalogue.Reservation{Name: s.cfg.Name, Owner: s.owner, Keep: s.cfg.Keep,
+			Chain: next.chain, Next: next.n, End: next.n + s.cfg.Names,
+			Admit: func(last pack.Owner) error { return upload.Admit(s.cfg.Store, s.owner, last) }}
+		if err := c.ReserveSegments(ctx, r); err != nil {
+			return err
+		}
+		s.sender.reserved = r.End
+	}
+	_, err := c.Bucket.PutNew(ctx, c.Volume.Segment(s.owner.Epoch, next.n), bucket.Bytes(next.bytes))
+	return err
+}
+
+func (s *Shipper) sent(done *segment) {
+	d := &s.sender
+	d.content += done.content
+	if d.base.Number == 0 || done.n-d.base.Log.First >= s.cfg.BaseSegments ||
+		d.content >= max(baseBytes, d.base.Bytes) {
+		d.candidates = append(d.candidates, done)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.segments, s.queued, done.bytes = s.segments[1:], s.queued-int64(cap(done.bytes)), nil
+	if d.base.Number != 0 {
+		s.until, s.level = done.Until, done.Until
+	}
+}
+
+// Rebase gives the chain a base if it wants one; snapshot tells that none will do, and one has to be made.
+func (s *Shipper) Rebase(ctx context.Context) (snapshot bool, err error) {
+	d := &s.sender
+	if d.candidates == nil && (d.base.Number == 0 || s.cfg.Now().Sub(d.checked).Abs() < checkEvery) {
+		return false, nil
+	}
+	c, err := s.cfg.Catalogue.Catalogue(ctx)
+	switch {
+	case errors.Is(err, catalogue.ErrNoSnapshot) || err == nil && d.base.Number != 0 && c.Base() == nil:
+		err = catalogue.ErrChainEnded
+	case err == nil && d.candidates != nil:
+		snapshot, err = s.adopt(ctx, c)
+	}
+	if d.checked = s.cfg.Now(); errors.Is(err, catalogue.ErrChainEnded) {
+		d.base, d.candidates = pack.Snapshot{}, nil
+		s.endChain()
+	}
+	return snapshot, err
+}
+
+// adopt looks at the newest automatic snapshot. Those that people have made stay theirs to delete.
+func (s *Shipper) adopt(ctx context.Context, c *pack.Catalogue) (snapshot bool, _ error) {
+	d, entry := &s.sender, pack.Snapshot{}
+	for _, e := range c.Snapshots {
+		if e.Phase == pack.Stored && e.Automatic {
+			entry = e
+		}
+	}
+	if entry.Number == 0 || entry.Log != (pack.Log{}) && entry.Log.First < d.candidates[0].n {
+		return true, nil
+	}
+	m, err := s.cfg.Catalogue.Manifest(ctx, entry.Number)
+	if err != nil || !m.Position.Equal(s.owner) || m.Position.Seq < d.candidates[0].After {
+		return !bucket.Temporary(err), err
+	}
+	i := slices.IndexFunc(d.candidates, func(c *segment) bool { return c.Last >= m.Position.Seq })
+	if i < 0 {
+		return false, nil // its last record is still on its way
+	}
+	first, last := d.candidates[i], d.candidates[len(d.candidates)-1]
+	entry.Log = pack.Log{Segments: pack.Segments{Epoch: s.owner.Epoch, First: first.n}, Stored: last.n + 1,
+		Since: first.Until}
+	if err := s.cfg.Catalogue.Rebase(ctx, entry.Number, entry.Log); err != nil {
+		return false, err
+	}
+	d.base, d.content, d.candidates = entry, 0, nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.based, s.until, s.level = d.chain == s.encoder.chain, last.Until, last.Until
+	s.problems[ofSnapshot] = nil
+	return false, nil
+}

@@ -1,0 +1,161 @@
+package ship_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/restore"
+	"github.com/remora-storage/remora/tiering/ship"
+	"github.com/remora-storage/remora/tiering/upload"
+)
+
+// shipped writes and ships so many times, and returns the moment behind each.
+func (v *volume) shipped(times int) (moments []moment) {
+	v.catchUp()
+	for range times {
+		moments = append(moments, v.write(4))
+		v.catchUp()
+	}
+	return moments
+}
+
+// TestAnyMoment: each comes back, inside segments and across bases; of others, the nearest is named.
+func TestAnyMoment(t *testing.T) {
+	v := newVolume(t, 1, ship.Config{Names: 2, BaseSegments: 3})
+	require.NoError(t, v.snapshot(t.Context()))
+	_, err := v.at(time.Now())
+	require.ErrorContains(t, err, "that needs ship in the class")
+	v.shipped(5)
+	for _, m := range v.moments[15:] {
+		v.requireMoment(m)
+	}
+	require.Len(t, v.windows(), 1)
+	w := v.windows()[0]
+	v.requireMoment(moment{w.From, v.moments[14].state})
+	v.requireMoment(moment{w.Until, v.Now()})
+	_, err = v.at(w.From.Add(-1))
+	require.ErrorContains(t, err, "the first is "+restore.FormatTime(w.From))
+	_, err = v.at(w.Until.Add(1))
+	require.ErrorContains(t, err, "the last so far is "+restore.FormatTime(w.Until))
+}
+
+// TestGap: with the bucket away, writes go on and memory is bounded. A snapshot closes the gap.
+func TestGap(t *testing.T) {
+	v := newVolume(t, 1, ship.Config{QueueBytes: 1 << 20})
+	v.catchUp()
+	v.end.putsLeft.Store(0)
+	queued := v.write(2)
+	require.Error(t, v.shipper.Flush(t.Context()))
+	for v.shipper.Status().Gap == "" {
+		v.write(1)
+		require.LessOrEqual(t, v.shipper.Status().Queued, v.cfg.QueueBytes)
+	}
+	lost := v.write(2)
+	v.end.putsLeft.Store(endless)
+	v.requireMoment(v.shipped(1)[0])
+	v.requireMoment(queued)
+	require.EqualValues(t, 1, v.shipper.Status().Gaps)
+	w := v.windows()
+	_, err := v.at(lost.time)
+	require.ErrorContains(t, err, "gap there; the nearest are "+restore.FormatTime(w[0].Until)+" and "+
+		restore.FormatTime(w[1].From))
+}
+
+// TestKeep: segments stay with their base, for as long as the class says or a restore needs them.
+func TestKeep(t *testing.T) {
+	v := newVolume(t, 1, ship.Config{Names: 2, BaseSegments: 3, Keep: time.Hour})
+	moments := v.shipped(6)
+	v.skew = 50 * time.Minute
+	v.deleteAll(false)
+	require.ErrorContains(t, v.client().Delete(t.Context(), 1, false), "the shipped log of data builds on it")
+	for _, m := range moments {
+		v.requireMoment(m)
+	}
+	require.NoError(t, v.client().Pin(t.Context(), 1, "restore", "copy"))
+	v.skew = 70 * time.Minute
+	v.deleteAll(false)
+	v.requireMoment(moments[0])
+
+	v.skew = 1000 * time.Hour
+	v.shipped(2)
+	_, err := v.client().Sweep(t.Context(), catalogue.SweepOptions{Now: true})
+	require.NoError(t, err)
+	require.Nil(t, v.end.Object("v/uid/log/1-1"))
+	v.requireLatest(v.Now())
+
+	v.restart() // of an owner that does not ship
+	for range 2 {
+		require.NoError(t, v.snapshot(t.Context()))
+		v.skew += 2 * time.Hour
+	}
+	require.Empty(t, v.windows())
+}
+
+// TestMissingSegment: it does not pass for the end of the log, and what is before it can be had.
+func TestMissingSegment(t *testing.T) {
+	v := newVolume(t, 1, ship.Config{})
+	moments := v.shipped(4)
+	require.NoError(t, v.end.Delete(t.Context(), "v/uid/log/1-3"))
+	v.requireMoment(moments[0])
+	_, err := v.latest()
+	require.ErrorContains(t, err, "log/1-3: there is no such object; the log before it ends at")
+	verdicts, err := restore.Verify(t.Context(), v.client(), 0)
+	require.NoError(t, err)
+	require.Contains(t, verdicts[0].Damage[0], "log/1-3")
+}
+
+func TestReplacedOwner(t *testing.T) {
+	v := newVolume(t, 1, ship.Config{Names: 1})
+	v.shipped(1)
+	old := v.shipper
+	require.NoError(t, old.Cut(t.Context(), true))
+	v.restart()
+	v.shipped(1)
+	require.ErrorIs(t, old.Send(t.Context()), upload.ErrNotOwner)
+	v.requireLatest(v.Now())
+}
+
+// TestIdle: nothing is put but a heartbeat, and a base that was deleted by force is replaced.
+func TestIdle(t *testing.T) {
+	var ahead time.Duration
+	v := newVolume(t, 1, ship.Config{Now: func() time.Time { return time.Now().Add(ahead) }})
+	v.catchUp()
+	require.NoError(t, v.shipper.Cut(t.Context(), false))
+	require.Zero(t, v.shipper.Status().Queued)
+	ahead = time.Minute
+	require.NoError(t, v.shipper.Cut(t.Context(), false))
+	require.Positive(t, v.shipper.Status().Queued)
+	v.deleteAll(true)
+	v.catchUp()
+	v.requireLatest(v.Now())
+}
+
+func TestByItself(t *testing.T) {
+	v := newVolume(t, 1, ship.Config{Every: 10 * time.Millisecond})
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	running.Go(func() { v.shipper.Run(ctx) })
+	for range 2 {
+		want := v.write(10).state
+		require.Eventually(t, func() bool {
+			state, _ := v.latest()
+			return state == want && v.shipper.Status().Gap == ""
+		}, time.Minute, 50*time.Millisecond)
+	}
+}
+
+// TestNoList: snapshots, the log, restores and garbage do without.
+func TestNoList(t *testing.T) {
+	v := newVolume(t, 1, ship.Config{})
+	v.requireMoment(v.shipped(2)[0])
+	v.requireLatest(v.Now())
+	v.requireCollected()
+	require.Zero(t, v.end.lists.Load())
+}
