@@ -15,6 +15,9 @@ import (
 	"github.com/remora-storage/remora/manifests/image"
 )
 
+// PackageStatusDir of the image has the control file of each Debian package in it.
+const PackageStatusDir = "/var/lib/dpkg/status.d"
+
 // blockTools are the programs that package block runs, from Debian's packages, with the libraries that they load.
 func blockTools(arch string) ([]image.File, error) {
 	if _, err := exec.LookPath("apt-get"); err != nil {
@@ -70,7 +73,7 @@ func (p packages) take(path string) error {
 // credit adds a package's licence, and its version where scanners of images look for it.
 func (p packages) credit(name string) {
 	licence := "/usr/share/doc/" + name + "/copyright"
-	for path, from := range map[string]string{licence: licence, "/var/lib/dpkg/status.d/" + name: "control"} {
+	for path, from := range map[string]string{licence: licence, PackageStatusDir + "/" + name: "control"} {
 		if data, err := os.ReadFile(filepath.Join(p.dir, name, from)); err == nil {
 			p.files[path] = image.File{Path: path, Mode: 0o644, Data: data}
 		}

@@ -122,7 +122,11 @@ func (r release) make(dir string, archs []string) error {
 	if err := image.WriteFile(filepath.Join(dir, r.name("-image.tar")), i); err != nil {
 		return err
 	}
-	if err := errors.Join(r.chart(dir), r.manifests(dir), r.bill(dir, modules)); err != nil {
+	packages, err := debianPackages(i.Platforms)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(r.chart(dir), r.manifests(dir), r.bill(dir, modules, packages...)); err != nil {
 		return err
 	}
 	return checksums(dir)

@@ -131,14 +131,15 @@ func module(kind, path, version string) component {
 	return component{Ref: purl, Type: kind, Name: path, Version: version, PURL: purl}
 }
 
-// bill writes the list of all modules (SBOM), for whoever looks for known vulnerabilities.
-func (r release) bill(dir string, modules map[string]string) error {
+// bill writes the list of all modules and packages (SBOM), for whoever looks for known vulnerabilities.
+func (r release) bill(dir string, modules map[string]string, packages ...component) error {
 	b := bom{Format: "CycloneDX", SpecVersion: "1.6", Version: 1}
 	b.Metadata.Timestamp = r.time.Format("2006-01-02T15:04:05Z")
 	b.Metadata.Component = module("application", "github.com/remora-storage/remora", r.version)
 	for _, path := range slices.Sorted(maps.Keys(modules)) {
 		b.Components = append(b.Components, module("library", path, modules[path]))
 	}
+	b.Components = append(b.Components, packages...)
 	all := dependency{Ref: b.Metadata.Component.Ref}
 	for _, c := range b.Components {
 		all.DependsOn = append(all.DependsOn, c.Ref)

@@ -1,0 +1,35 @@
+package main
+
+import (
+	"fmt"
+	"net/mail"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/remora-storage/remora/manifests/image"
+	"github.com/remora-storage/remora/manifests/programs"
+)
+
+// debianPackages lists the packages of which the image has files.
+func debianPackages(platforms []image.Platform) ([]component, error) {
+	var all []component
+	for _, p := range platforms {
+		for _, f := range p.Files {
+			if path.Dir(f.Path) != programs.PackageStatusDir {
+				continue
+			}
+			control, err := mail.ReadMessage(strings.NewReader(string(f.Data) + "\n")) // the same syntax
+			if err != nil {
+				return nil, fmt.Errorf("%s of the image: %w", f.Path, err)
+			}
+			name, version := control.Header.Get("Package"), control.Header.Get("Version")
+			purl := fmt.Sprintf("pkg:deb/debian/%s@%s?arch=%s", url.QueryEscape(name), url.QueryEscape(version),
+				control.Header.Get("Architecture"))
+			all = append(all, component{Ref: purl, Type: "library", Name: name, Version: version, PURL: purl})
+		}
+	}
+	slices.SortFunc(all, func(a, b component) int { return strings.Compare(a.Ref, b.Ref) })
+	return slices.Compact(all), nil
+}
