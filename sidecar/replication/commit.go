@@ -75,14 +75,23 @@ func (d *Disk) CommitOrLeave() {
 
 // CommitAndWait commits what was appended before the call, after the commit that is under way.
 func (d *Disk) CommitAndWait() {
+	for !d.CommitOrJoin() {
+	}
+}
+
+// CommitOrJoin commits what was appended before the call. If a commit is under way, which may or may not have
+// that, it only waits for its end and returns false.
+func (d *Disk) CommitOrJoin() (committed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for d.committing {
+	if d.committing {
 		d.ended.Wait()
+		return false
 	}
 	d.committing = true
 	d.commitLocked()
 	d.endLocked()
+	return true
 }
 
 // commitLocked gives back d.mu meanwhile.

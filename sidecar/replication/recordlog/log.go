@@ -20,6 +20,8 @@ type Disk interface {
 	CommitAndWait()
 	// CommitOrLeave makes that commit, or leaves it to who is in one now.
 	CommitOrLeave()
+	// CommitOrJoin makes that commit, or waits for the end of the one that is under way and returns false.
+	CommitOrJoin() (committed bool)
 	// Sync makes everything durable that was appended before, and tells no log.
 	Sync() (journal.LSN, error)
 	// Release gives back the segments below a position that no log needs.

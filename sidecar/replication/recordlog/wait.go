@@ -33,12 +33,20 @@ func (o *Owner) Wait(seq record.Seq) (telemetry.SpanRef, error) {
 	if done {
 		return ref, err
 	}
-	if o.wokeSeveral.Load() {
-		// Those who were woken with this one have their next records soon: one sync and one message serve all
-		// of them.
-		runtime.Gosched()
+	if o.log.Alone() { // the sync is all that it waits for, so it makes no further one for others
+		for !o.log.cfg.Disk.CommitOrJoin() {
+			if ref, done, err := o.look(w, false); done {
+				return ref, err
+			}
+		}
+	} else {
+		if o.wokeSeveral.Load() {
+			// Those who were woken with this one have their next records soon: one sync and one message serve
+			// all of them.
+			runtime.Gosched()
+		}
+		o.log.cfg.Disk.CommitOrLeave()
 	}
-	o.log.cfg.Disk.CommitOrLeave()
 	for {
 		if ref, done, err := o.look(w, true); done {
 			return ref, err
