@@ -3,6 +3,7 @@ package cachefs
 import (
 	"errors"
 	"syscall"
+	"time"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 )
@@ -80,6 +81,7 @@ func (fs *FS) TookOver(known func(meta.Ino) bool) {
 // reaper removes orphans that the kernel has forgotten, until Close. What finds no space on the disk is tried again.
 func (fs *FS) reaper() {
 	defer fs.reaped.Done()
+	var run reapRun
 	for {
 		select {
 		case ino, ok := <-fs.reap:
@@ -87,6 +89,9 @@ func (fs *FS) reaper() {
 				return
 			}
 			fs.reapOne(ino)
+			if run.next(time.Now()) && len(fs.reap) == 0 {
+				time.Sleep(reapPause)
+			}
 		case <-fs.retry.C:
 			for ino, remove := range fs.takeLate() {
 				if remove {
@@ -97,6 +102,27 @@ func (fs *FS) reaper() {
 			}
 		}
 	}
+}
+
+// While a tree is deleted, the reaper lets orphans gather for reapPause: to wake it for each one costs more
+// than the removal. The space of a few files is free at once.
+const (
+	reapPause   = 10 * time.Millisecond
+	longReapRun = 32
+)
+
+// reapRun counts orphans that come in quick succession.
+type reapRun struct {
+	length int
+	last   time.Time
+}
+
+func (r *reapRun) next(now time.Time) (long bool) {
+	if now.Sub(r.last) > 2*reapPause {
+		r.length = 0
+	}
+	r.length, r.last = r.length+1, now
+	return r.length > longReapRun
 }
 
 // later has a file cut, or removed, that could not be now for want of space on the disk: what it frees may be what others wait for.

@@ -11,7 +11,7 @@ const partBlocks = 32
 
 // InParts calls work for parts of n blocks, several at a time where there are processors for it.
 func InParts(n int, work func(from, to int) error) error {
-	parts := min(n/partBlocks, runtime.GOMAXPROCS(0), 4)
+	parts := min(n/partBlocks, runtime.GOMAXPROCS(0), runtime.NumCPU(), 4)
 	if parts < 2 {
 		return work(0, n)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/sidecar/heap"
+	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/version"
@@ -58,6 +59,9 @@ func sidecarCommand() *cobra.Command {
 			cfg.Telemetry.Build, cfg.Telemetry.WatchStalls = version.Read().Labels(), true
 			if os.Getenv("GOGC") == "" {
 				defer heap.Keep()()
+			}
+			if os.Getenv("GOMAXPROCS") == "" && len(volumes) > 0 {
+				session.AddSpareProcessors()
 			}
 			if err := asTenantsKeeper(&cfg); err != nil {
 				return err

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,8 +39,6 @@ type crew struct {
 	pause    atomic.Int64 // before this look
 	timer    *time.Timer
 }
-
-func baseWorkers() int32 { return int32(min(max(runtime.GOMAXPROCS(0), 2), maxWorkers)) }
 
 // took is called by a worker that has read a request.
 func (s *Session) took(opcode uint32) {
