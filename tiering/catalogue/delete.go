@@ -60,6 +60,8 @@ func (cl *Client) inUse(p pack.Pin) error {
 	case p.ID == pack.LogPin:
 		return fmt.Errorf("%w: the shipped log of %s builds on it, and it goes by itself after shipKeep; to "+
 			"delete it now, with the moments behind it, add --force", ErrPinned, p.For)
+	case p.ID == GroupPin+p.For:
+		return fmt.Errorf("%w: it is a part of a group: remora snapshot group delete %s", ErrPinned, p.For)
 	case p.Replica != "":
 		return fmt.Errorf("%w: %s has cold data only there; make a newer snapshot, and try again in a "+
 			"minute; %s", ErrPinned, p.For, gone)
