@@ -865,6 +865,7 @@ docs:
     - github.com/remora-storage/remora/telemetry$
     - github.com/remora-storage/remora/tiering/bucket/observed$
     - github.com/remora-storage/remora/tiering/cold$
+    - github.com/remora-storage/remora/tiering/ship$
     - github.com/remora-storage/remora/version$
     - github.com/remora-storage/remora/webhook/admission$
     - github.com/remora-storage/remora/controller$

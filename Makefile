@@ -66,7 +66,7 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 
 # What `make test` leaves to `make test-all`: tests that take long; tests of much random work, which the race detector makes five times slower, so
 # that they run without it; and packages whose tests need a program that takes minutes to build: a Kubernetes API server, an S3 gateway.
-SLOW := TestAnIdleVolumeLetsTheJournalGo|TestCrashPointsOfDevices|TestDiskOfAPod|TestTwoPodsForADisk|TestBlockDamagedSuperblock|TestBlockDirtyMemory|TestBlockHangBudget|TestBlockModeStays|TestBlockNodeLacks|TestBlockPostgres|TestBlockSnapshot|TestBlockSpace|TestBlockVolume|TestPowerCutsBlock|TestColdData|TestColdFiles|TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLazyRestore|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
+SLOW := TestAllNodesLost|TestAnIdleVolumeLetsTheJournalGo|TestCrashPointsOfDevices|TestDiskOfAPod|TestTwoPodsForADisk|TestBlockDamagedSuperblock|TestBlockDirtyMemory|TestBlockHangBudget|TestBlockModeStays|TestBlockNodeLacks|TestBlockPostgres|TestBlockSnapshot|TestBlockSpace|TestBlockVolume|TestPowerCutsBlock|TestColdData|TestColdFiles|TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLazyRestore|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestShippedLog|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
 UNRACED := TestAppendAllIsAppend|TestGivesBackBetweenBatches|TestPlantedLies|TestSimulationAgain
 BUILT := ./controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
 
@@ -124,6 +124,7 @@ test-long: ## what make test leaves out
 	$(call gotest,test-journal,./sidecar/replication/journal,-args -seeds=100)
 	$(call gotest,test-catalogue,./tiering/catalogue,-args -seeds=300)
 	$(call gotest,test-cold,./tiering/cold,-args -seeds=100)
+	$(call gotest,test-ship,./tiering/ship,-args -seeds=100)
 	$(call gotest,test-built,$(BUILT),-race)
 
 image: ## bin/remora-image.tar: the image for all architectures, reproducible, without Docker (IMAGE=, ARCH=)

@@ -2,6 +2,7 @@ package dev
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -31,6 +32,18 @@ func bucketNotes(v *status.Volume) (notes []string) {
 	local := func(t time.Time) string { return t.Local().Format(time.DateTime) }
 	if o := v.BucketOutage; o != nil {
 		notes = append(notes, fmt.Sprintf("requests to the bucket fail since %s: %s", local(o.Since), o.Error))
+	}
+	l := cmp.Or(v.Log, &status.Log{})
+	if !l.Until.IsZero() {
+		notes = append(notes, "the log is shipped up to "+local(l.Until))
+	}
+	if l.Gap != "" {
+		notes = append(notes, "the shipped log has a GAP: "+l.Gap)
+	} else if l.Gaps > 0 {
+		notes = append(notes, fmt.Sprint("gaps in the shipped log: ", l.Gaps, "; see remora snapshot list"))
+	}
+	if l.Error != "" && v.BucketOutage == nil {
+		notes = append(notes, "shipping fails: "+l.Error)
 	}
 	return notes
 }

@@ -9,17 +9,18 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// withBucket adds what is wrong with the bucket to a volume's status. It asks the bucket only for a volume
+// withBucket adds the shipped log and an outage to a volume's status. It asks the bucket only for a volume
 // that needs it all the time, or to see the end of an outage.
 func (v *volume) withBucket(ctx context.Context, st status.Volume) status.Volume {
 	v.mu.Lock()
 	id, err := pack.ParseVolume(v.object.UID)
 	v.mu.Unlock()
+	st.Log = v.shipStatus()
 	b := v.s.snapshots.bucket
 	if b == nil || err != nil {
 		return st
 	}
-	if v.spec.EvictAbove > 0 || st.InBucket > 0 || b.Outage().Err != nil {
+	if v.spec.EvictAbove > 0 || st.Log != nil || st.InBucket > 0 || b.Outage().Err != nil {
 		b.Probe(ctx, id.Catalogue())
 	}
 	if o := b.Outage(); o.Err != nil {

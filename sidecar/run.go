@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/tiering/ship"
 )
 
 // drainTime bounds the last flush of spans.
@@ -59,7 +60,7 @@ func Run(ctx context.Context, cfg Config) error {
 		s.volumes = append(s.volumes, newVolume(s, v))
 	}
 	s.blocks, s.flusher = newBlockMetrics(s), s.hasDisks() && block.BecomeFlusher()
-	s.trace.Registry().MustRegister(s.blocks)
+	s.trace.Registry().MustRegister(ship.Collector(s.shippers), s.blocks)
 	ctx, stop := s.untilUnmounted(ctx)
 	defer stop()
 	stopHTTP, err := s.listen()

@@ -45,6 +45,7 @@ type volume struct {
 	hosted  *hosted // the replica here, which the host opens and closes
 	fs      *cachefs.FS
 	device  atomic.Pointer[cachefs.Device] // of a block volume, once it is open
+	shipped atomic.Pointer[shippedLog]     // if its class has ship, likewise
 	client  *holder.Client
 	session *session.Session
 	trace   *telemetry.VolumeRecorder
@@ -107,6 +108,7 @@ func (v *volume) open(ctx context.Context) error {
 		v.setState(status.Failed)
 		return err
 	}
+	v.startShipping(ctx)
 	v.trace.SetTree(v.session, v.spec.DirectoryNames())
 	if v.spec.FSType == "" { // else bringUpDisk does
 		v.setState(status.Mounted)
@@ -208,8 +210,12 @@ func (v *volume) own(ctx context.Context) error {
 	if err := v.checkTier(ctx); err != nil {
 		return err
 	}
+	log, err := v.logToWrite()
+	if err != nil {
+		return err
+	}
 	fs, err := cachefs.Open(ctx, cachefs.Config{
-		Log: v.group, State: v.group.Store(), Source: v.group, Keys: v.keys, Epoch: owner.Name.Epoch, Incarnation: owner.Name.Incarnation,
+		Log: log, State: v.group.Store(), Source: v.group, Keys: v.keys, Epoch: owner.Name.Epoch, Incarnation: owner.Name.Incarnation,
 		Session: v.client.SessionID, NewSession: v.client.State == holder.Fresh, Size: uint64(v.object.Size), Free: v.group.Free,
 		Now: v.s.cfg.now, Logger: v.s.cfg.Logger.With("volume", v.object.Name),
 	}, v.object.Phase == v1alpha1.VolumeBootstrapping)
@@ -287,7 +293,9 @@ func (v *volume) wait(ctx context.Context) error {
 // close ends what is open, in the order of dependence. Where requests cannot be answered in time it leaves all open, for the process to end as
 // if it were killed: the kernel keeps the requests for the next process. To close the group would answer them with errors.
 func (v *volume) close() {
-	if v.session != nil && !v.answerAll() {
+	answered := v.session == nil || v.answerAll()
+	v.stopShipping()
+	if !answered {
 		v.left = true
 		v.hosted.left.Store(true)
 		v.setState(status.Offline)

@@ -30,8 +30,10 @@ import (
 // restoring is what the command was asked for.
 type restoring struct {
 	origin
-	to   string
-	lazy bool
+	to    string
+	lazy  bool
+	at    string
+	hasAt bool // an empty --at must not pass for none
 }
 
 func restoreCommand() *cobra.Command {
@@ -39,7 +41,10 @@ func restoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore VOLUME[@N] --to NEW",
 		Short: "Make a new volume of a snapshot in the bucket",
-		Long: `Make a new volume of a snapshot in the bucket; without @N, of the newest.
+		Long: `Make a new volume of a snapshot in the bucket; without @N, of the newest state that is there.
+
+If the volume's class has ship, that is the end of its log, and --at takes any moment that remora snapshot
+list shows.
 
 The new volume has one copy and a key of its own. It is complete when the command ends: stop remora dev, and start it with a manifest whose
 pod has a volume of that name, <volume>-<pod>. A volume that exists is never changed.
@@ -49,9 +54,11 @@ read, and the rest in the background: remora dev needs the same bucket until tha
 
 With --key it works where nothing is known of the old volume: the bucket and the key are enough.`,
 		Example: `  remora restore data-db-0@1 --to data-copy-0
+  remora restore data-db-0 --at -10m --to data-copy-0
   remora restore data-db-0 --to data-db-0 --dir /tmp/other --key data-db-0.key --bucket https://HOST/BUCKET`,
 		Args: oneSnapshot("data-db-0@1 --to data-copy-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			r.hasAt = cmd.Flags().Changed("at")
 			text, err := r.run(cmd.Context(), cmd.ErrOrStderr(), args[0])
 			if err != nil && cmd.Context().Err() != nil {
 				err = errors.New("it was broken off, and there is no new volume; the same command goes on from here")
@@ -64,6 +71,8 @@ With --key it works where nothing is known of the old volume: the bucket and the
 		},
 	}
 	cmd.Flags().StringVar(&r.to, "to", "", "the `NAME` of the new volume: <volume>-<pod>, as data-copy-0")
+	cmd.Flags().StringVar(&r.at, "at", "",
+		"the `TIME` to restore: 2026-03-01T14:05:00Z, \"2026-03-01 14:05:00\" (local) or -10m (before now)")
 	cmd.Flags().BoolVar(&r.lazy, "lazy", false, "leave the content in the bucket until the volume is mounted")
 	r.flags(cmd, "the `DIR` of remora dev where the new volume goes")
 	return cmd
@@ -91,7 +100,7 @@ func (r *restoring) run(ctx context.Context, warnings io.Writer, from string) (s
 	if err != nil {
 		return "", err
 	}
-	s, err := restore.Find(ctx, source, number)
+	s, err := r.find(ctx, source, number)
 	if err != nil {
 		return "", err
 	}
@@ -122,6 +131,9 @@ func (r *restoring) run(ctx context.Context, warnings io.Writer, from string) (s
 	content := mebibytes(s.Blocks * 4096)
 	if r.lazy {
 		content += " still in the bucket"
+	}
+	if s.Records > 0 || r.hasAt {
+		content = "with its log up to " + restore.FormatTime(s.Time) + ", " + content
 	}
 	return fmt.Sprintf("%s: %s@%d, %s; a pod that has it runs on %s", r.to, name, s.Number, content,
 		o.Members[0].Node), nil

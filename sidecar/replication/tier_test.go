@@ -3,6 +3,7 @@ package replication_test
 import (
 	"context"
 	"errors"
+	"io"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/sidecar/replication/catchup"
 	"github.com/remora-storage/remora/sidecar/replication/members"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
 // lostTier is a bucket that gives nothing back.
@@ -66,6 +68,8 @@ func TestColdReadAsksEveryPeer(t *testing.T) {
 			waits <- time.Until(end)
 		}
 	}})
+	request := chunks[0].Append(wire.Request(wire.BulkContent))
+	require.NoError(t, c.nodes[1].group.Bulk(t.Context(), request, io.Discard))
 	require.NoError(t, c.nodes[2].group.Fetch(t.Context(), chunks[0].Ino, 0, 0, 2))
 	require.Zero(t, c.nodes[2].group.Store().Counts().EvictedBytes)
 	require.NotEmpty(t, waits)
@@ -83,7 +87,6 @@ func TestTheLastReplicaWaitsForNoPeer(t *testing.T) {
 
 func TestFillingGoesOnBehindALostPack(t *testing.T) {
 	c, chunks := coldTrio(t, 3, lostTier{})
-	c.lose(3)
 	c.replace(3, 4)
 	g := c.add(4, nil).group
 	g.AttachTier(lostTier{})

@@ -84,8 +84,19 @@ type Volume struct {
 	InBucket uint64 `json:"inBucket,omitempty"`
 	// BucketOutage is there while requests to the bucket fail.
 	BucketOutage *Outage `json:"bucketOutage,omitempty"`
+	// Log is there if the class has ship.
+	Log *Log `json:"log,omitempty"`
 
 	Block *Block `json:"block,omitempty"` // of a block volume that is open
+}
+
+// Log is how far a volume's log is in the bucket.
+type Log struct {
+	Until  time.Time `json:"until,omitzero"` // the newest moment since the sidecar's start that can be restored
+	Queued uint64    `json:"queued"`         // bytes that wait for the bucket
+	Gap    string    `json:"gap"`            // why the moments of now will not be there; empty: they will
+	Gaps   uint64    `json:"gaps"`           // since the sidecar's start
+	Error  string    `json:"error"`          // of what is being tried again
 }
 
 // Outage is a time in which requests fail.

@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
+)
+
+// parseMoment reads --at. A time without a zone is local.
+func parseMoment(text string, now time.Time) (time.Time, error) {
+	if ago, err := time.ParseDuration(text); err == nil && ago < 0 {
+		return now.Add(ago), nil
+	}
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", time.DateTime,
+		time.DateTime + "Z07:00", time.DateTime + "Z07"} { // the last two are PostgreSQL's
+		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
+			return t, nil
+		}
+	}
+	return time.Time{}, fmt.Errorf("--at %q: want a time as %s or, local, %q; or one before now, as -10m",
+		text, now.UTC().Format(time.RFC3339), now.Format(time.DateTime))
+}
+
+// find returns the snapshot, the moment, or the newest state.
+func (r *restoring) find(ctx context.Context, source *catalogue.Client, n pack.Number,
+) (*restore.Snapshot, error) {
+	switch {
+	case r.hasAt && n != 0:
+		return nil, fmt.Errorf("--at and @%d both say what to restore: leave out one of them", n)
+	case n != 0:
+		return restore.Find(ctx, source, n)
+	case !r.hasAt:
+		return restore.Latest(ctx, source)
+	}
+	t, err := parseMoment(r.at, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return restore.At(ctx, source, t)
+}

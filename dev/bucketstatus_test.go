@@ -1,0 +1,25 @@
+package dev
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/sidecar/status"
+)
+
+func TestTableNamesOutageAndGap(t *testing.T) {
+	at := time.Date(2026, 3, 1, 14, 5, 0, 0, time.Local)
+	v := status.Volume{Name: "data", Volume: "data-db-0", BucketOutage: &status.Outage{Since: at, Error: "403"},
+		Log: &status.Log{Until: at, Gap: "too much"}}
+	var b strings.Builder
+	require.NoError(t, WriteTable(&b, status.Report{Pods: []status.Pod{{Name: "db-0", Volumes: []status.Volume{v}}}}))
+	require.Contains(t, b.String(), `
+
+data-db-0: requests to the bucket fail since 2026-03-01 14:05:00: 403
+data-db-0: the log is shipped up to 2026-03-01 14:05:00
+data-db-0: the shipped log has a GAP: too much
+`)
+}

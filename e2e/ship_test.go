@@ -1,0 +1,142 @@
+package e2e
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+var (
+	shipFor     = flag.Duration("ship-for", 8*time.Second, "how long pgbench runs in TestAllNodesLost")
+	shipMoments = flag.Int("ship-moments", 1, "of which it restores so many, a second apart")
+	shipLoss    = flag.Duration("ship-loss", time.Minute, "and how much work it may lose: 10s on a quiet machine")
+)
+
+// shippedUntil waits until the log is in the bucket up to a moment.
+func (i *instance) shippedUntil(t time.Time) {
+	require.Eventually(i.t, func() bool {
+		var all struct {
+			Pods []struct {
+				Volumes []struct {
+					Log struct {
+						Until time.Time
+						Gap   string
+					}
+				}
+			}
+		}
+		require.NoError(i.t, json.Unmarshal(i.statusJSON(), &all))
+		for _, p := range all.Pods {
+			for _, v := range p.Volumes {
+				return v.Log.Gap == "" && v.Log.Until.After(t)
+			}
+		}
+		return false
+	}, 3*time.Minute, 250*time.Millisecond, "%s", i.out)
+}
+
+// restored runs the volume in a new directory, from the bucket and the key alone.
+func (i *instance) restored(bucket, class string, flags ...string) *instance {
+	dir, key := filepath.Join(tempDir(i.t), "other"), filepath.Join(i.dir, "keys", "default", "data-db-0.key")
+	args := []string{"restore", "data-db-0", "--to", "data-db-0", "--dir", dir, "--key", key, bucket}
+	require.Contains(i.t, i.printed(append(args, flags...)...), "with its log up to")
+	return start(i.t, dir, withClass(class), bucket)
+}
+
+// prefix starts PostgreSQL on a restored volume, finds it sound, and returns when its last tick began.
+func (i *instance) prefix() time.Time {
+	i.inVolume("rm pg/postmaster.pid")
+	pg := newPostgres(i)
+	pg.start()
+	require.Equal(i.t, "t", pg.query("SELECT count(*) = max(n) FROM ticks"))
+	require.Equal(i.t, "t", pg.query("SELECT sum(abalance) = (SELECT sum(delta) FROM pgbench_history) "+
+		"FROM pgbench_accounts"))
+	micros, err := strconv.ParseInt(pg.query("SELECT (extract(epoch FROM max(at)) * 1e6)::bigint FROM ticks"), 10, 64)
+	require.NoError(i.t, err)
+	pg.amcheck()
+	pg.stop()
+	i.stop()
+	return time.UnixMicro(micros)
+}
+
+// TestAllNodesLost kills the processes of three copies at once, under pgbench. The bucket has a prefix of what
+// was committed, but for the last seconds; and an earlier moment has exactly the commits before it.
+func TestAllNodesLost(t *testing.T) {
+	needRoot(t)
+	bucket := memoryBucket(t)
+	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{replicas: 3, ship: 5s}"), bucket)
+	pg := newPostgres(i)
+	pg.program("initdb", "-D", pg.data, "--data-checksums", "--auth=trust", "--username=postgres", "--no-sync").
+		run(5 * time.Minute)
+	pg.start()
+	pg.program("pgbench", "-i", "-q").run(5 * time.Minute)
+	pg.query("CREATE EXTENSION amcheck; CREATE TABLE ticks (n serial, at timestamptz DEFAULT now())")
+	bench := pg.program("pgbench", "-n", "-c", "2", "-R", "200", "-T", "36000").start()
+	i.shippedUntil(time.Now())
+	var ticks [][2]time.Time // before and after each
+	pace := time.Tick(time.Second)
+	for end := time.Now().Add(*shipFor); time.Now().Before(end) || len(ticks) <= *shipMoments; <-pace {
+		before := time.Now()
+		pg.query("INSERT INTO ticks DEFAULT VALUES")
+		ticks = append(ticks, [2]time.Time{before, time.Now()})
+	}
+	i.shippedUntil(ticks[*shipMoments][1])
+	pods, killed := i.status().Pods, time.Now()
+	for _, p := range pods {
+		i.signal(p, syscall.SIGKILL)
+	}
+	require.True(t, i.end(syscall.SIGKILL))
+	bench.kill()
+	pg.server.kill()
+
+	lost := killed.Sub(i.restored(bucket, "{}").prefix())
+	t.Logf("the last tick that came back began %v before the kill", lost)
+	require.Less(t, lost, *shipLoss)
+	for n, tick := range ticks[:*shipMoments] {
+		there := i.restored(bucket, "{}", "--at", tick[1].Format(time.RFC3339Nano), fmt.Sprint("--lazy=", n%2 == 0))
+		require.WithinRange(t, there.prefix(), tick[0], tick[1])
+	}
+}
+
+// TestShippedLog: what people see of it, with cold data, across a kill and a stop. The restored volume gets
+// more copies.
+func TestShippedLog(t *testing.T) {
+	needRoot(t)
+	bucket := memoryBucket(t)
+	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{ship: 1s, evictAbove: 16Mi}"), bucket)
+	i.shippedUntil(time.Time{})
+	sum, before := i.inVolume("head -c 20M /dev/urandom | tee file | cksum; sync file"), time.Now()
+	i.disksHaveAtMost(17)
+	require.Contains(t, i.printed("bucket", "verify", "data-db-0"), "of cold data: ok\n<nil>")
+	i.inVolume("rm file")
+	i.shippedUntil(before)
+	require.Contains(t, i.printed("status"), "data-db-0: the log is shipped up to ")
+	i.killSidecar("db-0")
+	i.inVolume("sync .")
+	i.shippedUntil(before)
+	require.Contains(t, i.printed("restore", "data-db-0", "--to", "x-0", "--at", "-1h"), "the first is 2")
+	require.Contains(t, i.printed("restore", "data-db-0@1", "--to", "x-0", "--at", "-1h"), "leave out one of them")
+	require.Contains(t, i.printed("restore", "data-db-0", "--to", "x-0", "--at", ""), "want a time as")
+	written := time.Now()
+	i.inVolume("echo last >words")
+	i.shippedUntil(written)
+	i.stop()
+
+	there := i.restored(bucket, "{}", "--at", before.Format(time.RFC3339Nano))
+	there.dev("replicas", "data-db-0", "3").run(2 * time.Minute)
+	there.inSync("db-0")
+	require.Equal(t, sum, there.inVolume("cksum <file"))
+	there.stop()
+	out, err := there.supervised.Command(2*time.Minute, "check", there.dir)
+	require.NoError(t, err, "%s", out)
+	there = i.restored(bucket, "{}")
+	require.Equal(t, "last\n", there.inVolume("cat *"))
+	there.stop()
+}
