@@ -39,7 +39,7 @@ func (cl *Client) Sweep(ctx context.Context, o SweepOptions) (s Swept, err error
 			}
 			continue
 		}
-		for _, key := range g.Keys(cl.Volume) {
+		for key := range g.Keys(cl.Volume) {
 			if err := cl.sweepObject(ctx, key, o, &s); err != nil {
 				return s, err
 			}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 	"time"
 
@@ -41,18 +42,23 @@ type Garbage struct {
 	Since    time.Time `json:"since"`             // when it was condemned, or deleted; UTC
 }
 
-// Keys are those of its objects.
-func (g Garbage) Keys(v Volume) (keys []string) {
-	if g.Manifest != 0 {
-		keys = append(keys, v.Manifest(g.Manifest))
+// Keys are those of its objects. A range can name more of them than fit into memory.
+func (g Garbage) Keys(v Volume) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		if g.Manifest != 0 && !yield(v.Manifest(g.Manifest)) {
+			return
+		}
+		for id := range g.Packs.IDs() {
+			if !yield(v.Pack(id)) {
+				return
+			}
+		}
+		for n := g.Segments.First; n < g.Segments.End; n++ {
+			if !yield(v.Segment(g.Segments.Epoch, n)) {
+				return
+			}
+		}
 	}
-	for id := range g.Packs.IDs() {
-		keys = append(keys, v.Pack(id))
-	}
-	for n := g.Segments.First; n < g.Segments.End; n++ {
-		keys = append(keys, v.Segment(g.Segments.Epoch, n))
-	}
-	return keys
 }
 
 // Pin keeps a snapshot from being deleted.
