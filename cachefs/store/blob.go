@@ -138,6 +138,11 @@ func (s *Store) blob(id record.BlobID, first, count uint32) (*blob, error) {
 	if count == 0 {
 		return b, nil
 	}
+	if count == record.ChunkBlocks && b.loaded == 0 {
+		if err := s.loadAllSeals(id, b); err != nil {
+			return nil, err
+		}
+	}
 	for i := first / sealGroup; i <= (first+count-1)/sealGroup; i++ {
 		if b.loaded&(1<<i) != 0 {
 			continue
@@ -151,19 +156,34 @@ func (s *Store) blob(id record.BlobID, first, count uint32) (*blob, error) {
 
 func (s *Store) loadSeals(id record.BlobID, b *blob, group int) error {
 	v, found, err := s.Get(sealKey(id, group))
-	if err != nil {
-		return err
+	if found && err == nil {
+		err = b.decodeSeals(id, group, v)
 	}
-	if found {
-		if len(v) != sealGroup*record.SealSize {
-			return fmt.Errorf("%w: seals of blob %d: %d bytes", ErrDamaged, id, len(v))
-		}
-		b.seals[group] = new([sealGroup]record.Seal)
-		for k := range b.seals[group] {
-			b.seals[group][k] = record.DecodeSeal(v[k*record.SealSize:])
-		}
+	if err == nil {
+		b.loaded |= 1 << group
 	}
-	b.loaded |= 1 << group
+	return err
+}
+
+// loadAllSeals costs one search of Pebble's files in place of one for each group.
+func (s *Store) loadAllSeals(id record.BlobID, b *blob) error {
+	err := s.Scan(sealKey(id, 0), sealKey(id, sealGroups), func(key, value []byte) error {
+		return b.decodeSeals(id, int(key[9]), value)
+	})
+	if err == nil {
+		b.loaded = ^uint32(0)
+	}
+	return err
+}
+
+func (b *blob) decodeSeals(id record.BlobID, group int, v []byte) error {
+	if len(v) != sealGroup*record.SealSize {
+		return fmt.Errorf("%w: seals of blob %d: %d bytes", ErrDamaged, id, len(v))
+	}
+	b.seals[group] = new([sealGroup]record.Seal)
+	for k := range b.seals[group] {
+		b.seals[group][k] = record.DecodeSeal(v[k*record.SealSize:])
+	}
 	return nil
 }
 

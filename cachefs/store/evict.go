@@ -139,6 +139,40 @@ func (s *Store) Evict(h *Holding, blocks meta.Bitmap) (int64, error) {
 	return int64(blocks.Count()) * record.BlockSize, nil
 }
 
+// EvictAgain takes back what Fill has returned to a blob since the last checkpoint, if its marks are durable:
+// as a power cut would. So it needs no checkpoint, and as a rule the disk never sees the blocks.
+func (s *Store) EvictAgain(id record.BlobID) (int64, error) {
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	if _, recent := s.evictions.unpunched[id]; recent || s.failure() != nil {
+		return 0, s.failure()
+	}
+	slot, blocks := s.takeReturned(id)
+	for first, n := range blocks.Runs() {
+		if err := s.arena.punch(slot, first, n); err != nil {
+			return 0, s.fail(err)
+		}
+	}
+	return int64(blocks.Count()) * record.BlockSize, nil
+}
+
+func (s *Store) takeReturned(id record.BlobID) (slot uint32, blocks meta.Bitmap) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b := s.filled[id]
+	if b == nil {
+		return 0, blocks
+	}
+	blocks, b.evicted, b.returned = b.returned, b.evicted.Or(b.returned), meta.Bitmap{}
+	s.evictions.evicted.Add(int64(blocks.Count()))
+	s.unsaved -= int64(blocks.Count()) * record.BlockSize
+	s.setBad(id, s.bad[id].Without(blocks))
+	if b.pinned = b.unsaved(); !b.pinned {
+		delete(s.filled, id)
+	}
+	return b.slot, blocks
+}
+
 var (
 	zeroBlock    [record.BlockSize]byte
 	zeroChecksum = record.Checksum(zeroBlock[:])

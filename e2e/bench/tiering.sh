@@ -91,6 +91,7 @@ echo "$(du -sb "$plain" | cut -f1) bytes in $(find "$plain" -type f | wc -l) fil
 printf '%-28s  %21s  %21s  %21s\n' '' 'wall, s' 'processor, s' 'sent, MB'
 printf '%-28s%s\n' '' "$(printf '   Remora  restic ratio%.0s' 1 2 3)"
 rest=$(memory VmRSS)
+echo 5 >"/proc/$sidecar/clear_refs" # the peak so far is that of its start
 both 'first snapshot'
 peak=$(memory VmHWM) objects=$(find "$dir/bucket/objects/volumes/remora" -type f | wc -l)
 both 'nothing changed'
@@ -99,10 +100,13 @@ change "$volume" >/dev/null
 both '1 % of pages changed'
 up "$dir/dev"
 both 'nothing changed, new sidecar'
+sync -f "$dir"
 ours=$(measure bin/remora restore data-bench-0 --to data-bench-0 --dir "$dir/new" --bucket "$url/remora" \
 	--key "$dir/dev/keys/default/data-bench-0.key")
 theirs=$(measure restic restore latest --target "$dir/restored")
 row 'restore' "$ours" "$theirs"
+synced=$(measure sync -f "$dir/restored") # Remora's has done that
+row 'restore, until it is synced' "$ours" "$(awk '{print $1 + $4, $2 + $5, $3}' <<<"$theirs $synced")"
 ours=$(measure bin/remora bucket verify data-bench-0 --dir "$dir/dev")
 theirs=$(measure restic check --read-data)
 row 'verify' "$ours" "$theirs"

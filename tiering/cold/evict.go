@@ -50,18 +50,23 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 		t.notice()
 		t.brought.Store(0)
 		evicting := t.excess() > 0
-		if err := t.repin(ctx, s, evicting); err != nil {
+		t.pinning.Lock()
+		err := t.repin(ctx, s, evicting)
+		t.pinning.Unlock()
+		if err != nil {
 			return err
 		}
 		r := &round{t: t, s: s, from: t.pinned, checked: map[pack.ID]bool{}}
-		var err error
 		if evicting || t.usage.crowded() {
 			err = r.evictColdest(ctx)
 		}
 		if res = r.Result; res.Evicted > 0 {
 			err = errors.Join(err, t.cfg.Replica.Checkpoint(ctx))
 		}
-		return errors.Join(err, s.PunchEvicted(ctx), t.leaveOrigin(ctx, s))
+		err = errors.Join(err, s.PunchEvicted(ctx))
+		t.pinning.Lock()
+		defer t.pinning.Unlock()
+		return errors.Join(err, t.leaveOrigin(ctx, s))
 	})
 	return res, err
 }

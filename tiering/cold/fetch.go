@@ -31,8 +31,8 @@ var errNotThere = errors.New("no snapshot in this bucket has the content")
 func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) (bool, error) {
 	s, id := t.cfg.Replica.Store(), chunkID{ino, chunk}
 	h, err := s.Holding(ino, chunk)
-	if err != nil || t.cold(h).And(meta.BitmapOf(first, n)).Count() == 0 {
-		return false, err
+	if blocks := meta.BitmapOf(first, n); err != nil || t.cold(h).And(blocks).Count() == 0 {
+		return err == nil && t.ahead.overtook(h.Blob, blocks.And(h.Resident)), err
 	}
 	t.watch(s)
 	t.fetches.Add(1)
@@ -43,6 +43,7 @@ func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n u
 	t.usage.touch(h.Blob)
 	if err = t.bring(ctx, s, id, t.ahead.missed(id, first, n, t.cfg.Limit()), false); err != nil {
 		t.failures.Add(1)
+		t.ahead.unmark(h.Blob) // what a peer gives in its place must stay
 	}
 	t.usage.touch(h.Blob)
 	return true, err

@@ -13,19 +13,29 @@ import (
 
 const (
 	aheadChunks = 8    // are fetched before a reader that goes through a file, side by side
-	maxMarks    = 1024 // chunks that were read ahead and not reached
+	maxMarks    = 1024 // chunks that were read ahead and not passed
 )
 
 // readAhead finds readers that go through a file. A miss that begins where another one has ended opens a
 // window; a read of a chunk that was fetched ahead moves it on.
 type readAhead struct {
-	queue chan chunkID
+	queue  chan chunkID
+	passed chan passedChunk
 
 	mu     sync.Mutex
 	ends   [32]position // of the last misses
 	misses int
 	window uint64
-	marks  map[record.BlobID]chunkID
+	marks  map[record.BlobID]*mark
+	last   passedChunk // stays until the next: its last block may be read in parts
+}
+
+// mark is a chunk that is read ahead.
+type mark struct {
+	chunkID
+	unread  meta.Bitmap
+	missed  meta.Bitmap // see overtook
+	reached bool
 }
 
 type position struct {
@@ -63,22 +73,53 @@ func (r *readAhead) ask(id chunkID) {
 	}
 }
 
-func (r *readAhead) mark(blob record.BlobID, id chunkID) {
+func (r *readAhead) mark(w store.Want) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.marks == nil || len(r.marks) == maxMarks {
-		r.marks = map[record.BlobID]chunkID{}
+		r.marks = map[record.BlobID]*mark{}
 	}
-	r.marks[blob] = id
+	r.marks[w.Blob] = &mark{chunkID: chunkID{w.Ino, w.Chunk}, unread: w.Blocks}
 }
 
-func (r *readAhead) reached(blob record.BlobID) {
+// overtook tells, once, that blocks have come since a reader missed them. Else they would be taken for damaged,
+// and checked on the disk.
+func (r *readAhead) overtook(blob record.BlobID, blocks meta.Bitmap) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if id, ok := r.marks[blob]; ok {
-		delete(r.marks, blob)
-		r.ask(chunkID{id.ino, id.chunk + r.window})
+	m := r.marks[blob]
+	if m == nil || blocks.And(m.unread).Without(m.missed).Count() == 0 {
+		return false
 	}
+	m.missed = m.missed.Or(blocks)
+	return true
+}
+
+func (r *readAhead) unmark(blob record.BlobID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.marks, blob)
+}
+
+func (r *readAhead) read(blob record.BlobID, blocks meta.Bitmap) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	m := r.marks[blob]
+	if m == nil {
+		return
+	}
+	if !m.reached {
+		r.ask(chunkID{m.ino, m.chunk + r.window})
+	}
+	if m.reached, m.unread = true, m.unread.Without(blocks); !m.unread.IsZero() {
+		return
+	}
+	delete(r.marks, blob)
+	select {
+	case r.passed <- r.last:
+	default:
+	}
+	r.last = passedChunk{m.chunkID, blob}
 }
 
 // runReadAhead fetches one chunk at a time. A reader that needs one that has failed meets the error itself.
@@ -94,15 +135,15 @@ func (t *Tier) runReadAhead(ctx context.Context) {
 }
 
 func (t *Tier) prefetch(ctx context.Context, s *store.Store, id chunkID) error {
-	if _, fetching := t.chunks.held.Load(id); fetching {
-		return nil
-	}
 	h, err := s.Holding(id.ino, id.chunk)
 	if err != nil || t.cold(h).Count() == 0 {
 		return err
 	}
+	t.ahead.mark(h.Want)
+	if _, fetching := t.chunks.held.Load(id); fetching {
+		return nil
+	}
 	t.throttle(ctx)
-	t.ahead.mark(h.Blob, id)
 	t.usage.touch(h.Blob)
 	ctx, cancel := context.WithTimeout(ctx, t.patience)
 	defer cancel()

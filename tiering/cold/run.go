@@ -61,6 +61,7 @@ func (t *Tier) Run(ctx context.Context) {
 	for range aheadChunks {
 		work.Go(func() { t.runReadAhead(ctx) })
 	}
+	work.Go(func() { t.runDropBehind(ctx) })
 	work.Go(func() {
 		for ok := true; ok; ok = sleep(ctx, retryEvery) {
 			t.warn(ctx, "content is not fetched from the bucket yet; it is tried again", t.Fill(ctx))

@@ -66,6 +66,7 @@ type Tier struct {
 	demanded                  atomic.Int64 // when a reader has waited last, in Unix nanoseconds
 
 	rounding sync.Mutex        // held over a round, with its requests
+	pinning  sync.Mutex        // held while it moves a pin by what is evicted
 	pinned   *restore.Snapshot // that this process is sure to have pinned
 	unpinned atomic.Bool       // the last round has found no pin, and made none
 
@@ -75,6 +76,7 @@ type Tier struct {
 // Open makes no request. Without Run, content comes on demand, and only Round evicts.
 func Open(cfg Config) (*Tier, error) {
 	t := &Tier{cfg: cfg, ahead: readAhead{queue: make(chan chunkID, 4*aheadChunks)}}
+	t.ahead.passed = make(chan passedChunk, 4*aheadChunks)
 	t.wake, t.next = make(chan struct{}, 1), &outcome{done: make(chan struct{})}
 	t.warned = map[string]time.Time{}
 	t.patience, t.yield = Patience, fillYield
@@ -123,6 +125,6 @@ func (t *Tier) watch(s *store.Store) {
 	}
 	s.OnRead(func(id record.BlobID, blocks meta.Bitmap) {
 		t.usage.read(id, blocks)
-		t.ahead.reached(id)
+		t.ahead.read(id, blocks)
 	})
 }

@@ -42,6 +42,7 @@ type use struct {
 	warm    time.Time   // when it was last seen to be in use, or has cooled
 	change  meta.Change // the blob's last
 	left    int64       // usage.left when it was last seen on the disk
+	forget  int64       // usage.left from which on a dropped one comes back as new; 0: it is none
 }
 
 func (u *usage) enable(on bool) {
@@ -70,6 +71,10 @@ func (u *usage) read(id record.BlobID, blocks meta.Bitmap) {
 		return
 	}
 	e := u.of(id)
+	if e.forget != 0 && u.left >= e.forget {
+		e.read = meta.Bitmap{}
+	}
+	e.forget = 0
 	u.clock++
 	e.clock = u.clock
 	if !blocks.IsZero() && e.read.And(blocks) == blocks {
@@ -130,6 +135,16 @@ func (u *usage) evicted(id record.BlobID, bytes, limit int64) {
 		}
 	}
 	u.warmLeft, u.cooled = 0, u.clock
+}
+
+// dropped is evicted between two orders.
+func (u *usage) dropped(id record.BlobID, bytes, limit int64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if e := u.blobs[id]; e != nil && bytes > 0 {
+		u.left += bytes
+		e.left, e.forget = u.left, u.left+limit
+	}
 }
 
 // crowded tells that order should run, to forget files that were deleted.

@@ -26,26 +26,8 @@ func (s *Snapshot) Fill(ctx context.Context, to *store.Store, keys *seal.Keys, s
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	f := &filler{s: s, to: to, keys: keys}
-	next, spare := s.fetch(ctx, packs, nil), []byte(nil)
-	for i := range packs {
-		got := <-next
-		next, spare = s.fetch(ctx, packs[i+1:], spare), got.pack
-		if got.err == nil {
-			got.err = f.take(&packs[i], got.pack)
-		}
-		if got.err == nil && to.Counts().UnsavedBytes >= unsaved {
-			got.err = save()
-		}
-		if got.err != nil {
-			cancel()
-			<-next
-			return errors.Join(got.err, save()) // for the next Fill
-		}
-	}
-	if err := save(); err != nil {
+	f := &filler{s: s, to: to, keys: keys, save: save, spare: make(chan []byte, queuedParts+2)}
+	if err := errors.Join(f.takeAll(ctx, packs), save()); err != nil { // what is here serves the next Fill
 		return err
 	}
 	p, err := to.Progress(ctx)
@@ -116,10 +98,32 @@ func (s *Snapshot) fetch(ctx context.Context, packs []pack.Info, b []byte) <-cha
 	return c
 }
 
+// queuedParts are sealed and wait for the disk, so that neither stands still for the other's pauses.
+const queuedParts = 16
+
 type filler struct {
-	s    *Snapshot
-	to   *store.Store
-	keys *seal.Keys
+	s     *Snapshot
+	to    *store.Store
+	keys  *seal.Keys
+	save  func() error
+	spare chan []byte // memory of parts that are written
+}
+
+func (f *filler) takeAll(ctx context.Context, packs []pack.Info) error {
+	ctx, cancel := context.WithCancel(ctx)
+	next, spare := f.s.fetch(ctx, packs, nil), []byte(nil)
+	defer func() { cancel(); <-next }()
+	for i := range packs {
+		got := <-next
+		next, spare = f.s.fetch(ctx, packs[i+1:], spare), got.pack
+		if got.err == nil {
+			got.err = f.take(&packs[i], got.pack)
+		}
+		if got.err != nil {
+			return got.err
+		}
+	}
+	return nil
 }
 
 // take gives the store what it lacks of a pack.
@@ -128,32 +132,69 @@ func (f *filler) take(info *pack.Info, whole []byte) error {
 	if err != nil {
 		return err
 	}
-	var ready store.Content // sealed, and not written yet
-	var spare []byte
-	err = r.Parts(whole, func(p *pack.Part, read func() error) error {
-		h, err := f.to.Holding(p.Ino, p.Chunk)
-		if err != nil || h.Blob != p.Blob {
-			return err // the file was gone at the snapshot
-		}
-		want := h.Want
-		want.Blocks = h.Absent.And(p.Blocks)
-		if want.IsZero() {
-			return nil
-		}
-		var writing errgroup.Group // the disk takes a part while the next one is opened
-		before := ready
-		writing.Go(func() error { return f.write(info, before) })
-		if err = read(); err == nil {
-			spare = slices.Grow(spare[:0], len(p.Data)+seal.Spare)
-			ready, err = f.s.reseal(spare[:cap(spare)], want, p.Seals, p.Data, f.keys)
-		}
-		spare = before.Data
-		return errors.Join(err, writing.Wait())
-	})
+	index, err := r.Index(whole, info.Size)
 	if err != nil {
 		return err
 	}
-	return f.write(info, ready)
+	wants, err := f.wanted(index) // at once: the store answers nobody while it writes
+	if err != nil {
+		return err
+	}
+	var writing errgroup.Group
+	queue := make(chan store.Content, queuedParts)
+	writing.Go(func() error { return f.writeAll(info, queue) })
+	var plain []byte
+	for i := 0; i < len(wants) && err == nil; i++ {
+		if p := &index.Parts[i]; !wants[i].IsZero() {
+			if plain, err = r.Blocks(plain[:0], index.Run(p, 0, p.Count()), whole, 0); err == nil {
+				err = f.enqueue(queue, wants[i], p.Names(), plain)
+			}
+		}
+	}
+	close(queue)
+	return errors.Join(err, writing.Wait())
+}
+
+// wanted is what the store lacks of each part; nothing if its file was gone at the snapshot.
+func (f *filler) wanted(index *pack.Index) ([]store.Want, error) {
+	wants := make([]store.Want, len(index.Parts))
+	for i, p := range index.Parts {
+		if h, err := f.to.Holding(p.Ino, p.Chunk); err != nil {
+			return nil, err
+		} else if h.Blob == p.Blob {
+			wants[i] = h.Want
+			wants[i].Blocks = h.Absent.And(p.Blocks)
+		}
+	}
+	return wants, nil
+}
+
+func (f *filler) enqueue(queue chan<- store.Content, w store.Want, names []record.Seal, plain []byte) error {
+	var b []byte
+	select {
+	case b = <-f.spare:
+	default:
+	}
+	b = slices.Grow(b[:0], len(plain)+seal.Spare)
+	c, err := f.s.reseal(b[:cap(b)], w, names, plain, f.keys)
+	if err == nil {
+		queue <- c
+	}
+	return err
+}
+
+// writeAll empties the queue, also after an error. A checkpoint that is due comes first, while that fills.
+func (f *filler) writeAll(from *pack.Info, queue <-chan store.Content) (err error) {
+	if f.to.Counts().UnsavedBytes >= unsaved {
+		err = f.save()
+	}
+	for c := range queue {
+		if err == nil {
+			err = f.write(from, c)
+		}
+		f.spare <- c.Data
+	}
+	return err
 }
 
 func (f *filler) write(from *pack.Info, c store.Content) error {

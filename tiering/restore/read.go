@@ -57,10 +57,8 @@ func (s *Snapshot) Check(ctx context.Context, p *pack.Info) error {
 	return err
 }
 
-// buffer is the memory of one Read.
-type buffer struct{ frames, plain, sealed []byte }
-
-var buffers = sync.Pool{New: func() any { return &buffer{sealed: make([]byte, record.ChunkSize+seal.Spare)} }}
+// buffers have room for a chunk, as a rule with all its frames.
+var buffers = sync.Pool{New: func() any { return new(make([]byte, 0, record.ChunkSize+record.BlockSize)) }}
 
 // Read gets a piece, which has a block or more, by one request, and gives it to take, sealed with keys. The
 // content has no Last, and is valid until take returns.
@@ -73,24 +71,36 @@ func (s *Snapshot) Read(ctx context.Context, p Piece, keys *seal.Keys, take func
 		end--
 	}
 	key, run := s.source.Volume.Pack(p.Pack.ID), p.index.Run(p.part, first, end-first)
-	buf := buffers.Get().(*buffer)
+	buf := buffers.Get().(*[]byte)
 	defer buffers.Put(buf)
-	buf.frames = slices.Grow(buf.frames[:0], run.Length)[:run.Length]
-	if _, _, err := s.source.Bucket.Get(ctx, key, buf.frames, run.Offset); err != nil {
+	*buf = slices.Grow((*buf)[:0], run.Length)[:run.Length]
+	if _, _, err := s.source.Bucket.Get(ctx, key, *buf, run.Offset); err != nil {
 		return err
 	}
-	r, err := pack.NewReader(key, s.source.Keys, p.Pack.Head)
+	p.Names = p.Names[first:end]
+	c, err := s.open(p, run, *buf, keys)
 	if err != nil {
 		return err
-	}
-	buf.plain = slices.Grow(buf.plain[:0], (end-first+1)*record.BlockSize)
-	if buf.plain, err = r.Blocks(buf.plain, run, buf.frames, run.Offset); err != nil {
-		return err
-	}
-	w := store.Want{Ino: p.part.Ino, Chunk: p.part.Chunk, Blob: p.part.Blob, Blocks: p.Blocks}
-	c, err := s.reseal(buf.sealed, w, p.Names[first:end], buf.plain, keys)
-	if err != nil {
-		return fmt.Errorf("%s: %w", key, err)
 	}
 	return take(c)
+}
+
+// open makes content in the place of its frames. So who waits for the bucket or the store has one buffer.
+func (s *Snapshot) open(p Piece, run pack.Run, frames []byte, keys *seal.Keys) (c store.Content, err error) {
+	key := s.source.Volume.Pack(p.Pack.ID)
+	r, err := pack.NewReader(key, s.source.Keys, p.Pack.Head)
+	if err != nil {
+		return c, err
+	}
+	buf := buffers.Get().(*[]byte)
+	defer buffers.Put(buf)
+	plain, err := r.Blocks((*buf)[:0], run, frames, run.Offset)
+	if err != nil {
+		return c, err
+	}
+	w := store.Want{Ino: p.part.Ino, Chunk: p.part.Chunk, Blob: p.part.Blob, Blocks: p.Blocks}
+	if c, err = s.reseal(frames[:cap(frames)], w, p.Names, plain, keys); err != nil {
+		err = fmt.Errorf("%s: %w", key, err)
+	}
+	return c, err
 }

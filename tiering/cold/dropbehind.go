@@ -1,0 +1,45 @@
+package cold
+
+import (
+	"context"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+)
+
+// runDropBehind lets go of chunks that were read ahead, and then read. On a disk that is at its limit they
+// would be the next to leave. This way they are never synced, and a scan waits for no round.
+func (t *Tier) runDropBehind(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case c := <-t.ahead.passed:
+			_ = t.withStore(ctx, func(_ context.Context, s *store.Store) error { return t.dropBehind(s, c) })
+		}
+	}
+}
+
+// passedChunk is one whose blocks were all read.
+type passedChunk struct {
+	chunkID
+	blob record.BlobID
+}
+
+func (t *Tier) dropBehind(s *store.Store, c passedChunk) error {
+	resident := t.Status().Resident
+	limit := t.limit(resident)
+	if limit == 0 || resident <= limit/8*7 || t.usage.reread(c.blob) {
+		return nil
+	}
+	if _, keep, err := s.Get(meta.XattrKey(c.ino, KeepAttribute)); keep || err != nil {
+		return err
+	}
+	t.pinning.Lock()
+	bytes, err := s.EvictAgain(c.blob)
+	t.pinning.Unlock()
+	t.usage.dropped(c.blob, bytes, limit)
+	t.brought.Add(-bytes)
+	return err
+}
