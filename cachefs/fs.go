@@ -142,6 +142,7 @@ type FS struct {
 	reap    chan meta.Ino
 	reaped  sync.WaitGroup
 	closing atomic.Bool
+	held    atomic.Pointer[chan struct{}] // see HoldWrites
 }
 
 type chunkID struct {
@@ -243,7 +244,23 @@ func (fs *FS) Sync(ctx context.Context, c *Caller) error {
 }
 
 // Admit waits while the log has more in hand than it may. It is called before an operation that changes something.
-func (fs *FS) Admit() error { return fs.cfg.Log.Admit() }
+func (fs *FS) Admit() error {
+	if held := fs.held.Load(); held != nil {
+		<-*held
+	}
+	return fs.cfg.Log.Admit()
+}
+
+// HoldWrites has Admit wait until release is called, once; one hold at a time. Reads, fsync and operations
+// that are admitted already go on.
+func (fs *FS) HoldWrites() (release func()) {
+	held := make(chan struct{})
+	fs.held.Store(&held)
+	return func() {
+		fs.held.Store(nil)
+		close(held)
+	}
+}
 
 // applied is called by the log when the store has the records: the overlay drops them.
 func (fs *FS) applied(records []*record.Record) {

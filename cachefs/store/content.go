@@ -100,3 +100,20 @@ func DecodeContent(b []byte) (Content, error) {
 	}
 	return c, nil
 }
+
+// With returns, in new memory, the blocks of c and those of more content of the same chunk.
+func (c Content) With(more Content) Content {
+	all := Content{Ino: c.Ino, Chunk: c.Chunk, Blob: c.Blob, Last: c.Last, Blocks: c.Blocks.Or(more.Blocks)}
+	all.Seals = make([]record.Seal, all.Blocks.Count())
+	all.Data = make([]byte, len(all.Seals)*record.BlockSize)
+	for i, block := range list(all.Blocks) {
+		for _, from := range []*Content{&more, &c} {
+			if from.Blocks.Has(block) {
+				all.Seals[i] = from.Seals[0]
+				copy(all.Data[i*record.BlockSize:], from.Data[:record.BlockSize])
+				from.Seals, from.Data = from.Seals[1:], from.Data[record.BlockSize:]
+			}
+		}
+	}
+	return all
+}

@@ -30,6 +30,9 @@ const installBatch = 1 << 20
 // of content that is dropped are free, and punched after the next Open, when Adopt has taken those that the journal needs: of what else it
 // names, frames must have a durable witness before Install begins.
 func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err error)) error {
+	if err := removeFrozen(cfg); err != nil {
+		return fmt.Errorf("install: %w", err)
+	}
 	s, err := openToInstall(cfg)
 	if err != nil {
 		return fmt.Errorf("install: %w", err)

@@ -9,12 +9,13 @@ import (
 func (s *Store) Reclaim(at record.Index, all bool) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
+	s.parkOld()
 	s.arena.endReplay()
 	s.evictions.reclaimed = s.evictions.flushed
 	for _, f := range s.arena.take(at) {
 		if f.blob != 0 {
 			s.arena.due = append(s.arena.due, f)
-		} else {
+		} else if !s.park(f.slot) {
 			s.arena.keep(f.slot)
 		}
 	}

@@ -112,6 +112,7 @@ type Store struct {
 	epochs     sync.Map    // record.Epoch by record.Incarnation: what epochOf has read
 	counts     counts
 	evictions  evictions
+	frozen     frozenStates
 	onRead     atomic.Pointer[func(record.BlobID, meta.Bitmap)]
 
 	salts    sync.RWMutex
@@ -250,6 +251,9 @@ func (s *Store) load() error {
 	if err := s.loadEvictions(); err != nil {
 		return err
 	}
+	if err := s.loadFrozen(); err != nil {
+		return err
+	}
 	// The names of meta/ and arena must survive what is in them.
 	return disk.SyncDir(s.cfg.FS, s.cfg.Dir)
 }
@@ -364,7 +368,7 @@ func (s *Store) Close() error {
 	s.saltless = true
 	s.salts.Unlock()
 	s.disk.close()
-	err := s.db.Close()
+	err := errors.Join(s.closeFrozen(), s.db.Close())
 	if s.arena != nil {
 		err = errors.Join(err, s.arena.close())
 	}

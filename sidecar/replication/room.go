@@ -30,7 +30,7 @@ func (g *Group) Room(n int64) error {
 		if ok && !g.replica.Stalled() {
 			break
 		}
-		if !g.reclaim() && !g.evict(n+overhead) {
+		if !g.reclaim() && !g.evict(n+overhead) && !g.disk.yieldFrozen() {
 			g.warnFull(wire.Room{Replica: g.replica.ID})
 			return syscall.ENOSPC
 		}

@@ -141,9 +141,11 @@ func (d *Disk) reserve() int64 {
 	defer d.mu.Unlock()
 	need := d.cfg.ReserveBytes + 2*d.dir.SegmentBytes()
 	for _, g := range d.groups {
-		need += 2 * g.log.Position().UnappliedBytes // blocks or metadata, and slack for what is not full
+		unapplied := g.log.Position().UnappliedBytes
+		need += 2 * unapplied // blocks or metadata, and slack for what is not full
 		if s := g.Store(); s != nil {
 			need += min(s.MetadataBytes(), compaction)
+			need += int64(len(s.Frozen())) * unapplied // what they keep of the blocks that are overwritten
 		}
 	}
 	return need

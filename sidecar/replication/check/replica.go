@@ -98,7 +98,7 @@ func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 	if err := r.content(ctx); err != nil || !r.replayed {
 		return err
 	}
-	if err := r.fileSystem(ctx); err != nil || !r.several() {
+	if err := errors.Join(r.fileSystem(ctx), r.frozen(ctx)); err != nil || !r.several() {
 		return err
 	}
 	return r.digest(ctx)

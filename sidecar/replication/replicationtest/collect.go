@@ -16,6 +16,7 @@ type image struct {
 	lo, hi int // states of the history
 	synced int // the state that was durable
 	nested bool
+	frozen []string // states that were durable
 }
 
 // collector takes images while something runs on a disk.
@@ -78,7 +79,7 @@ func (c *collector) take(op *faultfs.Op, when string, cuts ...faultfs.Cut) {
 	if cut.Power() {
 		img.lo = img.synced
 	}
-	img.fs = c.fs.Image(c.rng, cut, op)
+	img.frozen = c.h.frozen.during(func() { img.fs = c.fs.Image(c.rng, cut, op) })
 	img.hi = int(c.h.seen.begun.Load())
 	img.at = fmt.Sprintf("%v %s %v %s, call %d, sync %d", cut, when, op.Kind, op.Path, op.Call, op.Sync)
 	c.images = append(c.images, img)

@@ -37,6 +37,8 @@ type Crashes struct {
 	StopEarly bool
 	// Devices has writes, holes and syncs go through cachefs.Device, as those of a block volume.
 	Devices bool
+	// Snapshots has states frozen and dropped between the steps.
+	Snapshots bool
 }
 
 // Found is what an exploration found.
@@ -94,6 +96,13 @@ func (c Crashes) Run(t testing.TB) *Found {
 	r := &crashes{Crashes: c, t: t, rng: rng, found: &Found{Histories: 1}}
 	r.h = newHistory(t, rand.New(rand.NewPCG(c.Seed, 0)), fs, "node", c.Tuning)
 	r.h.devices = c.Devices
+	r.h.frozen = &frozenStates{}
+	if c.Snapshots { // the first points have one to keep, too
+		for range 20 {
+			require.NoError(t, r.h.TryStep())
+		}
+		r.h.freezeOrDrop()
+	}
 	for g := range c.Generations {
 		if !r.generation(g) {
 			break
@@ -127,7 +136,13 @@ func (r *crashes) generation(g int) bool {
 		if slow {
 			col.hold.step(r.rng.IntN)
 		}
-		if err = r.h.TryStep(); err != nil {
+		if r.Snapshots && r.rng.IntN(10) == 0 {
+			col.hold.end()
+			err = r.h.try((*History).freezeOrDrop)
+		} else {
+			err = r.h.TryStep()
+		}
+		if err != nil {
 			break
 		}
 	}
@@ -163,6 +178,7 @@ func (r *crashes) goOn(g int, img image) bool {
 	err := h.try(func(h *History) {
 		h.Move(img.fs, "node")
 		h.Check(false)
+		h.frozen.goOn(h.group.Store())
 	})
 	if err != nil {
 		r.violation(fmt.Sprintf("generation %d goes on: %s: %s", g, img.at, brief(err)))
@@ -218,7 +234,7 @@ const nestedEvery = 40
 func (r *crashes) verify(g int, img image, n uint64) {
 	rng := rand.New(rand.NewPCG(r.Seed<<20^uint64(g)<<16^n, 14))
 	h := &History{Machine: &Machine{t: r.t, fs: img.fs, root: "node", rng: rng, replica: r.h.replica, key: r.h.key, tuning: r.Tuning,
-		ledger: r.h.ledger}, states: r.h.states[:img.hi+1], synced: img.lo}
+		ledger: r.h.ledger}, states: r.h.states[:img.hi+1], synced: img.lo, frozen: r.h.frozen}
 	h.see(img.hi, img.lo, img.synced)
 	var col *collector
 	if !img.nested && rng.IntN(nestedEvery) == 0 {
@@ -230,6 +246,9 @@ func (r *crashes) verify(g int, img image, n uint64) {
 		rotten = img.fs.Image(rng, faultfs.Killed, nil)
 	}
 	err := h.recoverAndFind()
+	if err == nil {
+		err = h.try(func(h *History) { r.frozenFound(h.checkFrozen(img.frozen)) })
+	}
 	h.Stop()
 	img.fs.Watch(nil)
 	where := "history"
@@ -248,7 +267,7 @@ func (r *crashes) verify(g int, img image, n uint64) {
 	}
 	for i := range col.images {
 		in := &col.images[i]
-		in.at = img.at + "; then " + in.at
+		in.at, in.frozen = img.at+"; then "+in.at, img.frozen
 		r.verify(g, *in, n<<16|uint64(i))
 	}
 }

@@ -26,6 +26,7 @@ type History struct {
 	planning     bool // there is no machine: see TryStep
 	devices      bool // see Crashes.Devices
 	notes        *notebook
+	frozen       *frozenStates // see Crashes.Snapshots; may be nil
 
 	// For whoever takes an image of the disk while steps run: states whose operation has begun, is answered, is durable.
 	seen struct{ begun, answered, durable atomic.Int64 }

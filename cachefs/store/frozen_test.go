@@ -1,0 +1,234 @@
+package store_test
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk/faultfs"
+)
+
+// moment is the content that a replica had when it was frozen.
+type moment []store.Content
+
+func (r *replica) freeze(name string) (*store.Frozen, moment) {
+	r.checkpoint()
+	var m moment
+	for _, w := range r.all() {
+		c, err := r.store.Export(w)
+		require.NoError(r.t, err)
+		m = append(m, c)
+	}
+	f, err := r.store.Freeze(store.Label{Name: name})
+	require.NoError(r.t, err)
+	return f, m
+}
+
+// lacking requires that a state has no other bytes than the moment, and counts the blocks that it has not.
+func (m moment) lacking(t testing.TB, f *store.Frozen) (blocks int) {
+	require.NoError(t, f.Use(func(st *store.FrozenState) error {
+		for _, was := range m {
+			w := store.Want{Ino: was.Ino, Chunk: was.Chunk, Blob: was.Blob, Blocks: was.Blocks}
+			c, err := st.ExportTo(w, store.Content{})
+			require.NoError(t, err)
+			blocks += len(was.Seals) - len(c.Seals)
+			c = c.With(was)
+			require.True(t, bytes.Equal(was.Data, c.Data) && slices.Equal(was.Seals, c.Seals), "blob %d", w.Blob)
+		}
+		return nil
+	}))
+	return blocks
+}
+
+func (r *replica) reopen(v *volume) {
+	v.pump()
+	v.fs.Close()
+	require.NoError(r.t, r.store.Close())
+	r.open(v, v.log.end())
+	v.own(r, nil, false)
+}
+
+// withFile is a volume that is not sealed, with one file of two chunks.
+func withFile(t *testing.T) (*volume, *replica) {
+	v, r := newVolumeWith(t, rand.New(rand.NewPCG(1, 1)), nil)
+	t.Cleanup(func() { v.fs.Close(); require.NoError(t, r.store.Close()) })
+	v.create()
+	v.fillFile()
+	return v, r
+}
+
+func (v *volume) fillFile() {
+	v.write(v.inos[0], 0, 1<<20)
+	v.write(v.inos[0], 1<<20, 1<<20)
+	v.pump()
+}
+
+// TestFrozenStates: four states stay what they were through a random history with restarts.
+func TestFrozenStates(t *testing.T) {
+	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
+		v, r := newVolume(t, rng)
+		moments := map[string]moment{}
+		for i := range 6 {
+			v.steps(8)
+			v.pump()
+			if i >= store.MaxFrozen {
+				require.ErrorIs(t, r.store.CanFreeze("fifth"), store.ErrTooManyFrozen)
+				r.store.Frozen()[rng.IntN(store.MaxFrozen)].Drop()
+				r.reopen(v)
+			}
+			_, moments[fmt.Sprint(i)] = r.freeze(fmt.Sprint(i))
+		}
+		require.ErrorIs(t, r.store.CanFreeze("5"), store.ErrFrozenExists)
+		require.Len(t, r.store.Frozen(), store.MaxFrozen)
+		for _, f := range r.store.Frozen() {
+			require.Zero(t, moments[f.Name].lacking(t, f))
+		}
+		v.check()
+		v.fs.Close()
+		require.NoError(t, r.store.Close())
+	})
+}
+
+// TestFreedSlotsStayFrozen: to freeze and to delete copies no content, and the space is back with the last state.
+func TestFreedSlotsStayFrozen(t *testing.T) {
+	v, r := withFile(t)
+	r.fs.Limit(1 << 30)
+	mebibytes := func() uint64 {
+		r.checkpoint()
+		require.NoError(t, r.store.Reclaim(r.store.Position().Index, true))
+		usage, err := r.fs.GetDiskUsage("r")
+		require.NoError(t, err)
+		return usage.UsedBytes >> 20
+	}
+	r.freeze("first")
+	_, was := r.freeze("second")
+	v.truncate(v.inos[0], 0)
+	v.pump()
+	require.EqualValues(t, 2, mebibytes())
+	r.reopen(v)
+	r.store.Frozen()[0].Drop()
+	v.fillFile()
+	require.EqualValues(t, 4, mebibytes())
+	require.EqualValues(t, 2, r.store.FrozenBytes()>>20)
+	f := r.store.Frozen()[0]
+	require.Zero(t, was.lacking(t, f))
+	f.Drop()
+	require.ErrorIs(t, f.Use(nil), store.ErrDropped)
+	require.EqualValues(t, 2, mebibytes())
+	v.check()
+}
+
+// TestFrozenBlockOfTheSameChecksum: all blocks that end in their own CRC have the same one.
+func TestFrozenBlockOfTheSameChecksum(t *testing.T) {
+	v, r := withFile(t)
+	write := func(fill byte) uint32 {
+		b := bytes.Repeat([]byte{fill}, record.BlockSize-4)
+		b = binary.LittleEndian.AppendUint32(b, record.Checksum(b))
+		_, err := v.fs.Write(v.caller(), v.inos[0], 0, slices.Concat(b, b), false)
+		require.NoError(t, err)
+		v.pump()
+		return record.Checksum(b)
+	}
+	sum := write(1)
+	f, was := r.freeze("old")
+	h, err := r.store.Holding(v.inos[0], 0)
+	require.NoError(t, err)
+	_, err = r.store.Evict(h, [4]uint64{1})
+	require.NoError(t, err)
+	require.Equal(t, sum, write(2))
+	v.truncate(v.inos[0], 0)
+	v.pump()
+	require.Equal(t, 1, was.lacking(t, f), "the evicted one")
+}
+
+// TestFrozenStateFailsAlone: what keeps a block from being preserved costs the snapshot, and no write.
+func TestFrozenStateFailsAlone(t *testing.T) {
+	v, r := withFile(t)
+	f, _ := r.freeze("old")
+	r.fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
+		if op.Kind == faultfs.Write && op.Base() == "undo" {
+			return syscall.ENOSPC
+		}
+		return nil
+	}})
+	v.fillFile()
+	require.ErrorIs(t, f.Err(), syscall.ENOSPC)
+	f, _ = r.freeze("rots")
+	require.NoError(t, r.fs.Flip(f.Dir()+"/header", 20, 1))
+	r.reopen(v)
+	require.Empty(t, r.store.Frozen())
+	require.Len(t, r.store.UnreadableFrozen(), 1)
+	v.check()
+}
+
+// TestFrozenAfterAnOlderRelease: a program that does not see the directory overwrites blocks and reuses
+// slots. Then blocks are lacking, none is wrong, and dropping the state takes nothing from the volume.
+func TestFrozenAfterAnOlderRelease(t *testing.T) {
+	v, r := withFile(t)
+	_, was := r.freeze("old")
+	v.truncate(v.inos[0], 1<<20)
+	v.pump()
+	require.NoError(t, r.fs.Rename("r/frozen", "r/unseen"))
+	r.reopen(v)
+	v.write(v.inos[0], 0, 4096)
+	v.write(v.inos[0], 1<<20, 1<<20)
+	require.NoError(t, r.fs.Rename("r/unseen", "r/frozen"))
+	r.reopen(v)
+	f := r.store.Frozen()[0]
+	require.Positive(t, was.lacking(t, f))
+	f.Drop()
+	require.NoError(t, r.store.Reclaim(0, true))
+	v.check()
+	r.scrub(0)
+}
+
+// TestCrashWhileFrozen crashes a replica that is being filled, and freezes states meanwhile. They keep all that
+// was here at their moments, and the replica becomes the same as its peer.
+func TestCrashWhileFrozen(t *testing.T) {
+	taken, states := 0, 0
+	for s := max(*seed, 1); taken < *points/3 && !t.Failed(); s++ {
+		rng := rand.New(rand.NewPCG(s, 41))
+		v, a := newVolume(t, rng)
+		v.steps(12)
+		v.pump()
+		c := newReplica(t, rng, v.key)
+		require.NoError(t, c.install(a))
+		c.open(v, a.store.Position().Index)
+		w, moments := &wrecker{fs: c.fs, rng: rand.New(rand.NewPCG(s, 42))}, map[string]moment{}
+		c.fs.Watch(w.hooks())
+		for i := range 24 {
+			v.step()
+			w.upTo.Store(uint64(v.log.end()))
+			if rebuildStep(t, rng, v, a, c); i%8 == 3 {
+				_, moments[fmt.Sprint(i)] = c.freeze(fmt.Sprint(i))
+			}
+		}
+		c.fs.Watch(nil)
+		require.NoError(t, c.store.Close())
+		v.pump()
+		v.fs.Close()
+		for _, i := range rng.Perm(len(w.wrecks))[:min(len(w.wrecks), *points/3-taken, 40)] {
+			taken++
+			t.Run(fmt.Sprint("seed ", s, " ", w.wrecks[i].at), func(t *testing.T) {
+				c := &replica{t: t, fs: w.wrecks[i].fs, keys: newKeys(t, v.key)}
+				c.open(v, w.wrecks[i].upTo)
+				c.apply(v, a.store.Position().Index)
+				c.complete(a)
+				for _, f := range c.store.Frozen() {
+					states++
+					require.Zero(t, moments[f.Name].lacking(t, f))
+				}
+				require.NoError(t, c.store.Close())
+			})
+		}
+	}
+	t.Logf("%d crash points, %d frozen states compared after them", taken, states)
+}

@@ -1,0 +1,159 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/disk"
+)
+
+// The files of frozen states (FORMAT.md).
+const (
+	frozenDir   = "frozen"
+	headerFile  = "header"
+	undoFile    = "undo"
+	headerMagic = "RMF1"
+)
+
+// frozenHeader says what a directory is. The state counts while this file is there.
+type frozenHeader struct {
+	Label
+	Index    record.Index  `json:"index"`
+	Change   meta.Change   `json:"change"`   // the newest that it has
+	LastBlob record.BlobID `json:"lastBlob"` // it has nothing of higher ones in the arena
+}
+
+func (h *frozenHeader) encode() ([]byte, error) {
+	body, err := json.Marshal(h)
+	return append(binary.LittleEndian.AppendUint32([]byte(headerMagic), record.Checksum(body)), body...), err
+}
+
+func (h *frozenHeader) decode(b []byte) error {
+	b, ok := bytes.CutPrefix(b, []byte(headerMagic))
+	if !ok || len(b) < 4 || binary.LittleEndian.Uint32(b) != record.Checksum(b[4:]) {
+		return errors.New("its header is damaged, or of a newer version")
+	}
+	return json.Unmarshal(b[4:], h)
+}
+
+// create makes the directory, and the header last.
+func (f *Frozen) create() error {
+	on, path := f.s.cfg.FS, filepath.Join(f.dir, headerFile)
+	header, err := f.encode()
+	if err != nil {
+		return err
+	}
+	if err := f.s.db.Checkpoint(filepath.Join(f.dir, "meta")); err != nil { // with the names above it
+		return err
+	}
+	if err := f.undo.open(on, filepath.Join(f.dir, undoFile)); err != nil {
+		return err
+	}
+	file, err := on.Create(path+".new", disk.Category)
+	if err != nil {
+		return err
+	}
+	if _, err = file.Write(header); err == nil {
+		err = file.Sync()
+	}
+	if err = errors.Join(err, file.Close()); err != nil {
+		return err
+	}
+	if err := on.Rename(path+".new", path); err != nil {
+		return err
+	}
+	return disk.SyncDir(on, f.dir)
+}
+
+func (f *Frozen) removeHeader() error {
+	if err := ignoreMissing(f.s.cfg.FS.Remove(filepath.Join(f.dir, headerFile))); err != nil {
+		return err
+	}
+	return ignoreMissing(disk.SyncDir(f.s.cfg.FS, f.dir))
+}
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// loadFrozen finds the frozen states, and removes what is left of others.
+func (s *Store) loadFrozen() error {
+	dir := filepath.Join(s.cfg.Dir, frozenDir)
+	names, err := s.cfg.FS.List(dir)
+	if err != nil {
+		return ignoreMissing(err)
+	}
+	var numbers []int
+	for _, name := range names {
+		if n, err := strconv.Atoi(name); err == nil && strconv.Itoa(n) == name {
+			numbers = append(numbers, n)
+		}
+	}
+	slices.Sort(numbers)
+	s.frozen.unreadable = map[string]error{}
+	for _, s.frozen.last = range numbers {
+		f := s.newFrozen(s.frozen.last)
+		switch err := f.load(); {
+		case err == nil:
+			s.frozen.add(f)
+		case errors.Is(err, fs.ErrNotExist):
+			f.Drop()
+		default:
+			s.frozen.unreadable[f.dir] = err
+			f.GiveUp(err)
+		}
+	}
+	return disk.SyncDir(s.cfg.FS, dir)
+}
+
+// UnreadableFrozen are the directories of the states that Open has given up, and why.
+func (s *Store) UnreadableFrozen() map[string]error { return s.frozen.unreadable }
+
+func (f *Frozen) load() error {
+	on := f.s.cfg.FS
+	file, err := on.Open(filepath.Join(f.dir, headerFile))
+	if err != nil {
+		return err
+	}
+	b, err := io.ReadAll(file)
+	if err = errors.Join(err, file.Close()); err != nil {
+		return err
+	}
+	if err := f.decode(b); err != nil {
+		return err
+	}
+	if f.Index > f.s.opened {
+		return fmt.Errorf("it is of index %d, and the metadata only of %d", f.Index, f.s.opened)
+	}
+	if err := f.undo.open(on, filepath.Join(f.dir, undoFile)); err != nil {
+		return err
+	}
+	return disk.SyncDir(on, f.dir) // who made it may have died before that
+}
+
+// removeFrozen is for a store whose state is about to be replaced.
+func removeFrozen(cfg Config) error {
+	dir := filepath.Join(cfg.Dir, frozenDir)
+	names, err := cfg.FS.List(dir)
+	if len(names) == 0 {
+		return ignoreMissing(err)
+	}
+	cfg.Logger.Error(givenUp, "snapshots", len(names), "err", "the replica's state is replaced by a peer's")
+	if err := cfg.FS.RemoveAll(dir); err != nil {
+		return err
+	}
+	return disk.SyncDir(cfg.FS, cfg.Dir)
+}

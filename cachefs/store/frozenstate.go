@@ -1,0 +1,191 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"path/filepath"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+)
+
+// metadata is what a Store tells without its arena.
+type metadata interface {
+	Position() Checkpoint
+	Get(key []byte) ([]byte, bool, error)
+	Scan(lower, upper []byte, visit func(key, value []byte) error) error
+	Seals(id record.BlobID, first, count uint32) ([]record.Seal, error)
+	Holding(ino meta.Ino, chunk uint64) (*Holding, error)
+	Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) (meta.Bitmap, error)
+	Snapshot() (*Snapshot, error)
+}
+
+// FrozenState reads a Frozen. Its methods answer as those of the Store did at that moment.
+type FrozenState struct {
+	metadata
+	then *Store // the same
+	f    *Frozen
+}
+
+func (f *Frozen) open() (*FrozenState, error) {
+	cfg := f.s.cfg
+	cfg.Dir, cfg.BlobCache, cfg.MemTableBytes = f.dir, 32, 64<<10
+	cfg.Logger = slog.New(slog.DiscardHandler) // its damage is not the replica's, and the reader is told
+	then := &Store{cfg: cfg, disk: &patient{FS: cfg.FS}, cache: f.s.cache, blobs: map[record.BlobID]*blob{},
+		stopped: make(chan struct{})}
+	then.evictions.any.Store(true)
+	dir, options := filepath.Join(f.dir, "meta"), then.pebbleOptions()
+	options.ReadOnly, options.ErrorIfNotExists, options.DisableTableStats = true, true, true
+	var err error
+	if then.db, err = pebble.Open(dir, options); err != nil {
+		return nil, fmt.Errorf("open metadata of %s: %w", f.dir, openError(options, dir, err))
+	}
+	b, _, err := then.Get(appliedKey)
+	if err == nil {
+		then.position.Index, then.position.Acceptance, err = decodeApplied(b)
+	}
+	if err == nil && then.position.Index != f.Index {
+		err = fmt.Errorf("%w: it is at index %d, want %d", ErrDamaged, then.position.Index, f.Index)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("metadata of %s: %w", f.dir, err), then.db.Close())
+	}
+	return &FrozenState{then, then, f}, nil
+}
+
+func (st *FrozenState) close() error {
+	if st == nil {
+		return nil
+	}
+	return st.then.db.Close()
+}
+
+// ExportTo is Store.ExportTo. It leaves out blocks that are absent or evicted, or were when they changed, and
+// bad ones.
+//
+// It does not stop Apply. A block that changes while the arena is read is in the undo log before, and that is
+// asked afterwards.
+func (st *FrozenState) ExportTo(w Want, old Content) (Content, error) {
+	h, err := st.Holding(w.Ino, w.Chunk)
+	if err != nil {
+		return Content{}, err
+	} else if h.Blob != w.Blob {
+		return Content{}, ErrGone
+	}
+	wanted := w.Blocks.And(h.Blocks).Without(h.Absent)
+	c := Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: h.Last, Seals: old.Seals[:0]}
+	c.Data = slices.Grow(old.Data[:0], wanted.Count()*record.BlockSize)
+	var blocks [record.ChunkBlocks][]byte
+	for i, block := range list(wanted) {
+		blocks[block] = c.Data[i*record.BlockSize : (i+1)*record.BlockSize]
+	}
+	inArena, err := st.readArena(h, wanted, &blocks)
+	if err != nil {
+		return Content{}, err
+	}
+	inLog, changed := st.f.undo.read(w.Blob, &blocks)
+	for _, i := range list(inArena.Without(changed).Or(inLog)) {
+		if record.Checksum(blocks[i]) == h.Seals[i].CRC {
+			c.Blocks.Set(i)
+			c.Seals, c.Data = append(c.Seals, h.Seals[i]), append(c.Data, blocks[i]...) // in place, but for gaps
+		}
+	}
+	if w.Blocks = w.Blocks.And(h.Absent); !w.IsZero() {
+		c = c.With(st.f.filledSince(w))
+	}
+	return c, st.f.Err()
+}
+
+// filledSince returns those of some absent blocks that the live state has got, and not changed.
+func (f *Frozen) filledSince(w Want) (same Content) {
+	c, err := f.s.Export(w)
+	if err != nil {
+		return same // the blob is freed, or the store cannot tell
+	}
+	for i, block := range list(c.Blocks) {
+		if newer, err := f.s.newer(&c.Seals[i], f.Change); err == nil && !newer {
+			same.Blocks.Set(block)
+			same.Seals = append(same.Seals, c.Seals[i])
+			same.Data = append(same.Data, c.Data[i*record.BlockSize:][:record.BlockSize]...)
+		}
+	}
+	return same
+}
+
+// readArena reads those of some blocks that the arena still has. Neighbours have neighbouring memory.
+func (st *FrozenState) readArena(h *Holding, wanted meta.Bitmap, dst *[record.ChunkBlocks][]byte,
+) (read meta.Bitmap, _ error) {
+	if wanted.IsZero() {
+		return read, nil
+	}
+	e, err := st.then.locate(h.Blob, list(wanted)[0], 1, true)
+	if err != nil {
+		return read, err
+	}
+	blocks, err := st.f.untouched(h, e.slot, wanted)
+	for first, n := range blocks.Runs() {
+		arena := io.ReaderAt(st.f.s.arena.file)
+		if n == record.ChunkBlocks {
+			arena = st.f.s.arena.medium
+		}
+		got, _ := arena.ReadAt(dst[first][:n*record.BlockSize], offset(e.slot, first)) // the rest is bad
+		read = read.Or(meta.BitmapOf(first, uint32(got/record.BlockSize)))
+	}
+	return read, err
+}
+
+// untouched is which of some blocks the live state has left in their slot, as far as it knows.
+func (f *Frozen) untouched(h *Holding, slot uint32, blocks meta.Bitmap) (meta.Bitmap, error) {
+	s := f.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f.undo.blobIn(slot) == h.Blob {
+		return blocks, nil
+	}
+	if s.blobs[h.Blob] == nil { // the cache is for what programs use
+		defer delete(s.blobs, h.Blob)
+	}
+	b, err := s.blob(h.Blob, 0, 0)
+	if err != nil || b == nil || b.slot != slot {
+		return meta.Bitmap{}, err
+	}
+	if blocks = blocks.And(b.resident()); b.last == h.Last {
+		return blocks, nil
+	}
+	if _, err := s.blob(h.Blob, 0, record.ChunkBlocks); err != nil {
+		return meta.Bitmap{}, err
+	}
+	for _, i := range list(blocks) {
+		if now := b.seal(i); now == nil || *now != h.Seals[i] {
+			blocks.Clear(i)
+		}
+	}
+	return blocks, nil
+}
+
+// Verify reads the whole state, and counts the blocks that this disk cannot give: cold ones were absent or
+// evicted, and bad ones should be here.
+func (st *FrozenState) Verify(ctx context.Context) (bad, cold int, err error) {
+	if err := st.Scan(nil, nil, func(_, _ []byte) error { return ctx.Err() }); err != nil {
+		return 0, 0, err
+	}
+	var c Content
+	err = st.then.chunks(ctx, nil, func(_ []byte, w Want) (err error) {
+		if c, err = st.ExportTo(w, c); err != nil || c.Blocks == w.Blocks {
+			return err
+		}
+		absent, errThen := st.then.absent(&w)
+		evicted, errNow := st.f.s.evictedOf(&w)
+		lacks := w.Blocks.Without(c.Blocks)
+		n := lacks.And(absent.Or(evicted).Or(st.f.undo.of(w.Blob).evicted())).Count()
+		bad, cold = bad+lacks.Count()-n, cold+n
+		return errors.Join(errThen, errNow)
+	})
+	return bad, cold, err
+}

@@ -1,0 +1,91 @@
+package store
+
+import (
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+)
+
+// preserve makes durable what the frozen states would lose by some entries. applyMu is held.
+func (s *Store) preserve(entries []Entry) {
+	for _, f := range s.Frozen() {
+		p := preserver{f: f, noted: map[record.BlobID]meta.Bitmap{}}
+		if err := p.run(entries); err != nil {
+			f.GiveUp(err)
+		}
+	}
+}
+
+// preserver does that for one state.
+type preserver struct {
+	f     *Frozen
+	undos []undo
+	noted map[record.BlobID]meta.Bitmap // blocks in undos
+}
+
+func (p *preserver) run(entries []Entry) error {
+	s := p.f.s
+	acceptance := s.position.Acceptance
+	for _, e := range entries {
+		// What the metadata had at Open was preserved before it got there.
+		if e.Record == nil || !acceptance.Step(e.Record.Kind, e.Record.Name) || e.Index <= s.opened {
+			continue
+		}
+		for i := range e.Record.Ops {
+			if err := p.note(&e.Record.Ops[i]); err != nil {
+				return err
+			}
+		}
+	}
+	for batch := range slices.Chunk(p.undos, maxUndos) {
+		if err := p.f.undo.append(batch, s.arena.direct); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// note lists what an operation destroys. Placed content destroys nothing: it goes where no block ever was.
+func (p *preserver) note(o *record.BlockOp) error {
+	s := p.f.s
+	if o.Blob > p.f.LastBlob {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b, err := s.blob(o.Blob, o.First, o.Count)
+	if err != nil || b == nil {
+		return err
+	}
+	noted, doomed := p.noted[o.Blob].Or(p.f.undo.of(o.Blob).blocks), b.evicted
+	if o.Kind == record.FreeBlob {
+		p.undos = append(p.undos, undo{undoSlot, uint32(b.resident().Count()), b.slot, o.Blob})
+	} else if doomed, err = p.frozenBlocks(b, o); err != nil {
+		return err
+	}
+	doomed = doomed.Without(noted)
+	for _, block := range list(doomed.Without(b.evicted)) {
+		p.undos = append(p.undos, undo{undoBlock, block, b.slot, o.Blob})
+	}
+	for first, n := range doomed.And(b.evicted).Runs() {
+		p.undos = append(p.undos, undo{undoEvicted, first, n, o.Blob})
+	}
+	p.noted[o.Blob] = noted.Or(doomed)
+	return nil
+}
+
+// frozenBlocks are those of an operation whose seals are no newer than the frozen state.
+func (p *preserver) frozenBlocks(b *blob, o *record.BlockOp) (blocks meta.Bitmap, _ error) {
+	for i := o.First; i < o.First+o.Count; i++ {
+		if b.seal(i) == nil {
+			continue
+		}
+		if newer, err := p.f.s.newer(b.seal(i), p.f.Change); err != nil {
+			return blocks, err
+		} else if !newer {
+			blocks.Set(i)
+		}
+	}
+	return blocks, nil
+}

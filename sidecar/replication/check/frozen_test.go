@@ -1,0 +1,46 @@
+package check_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+)
+
+// TestFrozenStates: a snapshot that waits is a note, and damage to it a finding that names it.
+func TestFrozenStates(t *testing.T) {
+	h := replicationtest.NewMemHistory(t, rand.New(rand.NewPCG(1, 1)))
+	defer h.Stop()
+	a, err := h.Volume().Create(&cachefs.Caller{}, meta.Root, "file", cachefs.Node{Mode: 0o100644})
+	require.NoError(t, err)
+	write := func(fill byte) {
+		_, err := h.Volume().Write(&cachefs.Caller{}, a.Ino, 0, append(make([]byte, 4095), fill), false)
+		require.NoError(t, err)
+	}
+	write(1)
+	dir := h.Freeze("first").Dir()
+	write(2)
+	h.Freeze("second")
+	write(3)
+	require.NoError(t, h.Sync())
+	for file, at := range map[string]int64{"": 0, "/header": 20, "/undo": 5000} {
+		fs := wreck(t, h, faultfs.Killed)
+		if file != "" {
+			require.NoError(t, fs.Flip(dir+file, at, 0))
+		}
+		report := run(t, fs, h.Root())
+		require.Contains(t, fmt.Sprint(report.Notes), "second: waits for the bucket")
+		if file == "" {
+			require.Empty(t, report.Findings)
+			continue
+		}
+		require.Len(t, report.Findings, 1)
+		require.Equal(t, dir, report.Findings[0].Path)
+	}
+}

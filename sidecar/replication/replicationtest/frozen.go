@@ -1,0 +1,106 @@
+package replicationtest
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+)
+
+// frozenStates are those of a history.
+type frozenStates struct {
+	models sync.Map // what the volume was, by name
+	taken  int
+
+	mu      sync.Mutex
+	durable []string // names that were answered, and are not being dropped
+}
+
+// during returns the names that a disk must have whose image is taken by a function.
+func (fs *frozenStates) during(image func()) []string {
+	if fs == nil {
+		image()
+		return nil
+	}
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	image()
+	return fs.durable
+}
+
+// goOn notes that a store's frozen states are durable, but for some.
+func (fs *frozenStates) goOn(s *store.Store, but ...*store.Frozen) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	fs.durable = nil
+	for _, f := range s.Frozen() {
+		if !slices.Contains(but, f) {
+			fs.durable = append(fs.durable, f.Name)
+		}
+	}
+}
+
+// Freeze keeps the state that the volume has now.
+func (m *Machine) Freeze(name string) *store.Frozen {
+	require.NoError(m.t, m.vol.Sync(m.t.Context(), &cachefs.Caller{}))
+	f, err := m.group.Freeze(m.t.Context(), func() (store.Label, error) { return store.Label{Name: name}, nil })
+	require.NoError(m.t, err)
+	return f
+}
+
+// DescribeFrozen is DescribeFS of a frozen state.
+func (m *Machine) DescribeFrozen(f *store.Frozen) (state string) {
+	require.NoError(m.t, f.Use(func(st *store.FrozenState) error {
+		keys := m.keys()
+		keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
+			b, _, err := st.Get(meta.SaltKey(uint32(i)))
+			return b[min(8, len(b)):], err
+		})
+		state = DescribeFS(m.t, cachefs.ReadOnly(st, keys))
+		return nil
+	}))
+	return state
+}
+
+func (h *History) freezeOrDrop() {
+	s := h.group.Store()
+	all := s.Frozen()
+	require.Len(h.t, all, len(h.frozen.durable), "a frozen state was given up")
+	if h.rng.IntN(store.MaxFrozen) < len(all) {
+		f := pick(h.rng, all)
+		h.frozen.goOn(s, f)
+		f.Drop()
+		return
+	}
+	h.frozen.taken++
+	name := fmt.Sprint(h.frozen.taken)
+	h.frozen.models.Store(name, h.Now())
+	h.Freeze(name)
+	h.frozen.goOn(s)
+}
+
+// checkFrozen requires some states, and that all are of their moments. It returns how many there are.
+func (h *History) checkFrozen(durable []string) int {
+	names := []string{}
+	for _, f := range h.group.Store().Frozen() {
+		was, _ := h.frozen.models.Load(f.Name)
+		require.Equal(h.t, was, h.DescribeFrozen(f), "frozen state %s", f.Name)
+		names = append(names, f.Name)
+	}
+	require.Subset(h.t, names, durable, "frozen states")
+	return len(names)
+}
+
+func (r *crashes) frozenFound(n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n > 0 {
+		r.found.kind("frozen states compared after these", n)
+	}
+}
