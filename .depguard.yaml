@@ -566,6 +566,7 @@ tiering/snapshot:
   files: ["**/tiering/snapshot/*.go", "!$test"]
   listMode: lax
   allow:
+    - github.com/remora-storage/remora/cachefs$
     - github.com/remora-storage/remora/cachefs/meta$
     - github.com/remora-storage/remora/cachefs/record$
     - github.com/remora-storage/remora/cachefs/seal$
@@ -575,6 +576,27 @@ tiering/snapshot:
     - github.com/remora-storage/remora/tiering/
   deny:
     github.com/remora-storage/remora/: "tiering/snapshot does not know this room; see docs/architecture.md"
+    k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+    sigs.k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
+    os$: "the disk is reached through the file-system seam, package disk"
+    net$: "the bucket is reached through package bucket"
+    net/: "the bucket is reached through package bucket"
+
+tiering/browse:
+  files: ["**/tiering/browse/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs$
+    - github.com/remora-storage/remora/cachefs/meta$
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/cachefs/seal$
+    - github.com/remora-storage/remora/cachefs/store$
+    - github.com/remora-storage/remora/tiering/catalogue$
+    - github.com/remora-storage/remora/tiering/pack$
+    - github.com/remora-storage/remora/tiering/restore$
+    - github.com/remora-storage/remora/tiering/snapshot$
+  deny:
+    github.com/remora-storage/remora/: "tiering/browse does not know this room; see docs/architecture.md"
     k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
     sigs.k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
     os$: "the disk is reached through the file-system seam, package disk"
@@ -870,6 +892,7 @@ docs:
     - github.com/remora-storage/remora/webhook/admission$
     - github.com/remora-storage/remora/controller$
     - github.com/remora-storage/remora/keeper$
+    - github.com/remora-storage/remora/tiering/snapshot$
   deny:
     github.com/remora-storage/remora/: "docs does not know this room; see docs/architecture.md"
 
@@ -1079,6 +1102,7 @@ unlisted:
     - "!**/tiering/catalogue/*.go"
     - "!**/tiering/snapshot/*.go"
     - "!**/tiering/cold/*.go"
+    - "!**/tiering/browse/*.go"
     - "!**/tiering/ship/*.go"
     - "!**/tiering/upload/*.go"
     - "!**/tiering/restore/*.go"

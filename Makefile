@@ -67,6 +67,7 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 # What `make test` leaves to `make test-all`: tests that take long; tests of much random work, which the race detector makes five times slower, so
 # that they run without it; and packages whose tests need a program that takes minutes to build: a Kubernetes API server, an S3 gateway.
 SLOW := TestAllNodesLost|TestAnIdleVolumeLetsTheJournalGo|TestCrashPointsOfDevices|TestDiskOfAPod|TestTwoPodsForADisk|TestBlockDamagedSuperblock|TestBlockDirtyMemory|TestBlockHangBudget|TestBlockModeStays|TestBlockNodeLacks|TestBlockPostgres|TestBlockSnapshot|TestBlockSpace|TestBlockVolume|TestPowerCutsBlock|TestColdData|TestColdFiles|TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLazyRestore|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestShippedLog|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
+SLOW := $(SLOW)|TestCrashPointsOfSnapshots|TestHeldWrites|TestReleasedOpensFrozen|TestSnapshotDirectory|TestSnapshotsWaitForTheBucket
 UNRACED := TestAppendAllIsAppend|TestGivesBackBetweenBatches|TestPlantedLies|TestSimulationAgain
 BUILT := ./controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
 
@@ -166,10 +167,11 @@ bench: ## compare a volume with a plain directory of the same disk, and with an 
 	@[ -n '$(BENCH)' ] || bin/bench -against unsealed -only w1,w2,w4,w5 -json bin/bench-sealing.json
 
 crash: ## crash random histories at POINTS points of a simulated disk (SEED= repeats one)
-	go test ./sidecar/replication -run '^TestCrashPoints(OfDevices)?$$' -v -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
+	go test ./sidecar/replication -run '^TestCrashPoints(OfDevices|OfSnapshots)?$$' -v -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
+	go test ./cachefs/store -run '^TestCrashWhileFrozen$$' -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
 
 planted: ## plant bugs in the code, one at a time; the crash points must find each
-	go test -tags planted ./controller/rules ./tiering/catalogue ./sidecar/replication -run '^TestPlanted' -v -count=1 -timeout 2h
+	go test -tags planted ./controller/rules ./tiering/catalogue ./tiering/snapshot ./sidecar/replication -run '^TestPlanted' -v -count=1 -timeout 2h
 
 sim: ## simulate SEEDS groups of replicas with all faults, from the seed FROM on (SEED= repeats one, and tells its story; TWICE=1)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)$(SEED)' =~ ^[0-9]+$$ ]] || \

@@ -33,7 +33,7 @@ const askLimit = 600 * time.Millisecond
 //	POST /nodes/{node}/return nothing, when its disks are back
 //	POST /volumes/{volume}/accept-loss  Loss, when the volume's pod is started again
 //	POST /volumes/{volume}/replicas?n=N  Resized, when the Volume object says so
-//	POST /volumes/{volume}/snapshots?full=BOOL  Snapshot, when it is in the bucket
+//	POST, GET, DELETE /volumes/{volume}/snapshots  as /snapshots of the sidecar that has the volume
 //	GET  /bucket              BucketAccess
 //
 // An error is a JSON object with the key "error".
@@ -72,9 +72,9 @@ func (s *supervisor) serveControl(ctx context.Context, work *sync.WaitGroup) err
 		}
 		answerPod(w, resized, err)
 	})
-	mux.HandleFunc("POST /volumes/{volume}/snapshots", func(w http.ResponseWriter, r *http.Request) {
-		made, err := s.createSnapshot(r.Context(), r.PathValue("volume"), r.FormValue("full") == "true")
-		answerPod(w, made, err)
+	mux.HandleFunc("/volumes/{volume}/snapshots", func(w http.ResponseWriter, r *http.Request) {
+		said, err := s.passSnapshots(r)
+		answerPod(w, said, err)
 	})
 	mux.HandleFunc("GET /bucket", func(w http.ResponseWriter, _ *http.Request) {
 		access, err := s.bucketAccess()

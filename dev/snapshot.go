@@ -7,57 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 )
-
-// Snapshot is what the bucket's catalogue says of one.
-type Snapshot struct {
-	Number  uint64    `json:"number"`
-	Time    time.Time `json:"time"`
-	Bytes   int64     `json:"bytes"`             // of content
-	Sent    int64     `json:"sent"`              // bytes that were uploaded for it
-	Deleted []uint64  `json:"deleted,omitempty"` // older ones, beyond what the class keeps
-	Warning string    `json:"warning,omitempty"` // what went wrong after it was stored
-}
-
-// CreateSnapshot stores a snapshot of a volume that a pod of the remora dev on dir has mounted. With full,
-// everything is sent.
-func CreateSnapshot(ctx context.Context, dir, volume string, full bool) (Snapshot, error) {
-	var made Snapshot
-	err := callFor(ctx, dir, "/volumes/"+url.PathEscape(volume)+"/snapshots?full="+strconv.FormatBool(full), &made)
-	return made, err
-}
-
-// createSnapshot has the sidecar of the volume's pod make one.
-func (s *supervisor) createSnapshot(ctx context.Context, volume string, full bool) (made Snapshot, err error) {
-	o, err := s.volume(ctx, volume)
-	if err != nil {
-		return made, err
-	}
-	for _, p := range s.pods() {
-		for _, v := range p.spec.Volumes {
-			if p.namespace != o.Namespace || p.object(v.Name) != o.Name {
-				continue
-			}
-			query := url.Values{"volume": {o.Name}, "full": {strconv.FormatBool(full)},
-				"keep": {strconv.Itoa(v.KeepSnapshots)}}
-			var b bytes.Buffer
-			if err := call(ctx, s.layout.sidecar(p.title), http.MethodPost, "/snapshots?"+query.Encode(), &b); err != nil {
-				return made, err
-			}
-			return made, json.Unmarshal(b.Bytes(), &made)
-		}
-	}
-	return made, fmt.Errorf("volume %s: no pod of this remora dev has it, and only a volume that is mounted can be uploaded", volume)
-}
 
 // BucketAccess is how to get to a bucket: its URL, and AWS' variables with their values.
 type BucketAccess struct {

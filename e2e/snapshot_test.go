@@ -109,7 +109,7 @@ spec: {replicas: 3, snapshots: {keep: 1}}
 	i.killSidecar("db-0")
 	<-first
 	in("db-0", "sync file")
-	require.Contains(t, remora("snapshot", "create", "data-db-0"), "data-db-0@2: 20.0 MiB, 4.0 MiB sent")
+	require.Regexp(t, `data-db-0@2 .* 20.0 MiB +4.0 MiB`, i.awaitStored(1))
 
 	i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
 	in("db-0", "dd if=/dev/urandom of=file bs=512k seek=3 count=1 conv=notrunc")

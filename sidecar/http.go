@@ -39,7 +39,7 @@ func (s *sidecar) listen() (stop func(), err error) {
 		mux.HandleFunc("GET /verify-cold", s.ofVolume((*volume).verifyCold))
 		mux.HandleFunc("POST /leave", s.host.serveLeave)
 		mux.HandleFunc("DELETE /leave", s.host.serveLeave)
-		mux.HandleFunc("POST /snapshots", s.createSnapshot)
+		s.serveSnapshots(mux)
 		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 		mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/ship"
+	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
 // lastSegmentTime is how long a sidecar that ends waits for the bucket. Programs wait with it in an upgrade.
@@ -52,7 +53,7 @@ func (v *volume) logToWrite() (cachefs.Log, error) {
 		Name:      o.Namespace + "/" + o.Name, Store: g.Store(), Every: v.spec.Ship, Keep: v.spec.ShipKeep,
 		Now: s.cfg.now, Rand: s.cfg.rand, Logger: logger, Settle: g.Settle,
 		Snapshot: func(ctx context.Context) error {
-			_, err := v.snapshot(ctx, snapshotRequest{automatic: true})
+			_, err := v.snapshot(ctx, snapshot.Request{Automatic: true})
 			return err
 		},
 		Observe: func(ctx context.Context, operation string, work func(context.Context) error) error {

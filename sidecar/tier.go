@@ -2,7 +2,6 @@ package sidecar
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 
@@ -64,13 +63,7 @@ func (s *sidecar) attachTier(g *replication.Group, o *v1alpha1.Volume, r *diskdi
 			if v == nil {
 				return false, nil
 			}
-			_, err := v.snapshot(ctx, snapshotRequest{automatic: true})
-			if errors.Is(err, errNotMounted) {
-				return false, nil
-			} else if errors.Is(err, errBeingMade) || errors.Is(err, context.Canceled) {
-				return true, nil // somebody's own snapshot does as well
-			}
-			return true, err
+			return v.snapshotForEviction(ctx)
 		},
 		Observe: func(ctx context.Context, operation string, work func(context.Context) error) error {
 			return s.snapshots.observed.Do(ctx, name, operation, work)
@@ -79,6 +72,7 @@ func (s *sidecar) attachTier(g *replication.Group, o *v1alpha1.Volume, r *diskdi
 	if err != nil {
 		logger.Error("what the volume has not fetched of its snapshot cannot be read: restore it again", "err", err)
 	}
+	s.attachQueue(g, o, r.Path(), keys, t)
 	g.AttachTier(s.snapshots.tiers.Add(name, t))
 }
 

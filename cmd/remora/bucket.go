@@ -18,7 +18,7 @@ func bucketCommand() *cobra.Command {
 		Args:  none,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(bucketLsCommand(), bucketVerifyCommand(), bucketGCCommand())
+	cmd.AddCommand(bucketLsCommand(), bucketVerifyCommand(), bucketGCCommand(), bucketMountCommand())
 	return cmd
 }
 

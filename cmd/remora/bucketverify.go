@@ -47,7 +47,7 @@ the files that are lost.`,
 }
 
 func (o *origin) verify(ctx context.Context, w io.Writer, text, output string) error {
-	name, number, err := parseSnapshot(text)
+	name, number, err := o.resolve(ctx, text)
 	if err != nil {
 		return err
 	}

@@ -79,7 +79,7 @@ With --key it works where nothing is known of the old volume: the bucket and the
 }
 
 func (r *restoring) run(ctx context.Context, warnings io.Writer, from string) (string, error) {
-	name, number, err := parseSnapshot(from)
+	name, number, err := r.resolve(ctx, from)
 	if err != nil {
 		return "", err
 	}

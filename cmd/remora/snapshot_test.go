@@ -114,13 +114,13 @@ func TestSnapshotCommands(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, u.Close())
 
-	require.Regexp(t, `^SNAPSHOT +TIME +STATE +CONTENT +SENT
-tenant.data-db-0@1 +\S+ \S+ +stored +\d+\.\d MiB +\d+\.\d MiB
-tenant.data-db-0@2 +\S+ \S+ +stored +\d+\.\d MiB +\d+\.\d MiB
-tenant.data-db-0@3 +\S+ \S+ +unfinished +- +-
+	require.Regexp(t, `^SNAPSHOT +TIME +STATE +CONTENT +SENT +NAME
+tenant.data-db-0@1 +\S+ \S+ +stored +\d+\.\d MiB +\d+\.\d MiB +[-\d]+
+tenant.data-db-0@2 +\S+ \S+ +stored +\d+\.\d MiB +\d+\.\d MiB +[-\d]+
+tenant.data-db-0@3 +\S+ \S+ +unfinished +- +- +-
 $`, b.succeeds("snapshot", "list", volume))
 	all := b.succeeds("snapshot", "list", volume, "-o", "json")
-	require.Regexp(t, `^{\s+"volume": "tenant/data-db-0",\s+"snapshots": \[\s+{\s+"number": 1,\s+"phase": "stored",\s+"time": ".*",\s+"bytes": [1-9]\d*,\s+"sent": [1-9]\d*\s+},`, all)
+	require.Regexp(t, `^{\s+"volume": "tenant/data-db-0",\s+"snapshots": \[\s+{\s+"number": 1,\s+"phase": "stored",\s+"time": ".*",\s+"bytes": [1-9]\d*,\s+"sent": [1-9]\d*,\s+"name": ".*"\s+},`, all)
 	require.Contains(t, all, `"phase": "uploading"`)
 
 	require.Regexp(t, `(?s)^volume +tenant/data-db-0\nsnapshot +@2\n.*state +stored\n.*needs +\d+\.\d MiB in the bucket, \d+ objects\nclass +local\nlimit +none\n$`,
@@ -129,7 +129,7 @@ $`, b.succeeds("snapshot", "list", volume))
 	require.Regexp(t, `"number": 1,(?s:.*)"packs": [1-9]\d*,\s+"stored": [1-9]\d*\n`, b.succeeds("snapshot", "show", volume+"@1", "-o", "json"))
 
 	b.fails("no such snapshot: tenant/data-db-0@4; there are @2, @1", "snapshot", "show", volume+"@4")
-	b.fails(`"x": want a number from 1 on, as in tenant.data-db-0@1`, "snapshot", "show", volume+"@x")
+	b.fails(`"X": want a number from 1 on, as in tenant.data-db-0@1`, "snapshot", "show", volume+"@X")
 	b.fails(`volume "../x": want a name as`, "snapshot", "list", "../x")
 	b.fails("allowed: text, json", "snapshot", "list", volume, "-o", "yaml")
 	b.fails("show needs one snapshot, as `remora snapshot list` prints it: remora snapshot show data-db-0@1", "snapshot", "show")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +20,7 @@ func snapshotDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete VOLUME@N",
 		Short: "Delete a snapshot from the bucket",
-		Long: `Delete a snapshot from the bucket. This cannot be undone.
+		Long: `Delete a snapshot from the bucket, or by its name one that still waits on the disk. This cannot be undone.
 
 All other snapshots stay complete. One that a volume needs is refused. The objects that it alone needed
 stay for a day; then the next snapshot create, or remora bucket gc, removes them.`,
@@ -41,7 +42,10 @@ stay for a day; then the next snapshot create, or remora bucket gc, removes them
 }
 
 func (o *origin) delete(ctx context.Context, text string, abort, force bool) error {
-	name, number, err := parseSnapshot(text)
+	if volume, name, _ := strings.Cut(text, "@"); o.waits(ctx, volume, name) {
+		return dev.Snapshots{Dir: o.dir, Volume: volume}.Cancel(ctx, name)
+	}
+	name, number, err := o.resolve(ctx, text)
 	if err != nil {
 		return err
 	}

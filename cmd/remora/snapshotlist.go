@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"text/tabwriter"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
 // listed is what `remora snapshot list -o json` writes.
@@ -31,10 +34,15 @@ type entry struct {
 
 	Automatic bool `json:"automatic,omitempty"` // made so that cold data can leave the disk
 	Pinned    bool `json:"pinned,omitempty"`    // a restore or a volume needs it
+
+	Name     string `json:"name,omitempty"`
+	Schedule string `json:"schedule,omitempty"`
+	Error    string `json:"error,omitempty"` // why it waits
 }
 
 func entryOf(s *pack.Snapshot) entry {
-	return entry{s.Number, s.Phase, s.Time, s.Bytes, s.Sent, s.Automatic, len(s.PinsAt(time.Now())) > 0}
+	return entry{s.Number, s.Phase, s.Time, s.Bytes, s.Sent, s.Automatic, len(s.PinsAt(time.Now())) > 0,
+		s.Name, s.Schedule, ""}
 }
 
 const outputUsage = "output `FORMAT`: text or json"
@@ -60,8 +68,9 @@ func snapshotListCommand() *cobra.Command {
 		Short: "List the snapshots of a volume in the bucket",
 		Long: `List the snapshots of a volume in the bucket, the oldest first.
 
-It asks the bucket alone: the volume may be gone. SENT is what was uploaded for a snapshot; what earlier ones have is not sent again. One that
-is unfinished is being uploaded, or was broken off: then the next snapshot create goes on from there.`,
+The volume may be gone. SENT is what was uploaded for a snapshot; what earlier ones have is not sent again. One
+that is waiting is on the node's disk, and gets its number when it is stored. One that is unfinished is being
+uploaded from elsewhere, or was given up: then the next snapshot goes on from there.`,
 		Example: `  remora snapshot list data-db-0
   remora snapshot list data-db-0 --key data-db-0.key --bucket https://HOST/BUCKET`,
 		Args: one("volume", "data-db-0"),
@@ -73,19 +82,42 @@ is unfinished is being uploaded, or was broken off: then the next snapshot creat
 			if err != nil {
 				return err
 			}
-			all, err := from.list(cmd.Context(), name)
+			all, err := from.listWithWaiting(cmd.Context(), name)
 			if err != nil {
-				return fmt.Errorf("snapshots of %s: %w", name, err)
+				if err = fmt.Errorf("snapshots of %s: %w", name, err); len(all.Snapshots) == 0 {
+					return err
+				}
 			}
 			if output == "json" {
-				return writeJSON(cmd.OutOrStdout(), all)
+				return errors.Join(err, writeJSON(cmd.OutOrStdout(), all))
 			}
-			return writeList(cmd.OutOrStdout(), name, all)
+			return errors.Join(err, writeList(cmd.OutOrStdout(), name, all))
 		},
 	}
 	from.flags(cmd, dirUsage)
 	cmd.Flags().StringVarP(&output, "output", "o", "text", outputUsage)
 	return cmd
+}
+
+// listWithWaiting returns those that wait also with an error of the bucket.
+func (o *origin) listWithWaiting(ctx context.Context, name string) (listed, error) {
+	waiting := o.waiting(ctx, name)
+	if len(waiting) > 0 { // likely for a bucket that is away
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+	}
+	all, err := o.list(ctx, name)
+	for _, s := range waiting {
+		e := entry{Phase: snapshot.Waiting, Name: s.Name, Time: s.Time, Error: s.Error}
+		i := slices.IndexFunc(all.Snapshots, func(e entry) bool { return e.Name == s.Name && e.Time.Equal(s.Time) })
+		if i < 0 {
+			all.Snapshots = append(all.Snapshots, e)
+		} else if all.Snapshots[i].Phase == pack.Uploading {
+			all.Snapshots[i] = e
+		}
+	}
+	return all, err
 }
 
 func (o *origin) list(ctx context.Context, name string) (listed, error) {
@@ -114,13 +146,18 @@ func writeList(w io.Writer, name string, all listed) error {
 		return err
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "SNAPSHOT\tTIME\tSTATE\tCONTENT\tSENT")
+	fmt.Fprintln(t, "SNAPSHOT\tTIME\tSTATE\tCONTENT\tSENT\tNAME")
 	for _, s := range all.Snapshots {
 		content, sent := "-", "-"
 		if s.Phase == pack.Stored {
 			content, sent = mebibytes(s.Bytes), mebibytes(s.Sent)
 		}
-		fmt.Fprintf(t, "%s@%d\t%s\t%s\t%s\t%s\n", name, s.Number, s.Time.Local().Format(time.DateTime), s.state(), content, sent)
+		id := s.Name
+		if s.Number != 0 {
+			id = fmt.Sprint(uint64(s.Number))
+		}
+		fmt.Fprintf(t, "%s@%s\t%s\t%s\t%s\t%s\t%s\n", name, id, s.Time.Local().Format(time.DateTime), s.state(),
+			content, sent, cmp.Or(s.Name, "-"))
 	}
 	return t.Flush()
 }

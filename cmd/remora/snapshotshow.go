@@ -54,7 +54,7 @@ It asks the bucket alone: the volume may be gone.`,
 }
 
 func (o *origin) show(ctx context.Context, text string) (s shown, err error) {
-	name, number, err := parseSnapshot(text)
+	name, number, err := o.resolve(ctx, text)
 	if err != nil {
 		return s, err
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/observed"
 	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/tiering/ship"
+	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook/admission"
 )
@@ -80,7 +81,7 @@ func registered() (map[string]metric, error) {
 	}
 	all := map[string]metric{}
 	for _, c := range append(append(sidecar.Metrics(), observed.Metrics()...), &cold.Tiers{}, ship.Collector(nil),
-		r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics(), admission.Metrics()) {
+		&snapshot.Queues{}, r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics(), admission.Metrics()) {
 		if err := describe(c, kinds, all); err != nil {
 			return nil, err
 		}

@@ -54,6 +54,9 @@ func (w *worker) putOff() (bool, error) {
 	if w.late {
 		return false, nil
 	}
+	if w.s.cfg.Snapshots != nil && ofSnapshots(w.in.b[:w.size]) {
+		return true, w.toSnapshots()
+	}
 	p := w.hangsOn(w.in.b[:w.size])
 	if p.from == p.to {
 		return false, nil

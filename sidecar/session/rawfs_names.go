@@ -53,8 +53,10 @@ func (w *worker) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *f
 		w.found(&a, h.NodeId)
 		fillEntry(&a, out)
 	case fuse.ENOENT:
-		out.NodeId = 0
-		out.SetEntryTimeout(cacheTime)
+		if !w.lookupSnapshots(h.NodeId, name, out) {
+			out.NodeId = 0
+			out.SetEntryTimeout(cacheTime)
+		}
 		return fuse.OK
 	}
 	return status

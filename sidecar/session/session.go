@@ -74,6 +74,7 @@ type Config struct {
 	Limits      string   // directory of the node's limits for FUSE; empty means /proc/sys/fs/fuse
 	Volume      string
 	Device      *cachefs.Device // of a block volume; else nil
+	Snapshots   Snapshots       // may be nil
 	Trace       *telemetry.VolumeRecorder
 	Logger      *slog.Logger
 }
@@ -89,6 +90,8 @@ type Session struct {
 
 	requests requests
 	left     []left // requests that an earlier process had read, for the first workers
+
+	snapshotReads chan struct{} // has an element for each
 
 	crew     crew
 	asker    asker
@@ -118,6 +121,7 @@ var ErrOtherFlags = errors.New("the FUSE connection was negotiated by another ve
 // Start negotiates or takes over the connection and begins to serve it. Call Stop to end it.
 func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), asker: asker{program: cfg.Ask, fd: cfg.FD}}
+	s.snapshotReads = make(chan struct{}, snapshotReads)
 	s.opts = fuse.MountOptions{
 		MaxWrite: maxRequest, MaxReadAhead: maxRequest, MaxBackground: 64, ExplicitDataCacheControl: true,
 		ExtraCapabilities: capabilities, EnableSymlinkCaching: true,

@@ -86,7 +86,7 @@ func (o *origin) openPinned(ctx context.Context, s *store.Store) (*restore.Snaps
 // leaveOrigin lets the snapshot go when nothing is only there. t.rounding is held.
 func (t *Tier) leaveOrigin(ctx context.Context, s *store.Store) error {
 	o := t.origin.Load()
-	if o == nil || !s.Complete() || s.Counts().EvictedBytes > 0 && t.pinned == nil {
+	if o == nil || !s.Complete() || s.Counts().EvictedBytes > 0 && t.pinned == nil || len(s.Frozen()) > 0 {
 		return nil
 	}
 	if err := t.cfg.Replica.Checkpoint(ctx); err != nil {

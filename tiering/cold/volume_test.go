@@ -47,6 +47,7 @@ type volume struct {
 	peerHas atomic.Int64 // bytes of another replica's disk of 1 TiB
 	runs    bool         // the tier works by itself
 	packs   int          // blocks in each
+	queued  bool         // frozen states that a crash leaves are somebody's
 	files   files
 
 	mu  sync.Mutex
@@ -112,6 +113,11 @@ func (v *volume) start() *volume {
 		replication.GroupConfig{Replica: replica, Keys: v.sealing, Logger: quiet, Committed: v.committed})
 	require.NoError(t, err)
 	v.own(format)
+	for _, f := range v.group.Store().Frozen() {
+		if !v.queued {
+			f.Drop()
+		}
+	}
 	if v.tier = v.openTier("owner", v.group, v.fs, v.sealing); v.runs {
 		v.group.AttachTier(v.tier)
 	} else {

@@ -177,16 +177,11 @@ func TestTwoUploads(t *testing.T) {
 	end := newMortal()
 	m := newMachine(t, rng, end)
 	m.steps(60)
+	cfg := m.cfg
+	require.NoError(t, m.Freeze("both").Use(func(st *store.FrozenState) error { cfg.Store = st; return nil }))
 	begin := func() *upload.Upload {
-		u, err := upload.Begin(t.Context(), m.cfg)
+		u, err := upload.Begin(t.Context(), cfg)
 		require.NoError(t, err)
-		_, err = u.Pass(t.Context())
-		require.NoError(t, err)
-		require.NoError(t, m.Group().Still(t.Context(), func(*store.Store) error {
-			ok, err := u.Freeze(t.Context(), 1<<30)
-			require.True(t, ok)
-			return err
-		}))
 		return u
 	}
 	first := begin()

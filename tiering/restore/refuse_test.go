@@ -17,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
+	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
@@ -40,25 +41,14 @@ func (m *machine) still(work func(*store.Store) error) {
 	require.NoError(m.t, m.Group().Still(m.t.Context(), work))
 }
 
-// TestFreezeLimit: a store does not stand still for more than was said. Then the next pass sends that, and only that.
-func TestFreezeLimit(t *testing.T) {
-	m := newMachine(t, mrand.New(mrand.NewPCG(2, 53)), faulty.New())
-	m.large("before", 3<<20)
-	u, err := upload.Begin(t.Context(), m.cfg)
-	require.NoError(t, err)
-	freeze := func(limit int64) (ok bool) {
-		m.still(func(*store.Store) (err error) { ok, err = u.Freeze(t.Context(), limit); return err })
-		return ok
-	}
-	require.False(t, freeze(2<<20))
-	sent, err := u.Pass(t.Context())
-	require.NoError(t, err)
-	require.EqualValues(t, 3<<20, sent)
-	m.large("meanwhile", 1<<20)
-	require.True(t, freeze(2<<20))
-	_, err = u.Finish(t.Context())
-	require.NoError(t, err)
-	require.NoError(t, u.Close())
+// healing is a replica with a peer.
+type healing struct {
+	snapshot.Replica
+	fetch func(ino meta.Ino, chunk uint64, first, n uint32) error
+}
+
+func (h healing) Fetch(_ context.Context, ino meta.Ino, chunk uint64, first, n uint32) error {
+	return h.fetch(ino, chunk, first, n)
 }
 
 // TestLacking: content that is damaged here is fetched before it is uploaded, and never goes into the bucket as it is.
@@ -87,22 +77,16 @@ func TestLacking(t *testing.T) {
 	_, err = f.WriteAt(make([]byte, record.BlockSize), at)
 	require.NoError(t, err)
 
-	u, err := upload.Begin(t.Context(), m.cfg)
-	require.NoError(t, err)
-	_, err = u.Pass(t.Context())
+	_, err = upload.Run(t.Context(), m.cfg)
 	require.ErrorIs(t, err, upload.ErrLacking)
-	require.NoError(t, u.Close())
-	m.cfg.Fetch = func(_ context.Context, of meta.Ino, chunk uint64, first, n uint32) error {
+	replica := healing{m.Group(), func(of meta.Ino, chunk uint64, first, n uint32) error {
 		require.Equal(t, []any{ino, uint64(0), uint32(5), uint32(1)}, []any{of, chunk, first, n})
 		_, err := f.WriteAt(good, at)
 		return err
-	}
-	u, err = upload.Begin(t.Context(), m.cfg)
+	}}
+	s, err := snapshot.Create(t.Context(), m.cfg, replica, func(context.Context) error { return nil })
 	require.NoError(t, err)
-	sent, err := u.Pass(t.Context())
-	require.NoError(t, err)
-	require.EqualValues(t, 25*record.BlockSize, sent)
-	require.NoError(t, u.Close())
+	require.Equal(t, 25, m.sent(s))
 }
 
 // TestNoSuchSnapshot: who asks for what is not there is told what is.

@@ -96,34 +96,21 @@ func (m *machine) steps(n int) {
 
 // create stores a snapshot, while the history goes on. It returns what the volume was. With an error, the entry has the number alone.
 func (m *machine) create(ctx context.Context, rng *mrand.Rand) (s pack.Snapshot, was string, err error) {
-	u, err := upload.Begin(ctx, m.cfg)
-	if err != nil {
-		return s, "", err
-	}
-	defer func() { err = errors.Join(err, u.Close()) }()
-	s.Number = u.Number()
-	for range 1 + rng.IntN(2) {
-		m.steps(rng.IntN(10))
-		if _, err := u.Pass(ctx); err != nil {
-			return s, "", err
-		}
-		m.steps(rng.IntN(10))
-	}
-	require.NoError(m.t, m.Volume().Sync(m.t.Context(), &cachefs.Caller{}))
-	was = m.Now()
-	err = m.Group().Still(m.t.Context(), func(*store.Store) error {
-		ok, err := u.Freeze(ctx, 1<<30)
-		require.True(m.t, ok || err != nil)
-		return err
-	})
-	if err != nil {
-		return s, was, err
-	}
+	m.steps(rng.IntN(30))
+	f, was := m.Freeze("create"), m.Now()
+	defer f.Drop()
 	m.steps(rng.IntN(20))
-	stored, err := u.Finish(ctx)
-	if err == nil {
-		s = stored
-	}
+	err = f.Use(func(st *store.FrozenState) error {
+		cfg := m.cfg
+		cfg.Store = st
+		u, err := upload.Begin(ctx, cfg)
+		if err != nil {
+			return err
+		}
+		s, err = u.Finish(ctx)
+		s.Number = u.Number()
+		return errors.Join(err, u.Close())
+	})
 	return s, was, err
 }
 
@@ -278,20 +265,13 @@ func TestSameKey(t *testing.T) {
 		m.steps(100)
 		_, _, err := m.create(t.Context(), rng)
 		require.NoError(t, err)
-		u, err := upload.Begin(t.Context(), m.cfg)
-		require.NoError(t, err)
 		var want store.Digest
-		require.NoError(t, m.Group().Still(t.Context(), func(s *store.Store) error {
-			ok, err := u.Freeze(t.Context(), 1<<30)
-			require.True(t, ok)
-			require.NoError(t, err)
-			want, err = s.Digest(t.Context())
+		m.still(func(s *store.Store) error {
+			if _, err = upload.Run(t.Context(), m.cfg); err == nil {
+				want, err = s.Digest(t.Context())
+			}
 			return err
-		}))
-		m.steps(20)
-		_, err = u.Finish(t.Context())
-		require.NoError(t, err)
-		require.NoError(t, u.Close())
+		})
 		c := restoreTo(t, rng, m.bucket, m.Key(), m.Key(), 0, original)
 		require.Equal(t, want, c.digest())
 		c.close()

@@ -2,6 +2,7 @@ package restore_test
 
 import (
 	"context"
+	"errors"
 	mrand "math/rand/v2"
 	"testing"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -100,7 +102,22 @@ func TestOnlyChanges(t *testing.T) {
 	require.Equal(t, 48, m.sends())
 }
 
-// TestEmptyReplica: a replica that has no content yet fetches only the chunks that have changed.
+// filling is a replica whose store is a clone's.
+type filling struct {
+	healing
+	*clone
+}
+
+func (f filling) Store() *store.Store { return f.store }
+
+func (f filling) Freeze(_ context.Context, fixed func() (store.Label, error)) (*store.Frozen, error) {
+	label, err := fixed()
+	require.NoError(f.t, errors.Join(err, f.save()))
+	return f.store.Freeze(label)
+}
+
+// TestEmptyReplica: a replica that has no content yet fetches the chunks that have changed for an automatic
+// snapshot, and all for one that somebody has asked for.
 func TestEmptyReplica(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(6, 53)), faulty.New())
 	ino := m.chunks("file", 6)
@@ -113,9 +130,10 @@ func TestEmptyReplica(t *testing.T) {
 	m.sends()
 	empty := install(t, mrand.New(m.noise), m.newest(), m.Key(), original)
 	defer empty.close()
-	m.bucket, other.Store = other.Bucket, empty.store
-	other.Fetch = func(_ context.Context, ino meta.Ino, chunk uint64, first, n uint32) error {
-		require.EqualValues(t, 4, chunk)
+	m.bucket = other.Bucket
+	var fetched []uint64
+	fetch := func(ino meta.Ino, chunk uint64, first, n uint32) error {
+		fetched = append(fetched, chunk)
 		w, err := empty.store.Want(ino, chunk, first, n)
 		require.NoError(t, err)
 		c, err := m.Group().Store().Export(w)
@@ -123,14 +141,17 @@ func TestEmptyReplica(t *testing.T) {
 		_, err = empty.store.Fill(c)
 		return err
 	}
-	u, err := upload.Begin(t.Context(), other)
-	require.NoError(t, err)
-	defer u.Close()
-	_, err = u.Freeze(t.Context(), 1<<30)
-	require.NoError(t, err)
-	s, err := u.Finish(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, 1, m.sent(s))
+	sends := func(automatic bool) int {
+		other.Automatic = automatic
+		s, err := snapshot.Create(t.Context(), other, filling{healing{m.Group(), fetch}, empty},
+			func(context.Context) error { return nil })
+		require.NoError(t, err)
+		return m.sent(s)
+	}
+	require.Equal(t, 1, sends(true))
+	require.Equal(t, []uint64{4}, fetched)
+	require.Zero(t, sends(false))
+	require.Len(t, fetched, 6)
 }
 
 // TestLostRecords: the volume goes on from older disks, so the bucket has blocks that never were. Uploads

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/bits"
 
 	"golang.org/x/sync/errgroup"
 
@@ -20,8 +19,8 @@ const maxPart = 64 << 20
 
 var errEnough = errors.New("enough")
 
-// changes lists blocks that the packs lack, from a key on, until they are limit bytes; next is where to go on, nil behind the last.
-func (u *Upload) changes(ctx context.Context, after []byte, limit int64) (wants []store.Want, next []byte, err error) {
+// changes lists blocks that the packs lack, from a key on, until they are maxPart bytes; next is where to go on, nil behind the last.
+func (u *Upload) changes(ctx context.Context, after []byte) (wants []store.Want, next []byte, err error) {
 	lower, upper := meta.ChunkRange()
 	if after != nil {
 		lower = after
@@ -51,7 +50,7 @@ func (u *Upload) changes(ctx context.Context, after []byte, limit int64) (wants 
 		if w.IsZero() {
 			return nil
 		}
-		if bytes += w.Bytes(); bytes > limit && len(wants) > 0 {
+		if bytes += w.Bytes(); bytes > maxPart && len(wants) > 0 {
 			next = append([]byte(nil), key...)
 			return errEnough
 		}
@@ -64,7 +63,7 @@ func (u *Upload) changes(ctx context.Context, after []byte, limit int64) (wants 
 	return wants, next, err
 }
 
-// changed is which of a blob's blocks were written after u.since. Those that are not here now are among them: add finds out why.
+// changed is which of a blob's blocks were written after u.since. Those without a seal here are among them.
 func (u *Upload) changed(id record.BlobID, blocks meta.Bitmap) (changed meta.Bitmap, err error) {
 	if u.since == (meta.Change{}) {
 		return blocks, nil
@@ -106,28 +105,26 @@ func later(a, b meta.Change) bool {
 	return a.Epoch > b.Epoch || a.Epoch == b.Epoch && a.Seq > b.Seq
 }
 
-// addAll puts blocks into packs, as they are now, and returns how many bytes. What was freed since it was
-// listed is left out. The disk reads a chunk while the one before is compressed.
-func (u *Upload) addAll(ctx context.Context, wants []store.Want, still bool) (bytes int64, err error) {
+// addAll puts blocks into packs. The disk reads a chunk while the one before is compressed.
+func (u *Upload) addAll(ctx context.Context, wants []store.Want) (err error) {
 	for i := 0; i <= len(wants) && err == nil; i++ {
 		var reading errgroup.Group
 		if next := &u.read[i%2]; i < len(wants) {
 			reading.Go(func() (err error) {
-				*next, err = u.export(ctx, wants[i], *next, still)
+				*next, err = u.export(wants[i], *next)
 				return err
 			})
 		}
-		if c := &u.read[(i+1)%2]; i > 0 && !c.Blocks.IsZero() {
-			bytes += int64(len(c.Data))
-			err = u.add(ctx, c, still)
+		if i > 0 {
+			err = u.add(ctx, &u.read[(i+1)%2])
 		}
 		err = cmp.Or(err, reading.Wait())
 	}
-	return bytes, err
+	return err
 }
 
-// add puts content into a pack. While the store stands still, full packs wait for Finish.
-func (u *Upload) add(ctx context.Context, c *store.Content, still bool) (err error) {
+// add puts content into a pack.
+func (u *Upload) add(ctx context.Context, c *store.Content) (err error) {
 	for i := range c.Seals {
 		if err := u.cfg.Keys.OpenBlock(&c.Seals[i], c.Data[i*record.BlockSize:(i+1)*record.BlockSize]); err != nil {
 			return fmt.Errorf("%w: blob %d: %w", store.ErrDamaged, c.Blob, err)
@@ -145,54 +142,17 @@ func (u *Upload) add(ctx context.Context, c *store.Content, still bool) (err err
 	if !u.pack.Full() && u.pack.Blocks() < u.cfg.PackBlocks {
 		return nil
 	}
-	grown, err := u.endPack()
-	switch {
-	case err != nil:
-	case still:
-		u.pending = append(u.pending, grown)
-	default:
-		err = u.sender.send(ctx, u, grown)
-	}
-	return err
+	return u.sendPack(ctx)
 }
 
-// export reads blocks, and has what is lacking fetched.
-func (u *Upload) export(ctx context.Context, w store.Want, old store.Content, still bool,
-) (store.Content, error) {
-	for tries := 0; ; tries++ {
-		c, err := u.cfg.Store.ExportTo(w, old)
-		if errors.Is(err, store.ErrGone) {
-			return store.Content{}, nil
-		}
-		if err != nil || c.Blocks == w.Blocks {
-			return c, err
-		}
-		first, n := span(w.Blocks, c.Blocks)
-		now, err := u.cfg.Store.Holding(w.Ino, w.Chunk)
-		if err != nil || now.Blob != w.Blob {
-			return c, err
-		}
-		lacks := w.Blocks.And(now.Blocks).Without(c.Blocks)
-		if lacks.IsZero() {
-			return c, nil // they are holes by now
-		}
-		if still || u.cfg.Fetch == nil || tries == 8 {
-			return c, u.lacking(w.Ino, fmt.Errorf("%d blocks", lacks.Count()))
-		}
-		if err := u.cfg.Fetch(ctx, w.Ino, w.Chunk, first, n); err != nil {
-			return c, u.lacking(w.Ino, err)
-		}
+// export reads all of some blocks.
+func (u *Upload) export(w store.Want, old store.Content) (store.Content, error) {
+	c, err := u.cfg.Store.ExportTo(w, old)
+	if err == nil && c.Blocks != w.Blocks {
+		err = fmt.Errorf("%d blocks", w.Blocks.Without(c.Blocks).Count())
 	}
-}
-
-// span is from the first block that is wanted and not there to the last.
-func span(wanted, there meta.Bitmap) (first, n uint32) {
-	first, end := uint32(record.ChunkBlocks), uint32(0)
-	for i := range wanted {
-		if lacks := wanted[i] &^ there[i]; lacks != 0 {
-			first = min(first, uint32(64*i+bits.TrailingZeros64(lacks)))
-			end = uint32(64*i + bits.Len64(lacks))
-		}
+	if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, store.ErrDropped) {
+		err = u.lacking(w.Ino, err)
 	}
-	return first, end - first
+	return c, err
 }

@@ -11,7 +11,12 @@ import (
 
 // manifest sends the pages that the bucket does not have, and says what the snapshot is.
 func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
-	at := u.frozen.Position()
+	rows, err := u.cfg.Store.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	at := rows.Position()
 	owner, err := u.writer(at.Acceptance.Incarnation)
 	if err != nil {
 		return nil, err
@@ -21,7 +26,7 @@ func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 		Position: pack.Position{Index: at.Index, Owner: owner, Seq: at.Acceptance.Last}}
 	cut := pack.Pages{}
 	chunks, _ := meta.ChunkRange()
-	err = u.frozen.Each(func(key, value []byte) error {
+	err = rows.Each(func(key, value []byte) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -41,12 +46,8 @@ func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 	if last := cut.Last(); err == nil && last != nil {
 		err = u.page(ctx, m, last)
 	}
-	if err != nil {
-		return nil, err
-	}
-	grown, err := u.endPack()
-	if err == nil && grown != nil {
-		err = u.sender.send(ctx, u, grown)
+	if err == nil {
+		err = u.sendPack(ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -84,9 +85,5 @@ func (u *Upload) page(ctx context.Context, m *pack.Manifest, page []byte) error 
 	if !u.pack.Full() {
 		return nil
 	}
-	grown, err := u.endPack()
-	if err != nil {
-		return err
-	}
-	return u.sender.send(ctx, u, grown)
+	return u.sendPack(ctx)
 }

@@ -35,7 +35,7 @@ func (c covered) lacks(id record.BlobID, blocks meta.Bitmap) meta.Bitmap {
 // reconcile reads the indexes of packs, the newest first as a restore does, and keeps the packs that have
 // blocks as the store has them. With compact, two thirds of a pack must be such; the rest is sent anew.
 func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.Manifest, compact bool) error {
-	u.since, u.covered = applied(u.cfg.Store.Position()), covered{} // what is written from now on is sent anyway
+	u.since, u.covered = applied(u.cfg.Store.Position()), covered{}
 	packs, err := u.find(ctx, names, base)
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.M
 		} else if err != nil {
 			return err
 		}
-		with, live, err := u.compare(ctx, index)
+		with, live, err := u.compare(index)
 		if err != nil {
 			return err
 		}
@@ -106,7 +106,7 @@ func (u *Upload) unusable(err error) bool {
 }
 
 // compare returns the coverage of a pack's blobs if the pack is kept, and how many blocks that spares.
-func (u *Upload) compare(ctx context.Context, index *pack.Index) (with covered, live int, err error) {
+func (u *Upload) compare(index *pack.Index) (with covered, live int, err error) {
 	if known, err := u.owner(index.Owner.Incarnation); err != nil || !known.Equal(index.Owner) {
 		return nil, 0, err // of another history, where the same names may mean other blocks
 	}
@@ -126,7 +126,7 @@ func (u *Upload) compare(ctx context.Context, index *pack.Index) (with covered, 
 		}
 		current := p.Blocks.And(row.Blocks).Without(c.any)
 		if row.Last != p.Last {
-			if current, err = u.unchanged(ctx, p, current); err != nil {
+			if current, err = u.unchanged(p, current); err != nil {
 				return nil, 0, err
 			}
 		}
@@ -149,22 +149,14 @@ func (u *Upload) row(p *pack.Part) (meta.Chunk, error) {
 }
 
 // unchanged is which of some blocks of a part have the same seals in the store. A replica that is still
-// being filled has no seals of what it lacks, and fetches it.
-func (u *Upload) unchanged(ctx context.Context, p *pack.Part, of meta.Bitmap) (same meta.Bitmap, err error) {
-	fetch := u.cfg.Fetch
+// being filled has no seals of what it lacks: that is sent again.
+func (u *Upload) unchanged(p *pack.Part, of meta.Bitmap) (same meta.Bitmap, err error) {
 	for _, was := range p.Names() {
 		if !of.Has(was.Block) {
 			continue
 		}
 		absent := new(store.AbsentError)
 		seals, err := u.cfg.Store.Seals(p.Blob, was.Block, 1)
-		if errors.As(err, &absent) && fetch != nil {
-			if err := fetch(ctx, p.Ino, p.Chunk, 0, record.ChunkBlocks); err != nil {
-				return same, u.lacking(p.Ino, err)
-			}
-			fetch = nil
-			seals, err = u.cfg.Store.Seals(p.Blob, was.Block, 1)
-		}
 		if errors.As(err, &absent) {
 			continue
 		} else if err != nil {

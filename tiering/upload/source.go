@@ -9,13 +9,13 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// Source is the state that is uploaded. Its methods are those of a store.Store, and may be called at once.
+// Source is the state that is uploaded, and does not change. Its methods are those of a store.Store, and
+// may be called at once.
 type Source interface {
 	Position() store.Checkpoint
 	Get(key []byte) ([]byte, bool, error)
 	Scan(lower, upper []byte, visit func(key, value []byte) error) error
 	Seals(id record.BlobID, first, count uint32) ([]record.Seal, error)
-	Holding(ino meta.Ino, chunk uint64) (*store.Holding, error)
 	ExportTo(w store.Want, old store.Content) (store.Content, error)
 	Snapshot() (*store.Snapshot, error)
 }

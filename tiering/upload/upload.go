@@ -18,6 +18,9 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
+// ErrOvertaken: a snapshot is never older than one before it.
+var ErrOvertaken = errors.New("the bucket has a snapshot of a later moment")
+
 // Config of an upload.
 type Config struct {
 	Bucket *bucket.Bucket
@@ -33,13 +36,11 @@ type Config struct {
 	SnapshotName, Schedule string
 	Time                   time.Time // of the snapshot's moment; zero: when it is stored
 	Store                  Source
-	// Fetch brings blocks of a chunk that the store lacks, or has damaged; nil: they are an error. It is not called while the store stands still.
-	Fetch  func(ctx context.Context, ino meta.Ino, chunk uint64, first, count uint32) error
-	FS     disk.FS
-	Dir    string    // where packs grow, in files without names: at most 20 MiB, and what Freeze reads
-	Rand   io.Reader // salts
-	Now    func() time.Time
-	Logger *slog.Logger
+	FS                     disk.FS
+	Dir                    string    // where packs grow, in files without names: at most 20 MiB
+	Rand                   io.Reader // salts
+	Now                    func() time.Time
+	Logger                 *slog.Logger
 
 	PackBlocks int    // from which on a pack is full, however few bytes it has; 0: what the format allows
 	Names      uint32 // of packs that are reserved at a time; 0: 64
@@ -57,7 +58,7 @@ type Upload struct {
 	catalogue *catalogue.Client
 
 	since    meta.Change          // everything up to it is in packs, but for what covered lacks
-	covered  covered              // from reconcile to the end of the first pass; else nil
+	covered  covered              // nil without reconcile
 	packs    []pack.Info          // oldest first
 	pages    map[string]pack.Page // that the bucket has, by their hashes
 	next     uint32               // pack of this upload
@@ -66,9 +67,6 @@ type Upload struct {
 	sender   sender
 	read     [2]store.Content // the last that were read, for their memory
 	owners   map[record.Incarnation]pack.Owner
-
-	frozen  *store.Snapshot
-	pending []*growing // of Freeze
 }
 
 // Run stores a snapshot of a source that does not change.
@@ -78,93 +76,45 @@ func Run(ctx context.Context, cfg Config) (s pack.Snapshot, err error) {
 		return s, err
 	}
 	defer func() { err = errors.Join(err, u.Close()) }()
-	if _, err = u.Pass(ctx); err != nil {
-		return s, err
-	}
-	if u.frozen, err = cfg.Store.Snapshot(); err != nil {
-		return s, err
-	}
 	return u.Finish(ctx)
 }
 
 // Number of the snapshot.
 func (u *Upload) Number() pack.Number { return u.number }
 
-// Pass sends what was written since the pass before, and returns how many bytes that were.
-func (u *Upload) Pass(ctx context.Context) (int64, error) {
-	since, err := u.reached()
-	if err != nil {
-		return 0, err
+// content sends the blocks that the bucket lacks.
+func (u *Upload) content(ctx context.Context) error {
+	if at := applied(u.cfg.Store.Position()); later(u.since, at) {
+		return fmt.Errorf("%w: it has %d/%d, and this one %d/%d",
+			ErrOvertaken, u.since.Epoch, u.since.Seq, at.Epoch, at.Seq)
 	}
-	bytes := int64(0)
 	for after := []byte(nil); ; {
-		wants, next, err := u.changes(ctx, after, maxPart)
-		if err != nil {
-			return bytes, err
+		wants, next, err := u.changes(ctx, after)
+		if err == nil {
+			err = u.addAll(ctx, wants)
 		}
-		n, err := u.addAll(ctx, wants, false)
-		if bytes += n; err != nil {
-			return bytes, err
+		if err != nil {
+			return err
 		}
 		if after = next; after == nil {
-			break
+			return u.sendPack(ctx)
 		}
 	}
-	grown, err := u.endPack()
-	if err == nil && grown != nil {
-		err = u.sender.send(ctx, u, grown)
-	}
-	if err != nil {
-		return bytes, err
-	}
-	u.since, u.covered = since, nil
-	return bytes, nil
 }
 
-// Freeze reads what was written since the last pass, if that is at most limit bytes; false: it is more, and nothing was done. The caller sees
-// to it that nothing is applied to the store meanwhile. The snapshot is of this moment.
-func (u *Upload) Freeze(ctx context.Context, limit int64) (bool, error) {
-	if _, err := u.reached(); err != nil {
-		return false, err
-	}
-	wants, next, err := u.changes(ctx, nil, limit)
-	if err != nil || next != nil {
-		return false, err
-	}
-	if _, err := u.addAll(ctx, wants, true); err != nil {
-		return false, err
-	}
+// sendPack ends the pack that grows, if there is one, and sends it.
+func (u *Upload) sendPack(ctx context.Context) error {
 	grown, err := u.endPack()
-	if err != nil {
-		return false, err
+	if err != nil || grown == nil {
+		return err
 	}
-	if grown != nil {
-		u.pending = append(u.pending, grown)
-	}
-	u.frozen, err = u.cfg.Store.Snapshot()
-	return err == nil, err
-}
-
-// reached is the newest change in the store. A snapshot is never older than one before it.
-func (u *Upload) reached() (meta.Change, error) {
-	at := applied(u.cfg.Store.Position())
-	if later(u.since, at) {
-		return at, fmt.Errorf("this replica is at %d/%d, behind the newest snapshot, which has %d/%d: try again when it has caught up", at.Epoch, at.Seq, u.since.Epoch, u.since.Seq)
-	}
-	return at, nil
+	return u.sender.send(ctx, u, grown)
 }
 
 // Finish stores the snapshot, and returns what the catalogue says of it.
 func (u *Upload) Finish(ctx context.Context) (pack.Snapshot, error) {
-	if u.frozen == nil {
-		return pack.Snapshot{}, errors.New("finish an upload that was not frozen")
-	}
-	for len(u.pending) > 0 {
-		grown := u.pending[0]
-		u.pending = u.pending[1:]
-		if err := u.sender.send(ctx, u, grown); err != nil {
-			return pack.Snapshot{}, err
-		}
+	if err := u.content(ctx); err != nil {
+		return pack.Snapshot{}, err
 	}
 	m, err := u.manifest(ctx)
 	if err == nil {
@@ -187,16 +137,10 @@ func (u *Upload) Finish(ctx context.Context) (pack.Snapshot, error) {
 // Close gives back what the upload holds. What a snapshot that is not finished has in the bucket is used by the next one.
 func (u *Upload) Close() error {
 	err := u.sender.wait()
-	if u.frozen != nil {
-		err = errors.Join(err, u.frozen.Close())
-	}
 	if u.pack != nil {
 		err = errors.Join(err, u.pack.file.Close())
 	}
-	for _, p := range u.pending {
-		err = errors.Join(err, p.file.Close())
-	}
-	u.frozen, u.pack, u.pending = nil, nil, nil
+	u.pack = nil
 	return err
 }
 

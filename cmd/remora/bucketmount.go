@@ -1,0 +1,60 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/remora-storage/remora/tiering/browse"
+)
+
+func bucketMountCommand() *cobra.Command {
+	var from origin
+	cmd := &cobra.Command{
+		Use:   "mount VOLUME DIRECTORY",
+		Short: "Show the snapshots of a volume as read-only directories",
+		Long: `Show the snapshots of a volume as read-only directories in an empty DIRECTORY, until Ctrl-C or umount.
+
+It needs the bucket and the key, no disk space, and writes nothing to the bucket. Only what is read is
+downloaded. Only you can enter the mount, and you can read every file. It takes root, or fusermount3.`,
+		Example: "  remora bucket mount data-db-0 /mnt --key data-db-0.key --bucket https://HOST/BUCKET",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 2 || strings.Contains(args[0], "@") {
+				return fmt.Errorf("mount needs a volume without @N, and a directory: %s data-db-0 /mnt", cmd.CommandPath())
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := from.mount(cmd, args[0], args[1]); err != nil {
+				return fmt.Errorf("mount the snapshots of %s on %s: %w", args[0], args[1], err)
+			}
+			return nil
+		},
+	}
+	from.flags(cmd, dirUsage)
+	return cmd
+}
+
+func (o *origin) mount(cmd *cobra.Command, volume, dir string) error {
+	if entries, err := os.ReadDir(dir); err != nil {
+		return fmt.Errorf("want an empty directory: %w", err)
+	} else if len(entries) > 0 {
+		return fmt.Errorf("want an empty directory: the mount would hide %q", entries[0].Name())
+	}
+	b, err := o.browser(cmd.Context(), volume)
+	if err != nil {
+		return err
+	}
+	if all, err := b.List(cmd.Context()); err != nil {
+		return err
+	} else if len(all) == 0 {
+		return errors.New("the bucket has none; remora bucket ls shows of which volumes it has")
+	}
+	return browse.NewFS(b, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))).Mount(cmd.Context(), dir, func() {
+		fmt.Fprintf(cmd.OutOrStdout(), "The snapshots of %s are in %s. Ctrl-C ends it.\n", volume, dir)
+	})
+}

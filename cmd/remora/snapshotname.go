@@ -1,0 +1,49 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/snapshot"
+)
+
+// resolve is parseSnapshot, and looks up the number of VOLUME@NAME.
+func (o *origin) resolve(ctx context.Context, text string) (string, pack.Number, error) {
+	volume, name, _ := strings.Cut(text, "@")
+	if snapshot.CheckName(name) != nil || !volumeName.MatchString(volume) {
+		return parseSnapshot(text)
+	}
+	if o.waits(ctx, volume, name) {
+		return "", 0, fmt.Errorf("it is not in the bucket yet; its files are in .snapshots/%s of the volume", name)
+	}
+	source, err := o.source(ctx, volume)
+	if err != nil {
+		return "", 0, err
+	}
+	c, err := source.Catalogue(ctx)
+	if err != nil {
+		return "", 0, err
+	}
+	s, err := snapshot.Named(c, name)
+	return volume, s.Number, err
+}
+
+// waiting are the snapshots that the volume's sidecar has not uploaded yet, if the volume is that of DIR.
+func (o *origin) waiting(ctx context.Context, volume string) []dev.Snapshot {
+	if o.bucket != "" || o.key != "" || o.id != "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	all, _ := dev.Snapshots{Dir: o.dir, Volume: volume}.Waiting(ctx) // it need not run
+	return all
+}
+
+func (o *origin) waits(ctx context.Context, volume, name string) bool {
+	return slices.ContainsFunc(o.waiting(ctx, volume), func(s dev.Snapshot) bool { return s.Name == name })
+}

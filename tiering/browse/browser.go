@@ -1,0 +1,182 @@
+// Package browse reads the files of snapshots where they are, without a restore: for .snapshots in a mount,
+// `remora bucket mount` and `remora snapshot diff`.
+//
+// It needs no disk, and never writes to the bucket. So it pins nothing: a snapshot that is deleted meanwhile
+// can be read until its objects are removed.
+package browse
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
+	"github.com/remora-storage/remora/tiering/snapshot"
+)
+
+// Config of a Browser.
+type Config struct {
+	Catalogue *catalogue.Client
+	// Queue is that of the replica whose keys the catalogue has. nil: there is none, and the keys are taught
+	// the salts of the snapshots.
+	Queue     *snapshot.Queue
+	PageBytes int // of metadata are kept in memory; 0 means 16 MiB
+}
+
+// Browser reads the snapshots of one volume. All methods may be called at once.
+type Browser struct {
+	cfg   Config
+	pages pageCache
+
+	mu     sync.Mutex
+	stored []pack.Snapshot
+	listed time.Time           // when that was read; zero: never
+	open   []*restore.Snapshot // the last that were opened
+}
+
+const (
+	// listFor is how long a snapshot is believed to be there.
+	listFor = 5 * time.Second
+	// listPatience is how long a list waits for the bucket if there is something to show without it.
+	listPatience = 3 * time.Second
+	maxOpen      = 4
+)
+
+// New makes no request.
+func New(cfg Config) *Browser {
+	return &Browser{cfg: cfg, pages: pageCache{limit: cmp.Or(cfg.PageBytes, 16<<20), byHash: map[string]*page{}}}
+}
+
+// List returns the snapshots, the oldest first. Those that wait on the disk have no number. While the bucket
+// is away, it returns those that are known.
+func (b *Browser) List(ctx context.Context) ([]pack.Snapshot, error) {
+	if known, _ := b.known(); len(known) > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, listPatience)
+		defer cancel()
+	}
+	err := b.refresh(ctx)
+	if known, _ := b.known(); len(known) > 0 {
+		return known, nil
+	}
+	return nil, err
+}
+
+func (b *Browser) refresh(ctx context.Context) error {
+	began := time.Now()
+	c, err := b.cfg.Catalogue.Catalogue(ctx)
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
+		c = &pack.Catalogue{}
+	} else if err != nil {
+		return err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if began.After(b.listed) {
+		b.stored = slices.DeleteFunc(c.Snapshots, func(s pack.Snapshot) bool { return s.Phase != pack.Stored })
+		b.listed = began
+	}
+	return nil
+}
+
+// known is List without a request, and when the bucket was asked.
+func (b *Browser) known() (all []pack.Snapshot, listed time.Time) {
+	b.mu.Lock()
+	all, listed = slices.Clone(b.stored), b.listed
+	b.mu.Unlock()
+	if b.cfg.Queue == nil {
+		return all, listed
+	}
+	for _, st := range b.cfg.Queue.Recent() {
+		fresh := st.Phase == snapshot.Waiting || st.Phase == pack.Stored && st.Finished.After(listed)
+		if fresh && !slices.ContainsFunc(all, sameAs(st.Snapshot)) {
+			all = append(all, st.Snapshot)
+		}
+	}
+	return all, listed
+}
+
+// sameAs recognizes a snapshot before and after its upload.
+func sameAs(a pack.Snapshot) func(pack.Snapshot) bool {
+	return func(b pack.Snapshot) bool { return nameOf(a) == nameOf(b) && a.Time.Equal(b.Time) }
+}
+
+func nameOf(s pack.Snapshot) string { return cmp.Or(s.Name, numberOf(s)) }
+
+func numberOf(s pack.Snapshot) string { return strconv.FormatUint(uint64(s.Number), 10) }
+
+// Find returns the snapshot of a number, or the newest of a name; catalogue.ErrNoSnapshot if there is none.
+func (b *Browser) Find(ctx context.Context, name string) (pack.Snapshot, error) {
+	s, err := b.find(ctx, func(s pack.Snapshot) bool {
+		return nameOf(s) == name || s.Number != 0 && numberOf(s) == name
+	})
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
+		err = fmt.Errorf("%w: @%s; remora snapshot list shows which there are", err, name)
+	}
+	return s, err
+}
+
+func (b *Browser) find(ctx context.Context, match func(pack.Snapshot) bool) (pack.Snapshot, error) {
+	for asked := false; ; asked = true {
+		all, listed := b.known()
+		for _, s := range slices.Backward(all) {
+			if match(s) && (asked || s.Number == 0 || time.Since(listed) < listFor) {
+				return s, nil
+			}
+		}
+		if asked {
+			return pack.Snapshot{}, catalogue.ErrNoSnapshot
+		}
+		if err := b.refresh(ctx); err != nil {
+			return pack.Snapshot{}, err
+		}
+	}
+}
+
+// Read calls read with a snapshot of List or Find. It is called again if the snapshot leaves the disk meanwhile.
+func (b *Browser) Read(ctx context.Context, s pack.Snapshot, read func(cachefs.Image) error) (err error) {
+	if s.Number == 0 {
+		if err := b.cfg.Queue.Read(ctx, s.Time, read); !errors.Is(err, store.ErrDropped) {
+			return err
+		}
+		same := sameAs(s)
+		if s, err = b.find(ctx, func(s pack.Snapshot) bool { return s.Number != 0 && same(s) }); err != nil {
+			return err
+		}
+	}
+	from, err := b.snapshot(ctx, s.Number)
+	if err != nil {
+		return err
+	}
+	return read(&storedImage{ctx, b, from})
+}
+
+func (b *Browser) snapshot(ctx context.Context, n pack.Number) (*restore.Snapshot, error) {
+	b.mu.Lock()
+	open := b.open
+	b.mu.Unlock()
+	if i := slices.IndexFunc(open, func(s *restore.Snapshot) bool { return s.Number == n }); i >= 0 {
+		return open[i], nil
+	}
+	m, err := b.cfg.Catalogue.Manifest(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	s := restore.New(b.cfg.Catalogue, m)
+	if len(open) > 0 {
+		s = open[0].Sibling(m)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.open = append([]*restore.Snapshot{s}, b.open[:min(len(b.open), maxOpen-1)]...)
+	return s, nil
+}

@@ -1,0 +1,236 @@
+package browse
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/snapshot"
+)
+
+const (
+	// patience is how long a request waits for the bucket.
+	patience = 30 * time.Second
+	// cacheTime is how long the kernel may believe what is in a snapshot.
+	cacheTime = 24 * time.Hour
+)
+
+// FS is a directory with one for each snapshot, as a FUSE file system. It can share a connection with a volume:
+// its nodes are ListNode and above, and it says ENOSYS, which holds for a whole connection, to nothing that a
+// volume can do.
+type FS struct {
+	readOnly
+	b       *Browser
+	logger  *slog.Logger
+	tags    tags
+	listing atomic.Bool
+}
+
+// NewFS begins to find out whether there are snapshots.
+func NewFS(b *Browser, logger *slog.Logger) *FS {
+	fs := &FS{readOnly: readOnly{fuse.NewDefaultRawFileSystem()}, b: b, logger: logger,
+		tags: tags{given: map[uint64]pack.Snapshot{}}}
+	fs.Entry(&fuse.EntryOut{})
+	return fs
+}
+
+// Entry describes the directory of all snapshots; false if there are known to be none. It never waits for the
+// bucket, because the kernel has locked the directory above. It has the bucket asked for the next call.
+func (fs *FS) Entry(out *fuse.EntryOut) bool {
+	known, listed := fs.b.known()
+	if len(known) == 0 && time.Since(listed) > listFor && !fs.listing.Swap(true) {
+		go fs.serve(func(ctx context.Context) error {
+			defer fs.listing.Store(false)
+			_ = fs.b.refresh(ctx) // who lists the directory meets the error
+			return nil
+		})
+	}
+	if len(known) == 0 && !listed.IsZero() {
+		return false
+	}
+	*out = fuse.EntryOut{NodeId: ListNode, Attr: listAttr()}
+	return true
+}
+
+func isList(node uint64) bool { return node <= ListNode }
+
+// listAttr has a new time with each call, so that the kernel does not keep the list.
+func listAttr() fuse.Attr {
+	a, now := fuse.Attr{Ino: ListNode, Mode: syscall.S_IFDIR | 0o555, Nlink: 1, Blksize: record.BlockSize}, time.Now()
+	a.SetTimes(&now, &now, &now)
+	return a
+}
+
+// serve gives work its time. What the file system refuses is an errno itself; one inside an error is of a
+// socket or a disk, and would mislead.
+func (fs *FS) serve(work func(context.Context) error) fuse.Status {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	err := work(ctx)
+	if errno, ok := any(err).(syscall.Errno); ok || err == nil {
+		return fuse.Status(errno)
+	}
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
+		return fuse.Status(syscall.ESTALE)
+	}
+	fs.logger.Error("a snapshot cannot be read", "err", err)
+	return fuse.EIO
+}
+
+// file is a node, with the file system of its snapshot.
+type file struct {
+	*cachefs.FS
+	ino        meta.Ino
+	base       uint64 // the node without the inode
+	generation uint64
+}
+
+func (fs *FS) with(node uint64, read func(file) error) fuse.Status {
+	return fs.serve(func(ctx context.Context) error {
+		s, err := fs.tags.snapshotOf(ctx, fs.b, node)
+		if err != nil {
+			return err
+		}
+		return fs.b.Read(ctx, s, func(im cachefs.Image) error {
+			volume := cachefs.ReadOnly(im, fs.b.cfg.Catalogue.Keys)
+			return read(file{volume, inoOf(node), node &^ inoMask, uint64(s.Time.UnixNano())})
+		})
+	})
+}
+
+func (f file) attr(a *cachefs.Attr) fuse.Attr {
+	out := fuse.Attr{
+		Ino: f.base | uint64(a.Ino), Size: a.Size, Blocks: a.Blocks * 8, Mode: a.Mode, Nlink: a.Nlink, Rdev: a.Rdev,
+		Atime: uint64(a.Atime.Sec), Mtime: uint64(a.Mtime.Sec), Ctime: uint64(a.Ctime.Sec),
+		Atimensec: a.Atime.Nsec, Mtimensec: a.Mtime.Nsec, Ctimensec: a.Ctime.Nsec,
+		Owner: fuse.Owner{Uid: a.UID, Gid: a.GID}, Blksize: record.ChunkSize,
+	}
+	if a.Flags&meta.FlagInline != 0 {
+		out.Blocks = max(out.Blocks, (a.Size+511)/512)
+	}
+	return out
+}
+
+func (f file) entry(a *cachefs.Attr, out *fuse.EntryOut) error {
+	if a.Ino > inoMask {
+		return syscall.EOVERFLOW
+	}
+	*out = fuse.EntryOut{NodeId: f.base | uint64(a.Ino), Generation: f.generation, Attr: f.attr(a)}
+	if out.SetAttrTimeout(cacheTime); a.Ino != meta.Root { // a snapshot's name may go, or become another's
+		out.SetEntryTimeout(cacheTime)
+	}
+	return nil
+}
+
+// Lookup implements fuse.RawFileSystem.
+func (fs *FS) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
+	node := h.NodeId
+	if isList(node) {
+		status := fs.serve(func(ctx context.Context) (err error) {
+			node, err = fs.rootOf(ctx, name)
+			return err
+		})
+		if name = "."; !status.Ok() {
+			return status
+		}
+	}
+	return fs.with(node, func(f file) error {
+		a, err := f.Lookup(f.ino, name)
+		if err != nil {
+			return err
+		}
+		return f.entry(&a, out)
+	})
+}
+
+func (fs *FS) rootOf(ctx context.Context, name string) (uint64, error) {
+	if _, err := pack.ParseNumber(name); err != nil && snapshot.CheckName(name) != nil {
+		return 0, syscall.ENOENT // shells look for .git and the like
+	}
+	s, err := fs.b.Find(ctx, name)
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
+		return 0, syscall.ENOENT
+	} else if err != nil {
+		return 0, err
+	}
+	return fs.tags.rootOf(s), nil
+}
+
+// GetAttr implements fuse.RawFileSystem.
+func (fs *FS) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	if isList(in.NodeId) {
+		out.Attr = listAttr()
+		return fuse.OK
+	}
+	return fs.with(in.NodeId, func(f file) error {
+		a, err := f.Attr(f.ino)
+		out.Attr = f.attr(&a)
+		out.SetTimeout(cacheTime)
+		return err
+	})
+}
+
+// ReadDir implements fuse.RawFileSystem.
+func (fs *FS) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
+	return fs.readDir(in, func(e fuse.DirEntry) *fuse.EntryOut {
+		if !out.AddDirEntry(e) {
+			return nil
+		}
+		return &fuse.EntryOut{}
+	})
+}
+
+// ReadDirPlus implements fuse.RawFileSystem.
+func (fs *FS) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
+	return fs.readDir(in, out.AddDirLookupEntry)
+}
+
+func (fs *FS) readDir(in *fuse.ReadIn, add func(fuse.DirEntry) *fuse.EntryOut) fuse.Status {
+	if isList(in.NodeId) {
+		return fs.serve(func(ctx context.Context) error { return fs.readList(ctx, in.Offset, add) })
+	}
+	return fs.with(in.NodeId, func(f file) error {
+		return f.ReadDirAttr(f.ino, in.Offset, func(e meta.CookieEntry, a *cachefs.Attr) bool {
+			out := add(fuse.DirEntry{Mode: uint32(e.Type) << 12, Name: e.Name, Ino: f.base | uint64(e.Ino), Off: e.Cookie})
+			if out != nil && a != nil {
+				_ = f.entry(a, out) // the kernel then looks the name up
+			}
+			return out != nil
+		})
+	})
+}
+
+// readList shows a snapshot by its name, or by its number if a newer one has the same.
+func (fs *FS) readList(ctx context.Context, after uint64, add func(fuse.DirEntry) *fuse.EntryOut) (err error) {
+	all, _ := fs.b.known()
+	if after == 0 {
+		all, err = fs.b.List(ctx)
+	}
+	entries, taken := []fuse.DirEntry{}, map[string]bool{}
+	for _, s := range slices.Backward(all) {
+		e := fuse.DirEntry{Name: nameOf(s), Ino: fs.tags.rootOf(s)}
+		if taken[e.Name] {
+			e.Name = numberOf(s)
+		}
+		entries, taken[e.Name] = append(entries, e), true
+	}
+	entries = append(entries, fuse.DirEntry{Name: "..", Ino: fuse.FUSE_ROOT_ID}, fuse.DirEntry{Name: ".", Ino: ListNode})
+	slices.Reverse(entries)
+	for i, e := range entries {
+		if e.Mode, e.Off = syscall.S_IFDIR, uint64(i+1); e.Off > after && add(e) == nil {
+			break
+		}
+	}
+	return err
+}

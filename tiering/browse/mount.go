@@ -1,0 +1,42 @@
+package browse
+
+import (
+	"context"
+	"errors"
+	"syscall"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/remora-storage/remora/cachefs/record"
+)
+
+// Mount serves the file system on a directory, to this user alone and without a check of permissions, until
+// the context ends or somebody unmounts it. mounted is called when it can be read.
+func (fs *FS) Mount(ctx context.Context, dir string, mounted func()) error {
+	server, err := fuse.NewServer(fs, dir, &fuse.MountOptions{
+		FsName: "remora", Name: "remora-snapshots", Options: []string{"ro"}, DirectMount: true,
+		DirectMountFlags: syscall.MS_RDONLY | syscall.MS_NOSUID | syscall.MS_NODEV,
+		MaxWrite:         record.ChunkSize, MaxReadAhead: record.ChunkSize,
+	})
+	if err != nil {
+		return err
+	}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		server.Serve()
+	}()
+	if err = server.WaitMount(); err == nil {
+		mounted()
+		select {
+		case <-ended:
+			return nil
+		case <-ctx.Done():
+		}
+	}
+	// Who still has a file open gets errors when this process ends.
+	if busy := server.Unmount(); busy != nil && syscall.Unmount(dir, syscall.MNT_DETACH) != nil {
+		err = errors.Join(err, busy)
+	}
+	return err
+}

@@ -1,0 +1,129 @@
+package cold
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
+)
+
+// Evicts tells whether content leaves the disk when that is full.
+func (t *Tier) Evicts() bool { return t.cfg.Limit() > 0 }
+
+// InOrigin is which of some absent blocks the origin has. It makes no request: until the origin has been
+// reached, that is taken to have all. The caller holds the store.
+func (t *Tier) InOrigin(absent store.Want) (meta.Bitmap, error) {
+	o := t.origin.Load()
+	if o == nil {
+		return meta.Bitmap{}, nil
+	}
+	from := o.snapshot.Load()
+	if from == nil {
+		return absent.Blocks, nil
+	}
+	return t.cfg.Replica.Store().Unchanged(absent.Blob, absent.Blocks, changeOf(from))
+}
+
+func changeOf(s *restore.Snapshot) meta.Change {
+	return meta.Change{Epoch: s.Position.Epoch, Seq: s.Position.Seq}
+}
+
+// ReadFrozen returns blocks of a frozen state as far as the bucket has them, and stores nothing. The origin
+// and the pin stay while there are frozen states, so what was cold can be had even if it is overwritten by
+// now. The caller holds the store.
+func (t *Tier) ReadFrozen(ctx context.Context, st *store.FrozenState, w store.Want) (store.Content, error) {
+	h, err := st.Holding(w.Ino, w.Chunk)
+	if err != nil {
+		return store.Content{}, err
+	}
+	t.fetches.Add(1)
+	ctx, cancel := context.WithTimeout(ctx, t.patience)
+	defer cancel()
+	r := &frozenRead{t: t, st: st, h: h, left: w}
+	for range attempts {
+		if err = cmp.Or(r.fromOrigin(ctx), r.fromOwn(ctx)); r.left.IsZero() {
+			return r.got, nil
+		}
+		if err != nil && !restore.IsDamage(err) {
+			break
+		}
+	}
+	t.failures.Add(1)
+	return r.got, err
+}
+
+type frozenRead struct {
+	t    *Tier
+	st   *store.FrozenState
+	h    *store.Holding
+	left store.Want
+	got  store.Content
+}
+
+func (r *frozenRead) fromOrigin(ctx context.Context) error {
+	o := r.t.origin.Load()
+	if o == nil {
+		return nil
+	}
+	from, err := o.open(ctx, r.t.cfg.Replica.Store())
+	if err != nil {
+		return err
+	}
+	unchanged, err := r.st.Unchanged(r.h.Blob, r.h.Absent, changeOf(from))
+	if err != nil {
+		return err
+	}
+	return r.from(ctx, from, unchanged)
+}
+
+// fromOwn asks the snapshot that has served last, then the pinned one, then the newest.
+func (r *frozenRead) fromOwn(ctx context.Context) error {
+	if r.left.Blocks.Without(r.h.Absent).Count() == 0 {
+		return nil
+	}
+	if last := r.t.reading.Load(); last != nil {
+		_ = r.from(ctx, last, meta.Bitmap{}) // it may be deleted
+	}
+	if r.left.IsZero() {
+		return nil
+	}
+	c, err := r.t.cfg.Catalogue.Catalogue(ctx)
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
+		return nil
+	} else if err != nil || c.Newest() == nil {
+		return err
+	}
+	for _, n := range []pack.Number{c.PinnedBy(r.t.cfg.ID), c.Newest().Number} {
+		if n == 0 || r.left.IsZero() {
+			continue
+		}
+		from, errThis := r.t.snapshot(ctx, n)
+		if errThis == nil {
+			r.t.reading.Store(from)
+			errThis = r.from(ctx, from, meta.Bitmap{})
+		}
+		err = cmp.Or(err, errThis)
+	}
+	return err
+}
+
+func (r *frozenRead) from(ctx context.Context, from *restore.Snapshot, unchanged meta.Bitmap) error {
+	pieces, err := from.Locate(ctx, r.left)
+	for i := 0; i < len(pieces) && err == nil; i++ {
+		p := pieces[i]
+		own := from.Volume() == r.t.cfg.Catalogue.Volume
+		if p.Blocks = same(&p, r.h, own).Or(p.Blocks.And(unchanged)); p.Blocks.IsZero() {
+			continue
+		}
+		err = from.Read(ctx, p, r.t.cfg.Catalogue.Keys, func(c store.Content) error {
+			r.got, r.left.Blocks = r.got.With(c), r.left.Blocks.Without(c.Blocks)
+			return nil
+		})
+	}
+	return err
+}

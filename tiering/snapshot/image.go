@@ -1,0 +1,63 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/restore"
+)
+
+// errLost: neither this disk, nor the bucket, nor a peer has given blocks of a frozen state.
+var errLost = errors.New("no copy is to be had")
+
+// image is a frozen state with all its content, for the time of one upload or request.
+type image struct {
+	*store.FrozenState
+	ctx context.Context
+	q   *Queue
+}
+
+// ExportTo returns all the blocks, or an error.
+func (im image) ExportTo(w store.Want, old store.Content) (store.Content, error) {
+	c, err := im.FrozenState.ExportTo(w, old)
+	lacks := func() bool {
+		w.Blocks = w.Blocks.Without(c.Blocks)
+		return !w.IsZero()
+	}
+	if err != nil || !lacks() {
+		return c, err
+	}
+	var errCold error
+	if cold := im.q.cfg.Cold; cold != nil {
+		var more store.Content
+		more, errCold = cold.ReadFrozen(im.ctx, im.FrozenState, w)
+		if c = c.With(more); !lacks() {
+			return c, nil
+		}
+	}
+	errPeers := im.q.fetch(im.ctx, w) // it fills or heals what the live state still shares
+	more, err := im.FrozenState.ExportTo(w, store.Content{})
+	if c = c.With(more); err != nil || !lacks() {
+		return c, err
+	}
+	if errCold != nil && !restore.IsDamage(errCold) {
+		return c, errCold
+	}
+	return c, fmt.Errorf("%d blocks: %w", w.Blocks.Count(), errors.Join(errLost, errCold, errPeers))
+}
+
+// Read calls read with the snapshot of a moment; store.ErrDropped if that does not wait here, or stops to.
+func (q *Queue) Read(ctx context.Context, moment time.Time, read func(cachefs.Image) error) error {
+	return q.withStore(ctx, func(ctx context.Context, s *store.Store) error {
+		for _, f := range s.Frozen() {
+			if f.Time.Equal(moment) {
+				return f.Use(func(st *store.FrozenState) error { return read(image{st, ctx, q}) })
+			}
+		}
+		return store.ErrDropped
+	})
+}

@@ -1,0 +1,58 @@
+package snapshot
+
+import (
+	"context"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+var (
+	waitingDesc = prometheus.NewDesc("remora_bucket_snapshots_waiting",
+		"Snapshots that are on this disk and not yet in the bucket; at most 4.", []string{"volume"}, nil)
+	frozenDesc = prometheus.NewDesc("remora_bucket_frozen_bytes",
+		"Overwritten and deleted content that is kept on this disk for them.", []string{"volume"}, nil)
+	givenUpDesc = prometheus.NewDesc("remora_bucket_snapshots_given_up_total",
+		"Snapshots that were given up or deleted before they were in the bucket.", []string{"volume"}, nil)
+)
+
+// Queues are those of a process, by volume. It is a prometheus.Collector.
+type Queues struct{ byVolume sync.Map }
+
+// Add notes a queue, and returns what runs it and then forgets it.
+func (qs *Queues) Add(volume string, q *Queue) (run func(context.Context)) {
+	qs.byVolume.Store(volume, q)
+	return func(ctx context.Context) {
+		defer qs.byVolume.CompareAndDelete(volume, q)
+		q.Run(ctx)
+	}
+}
+
+// Get returns that of a volume, or nil.
+func (qs *Queues) Get(volume string) *Queue {
+	found, _ := qs.byVolume.Load(volume)
+	q, _ := found.(*Queue)
+	return q
+}
+
+// Describe implements prometheus.Collector.
+func (*Queues) Describe(to chan<- *prometheus.Desc) {
+	to <- waitingDesc
+	to <- frozenDesc
+	to <- givenUpDesc
+}
+
+// Collect implements prometheus.Collector.
+func (qs *Queues) Collect(to chan<- prometheus.Metric) {
+	for name, found := range qs.byVolume.Range {
+		volume, q := name.(string), found.(*Queue)
+		if s := q.cfg.Replica.Store(); s != nil {
+			to <- prometheus.MustNewConstMetric(waitingDesc, prometheus.GaugeValue, float64(len(s.Frozen())), volume)
+			to <- prometheus.MustNewConstMetric(frozenDesc, prometheus.GaugeValue, float64(s.FrozenBytes()), volume)
+		}
+		q.mu.Lock()
+		givenUp := q.givenUp
+		q.mu.Unlock()
+		to <- prometheus.MustNewConstMetric(givenUpDesc, prometheus.CounterValue, float64(givenUp), volume)
+	}
+}

@@ -1,0 +1,156 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/upload"
+)
+
+// hopelessTries in a row must find content lost before a snapshot is given up for it.
+const hopelessTries = 3
+
+// Next makes one attempt at the oldest snapshot that waits, if there is one.
+func (q *Queue) Next(ctx context.Context) error {
+	q.uploading.Lock()
+	defer q.uploading.Unlock()
+	return q.withStore(ctx, func(ctx context.Context, s *store.Store) error {
+		j := q.take()
+		if j == nil {
+			return nil
+		}
+		defer q.refresh(s)
+		var st Status
+		err := q.cfg.Observe(ctx, "create", func(ctx context.Context) (err error) {
+			st.Snapshot, err = q.send(ctx, j.frozen, j.request)
+			return err
+		})
+		if err != nil {
+			q.failed(j, err)
+			return err
+		}
+		st.Finished = time.Now()
+		j.frozen.Drop()
+		q.cfg.Replica.GiveBack()
+		q.stored(ctx, j, st)
+		return nil
+	})
+}
+
+func (q *Queue) take() *job {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := slices.IndexFunc(q.jobs, func(j *job) bool { return j.frozen != nil })
+	if i < 0 {
+		return nil
+	}
+	q.jobs[i].active = true
+	return q.jobs[i]
+}
+
+// send uploads a frozen state, unless an earlier attempt has.
+func (q *Queue) send(ctx context.Context, f *store.Frozen, r Request) (entry pack.Snapshot, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-f.Done():
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	if entry, err = q.sentBefore(ctx, f); err != nil || entry.Number != 0 {
+		return entry, err
+	}
+	cfg := q.cfg.Upload
+	cfg.SnapshotName, cfg.Time, cfg.Schedule = f.Name, f.Time, r.Schedule
+	cfg.Full, cfg.Automatic, cfg.Class, cfg.Size = r.Full, r.Automatic, r.Class, r.Size
+	err = f.Use(func(st *store.FrozenState) (err error) {
+		cfg.Store = image{st, ctx, q}
+		entry, err = upload.Run(ctx, cfg)
+		return err
+	})
+	return entry, err
+}
+
+// sentBefore returns the state's entry in the catalogue, or a zero one.
+func (q *Queue) sentBefore(ctx context.Context, f *store.Frozen) (none pack.Snapshot, _ error) {
+	c, err := q.Catalogue().Catalogue(ctx)
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
+		return none, nil
+	} else if err != nil {
+		return none, err
+	}
+	if entry, err := Named(c, f.Name); err == nil && entry.Time.Equal(f.Time) {
+		return entry, nil
+	}
+	// Eviction counts on the order. Only a state that a failing disk has not let go can be out of it.
+	if newest := c.Newest(); newest != nil && newest.Time.After(f.Time) {
+		m, err := q.Catalogue().Manifest(ctx, newest.Number)
+		if err == nil && m.Position.Epoch == f.Change.Epoch && m.Position.Seq > f.Change.Seq {
+			err = upload.ErrOvertaken
+		}
+		return none, err
+	}
+	return none, nil
+}
+
+// failed gives a snapshot up if another attempt cannot help. Else all that wait learn why they do.
+func (q *Queue) failed(j *job, err error) {
+	if j.hopeless++; !errors.Is(err, errLost) && !errors.Is(err, store.ErrDamaged) {
+		j.hopeless = 0
+	}
+	refused := errors.Is(err, upload.ErrNotOwner) || errors.Is(err, catalogue.ErrSuperseded) ||
+		errors.Is(err, upload.ErrOvertaken)
+	if j.request.Automatic {
+		j.frozen.Drop() // who needs it asks again, and gets a newer one
+	} else if refused || j.hopeless >= hopelessTries {
+		j.frozen.GiveUp(err)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	defer q.broadcast()
+	j.active = false
+	if j.request.Automatic {
+		j.fail(err)
+		j.frozen, j.status.Phase = nil, Failed
+		q.cfg.Replica.GiveBack()
+	} else if j.frozen.Err() == nil {
+		for _, waiting := range q.jobs {
+			if waiting.frozen != nil {
+				waiting.fail(err)
+			}
+		}
+	}
+}
+
+// stored cleans up after a snapshot, and tells who waits for it.
+func (q *Queue) stored(ctx context.Context, j *job, st Status) {
+	if q.cfg.Cold != nil && q.cfg.Cold.Evicts() {
+		q.cfg.Cold.Wake()
+	}
+	err := q.cfg.Observe(ctx, "clean", func(ctx context.Context) (err error) {
+		if st.Deleted, err = q.Catalogue().Prune(ctx, j.request.Keep); err != nil {
+			return err
+		}
+		_, err = q.Catalogue().Sweep(ctx, catalogue.SweepOptions{})
+		return err
+	})
+	if err != nil {
+		st.Warning = fmt.Sprint("the snapshot is stored, but cleaning up is left to the next one: ", err)
+	}
+	if !st.Automatic {
+		q.cfg.Upload.Logger.Info("snapshot is stored", "snapshot", uint64(st.Number), "name", st.Name,
+			"bytes", st.Bytes, "sent", st.Sent, "deleted", st.Deleted)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	j.frozen, j.active, j.status, j.err = nil, false, st, nil
+	q.broadcast()
+}
