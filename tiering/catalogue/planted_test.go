@@ -41,6 +41,8 @@ func TestPlantedBugs(t *testing.T) {
 			"ctx.Err()"},
 		{"evict: marks are believed after an older release", "../cold -run TestAfterAnOlder",
 			store + "evicted.go", "b.last != e.Last || ", ""},
+		{"T2: blocks are dropped before their marks are durable", "../cold -run TestEvictAgain", store + "evict.go",
+			"; recent || ", "; recent && "},
 		{"T3: a base does not hold its segments", ship + "TestKeep", "../pack/log.go",
 			"held = append(held, s.Log.Segments)", "_ = s"},
 		{"T3: a pack that has failed is named", "../restore -run TestFaults -seeds 20", "../upload/growing.go",

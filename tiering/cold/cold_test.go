@@ -324,3 +324,13 @@ func TestSnapshotForAFullPeer(t *testing.T) {
 	v.peerHas.Store(1 << 40)
 	require.Eventually(t, func() bool { return v.Object(v.id.Manifest(1)) != nil }, time.Minute, time.Millisecond)
 }
+
+func TestNoRoomForMetadata(t *testing.T) {
+	v := threePacks(t)
+	c := v.newVolume("clone", true)
+	c.fs.Limit(8 << 20)
+	require.ErrorContains(t, c.restoreFrom(t.Context(), v, v.snapshot(), false), "metadata needs at least 33 MiB")
+	names, err := c.fs.List("disks")
+	require.NoError(t, err)
+	require.NotContains(t, names, "restoring-v")
+}

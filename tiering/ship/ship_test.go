@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -56,12 +57,22 @@ func TestGap(t *testing.T) {
 		require.LessOrEqual(t, v.shipper.Status().Queued, v.cfg.QueueBytes)
 	}
 	lost := v.write(2)
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(ship.Collector(func() map[string]*ship.Shipper {
+		return map[string]*ship.Shipper{"data": v.shipper}
+	}))
+	atLeast := time.Since(queued.time)
+	metrics, err := registry.Gather() // gaps, lag, queued
+	require.NoError(t, err)
+	require.EqualValues(t, 1, metrics[0].Metric[0].Counter.GetValue())
+	require.Greater(t, metrics[1].Metric[0].Gauge.GetValue(), atLeast.Seconds())
+	require.Positive(t, metrics[2].Metric[0].Gauge.GetValue())
 	v.end.putsLeft.Store(endless)
 	v.requireMoment(v.shipped(1)[0])
 	v.requireMoment(queued)
 	require.EqualValues(t, 1, v.shipper.Status().Gaps)
 	w := v.windows()
-	_, err := v.at(lost.time)
+	_, err = v.at(lost.time)
 	require.ErrorContains(t, err, "gap there; the nearest are "+restore.FormatTime(w[0].Until)+" and "+
 		restore.FormatTime(w[1].From))
 }

@@ -31,7 +31,7 @@ func TestSimulation(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := &sim{seen: &seen, volume: newVolume(t, seed, ship.Config{Keep: time.Hour,
-				QueueBytes: 64 << 10 << (seed % 7), Names: 1 + uint32(seed%4), BaseSegments: 3 + uint32(seed%5)})}
+				QueueBytes: 8 << 10 << (seed % 7), Names: 1 + uint32(seed%4), BaseSegments: 3 + uint32(seed%5)})}
 			s.end.Fail(faulty.Faults{Seed: seed, Passing: .05, Final: .01, Lost: .05, Late: .03, Content: .02,
 				Stall: time.Microsecond})
 			for range 70 {
@@ -51,6 +51,7 @@ type sim struct {
 	seen     *tally
 	replaced *ship.Shipper
 	promised time.Time
+	gaps     int64 // of earlier owners
 }
 
 func (s *sim) step() {
@@ -68,7 +69,7 @@ func (s *sim) step() {
 		s.end.putsLeft.Store(s.rng.Int64N(7))
 		s.ship()
 		s.seen.Owners++
-		s.replaced = s.shipper
+		s.replaced, s.gaps = s.shipper, s.gaps+s.shipper.Status().Gaps
 		s.restart()
 	case n < 37:
 		s.skew += time.Duration(s.rng.IntN(81)-20) * time.Minute
@@ -108,7 +109,7 @@ func (s *sim) check() {
 			since = since[1:]
 		}
 		// A gap may begin between two records of one step.
-		require.True(t, s.shipper.Status().Gaps > 0 && s.reaches(s.promised) ||
+		require.True(t, s.gaps+s.shipper.Status().Gaps > 0 && s.reaches(s.promised) ||
 			slices.ContainsFunc(since, func(m moment) bool { return m.state == state }), "%s", state)
 	}
 	s.catchUp()
@@ -120,7 +121,7 @@ func (s *sim) check() {
 	}
 	windows := s.windows()
 	s.seen.Windows += len(windows)
-	s.seen.Gaps += int(s.shipper.Status().Gaps)
+	s.seen.Gaps += int(s.gaps + s.shipper.Status().Gaps)
 	for range 4 {
 		m := s.moments[15+s.rng.IntN(len(s.moments)-15)]
 		inside := func(w restore.Window) bool { return !m.time.Before(w.From) && !m.time.After(w.Until) }

@@ -1,0 +1,44 @@
+package e2e
+
+import (
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+)
+
+// TestBucketOutage: status says that the bucket fails, and when that is over. Of a lost pack, verify and a
+// snapshot name the file, and their advice helps.
+func TestBucketOutage(t *testing.T) {
+	needRoot(t)
+	objects := faulty.New()
+	server := httptest.NewServer(objects)
+	t.Cleanup(server.Close)
+	t.Setenv("AWS_ACCESS_KEY_ID", "access")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{evictAbove: 16Mi}"), "--bucket="+server.URL+"/volumes")
+	i.inVolume("mkdir old; head -c 20M /dev/urandom >old/file; sync old/file")
+	require.Eventually(t, func() bool { _, n := i.content(); return n > 0 }, time.Minute, 100*time.Millisecond)
+	for _, failing := range []float64{1, 0} {
+		objects.Fail(faulty.Faults{Passing: failing, Stall: time.Millisecond})
+		i.inVolume("date >new; sync new")
+		require.Eventually(t, func() bool {
+			return strings.Contains(i.printed("status"), "data-db-0: requests to the bucket fail") == (failing > 0)
+		}, time.Minute, 200*time.Millisecond)
+	}
+	for _, key := range objects.Keys() {
+		if strings.Contains(key, "/pack/") {
+			require.NoError(t, objects.Delete(t.Context(), key))
+		}
+	}
+	require.Contains(t, i.printed("bucket", "verify", "data-db-0"), `the bucket lacks content of "/old/file"`)
+	require.Contains(t, i.printed("snapshot", "create", "data-db-0", "--full"), `"/old/file" in the volume`)
+	i.inVolume(": >old/file")
+	require.Contains(t, i.printed("snapshot", "create", "data-db-0", "--full"), "MiB sent")
+	i.stop()
+}
