@@ -37,7 +37,9 @@ func TestBucketOutage(t *testing.T) {
 		}
 	}
 	require.Contains(t, i.printed("bucket", "verify", "data-db-0"), `the bucket lacks content of "/old/file"`)
-	require.Contains(t, i.printed("snapshot", "create", "data-db-0", "--full"), `"/old/file" in the volume`)
+	require.Contains(t, i.printed("snapshot", "create", "data-db-0", "--full", "--name=stuck"),
+		`"/old/file" in the volume`)
+	i.printed("snapshot", "delete", "data-db-0@stuck")
 	i.inVolume(": >old/file")
 	require.Contains(t, i.printed("snapshot", "create", "data-db-0", "--full"), "MiB sent")
 	i.stop()

@@ -122,6 +122,7 @@ func TestShippedLog(t *testing.T) {
 	killed := time.Now()
 	i.inVolume("touch .; sync .")
 	i.shippedUntil(killed)
+	require.Regexp(t, `restore --at:(\n  \S+ to \S+){2}`, i.printed("snapshot", "list", "data-db-0"))
 	require.Contains(t, i.printed("restore", "data-db-0", "--to", "x-0", "--at", "-1h"), "the first is 2")
 	require.Contains(t, i.printed("restore", "data-db-0@1", "--to", "x-0", "--at", "-1h"), "leave out one of them")
 	require.Contains(t, i.printed("restore", "data-db-0", "--to", "x-0", "--at", ""), "want a time as")

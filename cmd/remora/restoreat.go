@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -41,4 +42,16 @@ func (r *restoring) find(ctx context.Context, source *catalogue.Client, n pack.N
 		return nil, err
 	}
 	return restore.At(ctx, source, t)
+}
+
+func writeWindows(w io.Writer, windows []restore.Window) error {
+	head := "\nThe shipped log has every moment of these times, for remora restore --at:\n"
+	for _, in := range windows {
+		from, until := restore.FormatTime(in.From), restore.FormatTime(in.Until)
+		if _, err := fmt.Fprintf(w, "%s  %s to %s\n", head, from, until); err != nil {
+			return err
+		}
+		head = ""
+	}
+	return nil
 }

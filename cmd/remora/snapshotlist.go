@@ -15,6 +15,7 @@ import (
 
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
@@ -22,6 +23,8 @@ import (
 type listed struct {
 	Volume    string  `json:"volume"` // namespace and name that it had when its newest snapshot was made
 	Snapshots []entry `json:"snapshots"`
+	// Log is the times of which every moment can be restored.
+	Log []restore.Window `json:"log,omitempty"`
 }
 
 // entry is a snapshot, as the bucket's catalogue has it.
@@ -32,7 +35,7 @@ type entry struct {
 	Bytes  int64       `json:"bytes"` // of content
 	Sent   int64       `json:"sent"`  // bytes that were uploaded for it
 
-	Automatic bool `json:"automatic,omitempty"` // made so that cold data can leave the disk
+	Automatic bool `json:"automatic,omitempty"` // made for cold data, or for the shipped log
 	Pinned    bool `json:"pinned,omitempty"`    // a restore or a volume needs it
 
 	Name     string `json:"name,omitempty"`
@@ -91,7 +94,8 @@ uploaded from elsewhere, or was given up: then the next snapshot goes on from th
 			if output == "json" {
 				return errors.Join(err, writeJSON(cmd.OutOrStdout(), all))
 			}
-			return errors.Join(err, writeList(cmd.OutOrStdout(), name, all))
+			return errors.Join(err, writeList(cmd.OutOrStdout(), name, all),
+				writeWindows(cmd.OutOrStdout(), all.Log))
 		},
 	}
 	from.flags(cmd, dirUsage)
@@ -137,7 +141,8 @@ func (o *origin) list(ctx context.Context, name string) (listed, error) {
 	for i := range c.Snapshots {
 		all.Snapshots = append(all.Snapshots, entryOf(&c.Snapshots[i]))
 	}
-	return all, nil
+	all.Log, err = restore.Windows(ctx, source, c)
+	return all, err
 }
 
 func writeList(w io.Writer, name string, all listed) error {

@@ -38,7 +38,8 @@ func (u *Upload) lacking(ino meta.Ino, why error) error {
 // Explain is the text of an upload's error for who has asked for the snapshot: with the name of the file.
 func Explain(err error) string {
 	if e, ok := errors.AsType[*fileError](err); ok {
-		return fmt.Sprintf("%q in the volume cannot be read; if that lasts, delete or overwrite it: %v", e.path, err)
+		return fmt.Sprintf("%q in the volume cannot be read; if that lasts, delete the snapshots that wait, and "+
+			"delete or overwrite the file: %v", e.path, err)
 	}
 	return err.Error()
 }
