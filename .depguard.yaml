@@ -15,6 +15,8 @@ webhook/spec:
   listMode: lax
   allow:
     - github.com/remora-storage/remora/api/
+    - github.com/remora-storage/remora/tiering/recoverykey$
+    - github.com/remora-storage/remora/tiering/schedule$
   deny:
     github.com/remora-storage/remora/: "webhook/spec does not know this room; see docs/architecture.md"
 
@@ -400,6 +402,7 @@ sidecar/authority:
     - github.com/remora-storage/remora/api/
     - github.com/remora-storage/remora/sidecar/session/holder$
     - github.com/remora-storage/remora/volume/health$
+    - github.com/remora-storage/remora/sidecar/identity$
   deny:
     github.com/remora-storage/remora/: "sidecar/authority does not know this room; see docs/architecture.md"
 
@@ -475,6 +478,11 @@ dev:
     - github.com/remora-storage/remora/dev/process$
     - github.com/remora-storage/remora/volume$
     - github.com/remora-storage/remora/volume/placement$
+    - github.com/remora-storage/remora/tiering/bucket$
+    - github.com/remora-storage/remora/tiering/group$
+    - github.com/remora-storage/remora/tiering/inventory$
+    - github.com/remora-storage/remora/tiering/pack$
+    - github.com/remora-storage/remora/tiering/schedule$
   deny:
     github.com/remora-storage/remora/: "dev does not know this room; see docs/architecture.md"
 
@@ -807,6 +815,7 @@ cmd:
     - github.com/remora-storage/remora/disk$
     - github.com/remora-storage/remora/examples$
     - github.com/remora-storage/remora/keeper$
+    - github.com/remora-storage/remora/cmd/groupflags$
   deny:
     github.com/remora-storage/remora/: "cmd does not know this room; see docs/architecture.md"
 
@@ -979,6 +988,70 @@ node/copies:
   deny:
     github.com/remora-storage/remora/: "node/copies does not know this room; see docs/architecture.md"
 
+api/v1alpha1/definition/snapshots:
+  files: ["**/api/v1alpha1/definition/snapshots/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+  deny:
+    github.com/remora-storage/remora/: "api/v1alpha1/definition/snapshots does not know this room; see docs/architecture.md"
+
+tiering/group:
+  files: ["**/tiering/group/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/tiering/bucket$
+    - github.com/remora-storage/remora/tiering/catalogue$
+    - github.com/remora-storage/remora/tiering/inventory$
+    - github.com/remora-storage/remora/tiering/pack$
+    - github.com/remora-storage/remora/webhook/spec$
+  deny:
+    github.com/remora-storage/remora/: "tiering/group does not know this room; see docs/architecture.md"
+
+tiering/inventory:
+  files: ["**/tiering/inventory/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/seal$
+    - github.com/remora-storage/remora/tiering/bucket$
+    - github.com/remora-storage/remora/tiering/catalogue$
+    - github.com/remora-storage/remora/tiering/pack$
+    - github.com/remora-storage/remora/tiering/recoverykey$
+    - github.com/remora-storage/remora/tiering/schedule$
+  deny:
+    github.com/remora-storage/remora/: "tiering/inventory does not know this room; see docs/architecture.md"
+
+tiering/schedule:
+  files: ["**/tiering/schedule/*.go", "!$test"]
+  listMode: lax
+  deny:
+    github.com/remora-storage/remora/: "tiering/schedule does not know this room; see docs/architecture.md"
+
+tiering/recoverykey:
+  files: ["**/tiering/recoverykey/*.go", "!$test"]
+  listMode: lax
+  deny:
+    github.com/remora-storage/remora/: "tiering/recoverykey does not know this room; see docs/architecture.md"
+
+tiering/bucket/relay:
+  files: ["**/tiering/bucket/relay/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/sidecar/identity$
+    - github.com/remora-storage/remora/tiering/bucket$
+  deny:
+    github.com/remora-storage/remora/: "tiering/bucket/relay does not know this room; see docs/architecture.md"
+
+cmd/groupflags:
+  files: ["**/cmd/groupflags/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/webhook/spec$
+  deny:
+    github.com/remora-storage/remora/: "cmd/groupflags does not know this room; see docs/architecture.md"
+
 keeper:
   files: ["**/keeper/*.go", "!$test"]
   listMode: lax
@@ -1053,6 +1126,13 @@ unlisted:
     - "!**/volume/placement/*.go"
     - "!**/node/ledger/*.go"
     - "!**/node/copies/*.go"
+    - "!**/api/v1alpha1/definition/snapshots/*.go"
+    - "!**/tiering/group/*.go"
+    - "!**/tiering/inventory/*.go"
+    - "!**/tiering/schedule/*.go"
+    - "!**/tiering/recoverykey/*.go"
+    - "!**/tiering/bucket/relay/*.go"
+    - "!**/cmd/groupflags/*.go"
     - "!**/keeper/*.go"
     - "!**/controller/*.go"
     - "!**/controller/rules/*.go"

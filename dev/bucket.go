@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/remora-storage/remora/tiering/bucket"
 )
 
 // Bucket is an S3 bucket, as far as dev knows it.
@@ -12,7 +14,8 @@ type Bucket struct {
 	// Check says what is wrong with it. If it only gives no answer, later is true: it may yet come.
 	Check func(ctx context.Context) (later bool, err error)
 
-	Access BucketAccess
+	Access  BucketAccess
+	Objects *bucket.Bucket // for schedules
 }
 
 // checkBucket refuses a bucket that cannot be used, before anything is started. One that does not answer at once is later's business.

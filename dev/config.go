@@ -30,6 +30,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/webhook"
 )
 
@@ -47,6 +48,8 @@ type Config struct {
 	Reload      func() ([]webhook.Workload, error) // reads the manifests again, for restart-pod and upgrade; nil: they never change
 	Command     string                             // how the user calls remora, for the text; empty: remora
 	Links       []string                           // more lines for that text
+	Schedules   []v1alpha1.SnapshotSchedule        // as the manifests have them at the start
+	AllowHooks  bool                               // those of Schedules may run on this machine
 	Bucket      *Bucket                            // nil: none
 	Log         *slog.Logger                       // the supervisor's own log
 	Console     io.Writer                          // gets the sidecars' output, line by line

@@ -34,6 +34,7 @@ const askLimit = 600 * time.Millisecond
 //	POST /volumes/{volume}/accept-loss  Loss, when the volume's pod is started again
 //	POST /volumes/{volume}/replicas?n=N  Resized, when the Volume object says so
 //	POST, GET, DELETE /volumes/{volume}/snapshots  as /snapshots of the sidecar that has the volume
+//	GET  /pods?namespace=NS   []group.Pod
 //	GET  /bucket              BucketAccess
 //
 // An error is a JSON object with the key "error".
@@ -75,6 +76,9 @@ func (s *supervisor) serveControl(ctx context.Context, work *sync.WaitGroup) err
 	mux.HandleFunc("/volumes/{volume}/snapshots", func(w http.ResponseWriter, r *http.Request) {
 		said, err := s.passSnapshots(r)
 		answerPod(w, said, err)
+	})
+	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, r *http.Request) {
+		answer(w, http.StatusOK, s.groupPods(r.Context(), r.FormValue("namespace")))
 	})
 	mux.HandleFunc("GET /bucket", func(w http.ResponseWriter, _ *http.Request) {
 		access, err := s.bucketAccess()

@@ -32,15 +32,15 @@ type podSpec struct {
 // object returns the name of the Volume of a pod's volume.
 func (p *podSpec) object(volume string) string { return volume + "-" + p.name }
 
-// group is the pods of one workload.
-type group struct {
+// podGroup is the pods of one workload.
+type podGroup struct {
 	ordered bool // each starts when the one before is ready
 	pods    []*podSpec
 }
 
 // expand makes the pods of all workloads and places them. nodes as in Config.
-func expand(workloads []webhook.Workload, nodes int, placed *podPlacement, log *slog.Logger) ([]group, error) {
-	var groups []group
+func expand(workloads []webhook.Workload, nodes int, placed *podPlacement, log *slog.Logger) ([]podGroup, error) {
+	var groups []podGroup
 	var daemons []webhook.Workload
 	count := 0
 	for _, w := range workloads {
@@ -103,8 +103,8 @@ func podNames(w webhook.Workload, log *slog.Logger) ([]string, bool) {
 	return names, true
 }
 
-func newGroup(w webhook.Workload, names []string) group {
-	g := group{ordered: w.Kind == "StatefulSet"}
+func newGroup(w webhook.Workload, names []string) podGroup {
+	g := podGroup{ordered: w.Kind == "StatefulSet"}
 	for _, name := range names {
 		g.pods = append(g.pods, newPodSpec(w, name))
 	}
@@ -126,7 +126,7 @@ func title(namespace, name string) string {
 }
 
 // unique refuses what only manifests of several files can ask for: one name for two things.
-func unique(groups []group) error {
+func unique(groups []podGroup) error {
 	pods, volumes := map[string]bool{}, map[string]string{}
 	for _, g := range groups {
 		for _, p := range g.pods {
@@ -191,7 +191,7 @@ func (p *podPlacement) grow(n int) {
 }
 
 // assign gives every pod its old node or, to a new one, the node with the fewest pods.
-func (p *podPlacement) assign(groups []group) {
+func (p *podPlacement) assign(groups []podGroup) {
 	load := map[string]int{}
 	for _, node := range p.Pods {
 		load[node]++
@@ -218,7 +218,7 @@ func (p *podPlacement) assign(groups []group) {
 
 // checkSizes refuses what no restart of a sidecar can cure: a volume that is larger than its manifest says now. All of them are
 // reported at once.
-func checkSizes(ctx context.Context, groups []group, l layout) error {
+func checkSizes(ctx context.Context, groups []podGroup, l layout) error {
 	var errs []error
 	for _, g := range groups {
 		for _, p := range g.pods {

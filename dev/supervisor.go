@@ -55,7 +55,11 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	var work sync.WaitGroup
+	if err := s.checkSnapshots(ctx); err != nil {
+		return err
+	}
+	var work, scheduled sync.WaitGroup
+	up := make(chan struct{})
 	s.ctx = ctx
 	if err := s.serveControl(ctx, &work); err != nil {
 		return err
@@ -70,9 +74,14 @@ func Run(ctx context.Context, cfg Config) (err error) {
 			failure = err
 			cancel()
 		}
+		close(up)
 	})
+	for _, o := range cfg.Schedules {
+		scheduled.Go(func() { s.followSchedule(ctx, o, up) })
+	}
 	<-ctx.Done()
 	s.cfg.Log.Info("stopping")
+	scheduled.Wait() // hooks after a snapshot need the mounts
 	close(s.stopping)
 	s.removeReadyFile()
 	stopErr := s.stopAll()
@@ -323,7 +332,7 @@ func (s *supervisor) reread(ctx context.Context, title string) (*podSpec, error)
 	for _, g := range groups {
 		for _, p := range g.pods {
 			if p.title == title {
-				return p, checkSizes(ctx, []group{{pods: []*podSpec{p}}}, s.layout)
+				return p, checkSizes(ctx, []podGroup{{pods: []*podSpec{p}}}, s.layout)
 			}
 		}
 	}

@@ -48,7 +48,7 @@ func (s *supervisor) ensureVolumes(ctx context.Context, p *podSpec) error {
 		name := p.object(v.Name)
 		_, err := s.auth(p.namespace).Get(ctx, name)
 		if errors.Is(err, authority.ErrNotFound) {
-			if v.Replicas < 2 {
+			if v.Replicas < 2 || v.Bucket.From != "" { // a restore makes one copy
 				continue
 			}
 			err = s.makeVolume(ctx, p, name, v)

@@ -22,6 +22,9 @@ func (v *volume) openReplica(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := v.restoreOnce(ctx, keys); err != nil {
+		return err
+	}
 	v.s.host.owner(v.object.Name, v.trace)
 	r, err := v.s.host.joinOwn(ctx, v.object.Name, keys.ID())
 	if err != nil {
@@ -80,7 +83,7 @@ func (v *volume) ensureObject(ctx context.Context) error {
 		return err
 	}
 	v.object.UID, v.object.Group = hex.EncodeToString(uid), group.String()
-	if v.spec.Replicas > 1 {
+	if v.spec.Replicas > 1 && v.spec.Bucket.From == "" {
 		v.object.Replicas, v.object.OwnerNode = v.spec.Replicas, v.s.cfg.Node
 	}
 	return v.update(ctx)

@@ -18,11 +18,12 @@ type cluster struct {
 	authority.Node
 	credentials identity.Handed
 	view        atomic.Pointer[authority.View]
-	watched     atomic.Bool // the plugin has shown a view
+	watched     atomic.Bool   // the plugin has shown a view
+	viewed      chan struct{} // gets an element with each
 }
 
 func newCluster(plugin authority.Node) *cluster {
-	c := &cluster{Node: plugin}
+	c := &cluster{Node: plugin, viewed: make(chan struct{}, 1)}
 	c.view.Store(&authority.View{})
 	return c
 }
@@ -61,6 +62,10 @@ func (c *cluster) Watch(ctx context.Context, changed func()) error {
 		}
 		c.view.Store(&view)
 		c.watched.Store(true)
+		select {
+		case c.viewed <- struct{}{}:
+		default:
+		}
 		changed()
 	}
 	return nil

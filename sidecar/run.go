@@ -56,7 +56,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := errors.Join(s.trace.Registry().Register(s.disks), s.makeHost()); err != nil {
 		return errors.Join(err, s.closeTrace())
 	}
-	for _, v := range cfg.Volumes {
+	for _, v := range s.cfg.Volumes {
 		s.volumes = append(s.volumes, newVolume(s, v))
 	}
 	s.blocks, s.flusher = newBlockMetrics(s), s.hasDisks() && block.BecomeFlusher()
@@ -109,6 +109,9 @@ func (s *sidecar) serve(ctx context.Context) error {
 		var asking sync.WaitGroup
 		asking.Go(func() { s.learnNode(ctx) })
 		asking.Go(func() { s.reportHealth(ctx) })
+		if s.cfg.relayed() {
+			asking.Go(func() { s.serveRequests(ctx) })
+		}
 		defer asking.Wait()
 		defer cancel(nil)
 	}
@@ -141,8 +144,11 @@ func (s *sidecar) serve(ctx context.Context) error {
 		}
 	}
 	s.cfg.Logger.Info("all volumes are served", "pod", s.cfg.Pod, "volumes", len(s.volumes))
-	var ended sync.WaitGroup
+	var ended, registering sync.WaitGroup
+	defer registering.Wait()
+	defer cancel(nil)
 	for _, v := range s.volumes {
+		registering.Go(func() { v.register(ctx) })
 		ended.Go(func() {
 			if err := v.bringUpDisk(ctx); err != nil {
 				cancel(err)

@@ -34,8 +34,15 @@ var errNotMounted = errors.New("is not mounted yet: try again")
 
 // openBucket opens the bucket that is configured. One that cannot be used is no reason to keep a pod from its data.
 func (s *sidecar) openBucket() {
+	if s.cfg.relayed() {
+		s.relayBucket()
+		return
+	}
 	if s.cfg.Bucket.URL == "" {
 		s.snapshots.refused = errors.New("there is no bucket: start remora dev with --bucket URL, or by make dev")
+		if s.cfg.held() {
+			s.snapshots.refused = errors.New("there is no bucket: it needs node mode, and a class with spec.bucket")
+		}
 		return
 	}
 	end, err := s3.New(s.cfg.Bucket)
@@ -44,14 +51,18 @@ func (s *sidecar) openBucket() {
 		s.cfg.Logger.Error("there are no snapshots; the volumes are served all the same", "err", s.snapshots.refused)
 		return
 	}
+	s.useBucket(end, end.String())
+}
+
+func (s *sidecar) useBucket(end bucket.Endpoint, name string) {
 	s.trace.Registry().MustRegister(&s.snapshots.tiers, &s.snapshots.queues)
 	s.snapshots.observed = observed.NewOperations(s.trace)
-	s.snapshots.bucket = bucket.New(observed.New(end, end.String(), s.trace), bucket.Config{})
+	s.snapshots.bucket = bucket.New(observed.New(end, name, s.trace), bucket.Config{})
 }
 
 // attachQueue has a replica upload its frozen states, whether or not its pod is still here.
 func (s *sidecar) attachQueue(g *replication.Group, o *v1alpha1.Volume, dir string, keys *seal.Keys,
-	t *cold.Tier,
+	t snapshot.Cold,
 ) {
 	name := o.Name
 	g.Attach(s.snapshots.queues.Add(name, snapshot.NewQueue(snapshot.Config{

@@ -32,6 +32,12 @@ func (s *sidecar) attachTier(g *replication.Group, o *v1alpha1.Volume, r *diskdi
 	if s.snapshots.bucket == nil || err != nil {
 		return
 	}
+	if s.cfg.relayed() { // a cluster has snapshots, and no cold data
+		if v := s.mountedAs(o.Name); v == nil || v.spec.Bucket.Class != "" {
+			s.attachQueue(g, o, r.Path(), keys, nil)
+		}
+		return
+	}
 	name, limit, logger := o.Name, o.EvictAbove, s.cfg.Logger.With("volume", o.Name)
 	t, err := cold.Open(cold.Config{
 		Replica: g, ID: r.Info().Replica.String(), FS: s.cfg.fs, Dir: r.Path(), Logger: logger,

@@ -16,7 +16,8 @@ import (
 var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
-		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "ship", "shipKeep"}
+		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "ship", "shipKeep", "bucket"}
+	bucketFields   = []string{"url", "secret", "recoveryKey"}
 	snapshotFields = []string{"keep"}
 	sidecarFields  = []string{"resources"}
 	resourceFields = []string{"requests", "limits"}
@@ -70,6 +71,10 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		NodeSelector: r.textsByKey("spec.nodeSelector", s),
 		Failover:     v1alpha1.Failover(r.text("spec.failover", s)),
 	}
+	bucket := r.mapping("spec.bucket", s)
+	r.fields("spec.bucket.", bucket, bucketFields)
+	v.Bucket = v1alpha1.BucketSpec{URL: r.text("spec.bucket.url", bucket), Secret: r.text("spec.bucket.secret", bucket),
+		RecoveryKey: r.text("spec.bucket.recoveryKey", bucket)}
 	c, problems := spec.NewClass(text(root, "metadata", "name"), v)
 	return c, append(r.problems, problems...)
 }

@@ -45,6 +45,8 @@ type Result struct {
 	Files []File
 	// Workloads are those that have a Remora volume, in the order of the input.
 	Workloads []Workload
+	// Schedules are the SnapshotSchedules of the input.
+	Schedules []v1alpha1.SnapshotSchedule
 	// Notes are no problems, and yet somebody should know.
 	Notes Errors
 }
@@ -183,6 +185,7 @@ func (in *injector) readClasses(files []File, docs [][]*document) {
 				if p := misspelt(o); p != nil {
 					in.bad(f, d, o.name(), *p)
 				}
+				in.readSnapshots(f, d, o)
 				if o.kind != v1alpha1.KindVolumeClass || !strings.HasPrefix(o.apiVersion, v1alpha1.Group+"/") {
 					continue
 				}

@@ -74,10 +74,10 @@ func (k kind) near(apiVersion string) bool {
 
 // misspelt refuses an object of Remora's own API that is none: a class that is not read leaves its volumes with another of its name.
 func misspelt(o object) *spec.Problem {
-	known := []string{v1alpha1.KindVolumeClass, v1alpha1.KindVolume}
+	known := []string{v1alpha1.KindVolumeClass, v1alpha1.KindVolume, v1alpha1.KindSnapshot, v1alpha1.KindSnapshotSchedule}
 	switch {
-	case o.kind == v1alpha1.KindVolumeClass && !strings.Contains(o.apiVersion, "/"):
-		return &spec.Problem{Key: "apiVersion", Value: o.apiVersion, HasValue: true, What: "has no VolumeClass", Allowed: v1alpha1.APIVersion, Fix: "write " + v1alpha1.APIVersion}
+	case (o.kind == v1alpha1.KindVolumeClass || o.kind == v1alpha1.KindSnapshotSchedule) && !strings.Contains(o.apiVersion, "/"):
+		return &spec.Problem{Key: "apiVersion", Value: o.apiVersion, HasValue: true, What: "has no " + o.kind, Allowed: v1alpha1.APIVersion, Fix: "write " + v1alpha1.APIVersion}
 	case group(o.apiVersion) != v1alpha1.Group || slices.Contains(known, strings.TrimSuffix(o.kind, "List")):
 		return nil
 	}

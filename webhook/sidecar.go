@@ -65,6 +65,9 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 	if policies := spec.FormatTracePolicies(s.Served()); policies != "" {
 		c.Env = append(c.Env, corev1.EnvVar{Name: spec.TracePolicyVariable, Value: policies})
 	}
+	if uses := spec.FormatBucketUses(s.Served()); uses != "" {
+		c.Env = append(c.Env, corev1.EnvVar{Name: spec.BucketVariable, Value: uses})
+	}
 	if sc := pod.SecurityContext; m != Dev && sc != nil && sc.FSGroup != nil && *sc.FSGroup > 0 {
 		// kubelet does not do it: it would have to change owners through a mount that nobody serves yet.
 		c.Args = append(c.Args, fmt.Sprintf("--fs-group=%d", *sc.FSGroup))

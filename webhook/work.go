@@ -44,6 +44,7 @@ func (w *work) run() {
 		w.sizes(node, annotations)
 		s, problems = spec.Parse(annotations, w.classes, w.unnamedClass(node))
 		w.whereSizesAre(node, problems)
+		problems = append(problems, checkFrom(s, w.options.Mode)...)
 	}
 	for _, p := range unquoted {
 		if !slices.ContainsFunc(problems, func(other spec.Problem) bool { return other.Key == p.Key }) {

@@ -100,4 +100,6 @@ type ClusterPolicy struct {
 	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
 	// Failover says whether the pods of a lost node are moved. Empty means "auto".
 	Failover Failover `json:"failover,omitempty"`
+	// Bucket is where snapshots go. Pods that are older than it must be restarted.
+	Bucket BucketSpec `json:"bucket,omitzero"`
 }

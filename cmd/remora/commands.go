@@ -19,6 +19,7 @@ func commands() []*cobra.Command {
 		snapshotCommand(),
 		restoreCommand(),
 		bucketCommand(),
+		keyCommand(),
 		webhookCommand(),
 		sidecarCommand(),
 		nodeCommand(),

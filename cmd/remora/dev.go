@@ -61,6 +61,7 @@ stops; the next start on the same DIR finds the data again. Root is needed.`,
 	f.IntVar(&cfg.Nodes, "nodes", 0, "number `N` of simulated nodes (default: one per pod, and as many as a volume has copies)")
 	f.StringVar(&cfg.OTLP, "otlp-endpoint", "", "send traces to `URL`: http://HOST:4318, grpc://HOST:4317 or file:PATH (default: what OTEL_EXPORTER_OTLP_ENDPOINT and its like say, docs/tracing.md; without: DIR/traces/<pod>.jsonl)")
 	f.StringVar(&bucketURL, "bucket", "", "the S3 bucket `URL`: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET; credentials come from AWS' variables (docs/bucket.md)")
+	f.BoolVar(&cfg.AllowHooks, "allow-hooks", false, "run the hooks of SnapshotSchedules on this machine, as root")
 	f.DurationVar(&cfg.HangBudget, "hang-budget", 30*time.Second, "abort a volume that no sidecar has served for `DURATION`, so that programs get errors instead of waiting; 0: never")
 	f.StringArrayVar(&cfg.SidecarArgs, "sidecar-arg", nil, "one more argument for every sidecar")
 	_ = f.MarkHidden("sidecar-arg") // for tests; it fails only for a flag that is not there
@@ -78,11 +79,15 @@ func runDev(cmd *cobra.Command, cfg dev.Config, ui page.Config, names []string) 
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
 	}
 	load := manifests(names, cmd.InOrStdin())
-	var err error
-	if cfg.Workloads, err = load(); err != nil {
+	injected, err := load()
+	if err != nil {
 		return err
 	}
-	cfg.Reload = load
+	cfg.Workloads, cfg.Schedules = injected.Workloads, injected.Schedules
+	cfg.Reload = func() ([]webhook.Workload, error) {
+		injected, err := load()
+		return injected.Workloads, err
+	}
 	cfg.Command = os.Args[0]
 	cfg.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 	cfg.Console, cfg.Out = cmd.ErrOrStderr(), cmd.OutOrStdout()
@@ -97,10 +102,10 @@ func runDev(cmd *cobra.Command, cfg dev.Config, ui page.Config, names []string) 
 }
 
 // manifests returns what reads and injects the named manifests, as often as it is called. Standard input is read once.
-func manifests(names []string, in io.Reader) func() ([]webhook.Workload, error) {
+func manifests(names []string, in io.Reader) func() (webhook.Result, error) {
 	var stdin bytes.Buffer
 	in = io.TeeReader(in, &stdin)
-	return func() ([]webhook.Workload, error) {
+	return func() (webhook.Result, error) {
 		files := []webhook.File{{Name: "the example", Data: examples.StatefulSet}}
 		var unread []error
 		if len(names) > 0 {
@@ -108,10 +113,7 @@ func manifests(names []string, in io.Reader) func() ([]webhook.Workload, error) 
 			in = bytes.NewReader(stdin.Bytes())
 		}
 		injected, err := webhook.Inject(files, webhook.Options{Mode: webhook.Dev})
-		if err = errors.Join(append(unread, err)...); err != nil {
-			return nil, err
-		}
-		return injected.Workloads, nil
+		return injected, errors.Join(append(unread, err)...)
 	}
 }
 

@@ -29,8 +29,9 @@ func devBucket(url string) (*dev.Bucket, error) {
 			access.Variables = append(access.Variables, v)
 		}
 	}
-	return &dev.Bucket{URL: end.String(), Access: access, Check: func(ctx context.Context) (later bool, err error) {
+	check := func(ctx context.Context) (later bool, err error) {
 		err = b.Check(ctx)
 		return bucket.Temporary(err) || errors.Is(err, context.DeadlineExceeded), err
-	}}, nil
+	}
+	return &dev.Bucket{URL: end.String(), Access: access, Check: check, Objects: bucket.New(end, bucket.Config{})}, nil
 }

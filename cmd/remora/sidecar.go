@@ -48,6 +48,9 @@ func sidecarCommand() *cobra.Command {
 			if err := spec.ParseTracePolicies(os.Getenv(spec.TracePolicyVariable), cfg.Volumes); err != nil {
 				return err
 			}
+			if err := spec.ParseBucketUses(os.Getenv(spec.BucketVariable), cfg.Volumes); err != nil {
+				return err
+			}
 			cfg.Pod, cfg.Namespace = os.Getenv("POD_NAME"), os.Getenv("POD_NAMESPACE")
 			cfg.PodUID, cfg.Node = os.Getenv("POD_UID"), os.Getenv("NODE_NAME")
 			cfg.Bucket = s3.FromEnvironment(os.Getenv, bucketURL)

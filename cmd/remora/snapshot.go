@@ -17,6 +17,7 @@ func snapshotCommand() *cobra.Command {
 	}
 	cmd.AddCommand(snapshotCreateCommand(), snapshotListCommand(), snapshotShowCommand(), snapshotDeleteCommand(),
 		snapshotDiffCommand())
+	cmd.AddCommand(snapshotGroupCommand())
 	return cmd
 }
 

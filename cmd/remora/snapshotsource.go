@@ -17,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/recoverykey"
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
@@ -144,6 +145,9 @@ func readKey(file, tenant string) (*seal.Keys, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
+	}
+	if recoverykey.IsPrivate(string(text)) {
+		return nil, fmt.Errorf("%s is a recovery key: `remora key recover %[1]s` gets the key of the volume with it", file)
 	}
 	key, err := seal.ParseKeyFile(text)
 	if err != nil {

@@ -52,6 +52,14 @@ spec:
                           memory: {x-kubernetes-int-or-string: true}
                       limits: *quantities
               evictAbove: {x-kubernetes-int-or-string: true, description: How much content each copy keeps on its disk. Dev mode only. Default all.}
+              bucket:
+                type: object
+                description: Where snapshots go.
+                required: [url, secret]
+                properties:
+                  url: {type: string, description: 'https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET.'}
+                  secret: {type: string, description: "A Secret in Remora's namespace, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."}
+                  recoveryKey: {type: string, description: The public key that remora key new prints. Needed unless sealing is off.}
               ship: {type: string, description: 'How often the log goes to the bucket, from 1s to 1h. Default never.'}
               shipKeep: {type: string, description: 'How far back any moment can be restored, from 1m to 720h. Default 24h.'}
               snapshots:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/identity"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -51,11 +52,15 @@ const (
 
 // deskRequest and deskAnswer are lines of the holder's socket, see package holder.
 type deskRequest struct {
-	Op      string           `json:"op"`
-	Volume  string           `json:"volume,omitempty"`
-	Object  *v1alpha1.Volume `json:"object,omitempty"`
-	Version string           `json:"version,omitempty"`
-	Report  health.Process   `json:"report,omitzero"`
+	Op       string           `json:"op"`
+	Volume   string           `json:"volume,omitempty"`
+	Object   *v1alpha1.Volume `json:"object,omitempty"`
+	Version  string           `json:"version,omitempty"`
+	Report   health.Process   `json:"report,omitzero"`
+	Class    string           `json:"class,omitempty"`
+	Source   Source           `json:"source,omitzero"`
+	Outcome  Outcome          `json:"outcome,omitzero"`
+	Response Response         `json:"response,omitzero"`
 	Keeper
 }
 
@@ -69,6 +74,8 @@ type deskAnswer struct {
 	Object   *v1alpha1.Volume `json:"object,omitempty"`
 	Key      []byte           `json:"key,omitempty"`
 	View     View             `json:"view,omitzero"`
+	Relay    identity.Access  `json:"relay,omitzero"`
+	Bucket   Bucket           `json:"bucket,omitzero"`
 }
 
 // Answer answers one line of a sidecar. It is a holder.Config.Other.
@@ -85,6 +92,12 @@ func Answer(ctx context.Context, d Desk, op string, line []byte) (any, error) {
 		return nil, fmt.Errorf("op %q: no copies are kept here", op)
 	}
 	switch op {
+	case opRelay, opBucket, opSourceKey, opRestored, opRespond:
+		buckets, ok := d.(BucketDesk)
+		if !ok {
+			return nil, fmt.Errorf("op %q: a bucket needs node mode and keepers", op)
+		}
+		a, err = answerBucket(ctx, buckets, r)
 	case opWatch:
 		a.View, err = groups.Watch(ctx, r.Version)
 	case opReport:

@@ -22,6 +22,7 @@ type View struct {
 	Keepers     map[string]string `json:"keepers,omitempty"`
 	Certificate string            `json:"certificate,omitempty"` // PEM, with its key
 	Roots       string            `json:"roots,omitempty"`       // PEM: the authorities of these nodes
+	Requests    []Request         `json:"requests,omitempty"`
 	// Tenants are those that need a keeper's process. It is all that the one is told who starts them.
 	Tenants []string `json:"tenants,omitempty"`
 }

@@ -114,7 +114,7 @@ func startCluster() (*k8s, error) {
 	if k.client, err = client.New(k.config, client.Options{Scheme: all}); err != nil {
 		return nil, err
 	}
-	for _, file := range []string{"crd-volumeclasses.yaml", "crd-volumes.yaml", "namespace.yaml"} {
+	for _, file := range []string{"crd-volumeclasses.yaml", "crd-volumes.yaml", "crd-snapshots.yaml", "namespace.yaml"} {
 		if err := k.apply(ctx, file, nil); err != nil {
 			return nil, err
 		}

@@ -125,7 +125,7 @@ func labelFix(name string) string {
 func podKeys() []string { return []string{KeyVolumes, KeyInject} }
 
 func volumeAttrs() []string {
-	return []string{AttrSize, AttrClass, AttrMode, AttrFS, AttrAccess, AttrTrace, AttrReplaces}
+	return []string{AttrSize, AttrClass, AttrMode, AttrFS, AttrAccess, AttrTrace, AttrReplaces, AttrFrom}
 }
 
 // administrators are keys that somebody may try, and that no pod is ever given: they would lead out of its own volumes and rights.
@@ -229,6 +229,7 @@ func (p *parser) volume(name string) {
 		p.resources = append(p.resources, class.Resources)
 	}
 	p.mode(&v)
+	p.bucket(&v, class)
 	p.only(key(AttrAccess), string(ReadWriteOnce), "ReadOnlyMany", "ReadWriteMany", "ReadWriteOncePod")
 	v.Replaces = p.replaces(key(AttrReplaces))
 	p.spec.Volumes = append(p.spec.Volumes, v)

@@ -47,6 +47,8 @@ type Class struct {
 	EvictAbove int64
 	// Ship is how often the log goes to the bucket, zero for never. ShipKeep is for how long, zero for a day.
 	Ship, ShipKeep time.Duration
+	// Bucket is where snapshots go.
+	Bucket v1alpha1.BucketSpec
 }
 
 // Classes are the known classes by name.
@@ -102,6 +104,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	ps = append(ps, c.setKeep(s.Snapshots.Keep)...)
 	ps = append(ps, c.setEvictAbove(s.EvictAbove)...)
 	ps = append(ps, c.setShip(s)...)
+	ps = append(ps, c.setBucket(s.Bucket)...)
 	return c, ps
 }
 

@@ -39,6 +39,7 @@ const (
 	AttrAccess   = "access"
 	AttrTrace    = "trace"
 	AttrReplaces = "replaces"
+	AttrFrom     = "from"
 )
 
 // What a Remora volume may take the place of: the values of AttrReplaces.
@@ -93,6 +94,8 @@ type Volume struct {
 	EvictAbove int64
 	// Ship is how often the log goes to the bucket, zero for never. ShipKeep is for how long, zero for a day.
 	Ship, ShipKeep time.Duration
+	// Bucket is not in Flag: see BucketVariable.
+	Bucket BucketUse
 	// MaxSize is the class's, zero if it has none of its own. It is not in Flag.
 	MaxSize int64
 	// Sealing says whether what leaves the sidecar's memory is encrypted and authenticated, or checksummed only.

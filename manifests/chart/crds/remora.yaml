@@ -39,6 +39,25 @@ spec:
         properties:
           spec:
             properties:
+              bucket:
+                description: Where snapshots go.
+                properties:
+                  recoveryKey:
+                    description: The public key that remora key new prints. Needed
+                      unless sealing is off.
+                    type: string
+                  secret:
+                    description: A Secret in Remora's namespace, with AWS_ACCESS_KEY_ID
+                      and AWS_SECRET_ACCESS_KEY.
+                    type: string
+                  url:
+                    description: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX
+                      or s3://BUCKET.
+                    type: string
+                required:
+                - url
+                - secret
+                type: object
               defaultSize:
                 description: The size where a pod gives none. Without it the pod must.
                 x-kubernetes-int-or-string: true

@@ -26,6 +26,7 @@ func newOperationDuration() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "remora_bucket_snapshot_duration_seconds",
 		Help: "Time to store a snapshot (create), to delete old ones and garbage after it (clean), " +
+			"to begin a volume with one (restore), " +
 			"to move cold data (evict, fill, warm, readahead), and to put a segment of the log (ship).",
 		Buckets: []float64{.1, 1, 10, 60, 600, 3600},
 	}, []string{"volume", "operation", "outcome"})

@@ -1,0 +1,61 @@
+// Package groupflags has the flags with which both programs ask for a group snapshot.
+package groupflags
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// Flags are those of one command.
+type Flags struct {
+	selector, container    string
+	volumes, before, after []string
+	timeout                time.Duration
+}
+
+// Add gives them to a command.
+func Add(c *cobra.Command) *Flags {
+	f, set := &Flags{}, c.Flags()
+	set.StringVarP(&f.selector, "selector", "l", "", "the pods with these `LABELS`, as app=db")
+	set.StringArrayVar(&f.volumes, "volume", nil, "these `VOLUMES` only, with commas: data-db-0, or data for each pod's")
+	set.StringArrayVar(&f.before, "before", nil, "run `COMMAND` with sh for each pod, before the moment (repeatable)")
+	set.StringArrayVar(&f.after, "after", nil, "the same after the moment, also if that has failed (`COMMAND`)")
+	set.StringVarP(&f.container, "container", "c", "", "hooks are for the containers of this `NAME` (default: each pod's first)")
+	set.DurationVar(&f.timeout, "hook-timeout", 30*time.Second, "how long each hook may take, from 1s to 1h")
+	return f
+}
+
+// Spec checks what they say, and the snapshot's name.
+func (f *Flags) Spec(name string) (s v1alpha1.SnapshotSpec, err error) {
+	if f.selector == "" && len(f.volumes) == 0 {
+		return s, errors.New("say of what: -l app=db for pods, or --volume data-db-0")
+	}
+	if f.timeout < time.Second || f.timeout > time.Hour {
+		return s, fmt.Errorf("--hook-timeout %v; allowed: from 1s to 1h", f.timeout)
+	}
+	for _, list := range f.volumes {
+		s.Volumes = append(s.Volumes, strings.Split(list, ",")...)
+	}
+	if f.selector != "" {
+		if s.Selector, err = metav1.ParseToLabelSelector(f.selector); err != nil {
+			return s, fmt.Errorf("--selector: %w; write for example app=db, or 'app notin (web)'", err)
+		}
+	}
+	hooks := func(scripts []string) (all []v1alpha1.Hook) {
+		for _, script := range scripts {
+			all = append(all,
+				v1alpha1.Hook{Command: []string{"sh", "-c", script}, Container: f.container, Timeout: f.timeout.String()})
+		}
+		return all
+	}
+	s.Hooks = v1alpha1.Hooks{Before: hooks(f.before), After: hooks(f.after)}
+	return s, spec.Join(append(spec.CheckSnapshotName(name), spec.CheckSnapshot(s)...))
+}

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/remora-storage/remora/cmd/groupflags"
+	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/tiering/group"
+	"github.com/remora-storage/remora/tiering/inventory"
+)
+
+// groups is where the commands of group snapshots find them.
+type groups struct {
+	origin
+	namespace string
+}
+
+func snapshotGroupCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "group", Short: "Snapshots of several volumes at one moment, with hooks",
+		Args: none, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	var g groups
+	cmd.PersistentFlags().StringVarP(&g.namespace, "namespace", "n", "default", "the `NAMESPACE` of the volumes")
+	cmd.AddCommand(g.createCommand(), g.listCommand(), g.deleteCommand())
+	return cmd
+}
+
+func (g *groups) inventory(ctx context.Context) (*inventory.Client, error) {
+	if len(validation.IsDNS1123Label(g.namespace)) > 0 {
+		return nil, fmt.Errorf("--namespace %q: want lower-case letters, digits and -", g.namespace)
+	}
+	b, err := g.open(ctx)
+	return dev.Inventory(g.dir, g.namespace, b), err
+}
+
+func groupName(cmd *cobra.Command, args []string) error {
+	if len(args) != 1 {
+		return fmt.Errorf("%s needs one name, that of the group:\n%s", cmd.Name(), cmd.Example)
+	}
+	return nil
+}
+
+func (g *groups) createCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "create NAME",
+		Short: "Store one moment of one or more volumes",
+		Long: `Store one moment of one or more volumes (docs/schedules.md).
+
+Writes wait until all volumes have fixed their state. Hooks run on this machine, once for each pod, in
+DIR/pods/POD and with POD_NAME set. If one fails before the moment, there is no snapshot. Ctrl-C gives it up.`,
+		Example: "  remora snapshot group create monday -l app=db --before 'psql -c CHECKPOINT'",
+		Args:    groupName,
+	}
+	flags := groupflags.Add(cmd)
+	cmd.Flags().StringVar(&g.dir, "dir", defaultDir, "the `DIR` of the running remora dev")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx := cmd.Context()
+		of, err := flags.Spec(args[0])
+		if err != nil {
+			return err
+		}
+		s := &group.Snapshot{Group: inventory.Group{Name: args[0]},
+			Warn: func(err error) { cmd.PrintErrln("warning:", err) }}
+		if _, err = dev.AccessOf(ctx, g.dir); err == nil {
+			s.Inventory, err = g.inventory(ctx)
+		}
+		if err == nil {
+			err = dev.TakeGroup(ctx, g.dir, of, s)
+		}
+		if err == nil {
+			err = dev.StoreGroup(ctx, s)
+		}
+		if err != nil {
+			return fmt.Errorf("snapshot %s was not made: %w", args[0], err)
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s; consistency: %s\n", s.Name, membersOf(s.Group), s.Consistency)
+		if s.Held > 0 {
+			fmt.Fprintf(cmd.OutOrStdout(), "writes waited for at most %v\n", s.Held.Round(time.Millisecond))
+		}
+		return err
+	}
+	return cmd
+}
+
+func membersOf(g inventory.Group) string {
+	var names []string
+	for _, m := range g.Members {
+		names = append(names, fmt.Sprintf("%s@%d", m.Volume, m.Number))
+	}
+	return strings.Join(names, ", ")
+}
+
+func (g *groups) listCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the group snapshots in the bucket; it needs no key", Args: none,
+		Example: "  remora snapshot group list\n" +
+			"  remora snapshot group list -n shop --bucket https://HOST/BUCKET/tenant/shop   # of a cluster"}
+	g.bucketFlags(cmd, "the `DIR` of the running remora dev")
+	output := cmd.Flags().StringP("output", "o", "text", outputUsage)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, err := g.inventory(cmd.Context())
+		if err = cmp.Or(checkOutput(*output), err); err != nil {
+			return err
+		}
+		inv, err := c.Read(cmd.Context())
+		switch {
+		case err != nil:
+			return err
+		case *output == "json":
+			return writeJSON(cmd.OutOrStdout(), map[string]any{"groups": append([]inventory.Group{}, inv.Groups...)})
+		case len(inv.Groups) == 0:
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no group snapshots in %s.\n", g.namespace, g.url)
+			return err
+		}
+		t := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+		fmt.Fprintln(t, "NAME\tTIME\tSCHEDULE\tCONSISTENCY\tVOLUMES")
+		for _, s := range inv.Groups {
+			if s.Deleting {
+				s.Name += " (being deleted)"
+			}
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", s.Name, s.Time.Local().Format(time.DateTime), cmp.Or(s.Schedule, "-"),
+				s.Consistency, membersOf(s))
+		}
+		return t.Flush()
+	}
+	return cmd
+}
+
+func (g *groups) deleteCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "delete NAME", Short: "Delete a group with its snapshots; this cannot be undone",
+		Example: "  remora snapshot group delete monday", Args: groupName}
+	g.bucketFlags(cmd, "the `DIR` of remora dev that has the keys of the volumes")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := g.inventory(cmd.Context())
+		if err == nil {
+			err = c.Delete(cmd.Context(), args[0])
+		}
+		if err == nil {
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", args[0])
+		}
+		return err
+	}
+	return cmd
+}

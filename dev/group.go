@@ -1,0 +1,144 @@
+package dev
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/group"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// KeysDir is the folder of dir with the keys of a namespace.
+func KeysDir(dir, namespace string) string { return layout(dir).keys(namespace) }
+
+// Inventory is that of a namespace, with the keys that dir has.
+func Inventory(dir, namespace string, b *bucket.Bucket) *inventory.Client {
+	return &inventory.Client{Bucket: b, Tenant: namespace, Key: inventory.KeysIn(KeysDir(dir, namespace))}
+}
+
+// groupPods are those of a namespace. A volume that was never mounted has no ID.
+func (s *supervisor) groupPods(ctx context.Context, namespace string) (all []group.Pod) {
+	for _, p := range s.pods() {
+		p := p.wanted()
+		if p.namespace != namespace {
+			continue
+		}
+		d := group.Pod{Name: p.name, Labels: p.template.Labels}
+		for _, c := range p.template.Spec.Containers {
+			d.Containers = append(d.Containers, c.Name)
+		}
+		for _, v := range p.spec.Served() {
+			listed := inventory.Volume{Name: p.object(v.Name)}
+			if o, err := s.auth(namespace).Get(ctx, listed.Name); err == nil && o.Phase == v1alpha1.VolumeReady {
+				listed.ID, listed.KeyID = pack.Volume(o.UID), o.KeyID
+			}
+			d.Volumes = append(d.Volumes, group.Volume{Volume: listed, InPod: v.Name, RecoveryKey: v.Bucket.RecoveryKey})
+		}
+		all = append(all, d)
+	}
+	return all
+}
+
+// TakeGroup fixes one moment of volumes of the remora dev on dir. s has its name, Inventory and Warn. Hooks
+// are children of this process.
+func TakeGroup(ctx context.Context, dir string, of v1alpha1.SnapshotSpec, s *group.Snapshot) (err error) {
+	m := machine{layout(dir), s.Inventory.Tenant}
+	var b bytes.Buffer
+	if err := callSupervisor(ctx, dir, http.MethodGet, "/pods?namespace="+m.namespace, &b); err != nil {
+		return err
+	}
+	if err := json.Unmarshal(b.Bytes(), &s.Pods); err != nil {
+		return err
+	}
+	if s.Pods, err = group.Select(of, s.Pods); err != nil {
+		return err
+	}
+	for _, p := range s.Pods {
+		if slices.ContainsFunc(p.Volumes, func(v group.Volume) bool { return v.ID == "" }) {
+			return fmt.Errorf("pod %s has not mounted its volumes yet: try again", p.Name)
+		}
+		lock, err := m.lockPod(ctx, p.Name) // in the order of the manifests, as everybody does
+		if err != nil {
+			return err
+		}
+		defer lock.Close()
+	}
+	s.Hooks, s.Runtime = of.Hooks, m
+	return s.Take(ctx)
+}
+
+// StoreGroup waits until what TakeGroup has fixed is in the bucket, or gives it up.
+func StoreGroup(ctx context.Context, s *group.Snapshot) error {
+	err := s.Store(ctx)
+	if err != nil {
+		s.Discard(ctx)
+	}
+	return err
+}
+
+// machine implements group.Runtime.
+type machine struct {
+	layout    layout
+	namespace string
+}
+
+// lockPod waits until no other snapshot is between its hooks there.
+func (m machine) lockPod(ctx context.Context, pod string) (io.Closer, error) {
+	f, err := os.Open(m.layout.run(title(m.namespace, pod)))
+	if err != nil {
+		return nil, fmt.Errorf("pod %s does not run: %w", pod, err)
+	}
+	for errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
+		select {
+		case <-ctx.Done():
+			return nil, errors.Join(ctx.Err(), f.Close())
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+	return f, nil
+}
+
+func (m machine) Ask(ctx context.Context, pod, method, path string) (int, []byte, error) {
+	var b bytes.Buffer
+	err := call(ctx, m.layout.sidecar(title(m.namespace, pod)), method, path, &b)
+	if unanswered, ok := errors.AsType[*url.Error](err); ok {
+		return 0, nil, unanswered.Err
+	} else if err != nil {
+		body, err := json.Marshal(failure{err.Error()})
+		return http.StatusInternalServerError, body, err
+	}
+	return http.StatusOK, b.Bytes(), nil
+}
+
+// Exec ends all processes of a hook with ctx.
+func (m machine) Exec(ctx context.Context, pod, _ string, command []string, output io.Writer) error {
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.Dir = m.layout.mount(title(m.namespace, pod), "")
+	cmd.Env = append(cmd.Environ(), "POD_NAME="+pod, "POD_NAMESPACE="+m.namespace)
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = output, output, time.Second
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	if err := cmd.Run(); !errors.Is(err, exec.ErrWaitDelay) { // it may leave a process that keeps a lock
+		return err
+	}
+	return nil
+}
+
+// Undisturbed has nothing to look at: dev runs no containers.
+func (machine) Undisturbed(context.Context, string) error { return nil }

@@ -1,0 +1,121 @@
+package dev
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/tiering/group"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/schedule"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// checkSnapshots refuses schedules and restores that could never run.
+func (s *supervisor) checkSnapshots(ctx context.Context) error {
+	for _, o := range s.cfg.Schedules {
+		switch _, err := group.Select(o.Spec.SnapshotSpec, s.groupPods(ctx, o.Namespace)); {
+		case o.Spec.Suspend:
+		case err != nil:
+			return fmt.Errorf("SnapshotSchedule %s: %w", o.Name, err)
+		case s.cfg.Bucket == nil:
+			return fmt.Errorf("SnapshotSchedule %s: %w", o.Name, errNoBucket)
+		case len(o.Spec.Hooks.Before)+len(o.Spec.Hooks.After) > 0 && !s.cfg.AllowHooks:
+			return fmt.Errorf("SnapshotSchedule %s has hooks, which would run as root on this machine: "+
+				"read them, and add --allow-hooks", o.Name)
+		}
+	}
+	for _, p := range s.pods() {
+		for _, v := range p.spec.Volumes {
+			if err := s.checkFrom(ctx, &p.podSpec, v); err != nil {
+				return fmt.Errorf("pod %s: %s.remora.dev/from %q: %w", p.title, v.Name, v.Bucket.From, err)
+			}
+		}
+	}
+	return nil
+}
+
+var errNoBucket = errors.New("it needs a bucket: start remora dev with --bucket URL, or by make dev")
+
+// checkFrom looks for the snapshot of a new volume. A bucket that does not answer yet is left to the sidecar.
+func (s *supervisor) checkFrom(ctx context.Context, p *podSpec, v spec.Volume) error {
+	if v.Bucket.From == "" {
+		return nil
+	}
+	name, objects := p.object(v.Name), s.auth(p.namespace)
+	if o, _ := objects.Get(ctx, name); o.Phase != v1alpha1.VolumePending { // as one that is not there
+		s.cfg.Log.Info("the volume exists, so the annotation from does nothing", "volume", title(p.namespace, name))
+		return nil
+	} else if s.cfg.Bucket == nil {
+		return errNoBucket
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	from, err := spec.ParseFrom(v.Bucket.From)
+	if c := Inventory(string(s.layout), p.namespace, s.cfg.Bucket.Objects); from.Volume != "" {
+		o, _ := objects.Get(ctx, from.Volume) // one without a name matches nothing
+		_, _, err = c.Find(ctx, from.Volume, from.Snapshot,
+			inventory.Volume{Name: o.Name, ID: pack.Volume(o.UID), KeyID: o.KeyID})
+	} else if err == nil {
+		_, _, err = c.FindGroup(ctx, name, from.Snapshot)
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// followSchedule makes its snapshots from when the pods are up until ctx ends.
+func (s *supervisor) followSchedule(ctx context.Context, o v1alpha1.SnapshotSchedule, up <-chan struct{}) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-up:
+	}
+	times, problems := spec.NewSchedule(&o)
+	if len(problems) > 0 || o.Spec.Suspend { // the injection has refused the first
+		return
+	}
+	var uploads sync.WaitGroup
+	defer uploads.Wait()
+	last := time.Now()
+	s.cfg.Log.Info("snapshots are scheduled", "schedule", title(o.Namespace, o.Name), "first", times.Next(last))
+	for ctx.Err() == nil {
+		at, due := times.Due(last, time.Now())
+		if !due {
+			select {
+			case <-ctx.Done():
+			case <-time.After(min(time.Until(at), time.Minute)): // timers stand still while a laptop sleeps
+			}
+			continue
+		}
+		last = at
+		name := schedule.SnapshotName(o.Name, at)
+		log := s.cfg.Log.With("snapshot", title(o.Namespace, name))
+		g := &group.Snapshot{Group: inventory.Group{Name: name, Schedule: o.Name},
+			Inventory: Inventory(string(s.layout), o.Namespace, s.cfg.Bucket.Objects),
+			Warn:      func(err error) { log.Warn("trouble with a scheduled snapshot", "err", err) }}
+		if err := TakeGroup(ctx, string(s.layout), o.Spec.SnapshotSpec, g); err != nil {
+			log.Error("a scheduled snapshot is skipped", "err", err)
+			continue
+		}
+		uploads.Go(func() { storeScheduled(ctx, g, times, log) })
+	}
+}
+
+func storeScheduled(ctx context.Context, g *group.Snapshot, times *schedule.Schedule, log *slog.Logger) {
+	if err := StoreGroup(ctx, g); err != nil {
+		log.Error("a scheduled snapshot is given up", "err", err)
+		return
+	}
+	deleted, err := g.Inventory.Prune(ctx, g.Schedule, times)
+	log.Info("a scheduled snapshot is stored", "consistency", g.Consistency, "deleted", deleted)
+	if err != nil && ctx.Err() == nil {
+		log.Warn("old snapshots are deleted after the next one", "err", err)
+	}
+}

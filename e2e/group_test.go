@@ -1,0 +1,189 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+)
+
+var groupRounds = flag.Int("groups", 10, "group snapshots that TestGroupsAgree restores")
+
+// groupBucket is the flag for one in memory.
+func groupBucket(t *testing.T) string {
+	needRoot(t)
+	server := httptest.NewServer(faulty.New())
+	t.Cleanup(server.Close)
+	t.Setenv("AWS_ACCESS_KEY_ID", "access")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	return "--bucket=" + server.URL + "/volumes"
+}
+
+// answers runs remora on the instance's directory, and returns all that it said.
+func (i *instance) answers(args ...string) string {
+	out, err := i.supervised.Command(2*time.Minute, append(args, "--dir", i.dir)...)
+	return fmt.Sprint(string(out), err)
+}
+
+// TestGroupsAgree: two databases in two pods count in turns; each commits a number, and then sends the other
+// the next. At every moment their highest numbers differ by one, and so they must in every group snapshot.
+func TestGroupsAgree(t *testing.T) {
+	withBucket := groupBucket(t)
+	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(2, "1Gi"), withBucket)
+	query := func(dir, sql string) string {
+		return i.program("", nil, "sqlite3", "-cmd", ".timeout 60000", dir+"/db", sql).run(2 * time.Minute)
+	}
+	for _, pod := range []string{"db-0", "db-1"} {
+		query(i.mount(pod), `pragma journal_mode=wal; create table t (n integer primary key); create view message as
+			select 'insert into t values (' || (max(n) + 1) || '); select * from message;' from t`)
+	}
+	talk := i.program("", nil, "sh", "-c", `mkfifo "$0"; exec 3<>"$0"
+		echo 'insert into t values (1); select * from message;' >&3
+		sqlite3 -cmd '.timeout 60000' "$1/db" <&3 | sqlite3 -cmd '.timeout 60000' "$2/db" >&3`,
+		filepath.Join(tempDir(t), "pipe"), i.mount("db-0"), i.mount("db-1")).start()
+	require.Eventually(t, func() bool { return query(i.mount("db-1"), "select 1 from t limit 1") != "" },
+		time.Minute, 10*time.Millisecond)
+	var held []time.Duration
+	for n := range *groupRounds {
+		said := i.answers("snapshot", "group", "create", fmt.Sprint("g", n), "--volume=data")
+		require.Contains(t, said, "at most ")
+		d, err := time.ParseDuration(regexp.MustCompile(`at most (\S+)`).FindStringSubmatch(said)[1])
+		require.NoError(t, err)
+		held = append(held, d)
+	}
+	talk.kill()
+	i.stop()
+
+	moments := map[int]bool{}
+	for first := 0; first < *groupRounds; first += 5 {
+		pod, end := fmt.Sprint("copy", first), min(first+5, *groupRounds)
+		i = start(t, i.dir, copiesOfGroups(pod, first, end), withBucket)
+		for n := first; n < end; n++ {
+			var highest [2]int
+			for db := range highest {
+				said := query(filepath.Join(i.dir, "pods", pod, fmt.Sprintf("g%d-%d", n, db)),
+					"pragma integrity_check; select max(n), count(*) = (max(n) + 1) / 2 from t")
+				_, err := fmt.Sscanf(said, "ok\n%d|1", &highest[db])
+				require.NoError(t, err, said)
+			}
+			require.InDelta(t, highest[0], highest[1], 1, "group %d", n)
+			moments[highest[0]] = true
+		}
+		i.stop()
+	}
+	require.Greater(t, len(moments), *groupRounds/2, "the databases were at work")
+	slices.Sort(held)
+	t.Logf("%d groups agree, at %d moments of %d commits; writes waited for at most %v in the median, and %v",
+		len(held), len(moments), slices.Max(slices.Collect(maps.Keys(moments))), held[len(held)/2], slices.Max(held))
+}
+
+// copiesOfGroups is a pod with the volumes gN-0 and gN-1 for each of some groups.
+func copiesOfGroups(pod string, first, end int) string {
+	var names, annotations, mounts []string
+	for n := first; n < end; n++ {
+		for db := range 2 {
+			name := fmt.Sprintf("g%d-%d", n, db)
+			names, mounts = append(names, name), append(mounts, fmt.Sprintf("{name: %s, mountPath: /%[1]s}", name))
+			annotations = append(annotations,
+				fmt.Sprintf("%s.remora.dev/size: 1Gi, %[1]s.remora.dev/from: data-db-%d@g%d", name, db, n))
+		}
+	}
+	return fmt.Sprintf(`
+apiVersion: v1
+kind: Pod
+metadata: {name: %s, annotations: {remora.dev/volumes: %q, %s}}
+spec: {containers: [{name: app, image: app, volumeMounts: [%s]}]}
+`, pod, strings.Join(names, ","), strings.Join(annotations, ", "), strings.Join(mounts, ", "))
+}
+
+// TestScheduleAndRecovery: a schedule with hooks keeps what it was asked to, and a machine with the bucket and
+// the recovery key alone has the pods back by one annotation.
+func TestScheduleAndRecovery(t *testing.T) {
+	withBucket, key := groupBucket(t), filepath.Join(tempDir(t), "recovery.key")
+	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "1Gi"))
+	public, err := i.supervised.Command(time.Minute, "key", "new", key)
+	require.NoError(t, err)
+	_, err = i.supervised.Command(time.Minute, "key", "new", key)
+	require.Error(t, err, "a key is never replaced")
+	i.stop()
+	manifest := statefulSet(2, "1Gi") + `---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: default}
+spec:
+  snapshots: {keep: 1}
+  bucket:
+    recoveryKey: ` + string(public)
+	scheduled := manifest + `---
+apiVersion: remora.dev/v1alpha1
+kind: SnapshotSchedule
+metadata: {name: often}
+spec:
+  schedule: "@every 1s"
+  volumes: [data]
+  keep: {last: 2}
+  hooks:
+    before: [{command: [sh, -c, "echo $POD_NAME >data/locked"]}]
+    after: [{command: [rm, -f, data/locked]}]
+`
+	refuses := func(manifest, why string) {
+		file := filepath.Join(tempDir(t), "refused.yaml")
+		require.NoError(t, os.WriteFile(file, []byte(manifest), 0o600))
+		require.Contains(t, i.answers("dev", withBucket, "-f", file), why)
+	}
+	refuses(scheduled, "add --allow-hooks")
+	i = start(t, i.dir, scheduled, withBucket, "--allow-hooks")
+	create := func(args ...string) string {
+		return i.answers(append([]string{"snapshot", "group", "create", "monday", "--volume=data"}, args...)...)
+	}
+	require.Contains(t, create("--before=sleep 600", "--hook-timeout=1s"), "has not ended within its timeout of 1s")
+	require.Contains(t, create("--before=echo no >&2; false", "--after=touch data/after"), `exit status 1; it said "no"`)
+	require.FileExists(t, filepath.Join(i.mount("db-1"), "after"))
+	require.Contains(t, create("--before=echo $POD_NAME >data/name", "--after=rm data/name"), "consistency: Application")
+	require.Contains(t, create(), "a snapshot of this name already")
+	require.Contains(t, i.answers("snapshot", "create", "data-db-0"), "sent", "the class's keep passes over groups")
+	seen := map[string]bool{}
+	require.Eventually(t, func() bool {
+		names := regexp.MustCompile(`often-\S+`).FindAllString(i.answers("snapshot", "group", "list"), -1)
+		for _, name := range names {
+			seen[name] = true
+		}
+		return len(seen) > 3 && len(names) == 2
+	}, 2*time.Minute, 300*time.Millisecond)
+	i.stop()
+
+	from := func(value string) string {
+		return strings.Replace(manifest, "annotations:", "annotations:\n        data.remora.dev/from: '"+value+"'", 1)
+	}
+	lost := i.dir
+	i.dir = filepath.Join(tempDir(t), "other")
+	refuses(from("@monday"), "get it with remora key recover")
+	require.Contains(t, i.answers("key", "recover", key, withBucket), "keys/default/data-db-1@")
+	refuses(from("@sunday"), "has no group sunday")
+	refuses(strings.Replace(from("@monday"), "name: db}", "name: db, namespace: bank}", 1), "in its own namespace only")
+	there := start(t, i.dir, from("@monday"), withBucket)
+	i.dir = lost
+	for _, pod := range []string{"db-0", "db-1"} {
+		name, err := os.ReadFile(filepath.Join(there.mount(pod), "name"))
+		require.NoError(t, err)
+		require.Equal(t, pod+"\n", string(name))
+		require.NoFileExists(t, filepath.Join(there.mount(pod), "locked"), "hooks of two snapshots take turns")
+	}
+	require.NoError(t, os.Remove(filepath.Join(there.mount("db-0"), "name")))
+	require.Contains(t, there.answers("snapshot", "group", "delete", "monday"), "monday is deleted")
+	there.stop()
+	there.again()
+	require.NoFileExists(t, filepath.Join(there.mount("db-0"), "name"), "a volume is restored once")
+	there.stop()
+}

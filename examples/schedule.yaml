@@ -1,0 +1,14 @@
+# Each minute, one snapshot of all volumes of the pods with the label app=db: docs/schedules.md.
+#     make dev F="examples/statefulset.yaml examples/schedule.yaml"
+#     bin/remora snapshot group list
+apiVersion: remora.dev/v1alpha1
+kind: SnapshotSchedule
+metadata: {name: db}
+spec:
+  schedule: "* * * * *"
+  selector:
+    matchLabels: {app: db}
+  keep: {last: 3, hourly: 24, daily: 7, weekly: 4}
+  # hooks:
+  #   before:
+  #   - {command: [psql, -U, postgres, -c, CHECKPOINT], timeout: 2m}

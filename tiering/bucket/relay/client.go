@@ -1,0 +1,107 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/tiering/bucket"
+)
+
+// Client implements bucket.Endpoint.
+type Client struct {
+	class func(key string) string
+	over  *http.Client
+}
+
+// NewClient asks for the keeper's address and a certificate whenever it connects. class names the bucket of a
+// key.
+func NewClient(access func(context.Context) (identity.Access, error), class func(key string) string) *Client {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+		defer cancel()
+		a, err := access(ctx)
+		if err != nil {
+			return nil, err
+		}
+		cfg, err := a.Client(Service)
+		if err != nil {
+			return nil, err
+		}
+		return (&tls.Dialer{Config: cfg}).DialContext(ctx, "tcp", a.Address)
+	}
+	return &Client{class, &http.Client{Timeout: requestTime, Transport: &http.Transport{
+		DialTLSContext: dial, MaxIdleConnsPerHost: 16, IdleConnTimeout: 15 * time.Second, DisableCompression: true}}}
+}
+
+// Put implements bucket.Endpoint.
+func (c *Client) Put(ctx context.Context, key string, b bucket.Body, when bucket.Condition) (bucket.ETag, error) {
+	_, info, err := c.do(ctx, request{Op: "put", Key: key, Same: when.Same, Length: b.Size, CRC32C: b.CRC32C},
+		io.NewSectionReader(b.Content, 0, b.Size), nil)
+	return info.ETag, err
+}
+
+// Get implements bucket.Endpoint.
+func (c *Client) Get(ctx context.Context, key string, p []byte, offset int64, same bucket.ETag,
+) (n int, info bucket.Info, _ error) {
+	for piece := range slices.Chunk(p, maxRange) {
+		r := request{Op: "get", Key: key, Same: same, Offset: offset + int64(n), Length: int64(len(piece))}
+		more, now, err := c.do(ctx, r, nil, piece)
+		if n, info, same = n+more, cmp.Or(now, info), now.ETag; err != nil || more < len(piece) {
+			return n, info, err
+		}
+	}
+	return n, info, nil
+}
+
+// Head implements bucket.Endpoint.
+func (c *Client) Head(ctx context.Context, key string) (bucket.Info, error) {
+	_, info, err := c.do(ctx, request{Op: "head", Key: key}, nil, nil)
+	return info, err
+}
+
+// Delete implements bucket.Endpoint.
+func (c *Client) Delete(ctx context.Context, key string) error {
+	_, _, err := c.do(ctx, request{Op: "delete", Key: key}, nil, nil)
+	return err
+}
+
+func (c *Client) do(ctx context.Context, r request, body io.Reader, into []byte) (int, bucket.Info, error) {
+	var a answer
+	away := func(err error) error {
+		return cmp.Or(ctx.Err(), fmt.Errorf("%w: the node's keeper: %w", bucket.ErrUnavailable, err))
+	}
+	if r.Class = c.class(r.Key); r.Class == "" {
+		return 0, a.Info, fmt.Errorf("%w: the volume's class had no spec.bucket when its pod was made", bucket.ErrNoBucket)
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+Service, body)
+	if err != nil {
+		return 0, a.Info, err
+	}
+	setHeader(req.Header, r)
+	res, err := c.over.Do(req)
+	if err != nil {
+		return 0, a.Info, away(errors.Unwrap(err)) // without the URL, which is nobody's address
+	}
+	defer res.Body.Close()
+	if err := json.Unmarshal([]byte(res.Header.Get(header)), &a); err != nil {
+		return 0, a.Info, away(err)
+	}
+	n, err := io.ReadFull(res.Body, into[:min(int64(len(into)), max(res.ContentLength, 0))])
+	if err != nil { // not wrapped: io.ErrUnexpectedEOF would say that the object ends here
+		return n, a.Info, away(errors.New("its answer broke off"))
+	}
+	if a.Error != "" {
+		err = relayedError{a.Kind, a.Error}
+	}
+	return n, a.Info, err
+}

@@ -1,0 +1,118 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/tiering/bucket"
+)
+
+// Server answers clients whose certificates TLS has verified.
+type Server struct {
+	// Open returns the bucket of a class.
+	Open func(ctx context.Context, class string) (bucket.Endpoint, error)
+	// Observe is told of each request: ok, other, or the kind of its error.
+	Observe func(tenant, outcome string)
+
+	budgets sync.Map // *semaphore.Weighted, by tenant
+}
+
+// A tenant's requests wait for each other above this much memory, and never for another tenant's.
+const (
+	budget    = 2 * maxRange
+	leastCost = budget / 64
+)
+
+// validKey has no part that begins with a dot, so it cannot lead out of a prefix.
+var validKey = regexp.MustCompile(`^\w[\w.-]*(/[\w-][\w.-]*)*$`)
+
+func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	deadline, control := time.Now().Add(requestTime), http.NewResponseController(w)
+	_, _ = control.SetReadDeadline(deadline), control.SetWriteDeadline(deadline) // fail for a closed connection
+	var r request
+	id, err := identity.FromCertificate(req.TLS.PeerCertificates[0])
+	if err != nil || json.Unmarshal([]byte(req.Header.Get(header)), &r) != nil || !validKey.MatchString(r.Key) ||
+		r.Length < 0 || r.Offset < 0 || r.Op == "get" && r.Length > maxRange {
+		s.answer(w, id.Tenant, bucket.Info{}, nil, fmt.Errorf("%w: the keeper takes no such request", bucket.ErrDenied))
+		return
+	}
+	cost := int64(leastCost)
+	if r.Op == "get" {
+		cost = max(cost, r.Length)
+	}
+	stored, _ := s.budgets.LoadOrStore(id.Tenant, semaphore.NewWeighted(budget))
+	memory := stored.(*semaphore.Weighted)
+	if memory.Acquire(req.Context(), cost) != nil {
+		return
+	}
+	defer memory.Release(cost)
+	info, content, err := s.forward(req.Context(), "tenant/"+id.Tenant+"/"+r.Key, r, req.Body)
+	_, _ = io.Copy(io.Discard, req.Body) // a client that still sends would miss the answer
+	s.answer(w, id.Tenant, info, content, err)
+}
+
+func (s *Server) forward(ctx context.Context, key string, r request, body io.Reader,
+) (info bucket.Info, content []byte, _ error) {
+	end, err := s.Open(ctx, r.Class)
+	if err != nil {
+		return info, nil, err
+	}
+	switch r.Op {
+	case "put":
+		b := bucket.Body{Content: &stream{from: body}, Size: r.Length, CRC32C: r.CRC32C}
+		info.ETag, err = end.Put(ctx, key, b, bucket.Condition{Same: r.Same})
+	case "get":
+		content = make([]byte, r.Length)
+		n, info, err := end.Get(ctx, key, content, r.Offset, r.Same)
+		return info, content[:n], err
+	case "head":
+		info, err = end.Head(ctx, key)
+	case "delete":
+		err = end.Delete(ctx, key)
+	default:
+		err = fmt.Errorf("the keeper does not know the request %q: upgrade it", r.Op)
+	}
+	return info, nil, err
+}
+
+func (s *Server) answer(w http.ResponseWriter, tenant string, info bucket.Info, content []byte, err error) {
+	a := answer{Info: info}
+	if err != nil {
+		a.Kind, a.Error = "other", err.Error()
+		for name, kind := range kinds() {
+			if errors.Is(err, kind) {
+				a.Kind = name
+			}
+		}
+	}
+	s.Observe(tenant, cmp.Or(a.Kind, "ok"))
+	setHeader(w.Header(), a)
+	w.Header().Set("Content-Length", strconv.Itoa(len(content)))
+	_, _ = w.Write(content) // the client may have hung up
+}
+
+// stream is the body of a put, which passes through. It can be read once; the client repeats the request.
+type stream struct {
+	from io.Reader
+	at   atomic.Int64
+}
+
+func (s *stream) ReadAt(p []byte, offset int64) (int, error) {
+	if !s.at.CompareAndSwap(offset, offset+int64(len(p))) {
+		return 0, fmt.Errorf("%w: the content would have to be sent again", bucket.ErrUnavailable)
+	}
+	return io.ReadFull(s.from, p)
+}

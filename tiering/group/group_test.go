@@ -1,0 +1,328 @@
+package group_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	mathrand "math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/group"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/recoverykey"
+	"github.com/remora-storage/remora/tiering/schedule"
+)
+
+var seeds = flag.Int("seeds", 20, "histories with faults of TestFaults")
+
+// world is three pods, a to c, with a volume each. Its sidecars store a snapshot when they are asked about it.
+type world struct {
+	t      *testing.T
+	end    *faulty.Endpoint
+	c      *inventory.Client
+	public string
+	file   []byte                  // of the private key
+	fails  func(step string) error // may take time, too
+
+	mu       sync.Mutex
+	steps    []string
+	held     map[string]time.Time
+	frozen   map[string]time.Time // by pod and name
+	warnings []error
+}
+
+func keyOf(id pack.Volume) []byte { return bytes.Repeat([]byte(id[:1]), seal.KeySize) }
+
+func newWorld(t *testing.T) *world {
+	public, file, err := recoverykey.Generate()
+	require.NoError(t, err)
+	w := &world{t: t, end: faulty.New(), public: public.String(), file: file, fails: func(string) error { return nil },
+		held: map[string]time.Time{}, frozen: map[string]time.Time{}}
+	w.c = &inventory.Client{Bucket: bucket.New(w.end, bucket.Config{}), Tenant: "shop",
+		Key: func(_ context.Context, v inventory.Volume, _ [][]byte) ([]byte, error) { return keyOf(v.ID), nil }}
+	return w
+}
+
+func (w *world) source(pod string) *catalogue.Client {
+	keys, err := seal.New(keyOf(pack.Volume(pod)), "shop")
+	require.NoError(w.t, err)
+	return &catalogue.Client{Bucket: w.c.Bucket, Volume: pack.Volume(pod), Keys: keys}
+}
+
+func (w *world) snapshot(name, pods string) *group.Snapshot {
+	s := &group.Snapshot{Group: inventory.Group{Name: name}, Runtime: w, Inventory: w.c,
+		Warn: func(err error) { w.warnings = append(w.warnings, err) }}
+	s.Hooks.Before, s.Hooks.After = []v1alpha1.Hook{{Command: []string{"lock"}}}, []v1alpha1.Hook{{Command: []string{"unlock"}}}
+	for pod := range strings.SplitSeq(pods, "") {
+		v := inventory.Volume{Name: "data-" + pod, ID: pack.Volume(pod), KeyID: w.source(pod).Keys.ID()}
+		s.Pods = append(s.Pods, group.Pod{Name: pod, Labels: map[string]string{"pod": pod}, Containers: []string{"app"},
+			Volumes: []group.Volume{{Volume: v, InPod: "data", RecoveryKey: w.public}}})
+	}
+	return s
+}
+
+func (w *world) create(s *group.Snapshot) error {
+	err := s.Take(w.t.Context())
+	if err == nil {
+		if err = s.Store(w.t.Context()); err != nil {
+			s.Discard(w.t.Context())
+		}
+	}
+	return err
+}
+
+var errHangs = errors.New("hangs")
+
+func (w *world) step(ctx context.Context, what, pod string) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	time.Sleep(time.Duration(pod[0]) * time.Millisecond)
+	w.mu.Lock()
+	w.steps = append(w.steps, what)
+	err := w.fails(what + " " + pod)
+	w.mu.Unlock()
+	if errors.Is(err, errHangs) {
+		<-ctx.Done()
+	}
+	return err
+}
+
+func (w *world) Exec(ctx context.Context, pod, _ string, command []string, output io.Writer) error {
+	fmt.Fprintln(output, "output")
+	return w.step(ctx, command[0], pod)
+}
+
+func (w *world) Undisturbed(ctx context.Context, pod string) error { return w.step(ctx, "look", pod) }
+
+func (w *world) Ask(ctx context.Context, pod, method, path string) (int, []byte, error) {
+	r := httptest.NewRequest(method, path, nil)
+	what := map[string]string{"POST/snapshots/hold": "hold", "DELETE/snapshots/hold": "release",
+		"POST/snapshots": "freeze", "GET/snapshots/status": "get", "DELETE/snapshots": "cancel"}[method+r.URL.Path]
+	if err := w.step(ctx, what, pod); err != nil {
+		return 0, nil, err
+	}
+	name, answer := r.FormValue("name"), map[string]any{"hold": "h", "time": time.Now(), "phase": "stored"}
+	w.mu.Lock()
+	at := w.frozen[pod+name]
+	switch what {
+	case "hold":
+		w.held[pod] = time.Now()
+	case "freeze":
+		w.frozen[pod+name] = time.Now()
+		fallthrough
+	case "release":
+		if r.FormValue("hold") == "h" {
+			delete(w.held, pod)
+		}
+	case "cancel":
+		delete(w.frozen, pod+name)
+	}
+	w.mu.Unlock()
+	if what == "get" && !at.IsZero() {
+		if err := w.upload(ctx, pod, name, at); err != nil {
+			answer["phase"], answer["error"] = "waiting", err.Error()
+		}
+	}
+	body, err := json.Marshal(answer)
+	return http.StatusOK, body, err
+}
+
+func (w *world) upload(ctx context.Context, pod, name string, at time.Time) error {
+	source := w.source(pod)
+	b, err := source.Begin(ctx, catalogue.Request{Admit: func(pack.Owner) error { return nil }, Names: 1,
+		SnapshotName: name, Time: at})
+	if err == nil {
+		_, err = source.Commit(ctx, &pack.Manifest{Number: b.Number, Time: at}, 0)
+	}
+	if err == nil {
+		delete(w.frozen, pod+name)
+	}
+	return err
+}
+
+// restorable are the groups that somebody with the bucket and the recovery key alone finds. All must be whole.
+func (w *world) restorable() (names []string) {
+	c := *w.c
+	c.Key = func(_ context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
+		return recoverykey.UnwrapAny(map[string][]byte{"key": w.file}, "shop", string(v.ID), wrapped)
+	}
+	inv, err := c.Read(w.t.Context())
+	require.NoError(w.t, err)
+	for _, g := range slices.DeleteFunc(inv.Groups, func(g inventory.Group) bool { return g.Deleting }) {
+		names = append(names, g.Name)
+		for _, m := range g.Members {
+			source, n, err := c.FindGroup(w.t.Context(), m.Volume, g.Name)
+			require.NoError(w.t, err)
+			all, err := source.Catalogue(w.t.Context())
+			require.NoError(w.t, err)
+			entry, err := catalogue.Stored(all, n)
+			require.NoError(w.t, err)
+			require.True(w.t, entry.Name == g.Name && entry.Time.Equal(m.Time) && len(entry.Pins) == 1, entry)
+		}
+	}
+	return names
+}
+
+func TestSteps(t *testing.T) {
+	const all = "[lock get hold freeze unlock look get]"
+	for _, c := range []struct{ fails, steps, outcome string }{
+		{"nothing", all, "Application"},
+		{"lock b", "[lock unlock]", `hook before (lock) in pod b: broken; it said "output"`},
+		{"lock b hangs", "[lock unlock]", "has not ended within its timeout of 30s"},
+		{"lock c interrupted", "[lock unlock]", "context canceled"},
+		{"get b hangs", "[lock get unlock]", "the sidecar of pod b does not answer"},
+		{"hold b", "[lock get hold release unlock]", "volume data-b"},
+		{"freeze c", "[lock get hold freeze release unlock cancel]", "volume data-c"},
+		{"unlock a", "[lock get hold freeze unlock get]", "Crash"},
+		{"unlock a hangs", "[lock get hold freeze unlock get]", "Crash"},
+		{"look c", all, "Crash"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			ctx, interrupt := context.WithCancel(t.Context())
+			defer interrupt()
+			w.fails = func(step string) error {
+				if c.fails == step+" interrupted" {
+					interrupt()
+				}
+				return map[string]error{step: errors.New("broken"), step + " hangs": errHangs}[c.fails]
+			}
+			s := w.snapshot("monday", "abc")
+			if err := s.Take(ctx); err != nil {
+				require.ErrorContains(t, err, c.outcome)
+				require.Empty(t, w.end.Keys())
+			} else {
+				require.NoError(t, s.Store(ctx))
+				require.Equal(t, c.outcome, s.Consistency, c.fails)
+				require.Equal(t, c.outcome == "Crash", len(w.warnings) > 0)
+				require.Equal(t, []string{"monday"}, w.restorable())
+			}
+			require.Equal(t, c.steps, fmt.Sprint(slices.Compact(w.steps)), c.fails)
+			require.Empty(t, w.held)
+			require.Empty(t, w.frozen)
+		})
+	}
+}
+
+// TestFaults: whatever bucket, sidecars and hooks do, a group that is listed is whole, and the newest that were
+// called stored are listed.
+func TestFaults(t *testing.T) {
+	keep, err := schedule.Parse("@hourly", time.UTC, schedule.Keep{Last: 2})
+	require.NoError(t, err)
+	stored, failed := 0, 0
+	for seed := range uint64(*seeds) {
+		synctest.Test(t, func(t *testing.T) {
+			defer func() {
+				if t.Failed() {
+					t.Log("seed", seed)
+				}
+			}()
+			w, random := newWorld(t), mathrand.New(mathrand.NewPCG(seed, 0))
+			w.fails = func(step string) error {
+				if strings.HasPrefix(step, "look") {
+					return nil
+				}
+				return map[int]error{0: errors.New("broken"), 1: errHangs}[random.IntN(80)]
+			}
+			var made []string
+			for i := range 5 {
+				w.end.Fail(faulty.Faults{Seed: random.Uint64(), Passing: .1, Final: .02, Lost: .1, Late: .05})
+				s := w.snapshot(fmt.Sprint("s", i), "abc")
+				if s.Schedule = "hourly"; w.create(s) == nil {
+					made = append(made, s.Name)
+					_, _ = w.c.Prune(t.Context(), s.Schedule, keep)
+				}
+				w.end.Fail(faulty.Faults{})
+				require.Subset(t, w.restorable(), made[max(0, len(made)-2):])
+			}
+			w.end.Settle()
+			_, err := w.c.Prune(t.Context(), "hourly", keep)
+			require.NoError(t, err)
+			require.Equal(t, made[max(0, len(made)-2):], w.restorable())
+			stored, failed = stored+len(made), failed+5-len(made)
+		})
+	}
+	t.Logf("%d seeds: %d groups stored, %d failed", *seeds, stored, failed)
+	require.Greater(t, stored, failed)
+}
+
+func TestNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, ctx := newWorld(t), t.Context()
+		require.NoError(t, w.create(w.snapshot("monday", "ab")))
+		require.ErrorIs(t, w.create(w.snapshot("monday", "a")), inventory.ErrExists)
+
+		// With the bucket away, the name is found taken only afterwards.
+		w.end.Fail(faulty.Faults{Passing: 1})
+		time.AfterFunc(time.Hour, func() { w.end.Fail(faulty.Faults{}) })
+		require.ErrorIs(t, w.create(w.snapshot("monday", "ab")), inventory.ErrExists)
+		require.Equal(t, []string{"monday"}, w.restorable())
+
+		again := w.snapshot("tuesday", "c")
+		again.Pods[0].Volumes[0].Name = "data-a"
+		require.NoError(t, w.create(again))
+		for from, want := range map[string]string{
+			"data-a@monday": "is a@1", "data-a@tuesday": "is c@1", "data-a": "is c@1", "a@1": "is a@1", "data-b@1": "is b@1",
+			"data-a@1": "2 volumes were called data-a", "data-b@2": "groups are @tuesday, @monday",
+			"data-b@tuesday": "has data-a, and no volume data-b",
+		} {
+			name, which, _ := strings.Cut(from, "@")
+			source, n, err := w.c.Find(ctx, name, which)
+			if err == nil {
+				err = fmt.Errorf("is %s@%d", source.Volume, n)
+			}
+			require.ErrorContains(t, err, want)
+		}
+		_, _, err := (&inventory.Client{Bucket: w.c.Bucket, Tenant: "bank"}).Find(ctx, "data-a", "monday")
+		require.ErrorContains(t, err, "in its own namespace only")
+
+		require.ErrorContains(t, w.source("a").Delete(ctx, 1, false), "group delete monday")
+		release, err := w.source("b").Hold(ctx, 1, "copy")
+		require.NoError(t, err)
+		require.ErrorIs(t, w.c.Delete(ctx, "monday"), catalogue.ErrPinned)
+		release()
+		require.Equal(t, []string{"tuesday"}, w.restorable())
+		require.NoError(t, w.c.Delete(ctx, "monday"))
+		require.ErrorIs(t, w.c.Delete(ctx, "monday"), catalogue.ErrNoSnapshot)
+	})
+}
+
+func TestSelect(t *testing.T) {
+	pods := newWorld(t).snapshot("", "abc").Pods
+	for text, want := range map[string]string{
+		`{"selector": {}}`: "[a b c]", `{"volumes": ["data"]}`: "[a b c]", `{"volumes": ["data-c", "data-a"]}`: "[a c]",
+		`{"selector": {"matchLabels": {"pod": "b"}}}`:                        "[b]",
+		`{"selector": {"matchLabels": {"pod": "x"}}}`:                        `matches the selector "pod=x"`,
+		`{"selector": {"matchLabels": {"pod": "b"}}, "volumes": ["data-a"]}`: "no selected pod has a volume data-a",
+		`{"selector": {}, "hooks": {"after": [{"container": "remora"}]}}`:    "container remora of a hook",
+	} {
+		var s v1alpha1.SnapshotSpec
+		require.NoError(t, json.Unmarshal([]byte(text), &s))
+		chosen, err := group.Select(s, pods)
+		var names []string
+		for _, p := range chosen {
+			names = append(names, p.Name)
+		}
+		require.Contains(t, fmt.Sprint(names, err), want)
+	}
+}

@@ -1,0 +1,78 @@
+package group
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+func (s *Snapshot) runBefore(ctx context.Context) error {
+	for _, h := range s.Hooks.Before {
+		if err := s.runHook(ctx, "before", h); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RunAfter runs all hooks after the moment, also when ctx has ended: they may have to unlock a database. Take
+// does it; whoever follows a process that died in Take does it again.
+func (s *Snapshot) RunAfter(ctx context.Context) (err error) {
+	for _, h := range s.Hooks.After {
+		err = errors.Join(err, s.runHook(context.WithoutCancel(ctx), "after", h))
+	}
+	return err
+}
+
+func (s *Snapshot) runHook(ctx context.Context, when string, h v1alpha1.Hook) error {
+	limit := spec.HookTimeout(h)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it has not ended within its timeout of %v", limit))
+	defer cancel()
+	var all errgroup.Group
+	for _, p := range s.Pods {
+		if h.Container != "" && !slices.Contains(p.Containers, h.Container) {
+			continue
+		}
+		all.Go(func() error {
+			var output tail
+			err := s.Runtime.Exec(ctx, p.Name, cmp.Or(h.Container, cmp.Or(p.Containers...)), h.Command, &output)
+			if err = cmp.Or(context.Cause(ctx), err); err != nil {
+				return fmt.Errorf("hook %s (%s) in pod %s: %w%s", when, h.Command[0], p.Name, err, output.quoted())
+			}
+			return nil
+		})
+	}
+	return all.Wait()
+}
+
+// tail keeps the end of what a hook prints.
+type tail struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (t *tail) Write(p []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.text = append(t.text, p...)
+	t.text = t.text[max(0, len(t.text)-300):]
+	return len(p), nil
+}
+
+func (t *tail) quoted() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.text) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; it said %q", bytes.TrimSpace(t.text))
+}

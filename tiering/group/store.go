@@ -1,0 +1,79 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// patience is for how long Store goes on with an error that need not pass, such as a pod that is gone.
+const patience = 5 * time.Minute
+
+// Waiting begins the warnings that are over when Store returns.
+const Waiting = "waiting: "
+
+var errUploading = errors.New("it is being uploaded")
+
+// Store returns when the group that Take has fixed is in the bucket. It waits for a bucket that is away. Another
+// process can go on with it, given the Group; who gives it up calls Discard.
+func (s *Snapshot) Store(ctx context.Context) error {
+	for _, p := range s.parts() {
+		err := s.retry(ctx, func() error { return s.locate(ctx, p) })
+		if err == nil {
+			err = s.retry(ctx, func() error { return s.Inventory.Register(ctx, p.Volume.Volume, p.RecoveryKey) })
+		}
+		if err != nil {
+			return fmt.Errorf("volume %s: %w", p.Name, err)
+		}
+	}
+	return s.retry(ctx, func() error { return s.Inventory.Add(ctx, s.Group) })
+}
+
+// locate believes the bucket that a member is stored, and its sidecar that it is not.
+func (s *Snapshot) locate(ctx context.Context, p part) error {
+	a, unanswered := s.ask(ctx, p, http.MethodGet, "/snapshots/status", "name", s.Name)
+	switch {
+	case unanswered != nil || a.Phase == string(pack.Stored):
+	case a.Phase == "failed":
+		return fmt.Errorf("%w: %s", catalogue.ErrNoSnapshot, a.Error)
+	case a.Error != "":
+		return fmt.Errorf("%w, and the last try has failed: %s", errUploading, a.Error)
+	default:
+		return errUploading
+	}
+	err := s.Inventory.Locate(ctx, p.Volume.Volume, s.Name, &s.Members[p.index])
+	if errors.Is(err, catalogue.ErrNoSnapshot) && unanswered != nil { // its next sidecar, or a keeper, may go on
+		return unanswered
+	}
+	return err
+}
+
+func (s *Snapshot) retry(ctx context.Context, try func() error) error {
+	began, hopeful, warned := time.Now(), time.Now(), false
+	for {
+		err := try()
+		if errors.Is(err, errUploading) || bucket.Temporary(err) {
+			hopeful = time.Now()
+		}
+		if err == nil || errors.Is(err, inventory.ErrExists) || errors.Is(err, catalogue.ErrNoSnapshot) ||
+			time.Since(hopeful) > patience || ctx.Err() != nil {
+			return err
+		}
+		if normal := errors.Is(err, errUploading) && errors.Unwrap(err) == nil; !normal && !warned {
+			warned = true
+			s.Warn(fmt.Errorf(Waiting+"%w", err))
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(min(10*time.Millisecond+time.Since(began)/5, 5*time.Second)):
+		}
+	}
+}

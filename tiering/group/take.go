@@ -1,0 +1,123 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/tiering/inventory"
+)
+
+const (
+	holdLimit   = 10 * time.Second // the longest that a write waits
+	cleanUpTime = 10 * time.Second
+)
+
+// Take fixes the moment, between the hooks. It works while the bucket is away. After an error there is no
+// group. The caller sees to it that no two run in one pod at once.
+func (s *Snapshot) Take(ctx context.Context) error {
+	if s.nameIsTaken(ctx) {
+		return inventory.ErrExists
+	}
+	s.Members = nil
+	for _, p := range s.parts() {
+		s.Members = append(s.Members, inventory.Member{Volume: p.Name, ID: p.ID})
+	}
+	if err := s.runBefore(ctx); err != nil {
+		return errors.Join(err, s.RunAfter(ctx))
+	}
+	if err := s.freeze(ctx); err != nil {
+		defer s.Discard(ctx)
+		return errors.Join(err, s.RunAfter(ctx))
+	}
+	prepared, doubt := len(s.Hooks.Before) > 0, s.RunAfter(ctx)
+	for _, p := range s.Pods {
+		if prepared && doubt == nil {
+			doubt = s.Runtime.Undisturbed(ctx, p.Name)
+		}
+	}
+	s.Time, s.Consistency = s.Members[0].Time, inventory.Crash
+	if doubt != nil {
+		s.Warn(fmt.Errorf("the snapshot counts as after a power cut only: %w", doubt))
+	} else if prepared {
+		s.Consistency = inventory.Application
+	}
+	return nil
+}
+
+// nameIsTaken spares the pods a snapshot that Store would refuse, if the bucket answers at once.
+func (s *Snapshot) nameIsTaken(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	inv, err := s.Inventory.Read(ctx)
+	return err == nil && inv.Group(s.Name) != nil
+}
+
+func (s *Snapshot) freeze(ctx context.Context) (err error) {
+	holds, began := make([]answer, len(s.Members)), time.Now()
+	if len(holds) > 1 { // one volume is of one moment by itself
+		defer func() { s.Held = min(time.Since(began), holdLimit) }()
+		err = s.hold(ctx, holds)
+	}
+	ctx = context.WithoutCancel(ctx) // an answer that is not waited for would leave a snapshot behind
+	if err == nil {
+		err = s.each(func(p part) error {
+			a, err := s.ask(ctx, p, http.MethodPost, "/snapshots",
+				"name", s.Name, "schedule", s.Schedule, "hold", holds[p.index].Hold, "wait", "false")
+			s.Members[p.index].Time = a.Time
+			return err
+		})
+	}
+	if err != nil {
+		_ = s.each(func(p part) (err error) { // else they run out
+			if hold := holds[p.index].Hold; hold != "" {
+				_, err = s.ask(ctx, p, http.MethodDelete, "/snapshots/hold", "hold", hold)
+			}
+			return err
+		})
+	}
+	return err
+}
+
+func (s *Snapshot) hold(ctx context.Context, holds []answer) error {
+	// A sidecar that is away shall not make the programs of the others wait.
+	err := s.each(func(p part) error {
+		ctx, cancel := context.WithTimeout(ctx, holdLimit)
+		defer cancel()
+		if _, _, err := s.Runtime.Ask(ctx, p.pod, http.MethodGet, "/snapshots/status?volume="+p.Name); err != nil {
+			return fmt.Errorf("the sidecar of pod %s does not answer: %w", p.pod, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return s.each(func(p part) (err error) {
+		holds[p.index], err = s.ask(ctx, p, http.MethodPost, "/snapshots/hold", "limit", holdLimit.String())
+		return err
+	})
+}
+
+// Discard removes what the volumes have of a group that has failed. It works after ctx has ended, too.
+func (s *Snapshot) Discard(ctx context.Context) {
+	if !slices.ContainsFunc(s.Members, func(m inventory.Member) bool { return !m.Time.IsZero() }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTime)
+	defer cancel()
+	volumes := make([]inventory.Volume, len(s.Members))
+	_ = s.each(func(p part) (err error) { // it fails for those that are stored
+		ctx, cancel := context.WithTimeout(ctx, cleanUpTime/2)
+		defer cancel()
+		if volumes[p.index] = p.Volume.Volume; !s.Members[p.index].Time.IsZero() {
+			_, err = s.ask(ctx, p, http.MethodDelete, "/snapshots", "name", s.Name)
+		}
+		return err
+	})
+	if err := s.Inventory.Discard(ctx, s.Group, volumes); err != nil {
+		s.Warn(fmt.Errorf("single volumes may keep a snapshot %s: %w", s.Name, err))
+	}
+}

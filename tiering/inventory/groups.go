@@ -1,0 +1,185 @@
+package inventory
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/schedule"
+)
+
+// ErrExists: another group has the name.
+var ErrExists = errors.New("the bucket has a snapshot of this name already: take another name")
+
+// Same tells whether two groups are one. Kubernetes keeps times in whole seconds.
+func (g *Group) Same(other *Group) bool {
+	return other != nil && g.Name == other.Name && slices.EqualFunc(g.Members, other.Members, func(a, b Member) bool {
+		return a.ID == b.ID && a.Time.Unix() == b.Time.Unix() && (a.Number == b.Number || a.Number*b.Number == 0)
+	})
+}
+
+func (g *Group) pin() string { return catalogue.GroupPin + g.Name }
+
+func (c *Client) openMember(ctx context.Context, inv *Inventory, m Member) (*catalogue.Client, error) {
+	v := inv.Volume(m.ID)
+	if v == nil {
+		return nil, fmt.Errorf("%w: %s does not list volume %s", catalogue.ErrNoSnapshot, c.object(), m.ID)
+	}
+	return c.Open(ctx, *v)
+}
+
+// Add makes a group count whose members are registered and stored. It can be repeated.
+func (c *Client) Add(ctx context.Context, g Group) error {
+	inv, err := c.Read(ctx)
+	if err != nil {
+		return err
+	}
+	for _, m := range g.Members {
+		source, err := c.openMember(ctx, inv, m)
+		if err == nil {
+			err = source.PinForever(ctx, m.Number, g.pin(), g.Name)
+		}
+		if err != nil {
+			return fmt.Errorf("volume %s: %w", m.Volume, err)
+		}
+	}
+	return c.edit(ctx, func(inv *Inventory) error {
+		if other := inv.Group(g.Name); other == nil {
+			inv.Groups = append(inv.Groups, g)
+			slices.SortStableFunc(inv.Groups, func(a, b Group) int { return a.Time.Compare(b.Time) })
+		} else if !g.Same(other) {
+			return ErrExists
+		}
+		return nil
+	})
+}
+
+// Delete removes a group with its snapshots, or returns catalogue.ErrNoSnapshot. After another error it may
+// be Deleting: then it is not restored any more, and the next Delete or Prune goes on.
+func (c *Client) Delete(ctx context.Context, name string) error {
+	var inv *Inventory
+	err := c.edit(ctx, func(now *Inventory) error {
+		if inv = now; inv.Group(name) == nil {
+			return inv.noSnapshot(c.Tenant, name)
+		}
+		inv.Group(name).Deleting = true
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	g := inv.Group(name)
+	for _, m := range g.Members {
+		source, err := c.openMember(ctx, inv, m)
+		if err == nil {
+			err = deleteMember(ctx, source, g, m.Number)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: volume %s: %w", name, m.Volume, err)
+		}
+	}
+	return c.edit(ctx, func(inv *Inventory) error {
+		inv.Groups = slices.DeleteFunc(inv.Groups, func(other Group) bool { return g.Same(&other) })
+		return nil
+	})
+}
+
+func deleteMember(ctx context.Context, source *catalogue.Client, g *Group, n pack.Number) error {
+	if err := source.Unpin(ctx, n, g.pin()); err != nil {
+		return err
+	}
+	if err := source.Delete(ctx, n, false); err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
+		return err
+	}
+	// After the last snapshot of a volume that is gone, nobody would sweep again.
+	left, err := source.Catalogue(ctx)
+	_, err = source.Sweep(ctx, catalogue.SweepOptions{Now: err == nil && len(left.Snapshots) == 0})
+	return err
+}
+
+// Locate gives a member its number, if the volume's catalogue has it stored; else catalogue.ErrNoSnapshot.
+func (c *Client) Locate(ctx context.Context, v Volume, group string, m *Member) error {
+	source, err := c.Open(ctx, v)
+	if err != nil {
+		return err
+	}
+	all, err := source.Catalogue(ctx)
+	if err != nil {
+		return err
+	}
+	for _, s := range slices.Backward(all.Snapshots) {
+		sameTime := s.Time.Equal(m.Time) || s.Time.Truncate(time.Second).Equal(m.Time)
+		if s.Phase == pack.Stored && s.Name == group && sameTime {
+			m.Number, m.Bytes = s.Number, s.Bytes
+			return nil
+		}
+	}
+	return catalogue.ErrNoSnapshot
+}
+
+// Discard deletes what is stored of a group that has failed. volumes are those of its members.
+func (c *Client) Discard(ctx context.Context, g Group, volumes []Volume) error {
+	g.Members = slices.Clone(g.Members)
+	for i := range g.Members {
+		err := c.Locate(ctx, volumes[i], g.Name, &g.Members[i])
+		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
+			return err
+		}
+	}
+	if !slices.ContainsFunc(g.Members, func(m Member) bool { return m.Number == 0 }) {
+		// An Add may have succeeded without an answer. After this write, it cannot arrive late either.
+		err := c.edit(ctx, func(inv *Inventory) error {
+			inv.Groups = slices.DeleteFunc(inv.Groups, func(other Group) bool { return g.Same(&other) })
+			inv.Nonce = rand.Text()
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for i, m := range g.Members {
+		source, err := c.Open(ctx, volumes[i])
+		if err == nil && m.Number != 0 {
+			err = deleteMember(ctx, source, &g, m.Number)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Prune deletes the groups of a schedule that it does not keep. One that cannot go stops no other.
+func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule) (deleted []string, failed error) {
+	inv, err := c.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var names, expired []string
+	var times []time.Time
+	for _, g := range inv.Groups {
+		if g.Deleting {
+			expired = append(expired, g.Name)
+		} else if g.Schedule == name {
+			names, times = append(names, g.Name), append(times, g.Time)
+		}
+	}
+	for i, kept := range s.Kept(times) {
+		if !kept {
+			expired = append(expired, names[i])
+		}
+	}
+	for _, name := range expired {
+		if err := c.Delete(ctx, name); err == nil {
+			deleted = append(deleted, name)
+		} else if !errors.Is(err, catalogue.ErrNoSnapshot) {
+			failed = errors.Join(failed, err)
+		}
+	}
+	return deleted, failed
+}

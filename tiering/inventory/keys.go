@@ -1,0 +1,135 @@
+package inventory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/recoverykey"
+)
+
+// VolumeKey is the key of a volume, with its names.
+type VolumeKey struct {
+	Version int    `json:"version"`
+	Tenant  string `json:"tenant"`
+	Volume  string `json:"volume"`
+	Key     []byte `json:"key"` // in the bucket, wrapped
+}
+
+func keyObject(id pack.Volume, recoveryKeyID string) string {
+	return pack.Volumes + "/" + string(id) + "/key/" + recoveryKeyID
+}
+
+func readKey(ctx context.Context, b *bucket.Bucket, object string) (k VolumeKey, _ error) {
+	text, _, err := b.GetAll(ctx, object, 1<<10)
+	if err == nil {
+		err = decode(object, text, &k)
+	}
+	return k, err
+}
+
+// Register lists a volume, and stores its key for a recovery key, if one is given.
+func (c *Client) Register(ctx context.Context, v Volume, recoveryKey string) (err error) {
+	wrappedFor := ""
+	if recoveryKey != "" && v.KeyID != "" {
+		if wrappedFor, err = c.storeKey(ctx, v, recoveryKey); err != nil {
+			return fmt.Errorf("store the key of volume %s: %w", v.Name, err)
+		}
+	}
+	return c.edit(ctx, func(inv *Inventory) error {
+		if inv.Volume(v.ID) == nil {
+			inv.Volumes = append(inv.Volumes, v)
+		}
+		if listed := inv.Volume(v.ID); wrappedFor != "" && !slices.Contains(listed.RecoveryKeys, wrappedFor) {
+			listed.RecoveryKeys = append(listed.RecoveryKeys, wrappedFor)
+		}
+		return nil
+	})
+}
+
+func (c *Client) storeKey(ctx context.Context, v Volume, recoveryKey string) (id string, _ error) {
+	public, err := recoverykey.ParsePublic(recoveryKey)
+	if err != nil {
+		return "", fmt.Errorf("recoveryKey %w", err)
+	}
+	object := keyObject(v.ID, public.ID())
+	if _, err := readKey(ctx, c.Bucket, object); !errors.Is(err, bucket.ErrNotFound) {
+		return public.ID(), err
+	}
+	key, err := c.Key(ctx, v, nil)
+	if err == nil {
+		key, err = public.Wrap(c.Tenant, string(v.ID), key)
+	}
+	if err == nil {
+		_, err = c.Bucket.PutNew(ctx, object, bucket.Bytes(encode(VolumeKey{version, c.Tenant, v.Name, key})))
+	}
+	if errors.Is(err, bucket.ErrExists) {
+		err = nil
+	}
+	return public.ID(), err
+}
+
+// Open returns the catalogue of a volume, with its key.
+func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) {
+	source := &catalogue.Client{Bucket: c.Bucket, Volume: v.ID}
+	if _, err := pack.ParseVolume(string(v.ID)); err != nil || v.KeyID == "" {
+		return source, err
+	}
+	var wrapped [][]byte
+	for _, id := range v.RecoveryKeys {
+		if k, err := readKey(ctx, c.Bucket, keyObject(v.ID, id)); err == nil {
+			wrapped = append(wrapped, k.Key)
+		} else if !errors.Is(err, bucket.ErrNotFound) && !errors.Is(err, pack.ErrDamaged) {
+			return nil, err
+		}
+	}
+	key, err := c.Key(ctx, v, wrapped)
+	if err == nil {
+		source.Keys, err = seal.New(key, c.Tenant)
+	}
+	return source, err
+}
+
+// KeysIn is a Client.Key that looks through the files *.key of a folder.
+func KeysIn(dir string) func(context.Context, Volume, [][]byte) ([]byte, error) {
+	return func(_ context.Context, v Volume, _ [][]byte) ([]byte, error) {
+		files, _ := os.ReadDir(dir) // what cannot be read is not the key
+		for _, f := range files {
+			text, _ := os.ReadFile(filepath.Join(dir, f.Name()))
+			key, _ := seal.ParseKeyFile(text)
+			if keys, err := seal.New(key, ""); err == nil && keys.ID() == v.KeyID {
+				return key, nil
+			}
+		}
+		return nil, fmt.Errorf("the key of the earlier volume %s is not in %s: get it with remora key recover, or "+
+			"copy it there as %[1]s@%[3]s.key", v.Name, dir, v.ID)
+	}
+}
+
+// Recover lists the bucket, and unwraps all keys that were stored for a recovery key. It needs no inventory.
+// With an error it returns those that it could read.
+func Recover(ctx context.Context, b *bucket.Bucket, with recoverykey.Private) (map[pack.Volume]VolumeKey, error) {
+	keys, keyID := map[pack.Volume]VolumeKey{}, with.Public().ID()
+	var failed error
+	err := b.List(ctx, pack.Volumes, func(o bucket.Object) {
+		id, ok := pack.VolumeOf(o.Key)
+		if !ok || o.Key != keyObject(id, keyID) {
+			return
+		}
+		k, err := readKey(ctx, b, o.Key)
+		if err == nil {
+			k.Key, err = with.Unwrap(k.Tenant, string(id), k.Key)
+		}
+		if failed = errors.Join(failed, err); err == nil {
+			keys[id] = k
+		}
+	})
+	return keys, errors.Join(err, failed)
+}

@@ -1,0 +1,68 @@
+package schedule
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestAYear runs a schedule through 2027, with both changes of summer time and ten days without a controller.
+// After each snapshot, what is left must be what one would pick from all that were ever made.
+func TestAYear(t *testing.T) {
+	zone, err := time.LoadLocation("Europe/Berlin")
+	require.NoError(t, err)
+	s, err := Parse("0 * * * *", zone, Keep{Hourly: 24, Daily: 7, Weekly: 4, Monthly: 6})
+	require.NoError(t, err)
+	day := func(t time.Time, back int) time.Time {
+		return time.Date(t.Year(), t.Month(), t.Day()-back, 0, 0, 0, 0, zone)
+	}
+	starts := map[int]func(time.Time) time.Time{
+		24: func(t time.Time) time.Time { return t.Truncate(time.Hour) },
+		7:  func(t time.Time) time.Time { return day(t, 0) },
+		4:  func(t time.Time) time.Time { return day(t, (int(t.Weekday())+6)%7) },
+		6:  func(t time.Time) time.Time { return day(t, t.Day()-1) },
+	}
+	var made, left []time.Time
+	last := time.Date(2026, 12, 31, 23, 40, 0, 0, zone)
+	for now := last; now.Year() < 2028; now = now.Add(20 * time.Minute) {
+		at, due := s.Due(last, now)
+		if !due || now.Month() == time.June && now.Day() <= 10 {
+			continue
+		}
+		last, made, left = at, append(made, at), append(left, at)
+		for i, kept := range slices.Backward(s.Kept(left)) {
+			if !kept {
+				left = slices.Delete(left, i, i+1)
+			}
+		}
+		var want []time.Time
+		for count, start := range starts {
+			for end := len(made); count > 0 && end > 0; count-- {
+				want = append(want, made[end-1])
+				end, _ = slices.BinarySearchFunc(made, start(made[end-1]), time.Time.Compare)
+			}
+		}
+		slices.SortFunc(want, time.Time.Compare)
+		require.True(t, slices.Equal(slices.Compact(want), left), "at %v: %v", now, left)
+	}
+	require.Len(t, made, 355*24)
+	var days []string
+	for _, at := range left[:len(left)-24] {
+		days = append(days, at.Format("1/2"))
+	}
+	require.Equal(t, "[7/31 8/31 9/30 10/31 11/30 12/12 12/19 12/25 12/26 12/27 12/28 12/29 12/30]", fmt.Sprint(days))
+}
+
+func TestParse(t *testing.T) {
+	for text, why := range map[string]string{
+		"0 0 30 2 *": "never comes", "0 0 31 4,6 *": "never comes", "0 24 * * *": "above maximum", "": "empty",
+		"* * * * * *": "5 fields", "TZ=UTC": "timeZone", "@every 0s": "once a second", "@every -1h": "once a second",
+		", * * * *": "no time of day", "0 0 29 2 *": "<nil>", " @every  10m\n": "<nil>", "0 3 * * MON-FRI": "<nil>",
+	} {
+		_, err := Parse(text, time.UTC, Keep{})
+		require.Contains(t, fmt.Sprint(err), why, text)
+	}
+}

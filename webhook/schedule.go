@@ -1,0 +1,135 @@
+package webhook
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// readSnapshots checks a Snapshot or a SnapshotSchedule, and adds the second to the result.
+func (in *injector) readSnapshots(f File, d *document, o object) {
+	isSchedule := o.kind == v1alpha1.KindSnapshotSchedule
+	if !isSchedule && o.kind != v1alpha1.KindSnapshot || group(o.apiVersion) != v1alpha1.Group {
+		return
+	}
+	r := classReader{}
+	r.fields("", o.node, []string{"apiVersion", "kind", "metadata", "spec", "status"})
+	if twice := duplicate(o.node); twice != nil {
+		r.problems = append(r.problems, duplicateProblem(d, twice))
+	}
+	s := v1alpha1.SnapshotSchedule{ObjectMeta: metav1.ObjectMeta{Name: text(o.node, "metadata", "name"),
+		Namespace: cmp.Or(text(o.node, "metadata", "namespace"), metav1.NamespaceDefault)}}
+	same := func(x v1alpha1.SnapshotSchedule) bool { return x.Name == s.Name && x.Namespace == s.Namespace }
+	var problems []spec.Problem
+	switch fields := r.mapping("spec", o.node); {
+	case o.apiVersion != v1alpha1.APIVersion:
+		r.bad("apiVersion", stringNode(o.apiVersion), "is not a version of this release", v1alpha1.APIVersion,
+			"write "+v1alpha1.APIVersion)
+	case !isSchedule && in.options.Mode == Dev:
+		r.bad("kind", stringNode(o.kind), "is for a cluster", v1alpha1.KindSnapshotSchedule,
+			"leave it out, and run remora snapshot group create")
+	case !isSchedule:
+		problems = spec.CheckSnapshot(r.snapshot(fields))
+	case slices.ContainsFunc(in.result.Schedules, same):
+		r.bad("metadata.name", stringNode(s.Name), "is defined twice", "one schedule of a name", "rename one")
+	default:
+		s.Spec = r.schedule(fields)
+		_, problems = spec.NewSchedule(&s)
+		in.result.Schedules = append(in.result.Schedules, s)
+	}
+	if len(r.problems) > 0 { // what could not be read would be called missing, too
+		problems = r.problems
+	}
+	in.bad(f, d, o.name(), problems...)
+}
+
+func (r *classReader) schedule(n *yaml.Node) v1alpha1.SnapshotScheduleSpec {
+	rules := []string{"last", "hourly", "daily", "weekly", "monthly"}
+	keep := value("spec.keep", n)
+	if keep != nil && keep.Kind != yaml.MappingNode {
+		r.bad("spec.keep", keep, "does not say which snapshots stay", strings.Join(rules, ", "), spec.KeepExample)
+	}
+	r.fields("spec.keep.", keep, rules)
+	count := func(field string) *v1alpha1.Count {
+		return (*v1alpha1.Count)(r.integer("spec.keep."+field, keep, "from 1 to 1000", "write for example 7"))
+	}
+	return v1alpha1.SnapshotScheduleSpec{
+		SnapshotSpec: r.snapshot(n, "schedule", "timeZone", "suspend", "keep"),
+		Schedule:     r.text("spec.schedule", n),
+		TimeZone:     r.text("spec.timeZone", n),
+		Suspend:      *cmp.Or(r.flag("spec.suspend", n), new(false)),
+		Keep: v1alpha1.Keep{Last: count("last"), Hourly: count("hourly"), Daily: count("daily"),
+			Weekly: count("weekly"), Monthly: count("monthly")},
+	}
+}
+
+func (r *classReader) snapshot(n *yaml.Node, more ...string) v1alpha1.SnapshotSpec {
+	r.fields("spec.", n, append(more, "selector", "volumes", "hooks"))
+	hooks := r.mapping("spec.hooks", n)
+	r.fields("spec.hooks.", hooks, []string{"before", "after"})
+	s := v1alpha1.SnapshotSpec{Volumes: r.texts("spec.volumes", n),
+		Hooks: v1alpha1.Hooks{Before: r.hooks("spec.hooks.before", hooks), After: r.hooks("spec.hooks.after", hooks)}}
+	selector := r.mapping("spec.selector", n)
+	if selector == nil {
+		return s
+	}
+	r.fields("spec.selector.", selector, []string{"matchLabels", "matchExpressions"})
+	s.Selector = &metav1.LabelSelector{MatchLabels: r.textsByKey("spec.selector.matchLabels", selector)}
+	r.each("spec.selector.matchExpressions", selector, []string{"key", "operator", "values"},
+		func(at string, e *yaml.Node) {
+			s.Selector.MatchExpressions = append(s.Selector.MatchExpressions, metav1.LabelSelectorRequirement{
+				Key: r.text(at+"key", e), Values: r.texts(at+"values", e),
+				Operator: metav1.LabelSelectorOperator(r.text(at+"operator", e))})
+		})
+	return s
+}
+
+func (r *classReader) hooks(key string, n *yaml.Node) (all []v1alpha1.Hook) {
+	r.each(key, n, []string{"command", "container", "timeout"}, func(at string, h *yaml.Node) {
+		if c := value("command", h); c != nil && c.Kind == yaml.ScalarNode {
+			r.bad(at+"command", c, "is not a list", "a list of words", "write [sh, -c, "+spec.Quote(c.Value)+"]")
+			return
+		}
+		all = append(all, v1alpha1.Hook{Command: r.texts(at+"command", h), Container: r.text(at+"container", h),
+			Timeout: r.text(at+"timeout", h)})
+	})
+	return all
+}
+
+// each reads a list of mappings that have these fields.
+func (r *classReader) each(key string, n *yaml.Node, fields []string, read func(prefix string, n *yaml.Node)) {
+	list := value(key, n)
+	if list == nil {
+		return
+	}
+	other := func(e *yaml.Node) bool { return e.Kind != yaml.MappingNode }
+	if list.Kind != yaml.SequenceNode || slices.ContainsFunc(list.Content, other) {
+		r.bad(key, list, "is not a list of mappings", "items with "+strings.Join(fields, ", "),
+			"begin each with - "+fields[0]+":")
+		return
+	}
+	for i, e := range list.Content {
+		prefix := fmt.Sprintf("%s[%d].", key, i)
+		r.fields(prefix, e, fields)
+		read(prefix, e)
+	}
+}
+
+// checkFrom refuses a restore where there is no bucket to restore from.
+func checkFrom(s spec.Spec, m Mode) (ps []spec.Problem) {
+	for _, v := range s.Volumes {
+		if v.Bucket.From != "" && (m == Privileged || m == Node && v.Bucket.Class == "") {
+			ps = append(ps, spec.Problem{Key: v.Name + "." + spec.Domain + "/" + spec.AttrFrom, Value: v.Bucket.From,
+				HasValue: true, What: "has no bucket to come from", Allowed: "a class with spec.bucket, in node mode",
+				Fix: "name the class that the snapshot was made with"})
+		}
+	}
+	return ps
+}

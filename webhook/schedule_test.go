@@ -1,0 +1,91 @@
+package webhook_test
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/tiering/recoverykey"
+	"github.com/remora-storage/remora/webhook"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+const withSchedule = `
+apiVersion: remora.dev/v1alpha1
+kind: SnapshotSchedule
+metadata: {name: nightly}
+spec:
+  schedule: 0 3 * * *
+  timeZone: Europe/Berlin
+  selector: {matchLabels: {app: db}, matchExpressions: [{key: tier, operator: In, values: [a]}]}
+  keep: {daily: 7}
+  hooks:
+    before: [{command: [psql, -c, CHECKPOINT], container: db, timeout: 2m}]
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: backed}
+spec:
+  defaultSize: 1Gi
+  bucket: {url: "s3://volumes", secret: credentials, recoveryKey: PUBLIC}
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: db
+  annotations: {remora.dev/volumes: data, data.remora.dev/class: backed, data.remora.dev/from: "data-db-0@1"}
+spec: {containers: [{name: db, image: db, volumeMounts: [{name: data, mountPath: /data}]}]}
+`
+
+func TestSchedulesBucketsAndFrom(t *testing.T) {
+	public, file, err := recoverykey.Generate()
+	require.NoError(t, err)
+	private := strings.Fields(string(file))[3]
+	inject := func(old, new string) (webhook.Result, error) {
+		text := strings.Replace(strings.Replace(withSchedule, old, new, 1), "PUBLIC", public.String(), 1)
+		return webhook.Inject([]webhook.File{{Name: "f", Data: []byte(text)}}, webhook.Options{Mode: webhook.Node})
+	}
+	result, err := inject("", "")
+	require.NoError(t, err)
+	read, err := json.Marshal(result.Schedules[0].Spec)
+	require.NoError(t, err)
+	require.JSONEq(t, `{"schedule": "0 3 * * *", "timeZone": "Europe/Berlin", "keep": {"daily": 7},
+		"selector": {"matchLabels": {"app": "db"}, "matchExpressions": [{"key": "tier", "operator": "In", "values": ["a"]}]},
+		"hooks": {"before": [{"command": ["psql", "-c", "CHECKPOINT"], "container": "db", "timeout": "2m"}]}}`, string(read))
+	require.Equal(t, spec.BucketUse{Class: "backed", RecoveryKey: public.String(), From: "data-db-0@1"},
+		spec.BucketUsesOf(&corev1.Pod{Spec: result.Workloads[0].Template.Spec})["data"])
+
+	for _, c := range [][3]string{
+		{"0 3 * * *", "0 3 30 2 *", "names a day that never comes"},
+		{"{daily: 7}", "0", `spec.keep: "0": does not say which snapshots stay`},
+		{"{daily: 7}", "{}", "would keep no snapshot"},
+		{"daily: 7", "daily: 0", `spec.keep.daily: "0": is out of range`},
+		{"daily: 7", "dayly: 7", "write spec.keep.daily"},
+		{"Berlin", "Bonn", "is not a time zone"},
+		{"matchLabels: {app: db}", "app: db", "spec.selector.app"},
+		{"In,", "Is,", "is not a selector"},
+		{"  selector:", "  #", "is missing, and so is spec.volumes"},
+		{"[psql, -c, CHECKPOINT]", "psql -c CHECKPOINT", `write [sh, -c, "psql -c CHECKPOINT"]`},
+		{"before: [", "before: [psql, ", "is not a list of mappings"},
+		{"2m", "120", "is no time limit"},
+		{"s3://volumes", "volumes", "names no bucket"},
+		{"s3://", "s3://user:" + private + "@", "has credentials"},
+		{"secret: credentials,", "", "spec.bucket.secret: is missing"},
+		{", recoveryKey: PUBLIC", "", "would be lost with the cluster"},
+		{"PUBLIC", private, "is the private key"},
+		{"PUBLIC", "PUBLIC0", "is mistyped"},
+		{"data-db-0@1", "bank/data-db-0@1", "in its own namespace only"},
+		{"@1", "@0", "names no snapshot"},
+		{"data-db-0@1", "@1", "names no volume"},
+		{"data-db-0@1", "", "names no snapshot"},
+		{"  bucket:", "  #", "has no bucket to come from"},
+		{"  bucket:", "  witness: true\n  bucket:", "a class without a witness"},
+	} {
+		_, err := inject(c[0], c[1])
+		require.ErrorContains(t, err, c[2])
+		require.NotContains(t, err.Error(), private)
+	}
+}

@@ -1,0 +1,145 @@
+package spec
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/tiering/recoverykey"
+)
+
+// BucketVariable tells a sidecar the BucketUse of its volumes, as JSON by volume. Like TracePolicyVariable
+// it is not in --volume, which older node plugins read.
+const BucketVariable = "REMORA_BUCKET_USE"
+
+// BucketUse is what a sidecar must know of a volume's bucket. The URL and the credentials are not among it.
+type BucketUse struct {
+	Class       string `json:"class,omitempty"` // the volume's, if that has a bucket in a cluster
+	RecoveryKey string `json:"recoveryKey,omitempty"`
+	From        string `json:"from,omitempty"` // the value of AttrFrom
+}
+
+// FormatBucketUses is the value of BucketVariable; empty if no volume has a use.
+func FormatBucketUses(volumes []Volume) string {
+	uses := map[string]BucketUse{}
+	for _, v := range volumes {
+		if v.Bucket != (BucketUse{}) {
+			uses[v.Name] = v.Bucket
+		}
+	}
+	if len(uses) == 0 {
+		return ""
+	}
+	text, _ := json.Marshal(uses) // strings always marshal
+	return string(text)
+}
+
+// ParseBucketUses gives volumes what FormatBucketUses wrote.
+func ParseBucketUses(text string, volumes []Volume) error {
+	var uses map[string]BucketUse
+	if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &uses); err != nil {
+		return fmt.Errorf("%s: %w; leave it to the injector", BucketVariable, err)
+	}
+	for i := range volumes {
+		volumes[i].Bucket = uses[volumes[i].Name]
+	}
+	return nil
+}
+
+// BucketUsesOf reads those of an injected pod, by volume.
+func BucketUsesOf(pod *corev1.Pod) (uses map[string]BucketUse) {
+	for _, c := range pod.Spec.InitContainers {
+		for _, e := range c.Env {
+			if c.Name == reserved && e.Name == BucketVariable {
+				_ = json.Unmarshal([]byte(e.Value), &uses) // its sidecar does not start, and says why
+			}
+		}
+	}
+	return uses
+}
+
+func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
+	c.Bucket = b
+	if b == (v1alpha1.BucketSpec{}) {
+		return nil
+	}
+	bad := func(field, what, allowed, fix string) { // without the value, which may be a secret by mistake
+		ps = append(ps, Problem{Key: "spec.bucket" + field, What: what, Allowed: allowed, Fix: fix})
+	}
+	if c.Engine == v1alpha1.EngineLocal {
+		bad("", "is there, and the engine local has no bucket", "no bucket", "remove it")
+	}
+	const forms = "https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET"
+	switch u, err := url.Parse(b.URL); {
+	case b.URL == "" && b.Secret == "": // enough for dev mode
+	case err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "s3"}, u.Scheme) ||
+		u.Scheme != "s3" && strings.Trim(u.Path, "/") == "":
+		bad(".url", "names no bucket", forms, "write one of these")
+	case u.User != nil:
+		bad(".url", "has credentials, and everybody may read a class", forms, "put them into the Secret")
+	case len(validation.IsDNS1123Subdomain(b.Secret)) > 0:
+		bad(".secret", "is missing, or not a name", "the name of a Secret in Remora's namespace",
+			"make one with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	}
+	const public = "the public key that `remora key new` prints"
+	switch _, err := recoverykey.ParsePublic(b.RecoveryKey); {
+	case b.RecoveryKey == "" && c.Sealing == v1alpha1.SealingOff:
+	case b.RecoveryKey == "":
+		bad(".recoveryKey", "is missing, so the snapshots would be lost with the cluster", public, "add it")
+	case recoverykey.IsPrivate(b.RecoveryKey):
+		bad(".recoveryKey", "is the private key, and everybody may read a class", public, "make a new key")
+	case err != nil:
+		bad(".recoveryKey", err.Error(), public, "copy it from the first line of the key's file")
+	}
+	return ps
+}
+
+// From is the snapshot that a new volume begins with.
+type From struct {
+	Volume   string // empty: the one that has the new volume's name
+	Snapshot string // a number or a name; empty: the newest
+}
+
+// ParseFrom reads the value of AttrFrom.
+func ParseFrom(text string) (From, error) {
+	name, which, hasAt := strings.Cut(strings.TrimSpace(text), "@")
+	n, err := strconv.ParseUint(which, 10, 64)
+	numbered := err == nil && n > 0 && strconv.FormatUint(n, 10) == which
+	switch {
+	case strings.Contains(name, "/"):
+		return From{}, errors.New("names a namespace, and a snapshot is restored in its own namespace only")
+	case name == "" && numbered:
+		return From{}, errors.New("names no volume, and each counts its own snapshots")
+	case (name != "" || !hasAt) && len(validation.IsDNS1123Subdomain(name)) > 0,
+		hasAt && !numbered && CheckSnapshotName(which) != nil:
+		return From{}, errors.New("names no snapshot")
+	}
+	return From{name, which}, nil
+}
+
+func (p *parser) bucket(v *Volume, class Class) {
+	key := volumeKey(v.Name, AttrFrom)
+	text, given := p.annotations[key]
+	v.Bucket = BucketUse{RecoveryKey: class.Bucket.RecoveryKey, From: text}
+	if class.Bucket.URL != "" {
+		v.Bucket.Class = class.Name
+	}
+	switch _, err := ParseFrom(text); {
+	case !given:
+	case err != nil:
+		p.bad(key, err.Error(), "VOLUME@N, VOLUME@NAME, VOLUME for its newest, @NAME for each pod's own volume",
+			`write for example "data-db-0@1"`)
+	case class.Witness || class.Engine == v1alpha1.EngineLocal:
+		p.bad(key, "does not go with class "+Quote(class.Name), "a class without a witness, of the engine replicated",
+			"choose another class")
+	}
+}

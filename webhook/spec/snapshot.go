@@ -1,0 +1,117 @@
+package spec
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/tiering/schedule"
+)
+
+// CheckSnapshotName refuses what cannot follow the @ of a snapshot.
+func CheckSnapshotName(name string) []Problem {
+	if len(validation.IsDNS1123Subdomain(name)) == 0 && strings.Trim(name, "0123456789") != "" {
+		return nil
+	}
+	return []Problem{{Key: "name", Value: name, HasValue: true, What: "cannot be a snapshot's",
+		Allowed: "lower-case letters, digits, - and ., and not digits alone", Fix: `write for example "before-upgrade"`}}
+}
+
+// CheckSnapshot checks which volumes a snapshot is of, and its hooks.
+func CheckSnapshot(s v1alpha1.SnapshotSpec) (ps []Problem) {
+	selector := Problem{Key: "spec.selector", Allowed: "a selector of pods, or volumes, or both",
+		Fix: "write for example selector: {matchLabels: {app: db}}"}
+	if _, err := metav1.LabelSelectorAsSelector(s.Selector); err != nil {
+		selector.What = "is not a selector: " + oneLine(err.Error())
+		ps = append(ps, selector)
+	} else if s.Selector == nil && len(s.Volumes) == 0 {
+		selector.What = "is missing, and so is spec.volumes"
+		ps = append(ps, selector)
+	}
+	for _, name := range s.Volumes {
+		if len(validation.IsDNS1123Subdomain(name)) > 0 {
+			ps = append(ps, Problem{Key: "spec.volumes", Value: name, HasValue: true, What: "is not a volume's name",
+				Allowed: "volumes of the same namespace", Fix: `write for example "data-db-0"`})
+		}
+	}
+	return slices.Concat(ps, checkHooks("before", s.Hooks.Before), checkHooks("after", s.Hooks.After))
+}
+
+func checkHooks(when string, hooks []v1alpha1.Hook) (ps []Problem) {
+	for i, h := range hooks {
+		key := fmt.Sprintf("spec.hooks.%s[%d]", when, i)
+		if len(h.Command) == 0 || h.Command[0] == "" {
+			ps = append(ps, Problem{Key: key + ".command", What: "names no program", Allowed: "a list of words",
+				Fix: "write for example [psql, -c, CHECKPOINT]"})
+		}
+		if d := HookTimeout(h); d < time.Second || d > time.Hour {
+			ps = append(ps, Problem{Key: key + ".timeout", Value: h.Timeout, HasValue: true, What: "is no time limit",
+				Allowed: "from 1s to 1h", Fix: `write for example "2m", or leave it out for 30s`})
+		}
+	}
+	return ps
+}
+
+// HookTimeout is how long a hook may take; 0 if that cannot be read.
+func HookTimeout(h v1alpha1.Hook) time.Duration {
+	d, _ := time.ParseDuration(cmp.Or(h.Timeout, "30s"))
+	return d
+}
+
+// KeepExample is the fix for a keep that is wrong.
+const KeepExample = "write for example keep: {hourly: 24, daily: 7, weekly: 4}"
+
+// NewSchedule checks a SnapshotSchedule. Where there are problems, it is not to be used.
+func NewSchedule(o *v1alpha1.SnapshotSchedule) (*schedule.Schedule, []Problem) {
+	s := o.Spec
+	ps := CheckSnapshot(s.SnapshotSpec)
+	bad := func(key, value, what, allowed, fix string) {
+		ps = append(ps, Problem{Key: key, Value: value, HasValue: value != "", What: what, Allowed: allowed, Fix: fix})
+	}
+	if len(validation.IsDNS1123Label(o.Name)) > 0 {
+		bad("metadata.name", o.Name, "is not a DNS label", "at most 63 lower-case letters, digits and -",
+			`write for example "nightly"`)
+	}
+	count := func(field string, n *v1alpha1.Count) int {
+		if n == nil {
+			return 0
+		}
+		if *n < 1 || *n > 1000 {
+			bad("spec.keep."+field, fmt.Sprint(*n), "is out of range", "from 1 to 1000", "correct it, or leave it out")
+		}
+		return int(*n)
+	}
+	k := s.Keep
+	keep := schedule.Keep{Last: count("last", k.Last), Hourly: count("hourly", k.Hourly),
+		Daily: count("daily", k.Daily), Weekly: count("weekly", k.Weekly), Monthly: count("monthly", k.Monthly)}
+	if k == (v1alpha1.Keep{}) {
+		bad("spec.keep", "", "would keep no snapshot", "last, hourly, daily, weekly, monthly", KeepExample)
+	}
+	zone, err := time.LoadLocation(s.TimeZone)
+	if err != nil || zone == time.Local {
+		zone = time.UTC
+		bad("spec.timeZone", s.TimeZone, "is not a time zone", "a name of the tz database",
+			`write for example "Europe/Berlin", or leave it out for UTC`)
+	}
+	parsed, err := schedule.Parse(s.Schedule, zone, keep)
+	if err != nil {
+		bad("spec.schedule", s.Schedule, err.Error(),
+			"minute, hour, day, month and weekday; @hourly, @daily, @weekly; @every 10m", `write for example "0 3 * * *"`)
+	}
+	return parsed, ps
+}
+
+// Join makes one error of problems; nil of none.
+func Join(problems []Problem) (err error) {
+	for _, p := range problems {
+		err = errors.Join(err, p)
+	}
+	return err
+}
