@@ -17,8 +17,11 @@ func TestPlugin(t *testing.T) {
 	s.apply(statefulSet("db", 1, writerContainer("data")))
 	p := s.ready("db-0")
 	s.resumes("db-0")
+	system := &space{t: t, k: s.k, name: "remora-system"}
+	// Earlier tests have killed these pods, and the kubelet waits twice as long after each death.
+	system.kubectl("rollout", "restart", "daemonset/remora-node")
+	system.kubectl("rollout", "status", "daemonset/remora-node", "--timeout=240s")
 	for range 3 {
-		system := &space{t: t, k: s.k, name: "remora-system"}
 		plugin := system.pluginOn(p.Spec.NodeName)
 		node := system.ready(plugin)
 		before := restarts(node, "node")
