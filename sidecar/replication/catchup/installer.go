@@ -134,6 +134,10 @@ func (in *Installer) copyState(ctx context.Context, leader uint64) error {
 	}
 	replaced, err := in.replaceState(rows, state)
 	if replaced && err == nil {
+		select {
+		case <-in.Log.Restore.Requests(): // a reminder from meanwhile; the leader repeats one that still holds
+		default:
+		}
 		in.Replica.Logger.Info("caught up with the group by a copy of its state", "from", local.Name(leader),
 			"index", state.Index, "bytes", answer.bytes, "took", time.Since(start))
 	}

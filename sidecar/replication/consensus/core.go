@@ -72,6 +72,8 @@ type Core struct {
 	failed   error
 	logger   *slog.Logger
 
+	presentUntil map[uint64]uint64 // a tick, by peer
+
 	unwritten int // of a replica that is alone: how many entries at the log's end no Write has yet
 }
 
@@ -83,7 +85,7 @@ func New(cfg Config) (*Core, error) {
 	c := &Core{id: cfg.ID, acceptance: cfg.Acceptance, delivered: cfg.Index, ignore: cfg.Ignore, witness: cfg.Witness, members: []membership{{cfg.Index, cfg.Members}},
 		history: cfg.Terms, logger: cfg.Logger}
 	c.delayed = delayed{held: map[uint64]*pb.Message{}, owners: map[uint64]uint64{}}
-	c.hints.asked = map[uint64]uint64{}
+	c.hints.asked, c.presentUntil = map[uint64]uint64{}, map[uint64]uint64{}
 	c.log = memory{initial: cfg.Members, base: cfg.Index, term: cfg.Term, entries: cfg.Entries, snapshot: c.snapshot}
 	hard := cfg.Hard
 	hard.Commit = min(max(hard.Commit, cfg.Index), c.log.last())
@@ -122,6 +124,7 @@ func (c *Core) Step(m Message) error {
 			return fmt.Errorf("a %s never comes from a peer", t)
 		}
 		c.hints.hear(c, m.Raft)
+		c.presentUntil[m.Raft.From] = c.ticks + presentTicks
 		// A leader names in a heartbeat what this replica has acknowledged, at most.
 		if last := c.log.last(); m.Raft.Type == pb.MsgHeartbeat && m.Raft.Term >= c.term && m.Raft.Commit > last {
 			c.failed = fmt.Errorf("%w: the log ends at %d, and this replica has acknowledged %d", ErrLost, last, m.Raft.Commit)

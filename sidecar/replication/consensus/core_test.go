@@ -21,6 +21,7 @@ type cluster struct {
 	disks map[uint64][]Write
 	done  map[uint64][]Committed
 	loss  float64
+	lost  func(Message) bool // in settle; nil: none is
 }
 
 func newCluster(t *testing.T, seed uint64, members *pb.ConfState, ids ...uint64) *cluster {
@@ -139,6 +140,9 @@ func (c *cluster) settle() (sent, answers int) {
 		for len(c.wires) > 0 {
 			m := c.wires[0]
 			c.wires = c.wires[1:]
+			if c.lost != nil && c.lost(m) {
+				continue
+			}
 			if m.From == 1 {
 				sent++
 			} else {

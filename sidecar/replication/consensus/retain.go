@@ -3,7 +3,6 @@ package consensus
 import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/remora-storage/remora/cachefs/record"
 )
@@ -54,6 +53,10 @@ func (c *Core) Restore(at State) error {
 	return c.raw.Step(m)
 }
 
+// presentTicks after its last message, a peer counts as away. Raft's RecentActive does not tell: it is false
+// for everybody after each check of the quorum.
+const presentTicks = 4 * ElectionTicks
+
 // Compact forgets the log up to an index that is applied, as far as no peer needs it. most bounds how many entries are kept for peers that
 // are away. One that is there and lags, or is being caught up, holds what it will need next, until somebody calls Forget.
 func (c *Core) Compact(applied uint64, most int) {
@@ -61,10 +64,8 @@ func (c *Core) Compact(applied uint64, most int) {
 	if c.leads && !c.Alone() {
 		c.raw.WithProgress(func(id uint64, _ raft.ProgressType, p raftProgress) {
 			switch {
-			case id == c.id || p.State == tracker.StateSnapshot && !p.RecentActive:
-			case p.State == tracker.StateSnapshot:
-				there = min(there, p.PendingSnapshot)
-			case p.RecentActive:
+			case id == c.id:
+			case c.ticks < c.presentUntil[id]: // if it copies a state, that may be of any index in this log
 				there = min(there, p.Match)
 			default:
 				away = min(away, p.Match)

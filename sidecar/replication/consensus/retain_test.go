@@ -1,0 +1,43 @@
+package consensus
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/remora-storage/remora/cachefs/record"
+)
+
+// A large state takes many election timeouts to copy. Without the log from its index on, the peer would need
+// another copy, and so on for as long as the volume is written.
+func TestTheLogIsKeptWhileAPeerCopiesTheState(t *testing.T) {
+	c := leading(t)
+	leader, seq := c.cores[1], record.Seq(0)
+	write := func(ticks int, lost func(Message) bool) {
+		for range ticks {
+			c.append(seq, 1)
+			seq++
+			leader.Tick()
+			leader.Compact(leader.delivered, 0)
+			c.lost = lost
+			c.ready(1)
+			c.settle()
+		}
+	}
+	away := func(m Message) bool { return m.To == 3 }
+	copying := func(m Message) bool { return m.To == 3 && m.Raft.Type == pb.MsgSnap }
+
+	write(2*presentTicks, away)
+	write(ElectionTicks, copying)
+	require.True(t, leader.Status().Peers[3].Lagging)
+	copied := leader.delivered
+	for range 3 {
+		write(presentTicks, copying)
+		leader.AskAgain()
+	}
+	require.LessOrEqual(t, leader.Base(), copied)
+
+	write(2*presentTicks, away)
+	require.Greater(t, leader.Base(), copied, "nothing is kept for one that has gone")
+}
