@@ -17,6 +17,7 @@ type follower struct {
 	of    *volume
 	fs    *faultfs.FS
 	at    store.Checkpoint
+	most  record.Index // that was ever applied
 	store *store.Store
 	tier  *cold.Tier
 }
@@ -53,6 +54,7 @@ func (f *follower) start() {
 func (f *follower) apply(upTo record.Index) {
 	f.of.mu.Lock()
 	defer f.of.mu.Unlock()
+	f.most = max(f.most, upTo)
 	for i := f.store.Position().Index + 1; i <= upTo; i++ {
 		require.NoError(f.of.t, f.store.Apply([]store.Entry{f.of.log[i]}))
 	}
@@ -74,6 +76,7 @@ func (f *follower) readAll() {
 		require.NoError(t, err)
 	}
 	require.Zero(t, f.store.Counts().EvictedBytes)
+	f.apply(f.most) // blocks of later records may have reached the disk before a power cut
 	all, _, err := f.store.Resident(t.Context(), nil, 1<<20)
 	require.NoError(t, err)
 	for _, w := range all {
