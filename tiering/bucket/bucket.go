@@ -187,6 +187,9 @@ func (b *Bucket) try(ctx context.Context, verb, key string, request func() (prog
 		if err == nil {
 			return nil
 		}
+		if errors.Is(err, context.DeadlineExceeded) && !retried(err) {
+			err = fmt.Errorf("the bucket does not answer in time: %w", err)
+		}
 		if progress || end.IsZero() {
 			pause, end = b.cfg.FirstPause, time.Now().Add(b.cfg.Patience)
 		}

@@ -1,6 +1,7 @@
 package bucket_test
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,5 +34,10 @@ func TestOutage(t *testing.T) {
 		put(faulty.Faults{Final: 1})
 		require.Error(t, probe(faulty.Faults{}).Err)
 		require.Zero(t, put(faulty.Faults{}))
+
+		ctx, cancel := context.WithTimeout(t.Context(), 0)
+		defer cancel()
+		_, err := b.Head(ctx, "a")
+		require.ErrorContains(t, err, "the bucket does not answer")
 	})
 }

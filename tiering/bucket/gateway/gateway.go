@@ -57,6 +57,9 @@ func Start(ctx context.Context, cfg Config, program string) (*Gateway, error) {
 
 // New makes the bucket, if it is not there. Its URL and its credentials are those of the last time, unless the port is taken.
 func New(cfg Config) (*Gateway, error) {
+	if err := os.MkdirAll(filepath.Dir(filepath.Clean(cfg.Dir)), 0o755); err != nil { // mounts may be there, too
+		return nil, err
+	}
 	for _, dir := range []string{filepath.Join(cfg.Dir, "objects", cfg.Bucket), filepath.Join(cfg.Dir, "attributes")} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err

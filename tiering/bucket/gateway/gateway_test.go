@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"net"
+	"os"
 	"syscall"
 	"testing"
 
@@ -20,4 +21,17 @@ func TestPortIsKept(t *testing.T) {
 	l, err := net.ListenTCP("tcp", address)
 	require.NoError(t, err)
 	require.NoError(t, l.Close())
+}
+
+func TestOnlyTheBucketIsPrivate(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0o022))
+	dir := t.TempDir() + "/dev"
+	g, err := New(Config{Dir: dir + "/bucket", Bucket: "volumes"})
+	require.NoError(t, err)
+	defer g.reserved.Close()
+	for path, mode := range map[string]os.FileMode{dir: 0o755, dir + "/bucket": 0o700} {
+		info, err := os.Stat(path)
+		require.NoError(t, err)
+		require.Equal(t, mode, info.Mode().Perm(), path)
+	}
 }
