@@ -21,17 +21,34 @@ const (
 
 // unmount takes the mounts away while the sidecar serves: the first step of stopping.
 func (i *instance) unmount() {
+	i.unmountDisks()
+	i.unmountFiles()
+}
+
+// unmountDisks writes the block volumes back. The sidecar goes on.
+func (i *instance) unmountDisks() {
 	i.mu.Lock()
 	i.leaving = true
 	i.mu.Unlock()
-	var all sync.WaitGroup
-	for _, m := range i.mounts {
-		all.Go(func() { i.unmountOne(m) })
-	}
-	all.Wait()
+	i.unmountEach((*holder.Mount).Block)
+}
+
+// unmountFiles takes the other volumes away. The sidecar may end then, with its copies of other pods' volumes.
+func (i *instance) unmountFiles() {
+	i.unmountEach(func(m *holder.Mount) bool { return !m.Block() })
 	i.mu.Lock()
 	i.left = true
 	i.mu.Unlock()
+}
+
+func (i *instance) unmountEach(which func(*holder.Mount) bool) {
+	var all sync.WaitGroup
+	for _, m := range i.mounts {
+		if which(m) {
+			all.Go(func() { i.unmountOne(m) })
+		}
+	}
+	all.Wait()
 }
 
 func (i *instance) unmountOne(m *holder.Mount) {

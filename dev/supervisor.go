@@ -253,7 +253,8 @@ func (s *supervisor) removeReadyFile() {
 // stopAll stops all pods, each step of stopping over all of them before the next.
 func (s *supervisor) stopAll() error {
 	instances := s.instances()
-	each(instances, (*instance).unmount)
+	each(instances, (*instance).unmountDisks)
+	each(instances, (*instance).unmountFiles)
 	var mu sync.Mutex
 	var errs []error
 	each(instances, func(i *instance) {

@@ -105,6 +105,17 @@ func TestBlockVolume(t *testing.T) {
 	})
 }
 
+// TestBlockStopBesideOtherPods: sidecars that have the copies of a disk stay until it is written back.
+func TestBlockStopBesideOtherPods(t *testing.T) {
+	others := strings.ReplaceAll(statefulSet(2, "64Mi"), ": db", ": web")
+	i := startBlock(t, "ext4", replicated(1)+"\n---\n"+others)
+	i.inSync("db-0")
+	want := i.says("head -c 32M /dev/urandom >late; md5sum late")
+	i.stop()
+	i.again()
+	require.Equal(t, want, i.says("md5sum late"))
+}
+
 // TestBlockSpace: a full file system is ENOSPC and no error of the disk; trims give space back; it grows.
 func TestBlockSpace(t *testing.T) {
 	eachFS(t, func(t *testing.T, fs string) {

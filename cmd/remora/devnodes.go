@@ -120,7 +120,7 @@ func replicasCommand() *cobra.Command {
 		Long: `Give a volume another number of copies, while it is in use.
 
 More: replicas are made on other nodes (empty ones are added where there are too few), filled, and count when they have everything: see
-remora status. A volume of one copy pauses once, while its sidecar starts again. Fewer: the copy where the pod runs stays, and others that are
+remora status. Fewer: the copy where the pod runs stays, and others that are
 in sync; the directories of those that go stay on their nodes. The number that the volume's class names is for new volumes only.`,
 		Example: `  remora dev replicas data-db-0 3`,
 		Args: func(_ *cobra.Command, args []string) error {
