@@ -5,10 +5,13 @@ package e2e
 import (
 	"crypto/rand"
 	"flag"
+	"fmt"
 	mrand "math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -38,6 +41,11 @@ func TestTieringSnapshotLatency(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, f.Sync())
+	plain, err := os.Create(filepath.Join(tempDir(t), "plain")) // tells what the disk itself does
+	require.NoError(t, err)
+	defer plain.Close()
+	_, err = plain.Write(chunk)
+	require.NoError(t, err)
 	for n := 1; n <= *latencyRounds; n++ {
 		took := make(chan time.Duration)
 		time.AfterFunc(7*time.Second, func() {
@@ -45,25 +53,24 @@ func TestTieringSnapshotLatency(t *testing.T) {
 			i.takeSnapshot("")
 			took <- time.Since(began)
 		})
-		all := pacedWrites(t, f, 11)
-		before, around := all[writesPerSecond:6*writesPerSecond], all[6*writesPerSecond:]
-		slices.Sort(before)
-		slices.Sort(around)
-		p99, last := len(before)*99/100, len(before)-1
-		t.Logf("%d GiB, snapshot %d, taken in %d ms: p99 %.1f ms before, %.1f around; longest %.1f and %.1f",
-			*latencyGiB, n, (<-took).Milliseconds(), before[p99], around[p99], before[last], around[last])
-		i.awaitStored(n)
+		beside := make(chan string)
+		go func() { beside <- pacedWrites(t, plain, 1) }()
+		t.Logf("%d GiB, snapshot %d: %s; a plain file meanwhile: %s; the command took %d ms", *latencyGiB, n,
+			pacedWrites(t, f, *latencyGiB<<10), <-beside, (<-took).Milliseconds())
+		for !strings.Contains(i.printed("snapshot", "show", fmt.Sprint("data-db-0@", n)), "stored") {
+			time.Sleep(time.Second)
+		}
 	}
 	require.NoError(t, f.Close())
 	i.stop()
 }
 
-const writesPerSecond = 1000
+const writesPerSecond = 200
 
-// pacedWrites overwrites 8 KiB at random places, each with an fsync. It returns the milliseconds from when each
-// was due, so a stall counts for all the writes that it delays.
-func pacedWrites(t *testing.T, f *os.File, seconds int) []float64 {
-	const writers = 8
+// pacedWrites overwrites 8 KiB at random places, each with an fdatasync. The time of each is from when it was
+// due, so a stall counts for all the writes that it delays.
+func pacedWrites(t *testing.T, f *os.File, mebibytes int64) string {
+	const writers, seconds = 8, 11
 	took, start, page := make([]float64, seconds*writesPerSecond), time.Now(), make([]byte, 8192)
 	_, _ = rand.Read(page)
 	var all errgroup.Group
@@ -72,8 +79,8 @@ func pacedWrites(t *testing.T, f *os.File, seconds int) []float64 {
 			for n := w; n < len(took) && err == nil; n += writers {
 				due := start.Add(time.Duration(n) * time.Second / writesPerSecond)
 				time.Sleep(time.Until(due))
-				if _, err = f.WriteAt(page, mrand.Int64N(*latencyGiB<<17)<<13); err == nil {
-					err = f.Sync()
+				if _, err = f.WriteAt(page, mrand.Int64N(mebibytes<<7)<<13); err == nil {
+					err = syscall.Fdatasync(int(f.Fd()))
 				}
 				took[n] = time.Since(due).Seconds() * 1000
 			}
@@ -81,5 +88,9 @@ func pacedWrites(t *testing.T, f *os.File, seconds int) []float64 {
 		})
 	}
 	require.NoError(t, all.Wait())
-	return took
+	before, around := took[writesPerSecond:6*writesPerSecond], took[6*writesPerSecond:]
+	slices.Sort(before)
+	slices.Sort(around)
+	p99 := len(before) * 99 / 100
+	return fmt.Sprintf("p99 %.1f ms before, %.1f around", before[p99], around[p99])
 }
