@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -281,4 +283,45 @@ func TestFrozenStatesGiveWay(t *testing.T) {
 	require.ErrorContains(t, err, "writes need the space")
 	require.Equal(t, snapshot.Failed, st.Phase)
 	v.readAll()
+}
+
+// TestAutomaticSnapshotsTakeNoPlace: they neither pile up while the bucket is away, nor have another refused.
+func TestAutomaticSnapshotsTakeNoPlace(t *testing.T) {
+	v := newWorld(t, 1).newVolume("source", true).start()
+	q := v.newQueue()
+	for _, automatic := range []bool{false, true, true, false, false} {
+		v.freeze(q, snapshot.Request{Automatic: automatic})
+	}
+	require.Len(t, q.Waiting(), store.MaxFrozen)
+	v.intercept(func(context.Context) error { return errors.New("away") })
+	require.Error(t, q.Next(t.Context()))
+	require.Len(t, q.Waiting(), 3)
+	for _, st := range q.Waiting() {
+		require.False(t, st.Automatic)
+		require.Contains(t, st.Error, "away")
+	}
+}
+
+// TestLostContentBlocksNoQueue: a snapshot whose cold content the bucket has lost is given up, and the next is stored.
+func TestLostContentBlocksNoQueue(t *testing.T) {
+	v := newWorld(t, 1).newVolume("source", true).start()
+	q, ino := v.newQueue(), v.create(20*block)
+	v.snapshot()
+	v.limit.Store(block)
+	require.Positive(t, v.round().Evicted)
+	for _, key := range v.Keys() {
+		if strings.Contains(key, "/pack/") {
+			require.NoError(t, v.Delete(t.Context(), key))
+		}
+	}
+	v.freeze(q, snapshot.Request{Name: "lost", Full: true})
+	require.NoError(t, v.write(ino, 0, v.bytes(20*block)))
+	was := v.freeze(q, snapshot.Request{Name: "whole", Full: true})
+	for range 3 {
+		require.ErrorIs(t, q.Next(t.Context()), upload.ErrLacking)
+	}
+	require.Empty(t, q.Waiting()[0].Error)
+	require.NoError(t, q.Next(t.Context()))
+	require.Empty(t, q.Waiting())
+	v.requireSnapshot(q, "whole", was)
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/remora-storage/remora/cachefs/store"
@@ -113,6 +114,11 @@ func (q *Queue) Prepare(ctx context.Context) error {
 
 // prepare fetches what only peers have: once that is overwritten, nobody has it.
 func (q *Queue) prepare(ctx context.Context, s *store.Store, r Request) error {
+	for _, f := range slices.Backward(s.Frozen()) { // an automatic one takes nobody's place
+		if !r.Automatic && len(s.Frozen()) >= store.MaxFrozen && newJob(f).request.Automatic {
+			f.Drop()
+		}
+	}
 	if err := s.CanFreeze(r.Name); err != nil || s.Complete() {
 		return err
 	}

@@ -153,7 +153,9 @@ func (q *Queue) refresh(s *store.Store) {
 		}
 		j.fail(cmp.Or(j.frozen.Err(), errReplaced))
 		j.frozen, j.status.Phase = nil, Failed
-		q.givenUp++
+		if !j.request.Automatic {
+			q.givenUp++
+		}
 		q.broadcast()
 		q.cfg.Replica.GiveBack()
 	}

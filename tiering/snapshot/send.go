@@ -101,33 +101,31 @@ func (q *Queue) sentBefore(ctx context.Context, f *store.Frozen) (none pack.Snap
 	return none, nil
 }
 
-// failed gives a snapshot up if another attempt cannot help. Else all that wait learn why they do.
+// failed gives a snapshot up if another attempt cannot help. If the bucket is the cause, all that wait are told.
 func (q *Queue) failed(j *job, err error) {
 	if j.hopeless++; !errors.Is(err, errLost) && !errors.Is(err, store.ErrDamaged) {
 		j.hopeless = 0
 	}
 	refused := errors.Is(err, upload.ErrNotOwner) || errors.Is(err, catalogue.ErrSuperseded) ||
 		errors.Is(err, upload.ErrOvertaken)
-	if j.request.Automatic {
-		j.frozen.Drop() // who needs it asks again, and gets a newer one
-	} else if refused || j.hopeless >= hopelessTries {
+	if !j.request.Automatic && (refused || j.hopeless >= hopelessTries) {
 		j.frozen.GiveUp(err)
 	}
+	ofAll := j.hopeless == 0 && j.frozen.Err() == nil && !j.request.Automatic
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	defer q.broadcast()
 	j.active = false
-	if j.request.Automatic {
-		j.fail(err)
-		j.frozen, j.status.Phase = nil, Failed
-		q.cfg.Replica.GiveBack()
-	} else if j.frozen.Err() == nil {
-		for _, waiting := range q.jobs {
-			if waiting.frozen != nil {
-				waiting.fail(err)
-			}
+	for _, other := range q.jobs {
+		if other.frozen == nil || other.frozen.Err() != nil || other != j && !ofAll {
+			continue
+		}
+		if other.fail(err); other.request.Automatic { // who needs it asks again, and gets a newer one
+			other.frozen.Drop()
+			other.frozen, other.status.Phase = nil, Failed
+			q.cfg.Replica.GiveBack()
 		}
 	}
+	q.broadcast()
 }
 
 // stored cleans up after a snapshot, and tells who waits for it.
