@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"crypto/rand"
+	"errors"
 	"flag"
 	"fmt"
 	mrand "math/rand/v2"
@@ -16,7 +17,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/errgroup"
 )
 
 var (
@@ -67,30 +67,22 @@ func TestTieringSnapshotLatency(t *testing.T) {
 
 const writesPerSecond = 200
 
-// pacedWrites overwrites 8 KiB at random places, each with an fdatasync. The time of each is from when it was
-// due, so a stall counts for all the writes that it delays.
+// pacedWrites overwrites 8 KiB at random places, each with an fdatasync, one after the other: the kernel syncs
+// a file on FUSE that way. A stall is one slow write, so the longest and their number are told, too.
 func pacedWrites(t *testing.T, f *os.File, mebibytes int64) string {
-	const writers, seconds = 8, 11
-	took, start, page := make([]float64, seconds*writesPerSecond), time.Now(), make([]byte, 8192)
+	page, pace := make([]byte, 8192), time.Tick(time.Second/writesPerSecond)
 	_, _ = rand.Read(page)
-	var all errgroup.Group
-	for w := range writers {
-		all.Go(func() (err error) {
-			for n := w; n < len(took) && err == nil; n += writers {
-				due := start.Add(time.Duration(n) * time.Second / writesPerSecond)
-				time.Sleep(time.Until(due))
-				if _, err = f.WriteAt(page, mrand.Int64N(mebibytes<<7)<<13); err == nil {
-					err = syscall.Fdatasync(int(f.Fd()))
-				}
-				took[n] = time.Since(due).Seconds() * 1000
-			}
-			return err
-		})
+	window := func(d time.Duration) string {
+		var took []float64
+		for end := time.Now().Add(d); time.Now().Before(end); <-pace {
+			began := time.Now()
+			_, err := f.WriteAt(page, mrand.Int64N(mebibytes<<7)<<13)
+			require.NoError(t, errors.Join(err, syscall.Fdatasync(int(f.Fd()))))
+			took = append(took, time.Since(began).Seconds()*1000)
+		}
+		slices.Sort(took)
+		return fmt.Sprintf("p99 %.1f, longest %.0f ms of %d", took[len(took)*99/100], took[len(took)-1], len(took))
 	}
-	require.NoError(t, all.Wait())
-	before, around := took[writesPerSecond:6*writesPerSecond], took[6*writesPerSecond:]
-	slices.Sort(before)
-	slices.Sort(around)
-	p99 := len(before) * 99 / 100
-	return fmt.Sprintf("p99 %.1f ms before, %.1f around", before[p99], around[p99])
+	window(time.Second)
+	return window(5*time.Second) + " before, " + window(5*time.Second) + " around"
 }
