@@ -126,7 +126,7 @@ func TestSnapshotDirectory(t *testing.T) {
 		"--dir", filepath.Join(dir, "none"), "--key", filepath.Join(i.dir, "keys", "default", "data-db-0.key")).dialog()
 	mount.expect("The snapshots of data-db-0 are in " + dir + ". Ctrl-C ends it.")
 	require.Equal(t, sum, i.program("", nil, "sh", "-ec", "cd "+dir+"/first; "+archive).run(time.Minute))
-	require.NoError(t, mount.cmd.Process.Signal(syscall.SIGINT))
+	require.NoError(t, mount.cmd.Process.Signal(syscall.SIGHUP))
 	mount.ok(time.Minute)
 	require.NoError(t, os.Remove(dir), "it is unmounted")
 }

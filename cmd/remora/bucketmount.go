@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -54,7 +56,9 @@ func (o *origin) mount(cmd *cobra.Command, volume, dir string) error {
 	} else if len(all) == 0 {
 		return errors.New("the bucket has none; remora bucket ls shows of which volumes it has")
 	}
-	return browse.NewFS(b, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))).Mount(cmd.Context(), dir, func() {
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP) // a closed terminal leaves no dead mount
+	defer stop()
+	return browse.NewFS(b, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))).Mount(ctx, dir, func() {
 		fmt.Fprintf(cmd.OutOrStdout(), "The snapshots of %s are in %s. Ctrl-C ends it.\n", volume, dir)
 	})
 }

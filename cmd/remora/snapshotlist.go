@@ -112,6 +112,9 @@ func (o *origin) listWithWaiting(ctx context.Context, name string) (listed, erro
 		defer cancel()
 	}
 	all, err := o.list(ctx, name)
+	if len(waiting) > 0 && errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("the bucket does not answer, so only those that wait are listed: %w", err)
+	}
 	for _, s := range waiting {
 		e := entry{Phase: snapshot.Waiting, Name: s.Name, Time: s.Time, Error: s.Error}
 		i := slices.IndexFunc(all.Snapshots, func(e entry) bool { return e.Name == s.Name && e.Time.Equal(s.Time) })
