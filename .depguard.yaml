@@ -846,6 +846,7 @@ cmd/remora-cluster:
     - github.com/remora-storage/remora/controller$
     - github.com/remora-storage/remora/controller/rules$
     - github.com/remora-storage/remora/volume/health$
+    - github.com/remora-storage/remora/cmd/groupflags$
   deny:
     github.com/remora-storage/remora/: "cmd does not know this room; see docs/architecture.md"
 
@@ -985,6 +986,8 @@ node/copies:
     - github.com/remora-storage/remora/sidecar/status$
     - github.com/remora-storage/remora/volume$
     - github.com/remora-storage/remora/volume/health$
+    - github.com/remora-storage/remora/tiering/bucket/relay$
+    - github.com/remora-storage/remora/tiering/recoverykey$
   deny:
     github.com/remora-storage/remora/: "node/copies does not know this room; see docs/architecture.md"
 
@@ -1052,6 +1055,30 @@ cmd/groupflags:
   deny:
     github.com/remora-storage/remora/: "cmd/groupflags does not know this room; see docs/architecture.md"
 
+controller/snapshots:
+  files: ["**/controller/snapshots/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/api/v1alpha1$
+    - github.com/remora-storage/remora/cachefs/seal$
+    - github.com/remora-storage/remora/controller/rules$
+    - github.com/remora-storage/remora/sidecar/authority$
+    - github.com/remora-storage/remora/sidecar/identity$
+    - github.com/remora-storage/remora/telemetry$
+    - github.com/remora-storage/remora/tiering/bucket$
+    - github.com/remora-storage/remora/tiering/bucket/relay$
+    - github.com/remora-storage/remora/tiering/catalogue$
+    - github.com/remora-storage/remora/tiering/group$
+    - github.com/remora-storage/remora/tiering/inventory$
+    - github.com/remora-storage/remora/tiering/pack$
+    - github.com/remora-storage/remora/tiering/recoverykey$
+    - github.com/remora-storage/remora/tiering/schedule$
+    - github.com/remora-storage/remora/volume$
+    - github.com/remora-storage/remora/volume/health$
+    - github.com/remora-storage/remora/webhook/spec$
+  deny:
+    github.com/remora-storage/remora/: "controller/snapshots does not know this room; see docs/architecture.md"
+
 keeper:
   files: ["**/keeper/*.go", "!$test"]
   listMode: lax
@@ -1059,6 +1086,10 @@ keeper:
     - github.com/remora-storage/remora/sidecar/authority$
     - github.com/remora-storage/remora/sidecar/session/holder$
     - github.com/remora-storage/remora/volume/health$
+    - github.com/remora-storage/remora/sidecar/identity$
+    - github.com/remora-storage/remora/tiering/bucket$
+    - github.com/remora-storage/remora/tiering/bucket/relay$
+    - github.com/remora-storage/remora/tiering/bucket/s3$
   deny:
     github.com/remora-storage/remora/: "keeper does not know this room; see docs/architecture.md"
 
@@ -1073,6 +1104,7 @@ controller:
     - github.com/remora-storage/remora/volume$
     - github.com/remora-storage/remora/volume/health$
     - github.com/remora-storage/remora/webhook/spec$
+    - github.com/remora-storage/remora/controller/snapshots$
   deny:
     github.com/remora-storage/remora/: "controller does not know this room; see docs/architecture.md"
 
@@ -1133,6 +1165,7 @@ unlisted:
     - "!**/tiering/recoverykey/*.go"
     - "!**/tiering/bucket/relay/*.go"
     - "!**/cmd/groupflags/*.go"
+    - "!**/controller/snapshots/*.go"
     - "!**/keeper/*.go"
     - "!**/controller/*.go"
     - "!**/controller/rules/*.go"

@@ -61,6 +61,11 @@ func (c *controller) act(ctx context.Context, decider *rules.Decider, actions []
 	}
 }
 
+// tell makes an event alone.
+func (c *controller) tell(ctx context.Context, o rules.Object, e rules.Event) {
+	c.take(ctx, rules.Action{Verb: rules.Tell, Object: o, Event: e})
+}
+
 // take does one action, and tells of it: a span, a count, a line, an event.
 func (c *controller) take(ctx context.Context, a rules.Action) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTime)

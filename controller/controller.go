@@ -24,6 +24,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/controller/snapshots"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -126,6 +127,11 @@ func (c *controller) session(ctx context.Context) error {
 	}
 	var leads atomic.Bool
 	running.Go(func() { end(c.elect(ctx, &leads, end)) })
+	var led atomic.Pointer[rules.State]
+	running.Go(func() {
+		snapshots.Run(ctx, snapshots.Config{Live: c.live, Cached: cached, REST: c.cfg.REST, Namespace: c.cfg.Namespace,
+			State: led.Load, Tell: c.tell, Metrics: c.metrics.snapshots, Spans: c.spans, Logger: c.cfg.Logger})
+	})
 	reports := &reports{running: &running, log: c.cfg.Logger, polls: map[health.Contact]*poll{}}
 	decider, workloads := rules.New(c.cfg.Config), map[types.UID]time.Time{}
 	for ctx.Err() == nil {
@@ -138,6 +144,7 @@ func (c *controller) session(ctx context.Context) error {
 		c.metrics.observe(state, leads.Load())
 		thought := time.Since(began)
 		if leads.Load() && reports.asked() {
+			led.Store(state)
 			c.act(ctx, decider, actions)
 		}
 		time.Sleep(max(passPause, min(4*thought, passEvery)))

@@ -60,7 +60,8 @@ func start(t *testing.T) *cluster {
 	require.NoError(t, err)
 	c.rest.QPS = -1
 	c.Client = c.as(rest.ImpersonationConfig{})
-	for _, name := range strings.Fields("namespace crd-volumes crd-volumeclasses rbac-node rbac-controller policies-copies") {
+	for _, name := range strings.Fields("namespace crd-volumes crd-volumeclasses rbac-node rbac-controller policies-copies " +
+		"crd-snapshots snapshots") {
 		text, err := os.ReadFile("../manifests/base/" + name + ".yaml")
 		require.NoError(t, err)
 		for documents := yaml.NewYAMLToJSONDecoder(bytes.NewReader(text)); ; {

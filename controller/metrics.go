@@ -14,6 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/controller/snapshots"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -23,6 +24,8 @@ type metrics struct {
 	leader   prometheus.Gauge
 	volumes  *prometheus.GaugeVec
 	silent   prometheus.Gauge
+
+	snapshots snapshots.Metrics
 }
 
 // Metrics are those of a controller that has seen nothing: docs/metrics.md is made from them.
@@ -44,6 +47,7 @@ func newMetrics() metrics {
 	}
 	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.snapshots = snapshots.NewMetrics(m.registry)
 	return m
 }
 

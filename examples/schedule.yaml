@@ -1,6 +1,7 @@
 # Each minute, one snapshot of all volumes of the pods with the label app=db: docs/schedules.md.
 #     make dev F="examples/statefulset.yaml examples/schedule.yaml"
 #     bin/remora snapshot group list
+# In a cluster their class needs a bucket: docs/cluster-snapshots.md.
 apiVersion: remora.dev/v1alpha1
 kind: SnapshotSchedule
 metadata: {name: db}

@@ -1,11 +1,12 @@
-// Package keeper is the process of the DaemonSet remora-keeper. It serves nothing itself:
+// Package keeper is the process of the DaemonSet remora-keeper. It serves no volume itself:
 //
 //  1. It waits for the node's lock, which a keeper that it replaces still has.
 //  2. It runs a sidecar without volumes of its own for each tenant that the node plugin names, shut into that
 //     tenant's folder (tenant.go, sandbox.go).
 //  3. It listens for peers, and hands each connection to the process of the tenant that its TLS hello names,
 //     unread (route.go).
-//  4. Told to end, it does so when all of them have been given leave.
+//  4. It alone has the credentials of buckets, and relays requests there (relay.go, buckets.go).
+//  5. Told to end, it does so when all of them have been given leave.
 package keeper
 
 import (
@@ -46,6 +47,7 @@ type keeper struct {
 	secret  []byte
 	metrics metrics
 	running sync.WaitGroup
+	relayed chan net.Conn // connections to the relay
 
 	mu      sync.Mutex
 	tenants map[string]*tenant
@@ -57,7 +59,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return fmt.Errorf("--node %q, --address %q: want the node's name, and HOST:PORT at which other nodes reach "+
 			"this pod; the DaemonSet sets NODE_NAME and POD_IP for them", cfg.Node, cfg.Address)
 	}
-	k := &keeper{cfg: cfg, metrics: newMetrics(), tenants: map[string]*tenant{}}
+	k := &keeper{cfg: cfg, metrics: newMetrics(), tenants: map[string]*tenant{}, relayed: make(chan net.Conn)}
 	defer k.running.Wait()
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
@@ -79,6 +81,7 @@ func Run(ctx context.Context, cfg Config) error {
 		Keeper:  authority.Keeper{Token: authority.KeeperToken(k.secret, ""), Address: cfg.Address},
 		Waiting: func(err error) { cfg.Logger.Warn("waiting for the node plugin", "err", err) }}
 	var following sync.WaitGroup
+	k.running.Go(func() { k.serveRelay(life, plugin) })
 	following.Go(func() { k.follow(life, plugin) })
 	for pause(ctx, health.Every) {
 		limited, cancel := context.WithTimeout(ctx, health.Every)

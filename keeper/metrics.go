@@ -20,6 +20,7 @@ import (
 type metrics struct {
 	registry    *prometheus.Registry
 	connections *prometheus.CounterVec
+	relayed     *prometheus.CounterVec
 	restarts    prometheus.Counter
 }
 
@@ -31,10 +32,13 @@ func newMetrics() metrics {
 		registry: prometheus.NewRegistry(),
 		connections: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_keeper_connections_total",
 			Help: "Connections to the port of peers: handed_over, no_hello, unknown_tenant, process_away."}, []string{"outcome"}),
+		relayed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_keeper_bucket_requests_total",
+			Help: "Requests that were relayed to a bucket. exists, changed and not_found are ordinary answers."},
+			[]string{"tenant", "outcome"}),
 		restarts: prometheus.NewCounter(prometheus.CounterOpts{Name: "remora_keeper_restarts_total",
 			Help: "Processes of tenants that ended unasked, and were started again."}),
 	}
-	m.registry.MustRegister(m.connections, m.restarts)
+	m.registry.MustRegister(m.connections, m.restarts, m.relayed)
 	return m
 }
 

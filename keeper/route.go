@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/tiering/bucket/relay"
 )
 
 // Bounds of what a stranger can make the keeper hold.
@@ -65,6 +67,9 @@ func (k *keeper) handOver(conn *net.TCPConn) (outcome string) {
 	name := serverName(peekRecord(raw))
 	if name == "" {
 		return "no_hello"
+	}
+	if name == relay.Service {
+		return k.toRelay(conn)
 	}
 	k.mu.Lock()
 	t := k.tenants[name]

@@ -171,6 +171,7 @@ func injected(pod *corev1.Pod, mode string) ([]spec.Volume, error) {
 		if slices.ContainsFunc(volumes, func(o spec.Volume) bool { return o.Name == v.Name }) {
 			return nil, fmt.Errorf("init container %s has volume %q twice", sidecarName, v.Name)
 		}
+		v.Bucket = spec.BucketUsesOf(pod)[v.Name]
 		volumes = append(volumes, v)
 	}
 	if len(volumes) == 0 {

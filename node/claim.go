@@ -195,7 +195,8 @@ func (n *node) newObject(namespace, slot string, v spec.Volume, disk string) *v1
 	o.Set(v1alpha1.Volume{Class: v.Class, Size: v.Size, Group: random()})
 	if v.Replicas > 1 {
 		o.Spec.Replicas, o.Spec.Witness = v.Replicas, v.Replicas == 2 // no class has two without one
-		if n.copies != nil {                                          // else it gets them when the manifests are this version's
+		// Else it gets them when the manifests are this version's, or when it is restored.
+		if n.copies != nil && v.Bucket.From == "" {
 			o.Status.Replicas = v.Replicas
 		}
 	}

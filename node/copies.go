@@ -32,7 +32,7 @@ func (n *node) openCopies() (err error) {
 	n.copies, err = copies.Open(copies.Config{
 		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
 		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.event, Logger: n.cfg.Logger,
-		EnsureKey: keys.ensure,
+		EnsureKey: keys.ensure, Read: n.cfg.API.Read,
 		Room: func() (free, keepFree int64) {
 			r, _ := n.room() // none where the disk is away
 			return max(r.Free-r.keep, 0), r.keep

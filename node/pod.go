@@ -158,7 +158,7 @@ func (n *node) serve(p *pod) error {
 		Other: func(ctx context.Context, op string, line []byte) (any, error) {
 			n.metrics.asked.WithLabelValues(knownOp(op)).Inc()
 			limit := limit
-			if n.copies != nil && op != "update" && op != "key" {
+			if n.copies != nil && op != "update" && op != "key" && op != "sourceKey" && op != "restored" {
 				limit = local
 			}
 			if err := limit.Wait(ctx); err != nil {

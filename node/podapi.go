@@ -27,7 +27,7 @@ func refused(format string, args ...any) error {
 
 func knownOp(op string) string {
 	switch op {
-	case "names", "get", "update", "key", "watch", "report":
+	case "names", "get", "update", "key", "watch", "report", "relay", "sourceKey", "restored", "respond":
 		return op
 	}
 	return "other"

@@ -17,7 +17,7 @@ import (
 // relayed tells whether the buckets are reached through the node's keeper.
 func (c *Config) relayed() bool {
 	hasBucket := func(v spec.Volume) bool { return v.Bucket.Class != "" }
-	return c.Mode == ModeNode && slices.ContainsFunc(c.Volumes, hasBucket)
+	return c.Mode == ModeNode && (c.Keeper || slices.ContainsFunc(c.Volumes, hasBucket))
 }
 
 // classOf names the bucket of an object: that of the volume whose ID, or key's ID, is in its name.

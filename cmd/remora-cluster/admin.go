@@ -15,7 +15,7 @@ import (
 // adminCommands are those of `kubectl remora` that are about copies.
 func adminCommands() []*cobra.Command {
 	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
-		undeleteCommand(), adoptCommand(), acceptLossCommand()}
+		undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand()}
 }
 
 // kubectlFlags gives a command kubectl's ways to name a cluster.

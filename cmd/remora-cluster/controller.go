@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	_ "time/tzdata" // for the time zones of schedules: the image has none
 
 	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"

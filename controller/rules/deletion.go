@@ -91,7 +91,7 @@ func (p *pass) judgeTombstones() {
 				p.tellSuccessor(t)
 			}
 		case slices.ContainsFunc(volume.Concerned(t.Volume), keeps):
-		case uses[t.Volume.ID()] > 1:
+		case uses[t.Volume.ID()] > 1, p.Classes[t.Volume.Spec.Class].Bucket.URL != "": // snapshots need the key, too
 			p.do(Delete, m, Event{})
 		default:
 			p.do(DropKey, m, Event{})

@@ -6,6 +6,7 @@ resources:
 - quota.yaml
 - crd-volumeclasses.yaml
 - crd-volumes.yaml
+- crd-snapshots.yaml
 - csidriver.yaml
 - rbac-node.yaml
 - rbac-controller.yaml
@@ -18,3 +19,4 @@ resources:
 - injector
 - policies.yaml
 - policies-copies.yaml
+- snapshots.yaml

@@ -9,6 +9,9 @@ metadata: {name: remora-controller, labels: {app.kubernetes.io/component: copies
 rules:
 - {apiGroups: [remora.dev], resources: [volumes], verbs: [list, watch, update, delete]}
 - {apiGroups: [remora.dev], resources: [volumeclasses], verbs: [list, watch]}
+- {apiGroups: [remora.dev], resources: [snapshots], verbs: [get, list, watch, create, delete]}
+- {apiGroups: [remora.dev], resources: [snapshotschedules], verbs: [list, watch]}
+- {apiGroups: [remora.dev], resources: [snapshots/status, snapshotschedules/status], verbs: [update]}
 - {apiGroups: [""], resources: [nodes], verbs: [list, watch]}
 - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list, watch]}
 # Failover, and the images of sidecars.

@@ -7,7 +7,7 @@ metadata:
   labels:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
-- {apiGroups: [remora.dev], resources: [volumes], verbs: [get, list, watch]}
+- {apiGroups: [remora.dev], resources: [volumes, snapshots, snapshotschedules], verbs: [get, list, watch]}
 ---
 # Everybody may see which classes there are.
 apiVersion: rbac.authorization.k8s.io/v1

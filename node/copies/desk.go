@@ -159,6 +159,7 @@ func (d *Desk) view(ctx context.Context) (view authority.View, err error) {
 		view.Roots += contacts[node].Authority
 	}
 	d.addOthers(&view)
+	view.Requests = d.requests()
 	view.Certificate, err = d.certificate.get(s.ca, d.self)
 	return view, err
 }

@@ -88,6 +88,7 @@ func (s *Service) serveHealth(ctx context.Context) error {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(s.Health()) // who asked is gone
 	})
+	s.serveController(mux)
 	server := &http.Server{Addr: s.cfg.Address, Handler: mux, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute,
 		ErrorLog: slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS13,

@@ -9,6 +9,7 @@
 //  4. What they report, the controller fetches (health.go).
 //  5. It deletes a directory when the controller has condemned every replica in it, and makes an object again
 //     that went without anybody wanting that (sweep.go).
+//  6. For snapshots it passes on the controller's requests (requests.go), and credentials and keys (bucket.go).
 //
 // Nothing that runs needs the API server for any of this, but to change members.
 package copies
@@ -89,6 +90,8 @@ type Config struct {
 	API       API
 	Pods      Pods
 	Disks     Disks
+	// Read reads any object, by its path.
+	Read func(ctx context.Context, path string, into any) (found bool, err error)
 	// Key reads a volume's key. For its owner, a new volume gets one.
 	Key func(ctx context.Context, v v1alpha1.Volume, owner bool) ([]byte, error)
 	// EnsureKey sees that the API server has it, if need be from memory; kube.ErrNotFound.
@@ -118,6 +121,7 @@ type Service struct {
 	missing  map[string]bool     // members here whose directory is not
 	reserved map[Dir]time.Time   // when a pod had or wanted it last
 	reports  map[*Desk]report
+	requests []request // of the controller, to sidecars
 }
 
 // Open reads what an earlier plugin left.

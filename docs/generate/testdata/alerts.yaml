@@ -99,3 +99,13 @@ tests:
     exp_alerts:
     - exp_labels: {severity: info, pod: bad, reason: rejected}
       exp_annotations: {summary: "Pod bad loses spans (rejected). Its log says why."}
+- interval: 5m
+  input_series:
+  - {series: 'remora_controller_schedule_last_success_timestamp_seconds{tenant="shop",schedule="bad"}', values: 0x330}
+  - {series: 'remora_controller_schedule_last_success_timestamp_seconds{tenant="shop",schedule="good"}', values: 0x290 86400x40}
+  alert_rule_test:
+  - alertname: RemoraSnapshotsOld
+    eval_time: 27h
+    exp_alerts:
+    - exp_labels: {severity: warning, tenant: shop, schedule: bad}
+      exp_annotations: {summary: "Schedule bad has stored no snapshot for a day. kubectl remora snapshot list -n shop says why."}

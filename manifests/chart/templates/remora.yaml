@@ -272,6 +272,30 @@ rules:
   - list
   - watch
 - apiGroups:
+  - remora.dev
+  resources:
+  - snapshots
+  verbs:
+  - get
+  - list
+  - watch
+  - create
+  - delete
+- apiGroups:
+  - remora.dev
+  resources:
+  - snapshotschedules
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - remora.dev
+  resources:
+  - snapshots/status
+  - snapshotschedules/status
+  verbs:
+  - update
+- apiGroups:
   - ""
   resources:
   - nodes
@@ -345,6 +369,47 @@ rules:
   - clusterroles
   verbs:
   - bind
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+  name: remora-edit
+rules:
+- apiGroups:
+  - remora.dev
+  resources:
+  - snapshots
+  - snapshotschedules
+  verbs:
+  - get
+  - list
+  - watch
+  - create
+  - update
+  - patch
+  - delete
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora-hooks
+rules:
+- apiGroups:
+  - ""
+  resources:
+  - pods/exec
+  verbs:
+  - get
+  - create
 {{- end }}
 {{- if eq .Values.mode "node" }}
 ---
@@ -470,6 +535,8 @@ rules:
   - remora.dev
   resources:
   - volumes
+  - snapshots
+  - snapshotschedules
   verbs:
   - get
   - list
@@ -1071,6 +1138,37 @@ spec:
     message: the controller makes the namespace remora-keys and binds roles there,
       and nowhere else
 {{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: hooks.remora.dev
+spec:
+  matchConditions:
+  - expression: request.userInfo.username != 'system:serviceaccount:{{ .Release.Namespace }}:remora-controller'
+    name: not-the-controller
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - remora.dev
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - snapshots
+      - snapshotschedules
+  validations:
+  - expression: '!has(object.spec.hooks) || oldObject != null && object.spec == oldObject.spec
+      || authorizer.group('''').resource(''pods'').subresource(''exec'').namespace(request.namespace).check(''create'').allowed()'
+    message: hooks run commands in pods, and you may not exec into the pods of this
+      namespace; leave spec.hooks out, or ask somebody who may
+    reason: Forbidden
+{{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -1240,6 +1338,19 @@ metadata:
   name: controller.remora.dev
 spec:
   policyName: controller.remora.dev
+  validationActions:
+  - Deny
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: hooks.remora.dev
+spec:
+  policyName: hooks.remora.dev
   validationActions:
   - Deny
 {{- end }}

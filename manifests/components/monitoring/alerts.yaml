@@ -60,6 +60,12 @@ spec:
       labels: {severity: critical}
       annotations:
         summary: The certificate of pod {{ $labels.pod }} is not renewed. Without one it loses the other copies.
+    - alert: RemoraSnapshotsOld
+      expr: time() - remora_controller_schedule_last_success_timestamp_seconds > 26 * 3600
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: Schedule {{ $labels.schedule }} has stored no snapshot for a day. kubectl remora snapshot list -n {{ $labels.tenant }} says why.
     - alert: RemoraSpansLost
       expr: rate(remora_trace_spans_dropped_total[5m]) > 0
       for: 10m

@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// CreateSnapshot makes a Snapshot, and waits so long until it is stored.
+func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.SnapshotSpec, wait time.Duration) error {
+	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}, Spec: s}
+	if err := c.objects.Create(ctx, o); err != nil {
+		return err
+	} else if wait == 0 {
+		c.say("%s is asked for; kubectl remora snapshot list shows how far it is", name)
+		return nil
+	}
+	said := ""
+	stored, err := await(ctx, wait, func() (bool, error) {
+		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
+		if o.Status.Phase == v1alpha1.SnapshotFailed {
+			return false, fmt.Errorf("%s has failed: %s", name, o.Status.Message)
+		} else if o.Status.Message != said && o.Status.Message != "" {
+			said = o.Status.Message
+			c.say("%s: %s", name, said)
+		}
+		return o.Status.Phase == v1alpha1.SnapshotStored, err
+	})
+	if !stored {
+		return cmp.Or(err, fmt.Errorf("%s is not stored after %v, and goes on; see kubectl remora snapshot list", name, wait))
+	}
+	c.say("%s: %s; consistency: %s", name, volumesOf(o), o.Status.Consistency)
+	return nil
+}
+
+func volumesOf(o *v1alpha1.Snapshot) string {
+	var names []string
+	for _, v := range o.Status.Volumes {
+		names = append(names, strings.TrimSuffix(fmt.Sprintf("%s@%d", v.Name, v.Number), "@0"))
+	}
+	return strings.Join(names, ", ")
+}
+
+// Snapshots lists them, oldest first.
+func (c *Cluster) Snapshots(ctx context.Context) error {
+	var list v1alpha1.List[v1alpha1.Snapshot]
+	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); err != nil {
+		return err
+	} else if len(list.Items) == 0 {
+		c.say("There are no Snapshots. Those in a bucket appear once the namespace has a pod with its class.")
+		return nil
+	}
+	at := func(o v1alpha1.Snapshot) time.Time { return cmp.Or(o.Status.Time, o.CreationTimestamp).UTC() }
+	slices.SortStableFunc(list.Items, func(a, b v1alpha1.Snapshot) int { return at(a).Compare(at(b)) })
+	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(t, "NAMESPACE\tNAME\tTIME\tPHASE\tCONSISTENCY\tVOLUMES\tMESSAGE")
+	for _, o := range list.Items {
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, at(o).Format(time.RFC3339),
+			cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending), cmp.Or(o.Status.Consistency, "-"),
+			cmp.Or(volumesOf(&o), "-"), o.Status.Message)
+	}
+	return t.Flush()
+}
+
+// DeleteSnapshot has the controller delete one from the bucket.
+func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
+	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}}
+	if err := c.annotate(ctx, o, v1alpha1.AnnotationDeleteData, "true"); err != nil {
+		return err
+	}
+	gone, err := await(ctx, 90*time.Second, func() (bool, error) {
+		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
+		return apierrors.IsNotFound(err), client.IgnoreNotFound(err)
+	})
+	if !gone {
+		return cmp.Or(err, fmt.Errorf("%s is not deleted yet, and the controller goes on: %s", name, o.Status.Message))
+	}
+	c.say("%s is deleted", name)
+	return nil
+}

@@ -1,0 +1,83 @@
+package snapshots
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// askPlugin makes a request of a node's plugin, as the controller.
+func (r *runner) askPlugin(ctx context.Context, node, path string, query url.Values, answer any) error {
+	var access identity.Access
+	for _, m := range r.State().Contacts {
+		if contact := health.ParseContact(m.Name, m.Data); contact.Node == node {
+			access = identity.Access{Address: contact.Plugin, Roots: contact.Authority}
+		}
+	}
+	if access.Address == "" {
+		return fmt.Errorf("node %s has no plugin", node)
+	}
+	token, err := r.ensureToken(ctx)
+	if err != nil {
+		return err
+	}
+	target := url.URL{Scheme: "https", Host: access.Address, Path: path, RawQuery: query.Encode()}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), nil)
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Authorization", "Bearer "+token)
+	verified, err := access.Client(health.PluginTenant)
+	if err != nil {
+		return err
+	}
+	res, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: verified}).RoundTrip(req)
+	if err != nil {
+		return fmt.Errorf("plugin of node %s: %w", node, err)
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
+	switch res.StatusCode {
+	case http.StatusOK:
+		return cmp.Or(err, json.Unmarshal(body, answer))
+	case http.StatusNotFound:
+		return fmt.Errorf("the plugin of node %s is older than snapshots: upgrade it", node)
+	case http.StatusForbidden:
+		r.token.Store(nil)
+	}
+	return fmt.Errorf("plugin of node %s: %s", node, bytes.TrimSpace(body))
+}
+
+// ensureToken makes the token with its first use, where only plugins and the controller can read it.
+func (r *runner) ensureToken(ctx context.Context) (string, error) {
+	if token := r.token.Load(); token != nil {
+		return *token, nil
+	}
+	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: health.TokenSecret},
+		Data: map[string][]byte{health.TokenField: []byte(rand.Text())}}
+	err := r.Live.Create(ctx, s)
+	if apierrors.IsAlreadyExists(err) {
+		err = r.Live.Get(ctx, client.ObjectKeyFromObject(s), s)
+	}
+	if err != nil {
+		return "", fmt.Errorf("the controller's token: %w", err)
+	}
+	token := string(s.Data[health.TokenField])
+	r.token.Store(&token)
+	return token, nil
+}

@@ -1,0 +1,223 @@
+package snapshots
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	authorizationv1 "k8s.io/api/authorization/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/remotecommand"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/tiering/group"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// pods are those of a namespace, as they were when a Snapshot began. It implements group.Runtime.
+type pods struct {
+	*runner
+	namespace string
+	classes   map[string]v1alpha1.VolumeClassSpec
+	byName    map[string]*corev1.Pod
+	volumes   []*v1alpha1.VolumeObject
+}
+
+var errNotRunning = errors.New("a snapshot needs all its pods running")
+
+func (r *runner) podsOf(namespace string) *pods {
+	s := r.State()
+	p := &pods{runner: r, namespace: namespace, classes: s.Classes, byName: map[string]*corev1.Pod{}}
+	for _, pod := range s.Pods {
+		if pod.Namespace == namespace {
+			p.byName[pod.Name] = pod
+		}
+	}
+	for _, o := range s.Volumes {
+		if o.Namespace == namespace {
+			p.volumes = append(p.volumes, o)
+		}
+	}
+	return p
+}
+
+// describe gives a volume that the pod has not mounted yet no ID.
+func (p *pods) describe(pod *corev1.Pod) group.Pod {
+	d := group.Pod{Name: pod.Name, Labels: pod.Labels}
+	for _, c := range pod.Spec.Containers {
+		d.Containers = append(d.Containers, c.Name)
+	}
+	uses := spec.BucketUsesOf(pod)
+	for name := range strings.SplitSeq(pod.Annotations[spec.KeyVolumes], ",") {
+		v := group.Volume{InPod: strings.TrimSpace(name)}
+		v.Name, v.RecoveryKey = v.InPod+"-"+pod.Name, p.classes[uses[v.InPod].Class].Bucket.RecoveryKey
+		for _, o := range p.volumes {
+			if o.Status.OwnerUID == string(pod.UID) && o.Status.Phase == v1alpha1.VolumeReady &&
+				(o.Labels[spec.Domain+"/volume"] == v.InPod || o.Name == v.Name) {
+				v.Volume = inventory.Volume{Name: o.Name, ID: pack.Volume(o.ID()), KeyID: o.Status.KeyID}
+			}
+		}
+		d.Volumes = append(d.Volumes, v)
+	}
+	return d
+}
+
+// ownerOf is the pod that has a member's volume, or had it last, with that volume alone.
+func (p *pods) ownerOf(m inventory.Member, class string) (d group.Pod) {
+	v := group.Volume{Volume: inventory.Volume{Name: m.Volume, ID: m.ID}}
+	for _, o := range p.volumes {
+		if o.ID() == string(m.ID) {
+			v.KeyID, d.Name = o.Status.KeyID, o.Status.OwnerPod
+		}
+	}
+	v.RecoveryKey = p.classes[class].Bucket.RecoveryKey
+	if pod := p.byName[d.Name]; pod != nil {
+		d = p.describe(pod)
+	}
+	if i := slices.IndexFunc(d.Volumes, func(own group.Volume) bool { return own.ID == m.ID }); i >= 0 {
+		v = d.Volumes[i]
+	}
+	d.Volumes = []group.Volume{v}
+	return d
+}
+
+// choose returns what a Snapshot is of, and a class that names its bucket.
+func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []group.Pod, class string, err error) {
+	for _, name := range slices.Sorted(maps.Keys(p.byName)) {
+		chosen = append(chosen, p.describe(p.byName[name]))
+	}
+	if chosen, err = group.Select(s, chosen); err != nil {
+		return nil, "", fmt.Errorf("%w: %w", errNotRunning, err)
+	}
+	for _, d := range chosen {
+		pod := p.byName[d.Name]
+		for _, v := range d.Volumes {
+			own := spec.BucketUsesOf(pod)[v.InPod].Class
+			switch class = cmp.Or(class, own); {
+			case p.classes[own].Bucket.URL == "":
+				return nil, "", fmt.Errorf("volume %s has no bucket: give its class a spec.bucket and then restart "+
+					"pod %s, or name the other volumes in spec.volumes", v.Name, pod.Name)
+			case p.classes[own].Bucket.URL != p.classes[class].Bucket.URL:
+				return nil, "", fmt.Errorf("the classes %s and %s have different buckets, and a snapshot is in one", class, own)
+			case v.ID == "" || pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil:
+				return nil, "", fmt.Errorf("%w: %s is not", errNotRunning, pod.Name)
+			}
+		}
+	}
+	return chosen, class, p.checkWorkloads(ctx, s)
+}
+
+// checkWorkloads keeps a snapshot from passing for whole while a pod is just being made anew.
+func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) error {
+	selector, err := metav1.LabelSelectorAsSelector(cmp.Or(s.Selector, &metav1.LabelSelector{}))
+	if err != nil {
+		return err
+	}
+	have, lacking := map[string]map[string]bool{}, map[string]bool{}
+	for _, o := range p.volumes {
+		workload := o.Status.Workload
+		if pod := p.byName[o.Status.OwnerPod]; pod != nil {
+			if have[workload] == nil {
+				have[workload] = map[string]bool{}
+			}
+			have[workload][pod.Name] = true
+		} else if len(s.Volumes) == 0 || slices.Contains(s.Volumes, o.Labels[spec.Domain+"/volume"]) {
+			lacking[workload] = true // or it was scaled down
+		}
+	}
+	for workload := range lacking {
+		want, template, err := p.readWorkload(ctx, workload)
+		if client.IgnoreNotFound(err) != nil {
+			return fmt.Errorf("%w: %w", errNotRunning, err)
+		} else if want != nil && len(have[workload]) < int(*want) && selector.Matches(template) {
+			return fmt.Errorf("%w: %s has %d of %d", errNotRunning, workload, len(have[workload]), *want)
+		}
+	}
+	return nil
+}
+
+// readWorkload returns how many pods it wants, if its kind says that, and their labels.
+func (p *pods) readWorkload(ctx context.Context, workload string) (*int32, labels.Set, error) {
+	kind, name, _ := strings.Cut(workload, "/")
+	switch key := (client.ObjectKey{Namespace: p.namespace, Name: name}); kind {
+	case "StatefulSet":
+		var o appsv1.StatefulSet
+		err := p.Live.Get(ctx, key, &o)
+		return o.Spec.Replicas, o.Spec.Template.Labels, err
+	case "Deployment":
+		var o appsv1.Deployment
+		err := p.Live.Get(ctx, key, &o)
+		return o.Spec.Replicas, o.Spec.Template.Labels, err
+	}
+	return nil, nil, nil
+}
+
+// Ask asks the pod that has the name now: a successor on the same node goes on with an upload.
+func (p *pods) Ask(ctx context.Context, name, method, path string) (int, []byte, error) {
+	pod := p.podsOf(p.namespace).byName[name]
+	if pod == nil {
+		return 0, nil, errors.New("the pod is gone")
+	}
+	var a authority.Response
+	err := p.askPlugin(ctx, pod.Spec.NodeName, health.SidecarPath,
+		url.Values{"pod": {string(pod.UID)}, "method": {method}, "path": {path}}, &a)
+	return a.Code, a.Body, err
+}
+
+// Exec is kubectl exec, with the rights that the namespace has given the controller.
+func (p *pods) Exec(ctx context.Context, pod, container string, command []string, output io.Writer) error {
+	server, _, err := rest.DefaultServerUrlFor(p.REST)
+	if err != nil {
+		return err
+	}
+	u := server.JoinPath("/api/v1/namespaces", p.namespace, "pods", pod, "exec")
+	u.RawQuery = url.Values{"container": {container}, "command": command, "stdout": {"1"}, "stderr": {"1"}}.Encode()
+	executor, err := remotecommand.NewWebSocketExecutor(p.REST, http.MethodGet, u.String())
+	if err == nil {
+		err = executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: output, Stderr: output})
+	}
+	if err != nil && ctx.Err() == nil && p.mayNotExec(ctx) {
+		err = fmt.Errorf("the namespace has not allowed hooks: kubectl create rolebinding remora-hooks -n %s "+
+			"--clusterrole=remora-hooks --serviceaccount=%s:remora-controller", p.namespace, p.Namespace)
+	}
+	return err
+}
+
+func (p *pods) mayNotExec(ctx context.Context) bool {
+	review := &authorizationv1.SelfSubjectAccessReview{}
+	review.Spec.ResourceAttributes = &authorizationv1.ResourceAttributes{
+		Namespace: p.namespace, Verb: "create", Resource: "pods", Subresource: "exec"}
+	return p.Live.Create(ctx, review) == nil && !review.Status.Allowed
+}
+
+// Undisturbed goes by what the kubelet has told the API server.
+func (p *pods) Undisturbed(ctx context.Context, name string) error {
+	var now corev1.Pod
+	was := p.byName[name]
+	if err := p.Live.Get(ctx, client.ObjectKeyFromObject(was), &now); err != nil {
+		return err
+	}
+	same := func(a, b corev1.ContainerStatus) bool {
+		return a.ContainerID == b.ContainerID && (a.State.Running == nil) == (b.State.Running == nil)
+	}
+	if now.UID != was.UID || !slices.EqualFunc(now.Status.ContainerStatuses, was.Status.ContainerStatuses, same) {
+		return fmt.Errorf("a container of pod %s has ended or started since the hooks began", name)
+	}
+	return nil
+}

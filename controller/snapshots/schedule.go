@@ -1,0 +1,97 @@
+package snapshots
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/tiering/schedule"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// keptFailures is how many of a schedule's failed Snapshots stay, to be looked at.
+const keptFailures = 3
+
+// followSchedule makes the Snapshot that is due. made are those of the schedule; all are the cache's.
+func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedule, made []*v1alpha1.Snapshot) error {
+	status, untaken := o.Status, false
+	var failures []*v1alpha1.Snapshot
+	for _, s := range made {
+		switch {
+		case s.Status.Phase == v1alpha1.SnapshotStored && s.Status.Time.After(status.LastSuccessfulTime.Time):
+			status.LastSuccessfulTime = s.Status.Time
+		case s.Status.Phase == v1alpha1.SnapshotFailed:
+			failures = append(failures, s)
+		case !finished(s) && s.Status.Phase != v1alpha1.SnapshotUploading:
+			untaken = true
+		}
+	}
+	times, problems := spec.NewSchedule(o)
+	err := spec.Join(problems)
+	if err == nil && !o.Spec.Suspend && !untaken {
+		if at, due := times.Due(cmp.Or(status.LastScheduleTime, o.CreationTimestamp).Time, time.Now()); due {
+			if err = r.create(ctx, o, at, failures); err == nil {
+				status.LastScheduleTime = metav1.NewTime(at)
+			}
+		}
+	}
+	if status.Message = ""; err != nil {
+		status.Message = message(err)
+	}
+	if status != o.Status {
+		next := o.DeepCopy()
+		next.Status = status
+		if err := r.Live.Status().Update(ctx, next); err != nil {
+			return err
+		}
+	}
+	if err != nil && status.Message != o.Status.Message {
+		r.warn(ctx, o, "ScheduleFailed", err)
+	}
+	if len(problems) > 0 {
+		return nil
+	}
+	return err
+}
+
+// create gives the Snapshot no owner: it outlives its schedule.
+func (r *runner) create(ctx context.Context, o *v1alpha1.SnapshotSchedule, at time.Time,
+	failures []*v1alpha1.Snapshot) error {
+	err := client.IgnoreAlreadyExists(r.Live.Create(ctx, &v1alpha1.Snapshot{Spec: o.DeepCopy().Spec.SnapshotSpec,
+		ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: schedule.SnapshotName(o.Name, at),
+			Labels: map[string]string{v1alpha1.LabelSchedule: o.Name}}}))
+	slices.SortFunc(failures, func(a, b *v1alpha1.Snapshot) int { return cmp.Compare(a.Name, b.Name) })
+	for _, old := range failures[:max(0, len(failures)-keptFailures)] {
+		_ = r.deleteObject(ctx, old) // else the next time
+	}
+	return err
+}
+
+// prune deletes what the schedule of a Snapshot does not keep, now that this one is stored.
+func (r *runner) prune(ctx context.Context, stored *v1alpha1.Snapshot) error {
+	var o v1alpha1.SnapshotSchedule
+	key := client.ObjectKey{Namespace: stored.Namespace, Name: stored.Labels[v1alpha1.LabelSchedule]}
+	if err := r.Cached.Get(ctx, key, &o); err != nil {
+		return client.IgnoreNotFound(err)
+	}
+	times, problems := spec.NewSchedule(&o)
+	if len(problems) > 0 || o.Spec.Suspend {
+		return nil
+	}
+	at := place{o.Namespace, stored.Status.Class}
+	deleted, err := r.inventory(at).Prune(ctx, o.Name, times)
+	if err != nil {
+		r.warn(ctx, &o, "PruneFailed", fmt.Errorf("it is tried again after the next snapshot: %w", err))
+	}
+	for _, name := range deleted {
+		r.Tell(ctx, &o, rules.Event{Reason: "SnapshotDeleted", Message: name + " is deleted, by spec.keep"})
+	}
+	return r.mirror(ctx, at)
+}

@@ -1,0 +1,261 @@
+//go:build kube
+
+package kube
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/e2e/cluster/binaries"
+	"github.com/remora-storage/remora/tiering/bucket/gateway"
+)
+
+// backup is a bucket on this machine that checks signatures, and a recovery key.
+type backup struct {
+	url, access, secret, public, keyFile string
+	away                                 atomic.Bool
+}
+
+func newBackup(t *testing.T) *backup {
+	if !here.own {
+		t.Skip("its bucket is on this machine, which only the pods of make cluster reach")
+	}
+	program, err := binaries.Bucket(t.Context(), os.Stderr)
+	require.NoError(t, err)
+	g, err := gateway.Start(context.WithoutCancel(t.Context()), gateway.Config{Dir: t.TempDir(), Bucket: "volumes"}, program)
+	require.NoError(t, err)
+	t.Cleanup(g.Close)
+	behind, err := url.Parse(strings.TrimSuffix(g.URL, "/volumes"))
+	require.NoError(t, err)
+	credentials, err := os.ReadFile(g.Credentials)
+	require.NoError(t, err)
+	values := regexp.MustCompile(`= *(\S+)`).FindAllStringSubmatch(string(credentials), 2)
+	l, err := net.Listen("tcp", "10.250.0.1:0") // the bridge of the test cluster
+	require.NoError(t, err)
+	b := &backup{url: "http://" + l.Addr().String() + "/volumes", access: values[0][1], secret: values[1][1],
+		keyFile: filepath.Join(t.TempDir(), "recovery.key")}
+	proxy := httputil.NewSingleHostReverseProxy(behind)
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if b.away.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		} else {
+			proxy.ServeHTTP(w, r)
+		}
+	})}
+	go func() { _ = server.Serve(l) }()
+	t.Cleanup(func() { _ = server.Close() })
+	public, err := exec.Command(filepath.Join(here.root, "bin", "remora"), "key", "new", b.keyFile).Output()
+	require.NoError(t, err)
+	b.public = strings.TrimSpace(string(public))
+	return b
+}
+
+// ownSecret makes one in Remora's namespace, for the time of the test.
+func (s *space) ownSecret(name string, args ...string) {
+	s.t.Cleanup(func() { _, _ = s.k.run(context.Background(), "", "-n", "remora-system", "delete", "secret", name) })
+	s.kubectl(append([]string{"-n", "remora-system", "create", "secret", "generic", name}, args...)...)
+}
+
+// backedClass makes a class with the bucket, called as the namespace.
+func (s *space) backedClass(b *backup, more string) {
+	s.ownSecret(s.name, "--from-literal=AWS_ACCESS_KEY_ID="+b.access, "--from-literal=AWS_SECRET_ACCESS_KEY="+b.secret)
+	s.class(s.name, fmt.Sprintf(`{replicas: 3, %s bucket: {url: %q, secret: %s, recoveryKey: %s}}`,
+		more, b.url, s.name, b.public))
+}
+
+// applyBacked applies a workload of a class, once the webhook knows that.
+func (s *space) applyBacked(manifest, class, from string) {
+	if manifest = withClass(manifest, class); from != "" {
+		manifest = strings.Replace(manifest, "annotations: {", "annotations: {data.remora.dev/from: '"+from+"', ", 1)
+	}
+	s.until("the class", func() bool { return s.tryApply(manifest) == nil })
+}
+
+func (s *space) makeAnew() {
+	s.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled}}}`, s.name))
+}
+
+func (s *space) allowHooks() {
+	s.kubectl("create", "rolebinding", "remora-hooks", "--clusterrole=remora-hooks",
+		"--serviceaccount=remora-system:remora-controller")
+}
+
+func (s *space) inPod(pod, script string) string {
+	return s.kubectl("exec", pod, "--", "sh", "-ec", script)
+}
+
+// told waits for an event with a text.
+func (s *space) told(reason, text string) {
+	s.t.Helper()
+	s.until("event "+reason+": "+text, func() bool {
+		return slices.ContainsFunc(s.eventsOf(s.name, reason), func(e corev1.Event) bool { return strings.Contains(e.Message, text) })
+	})
+}
+
+// snapshotIn waits for a phase.
+func (s *space) snapshotIn(name string, phase v1alpha1.SnapshotPhase) v1alpha1.SnapshotStatus {
+	s.t.Helper()
+	var o v1alpha1.Snapshot
+	s.until(name+" "+string(phase), func() bool {
+		return s.k.objects.Get(s.t.Context(), client.ObjectKey{Namespace: s.name, Name: name}, &o) == nil && o.Status.Phase == phase
+	})
+	return o.Status
+}
+
+// TestNamespaceComesBack: a namespace is deleted with its volumes, and both pods of a StatefulSet come back by
+// one annotation. Another namespace gets nothing.
+func TestNamespaceComesBack(t *testing.T) {
+	b, s := newBackup(t), newSpace(t)
+	s.backedClass(b, "keepFor: 1s,")
+	s.applyBacked(database(2), s.name, "")
+	sums, written := map[string]string{}, map[string]int{}
+	for _, pod := range []string{"db-0", "db-1"} {
+		p := s.ready(pod)
+		sums[pod] = s.inPod(pod, "head -c 20000000 /dev/urandom >/data/file; md5sum /data/file")
+		s.writes(p)
+		written[pod], _ = progress(s.logOnNode(p, "writer"))
+	}
+	require.NotContains(t, s.kubectl("get", "pods,secrets,configmaps", "-o", "yaml"), b.secret)
+	require.Contains(t, s.mustRemora("snapshot", "create", "monday", "-l", "app=db"),
+		"monday: data-db-0@1, data-db-1@1; consistency: Crash")
+	s.inPod("db-0", "rm /data/file; cp /data/.snapshots/monday/file /data/file")
+	require.Equal(t, sums["db-0"], s.inPod("db-0", "md5sum /data/file; echo later >/data/file"))
+
+	other := &space{t: t, k: s.k, name: s.name + "-other"}
+	other.makeAnew()
+	t.Cleanup(other.gone)
+	other.applyBacked(database(1), s.name, "data-db-0@1")
+	other.told("RestoreFailed", "in its own namespace only")
+	require.Equal(t, v1alpha1.VolumePending, other.object("data-db-0").Status.Phase)
+	other.kubectl("delete", "statefulset", "db")
+
+	s.gone()
+	s.until("the nodes to delete the volumes", func() bool { return !strings.Contains(s.mustRemora("undelete"), "data-db") })
+	s.makeAnew()
+	began := time.Now()
+	s.applyBacked(database(2), s.name, "@monday")
+	s.ready("db-1")
+	t.Logf("FIGURE two pods are back after %v", time.Since(began).Round(time.Second))
+	for pod, sum := range sums {
+		require.Equal(t, sum, s.inPod(pod, "md5sum /data/file"))
+		require.GreaterOrEqual(t, s.resumes(pod), written[pod])
+		s.same("data-" + pod)
+	}
+	s.told("VolumeRestored", "restored from @monday")
+	s.snapshotIn("monday", v1alpha1.SnapshotStored)
+	s.mustRemora("snapshot", "create", "tuesday", "-l", "app=db")
+	s.mustRemora("snapshot", "delete", "monday")
+
+	s.inPod("db-0", "echo new >/data/file")
+	old := s.ready("db-0")
+	s.kubectl("delete", "pod", "db-0")
+	s.podAfter(old)
+	s.ready("db-0")
+	require.Equal(t, "new\n", s.inPod("db-0", "cat /data/file"), "a volume is restored once")
+}
+
+// TestSnapshotSchedule: hooks, keep, and a controller that dies between the hooks and during an upload.
+func TestSnapshotSchedule(t *testing.T) {
+	b, s := newBackup(t), newSpace(t)
+	s.backedClass(b, "")
+	s.applyBacked(database(1), s.name, "")
+	s.ready("db-0")
+	create := func(name string, args ...string) string {
+		return fmt.Sprint(s.remora(append([]string{"snapshot", "create", name, "--volume=data-db-0"}, args...)...))
+	}
+	require.Contains(t, create("unbound", "--before=true"), "the namespace has not allowed hooks")
+	s.allowHooks()
+	require.Contains(t, create("fails", "--before=echo no; exit 3", "--after=touch /data/after"), `exit code 3; it said "no"`)
+	s.inPod("db-0", "rm /data/after")
+	require.Contains(t, create("hangs", "--before=sleep 600", "--hook-timeout=2s"), "within its timeout of 2s")
+	require.Contains(t, create("doubtful", "--before=true", "--after=false"), "consistency: Crash")
+
+	b.away.Store(true)
+	create("patient", "--wait=0", "--before=echo then >/data/file")
+	s.snapshotIn("patient", v1alpha1.SnapshotUploading)
+	s.inPod("db-0", "echo now >/data/file")
+	create("orphan", "--wait=0", "--before=sleep 600", "--hook-timeout=10m", "--after=touch /data/after")
+	s.snapshotIn("orphan", v1alpha1.SnapshotTaking)
+	s.killContainer(s.own("controller")[s.leaderNode()], "controller")
+	s.killAndReturn("db-0")
+	require.Contains(t, s.snapshotIn("orphan", v1alpha1.SnapshotFailed).Message, "interrupted")
+	s.inPod("db-0", "rm /data/after")
+	b.away.Store(false)
+	require.Equal(t, "Application", s.snapshotIn("patient", v1alpha1.SnapshotStored).Consistency)
+	require.Equal(t, "then\n", s.inPod("db-0", "cat /data/.snapshots/patient/file"))
+
+	const often = `{apiVersion: remora.dev/v1alpha1, kind: SnapshotSchedule, metadata: {name: often}, spec: {schedule: %q,
+		keep: %s, selector: {matchLabels: {app: db}}, hooks: {before: [{command: [touch, /data/hook]}]}}}`
+	require.ErrorContains(t, s.tryApply(fmt.Sprintf(often, "@daily", "0")), "spec.keep")
+	s.apply(fmt.Sprintf(often, "@every 3s", "{last: 2}"))
+	s.until("two are deleted", func() bool { return len(s.eventsOf(s.name, "SnapshotDeleted")) >= 2 })
+	s.apply(fmt.Sprintf(often, "0 0 1 1 *", "{last: 2}"))
+	s.until("two are kept", func() bool {
+		return strings.Count(s.mustRemora("snapshot", "list"), "often-") == 2 &&
+			strings.Count(s.inPod("db-0", "ls /data/.snapshots"), "often-") == 2
+	})
+	s.apply(fmt.Sprintf(often, "0 0 30 2 *", "{last: 2}"))
+	s.told("ScheduleFailed", "names a day that never comes")
+	t.Log("\n" + s.mustRemora("snapshot", "list") + s.kubectl("get", "snapshotschedules"))
+	require.Zero(t, restarts(s.ready("db-0"), "writer"))
+}
+
+// TestAnotherCluster throws the whole cluster away, with etcd and all disks. A new one has PostgreSQL back from
+// the bucket and the recovery key: as of a snapshot, and as of the shipped log.
+func TestAnotherCluster(t *testing.T) {
+	b, s := newBackup(t), newSpace(t)
+	server := fmt.Sprintf(`{name: server, image: %s, command: [sh, -ec, %q], %s, volumeMounts: [{name: data, mountPath: /data}],
+		env: [{name: PGHOST, value: /tmp}, {name: PGDATABASE, value: postgres}]}`, postgresImage,
+		`[ -e /data/pg/PG_VERSION ] || initdb -D /data/pg -A trust --no-locale -E UTF8
+exec postgres -D /data/pg -k /tmp -c listen_addresses=`, restricted)
+	query := func(pod, sql string) (out string) {
+		s.ready(pod)
+		s.until("PostgreSQL", func() bool { _, err := s.try("exec", pod, "--", "psql", "-c", ""); return err == nil })
+		return s.kubectl("exec", pod, "--", "psql", "-Atc", sql)
+	}
+	s.backedClass(b, "ship: 1s,")
+	s.allowHooks()
+	s.applyBacked(statefulSet("db", 1, server), s.name, "")
+	query("db-0", "create table orders as select generate_series(1, 1000) n")
+	require.Contains(t, s.mustRemora("snapshot", "create", "monday", "-l", "app=db", "--before=psql -c CHECKPOINT"), "Application")
+	from := fmt.Sprint("data-db-0@", s.snapshotIn("monday", v1alpha1.SnapshotStored).Volumes[0].Number)
+	query("db-0", "delete from orders where n > 10")
+	query("db-0", "select pg_sleep(10)") // what a shipped log may lack
+
+	s.harm("down")
+	s.harm("up")
+	k, err := setUp(t.Context())
+	require.NoError(t, err)
+	*here = *k
+	require.NoError(t, k.install(t.Context(), "self-signed"))
+	require.NotContains(t, s.kubectl("get", "secrets", "-A"), "volume-")
+
+	s.makeAnew()
+	s.backedClass(b, "")
+	s.applyBacked(statefulSet("db", 1, server), s.name, from)
+	s.told("RestoreFailed", "kubectl create secret generic remora-recovery")
+	s.ownSecret("remora-recovery", "--from-file="+b.keyFile)
+	s.applyBacked(statefulSet("newest", 1, server), s.name, "data-db-0")
+	require.Equal(t, "1000\n", query("db-0", "select count(*) from orders"))
+	require.Equal(t, "10\n", query("newest-0", "select count(*) from orders"))
+	s.same("data-db-0")
+	require.Equal(t, "Application", s.snapshotIn("monday", v1alpha1.SnapshotStored).Consistency)
+}

@@ -1,0 +1,79 @@
+package keeper
+
+import (
+	"context"
+	"crypto/tls"
+	"log/slog"
+	"net"
+	"net/http"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/tiering/bucket/relay"
+)
+
+// bucketSource is the node plugin.
+type bucketSource interface {
+	RelayAccess(context.Context) (identity.Access, error)
+	Bucket(ctx context.Context, class string) (authority.Bucket, error)
+}
+
+// serveRelay carries the requests of this node's pods to their buckets, until ctx ends.
+func (k *keeper) serveRelay(ctx context.Context, plugin bucketSource) {
+	all := &buckets{plugin: plugin, dir: k.cfg.RunDir, lookups: rate.NewLimiter(1, 10)}
+	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 8 << 10,
+		ErrorLog: slog.NewLogLogger(k.cfg.Logger.Handler(), slog.LevelDebug),
+		Handler: &relay.Server{Open: all.open, Observe: func(tenant, outcome string) {
+			k.metrics.relayed.WithLabelValues(tenant, outcome).Inc()
+		}}}
+	defer server.Close()
+	_ = server.Serve(tls.NewListener(routed{k.relayed, ctx.Done()}, &tls.Config{ // always ends with an error
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			access, err := plugin.RelayAccess(hello.Context())
+			if err != nil {
+				return nil, err
+			}
+			return access.Server()
+		}}))
+}
+
+// toRelay hands a connection over. The caller closes its own descriptor of it.
+func (k *keeper) toRelay(conn *net.TCPConn) (outcome string) {
+	f, err := conn.File()
+	if err != nil {
+		return "process_away"
+	}
+	defer f.Close()
+	second, err := net.FileConn(f)
+	if err != nil {
+		return "process_away"
+	}
+	select {
+	case k.relayed <- second:
+		return "handed_over"
+	case <-time.After(helloTime):
+		second.Close()
+		return "process_away"
+	}
+}
+
+// routed is a listener for the connections that route picks out.
+type routed struct {
+	conns <-chan net.Conn
+	done  <-chan struct{}
+}
+
+func (routed) Addr() net.Addr { return &net.TCPAddr{} }
+func (routed) Close() error   { return nil }
+
+func (l routed) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.done:
+		return nil, net.ErrClosed
+	}
+}

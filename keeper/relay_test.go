@@ -1,0 +1,121 @@
+package keeper
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"net"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/buckettest"
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/bucket/relay"
+)
+
+// relayRig is a keeper's port, with a bucket and the node's plugin behind it.
+type relayRig struct {
+	t            *testing.T
+	ca           *identity.CA
+	objects      *faulty.Endpoint
+	url, address string
+	asked        atomic.Int32
+}
+
+func (r *relayRig) access(ca *identity.CA, tenant string) (identity.Access, error) {
+	issued, err := ca.Issue(identity.Identity{Tenant: tenant, Pod: "p"}, 0)
+	require.NoError(r.t, err)
+	pem, err := issued.PEM()
+	return identity.Access{Address: r.address, Certificate: pem, Roots: r.ca.Roots()}, err
+}
+
+func (r *relayRig) RelayAccess(context.Context) (identity.Access, error) {
+	return r.access(r.ca, relay.Service)
+}
+
+func (r *relayRig) Bucket(_ context.Context, class string) (authority.Bucket, error) {
+	if r.asked.Add(1); class != "backed" {
+		return authority.Bucket{}, authority.ErrRefused
+	}
+	return authority.Bucket{URL: r.url,
+		Variables: map[string]string{"AWS_ACCESS_KEY_ID": "access", "AWS_SECRET_ACCESS_KEY": "secret"}}, nil
+}
+
+func (r *relayRig) of(ca *identity.CA, tenant, class string) *relay.Client {
+	return relay.NewClient(func(context.Context) (identity.Access, error) { return r.access(ca, tenant) },
+		func(string) string { return class })
+}
+
+func newRelayRig(t *testing.T) *relayRig {
+	ca, err := identity.OpenNodeCA(t.TempDir(), "n1", nil)
+	require.NoError(t, err)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	r := &relayRig{t: t, ca: ca, objects: faulty.New(), address: l.Addr().String()}
+	server := httptest.NewServer(r.objects)
+	r.url = server.URL + "/volumes"
+	k := &keeper{cfg: Config{Logger: slog.New(slog.DiscardHandler)}, metrics: newMetrics(), relayed: make(chan net.Conn)}
+	k.running.Go(func() { k.route(l) })
+	k.running.Go(func() { k.serveRelay(t.Context(), r) })
+	t.Cleanup(func() { l.Close(); k.running.Wait(); server.Close() })
+	return r
+}
+
+// listing stands in for LIST, which the relay has not.
+type listing struct {
+	*relay.Client
+	behind *faulty.Endpoint
+}
+
+func (l listing) List(ctx context.Context, folder, token string) ([]bucket.Object, string, error) {
+	objects, next, err := l.behind.List(ctx, "tenant/shop/"+folder, token)
+	for i := range objects {
+		objects[i].Key = strings.TrimPrefix(objects[i].Key, "tenant/shop/")
+	}
+	return objects, next, err
+}
+
+func TestTheRelayIsABucket(t *testing.T) {
+	r := newRelayRig(t)
+	end := r.of(r.ca, "shop", "backed")
+	buckettest.Run(t, listing{end, r.objects})
+
+	large, b := bytes.Repeat([]byte("0123456789"), 1_700_000), bucket.New(end, bucket.Config{})
+	_, err := b.PutNew(t.Context(), "large", bucket.Bytes(large))
+	require.NoError(t, err)
+	got, _, err := b.GetAll(t.Context(), "large", len(large))
+	require.NoError(t, err)
+	require.True(t, bytes.Equal(large, got), "more than one range")
+}
+
+func TestATenantReachesItsOwnPrefixAlone(t *testing.T) {
+	r, ctx := newRelayRig(t), t.Context()
+	shop, bank := r.of(r.ca, "shop", "backed"), r.of(r.ca, "bank", "backed")
+	r.objects.Fail(faulty.Faults{NoIfMatch: true})
+	require.ErrorIs(t, shop.Delete(ctx, "v/1"), bucket.ErrConditions)
+	r.objects.Fail(faulty.Faults{})
+
+	_, err := shop.Put(ctx, "v/1", bucket.Bytes([]byte("orders")), bucket.Condition{})
+	require.NoError(t, err)
+	for key, want := range map[string]error{"v/1": bucket.ErrNotFound, "tenant/shop/v/1": bucket.ErrNotFound,
+		"../shop/v/1": bucket.ErrDenied, "v/../../shop/v/1": bucket.ErrDenied, "/v/1": bucket.ErrDenied, "": bucket.ErrDenied} {
+		_, _, err := bank.Get(ctx, key, make([]byte, 6), 0, "")
+		require.ErrorIs(t, err, want, key)
+		_, _ = bank.Put(ctx, key, bucket.Bytes([]byte("other")), bucket.Condition{})
+		_ = bank.Delete(ctx, key)
+	}
+	otherNode, err := identity.OpenNodeCA(t.TempDir(), "n2", nil)
+	require.NoError(t, err)
+	require.Error(t, r.of(otherNode, "shop", "backed").Delete(ctx, "v/1"))
+	require.Equal(t, []string{"tenant/shop/v/1"}, r.objects.Keys())
+	require.Equal(t, "orders", string(r.objects.Object("tenant/shop/v/1")))
+	require.Less(t, r.asked.Load(), int32(5), "the class is remembered")
+	require.ErrorIs(t, r.of(r.ca, "shop", "other").Delete(ctx, "v/1"), bucket.ErrNoBucket)
+}

@@ -1,0 +1,36 @@
+# Who may do what with snapshots (docs/cluster-snapshots.md).
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: remora-edit
+  labels: {rbac.authorization.k8s.io/aggregate-to-edit: "true", app.kubernetes.io/component: copies}
+rules:
+- {apiGroups: [remora.dev], resources: [snapshots, snapshotschedules], verbs: [get, list, watch, create, update, patch, delete]}
+---
+# Bound nowhere by the installation: a namespace that wants hooks binds it to the controller.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: remora-hooks, labels: {app.kubernetes.io/component: copies}}
+rules:
+- {apiGroups: [""], resources: [pods/exec], verbs: [get, create]}
+---
+# Any change of a spec with hooks counts: another selector runs them in other pods. The controller copies them from schedules.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: hooks.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [remora.dev], apiVersions: ["*"], operations: [CREATE, UPDATE], resources: [snapshots, snapshotschedules]}]
+  matchConditions:
+  - {name: not-the-controller, expression: "request.userInfo.username != 'system:serviceaccount:remora-system:remora-controller'"}
+  validations:
+  - expression: >-
+      !has(object.spec.hooks) || oldObject != null && object.spec == oldObject.spec ||
+      authorizer.group('').resource('pods').subresource('exec').namespace(request.namespace).check('create').allowed()
+    reason: Forbidden
+    message: hooks run commands in pods, and you may not exec into the pods of this namespace; leave spec.hooks out, or ask somebody who may
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: hooks.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec: {policyName: hooks.remora.dev, validationActions: [Deny]}

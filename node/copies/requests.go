@@ -1,0 +1,120 @@
+package copies
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/tiering/bucket/relay"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// The controller's requests reach a sidecar in its view: a NetworkPolicy or a mesh may close every other way.
+
+// request waits for a sidecar's answer.
+type request struct {
+	authority.Request
+	pod      string // UID
+	answered chan authority.Response
+}
+
+// requests are those that wait for this process.
+func (d *Desk) requests() (all []authority.Request) {
+	d.s.mu.Lock()
+	defer d.s.mu.Unlock()
+	for _, r := range d.s.requests {
+		if d.pod != nil && r.pod == d.pod.UID {
+			all = append(all, r.Request)
+		}
+	}
+	return all
+}
+
+// Respond implements authority.BucketDesk. Only the pod that was asked knows the ID.
+func (d *Desk) Respond(response authority.Response) {
+	if r, waits := d.s.takeRequest(response.ID); waits {
+		r.answered <- response
+	}
+}
+
+func (s *Service) takeRequest(id string) (r request, waits bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.IndexFunc(s.requests, func(r request) bool { return r.ID == id })
+	if i >= 0 {
+		r = s.requests[i]
+		s.requests = slices.Delete(s.requests, i, i+1)
+	}
+	return r, i >= 0
+}
+
+func (s *Service) askSidecar(req *http.Request) (any, error) {
+	r := request{pod: req.FormValue("pod"), answered: make(chan authority.Response, 1),
+		Request: authority.Request{ID: rand.Text(), Method: req.FormValue("method"), Path: req.FormValue("path")}}
+	if !slices.ContainsFunc(s.cfg.Pods.Admitted(), func(p Pod) bool { return p.UID == r.pod }) {
+		return nil, errors.New("the pod is not on this node any more")
+	}
+	s.mu.Lock()
+	s.requests = append(s.requests, r)
+	close(s.changed)
+	s.changed = make(chan struct{})
+	s.mu.Unlock()
+	defer s.takeRequest(r.ID)
+	select {
+	case response := <-r.answered:
+		return response, nil
+	case <-req.Context().Done():
+		return nil, req.Context().Err()
+	}
+}
+
+// serveController adds what the controller alone may ask.
+func (s *Service) serveController(mux *http.ServeMux) {
+	var token controllerToken
+	handle := func(path string, answer func(*http.Request) (any, error)) {
+		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, req *http.Request) {
+			if !token.fits(s, req) {
+				http.Error(w, "this is not the controller's token", http.StatusForbidden)
+			} else if a, err := answer(req); err != nil {
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			} else {
+				_ = json.NewEncoder(w).Encode(a) // who asked is gone
+			}
+		})
+	}
+	handle(health.SidecarPath, s.askSidecar)
+	handle(health.RelayPath, func(req *http.Request) (any, error) {
+		// No pod has such a name in a group, so the certificate is good for the relay alone.
+		return s.relayAccess(&certificate{}, identity.Identity{Tenant: req.FormValue("tenant"), Pod: relay.Service})
+	})
+}
+
+// controllerToken is read when somebody shows another, and at most once a second whatever strangers send.
+type controllerToken struct {
+	mu    sync.Mutex
+	value []byte
+	read  time.Time
+}
+
+func (t *controllerToken) fits(s *Service, req *http.Request) bool {
+	shown := []byte(strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer "))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if age := time.Since(t.read); age > time.Hour || age > time.Second && !hmac.Equal(shown, t.value) {
+		data, err := s.secret(context.WithoutCancel(req.Context()), v1alpha1.KeysNamespace, health.TokenSecret)
+		if t.read = time.Now(); err == nil {
+			t.value = data[health.TokenField]
+		}
+	}
+	return len(shown) > 0 && hmac.Equal(shown, t.value)
+}
