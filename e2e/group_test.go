@@ -153,6 +153,10 @@ spec:
 	require.Contains(t, create("--before=echo $POD_NAME >data/name", "--after=rm data/name"), "consistency: Application")
 	require.Contains(t, create(), "a snapshot of this name already")
 	require.Contains(t, i.answers("snapshot", "create", "data-db-0"), "sent", "the class's keep passes over groups")
+	require.Contains(t, i.answers("snapshot", "create", "data-db-0", "--name=monday"), "a part of a group")
+	require.Contains(t, i.answers("snapshot", "group", "create", "hangup", "--volume=data-db-0",
+		"--before=kill -HUP $PPID; sleep 5", "--after=touch data/hangup"), "hangup")
+	require.FileExists(t, filepath.Join(i.mount("db-0"), "hangup"))
 	seen := map[string]bool{}
 	require.Eventually(t, func() bool {
 		names := regexp.MustCompile(`often-\S+`).FindAllString(i.answers("snapshot", "group", "list"), -1)

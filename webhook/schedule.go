@@ -56,7 +56,11 @@ func (r *classReader) schedule(n *yaml.Node) v1alpha1.SnapshotScheduleSpec {
 	if keep != nil && keep.Kind != yaml.MappingNode {
 		r.bad("spec.keep", keep, "does not say which snapshots stay", strings.Join(rules, ", "), spec.KeepExample)
 	}
-	r.fields("spec.keep.", keep, rules)
+	if years := get(keep, "yearly"); years != nil { // the nearest word would be hourly
+		r.bad("spec.keep.yearly", years, "is an unknown field", strings.Join(rules, ", "), "write monthly, with 12 for a year")
+	} else {
+		r.fields("spec.keep.", keep, rules)
+	}
 	count := func(field string) *v1alpha1.Count {
 		return (*v1alpha1.Count)(r.integer("spec.keep."+field, keep, "from 1 to 1000", "write for example 7"))
 	}

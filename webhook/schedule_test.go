@@ -64,6 +64,7 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 		{"{daily: 7}", "{}", "would keep no snapshot"},
 		{"daily: 7", "daily: 0", `spec.keep.daily: "0": is out of range`},
 		{"daily: 7", "dayly: 7", "write spec.keep.daily"},
+		{"daily: 7", "yearly: 3", "write monthly"},
 		{"Berlin", "Bonn", "is not a time zone"},
 		{"matchLabels: {app: db}", "app: db", "spec.selector.app"},
 		{"In,", "Is,", "is not a selector"},

@@ -36,6 +36,9 @@ are deleted once this one is stored.`,
 		Example: "  remora snapshot create data-db-0\n  remora snapshot create data-db-0 --name before-upgrade --no-wait",
 		Args:    one("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := checkNoGroup(cmd.Context(), dir, args[0], name); err != nil {
+				return err
+			}
 			of := dev.Snapshots{Dir: dir, Volume: args[0]}
 			s, err := of.Take(cmd.Context(), name, full)
 			if err == nil && noWait {

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os/signal"
 	"strings"
+	"syscall"
 	"text/tabwriter"
 	"time"
 
@@ -61,7 +63,8 @@ DIR/pods/POD and with POD_NAME set. If one fails before the moment, there is no 
 	flags := groupflags.Add(cmd)
 	cmd.Flags().StringVar(&g.dir, "dir", defaultDir, "the `DIR` of the running remora dev")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx := cmd.Context()
+		ctx, stop := untilHangup(cmd.Context())
+		defer stop()
 		of, err := flags.Spec(args[0])
 		if err != nil {
 			return err
@@ -87,6 +90,31 @@ DIR/pods/POD and with POD_NAME set. If one fails before the moment, there is no 
 		return err
 	}
 	return cmd
+}
+
+// untilHangup lets the hooks after a snapshot run when the terminal is gone, too.
+func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	if signal.Ignored(syscall.SIGHUP) { // nohup
+		return context.WithCancel(ctx)
+	}
+	return signal.NotifyContext(ctx, syscall.SIGHUP)
+}
+
+// checkNoGroup refuses the name of a volume's group for another snapshot of it, if the bucket answers at once.
+func checkNoGroup(ctx context.Context, dir, volume, name string) error {
+	if name == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	known, _ := dev.Lookup(ctx, dir, volume) // the snapshot itself says what is wrong
+	g := groups{origin{dir: dir}, known.Namespace}
+	if c, err := g.inventory(ctx); err == nil {
+		if _, _, err := c.FindGroup(ctx, known.Name, name); err == nil {
+			return fmt.Errorf("--name %s: %s@%[1]s is a part of a group snapshot; take another name", name, volume)
+		}
+	}
+	return nil
 }
 
 func membersOf(g inventory.Group) string {
