@@ -191,3 +191,25 @@ spec:
 	require.NoFileExists(t, filepath.Join(there.mount("db-0"), "name"), "a volume is restored once")
 	there.stop()
 }
+
+// TestFromAnotherMode: the refused snapshot leaves no volume, so a corrected manifest counts.
+func TestFromAnotherMode(t *testing.T) {
+	withBucket := groupBucket(t)
+	i := start(t, filepath.Join(tempDir(t), "dev"), withFS(statefulSet(1, "1Gi"), "ext4"), withBucket)
+	require.NoError(t, os.WriteFile(filepath.Join(i.mount("db-0"), "file"), nil, 0o600))
+	require.Contains(t, i.answers("snapshot", "group", "create", "monday", "--volume=data"), "data-db-0@1")
+	i.stop()
+	manifest := strings.NewReplacer("name: db}", "name: copy}",
+		"annotations:", "annotations:\n        data.remora.dev/from: data-db-0@monday").Replace(statefulSet(1, "1Gi"))
+	refused := i.program("", os.Environ(), programs.Remora, "dev", withBucket, "-f", "-", "--dir", i.dir)
+	refused.input(manifest).start()
+	require.Eventually(t, func() bool {
+		log, _ := os.ReadFile(filepath.Join(i.dir, "logs", "copy-0.log"))
+		return strings.Contains(string(log), "the snapshot has ext4, and the pod wants files")
+	}, time.Minute, 50*time.Millisecond)
+	require.NoError(t, refused.cmd.Process.Signal(os.Interrupt))
+	_ = refused.wait(time.Minute) // it may tell of the sidecar that has failed
+	i = start(t, i.dir, withFS(manifest, "ext4"), withBucket)
+	require.FileExists(t, filepath.Join(i.mount("copy-0"), "file"))
+	i.stop()
+}

@@ -110,7 +110,7 @@ func (v *volume) found(ctx context.Context, s *restore.Snapshot, keys *seal.Keys
 		return err
 	}
 	id, err := snapshot.FoundIn(ctx, s, d.dir, snapshot.Place{FS: cfg.fs, Tenant: cfg.Namespace, Volume: o.Name,
-		UID: o.UID, Group: groupID, Keys: keys, Rand: cfg.rand, Logger: cfg.Logger})
+		UID: o.UID, Group: groupID, Keys: keys, Rand: cfg.rand, Logger: cfg.Logger}, v.spec.FSType)
 	// The epochs go on behind the snapshot's, in steps that the node plugin permits.
 	for err == nil && (v.object.Epoch < uint64(s.Position.Epoch) ||
 		v.object.Incarnation < uint32(s.Position.Incarnation)) {

@@ -1,16 +1,20 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
 // FoundIn is Found for a disk directory that the caller serves, and for a volume that has no member yet. What
-// is staged stays after any error, for the next call.
-func FoundIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir, p Place) (diskdir.ID, error) {
+// is staged stays after any error, for the next call. fsType is that of a block volume, else "".
+func FoundIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir, p Place, fsType string,
+) (diskdir.ID, error) {
 	p.Disks = dir.Path()
 	earlier, err := dir.Replicas()
 	for _, r := range earlier {
@@ -24,9 +28,26 @@ func FoundIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir, p Place
 	if err := p.stage(ctx, s); err != nil {
 		return 0, err
 	}
+	if err := p.checkMode(ctx, s, fsType); err != nil {
+		return 0, err
+	}
 	id, err := diskdir.NewID(p.Rand)
 	if err != nil {
 		return 0, err
 	}
 	return id, errors.Join(p.move(s, dir, id), p.FS.RemoveAll(p.Staging()))
+}
+
+// checkMode refuses a snapshot that the pod could never mount, while another can still take its place.
+func (p *Place) checkMode(ctx context.Context, s *restore.Snapshot, fsType string) error {
+	staged, err := p.openStaged(ctx, s)
+	if err != nil {
+		return err
+	}
+	value, _, err := staged.Get(meta.XattrKey(meta.Root, meta.XattrDisk))
+	if have := string(value); err == nil && have != fsType && have != meta.DiskUnformatted {
+		err = fmt.Errorf("the snapshot has %s, and the pod wants %s: name another, or change the volume's mode and fs",
+			cmp.Or(have, "files"), cmp.Or(fsType, "files"))
+	}
+	return errors.Join(err, staged.Close())
 }
