@@ -1,11 +1,12 @@
 package replicationtest
 
 import (
+	"reflect"
 	"runtime"
-	"strings"
 	"sync"
 
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/sidecar/replication/apply"
 )
 
 // hold keeps the applier of a machine from its work, as a slow disk does: while it is on, its writes to the arena wait. What is
@@ -55,13 +56,16 @@ func (d *hold) wait(op *faultfs.Op) {
 	}
 }
 
+// applier is the name of the function that applies in the background.
+var applier = runtime.FuncForPC(reflect.ValueOf((*apply.Loop).Run).Pointer()).Name()
+
 // applying tells whether the applier is calling: what is placed is written to the arena, too, before an operation is answered.
 func applying() bool {
 	pcs := make([]uintptr, 64)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])
 	for {
 		f, more := frames.Next()
-		if strings.HasSuffix(f.Function, "replication.(*Group).apply") {
+		if f.Function == applier {
 			return true
 		}
 		if !more {
