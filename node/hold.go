@@ -50,6 +50,7 @@ func Hold(ctx context.Context, cfg Config, h Held) error {
 	defer stop()
 	n := newNode(inner, cfg)
 	n.hold = true
+	n.recallEviction()
 	n.background.Go(func() { n.watch(inner) })
 	n.background.Go(func() { n.tellAll(inner) })
 	stopHTTP, err := n.listenHTTP()
