@@ -89,7 +89,7 @@ func (fs *FS) reaper() {
 				return
 			}
 			fs.reapOne(ino)
-			if run.next(time.Now()) && len(fs.reap) == 0 {
+			if run.next(time.Now()) && len(fs.reap) == 0 && fs.Statfs().halfFree() {
 				time.Sleep(reapPause)
 			}
 		case <-fs.retry.C:
@@ -105,11 +105,13 @@ func (fs *FS) reaper() {
 }
 
 // While a tree is deleted, the reaper lets orphans gather for reapPause: to wake it for each one costs more
-// than the removal. The space of a few files is free at once.
+// than the removal. It does not for a few files, nor where the next write may need their space.
 const (
 	reapPause   = 10 * time.Millisecond
 	longReapRun = 32
 )
+
+func (s Statfs) halfFree() bool { return s.Avail > s.Size/2 && s.Files < s.Inodes/2 }
 
 // reapRun counts orphans that come in quick succession.
 type reapRun struct {
