@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"iter"
 	"slices"
+	"sync"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -40,8 +42,9 @@ func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.M
 	if err != nil {
 		return err
 	}
-	for _, info := range slices.Backward(packs) {
-		index, err := u.catalogue.Index(ctx, info)
+	slices.Reverse(packs)
+	for info, read := range u.indexes(ctx, packs) {
+		index, err := read.index, read.err
 		if u.unusable(err) {
 			continue
 		} else if err != nil {
@@ -66,6 +69,33 @@ func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.M
 	}
 	slices.Reverse(u.packs)
 	return nil
+}
+
+// indexRequests are made at once. The shipped log has a gap for as long as a new sidecar reads indexes.
+const indexRequests = 16
+
+type readIndex struct {
+	index *pack.Index
+	err   error
+}
+
+// indexes yields those of packs, in their order.
+func (u *Upload) indexes(ctx context.Context, packs []pack.Info) iter.Seq2[pack.Info, readIndex] {
+	return func(yield func(pack.Info, readIndex) bool) {
+		for batch := range slices.Chunk(packs, indexRequests) {
+			var read [indexRequests]readIndex
+			var requests sync.WaitGroup
+			for i, info := range batch {
+				requests.Go(func() { read[i].index, read[i].err = u.catalogue.Index(ctx, info) })
+			}
+			requests.Wait()
+			for i, info := range batch {
+				if !yield(info, read[i]) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // find returns size and head of the packs that are there.
