@@ -22,13 +22,14 @@ import (
 var (
 	latencyGiB    = flag.Int64("snapshot-gib", 1, "of content in TestTieringSnapshotLatency")
 	latencyRounds = flag.Int("snapshot-rounds", 4, "snapshots in it")
+	latencyClass  = flag.String("snapshot-class", "{replicas: 1}", "its class; with evictAbove, a smaller disk will do")
 )
 
 // TestTieringSnapshotLatency compares writes in the 5 s around a snapshot with those of the 5 s before. The
 // first snapshot sends everything. The content compresses to a sixteenth, so that the bucket fits beside it.
 func TestTieringSnapshotLatency(t *testing.T) {
-	manifest := statefulSet(1, "100Gi") + "---\napiVersion: remora.dev/v1alpha1\nkind: VolumeClass\n" +
-		"metadata: {name: default}\nspec: {replicas: 1}\n"
+	manifest := statefulSet(1, fmt.Sprint(*latencyGiB+1, "Gi")) + "---\napiVersion: remora.dev/v1alpha1\n" +
+		"kind: VolumeClass\nmetadata: {name: default}\nspec: " + *latencyClass
 	i := start(t, filepath.Join(tempDir(t), "dev"), manifest, "--bucket="+startGateway(t).String())
 	f, err := os.Create(filepath.Join(i.mount("db-0"), "file"))
 	require.NoError(t, err)
@@ -47,17 +48,17 @@ func TestTieringSnapshotLatency(t *testing.T) {
 	_, err = plain.Write(chunk)
 	require.NoError(t, err)
 	for n := 1; n <= *latencyRounds; n++ {
-		took := make(chan time.Duration)
+		name, took := fmt.Sprint("round-", n), make(chan time.Duration)
 		time.AfterFunc(7*time.Second, func() {
 			began := time.Now()
-			i.takeSnapshot("")
+			i.takeSnapshot(name)
 			took <- time.Since(began)
 		})
 		beside := make(chan string)
 		go func() { beside <- pacedWrites(t, plain, 1) }()
 		t.Logf("%d GiB, snapshot %d: %s; a plain file meanwhile: %s; the command took %d ms", *latencyGiB, n,
 			pacedWrites(t, f, *latencyGiB<<10), <-beside, (<-took).Milliseconds())
-		for !strings.Contains(i.printed("snapshot", "show", fmt.Sprint("data-db-0@", n)), "stored") {
+		for !strings.Contains(i.printed("snapshot", "show", "data-db-0@"+name), "stored") {
 			time.Sleep(time.Second)
 		}
 	}

@@ -41,6 +41,7 @@ func (s *Store) Apply(entries []Entry) error {
 	if err := s.failure(); err != nil {
 		return err
 	}
+	s.batches.Add(1)
 	s.preserve(entries)
 	batch := s.db.NewBatch()
 	defer batch.Close()

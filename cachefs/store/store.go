@@ -97,8 +97,9 @@ type Store struct {
 	answers  answers
 	// replaceable is Config.Replaceable, or MayBeReplaced was called.
 	replaceable atomic.Bool
-	freed       atomic.Bool // the arena has something to reclaim; read without applyMu
-	surplus     atomic.Bool // the same of GiveBack
+	freed       atomic.Bool  // the arena has something to reclaim; read without applyMu
+	surplus     atomic.Bool  // the same of GiveBack
+	batches     atomic.Int64 // calls of Apply
 
 	mu    sync.RWMutex // blobs and what they point to; never held over disk I/O but Pebble's reads
 	blobs map[record.BlobID]*blob
@@ -278,6 +279,9 @@ func (s *Store) Position() Checkpoint {
 	defer s.applyMu.Unlock()
 	return s.position
 }
+
+// Batches counts the calls of Apply. Unlike Position, it does not wait for one that waits for room.
+func (s *Store) Batches() int64 { return s.batches.Load() }
 
 // Dir is the replica's directory.
 func (s *Store) Dir() string { return s.cfg.Dir }

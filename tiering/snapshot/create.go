@@ -15,7 +15,7 @@ func Create(ctx context.Context, cfg upload.Config, replica Replica, sync func(c
 	q := NewQueue(Config{Replica: replica, Upload: cfg})
 	r := Request{Name: cfg.SnapshotName, Schedule: cfg.Schedule, Automatic: cfg.Automatic, Full: cfg.Full,
 		Class: cfg.Class, Size: cfg.Size}
-	err = q.withStore(ctx, func(ctx context.Context, _ *store.Store) error {
+	err = q.withStore(ctx, func(ctx context.Context, s *store.Store) error {
 		st, err := q.Freeze(ctx, r, Moment{Sync: sync})
 		if err != nil {
 			return err
@@ -25,7 +25,7 @@ func Create(ctx context.Context, cfg upload.Config, replica Replica, sync func(c
 			return store.ErrDropped
 		}
 		defer j.frozen.Drop()
-		entry, err = q.send(ctx, j.frozen, r)
+		entry, err = q.send(ctx, s, j.frozen, r)
 		return err
 	})
 	return entry, err

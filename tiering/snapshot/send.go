@@ -28,7 +28,7 @@ func (q *Queue) Next(ctx context.Context) error {
 		defer q.refresh(s)
 		var st Status
 		err := q.cfg.Observe(ctx, "create", func(ctx context.Context) (err error) {
-			st.Snapshot, err = q.send(ctx, j.frozen, j.request)
+			st.Snapshot, err = q.send(ctx, s, j.frozen, j.request)
 			return err
 		})
 		if err != nil {
@@ -55,7 +55,8 @@ func (q *Queue) take() *job {
 }
 
 // send uploads a frozen state, unless an earlier attempt has.
-func (q *Queue) send(ctx context.Context, f *store.Frozen, r Request) (entry pack.Snapshot, err error) {
+func (q *Queue) send(ctx context.Context, s *store.Store, f *store.Frozen, r Request,
+) (entry pack.Snapshot, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -71,6 +72,9 @@ func (q *Queue) send(ctx context.Context, f *store.Frozen, r Request) (entry pac
 	cfg := q.cfg.Upload
 	cfg.SnapshotName, cfg.Time, cfg.Schedule = f.Name, f.Time, r.Schedule
 	cfg.Full, cfg.Automatic, cfg.Class, cfg.Size = r.Full, r.Automatic, r.Class, r.Size
+	if !r.Automatic { // for such a one, writes wait for room, or the shipped log has a gap
+		cfg.Throttle = (&throttle{store: s, batches: s.Batches(), resumed: time.Now()}).pause
+	}
 	err = f.Use(func(st *store.FrozenState) (err error) {
 		cfg.Store = image{st, ctx, q}
 		entry, err = upload.Run(ctx, cfg)

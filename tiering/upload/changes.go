@@ -119,6 +119,9 @@ func (u *Upload) addAll(ctx context.Context, wants []store.Want) (err error) {
 			err = u.add(ctx, &u.read[(i+1)%2])
 		}
 		err = cmp.Or(err, reading.Wait())
+		if u.cfg.Throttle != nil {
+			u.cfg.Throttle()
+		}
 	}
 	return err
 }

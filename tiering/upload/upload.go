@@ -41,6 +41,7 @@ type Config struct {
 	Rand                   io.Reader // salts
 	Now                    func() time.Time
 	Logger                 *slog.Logger
+	Throttle               func() // is called after each chunk, and may wait a moment; nil: full speed
 
 	PackBlocks int    // from which on a pack is full, however few bytes it has; 0: what the format allows
 	Names      uint32 // of packs that are reserved at a time; 0: 64
