@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -19,6 +20,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/controller/rules"
 	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // VolumeStatus is one volume of `kubectl remora status -o json`.
@@ -32,6 +34,7 @@ type VolumeStatus struct {
 	Copies    string           `json:"copies"`
 	Replicas  []status.Replica `json:"replicas"`
 	Problems  []string         `json:"problems"`
+	Log       *health.Log      `json:"log,omitempty"`
 }
 
 // Status prints volumes with their copies. Who may not ask the nodes sees what the objects say.
@@ -88,6 +91,7 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		} else if s != nil {
 			said := s.Replica(o, m)
 			r.State, r.MatchIndex, r.Missing, r.Full = cmp.Or(said.State, status.Offline), said.Applied, said.Missing, said.Full
+			v.Log = cmp.Or(v.Log, said.Log)
 		}
 		v.Replicas = append(v.Replicas, r)
 	}
@@ -96,6 +100,13 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		if condition.Message != "" {
 			v.Problems = append(v.Problems, condition.Message)
 		}
+	}
+	advice := "; kubectl logs -n " + v.Namespace + " " + v.Pod + " -c remora says why"
+	switch l := cmp.Or(v.Log, &health.Log{}); {
+	case l.Failing:
+		v.Problems = append(v.Problems, "shipping its log to the bucket fails"+advice)
+	case l.Gap:
+		v.Problems = append(v.Problems, "its shipped log has a gap until the next base is stored")
 	}
 	return v
 }
@@ -107,7 +118,7 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "NAMESPACE\tVOLUME\tSIZE\tUSED\tPOD\tNODE\tCOPIES\tREPLICAS")
-	var problems []string
+	var notes []string
 	for _, v := range all {
 		var replicas []string
 		for _, r := range v.Replicas {
@@ -125,12 +136,16 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, v.Name, resource.NewQuantity(v.Size, resource.BinarySI),
 			cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), v.Node, cmp.Or(v.Copies, "-"), strings.Join(replicas, ", "))
+		if v.Log != nil && v.Log.Until > 0 {
+			notes = append(notes, fmt.Sprintf("%s/%s: the log is shipped up to %s", v.Namespace, v.Name,
+				time.Unix(v.Log.Until, 0).UTC().Format(time.RFC3339)))
+		}
 		for _, problem := range v.Problems {
-			problems = append(problems, v.Namespace+"/"+v.Name+": "+problem)
+			notes = append(notes, v.Namespace+"/"+v.Name+": "+problem)
 		}
 	}
-	if len(problems) > 0 {
-		fmt.Fprintln(table, "\n"+strings.Join(problems, "\n"))
+	if len(notes) > 0 {
+		fmt.Fprintln(table, "\n"+strings.Join(notes, "\n"))
 	}
 	return table.Flush()
 }

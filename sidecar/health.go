@@ -28,16 +28,19 @@ func (s *sidecar) reportHealth(ctx context.Context) {
 func (s *sidecar) health() health.Process {
 	h := s.host
 	p := health.Process{Silent: map[string]time.Duration{}}
-	used := map[string]uint64{}
+	used, logs := map[string]uint64{}, map[string]*health.Log{}
 	for _, v := range s.volumes {
 		st := v.status()
 		used[st.Volume] = st.Used
+		if l := v.shipStatus(); l != nil {
+			logs[st.Volume] = &health.Log{Until: max(l.Until.Unix(), 0), Gap: l.Gap != "", Failing: l.Error != ""}
+		}
 	}
 	for _, r := range h.list() {
 		st := r.status()
 		p.Replicas = append(p.Replicas,
 			health.Replica{Hosted: h.describe(r, st), Behind: st.Behind, Used: used[r.volume],
-				Format: newestFormat, Verdict: r.verdict.Load()})
+				Format: newestFormat, Verdict: r.verdict.Load(), Log: logs[r.volume]})
 	}
 	if net := h.transport(); net != nil {
 		for node := range h.cluster.view.Load().Keepers {

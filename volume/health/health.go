@@ -27,6 +27,14 @@ type Replica struct {
 	Used    uint64   `json:"used,omitempty"`   // bytes of content; the owner's replica knows
 	Format  int      `json:"format,omitempty"` // the newest that its server reads
 	Verdict *Verdict `json:"verdict,omitempty"`
+	Log     *Log     `json:"log,omitempty"` // the owner's replica has it, if the class has ship
+}
+
+// Log is how far a volume's log is shipped: status.Log without its texts, which may have names.
+type Log struct {
+	Until   int64 `json:"until,omitempty"` // Unix time, in seconds
+	Gap     bool  `json:"gap"`
+	Failing bool  `json:"failing"`
 }
 
 // Verdict is the answer to v1alpha1.AnnotationVerify.

@@ -109,3 +109,13 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, tenant: shop, schedule: bad}
       exp_annotations: {summary: "Schedule bad has stored no snapshot for a day. kubectl remora snapshot list -n shop says why."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_bucket_log_lag_seconds{volume="bad"}', values: 0+60x30}
+  - {series: 'remora_bucket_log_lag_seconds{volume="good"}', values: 0+60x14 5x15}
+  alert_rule_test:
+  - alertname: RemoraLogNotShipped
+    eval_time: 25m
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: bad}
+      exp_annotations: {summary: "The log of volume bad does not reach the bucket, so newer work would go with its nodes."}

@@ -66,6 +66,12 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: Schedule {{ $labels.schedule }} has stored no snapshot for a day. kubectl remora snapshot list -n {{ $labels.tenant }} says why.
+    - alert: RemoraLogNotShipped
+      expr: remora_bucket_log_lag_seconds > 600
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: The log of volume {{ $labels.volume }} does not reach the bucket, so newer work would go with its nodes.
     - alert: RemoraSpansLost
       expr: rate(remora_trace_spans_dropped_total[5m]) > 0
       for: 10m
