@@ -482,6 +482,7 @@ dev:
     - github.com/remora-storage/remora/tiering/group$
     - github.com/remora-storage/remora/tiering/inventory$
     - github.com/remora-storage/remora/tiering/pack$
+    - github.com/remora-storage/remora/tiering/resolve$
     - github.com/remora-storage/remora/tiering/schedule$
   deny:
     github.com/remora-storage/remora/: "dev does not know this room; see docs/architecture.md"
@@ -1025,6 +1026,18 @@ tiering/inventory:
   deny:
     github.com/remora-storage/remora/: "tiering/inventory does not know this room; see docs/architecture.md"
 
+tiering/resolve:
+  files: ["**/tiering/resolve/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/tiering/catalogue$
+    - github.com/remora-storage/remora/tiering/inventory$
+    - github.com/remora-storage/remora/tiering/pack$
+    - github.com/remora-storage/remora/tiering/restore$
+    - github.com/remora-storage/remora/webhook/spec$
+  deny:
+    github.com/remora-storage/remora/: "tiering/resolve does not know this room; see docs/architecture.md"
+
 tiering/schedule:
   files: ["**/tiering/schedule/*.go", "!$test"]
   listMode: lax
@@ -1161,6 +1174,7 @@ unlisted:
     - "!**/api/v1alpha1/definition/snapshots/*.go"
     - "!**/tiering/group/*.go"
     - "!**/tiering/inventory/*.go"
+    - "!**/tiering/resolve/*.go"
     - "!**/tiering/schedule/*.go"
     - "!**/tiering/recoverykey/*.go"
     - "!**/tiering/bucket/relay/*.go"

@@ -12,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/resolve"
 	"github.com/remora-storage/remora/tiering/schedule"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -57,13 +58,12 @@ func (s *supervisor) checkFrom(ctx context.Context, p *podSpec, v spec.Volume) e
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	from, err := spec.ParseFrom(v.Bucket.From)
-	if c := Inventory(string(s.layout), p.namespace, s.cfg.Bucket.Objects); from.Volume != "" {
-		o, _ := objects.Get(ctx, from.Volume) // one without a name matches nothing
-		_, _, err = c.Find(ctx, from.Volume, from.Snapshot,
-			inventory.Volume{Name: o.Name, ID: pack.Volume(o.UID), KeyID: o.KeyID})
-	} else if err == nil {
-		_, _, err = c.FindGroup(ctx, name, from.Snapshot)
+	if err != nil {
+		return err
 	}
+	o, _ := objects.Get(ctx, from.Volume) // one without a name matches nothing
+	_, err = resolve.From(ctx, Inventory(string(s.layout), p.namespace, s.cfg.Bucket.Objects), name, from,
+		inventory.Volume{Name: o.Name, ID: pack.Volume(o.UID), KeyID: o.KeyID})
 	if ctx.Err() != nil {
 		return nil
 	}

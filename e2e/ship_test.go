@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"syscall"
 	"testing"
@@ -15,7 +16,7 @@ import (
 
 var (
 	shipFor     = flag.Duration("ship-for", 8*time.Second, "how long pgbench runs in TestAllNodesLost")
-	shipMoments = flag.Int("ship-moments", 1, "of which it restores so many, a second apart")
+	shipMoments = flag.Int("ship-moments", 1, "of which it restores so many seconds, evenly spread")
 	shipLoss    = flag.Duration("ship-loss", time.Minute, "and how much work it may lose: 10s on a quiet machine")
 )
 
@@ -87,7 +88,17 @@ func TestAllNodesLost(t *testing.T) {
 		pg.query("INSERT INTO ticks DEFAULT VALUES")
 		ticks = append(ticks, [2]time.Time{before, time.Now()})
 	}
-	i.shippedUntil(ticks[*shipMoments][1])
+	var moments [][2]time.Time
+	for n := range *shipMoments {
+		moments = append(moments, ticks[n*len(ticks) / *shipMoments])
+	}
+	i.shippedUntil(moments[len(moments)-1][1])
+	list := i.printed("snapshot", "list", "data-db-0")
+	windows := regexp.MustCompile(`(?m)^  (\S+) to `).FindAllStringSubmatch(list, -1)
+	since, err := time.Parse(time.RFC3339, windows[len(windows)-1][1])
+	require.NoError(t, err)
+	require.Less(t, since, ticks[0][0], "the log has no gap: %s", list)
+	t.Log(list)
 	pods, killed := i.status().Pods, time.Now()
 	for _, p := range pods {
 		i.signal(p, syscall.SIGKILL)
@@ -99,8 +110,10 @@ func TestAllNodesLost(t *testing.T) {
 	lost := killed.Sub(i.restored(bucket, "{}").prefix())
 	t.Logf("the last tick that came back began %v before the kill", lost)
 	require.Less(t, lost, *shipLoss)
-	for n, tick := range ticks[:*shipMoments] {
+	for n, tick := range moments {
+		began := time.Now()
 		there := i.restored(bucket, "{}", "--at", tick[1].Format(time.RFC3339Nano), fmt.Sprint("--lazy=", n%2 == 0))
+		t.Logf("second %.0f is back after %v", tick[0].Sub(ticks[0][0]).Seconds(), time.Since(began))
 		require.WithinRange(t, there.prefix(), tick[0], tick[1])
 	}
 }

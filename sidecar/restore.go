@@ -10,9 +10,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
-	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/tiering/inventory"
-	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/resolve"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	transition "github.com/remora-storage/remora/volume"
@@ -25,6 +25,8 @@ func (v *volume) restoreOnce(ctx context.Context, keys *seal.Keys) error {
 	if v.spec.Bucket.From == "" || v.object.Phase != v1alpha1.VolumePending {
 		return nil
 	}
+	v.setState(status.Restoring)
+	defer v.setState(status.Recovering)
 	var s *restore.Snapshot
 	err := v.s.snapshots.refused
 	if err == nil {
@@ -51,18 +53,18 @@ func (v *volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 	if v.object.Several() {
 		return nil, errors.New("the volume was begun as an empty one, and never mounted: delete the Volume and the pod")
 	}
-	source, s, err := v.findSource(ctx)
+	s, err := v.findSource(ctx)
 	switch {
 	case err != nil:
 		return nil, err
 	case s.Size > v.spec.Size:
 		return nil, fmt.Errorf("the snapshot is of a larger volume: set %s.%s/size to at least %dMi",
 			v.spec.Name, spec.Domain, (s.Size+1<<20-1)>>20)
-	case (source.Keys == nil) != (keys == nil):
+	case (s.Source().Keys == nil) != (keys == nil):
 		return nil, fmt.Errorf("class %s says sealing %q, and the snapshot has the other: take a class like %s",
 			v.spec.Class, v.spec.Sealing, s.Class)
 	}
-	if release, err := source.Hold(ctx, s.Number, v.object.Name); err == nil {
+	if release, err := s.Source().Hold(ctx, s.Number, v.object.Name); err == nil {
 		defer release()
 	} else { // a bucket that is full must still give the data back
 		v.s.cfg.Logger.Warn("the snapshot is not pinned; do not delete it meanwhile", "err", err)
@@ -71,31 +73,18 @@ func (v *volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 	return s, v.found(ctx, s, keys)
 }
 
-func (v *volume) findSource(ctx context.Context) (*catalogue.Client, *restore.Snapshot, error) {
+func (v *volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 	from, err := spec.ParseFrom(v.spec.Bucket.From)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	var source *catalogue.Client
-	var n pack.Number
-	if from.Volume == "" {
-		source, n, err = v.inventory().FindGroup(ctx, v.object.Name, from.Snapshot)
-	} else {
-		var known []inventory.Volume
+	var known []inventory.Volume
+	if from.Volume != "" {
 		if o, err := v.s.auth.Get(ctx, from.Volume); err == nil {
 			known = append(known, listed(o))
 		}
-		source, n, err = v.inventory().Find(ctx, from.Volume, from.Snapshot, known...)
 	}
-	if err != nil {
-		return nil, nil, err
-	}
-	if from.Snapshot == "" {
-		s, err := restore.Latest(ctx, source)
-		return source, s, err
-	}
-	s, err := restore.Find(ctx, source, n)
-	return source, s, err
+	return resolve.From(ctx, v.inventory(), v.object.Name, from, known...)
 }
 
 // found makes the volume's first replica, and then its member.

@@ -57,6 +57,9 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 		"hooks": {"before": [{"command": ["psql", "-c", "CHECKPOINT"], "container": "db", "timeout": "2m"}]}}`, string(read))
 	require.Equal(t, spec.BucketUse{Class: "backed", RecoveryKey: public.String(), From: "data-db-0@1"},
 		spec.BucketUsesOf(&corev1.Pod{Spec: result.Workloads[0].Template.Spec})["data"])
+	sidecar := result.Workloads[0].Template.Spec.InitContainers[0]
+	require.Nil(t, sidecar.Lifecycle, "the hook would end a restore after 5 minutes")
+	require.Greater(t, sidecar.StartupProbe.FailureThreshold, int32(10_000))
 
 	for _, c := range [][3]string{
 		{"0 3 * * *", "0 3 30 2 *", "names a day that never comes"},

@@ -3,6 +3,7 @@ package webhook
 import (
 	"fmt"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -76,6 +77,9 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 	switch m {
 	case Node:
 		node(&c, cfg, pod)
+		if slices.ContainsFunc(s.Served(), func(v spec.Volume) bool { return v.Bucket.From != "" }) {
+			awaitRestore(&c, pod)
+		}
 		if spec.UserNamespace(pod) {
 			c.VolumeMounts = append(c.VolumeMounts, idMappedMounts(s)...)
 		}
@@ -188,6 +192,14 @@ func startupProbe(ask string) *corev1.Probe {
 	p := probe(ask)
 	p.PeriodSeconds, p.FailureThreshold = 1, 300/probeLooks
 	return &p
+}
+
+// awaitRestore puts a probe that waits for a week in place of the hook. A restore may take hours, and while a
+// hook runs, kubelet neither shows the container's log nor deletes the pod.
+func awaitRestore(c *corev1.Container, pod *corev1.PodSpec) {
+	_, ask := address(pod)
+	c.Lifecycle, c.StartupProbe = nil, startupProbe(ask)
+	c.StartupProbe.FailureThreshold = 7 * 24 * 3600 / probeLooks
 }
 
 func dev(c *corev1.Container) {

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -25,6 +26,7 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // restoring is what the command was asked for.
@@ -41,7 +43,7 @@ func restoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore VOLUME[@N] --to NEW",
 		Short: "Make a new volume of a snapshot in the bucket",
-		Long: `Make a new volume of a snapshot in the bucket; without @N, of the newest state that is there.
+		Long: `Make a new volume of a snapshot in the bucket; without @N, or with @latest, of the newest state there.
 
 If the volume's class has ship, that is the end of its log, and --at takes any moment that remora snapshot
 list shows.
@@ -79,7 +81,7 @@ With --key it works where nothing is known of the old volume: the bucket and the
 }
 
 func (r *restoring) run(ctx context.Context, warnings io.Writer, from string) (string, error) {
-	name, number, err := r.resolve(ctx, from)
+	name, number, err := r.resolve(ctx, strings.TrimSuffix(from, "@"+spec.Latest))
 	if err != nil {
 		return "", err
 	}

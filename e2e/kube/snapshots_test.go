@@ -32,6 +32,7 @@ import (
 type backup struct {
 	url, access, secret, public, keyFile string
 	away                                 atomic.Bool
+	packDelay                            atomic.Int64 // a time.Duration, before each download of content
 }
 
 func newBackup(t *testing.T) *backup {
@@ -54,6 +55,9 @@ func newBackup(t *testing.T) *backup {
 		keyFile: filepath.Join(t.TempDir(), "recovery.key")}
 	proxy := httputil.NewSingleHostReverseProxy(behind)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/pack/") {
+			time.Sleep(time.Duration(b.packDelay.Load()))
+		}
 		if b.away.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		} else {

@@ -7,6 +7,7 @@ import "time"
 // Volume states.
 const (
 	Pending    = "Pending"    // no sidecar has opened it yet
+	Restoring  = "Restoring"  // a new volume gets its content from the bucket
 	Recovering = "Recovering" // the journal is being replayed
 	Mounted    = "Mounted"    // requests are answered
 	Offline    = "Offline"    // its sidecar is not running

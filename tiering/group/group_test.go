@@ -282,7 +282,7 @@ func TestNames(t *testing.T) {
 		again.Pods[0].Volumes[0].Name = "data-a"
 		require.NoError(t, w.create(again))
 		for from, want := range map[string]string{
-			"data-a@monday": "is a@1", "data-a@tuesday": "is c@1", "data-a": "is c@1", "a@1": "is a@1", "data-b@1": "is b@1",
+			"data-a@monday": "is a@1", "data-a@tuesday": "is c@1", "a@1": "is a@1", "data-b@1": "is b@1",
 			"data-a@1": "2 volumes were called data-a", "data-b@2": "groups are @tuesday, @monday",
 			"data-b@tuesday": "has data-a, and no volume data-b",
 		} {

@@ -14,10 +14,10 @@ import (
 )
 
 // Find returns a snapshot of the volume of a name, which may have been several volumes' in turn. which is a
-// group's name, a snapshot's name or number, or "" for the newest. In place of the name, the ID will do.
+// group's name, or a snapshot's name or number. In place of the name, the ID will do.
 // more are volumes that the inventory may not list.
 func (c *Client) Find(ctx context.Context, name, which string, more ...Volume,
-) (*catalogue.Client, pack.Number, error) {
+) (source *catalogue.Client, n pack.Number, _ error) {
 	inv, err := c.Read(ctx)
 	if err != nil {
 		return nil, 0, err
@@ -25,36 +25,28 @@ func (c *Client) Find(ctx context.Context, name, which string, more ...Volume,
 	if g := inv.Group(which); g != nil {
 		return c.findMember(ctx, inv, g, name)
 	}
-	for _, v := range more {
-		if inv.Volume(v.ID) == nil {
-			inv.Volumes = append(inv.Volumes, v)
+	volumes, err := c.namesakes(ctx, inv, name, more)
+	if err != nil {
+		return nil, 0, err
+	}
+	var choices []string
+	for _, v := range volumes {
+		for _, s := range slices.Backward(v.Catalogue.Snapshots) {
+			if s.Phase == pack.Stored && (which == s.Name || which == s.Number.String()) {
+				source, n = v.Source, s.Number
+				choices = append(choices, fmt.Sprintf("%s@%d of %s", source.Volume, n, s.Time.UTC().Format(time.RFC3339)))
+				break
+			}
 		}
 	}
-	var best match
-	var all []string
-	for _, v := range inv.Volumes {
-		if v.Name != name && string(v.ID) != name {
-			continue
-		}
-		m, err := c.newestMatch(ctx, v, which)
-		if err != nil {
-			return nil, 0, err
-		} else if m.Number == 0 {
-			continue
-		}
-		all = append(all, fmt.Sprintf("%s@%d of %s", v.ID, m.Number, m.Time.UTC().Format(time.RFC3339)))
-		if !m.Time.Before(best.Time) {
-			best = m
-		}
+	switch len(choices) {
+	case 0:
+		return nil, 0, inv.noSnapshot(c.Tenant, name+"@"+which)
+	case 1:
+		return source, n, nil
 	}
-	switch {
-	case len(all) == 0:
-		return nil, 0, inv.noSnapshot(c.Tenant, strings.TrimSuffix(name+"@"+which, "@"))
-	case len(all) > 1 && which != "":
-		return nil, 0, fmt.Errorf("%d volumes were called %s and have such a snapshot; write %s",
-			len(all), name, strings.Join(all, ", or "))
-	}
-	return best.source, best.Number, nil
+	return nil, 0, fmt.Errorf("%d volumes were called %s and have such a snapshot; write %s",
+		len(choices), name, strings.Join(choices, ", or "))
 }
 
 // FindGroup is Find for a group's name alone. What a failed group has left never passes for a member.
@@ -85,28 +77,51 @@ func (c *Client) findMember(ctx context.Context, inv *Inventory, g *Group, name 
 		strings.Join(names, ", "), name)
 }
 
-type match struct {
-	source *catalogue.Client
-	pack.Snapshot
+// Namesake is one of the volumes of a name. It has a stored snapshot.
+type Namesake struct {
+	Source    *catalogue.Client
+	Catalogue *pack.Catalogue
 }
 
-func (c *Client) newestMatch(ctx context.Context, v Volume, which string) (m match, err error) {
-	if _, err := c.Bucket.Head(ctx, v.ID.Catalogue()); errors.Is(err, bucket.ErrNotFound) {
-		return m, nil // it never had a snapshot, so its key is not missed
-	}
-	if m.source, err = c.Open(ctx, v); err != nil {
-		return m, err
-	}
-	all, err := m.source.Catalogue(ctx)
+// Namesakes returns at least one, or catalogue.ErrNoSnapshot. name and more are as for Find.
+func (c *Client) Namesakes(ctx context.Context, name string, more ...Volume) ([]Namesake, error) {
+	inv, err := c.Read(ctx)
 	if err != nil {
-		return m, err
+		return nil, err
 	}
-	for _, s := range all.Snapshots {
-		if s.Phase == pack.Stored && (which == "" || which == s.Name || which == s.Number.String()) {
-			m.Snapshot = s
+	all, err := c.namesakes(ctx, inv, name, more)
+	if err == nil && len(all) == 0 {
+		err = inv.noSnapshot(c.Tenant, name)
+	}
+	return all, err
+}
+
+func (c *Client) namesakes(ctx context.Context, inv *Inventory, name string, more []Volume,
+) (all []Namesake, err error) {
+	for _, v := range more {
+		if inv.Volume(v.ID) == nil {
+			inv.Volumes = append(inv.Volumes, v)
 		}
 	}
-	return m, nil
+	for _, v := range inv.Volumes {
+		if v.Name != name && string(v.ID) != name {
+			continue
+		}
+		if _, err := c.Bucket.Head(ctx, v.ID.Catalogue()); errors.Is(err, bucket.ErrNotFound) {
+			continue // it never had a snapshot, so its key is not missed
+		}
+		var n Namesake
+		if n.Source, err = c.Open(ctx, v); err != nil {
+			return nil, err
+		}
+		if n.Catalogue, err = n.Source.Catalogue(ctx); err != nil {
+			return nil, err
+		}
+		if n.Catalogue.Newest() != nil {
+			all = append(all, n)
+		}
+	}
+	return all, nil
 }
 
 func (inv *Inventory) noSnapshot(tenant, what string) error {

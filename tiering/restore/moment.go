@@ -77,24 +77,32 @@ func At(ctx context.Context, source *catalogue.Client, t time.Time) (*Snapshot, 
 	if err != nil {
 		return nil, err
 	}
-	return nil, nearest(windows, t)
+	return nil, NoMoment(windows, t)
 }
 
-func nearest(windows []Window, t time.Time) error {
-	switch i := slices.IndexFunc(windows, func(w Window) bool { return w.From.After(t) }); {
+// NoMoment is the ErrNoMoment of a time that is in none of some windows, in any order.
+func NoMoment(windows []Window, t time.Time) error {
+	var before, after time.Time
+	for _, w := range windows {
+		if later := w.From.After(t); later && (after.IsZero() || w.From.Before(after)) {
+			after = w.From
+		} else if !later && w.Until.After(before) {
+			before = w.Until
+		}
+	}
+	switch {
 	case len(windows) == 0:
 		return fmt.Errorf("%w: it has no log of the volume; that needs ship in the class. "+
-			"Leave out --at to restore a snapshot", ErrNoMoment)
-	case i == 0:
+			"Name a snapshot in place of the time", ErrNoMoment)
+	case before.IsZero():
 		return fmt.Errorf("%w: the first is %s; give that, or an older snapshot with @N",
-			ErrNoMoment, FormatTime(windows[0].From))
-	case i < 0:
-		return fmt.Errorf("%w: the last so far is %s; give that, or leave out --at for the newest state",
-			ErrNoMoment, FormatTime(windows[len(windows)-1].Until))
-	default:
-		return fmt.Errorf("%w: the log has a gap there; the nearest are %s and %s",
-			ErrNoMoment, FormatTime(windows[i-1].Until), FormatTime(windows[i].From))
+			ErrNoMoment, FormatTime(after))
+	case after.IsZero():
+		return fmt.Errorf("%w: the last so far is %s; give that, or @latest in place of the time",
+			ErrNoMoment, FormatTime(before))
 	}
+	return fmt.Errorf("%w: the log has a gap there; the nearest are %s and %s",
+		ErrNoMoment, FormatTime(before), FormatTime(after))
 }
 
 // Latest returns the newest state that the bucket has: the end of the log, or a snapshot that is as new.

@@ -45,6 +45,9 @@ func (s *Snapshot) Sibling(m *pack.Manifest) *Snapshot {
 	return &Snapshot{Manifest: m, source: s.source, indexes: s.indexes}
 }
 
+// Source is the catalogue that has it.
+func (s *Snapshot) Source() *catalogue.Client { return s.source }
+
 // Volume is the one that it is a snapshot of.
 func (s *Snapshot) Volume() pack.Volume { return s.source.Volume }
 

@@ -85,7 +85,7 @@ func (l segments) advise(ctx context.Context, n uint32, err error) error {
 	}
 	for ; n > l.First; n-- {
 		if s, errBefore := l.summary(ctx, n-1); errBefore == nil {
-			return fmt.Errorf("%w; the log before it ends at %s: give that with --at, or a snapshot with @N",
+			return fmt.Errorf("%w; the log before it ends at %s: restore that moment, or a snapshot with @N",
 				err, FormatTime(s.Until))
 		} else if !IsDamage(errBefore) {
 			break

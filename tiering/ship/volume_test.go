@@ -21,6 +21,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/ship"
 	"github.com/remora-storage/remora/tiering/upload"
@@ -58,6 +59,7 @@ type moment struct {
 type volume struct {
 	*replicationtest.History
 	t       *testing.T
+	id      pack.Volume
 	rng     *mrand.Rand
 	end     *endpoint
 	bucket  *bucket.Bucket
@@ -68,7 +70,11 @@ type volume struct {
 }
 
 func newVolume(t *testing.T, seed uint64, cfg ship.Config) *volume {
-	v := &volume{t: t, rng: mrand.New(mrand.NewPCG(seed, 19)), end: &endpoint{Endpoint: faulty.New()}, cfg: cfg}
+	return newVolumeIn(t, faulty.New(), "uid", seed, cfg)
+}
+
+func newVolumeIn(t *testing.T, in *faulty.Endpoint, id pack.Volume, seed uint64, cfg ship.Config) *volume {
+	v := &volume{t: t, id: id, rng: mrand.New(mrand.NewPCG(seed, 19)), end: &endpoint{Endpoint: in}, cfg: cfg}
 	v.bucket = bucket.New(v.end, bucket.Config{Patience: 5 * time.Millisecond, FirstPause: time.Microsecond})
 	v.History = replicationtest.NewMemHistory(t, v.rng)
 	t.Cleanup(v.Stop)
@@ -87,7 +93,7 @@ func (v *volume) keys(key []byte) *seal.Keys {
 }
 
 func (v *volume) client() *catalogue.Client {
-	return &catalogue.Client{Bucket: v.bucket, Volume: "uid", Keys: v.keys(v.Key()),
+	return &catalogue.Client{Bucket: v.bucket, Volume: v.id, Keys: v.keys(v.Key()),
 		Now: func() time.Time { return time.Now().Add(v.skew) }}
 }
 

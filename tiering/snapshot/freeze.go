@@ -28,13 +28,13 @@ type Request struct {
 
 // ErrBadName: a snapshot cannot be called so.
 var ErrBadName = errors.New("want up to 253 of a-z, 0-9, '.' and '-', beginning with a letter or digit, and " +
-	"not only digits, for example before-upgrade")
+	"neither only digits nor latest, for example before-upgrade")
 
 var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{0,252}$`)
 
-// CheckName returns ErrBadName or nil. Digits alone are a snapshot's number.
+// CheckName returns ErrBadName or nil. Digits alone are a snapshot's number, and latest is the newest state.
 func CheckName(name string) error {
-	if !validName.MatchString(name) || strings.Trim(name, "0123456789") == "" {
+	if !validName.MatchString(name) || strings.Trim(name, "0123456789") == "" || name == "latest" {
 		return fmt.Errorf("name %q: %w", name, ErrBadName)
 	}
 	return nil

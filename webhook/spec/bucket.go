@@ -3,11 +3,9 @@ package spec
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -103,29 +101,6 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 	return ps
 }
 
-// From is the snapshot that a new volume begins with.
-type From struct {
-	Volume   string // empty: the one that has the new volume's name
-	Snapshot string // a number or a name; empty: the newest
-}
-
-// ParseFrom reads the value of AttrFrom.
-func ParseFrom(text string) (From, error) {
-	name, which, hasAt := strings.Cut(strings.TrimSpace(text), "@")
-	n, err := strconv.ParseUint(which, 10, 64)
-	numbered := err == nil && n > 0 && strconv.FormatUint(n, 10) == which
-	switch {
-	case strings.Contains(name, "/"):
-		return From{}, errors.New("names a namespace, and a snapshot is restored in its own namespace only")
-	case name == "" && numbered:
-		return From{}, errors.New("names no volume, and each counts its own snapshots")
-	case (name != "" || !hasAt) && len(validation.IsDNS1123Subdomain(name)) > 0,
-		hasAt && !numbered && CheckSnapshotName(which) != nil:
-		return From{}, errors.New("names no snapshot")
-	}
-	return From{name, which}, nil
-}
-
 func (p *parser) bucket(v *Volume, class Class) {
 	key := volumeKey(v.Name, AttrFrom)
 	text, given := p.annotations[key]
@@ -136,8 +111,7 @@ func (p *parser) bucket(v *Volume, class Class) {
 	switch _, err := ParseFrom(text); {
 	case !given:
 	case err != nil:
-		p.bad(key, err.Error(), "VOLUME@N, VOLUME@NAME, VOLUME for its newest, @NAME for each pod's own volume",
-			`write for example "data-db-0@1"`)
+		p.bad(key, err.Error(), fromForms, `write for example "data-db-0@1" or "@2026-03-01T14:05:00Z"`)
 	case class.Witness || class.Engine == v1alpha1.EngineLocal:
 		p.bad(key, "does not go with class "+Quote(class.Name), "a class without a witness, of the engine replicated",
 			"choose another class")

@@ -17,11 +17,12 @@ import (
 
 // CheckSnapshotName refuses what cannot follow the @ of a snapshot.
 func CheckSnapshotName(name string) []Problem {
-	if len(validation.IsDNS1123Subdomain(name)) == 0 && strings.Trim(name, "0123456789") != "" {
+	if len(validation.IsDNS1123Subdomain(name)) == 0 && strings.Trim(name, "0123456789") != "" && name != Latest {
 		return nil
 	}
 	return []Problem{{Key: "name", Value: name, HasValue: true, What: "cannot be a snapshot's",
-		Allowed: "lower-case letters, digits, - and ., and not digits alone", Fix: `write for example "before-upgrade"`}}
+		Allowed: "lower-case letters, digits, - and ., but not digits alone, nor latest",
+		Fix:     `write for example "before-upgrade"`}}
 }
 
 // CheckSnapshot checks which volumes a snapshot is of, and its hooks.

@@ -1,0 +1,82 @@
+//go:build kube
+
+package kube
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// shipped waits until kubectl remora status says that the bucket has a pod's log up to a moment.
+func (s *space) shipped(pod string, moment time.Time) {
+	s.t.Helper()
+	s.until("the log of "+pod, func() bool {
+		said := regexp.MustCompile(`shipped up to (\S+)`).FindStringSubmatch(s.mustRemora("status", "data-"+pod))
+		return said != nil && said[1] > moment.UTC().Format(time.RFC3339)
+	})
+}
+
+// TestAnyMomentComesBack: without any snapshot that somebody has asked for, a second workload begins at a moment
+// of the first, and a deleted namespace comes back with the last words of each pod.
+func TestAnyMomentComesBack(t *testing.T) {
+	b, s, pods := newBackup(t), newSpace(t), []string{"db-0", "db-1"}
+	s.backedClass(b, "ship: 1s, keepFor: 1s,")
+	s.applyBacked(database(2), s.name, "")
+	for _, pod := range pods {
+		s.ready(pod)
+		s.shipped(pod, time.Time{})
+		s.inPod(pod, "echo early "+pod+" >/data/file; sync /data/file")
+	}
+	early := time.Now().Format(time.RFC3339Nano)
+	for _, pod := range pods {
+		s.inPod(pod, "echo late "+pod+" >/data/file; sync /data/file")
+		s.shipped(pod, time.Now())
+	}
+	second := regexp.MustCompile(`\bdb\b`).ReplaceAllString(database(1), "copy")
+	s.applyBacked(second, s.name, "data-db-1@2001-01-01T00:00:00Z")
+	s.told("RestoreFailed", "does not have that moment: the first is 2")
+	s.applyBacked(second, s.name, "data-db-1@"+early)
+	s.kubectl("delete", "pod", "copy-0", "--ignore-not-found")
+	s.ready("copy-0")
+	require.Equal(t, "early db-1\n", s.inPod("copy-0", "cat /data/file"))
+
+	s.gone()
+	s.until("the nodes to delete the volumes", func() bool { return !strings.Contains(s.mustRemora("undelete"), s.name) })
+	s.makeAnew()
+	s.applyBacked(database(2), s.name, "@latest")
+	for _, pod := range pods {
+		s.ready(pod)
+		require.Equal(t, "late "+pod+"\n", s.inPod(pod, "cat /data/file"))
+		s.same("data-" + pod)
+	}
+	s.killAndReturn("db-0")
+	s.shipped("db-0", time.Now())
+	require.Zero(t, restarts(s.ready("db-0"), "writer"))
+}
+
+// TestSlowRestore: the sidecar of a restore that takes as long as -outage is not restarted, and shows its log.
+func TestSlowRestore(t *testing.T) {
+	const delay = 8 * time.Second
+	b, s := newBackup(t), newSpace(t)
+	s.backedClass(b, "")
+	s.applyBacked(database(1), s.name, "")
+	s.ready("db-0")
+	for n := range 4 + *outage/delay { // a pack each
+		s.inPod("db-0", "head -c 100000 /dev/urandom >>/data/file")
+		s.mustRemora("snapshot", "create", "after-"+(n*delay).String(), "-l", "app=db")
+	}
+	b.packDelay.Store(int64(delay))
+	began := time.Now()
+	s.applyBacked(regexp.MustCompile(`\bdb\b`).ReplaceAllString(database(1), "copy"), s.name, "data-db-0@latest")
+	s.told("Unhealthy", "volume data-copy-0 is Restoring")
+	require.Contains(t, s.kubectl("logs", "copy-0", "-c", "remora"), "restoring")
+	time.Sleep(*outage - time.Since(began))
+	require.Empty(t, s.eventsOf(s.name, "VolumeRestored"), "it is slow enough")
+	b.packDelay.Store(0)
+	require.Zero(t, restarts(s.ready("copy-0"), "remora"))
+	require.Equal(t, s.inPod("db-0", "md5sum /data/file"), s.inPod("copy-0", "md5sum /data/file"))
+}

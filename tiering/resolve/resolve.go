@@ -1,0 +1,102 @@
+// Package resolve finds in a tenant's bucket what the annotation from names. It only reads.
+//
+// A name may have been that of several volumes: one after the other, or side by side in two clusters.
+package resolve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// From returns the state that the new volume of a name begins with. more are volumes that the inventory may
+// not list.
+func From(ctx context.Context, c *inventory.Client, name string, from spec.From, more ...inventory.Volume,
+) (*restore.Snapshot, error) {
+	if from.Snapshot != "" {
+		return stored(ctx, c, name, from, more)
+	}
+	name = cmp.Or(from.Volume, name)
+	volumes, err := c.Namesakes(ctx, name, more...)
+	if err != nil {
+		return nil, err
+	}
+	histories := make([]history, len(volumes))
+	for i, v := range volumes {
+		histories[i].Namesake = v
+		if histories[i].windows, err = restore.Windows(ctx, v.Source, v.Catalogue); err != nil {
+			return nil, err
+		}
+	}
+	if !from.Time.IsZero() {
+		return moment(ctx, name, histories, from.Time)
+	}
+	newest := slices.MaxFunc(histories, func(a, b history) int { return a.end().Compare(b.end()) })
+	return restore.Latest(ctx, newest.Source)
+}
+
+func stored(ctx context.Context, c *inventory.Client, name string, from spec.From, more []inventory.Volume,
+) (_ *restore.Snapshot, err error) {
+	var source *catalogue.Client
+	var n pack.Number
+	if from.Volume == "" {
+		source, n, err = c.FindGroup(ctx, name, from.Snapshot)
+	} else {
+		source, n, err = c.Find(ctx, from.Volume, from.Snapshot, more...)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return restore.Find(ctx, source, n)
+}
+
+// history is what the bucket has of one volume.
+type history struct {
+	inventory.Namesake
+	windows []restore.Window
+}
+
+// end is the last that was heard of the volume. Its newest snapshot may be days older than its log.
+func (h history) end() time.Time {
+	end := h.Catalogue.Newest().Time
+	for _, w := range h.windows {
+		if w.Until.After(end) {
+			end = w.Until
+		}
+	}
+	return end
+}
+
+func moment(ctx context.Context, name string, histories []history, t time.Time) (*restore.Snapshot, error) {
+	var found *restore.Snapshot
+	var choices []string
+	var windows []restore.Window
+	for _, h := range histories {
+		windows = append(windows, h.windows...)
+		if s, err := restore.At(ctx, h.Source, t); err == nil {
+			found = s
+			choices = append(choices, fmt.Sprintf("%s@%s (its log ends at %s)", s.Volume(), restore.FormatTime(t),
+				restore.FormatTime(h.end().Truncate(time.Second))))
+		} else if !errors.Is(err, restore.ErrNoMoment) {
+			return nil, err
+		}
+	}
+	switch len(choices) {
+	case 0:
+		return nil, restore.NoMoment(windows, t)
+	case 1:
+		return found, nil
+	}
+	return nil, fmt.Errorf("%d volumes were called %s at that moment; write %s",
+		len(choices), name, strings.Join(choices, ", or "))
+}

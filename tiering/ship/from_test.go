@@ -1,0 +1,67 @@
+package ship_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/resolve"
+	"github.com/remora-storage/remora/tiering/restore"
+	"github.com/remora-storage/remora/tiering/ship"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// TestVolumesOfOneName: a volume is replaced by another of its name, and beside that one a drill runs for a while.
+func TestVolumesOfOneName(t *testing.T) {
+	objects, volumes := faulty.New(), map[pack.Volume]*volume{}
+	tenant := &inventory.Client{Tenant: "tenant",
+		Key: func(_ context.Context, v inventory.Volume, _ [][]byte) ([]byte, error) {
+			return volumes[v.ID].Key(), nil
+		}}
+	begin := func(id pack.Volume) *volume {
+		v := newVolumeIn(t, objects, id, uint64(len(volumes)+1), ship.Config{})
+		volumes[id], tenant.Bucket = v, v.bucket
+		listed := inventory.Volume{Name: "data", ID: id, KeyID: v.client().Keys.ID()}
+		require.NoError(t, tenant.Register(t.Context(), listed, ""))
+		return v
+	}
+	early, old := time.Now(), begin("old")
+	inOld := old.shipped(2)[0]
+	between, living := time.Now(), begin("living")
+	inLiving := living.shipped(1)[0]
+	inBoth := begin("drill").shipped(1)[0]
+	last := living.shipped(1)[0]
+	begin("never-stored")
+
+	restored := func(from spec.From) (string, error) {
+		return living.describe(resolve.From(t.Context(), tenant, "data", from))
+	}
+	for from, want := range map[spec.From]string{
+		{}:                                   last.state, // although the drill has the newest snapshot
+		{Volume: "old"}:                      old.Now(),
+		{Time: inOld.time}:                   inOld.state,
+		{Time: inLiving.time}:                inLiving.state,
+		{Volume: "drill", Time: inBoth.time}: inBoth.state,
+	} {
+		state, err := restored(from)
+		require.NoError(t, err, from)
+		require.Equal(t, want, state, from)
+	}
+	first, second, format := old.windows()[0], living.windows()[0], restore.FormatTime
+	for from, want := range map[spec.From]string{
+		{Time: early}:                   "the first is " + format(first.From),
+		{Time: between}:                 "the nearest are " + format(first.Until) + " and " + format(second.From),
+		{Time: time.Now()}:              "the last so far is " + format(second.Until),
+		{Time: inBoth.time}:             ", or drill@" + format(inBoth.time),
+		{Volume: "data", Snapshot: "1"}: "3 volumes were called data",
+		{Volume: "never-stored"}:        "has no never-stored in this bucket",
+	} {
+		_, err := restored(from)
+		require.ErrorContains(t, err, want)
+	}
+}
