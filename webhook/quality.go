@@ -21,16 +21,27 @@ func resources(s spec.Spec, p *corev1.PodSpec) corev1.ResourceRequirements {
 		return r
 	}
 	same := corev1.ResourceList{}
-	for name, busy := range map[corev1.ResourceName]string{corev1.ResourceCPU: "500m", corev1.ResourceMemory: "256Mi"} {
+	for name, busy := range busySidecar(s) {
 		limit, limited := r.Limits[name]
 		if request := r.Requests[name]; !limited {
-			if limit = resource.MustParse(busy); request.Cmp(limit) > 0 {
+			if limit = busy; request.Cmp(limit) > 0 {
 				limit = request
 			}
 		}
 		same[name] = limit
 	}
 	return corev1.ResourceRequirements{Requests: same, Limits: same.DeepCopy()}
+}
+
+// busySidecar is what one needs under load, also while shipped logs wait in its memory for the bucket.
+func busySidecar(s spec.Spec) corev1.ResourceList {
+	memory := resource.MustParse("256Mi")
+	for _, v := range s.Served() {
+		if v.Ship > 0 {
+			memory.Add(resource.MustParse("128Mi"))
+		}
+	}
+	return corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m"), corev1.ResourceMemory: memory}
 }
 
 // guaranteed says whether a pod has limits for processor and memory in every container but the sidecar, and requests that are the same. A limit without a

@@ -93,3 +93,26 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 		require.NotContains(t, err.Error(), private)
 	}
 }
+
+// TestMemoryForShippedLogs: a bucket that is away must not get the sidecar of a Guaranteed pod killed.
+func TestMemoryForShippedLogs(t *testing.T) {
+	const manifest = `
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: default}
+spec: {defaultSize: 1Gi, ship: 5s}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: db, annotations: {remora.dev/volumes: "data,wal"}}
+spec:
+  containers:
+  - name: db
+    image: db
+    resources: {limits: {cpu: 1, memory: 1Gi}}
+    volumeMounts: [{name: data, mountPath: /data}, {name: wal, mountPath: /wal}]
+`
+	result, err := webhook.Inject([]webhook.File{{Name: "f", Data: []byte(manifest)}}, webhook.Options{Mode: webhook.Dev})
+	require.NoError(t, err)
+	require.Equal(t, "512Mi", result.Workloads[0].Template.Spec.InitContainers[0].Resources.Limits.Memory().String())
+}
