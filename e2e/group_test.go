@@ -1,10 +1,15 @@
 package e2e
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"maps"
+	"net"
+	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -54,6 +59,7 @@ func TestGroupsAgree(t *testing.T) {
 		filepath.Join(tempDir(t), "pipe"), i.mount("db-0"), i.mount("db-1")).start()
 	require.Eventually(t, func() bool { return query(i.mount("db-1"), "select 1 from t limit 1") != "" },
 		time.Minute, 10*time.Millisecond)
+	i.delayRequests("db-1", 30*time.Millisecond) // many commits, if writes were not held
 	var held []time.Duration
 	for n := range *groupRounds {
 		said := i.answers("snapshot", "group", "create", fmt.Sprint("g", n), "--volume=data")
@@ -86,6 +92,23 @@ func TestGroupsAgree(t *testing.T) {
 	slices.Sort(held)
 	t.Logf("%d groups agree, at %d moments of %d commits; writes waited for at most %v in the median, and %v",
 		len(held), len(moments), slices.Max(slices.Collect(maps.Keys(moments))), held[len(held)/2], slices.Max(held))
+}
+
+// delayRequests makes those to a pod's sidecar arrive late, as on a distant node.
+func (i *instance) delayRequests(pod string, by time.Duration) {
+	socket, moved := filepath.Join(i.dir, "run", pod, "sidecar.sock"), filepath.Join(i.dir, "moved.sock")
+	require.NoError(i.t, os.Rename(socket, moved))
+	l, err := net.Listen("unix", socket)
+	require.NoError(i.t, err)
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: pod})
+	proxy.Transport = &http.Transport{DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			time.Sleep(by)
+			return new(net.Dialer).DialContext(ctx, "unix", moved)
+		}}
+	server := &http.Server{Handler: proxy}
+	go func() { _ = server.Serve(l) }()
+	i.t.Cleanup(func() { _ = server.Close() })
 }
 
 // copiesOfGroups is a pod with the volumes gN-0 and gN-1 for each of some groups.
