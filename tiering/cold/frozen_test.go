@@ -199,8 +199,13 @@ func (v *volume) requireSnapshot(q *snapshot.Queue, name string, want files) {
 func TestSnapshotIsOfItsMoment(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	q, ino := v.newQueue(), v.create(300*block)
-	require.NoError(t, v.write(ino, 0, v.bytes(block)))
-	was := v.freeze(q, snapshot.Request{Name: "then"})
+	// That write is as slow as can be: it is committed only for who waits for it.
+	last := sync.OnceFunc(func() { require.NoError(t, v.write(ino, 0, v.bytes(block))) })
+	_, err := q.Freeze(t.Context(), snapshot.Request{Name: "then"},
+		snapshot.Moment{Sync: func(ctx context.Context) error { last(); return v.sync(ctx) }})
+	require.NoError(t, err)
+	last()
+	was := maps.Clone(v.files)
 	require.NoError(t, v.write(ino, 0, v.bytes(block)))
 	v.settle()
 	var writer sync.WaitGroup
