@@ -216,7 +216,9 @@ func TestSnapshotSchedule(t *testing.T) {
 		return strings.Count(s.mustRemora("snapshot", "list"), "often-") == 2 &&
 			strings.Count(s.inPod("db-0", "ls /data/.snapshots"), "often-") == 2
 	})
-	s.apply(fmt.Sprintf(often, "0 0 30 2 *", "{last: 2}"))
+	never := fmt.Sprintf(often, "0 0 30 2 *", "{last: 2}")
+	require.ErrorContains(t, s.tryApply(never), "names a day that never comes")
+	s.apply(strings.Replace(never, "name: often", "name: unchecked, labels: {remora.dev/revision: other}", 1))
 	s.told("ScheduleFailed", "names a day that never comes")
 	t.Log("\n" + s.mustRemora("snapshot", "list") + s.kubectl("get", "snapshotschedules"))
 	require.Zero(t, restarts(s.ready("db-0"), "writer"))

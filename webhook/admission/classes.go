@@ -1,8 +1,10 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 
@@ -126,6 +128,24 @@ func (c *classes) unknown(ctx context.Context, problems []spec.Problem, good spe
 		}
 	}
 	return found, nil
+}
+
+// lostBackups finds volumes that got a built-in class because the bucket of their own is wrong: they would run,
+// and nothing be stored. With other mistakes such pods start, as in 0.1.0. explain completes the problems.
+func lostBackups(annotations map[string]string, s spec.Spec, bad map[string][]spec.Problem) (ps []spec.Problem) {
+	ofBucket := func(p spec.Problem) bool {
+		return strings.HasPrefix(p.Key, "spec.bucket") || strings.HasPrefix(p.Key, "spec.ship")
+	}
+	for _, v := range s.Volumes {
+		key := v.Name + "." + spec.Domain + "/" + spec.AttrClass
+		for _, class := range []string{cmp.Or(annotations[key], spec.DefaultClass), v.Class} {
+			if slices.ContainsFunc(bad[class], ofBucket) {
+				ps = append(ps, spec.Problem{Key: key, Value: class, HasValue: true})
+				break
+			}
+		}
+	}
+	return ps
 }
 
 // explain adds what is wrong with the classes that the problems call unknown although they are there.

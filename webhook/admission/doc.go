@@ -11,7 +11,7 @@
 //     must be. Only now the pod has its name and UID, so only now an event says what was injected, or why not.
 //  4. Workloads go to /mutate-workloads when they are written: a template whose containers mount a Remora volume gets an emptyDir of that
 //     name, which the API server asks for. Then they go to /validate-workloads, so that who applies one hears at once what its pods
-//     would be refused for.
+//     would be refused for. Classes and schedules go to /validate-objects for the same reason.
 //
 // # Invariants
 //

@@ -141,7 +141,7 @@ func (h *pods) verify(ctx context.Context, req admission.Request, pod *corev1.Po
 	} else if found {
 		s, problems = spec.Parse(pod.Annotations, known, unnamed)
 	}
-	if len(problems) > 0 {
+	if problems = append(problems, lostBackups(pod.Annotations, s, bad)...); len(problems) > 0 {
 		return refuse(explain(problems, bad)), refused
 	}
 	problems, err := h.permits.problems(ctx, req.Namespace)

@@ -36,6 +36,7 @@ const (
 	PathValidatePods      = "/validate-pods"
 	PathMutateWorkloads   = "/mutate-workloads"
 	PathValidateWorkloads = "/validate-workloads"
+	PathValidateObjects   = "/validate-objects"
 )
 
 // Run serves admissions until ctx is done, and then as long as Config.Drain.
@@ -236,6 +237,7 @@ func handlers(o *observer, p *pods, w *workloads) http.Handler {
 	mux.Handle(PathValidatePods, o.webhook("admission.validate_pods", PathValidatePods, p.validate))
 	mux.Handle(PathMutateWorkloads, o.webhook("admission.mutate_workloads", PathMutateWorkloads, w.mutate))
 	mux.Handle(PathValidateWorkloads, o.webhook("admission.validate_workloads", PathValidateWorkloads, w.validate))
+	mux.Handle(PathValidateObjects, o.webhook("admission.validate_objects", PathValidateObjects, validateObject))
 	return mux
 }
 

@@ -203,7 +203,15 @@ func TestClasses(t *testing.T) {
 	require.NoError(t, k.client.Create(t.Context(), p), "at once, whether the webhook has heard of it or not")
 	require.Contains(t, p.Spec.InitContainers[0].Args, "--volume=name=data,size=67108864,class=tiny,replicas=1,sealing=on,trace=every")
 	require.Equal(t, "96Mi", p.Spec.InitContainers[0].Resources.Limits.Memory().String())
-	class("broken", map[string]any{"minSize": "2Gi", "maxSize": "1Gi"})
+	broken := newClass()
+	broken.SetName("broken")
+	broken.Object["spec"] = map[string]any{"minSize": "2Gi", "maxSize": "1Gi"}
+	require.ErrorContains(t, k.client.Create(t.Context(), broken), `spec.minSize: "2Gi": is above spec.maxSize`)
+	broken.SetLabels(map[string]string{"remora.dev/revision": "other"}) // it passes, as while the webhook is away
+	require.NoError(t, k.client.Create(t.Context(), broken))
+	t.Cleanup(func() { _ = k.client.Delete(background(), broken) })
+	broken.SetLabels(nil)
+	require.NoError(t, k.client.Update(t.Context(), broken), "its spec stays")
 	require.ErrorContains(t, k.client.Create(t.Context(), pod("broken")), `"broken": is a class that cannot be used: VolumeClass/broken: spec.minSize: "2Gi": is above spec.maxSize "1Gi"`)
 	class("witnessing", map[string]any{"replicas": int64(2), "witness": true, "defaultSize": "1Gi"})
 	p = pod("witnessing")

@@ -140,3 +140,15 @@ webhooks:
   failurePolicy: Ignore
   sideEffects: None
   timeoutSeconds: 5
+# The same for classes and schedules. One that is wrong would stop its pods at their next start, or its snapshots.
+- name: objects.remora.dev
+  admissionReviewVersions: [v1]
+  clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /validate-objects}}
+  rules: [{apiGroups: [remora.dev], apiVersions: [v1alpha1], operations: [CREATE, UPDATE], resources: [volumeclasses, snapshotschedules]}]
+  objectSelector: *revision
+  matchConditions:
+  - name: changes
+    expression: request.operation != 'UPDATE' || object.spec != oldObject.spec
+  failurePolicy: Ignore
+  sideEffects: None
+  timeoutSeconds: 5

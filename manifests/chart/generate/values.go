@@ -41,7 +41,7 @@ func places() []place {
 		before("        - --listen=:9446\n", "{{- range .Values.controllerArgs }}\n        - {{ toJson . }}\n{{- end }}\n", 1),
 		before("        - --health=:8081\n", when(`eq .Values.mode "privileged"`, "        - --root={{ .Values.dataDir }}\n")+
 			"{{- with .Values.otlpEndpoint }}\n        - --otlp-endpoint={{ . }}\n{{- end }}\n", 1),
-		before("    service:\n      name: remora-webhook\n", when(`eq .Values.certificate "secret"`, "    caBundle: {{ .Values.caBundle }}\n"), 5),
+		before("    service:\n      name: remora-webhook\n", when(`eq .Values.certificate "secret"`, "    caBundle: {{ .Values.caBundle }}\n"), 6),
 	}
 }
 

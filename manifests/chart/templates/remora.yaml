@@ -1973,6 +1973,38 @@ webhooks:
     scope: Namespaced
   sideEffects: None
   timeoutSeconds: 5
+- admissionReviewVersions:
+  - v1
+  clientConfig:
+{{- if eq .Values.certificate "secret" }}
+    caBundle: {{ .Values.caBundle }}
+{{- end }}
+    service:
+      name: remora-webhook
+      namespace: {{ .Release.Namespace }}
+      path: /validate-objects
+  failurePolicy: Ignore
+  matchConditions:
+  - expression: request.operation != 'UPDATE' || object.spec != oldObject.spec
+    name: changes
+  name: objects.remora.dev
+  objectSelector:
+    matchExpressions:
+    - key: remora.dev/revision
+      operator: DoesNotExist
+  rules:
+  - apiGroups:
+    - remora.dev
+    apiVersions:
+    - v1alpha1
+    operations:
+    - CREATE
+    - UPDATE
+    resources:
+    - volumeclasses
+    - snapshotschedules
+  sideEffects: None
+  timeoutSeconds: 5
 {{- if eq .Values.certificate "cert-manager" }}
 ---
 apiVersion: cert-manager.io/v1

@@ -30,6 +30,7 @@ patches:
     - {op: replace, path: /webhooks/3/objectSelector/matchExpressions/0, value: {key: remora.dev/revision, operator: In, values: [canary]}}
 - target: {kind: ValidatingWebhookConfiguration}
   patch: |
+    - {op: remove, path: /webhooks/3} # classes and schedules are checked by the default revision
     - {op: copy, from: /webhooks/0, path: /webhooks/-}
     - {op: copy, from: /webhooks/1, path: /webhooks/-}
     - {op: copy, from: /webhooks/2, path: /webhooks/-}
