@@ -49,7 +49,11 @@ func holdNode(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added
 }
 
 // Warnings are what the author of a pod should hear of and is not refused for.
-func Warnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) (all []string) {
+func Warnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
+	return append(evictionWarnings(t, s, m), fromWarnings(s)...)
+}
+
+func evictionWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) (all []string) {
 	only := onlyCopies(s, m)
 	if len(only) == 0 {
 		return nil
@@ -77,8 +81,9 @@ func oneCopyWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
 
 // Warnings are those for the author of a workload.
 func (w Workload) Warnings(m Mode) []string {
-	if contrary := Warnings(w.Template, w.Spec, m); len(contrary) > 0 {
-		return contrary
+	all := evictionWarnings(w.Template, w.Spec, m)
+	if len(all) == 0 {
+		all = oneCopyWarnings(w.Template, w.Spec, m)
 	}
-	return oneCopyWarnings(w.Template, w.Spec, m)
+	return append(all, fromWarnings(w.Spec)...)
 }

@@ -137,3 +137,18 @@ func checkFrom(s spec.Spec, m Mode) (ps []spec.Problem) {
 	}
 	return ps
 }
+
+// fromWarnings tell of volumes that would not fit together, as a database and its write-ahead log must.
+func fromWarnings(s spec.Spec) []string {
+	var latest []string
+	for _, v := range s.Volumes {
+		if from, err := spec.ParseFrom(v.Bucket.From); err == nil && from.Snapshot == "" && from.Time.IsZero() {
+			latest = append(latest, v.Name)
+		}
+	}
+	if len(latest) < 2 {
+		return nil
+	}
+	return []string{"with @latest, the volumes " + strings.Join(latest, ", ") + " come back as of different moments; " +
+		"fix: if they belong together, give all the same time or snapshot (docs/recovery.md)"}
+}

@@ -116,3 +116,11 @@ spec:
 	require.NoError(t, err)
 	require.Equal(t, "512Mi", result.Workloads[0].Template.Spec.InitContainers[0].Resources.Limits.Memory().String())
 }
+
+func TestLatestOfSeveralVolumes(t *testing.T) {
+	for wal, warnings := range map[string]int{"@latest": 1, "wal-db-0": 1, "": 0, "@monday": 0} {
+		w := webhook.Workload{Spec: spec.Spec{Volumes: []spec.Volume{
+			{Name: "data", Bucket: spec.BucketUse{From: "@latest"}}, {Name: "wal", Bucket: spec.BucketUse{From: wal}}}}}
+		require.Len(t, w.Warnings(webhook.Dev), warnings, wal)
+	}
+}
