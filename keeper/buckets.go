@@ -77,6 +77,9 @@ func (b *buckets) connect(ctx context.Context, class string, from authority.Buck
 	if err == nil {
 		err = bucket.New(end, bucket.Config{Patience: time.Nanosecond}).Check(ctx) // the client tries again
 	}
+	if errors.Is(err, bucket.ErrDenied) {
+		err = fmt.Errorf("%w (in a cluster, the credentials are in the Secret that the class names)", err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("bucket of class %s: %w", class, err)
 	}

@@ -131,7 +131,8 @@ func (v *bucketVolume) read(ctx context.Context, b *bucket.Bucket, keys map[stri
 
 func writeBucketVolumes(w io.Writer, volumes []bucketVolume) error {
 	if len(volumes) == 0 {
-		_, err := fmt.Fprintln(w, "There are no volumes in the bucket, below the prefix that its URL has.")
+		_, err := fmt.Fprintln(w, "There are no volumes in the bucket, below the prefix that its URL has.\n"+
+			"For those of a cluster, end the URL with /tenant/NAMESPACE.")
 		return err
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -143,7 +143,8 @@ func (g *groups) listCommand() *cobra.Command {
 		case *output == "json":
 			return writeJSON(cmd.OutOrStdout(), map[string]any{"groups": append([]inventory.Group{}, inv.Groups...)})
 		case len(inv.Groups) == 0:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no group snapshots in %s.\n", g.namespace, g.url)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no group snapshots in %s. -n names another.\n",
+				g.namespace, g.url)
 			return err
 		}
 		t := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
