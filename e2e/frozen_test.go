@@ -57,7 +57,7 @@ func TestSnapshotsWaitForTheBucket(t *testing.T) {
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{replicas: 3}"), bucket)
 	i.inSync("db-0")
 	away.Store(true)
-	require.Contains(t, i.takeSnapshot("12"), "not only digits")
+	require.Contains(t, i.takeSnapshot("12"), "neither only digits nor latest")
 	sums := map[string]string{}
 	for _, name := range []string{"a", "b", "c", "d"} {
 		sums[name] = i.inVolume("dd if=/dev/urandom of=file bs=1M count=2 conv=notrunc status=none; cksum <file")
