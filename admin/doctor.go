@@ -20,7 +20,7 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Examine finds what threatens the copies, each with what mends it. In privileged mode there are none.
+// Examine finds what threatens copies and snapshots, each with what mends it. In privileged mode there are none.
 func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 	s, err := c.state(ctx)
 	if errors.Is(err, errNoController) {
@@ -34,13 +34,14 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 		return []doctor.Finding{{Level: doctor.Warns, About: "copies", Text: "cannot be looked at: " + err.Error(),
 			Fix: "use an administrator's kubeconfig"}}
 	}
-	return examine(s, events.Items, func(pod *corev1.Pod, set string) string {
+	copies := examine(s, events.Items, func(pod *corev1.Pod, set string) string {
 		found, err := c.pods.AppsV1().StatefulSets(pod.Namespace).Get(ctx, set, metav1.GetOptions{})
 		if err != nil {
 			return ""
 		}
 		return found.Status.UpdateRevision
 	})
+	return append(copies, examineBuckets(c.bucketProblems(ctx))...)
 }
 
 type examination struct {

@@ -19,7 +19,9 @@ import (
 // CreateSnapshot makes a Snapshot, and waits so long until it is stored.
 func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.SnapshotSpec, wait time.Duration) error {
 	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}, Spec: s}
-	if err := c.objects.Create(ctx, o); err != nil {
+	if err := c.objects.Create(ctx, o); apierrors.IsAlreadyExists(err) {
+		return c.nameIsTaken(ctx, o)
+	} else if err != nil {
 		return err
 	} else if wait == 0 {
 		c.say("%s is asked for; kubectl remora snapshot list shows how far it is", name)
@@ -41,6 +43,14 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 	}
 	c.say("%s: %s; consistency: %s", name, volumesOf(o), o.Status.Consistency)
 	return nil
+}
+
+func (c *Cluster) nameIsTaken(ctx context.Context, o *v1alpha1.Snapshot) error {
+	if err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
+		return err
+	}
+	return fmt.Errorf("there is a Snapshot %s already, which is %s: take another name, or first run "+
+		"kubectl remora snapshot delete %[1]s -n %[3]s", o.Name, cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending), o.Namespace)
 }
 
 func volumesOf(o *v1alpha1.Snapshot) string {
@@ -78,12 +88,20 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 	if err := c.annotate(ctx, o, v1alpha1.AnnotationDeleteData, "true"); err != nil {
 		return err
 	}
+	uid, failed, said := o.UID, o.Status.Phase == v1alpha1.SnapshotFailed, o.Status.Message
 	gone, err := await(ctx, 90*time.Second, func() (bool, error) {
 		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
-		return apierrors.IsNotFound(err), client.IgnoreNotFound(err)
+		if o.UID == uid && o.Status.Message != said {
+			said = o.Status.Message
+			c.say("%s: %s; the controller goes on without this command", name, said)
+		}
+		return apierrors.IsNotFound(err) || o.UID != uid, client.IgnoreNotFound(err)
 	})
 	if !gone {
 		return cmp.Or(err, fmt.Errorf("%s is not deleted yet, and the controller goes on: %s", name, o.Status.Message))
+	}
+	if failed {
+		name = "the failed " + name
 	}
 	c.say("%s is deleted", name)
 	return nil

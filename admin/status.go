@@ -56,11 +56,19 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 	} else if err != nil {
 		return err
 	}
-	all := []VolumeStatus{}
+	all, buckets := []VolumeStatus{}, c.bucketProblems(ctx)
 	for _, o := range list.Items {
-		if len(names) == 0 || slices.Contains(names, o.Name) {
-			all = append(all, statusOf(&o, s))
+		if len(names) > 0 && !slices.Contains(names, o.Name) {
+			continue
 		}
+		v := statusOf(&o, s)
+		if why := buckets[o.Spec.Class]; why != "" {
+			v.Problems = append(v.Problems, "nothing reaches the bucket of its class: "+why)
+		}
+		if problem := c.restoreProblem(ctx, &o); problem != "" {
+			v.Problems = append(v.Problems, problem)
+		}
+		all = append(all, v)
 	}
 	if asJSON {
 		e := json.NewEncoder(c.Out)
@@ -102,11 +110,11 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		}
 	}
 	advice := "; kubectl logs -n " + v.Namespace + " " + v.Pod + " -c remora says why"
-	switch l := cmp.Or(v.Log, &health.Log{}); {
-	case l.Failing:
+	if v.Log != nil && v.Log.Failing {
 		v.Problems = append(v.Problems, "shipping its log to the bucket fails"+advice)
-	case l.Gap:
-		v.Problems = append(v.Problems, "its shipped log has a gap until the next base is stored")
+	}
+	if v.Log != nil && v.Log.Gap {
+		v.Problems = append(v.Problems, "its shipped log has a GAP until the next base is stored")
 	}
 	return v
 }
@@ -137,8 +145,9 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, v.Name, resource.NewQuantity(v.Size, resource.BinarySI),
 			cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), v.Node, cmp.Or(v.Copies, "-"), strings.Join(replicas, ", "))
 		if v.Log != nil && v.Log.Until > 0 {
-			notes = append(notes, fmt.Sprintf("%s/%s: the log is shipped up to %s", v.Namespace, v.Name,
-				time.Unix(v.Log.Until, 0).UTC().Format(time.RFC3339)))
+			at := func(seconds int64) string { return time.Unix(seconds, 0).UTC().Format(time.RFC3339) }
+			notes = append(notes, fmt.Sprintf("%s/%s: the log is shipped up to %s (no gap since %s)", v.Namespace, v.Name,
+				at(v.Log.Until), at(min(v.Log.Since, v.Log.Until))))
 		}
 		for _, problem := range v.Problems {
 			notes = append(notes, v.Namespace+"/"+v.Name+": "+problem)

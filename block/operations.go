@@ -85,7 +85,8 @@ func (j job) mount() error {
 		}
 		if unbounded != nil {
 			return errorf(NoDirtyLimit, "its dirty pages cannot be bounded, and writing may hang at a memory limit that "+
-				"programs share with the sidecar; fix: cgroup v2, Linux 6.2, or a limit for each container: %v", unbounded)
+				"programs share with the sidecar; fix: cgroup v2, a limit for each container, or Linux 6.2 with a /sys "+
+				"that the node plugin may write: %v", unbounded)
 		}
 		return nil
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"sync"
 	"testing"
 
@@ -102,6 +103,11 @@ func TestSchedulesWithoutNodes(t *testing.T) {
 	require.Contains(t, said[""], "the controller was interrupted")
 	require.Contains(t, said["often"], "volume data-db-0 has no bucket")
 	require.Contains(t, schedules["never"].Status.Message, "names a day that never comes")
+	c.until("the schedule to tell of its snapshots", func() bool {
+		often := schedules["often"]
+		return c.Get(ctx, client.ObjectKeyFromObject(often), often) == nil &&
+			strings.Contains(often.Status.Message, "has failed: volume data-db-0 has no bucket")
+	})
 }
 
 func newRecorder(t *testing.T) *telemetry.Recorder {

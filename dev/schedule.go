@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -50,7 +51,6 @@ func (s *supervisor) checkFrom(ctx context.Context, p *podSpec, v spec.Volume) e
 	}
 	name, objects := p.object(v.Name), s.auth(p.namespace)
 	if o, _ := objects.Get(ctx, name); o.Phase != v1alpha1.VolumePending { // as one that is not there
-		s.cfg.Log.Info("the volume exists, so the annotation from does nothing", "volume", title(p.namespace, name))
 		return nil
 	} else if s.cfg.Bucket == nil {
 		return errNoBucket
@@ -104,16 +104,19 @@ func (s *supervisor) followSchedule(ctx context.Context, o v1alpha1.SnapshotSche
 			log.Error("a scheduled snapshot is skipped", "err", err)
 			continue
 		}
-		uploads.Go(func() { storeScheduled(ctx, g, times, log) })
+		uploads.Go(func() { s.storeScheduled(ctx, g, times, log) })
 	}
 }
 
-func storeScheduled(ctx context.Context, g *group.Snapshot, times *schedule.Schedule, log *slog.Logger) {
+func (s *supervisor) storeScheduled(ctx context.Context, g *group.Snapshot, times *schedule.Schedule, log *slog.Logger) {
 	if err := StoreGroup(ctx, g); err != nil {
 		log.Error("a scheduled snapshot is given up", "err", err)
 		return
 	}
-	deleted, err := g.Inventory.Prune(ctx, g.Schedule, times)
+	volumes, unread := s.auth(g.Inventory.Tenant).List(ctx)
+	deleted, err := g.Inventory.Prune(ctx, g.Schedule, times, func(id pack.Volume) bool {
+		return unread != nil || slices.ContainsFunc(volumes, func(v v1alpha1.Volume) bool { return v.UID == string(id) })
+	})
 	log.Info("a scheduled snapshot is stored", "consistency", g.Consistency, "deleted", deleted)
 	if err != nil && ctx.Err() == nil {
 		log.Warn("old snapshots are deleted after the next one", "err", err)

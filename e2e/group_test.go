@@ -224,15 +224,51 @@ func TestFromAnotherMode(t *testing.T) {
 	i.stop()
 	manifest := strings.NewReplacer("name: db}", "name: copy}",
 		"annotations:", "annotations:\n        data.remora.dev/from: data-db-0@monday").Replace(statefulSet(1, "1Gi"))
-	refused := i.program("", os.Environ(), programs.Remora, "dev", withBucket, "-f", "-", "--dir", i.dir)
-	refused.input(manifest).start()
-	require.Eventually(t, func() bool {
-		log, _ := os.ReadFile(filepath.Join(i.dir, "logs", "copy-0.log"))
-		return strings.Contains(string(log), "the snapshot has ext4, and the pod wants files")
-	}, time.Minute, 50*time.Millisecond)
-	require.NoError(t, refused.cmd.Process.Signal(os.Interrupt))
-	_ = refused.wait(time.Minute) // it may tell of the sidecar that has failed
+	i.sidecarFails("copy-0", manifest, withBucket, "the snapshot has ext4, and the pod wants files")
 	i = start(t, i.dir, withFS(manifest, "ext4"), withBucket)
 	require.FileExists(t, filepath.Join(i.mount("copy-0"), "file"))
 	i.stop()
+}
+
+// TestFromHalfDone: a pod whose restore has failed at its second volume never starts on two different moments.
+func TestFromHalfDone(t *testing.T) {
+	withBucket := groupBucket(t)
+	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(2, "1Gi"), withBucket)
+	for _, name := range []string{"g0", "g1"} {
+		require.Contains(t, i.answers("snapshot", "group", "create", name, "--volume=data"), "data-db-1@")
+	}
+	i.stop()
+	phaseOfFirst := func() string {
+		object, _ := os.ReadFile(filepath.Join(i.dir, "volumes", "default", "g0-0-copy.json"))
+		return regexp.MustCompile(`Bootstrapping|Ready`).FindString(string(object))
+	}
+	both := copiesOfGroups("copy", 0, 1)
+	tooSmall := strings.Replace(both, "g0-1.remora.dev/size: 1Gi", "g0-1.remora.dev/size: 100Mi", 1)
+	i.sidecarFails("copy", tooSmall, withBucket, "is of a larger volume")
+	require.Empty(t, phaseOfFirst(), "nothing is restored unless all can be")
+
+	// As if the second had met a damaged object.
+	firstAlone := strings.NewReplacer(`"g0-0,g0-1"`, "g0-0", ", {name: g0-1, mountPath: /g0-1}", "",
+		", g0-1.remora.dev/size: 1Gi, g0-1.remora.dev/from: data-db-1@g0", "").Replace(both)
+	start(t, i.dir, firstAlone, withBucket).stop()
+	require.Equal(t, "Ready", phaseOfFirst())
+	later := strings.ReplaceAll(both, "@g0", "@g1")
+	i.sidecarFails("copy", later, withBucket, `g0-0-copy keeps what came from`)
+	start(t, i.dir, both, withBucket).stop()
+	i = start(t, i.dir, later, withBucket)
+	require.Eventually(t, func() bool { return strings.Contains(fmt.Sprint(i.out), "volume is not restored") },
+		time.Minute, 50*time.Millisecond)
+	i.stop()
+}
+
+// sidecarFails runs remora dev on the directory until a pod's log has a text.
+func (i *instance) sidecarFails(pod, manifest, flag, text string) {
+	refused := i.program("", os.Environ(), programs.Remora, "dev", flag, "-f", "-", "--dir", i.dir)
+	refused.input(manifest).start()
+	require.Eventually(i.t, func() bool {
+		log, _ := os.ReadFile(filepath.Join(i.dir, "logs", pod+".log"))
+		return strings.Contains(string(log), text)
+	}, time.Minute, 50*time.Millisecond, text)
+	require.NoError(i.t, refused.cmd.Process.Signal(os.Interrupt))
+	_ = refused.wait(time.Minute) // it may tell of the sidecar that has failed
 }

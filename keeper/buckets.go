@@ -35,6 +35,11 @@ type classBucket struct {
 	end    bucket.Endpoint // nil: not checked yet
 }
 
+// unknownBucket is a bucket.ErrNoBucket whose cause is in the cluster: the bucket itself may well be there.
+type unknownBucket struct{ error }
+
+func (unknownBucket) Unwrap() error { return bucket.ErrNoBucket }
+
 func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, error) {
 	if _, known := b.byClass.Load(class); !known && !b.lookups.Allow() {
 		return nil, fmt.Errorf("%w: the keeper was asked for too many classes", bucket.ErrSlowDown)
@@ -47,12 +52,12 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 		switch config, err := b.plugin.Bucket(ctx, class); {
 		case errors.Is(err, authority.ErrRefused):
 			b.byClass.Delete(class)
-			return nil, fmt.Errorf("%w: %w", bucket.ErrNoBucket, err)
+			return nil, unknownBucket{err}
 		case err != nil && c.read.IsZero():
 			b.byClass.Delete(class)
 			return nil, fmt.Errorf("%w: class %s cannot be read: %w", bucket.ErrUnavailable, class, err)
 		case err != nil: // what was said last holds while the API server is away
-		case config.URL != c.config.URL || !maps.Equal(config.Variables, c.config.Variables):
+		case config.URL != c.config.URL || config.Secret != c.config.Secret || !maps.Equal(config.Variables, c.config.Variables):
 			c.config, c.end = config, nil
 		}
 		c.read = time.Now()
@@ -67,6 +72,7 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 // connect refuses a bucket that cannot be relied on.
 func (b *buckets) connect(ctx context.Context, class string, from authority.Bucket) (bucket.Endpoint, error) {
 	cfg := s3.FromEnvironment(func(name string) string { return from.Variables[name] }, from.URL)
+	cfg.CredentialsFix = "correct AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the Secret " + from.Secret
 	if pem := cfg.CAFile; pem != "" { // the Secret has the certificates themselves
 		cfg.CAFile = filepath.Join(b.dir, "ca-"+class)
 		if err := os.WriteFile(cfg.CAFile, []byte(pem), 0o600); err != nil {
@@ -76,9 +82,6 @@ func (b *buckets) connect(ctx context.Context, class string, from authority.Buck
 	end, err := s3.New(cfg)
 	if err == nil {
 		err = bucket.New(end, bucket.Config{Patience: time.Nanosecond}).Check(ctx) // the client tries again
-	}
-	if errors.Is(err, bucket.ErrDenied) {
-		err = fmt.Errorf("%w (in a cluster, the credentials are in the Secret that the class names)", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("bucket of class %s: %w", class, err)

@@ -33,8 +33,8 @@ func (s *sidecar) health() health.Process {
 		st := v.status()
 		used[st.Volume] = st.Used
 		if l := v.shipStatus(); l != nil {
-			logs[st.Volume] = &health.Log{Until: max(l.Until.Unix(), 0), Gap: l.Gap != "",
-				Failing: l.Error != "" || s.snapshots.refused != nil}
+			logs[st.Volume] = &health.Log{Since: max(l.Since.Unix()+1, 0), Until: max(l.Until.Unix(), 0),
+				Gap: l.Gap != "", Failing: l.Error != "" || s.snapshots.refused != nil}
 		}
 	}
 	for _, r := range h.list() {

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,71 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
+// checkRestores keeps the volumes of a pod from beginning at different moments. They are restored one after the
+// other, and each only once: so none is, unless all can be, and not beside one that from has come too late for.
+func (s *sidecar) checkRestores(ctx context.Context) error {
+	var pending, skipped []*volume
+	for _, v := range s.volumes {
+		if v.spec.Bucket.From == "" {
+			continue
+		}
+		switch o, err := s.auth.Get(ctx, v.object.Name); {
+		case errors.Is(err, authority.ErrNotFound) || err == nil && o.Phase == v1alpha1.VolumePending:
+			pending = append(pending, v)
+		case err != nil:
+			return fmt.Errorf("volume %s: %w", v.object.Name, err)
+		case o.RestoredFrom != v.spec.Bucket.From:
+			v.setObject(o)
+			skipped = append(skipped, v)
+		}
+	}
+	if len(pending) > 0 && len(skipped) > 0 {
+		v := pending[0]
+		return fmt.Errorf("volume %s: %w", v.object.Name,
+			v.restoreFailed(ctx, fmt.Errorf("it would not fit another volume of the pod: %s", skipped[0].whySkipped())))
+	}
+	for _, v := range skipped {
+		s.cfg.Logger.Warn("volume is not restored", "volume", v.object.Name, "why", v.whySkipped())
+		v.tellRestore(ctx, authority.Outcome{Skipped: true, Message: v.whySkipped()})
+	}
+	for _, v := range pending[min(1, len(pending)):] { // the first looks for its own
+		if _, err := v.findSource(ctx); err != nil {
+			return fmt.Errorf("volume %s: %w", v.object.Name, v.restoreFailed(ctx, err))
+		}
+	}
+	return nil
+}
+
+// annotation is from, as the pod has it.
+func (v *volume) annotation() string {
+	return fmt.Sprintf("%s.%s/%s %q", v.spec.Name, spec.Domain, spec.AttrFrom, v.spec.Bucket.From)
+}
+
+func (v *volume) whySkipped() string {
+	has, fix := "its own content", "delete the workload and its Volumes first"
+	if v.object.RestoredFrom != "" {
+		has = fmt.Sprintf("what came from %q", v.object.RestoredFrom)
+	}
+	if !v.s.cfg.held() {
+		fix = "take another --dir, or another name for the workload"
+	}
+	return fmt.Sprintf("%s counts for a new volume only, and %s keeps %s; to restore it, %s; else take the "+
+		"annotation off", v.annotation(), v.object.Name, has, fix)
+}
+
+// tellRestore makes an event, in a cluster.
+func (v *volume) tellRestore(ctx context.Context, o authority.Outcome) {
+	if v.s.cfg.relayed() {
+		_ = v.s.plugin().Restored(ctx, v.object.Name, o) // the log has it, too
+	}
+}
+
+func (v *volume) restoreFailed(ctx context.Context, why error) error {
+	err := fmt.Errorf("%s: %w", v.annotation(), why)
+	v.tellRestore(ctx, authority.Outcome{Failed: true, Message: err.Error()})
+	return err
+}
+
 // restoreOnce gives a new volume the content that its annotation from names. The volume is Pending until the
 // replica is whole and durable, so a restore that breaks off goes on, and one that has ended is never repeated.
 func (v *volume) restoreOnce(ctx context.Context, keys *seal.Keys) error {
@@ -35,18 +101,13 @@ func (v *volume) restoreOnce(ctx context.Context, keys *seal.Keys) error {
 			return err
 		})
 	}
-	outcome := authority.Outcome{Failed: err != nil}
 	if err != nil {
-		err = fmt.Errorf("%s.%s/%s %q: %w", v.spec.Name, spec.Domain, spec.AttrFrom, v.spec.Bucket.From, err)
-		outcome.Message = err.Error()
-	} else {
-		outcome.Message = fmt.Sprintf("restored from %s, of %s", v.spec.Bucket.From, s.Time.UTC().Format(time.RFC3339))
-		v.s.cfg.Logger.Info("volume is restored", "volume", v.object.Name, "from", v.spec.Bucket.From, "of", s.Time)
+		return v.restoreFailed(ctx, err)
 	}
-	if v.s.cfg.relayed() {
-		_ = v.s.plugin().Restored(ctx, v.object.Name, outcome) // the log has it, too
-	}
-	return err
+	v.s.cfg.Logger.Info("volume is restored", "volume", v.object.Name, "from", v.spec.Bucket.From, "of", s.Time)
+	v.tellRestore(ctx, authority.Outcome{
+		Message: fmt.Sprintf("restored from %s, of %s", v.spec.Bucket.From, s.Time.UTC().Format(time.RFC3339))})
+	return nil
 }
 
 func (v *volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapshot, error) {
@@ -54,13 +115,9 @@ func (v *volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 		return nil, errors.New("the volume was begun as an empty one, and never mounted: delete the Volume and the pod")
 	}
 	s, err := v.findSource(ctx)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case s.Size > v.spec.Size:
-		return nil, fmt.Errorf("the snapshot is of a larger volume: set %s.%s/size to at least %dMi",
-			v.spec.Name, spec.Domain, (s.Size+1<<20-1)>>20)
-	case (s.Source().Keys == nil) != (keys == nil):
+	} else if (s.Source().Keys == nil) != (keys == nil) {
 		return nil, fmt.Errorf("class %s says sealing %q, and the snapshot has the other: take a class like %s",
 			v.spec.Class, v.spec.Sealing, s.Class)
 	}
@@ -75,7 +132,7 @@ func (v *volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 
 func (v *volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 	from, err := spec.ParseFrom(v.spec.Bucket.From)
-	if err != nil {
+	if err = cmp.Or(v.s.snapshots.refused, err); err != nil {
 		return nil, err
 	}
 	var known []inventory.Volume
@@ -84,7 +141,12 @@ func (v *volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 			known = append(known, listed(o))
 		}
 	}
-	return resolve.From(ctx, v.inventory(), v.object.Name, from, known...)
+	s, err := resolve.From(ctx, v.inventory(), v.object.Name, from, known...)
+	if err == nil && s.Size > v.spec.Size {
+		return nil, fmt.Errorf("the snapshot is of a larger volume: set %s.%s/size to at least %dMi",
+			v.spec.Name, spec.Domain, (s.Size+1<<20-1)>>20)
+	}
+	return s, err
 }
 
 // found makes the volume's first replica, and then its member.
@@ -111,7 +173,7 @@ func (v *volume) found(ctx context.Context, s *restore.Snapshot, keys *seal.Keys
 	}
 	return v.modify(ctx, func(o *v1alpha1.Volume) {
 		if o.Phase == v1alpha1.VolumePending { // else this change was made, and its answer lost
-			o.KeyID = keys.ID()
+			o.KeyID, o.RestoredFrom = keys.ID(), v.spec.Bucket.From
 			transition.Join(o, v1alpha1.Member{Replica: id.String(), Node: cfg.Node, Disk: d.name})
 		}
 	})

@@ -129,6 +129,12 @@ func (s *sidecar) serve(ctx context.Context) error {
 		<-ctx.Done()
 		return unlessAsked(ctx)
 	}
+	if err := s.checkRestores(ctx); err != nil {
+		if ctx.Err() != nil {
+			return unlessAsked(ctx)
+		}
+		return err
+	}
 	for _, v := range s.volumes {
 		if err := v.open(ctx); err != nil {
 			if ctx.Err() != nil {

@@ -106,7 +106,7 @@ func (v *volume) shipStatus() *status.Log {
 		return nil
 	}
 	st := l.shipper.Status()
-	log := &status.Log{Until: st.Until, Queued: uint64(st.Queued), Gap: st.Gap, Gaps: uint64(st.Gaps)}
+	log := &status.Log{Since: st.Since, Until: st.Until, Queued: uint64(st.Queued), Gap: st.Gap, Gaps: uint64(st.Gaps)}
 	if st.Err != nil {
 		log.Error = st.Err.Error()
 	}

@@ -18,10 +18,11 @@ type Server struct {
 	Size  int64 // that the owner's pod was admitted with
 }
 
-// maxMembers and maxLeap bound what a process can add to an object.
+// These bound what a process can add to an object.
 const (
 	maxMembers = 16
 	maxLeap    = 1 << 20
+	maxFrom    = 1024 // bytes
 )
 
 var replicaID = regexp.MustCompile(`^[0-9a-f]{16}$`)
@@ -64,6 +65,9 @@ func Equal(a, b v1alpha1.Volume) bool {
 func permitOwner(allowed, was, now *v1alpha1.Volume, by Server) {
 	if was.Phase == v1alpha1.VolumePending && len(now.Members) > len(was.Members) {
 		allowed.KeyID = now.KeyID
+		if len(now.RestoredFrom) <= maxFrom {
+			allowed.RestoredFrom = now.RestoredFrom
+		}
 	}
 	if was.Phase == v1alpha1.VolumeBootstrapping && now.Phase == v1alpha1.VolumeReady {
 		allowed.Phase = now.Phase

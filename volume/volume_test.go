@@ -69,6 +69,7 @@ func TestPermit(t *testing.T) {
 		"drop a voter without the log": {change: func(v *V) { v.Members = v.Members[:2] }},
 		"move a member":                {change: func(v *V) { v.ConfIndex++; v.Members[1].Disk = "disk-1" }},
 		"another node":                 {change: func(v *V) { v.Nodes[2] = "n4" }},
+		"another origin":               {change: func(v *V) { v.RestoredFrom = "@monday" }},
 		"go on alone":                  {change: func(v *V) { v.Survivor = id("n1") }},
 		"begin again":                  {change: func(v *V) { v.Phase = v1alpha1.VolumePending }},
 	} {

@@ -50,6 +50,22 @@ func (in *injector) readSnapshots(f File, d *document, o object) {
 	in.bad(f, d, o.name(), problems...)
 }
 
+// CheckSchedule returns the problems of a SnapshotSchedule as the API server has it, before its schema is checked.
+func CheckSchedule(data []byte) []spec.Problem {
+	root, err := fromJSON(data)
+	if err != nil {
+		return []spec.Problem{{Key: "manifest", What: "is not JSON: " + err.Error()}}
+	}
+	r := classReader{}
+	s := v1alpha1.SnapshotSchedule{Spec: r.schedule(r.mapping("spec", root))}
+	if len(r.problems) > 0 {
+		return r.problems
+	}
+	s.Name = text(root, "metadata", "name")
+	_, problems := spec.NewSchedule(&s)
+	return problems
+}
+
 func (r *classReader) schedule(n *yaml.Node) v1alpha1.SnapshotScheduleSpec {
 	rules := []string{"last", "hourly", "daily", "weekly", "monthly"}
 	keep := value("spec.keep", n)

@@ -85,6 +85,7 @@ type VolumeObjectStatus struct {
 	AssignedDisk string `json:"assignedDisk,omitempty"`
 	FSType       string `json:"fsType,omitempty"`
 	EvictAbove   int64  `json:"evictAbove,omitempty"`
+	RestoredFrom string `json:"restoredFrom,omitempty"`
 }
 
 // Volume returns the object as sidecars know it.
@@ -95,7 +96,7 @@ func (o *VolumeObject) Volume() Volume {
 		Replicas: o.Status.Replicas, Grouped: o.Status.Grouped, Nodes: o.Status.Nodes, Witness: o.Status.Witness, ConfIndex: o.Status.ConfIndex, Survivor: o.Status.Survivor,
 		Incarnation: o.Status.Incarnation, OwnerPod: o.Status.OwnerPod, OwnerUID: o.Status.OwnerUID, OwnerNode: o.Status.OwnerNode,
 		AssignedNode: o.Status.AssignedNode, AssignedDisk: o.Status.AssignedDisk, FSType: o.Status.FSType,
-		EvictAbove: o.Status.EvictAbove,
+		EvictAbove: o.Status.EvictAbove, RestoredFrom: o.Status.RestoredFrom,
 	}
 }
 
@@ -109,5 +110,6 @@ func (o *VolumeObject) Set(v Volume) {
 		Replicas: v.Replicas, Grouped: v.Grouped, Nodes: v.Nodes, Witness: v.Witness, ConfIndex: v.ConfIndex, Survivor: v.Survivor,
 		Incarnation: v.Incarnation, OwnerPod: v.OwnerPod, OwnerUID: v.OwnerUID, OwnerNode: v.OwnerNode,
 		AssignedNode: v.AssignedNode, AssignedDisk: v.AssignedDisk, FSType: v.FSType, EvictAbove: v.EvictAbove,
+		RestoredFrom: v.RestoredFrom,
 	}
 }

@@ -151,7 +151,7 @@ type Count int
 
 // SnapshotScheduleStatus is written by the controller.
 type SnapshotScheduleStatus struct {
-	// Message says why it makes no snapshots.
+	// Message says why it makes no snapshots, or what has kept them from the bucket since the last one that is there.
 	Message string `json:"message,omitempty"`
 	// +optional
 	LastScheduleTime metav1.Time `json:"lastScheduleTime,omitzero"`

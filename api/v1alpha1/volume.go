@@ -55,6 +55,8 @@ type Volume struct {
 	FSType string `json:"fsType,omitempty"`
 	// EvictAbove is how many bytes of content each replica keeps on its disk; 0: all.
 	EvictAbove int64 `json:"evictAbove,omitempty"`
+	// RestoredFrom is the annotation from that it began with; empty: it had none.
+	RestoredFrom string `json:"restoredFrom,omitempty"`
 }
 
 // Member is one replica of a volume.

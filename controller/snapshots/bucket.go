@@ -22,8 +22,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// inventory is reached through any keeper: the controller has no credentials either.
-func (r *runner) inventory(at place) *inventory.Client {
+// relay leads through any keeper: the controller has no credentials either.
+func (r *runner) relay(at place) *relay.Client {
 	access := func(ctx context.Context) (a identity.Access, _ error) {
 		for name, n := range r.State().Nodes { // in another order each time
 			if n.Report != nil && n.Report.Keeper {
@@ -33,8 +33,11 @@ func (r *runner) inventory(at place) *inventory.Client {
 		}
 		return a, errors.New("no node has a keeper")
 	}
-	return &inventory.Client{Tenant: at.namespace,
-		Bucket: bucket.New(relay.NewClient(access, func(string) string { return at.class }), bucket.Config{}),
+	return relay.NewClient(access, func(string) string { return at.class })
+}
+
+func (r *runner) inventory(at place) *inventory.Client {
+	return &inventory.Client{Tenant: at.namespace, Bucket: bucket.New(r.relay(at), bucket.Config{}),
 		Key: func(ctx context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
 			return r.key(ctx, at.namespace, string(v.ID), wrapped)
 		}}
@@ -78,7 +81,7 @@ const maxImported = 1000
 // mirror makes objects for the groups that the bucket has, and deletes those of groups that it has no more.
 func (r *runner) mirror(ctx context.Context, at place) error {
 	var objects v1alpha1.List[v1alpha1.Snapshot] // first: what is Stored by now is in the inventory
-	if err := r.Cached.List(ctx, &objects, client.InNamespace(at.namespace)); err != nil {
+	if err := r.Live.List(ctx, &objects, client.InNamespace(at.namespace)); err != nil {
 		return err
 	}
 	inv, err := r.inventory(at).Read(ctx)

@@ -39,7 +39,12 @@ type pods struct {
 	volumes   []*v1alpha1.VolumeObject
 }
 
-var errNotRunning = errors.New("a snapshot needs all its pods running")
+// mayPass is an error that pods which are yet to start may end.
+type mayPass struct{ error }
+
+func notRunning(format string, args ...any) error {
+	return mayPass{fmt.Errorf("a snapshot needs all its pods running: "+format, args...)}
+}
 
 func (r *runner) podsOf(namespace string) *pods {
 	s := r.State()
@@ -103,7 +108,7 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 		chosen = append(chosen, p.describe(p.byName[name]))
 	}
 	if chosen, err = group.Select(s, chosen); err != nil {
-		return nil, "", fmt.Errorf("%w: %w", errNotRunning, err)
+		return nil, "", mayPass{err}
 	}
 	for _, d := range chosen {
 		pod := p.byName[d.Name]
@@ -116,7 +121,7 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 			case p.classes[own].Bucket.URL != p.classes[class].Bucket.URL:
 				return nil, "", fmt.Errorf("the classes %s and %s have different buckets, and a snapshot is in one", class, own)
 			case v.ID == "" || pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil:
-				return nil, "", fmt.Errorf("%w: %s is not", errNotRunning, pod.Name)
+				return nil, "", notRunning("%s is not", pod.Name)
 			}
 		}
 	}
@@ -144,9 +149,9 @@ func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) erro
 	for workload := range lacking {
 		want, template, err := p.readWorkload(ctx, workload)
 		if client.IgnoreNotFound(err) != nil {
-			return fmt.Errorf("%w: %w", errNotRunning, err)
+			return notRunning("%w", err)
 		} else if want != nil && len(have[workload]) < int(*want) && selector.Matches(template) {
-			return fmt.Errorf("%w: %s has %d of %d", errNotRunning, workload, len(have[workload]), *want)
+			return notRunning("%s has %d of %d", workload, len(have[workload]), *want)
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/schedule"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -42,9 +43,11 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 			}
 		}
 	}
-	if status.Message = ""; err != nil {
-		status.Message = message(err)
+	trouble, failed := lastTrouble(made)
+	if err != nil {
+		trouble, failed = message(err), true
 	}
+	status.Message = trouble
 	if status != o.Status {
 		next := o.DeepCopy()
 		next.Status = status
@@ -52,13 +55,29 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 			return err
 		}
 	}
-	if err != nil && status.Message != o.Status.Message {
-		r.warn(ctx, o, "ScheduleFailed", err)
+	if failed && status.Message != o.Status.Message {
+		r.Tell(ctx, o, rules.Event{Warning: true, Reason: "ScheduleFailed", Message: status.Message})
 	}
 	if len(problems) > 0 {
 		return nil
 	}
 	return err
+}
+
+// lastTrouble is of a schedule's Snapshots since its last stored one: the newest failure, or else what one waits for.
+func lastTrouble(made []*v1alpha1.Snapshot) (text string, failed bool) {
+	slices.SortFunc(made, func(a, b *v1alpha1.Snapshot) int { return cmp.Compare(b.Name, a.Name) }) // has the time
+	for _, s := range made {
+		switch {
+		case s.Status.Phase == v1alpha1.SnapshotStored:
+			return text, false
+		case s.Status.Phase == v1alpha1.SnapshotFailed:
+			return s.Name + " has failed: " + s.Status.Message, true
+		case s.Status.Message != "" && text == "":
+			text = s.Name + ": " + s.Status.Message
+		}
+	}
+	return text, false
 }
 
 // create gives the Snapshot no owner: it outlives its schedule.
@@ -86,7 +105,9 @@ func (r *runner) prune(ctx context.Context, stored *v1alpha1.Snapshot) error {
 		return nil
 	}
 	at := place{o.Namespace, stored.Status.Class}
-	deleted, err := r.inventory(at).Prune(ctx, o.Name, times)
+	deleted, err := r.inventory(at).Prune(ctx, o.Name, times, func(id pack.Volume) bool {
+		return slices.ContainsFunc(r.State().Volumes, func(v *v1alpha1.VolumeObject) bool { return v.ID() == string(id) })
+	})
 	if err != nil {
 		r.warn(ctx, &o, "PruneFailed", fmt.Errorf("it is tried again after the next snapshot: %w", err))
 	}

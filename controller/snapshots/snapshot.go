@@ -110,7 +110,7 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
-	case errors.Is(err, errNotRunning) && time.Since(o.CreationTimestamp.Time) < podPatience:
+	case errors.As(err, new(mayPass)) && time.Since(o.CreationTimestamp.Time) < podPatience:
 		o.Status.Message = message(err)
 		return nil, cmp.Or(r.save(ctx, o, v1alpha1.SnapshotPending), err)
 	case err != nil:
@@ -170,7 +170,9 @@ func (r *runner) groupOf(ctx context.Context, o *v1alpha1.Snapshot, in *pods) *g
 		Group: inventory.Group{Name: o.Name, Schedule: o.Labels[v1alpha1.LabelSchedule]},
 		Warn: func(err error) {
 			r.warn(ctx, o, "SnapshotWarning", err)
-			o.Status.Message = cmp.Or(o.Status.Message, message(err))
+			if o.Status.Message == "" || strings.HasPrefix(o.Status.Message, group.Waiting) {
+				o.Status.Message = message(err)
+			}
 			_ = r.save(ctx, o, o.Status.Phase) // the event has it, too
 		}}
 }
@@ -210,8 +212,15 @@ func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 			return cmp.Or(r.save(ctx, o, o.Status.Phase), err)
 		}
 		r.Tell(ctx, o, rules.Event{Reason: "SnapshotDeleted", Message: "it is deleted from the bucket, as asked"})
+		return r.deleteObject(ctx, o)
 	}
-	return r.deleteObject(ctx, o)
+	err := r.deleteObject(ctx, o)
+	for at := range r.listed.Range { // it may have failed for its name, and hidden the group that has that
+		if at.(place).namespace == o.Namespace {
+			r.listed.Delete(at)
+		}
+	}
+	return err
 }
 
 func (r *runner) deleteObject(ctx context.Context, o *v1alpha1.Snapshot) error {

@@ -2,7 +2,8 @@
 //
 // The tenant's inventory in the bucket says which snapshots there are; the objects ask for them and show them.
 // So no deletion of an object, a namespace or Remora deletes data. Each object with something to do has one
-// worker, and its phase tells the next controller where to go on. At rest, only the cache is read.
+// worker, and its phase tells the next controller where to go on. At rest, only the cache is read, and each
+// bucket once a minute.
 package snapshots
 
 import (
@@ -24,6 +25,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/controller/rules"
 	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // Config is what the controller lends. All of it is required.
@@ -42,6 +44,7 @@ type Config struct {
 // Metrics are those beside the count of each event.
 type Metrics struct {
 	lastSuccess *prometheus.GaugeVec
+	bucketUp    *prometheus.GaugeVec
 	held        prometheus.Histogram
 }
 
@@ -52,11 +55,13 @@ func NewMetrics(r prometheus.Registerer) Metrics {
 			Name: "remora_controller_schedule_last_success_timestamp_seconds",
 			Help: "The moment of a SnapshotSchedule's newest stored snapshot; before the first, its own creation."},
 			[]string{"tenant", "schedule"}),
+		bucketUp: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_bucket_up",
+			Help: "1 if the bucket of a class could be used at its last check, else 0."}, []string{"class"}),
 		held: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "remora_controller_snapshot_hold_seconds",
 			Help:    "For how long a snapshot of several volumes has held their writes back, at most.",
 			Buckets: []float64{.01, .03, .1, .3, 1, 3, 10}}),
 	}
-	r.MustRegister(m.lastSuccess, m.held)
+	r.MustRegister(m.lastSuccess, m.bucketUp, m.held)
 	return m
 }
 
@@ -73,6 +78,7 @@ type runner struct {
 	listed  sync.Map // the places whose snapshots have objects
 	taking  sync.Map // *semaphore.Weighted, by namespace
 	token   atomic.Pointer[string]
+	checked bucketCheck
 }
 
 // place is a tenant's part of the bucket of a class.
@@ -82,11 +88,12 @@ type place struct{ namespace, class string }
 func Run(ctx context.Context, cfg Config) {
 	r := &runner{Config: cfg}
 	defer r.Metrics.lastSuccess.Reset()
+	defer r.Metrics.bucketUp.Reset()
 	defer r.workers.Wait()
 	var failed error
 	for pause(ctx, passEvery) {
 		s := r.State()
-		if s == nil || failed != nil && !hasBucket(s) { // older manifests are no trouble for who has no bucket
+		if s == nil || failed != nil && len(bucketsOf(s)) == 0 { // older manifests are no trouble for who has no bucket
 			continue
 		}
 		if failed = r.pass(ctx, s); failed != nil && ctx.Err() == nil {
@@ -103,15 +110,6 @@ func pause(ctx context.Context, d time.Duration) bool {
 	case <-time.After(d):
 		return true
 	}
-}
-
-func hasBucket(s *rules.State) bool {
-	for _, class := range s.Classes {
-		if class.Bucket.URL != "" {
-			return true
-		}
-	}
-	return false
 }
 
 var errUnwanted = errors.New("it was deleted")
@@ -148,6 +146,8 @@ func (r *runner) pass(ctx context.Context, s *rules.State) error {
 			r.start(ctx, at, func(ctx context.Context) error { return r.mirror(ctx, at) })
 		}
 	}
+	wanted[health.BucketChecks] = true
+	r.start(ctx, health.BucketChecks, func(ctx context.Context) error { return r.checkBuckets(ctx, s) })
 	r.forgetAllBut(wanted)
 	return nil
 }

@@ -208,7 +208,8 @@ func TestSnapshotSchedule(t *testing.T) {
 
 	const often = `{apiVersion: remora.dev/v1alpha1, kind: SnapshotSchedule, metadata: {name: often}, spec: {schedule: %q,
 		keep: %s, selector: {matchLabels: {app: db}}, hooks: {before: [{command: [touch, /data/hook]}]}}}`
-	require.ErrorContains(t, s.tryApply(fmt.Sprintf(often, "@daily", "0")), "spec.keep")
+	require.Contains(t, create("fails"), "which is Failed: take another name")
+	require.ErrorContains(t, s.tryApply(fmt.Sprintf(often, "@daily", "0")), "does not say which snapshots stay")
 	s.apply(fmt.Sprintf(often, "@every 3s", "{last: 2}"))
 	s.until("two are deleted", func() bool { return len(s.eventsOf(s.name, "SnapshotDeleted")) >= 2 })
 	s.apply(fmt.Sprintf(often, "0 0 1 1 *", "{last: 2}"))

@@ -436,7 +436,8 @@ spec:
                 format: date-time
                 type: string
               message:
-                description: Message says why it makes no snapshots.
+                description: Message says why it makes no snapshots, or what has kept
+                  them from the bucket since the last one that is there.
                 type: string
             type: object
         required:

@@ -316,6 +316,8 @@ spec:
                 type: string
               replicas:
                 type: integer
+              restoredFrom:
+                type: string
               survivor:
                 type: string
               used:

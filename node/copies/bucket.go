@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/identity"
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 	"github.com/remora-storage/remora/tiering/recoverykey"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // RelayAccess implements authority.BucketDesk.
@@ -62,7 +63,7 @@ func (d *Desk) Bucket(ctx context.Context, name string) (b authority.Bucket, _ e
 		return b, refused("there is no VolumeClass %s with spec.bucket", name)
 	}
 	data, err := d.s.secret(ctx, d.s.cfg.Namespace, named.Secret)
-	b = authority.Bucket{URL: named.URL, Variables: map[string]string{}}
+	b = authority.Bucket{URL: named.URL, Secret: d.s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{}}
 	for key, value := range data {
 		if strings.HasPrefix(key, "AWS_") {
 			b.Variables[key] = strings.TrimSpace(string(value))
@@ -103,10 +104,12 @@ func (d *Desk) Restored(name string, o authority.Outcome) {
 	if d.pod == nil {
 		return
 	}
-	e := kube.Event{Namespace: d.pod.Namespace, Pod: d.pod.Name, UID: d.pod.UID, Warning: o.Failed,
+	e := kube.Event{Namespace: d.pod.Namespace, Pod: d.pod.Name, UID: d.pod.UID, Warning: o.Failed || o.Skipped,
 		Reason: "VolumeRestored", Message: "Volume " + name + ": " + o.Message}
 	if o.Failed {
-		e.Reason = "RestoreFailed"
+		e.Reason = health.ReasonRestoreFailed
+	} else if o.Skipped {
+		e.Reason = "RestoreSkipped"
 	}
 	d.s.cfg.Event(e)
 }

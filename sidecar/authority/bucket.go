@@ -23,6 +23,7 @@ type BucketDesk interface {
 // Bucket is one with its credentials.
 type Bucket struct {
 	URL       string            `json:"url"`
+	Secret    string            `json:"secret"`    // NAMESPACE/NAME, for messages
 	Variables map[string]string `json:"variables"` // AWS_...
 }
 
@@ -36,6 +37,7 @@ type Source struct {
 // Outcome is that of a restore.
 type Outcome struct {
 	Failed  bool   `json:"failed,omitempty"`
+	Skipped bool   `json:"skipped,omitempty"` // the volume was there, with other content
 	Message string `json:"message"`
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -220,7 +221,7 @@ func (n Node) once(ctx context.Context, r deskRequest) (a deskAnswer, err error)
 	case wrongNotFound:
 		return a, fmt.Errorf("%w: %s", ErrNotFound, a.Why)
 	case wrongRefused:
-		return a, fmt.Errorf("%w: %s", ErrRefused, a.Why)
+		return a, fmt.Errorf("%w: %s", ErrRefused, strings.TrimPrefix(a.Why, ErrRefused.Error()+": "))
 	default:
 		return a, errors.New(a.Why)
 	}

@@ -93,6 +93,7 @@ type Volume struct {
 
 // Log is how far a volume's log is in the bucket.
 type Log struct {
+	Since  time.Time `json:"since,omitzero"` // from when there is no gap up to Until
 	Until  time.Time `json:"until,omitzero"` // the newest moment since the sidecar's start that can be restored
 	Queued uint64    `json:"queued"`         // bytes that wait for the bucket
 	Gap    string    `json:"gap"`            // why the moments of now will not be there; empty: they will

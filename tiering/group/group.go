@@ -144,6 +144,7 @@ func (s *Snapshot) each(do func(part) error) error {
 type answer struct {
 	Hold, Phase, Error string
 	Time               time.Time
+	unknown            bool // the sidecar is there, and has nothing of that name
 }
 
 // ask makes a request about a volume. query are names and values in turn.
@@ -161,5 +162,6 @@ func (s *Snapshot) ask(ctx context.Context, p part, method, path string, query .
 	if err = json.Unmarshal(body, &a); code != http.StatusOK {
 		err = errors.New(cmp.Or(a.Error, http.StatusText(code)))
 	}
+	a.unknown = code == http.StatusNotFound
 	return a, err
 }

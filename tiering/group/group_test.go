@@ -47,6 +47,7 @@ type world struct {
 	steps    []string
 	held     map[string]time.Time
 	frozen   map[string]time.Time // by pod and name
+	moved    map[string]bool      // likewise: the pod has left that one behind
 	warnings []error
 }
 
@@ -138,7 +139,9 @@ func (w *world) Ask(ctx context.Context, pod, method, path string) (int, []byte,
 		delete(w.frozen, pod+name)
 	}
 	w.mu.Unlock()
-	if what == "get" && !at.IsZero() {
+	if what == "get" && w.moved[pod+name] {
+		return http.StatusNotFound, nil, nil
+	} else if what == "get" && !at.IsZero() {
 		if err := w.upload(ctx, pod, name, at); err != nil {
 			answer["phase"], answer["error"] = "waiting", err.Error()
 		}
@@ -250,13 +253,13 @@ func TestFaults(t *testing.T) {
 				s := w.snapshot(fmt.Sprint("s", i), "abc")
 				if s.Schedule = "hourly"; w.create(s) == nil {
 					made = append(made, s.Name)
-					_, _ = w.c.Prune(t.Context(), s.Schedule, keep)
+					_, _ = w.c.Prune(t.Context(), s.Schedule, keep, func(pack.Volume) bool { return true })
 				}
 				w.end.Fail(faulty.Faults{})
 				require.Subset(t, w.restorable(), made[max(0, len(made)-2):])
 			}
 			w.end.Settle()
-			_, err := w.c.Prune(t.Context(), "hourly", keep)
+			_, err := w.c.Prune(t.Context(), "hourly", keep, func(pack.Volume) bool { return true })
 			require.NoError(t, err)
 			require.Equal(t, made[max(0, len(made)-2):], w.restorable())
 			stored, failed = stored+len(made), failed+5-len(made)
@@ -264,6 +267,50 @@ func TestFaults(t *testing.T) {
 	}
 	t.Logf("%d seeds: %d groups stored, %d failed", *seeds, stored, failed)
 	require.Greater(t, stored, failed)
+}
+
+// TestPodHasMoved: its old node may still upload a snapshot, until the new one has stored a later one.
+func TestPodHasMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, ctx := newWorld(t), t.Context()
+		w.moved = map[string]bool{"aleft": true, "alost": true}
+		left := w.snapshot("left", "a")
+		require.NoError(t, left.Take(ctx))
+		away := time.Now().Add(time.Minute)
+		w.fails = func(string) error { return map[bool]error{true: errors.New("no route")}[time.Now().Before(away)] }
+		time.AfterFunc(4*time.Minute, func() { _ = w.upload(ctx, "a", "left", left.Time) })
+		require.NoError(t, left.Store(ctx))
+		require.Regexp(t, `^\[waiting: .*no route waiting: .*its pod has left, which is given 5 min[^:]*\]$`,
+			fmt.Sprint(w.warnings))
+
+		lost := w.snapshot("lost", "ab")
+		require.NoError(t, lost.Take(ctx))
+		time.Sleep(time.Minute)
+		require.NoError(t, w.create(w.snapshot("later", "a")))
+		began := time.Now()
+		require.ErrorContains(t, lost.Store(ctx), "a later one is stored")
+		require.Less(t, time.Since(began), time.Second)
+	})
+}
+
+// TestKeepSparesTheLastOfAVolume: after scaling down, until the volume is deleted.
+func TestKeepSparesTheLastOfAVolume(t *testing.T) {
+	keep, err := schedule.Parse("@hourly", time.UTC, schedule.Keep{Last: 1})
+	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		for i, pods := range []string{"abc", "abc", "ab", "a", "a"} {
+			s := w.snapshot(fmt.Sprint("s", i), pods)
+			s.Schedule = "hourly"
+			require.NoError(t, w.create(s))
+		}
+		for _, c := range [][2]string{{"abc", "[s1 s2 s4]"}, {"ac", "[s1 s4]"}, {"", "[s4]"}} {
+			exists := func(id pack.Volume) bool { return strings.Contains(c[0], string(id)) }
+			_, err := w.c.Prune(t.Context(), "hourly", keep, exists)
+			require.NoError(t, err)
+			require.Equal(t, c[1], fmt.Sprint(w.restorable()))
+		}
+	})
 }
 
 func TestNames(t *testing.T) {
@@ -295,6 +342,8 @@ func TestNames(t *testing.T) {
 		}
 		_, _, err := (&inventory.Client{Bucket: w.c.Bucket, Tenant: "bank"}).Find(ctx, "data-a", "monday")
 		require.ErrorContains(t, err, "in its own namespace only")
+		_, err = w.c.Namesakes(ctx, "monday")
+		require.ErrorContains(t, err, "write @monday")
 
 		require.ErrorContains(t, w.source("a").Delete(ctx, 1, false), "group delete monday")
 		release, err := w.source("b").Hold(ctx, 1, "copy")

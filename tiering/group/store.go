@@ -16,6 +16,9 @@ import (
 // patience is for how long Store goes on with an error that need not pass, such as a pod that is gone.
 const patience = 5 * time.Minute
 
+// warnEvery is how soon another reason for waiting is told.
+const warnEvery = 30 * time.Second
+
 // Waiting begins the warnings that are over when Store returns.
 const Waiting = "waiting: "
 
@@ -49,14 +52,20 @@ func (s *Snapshot) locate(ctx context.Context, p part) error {
 		return errUploading
 	}
 	err := s.Inventory.Locate(ctx, p.Volume.Volume, s.Name, &s.Members[p.index])
-	if errors.Is(err, catalogue.ErrNoSnapshot) && unanswered != nil { // its next sidecar, or a keeper, may go on
+	const left = "it was on a node that its pod has left"
+	switch {
+	case a.unknown && errors.Is(err, inventory.ErrOvertaken):
+		return fmt.Errorf("%s: %w", left, err)
+	case a.unknown && errors.Is(err, catalogue.ErrNoSnapshot):
+		return fmt.Errorf("%s, which is given %.0f min to upload it", left, patience.Minutes())
+	case unanswered != nil && errors.Is(err, catalogue.ErrNoSnapshot): // its next sidecar, or a keeper, may go on
 		return unanswered
 	}
 	return err
 }
 
 func (s *Snapshot) retry(ctx context.Context, try func() error) error {
-	began, hopeful, warned := time.Now(), time.Now(), false
+	began, hopeful, warned, said := time.Now(), time.Now(), time.Time{}, ""
 	for {
 		err := try()
 		if errors.Is(err, errUploading) || bucket.Temporary(err) {
@@ -66,8 +75,9 @@ func (s *Snapshot) retry(ctx context.Context, try func() error) error {
 			time.Since(hopeful) > patience || ctx.Err() != nil {
 			return err
 		}
-		if normal := errors.Is(err, errUploading) && errors.Unwrap(err) == nil; !normal && !warned {
-			warned = true
+		normal := errors.Is(err, errUploading) && errors.Unwrap(err) == nil
+		if !normal && err.Error() != said && time.Since(warned) >= warnEvery {
+			warned, said = time.Now(), err.Error()
 			s.Warn(fmt.Errorf(Waiting+"%w", err))
 		}
 		select {

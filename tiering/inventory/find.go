@@ -132,7 +132,9 @@ func (inv *Inventory) noSnapshot(tenant, what string) error {
 		}
 	}
 	hint := "a snapshot is restored in its own namespace only"
-	if len(names) > 0 {
+	if g := inv.Group(what); g != nil && !g.Deleting { // it was taken for a volume's name
+		hint = "for the group of that name, write @" + what
+	} else if len(names) > 0 {
 		hint = "its newest groups are " + strings.Join(names, ", ")
 	}
 	return fmt.Errorf("%w: namespace %s has no %s in this bucket; %s", catalogue.ErrNoSnapshot, tenant, what, hint)

@@ -16,6 +16,9 @@ import (
 // ErrExists: another group has the name.
 var ErrExists = errors.New("the bucket has a snapshot of this name already: take another name")
 
+// ErrOvertaken is a catalogue.ErrNoSnapshot that will stay one: a volume's snapshots are stored in their order.
+var ErrOvertaken = fmt.Errorf("%w, and a later one is stored", catalogue.ErrNoSnapshot)
+
 // Same tells whether two groups are one. Kubernetes keeps times in whole seconds.
 func (g *Group) Same(other *Group) bool {
 	return other != nil && g.Name == other.Name && slices.EqualFunc(g.Members, other.Members, func(a, b Member) bool {
@@ -119,6 +122,9 @@ func (c *Client) Locate(ctx context.Context, v Volume, group string, m *Member) 
 			return nil
 		}
 	}
+	if newest := all.Newest(); newest != nil && newest.Time.Truncate(time.Second).After(m.Time) {
+		return ErrOvertaken
+	}
 	return catalogue.ErrNoSnapshot
 }
 
@@ -154,24 +160,34 @@ func (c *Client) Discard(ctx context.Context, g Group, volumes []Volume) error {
 	return nil
 }
 
-// Prune deletes the groups of a schedule that it does not keep. One that cannot go stops no other.
-func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule) (deleted []string, failed error) {
+// Prune deletes the groups of a schedule that it does not keep. One that cannot go stops no other. The last
+// group with a volume that exists stays, too: a volume without a pod gets into no newer one.
+func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, exists func(pack.Volume) bool,
+) (deleted []string, failed error) {
 	inv, err := c.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var names, expired []string
 	var times []time.Time
+	lastWith := map[pack.Volume]int{}
 	for _, g := range inv.Groups {
 		if g.Deleting {
 			expired = append(expired, g.Name)
 		} else if g.Schedule == name {
+			for _, m := range g.Members {
+				lastWith[m.ID] = len(names)
+			}
 			names, times = append(names, g.Name), append(times, g.Time)
 		}
 	}
-	for i, kept := range s.Kept(times) {
-		if !kept {
-			expired = append(expired, names[i])
+	kept := s.Kept(times)
+	for id, i := range lastWith {
+		kept[i] = kept[i] || exists(id)
+	}
+	for i, name := range names {
+		if !kept[i] {
+			expired = append(expired, name)
 		}
 	}
 	for _, name := range expired {

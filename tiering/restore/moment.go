@@ -98,7 +98,8 @@ func NoMoment(windows []Window, t time.Time) error {
 		return fmt.Errorf("%w: the first is %s; give that, or an older snapshot with @N",
 			ErrNoMoment, FormatTime(after))
 	case after.IsZero():
-		return fmt.Errorf("%w: the last so far is %s; give that, or @latest in place of the time",
+		return fmt.Errorf("%w: the last so far is %s; if the volume still runs, more comes within a minute or "+
+			"its class's ship; else give that time, or @latest",
 			ErrNoMoment, FormatTime(before))
 	}
 	return fmt.Errorf("%w: the log has a gap there; the nearest are %s and %s",

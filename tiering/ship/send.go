@@ -123,9 +123,12 @@ func (s *Shipper) adopt(ctx context.Context, c *pack.Catalogue) (snapshot bool, 
 	if err := s.cfg.Catalogue.Rebase(ctx, entry.Number, entry.Log); err != nil {
 		return false, err
 	}
-	d.base, d.content, d.candidates = entry, 0, nil
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if d.base.Number == 0 {
+		s.since = entry.Log.Since
+	}
+	d.base, d.content, d.candidates = entry, 0, nil
 	s.based, s.until, s.level = d.chain == s.encoder.chain, last.Until, last.Until
 	s.problems[ofSnapshot] = nil
 	return false, nil

@@ -37,6 +37,7 @@ func TestAnyMoment(t *testing.T) {
 	}
 	require.Len(t, v.windows(), 1)
 	w := v.windows()[0]
+	require.WithinDuration(t, w.From, v.shipper.Status().Since, 0, "a later base is no gap")
 	v.requireMoment(moment{w.From, v.moments[14].state})
 	v.requireMoment(moment{w.Until, v.Now()})
 	_, err = v.at(w.From.Add(-1))
@@ -72,6 +73,7 @@ func TestGap(t *testing.T) {
 	v.requireMoment(queued)
 	require.EqualValues(t, 1, v.shipper.Status().Gaps)
 	w := v.windows()
+	require.WithinDuration(t, w[1].From, v.shipper.Status().Since, 0)
 	_, err = v.at(lost.time)
 	require.ErrorContains(t, err, "gap there; the nearest are "+restore.FormatTime(w[0].Until)+" and "+
 		restore.FormatTime(w[1].From))

@@ -52,7 +52,8 @@ type Shipper struct {
 	queued   int64     // bytes of both
 	dropping bool      // the chain has ended, and the next has not begun
 	based    bool      // the chain has a base
-	until    time.Time // see Status
+	since    time.Time // see Status
+	until    time.Time // likewise
 	level    time.Time // when the bucket had everything last
 	gaps     int64
 	problems [2]error // of the last segment, and the last snapshot
@@ -116,6 +117,7 @@ func signal(c chan struct{}) {
 
 // Status is how far a log is shipped.
 type Status struct {
+	Since  time.Time     // from when there is no gap up to Until
 	Until  time.Time     // the newest moment that can be restored; zero: none of this owner's
 	Lag    time.Duration // since the bucket had everything
 	Queued int64         // bytes
@@ -128,7 +130,7 @@ type Status struct {
 func (s *Shipper) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st := Status{Until: s.until, Lag: max(s.cfg.Now().Sub(s.level), 0), Queued: s.queued, Gaps: s.gaps,
+	st := Status{Since: s.since, Until: s.until, Lag: max(s.cfg.Now().Sub(s.level), 0), Queued: s.queued, Gaps: s.gaps,
 		Err: cmp.Or(s.problems[:]...)}
 	if s.dropping {
 		st.Gap = "the bucket has not taken all that was written"

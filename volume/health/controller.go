@@ -9,3 +9,10 @@ const (
 	TokenSecret = "controller-token"
 	TokenField  = "token"
 )
+
+// BucketChecks is a ConfigMap in v1alpha1.KeysNamespace. For each class with a bucket, the controller says there
+// why that cannot be used, or nothing.
+const BucketChecks = "bucket-checks"
+
+// ReasonRestoreFailed is that of a pod's event. Its message begins with "Volume NAME: ".
+const ReasonRestoreFailed = "RestoreFailed"

@@ -32,7 +32,8 @@ type Replica struct {
 
 // Log is how far a volume's log is shipped: status.Log without its texts, which may have names.
 type Log struct {
-	Until   int64 `json:"until,omitempty"` // Unix time, in seconds
+	Since   int64 `json:"since,omitempty"` // Unix time, in seconds
+	Until   int64 `json:"until,omitempty"`
 	Gap     bool  `json:"gap"`
 	Failing bool  `json:"failing"`
 }

@@ -2,8 +2,6 @@ package admission
 
 import (
 	"context"
-	"encoding/json"
-	"net/http"
 
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
@@ -15,24 +13,31 @@ import (
 // validateObject refuses a VolumeClass or SnapshotSchedule that cannot be used, before it replaces one that can.
 func validateObject(_ context.Context, req admission.Request) (admission.Response, outcome) {
 	var problems []spec.Problem
-	var warnings []string
-	switch req.Kind.Kind {
-	case v1alpha1.KindVolumeClass:
-		var class spec.Class
+	var class spec.Class
+	switch {
+	case req.Name == "": // generateName has not been applied yet; the schema and the controller say what is wrong
+	case req.Kind.Kind == v1alpha1.KindVolumeClass:
 		class, problems = webhook.ParseClass(req.Object.Raw)
-		if class.Ship > 0 && class.Bucket.URL == "" {
-			warnings = append(warnings, "spec.ship: nothing is shipped, because the class has no bucket; "+
-				"fix: add spec.bucket (docs/cluster-snapshots.md)")
-		}
-	case v1alpha1.KindSnapshotSchedule:
-		var o v1alpha1.SnapshotSchedule
-		if err := json.Unmarshal(req.Object.Raw, &o); err != nil {
-			return admission.Errored(http.StatusBadRequest, err), failed
-		}
-		_, problems = spec.NewSchedule(&o)
+	case req.Kind.Kind == v1alpha1.KindSnapshotSchedule:
+		problems = webhook.CheckSchedule(req.Object.Raw)
 	}
 	if len(problems) > 0 {
 		return refuse(problems), refused
 	}
-	return admission.Allowed("").WithWarnings(warnings...), accepted
+	return admission.Allowed("").WithWarnings(classWarnings(class)...), accepted
+}
+
+// classWarnings tell of fields that do nothing.
+func classWarnings(class spec.Class) (all []string) {
+	if class.Ship > 0 && class.Bucket.URL == "" {
+		all = append(all, "spec.ship: nothing is shipped, because the class has no bucket; "+
+			"fix: add spec.bucket (docs/cluster-snapshots.md)")
+	}
+	if class.KeepSnapshots > 0 {
+		all = append(all, "spec.snapshots.keep: deletes nothing in a cluster; fix: use keep of a SnapshotSchedule")
+	}
+	if class.EvictAbove > 0 {
+		all = append(all, "spec.evictAbove: in a cluster all content stays on the disks; fix: remove it")
+	}
+	return all
 }

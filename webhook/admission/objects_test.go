@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,23 +15,33 @@ func TestValidateObject(t *testing.T) {
 	public, _, err := recoverykey.Generate()
 	require.NoError(t, err)
 	bucket := `"bucket": {"url": "http://127.0.0.1/b", "secret": "s", "recoveryKey": "` + public.String()
-	const withoutBucket = `"ship": "5s"`
 	const schedule = `"selector": {}, "keep": {"last": 1}, "schedule": `
 	for _, c := range []struct{ kind, spec, refusal string }{
 		{"VolumeClass", bucket + `"}, "ship": "5s"`, ""},
 		{"VolumeClass", bucket + `"}, "ship": "0s"`, `spec.ship: "0s": is out of range`},
 		{"VolumeClass", bucket + `0"}`, "is mistyped"},
-		{"VolumeClass", withoutBucket, ""},
+		{"VolumeClass", strings.Replace(bucket, "http://", "", 1) + `"}`, "has no scheme"},
+		{"SnapshotSchedule", `"selector": {}, "schedule": "@daily", "keep": 0`, "does not say which snapshots stay"},
 		{"SnapshotSchedule", schedule + `"@daily"`, ""},
 		{"SnapshotSchedule", schedule + `"0 0 30 2 *"`, "names a day that never comes"},
 	} {
-		var req admission.Request
-		req.Kind.Kind, req.Object.Raw = c.kind, []byte(`{"metadata": {"name": "a"}, "spec": {`+c.spec+"}}")
-		r, _ := validateObject(t.Context(), req)
+		r := admitObject(t, c.kind, c.spec)
 		require.Equal(t, c.refusal == "", r.Allowed, r.Result.Message)
 		require.Contains(t, r.Result.Message, c.refusal)
-		require.Equal(t, c.spec == withoutBucket, len(r.Warnings) > 0)
+		require.Empty(t, r.Warnings)
 	}
+	for _, idle := range []string{`"ship": "5s"`, `"snapshots": {"keep": 3}`, `"evictAbove": "1Gi"`} {
+		r := admitObject(t, "VolumeClass", idle)
+		require.True(t, r.Allowed, idle)
+		require.Len(t, r.Warnings, 1, idle)
+	}
+}
+
+func admitObject(t *testing.T, kind, fields string) admission.Response {
+	var req admission.Request
+	req.Name, req.Kind.Kind, req.Object.Raw = "a", kind, []byte(`{"metadata": {"name": "a"}, "spec": {`+fields+"}}")
+	r, _ := validateObject(t.Context(), req)
+	return r
 }
 
 func TestNoBuiltInClassForOneWithABucket(t *testing.T) {

@@ -203,6 +203,10 @@ func TestClasses(t *testing.T) {
 	require.NoError(t, k.client.Create(t.Context(), p), "at once, whether the webhook has heard of it or not")
 	require.Contains(t, p.Spec.InitContainers[0].Args, "--volume=name=data,size=67108864,class=tiny,replicas=1,sealing=on,trace=every")
 	require.Equal(t, "96Mi", p.Spec.InitContainers[0].Resources.Limits.Memory().String())
+	halfway := newClass()
+	halfway.SetName("halfway")
+	halfway.Object["spec"] = map[string]any{"ship": int64(5)}
+	require.ErrorContains(t, k.client.Create(t.Context(), halfway), "fix: ", "the webhook is asked before the schema")
 	broken := newClass()
 	broken.SetName("broken")
 	broken.Object["spec"] = map[string]any{"minSize": "2Gi", "maxSize": "1Gi"}

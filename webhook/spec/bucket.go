@@ -79,6 +79,8 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 	const forms = "https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET"
 	switch u, err := url.Parse(b.URL); {
 	case b.URL == "" && b.Secret == "": // enough for dev mode
+	case b.URL != "" && !strings.Contains(b.URL, "://"):
+		bad(".url", "has no scheme", forms, "put https:// or http:// before it")
 	case err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "s3"}, u.Scheme) ||
 		u.Scheme != "s3" && strings.Trim(u.Path, "/") == "":
 		bad(".url", "names no bucket", forms, "write one of these")

@@ -111,6 +111,16 @@ tests:
       exp_annotations: {summary: "Schedule bad has stored no snapshot for a day. kubectl remora snapshot list -n shop says why."}
 - interval: 1m
   input_series:
+  - {series: 'remora_controller_bucket_up{class="bad"}', values: 0x30}
+  - {series: 'remora_controller_bucket_up{class="good"}', values: 1x20 0x10}
+  alert_rule_test:
+  - alertname: RemoraBucketUnusable
+    eval_time: 25m
+    exp_alerts:
+    - exp_labels: {severity: warning, class: bad}
+      exp_annotations: {summary: "Nothing reaches the bucket of class bad. kubectl remora doctor says why."}
+- interval: 1m
+  input_series:
   - {series: 'remora_bucket_log_lag_seconds{volume="bad"}', values: 0+60x30}
   - {series: 'remora_bucket_log_lag_seconds{volume="good"}', values: 0+60x14 5x15}
   alert_rule_test:

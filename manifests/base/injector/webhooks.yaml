@@ -65,6 +65,20 @@ webhooks:
   failurePolicy: Fail
   sideEffects: None
   timeoutSeconds: 5
+# A class or schedule that is wrong would stop its pods at their next start, or its snapshots. Nothing is changed: it stands here to be
+# asked before the schema, whose errors say neither what is allowed nor the fix.
+- name: objects.remora.dev
+  admissionReviewVersions: [v1]
+  clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /validate-objects}}
+  rules: [{apiGroups: [remora.dev], apiVersions: [v1alpha1], operations: [CREATE, UPDATE], resources: [volumeclasses, snapshotschedules]}]
+  objectSelector:
+    matchExpressions: [{key: remora.dev/revision, operator: DoesNotExist}]
+  matchConditions:
+  - name: changes
+    expression: request.operation != 'UPDATE' || !has(object.spec) || object.spec != oldObject.spec
+  failurePolicy: Ignore
+  sideEffects: None
+  timeoutSeconds: 5
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
@@ -137,18 +151,6 @@ webhooks:
     expression: >-
       [object.metadata, (object.kind == 'CronJob' ? object.spec.jobTemplate.spec.template : object.spec.template).metadata].exists(m,
       has(m.annotations) && m.annotations.exists(k, k.lowerAscii().contains('remora.dev/')))
-  failurePolicy: Ignore
-  sideEffects: None
-  timeoutSeconds: 5
-# The same for classes and schedules. One that is wrong would stop its pods at their next start, or its snapshots.
-- name: objects.remora.dev
-  admissionReviewVersions: [v1]
-  clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /validate-objects}}
-  rules: [{apiGroups: [remora.dev], apiVersions: [v1alpha1], operations: [CREATE, UPDATE], resources: [volumeclasses, snapshotschedules]}]
-  objectSelector: *revision
-  matchConditions:
-  - name: changes
-    expression: request.operation != 'UPDATE' || object.spec != oldObject.spec
   failurePolicy: Ignore
   sideEffects: None
   timeoutSeconds: 5

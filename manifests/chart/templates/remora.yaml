@@ -1780,6 +1780,39 @@ webhooks:
     scope: Namespaced
   sideEffects: None
   timeoutSeconds: 5
+- admissionReviewVersions:
+  - v1
+  clientConfig:
+{{- if eq .Values.certificate "secret" }}
+    caBundle: {{ .Values.caBundle }}
+{{- end }}
+    service:
+      name: remora-webhook
+      namespace: {{ .Release.Namespace }}
+      path: /validate-objects
+  failurePolicy: Ignore
+  matchConditions:
+  - expression: request.operation != 'UPDATE' || !has(object.spec) || object.spec
+      != oldObject.spec
+    name: changes
+  name: objects.remora.dev
+  objectSelector:
+    matchExpressions:
+    - key: remora.dev/revision
+      operator: DoesNotExist
+  rules:
+  - apiGroups:
+    - remora.dev
+    apiVersions:
+    - v1alpha1
+    operations:
+    - CREATE
+    - UPDATE
+    resources:
+    - volumeclasses
+    - snapshotschedules
+  sideEffects: None
+  timeoutSeconds: 5
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
@@ -1971,38 +2004,6 @@ webhooks:
     - jobs
     - cronjobs
     scope: Namespaced
-  sideEffects: None
-  timeoutSeconds: 5
-- admissionReviewVersions:
-  - v1
-  clientConfig:
-{{- if eq .Values.certificate "secret" }}
-    caBundle: {{ .Values.caBundle }}
-{{- end }}
-    service:
-      name: remora-webhook
-      namespace: {{ .Release.Namespace }}
-      path: /validate-objects
-  failurePolicy: Ignore
-  matchConditions:
-  - expression: request.operation != 'UPDATE' || object.spec != oldObject.spec
-    name: changes
-  name: objects.remora.dev
-  objectSelector:
-    matchExpressions:
-    - key: remora.dev/revision
-      operator: DoesNotExist
-  rules:
-  - apiGroups:
-    - remora.dev
-    apiVersions:
-    - v1alpha1
-    operations:
-    - CREATE
-    - UPDATE
-    resources:
-    - volumeclasses
-    - snapshotschedules
   sideEffects: None
   timeoutSeconds: 5
 {{- if eq .Values.certificate "cert-manager" }}

@@ -66,6 +66,12 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: Schedule {{ $labels.schedule }} has stored no snapshot for a day. kubectl remora snapshot list -n {{ $labels.tenant }} says why.
+    - alert: RemoraBucketUnusable
+      expr: remora_controller_bucket_up == 0
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: Nothing reaches the bucket of class {{ $labels.class }}. kubectl remora doctor says why.
     - alert: RemoraLogNotShipped
       expr: remora_bucket_log_lag_seconds > 600
       for: 10m

@@ -18,6 +18,7 @@ patches:
 # Each webhook twice: for all of a labelled namespace, and for labelled pods of any namespace that opted in.
 - target: {kind: MutatingWebhookConfiguration}
   patch: |
+    - {op: remove, path: /webhooks/2} # classes and schedules are checked by the default revision
     - {op: copy, from: /webhooks/0, path: /webhooks/-}
     - {op: copy, from: /webhooks/1, path: /webhooks/-}
     - {op: replace, path: /webhooks/0/namespaceSelector/matchExpressions/1, value: {key: remora.dev/revision, operator: In, values: [canary]}}
@@ -30,7 +31,6 @@ patches:
     - {op: replace, path: /webhooks/3/objectSelector/matchExpressions/0, value: {key: remora.dev/revision, operator: In, values: [canary]}}
 - target: {kind: ValidatingWebhookConfiguration}
   patch: |
-    - {op: remove, path: /webhooks/3} # classes and schedules are checked by the default revision
     - {op: copy, from: /webhooks/0, path: /webhooks/-}
     - {op: copy, from: /webhooks/1, path: /webhooks/-}
     - {op: copy, from: /webhooks/2, path: /webhooks/-}

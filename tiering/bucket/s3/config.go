@@ -27,6 +27,8 @@ type Config struct {
 	CredentialsFile string // in the form of ~/.aws/credentials; read again when the credentials have run out
 	Profile         string // the section of that file; "" is default
 
+	CredentialsFix string // ends the errors about credentials; "" names the variables
+
 	CAFile string // PEM, of authorities to trust besides the system's
 
 	Stall time.Duration // after which a connection on which no byte moves is given up; 0 is 30 s
@@ -60,6 +62,7 @@ func FromEnvironment(getenv func(string) string, bucketURL string) Config {
 }
 
 func (c Config) withDefaults() Config {
+	c.CredentialsFix = cmp.Or(c.CredentialsFix, credentialsFix)
 	if c.Stall == 0 {
 		c.Stall = 30 * time.Second
 	}

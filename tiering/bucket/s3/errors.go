@@ -28,7 +28,7 @@ func (e *Endpoint) explain(ctx context.Context, err error, c bucket.Condition) e
 	}
 	if missing, ok := errors.AsType[*credentialsError](err); ok {
 		e.creds.Expire()
-		return fmt.Errorf("%w: %s; %s", bucket.ErrDenied, missing.why, credentialsFix)
+		return fmt.Errorf("%w: %s; %s", bucket.ErrDenied, missing.why, e.cfg.CredentialsFix)
 	}
 	return e.unreachable(err)
 }
@@ -46,13 +46,13 @@ func (e *Endpoint) refusal(r minio.ErrorResponse, c bucket.Condition) error {
 		return bucket.ErrNotFound
 	case "ExpiredToken", "TokenRefreshRequired", "ExpiredTokenException", "400 Bad Request": // the last is that of a HEAD, which has no words
 		e.creds.Expire()
-		return fmt.Errorf("%w (%s); %s", bucket.ErrExpired, said, credentialsFix)
+		return fmt.Errorf("%w (%s); %s", bucket.ErrExpired, said, e.cfg.CredentialsFix)
 	case "SignatureDoesNotMatch":
 		e.creds.Expire()
-		return fmt.Errorf("%w: the secret key does not belong to the access key; %s", bucket.ErrDenied, credentialsFix)
+		return fmt.Errorf("%w: the secret key does not belong to the access key; %s", bucket.ErrDenied, e.cfg.CredentialsFix)
 	case "InvalidAccessKeyId", "InvalidToken", "XAdminUserNotFound":
 		e.creds.Expire()
-		return fmt.Errorf("%w: it does not know the access key; %s", bucket.ErrDenied, credentialsFix)
+		return fmt.Errorf("%w: it does not know the access key; %s", bucket.ErrDenied, e.cfg.CredentialsFix)
 	case "RequestTimeTooSkewed":
 		return fmt.Errorf("%w: the clock of this machine is wrong (%s); correct it", bucket.ErrDenied, said)
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "InvalidRegion", "IllegalLocationConstraintException", "301 Moved Permanently":

@@ -1,0 +1,53 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/doctor"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// bucketProblems is health.BucketChecks; empty for who may not read that.
+func (c *Cluster) bucketProblems(ctx context.Context) map[string]string {
+	var m corev1.ConfigMap
+	_ = c.objects.Get(ctx, client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: health.BucketChecks}, &m)
+	return m.Data
+}
+
+func examineBuckets(problems map[string]string) (all []doctor.Finding) {
+	for _, class := range slices.Sorted(maps.Keys(problems)) {
+		f := doctor.Finding{Level: doctor.Fine, About: "class " + class, Text: "its bucket can be used"}
+		if why := problems[class]; why != "" {
+			f.Level, f.Text = doctor.Stops, "nothing reaches its bucket: "+why
+			f.Fix = "correct that; it is tried each minute. Its URL and Secret: kubectl get volumeclass " + class + " -o yaml"
+		}
+		all = append(all, f)
+	}
+	return all
+}
+
+// restoreProblem is why the volume's pod has failed to restore it last, if it is still waiting for that.
+func (c *Cluster) restoreProblem(ctx context.Context, o *v1alpha1.VolumeObject) (problem string) {
+	var events corev1.EventList
+	if o.Status.Phase != v1alpha1.VolumePending || c.objects.List(ctx, &events, client.InNamespace(o.Namespace),
+		client.MatchingFields{"reason": health.ReasonRestoreFailed, "involvedObject.uid": o.Status.OwnerUID}) != nil {
+		return ""
+	}
+	slices.SortStableFunc(events.Items, func(a, b corev1.Event) int {
+		return a.LastTimestamp.Compare(b.LastTimestamp.Time)
+	})
+	for _, e := range events.Items {
+		if why, ours := strings.CutPrefix(e.Message, "Volume "+o.Name+": "); ours {
+			problem = fmt.Sprint("its restore has failed, and is tried again: ", why)
+		}
+	}
+	return problem
+}
