@@ -143,7 +143,8 @@ func (g *groups) listCommand() *cobra.Command {
 		case *output == "json":
 			return writeJSON(cmd.OutOrStdout(), map[string]any{"groups": append([]inventory.Group{}, inv.Groups...)})
 		case len(inv.Groups) == 0:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no group snapshots in %s. -n names another.\n",
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no group snapshots in %s. -n names another.\n"+
+				"For those of a cluster, end the URL with /tenant/%[1]s.\n",
 				g.namespace, g.url)
 			return err
 		}

@@ -243,7 +243,8 @@ exec postgres -D /data/pg -k /tmp -c listen_addresses=`, restricted)
 	s.applyBacked(statefulSet("db", 1, server), s.name, "")
 	query("db-0", "create table orders as select generate_series(1, 1000) n")
 	require.Contains(t, s.mustRemora("snapshot", "create", "monday", "-l", "app=db", "--before=psql -c CHECKPOINT"), "Application")
-	from := fmt.Sprint("data-db-0@", s.snapshotIn("monday", v1alpha1.SnapshotStored).Volumes[0].Number)
+	stored := s.snapshotIn("monday", v1alpha1.SnapshotStored).Volumes[0]
+	old, from := stored.ID, fmt.Sprint("data-db-0@", stored.Number)
 	query("db-0", "delete from orders where n > 10")
 	query("db-0", "select pg_sleep(10)") // what a shipped log may lack
 
@@ -256,13 +257,23 @@ exec postgres -D /data/pg -k /tmp -c listen_addresses=`, restricted)
 	require.NotContains(t, s.kubectl("get", "secrets", "-A"), "volume-")
 
 	s.makeAnew()
-	s.backedClass(b, "")
+	s.backedClass(b, "ship: 1s,")
 	s.applyBacked(statefulSet("db", 1, server), s.name, from)
 	s.told("RestoreFailed", "kubectl create secret generic remora-recovery")
 	s.ownSecret("remora-recovery", "--from-file="+b.keyFile)
-	s.applyBacked(statefulSet("newest", 1, server), s.name, "data-db-0")
+	s.applyBacked(statefulSet("newest", 1, server), s.name, old+"@latest")
 	require.Equal(t, "1000\n", query("db-0", "select count(*) from orders"))
 	require.Equal(t, "10\n", query("newest-0", "select count(*) from orders"))
 	s.same("data-db-0")
 	require.Equal(t, "Application", s.snapshotIn("monday", v1alpha1.SnapshotStored).Consistency)
+
+	// The recovery key is put away again, and the new volume's own moments come back without it.
+	s.kubectl("-n", "remora-system", "delete", "secret", "remora-recovery")
+	s.shipped("db-0", time.Time{})
+	query("db-0", "delete from orders where n > 500")
+	before := time.Now()
+	query("db-0", "delete from orders")
+	s.shipped("db-0", before)
+	s.applyBacked(statefulSet("undone", 1, server), s.name, "data-db-0@"+before.Format(time.RFC3339Nano))
+	require.Equal(t, "500\n", query("undone-0", "select count(*) from orders"))
 }

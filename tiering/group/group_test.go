@@ -345,6 +345,11 @@ func TestNames(t *testing.T) {
 		_, err = w.c.Namesakes(ctx, "monday")
 		require.ErrorContains(t, err, "write @monday")
 
+		keyless := *w.c
+		keyless.Key = func(context.Context, inventory.Volume, [][]byte) ([]byte, error) { return nil, errors.New("no key") }
+		require.ErrorContains(t, keyless.Delete(ctx, "monday"), "no key")
+		require.Equal(t, []string{"monday", "tuesday"}, w.restorable())
+
 		require.ErrorContains(t, w.source("a").Delete(ctx, 1, false), "group delete monday")
 		release, err := w.source("b").Hold(ctx, 1, "copy")
 		require.NoError(t, err)

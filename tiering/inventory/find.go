@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +31,7 @@ func (c *Client) Find(ctx context.Context, name, which string, more ...Volume,
 		return nil, 0, err
 	}
 	var choices []string
-	for _, v := range volumes {
+	for _, v := range volumes.Open {
 		for _, s := range slices.Backward(v.Catalogue.Snapshots) {
 			if s.Phase == pack.Stored && (which == s.Name || which == s.Number.String()) {
 				source, n = v.Source, s.Number
@@ -39,10 +40,15 @@ func (c *Client) Find(ctx context.Context, name, which string, more ...Volume,
 			}
 		}
 	}
-	switch len(choices) {
-	case 0:
+	switch {
+	case volumes.Locked != nil && len(choices) == 0:
+		return nil, 0, volumes.Locked
+	case volumes.Locked != nil:
+		return nil, 0, fmt.Errorf("write %s; or, if another volume called %s is meant: %w",
+			strings.Join(choices, ", or "), name, volumes.Locked)
+	case len(choices) == 0:
 		return nil, 0, inv.noSnapshot(c.Tenant, name+"@"+which)
-	case 1:
+	case len(choices) == 1:
 		return source, n, nil
 	}
 	return nil, 0, fmt.Errorf("%d volumes were called %s and have such a snapshot; write %s",
@@ -83,21 +89,29 @@ type Namesake struct {
 	Catalogue *pack.Catalogue
 }
 
-// Namesakes returns at least one, or catalogue.ErrNoSnapshot. name and more are as for Find.
-func (c *Client) Namesakes(ctx context.Context, name string, more ...Volume) ([]Namesake, error) {
+// Namesakes are all of a name.
+type Namesakes struct {
+	Open []Namesake
+	// Locked tells of a further one whose key is not here, as after the recovery key was put away; nil: none.
+	Locked error
+}
+
+// Namesakes returns at least one that is open; else why one is locked, or catalogue.ErrNoSnapshot. name and more
+// are as for Find.
+func (c *Client) Namesakes(ctx context.Context, name string, more ...Volume) (Namesakes, error) {
 	inv, err := c.Read(ctx)
 	if err != nil {
-		return nil, err
+		return Namesakes{}, err
 	}
 	all, err := c.namesakes(ctx, inv, name, more)
-	if err == nil && len(all) == 0 {
-		err = inv.noSnapshot(c.Tenant, name)
+	if len(all.Open) == 0 {
+		err = cmp.Or(err, all.Locked, inv.noSnapshot(c.Tenant, name))
 	}
 	return all, err
 }
 
 func (c *Client) namesakes(ctx context.Context, inv *Inventory, name string, more []Volume,
-) (all []Namesake, err error) {
+) (all Namesakes, err error) {
 	for _, v := range more {
 		if inv.Volume(v.ID) == nil {
 			inv.Volumes = append(inv.Volumes, v)
@@ -111,14 +125,17 @@ func (c *Client) namesakes(ctx context.Context, inv *Inventory, name string, mor
 			continue // it never had a snapshot, so its key is not missed
 		}
 		var n Namesake
-		if n.Source, err = c.Open(ctx, v); err != nil {
-			return nil, err
+		if n.Source, err = c.Open(ctx, v); errors.As(err, new(noKey)) {
+			all.Locked = err
+			continue
+		} else if err != nil {
+			return all, err
 		}
 		if n.Catalogue, err = n.Source.Catalogue(ctx); err != nil {
-			return nil, err
+			return all, err
 		}
 		if n.Catalogue.Newest() != nil {
-			all = append(all, n)
+			all.Open = append(all.Open, n)
 		}
 	}
 	return all, nil

@@ -65,24 +65,26 @@ func (c *Client) Add(ctx context.Context, g Group) error {
 // Delete removes a group with its snapshots, or returns catalogue.ErrNoSnapshot. After another error it may
 // be Deleting: then it is not restored any more, and the next Delete or Prune goes on.
 func (c *Client) Delete(ctx context.Context, name string) error {
-	var inv *Inventory
-	err := c.edit(ctx, func(now *Inventory) error {
-		if inv = now; inv.Group(name) == nil {
+	var g *Group
+	var sources []*catalogue.Client
+	err := c.edit(ctx, func(inv *Inventory) (err error) {
+		if g = inv.Group(name); g == nil {
 			return inv.noSnapshot(c.Tenant, name)
 		}
-		inv.Group(name).Deleting = true
+		sources = make([]*catalogue.Client, len(g.Members))
+		for i, m := range g.Members { // first: who lacks a key changes nothing
+			if sources[i], err = c.openMember(ctx, inv, m); err != nil {
+				return fmt.Errorf("%s: volume %s: %w", name, m.Volume, err)
+			}
+		}
+		g.Deleting = true
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	g := inv.Group(name)
-	for _, m := range g.Members {
-		source, err := c.openMember(ctx, inv, m)
-		if err == nil {
-			err = deleteMember(ctx, source, g, m.Number)
-		}
-		if err != nil {
+	for i, m := range g.Members {
+		if err := deleteMember(ctx, sources[i], g, m.Number); err != nil {
 			return fmt.Errorf("%s: volume %s: %w", name, m.Volume, err)
 		}
 	}

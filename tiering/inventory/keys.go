@@ -76,6 +76,11 @@ func (c *Client) storeKey(ctx context.Context, v Volume, recoveryKey string) (id
 	return public.ID(), err
 }
 
+// noKey is an error of Client.Key.
+type noKey struct{ error }
+
+func (e noKey) Unwrap() error { return e.error }
+
 // Open returns the catalogue of a volume, with its key.
 func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) {
 	source := &catalogue.Client{Bucket: c.Bucket, Volume: v.ID}
@@ -91,9 +96,10 @@ func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) 
 		}
 	}
 	key, err := c.Key(ctx, v, wrapped)
-	if err == nil {
-		source.Keys, err = seal.New(key, c.Tenant)
+	if err != nil {
+		return nil, noKey{err}
 	}
+	source.Keys, err = seal.New(key, c.Tenant)
 	return source, err
 }
 

@@ -127,5 +127,5 @@ func UnwrapAny(files map[string][]byte, tenant, id string, wrapped [][]byte) ([]
 		why += fmt.Sprintf(" (%s is another key)", name)
 	}
 	return nil, fmt.Errorf("this cluster has not the key of volume %s%s; an administrator gives it the recovery "+
-		"key, in Remora's namespace: kubectl create secret generic %s --from-file=FILE", id, why, Secret)
+		"key, in Remora's namespace: kubectl create secret generic %s -n remora-system --from-file=FILE", id, why, Secret)
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// From returns the state that the new volume of a name begins with. more are volumes that the inventory may
-// not list.
+// From returns the state that the new volume of a name begins with. more are volumes that exist here; the
+// inventory may not list them.
 func From(ctx context.Context, c *inventory.Client, name string, from spec.From, more ...inventory.Volume,
 ) (*restore.Snapshot, error) {
 	if from.Snapshot != "" {
@@ -31,17 +31,27 @@ func From(ctx context.Context, c *inventory.Client, name string, from spec.From,
 	if err != nil {
 		return nil, err
 	}
-	histories := make([]history, len(volumes))
-	for i, v := range volumes {
+	histories := make([]history, len(volumes.Open))
+	for i, v := range volumes.Open {
 		histories[i].Namesake = v
 		if histories[i].windows, err = restore.Windows(ctx, v.Source, v.Catalogue); err != nil {
 			return nil, err
 		}
 	}
 	if !from.Time.IsZero() {
-		return moment(ctx, name, histories, from.Time)
+		s, err := moment(ctx, name, histories, from.Time)
+		if errors.Is(err, restore.ErrNoMoment) && volumes.Locked != nil {
+			err = fmt.Errorf("%w. Another volume called %s may have it: %w", err, name, volumes.Locked)
+		}
+		return s, err
 	}
 	newest := slices.MaxFunc(histories, func(a, b history) int { return a.end().Compare(b.end()) })
+	lives := slices.ContainsFunc(more, func(v inventory.Volume) bool { return v.ID == newest.Source.Volume })
+	if volumes.Locked != nil && !lives { // that may have gone on elsewhere, after a drill here
+		return nil, fmt.Errorf("of the volumes called %s whose keys are here, the newest ends at %s: write that time "+
+			"or %s@latest. Another one may be newer: %w", name, restore.FormatTime(newest.end()), newest.Source.Volume,
+			volumes.Locked)
+	}
 	return restore.Latest(ctx, newest.Source)
 }
 

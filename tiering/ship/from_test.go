@@ -2,6 +2,7 @@ package ship_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -19,8 +20,12 @@ import (
 // TestVolumesOfOneName: a volume is replaced by another of its name, and beside that one a drill runs for a while.
 func TestVolumesOfOneName(t *testing.T) {
 	objects, volumes := faulty.New(), map[pack.Volume]*volume{}
+	var locked pack.Volume
 	tenant := &inventory.Client{Tenant: "tenant",
 		Key: func(_ context.Context, v inventory.Volume, _ [][]byte) ([]byte, error) {
+			if v.ID == locked {
+				return nil, errors.New("no key")
+			}
 			return volumes[v.ID].Key(), nil
 		}}
 	begin := func(id pack.Volume) *volume {
@@ -60,6 +65,25 @@ func TestVolumesOfOneName(t *testing.T) {
 		{Time: inBoth.time}:             ", or drill@" + format(inBoth.time),
 		{Volume: "data", Snapshot: "1"}: "3 volumes were called data",
 		{Volume: "never-stored"}:        "has no never-stored in this bucket",
+	} {
+		_, err := restored(from)
+		require.ErrorContains(t, err, want)
+	}
+
+	// A volume whose key was put away hinders only where it may be the one that is meant.
+	locked = "old"
+	state, err := restored(spec.From{Time: inLiving.time})
+	require.NoError(t, err)
+	require.Equal(t, inLiving.state, state)
+	state, err = living.describe(resolve.From(t.Context(), tenant, "copy", spec.From{Volume: "data"},
+		inventory.Volume{Name: "data", ID: "living"}))
+	require.NoError(t, err)
+	require.Equal(t, last.state, state)
+	for from, want := range map[spec.From]string{
+		{}:                              "ends at " + format(second.Until) + ": write that time or living@latest",
+		{Time: inOld.time}:              "Another volume called data may have it: no key",
+		{Volume: "data", Snapshot: "1"}: "write living@1",
+		{Volume: "old"}:                 "no key",
 	} {
 		_, err := restored(from)
 		require.ErrorContains(t, err, want)
