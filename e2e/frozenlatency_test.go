@@ -22,14 +22,19 @@ import (
 var (
 	latencyGiB    = flag.Int64("snapshot-gib", 1, "of content in TestTieringSnapshotLatency")
 	latencyRounds = flag.Int("snapshot-rounds", 4, "snapshots in it")
-	latencyClass  = flag.String("snapshot-class", "{replicas: 1}", "its class; with evictAbove, a smaller disk will do")
+	latencyCopies = flag.Int("snapshot-copies", 1, "of its volume")
+	latencyHotGiB = flag.Int64("snapshot-hot-gib", 0, "its evictAbove, for a disk that is too small; 0: none")
 )
 
 // TestTieringSnapshotLatency compares writes in the 5 s around a snapshot with those of the 5 s before. The
 // first snapshot sends everything. The content compresses to a sixteenth, so that the bucket fits beside it.
 func TestTieringSnapshotLatency(t *testing.T) {
+	class := fmt.Sprint("replicas: ", *latencyCopies)
+	if *latencyHotGiB > 0 {
+		class += fmt.Sprintf(", evictAbove: %dGi", *latencyHotGiB)
+	}
 	manifest := statefulSet(1, fmt.Sprint(*latencyGiB+1, "Gi")) + "---\napiVersion: remora.dev/v1alpha1\n" +
-		"kind: VolumeClass\nmetadata: {name: default}\nspec: " + *latencyClass
+		"kind: VolumeClass\nmetadata: {name: default}\nspec: {" + class + "}"
 	i := start(t, filepath.Join(tempDir(t), "dev"), manifest, "--bucket="+startGateway(t).String())
 	f, err := os.Create(filepath.Join(i.mount("db-0"), "file"))
 	require.NoError(t, err)
@@ -37,11 +42,14 @@ func TestTieringSnapshotLatency(t *testing.T) {
 	for block := range slices.Chunk(chunk, 4096) {
 		_, _ = rand.Read(block[:256])
 	}
-	for range *latencyGiB << 10 {
-		_, err := f.Write(chunk)
-		require.NoError(t, err)
+	for range *latencyGiB {
+		for range 1 << 10 {
+			_, err := f.Write(chunk)
+			require.NoError(t, err)
+		}
+		require.NoError(t, f.Sync())
+		i.awaitEviction(*latencyHotGiB << 30)
 	}
-	require.NoError(t, f.Sync())
 	plain, err := os.Create(filepath.Join(tempDir(t), "plain")) // tells what the disk itself does
 	require.NoError(t, err)
 	defer plain.Close()
@@ -64,6 +72,15 @@ func TestTieringSnapshotLatency(t *testing.T) {
 	}
 	require.NoError(t, f.Close())
 	i.stop()
+}
+
+// awaitEviction waits until the volume has at most so many bytes on its disk; with 0, not at all.
+func (i *instance) awaitEviction(bytes int64) {
+	for ; bytes > 0; time.Sleep(500 * time.Millisecond) {
+		if used, inBucket := i.content(); used-inBucket <= bytes {
+			return
+		}
+	}
 }
 
 const writesPerSecond = 200

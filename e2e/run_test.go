@@ -3,6 +3,7 @@ package e2e
 import (
 	"bufio"
 	"bytes"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -25,7 +26,8 @@ type child struct {
 	name string
 	out  supervisor.Output // what it wrote to its standard output and standard error, unless dialog has the former
 	done chan struct{}
-	err  error // how it ended, once done is closed
+	err  error  // how it ended, once done is closed
+	pipe string // of its standard error, as /proc names it
 
 	stdin  io.WriteCloser // of a dialog
 	stdout *bufio.Reader
@@ -81,7 +83,8 @@ func (i *instance) worker(account, role string, args ...string) *child {
 func (c *child) start() *child {
 	c.t.Helper()
 	require.NoError(c.t, c.cmd.Start(), c.name)
-	go func() { c.err = c.cmd.Wait(); close(c.done) }() // ended by the cleanup
+	c.pipe, _ = os.Readlink(fmt.Sprintf("/proc/%d/fd/2", c.cmd.Process.Pid)) // it may have ended
+	go func() { c.err = c.cmd.Wait(); close(c.done) }()                      // ended by the cleanup
 	c.t.Cleanup(func() { c.kill() })
 	return c
 }
@@ -94,6 +97,9 @@ func (c *child) kill() {
 	default:
 	}
 	_ = syscall.Kill(-c.cmd.Process.Pid, syscall.SIGKILL) // it may have ended just now
+	for _, pid := range c.heirs() {
+		_ = syscall.Kill(pid, syscall.SIGKILL)
+	}
 	select {
 	case <-c.done:
 		return
@@ -104,6 +110,19 @@ func (c *child) kill() {
 		c.t.Error(err)
 	}
 	<-c.done
+}
+
+// heirs have inherited the program's standard error. Those of PostgreSQL leave its process group, and a
+// checkpointer whose mount is gone tries again for ever.
+func (c *child) heirs() (pids []int) {
+	processes, _ := os.ReadDir("/proc")
+	for _, p := range processes {
+		pid, err := strconv.Atoi(p.Name())
+		if link, _ := os.Readlink("/proc/" + p.Name() + "/fd/2"); err == nil && link == c.pipe && strings.HasPrefix(link, "pipe:") {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
 }
 
 // busy is how many times longer than its limit a program may take: limits are for a machine that does nothing else, and find what hangs.
