@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"reflect"
@@ -122,7 +123,8 @@ func (c *controller) record(ctx context.Context, a rules.Action) error {
 		return err
 	}
 	now := metav1.Now()
-	event := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: about.Namespace, GenerateName: "remora-"},
+	namespace := cmp.Or(about.Namespace, metav1.NamespaceDefault) // where kubectl describe looks for those of a class
+	event := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, GenerateName: "remora-"},
 		InvolvedObject: *about, Type: corev1.EventTypeNormal, Reason: a.Reason, Message: a.Message,
 		Count: 1, FirstTimestamp: now, LastTimestamp: now, Source: corev1.EventSource{Component: leaseName}}
 	if a.Warning {

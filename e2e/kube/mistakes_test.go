@@ -25,7 +25,7 @@ func TestWrongBucket(t *testing.T) {
 	doctorSays("in the Secret remora-system/" + s.name)
 	s.ready("db-0")
 	require.Contains(t, s.mustRemora("status"), "nothing reaches the bucket of its class")
-	require.Contains(t, s.kubectl("describe", "volumeclass", s.name), "BucketUnusable")
+	s.until("the event", func() bool { return strings.Contains(s.kubectl("describe", "volumeclass", s.name), "BucketUnusable") })
 	s.kubectl("-n", "remora-system", "patch", "secret", s.name, "-p", `{"stringData": {"AWS_SECRET_ACCESS_KEY": "`+right+`"}}`)
 	doctorSays("its bucket can be used")
 	require.NotContains(t, s.mustRemora("status"), "bucket")
@@ -54,9 +54,9 @@ func TestFromOfTwoVolumes(t *testing.T) {
 		s.until("the class", func() bool {
 			return s.tryApply(fmt.Sprintf(`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: %s}, spec: {
 				selector: {matchLabels: {app: %[1]s}}, template: {metadata: {labels: {app: %[1]s}, annotations: {%s}},
-				spec: {terminationGracePeriodSeconds: 2, containers: [{name: app, image: %s, command: [sleep, 1h], %s,
+				spec: {terminationGracePeriodSeconds: 2, %s, containers: [{name: app, image: %s, command: [sleep, 1h], %s,
 				volumeMounts: [{name: data, mountPath: /data}, {name: wal, mountPath: /wal}]}]}}}}`,
-				name, annotations, toolsImage, restricted)) == nil
+				name, annotations, podSecurity, toolsImage, restricted)) == nil
 		})
 	}
 	apply("db", "", "")
