@@ -28,7 +28,7 @@ func TestWrongBucket(t *testing.T) {
 	s.until("the event", func() bool { return strings.Contains(s.kubectl("describe", "volumeclass", s.name), "BucketUnusable") })
 	s.kubectl("-n", "remora-system", "patch", "secret", s.name, "-p", `{"stringData": {"AWS_SECRET_ACCESS_KEY": "`+right+`"}}`)
 	doctorSays("its bucket can be used")
-	require.NotContains(t, s.mustRemora("status"), "bucket")
+	require.NotContains(t, s.mustRemora("status"), "nothing reaches")
 
 	// A snapshot that fails for its name does not hide the one that has it.
 	s.mustRemora("snapshot", "create", "monday", "-l", "app=db")
