@@ -238,22 +238,23 @@ func TestFromHalfDone(t *testing.T) {
 		require.Contains(t, i.answers("snapshot", "group", "create", name, "--volume=data"), "data-db-1@")
 	}
 	i.stop()
-	phaseOfFirst := func() string {
-		object, _ := os.ReadFile(filepath.Join(i.dir, "volumes", "default", "g0-0-copy.json"))
+	phaseOf := func(volume string) string {
+		object, _ := os.ReadFile(filepath.Join(i.dir, "volumes", "default", volume+"-copy.json"))
 		return regexp.MustCompile(`Bootstrapping|Ready`).FindString(string(object))
 	}
 	both := copiesOfGroups("copy", 0, 1)
 	tooSmall := strings.Replace(both, "g0-1.remora.dev/size: 1Gi", "g0-1.remora.dev/size: 100Mi", 1)
 	i.sidecarFails("copy", tooSmall, withBucket, "is of a larger volume")
-	require.Empty(t, phaseOfFirst(), "nothing is restored unless all can be")
+	require.Empty(t, phaseOf("g0-0"), "nothing is restored unless all can be")
 
 	// As if the second had met a damaged object.
 	firstAlone := strings.NewReplacer(`"g0-0,g0-1"`, "g0-0", ", {name: g0-1, mountPath: /g0-1}", "",
 		", g0-1.remora.dev/size: 1Gi, g0-1.remora.dev/from: data-db-1@g0", "").Replace(both)
 	start(t, i.dir, firstAlone, withBucket).stop()
-	require.Equal(t, "Ready", phaseOfFirst())
+	require.Equal(t, "Ready", phaseOf("g0-0"))
 	later := strings.ReplaceAll(both, "@g0", "@g1")
-	i.sidecarFails("copy", later, withBucket, `g0-0-copy keeps what came from`)
+	i.sidecarFails("copy", later, withBucket, "it would not fit another volume of the pod")
+	require.Empty(t, phaseOf("g0-1"))
 	start(t, i.dir, both, withBucket).stop()
 	i = start(t, i.dir, later, withBucket)
 	require.Eventually(t, func() bool { return strings.Contains(fmt.Sprint(i.out), "volume is not restored") },
