@@ -158,6 +158,8 @@ func (w *world) upload(ctx context.Context, pod, name string, at time.Time) erro
 		_, err = source.Commit(ctx, &pack.Manifest{Number: b.Number, Time: at}, 0)
 	}
 	if err == nil {
+		w.mu.Lock()
+		defer w.mu.Unlock()
 		delete(w.frozen, pod+name)
 	}
 	return err
