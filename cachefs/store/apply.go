@@ -38,7 +38,7 @@ func (e *Entry) slot(op int) (slot uint32, placed bool) {
 func (s *Store) Apply(entries []Entry) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	if err := s.failure(); err != nil {
+	if err := s.admit(); err != nil {
 		return err
 	}
 	s.batches.Add(1)
@@ -269,7 +269,7 @@ func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) err
 			s.answers.changed = false
 		}
 	}
-	if err := batch.Commit(pebble.NoSync); err != nil {
+	if err := s.commit(batch); err != nil {
 		return err
 	}
 	for id, b := range touched {
@@ -331,6 +331,9 @@ func (s *Store) Checkpoint() (Checkpoint, error) {
 
 // flush makes durable what Pebble has.
 func (s *Store) flush() error {
+	if err := s.catchUp(); err != nil { // a flush adds to level 0, however small it is
+		return err
+	}
 	flushed, err := s.db.AsyncFlush()
 	if err != nil {
 		return s.fail(fmt.Errorf("checkpoint: %w", err))

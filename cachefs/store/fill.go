@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -272,7 +270,7 @@ func (s *Store) saveFilled() error {
 			}
 		}
 	}
-	if err := batch.Commit(pebble.NoSync); err != nil {
+	if err := s.commit(batch); err != nil {
 		return err
 	}
 	for _, b := range s.filled {

@@ -163,7 +163,7 @@ func (in *install) commitSome() error {
 }
 
 func (in *install) commit() error {
-	err := errors.Join(in.batch.Commit(pebble.NoSync), in.batch.Close(), in.s.failure())
+	err := errors.Join(in.s.commit(in.batch), in.batch.Close(), in.s.admit())
 	in.batch = in.s.db.NewBatch()
 	return err
 }

@@ -11,18 +11,9 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// stopLimit is how long whoever is in Apply or Checkpoint has to come back after lastStop.
-const stopLimit = 10 * time.Second
-
-// listFailed stops the store. A commit that waits in Pebble for a flush would wait for ever: then the process ends after all.
+// listFailed stops the store.
 func (s *Store) listFailed(err error) {
 	_ = s.fail(fmt.Errorf("the list of metadata files cannot be written: look at the disk, then restart the pod; nothing acknowledged is lost: %w", err))
-	time.AfterFunc(stopLimit, func() {
-		if !s.applyMu.TryLock() {
-			panic(fmt.Sprintf("metadata store: a change waits for a flush that cannot end: %v", err))
-		}
-		s.applyMu.Unlock()
-	})
 }
 
 // lastStop is the FS below Pebble on which a failed change of its list of files is the last change of all. Pebble ends the process when it

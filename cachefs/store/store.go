@@ -97,9 +97,10 @@ type Store struct {
 	answers  answers
 	// replaceable is Config.Replaceable, or MayBeReplaced was called.
 	replaceable atomic.Bool
-	freed       atomic.Bool  // the arena has something to reclaim; read without applyMu
-	surplus     atomic.Bool  // the same of GiveBack
-	batches     atomic.Int64 // calls of Apply
+	freed       atomic.Bool   // the arena has something to reclaim; read without applyMu
+	surplus     atomic.Bool   // the same of GiveBack
+	batches     atomic.Int64  // calls of Apply
+	unlooked    atomic.Uint64 // bytes given to Pebble since catchUp looked at its backlog
 
 	mu    sync.RWMutex // blobs and what they point to; never held over disk I/O but Pebble's reads
 	blobs map[record.BlobID]*blob
@@ -183,9 +184,9 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		DisableWAL:                  true,
 		FormatMajorVersion:          FormatVersion,
 		MemTableSize:                s.cfg.MemTableBytes,
-		MemTableStopWritesThreshold: 4,
+		MemTableStopWritesThreshold: neverStall,
 		L0CompactionThreshold:       4,
-		L0StopWritesThreshold:       24,
+		L0StopWritesThreshold:       neverStall,
 		MaxOpenFiles:                256,
 		ErrorIfNotExists:            s.cfg.Checkpoint.Index > 0, // else Pebble starts anew, and deletes what it does not know
 		Logger:                      quiet{s.cfg.Logger, last},
@@ -202,9 +203,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	// more compactions may run at once. Here that is always one, and its end starts the next.
 	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, 1 }
 	o.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
-	if s.cfg.Offline {
-		o.DisableAutomaticCompactions, o.L0StopWritesThreshold = true, 1<<20
-	}
+	o.DisableAutomaticCompactions = s.cfg.Offline
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 		o.Levels[i].FilterType = pebble.TableFilter

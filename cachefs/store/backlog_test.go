@@ -1,0 +1,80 @@
+package store_test
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"runtime/debug"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk/faultfs"
+)
+
+// TestBacklog: while Pebble's flushes or compactions get nowhere, changes wait and reads go on. Changes go on when the disk does, and get
+// its error when it fails.
+func TestBacklog(t *testing.T) {
+	const changes = 200
+	for name, c := range map[string]struct {
+		flushes bool  // are held; else compactions
+		answer  error // of the disk, in the end
+	}{
+		"slow flush":        {true, nil},
+		"failed flush":      {true, syscall.EIO},
+		"slow compaction":   {false, nil},
+		"failed compaction": {false, syscall.EIO},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newReplica(t, rand.New(rand.NewPCG(1, 1)), nil)
+			s, err := store.Open(r.config(store.Checkpoint{}))
+			require.NoError(t, err)
+			answers := make(chan struct{})
+			r.fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
+				if op.Kind != faultfs.Create || !strings.HasSuffix(op.Path, ".sst") || bytes.Contains(debug.Stack(), []byte("(*DB).flush")) != c.flushes {
+					return nil
+				}
+				<-answers
+				return c.answer
+			}})
+
+			var done atomic.Int64
+			ended := make(chan error, 1)
+			go func() {
+				var err error
+				for i := int64(1); i <= changes && err == nil; i++ {
+					err = s.Apply([]store.Entry{{Index: record.Index(i), Record: &record.Record{
+						Header: record.Header{Kind: record.Owner, Name: record.Name{Epoch: record.Epoch(i)}},
+						Muts:   []record.Mutation{{Key: meta.SaltKey(1), Value: make([]byte, 2<<10)}}}}})
+					if err == nil && !c.flushes {
+						_, err = s.Checkpoint()
+					}
+					done.Store(i)
+				}
+				ended <- err
+			}()
+			for before := int64(0); before == 0 || before != done.Load(); time.Sleep(200 * time.Millisecond) {
+				before = done.Load()
+			}
+			require.Less(t, done.Load(), int64(changes/4), "changes that did not wait")
+			_, found, err := s.Get(meta.SaltKey(1))
+			require.NoError(t, err)
+			require.True(t, found)
+
+			close(answers)
+			select {
+			case err := <-ended:
+				require.ErrorIs(t, err, c.answer)
+			case <-time.After(time.Minute):
+				require.FailNow(t, "the change still waits")
+			}
+			require.NoError(t, s.Close())
+		})
+	}
+}
