@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"strconv"
@@ -19,8 +20,11 @@ import (
 var lazyScale = flag.Int("lazy-scale", 1, "of pgbench in TestLazyRestore")
 
 // memoryBucket returns the flag for a bucket that ends with the test.
-func memoryBucket(t *testing.T) string {
-	server := httptest.NewServer(faulty.New())
+func memoryBucket(t *testing.T) string { return bucketOf(t, faulty.New()) }
+
+// bucketOf serves a bucket, and returns the flag that names it.
+func bucketOf(t *testing.T, objects http.Handler) string {
+	server := httptest.NewServer(objects)
 	t.Cleanup(server.Close)
 	t.Setenv("AWS_ACCESS_KEY_ID", "access")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")

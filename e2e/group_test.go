@@ -2,12 +2,12 @@ package e2e
 
 import (
 	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"maps"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
@@ -15,11 +15,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
@@ -28,11 +30,7 @@ var groupRounds = flag.Int("groups", 10, "group snapshots that TestGroupsAgree r
 // groupBucket is the flag for one in memory.
 func groupBucket(t *testing.T) string {
 	needRoot(t)
-	server := httptest.NewServer(faulty.New())
-	t.Cleanup(server.Close)
-	t.Setenv("AWS_ACCESS_KEY_ID", "access")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
-	return "--bucket=" + server.URL + "/volumes"
+	return memoryBucket(t)
 }
 
 // answers runs remora on the instance's directory, and returns all that it said.
@@ -230,36 +228,54 @@ func TestFromAnotherMode(t *testing.T) {
 	i.stop()
 }
 
-// TestFromHalfDone: a pod whose restore has failed at its second volume never starts on two different moments.
+// TestFromHalfDone: a pod never starts on two different moments, whether its restore has failed at the second
+// volume, or that one was deleted later.
 func TestFromHalfDone(t *testing.T) {
-	withBucket := groupBucket(t)
+	var lost atomic.Value // the packs below this prefix are not found
+	objects := faulty.New()
+	withBucket := bucketOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if prefix, _ := lost.Load().(string); prefix != "" && strings.Contains(r.URL.Path, prefix) {
+			w.WriteHeader(http.StatusNotFound)
+			return
+		}
+		objects.ServeHTTP(w, r)
+	}))
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(2, "1Gi"), withBucket)
 	for _, name := range []string{"g0", "g1"} {
 		require.Contains(t, i.answers("snapshot", "group", "create", name, "--volume=data"), "data-db-1@")
 	}
 	i.stop()
-	phaseOf := func(volume string) string {
-		object, _ := os.ReadFile(filepath.Join(i.dir, "volumes", "default", volume+"-copy.json"))
-		return regexp.MustCompile(`Bootstrapping|Ready`).FindString(string(object))
+	fileOf := func(volume string) string { return filepath.Join(i.dir, "volumes", "default", volume+".json") }
+	objectOf := func(volume string) (o v1alpha1.Volume) {
+		if text, err := os.ReadFile(fileOf(volume)); err == nil {
+			require.NoError(t, json.Unmarshal(text, &o))
+		}
+		return o
 	}
 	both := copiesOfGroups("copy", 0, 1)
 	tooSmall := strings.Replace(both, "g0-1.remora.dev/size: 1Gi", "g0-1.remora.dev/size: 100Mi", 1)
 	i.sidecarFails("copy", tooSmall, withBucket, "is of a larger volume")
-	require.Empty(t, phaseOf("g0-0"), "nothing is restored unless all can be")
+	require.Empty(t, objectOf("g0-0-copy").Members, "nothing is restored unless all can be")
 
-	// As if the second had met a damaged object.
-	firstAlone := strings.NewReplacer(`"g0-0,g0-1"`, "g0-0", ", {name: g0-1, mountPath: /g0-1}", "",
-		", g0-1.remora.dev/size: 1Gi, g0-1.remora.dev/from: data-db-1@g0", "").Replace(both)
-	start(t, i.dir, firstAlone, withBucket).stop()
-	require.Equal(t, "Ready", phaseOf("g0-0"))
+	lost.Store(objectOf("data-db-1").UID + "/pack/")
+	i.sidecarFails("copy", both, withBucket, "there is no such object")
+	require.Equal(t, v1alpha1.VolumeBootstrapping, objectOf("g0-0-copy").Phase, "restored, and not yet opened")
+	lost.Store("")
 	later := strings.ReplaceAll(both, "@g0", "@g1")
 	i.sidecarFails("copy", later, withBucket, "it would not fit another volume of the pod")
-	require.Empty(t, phaseOf("g0-1"))
+	require.Empty(t, objectOf("g0-1-copy").Members)
 	start(t, i.dir, both, withBucket).stop()
 	i = start(t, i.dir, later, withBucket)
 	require.Eventually(t, func() bool { return strings.Contains(fmt.Sprint(i.out), "volume is not restored") },
 		time.Minute, 50*time.Millisecond)
 	i.stop()
+
+	require.NoError(t, os.Remove(fileOf("g0-1-copy")))
+	i.sidecarFails("copy", both, withBucket, "g0-0-copy has been in use since")
+	require.Empty(t, objectOf("g0-1-copy").Members)
+	alone := strings.Replace(both, ", g0-0.remora.dev/from: data-db-0@g0", "", 1)
+	start(t, i.dir, alone, withBucket).stop()
+	require.Equal(t, "data-db-1@g0", objectOf("g0-1-copy").RestoredFrom)
 }
 
 // sidecarFails runs remora dev on the directory until a pod's log has a text.

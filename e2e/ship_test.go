@@ -127,7 +127,8 @@ func TestShippedLog(t *testing.T) {
 	i.shippedUntil(time.Time{})
 	sum, before := i.inVolume("head -c 20M /dev/urandom | tee file | cksum; sync file"), time.Now()
 	i.disksHaveAtMost(17)
-	require.Contains(t, i.printed("bucket", "verify", "data-db-0"), "of cold data: ok\n<nil>")
+	require.Regexp(t, `(?s)the log behind it, \S+ to \S+: ok\n.*of cold data: ok\n<nil>`,
+		i.printed("bucket", "verify", "data-db-0"))
 	i.inVolume("rm file")
 	i.shippedUntil(before)
 	require.Contains(t, i.printed("status"), "data-db-0: the log is shipped up to ")

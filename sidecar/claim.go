@@ -22,7 +22,7 @@ func (v *volume) openReplica(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := v.restoreOnce(ctx, keys); err != nil {
+	if err := v.restoreOnce(ctx, keys); err != nil { // only if its object was replaced since restoreVolumes
 		return err
 	}
 	v.s.host.owner(v.object.Name, v.trace)

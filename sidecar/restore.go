@@ -20,10 +20,12 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// checkRestores keeps the volumes of a pod from beginning at different moments. They are restored one after the
-// other, and each only once: so none is, unless all can be, and not beside one that from has come too late for.
-func (s *sidecar) checkRestores(ctx context.Context) error {
-	var pending, skipped []*volume
+// restoreVolumes keeps the volumes of a pod from beginning at different moments. They are restored one after the
+// other, and each only once: so none is, unless all can be, and not beside one that from has come too late for, or
+// that has gone on from the same moment. None is opened before all are restored, so one that is not Ready is still
+// as it came.
+func (s *sidecar) restoreVolumes(ctx context.Context) error {
+	var pending, skipped, used []*volume
 	for _, v := range s.volumes {
 		if v.spec.Bucket.From == "" {
 			continue
@@ -36,12 +38,15 @@ func (s *sidecar) checkRestores(ctx context.Context) error {
 		case o.RestoredFrom != v.spec.Bucket.From:
 			v.setObject(o)
 			skipped = append(skipped, v)
+		case o.Phase == v1alpha1.VolumeReady:
+			used = append(used, v)
 		}
 	}
-	if len(pending) > 0 && len(skipped) > 0 {
-		v := pending[0]
-		return fmt.Errorf("volume %s: %w", v.object.Name,
-			v.restoreFailed(ctx, fmt.Errorf("it would not fit another volume of the pod: %s", skipped[0].whySkipped())))
+	for _, v := range pending {
+		if why := v.whyNotBeside(skipped, used); why != "" {
+			return fmt.Errorf("volume %s: %w", v.object.Name,
+				v.restoreFailed(ctx, fmt.Errorf("it would not fit another volume of the pod: %s", why)))
+		}
 	}
 	for _, v := range skipped {
 		s.cfg.Logger.Warn("volume is not restored", "volume", v.object.Name, "why", v.whySkipped())
@@ -52,7 +57,41 @@ func (s *sidecar) checkRestores(ctx context.Context) error {
 			return fmt.Errorf("volume %s: %w", v.object.Name, v.restoreFailed(ctx, err))
 		}
 	}
+	for _, v := range pending {
+		if err := v.restoreNew(ctx); err != nil {
+			v.setState(status.Failed)
+			return fmt.Errorf("volume %s: %w", v.object.Name, s.cfg.withCommand(err))
+		}
+	}
 	return nil
+}
+
+// whyNotBeside tells which volume that exists keeps v from being restored, if one does.
+func (v *volume) whyNotBeside(skipped, used []*volume) string {
+	if len(skipped) > 0 {
+		return skipped[0].whySkipped()
+	}
+	for _, other := range used {
+		if sameMoment(v.spec.Bucket.From, other.spec.Bucket.From) {
+			return fmt.Sprintf("%s has been in use since it came from there; to restore both, %s; to restore this "+
+				"one alone, take %s off", other.object.Name, v.s.howToBeginAnew(), other.annotation())
+		}
+	}
+	return ""
+}
+
+// sameMoment tells whether two values of from differ in no more than the volume.
+func sameMoment(a, b string) bool {
+	x, errX := spec.ParseFrom(a)
+	y, errY := spec.ParseFrom(b)
+	return errX == nil && errY == nil && x.Snapshot == y.Snapshot && x.Time.Equal(y.Time)
+}
+
+func (s *sidecar) howToBeginAnew() string {
+	if s.cfg.held() {
+		return "delete the workload and its Volumes first"
+	}
+	return "take another --dir, or another name for the workload"
 }
 
 // annotation is from, as the pod has it.
@@ -61,15 +100,12 @@ func (v *volume) annotation() string {
 }
 
 func (v *volume) whySkipped() string {
-	has, fix := "its own content", "delete the workload and its Volumes first"
+	has := "its own content"
 	if v.object.RestoredFrom != "" {
 		has = fmt.Sprintf("what came from %q", v.object.RestoredFrom)
 	}
-	if !v.s.cfg.held() {
-		fix = "take another --dir, or another name for the workload"
-	}
 	return fmt.Sprintf("%s counts for a new volume only, and %s keeps %s; to restore it, %s; else take the "+
-		"annotation off", v.annotation(), v.object.Name, has, fix)
+		"annotation off", v.annotation(), v.object.Name, has, v.s.howToBeginAnew())
 }
 
 // tellRestore makes an event, in a cluster.
@@ -83,6 +119,18 @@ func (v *volume) restoreFailed(ctx context.Context, why error) error {
 	err := fmt.Errorf("%s: %w", v.annotation(), why)
 	v.tellRestore(ctx, authority.Outcome{Failed: true, Message: err.Error()})
 	return err
+}
+
+// restoreNew makes the volume's object and key, and restores it.
+func (v *volume) restoreNew(ctx context.Context) error {
+	if err := v.prepare(ctx); err != nil {
+		return err
+	}
+	keys, err := v.openKeys(ctx)
+	if err != nil {
+		return err
+	}
+	return v.restoreOnce(ctx, keys)
 }
 
 // restoreOnce gives a new volume the content that its annotation from names. The volume is Pending until the

@@ -129,7 +129,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 		<-ctx.Done()
 		return unlessAsked(ctx)
 	}
-	if err := s.checkRestores(ctx); err != nil {
+	if err := s.restoreVolumes(ctx); err != nil {
 		if ctx.Err() != nil {
 			return unlessAsked(ctx)
 		}

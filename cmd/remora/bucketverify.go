@@ -23,8 +23,8 @@ func bucketVerifyCommand() *cobra.Command {
 		Short: "Read the snapshots of a volume, and find what is missing or damaged",
 		Long: `Read the snapshots of a volume, or with @N one, and find what is missing or damaged.
 
-Every block is downloaded once, decrypted, and compared with the checksum that the volume had. Nothing is
-written, to the bucket or to a disk. The command fails if a snapshot is damaged.
+Every block is downloaded once, decrypted, and compared with the checksum that the volume had; so is the shipped
+log. Nothing is written, to the bucket or to a disk. The command fails if a snapshot is damaged.
 
 Without @N, the sidecar of a mounted volume also looks for all that it has only in the bucket, and names
 the files that are lost.`,
@@ -105,6 +105,10 @@ func writeVerdicts(w io.Writer, name string, verdicts []restore.Verdict) {
 	for _, v := range verdicts {
 		if len(v.Damage) == 0 {
 			fmt.Fprintf(w, "%s@%d: ok\n", name, v.Number)
+		}
+		if v.Log != nil {
+			fmt.Fprintf(w, "%s@%d, the log behind it, %s to %s: ok\n", name, v.Number,
+				restore.FormatTime(v.Log.From), restore.FormatTime(v.Log.Until))
 		}
 		for _, what := range v.Damage {
 			fmt.Fprintf(w, "%s@%d: DAMAGED: %s\n", name, v.Number, what)

@@ -114,15 +114,18 @@ func (s *Snapshot) resealRecord(r *record.Record, keys *seal.Keys, scratch []byt
 	return nil
 }
 
-// verify reads all of the log behind a base.
-func (l segments) verify(ctx context.Context, base pack.Number) error {
+// verify reads all of the log behind a base, and returns its moments.
+func (l segments) verify(ctx context.Context, base pack.Number) (*Window, error) {
 	last, err := l.last(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	s, err := l.moment(ctx, base, last, pack.Forever)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return s.records(ctx, l.source.Keys, func([]*record.Record) error { return nil })
+	if err := s.records(ctx, l.source.Keys, func([]*record.Record) error { return nil }); err != nil {
+		return nil, err
+	}
+	return &Window{l.Since, s.Time}, nil
 }

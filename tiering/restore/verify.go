@@ -19,7 +19,8 @@ import (
 // Verdict is what Verify has found of one snapshot.
 type Verdict struct {
 	Number pack.Number `json:"number"`
-	Damage []string    `json:"damage"` // empty: it is whole
+	Damage []string    `json:"damage"`        // empty: it is whole
+	Log    *Window     `json:"log,omitempty"` // of a base: the moments of the log behind it, if that is whole
 }
 
 // Verify reads snapshot n, or with 0 all, without a disk: every page and every block must be there, open,
@@ -42,7 +43,7 @@ func Verify(ctx context.Context, source *catalogue.Client, n pack.Number) ([]Ver
 		verdict := Verdict{Number: s.Number, Damage: []string{}}
 		errs := v.snapshot(ctx, s.Number)
 		if s.Log != (pack.Log{}) && len(errs) == 0 {
-			if err := (segments{source, s.Log}).verify(ctx, s.Number); err != nil {
+			if verdict.Log, err = (segments{source, s.Log}).verify(ctx, s.Number); err != nil {
 				errs = append(errs, fmt.Errorf("the log behind it: %w", err))
 			}
 		}

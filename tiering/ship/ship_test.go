@@ -113,12 +113,16 @@ func TestKeep(t *testing.T) {
 func TestMissingSegment(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{})
 	moments := v.shipped(4)
-	require.NoError(t, v.end.Delete(t.Context(), "v/uid/log/1-3"))
-	v.requireMoment(moments[0])
-	_, err := v.latest()
-	require.ErrorContains(t, err, "log/1-3: there is no such object; the log before it ends at")
 	verdicts, err := restore.Verify(t.Context(), v.client(), 0)
 	require.NoError(t, err)
+	require.Equal(t, &v.windows()[0], verdicts[0].Log)
+	require.NoError(t, v.end.Delete(t.Context(), "v/uid/log/1-3"))
+	v.requireMoment(moments[0])
+	_, err = v.latest()
+	require.ErrorContains(t, err, "log/1-3: there is no such object; the log before it ends at")
+	verdicts, err = restore.Verify(t.Context(), v.client(), 0)
+	require.NoError(t, err)
+	require.Nil(t, verdicts[0].Log)
 	require.Contains(t, verdicts[0].Damage[0], "log/1-3")
 }
 
