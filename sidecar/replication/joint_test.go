@@ -1,8 +1,10 @@
 package replication_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -86,6 +88,7 @@ func TestWhoLeavesStays(t *testing.T) {
 			}, time.Minute, time.Millisecond, "the change does not end")
 			c.lose(3)
 			alone(false)
+			defer c.keepsHearing(o)() // it takes no copy while the object calls it a filled learner
 			if left == 4 {
 				c.agree()
 			}
@@ -162,6 +165,18 @@ func (c *trio) hears(n *node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.filled[n.id] = !unfilled
+}
+
+// keepsHearing is hears until stop is called, as a replica's host does it.
+func (c *trio) keepsHearing(n *node) (stop func()) {
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var ended sync.WaitGroup
+	ended.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+			c.hears(n)
+		}
+	})
+	return func() { cancel(); ended.Wait() }
 }
 
 // TestWhoLeavesLeadsOnForWhomItServes: a leader that is to leave hands leadership on; not while a peer fetches its state, which might be the only one
