@@ -39,7 +39,7 @@ func (s *Store) catchUp() error {
 }
 
 func (s *Store) behind() bool {
-	m := s.db.Metrics()
+	m := s.metrics()
 	return m.Flush.NumInProgress > 0 && m.MemTable.Size > maxMemTables*s.cfg.MemTableBytes ||
 		m.Compact.NumInProgress > 0 && m.Levels[0].Sublevels >= maxSublevels
 }

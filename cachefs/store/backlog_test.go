@@ -78,3 +78,33 @@ func TestBacklog(t *testing.T) {
 		})
 	}
 }
+
+// TestSizeOnAFullDisk: whoever is to make room can ask for the size of the metadata while Pebble's MANIFEST waits for that room.
+func TestSizeOnAFullDisk(t *testing.T) {
+	v, r := withFile(t)
+	r.checkpoint()
+	require.Positive(t, r.store.MetadataBytes())
+	v.create()
+	v.pump()
+	r.fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
+		if op.Kind == faultfs.Write && strings.HasPrefix(op.Base(), "MANIFEST-") {
+			return syscall.ENOSPC
+		}
+		return nil
+	}})
+	ended, size := make(chan error, 1), make(chan int64, 1)
+	go func() {
+		_, err := r.store.Checkpoint()
+		ended <- err
+	}()
+	require.Eventually(t, r.store.Stalled, time.Minute, time.Millisecond)
+	go func() { size <- r.store.MetadataBytes() }()
+	select {
+	case n := <-size:
+		require.Positive(t, n)
+	case <-time.After(20 * time.Second):
+		require.FailNow(t, "it waits for space")
+	}
+	r.fs.Watch(nil)
+	require.NoError(t, <-ended)
+}

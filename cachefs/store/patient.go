@@ -163,8 +163,5 @@ func (s *Store) Stalled() bool { return s.disk.waiting.Load() > 0 }
 // Freed tells whether Reclaim would give space back after a checkpoint.
 func (s *Store) Freed() bool { return s.freed.Load() }
 
-// MetadataBytes is the size of the metadata on the disk.
-func (s *Store) MetadataBytes() int64 { return int64(s.db.Metrics().DiskSpaceUsage()) }
-
 // Release lets go what waits for space, with an error: the store stops. Close comes after it.
 func (s *Store) Release() { s.disk.close() }

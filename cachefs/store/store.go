@@ -115,6 +115,7 @@ type Store struct {
 	counts     counts
 	evictions  evictions
 	frozen     frozenStates
+	sampler    sampler
 	onRead     atomic.Pointer[func(record.BlobID, meta.Bitmap)]
 
 	salts    sync.RWMutex
@@ -139,6 +140,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := s.load(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+	s.metrics() // so that there are some, should the disk be full
 	s.disk.open()
 	return s, nil
 }
@@ -371,6 +373,7 @@ func (s *Store) Close() error {
 	s.saltless = true
 	s.salts.Unlock()
 	s.disk.close()
+	s.sampler.close()
 	err := errors.Join(s.closeFrozen(), s.db.Close())
 	if s.arena != nil {
 		err = errors.Join(err, s.arena.close())
