@@ -69,7 +69,6 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 SLOW := TestAllNodesLost|TestAnIdleVolumeLetsTheJournalGo|TestCrashPointsOfDevices|TestDiskOfAPod|TestTwoPodsForADisk|TestBlockDamagedSuperblock|TestBlockDirtyMemory|TestBlockHangBudget|TestBlockModeStays|TestBlockNodeLacks|TestBlockPostgres|TestBlockSnapshot|TestBlockSpace|TestBlockStopBesideOtherPods|TestBlockVolume|TestPowerCutsBlock|TestBucketOutage|TestColdData|TestColdFiles|TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLazyRestore|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestShippedLog|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
 SLOW := $(SLOW)|TestCrashPointsOfSnapshots|TestHeldWrites|TestReleasedOpensFrozen|TestSnapshotDirectory|TestSnapshotsWaitForTheBucket
 SLOW := $(SLOW)|TestFromAnotherMode|TestFromHalfDone|TestGroupsAgree|TestScheduleAndRecovery
-UNRACED := TestAppendAllIsAppend|TestGivesBackBetweenBatches|TestPlantedLies|TestSimulationAgain
 BUILT := ./controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
 
 # The tests of `make e2e` that CI runs: one of each kind of workload, sidecars killed, a node lost, what is refused and what is left alone.
@@ -112,7 +111,7 @@ test: ## the tests of all packages, with the race detector: all but what takes l
 	@scripts/need test
 	@$(MAKE) build
 	$(call gotest,test,$(if $(filter ./...,$(PKG)),$$(go list ./... | grep -vE '($(subst $() ,|,$(BUILT:.%=%)))$$'),$(PKG)),-race \
-		$(or $(RUN),-skip '^($(SLOW)|$(UNRACED))$$'))
+		$(or $(RUN),-short))
 
 test-all: ## make test, then what it leaves out, and the random tests for longer, without the race detector
 	@$(MAKE) test PKG=./... RUN=

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
@@ -85,6 +86,7 @@ func TestOneSupervisorPerDirectory(t *testing.T) {
 }
 
 func TestSupervisorKilled(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir := t.TempDir()
 	r := start(t, dir, set("db", "default", 1))

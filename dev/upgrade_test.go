@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // binary is a program that does what the script says and then goes on as this test binary.
@@ -63,6 +65,7 @@ func TestUpgrade(t *testing.T) {
 }
 
 func TestUpgradeToWhatDoesNotServe(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	r := startWithBudget(t, t.TempDir(), set("db", "default", 1), budget)
 	r.waitReady()

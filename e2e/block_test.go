@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
@@ -71,6 +72,7 @@ func (i *instance) checkClean() {
 // TestBlockVolume: a killed sidecar, a lost node and a killed supervisor lose nothing that was synced, and a stop
 // loses nothing at all.
 func TestBlockVolume(t *testing.T) {
+	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
 		i := startBlock(t, fs, replicated(1))
 		require.Equal(t, fs+" 777 1 4096", i.says(`loop=/sys/dev/block/$(mountpoint -d .)
@@ -107,6 +109,7 @@ func TestBlockVolume(t *testing.T) {
 
 // TestBlockStopBesideOtherPods: sidecars that have the copies of a disk stay until it is written back.
 func TestBlockStopBesideOtherPods(t *testing.T) {
+	longtest.Skip(t)
 	others := strings.ReplaceAll(statefulSet(2, "64Mi"), ": db", ": web")
 	i := startBlock(t, "ext4", replicated(1)+"\n---\n"+others)
 	i.inSync("db-0")
@@ -118,6 +121,7 @@ func TestBlockStopBesideOtherPods(t *testing.T) {
 
 // TestBlockSpace: a full file system is ENOSPC and no error of the disk; trims give space back; it grows.
 func TestBlockSpace(t *testing.T) {
+	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
 		i := startBlock(t, fs, statefulSet(1, "300Mi"))
 		require.Contains(t, i.says("echo kept >file; ! cat /dev/zero >large; sync -f ."), "No space left on device")
@@ -156,6 +160,7 @@ func TestBlockSpace(t *testing.T) {
 
 // TestBlockSnapshot: it has what was not synced, programs go on, and its copy is mounted beside the origin.
 func TestBlockSnapshot(t *testing.T) {
+	longtest.Skip(t)
 	t.Setenv("AWS_ACCESS_KEY_ID", "access")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	eachFS(t, func(t *testing.T, fs string) {
@@ -182,6 +187,7 @@ func TestBlockSnapshot(t *testing.T) {
 
 // TestBlockHangBudget: when no sidecar comes, programs get errors, and the next mount has what was synced.
 func TestBlockHangBudget(t *testing.T) {
+	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
 		i := startBlock(t, fs, statefulSet(1, "300Mi"), "--hang-budget=8s")
 		l := i.ledger("db-0")

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // refuses starts the supervisor again, after a script in a mount namespace of its own if there is one, and waits
@@ -40,6 +42,7 @@ func (i *instance) refuses(script, text string) (stop func()) {
 
 // TestBlockModeStays: a volume with data is never converted, also when its Volume object does not say what it is.
 func TestBlockModeStays(t *testing.T) {
+	longtest.Skip(t)
 	files := statefulSet(1, "300Mi")
 	i := startBlock(t, "", files)
 	i.says("echo mine >disk")
@@ -72,6 +75,7 @@ func TestBlockModeStays(t *testing.T) {
 
 // TestBlockNodeLacks: each lack is named with its fix, and the volume can still become one of files.
 func TestBlockNodeLacks(t *testing.T) {
+	longtest.Skip(t)
 	files := statefulSet(1, "300Mi")
 	i := startBlock(t, "", files)
 	i.stop()
@@ -90,6 +94,7 @@ func TestBlockNodeLacks(t *testing.T) {
 
 // TestBlockDamagedSuperblock: it is not made anew, `remora check` finds it, and the repair gives the files back.
 func TestBlockDamagedSuperblock(t *testing.T) {
+	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
 		i := startBlock(t, fs, statefulSet(1, "300Mi"))
 		i.says(`echo mine >file; cd /; umount "$0"

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/e2e/supervisor"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var (
@@ -25,6 +26,7 @@ var (
 // TestBlockPostgres kills sidecars and loses nodes under pgbench: every commit that a client was told of is
 // there, and the file system is clean.
 func TestBlockPostgres(t *testing.T) {
+	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
 		i := startBlock(t, fs, replicated(1))
 		pg := newPostgres(i)
@@ -65,6 +67,7 @@ func TestBlockPostgres(t *testing.T) {
 // TestBlockDirtyMemory writes twice as much as a cgroup has memory, again and again. In "container" the limit is
 // the program's own. In "pod" it shares the limit with the sidecar, which needs memory to write those pages back.
 func TestBlockDirtyMemory(t *testing.T) {
+	longtest.Skip(t)
 	const limit = 256 << 20
 	for _, shared := range []string{"container", "pod"} {
 		t.Run(shared, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
@@ -86,6 +87,7 @@ func (i *instance) restoreLazily(bucket string) string {
 // TestColdData: three copies of a volume five times their room survive a kill, the loss of a node and of all
 // nodes; and without the limit everything comes back.
 func TestColdData(t *testing.T) {
+	longtest.Skip(t)
 	needRoot(t)
 	bucket, manifest := memoryBucket(t), withClass("{replicas: 3, evictAbove: 16Mi}")
 	i := start(t, filepath.Join(tempDir(t), "dev"), manifest, bucket)
@@ -130,6 +132,7 @@ func (i *instance) needsNoBucket() {
 
 // TestLazyRestore starts PostgreSQL on a volume whose content is still in the bucket.
 func TestLazyRestore(t *testing.T) {
+	longtest.Skip(t)
 	needRoot(t)
 	bucket := memoryBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{}"), bucket)

@@ -6,11 +6,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestLikeExt4: some hundred calls have the same results on a volume as on ext4: errors, modes, times, content and holes. What is meant to
 // differ is in docs/semantics.md, and not among them.
 func TestLikeExt4(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := startOne(t)
 	plain := ext4(t)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var manyLinks = flag.Bool("many-links", false, "TestConformance makes 65,000 links of a file, too; `make posix`")
@@ -26,6 +28,7 @@ func TestConformance(t *testing.T) {
 
 // TestConformanceDeath does the same while sidecars are killed: nothing that the kernel asked may be lost or be done twice.
 func TestConformanceDeath(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := startOne(t)
 	seed := rand.Uint64()

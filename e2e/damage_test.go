@@ -9,11 +9,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestDamagedReplicasHeal flips bits in what the three replicas of a volume keep, one after another, kills the process that serves it, and
 // waits until there are three copies again. No fsync fails, nothing that was acknowledged is lost, and nobody has to do anything.
 func TestDamagedReplicasHeal(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := threeCopies(t)
 	i.inSync("db-0")

@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // What `make extremes` makes 100,000 and 1,000,000.
@@ -43,6 +45,7 @@ func (i *instance) residentOf(pid int) int {
 // TestManyOpenFiles: so many files are open at once, and then without names, while sidecars die. They belong to several processes where one
 // may not have so many.
 func TestManyOpenFiles(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	needRoot(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "16Gi"))
@@ -74,6 +77,7 @@ func TestManyOpenFiles(t *testing.T) {
 
 // TestLargeDirectory: a directory of so many entries is listed whole, from any place, and while it changes.
 func TestLargeDirectory(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	needRoot(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "16Gi"))
@@ -92,6 +96,7 @@ func TestLargeDirectory(t *testing.T) {
 // TestKilledInAWrite: a process is killed in the middle of a write(2) of 1 GiB. What the file has then is the first part of it, also when
 // the sidecar dies at the same time, and the volume has the space that this takes.
 func TestKilledInAWrite(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := startOne(t)
 	file := filepath.Join(i.mount("db-0"), "file")

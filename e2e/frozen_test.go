@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
@@ -52,6 +53,7 @@ func (i *instance) awaitStored(n int) (list string) {
 // TestSnapshotsWaitForTheBucket: with the bucket away four snapshots are taken, and the fifth is refused. They
 // survive kill -9 and a restart of the pod, and are stored as they were taken.
 func TestSnapshotsWaitForTheBucket(t *testing.T) {
+	longtest.Skip(t)
 	needRoot(t)
 	bucket, away, _ := switchedBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{replicas: 3}"), bucket)
@@ -85,6 +87,7 @@ func TestSnapshotsWaitForTheBucket(t *testing.T) {
 
 // TestSnapshotDirectory: a deleted file comes back with cp, from the volume and from the bucket alone.
 func TestSnapshotDirectory(t *testing.T) {
+	longtest.Skip(t)
 	needRoot(t)
 	bucket, away, refused := switchedBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{replicas: 1}"), bucket)
@@ -133,6 +136,7 @@ func TestSnapshotDirectory(t *testing.T) {
 
 // TestHeldWrites: a write that begins under a hold is not in its snapshot, and a hold that has run out gives none.
 func TestHeldWrites(t *testing.T) {
+	longtest.Skip(t)
 	needRoot(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{replicas: 1}"), memoryBucket(t))
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
@@ -167,6 +171,7 @@ func TestHeldWrites(t *testing.T) {
 // TestReleasedOpensFrozen: the release serves a replica that has a frozen state. What it overwrites costs that
 // snapshot, and nothing wrong is stored.
 func TestReleasedOpensFrozen(t *testing.T) {
+	longtest.Skip(t)
 	program, manifest := releasedProgram(t), withClass("{replicas: 1}")
 	bucket, away, _ := switchedBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), manifest, bucket)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // fill writes until there is no room, and goes on to write where there was content before.
@@ -56,6 +58,7 @@ cksum <kept`
 
 // TestPeersDisksAreFull: a program gets ENOSPC where a peer has no room for what it writes, and waits for nothing for ever.
 func TestPeersDisksAreFull(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	needRoot(t)
 	dir := filepath.Join(tempDir(t), "dev")

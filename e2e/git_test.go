@@ -9,10 +9,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestGit clones, changes, packs and checks a repository on the mount, as root and as an unprivileged user.
 func TestGit(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if _, err := exec.LookPath("git"); err != nil {
 		t.Skip("needs Git: apt-get install git")

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // module is a program of two packages that needs nothing but a little of the standard library.
@@ -29,6 +31,7 @@ func main() { os.Stdout.WriteString(strconv.Itoa(part.Double(21)) + "\n") }
 
 // TestGoBuild builds a module on the mount, with the build cache there too, and runs the program, which the kernel maps into memory.
 func TestGoBuild(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	goTool, err := exec.LookPath("go")
 	require.NoError(t, err)

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
@@ -42,6 +43,7 @@ func (i *instance) answers(args ...string) string {
 // TestGroupsAgree: two databases in two pods count in turns; each commits a number, and then sends the other
 // the next. At every moment their highest numbers differ by one, and so they must in every group snapshot.
 func TestGroupsAgree(t *testing.T) {
+	longtest.Skip(t)
 	withBucket := groupBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(2, "1Gi"), withBucket)
 	query := func(dir, sql string) string {
@@ -131,6 +133,7 @@ spec: {containers: [{name: app, image: app, volumeMounts: [%s]}]}
 // TestScheduleAndRecovery: a schedule with hooks keeps what it was asked to, and a machine with the bucket and
 // the recovery key alone has the pods back by one annotation.
 func TestScheduleAndRecovery(t *testing.T) {
+	longtest.Skip(t)
 	withBucket, key := groupBucket(t), filepath.Join(tempDir(t), "recovery.key")
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "1Gi"))
 	public, err := i.supervised.Command(time.Minute, "key", "new", key)
@@ -215,6 +218,7 @@ spec:
 
 // TestFromAnotherMode: the refused snapshot leaves no volume, so a corrected manifest counts.
 func TestFromAnotherMode(t *testing.T) {
+	longtest.Skip(t)
 	withBucket := groupBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withFS(statefulSet(1, "1Gi"), "ext4"), withBucket)
 	require.NoError(t, os.WriteFile(filepath.Join(i.mount("db-0"), "file"), nil, 0o600))
@@ -231,6 +235,7 @@ func TestFromAnotherMode(t *testing.T) {
 // TestFromHalfDone: a pod never starts on two different moments, whether its restore has failed at the second
 // volume, or that one was deleted later.
 func TestFromHalfDone(t *testing.T) {
+	longtest.Skip(t)
 	var lost atomic.Value // the packs below this prefix are not found
 	objects := faulty.New()
 	withBucket := bucketOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -6,10 +6,13 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestLSM: a log-structured merge tree (Pebble) with its files on the volume, against a model, while sidecars are killed.
 func TestLSM(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := startOne(t)
 	seed := rand.Uint64()

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestRequestsHappenOnce: what the kernel sends again after the death of a sidecar has its effect once. A second mkdir would be
@@ -25,6 +27,7 @@ func TestRequestsHappenOnce(t *testing.T) {
 // TestKernelWithoutResend: before Linux 6.9 the kernel sends nothing again. The next sidecar finds in the file that the holder keeps what was
 // read and not answered, after a kill as after an upgrade, and no program notices.
 func TestKernelWithoutResend(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	needRoot(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "4Gi"), "--sidecar-arg=--no-resend")

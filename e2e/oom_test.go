@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // cgroup is a memory cgroup (v1) that the test made.
@@ -72,6 +74,7 @@ func (g *cgroup) kills() int {
 // TestOutOfMemory lets the kernel kill the sidecar again and again because it uses more memory than its cgroup may, under the load of
 // TestStorm: no application gets an error, and nothing that was answered is lost.
 func TestOutOfMemory(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const much = 1 << 30
 	kills := max(3, *stormKills/10)

@@ -9,12 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 // TestBucketOutage: status says that the bucket fails, and when that is over. Of a lost pack, verify and a
 // snapshot name the file, and their advice helps.
 func TestBucketOutage(t *testing.T) {
+	longtest.Skip(t)
 	needRoot(t)
 	objects := faulty.New()
 	server := httptest.NewServer(objects)

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // postgres is a server of Debian's PostgreSQL, with its data on a mount and all else beside it.
@@ -76,9 +78,10 @@ func (pg *postgres) query(sql string) string {
 
 // TestPostgres runs pgbench while sidecars are killed: no transaction fails, and all that pgbench counted are there.
 func TestPostgres(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	scale, seconds := "10", 20
-	if os.Getenv("CI") == "true" || testing.Short() {
+	if os.Getenv("CI") == "true" {
 		seconds = 8
 	}
 	i := startOne(t)

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // released is the commit whose program counts as released: what it stored opens whole in every later one, and its replicas work beside later ones.
@@ -101,6 +103,7 @@ func (i *instance) inventory() string {
 // TestReleasedDataOpens: what the released program stored is there in today's, every byte and attribute, after both were killed in the middle:
 // so their journals are read, too. And the way back: what today's program stored opens with the released one.
 func TestReleasedDataOpens(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	old, dir := releasedProgram(t), filepath.Join(tempDir(t), "dev")
 	i := startProgram(t, old, dir, withCopies)
@@ -123,6 +126,7 @@ func TestReleasedDataOpens(t *testing.T) {
 // TestReleasedReplicasBesideTodays: the processes of a volume with three copies are exchanged one after another, by today's program and by the
 // released one, while programs write, sync, and have files open. Each version leads, follows, and fills a new copy from the other's.
 func TestReleasedReplicasBesideTodays(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	old, dir := releasedProgram(t), tempDir(t)
 	for _, c := range []struct {

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var (
@@ -26,9 +28,10 @@ var (
 // TestPostgresThreeCopies runs pgbench on a volume of three copies while its replicas' processes are killed, paused, cut off and restarted:
 // no transaction fails. Then the node goes, under load: PostgreSQL recovers on another one, with everything that it acknowledged.
 func TestPostgresThreeCopies(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	harm, scale := 12*time.Second, "10"
-	if os.Getenv("CI") == "true" || testing.Short() {
+	if os.Getenv("CI") == "true" {
 		harm, scale = 8*time.Second, "2"
 	}
 	if *minutes > 0 {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // replicated is statefulSet with three copies of each volume.
@@ -183,6 +185,7 @@ func (i *instance) nodesOf(pod string) (nodes []string) {
 
 // TestEndsWithoutAMajority: a sidecar that is to end while programs wait for a majority ends soon, and the next process answers them.
 func TestEndsWithoutAMajority(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := threeCopies(t)
 	i.inSync("db-0")
@@ -214,6 +217,7 @@ func TestEndsWithoutAMajority(t *testing.T) {
 
 // TestSidecarAtRest: a sidecar with three volumes of three copies, and a keeper of them, stay small.
 func TestSidecarAtRest(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	needRoot(t)
 	more := strings.NewReplacer("remora.dev/volumes: data", "remora.dev/volumes: data, logs, tmp\n        logs.remora.dev/size: 1Gi\n        tmp.remora.dev/size: 1Gi",

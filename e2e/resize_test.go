@@ -9,11 +9,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestGrowsAndShrinks gives a volume of one copy three, and then one again, while a program writes: no call of its fails, and no line that was
 // acknowledged is missing. In between its sidecars are killed, and its node is lost.
 func TestGrowsAndShrinks(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	needRoot(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "1Gi"))
@@ -58,6 +61,7 @@ var resizes = flag.Int("resizes", 2, "how often TestGrowsWithoutARestart goes to
 // TestGrowsWithoutARestart: under pgbench a volume gets three equal copies and has one again, and the sidecar
 // that serves it stays the same process. What the copies leave on their nodes is no damage.
 func TestGrowsWithoutARestart(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	needRoot(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "4Gi"))

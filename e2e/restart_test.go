@@ -14,10 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/e2e/supervisor"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestStopAndStart: after Ctrl-C and a new start everything is there, to the last attribute.
 func TestStopAndStart(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := startOne(t)
 	dir := filepath.Join(i.mount("db-0"), "tree")
@@ -45,6 +47,7 @@ func TestStopAndStart(t *testing.T) {
 
 // TestSupervisorKilled: after SIGKILL of the supervisor, which takes the sidecar with it, what was answered is there, fsync or not.
 func TestSupervisorKilled(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := startOne(t)
 	dir := i.mount("db-0")

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var (
@@ -70,6 +72,7 @@ func (i *instance) prefix() time.Time {
 // TestAllNodesLost kills the processes of three copies at once, under pgbench. The bucket has a prefix of what
 // was committed, but for the last seconds; and an earlier moment has exactly the commits before it.
 func TestAllNodesLost(t *testing.T) {
+	longtest.Skip(t)
 	needRoot(t)
 	bucket := memoryBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{replicas: 3, ship: 5s}"), bucket)
@@ -121,6 +124,7 @@ func TestAllNodesLost(t *testing.T) {
 // TestShippedLog: what people see of it, with cold data, across a kill and a stop. The restored volume gets
 // more copies.
 func TestShippedLog(t *testing.T) {
+	longtest.Skip(t)
 	needRoot(t)
 	bucket := memoryBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{ship: 1s, evictAbove: 16Mi}"), bucket)

@@ -12,12 +12,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 // TestSnapshot stores snapshots of a database at work, and starts PostgreSQL on copies of it: on the same machine, and on one that has only the bucket
 // and the key. All that was committed when a snapshot began is in it.
 func TestSnapshot(t *testing.T) {
+	longtest.Skip(t)
 	needRoot(t)
 	server := httptest.NewServer(faulty.New())
 	t.Cleanup(server.Close)
@@ -67,6 +69,7 @@ func TestSnapshot(t *testing.T) {
 // TestSnapshotAfterFailover: of three copies, the upload goes on after kill -9, a new node sends only what
 // has changed, and the class keeps one snapshot.
 func TestSnapshotAfterFailover(t *testing.T) {
+	longtest.Skip(t)
 	needRoot(t)
 	objects, reached := faulty.New(), make(chan bool, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var stormKills = flag.Int("kills", 20, "how often TestStorm kills the sidecar; `make storm KILLS=N`")
@@ -233,6 +235,7 @@ func (s *storm) pauses(restarts []restart) string {
 // TestStorm kills the sidecar again and again under everything at once: no application gets an error, and nothing that was answered
 // is lost. Now and then the next one is killed, too, before it serves.
 func TestStorm(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := startOne(t)
 	s := startStorm(t, i)

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // What people do with a file system: `make realwork`, docs/testing.md. `make test` has a small part of it.
@@ -78,6 +80,7 @@ func (w *realWork) tree() {
 
 // TestTrees unpacks, lists, compares, copies and removes a source tree.
 func TestTrees(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	w := newRealWork(t)
 	w.tree()

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // witnessed starts one pod whose volume has two copies and a witness.
@@ -59,6 +61,7 @@ func (i *instance) keepers() (witness, other podStatus) {
 // TestWitnessed: whichever of the three nodes is lost, programs go on, and everything that was acknowledged is there; also when one copy was
 // away, and the other one is lost before it is back: the witness brings it up to date.
 func TestWitnessed(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := witnessed(t)
 	l := i.ledger("db-0")
@@ -127,6 +130,7 @@ func (i *instance) knowsNothing(node string) {
 
 // TestOneCopy: a copy that is away for too long is given up, and status says so; the next one makes two again.
 func TestOneCopy(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := witnessed(t, "--sidecar-arg=--witness-bytes=1048576")
 	l := i.ledger("db-0")

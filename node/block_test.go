@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/node"
 	"github.com/remora-storage/remora/node/host"
 )
@@ -46,6 +47,7 @@ func (r *rig) diskAt(target string) string {
 // TestDiskOfAPod, in privileged mode: an upgrade of the sidecar leaves the disk mounted, a new holder adopts it,
 // and the pod's end unmounts it with what was never synced.
 func TestDiskOfAPod(t *testing.T) {
+	longtest.Skip(t)
 	r := newHoldRig(t)
 	p := r.blockPod("privileged")
 	c := r.container(p)
@@ -75,6 +77,7 @@ func TestDiskOfAPod(t *testing.T) {
 // TestTwoPodsForADisk: the file system of a pod that was deleted by force is dead before its successor's is
 // mounted. Then its superblock is damaged, and a pod asks for files.
 func TestTwoPodsForADisk(t *testing.T) {
+	longtest.Skip(t)
 	r := newRig(t, nil)
 	old := r.blockPod("node")
 	r.publishAll(old)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
@@ -60,6 +61,7 @@ func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
 }
 
 func TestAnIdleVolumeLetsTheJournalGo(t *testing.T) {
+	longtest.Skip(t)
 	p := newPlace(t)
 	p.seal = v1alpha1.SealingOff
 	s, data, logs := p.pair()

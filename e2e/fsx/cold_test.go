@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/e2e/supervisor"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
@@ -23,6 +24,7 @@ var coldTime = flag.Duration("cold-time", 0, "TestColdFiles begins batches for s
 // TestColdFiles is TestFiles on a volume five times its room, with a bucket that fails in passing. A file
 // that must stay takes all that room, so the files that are worked on leave as soon as they can.
 func TestColdFiles(t *testing.T) {
+	longtest.Skip(t)
 	supervisor.Need(t)
 	objects := faulty.New()
 	var gets atomic.Int64

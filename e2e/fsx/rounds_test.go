@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 const processes = 8
@@ -77,6 +79,7 @@ func eachRound(t *testing.T, dir string, do func(r *round, all []*worker, n int)
 
 // TestNamesRuler works on names of a plain directory: what is found there is wrong in the tests.
 func TestNamesRuler(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	k := newKiller(nil, 0)
 	eachRound(t, tempDir(t), func(r *round, all []*worker, _ int) {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // moved are Go types that have another name since the release. Their JSON must be the same.
@@ -29,6 +31,7 @@ func threeCopies(list string) (now string) {
 
 // TestReleased: what was written against the last release goes on: nothing of its list is gone, or means something else.
 func TestReleased(t *testing.T) {
+	longtest.Skip(t)
 	b, err := os.ReadFile("released.txt")
 	require.NoError(t, err)
 	released, err := parse(threeCopies(moved.Replace(string(b))))

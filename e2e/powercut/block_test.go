@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/e2e/supervisor"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var blockImages = flag.Int("block-images", 4, "power cuts below a block volume, with each file system")
@@ -35,6 +36,7 @@ done`
 // TestPowerCutsBlock runs `remora dev` with a block volume on the recorded disk. After each cut the volume's own
 // file system must be clean, and have every delivery that was acknowledged.
 func TestPowerCutsBlock(t *testing.T) {
+	longtest.Skip(t)
 	programs := &supervisor.Programs{Remora: filepath.Join(t.TempDir(), "remora")}
 	build := exec.Command("go", "build", "-trimpath", "-o", programs.Remora, "../../cmd/remora")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")

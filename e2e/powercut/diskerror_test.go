@@ -9,14 +9,21 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
 // TestDiskErrorsExt4 and TestDiskErrorsXFS let writes and flushes of the disk fail at random moments; a flush that fails may have
 // lost what it should have made durable, and the page cache still has it.
-func TestDiskErrorsExt4(t *testing.T) { diskErrors(t, ext4, *faults) }
+func TestDiskErrorsExt4(t *testing.T) {
+	longtest.Skip(t)
+	diskErrors(t, ext4, *faults)
+}
 
-func TestDiskErrorsXFS(t *testing.T) { diskErrors(t, xfs, *faults) }
+func TestDiskErrorsXFS(t *testing.T) {
+	longtest.Skip(t)
+	diskErrors(t, xfs, *faults)
+}
 
 // exitPanic is how a process ends that Go's runtime ends.
 const exitPanic = 2

@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
@@ -22,6 +23,7 @@ import (
 // written in place, and to rename. Programs are refused, nothing is lost, and all goes on when there is space again. The second half is with what
 // an older version has made, whose journal is copied on write.
 func TestFullBtrfs(t *testing.T) {
+	longtest.Skip(t)
 	l := newLab(t, btrfs)
 	m := l.mountBtrfs(t)
 	defer func() { require.NoError(t, m.unmount()) }()

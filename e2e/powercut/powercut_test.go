@@ -13,13 +13,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
 // TestPowerCutsExt4 and TestPowerCutsXFS cut the power of a volume's disk at random moments.
 func TestPowerCutsExt4(t *testing.T) { powerCuts(t, ext4, *images) }
 
-func TestPowerCutsXFS(t *testing.T) { powerCuts(t, xfs, *xfsImages) }
+func TestPowerCutsXFS(t *testing.T) {
+	longtest.Skip(t)
+	powerCuts(t, xfs, *xfsImages)
+}
 
 func powerCuts(t *testing.T, fs fileSystem, n int) {
 	l := newLab(t, fs)

@@ -4,11 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
 // TestCrashPointsOfDevices is TestCrashPoints for the write path of block volumes, at a quarter of the points.
 func TestCrashPointsOfDevices(t *testing.T) {
+	longtest.Skip(t)
 	first, want := max(*seed, 1), *points/4
 	start, found := time.Now(), &replicationtest.Found{}
 	s := first

@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // punchFS tells when a punch of a slot begins and ends, and takes its time for it, as a disk does that discards what is freed.
@@ -45,6 +46,7 @@ func (f punchFile) PunchHole(_, n int64) error {
 // two punches, and the disk is left alone for most of the time. (It stood still for the time of all of them: 16 s for 336 MiB where ext4 discards
 // what it frees; and each sync for up to 30 ms, when they came one after the other.)
 func TestGivesBackBetweenBatches(t *testing.T) {
+	longtest.SkipRandom(t)
 	c := newTrio(t)
 	n := c.emptyOn(vfs.NewMem(), 1) // no crash, and so no copy of all that is synced
 	const batch, chunks, warm = 128, 80, 64

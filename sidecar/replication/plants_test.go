@@ -8,12 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
 // TestPlantedLies: a disk, or a program, that says synced and did not is found by the crash points. `make planted` puts bugs into the
 // code itself.
 func TestPlantedLies(t *testing.T) {
+	longtest.SkipRandom(t)
 	file := func(pattern string) func(*faultfs.Op) bool {
 		return func(op *faultfs.Op) bool {
 			ok, err := path.Match(pattern, op.Base())

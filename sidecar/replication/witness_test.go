@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 	"github.com/remora-storage/remora/sidecar/replication/members"
@@ -153,6 +154,7 @@ func TestWitnessTruncates(t *testing.T) {
 // TestOneCopy: at the witness' limit a replica that is away is given up, and the volume goes on with one copy, alone; the next replica that is
 // filled brings the witness' vote back.
 func TestOneCopy(t *testing.T) {
+	longtest.Skip(t)
 	c := newWitnessed(t)
 	c.keep = 4 << 20
 	for _, id := range []uint64{3} {

@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -157,6 +158,7 @@ func TestEmptyReplica(t *testing.T) {
 // TestLostRecords: the volume goes on from older disks, so the bucket has blocks that never were. Uploads
 // break off besides. Each snapshot is the volume to the bit.
 func TestLostRecords(t *testing.T) {
+	longtest.Skip(t)
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
 		end := newMortal()
 		m := newMachine(t, rng, end)
@@ -187,6 +189,7 @@ func TestLostRecords(t *testing.T) {
 // TestResume: an upload dies at each of its requests. Together with the next, which may be another owner's,
 // it puts no block twice: what is lost is the pack that was on its way.
 func TestResume(t *testing.T) {
+	longtest.Skip(t)
 	m := newMachine(t, mrand.New(mrand.NewPCG(7, 53)), faulty.New())
 	m.cfg.PackBlocks, m.cfg.Names = 8, 2
 	m.chunks("file", 5)

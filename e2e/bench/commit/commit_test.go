@@ -26,6 +26,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/e2e/bench/quorum"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/identity"
 )
 
@@ -74,6 +75,7 @@ type figures struct {
 
 // TestCommit measures everything in turns, and prints medians.
 func TestCommit(t *testing.T) {
+	longtest.Skip(t)
 	flag.Parse()
 	names := []string{"bare, one log", "bare, three", "volume, one copy", "volume, three"}
 	all := map[string][]figures{}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/e2e/bench/floor"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestMain serves when it is told to. A process that uses the mount that it serves itself can hang: Go adds files to its poller while
@@ -36,6 +37,7 @@ func TestMain(m *testing.M) {
 
 // What is measured must be a file system: content, names and attributes come back as they were written.
 func TestFloor(t *testing.T) {
+	longtest.Skip(t)
 	if os.Geteuid() != 0 {
 		t.Skip("mounting needs root")
 	}

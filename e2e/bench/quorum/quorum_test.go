@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 const logBytes = 1 << 20
@@ -45,6 +47,7 @@ func self(t *testing.T) func(ReplicaArgs) *exec.Cmd {
 }
 
 func TestThreeProcesses(t *testing.T) {
+	longtest.Skip(t)
 	args := Args{Dir: t.TempDir(), Peers: [2]string{t.TempDir(), t.TempDir()}, LogBytes: logBytes, Size: 4096, For: 200 * time.Millisecond}
 	for _, args.Depth = range []int{1, 16} {
 		got, err := Run(t.Context(), args, self(t))
