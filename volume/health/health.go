@@ -28,6 +28,8 @@ type Replica struct {
 	Format  int      `json:"format,omitempty"` // the newest that its server reads
 	Verdict *Verdict `json:"verdict,omitempty"`
 	Log     *Log     `json:"log,omitempty"` // the owner's replica has it, if the class has ship
+	// Usage is reported with the owner's replica while the volume is mounted.
+	Usage Usage `json:"usage,omitzero"`
 }
 
 // Log is how far a volume's log is shipped: status.Log without its texts, which may have names.
@@ -63,6 +65,7 @@ type Node struct {
 	Replicas map[string]Replica       `json:"replicas"`         // by ReplicaKey
 	Silent   map[string]time.Duration `json:"silent,omitempty"` // the least that a keeper here says
 	Volumes  []string                 `json:"volumes"`          // IDs of all that it has something of
+	Disk     DiskFault                `json:"disk,omitempty"`   // empty while the data disk is healthy
 }
 
 // ReplicaKey names a replica among all of a node. Its own ID does not: a tenant's sidecar chooses that.
