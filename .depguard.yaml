@@ -879,7 +879,7 @@ e2e/cluster:
     sigs.k8s.io/: "Kubernetes is built as programs, in the module e2e/cluster/kube, and not linked"
 
 e2e:
-  files: ["**/e2e/*.go", "**/e2e/bench/*.go", "**/e2e/bench/commit/*.go", "**/e2e/bench/floor/*.go", "**/e2e/bench/quorum/*.go", "**/e2e/conformance/*.go", "**/e2e/fsx/*.go", "**/e2e/interface/*.go", "**/e2e/kernels/*.go", "**/e2e/planted/*.go", "**/e2e/powercut/*.go", "**/e2e/readme/*.go", "**/e2e/skips/*.go", "**/e2e/supervisor/*.go", "**/e2e/kube/*.go", "**/e2e/kube/tools/*.go", "!$test"]
+  files: ["**/e2e/*.go", "**/e2e/bench/*.go", "**/e2e/bench/commit/*.go", "**/e2e/bench/floor/*.go", "**/e2e/bench/quorum/*.go", "**/e2e/conformance/*.go", "**/e2e/fsx/*.go", "**/e2e/interface/*.go", "**/e2e/kernels/*.go", "**/e2e/planted/*.go", "**/e2e/powercut/*.go", "**/e2e/readme/*.go", "**/e2e/testreport/*.go", "**/e2e/supervisor/*.go", "**/e2e/kube/*.go", "**/e2e/kube/tools/*.go", "!$test"]
   listMode: lax
   allow:
     - github.com/remora-storage/remora/e2e/bench/floor$
@@ -1264,7 +1264,7 @@ unlisted:
     - "!**/e2e/interface/*.go"
     - "!**/e2e/powercut/*.go"
     - "!**/e2e/readme/*.go"
-    - "!**/e2e/skips/*.go"
+    - "!**/e2e/testreport/*.go"
     - "!**/e2e/planted/*.go"
     - "!**/e2e/supervisor/*.go"
     - "!**/e2e/kube/*.go"

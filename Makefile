@@ -53,7 +53,7 @@ ARCH ?= amd64,arm64
 VERSION ?=
 # How long one package's tests may take.
 TESTTIME ?= 30m
-# How often a failed test runs again before it counts as failed; never after a data race. What failed and then passed stands in bin/*.failed-once.
+# How often `make e2e` retries a failed test. No other test is ever retried.
 RETRIES ?= 0
 
 # A checkout that belongs to another user has no version stamp; that is no reason not to build.
@@ -64,17 +64,14 @@ endif
 # What `remora version` says where go build stamps nothing: a linked worktree, -buildvcs=false, the image. Empty without git.
 STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null))
 
-# What `make test` leaves to `make test-all`: tests that take long; tests of much random work, which the race detector makes five times slower, so
-# that they run without it; and packages whose tests need a program that takes minutes to build: a Kubernetes API server, an S3 gateway.
-SLOW := TestAllNodesLost|TestAnIdleVolumeLetsTheJournalGo|TestCrashPointsOfDevices|TestDiskOfAPod|TestTwoPodsForADisk|TestBlockDamagedSuperblock|TestBlockDirtyMemory|TestBlockHangBudget|TestBlockModeStays|TestBlockNodeLacks|TestBlockPostgres|TestBlockSnapshot|TestBlockSpace|TestBlockStopBesideOtherPods|TestBlockVolume|TestPowerCutsBlock|TestBucketOutage|TestColdData|TestColdFiles|TestCommit|TestConformanceDeath|TestDamagedReplicasHeal|TestDiskErrorsExt4|TestDiskErrorsXFS|TestEndsWithoutAMajority|TestFloor|TestFullBtrfs|TestGit|TestGoBuild|TestGrowsAndShrinks|TestGrowsWithoutARestart|TestKernelWithoutResend|TestKilledInAWrite|TestLSM|TestLargeDirectory|TestLazyRestore|TestLikeExt4|TestLostRecords|TestManyOpenFiles|TestNamesRuler|TestOneCopy|TestOutOfMemory|TestPeersDisksAreFull|TestPostgres|TestPostgresThreeCopies|TestPowerCutsXFS|TestReleased|TestReleasedDataOpens|TestReleasedReplicasBesideTodays|TestResume|TestShippedLog|TestSidecarAtRest|TestSnapshot|TestSnapshotAfterFailover|TestStopAndStart|TestStorm|TestSupervisorKilled|TestThreeProcesses|TestTrees|TestUpgradeToWhatDoesNotServe|TestWitnessed
-SLOW := $(SLOW)|TestCrashPointsOfSnapshots|TestHeldWrites|TestReleasedOpensFrozen|TestSnapshotDirectory|TestSnapshotsWaitForTheBucket
-SLOW := $(SLOW)|TestFromAnotherMode|TestFromHalfDone|TestGroupsAgree|TestScheduleAndRecovery
+# `make test` leaves to `make test-long` the tests that internal/longtest marks, and these packages.
+# Their tests need a program that takes minutes to build: a Kubernetes API server or an S3 gateway.
 BUILT := ./controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
 
 # The tests of `make e2e` that CI runs: one of each kind of workload, sidecars killed, a node lost, what is refused and what is left alone.
 SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies|TestObserve
 
-.PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long check bench bench-commit bench-tiering failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
+.PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long test-report check bench bench-commit bench-tiering failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
 
 help: ## list the commands
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /make \1|/' | column -t -s '|' 2>/dev/null || \
@@ -100,11 +97,11 @@ test-traces: ## on a quiet machine: a real Jaeger, seven causes told apart, the 
 	@scripts/need test-traces
 	go test -tags traces ./e2e -count=1 -v -timeout 2h $(or $(RUN),-run '^TestTraces')
 
-# $(call gotest,NAME,PACKAGES,FLAGS) runs tests; then it lists the slowest, and those that were skipped.
+# $(call gotest,NAME,PACKAGES,FLAGS) runs tests, and then lists the slowest and the skipped ones.
+# Results are never cached: the cache does not know about the binaries that tests build and run.
 define gotest
-go tool gotestsum --format pkgname --format-hide-empty-pkg --jsonfile bin/$(1).json --rerun-fails=$(RETRIES) --rerun-fails-abort-on-data-race \
-	--rerun-fails-report bin/$(1).failed-once --packages "$(2)" -- -timeout $(TESTTIME) $(3)
-@go run ./e2e/skips bin/$(1).json
+go tool gotestsum --format pkgname --format-hide-empty-pkg --jsonfile bin/$(1).json --packages "$(2)" -- -count=1 -timeout $(TESTTIME) $(3)
+@go run ./e2e/testreport run bin/$(1).json
 endef
 
 test: ## the tests of all packages, with the race detector: all but what takes long (PKG=, RUN=)
@@ -120,13 +117,16 @@ test-all: ## make test, then what it leaves out, and the random tests for longer
 test-long: ## what make test leaves out
 	@scripts/need test
 	@for program in kube-apiserver versitygw; do go run ./e2e/cluster/binaries/build $$program >/dev/null; done
-	$(call gotest,test-slow,$$(grep -rlE '^func ($(SLOW))\b' --include='*_test.go' */ | xargs dirname | sort -u | sed 's,^,./,'),-race -run '^($(SLOW))$$')
+	$(call gotest,test-slow,$$(go run ./e2e/testreport long packages),-race -run "$$(go run ./e2e/testreport long pattern)")
 	$(call gotest,test-random,./sidecar/replication,-args -seeds=12 -points=1000 -sim=30)
 	$(call gotest,test-journal,./sidecar/replication/journal,-args -seeds=100)
 	$(call gotest,test-catalogue,./tiering/catalogue,-args -seeds=300)
 	$(call gotest,test-cold,./tiering/cold,-args -seeds=100)
 	$(call gotest,test-ship,./tiering/ship,-args -seeds=100)
 	$(call gotest,test-built,$(BUILT),-race)
+
+test-report: # for CI: every test that `make test` deferred has passed in another run
+	@go run ./e2e/testreport all bin/test*.json $(wildcard bin/e2e.json)
 
 image: ## bin/remora-image.tar: the image for all architectures, reproducible, without Docker (IMAGE=, ARCH=)
 	@scripts/need build
@@ -151,8 +151,9 @@ e2e: ## tests in a real Kubernetes: the cluster of `make cluster`, or that of KU
 	@$(MAKE) build image ARCH=$$(go env GOARCH) IMAGE=remora:dev,remora:dev-next
 	go vet -tags kube ./e2e/kube/...
 	go run ./manifests/chart/generate -kubectl "$$(go run ./e2e/cluster/binaries/build kube)/kubectl" -check
-	go tool gotestsum --format standard-verbose --jsonfile bin/e2e.json -- -tags kube ./e2e/kube -count=1 -timeout 3h $(RUN) -args $(ARGS)
-	@go run ./e2e/skips bin/e2e.json
+	go tool gotestsum --format standard-verbose --jsonfile bin/e2e.json --rerun-fails=$(RETRIES) --packages ./e2e/kube -- \
+		-tags kube -count=1 -timeout 3h $(RUN) -args $(ARGS)
+	@go run ./e2e/testreport run bin/e2e.json
 
 e2e-short: ## what CI runs of it, on a new cluster of this machine that is gone afterwards; a cluster that does not come up fails it
 	@scripts/need cluster
