@@ -34,7 +34,10 @@ func WriteTable(w io.Writer, r status.Report) error {
 				have += ", " + humanSize(v.InBucket) + " in the bucket"
 			}
 			if full := fullNodes(v.Replicas); len(full) > 0 {
-				have += ", no room on " + strings.Join(full, ", ") + ": ENOSPC"
+				have += ", disk full on " + strings.Join(full, ", ")
+				if slices.Contains(full, p.Node) || !quorumHasSpace(v.Replicas) {
+					have += ": ENOSPC"
+				}
 			}
 			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Name, p.Node, pid, tenant(&p)+v.Volume, v.State,
 				humanSize(v.Used), humanSize(v.Size), have, v.Mount)
@@ -162,10 +165,24 @@ func copies(replicas []status.Replica) string {
 	return text + witness
 }
 
-// fullNodes are the nodes whose disks take no more, by which programs get ENOSPC. A learner's is not asked.
+// quorumHasSpace reports whether a majority of the voters is running and can store further writes.
+func quorumHasSpace(replicas []status.Replica) bool {
+	voters, usable := 0, 0
+	for _, r := range replicas {
+		if r.Role == status.Learner {
+			continue
+		}
+		if voters++; !r.Full && r.State != status.Lost && r.State != status.Offline {
+			usable++
+		}
+	}
+	return usable > voters/2
+}
+
+// fullNodes returns the nodes whose disks cannot store further writes.
 func fullNodes(replicas []status.Replica) (nodes []string) {
 	for _, r := range replicas {
-		if r.Full && r.Role != status.Learner && r.State != status.Lost && r.State != status.Offline {
+		if r.Full && r.State != status.Lost && r.State != status.Offline {
 			nodes = append(nodes, r.Node)
 		}
 	}

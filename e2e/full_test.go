@@ -56,17 +56,45 @@ for round in 1 2; do
 done
 cksum <kept`
 
-// TestPeersDisksAreFull: a program gets ENOSPC where a peer has no room for what it writes, and waits for nothing for ever.
+// mountSmallDisk gives a node of the dev directory a disk of 512 MiB, and returns its path.
+func mountSmallDisk(t *testing.T, dir, node string) string {
+	at := filepath.Join(dir, "nodes", node)
+	require.NoError(t, os.MkdirAll(at, 0o700))
+	require.NoError(t, unix.Mount("tmpfs", at, "tmpfs", 0, "size=512m,mode=0700"))
+	t.Cleanup(func() { require.NoError(t, unix.Unmount(at, unix.MNT_DETACH)) })
+	return at
+}
+
+// TestOneDiskIsFull: another program fills the disk of a node without the pod to the last byte.
+// Writes continue, status names the node, and the replica there recovers when the space is back.
+func TestOneDiskIsFull(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	needRoot(t)
+	dir := filepath.Join(tempDir(t), "dev")
+	ballast := filepath.Join(mountSmallDisk(t, dir, "node-2"), "ballast")
+	i := start(t, dir, replicated(1))
+	i.inSync("db-0")
+	shell := func(script, arg string) { i.program("", nil, "sh", "-c", script, arg).run(2 * time.Minute) }
+	shell(`! cat /dev/zero >"$0" 2>/dev/null`, ballast)
+	shell(`dd if=/dev/zero of="$0"/big bs=1M count=100 conv=fsync`, i.mount("db-0"))
+	require.Eventually(t, func() bool {
+		return strings.Contains(i.program("", nil, programs.Remora, "status", "--dir", dir).run(time.Minute), "disk full on node-2  ")
+	}, time.Minute, 200*time.Millisecond, "status must name the node, and not predict ENOSPC")
+
+	require.NoError(t, os.Remove(ballast))
+	i.inSync("db-0")
+	i.program("", nil, programs.Remora, "verify", "data-db-0", "--dir", dir).run(time.Minute)
+}
+
+// TestPeersDisksAreFull: an application gets ENOSPC when no quorum has space for what it writes, and never blocks.
 func TestPeersDisksAreFull(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	needRoot(t)
 	dir := filepath.Join(tempDir(t), "dev")
 	for _, node := range []string{"node-1", "node-2"} {
-		at := filepath.Join(dir, "nodes", node)
-		require.NoError(t, os.MkdirAll(at, 0o700))
-		require.NoError(t, unix.Mount("tmpfs", at, "tmpfs", 0, "size=512m,mode=0700"))
-		t.Cleanup(func() { require.NoError(t, unix.Unmount(at, unix.MNT_DETACH)) })
+		mountSmallDisk(t, dir, node)
 	}
 	i := start(t, dir, strings.Replace(replicated(1), "size: 1Gi", "size: 4Gi", 1))
 	i.program("", nil, "sh", "-c", fillPeers, i.mount("db-0")).run(3 * time.Minute)

@@ -62,6 +62,7 @@ type memberStatus struct {
 	Missing            int64 // bytes that are not here yet
 	Kept               int64 // bytes of records that a witness keeps
 	Full               bool  // its disk takes no more
+	Excluded           bool  // the group continues without it, because its disk is full
 	Err                error // why it has stopped
 }
 

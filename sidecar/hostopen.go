@@ -126,7 +126,8 @@ func (g *peerGroup) Member() memberStatus {
 	m.Filled, m.Unfilled, m.WentAlone = g.Filled(), g.Unfilled(), g.WentAlone()
 	m.Missing = g.FillStatus().AbsentBytes
 	room, known := g.RoomHere()
-	m.Full = known && room < full
+	m.Excluded = st.Space.Excluded
+	m.Full = known && room < full || m.Excluded
 	return m
 }
 

@@ -54,6 +54,9 @@ func (h *host) stays(st memberStatus) error {
 	if h.leaving.Load() {
 		return errors.New("its keeper is leaving, too")
 	}
+	if st.Excluded {
+		return errors.New("its disk is full")
+	}
 	if state := stateOfReplica(st); state != status.InSync {
 		return fmt.Errorf("it is %s", state)
 	}

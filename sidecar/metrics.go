@@ -42,7 +42,7 @@ var (
 		[]string{"volume"}, nil)
 	replicaKept   = describeReplica("kept_bytes", "Log records that a witness keeps for copies that may still need them.")
 	volumeCopies  = prometheus.NewDesc("remora_volume_copies", "Copies of the volume whose disks are not lost, as the Volume object says.", []string{"volume"}, nil)
-	replicaRoom   = describeReplica("room_bytes", "What volumes may still take of the replica's disk. Programs get ENOSPC when nothing is left on one of the copies' disks.")
+	replicaRoom   = describeReplica("room_bytes", "What volumes may still take of the replica's disk. Applications get ENOSPC when nothing is left on the pod's disk, or on a majority of the replicas' disks.")
 	replicaInSync = describeReplica("in_sync", "1 where `remora status` says InSync, else 0.")
 	replicaBehind = describeReplica("behind_records", "Changes (log records) that the copies have agreed on and this one has not applied yet.")
 	replicaLeads  = describeReplica("leads", "1 where the replica leads: of all replicas of a volume, one does.")

@@ -37,6 +37,8 @@ type Group struct {
 	running sync.WaitGroup
 	ticks   int                       // used by who ticks
 	warned  atomic.Pointer[time.Time] // when the log said last that a disk is full
+
+	untilSample atomic.Int64 // bytes that peers may send before the disk is sampled again
 }
 
 // For the owner: cachefs.Log and cachefs.Source.
@@ -82,6 +84,7 @@ func (g *Group) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n 
 
 // Receive takes a frame of a peer of the group. The body belongs to the group.
 func (g *Group) Receive(kind uint8, from uint64, body []byte) error {
+	g.countReceived(len(body))
 	unsynced, err := g.log.Receive(kind, from, body)
 	if unsynced {
 		g.disk.RequestCommit(true)
@@ -93,6 +96,7 @@ func (g *Group) Receive(kind uint8, from uint64, body []byte) error {
 // all of them, in the goroutine that brought them. What takes long to be synced is left to the background:
 // the goroutine has the next frame to read.
 func (g *Group) Deliver(kind uint8, from uint64, body []byte) error {
+	g.countReceived(len(body))
 	unsynced, err := g.log.Receive(kind, from, body)
 	switch {
 	case unsynced && g.log.IsLarge(len(body)):
@@ -142,6 +146,7 @@ func (g *Group) Wake() { g.log.Rest.Wake() }
 // Status is where the log is.
 type Status struct {
 	recordlog.Position
+	Space          recordlog.SpaceStatus
 	Err            error // why the replica has stopped
 	ReplacingState bool  // by a peer's
 	Replaced       bool  // it was, or is being, since the replica was opened
@@ -153,7 +158,7 @@ type Status struct {
 func (g *Group) Status() Status {
 	r := g.replica
 	return Status{Replaced: r.Replaced(), ReplacingState: r.ReplacingState(), Position: g.log.Position(),
-		Err: r.Err(), Group: new(g.log.Status()), Witness: g.log.Witness.Status()}
+		Err: r.Err(), Group: new(g.log.Status()), Witness: g.log.Witness.Status(), Space: g.log.Room.Status()}
 }
 
 // FillStatus is how far this replica is with content that it did not have.

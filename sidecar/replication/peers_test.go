@@ -55,6 +55,9 @@ type trio struct {
 	after    func(time.Duration, func())
 	unsummed atomic.Int64 // parts of much content whose checksums are not known
 	batched  bool         // frames are delivered as the transport does it
+
+	// intercept may delay or fail a bulk request; nil lets all pass.
+	intercept func(ctx context.Context, peer uint64, request []byte) error
 }
 
 // node is a replica of a trio.
@@ -240,6 +243,11 @@ func (n *node) send(to uint64, kind uint8, parts ...[]byte) {
 // fetch answers bulk requests.
 func (n *node) fetch(ctx context.Context, from uint64, request []byte) (io.ReadCloser, error) {
 	c := n.trio
+	if c.intercept != nil {
+		if err := c.intercept(ctx, from, request); err != nil {
+			return nil, err
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	peer := c.nodes[from]

@@ -18,8 +18,8 @@ const (
 	warnEvery = time.Minute // at least between two lines in the log about a full disk
 )
 
-// Room takes n bytes of this disk and those of the other voters for what makes the volume larger; ENOSPC if
-// one has them not. While something that was freed here is on its way back to the disk, it waits for that.
+// Room reserves n bytes for an operation that makes the volume larger. It returns ENOSPC unless this disk and
+// those of a quorum have them. While something that was freed here is on its way back to the disk, it waits for that.
 // The caller holds no lock.
 func (g *Group) Room(n int64) error {
 	for {
@@ -55,7 +55,15 @@ func (g *Group) Free() int64 {
 // RoomHere is what the disk may still take, as the peers are told; false where that is not known.
 func (g *Group) RoomHere() (bytes int64, known bool) { return g.log.Room.Here() }
 
-// lookForRoom looks how much that is.
+// countReceived samples the disk when peers have sent an eighth of what was free. On a nearly
+// full disk, a fast writer would otherwise exhaust the reserve between two samples of the clock.
+func (g *Group) countReceived(bytes int) {
+	if g.untilSample.Add(-int64(bytes)) < 0 {
+		g.lookForRoom()
+	}
+}
+
+// lookForRoom samples the free space of the disk.
 func (g *Group) lookForRoom() {
 	spare := g.disk.spare
 	if g.hasClock() && g.log.Rest.Resting() {
@@ -68,6 +76,7 @@ func (g *Group) lookForRoom() {
 	case err != nil:
 		return
 	}
+	g.untilSample.Store(max(free/8, lookEvery))
 	g.log.Room.SetHere(free)
 	if s := g.Store(); free <= scarce && s != nil && s.Freed() {
 		g.apply.RequestSpace()

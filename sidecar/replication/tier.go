@@ -52,7 +52,7 @@ func (g *Group) DiskRoom() int64 {
 }
 
 // PeersRoom is the same of the fullest disk of the other voters.
-func (g *Group) PeersRoom() int64 { return g.log.Room.AtPeers() }
+func (g *Group) PeersRoom() int64 { return g.log.Room.AtFullestPeer() }
 
 // PeersHot lists the chunks that programs use at another replica.
 func (g *Group) PeersHot(ctx context.Context) []store.Want { return g.filler.PeersHot(ctx) }

@@ -25,6 +25,10 @@ type Config struct {
 	Replica *local.Replica
 	Log     *recordlog.Log
 	Apply   *apply.Loop
+	// FreeSpace returns the bytes that the disk can still take; negative if its reserve is in use.
+	FreeSpace func() (int64, error)
+	// TakeSpace reserves n of those bytes, and reports whether they were available.
+	TakeSpace func(n int64) (bool, error)
 }
 
 // peers are the other members that have content, the leader first.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -15,6 +16,7 @@ import (
 
 const (
 	fetchTime  = 10 * time.Second // for one fetch, after which the reader gets an error
+	peerTime   = time.Second      // for one peer at first, if another one can be asked; it doubles
 	retryFetch = 5 * time.Millisecond
 	retryMost  = 100 * time.Millisecond
 )
@@ -93,17 +95,31 @@ func (f *Filler) fetchWithin(ctx context.Context, s *store.Store, want store.Wan
 }
 
 // fetch asks the peers in turn, the leader first, until one has the content, or all have said that they have
-// it not. A peer that cannot be reached, or has not applied enough yet, is asked again.
+// it not. A peer that cannot be reached, or has not applied enough yet, is asked again. A peer with a
+// slow disk gets only a part of the time, so that it does not hide one that would respond.
 func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) error {
+	timeout := peerTime
 	for pause := retryFetch; ; pause = min(2*pause, retryMost) {
 		var errs []error
 		others := f.peers()
+		if i := slices.Index(others, f.slowPeer.Load()); i >= 0 {
+			others = slices.Concat(others[:i], others[i+1:], others[i:i+1])
+		}
+		if len(others) == 1 {
+			timeout = fetchTime
+		}
 		again := len(others) == 0 // a new replica does not know them yet
 		if again && f.Log.Status().Leader == f.Replica.ID && len(f.Log.Status().Voters) == 1 {
 			return ErrNoPeers
 		}
 		for _, peer := range others {
-			err := f.fetchFrom(ctx, s, peer, want)
+			attempt, cancel := context.WithTimeout(ctx, timeout)
+			err := f.fetchFrom(attempt, s, peer, want)
+			if err != nil && attempt.Err() != nil && ctx.Err() == nil {
+				f.slowPeer.Store(peer)
+				timeout *= 2
+			}
+			cancel()
 			if err == nil {
 				telemetry.FetchedFrom(ctx, peer)
 				return nil

@@ -17,6 +17,7 @@ type Filler struct {
 	Config
 	installed chan struct{} // has an element when there is a new state
 	tier      atomic.Value  // Tier
+	slowPeer  atomic.Uint64 // the peer that timed out last; it is asked after the others
 
 	mu       sync.Mutex
 	progress store.Progress
@@ -48,12 +49,15 @@ const (
 // Run fills whatever state the replica has or gets, until the context ends.
 func (f *Filler) Run(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := f.Attempt(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, local.ErrUnavailable) {
+		err, pause := f.Attempt(ctx), FillPause
+		if errors.Is(err, errNoSpace) {
+			pause = f.spaceRetryDelay()
+		} else if err != nil && ctx.Err() == nil && !errors.Is(err, local.ErrUnavailable) {
 			f.Replica.Logger.Warn("content is not filled yet; it is tried again", "err", err)
 		}
 		var unfinished <-chan time.Time
 		if f.Log.Restore.Incomplete() {
-			unfinished = time.After(FillPause)
+			unfinished = time.After(pause)
 		}
 		select {
 		case <-ctx.Done():
@@ -81,6 +85,9 @@ func (f *Filler) Attempt(ctx context.Context) error {
 	if s.Complete() {
 		return nil
 	}
+	if free, err := f.FreeSpace(); err == nil && free <= 0 && f.Status().AbsentBytes > 0 {
+		return errNoSpace // without scanning the metadata again
+	}
 	if err := f.fillAbsent(ctx, s); err != nil {
 		return err
 	}
@@ -105,6 +112,9 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 			return err
 		}
 		for i := range wants {
+			if ok, err := f.TakeSpace(wants[i].Bytes()); err == nil && !ok {
+				return errNoSpace
+			}
 			start := time.Now()
 			if err := f.fetchWithin(ctx, s, wants[i]); errors.Is(err, errLacks) && f.Tier() != nil {
 				lacking = err // all peers share the bucket: what it has lost must not keep the rest away

@@ -57,6 +57,10 @@ func (in *Installer) Run(ctx context.Context) {
 		case <-unfinished:
 		}
 		for err := in.Attempt(ctx); err != nil; err = in.Attempt(ctx) {
+			if errors.Is(err, errNoSpace) {
+				in.postpone(ctx)
+				break
+			}
 			early := errors.Is(err, errNoLeader) || errors.Is(err, errUnapplied) ||
 				errors.Is(err, errCountsAsFilled)
 			if ctx.Err() == nil && !early {
@@ -91,11 +95,16 @@ func (in *Installer) catchUp(ctx context.Context) error {
 		return errNoLeader
 	case leader == 0:
 		return errNoLeader
+	}
+	if err := in.checkSpace(ctx, leader); err != nil {
+		return err
+	}
+	switch {
 	case r.IsWitness():
 		return in.copyPosition(ctx, leader)
 	case r.Wanted().IsWitness(leader): // it hands on soon
 		return in.copyFounders(ctx, leader)
-	case in.copyWitnessLog(ctx, leader):
+	case !in.Log.Room.Status().Low && in.copyWitnessLog(ctx, leader):
 		return nil
 	}
 	// A learner that counts as filled may be made a voter any time, which it must not be without its content.

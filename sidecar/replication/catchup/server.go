@@ -48,6 +48,8 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 		return s.sendContent(ctx, request[1:], w)
 	case wire.BulkDigest:
 		return s.sendDigest(ctx, request, w)
+	case wire.BulkFootprint:
+		return s.sendFootprint(w)
 	case wire.BulkHot:
 		return s.Verifier.Filler.sendHot(ctx, w)
 	case wire.BulkScrub:

@@ -77,6 +77,7 @@ type View struct {
 	Alone      bool     // the group has no other member, and never had
 	Incomplete bool     // this replica lacks content, or is about to
 	Serving    bool     // a peer is fetching its state
+	OutOfSpace []uint64 // members that receive no records because their disks are full
 }
 
 func (v *View) votes(id uint64) bool  { return slices.Contains(v.Voters, id) }

@@ -81,8 +81,8 @@ func (p *Planner) covered(v *View) Wanted {
 	return want
 }
 
-// giveUp takes a member out for which the witness keeps more than it may, and which has been silent for long.
-// The witness gives up its vote, too, where it would be one of two.
+// giveUp takes a member out for which the witness keeps more than it may, and which has been silent for long
+// or is out of space. The witness gives up its vote, too, where it would be one of two.
 func (p *Planner) giveUp(v *View) Step {
 	for _, m := range v.Wanted {
 		r := p.reports[m.ID]
@@ -90,7 +90,8 @@ func (p *Planner) giveUp(v *View) Step {
 			continue
 		}
 		id := r.Laggard
-		present := v.Tick-p.heard[id] < absentTicks || v.Peers[id].Active
+		responds := v.Tick-p.heard[id] < absentTicks || v.Peers[id].Active
+		present := responds && !slices.Contains(v.OutOfSpace, id)
 		if id == v.ID || id == m.ID || !v.votes(id) || present {
 			continue
 		}

@@ -32,6 +32,9 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err 
 	}
 	l.Membership.planner.Heard(from, l.ticks)
 	l.Rest.hear(m)
+	if len(items) > 0 && m.Raft != nil && l.Room.refuses(m.Raft) {
+		return false, nil
+	}
 	if len(items) > 0 && !l.shrinkTable(l.table.limit) {
 		return false, nil // this replica is slower than the others: it gets them again
 	}
@@ -42,7 +45,7 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err 
 			return false, nil
 		}
 		l.spans.answered(m.Raft, l.committed)
-		l.Room.hear(m.Raft)
+		l.Room.observe(m.Raft)
 	}
 	_ = l.core.Step(m) // a message that means nothing any more
 	l.process()

@@ -101,7 +101,7 @@ func New(cfg Config) *Log {
 	l.spans = spans{trace: cfg.Trace, self: r.ID, flights: map[uint64][]flight{}}
 	l.writer.log, l.sender.log, l.Owner.log, l.Retention.log, l.Witness.log = l, l, l, l, l
 	l.Membership = Membership{log: l, planner: members.NewPlanner()}
-	l.Room = Room{log: l, here: wire.Unlimited, peers: map[uint64]told{}}
+	l.Room = Room{log: l, here: wire.Unlimited, plan: newSpacePlan()}
 	l.Restore = Restore{log: l, requests: make(chan struct{}, 1)}
 	l.Rest = Rest{log: l, idleAt: map[uint64]int{}, woken: make(chan struct{}, 1)}
 	return l

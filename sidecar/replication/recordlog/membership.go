@@ -32,7 +32,7 @@ func (m *Membership) view() *members.View {
 		Status: l.core.Status(), Wanted: l.replica.Wanted(), Copies: len(conf.Voters), Tick: l.ticks,
 		Base: l.core.Base(), Applied: uint64(l.replica.Applied()), Proposer: l.core.Proposer(),
 		Demoted: conf.LearnersNext, AutoLeave: conf.AutoLeave, Alone: l.core.Alone(),
-		Incomplete: l.Restore.incomplete(), Serving: l.Restore.serving > 0,
+		Incomplete: l.Restore.incomplete(), Serving: l.Restore.serving > 0, OutOfSpace: l.Room.plan.excluded,
 	}
 	v.Delivered, _ = l.core.Delivered()
 	if copies := l.replica.Peers.Copies; copies != nil {

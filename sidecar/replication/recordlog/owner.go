@@ -139,6 +139,9 @@ func (o *Owner) Unaccepted() int {
 	return n
 }
 
+// active reports whether this process owns the volume, or is about to.
+func (o *Owner) active() bool { return o.fenced == nil && (o.name.Epoch != 0 || o.unaccepted > 0) }
+
 // err is why the owner can go on no more.
 func (o *Owner) err() error {
 	if err := o.log.replica.Err(); err != nil {

@@ -1,128 +1,160 @@
 package recordlog
 
 import (
+	"slices"
+
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Room is what the disks of the voters may still take.
+// Room tracks the free space of the group's disks. A write that no quorum can store would never
+// be acknowledged, so the owner must refuse it with ENOSPC beforehand.
 //
-// A write that this disk has room for, and another voter's has not, would be acknowledged by fewer and fewer,
-// and in the end by nobody: programs would wait for ever. So every replica says with its answers to
-// heartbeats how much it may still take, the leader says with its heartbeats what the least is, and the owner
-// admits only what every voter that is there has room for: the program gets ENOSPC.
+//  1. Every follower reports its free space in its heartbeat responses.
+//  2. The leader picks the quorum that can store the most. The least free space in that quorum is
+//     the limit, which its heartbeats carry (spaceplan.go).
+//  3. The owner admits writes up to the limit (Take).
+//  4. A full replica outside that quorum receives no records, as if it were down. It catches up
+//     when it has space again, or when a quorum needs it (fullreplica.go).
 type Room struct {
-	log      *Log
-	here     int64
-	peers    map[uint64]told
-	byLeader told // the least
-	// asks is the leader that has said so: it is told what there is here. Others are of an older version,
-	// whose library of Raft dies of an answer to a heartbeat with a context that it does not know.
-	asks uint64
-	// taken are the bytes that Take has admitted, and takenAt as many at the last ticks: a peer that said
-	// what it has did not have the newest yet.
+	log  *Log
+	here int64 // free space of this replica's disk
+
+	plan spacePlan // used while this replica leads
+
+	byLeader spaceReport // the limit, and the replica that the leader names with it
+	// reportTo is the leader whose heartbeats carry a limit. Only that leader gets reports: the
+	// Raft library of older versions panics on a response with an unknown context.
+	reportTo uint64
+	// missedTo is the index up to which the group committed while this replica was excluded.
+	missedTo uint64
+
+	// taken counts the bytes that Take has admitted, and takenAt is its value at recent ticks.
+	// Reports do not reflect the newest writes yet.
 	taken   int64
 	takenAt [roomTicks]int64
 }
 
-// told is what a replica has said, and at which tick.
-type told struct {
+// spaceReport is a value that a peer sent, and the tick at which it arrived.
+type spaceReport struct {
 	wire.Room
 	tick int
 }
 
-// roomTicks is for how long what was admitted may be missing in what peers say: a look at the disk, a
-// heartbeat, and the way to the peer's disk.
+// roomTicks is how long an admitted write may take to show in reports: a replication round, a
+// sample of the disk, and a heartbeat. A report expires after the same time.
 const roomTicks = 24
 
-// SetHere says what this replica's disk may still take.
+// SetHere sets the free space of this replica's disk.
 func (r *Room) SetHere(bytes int64) {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	r.here = bytes
 }
 
-// Here returns it; false where that is not known.
+// Here returns the free space of this replica's disk; known is false if the disk cannot report it.
 func (r *Room) Here() (bytes int64, known bool) {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	return r.here, r.here != wire.Unlimited
 }
 
-// AtPeers is about how many bytes Take would take now.
+// AtPeers returns about how many bytes Take would admit now.
 func (r *Room) AtPeers() int64 {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
-	return r.least().Bytes - r.recent()
+	return r.limit().Bytes - r.recent()
 }
 
-// Take takes n bytes of the room of all voters, or says which one has not so much. Before it does that, it
-// waits until the peers have said what is left after all that was admitted.
-func (r *Room) Take(n int64) (least wire.Room, ok bool) {
+// AtFullestPeer is AtPeers for the fullest voter, whether or not the quorum includes it. A replica
+// that does not lead knows only the limit.
+func (r *Room) AtFullestPeer() int64 {
+	r.log.mu.Lock()
+	defer r.log.mu.Unlock()
+	least := r.limit().Bytes
+	if r.log.core.Leads() {
+		least = min(least, r.plan.fullest)
+	}
+	return least - r.recent()
+}
+
+// Take admits n bytes, or returns the replica that lacks the space. Before it refuses, it waits
+// until the reports reflect everything that was admitted.
+func (r *Room) Take(n int64) (limit wire.Room, ok bool) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for first := l.ticks; ; l.changed.Wait() {
-		if least = r.least(); n+r.recent() <= least.Bytes {
+		if limit = r.limit(); n+r.recent() <= limit.Bytes {
 			r.taken += n
-			return least, true
+			return limit, true
 		}
 		if l.ticks-first > roomTicks || l.Owner.err() != nil || l.replica.Closing() {
-			return least, false
+			return limit, false
 		}
 		l.Rest.wake()
 	}
 }
 
-func (r *Room) tick() { r.takenAt[r.log.ticks%roomTicks] = r.taken }
+func (r *Room) tick() {
+	r.takenAt[r.log.ticks%roomTicks] = r.taken
+	if r.log.core.Leads() {
+		r.replan()
+		r.handOverIfFull()
+		return
+	}
+	r.plan.reset(r.log.ticks)
+	r.watchOwnSpace()
+}
 
-// recent is what was admitted lately.
+// recent returns the bytes that were admitted during the last roomTicks.
 func (r *Room) recent() int64 { return r.taken - r.takenAt[r.log.ticks%roomTicks] }
 
-// least is the voter with the least room, of those that have said so lately.
-func (r *Room) least() wire.Room {
-	least := wire.Room{Bytes: wire.Unlimited}
-	consider := func(t told) {
-		if t.Replica != 0 && r.log.ticks-t.tick < roomTicks && t.Bytes < least.Bytes {
-			least = t.Room
-		}
-	}
-	if !r.log.core.Leads() {
-		consider(r.byLeader)
-		return least
-	}
-	conf := r.log.core.Members()
-	for _, voters := range [...][]uint64{conf.Voters, conf.VotersOutgoing} {
-		for _, id := range voters {
-			consider(r.peers[id])
-		}
-	}
-	return least
+func (r *Room) isFresh(report spaceReport) bool {
+	return report.Replica != 0 && r.log.ticks-report.tick < roomTicks
 }
 
-// tell adds to a heartbeat what the least is, and to an answer what there is here.
-func (r *Room) tell(m *pb.Message) {
-	room := wire.Room{Bytes: r.here, Replica: m.From}
+// limit returns the free space of the quorum, and the replica that determines it.
+func (r *Room) limit() wire.Room {
 	switch {
-	case m.Type == pb.MsgHeartbeatResp && len(m.Context) == 0 && m.To == r.asks:
-		wire.AddRoom(m, room)
+	case r.log.core.Leads():
+		return r.plan.limit
+	case r.isFresh(r.byLeader):
+		return r.byLeader.Room
+	}
+	return wire.Room{Bytes: wire.Unlimited}
+}
+
+// annotate adds the limit to a heartbeat, and this replica's free space to a heartbeat response.
+func (r *Room) annotate(m *pb.Message) {
+	switch {
+	case m.Type == pb.MsgHeartbeatResp && len(m.Context) == 0 && m.To == r.reportTo:
+		wire.AddRoom(m, wire.Room{Bytes: r.here, Replica: m.From})
 	case m.Type == pb.MsgHeartbeat:
-		if least := r.least(); least.Bytes <= room.Bytes {
-			room = least
+		limit := r.plan.limit
+		// Naming the recipient tells it that the quorum depends on it. The owner's replica is
+		// never excluded, and logs the name when it returns ENOSPC.
+		if slices.Contains(r.plan.quorum, m.To) && m.To != r.log.core.Proposer() {
+			limit.Replica = m.To
+		} else if limit.Replica == 0 {
+			limit.Replica = m.From
 		}
-		wire.AddRoom(m, room)
+		wire.AddRoom(m, limit)
 	}
 }
 
-// hear takes it off.
-func (r *Room) hear(m *pb.Message) {
-	switch room, said := wire.CutRoom(m); {
-	case m.Type == pb.MsgHeartbeatResp && said:
-		r.peers[m.From] = told{room, r.log.ticks}
-	case m.Type == pb.MsgHeartbeat && said:
-		r.asks, r.byLeader = m.From, told{room, r.log.ticks}
+// observe removes from a received message what annotate added, and records it.
+func (r *Room) observe(m *pb.Message) {
+	switch room, found := wire.CutRoom(m); {
+	case m.Type == pb.MsgHeartbeatResp && found:
+		r.plan.reports[m.From] = spaceReport{room, r.log.ticks}
+		if r.log.core.Leads() {
+			r.replan()
+		}
+	case m.Type == pb.MsgHeartbeat && found:
+		r.reportTo, r.byLeader = m.From, spaceReport{room, r.log.ticks}
 	case m.Type == pb.MsgHeartbeat:
-		r.asks = 0
+		r.reportTo = 0
 	}
 }

@@ -39,8 +39,11 @@ func (s *sender) send(messages []consensus.Message) {
 
 // sendRaft sends one message of Raft, in several frames if its records are large.
 func (s *sender) sendRaft(to uint64, m *pb.Message) {
+	if s.log.Room.withholds(m) {
+		return
+	}
 	defer s.encoder.Reset()
-	s.log.Room.tell(m)
+	s.log.Room.annotate(m)
 	s.log.Rest.tell(m)
 	for m != nil {
 		first, rest, err := s.encoder.Raft(m, s)

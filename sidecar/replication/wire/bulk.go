@@ -22,6 +22,8 @@ const (
 	BulkPosition = 5 // what a witness needs to go on behind an index
 	BulkLog      = 6 // the log that a witness keeps
 	BulkHot      = 7 // the chunks that programs use
+
+	BulkFootprint = 8 // the disk space that the replica uses
 )
 
 // The first byte of the answer to BulkContent.
