@@ -199,8 +199,11 @@ func (p *pass) giveUpMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event
 
 // failing tells what is wrong with a replica on a node that answers; "" if nothing is.
 func (p *pass) failing(o *v1alpha1.VolumeObject, m v1alpha1.Member) string {
-	r := p.Replica(o, m)
+	r, disk := p.Replica(o, m), p.Nodes[m.Node].diskFault()
 	switch progress := (fact{"progress", health.ReplicaKey(o.ID(), m.Replica), [2]uint64{r.Applied, r.Missing}}); {
+	// The pod's own writes may be what makes its disk slow, and would do the same on another node.
+	case disk != "" && (disk != health.DiskSlow || m.Node != o.Status.OwnerNode):
+		return "is on a disk that is " + disk.Describe()
 	case r.State == status.Offline || r.State == status.Damaged:
 		return "has stopped with an error"
 	case r.Full:

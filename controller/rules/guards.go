@@ -48,11 +48,26 @@ func (s *State) Blocking(node string) (volumes []*v1alpha1.VolumeObject) {
 		}
 	}
 	for _, o := range s.Volumes {
-		if v := o.Volume(); guarded(&v) && volume.HasMember(&v, node) && !s.Majority(o, without...) {
+		if v := o.Volume(); guarded(&v) && volume.HasMember(&v, node) &&
+			!s.Majority(o, slices.Concat(without, s.unwritable(o))...) {
 			volumes = append(volumes, o)
 		}
 	}
 	return volumes
+}
+
+// unwritable returns the nodes whose replicas cannot stand in for another one, because their disks
+// are full or faulty. It returns none if the volume depends on them already.
+func (s *State) unwritable(o *v1alpha1.VolumeObject) (nodes []string) {
+	for _, m := range o.Status.Members {
+		if s.Replica(o, m).Full || s.Nodes[m.Node].diskFault() != "" {
+			nodes = append(nodes, m.Node)
+		}
+	}
+	if !s.Majority(o, nodes...) {
+		return nil
+	}
+	return nodes
 }
 
 // guarded: a drain would wait for ever for a volume that is meant to have one copy.

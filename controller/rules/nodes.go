@@ -99,10 +99,20 @@ func (p *pass) closed(name string, o *v1alpha1.VolumeObject) string {
 		return "tainted"
 	case n.Report == nil || !n.Report.Keeper || p.suspect[name]:
 		return noKeeper
+	case n.diskFault() != "":
+		return "with a disk that is " + n.diskFault().Describe()
 	case n.Report.Free < leastRoom+o.Spec.Size/100*usedPercent(o):
 		return "without room"
 	}
 	return ""
+}
+
+// diskFault returns the fault that the node's plugin reports of its data disk, if any.
+func (n Node) diskFault() health.DiskFault {
+	if n.Report == nil {
+		return ""
+	}
+	return n.Report.Disk
 }
 
 const noKeeper = "without a keeper that answers"

@@ -29,11 +29,12 @@ type world struct {
 	State
 	t       *testing.T
 	decider *Decider
-	still   map[string]bool           // Leases
-	off     map[string]time.Time      // nodes, since when
-	says    map[string]health.Replica // by node, of all replicas there
-	unheard string                    // a node that is well, and that no keeper talks to
-	reasons []string                  // of the events since the last run
+	still   map[string]bool             // Leases
+	off     map[string]time.Time        // nodes, since when
+	says    map[string]health.Replica   // by node, of all replicas there
+	disks   map[string]health.DiskFault // by node
+	unheard string                      // a node that is well, and that no keeper talks to
+	reasons []string                    // of the events since the last run
 	told    map[Event]bool
 	taken   []Action
 }
@@ -88,6 +89,7 @@ func (w *world) report(name string) *health.Node {
 		return nil
 	}
 	r := &health.Node{Keeper: true, Free: 1 << 40, Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
+	r.Disk = w.disks[name]
 	for _, o := range w.Volumes {
 		for _, m := range o.Status.Members {
 			r.Silent[m.Node] = w.Now.Sub(cmp.Or(w.off[m.Node], w.Now))

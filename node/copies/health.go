@@ -53,6 +53,7 @@ func (d *Desk) Report(p health.Process) {
 func (s *Service) Health() health.Node {
 	n := health.Node{Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
 	n.Free, _ = s.cfg.Room()
+	n.Disk = s.probe.fault()
 	for _, r := range s.ledger.All() {
 		n.Volumes = append(n.Volumes, r.Object.ID())
 	}

@@ -109,6 +109,7 @@ type Service struct {
 	cfg    Config
 	ledger *ledger.Ledger
 	ca     *identity.CA
+	probe  diskProbe
 	// Wake who assigns, sweeps and publishes.
 	reassign, resweep, republish chan struct{}
 	prepared                     map[Dir]int64 // given to the keeper, for so many bytes; by who assigns
@@ -129,6 +130,7 @@ func Open(cfg Config) (*Service, error) {
 	s := &Service{cfg: cfg, changed: make(chan struct{}), contacts: map[string]health.Contact{},
 		reassign: make(chan struct{}, 1), resweep: make(chan struct{}, 1), republish: make(chan struct{}, 1),
 		reserved: map[Dir]time.Time{}, reports: map[*Desk]report{}, keeper: keeperState{desks: map[string]*Desk{}}}
+	s.probe.write = func() error { return ledger.WriteFile(s.path("disk-probe"), time.Now()) }
 	var err error
 	s.ledger, err = ledger.Open(ledger.Config{
 		Node: cfg.Node, Dir: s.path("volumes"), API: cfg.API, Changed: s.Reassign, Logger: cfg.Logger})
@@ -188,6 +190,7 @@ func (s *Service) Run(ctx context.Context) error {
 	repeat("watch the address book", nil, time.Second, s.watchContacts)
 	repeat("write the address book", s.republish, 5*time.Second, s.publish)
 	repeat("assign", s.reassign, PodGrace/2, func(context.Context) error { s.assign(); return nil })
+	repeat("probe the data disk", nil, probeInterval, func(context.Context) error { return s.probe.run() })
 	repeat("sweep", s.resweep, sweepEvery, s.sweep)
 	all.Go(func() error { return s.serveKeepers(ctx) })
 	all.Go(func() error { return s.serveHealth(ctx) })
