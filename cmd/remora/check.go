@@ -12,8 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/check"
 )
 
-// errFindings is said when the findings were printed.
-var errFindings = errors.New("something is wrong: see the findings above, and docs/check.md for what to do")
+// errFindings is returned after the findings were printed.
+var errFindings = errors.New("a replica is corrupt or could not be checked: see the findings above, and docs/check.md")
 
 func checkCommand() *cobra.Command {
 	var cfg check.Config
@@ -24,7 +24,8 @@ func checkCommand() *cobra.Command {
 		Short: "Verify the replicas in a directory that nobody serves",
 		Long: `Check reads every replica below DIR and compares everything in it with its checksums and with everything else: superblocks, journal,
 metadata, references, content. DIR is a replica's directory, a disk directory (disk-N), a tenant's directory on a node, a node's
-directory, or that of a stopped remora dev. Nothing is changed. A line is printed for each finding; the exit code is 1 if there is one.
+directory, or that of a stopped remora dev. Nothing is changed. A line is printed for each finding, followed by advice; the exit code is 1
+if there is a finding. A crash or power cut alone causes no finding.
 
 Of a block volume it also runs e2fsck -fn or xfs_repair -n, on a view of the disk; that needs root, /dev/fuse and a loop device.`,
 		Example: "  remora check ./.remora-dev\n  remora check /var/lib/remora/default/disk-0 --keys /etc/remora/keys",
@@ -76,6 +77,11 @@ func writeReport(w io.Writer, r *check.Report, output string, verbose bool) erro
 	}
 	for _, f := range r.Findings {
 		if _, err := fmt.Fprintln(w, f); err != nil {
+			return err
+		}
+	}
+	for _, advice := range r.Advice() {
+		if _, err := fmt.Fprintln(w, "advice:", advice); err != nil {
 			return err
 		}
 	}

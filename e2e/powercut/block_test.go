@@ -104,7 +104,8 @@ func (l *lab) runBlock(t *testing.T, programs *supervisor.Programs, fs string, c
 }
 
 func checkMail(t *testing.T, dev *supervisor.Supervisor, delivered int) {
-	out, _ := dev.Command(limit, "check", "-v", dev.Dir) // it may also tell of the torn end of the journal
+	out, err := dev.Command(limit, "check", "-v", dev.Dir)
+	require.NoError(t, err, "%s", out)
 	require.Contains(t, string(out), "clean after the replay of its journal")
 	dev.Again(t)
 	for n := 1; ; n++ {

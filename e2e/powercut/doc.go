@@ -14,8 +14,9 @@
 //     before it begins and each fsync that returned, with the length of the disk's log at that moment.
 //  2. A cut takes a position in the log. What a flush before it covers is on the disk. Of every later write the dice decide: it is
 //     there, or not, or some of its 512-byte sectors are; writes that were in flight together may land in either order.
-//  3. The image that this makes is mounted, a volume is opened from it, and it must have a state of the history, not older than
-//     what was acknowledged at the position, and not younger than what had begun. It then goes on: more steps, and an fsync.
+//  3. The image that this makes is mounted, and must pass `remora check`. A volume is opened from it,
+//     and it must have a state of the history, not older than what was acknowledged at the position,
+//     and not younger than what had begun. It then goes on: more steps, and an fsync.
 //  4. Now and then an image is the disk of the next run, so that recovery itself is cut.
 //
 // rot_test.go changes bytes below a file system, and full_test.go has others fill it, both without that server.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/longtest"
+	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
@@ -174,6 +175,7 @@ func (l *lab) check(t *testing.T, image string, notes *replicationtest.Notes, at
 		}
 	}()
 	h := notes.History(t, l.rng, at)
+	require.NoError(t, checktest.Intact(disk.OS, dir, h.Key()))
 	h.Recover(disk.OS, dir)
 	h.Check(false)
 	for range 3 {

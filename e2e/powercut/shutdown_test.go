@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
@@ -99,6 +100,7 @@ func (l *lab) look(t *testing.T, image, notesFile string) bool {
 		}
 	})
 	h := notes.History(t, rand.New(rand.NewPCG(l.rng.Uint64(), 0)), replicationtest.End)
+	require.NoError(t, checktest.Intact(disk.OS, m.dir, h.Key()))
 	h.Recover(disk.OS, m.dir)
 	h.Check(false)
 	for range 3 {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
@@ -204,6 +205,7 @@ func (c *cut) comesBack(t *testing.T, of *gathered, disks map[uint64]*faultfs.FS
 	n.key, n.epoch, n.object = of.key, of.epoch, of.members()
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, id := range slices.Sorted(maps.Keys(disks)) {
+		require.NoError(t, checktest.Intact(disks[id], "disk-0", of.key))
 		n.nodes[id] = &node{trio: n, id: id, fs: disks[id].Image(rng, faultfs.Killed, nil)} // a copy: another variant uses it, too
 	}
 	for _, id := range slices.Sorted(maps.Keys(disks)) {

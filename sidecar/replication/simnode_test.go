@@ -411,6 +411,7 @@ func (s *sim) crashNow(l *simLife, cut faultfs.Cut) {
 	img := n.fs.Image(l.rng, cut, nil)
 	s.kill(l)
 	n.fs = img
+	s.keepImage(n)
 }
 
 // kill ends a process.

@@ -80,6 +80,7 @@ func (total *simTotal) runAs(t *testing.T, seed uint64, tell, all bool) {
 		out = os.Stdout
 	}
 	s := simulate(t, seed, out, all)
+	s.checkImages()
 	if *simTwice {
 		again := simulate(t, seed, out, all)
 		require.Equal(t, s.story.Sum64(), again.story.Sum64(), "seed %d is two stories: %s", seed, firstDifference(s.lines, again.lines))
@@ -142,6 +143,8 @@ type sim struct {
 	tell  io.Writer
 	lines []string // of the story, if it is to be compared
 	count int
+
+	images []simImage // of the main goroutine
 
 	mu         sync.Mutex // below every lock of the product
 	events     simQueue

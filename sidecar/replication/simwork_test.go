@@ -34,6 +34,7 @@ func (s *sim) look() {
 		case l.dead.Load():
 			s.note("node %d: crashed at call %d of its life, %v", n.id, l.ops, l.crashCut)
 			n.fs = l.image
+			s.keepImage(n)
 			s.bury(l)
 			s.restart(n)
 		case l.ended.Load() && l.closing.Load(): // as it was asked to

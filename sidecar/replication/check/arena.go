@@ -41,7 +41,7 @@ func (c *content) run(id record.BlobID, b *blob, first, n uint32, buf []byte) {
 	from, cause := uint32(0), error(nil)
 	flush := func(to uint32) {
 		if cause != nil {
-			c.find(filepath.Join(c.replicaCheck.path, "arena"), "arena", fmt.Sprintf("offset %d, slot %d: %s blocks %d to %d",
+			c.findWith(adviceBlocks, filepath.Join(c.replicaCheck.path, "arena"), "arena", fmt.Sprintf("offset %d, slot %d: %s blocks %d to %d",
 				store.BlockOffset(b.slot, from), b.slot, blobName(id), from, to-1), "%s", c.means(id, cause))
 		}
 		cause = nil
@@ -73,7 +73,7 @@ func (c *content) means(id record.BlobID, err error) string {
 		file = fmt.Sprintf("; reading them in %s, chunk %d, is EIO", inoName(o.ino), o.index)
 	}
 	if errors.Is(err, store.ErrStale) {
-		return "the content does not fit its seal" + file
+		return "checksum mismatch" + file
 	}
 	return err.Error() + file
 }

@@ -132,8 +132,7 @@ func (c *content) checkBlobs() {
 	for _, id := range slices.Sorted(maps.Keys(c.owners)) {
 		if c.blobs[id] == nil && c.partial {
 			c.absent++
-		} else if c.blobs[id] == nil {
-			o := c.owners[id]
+		} else if o := c.owners[id]; c.blobs[id] == nil && !o.blocks.IsZero() {
 			c.find(c.path, "residency", blobName(id), "is not here, and %s chunk %d needs it", inoName(o.ino), o.index)
 		}
 	}

@@ -59,8 +59,8 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	}
 	c.compare()
 	if why := c.fromMemory.Load(); why != nil {
-		c.scope(c.cfg.Dir).note(c.cfg.Dir, "disk", "", "%s: what was checked may have come from memory; drop the kernel's caches "+
-			"(echo 3 >/proc/sys/vm/drop_caches) and check again", *why)
+		c.scope(c.cfg.Dir).note(c.cfg.Dir, "disk", "", "%s: reads may have come from the page cache, which can hide "+
+			"corruption on the disk", *why)
 	}
 	return *c.out, nil
 }

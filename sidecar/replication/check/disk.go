@@ -114,9 +114,12 @@ func (d *diskCheck) copies(path string, s *diskdir.Super, young bool) {
 		switch {
 		case c.Err != nil && c.Blank && young && other.Err == nil && other.Generation == 1:
 			d.note(path, "superblock", where, "not written yet")
+		case c.Err != nil && c.MayBeTorn(other):
+			d.note(path, "superblock", where, "incomplete, as after a crash during a checkpoint: the other copy is used, and "+
+				"the next checkpoint rewrites this one")
 		case c.Err != nil:
-			d.find(path, "superblock", where, "%v: the other copy, of generation %d, is good and counts; what was saved since is lost "+
-				"if this one was newer", c.Err, other.Generation)
+			d.findWith(adviceRedundant, path, "superblock", where, "%v: the other copy, of generation %d, is valid and is used",
+				c.Err, other.Generation)
 		case c.Generation%2 != uint64(i):
 			d.find(path, "superblock", where, "generation %d belongs to the other copy's place: a write went astray", c.Generation)
 		case i == 1 && other.Err == nil && c.Generation != other.Generation+1 && other.Generation != c.Generation+1:
@@ -155,8 +158,9 @@ func (d *diskCheck) journal(ctx context.Context, replicas []diskdir.ID) error {
 		return nil
 	}
 	for _, name := range d.sum.BadCopies {
-		d.find(filepath.Join(dir, name), "journal", fmt.Sprintf("offset %d", d.info.SegmentBytes-4096), "the copy of the segment's header does not "+
-			"verify: the header itself does, so nothing is lost")
+		if err := d.headerCopy(filepath.Join(dir, name)); err != nil {
+			return err
+		}
 	}
 	if d.sum.Stray > 0 {
 		d.note(dir, "journal", fmt.Sprintf("LSN %d", d.sum.End), "%s behind the end of the log: what a power cut left of writes that "+

@@ -9,6 +9,7 @@
 //  4. Journal: every frame (journal.Scan), every record in it, by which replica it is.
 //  5. For each replica: the store is opened on the overlay, every block of its metadata files is read, and the log above the checkpoint
 //     is applied, as recovery does. The last checkpoint alone is not the state: the arena may be ahead of the metadata.
+//     After a crash the arena may also be ahead of the journal's commit index: see replayPending.
 //  6. Metadata: every key decodes, and the file system is what its counts and references say (names, files).
 //  7. Blobs and arena: each blob's slot, residency and seals, and every block in use against its seal.
 //

@@ -67,11 +67,11 @@ func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 		r.note(r.path, "replica", "", "a witness: it has records in the journal, which were checked with it, and nothing else")
 		return nil
 	}
-	if !r.files() {
-		return nil
-	}
 	if r.state.GroupState.Installing {
 		r.note(r.path, "replica", "", "it is being caught up by a copy of a peer's state: there is nothing to check until that is done")
+		return nil
+	}
+	if !r.files() {
 		return nil
 	}
 	replay := r.journal()
@@ -287,7 +287,21 @@ func (r *replicaCheck) replay(ctx context.Context) bool {
 		r.find(r.path, "log", "", "recovery cannot apply it: %v", err)
 		return false
 	}
-	for batch := range slices.Chunk(r.log.Bound, applyBatch) {
+	if !r.apply(ctx, r.log.Bound) || !r.replayPending(ctx) {
+		return false
+	}
+	at, err := r.store.EndReplay()
+	if err != nil {
+		r.find(r.path, "log", fmt.Sprintf("index %d", r.log.Last), "recovery does not end: %v", err)
+		return false
+	}
+	r.replayed, r.result.Index = true, at.Index
+	return true
+}
+
+// apply applies the next entries of the log, and reports whether that succeeded.
+func (r *replicaCheck) apply(ctx context.Context, entries []recovery.Entry) bool {
+	for batch := range slices.Chunk(entries, applyBatch) {
 		err := r.store.Apply(recovery.StoreEntries(batch))
 		if ctx.Err() != nil {
 			return false
@@ -297,12 +311,6 @@ func (r *replicaCheck) replay(ctx context.Context) bool {
 			return false
 		}
 	}
-	at, err := r.store.EndReplay()
-	if err != nil {
-		r.find(r.path, "log", fmt.Sprintf("index %d", r.log.Last), "recovery does not end: %v", err)
-		return false
-	}
-	r.replayed, r.result.Index = true, at.Index
 	return true
 }
 

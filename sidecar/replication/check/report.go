@@ -14,6 +14,8 @@ type Finding struct {
 	What  string `json:"what"`            // the structure: superblock, journal, record, metadata, inode, arena, ...
 	Where string `json:"where,omitempty"` // in it: offset, key, inode, blob, block
 	Means string `json:"means"`
+	// Advice is what to do about the finding. It is empty in notes, and where Means includes the fix.
+	Advice string `json:"advice,omitempty"`
 }
 
 // String is the finding's line.
@@ -77,15 +79,20 @@ func (c *checker) scope(dir string) *scope {
 	return &scope{report: c.out, dir: dir, left: c.cfg.MaxFindings}
 }
 
+// find adds a finding with the usual advice for its structure.
 func (s *scope) find(path, what, where, format string, args ...any) {
+	s.findWith(adviceFor(what), path, what, where, format, args...)
+}
+
+func (s *scope) findWith(advice, path, what, where, format string, args ...any) {
 	if s.left == 0 {
 		s.report.Omitted++
 		return
 	}
 	s.left--
-	s.report.Findings = append(s.report.Findings, Finding{path, what, where, oneLine(fmt.Sprintf(format, args...))})
+	s.report.Findings = append(s.report.Findings, Finding{path, what, where, oneLine(fmt.Sprintf(format, args...)), advice})
 }
 
 func (s *scope) note(path, what, where, format string, args ...any) {
-	s.report.Notes = append(s.report.Notes, Finding{path, what, where, oneLine(fmt.Sprintf(format, args...))})
+	s.report.Notes = append(s.report.Notes, Finding{path, what, where, oneLine(fmt.Sprintf(format, args...)), ""})
 }

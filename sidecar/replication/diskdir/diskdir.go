@@ -125,7 +125,11 @@ func (d *Dir) open(tenant string, segmentBytes int64, random io.Reader) error {
 			return &NotOursError{d.path, fmt.Sprintf("belongs to tenant %q, not %q", d.super.Tenant, tenant), true}
 		}
 		// Who made it may have died before all of it was durable, and what is durable in it must not be lost with it.
-		return errors.Join(d.block.harden(d.fs), disk.SyncDir(d.fs, filepath.Dir(d.path)))
+		err = errors.Join(d.block.harden(d.fs), disk.SyncDir(d.fs, filepath.Dir(d.path)))
+		if err == nil && d.block.corrupt { // no checkpoint ever rewrites this superblock
+			err = d.block.save(d.super)
+		}
+		return err
 	}
 	id := make([]byte, 16)
 	if _, err := io.ReadFull(random, id); err != nil {

@@ -2,6 +2,7 @@ package diskdir
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -30,6 +31,21 @@ type SuperCopy struct {
 	Body       json.RawMessage `json:"body,omitempty"`
 	Blank      bool            `json:"blank"` // nothing but zeros, or behind the end of the file
 	Err        error           `json:"-"`     // why it does not count
+
+	// What the first sector shows, whether or not the checksum is valid:
+	claimedGeneration uint64
+	severalSectors    bool
+}
+
+// sectorSize is the smallest unit that a disk writes atomically.
+const sectorSize = 512
+
+// MayBeTorn reports whether a power cut during a write can explain why c is not valid. That takes a
+// copy of several sectors whose header is that of the generation after other, or still that of the
+// generation before it.
+func (c *SuperCopy) MayBeTorn(other *SuperCopy) bool {
+	adjacent := c.claimedGeneration == other.Generation+1 || c.claimedGeneration+1 == other.Generation
+	return other.Err == nil && adjacent && c.severalSectors
 }
 
 // Super is a superblock as found, for programs that look at a directory and do not use it.
@@ -71,6 +87,8 @@ func inspectSuper(b []byte) Super {
 		page := b[i*copySize : (i+1)*copySize]
 		c := SuperCopy{Offset: int64(i) * copySize, Blank: len(bytes.Trim(page, "\x00")) == 0}
 		c.Generation, c.Body, c.Err = decodeSuper(magic, page)
+		c.claimedGeneration = binary.LittleEndian.Uint64(page[12:])
+		c.severalSectors = page[sectorSize-1] != 0 // JSON has no zero byte, and zeros follow it
 		s.Copies[i] = c
 	}
 	return s

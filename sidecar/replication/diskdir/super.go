@@ -47,6 +47,7 @@ type superblock struct {
 	magic      [8]byte
 	generation uint64
 	read       []byte // the copy that openSuper took
+	corrupt    bool   // openSuper found the other copy corrupt
 }
 
 func encodeSuper(magic [8]byte, generation uint64, v any) ([]byte, error) {
@@ -136,6 +137,7 @@ func openSuper(fs disk.FS, dir string, magic [8]byte, v any) (*superblock, error
 	if best == nil {
 		return nil, errors.Join(&NotOursError{s.path, reason.Error(), sound}, s.close())
 	}
+	s.corrupt = reason != nil && !sound
 	if err := json.Unmarshal(best, v); err != nil {
 		return nil, errors.Join(&NotOursError{s.path, err.Error(), false}, s.close())
 	}

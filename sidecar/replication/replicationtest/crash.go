@@ -14,6 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 )
 
 // Small is a tuning for histories of some dozen steps: segments are recycled, checkpoints made, slots reused and metadata files
@@ -21,8 +22,9 @@ import (
 var Small = Tuning{SegmentBytes: 64 << 10, CheckpointBytes: 96 << 10, ReserveBytes: 256 << 10, MemTableBytes: 16 << 10, MaxDelay: 200 * time.Microsecond}
 
 // Crashes is an exploration of the crash points of one random history. It runs once for many of them: at every sync, and at some
-// other calls, the disk is asked what a crash would leave at that very moment, while everything goes on. Each image is recovered and
-// compared with what was answered (the process died) or acknowledged by fsync (power was cut) at that moment, and with the model.
+// other calls, the disk is asked what a crash would leave at that very moment, while everything goes on. Each image must pass
+// `remora check`. It is recovered and compared with what was answered (the process died) or
+// acknowledged by fsync (power was cut) at that moment, and with the model.
 // Some recoveries are crashed themselves, at each of their syncs. Then the history goes on from one of the images. In half of the
 // generations the applier is held up now and then, so that checkpoints meet a full apply queue.
 type Crashes struct {
@@ -245,6 +247,7 @@ func (r *crashes) verify(g int, img image, n uint64) {
 	if rng.IntN(rotEvery) == 0 {
 		rotten = img.fs.Image(rng, faultfs.Killed, nil)
 	}
+	diagnosis := r.diagnose(img.fs)
 	err := h.recoverAndFind()
 	if err == nil {
 		err = h.try(func(h *History) { r.frozenFound(h.checkFrozen(img.frozen)) })
@@ -259,6 +262,9 @@ func (r *crashes) verify(g int, img image, n uint64) {
 	if err != nil {
 		r.violation(fmt.Sprintf("generation %d: %s: states %d to %d: %s", g, img.at, img.lo, img.hi, brief(err)))
 	}
+	if diagnosis != nil {
+		r.violation(fmt.Sprintf("generation %d: %s: %v", g, img.at, diagnosis))
+	}
 	if rotten != nil {
 		r.verifyRot(g, h, img, rotten, rng)
 	}
@@ -270,6 +276,15 @@ func (r *crashes) verify(g int, img image, n uint64) {
 		in.at, in.frozen = img.at+"; then "+in.at, img.frozen
 		r.verify(g, *in, n<<16|uint64(i))
 	}
+}
+
+// diagnose runs `remora check` on an image. With a planted lie the image may really be corrupt, and
+// it is recovery that has to show that.
+func (r *crashes) diagnose(image *faultfs.FS) error {
+	if r.Lie != nil {
+		return nil
+	}
+	return checktest.Intact(image, "node", r.h.key)
 }
 
 func (r *crashes) point(kind string) {

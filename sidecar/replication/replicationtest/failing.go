@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 )
 
 // RunToFailure steps until a step fails because the replica has stopped, or n are done. Any other failure is returned.
@@ -40,7 +41,10 @@ func (h *History) RestartFrom(fs *faultfs.FS, seed uint64) error {
 		if cut == faultfs.Killed {
 			n.synced = answered
 		}
-		err := n.recoverAndFind()
+		err := checktest.Intact(img, "node", h.key)
+		if err == nil {
+			err = n.recoverAndFind()
+		}
 		n.Stop()
 		if err != nil {
 			return fmt.Errorf("%v, states %d to %d: %s", cut, n.synced, len(n.states)-1, brief(err))

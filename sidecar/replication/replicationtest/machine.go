@@ -20,6 +20,7 @@ import (
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
 
@@ -200,6 +201,7 @@ func (m *Machine) Volume() *cachefs.FS { return m.vol }
 func (m *Machine) Crash(cut faultfs.Cut) {
 	after := m.Wreck(cut)
 	m.Stop()
+	require.NoError(m.t, checktest.Intact(after, m.root, m.key))
 	m.fs = after
 	m.Start(false)
 }

@@ -1,0 +1,50 @@
+package check
+
+import "slices"
+
+// Advice for each class of finding. None of it deletes data that can still be read.
+// e2e/checkadvice_test.go follows each piece, and docs/check.md has the details.
+const (
+	adviceRedundant = "No data is affected. Start the volume: Remora rewrites the corrupt copy."
+
+	adviceBlocks = "Copy the disk directory first (cp -a --sparse=always). If the volume has other replicas, start it " +
+		"and run `remora verify VOLUME --scrub` (in a cluster: `kubectl remora verify`), which repairs the blocks. " +
+		"If this is the only replica, all other blocks are still readable: start the volume, find the files with " +
+		"`find MOUNT -inum INODE`, and replace only those from a snapshot or backup."
+
+	adviceSnapshot = "The volume is not affected. Start it; if `remora snapshot list VOLUME` still shows this snapshot " +
+		"as waiting, delete it with `remora snapshot delete`. Then take a new snapshot."
+
+	adviceReplica = "Copy the disk directory first (cp -a --sparse=always). If the volume has other replicas, start it " +
+		"and run `remora verify VOLUME --scrub` (in a cluster: `kubectl remora verify`): Remora rebuilds or replaces " +
+		"this replica. A replaced replica stays on the disk, unused, and keeps its findings. If this is the only " +
+		"replica, keep it, and restore a snapshot into a new volume with `remora restore`."
+
+	adviceBug = "The checksums are valid, so this is probably a bug in Remora and not a disk fault. Copy the disk " +
+		"directory (cp -a --sparse=always), and report the output of `remora check -o json` and `remora dump`."
+)
+
+// adviceFor returns the advice for a finding in a structure, or "" if the finding's own text has it.
+func adviceFor(what string) string {
+	switch what {
+	case "lock", "key", "file system":
+		return ""
+	case "snapshot":
+		return adviceSnapshot
+	case "inode", "directory", "chunk", "counters", "residency", "seals", "digest":
+		return adviceBug
+	default:
+		return adviceReplica
+	}
+}
+
+// Advice returns the distinct advice of all findings, in their order.
+func (r *Report) Advice() []string {
+	var all []string
+	for _, f := range r.Findings {
+		if f.Advice != "" && !slices.Contains(all, f.Advice) {
+			all = append(all, f.Advice)
+		}
+	}
+	return all
+}
