@@ -11,7 +11,9 @@ import (
 const sometimes = ", or missing"
 
 // keys lists the keys of all JSON: of each struct that is in no other one, with what is in it. Names of Go's types below that may change.
-func (s *source) keys(l list) {
+// With nested, the structs inside others are listed too: a released type may have become part of a
+// new one.
+func (s *source) keys(l list, nested bool) {
 	inner := map[ast.Expr]bool{}
 	for _, p := range s.packages {
 		for _, t := range p.types {
@@ -22,7 +24,7 @@ func (s *source) keys(l list) {
 	}
 	for _, p := range s.packages {
 		for name, t := range p.types {
-			if st, ok := t.expr.(*ast.StructType); ok && tagged(st) && !inner[t.expr] {
+			if st, ok := t.expr.(*ast.StructType); ok && tagged(st) && (nested || !inner[t.expr]) {
 				s.shape(shape{p: p, file: t.file, path: "json " + p.dir + "." + name + " ", into: l}, t.expr)
 			}
 		}

@@ -1,11 +1,18 @@
-// Command interface lists what people, manifests and scripts hold on to of a release: commands and flags with their types and defaults,
-// annotations with values that are taken, exit codes, fields of the Kubernetes objects, JSON keys, metrics, sockets, paths of HTTP, variables of
-// the environment.
+// Command interface lists what users, manifests, scripts and Go programs rely on in a release:
 //
-//	go run ./e2e/interface [DIR] > e2e/interface/released.txt
+//   - commands and flags with their types and defaults, exit codes, and environment variables
+//   - annotations and VolumeClass settings, with values that are accepted
+//   - fields and columns of the Kubernetes objects, label keys, and reasons of events and conditions
+//   - JSON keys, metrics, sockets and HTTP routes
+//   - exported Go names of the public packages (see isPublic)
 //
-// DIR has the source of the release, today's or that of any commit (git archive): its programs are built and asked, its source is read. A test
-// compares released.txt with today's list. It promises nothing about what is behind a name that stayed.
+// To record a release:
+//
+//	go run ./e2e/interface [DIR] > e2e/interface/released/COMMIT.txt
+//
+// DIR has the source of any commit (git archive): its programs are built and run, and its source is
+// parsed. A test compares every file in released/ with the working tree. New names pass. The test
+// does not cover the behavior behind a name.
 package main
 
 import (
@@ -21,7 +28,7 @@ func main() {
 	if len(os.Args) > 1 {
 		dir = os.Args[1]
 	}
-	l, err := of(dir)
+	l, err := of(dir, false)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "interface:", err)
 		os.Exit(1)
@@ -32,14 +39,16 @@ func main() {
 // list is what each thing means, by its name.
 type list map[string]string
 
-// of lists what the source in a directory offers.
-func of(dir string) (list, error) {
+// of lists what the source in a directory offers. For nested, see keys.
+func of(dir string, nested bool) (list, error) {
 	l := list{}
 	s, err := read(dir)
 	if err != nil {
 		return nil, err
 	}
-	s.keys(l)
+	s.keys(l, nested)
+	s.reasons(l)
+	s.exports(l)
 	s.metrics(l)
 	s.names(l)
 	if err := objects(dir, l); err != nil {
@@ -76,9 +85,18 @@ func (l list) broken(now list) (found []string) {
 		switch is, ok := now[name]; {
 		case !ok:
 			found = append(found, fmt.Sprintf("%s is gone (it was %s)", name, was))
-		case is != was && is != strings.TrimSuffix(was, sometimes): // a key that may be missing may also always be there
+		case !compatible(was, is):
 			found = append(found, fmt.Sprintf("%s was %s, and is %s", name, was, is))
 		}
 	}
 	return found
+}
+
+// compatible reports whether the meaning of a name still includes its released meaning.
+func compatible(was, is string) bool {
+	if strings.HasPrefix(was, "name=") { // a sidecar's --volume argument, which may gain settings
+		settings := strings.Split(is, ",")
+		return !slices.ContainsFunc(strings.Split(was, ","), func(s string) bool { return !slices.Contains(settings, s) })
+	}
+	return is == was || is == strings.TrimSuffix(was, sometimes) // a key that may be missing may also always be there
 }

@@ -4,13 +4,14 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// moved are Go types that have another name since the release. Their JSON must be the same.
+// moved are Go types that have another name since 422d8e9. Their JSON must be the same.
 var moved = strings.NewReplacer(
 	"json dev.placement ", "json dev.podPlacement ",
 	"sidecar/replication.Verdict", "sidecar/replication/catchup.Verdict",
@@ -29,19 +30,78 @@ func threeCopies(list string) (now string) {
 	return now
 }
 
-// TestReleased: what was written against the last release goes on: nothing of its list is gone, or means something else.
+// TestReleased: everything that a release offered is still there, with the same meaning.
 func TestReleased(t *testing.T) {
 	longtest.Skip(t)
-	b, err := os.ReadFile("released.txt")
+	now, err := of("../..", true)
 	require.NoError(t, err)
-	released, err := parse(threeCopies(moved.Replace(string(b))))
-	require.NoError(t, err)
-	for _, kind := range []string{"annotation", "command", "environment", "exit", "flag", "http", "json", "metric", "object", "socket"} {
-		require.Contains(t, string(b), kind+" ", "the list lacks a whole kind of things")
+	first := []string{"annotation", "command", "environment", "exit", "flag", "http", "json", "metric", "object", "socket"}
+	for _, release := range []struct {
+		commit string
+		update func(string) string // applies the intended changes since
+		kinds  []string
+	}{
+		{"422d8e9", func(list string) string { return threeCopies(moved.Replace(list)) }, first},
+		{"05cf93a", strings.Clone, append(first, "class", "column", "go", "key", "reason", "flag kubectl-remora")},
+	} {
+		t.Run(release.commit, func(t *testing.T) {
+			b, err := os.ReadFile("released/" + release.commit + ".txt")
+			require.NoError(t, err)
+			released, err := parse(release.update(string(b)))
+			require.NoError(t, err)
+			for _, kind := range release.kinds {
+				require.Contains(t, "\n"+string(b), "\n"+kind+" ", "the list lacks a whole kind of names")
+			}
+			for _, change := range released.broken(now) {
+				t.Errorf("%s; keep the released name beside the new one", change)
+			}
+		})
 	}
-	now, err := of("../..")
+}
+
+// TestSource lists a small module. It has each way in which the product spells a reason.
+func TestSource(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.CopyFS(dir, fstest.MapFS{
+		"go.mod": {Data: []byte("module example")},
+		"api/v1/a.go": {Data: []byte(`package v1
+			const (
+				Label = group + "/slot"
+				group = "remora.dev"
+				reasonUsed, reasonUnused = "Constant", "Unused"
+			)
+			type Event struct{ Reason string; count int }
+			func (e *Event) Tell(warning bool, reason, message string) (err error) {
+				e.Tell(true, "Argument", "NoReason")
+				e.Reason = "Assigned"
+				print(Event{Reason: "Keyed"}, Event{"Positional", 1}, Event{Reason: "lowercase"}, reasonUsed)
+				return serve("POST /snapshots")
+			}`)},
+	}))
+	s, err := read(dir)
 	require.NoError(t, err)
-	require.Empty(t, released.broken(now), "people have written this against the release: keep it beside what is new")
+	l := list{}
+	s.reasons(l)
+	s.exports(l)
+	s.names(l)
+	require.Equal(t, `go api/v1.Event = struct
+go api/v1.Event.Reason = string
+go api/v1.Event.Tell = func(bool, string, string) (error)
+go api/v1.Label = const "remora.dev/slot"
+http api/v1 POST /snapshots = answered
+key remora.dev/slot = known
+reason Argument = reported
+reason Assigned = reported
+reason Constant = reported
+reason Keyed = reported
+reason Positional = reported
+`, l.String())
+}
+
+func TestCompatible(t *testing.T) {
+	require.True(t, compatible("name=a,size=1", "name=a,mode=block,size=1"))
+	require.False(t, compatible("name=a,size=1", "name=a,size=10"))
+	require.False(t, compatible("name=a,size=1", "no sidecar"))
 }
 
 func TestBroken(t *testing.T) {

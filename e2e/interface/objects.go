@@ -36,9 +36,10 @@ func objects(dir string, l list) error {
 				Group, Scope string
 				Names        struct{ Plural, Kind string }
 				Versions     []struct {
-					Name   string
-					Served bool
-					Schema struct {
+					Name    string
+					Served  bool
+					Columns []struct{ Name string } `yaml:"additionalPrinterColumns"`
+					Schema  struct {
 						Root schema `yaml:"openAPIV3Schema"`
 					}
 				}
@@ -52,6 +53,9 @@ func objects(dir string, l list) error {
 				name := "object " + crd.Spec.Group + "/" + v.Name + " " + crd.Spec.Names.Kind
 				l[name] = crd.Spec.Names.Plural + ", " + crd.Spec.Scope
 				v.Schema.Root.list(name+" ", l)
+				for _, c := range v.Columns {
+					l["column "+crd.Spec.Names.Kind+" "+c.Name] = "printed"
+				}
 			}
 		}
 	}

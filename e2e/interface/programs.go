@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// programs builds the programs and asks them for commands, flags, exit codes and annotations.
+// programs builds the programs and asks them for commands, flags, exit codes, annotations and classes.
 func programs(dir string, s *source, l list) (err error) {
 	tmp, err := os.MkdirTemp("", "remora-interface-")
 	if err != nil {
@@ -28,7 +28,10 @@ func programs(dir string, s *source, l list) (err error) {
 		return fmt.Errorf("build the programs: %w\n%s", err, out)
 	}
 	a := asker{dir: tmp, types: s.flagTypes(), l: l}
-	for _, program := range []string{"remora", "remora-cluster"} {
+	if err := os.Symlink("remora-cluster", filepath.Join(tmp, "kubectl-remora")); err != nil {
+		return err
+	}
+	for _, program := range []string{"remora", "remora-cluster", "kubectl-remora"} {
 		if err := a.command(program); err != nil {
 			return err
 		}
@@ -36,7 +39,7 @@ func programs(dir string, s *source, l list) (err error) {
 	if err := a.exits(); err != nil {
 		return err
 	}
-	return a.annotations()
+	return errors.Join(a.annotations(), a.classes())
 }
 
 type asker struct {
@@ -168,6 +171,15 @@ func (a asker) exits() error {
 		{"a bad annotation", manifest("size", "much"), "remora", "inject -f -"},
 		{"no remora dev", "", "remora", "status"},
 		{"no remora dev", "", "remora", "verify volume"},
+		{"no remora dev", "", "remora", "snapshot create volume"},
+		{"no bucket", "", "remora", "snapshot list volume"},
+		{"no bucket", "", "remora", "bucket verify volume"},
+		{"no bucket", "", "remora", "restore volume --to other"},
+		{"a new file", "", "remora", "key new recovery.key"},
+		{"always", "", "remora", "version"},
+		{"no command", "", "kubectl-remora", ""},
+		{"a command that is not there", "", "kubectl-remora", "no-such-command"},
+		{"no volume named", "", "kubectl-remora", "verify"},
 		{"nothing to run", "", "remora-init", ""},
 	} {
 		_, code, err := a.run(c.in, c.program, strings.Fields(c.args)...)
@@ -177,65 +189,4 @@ func (a asker) exits() error {
 		a.l[strings.TrimSpace("exit "+c.program+" "+c.args)+" ("+c.what+")"] = fmt.Sprint(code)
 	}
 	return nil
-}
-
-// manifest is a pod with a volume and one annotation of it.
-func manifest(attribute, value string) string {
-	size := ""
-	if attribute != "size" {
-		size = "    data.remora.dev/size: 1Gi\n"
-	}
-	return fmt.Sprintf(`apiVersion: v1
-kind: Pod
-metadata:
-  name: a
-  annotations:
-    remora.dev/volumes: data
-%s    %s: %q
-spec:
-  containers: [{name: a, image: a, volumeMounts: [{name: data, mountPath: /data}]}]
-`, size, key(attribute), value)
-}
-
-func key(attribute string) string {
-	if strings.Contains(attribute, "/") {
-		return attribute
-	}
-	return "data.remora.dev/" + attribute
-}
-
-// annotations lists the annotations with values that are taken.
-func (a asker) annotations() error {
-	values := map[string][]string{
-		"remora.dev/inject": {"true", "false"},
-		"size":              {"1Mi", "20Gi", "500M", "2147483648", "1Ei"},
-		"class":             {"default", "replicated", "witnessed"},
-		"mode":              {"filesystem"},
-		"access":            {"ReadWriteOnce"},
-		"trace":             {"every", "slow", "off", "ratio:0.01", "ratio:1"},
-	}
-	for attribute, all := range values {
-		for _, value := range all {
-			for _, mode := range []string{"node", "dev"} {
-				out, code, err := a.run(manifest(attribute, value), "remora", "inject", "--mode", mode, "-f", "-")
-				if err != nil {
-					return err
-				}
-				if code == 0 {
-					a.l["annotation "+strings.Replace(key(attribute), "data.", "VOLUME.", 1)+" "+value+" (mode "+mode+")"] = volumeArgument(out)
-				}
-			}
-		}
-	}
-	return nil
-}
-
-// volumeArgument is what the injector made of the volume: the sidecar's argument for it.
-func volumeArgument(manifest string) string {
-	for line := range strings.Lines(manifest) {
-		if _, arg, ok := strings.Cut(line, "--volume="); ok {
-			return strings.Trim(strings.TrimSpace(arg), `"'`)
-		}
-	}
-	return "no sidecar"
 }

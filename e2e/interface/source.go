@@ -198,21 +198,19 @@ func (s *source) eval(p *pkg, f *ast.File, e ast.Expr, in env) ([]string, bool) 
 	return nil, false
 }
 
-var socketName = regexp.MustCompile(`[a-z0-9.-]*\.sock\b`)
+var socketName = regexp.MustCompile(`[a-z0-9.-]+\.sock\b`)
 
-// names lists sockets, paths of HTTP, and variables of the environment.
+// names lists sockets, HTTP routes, keys of labels and annotations, and environment variables.
 func (s *source) names(l list) {
 	for _, p := range s.packages {
-		p.variables(l)
 		for _, f := range p.files {
+			variables(f, l)
 			ast.Inspect(f, func(n ast.Node) bool {
 				switch n := n.(type) {
 				case *ast.BasicLit, *ast.BinaryExpr:
 					text, known := s.eval(p, f, n.(ast.Expr), nil)
-					if known && len(text) == 1 && !strings.Contains(text[0], " ") {
-						for _, name := range socketName.FindAllString(text[0], -1) {
-							l["socket "+name] = "there"
-						}
+					if known && len(text) == 1 {
+						p.named(text[0], l)
 					}
 					return !known
 				case *ast.CallExpr:
@@ -229,50 +227,62 @@ var (
 	family   = regexp.MustCompile(`^[A-Z][A-Z0-9]*(_[A-Z0-9]+)*_$`)
 )
 
-// variables lists what a package may read that is given a function getenv: names, and those of a family, put together.
-func (p *pkg) variables(l list) {
+// variables lists the environment variables of a file that builds their names from a family's prefix
+// and a suffix.
+func variables(f *ast.File, l list) {
 	var names, families []string
-	given := false
-	for _, f := range p.files {
-		ast.Inspect(f, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.CallExpr:
-				given = given || calledName(n) == "getenv"
-			case *ast.BasicLit:
-				if text, err := strconv.Unquote(n.Value); err == nil && variable.MatchString(text) {
-					names = append(names, text)
-				} else if err == nil && family.MatchString(text) {
-					families = append(families, text)
-				}
-			}
-			return true
-		})
-	}
-	for _, name := range names {
-		for _, f := range families {
-			if given {
-				l["environment "+f+name] = "read"
+	ast.Inspect(f, func(n ast.Node) bool {
+		if lit, ok := n.(*ast.BasicLit); ok {
+			if text, err := strconv.Unquote(lit.Value); err == nil && variable.MatchString(text) {
+				names = append(names, text)
+			} else if err == nil && family.MatchString(text) {
+				families = append(families, text)
 			}
 		}
-		if given && strings.Contains(name, "_") {
+		return true
+	})
+	for _, prefix := range families {
+		owner, _, _ := strings.Cut(prefix, "_")
+		for _, name := range names {
+			if !strings.HasPrefix(name, owner+"_") {
+				name = prefix + name
+			}
 			l["environment "+name] = "read"
 		}
 	}
 }
 
+var (
+	route    = regexp.MustCompile(`^(GET|PUT|POST|DELETE) /\S*$`)
+	labelKey = regexp.MustCompile(`^remora\.dev/[a-z-]+$`)
+)
+
+// named lists what a constant string names.
+func (p *pkg) named(text string, l list) {
+	switch {
+	case route.MatchString(text):
+		l["http "+p.dir+" "+text] = "answered"
+	case labelKey.MatchString(text): // of a label, annotation, finalizer or taint
+		l["key "+text] = "known"
+	case !strings.Contains(text, " "):
+		for _, name := range socketName.FindAllString(text, -1) {
+			l["socket "+name] = "there"
+		}
+	}
+}
+
 func (s *source) called(p *pkg, f *ast.File, c *ast.CallExpr, l list) {
-	sel, ok := c.Fun.(*ast.SelectorExpr)
-	if !ok || len(c.Args) == 0 {
+	if len(c.Args) == 0 {
 		return
 	}
 	arg, ok := s.eval(p, f, c.Args[0], nil)
 	if !ok || len(arg) != 1 {
 		return
 	}
-	switch sel.Sel.Name {
-	case "Getenv", "LookupEnv":
+	switch calledName(c) {
+	case "Getenv", "getenv", "LookupEnv":
 		l["environment "+arg[0]] = "read"
-	case "Handle", "HandleFunc":
+	case "Handle", "HandleFunc", "handle":
 		l["http "+p.dir+" "+arg[0]] = "answered"
 	}
 }
