@@ -18,24 +18,39 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// released is the commit whose program counts as released: what it stored opens whole in every later one, and its replicas work beside later ones.
-const released = "422d8e985fabaddabd2e92e9b972e4e5045a221f"
+// release is a commit that counts as released: what its binary stored must open in every later one,
+// and its replicas must work beside later ones.
+type release struct {
+	commit string
+	build  func() (binary string, err error) // builds once for all tests
+}
 
-// buildReleased builds that program from this repository's own history.
-var buildReleased = sync.OnceValues(func() (program string, err error) {
-	dir := filepath.Join(programs.Base, "released")
+var (
+	// firstRelease has file volumes and replication.
+	firstRelease = newRelease("422d8e985fabaddabd2e92e9b972e4e5045a221f")
+	// tieringRelease adds block volumes and everything that uses a bucket.
+	tieringRelease = newRelease("05cf93a0362c3011d9b95b98d44ed808ee78d911")
+)
+
+func newRelease(commit string) release {
+	return release{commit, sync.OnceValues(func() (string, error) { return buildCommit(commit) })}
+}
+
+// buildCommit builds the binary of a commit from this repository's own history.
+func buildCommit(commit string) (program string, err error) {
+	dir := filepath.Join(programs.Base, "released-"+commit[:7])
 	archive, program := dir+".tar", filepath.Join(dir, "remora")
 	// The tests may run as another user than the one that owns the clone.
 	git := func(args ...string) error {
 		return command("", "git", append([]string{"-c", "safe.directory=*"}, args...)...)
 	}
-	if err := git("cat-file", "-e", released+"^{commit}"); err != nil {
+	if err := git("cat-file", "-e", commit+"^{commit}"); err != nil {
 		return "", fmt.Errorf("the history of this clone does not have commit %s, whose program the test builds; run `git fetch --unshallow origin` "+
-			"(or `git fetch origin %s`) in it, and the test again: %w", released, released, err)
+			"(or `git fetch origin %s`) in it, and the test again: %w", commit, commit, err)
 	}
-	return program, errors.Join(os.Mkdir(dir, 0o755), git("-C", "..", "archive", "-o", archive, released), command(dir, "tar", "-xf", archive),
+	return program, errors.Join(os.Mkdir(dir, 0o755), git("-C", "..", "archive", "-o", archive, commit), command(dir, "tar", "-xf", archive),
 		command(dir, "env", "CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false", "-o", program, "./cmd/remora"))
-})
+}
 
 func command(dir, name string, args ...string) error {
 	cmd := exec.Command(name, args...)
@@ -46,20 +61,34 @@ func command(dir, name string, args ...string) error {
 	return nil
 }
 
-func releasedProgram(t *testing.T) string {
+func (r release) binary(t *testing.T) string {
 	t.Helper()
 	needRoot(t)
-	program, err := buildReleased()
+	program, err := r.build()
 	require.NoError(t, err)
 	return program
 }
 
-// startProgram is start with another program than the one under test, sidecars included.
-func startProgram(t *testing.T, program, dir, manifest string) *instance {
+// releasedProgram is the binary of the first release.
+func releasedProgram(t *testing.T) string { return firstRelease.binary(t) }
+
+// eachRelease runs a test with the binary of each release, in parallel.
+func eachRelease(t *testing.T, test func(t *testing.T, old string)) {
+	for _, r := range []release{firstRelease, tieringRelease} {
+		t.Run(r.commit[:7], func(t *testing.T) {
+			t.Parallel()
+			test(t, r.binary(t))
+		})
+	}
+}
+
+// startProgram is start with another program than the one under test, sidecars included. It has the
+// credentials of a localBucket.
+func startProgram(t *testing.T, program, dir, manifest string, args ...string) *instance {
 	t.Helper()
 	p := programs
-	p.Remora = program
-	dev := p.Start(t, dir, manifest)
+	p.Remora, p.Env = program, localCredentials
+	dev := p.Start(t, dir, manifest, args...)
 	return &instance{t: t, dir: dir, args: dev.Args, out: dev.Out, supervised: dev}
 }
 
@@ -86,7 +115,7 @@ func (i *instance) bothMounts() []string {
 	return []string{i.mount("db-0"), filepath.Join(filepath.Dir(i.mount("db-0")), "copies")}
 }
 
-// fewBlocks is an inventory without the blocks of files that have one or none: the released program says 0 of a file that is all hole, and today's 1.
+// fewBlocks is an inventory without the blocks of files that have one or none: the first release says 0 of a file that is all hole, and today's 1.
 func fewBlocks(inventory string) string { return someBlocks.ReplaceAllString(inventory, " ") }
 
 var someBlocks = regexp.MustCompile(` blocks=[01] `)
@@ -105,13 +134,19 @@ func (i *instance) inventory() string {
 func TestReleasedDataOpens(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	old, dir := releasedProgram(t), filepath.Join(tempDir(t), "dev")
+	eachRelease(t, releasedDataOpens)
+}
+
+func releasedDataOpens(t *testing.T, old string) {
+	dir := filepath.Join(tempDir(t), "dev")
 	i := startProgram(t, old, dir, withCopies)
 	want := i.everything("released")
 	require.True(t, i.end(syscall.SIGKILL)) // and all its sidecars
+	i.requireIntact()
 
 	i = startProgram(t, programs.Remora, dir, withCopies)
 	require.Equal(t, want, i.inventory(), "today's program, after the death of the released one")
+	i.verifyReplicas("copies-db-0")
 	want = i.everything("today")
 	require.True(t, i.end(syscall.SIGKILL))
 
@@ -128,7 +163,11 @@ func TestReleasedDataOpens(t *testing.T) {
 func TestReleasedReplicasBesideTodays(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	old, dir := releasedProgram(t), tempDir(t)
+	eachRelease(t, releasedReplicasBesideTodays)
+}
+
+func releasedReplicasBesideTodays(t *testing.T, old string) {
+	dir := tempDir(t)
 	for _, c := range []struct {
 		name, from, to string
 		ownerFirst     bool

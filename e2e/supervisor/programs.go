@@ -20,9 +20,10 @@ import (
 
 // Programs are what tests start, and where they do.
 type Programs struct {
-	Remora string // the binary under test
-	Self   string // the test binary, where every user may execute it: `go test` may remove its own
-	Base   string // a directory for all files of the run, open to every user
+	Remora string   // the binary under test
+	Self   string   // the test binary, where every user may execute it: `go test` may remove its own
+	Base   string   // a directory for all files of the run, open to every user
+	Env    []string // added to the environment of Remora; unlike t.Setenv, it works in parallel tests
 }
 
 // Workers are what a test binary does as a process of its own, by name.

@@ -48,6 +48,7 @@ type Supervisor struct {
 	Out  *Output // of all its runs
 
 	remora string
+	env    []string
 	ready  string // its --ready-file
 	cmd    *exec.Cmd
 	gone   chan struct{} // closed when it has ended; exit is set then
@@ -59,7 +60,7 @@ func (p *Programs) Start(t *testing.T, dir, manifest string, args ...string) *Su
 	t.Helper()
 	file := dir + ".yaml"
 	require.NoError(t, os.WriteFile(file, []byte(manifest), 0o644))
-	s := &Supervisor{Dir: dir, Out: &Output{}, remora: p.Remora, ready: dir + ".ready"}
+	s := &Supervisor{Dir: dir, Out: &Output{}, remora: p.Remora, env: p.Env, ready: dir + ".ready"}
 	s.Args = append(append([]string{"dev", "-f", file, "--dir", dir}, args...), "--ready-file", s.ready)
 	t.Cleanup(func() { s.cleanUp(t) })
 	s.Again(t)
@@ -73,7 +74,7 @@ func (s *Supervisor) Again(t *testing.T) {
 		require.ErrorIs(t, err, os.ErrNotExist)
 	}
 	cmd, gone := exec.Command(s.remora, s.Args...), make(chan struct{})
-	cmd.Stdout, cmd.Stderr = s.Out, s.Out
+	cmd.Stdout, cmd.Stderr, cmd.Env = s.Out, s.Out, append(os.Environ(), s.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGINT}
 	require.NoError(t, cmd.Start())
 	s.cmd, s.gone = cmd, gone
@@ -140,7 +141,7 @@ func (s *Supervisor) Command(limit time.Duration, args ...string) ([]byte, error
 	defer cancel()
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, s.remora, args...)
-	cmd.Stderr = &stderr
+	cmd.Stderr, cmd.Env = &stderr, append(os.Environ(), s.env...)
 	out, err := cmd.Output()
 	if err != nil {
 		out = append(out, stderr.Bytes()...)

@@ -1,0 +1,224 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+)
+
+// localBucket is a bucket in memory for a parallel test, which cannot set environment variables.
+type localBucket struct {
+	flag        string
+	unavailable atomic.Bool // every request gets status 503
+}
+
+var localCredentials = []string{"AWS_ACCESS_KEY_ID=access", "AWS_SECRET_ACCESS_KEY=secret"}
+
+func newLocalBucket(t *testing.T) *localBucket {
+	b, objects := &localBucket{}, faulty.New()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if b.unavailable.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		objects.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	b.flag = "--bucket=" + server.URL + "/volumes"
+	return b
+}
+
+// mustRun runs a command of the binary that the instance was started with, and requires success.
+func (i *instance) mustRun(args ...string) string {
+	i.t.Helper()
+	out, err := i.supervised.Command(5*time.Minute, args...)
+	require.NoError(i.t, err, "remora %v: %s", args, out)
+	return string(out)
+}
+
+// verifyReplicas waits until all replicas of a volume have the same digest and no corrupt block.
+func (i *instance) verifyReplicas(volume string) (report string) {
+	i.t.Helper()
+	require.EventuallyWithT(i.t, func(t *assert.CollectT) {
+		out, err := i.supervised.Command(5*time.Minute, "verify", volume, "--scrub", "--dir", i.dir)
+		require.NoError(t, err, "%s", out)
+		report = string(out)
+	}, startLimit, 100*time.Millisecond)
+	return report
+}
+
+// requireIntact runs today's `remora check -v` on an instance that has ended, and returns the output.
+// It waits for the sidecars of a killed supervisor to exit.
+func (i *instance) requireIntact() string {
+	i.t.Helper()
+	for deadline := time.Now().Add(startLimit); ; time.Sleep(10 * time.Millisecond) {
+		check := i.program("", nil, programs.Remora, "check", "-v", i.dir).start()
+		err := check.wait(5 * time.Minute)
+		if out := check.out.String(); !strings.Contains(out, ": lock: ") || time.Now().After(deadline) {
+			require.NoError(i.t, err, out)
+			return out
+		}
+	}
+}
+
+// eachEnd runs a test for a clean stop and for a kill of the released binary, in parallel.
+func eachEnd(t *testing.T, name string, test func(t *testing.T, end func(*instance))) {
+	for how, end := range map[string]func(*instance){
+		"stopped": (*instance).stop,
+		"killed":  func(i *instance) { require.True(i.t, i.end(syscall.SIGKILL)) },
+	} {
+		t.Run(name+how, func(t *testing.T) {
+			t.Parallel()
+			test(t, end)
+		})
+	}
+}
+
+const (
+	// overwriteFile changes the first blocks of a file in place, syncs, and prints its checksum.
+	overwriteFile = "dd if=/dev/urandom of=file bs=64k conv=notrunc,fsync status=none count=%d; sync .; cksum <file"
+	// readFile prints that checksum without help from the page cache.
+	readFile = "dd if=file bs=1M iflag=direct status=none | cksum"
+)
+
+// requireRestores restores data-db-0 into a new directory, from the bucket and the key alone, and
+// compares the checksum of its file.
+func (i *instance) requireRestores(b *localBucket, fs, want string, source ...string) {
+	i.t.Helper()
+	dir := i.restoreElsewhere(b, source...)
+	there := startProgram(i.t, programs.Remora, dir, withFS(withClass("{}"), fs), b.flag)
+	require.Equal(i.t, want, there.inVolume(readFile), source)
+	there.stop()
+}
+
+func (i *instance) restoreElsewhere(b *localBucket, source ...string) (dir string) {
+	i.t.Helper()
+	dir, key := filepath.Join(tempDir(i.t), "other"), filepath.Join(i.dir, "keys", "default", "data-db-0.key")
+	i.mustRun(append([]string{"restore", "--to", "data-db-0", "--dir", dir, "--key", key, b.flag}, source...)...)
+	return dir
+}
+
+// TestReleasedVolumesAndSnapshots: the released binary leaves a file or block volume with three
+// replicas, a snapshot in the bucket, and a frozen state that waits for the bucket. Today's binary
+// checks, mounts and verifies the volume, uploads the frozen state, and restores both snapshots.
+func TestReleasedVolumesAndSnapshots(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	for name, fs := range map[string]string{"files": "", "ext4": "ext4", "xfs": "xfs"} {
+		eachEnd(t, name+"-", func(t *testing.T, end func(*instance)) {
+			b, manifest := newLocalBucket(t), withFS(replicated(1), fs)
+			i := startProgram(t, tieringRelease.binary(t), filepath.Join(tempDir(t), "dev"), manifest, b.flag)
+			stored := i.inVolume(fmt.Sprintf(overwriteFile, 48))
+			i.mustRun("snapshot", "create", "data-db-0", "--name", "first", "--dir", i.dir)
+			frozen := i.inVolume(fmt.Sprintf(overwriteFile, 20))
+			b.unavailable.Store(true)
+			i.mustRun("snapshot", "create", "data-db-0", "--name", "second", "--no-wait", "--dir", i.dir)
+			live := i.inVolume(fmt.Sprintf(overwriteFile, 30))
+			end(i)
+
+			report := i.requireIntact()
+			require.Contains(t, report, "second: waits for the bucket")
+			require.Equal(t, fs != "", strings.Contains(report, "clean after the replay of its journal"), report)
+			b.unavailable.Store(false)
+			i = startProgram(t, programs.Remora, i.dir, manifest, b.flag)
+			require.Equal(t, live, i.inVolume(readFile))
+			require.NotRegexp(t, ` [1-9]\d* bad`, i.verifyReplicas("data-db-0"))
+			i.awaitStored(2)
+			i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
+			i.stop()
+			i.requireRestores(b, fs, stored, "data-db-0@first")
+			i.requireRestores(b, fs, frozen, "data-db-0@second")
+		})
+	}
+}
+
+// TestReleasedBucket: the released binary leaves evicted data, a shipped log, a group snapshot, a
+// volume key wrapped by a recovery key, and a lazy restore. Today's binary uses each of them, also
+// after it has added a snapshot and collected garbage in that bucket.
+func TestReleasedBucket(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	eachEnd(t, "", func(t *testing.T, end func(*instance)) {
+		old, b, dir := tieringRelease.binary(t), newLocalBucket(t), tempDir(t)
+		recoveryKey := filepath.Join(dir, "recovery.key")
+		public, err := exec.Command(old, "key", "new", recoveryKey).Output()
+		require.NoError(t, err)
+		recoverable := fmt.Sprintf("bucket: {recoveryKey: %s}", bytes.TrimSpace(public))
+		manifest := withClass("{replicas: 3, evictAbove: 16Mi, ship: 1s, " + recoverable + "}")
+		i := startProgram(t, old, filepath.Join(dir, "dev"), manifest, b.flag)
+		i.shippedUntil(time.Time{})
+		grouped := i.inVolume(fmt.Sprintf(overwriteFile, 384))
+		i.mustRun("snapshot", "group", "create", "monday", "--volume=data", "--dir", i.dir)
+		i.disksHaveAtMost(17)
+		lazy := i.restoreElsewhere(b, "data-db-0@monday", "--lazy")
+		shipped, moment := i.inVolume(fmt.Sprintf(overwriteFile, 2)), time.Now()
+		live := i.inVolume(fmt.Sprintf(overwriteFile, 1))
+		i.shippedUntil(time.Now())
+		end(i)
+
+		require.Contains(t, i.requireIntact(), "bytes are evicted")
+		i = startProgram(t, programs.Remora, i.dir, manifest, b.flag)
+		require.Equal(t, live, i.inVolume(readFile))
+		require.NotRegexp(t, ` [1-9]\d* bad`, i.verifyReplicas("data-db-0"))
+		i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
+		i.mustRun("snapshot", "create", "data-db-0", "--name", "today", "--dir", i.dir)
+		i.mustRun("bucket", "gc", "data-db-0", "--now", "--dir", i.dir)
+		i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
+		i.stop()
+		i.requireRestores(b, "", shipped, "data-db-0", "--at", moment.Format(time.RFC3339Nano))
+		i.requireRestores(b, "", live, "data-db-0@today")
+
+		there := startProgram(t, programs.Remora, lazy, withClass("{}"), b.flag)
+		require.Equal(t, grouped, there.inVolume(readFile), "the lazy restore")
+		there.stop()
+
+		// A new machine has only the bucket and the recovery key.
+		recovered := filepath.Join(dir, "recovered")
+		i.mustRun("key", "recover", recoveryKey, b.flag, "--dir", recovered)
+		fromGroup := strings.Replace(withClass("{"+recoverable+"}"),
+			"annotations:", "annotations:\n        data.remora.dev/from: '@monday'", 1)
+		there = startProgram(t, programs.Remora, recovered, fromGroup, b.flag)
+		require.Equal(t, grouped, there.inVolume(readFile), "the group snapshot")
+		there.stop()
+	})
+}
+
+// TestReleasedReplicasShareABucket: in a group of released and today's replicas, the followers evict
+// what the owner of the other version has uploaded, and read it back after the owner's node is lost.
+func TestReleasedReplicasShareABucket(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	old := tieringRelease.binary(t)
+	for name, binaries := range map[string]struct{ followers, owner string }{
+		"new-owner": {old, programs.Remora}, "old-owner": {programs.Remora, old},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b, manifest := newLocalBucket(t), withClass("{replicas: 3, evictAbove: 16Mi}")
+			i := startProgram(t, binaries.followers, filepath.Join(tempDir(t), "dev"), manifest, b.flag)
+			i.inSync("db-0")
+			i.upgrade("db-0", "--binary", binaries.owner).run(time.Minute)
+			want := i.inVolume(fmt.Sprintf(overwriteFile, 384))
+			i.disksHaveAtMost(17)
+			require.NotRegexp(t, ` [1-9]\d* bad`, i.verifyReplicas("data-db-0"))
+			i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
+			require.Equal(t, want, i.inVolume(readFile))
+			i.stop()
+			i.requireIntact()
+		})
+	}
+}
