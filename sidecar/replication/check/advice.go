@@ -5,20 +5,20 @@ import "slices"
 // Advice for each class of finding. None of it deletes data that can still be read.
 // e2e/checkadvice_test.go follows each piece, and docs/check.md has the details.
 const (
-	adviceRedundant = "No data is affected. Start the volume: Remora rewrites the corrupt copy."
+	adviceRedundant = "One of two redundant copies is corrupt. Start the volume: Remora rewrites it."
 
 	adviceBlocks = "Copy the disk directory first (cp -a --sparse=always). If the volume has other replicas, start it " +
 		"and run `remora verify VOLUME --scrub` (in a cluster: `kubectl remora verify`), which repairs the blocks. " +
 		"If this is the only replica, all other blocks are still readable: start the volume, find the files with " +
 		"`find MOUNT -inum INODE`, and replace only those from a snapshot or backup."
 
-	adviceSnapshot = "The volume is not affected. Start it; if `remora snapshot list VOLUME` still shows this snapshot " +
-		"as waiting, delete it with `remora snapshot delete`. Then take a new snapshot."
+	adviceSnapshot = "The volume is not affected. Start it and take a new snapshot. Remora drops the corrupt one, " +
+		"unless it can get the missing blocks elsewhere."
 
 	adviceReplica = "Copy the disk directory first (cp -a --sparse=always). If the volume has other replicas, start it " +
-		"and run `remora verify VOLUME --scrub` (in a cluster: `kubectl remora verify`): Remora rebuilds or replaces " +
-		"this replica. A replaced replica stays on the disk, unused, and keeps its findings. If this is the only " +
-		"replica, keep it, and restore a snapshot into a new volume with `remora restore`."
+		"and repeat `remora verify VOLUME --scrub` (in a cluster: `kubectl remora verify`) until it succeeds: Remora " +
+		"rebuilds or replaces this replica. A replaced replica stays on the disk, unused, and keeps its findings. If " +
+		"this is the only replica, keep it, and restore a snapshot into a new volume (docs/recovery.md)."
 
 	adviceBug = "The checksums are valid, so this is probably a bug in Remora and not a disk fault. Copy the disk " +
 		"directory (cp -a --sparse=always), and report the output of `remora check -o json` and `remora dump`."

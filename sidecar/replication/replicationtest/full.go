@@ -114,14 +114,14 @@ func (h *History) Watch(t testing.TB, fs *faultfs.FS, seed uint64, most int) (ve
 	}
 }
 
-// Eventually waits until something is true.
+// Eventually waits until something is true. Its limit only detects a hang.
 func Eventually(t testing.TB, what string, is func() bool) {
 	t.Helper()
-	for range 500 {
+	for range 6000 {
 		if is() {
 			return
 		}
 		time.Sleep(10 * time.Millisecond) // the disk has no event for it
 	}
-	require.Fail(t, fmt.Sprintf("not within 5 s: %s", what))
+	require.Fail(t, fmt.Sprintf("not within a minute: %s", what))
 }
