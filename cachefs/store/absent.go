@@ -37,7 +37,7 @@ func (w *Want) IsZero() bool { return w.Blob == 0 || w.Blocks.IsZero() }
 func (w *Want) Bytes() int64 { return int64(w.Blocks.Count()) * record.BlockSize }
 
 // counts of a store since it was opened.
-type counts struct{ scrubbed, bad, healed, filled atomic.Int64 }
+type counts struct{ scrubbed, bad, healed, filled, probes atomic.Int64 }
 
 // Counts is what a store met since it was opened.
 type Counts struct {
@@ -49,12 +49,13 @@ type Counts struct {
 	UnsavedBytes  int64 // filled since the last checkpoint, which makes it durable
 	ResidentBytes int64 // of content in the arena, now
 	EvictedBytes  int64 // that has left it, now
+	CacheProbes   int64 // entries of the blob cache that were examined for eviction
 }
 
 // Counts returns what the store met.
 func (s *Store) Counts() Counts {
 	c := Counts{ScrubbedBytes: s.counts.scrubbed.Load(), BadBlocks: s.counts.bad.Load(), HealedBlocks: s.counts.healed.Load(),
-		FilledBytes: s.counts.filled.Load()}
+		FilledBytes: s.counts.filled.Load(), CacheProbes: s.counts.probes.Load()}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, m := range s.bad {

@@ -187,16 +187,23 @@ func (b *blob) decodeSeals(id record.BlobID, group int, v []byte) error {
 	return nil
 }
 
-// remember keeps b in memory and forgets another blob when there are too many. Blobs with changes that are not in
-// Pebble yet stay.
+// evictionProbes bounds the search for blobs to evict from the cache. During a restore or rebuild,
+// nearly all cached blobs are pinned, and a full search for each new blob would be quadratic.
+const evictionProbes = 8
+
+// remember adds b to the cache. If the cache is full, it samples a few entries and evicts those
+// that are not pinned. Pinned blobs have changes that are not in Pebble yet, so the cache may
+// exceed its limit until the next checkpoint.
 func (s *Store) remember(id record.BlobID, b *blob) {
-	if len(s.blobs) >= s.cfg.BlobCache {
-		for other, o := range s.blobs {
-			if !o.pinned {
-				delete(s.blobs, other)
-				break
-			}
+	probes := int64(0)
+	for other, o := range s.blobs {
+		if len(s.blobs) < s.cfg.BlobCache || probes == evictionProbes {
+			break
+		}
+		if probes++; !o.pinned {
+			delete(s.blobs, other)
 		}
 	}
+	s.counts.probes.Add(probes)
 	s.blobs[id] = b
 }

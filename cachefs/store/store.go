@@ -55,6 +55,8 @@ type Config struct {
 	Offline bool
 	// Replaceable: a peer has the state, too. Damage of the metadata that a read finds stops the store, so that somebody replaces it.
 	Replaceable bool
+	// FailWhenFull makes a full disk stop the store with ENOSPC. By default, changes wait for space.
+	FailWhenFull bool
 	// OnFull is called when changes begin to wait for space on the disk; may be nil.
 	OnFull func()
 	Logger *slog.Logger
@@ -141,7 +143,9 @@ func Open(cfg Config) (*Store, error) {
 		return nil, errors.Join(err, s.Close())
 	}
 	s.metrics() // so that there are some, should the disk be full
-	s.disk.open()
+	if !cfg.FailWhenFull {
+		s.disk.open()
+	}
 	return s, nil
 }
 
