@@ -65,8 +65,9 @@ func (v *view) mount(dir string) (unmount func(), err error) {
 	}
 	root := &fs.Inode{}
 	_, err = fs.Mount(dir, root, &fs.Options{
-		MountOptions: fuse.MountOptions{Name: "remora-check", DirectMountStrict: true, MaxWrite: 1 << 20},
-		AttrTimeout:  new(time.Hour),
+		MountOptions: fuse.MountOptions{Name: "remora-check", DirectMountStrict: true, MaxWrite: 1 << 20,
+			DisableSplice: true}, // replies are in memory, and 1 MiB of them does not fit in a pipe
+		AttrTimeout: new(time.Hour),
 		OnAdd: func(ctx context.Context) {
 			root.AddChild(meta.DiskName, root.NewPersistentInode(ctx, v, fs.StableAttr{}), false)
 		},

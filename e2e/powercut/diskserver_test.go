@@ -72,7 +72,8 @@ func serveDisk(dir string, orders io.Reader, reports *json.Encoder) error {
 	if err != nil {
 		return err
 	}
-	server, err := fuse.NewServer(d, filepath.Join(dir, "fuse"), &fuse.MountOptions{Name: "powercut", DirectMountStrict: true, MaxWrite: 1 << 20, DisableXAttrs: true})
+	server, err := fuse.NewServer(d, filepath.Join(dir, "fuse"), &fuse.MountOptions{Name: "powercut", DirectMountStrict: true, MaxWrite: 1 << 20,
+		DisableXAttrs: true, DisableSplice: true})
 	if err != nil {
 		return err
 	}

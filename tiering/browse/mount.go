@@ -3,6 +3,7 @@ package browse
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -17,6 +18,10 @@ func (fs *FS) Mount(ctx context.Context, dir string, mounted func()) error {
 		FsName: "remora", Name: "remora-snapshots", Options: []string{"ro"}, DirectMount: true,
 		DirectMountFlags: syscall.MS_RDONLY | syscall.MS_NOSUID | syscall.MS_NODEV,
 		MaxWrite:         record.ChunkSize, MaxReadAhead: record.ChunkSize,
+		// Replies are in memory, so there is nothing to splice. go-fuse would still try to grow a pipe
+		// for each one, and log that a 1 MiB reply exceeds fs.pipe-max-size.
+		DisableSplice: true,
+		Logger:        slog.NewLogLogger(fs.logger.Handler(), slog.LevelWarn),
 	})
 	if err != nil {
 		return err
