@@ -2,11 +2,9 @@ package browse
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
-	"syscall"
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -32,21 +30,30 @@ type Change struct {
 // Diff reports the changes from one snapshot of a volume to another, a directory before its entries, and those
 // by name. It reads metadata alone, so a file that was written to is modified whatever its bytes are.
 func Diff(ctx context.Context, from, to cachefs.Image, report func(Change) error) error {
-	d := differ{[2]cachefs.Image{from, to}, report}
+	d := differ{images: [2]cachefs.Image{from, to}, report: report}
+	for i, im := range d.images {
+		var err error
+		if d.inodes[i], err = summarize(ctx, im); err != nil {
+			return fmt.Errorf("read the inodes: %w", err)
+		}
+	}
 	return d.walk(ctx, "", [2]meta.Ino{meta.Root, meta.Root})
 }
 
 type differ struct {
 	images [2]cachefs.Image
+	inodes [2]summaries
 	report func(Change) error
 }
 
 // walk compares what a path is on both sides; inode 0 is nothing.
 func (d *differ) walk(ctx context.Context, path string, inos [2]meta.Ino) (err error) {
 	var sides [2]summary
-	for i, im := range d.images {
-		if sides[i], err = summarize(im, inos[i]); err != nil {
-			return fmt.Errorf("read %q: %w", path, err)
+	for i, ino := range inos {
+		if s := d.inodes[i].find(ino); s != nil {
+			sides[i] = s.summary
+		} else if ino != 0 {
+			return fmt.Errorf("read %q: %w: inode %d is missing", path, meta.ErrMalformed, ino)
 		}
 	}
 	was, is := sides[0], sides[1]
@@ -91,15 +98,6 @@ func (d *differ) entries(ctx context.Context, path string, dirs [2]meta.Ino) err
 	return ctx.Err()
 }
 
-// summary is what counts of an inode; zero if there is none.
-type summary struct {
-	mode, uid, gid  uint32
-	mtime           meta.Time
-	content, xattrs [sha256.Size]byte
-}
-
-func (s summary) isDir() bool { return s.mode&syscall.S_IFMT == syscall.S_IFDIR }
-
 func kindOf(was, is summary) Kind {
 	switch {
 	case was.mode == 0:
@@ -110,37 +108,4 @@ func kindOf(was, is summary) Kind {
 		return Modified
 	}
 	return Metadata
-}
-
-func summarize(im cachefs.Image, ino meta.Ino) (s summary, _ error) {
-	if ino == 0 {
-		return s, nil
-	}
-	value, _, err := im.Get(meta.InodeKey(ino))
-	if err != nil {
-		return s, err
-	}
-	in, err := meta.DecodeInode(value)
-	if err != nil {
-		return s, err
-	}
-	s.mode, s.uid, s.gid = in.Mode, in.UID, in.GID
-	sum := sha256.New()
-	add := func(key, value []byte) error {
-		_, err := fmt.Fprintf(sum, "%x=%x,", key[9:], value) // behind the kind of key and the inode
-		return err
-	}
-	lower, upper := meta.XattrRange(ino)
-	err = im.Scan(lower, upper, add)
-	if sum.Sum(s.xattrs[:0]); err != nil || s.isDir() {
-		return s, err
-	}
-	sum.Reset()
-	fmt.Fprintln(sum, ino, in.Size)
-	if err = im.Scan(meta.InlineKey(ino), meta.InodeKey(ino+1), add); err == nil {
-		err = im.Scan(meta.ChunkKey(ino, 0), meta.ChunkKey(ino+1, 0), add)
-	}
-	sum.Sum(s.content[:0])
-	s.mtime = in.Mtime
-	return s, err
 }
