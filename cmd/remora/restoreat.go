@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
 
+	"github.com/remora-storage/remora/internal/timestamp"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -16,14 +18,14 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 	if ago, err := time.ParseDuration(text); err == nil && ago < 0 {
 		return now.Add(ago), nil
 	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", time.DateTime,
-		time.DateTime + "Z07:00", time.DateTime + "Z07"} { // the last two are PostgreSQL's
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return t, nil
-		}
+	t, err := timestamp.Parse(text, now.Location())
+	if errors.Is(err, timestamp.ErrSyntax) {
+		return t, fmt.Errorf("--at %q: want a time as %s or, local, %q; or one before now, as -10m",
+			text, now.UTC().Format(time.RFC3339), now.Format(time.DateTime))
+	} else if err != nil {
+		return t, fmt.Errorf("--at %q %w", text, err)
 	}
-	return time.Time{}, fmt.Errorf("--at %q: want a time as %s or, local, %q; or one before now, as -10m",
-		text, now.UTC().Format(time.RFC3339), now.Format(time.DateTime))
+	return t, nil
 }
 
 // find returns the snapshot, the moment, or the newest state.

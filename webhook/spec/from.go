@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/remora-storage/remora/internal/timestamp"
 )
 
 // Latest stands behind an @ for the newest state in the bucket. No snapshot has this name.
@@ -46,12 +48,9 @@ func ParseFrom(text string) (From, error) {
 
 // parseZonedTime takes only what means the same on every node, whenever a pod starts.
 func parseZonedTime(text string) (time.Time, error) {
-	// The last three are as PostgreSQL prints times, and has them in its log.
-	for _, layout := range []string{time.RFC3339, time.DateTime + "Z07:00", time.DateTime + "Z07",
-		time.DateTime + " UTC"} {
-		if t, err := time.Parse(layout, text); err == nil && !t.IsZero() {
-			return t, nil
-		}
+	t, err := timestamp.Parse(text, nil)
+	if errors.Is(err, timestamp.ErrSyntax) || errors.Is(err, timestamp.ErrNoZone) {
+		err = errors.New("has no time with date, seconds and zone, as 2026-03-01T14:05:00Z is")
 	}
-	return time.Time{}, errors.New("has no time with date, seconds and zone, as 2026-03-01T14:05:00Z is")
+	return t.UTC(), err
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/timestamp"
 )
 
 func TestParseFrom(t *testing.T) {
@@ -19,6 +21,7 @@ func TestParseFrom(t *testing.T) {
 		"@2026-03-01T15:05:00+01:00":    {Time: at},
 		"@2026-03-01 19:35:00+05:30":    {Time: at},
 		"@2026-03-01 14:05:00.000 UTC":  {Time: at},
+		"@2026-03-01 15:05:00.000 CET":  {Time: at},
 		"@2026-03-01 09:05:00.00025-05": {Time: at.Add(250 * time.Microsecond)},
 	} {
 		from, err := ParseFrom(text)
@@ -26,8 +29,7 @@ func TestParseFrom(t *testing.T) {
 		from.Time = from.Time.UTC()
 		require.Equal(t, want, from, text)
 	}
-	for _, text := range []string{"@-10m", "@14:05", "@2026-03-01T14:05:00", "@2026-03-01 14:05:00 CET",
-		"@0001-01-01T00:00:00Z"} {
+	for _, text := range []string{"@-10m", "@14:05", "@2026-03-01T14:05:00", "@0001-01-01T00:00:00Z"} {
 		_, err := ParseFrom(text)
 		require.ErrorContains(t, err, "date, seconds and zone", text)
 	}
@@ -35,5 +37,7 @@ func TestParseFrom(t *testing.T) {
 		_, err := ParseFrom(text)
 		require.ErrorContains(t, err, "names no snapshot", text)
 	}
+	_, err := ParseFrom("@2026-03-01 14:05:00 CST")
+	require.ErrorIs(t, err, timestamp.ErrAmbiguous)
 	require.NotEmpty(t, CheckSnapshotName(Latest))
 }
