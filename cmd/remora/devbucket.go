@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/remora-storage/remora/dev"
@@ -24,10 +23,8 @@ func devBucket(url string) (*dev.Bucket, error) {
 	}
 	b := bucket.New(end, bucket.Config{Patience: time.Nanosecond}) // dev asks again by itself
 	access := dev.BucketAccess{URL: url}
-	for _, v := range os.Environ() {
-		if strings.HasPrefix(v, "AWS_") {
-			access.Variables = append(access.Variables, v)
-		}
+	if access.Variables, err = bucketEnvironment(os.Environ()); err != nil {
+		return nil, fmt.Errorf("--bucket: %w", err)
 	}
 	check := func(ctx context.Context) (later bool, err error) {
 		err = b.Check(ctx)
