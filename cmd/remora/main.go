@@ -15,11 +15,11 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	err := rootCommand().ExecuteContext(ctx)
+	err := execute(ctx, rootCommand(), os.Args[1:], shutdownGrace)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "remora:", err)
-		os.Exit(1)
+		os.Exit(exitStatus(err))
 	}
 }
 
