@@ -82,8 +82,16 @@ func again(read func() error) (err error) {
 }
 
 func (im *storedImage) ExportTo(w store.Want, _ store.Content) (all store.Content, _ error) {
-	err := again(func() error {
-		pieces, err := im.from.Locate(im.ctx, w)
+	value, _, err := im.Get(meta.ChunkKey(w.Ino, w.Chunk))
+	if err != nil {
+		return all, err
+	}
+	row, err := meta.DecodeChunk(value)
+	if w.Last = row.Last; err != nil {
+		return all, err
+	}
+	err = again(func() error {
+		pieces, err := im.from.LocateReadable(im.ctx, w)
 		for i := 0; i < len(pieces) && err == nil; i++ {
 			if err = im.learnSalts(&pieces[i]); err == nil {
 				err = im.from.Read(im.ctx, pieces[i], im.b.cfg.Catalogue.Keys, func(c store.Content) error {

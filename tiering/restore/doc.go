@@ -5,8 +5,8 @@
 //
 // Packs are read from the newest to the oldest, and a store takes only what it lacks: so it gets each block as it was at the snapshot. The
 // volume has a key of its own. Blocks are sealed with it under the names that they had, so that all replicas that are made of a snapshot are
-// the same. Before that each is sealed with the old key, and compared with the checksum that the old volume had: a mistake anywhere on its
-// way ends the restore.
+// the same. Before that each is sealed with the old key, and compared with the checksum that the old volume had: a block that differs is
+// never stored. Fill continues past unreadable packs and reports what is lost (DataLossError).
 //
 // At and Latest find a moment in the shipped log. Install then applies its records, too, sealed likewise.
 //

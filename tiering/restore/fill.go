@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,22 +20,33 @@ import (
 const unsaved = 128 << 20
 
 // Fill brings all content that the store lacks, which Install has made and nobody has changed since. keys are the store's; save makes a
-// checkpoint. When it returns, everything is here and durable.
+// checkpoint. When it returns nil, everything is here and durable.
+//
+// A missing or corrupt pack does not stop Fill. If content is absent in the end, Fill returns a
+// *DataLossError; everything else is then durable, and a later Fill retries only what is absent.
 func (s *Snapshot) Fill(ctx context.Context, to *store.Store, keys *seal.Keys, save func() error) error {
 	s.SaltsFrom(to)
 	packs, err := s.needed(ctx, to)
 	if err != nil {
 		return err
 	}
-	f := &filler{s: s, to: to, keys: keys, save: save, spare: make(chan []byte, queuedParts+2)}
+	f := &filler{s: s, to: to, keys: keys, save: save, spare: make(chan []byte, queuedParts+2),
+		lost: unreadable{blocks: map[record.BlobID]meta.Bitmap{}}}
 	if err := errors.Join(f.takeAll(ctx, packs), save()); err != nil { // what is here serves the next Fill
 		return err
 	}
 	p, err := to.Progress(ctx)
-	if err == nil && p.AbsentBytes > 0 {
-		err = fmt.Errorf("%w: its packs lack %d bytes", pack.ErrDamaged, p.AbsentBytes)
+	if err != nil || p.AbsentBytes == 0 {
+		return err
 	}
-	return err
+	loss := &DataLossError{Causes: f.lost.causes}
+	if len(loss.Causes) == 0 {
+		loss.Causes = []error{fmt.Errorf("%w: its packs lack %d bytes", pack.ErrDamaged, p.AbsentBytes)}
+	}
+	if loss.Files, err = lostFiles(ctx, to); err != nil {
+		return err
+	}
+	return loss
 }
 
 type fetched struct {
@@ -72,7 +84,9 @@ func (s *Snapshot) needed(ctx context.Context, to *store.Store) (packs []pack.In
 // taken tells whether a store lacks nothing of a pack.
 func (s *Snapshot) taken(ctx context.Context, info pack.Info, to *store.Store) (bool, error) {
 	index, err := s.source.Index(ctx, info)
-	if err != nil {
+	if isLoss(err) {
+		return false, nil // takeAll must see this pack before the older ones
+	} else if err != nil {
 		return false, err
 	}
 	for _, p := range index.Parts {
@@ -107,6 +121,7 @@ type filler struct {
 	keys  *seal.Keys
 	save  func() error
 	spare chan []byte // memory of parts that are written
+	lost  unreadable
 }
 
 func (f *filler) takeAll(ctx context.Context, packs []pack.Info) error {
@@ -116,43 +131,83 @@ func (f *filler) takeAll(ctx context.Context, packs []pack.Info) error {
 	for i := range packs {
 		got := <-next
 		next, spare = f.s.fetch(ctx, packs[i+1:], spare), got.pack
-		if got.err == nil {
-			got.err = f.take(&packs[i], got.pack)
-		}
-		if got.err != nil {
-			return got.err
+		if err := f.takeWithRetries(ctx, &packs[i], got); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// take gives the store what it lacks of a pack.
-func (f *filler) take(info *pack.Info, whole []byte) error {
-	r, err := pack.NewReader(f.s.source.Volume.Pack(info.ID), f.s.source.Keys, info.Head)
+// packAttempts is how often a pack is downloaded before it counts as missing or corrupt.
+const packAttempts = 3
+
+// packDamage is what one attempt could not read of a pack.
+type packDamage struct {
+	cause error        // nil: nothing
+	parts []*pack.Part // the corrupt ones; nil with a cause: the index is unreadable
+}
+
+// takeWithRetries takes what is readable of a pack, and records the rest in f.lost.
+func (f *filler) takeWithRetries(ctx context.Context, info *pack.Info, got fetched) error {
+	for attempt := 1; ; attempt++ {
+		damage, err := packDamage{cause: got.err}, error(nil)
+		if got.err == nil {
+			damage, err = f.take(info, got.pack)
+		}
+		switch {
+		case err != nil || damage.cause == nil:
+			return err
+		case !isLoss(damage.cause):
+			return damage.cause
+		case attempt < packAttempts:
+			got = <-f.s.fetch(ctx, []pack.Info{*info}, got.pack)
+			continue
+		case damage.parts == nil:
+			f.lost.unknown = append(f.lost.unknown, info)
+		}
+		for _, p := range damage.parts {
+			f.lost.blocks[p.Blob] = f.lost.blocks[p.Blob].Or(p.Blocks)
+		}
+		f.lost.causes = append(f.lost.causes, damage.cause)
+		return nil
+	}
+}
+
+// take gives the store what it lacks of a pack, except for corrupt parts. The error is the store's.
+func (f *filler) take(info *pack.Info, whole []byte) (damage packDamage, err error) {
+	key := f.s.source.Volume.Pack(info.ID)
+	r, err := pack.NewReader(key, f.s.source.Keys, info.Head)
 	if err != nil {
-		return err
+		return packDamage{cause: err}, nil
 	}
 	index, err := r.Index(whole, info.Size)
 	if err != nil {
-		return err
+		return packDamage{cause: err}, nil
 	}
 	wants, err := f.wanted(index) // at once: the store answers nobody while it writes
 	if err != nil {
-		return err
+		return damage, err
 	}
 	var writing errgroup.Group
 	queue := make(chan store.Content, queuedParts)
 	writing.Go(func() error { return f.writeAll(info, queue) })
 	var plain []byte
 	for i := 0; i < len(wants) && err == nil; i++ {
-		if p := &index.Parts[i]; !wants[i].IsZero() {
-			if plain, err = r.Blocks(plain[:0], index.Run(p, 0, p.Count()), whole, 0); err == nil {
-				err = f.enqueue(queue, wants[i], p.Names(), plain)
+		p := &index.Parts[i]
+		if wants[i].IsZero() {
+			continue
+		}
+		if plain, err = r.Blocks(plain[:0], index.Run(p, 0, p.Count()), whole, 0); err == nil {
+			if err = f.enqueue(queue, wants[i], p.Names(), plain); err != nil {
+				err = fmt.Errorf("%s: %w", key, err)
 			}
+		}
+		if isLoss(err) {
+			damage, err = packDamage{cmp.Or(damage.cause, err), append(damage.parts, p)}, nil
 		}
 	}
 	close(queue)
-	return errors.Join(err, writing.Wait())
+	return damage, errors.Join(err, writing.Wait())
 }
 
 // wanted is what the store lacks of each part; nothing if its file was gone at the snapshot.
@@ -163,7 +218,9 @@ func (f *filler) wanted(index *pack.Index) ([]store.Want, error) {
 			return nil, err
 		} else if h.Blob == p.Blob {
 			wants[i] = h.Want
-			wants[i].Blocks = h.Absent.And(p.Blocks)
+			if wants[i].Blocks, err = f.lost.current(f.to, &p, h.Absent.And(p.Blocks)); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return wants, nil
@@ -204,51 +261,4 @@ func (f *filler) write(from *pack.Info, c store.Content) error {
 			pack.ErrDamaged, from.ID, c.Blob)
 	}
 	return err
-}
-
-// reseal makes content, in dst, of those of some blocks that are wanted. Each has the checksum that the
-// volume had.
-func (s *Snapshot) reseal(dst []byte, w store.Want, names []record.Seal, data []byte, keys *seal.Keys,
-) (store.Content, error) {
-	c := store.Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: w.Last, Blocks: w.Blocks,
-		Seals: make([]record.Seal, 0, w.Blocks.Count()), Data: dst[:w.Bytes()]}
-	for i, was := range names {
-		if !w.Blocks.Has(was.Block) {
-			continue
-		}
-		block, stored := data[i*record.BlockSize:][:record.BlockSize], dst[len(c.Seals)*record.BlockSize:]
-		c.Seals = append(c.Seals, was)
-		if err := s.resealBlock(&c.Seals[len(c.Seals)-1], stored, block, keys); err != nil {
-			return c, err
-		}
-	}
-	return c, nil
-}
-
-// resealBlock checks a block, seals it with keys into dst, and completes its seal.
-func (s *Snapshot) resealBlock(name *record.Seal, dst, block []byte, keys *seal.Keys) error {
-	was := *name
-	if err := checkBlock(s.source.Keys, name, block, dst); err != nil || keys == s.source.Keys {
-		return err
-	}
-	*name = was
-	return keys.Block(name, dst, block)
-}
-
-// checkBlock seals a block as the old volume did, into dst, and compares the checksums.
-func checkBlock(keys *seal.Keys, name *record.Seal, block, dst []byte) error {
-	was := *name
-	err := keys.Block(name, dst, block)
-	if err == nil && name.CRC != was.CRC {
-		err = fmt.Errorf("%w: blob %d block %d is not what the volume had", pack.ErrDamaged, was.Origin, was.Block)
-	}
-	return err
-}
-
-// saltOf reads the value of an incarnation's key.
-func saltOf(i record.Incarnation, value []byte) ([]byte, error) {
-	if len(value) != 8+seal.SaltSize {
-		return nil, fmt.Errorf("%w: no salt of incarnation %d", pack.ErrDamaged, i)
-	}
-	return value[8:], nil
 }

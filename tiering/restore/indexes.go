@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -13,6 +14,8 @@ import (
 const (
 	// indexMemory is what indexes may take: enough for 3 GiB of large files.
 	indexMemory = 16 << 20
+	// maxFiltered is the number of parts in all filters, at 4 bytes each.
+	maxFiltered = 4 << 20
 	// indexRequests are made at once.
 	indexRequests = 8
 )
@@ -23,6 +26,20 @@ type indexes struct {
 	byPack map[pack.ID]*cachedIndex
 	bytes  int
 	clock  int
+	// filters holds the sorted low bits of each pack's blob IDs, and outlives the pack's index. The
+	// packs of incremental snapshots overlap; without filters, each read of a small file would
+	// download all of their indexes again once they no longer fit in indexMemory.
+	filters  map[pack.ID][]uint32
+	filtered int
+}
+
+// mayHave returns false if a pack is known to have no part of a blob.
+func (x *indexes) mayHave(id pack.ID, blob record.BlobID) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	filter, known := x.filters[id]
+	_, found := slices.BinarySearch(filter, uint32(blob))
+	return found || !known
 }
 
 type cachedIndex struct {
@@ -48,13 +65,20 @@ func (x *indexes) entry(id pack.ID) (*cachedIndex, bool) {
 	return e, e.Index != nil
 }
 
-func (x *indexes) keep(e *cachedIndex, index *pack.Index) {
+func (x *indexes) keep(id pack.ID, e *cachedIndex, index *pack.Index) {
 	parts := make(map[record.BlobID]*pack.Part, len(index.Parts))
+	filter := make([]uint32, len(index.Parts))
 	for i := range index.Parts {
-		parts[index.Parts[i].Blob] = &index.Parts[i]
+		parts[index.Parts[i].Blob], filter[i] = &index.Parts[i], uint32(index.Parts[i].Blob)
 	}
+	slices.Sort(filter)
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if x.filters == nil || x.filtered > maxFiltered {
+		x.filters, x.filtered = map[pack.ID][]uint32{}, 0
+	}
+	x.filtered += len(filter) - len(x.filters[id])
+	x.filters[id] = filter
 	e.Index, e.parts, e.bytes = index, parts, 512+18*index.Blocks+300*len(parts)
 	for x.bytes += e.bytes; x.bytes > indexMemory; {
 		oldest, used := pack.ID{}, x.clock+1
@@ -85,7 +109,7 @@ func (s *Snapshot) index(ctx context.Context, info *pack.Info) (*cachedIndex, er
 	}
 	index, err := s.source.Index(ctx, *info)
 	if err == nil {
-		s.indexes.keep(e, index)
+		s.indexes.keep(info.ID, e, index)
 	}
 	return e, err
 }

@@ -17,7 +17,12 @@ const readAhead = 4 << 20
 // which the state stands; epochs go on from the snapshot's. The records up to a moment follow it.
 func (s *Snapshot) Install(ctx context.Context, cfg store.Config, index record.Index) (store.Checkpoint, error) {
 	pages := &pages{ctx: ctx, s: s, readers: map[pack.ID]*pack.Reader{}}
-	err := store.Install(cfg, s.base(index), pages.next)
+	err := store.Install(cfg, s.base(index), func() (key, value []byte, err error) {
+		if key, value, err = pages.next(); isLoss(err) {
+			err = fmt.Errorf("%w: %w", ErrMetadataLost, err)
+		}
+		return key, value, err
+	})
 	if cfg.Checkpoint = s.base(index); err == nil && s.Records > 0 {
 		err = s.replay(ctx, cfg)
 	}
@@ -31,7 +36,15 @@ func (s *Snapshot) Checkpoint(index record.Index) store.Checkpoint {
 	return store.Checkpoint{Index: index + record.Index(s.Records), Acceptance: at}
 }
 
-// base is the same before the log is replayed.
+// Advance moves the snapshot's position to that of a store that was made of it at an index, and
+// has applied more records since. Afterwards, the snapshot must not be installed again.
+func (s *Snapshot) Advance(index record.Index, to store.Checkpoint) {
+	s.Records = record.Seq(to.Index - index)
+	s.Position.Owner = pack.Owner{Epoch: to.Acceptance.Epoch, Incarnation: to.Acceptance.Incarnation}
+	s.Position.Seq = to.Acceptance.Last
+}
+
+// base is Checkpoint before the log is replayed.
 func (s *Snapshot) base(index record.Index) store.Checkpoint {
 	at := s.Checkpoint(index)
 	at.Index, at.Acceptance.Last = index, at.Acceptance.Last-s.Records

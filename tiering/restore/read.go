@@ -24,25 +24,46 @@ type Piece struct {
 }
 
 // Locate finds the blocks of w as the snapshot has them. Those that it has not are in no piece.
-func (s *Snapshot) Locate(ctx context.Context, w store.Want) (pieces []Piece, err error) {
+func (s *Snapshot) Locate(ctx context.Context, w store.Want) ([]Piece, error) {
+	return s.locate(ctx, w, false)
+}
+
+// LocateReadable is Locate for readers. It continues past a missing or corrupt pack if older packs
+// have the blocks as of w.Last, the chunk's last change: the unreadable pack has nothing newer then.
+func (s *Snapshot) LocateReadable(ctx context.Context, w store.Want) ([]Piece, error) {
+	return s.locate(ctx, w, true)
+}
+
+func (s *Snapshot) locate(ctx context.Context, w store.Want, pastLoss bool) (pieces []Piece, _ error) {
 	var packs []*pack.Info
 	for i := range slices.Backward(s.Packs) {
-		if p := &s.Packs[i]; p.Blocks > 0 && p.Chunks.MayHave(w.Ino, w.Chunk) {
+		if p := &s.Packs[i]; p.Blocks > 0 && p.Chunks.MayHave(w.Ino, w.Chunk) && s.indexes.mayHave(p.ID, w.Blob) {
 			packs = append(packs, p)
 		}
 	}
+	var loss error
 	for i := 0; i < len(packs) && !w.IsZero(); i++ {
 		if i%indexRequests == 1 {
 			s.preload(ctx, packs[i:min(i+indexRequests, len(packs))])
 		}
 		x, err := s.index(ctx, packs[i])
-		if err != nil {
+		if pastLoss && isLoss(err) {
+			loss = err
+			continue
+		} else if err != nil {
 			return nil, err
 		}
-		if p := x.parts[w.Blob]; p != nil && p.Blocks.And(w.Blocks).Count() > 0 {
-			pieces = append(pieces, Piece{packs[i], p.Blocks.And(w.Blocks), p.Names(), x.Index, p})
-			w.Blocks = w.Blocks.Without(p.Blocks)
+		p := x.parts[w.Blob]
+		if p == nil || p.Blocks.And(w.Blocks).Count() == 0 {
+			continue
+		} else if loss != nil && p.Last != w.Last {
+			break
 		}
+		pieces = append(pieces, Piece{packs[i], p.Blocks.And(w.Blocks), p.Names(), x.Index, p})
+		w.Blocks = w.Blocks.Without(p.Blocks)
+	}
+	if loss != nil && !w.IsZero() {
+		return nil, loss
 	}
 	return pieces, nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -12,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// replayRoom is free on the disk before records are applied: a store would wait for room without end.
+// replayRoom is free on the disk before records are applied, so that the replay does not fill it.
 const replayRoom = 32 << 20
 
 // replay applies the log to a store that has the metadata of its base, durably. The base's content comes
@@ -43,8 +44,7 @@ type replayer struct {
 
 func (r *replayer) apply(records []*record.Record) error {
 	if room, err := r.cfg.FS.GetDiskUsage(r.cfg.Dir); err == nil && room.AvailBytes < replayRoom {
-		return fmt.Errorf("what the log has written does not fit in %s: make room, or restore to another disk",
-			r.cfg.Dir)
+		return fmt.Errorf("replay the shipped log in %s: %w", r.cfg.Dir, syscall.ENOSPC)
 	}
 	entries, index := make([]store.Entry, len(records)), r.to.Position().Index
 	for i, next := range records {

@@ -12,7 +12,6 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
-	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 )
@@ -30,6 +29,10 @@ type Place struct {
 	Logger *slog.Logger
 	// Origin, if it is set, is where the replica finds its content later: Found brings the metadata alone.
 	Origin *pack.Origin
+	// AcceptDataLoss, if it is set, lets the restore complete although packs are missing or corrupt.
+	// It is called with what is lost, before the replica is created. If it is nil, such a restore
+	// fails with that error.
+	AcceptDataLoss func(*restore.DataLossError)
 }
 
 // SegmentBytes of the journal of a new disk directory.
@@ -42,20 +45,22 @@ const founded record.Index = 1
 const unfinished = "restoring"
 
 // Found makes a replica of a snapshot, in a disk directory of its own, and names both. They are durable, and
-// nobody serves them: the caller makes the Volume object. If the context ends or the bucket stays away, the
-// next Found goes on from there; after other errors nothing is left.
+// nobody serves them: the caller makes the Volume object. After an error, the next Found
+// resumes from the staging directory, provided that the metadata was complete. The volume's epochs
+// must continue after s.Position, which Found may advance.
 func Found(ctx context.Context, s *restore.Snapshot, p Place) (diskName string, id diskdir.ID, err error) {
 	lock, err := p.lockStaging()
 	if err != nil {
 		return "", 0, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if err = p.stage(ctx, s); err == nil {
+	if err = p.stage(ctx, s, nil); err == nil {
 		diskName, id, err = p.settle(s)
-	} else if ctx.Err() != nil || bucket.Temporary(err) {
-		return "", 0, fmt.Errorf("%w; the same command goes on from here, or remove %s", err, p.Staging())
 	}
-	return diskName, id, errors.Join(err, p.remove(p.Staging(), installedFile), p.FS.RemoveAll(p.Staging()))
+	if err = p.explainFull(err); err != nil && (ctx.Err() != nil || p.resumable()) {
+		return "", 0, err
+	}
+	return diskName, id, errors.Join(err, p.FS.RemoveAll(p.Staging()))
 }
 
 // settle makes a replica of what is staged.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/tiering/restore"
 )
@@ -25,29 +26,25 @@ func FoundIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir, p Place
 	if err := errors.Join(err, p.FS.MkdirAll(p.Staging(), 0o700)); err != nil {
 		return 0, err
 	}
-	if err := p.stage(ctx, s); err != nil {
-		return 0, err
-	}
-	if err := p.checkMode(ctx, s, fsType); err != nil {
-		return 0, err
+	if err := p.stage(ctx, s, func(staged *store.Store) error { return checkMode(staged, fsType) }); err != nil {
+		return 0, p.explainFull(err)
 	}
 	id, err := diskdir.NewID(p.Rand)
 	if err != nil {
 		return 0, err
 	}
-	return id, errors.Join(p.move(s, dir, id), p.FS.RemoveAll(p.Staging()))
+	if err := p.move(s, dir, id); err != nil {
+		return 0, p.explainFull(err)
+	}
+	return id, p.FS.RemoveAll(p.Staging())
 }
 
 // checkMode refuses a snapshot that the pod could never mount, while another can still take its place.
-func (p *Place) checkMode(ctx context.Context, s *restore.Snapshot, fsType string) error {
-	staged, err := p.openStaged(ctx, s)
-	if err != nil {
-		return err
-	}
+func checkMode(staged *store.Store, fsType string) error {
 	value, _, err := staged.Get(meta.XattrKey(meta.Root, meta.XattrDisk))
 	if have := string(value); err == nil && have != fsType && have != meta.DiskUnformatted {
 		err = fmt.Errorf("the snapshot has %s, and the pod wants %s: name another, or change the volume's mode and fs",
 			cmp.Or(have, "files"), cmp.Or(fsType, "files"))
 	}
-	return errors.Join(err, staged.Close())
+	return err
 }

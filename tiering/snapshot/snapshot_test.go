@@ -128,8 +128,8 @@ func TestFoundBreaksOff(t *testing.T) {
 
 	s.Blocks += 1 << 45
 	_, _, err = snapshot.Found(t.Context(), s, place)
-	require.ErrorContains(t, err, "MiB free: make room")
-	require.NoDirExists(t, place.Staging())
+	require.True(t, disk.IsNoSpace(err), err)
+	require.DirExists(t, place.Staging())
 	require.NoDirExists(t, replicas)
 	s.Blocks -= 1 << 45
 

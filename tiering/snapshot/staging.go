@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path/filepath"
+	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
@@ -32,13 +34,25 @@ func (p *Place) lockStaging() (io.Closer, error) {
 	return lock, nil
 }
 
-// stage brings the store in the staging directory to the snapshot, durably.
-func (p *Place) stage(ctx context.Context, s *restore.Snapshot) (err error) {
+// resumable reports whether the staging directory holds all metadata of a snapshot.
+func (p *Place) resumable() bool {
+	_, err := p.FS.Stat(filepath.Join(p.Staging(), installedFile))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// stage brings the store in the staging directory to the snapshot, durably. check may be nil; it
+// sees the metadata before any content is downloaded.
+func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*store.Store) error) (err error) {
 	to, err := p.openStaged(ctx, s)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, to.Close()) }()
+	if check != nil {
+		if err := check(to); err != nil {
+			return err
+		}
+	}
 	save := func() error {
 		if _, err := to.Checkpoint(); err != nil {
 			return err
@@ -48,20 +62,49 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot) (err error) {
 	if err := save(); err != nil || p.Origin != nil {
 		return err
 	}
-	lacks := s.Blocks*record.BlockSize - to.Counts().ResidentBytes
-	if err := p.checkRoom(lacks+lacks/64, "content", ", or with --lazy"); err != nil { // with its seals
+	if err := to.Reclaim(founded, true); err != nil { // frees what an earlier run wrote after its last checkpoint
 		return err
 	}
-	if err := s.Fill(ctx, to, p.Keys, save); err != nil {
+	lacks := s.Blocks*record.BlockSize - to.Counts().ResidentBytes
+	if err := p.checkRoom(lacks+lacks/64, "content"); err != nil { // with its seals
+		return err
+	}
+	err = s.Fill(ctx, to, p.Keys, save)
+	if loss, ok := errors.AsType[*restore.DataLossError](err); ok && (p.AcceptDataLoss != nil || len(loss.Files) == 0) {
+		err = p.completeWithout(ctx, s, to, loss)
+	}
+	if err != nil {
 		return err
 	}
 	return save() // that it is complete
 }
 
+// completeWithout gives up the lost content, and advances s to the store's new position.
+func (p *Place) completeWithout(ctx context.Context, s *restore.Snapshot, to *store.Store, loss *restore.DataLossError,
+) error {
+	// The store is about to differ from the snapshot, so no later restore may resume from it.
+	if err := p.remove(p.Staging(), installedFile); err != nil {
+		return err
+	}
+	if err := p.salvage(ctx, to, loss); err != nil {
+		return err
+	}
+	if progress, err := to.Progress(ctx); err != nil {
+		return err
+	} else if !to.Complete() {
+		return fmt.Errorf("%d bytes are still absent after discarding the lost ranges", progress.AbsentBytes)
+	}
+	s.Advance(founded, to.Position())
+	if len(loss.Files) > 0 {
+		p.AcceptDataLoss(loss)
+	}
+	return nil
+}
+
 // openStaged opens what an earlier restore of the same snapshot has left, or begins anew.
 func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Store, error) {
 	dir := p.Staging()
-	cfg := store.Config{FS: p.FS, Dir: dir, Keys: p.Keys, Rand: p.Rand, Logger: p.Logger}
+	cfg := store.Config{FS: p.FS, Dir: dir, Keys: p.Keys, Rand: p.Rand, Logger: p.Logger, FailWhenFull: true}
 	what := fmt.Sprintf("%s@%d %+v %s\n", s.Volume(), s.Number, s.Position, p.Keys.ID())
 	if p.read(filepath.Join(dir, installedFile)) != what {
 		needs := int64(0)
@@ -70,7 +113,7 @@ func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Sto
 		}
 		err := p.remove(dir, installedFile, "meta", "arena")
 		if err == nil {
-			err = p.checkRoom(needs, "metadata", "")
+			err = p.checkRoom(needs, "metadata")
 		}
 		if err == nil {
 			_, err = s.Install(ctx, cfg, founded)
@@ -82,18 +125,41 @@ func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Sto
 			return nil, err
 		}
 	}
+	if err := p.checkFree(openBytes, "metadata"); err != nil {
+		return nil, err
+	}
 	cfg.Checkpoint = s.Checkpoint(founded)
 	return store.Open(cfg)
 }
 
+// openBytes must be free before a store is opened: Pebble panics if the disk is full then.
+const openBytes = 1 << 20
+
 // checkRoom also wants room for the journal, without which the volume would not mount.
-func (p *Place) checkRoom(needs int64, what, or string) error {
-	needs += 2 * SegmentBytes
-	if room, err := p.FS.GetDiskUsage(p.Disks); err == nil && room.AvailBytes < uint64(needs) {
-		return fmt.Errorf("the snapshot's %s needs at least %d MiB, and %s has %d MiB free: make room, or "+
-			"restore to another disk%s", what, needs>>20+1, p.Disks, room.AvailBytes>>20, or)
+func (p *Place) checkRoom(needs int64, what string) error {
+	return p.checkFree(needs+2*SegmentBytes, what)
+}
+
+func (p *Place) checkFree(needs int64, what string) error {
+	if room, err := p.FS.GetDiskUsage(p.Disks); err == nil && room.AvailBytes < uint64(max(needs, 0)) {
+		return noSpaceError(fmt.Sprintf("the snapshot's %s needs at least %d MiB, and %s has %d MiB free",
+			what, needs>>20+1, p.Disks, room.AvailBytes>>20))
 	}
 	return nil
+}
+
+// noSpaceError is ENOSPC with a message for users.
+type noSpaceError string
+
+func (e noSpaceError) Error() string { return string(e) }
+func (noSpaceError) Unwrap() error   { return syscall.ENOSPC }
+
+// explainFull replaces the many errors that follow from a full disk with one.
+func (p *Place) explainFull(err error) error {
+	if _, explained := errors.AsType[noSpaceError](err); explained || !disk.IsNoSpace(err) {
+		return err
+	}
+	return noSpaceError("no space left on the disk of " + p.Disks)
 }
 
 // read returns a small file; "" if it cannot.
