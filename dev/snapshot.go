@@ -9,13 +9,15 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 )
 
-// BucketAccess is how to get to a bucket: its URL, and AWS' variables with their values.
+// BucketAccess is how to get to a bucket: its URL, and the environment variables for credentials,
+// certificates and proxies. Paths in them are absolute.
 type BucketAccess struct {
 	URL       string   `json:"url"`
 	Variables []string `json:"variables"` // NAME=VALUE
@@ -71,6 +73,8 @@ type Home struct {
 	Disks           string // directory of the tenant's disk directories on the node
 	Key             string // file
 	Objects         authority.Files
+
+	layout layout
 }
 
 // Known is what a directory of remora dev knows of a volume that may be gone.
@@ -78,6 +82,7 @@ type Known struct {
 	Namespace, Name string
 	UID, KeyID      string // of its object; "": there is none
 	Key             string // the file with its key; "": there is none
+	Restoring       bool   // a sidecar has begun to restore it, and has not finished
 }
 
 // Lookup finds a volume, called as `remora status` calls it. It makes nothing, and the directory need not be there.
@@ -90,6 +95,7 @@ func Lookup(ctx context.Context, dir, called string) (Known, error) {
 		return k, err
 	}
 	k.UID, k.KeyID = o.UID, o.KeyID
+	k.Restoring = o.Phase == v1alpha1.VolumePending && o.RestoredFrom != ""
 	if key := filepath.Join(l.keys(k.Namespace), k.Name+".key"); fileExists(key) {
 		k.Key = key
 	}
@@ -128,7 +134,7 @@ func HomeOf(dir, called string) (Home, error) {
 		return Home{}, unusable(dir, err)
 	}
 	l := layout(abs)
-	h := Home{}
+	h := Home{layout: l}
 	h.Namespace, h.Name = split(called)
 	placed, err := loadPlacement(l.placement())
 	if err != nil {
@@ -136,6 +142,13 @@ func HomeOf(dir, called string) (Home, error) {
 	}
 	placed.grow(1) // names are given in order: the first remora dev here gives the same
 	h.Node = placed.Nodes[0]
+	for pod := h.Name; pod != ""; { // a volume is called <volume>-<pod>, and a known pod keeps its node
+		_, pod, _ = strings.Cut(pod, "-")
+		if node := placed.Pods[h.Namespace+"/"+pod]; slices.Contains(placed.Nodes, node) {
+			h.Node = node
+			break
+		}
+	}
 	h.Disks, h.Key, h.Objects = l.disks(h.Node, h.Namespace), filepath.Join(l.keys(h.Namespace), h.Name+".key"), authority.Files{Dir: l.volumes(h.Namespace)}
 	return h, errors.Join(mkdir(h.Disks, 0o700), mkdir(filepath.Dir(h.Key), 0o700), mkdir(h.Objects.Dir, 0o700))
 }

@@ -135,6 +135,13 @@ func (s *supervisor) place(ctx context.Context) error {
 	if err := checkSizes(ctx, groups, s.layout); err != nil {
 		return err
 	}
+	for _, g := range groups { // before the placement is saved: a pod must run where its volume is restored
+		for _, p := range g.pods {
+			if err := s.layout.checkRestores(ctx, p); err != nil {
+				return err
+			}
+		}
+	}
 	if err := placed.save(s.layout.placement()); err != nil {
 		return unusable(s.cfg.Dir, err)
 	}

@@ -44,6 +44,9 @@ func (s *supervisor) ensureVolumes(ctx context.Context, p *podSpec) error {
 	if err := mkdir(s.layout.volumes(p.namespace), 0o700); err != nil {
 		return err
 	}
+	if err := s.layout.checkRestores(ctx, p); err != nil {
+		return err
+	}
 	for _, v := range p.spec.Volumes {
 		name := p.object(v.Name)
 		_, err := s.auth(p.namespace).Get(ctx, name)

@@ -27,10 +27,11 @@ import (
 func (s *sidecar) restoreVolumes(ctx context.Context) error {
 	var pending, skipped, used []*volume
 	for _, v := range s.volumes {
-		if v.spec.Bucket.From == "" {
-			continue
-		}
 		switch o, err := s.auth.Get(ctx, v.object.Name); {
+		case v.spec.Bucket.From == "": // if Get has failed, restoreOnce checks again
+			if err := v.checkNoRestoreBegun(ctx, o); err != nil {
+				return fmt.Errorf("volume %s: %w", v.object.Name, err)
+			}
 		case errors.Is(err, authority.ErrNotFound) || err == nil && o.Phase == v1alpha1.VolumePending:
 			pending = append(pending, v)
 		case err != nil:
@@ -52,9 +53,15 @@ func (s *sidecar) restoreVolumes(ctx context.Context) error {
 		s.cfg.Logger.Warn("volume is not restored", "volume", v.object.Name, "why", v.whySkipped())
 		v.tellRestore(ctx, authority.Outcome{Skipped: true, Message: v.whySkipped()})
 	}
-	for _, v := range pending[min(1, len(pending)):] { // the first looks for its own
+	later := pending[min(1, len(pending)):] // restore does both steps for the first one
+	for _, v := range later {
 		if _, err := v.findSource(ctx); err != nil {
 			return fmt.Errorf("volume %s: %w", v.object.Name, v.restoreFailed(ctx, err))
+		}
+	}
+	for _, v := range later {
+		if err := v.recordRestore(ctx); err != nil {
+			return fmt.Errorf("volume %s: %w", v.object.Name, s.cfg.withCommand(err))
 		}
 	}
 	for _, v := range pending {
@@ -116,8 +123,13 @@ func (v *volume) tellRestore(ctx context.Context, o authority.Outcome) {
 }
 
 func (v *volume) restoreFailed(ctx context.Context, why error) error {
-	err := fmt.Errorf("%s: %w", v.annotation(), why)
-	v.tellRestore(ctx, authority.Outcome{Failed: true, Message: err.Error()})
+	loss, _ := errors.AsType[*restore.DataLossError](why)
+	err := fmt.Errorf("%s: %w%s", v.annotation(), why, v.restoreAdvice(why, loss))
+	outcome := authority.Outcome{Failed: true, Message: err.Error()}
+	if loss != nil {
+		outcome.Message += lostFilesForEvent(loss)
+	}
+	v.tellRestore(ctx, outcome)
 	return err
 }
 
@@ -136,8 +148,14 @@ func (v *volume) restoreNew(ctx context.Context) error {
 // restoreOnce gives a new volume the content that its annotation from names. The volume is Pending until the
 // replica is whole and durable, so a restore that breaks off goes on, and one that has ended is never repeated.
 func (v *volume) restoreOnce(ctx context.Context, keys *seal.Keys) error {
-	if v.spec.Bucket.From == "" || v.object.Phase != v1alpha1.VolumePending {
+	if v.object.Phase != v1alpha1.VolumePending {
 		return nil
+	}
+	if v.spec.Bucket.From == "" {
+		if v.object.RestoredFrom == "" {
+			v.removeStaged()
+		}
+		return v.checkNoRestoreBegun(ctx, v.object)
 	}
 	v.setState(status.Restoring)
 	defer v.setState(status.Recovering)
@@ -168,6 +186,9 @@ func (v *volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 	} else if (s.Source().Keys == nil) != (keys == nil) {
 		return nil, fmt.Errorf("class %s says sealing %q, and the snapshot has the other: take a class like %s",
 			v.spec.Class, v.spec.Sealing, s.Class)
+	}
+	if err := v.recordRestore(ctx); err != nil {
+		return nil, err
 	}
 	if release, err := s.Source().Hold(ctx, s.Number, v.object.Name); err == nil {
 		defer release()
@@ -208,8 +229,12 @@ func (v *volume) found(ctx context.Context, s *restore.Snapshot, keys *seal.Keys
 	if err != nil {
 		return err
 	}
-	id, err := snapshot.FoundIn(ctx, s, d.dir, snapshot.Place{FS: cfg.fs, Tenant: cfg.Namespace, Volume: o.Name,
-		UID: o.UID, Group: groupID, Keys: keys, Rand: cfg.rand, Logger: cfg.Logger}, v.spec.FSType)
+	place := snapshot.Place{FS: cfg.fs, Tenant: cfg.Namespace, Volume: o.Name, UID: o.UID, Group: groupID,
+		Keys: keys, Rand: cfg.rand, Logger: cfg.Logger}
+	if v.spec.Bucket.AcceptDataLoss {
+		place.AcceptDataLoss = func(loss *restore.DataLossError) { v.reportDataLoss(ctx, loss) }
+	}
+	id, err := snapshot.FoundIn(ctx, s, d.dir, place, v.spec.FSType)
 	// The epochs go on behind the snapshot's, in steps that the node plugin permits.
 	for err == nil && (v.object.Epoch < uint64(s.Position.Epoch) ||
 		v.object.Incarnation < uint32(s.Position.Incarnation)) {

@@ -65,9 +65,10 @@ func Equal(a, b v1alpha1.Volume) bool {
 func permitOwner(allowed, was, now *v1alpha1.Volume, by Server) {
 	if was.Phase == v1alpha1.VolumePending && len(now.Members) > len(was.Members) {
 		allowed.KeyID = now.KeyID
-		if len(now.RestoredFrom) <= maxFrom {
-			allowed.RestoredFrom = now.RestoredFrom
-		}
+	}
+	// The owner records a restore when it begins. Only deleting the Volume discards it.
+	if was.Phase == v1alpha1.VolumePending && now.RestoredFrom != "" && len(now.RestoredFrom) <= maxFrom {
+		allowed.RestoredFrom = now.RestoredFrom
 	}
 	if was.Phase == v1alpha1.VolumeBootstrapping && now.Phase == v1alpha1.VolumeReady {
 		allowed.Phase = now.Phase

@@ -55,7 +55,8 @@ type Volume struct {
 	FSType string `json:"fsType,omitempty"`
 	// EvictAbove is how many bytes of content each replica keeps on its disk; 0: all.
 	EvictAbove int64 `json:"evictAbove,omitempty"`
-	// RestoredFrom is the annotation from that it began with; empty: it had none.
+	// RestoredFrom is the annotation from that it began with; empty: it had none. While the volume is
+	// Pending, it means that the restore has begun, and that the volume must not start empty.
 	RestoredFrom string `json:"restoredFrom,omitempty"`
 }
 

@@ -36,6 +36,9 @@ type restoring struct {
 	lazy  bool
 	at    string
 	hasAt bool // an empty --at must not pass for none
+
+	abort, acceptDataLoss bool
+	loss                  *restore.DataLossError // set if the volume was created with data loss
 }
 
 func restoreCommand() *cobra.Command {
@@ -54,33 +57,59 @@ pod has a volume of that name, <volume>-<pod>. A volume that exists is never cha
 With --lazy it ends when the names and sizes of the files are here. The volume then fetches what programs
 read, and the rest in the background: remora dev needs the same bucket until that is done.
 
-With --key it works where nothing is known of the old volume: the bucket and the key are enough.`,
+With --key it works where nothing is known of the old volume: the bucket and the key are enough.
+
+If a restore fails or is interrupted, the same command resumes it. Until then, remora dev refuses to
+start a pod on that volume. --abort discards an unfinished restore.
+
+If objects in the bucket are missing or corrupt, the command lists the affected files and byte
+ranges and creates no volume. With --accept-data-loss it restores everything else: the lost ranges
+read as zeros, the files get the suffix .remora-damaged, and the exit status is 3.`,
 		Example: `  remora restore data-db-0@1 --to data-copy-0
   remora restore data-db-0 --at -10m --to data-copy-0
-  remora restore data-db-0 --to data-db-0 --dir /tmp/other --key data-db-0.key --bucket https://HOST/BUCKET`,
-		Args: oneSnapshot("data-db-0@1 --to data-copy-0"),
+  remora restore data-db-0 --to data-db-0 --dir /tmp/other --key data-db-0.key --bucket https://HOST/BUCKET
+  remora restore --abort --to data-copy-0`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if r.abort && len(args) == 0 {
+				return nil
+			}
+			return oneSnapshot("data-db-0@1 --to data-copy-0")(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			out := cmd.OutOrStdout()
+			if r.abort {
+				return r.runAbort(cmd.Context(), out)
+			}
 			r.hasAt = cmd.Flags().Changed("at")
-			text, err := r.run(cmd.Context(), cmd.ErrOrStderr(), args[0])
-			if err != nil && cmd.Context().Err() != nil {
-				err = errors.New("it was broken off, and there is no new volume; the same command goes on from here")
+			text, err := r.run(cmd.Context(), out, cmd.ErrOrStderr(), args[0])
+			if err == nil {
+				_, err = fmt.Fprintln(out, text)
+			}
+			if err == nil && r.loss != nil {
+				err = r.reportLoss(out, r.loss)
 			}
 			if err != nil {
 				return fmt.Errorf("restore %s: %w", args[0], err)
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
-			return err
+			return nil
 		},
 	}
 	cmd.Flags().StringVar(&r.to, "to", "", "the `NAME` of the new volume: <volume>-<pod>, as data-copy-0")
 	cmd.Flags().StringVar(&r.at, "at", "",
-		"the `TIME` to restore: 2026-03-01T14:05:00Z, \"2026-03-01 14:05:00\" (local) or -10m (before now)")
+		"the `TIME` to restore: 2026-03-01T14:05:00Z, \"2026-03-01 15:05:00.123 CET\", "+
+			"\"2026-03-01 14:05:00\" (local) or -10m (before now)")
 	cmd.Flags().BoolVar(&r.lazy, "lazy", false, "leave the content in the bucket until the volume is mounted")
+	cmd.Flags().BoolVar(&r.abort, "abort", false, "discard the unfinished restore to the volume named by --to")
+	cmd.Flags().BoolVar(&r.acceptDataLoss, "accept-data-loss", false,
+		"create the volume even if objects are missing or corrupt; exit with status 3 if data is lost")
 	r.flags(cmd, "the `DIR` of remora dev where the new volume goes")
 	return cmd
 }
 
-func (r *restoring) run(ctx context.Context, warnings io.Writer, from string) (string, error) {
+func (r *restoring) run(ctx context.Context, out, warnings io.Writer, from string) (string, error) {
+	if r.lazy && r.acceptDataLoss {
+		return "", errors.New("--accept-data-loss must read all content, and --lazy reads none: remove --lazy")
+	}
 	name, number, err := r.resolve(ctx, strings.TrimSuffix(from, "@"+spec.Latest))
 	if err != nil {
 		return "", err
@@ -95,7 +124,10 @@ func (r *restoring) run(ctx context.Context, warnings io.Writer, from string) (s
 	if err != nil {
 		return "", err
 	}
-	if target.UID != "" {
+	if target.Restoring {
+		return "", fmt.Errorf("--to %s: a pod has begun to restore that volume for its annotation from; take "+
+			"another name, or discard that restore with `%s`", r.to, dev.AbortCommand(r.dir, r.to))
+	} else if target.UID != "" {
 		return "", fmt.Errorf("--to %s: that volume exists, and is never replaced; take another name", r.to)
 	}
 	source, err := r.source(ctx, name)
@@ -122,23 +154,38 @@ func (r *restoring) run(ctx context.Context, warnings io.Writer, from string) (s
 	default: // a bucket that is full, or may only be read, must still give the data back
 		fmt.Fprintf(warnings, "warning: the snapshot is not pinned; do not delete it meanwhile: %v\n", err)
 	}
+	return r.create(ctx, out, name, s)
+}
+
+// create restores s to the new volume, and returns the line that reports it.
+func (r *restoring) create(ctx context.Context, out io.Writer, name string, s *restore.Snapshot) (string, error) {
+	resume, err := r.resumeCommand(ctx, name, s)
+	if err != nil {
+		return "", err
+	}
 	home, err := dev.HomeOf(r.dir, r.to)
 	if err != nil {
 		return "", err
 	}
-	o, err := r.found(ctx, s, &home, source)
+	running, err := home.BeginRestore(resume)
 	if err != nil {
 		return "", err
+	}
+	defer running.Close()
+	fromLog := s.Records > 0 || r.hasAt
+	o, err := r.found(ctx, s, &home, s.Source())
+	if err != nil {
+		return "", r.unfinished(ctx, out, err, resume)
 	}
 	content := mebibytes(s.Blocks * 4096)
 	if r.lazy {
 		content += " still in the bucket"
 	}
-	if s.Records > 0 || r.hasAt {
+	if fromLog {
 		content = "with its log up to " + restore.FormatTime(s.Time) + ", " + content
 	}
 	return fmt.Sprintf("%s: %s@%d, %s; a pod that has it runs on %s", r.to, name, s.Number, content,
-		o.Members[0].Node), nil
+		o.Members[0].Node), running.Finish()
 }
 
 // checkKeyUnused refuses the key that an earlier volume of the name has left: it leads to that one's snapshots.
@@ -172,6 +219,9 @@ func (r *restoring) found(ctx context.Context, s *restore.Snapshot, home *dev.Ho
 	}
 	place := snapshot.Place{FS: disk.OS, Disks: home.Disks, Tenant: home.Namespace, Volume: o.Name, UID: o.UID, Group: group, Rand: rand.Reader,
 		Logger: slog.New(slog.DiscardHandler)}
+	if r.acceptDataLoss {
+		place.AcceptDataLoss = func(loss *restore.DataLossError) { r.loss = loss }
+	}
 	if source.Keys != nil {
 		if place.Keys, err = newKey(home); err != nil {
 			return o, fmt.Errorf("key of the new volume: %w", err)
@@ -183,8 +233,8 @@ func (r *restoring) found(ctx context.Context, s *restore.Snapshot, home *dev.Ho
 		}
 	}
 	name, id, err := snapshot.Found(ctx, s, place)
-	if err == nil && r.lazy { // Ctrl-C must not leave this pin without its volume
-		ctx = context.WithoutCancel(ctx)
+	ctx = context.WithoutCancel(ctx) // Ctrl-C must not leave the replica or its pin without a volume
+	if err == nil && r.lazy {
 		err = source.PinForever(ctx, s.Number, o.UID, r.to)
 	}
 	if err != nil {

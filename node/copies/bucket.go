@@ -104,12 +104,14 @@ func (d *Desk) Restored(name string, o authority.Outcome) {
 	if d.pod == nil {
 		return
 	}
-	e := kube.Event{Namespace: d.pod.Namespace, Pod: d.pod.Name, UID: d.pod.UID, Warning: o.Failed || o.Skipped,
-		Reason: "VolumeRestored", Message: "Volume " + name + ": " + o.Message}
+	e := kube.Event{Namespace: d.pod.Namespace, Pod: d.pod.Name, UID: d.pod.UID,
+		Warning: o.Failed || o.Skipped || o.DataLoss, Reason: "VolumeRestored", Message: "Volume " + name + ": " + o.Message}
 	if o.Failed {
 		e.Reason = health.ReasonRestoreFailed
 	} else if o.Skipped {
 		e.Reason = "RestoreSkipped"
+	} else if o.DataLoss {
+		e.Reason = "RestoredWithDataLoss"
 	}
 	d.s.cfg.Event(e)
 }

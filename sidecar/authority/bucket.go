@@ -36,9 +36,11 @@ type Source struct {
 
 // Outcome is that of a restore.
 type Outcome struct {
-	Failed  bool   `json:"failed,omitempty"`
-	Skipped bool   `json:"skipped,omitempty"` // the volume was there, with other content
-	Message string `json:"message"`
+	Failed  bool `json:"failed,omitempty"`
+	Skipped bool `json:"skipped,omitempty"` // the volume was there, with other content
+	// DataLoss: the volume is restored without some of its content.
+	DataLoss bool   `json:"dataLoss,omitempty"`
+	Message  string `json:"message"`
 }
 
 // Request is one of the controller to the sidecar's /snapshots. It is in the View for as long as somebody waits.

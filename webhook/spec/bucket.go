@@ -19,11 +19,17 @@ import (
 // it is not in --volume, which older node plugins read.
 const BucketVariable = "REMORA_BUCKET_USE"
 
+// AttrAcceptDataLoss is the volume annotation that lets the restore of AttrFrom complete although
+// objects in the bucket are missing or corrupt. Its value is "true" or "false".
+const AttrAcceptDataLoss = "accept-data-loss"
+
 // BucketUse is what a sidecar must know of a volume's bucket. The URL and the credentials are not among it.
 type BucketUse struct {
 	Class       string `json:"class,omitempty"` // the volume's, if that has a bucket in a cluster
 	RecoveryKey string `json:"recoveryKey,omitempty"`
 	From        string `json:"from,omitempty"` // the value of AttrFrom
+	// AcceptDataLoss is the value of AttrAcceptDataLoss.
+	AcceptDataLoss bool `json:"acceptDataLoss,omitempty"`
 }
 
 // FormatBucketUses is the value of BucketVariable; empty if no volume has a use.
@@ -117,5 +123,15 @@ func (p *parser) bucket(v *Volume, class Class) {
 	case class.Witness || class.Engine == v1alpha1.EngineLocal:
 		p.bad(key, "does not go with class "+Quote(class.Name), "a class without a witness, of the engine replicated",
 			"choose another class")
+	}
+	key = volumeKey(v.Name, AttrAcceptDataLoss)
+	switch accept, set := p.annotations[key]; {
+	case !set || accept == "false":
+	case accept != "true":
+		p.bad(key, "is not a boolean", `"true" or "false"`, `write "true", with the quotes`)
+	case !given:
+		p.bad(key, "has no effect without "+volumeKey(v.Name, AttrFrom), "both annotations, or neither", "remove it")
+	default:
+		v.Bucket.AcceptDataLoss = true
 	}
 }

@@ -1,0 +1,171 @@
+package e2e
+
+import (
+	"crypto/rand"
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+)
+
+// restoreFixture is a stopped remora dev whose volume data-db-0 has one snapshot. The first pack
+// holds only content of the file "large"; the file "small" is in a later pack.
+type restoreFixture struct {
+	*instance
+	bucket   string // the flag
+	small    []byte
+	packLost atomic.Bool // the first pack is not found
+}
+
+func newRestoreFixture(t *testing.T) *restoreFixture {
+	needRoot(t)
+	f, objects := &restoreFixture{small: []byte(strings.Repeat(rand.Text(), 1000))}, faulty.New()
+	f.bucket = bucketOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if f.packLost.Load() && strings.HasSuffix(r.URL.Path, "/pack/1-0") {
+			r.URL.Path += "-lost"
+		}
+		objects.ServeHTTP(w, r)
+	}))
+	f.instance = start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "1Gi"), f.bucket)
+	large := make([]byte, 20<<20)
+	_, _ = rand.Read(large)
+	require.NoError(t, os.WriteFile(filepath.Join(f.mount("db-0"), "large"), large, 0o644))
+	require.NoError(t, os.WriteFile(filepath.Join(f.mount("db-0"), "small"), f.small, 0o644))
+	require.Contains(t, f.answers("snapshot", "create", "data-db-0"), "data-db-0@1")
+	f.stop()
+	return f
+}
+
+// workload returns a manifest with the pod NAME-0, and more annotations of its volume.
+func (f *restoreFixture) workload(name string, annotations ...string) string {
+	more := "annotations:"
+	for _, a := range annotations {
+		more += "\n        data.remora.dev/" + a
+	}
+	return strings.NewReplacer("name: db}", "name: "+name+"}", "annotations:", more).Replace(statefulSet(1, "1Gi"))
+}
+
+// refusal returns the error with which remora dev refuses a manifest.
+func (f *restoreFixture) refusal(manifest string) string {
+	file := filepath.Join(tempDir(f.t), "refused.yaml")
+	require.NoError(f.t, os.WriteFile(file, []byte(manifest), 0o600))
+	out := f.answers("dev", f.bucket, "-f", file)
+	require.Contains(f.t, out, "its restore is not finished")
+	return out
+}
+
+// follow runs the command that a message recommends after some words.
+func (f *restoreFixture) follow(message, after string) {
+	m := regexp.MustCompile(after + "[^`]*`remora ([^`]*)`").FindStringSubmatch(message)
+	require.NotNil(f.t, m, message)
+	out, err := f.supervised.Command(time.Minute, strings.Fields(m[1])...)
+	require.NoError(f.t, err, string(out))
+}
+
+// requireFiles starts a workload, and checks the names in the root of its volume.
+func (f *restoreFixture) requireFiles(name string, annotations []string, want ...string) {
+	i := start(f.t, f.dir, f.workload(name, annotations...), f.bucket)
+	defer i.stop()
+	entries, err := os.ReadDir(i.mount(name + "-0"))
+	require.NoError(f.t, err)
+	var names []string
+	for _, e := range entries {
+		names = append(names, e.Name())
+		content, err := os.ReadFile(filepath.Join(i.mount(name+"-0"), e.Name()))
+		require.NoError(f.t, err)
+		if e.Name() == "small" {
+			require.Equal(f.t, f.small, content)
+		}
+	}
+	require.ElementsMatch(f.t, want, names)
+}
+
+// TestUnfinishedRestoreBlocksItsPod follows each piece of advice that the refusal gives.
+func TestUnfinishedRestoreBlocksItsPod(t *testing.T) {
+	longtest.Skip(t)
+	f := newRestoreFixture(t)
+	f.packLost.Store(true)
+	for _, to := range []string{"data-resumed-0", "data-aborted-0"} {
+		require.Contains(t, f.answers("restore", "data-db-0", "--to", to, f.bucket), `"/large" bytes 0-`)
+	}
+	require.Contains(t, f.answers("restore", "data-db-0", "--to", "data-lossy-0", f.bucket, "--accept-data-loss"),
+		"exit status 3")
+	f.requireFiles("lossy", nil, "large.remora-damaged", "small", "REMORA-DATA-LOSS.txt")
+	f.packLost.Store(false)
+	f.follow(f.refusal(f.workload("resumed")), "resume it with")
+	f.requireFiles("resumed", nil, "large", "small")
+	f.follow(f.refusal(f.workload("aborted")), "to discard it")
+	f.requireFiles("aborted", nil)
+}
+
+// TestUnfinishedFromBlocksItsPod removes the annotation from after its restore has failed.
+func TestUnfinishedFromBlocksItsPod(t *testing.T) {
+	longtest.Skip(t)
+	f := newRestoreFixture(t)
+	const from = "from: data-db-0@1"
+	f.packLost.Store(true)
+	for _, name := range []string{"lossy", "aborted"} {
+		f.sidecarFails(name+"-0", f.workload(name, from), f.bucket, "data.remora.dev/accept-data-loss")
+		require.Contains(t, f.refusal(f.workload(name)), `data.remora.dev/from: "data-db-0@1"`)
+	}
+	f.requireFiles("lossy", []string{from, `accept-data-loss: "true"`},
+		"large.remora-damaged", "small", "REMORA-DATA-LOSS.txt")
+	f.follow(f.refusal(f.workload("aborted")), "to discard it")
+	f.requireFiles("aborted", nil)
+	staged, err := filepath.Glob(filepath.Join(f.dir, "nodes/*/*/*/restoring-*"))
+	require.NoError(t, err)
+	require.Empty(t, staged)
+}
+
+// TestBucketMountLogsNothing reads a file in requests of the largest size.
+func TestBucketMountLogsNothing(t *testing.T) {
+	longtest.Skip(t)
+	f, dir := newRestoreFixture(t), tempDir(t)
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_FORCE|syscall.MNT_DETACH) })
+	log := filepath.Join(tempDir(t), "stderr")
+	mount := f.program("", os.Environ(), "sh", "-c", `exec "$@" 2>"$0"`, log,
+		programs.Remora, "bucket", "mount", "data-db-0", dir, f.bucket, "--dir", f.dir).dialog()
+	mount.expect("The snapshots of data-db-0 are in " + dir + ". Ctrl-C ends it.")
+	f.program("", nil, "dd", "if="+dir+"/1/large", "of=/dev/null", "bs=4M", "iflag=direct").run(time.Minute)
+	require.NoError(t, mount.cmd.Process.Signal(syscall.SIGTERM))
+	mount.ok(time.Minute)
+	logged, err := os.ReadFile(log)
+	require.NoError(t, err)
+	require.Empty(t, string(logged))
+}
+
+// TestSidecarGetsBucketSettings finds the credentials through HOME and a profile, and the CA
+// through a relative path. Neither means the same in the sidecar's own environment.
+func TestSidecarGetsBucketSettings(t *testing.T) {
+	longtest.Skip(t)
+	needRoot(t)
+	server, dir := httptest.NewTLSServer(faulty.New()), tempDir(t)
+	t.Cleanup(server.Close)
+	t.Chdir(dir)
+	require.NoError(t, os.MkdirAll("home/.aws", 0o700))
+	require.NoError(t, os.WriteFile("home/.aws/credentials",
+		[]byte("[backup]\naws_access_key_id = access\naws_secret_access_key = secret\n"), 0o600))
+	require.NoError(t, os.WriteFile("ca.pem",
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	for name, value := range map[string]string{"HOME": "home", "AWS_PROFILE": "backup", "AWS_CA_BUNDLE": "ca.pem",
+		"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": "", "AWS_SHARED_CREDENTIALS_FILE": ""} {
+		t.Setenv(name, value)
+	}
+	i := start(t, filepath.Join(dir, "dev"), statefulSet(1, "1Gi"), "--bucket="+server.URL+"/volumes")
+	t.Chdir("/")
+	require.Contains(t, i.answers("snapshot", "create", "data-db-0"), "data-db-0@1")
+	require.Contains(t, i.answers("bucket", "verify", "data-db-0"), "data-db-0@1: ok")
+	i.stop()
+}
