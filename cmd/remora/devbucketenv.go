@@ -43,3 +43,21 @@ func bucketEnvironment(environ []string) ([]string, error) {
 	}
 	return variables, nil
 }
+
+// adoptConnectionSettings takes the proxy and certificate variables of a running remora dev, unless
+// this process sets them itself. The standard library reads them only from the environment, at the
+// first request.
+func adoptConnectionSettings(variables []string) {
+	adopted := map[string]string{}
+	for _, variable := range variables {
+		name, value, _ := strings.Cut(variable, "=")
+		upper := strings.ToUpper(name)
+		if (strings.HasSuffix(upper, "_PROXY") || strings.HasPrefix(upper, "SSL_CERT_")) &&
+			os.Getenv(upper) == "" && os.Getenv(strings.ToLower(name)) == "" {
+			adopted[name] = value
+		}
+	}
+	for name, value := range adopted {
+		_ = os.Setenv(name, value) // the name and the value come from an environment, so they are valid
+	}
+}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,4 +18,15 @@ func TestBucketEnvironment(t *testing.T) {
 	require.Equal(t, append([]string{"AWS_SHARED_CREDENTIALS_FILE=" + dir + "/credentials",
 		"AWS_CA_BUNDLE=" + dir + "/../ca.pem", "HOME=" + dir + "/home", "SSL_CERT_DIR=/etc/ssl:" + dir + "/certs"},
 		unchanged...), got)
+}
+
+func TestAdoptConnectionSettings(t *testing.T) {
+	for _, name := range []string{"NO_PROXY", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR", "AWS_PROFILE"} {
+		t.Setenv(name, "")
+	}
+	t.Setenv("no_proxy", "own")
+	adoptConnectionSettings([]string{"NO_PROXY=dev", "SSL_CERT_FILE=/ca.pem", "AWS_PROFILE=dev"})
+	require.Equal(t, "/ca.pem", os.Getenv("SSL_CERT_FILE"))
+	require.Empty(t, os.Getenv("NO_PROXY"))
+	require.Empty(t, os.Getenv("AWS_PROFILE"))
 }
