@@ -59,7 +59,7 @@ func checkpointedFile(t *testing.T) (*trio, meta.Ino) {
 	owner.own(true)
 	a, err := owner.fs1.Create(&cachefs.Caller{}, meta.Root, "file", cachefs.Node{Mode: syscall.S_IFREG | 0o600})
 	require.NoError(t, err)
-	owner.overwrite(a.Ino, 0, 64)
+	owner.overwriteBlocks(a.Ino, 0, 64)
 	c.agree()
 	for _, n := range c.nodes {
 		require.NoError(t, n.group.Checkpoint(t.Context()))
@@ -67,8 +67,8 @@ func checkpointedFile(t *testing.T) (*trio, meta.Ino) {
 	return c, a.Ino
 }
 
-// overwrite writes blocks of a file and syncs them. Encryption makes each write different on disk.
-func (n *node) overwrite(ino meta.Ino, first, count int) {
+// overwriteBlocks writes blocks of a file and syncs them. Encryption makes each write different on disk.
+func (n *node) overwriteBlocks(ino meta.Ino, first, count int) {
 	t, caller := n.trio.t, &cachefs.Caller{}
 	_, err := n.fs1.Write(caller, ino, uint64(first*record.BlockSize), make([]byte, count*record.BlockSize), false)
 	require.NoError(t, err)
@@ -90,7 +90,7 @@ func TestCrashPointsOfGroups(t *testing.T) {
 			taken.watch(n)
 		}
 		for range 1 + rng.IntN(3) {
-			c.nodes[1].overwrite(ino, rng.IntN(64), 1+rng.IntN(3))
+			c.nodes[1].overwriteBlocks(ino, rng.IntN(64), 1+rng.IntN(3))
 		}
 		if round%4 == 3 {
 			c.nodes[1].file(fmt.Sprint("file-", round), rng.IntN(200_000))
@@ -148,7 +148,7 @@ func TestCheckFindsCorruptionBesidePendingEntries(t *testing.T) {
 			}
 		}
 		fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error { take(op); return nil }, After: take})
-		c.nodes[1].overwrite(ino, block, 1)
+		c.nodes[1].overwriteBlocks(ino, block, 1)
 		found = images{<-taken, <-taken}
 		fs.Watch(nil)
 	}
