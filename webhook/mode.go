@@ -47,6 +47,9 @@ type Config struct {
 	Revision string
 	// Root is the nodes' folder of disk directories in privileged mode. Empty means DefaultRoot.
 	Root string
+	// KubeletDir is the kubelet's root directory in privileged mode. Sidecars then mount its pods
+	// directory, so that containers can restart after a volume was remounted. Empty means that they do not.
+	KubeletDir string
 	// PlatformUser leaves it to the cluster as which user sidecars run, in node mode: OpenShift gives each namespace users of its own, and refuses others.
 	PlatformUser bool
 	// AllowedImages are images besides Image that a sidecar may be changed to while its pod runs: names, or prefixes before a *.

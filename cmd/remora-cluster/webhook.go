@@ -68,6 +68,8 @@ or is the server's own (--self-signed).`,
 	f := c.Flags()
 	f.StringVar(&mode, "mode", string(webhook.Node), "who makes the mounts: "+string(webhook.Node)+" (the node plugin), or "+string(webhook.Privileged)+" (each sidecar, in namespaces with the label "+webhook.LabelPrivileged+"="+webhook.PrivilegedAllowed+"; docs/privileged.md)")
 	f.StringVar(&cfg.Inject.Root, "root", webhook.DefaultRoot, "where the disk directories are on the nodes, in mode privileged")
+	f.StringVar(&cfg.Inject.KubeletDir, "kubelet-dir", "", "the kubelet's root directory, in mode privileged: lets containers "+
+		"restart after their sidecar's container was killed (default: the pod must be deleted)")
 	f.StringVar(&cfg.Inject.Image, "image", program.Read().Image(webhook.DefaultImage), "image of the sidecar")
 	f.StringArrayVar(&cfg.Inject.AllowedImages, "allow-image", nil, "another `IMAGE` that the sidecar of a running pod may be changed to, or a prefix before * (repeatable)")
 	f.StringVar(&cfg.User, "sidecar-user", admission.UserAuto, "as whom sidecars run: "+admission.UserFixed+" (65534), "+admission.UserPlatform+" (whoever the cluster gives them), or "+admission.UserAuto+" ("+admission.UserPlatform+" on OpenShift, which refuses others)")

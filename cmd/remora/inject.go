@@ -36,7 +36,7 @@ once; then nothing is written.`,
 			if err != nil {
 				return fmt.Errorf("--mode: %w", err)
 			}
-			if err := webhook.CheckRoot(cfg.Root); err != nil {
+			if err := errors.Join(webhook.CheckRoot(cfg.Root), webhook.CheckKubeletDir(cfg.KubeletDir)); err != nil {
 				return err
 			}
 			if cfg.OTLPVariables, err = telemetry.ForPods(cfg.OTLPEndpoint, cfg.OTLPVariables); err != nil {
@@ -50,6 +50,7 @@ once; then nothing is written.`,
 	f.StringVar(&mode, "mode", string(webhook.Node), "how volumes are mounted: "+strings.Join(webhook.Modes(), ", "))
 	f.StringVar(&cfg.Image, "image", version.Read().Image(webhook.DefaultImage), "image of the sidecar")
 	f.StringVar(&cfg.Root, "root", webhook.DefaultRoot, "where the disk directories are on the nodes, in mode privileged; as the webhook's --root")
+	f.StringVar(&cfg.KubeletDir, "kubelet-dir", "", "the kubelet's root directory, in mode privileged; as the webhook's --kubelet-dir")
 	f.StringVar(&cfg.OTLPEndpoint, "otlp-endpoint", "", "URL to which sidecars send traces (default: none are sent)")
 	f.StringArrayVar(&cfg.OTLPVariables, "otlp-variable", nil, "`NAME=VALUE` of OpenTelemetry for sidecars, such as OTEL_EXPORTER_OTLP_HEADERS=x-tenant=1 (repeatable; a certificate's file is read here; docs/tracing.md)")
 	f.StringVar(&cfg.Revision, "revision", "", "name of the injector, as the webhook's --revision")

@@ -33,6 +33,8 @@ nodeTolerations: [{operator: Exists}]
 keeperResources: {requests: {cpu: 100m, memory: 128Mi}}
 # More flags of the controller (docs/cluster.md): [--lost-after=40s]
 controllerArgs: []
+# More flags of the webhook (docs/privileged.md): [--kubelet-dir=/var/lib/kubelet]
+webhookArgs: []
 # VolumeClasses by their names, with what their spec may say (docs/annotations.md). "default" is that of volumes which name none:
 #   default: {defaultSize: 10Gi, maxSize: 100Gi}
 classes: {}

@@ -77,7 +77,7 @@ func (c Config) validate() error {
 	if !slices.Contains([]string{"", UserAuto, UserFixed, UserPlatform}, c.User) {
 		return fmt.Errorf("webhook: --sidecar-user %q; allowed: %s, %s, %s", c.User, UserAuto, UserFixed, UserPlatform)
 	}
-	if err := webhook.CheckRoot(c.Inject.Root); err != nil {
+	if err := errors.Join(webhook.CheckRoot(c.Inject.Root), webhook.CheckKubeletDir(c.Inject.KubeletDir)); err != nil {
 		return fmt.Errorf("webhook: %w", err)
 	}
 	return nil

@@ -40,7 +40,8 @@ func places() []place {
 		{"resources:\n          requests:\n            cpu: 100m\n            memory: 128Mi\n", "resources: {{ toJson .Values.keeperResources }}\n", 1},
 		before("        - --listen=:9446\n", "{{- range .Values.controllerArgs }}\n        - {{ toJson . }}\n{{- end }}\n", 1),
 		before("        - --health=:8081\n", when(`eq .Values.mode "privileged"`, "        - --root={{ .Values.dataDir }}\n")+
-			"{{- with .Values.otlpEndpoint }}\n        - --otlp-endpoint={{ . }}\n{{- end }}\n", 1),
+			"{{- with .Values.otlpEndpoint }}\n        - --otlp-endpoint={{ . }}\n{{- end }}\n"+
+			"{{- range .Values.webhookArgs }}\n        - {{ toJson . }}\n{{- end }}\n", 1),
 		before("    service:\n      name: remora-webhook\n", when(`eq .Values.certificate "secret"`, "    caBundle: {{ .Values.caBundle }}\n"), 6),
 	}
 }
