@@ -70,21 +70,26 @@ func (d *Disk) Do(ctx context.Context, r Request) error {
 	default:
 		return fmt.Errorf("unknown operation %q; allowed: format, mount, freeze, thaw, sync, unmount", r.Op)
 	}
+	return d.inTurn(ctx, func() error { return d.do(r) })
+}
+
+// inTurn runs work after all earlier operations. Work that has begun continues when ctx ends.
+func (d *Disk) inTurn(ctx context.Context, work func() error) error {
 	select {
 	case d.turn <- struct{}{}:
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	}
 	done := make(chan error, 1)
 	go func() {
 		defer func() { <-d.turn }()
-		done <- d.do(r)
+		done <- work()
 	}()
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	}
 }
 

@@ -12,5 +12,7 @@
 //   - A disk has one loop device at most: the device holds a lock on the file. It goes with its last user.
 //   - The holder never waits in the kernel for a sidecar. It keeps the FUSE connection open, so it could not
 //     even be killed then. Each operation runs in a helper process (RunHelper) with a time limit.
+//   - The holder detaches a file system itself only after it has aborted the connection. Before that,
+//     it waits for a write-back for as long as the disk completes requests (UntilStalled).
 //   - All state is the kernel's, so a holder that starts again needs none.
 package block

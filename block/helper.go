@@ -20,11 +20,17 @@ const (
 	killLimit   = 5 * time.Second // for the end of a helper that was killed
 )
 
-// job is the input of a helper. Its output is an *Error as JSON, null for success. Freeze answers twice: when
+// job is the input of a helper. Its output is a reply as JSON. Freeze replies twice: when
 // the file system is frozen, and when it is thawed after the end of the input.
 type job struct {
 	Request
 	Target string `json:"target"`
+}
+
+// reply is the result of a job.
+type reply struct {
+	Failure *Error `json:"failure,omitempty"`
+	Usage   Usage  `json:"usage,omitzero"`
 }
 
 // RunHelper is the helper process.
@@ -34,6 +40,7 @@ func RunHelper(in io.Reader, out io.Writer) error {
 		return fmt.Errorf("read the request of a holder: %w", err)
 	}
 	answers := json.NewEncoder(out)
+	var usage Usage
 	var err error
 	switch j.Op {
 	case Format:
@@ -45,17 +52,19 @@ func RunHelper(in io.Reader, out io.Writer) error {
 	case opCheck:
 		err = j.check()
 	case Freeze:
-		err = freeze(j.Target, in, func() error { return answers.Encode(nil) })
+		err = freeze(j.Target, in, func() error { return answers.Encode(reply{}) })
 	case Thaw:
 		err = ifMounted(j.Target, thaw)
 	case Sync:
 		err = ifMounted(j.Target, syncfs)
 	case opTrim:
 		err = ifMounted(j.Target, trim)
+	case opUsage:
+		usage, err = measure(j.Target)
 	default:
 		err = fmt.Errorf("unknown operation %q", j.Op)
 	}
-	return answers.Encode(AsError(err))
+	return answers.Encode(reply{AsError(err), usage})
 }
 
 // helper is a running one, in a process group of its own with the tools that it starts.
@@ -66,6 +75,7 @@ type helper struct {
 	cancel  context.CancelFunc
 	ended   chan struct{}
 	exit    error // set before answers is closed
+	usage   Usage // of opUsage; set before ended is closed
 }
 
 func startHelper(j job) (*helper, error) {
@@ -90,9 +100,10 @@ func startHelper(j job) (*helper, error) {
 		defer cancel()
 		lines := json.NewDecoder(out)
 		for range cap(h.answers) {
-			var answer *Error
-			if lines.Decode(&answer) == nil {
-				h.answers <- answer
+			var r reply
+			if lines.Decode(&r) == nil {
+				h.usage = r.Usage
+				h.answers <- r.Failure
 			}
 		}
 		h.exit = errors.Join(sent, cmd.Wait(), ctx.Err())

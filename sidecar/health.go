@@ -29,9 +29,10 @@ func (s *sidecar) health() health.Process {
 	h := s.host
 	p := health.Process{Silent: map[string]time.Duration{}}
 	used, logs := map[string]uint64{}, map[string]*health.Log{}
+	usage := map[string]health.Usage{}
 	for _, v := range s.volumes {
 		st := v.status()
-		used[st.Volume] = st.Used
+		used[st.Volume], usage[st.Volume] = st.Used, v.usage()
 		if l := v.shipStatus(); l != nil {
 			logs[st.Volume] = &health.Log{Since: max(l.Since.Unix()+1, 0), Until: max(l.Until.Unix(), 0),
 				Gap: l.Gap != "", Failing: l.Error != "" || s.snapshots.refused != nil}
@@ -40,7 +41,7 @@ func (s *sidecar) health() health.Process {
 	for _, r := range h.list() {
 		st := r.status()
 		p.Replicas = append(p.Replicas,
-			health.Replica{Hosted: h.describe(r, st), Behind: st.Behind, Used: used[r.volume],
+			health.Replica{Hosted: h.describe(r, st), Behind: st.Behind, Used: used[r.volume], Usage: usage[r.volume],
 				Format: newestFormat, Verdict: r.verdict.Load(), Log: logs[r.volume]})
 	}
 	if net := h.transport(); net != nil {

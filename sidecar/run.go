@@ -33,6 +33,7 @@ type sidecar struct {
 
 	snapshots snapshots
 	blocks    *blockMetrics
+	diskUsage diskUsage
 	flusher   bool // see block.BecomeFlusher
 }
 
@@ -60,7 +61,7 @@ func Run(ctx context.Context, cfg Config) error {
 		s.volumes = append(s.volumes, newVolume(s, v))
 	}
 	s.blocks, s.flusher = newBlockMetrics(s), s.hasDisks() && block.BecomeFlusher()
-	s.trace.Registry().MustRegister(ship.Collector(s.shippers), s.blocks)
+	s.trace.Registry().MustRegister(ship.Collector(s.shippers), s.blocks, usageMetrics{s})
 	ctx, stop := s.untilUnmounted(ctx)
 	defer stop()
 	stopHTTP, err := s.listen()
@@ -155,6 +156,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 	defer cancel(nil)
 	for _, v := range s.volumes {
 		registering.Go(func() { v.register(ctx) })
+		registering.Go(func() { v.measureDisk(ctx) })
 		ended.Go(func() {
 			if err := v.bringUpDisk(ctx); err != nil {
 				cancel(err)

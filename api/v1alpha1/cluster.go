@@ -34,6 +34,7 @@ const (
 	ConditionReady      = "Ready"      // a majority of its members is in sync
 	ConditionCopies     = "Copies"     // it has all the copies that are wanted
 	ConditionRoom       = "Room"       // no disk with a copy is full
+	ConditionFreeSpace  = "FreeSpace"  // less than 80% of its bytes and inodes are used
 	ConditionOwnerHeard = "OwnerHeard" // its pod's node answers
 	ConditionOrphaned   = "Orphaned"   // its workload is gone, and reclaim is Delete
 )
@@ -71,11 +72,16 @@ type ClusterStatus struct {
 	Format int `json:"format,omitempty"`
 	// Copies is how many are in sync, of how many that are wanted: "3/3".
 	Copies string `json:"copies,omitempty"`
-	// Used is how much of its size the volume has filled, in steps of 5 %.
+	// Used is how much of its size the volume has filled, in whole percent. It is at most a minute
+	// old while a pod uses the volume.
 	Used string `json:"used,omitempty"`
+	// UsedInodes is the same for its inodes.
+	UsedInodes string `json:"usedInodes,omitempty"`
+	// Summary is what `kubectl get volumes` prints.
+	Summary Summary `json:"summary,omitzero"`
 	// Avoid are nodes on which the next pod could not get the volume.
 	Avoid []string `json:"avoid,omitempty"`
-	// Conditions are Ready, Copies, Room, OwnerHeard and Orphaned.
+	// Conditions are Ready, Copies, Room, FreeSpace, OwnerHeard and Orphaned.
 	// +listType=map
 	// +listMapKey=type
 	Conditions []metav1.Condition `json:"conditions,omitempty"`

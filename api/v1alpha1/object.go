@@ -104,6 +104,10 @@ func (o *VolumeObject) Volume() Volume {
 func (o *VolumeObject) Set(v Volume) {
 	o.APIVersion, o.Kind = APIVersion, KindVolume
 	o.Spec.Class, o.Spec.Size = v.Class, v.Size
+	if v.OwnerUID != o.Status.OwnerUID {
+		o.Status.Summary.Pod, o.Status.Summary.Node = v.OwnerPod, v.OwnerNode
+	}
+	defer o.summarize()
 	o.Status = VolumeObjectStatus{
 		ID: o.ID(), ClusterStatus: o.Status.ClusterStatus,
 		Generation: v.Generation, Group: v.Group, KeyID: v.KeyID, Phase: v.Phase, Members: v.Members, Epoch: v.Epoch,

@@ -104,7 +104,8 @@ func (p *pass) tellSuccessor(t volume.Tombstone) {
 	for _, o := range p.Volumes {
 		if o.Name == t.Volume.Name && o.Namespace == t.Volume.Namespace {
 			p.do(Tell, o, warning("DeletedVolumeKept", "another volume of this name was deleted, and is kept until %s. "+
-				"To have that one back: stop the workload, delete this Volume, and kubectl remora undelete -n %s %s",
+				"To get that one back: save what was written to this one, stop the workload, delete this Volume, "+
+				"and run kubectl remora undelete -n %s %s",
 				t.Until.UTC().Format(time.RFC3339), o.Namespace, t.Volume.ID()))
 		}
 	}

@@ -98,7 +98,7 @@ func (s *State) Survivor(o *v1alpha1.VolumeObject) (best v1alpha1.Member, _ erro
 		}
 	}
 	if best.Replica == "" {
-		return best, errors.New("none of its copies answers: bring a node with one back")
+		return best, errors.New("none of its copies is running, so there is none to continue with: see kubectl remora doctor")
 	}
 	return best, nil
 }

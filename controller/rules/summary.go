@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -18,9 +17,13 @@ const (
 	// badNewsAfter is how long a volume may be less than whole unsaid: a process that restarts costs no
 	// write.
 	badNewsAfter = 15 * time.Second
-	usedEvery    = 10 * time.Minute
-	usedStep     = 5 // per cent
+	// ownerGoneAfter is how long the summary still names a pod that has ended. The next pod usually
+	// claims the volume sooner, which saves a write.
+	ownerGoneAfter = 5 * time.Second
 )
+
+// ReasonNoMajority is the reason of the condition Ready while it is false.
+const ReasonNoMajority = "NoMajority"
 
 // Reasons of the condition Copies.
 const (
@@ -52,9 +55,18 @@ func (s *State) copiesInSync(o *v1alpha1.VolumeObject) (n int) {
 // summarise brings what people read up to date.
 func (p *pass) summarise(o *v1alpha1.VolumeObject) (event Event) {
 	st, v := &o.Status, o.Volume()
+	ownerChanged := p.updateOwner(o)
 	if v.Phase != v1alpha1.VolumeReady {
+		if ownerChanged { // judgeVolumes writes such a volume only for a decision
+			p.do(Update, o, Event{})
+		}
 		return event
 	}
+	defer func() {
+		if st.Copies != "" { // else the volume has no conditions yet
+			p.updateUsage(o)
+		}
+	}()
 	avoid := p.avoid(o)
 	conditions := []metav1.Condition{p.readyCondition(o), p.copiesCondition(o), p.roomCondition(o), p.heardCondition(o)}
 	ready := conditions[0].Status == metav1.ConditionTrue
@@ -75,12 +87,19 @@ func (p *pass) summarise(o *v1alpha1.VolumeObject) (event Event) {
 		}
 	}
 	st.Format = max(st.Format, p.formatOfAll(o))
-	used := int64(p.Replica(o, memberOn(&v, v.OwnerNode)).Used)
-	percent := min(used/max(v.Size/100, 1), 100) / usedStep * usedStep
-	if st.Used == "" || p.lasted(usedEvery, fact{"used", string(o.UID), st.Used}) && used > 0 {
-		st.Used = fmt.Sprintf("%d%%", percent)
-	}
 	return event
+}
+
+// updateOwner makes the summary name the volume's pod for as long as it exists, and reports
+// whether that changed the summary.
+func (p *pass) updateOwner(o *v1alpha1.VolumeObject) (changed bool) {
+	summary, before := &o.Status.Summary, o.Status.Summary
+	if pod := p.owner(o); pod != nil {
+		summary.Pod, summary.Node = pod.Name, pod.Spec.NodeName
+	} else if p.lasted(ownerGoneAfter, fact{"owner gone", string(o.UID), o.Status.OwnerUID}) {
+		summary.Pod, summary.Node = "", ""
+	}
+	return *summary != before
 }
 
 // formatOfAll is the newest that every member reads; 0 while one does not say.
@@ -91,11 +110,6 @@ func (p *pass) formatOfAll(o *v1alpha1.VolumeObject) (format int) {
 		}
 	}
 	return format
-}
-
-func usedPercent(o *v1alpha1.VolumeObject) int64 {
-	n, _ := strconv.ParseInt(strings.TrimSuffix(o.Status.Used, "%"), 10, 64) // 0 while it is not known
-	return n
 }
 
 // avoid are the nodes that the volume's next pod shall not get: the scheduler takes a dead node for ready
@@ -129,14 +143,10 @@ func (s *State) Conditions(o *v1alpha1.VolumeObject) []metav1.Condition {
 }
 
 func (s *State) readyCondition(o *v1alpha1.VolumeObject) metav1.Condition {
-	switch v := o.Volume(); {
-	case s.Majority(o) || !v.Several() && s.copiesInSync(o) == 1:
+	if s.Majority(o) || !new(o.Volume()).Several() && s.copiesInSync(o) == 1 {
 		return holds(v1alpha1.ConditionReady, "Majority")
-	case len(v.Members) == 1:
-		return fails(v1alpha1.ConditionReady, "NoMajority", "its only copy does not answer: see to node %s", v.Members[0].Node)
 	}
-	return fails(v1alpha1.ConditionReady, "NoMajority", "too few copies say that they are in sync, so writes wait. "+
-		"Bring their nodes back; if these are gone for good: kubectl remora accept-loss -n %s %s", o.Namespace, o.Name)
+	return s.noQuorum(o)
 }
 
 func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
@@ -154,6 +164,9 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 			reason = ReasonStuck
 		case p.Nodes[node].tainted(v1alpha1.TaintEvacuate):
 			reason = ReasonEvacuating
+		}
+		if m := memberOn(&v, node); reason != ReasonEvacuating && m.Replica != "" && !p.Drained(node) && p.failing(o, m) == "" {
+			why = cmp.Or(p.Diagnose(o, m).Text, why)
 		}
 		if due && node == v.OwnerNode && p.owner(o) != nil {
 			why += ", and stays while pod " + v.OwnerPod + " is there"
@@ -176,13 +189,29 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 }
 
 func (p *pass) roomCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+	var full []string
+	voters, withSpace := 0, 0
 	for _, m := range o.Status.Members {
-		if p.Replica(o, m).Full {
-			return fails(v1alpha1.ConditionRoom, "DiskFull",
-				"the disk of node %s is full, so programs get ENOSPC: free space there, or add a node", m.Node)
+		isFull := p.Replica(o, m).Full
+		if isFull {
+			full = append(full, m.Node)
+		}
+		if m.Votes() {
+			voters++
+			if !isFull {
+				withSpace++
+			}
 		}
 	}
-	return holds(v1alpha1.ConditionRoom, "Room")
+	if len(full) == 0 {
+		return holds(v1alpha1.ConditionRoom, "Room")
+	}
+	effect := "its replica receives no writes"
+	if withSpace <= voters/2 || slices.Contains(full, o.Status.OwnerNode) {
+		effect = "applications get ENOSPC"
+	}
+	return fails(v1alpha1.ConditionRoom, "DiskFull", "the disk of node %s is full, so %s: free space there, or add a node",
+		strings.Join(full, " and of node "), effect)
 }
 
 func (p *pass) heardCondition(o *v1alpha1.VolumeObject) metav1.Condition {

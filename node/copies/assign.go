@@ -3,6 +3,7 @@ package copies
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -89,7 +90,14 @@ func (s *Service) assign() {
 	ofPods := s.dirsOfPods(pods, records)
 	missing, byDir := map[string]bool{}, map[Dir][]*v1alpha1.VolumeObject{}
 	for i, r := range records {
-		if !new(r.Object.Volume()).Several() || s.findMissing(r.Object, missing) {
+		if v := r.Object.Volume(); !v.Several() {
+			// No keeper serves an only replica. A directory of engine local has no replica in it.
+			if v.Phase == v1alpha1.VolumeReady && !strings.HasPrefix(s.diskOf(r), "local-") {
+				s.findMissing(r.Object, missing)
+			}
+			continue
+		}
+		if s.findMissing(r.Object, missing) {
 			continue
 		}
 		dir, err := s.ensureDisk(&records[i], records, ofPods)

@@ -18,14 +18,16 @@ import (
 //
 // +kubebuilder:resource:categories=remora
 // +kubebuilder:printcolumn:name=Class,type=string,JSONPath=.spec.class
-// +kubebuilder:printcolumn:name=Size,type=integer,JSONPath=.spec.size
-// +kubebuilder:printcolumn:name=Phase,type=string,JSONPath=.status.phase
-// +kubebuilder:printcolumn:name=Node,type=string,JSONPath=.status.assignedNode
-// +kubebuilder:printcolumn:name=Owner,type=string,JSONPath=.status.ownerPod
+// +kubebuilder:printcolumn:name=Size,type=string,JSONPath=.status.summary.size
+// +kubebuilder:printcolumn:name=State,type=string,JSONPath=.status.summary.state
+// +kubebuilder:printcolumn:name=Node,type=string,JSONPath=.status.summary.node
+// +kubebuilder:printcolumn:name=Owner,type=string,JSONPath=.status.summary.pod
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=.metadata.creationTimestamp
 // +kubebuilder:printcolumn:name=Copies,type=string,JSONPath=.status.copies
 // +kubebuilder:printcolumn:name=Used,type=string,JSONPath=.status.used
-// +kubebuilder:printcolumn:name=Nodes,type=string,JSONPath=.status.nodes,priority=1
+// +kubebuilder:printcolumn:name=Inodes,type=string,JSONPath=.status.usedInodes
+// +kubebuilder:printcolumn:name=Nodes,type=string,JSONPath=.status.summary.nodes,priority=1
+// +kubebuilder:printcolumn:name=Phase,type=string,JSONPath=.status.phase,priority=1
 type Volume struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`

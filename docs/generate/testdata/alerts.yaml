@@ -129,3 +129,59 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, volume: bad}
       exp_annotations: {summary: "The log of volume bad does not reach the bucket, so newer work would go with its nodes."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_volume_filesystem_used_bytes{volume="good"}', values: 79x3}
+  - {series: 'remora_volume_filesystem_size_bytes{volume="good"}', values: 100x3}
+  - {series: 'remora_volume_filesystem_used_bytes{volume="filling"}', values: 80x3}
+  - {series: 'remora_volume_filesystem_size_bytes{volume="filling"}', values: 100x3}
+  - {series: 'remora_volume_filesystem_used_bytes{volume="bad"}', values: 95x3}
+  - {series: 'remora_volume_filesystem_size_bytes{volume="bad"}', values: 100x3}
+  alert_rule_test:
+  - alertname: RemoraVolumeFillingUp
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: filling}
+      exp_annotations: {summary: "Volume filling uses at least 80% of its bytes. Remove files that are not needed, or increase its size."}
+    - exp_labels: {severity: warning, volume: bad}
+      exp_annotations: {summary: "Volume bad uses at least 80% of its bytes. Remove files that are not needed, or increase its size."}
+  - alertname: RemoraVolumeAlmostFull
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: critical, volume: bad}
+      exp_annotations: {summary: "Volume bad uses at least 95% of its bytes. Remove files that are not needed, or increase its size."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_volume_filesystem_used_inodes{volume="good"}', values: 79x3}
+  - {series: 'remora_volume_filesystem_inodes{volume="good"}', values: 100x3}
+  - {series: 'remora_volume_filesystem_used_inodes{volume="filling"}', values: 80x3}
+  - {series: 'remora_volume_filesystem_inodes{volume="filling"}', values: 100x3}
+  - {series: 'remora_volume_filesystem_used_inodes{volume="bad"}', values: 95x3}
+  - {series: 'remora_volume_filesystem_inodes{volume="bad"}', values: 100x3}
+  alert_rule_test:
+  - alertname: RemoraVolumeInodesFillingUp
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: filling}
+      exp_annotations: {summary: "Volume filling uses at least 80% of its inodes. Remove files that are not needed, or increase its size."}
+    - exp_labels: {severity: warning, volume: bad}
+      exp_annotations: {summary: "Volume bad uses at least 80% of its inodes. Remove files that are not needed, or increase its size."}
+  - alertname: RemoraVolumeInodesAlmostFull
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: critical, volume: bad}
+      exp_annotations: {summary: "Volume bad uses at least 95% of its inodes. Remove files that are not needed, or increase its size."}
+- interval: 4m # "good" is a block volume whose deleted files are not trimmed yet
+  input_series:
+  - {series: 'remora_volume_filesystem_used_bytes{volume="bad"}', values: 40+0.3x95}
+  - {series: 'remora_volume_filesystem_size_bytes{volume="bad"}', values: 100x95}
+  - {series: 'remora_volume_filesystem_used_bytes{volume="good"}', values: 10x95}
+  - {series: 'remora_volume_filesystem_size_bytes{volume="good"}', values: 100x95}
+  - {series: 'remora_volume_used_bytes{volume="good"}', values: 40+0.3x95}
+  - {series: 'remora_volume_size_bytes{volume="good"}', values: 100x95}
+  alert_rule_test:
+  - alertname: RemoraVolumeFullSoon
+    eval_time: 6h
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: bad}
+      exp_annotations: {summary: "At this rate volume bad is full within a day."}

@@ -47,13 +47,40 @@ spec:
       annotations:
         summary: Volume {{ $labels.volume }} lacks a copy, and may stop at the next failure.
     - alert: RemoraVolumeFullSoon
+      # The second half is for sidecars that predate the file system's metrics.
       expr: |
-        predict_linear(remora_volume_used_bytes[6h], 86400) > remora_volume_size_bytes
-        and remora_volume_used_bytes > remora_volume_size_bytes / 2
+        (predict_linear(remora_volume_filesystem_used_bytes[6h], 86400) > remora_volume_filesystem_size_bytes
+        and remora_volume_filesystem_used_bytes > remora_volume_filesystem_size_bytes / 2)
+        or (predict_linear(remora_volume_used_bytes[6h], 86400) > remora_volume_size_bytes
+        and remora_volume_used_bytes > remora_volume_size_bytes / 2 unless remora_volume_filesystem_size_bytes)
       for: 15m
       labels: {severity: warning}
       annotations:
         summary: At this rate volume {{ $labels.volume }} is full within a day.
+    - alert: RemoraVolumeFillingUp
+      expr: remora_volume_filesystem_used_bytes / remora_volume_filesystem_size_bytes >= 0.80
+      for: 1m
+      labels: {severity: warning}
+      annotations:
+        summary: Volume {{ $labels.volume }} uses at least 80% of its bytes. Remove files that are not needed, or increase its size.
+    - alert: RemoraVolumeAlmostFull
+      expr: remora_volume_filesystem_used_bytes / remora_volume_filesystem_size_bytes >= 0.95
+      for: 1m
+      labels: {severity: critical}
+      annotations:
+        summary: Volume {{ $labels.volume }} uses at least 95% of its bytes. Remove files that are not needed, or increase its size.
+    - alert: RemoraVolumeInodesFillingUp
+      expr: remora_volume_filesystem_used_inodes / remora_volume_filesystem_inodes >= 0.80
+      for: 1m
+      labels: {severity: warning}
+      annotations:
+        summary: Volume {{ $labels.volume }} uses at least 80% of its inodes. Remove files that are not needed, or increase its size.
+    - alert: RemoraVolumeInodesAlmostFull
+      expr: remora_volume_filesystem_used_inodes / remora_volume_filesystem_inodes >= 0.95
+      for: 1m
+      labels: {severity: critical}
+      annotations:
+        summary: Volume {{ $labels.volume }} uses at least 95% of its inodes. Remove files that are not needed, or increase its size.
     - alert: RemoraCertificateEnds
       expr: remora_transport_certificate_expiry_timestamp_seconds - time() < 600
       for: 1m

@@ -55,6 +55,7 @@ func (m *Mount) Release() {
 	if m.fd >= 0 {
 		unix.Close(m.fd)
 	}
+	m.namespace.Close()
 	if m.disk != nil {
 		m.disk.Release()
 	}
@@ -95,6 +96,7 @@ func (m *Mount) takeBack(fd int, r request) error {
 	}
 	m.fd, m.session, m.init, m.reply = fd, session, r.Init, r.Reply
 	m.state, m.handed, m.orphan = Ready, true, false
+	m.namespace = pinMountNamespace()
 	return nil
 }
 

@@ -30,6 +30,7 @@ type Client struct {
 	// Requests is the file of requests, see KeepRequests; nil where the holder has none. It is closed by Close.
 	Requests *os.File
 
+	namespace           *os.File // see pinMountNamespace
 	volume              string
 	sentInit, sentReply []byte // of StoreInit
 	close               sync.Once
@@ -124,6 +125,7 @@ func attach(conn *net.UnixConn, volume string) (*Client, error) {
 		return nil, fmt.Errorf("session: %w", err)
 	}
 	c := &Client{FD: fds[0], SessionID: session, State: a.State, Init: a.Init, Reply: a.Reply}
+	c.namespace = pinMountNamespace()
 	if len(fds) > 1 {
 		c.Requests = os.NewFile(uintptr(fds[1]), "requests")
 	}
@@ -278,6 +280,7 @@ func (c *Client) Close() error {
 
 func (c *Client) closeFiles() error {
 	err := unix.Close(c.FD)
+	c.namespace.Close()
 	if c.Requests != nil {
 		err = errors.Join(err, c.Requests.Close())
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"time"
 
 	"github.com/remora-storage/remora/block"
 )
@@ -26,14 +27,44 @@ func (c *Client) Disk(ctx context.Context, path string, r block.Request) error {
 	return a.Failure
 }
 
-func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
+// DiskUsage asks the holder at path how full the file system of a block volume is. A holder that
+// predates this request returns a *RefusedError.
+func (c *Client) DiskUsage(ctx context.Context, path string) (usage block.Usage, err error) {
+	ask := request{Op: "usage", Volume: c.volume, Session: strconv.FormatUint(c.SessionID, 16)}
+	err = Call(ctx, path, ask, &usage)
+	return usage, err
+}
+
+func (s *Server) doUsage(ctx context.Context, c *conn, r request) error {
+	disk, err := s.diskFor(r)
+	if err != nil {
+		return err
+	}
+	usage, err := disk.Usage(ctx)
+	if ctx.Err() != nil {
+		return c.Close() // without a response, the sidecar asks the next holder
+	} else if err != nil {
+		return err
+	}
+	b, err := line(usage)
+	if err == nil {
+		_, err = c.Write(b)
+	}
+	return err
+}
+
+func (s *Server) diskFor(r request) (*block.Disk, error) {
 	s.mu.Lock()
 	v := s.mounts[r.Volume]
 	s.mu.Unlock()
 	if v == nil {
-		return fmt.Errorf("unknown volume %q", r.Volume)
+		return nil, fmt.Errorf("unknown volume %q", r.Volume)
 	}
-	disk, err := v.mount.diskOf(r.Session)
+	return v.mount.diskOf(r.Session)
+}
+
+func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
+	disk, err := s.diskFor(r)
 	if err != nil {
 		return err
 	}
@@ -110,4 +141,20 @@ func (m *Mount) unmountDisk(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
 	}
 	return err
+}
+
+// DrainDisk is block.Disk.Drain. It returns nil for a volume of files.
+func (m *Mount) DrainDisk(served bool, limit time.Duration) error {
+	m.mu.Lock()
+	disk := m.disk
+	m.mu.Unlock()
+	if disk == nil {
+		return nil
+	}
+	return disk.Drain(served, limit)
+}
+
+// UntilStalled is block.UntilStalled for the disk of a block volume.
+func (m *Mount) UntilStalled(ctx context.Context, limit time.Duration) (context.Context, func()) {
+	return block.UntilStalled(ctx, m.target, limit)
 }

@@ -21,6 +21,8 @@
 //	 "reply":".."} and the descriptor
 //	{"op":"disk","volume":"data",       {} or {"failure":{"reason":"..","message":".."}}
 //	 "session":"<hex>","disk":{..}}
+//	{"op":"usage","volume":"data",      a block.Usage
+//	 "session":"<hex>"}
 //	anything that is refused            {"error":"why"}
 //
 // On a Fresh mount the sidecar reads INIT from the descriptor, sends it and its own reply with "init", writes the reply to the

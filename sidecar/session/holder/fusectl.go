@@ -39,6 +39,24 @@ func writeAbort(f *os.File) error {
 	return err
 }
 
+// forceAbort aborts the connection that is mounted at point where fusectl is unavailable. Closing
+// the holder's descriptor is not enough, because a hung sidecar keeps its own. MNT_FORCE aborts
+// first and unmounts second; an O_PATH descriptor makes the second step fail, so the mount stays.
+func forceAbort(point string, connection uint32) error {
+	if entry, mounted, err := topmost(point); err != nil || !mounted || entry.fs != fsType || entry.minor != connection {
+		return err
+	}
+	fd, err := unix.Open(point, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("open %s: %w", point, err)
+	}
+	defer unix.Close(fd)
+	if err := unix.Unmount(point, unix.MNT_FORCE|unix.UMOUNT_NOFOLLOW); err != nil && !errors.Is(err, unix.EBUSY) {
+		return fmt.Errorf("force unmount %s: %w", point, err)
+	}
+	return nil
+}
+
 // detach takes a mount out of the tree without looking at it.
 func detach(target string) error {
 	err := unix.Unmount(target, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
@@ -78,11 +96,8 @@ func Sweep(dir string, log *slog.Logger) ([]string, error) {
 
 func abortEntry(e mountEntry) error {
 	f, err := openAbort(e.minor)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil // the kernel aborted it when the last descriptor was closed
-	}
 	if err != nil {
-		return err
+		return forceAbort(e.point, e.minor)
 	}
 	defer f.Close()
 	return writeAbort(f)

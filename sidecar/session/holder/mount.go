@@ -52,6 +52,7 @@ type Mount struct {
 	mu         sync.Mutex
 	fd         int      // of /dev/fuse; -1 after Close
 	abort      *os.File // of fusectl; nil where fusectl cannot be mounted
+	namespace  *os.File // open while fd is: see pinMountNamespace
 	connection uint32
 	hidden     int // entries of the directory below, when it was mounted over
 	session    uint64
@@ -126,14 +127,14 @@ func (m *Mount) mount() error {
 		return fmt.Errorf("mount %s (root is needed): %w", m.target, err)
 	}
 	m.fd, m.session, m.state, m.handed, m.lost, m.init, m.reply = fd, newSessionID(), Fresh, false, false, nil, nil
-	m.orphan = false
+	m.orphan, m.namespace = false, pinMountNamespace()
 	entry, mounted, err := topmost(m.point())
 	if err != nil || !mounted {
 		m.teardown()
 		return errors.Join(err, fmt.Errorf("mount %s: it does not appear in /proc/self/mountinfo", m.target))
 	}
 	m.connection = entry.minor
-	m.abort, _ = openAbort(entry.minor) // without it, closing the last descriptor still aborts
+	m.abort, _ = openAbort(entry.minor) // without it, abortLocked uses MNT_FORCE
 	if err := m.openDisk(); err != nil {
 		return errors.Join(err, m.teardown())
 	}
@@ -210,11 +211,13 @@ func (m *Mount) Abort() error {
 }
 
 func (m *Mount) abortLocked() error {
-	if m.abort == nil {
-		return nil
+	if m.fd < 0 && !m.orphan {
+		return nil // closed, or released to the next holder
 	}
-	if err := writeAbort(m.abort); err != nil {
-		return fmt.Errorf("abort %s: %w", m.target, err)
+	if m.abort == nil || writeAbort(m.abort) != nil {
+		if err := forceAbort(m.point(), m.connection); err != nil {
+			return fmt.Errorf("abort %s: %w", m.target, err)
+		}
 	}
 	if m.disk != nil {
 		block.Shutdown(m.target)
@@ -292,6 +295,7 @@ func (m *Mount) teardown() error {
 		unix.Close(m.fd) // the last copy of the descriptor aborts the connection by itself
 		m.fd = -1
 	}
+	m.namespace.Close()
 	if m.disk != nil {
 		err, m.disk = errors.Join(err, m.disk.Close()), nil
 	}

@@ -31,6 +31,7 @@ const (
 type Event struct {
 	Kind   Kind
 	Volume string // the name given to Add
+	Target string // the mount point; set for Attached
 	PID    int    // of the sidecar, as the kernel saw it when it connected
 }
 
@@ -186,11 +187,13 @@ func (s *Server) do(ctx context.Context, c *conn, r request, text []byte) error 
 		return s.offer(ctx, c, r)
 	case "disk":
 		return s.doDisk(ctx, c, r)
+	case "usage":
+		return s.doUsage(ctx, c, r)
 	case "init", "requests", "ready", "lost":
 		return s.doAttached(c, r)
 	}
 	if s.cfg.Other == nil {
-		return fmt.Errorf("unknown op %q; known are attach, offer, disk, init, requests, ready and lost", r.Op)
+		return fmt.Errorf("unknown op %q; known are attach, offer, disk, usage, init, requests, ready and lost", r.Op)
 	}
 	a, err := s.cfg.Other(ctx, r.Op, text)
 	if err != nil {
@@ -259,7 +262,7 @@ func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 			s.cfg.Log.Warn("the next sidecar will not find the requests of this one", "volume", r.Volume, "pid", c.pid, "err", err)
 		}
 	}
-	s.cfg.Notify(Event{Kind: Attached, Volume: r.Volume, PID: c.pid})
+	s.cfg.Notify(Event{Kind: Attached, Volume: r.Volume, Target: m.Target(), PID: c.pid})
 	s.cfg.Notify(Event{Kind: Serving, Volume: r.Volume, PID: c.pid})
 	b, _ := line(answer{OK: true})
 	_, err = c.Write(b)
@@ -282,7 +285,7 @@ func (s *Server) attach(ctx context.Context, c *conn, r request) error {
 	if err != nil {
 		return err
 	}
-	s.cfg.Notify(Event{Kind: Attached, Volume: volume, PID: c.pid})
+	s.cfg.Notify(Event{Kind: Attached, Volume: volume, Target: m.Target(), PID: c.pid})
 	return nil
 }
 

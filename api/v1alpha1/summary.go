@@ -1,0 +1,78 @@
+package v1alpha1
+
+import (
+	"slices"
+	"strings"
+
+	apimeta "k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/api/resource"
+)
+
+// Summary is what `kubectl get volumes` prints. No decision depends on it.
+type Summary struct {
+	// Size is spec.size as a quantity, such as 8Gi.
+	Size string `json:"size,omitempty"`
+	// State is Pending, Ready, Degraded (it works with fewer replicas than wanted), Unavailable (no
+	// quorum is confirmed), Terminating or Deleted. Unlike the phase, it follows the replicas' health.
+	State State `json:"state,omitempty"`
+	// Pod is the pod that uses the volume. Unlike ownerPod, it is empty once that pod has ended.
+	Pod string `json:"pod,omitempty"`
+	// Node is the node of Pod.
+	Node string `json:"node,omitempty"`
+	// Nodes lists the nodes that have a replica, separated by commas.
+	Nodes string `json:"nodes,omitempty"`
+}
+
+// State is the overall health of a volume.
+type State string
+
+// The states.
+const (
+	StatePending     State = "Pending"
+	StateReady       State = "Ready"
+	StateDegraded    State = "Degraded"
+	StateUnavailable State = "Unavailable"
+	StateTerminating State = "Terminating"
+	StateDeleted     State = "Deleted"
+)
+
+// State derives the volume's health from its phase, conditions and replica count.
+func (o *VolumeObject) State() State {
+	st := &o.Status
+	inSync, wanted, _ := strings.Cut(st.Copies, "/")
+	switch {
+	case o.DeletionTimestamp != nil:
+		return StateTerminating
+	case st.Phase == VolumeDeleted:
+		return StateDeleted
+	case st.Phase != VolumeReady:
+		return StatePending
+	case inSync == "0" || apimeta.IsStatusConditionFalse(st.Conditions, ConditionReady):
+		return StateUnavailable
+	case inSync != wanted || apimeta.IsStatusConditionFalse(st.Conditions, ConditionCopies):
+		return StateDegraded
+	}
+	return StateReady
+}
+
+// summarize updates the fields of the summary that follow from the object itself.
+func (o *VolumeObject) summarize() {
+	var nodes []string
+	for _, m := range o.Status.Members {
+		if !m.Lost {
+			nodes = append(nodes, m.Node)
+		}
+	}
+	slices.Sort(nodes)
+	s := &o.Status.Summary
+	s.Size, s.State, s.Nodes = FormatSize(o.Spec.Size), o.State(), strings.Join(slices.Compact(nodes), ",")
+}
+
+// FormatSize returns the shortest exact quantity for a number of bytes, such as 8Gi or 10G.
+func FormatSize(bytes int64) string {
+	binary := resource.NewQuantity(bytes, resource.BinarySI).String()
+	if decimal := resource.NewQuantity(bytes, resource.DecimalSI).String(); len(decimal) < len(binary) {
+		return decimal
+	}
+	return binary
+}
