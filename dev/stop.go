@@ -14,9 +14,9 @@ import (
 
 // Limits of stopping. A sidecar needs the second for draining and its last checkpoint.
 const (
-	unmountLimit   = 5 * time.Second
-	writeBackLimit = 2 * time.Minute // to unmount a block volume, of which the kernel may have gigabytes
-	drainLimit     = 10 * time.Second
+	unmountLimit = 5 * time.Second
+	stallLimit   = 30 * time.Second // without progress in the write-back of a block volume, which may have gigabytes
+	drainLimit   = 10 * time.Second
 )
 
 // unmount takes the mounts away while the sidecar serves: the first step of stopping.
@@ -52,12 +52,14 @@ func (i *instance) unmountEach(which func(*holder.Mount) bool) {
 }
 
 func (i *instance) unmountOne(m *holder.Mount) {
-	limit := unmountLimit
+	var ctx context.Context
+	var cancel func()
 	if m.Block() {
-		limit = writeBackLimit
-		i.log.Info("writing the disk back", "mount", m.Target(), "limit", limit)
+		i.log.Info("writing the disk back", "mount", m.Target(), "stallLimit", stallLimit)
+		ctx, cancel = m.UntilStalled(context.Background(), stallLimit)
+	} else {
+		ctx, cancel = context.WithTimeout(context.Background(), unmountLimit)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	err := m.Unmount(ctx)
 	switch {

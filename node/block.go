@@ -38,6 +38,11 @@ func (n *node) startsNoMore(ctx context.Context, p *pod) bool {
 	if ending, _ := fate(pod, err, p.id.UID); ending || err != nil {
 		return ending
 	}
+	return finished(pod)
+}
+
+// finished reports whether all of a pod's containers have ended and will not be restarted.
+func finished(pod *corev1.Pod) bool {
 	for _, c := range pod.Status.ContainerStatuses { // of a Job
 		end := c.State.Terminated
 		if end == nil || end.ExitCode != 0 && pod.Spec.RestartPolicy != corev1.RestartPolicyNever {

@@ -39,13 +39,14 @@ const patience = 120 * time.Second
 
 // rig is one node: a kubelet's directory, a disk, an API server and the plugin.
 type rig struct {
-	t      *testing.T
-	dir    string
-	cfg    node.Config
-	api    *fakeAPI
-	plugin *process
-	driver csi.NodeClient
-	status string // HOST:PORT at which sidecars answer /status; empty: none
+	t       *testing.T
+	dir     string
+	cfg     node.Config
+	api     *fakeAPI
+	plugin  *process
+	driver  csi.NodeClient
+	status  string  // HOST:PORT at which sidecars answer /status; empty: none
+	unshare uintptr // namespaces of the next process
 
 	mu        sync.Mutex
 	processes []*process
@@ -119,6 +120,9 @@ func (r *rig) run(role string, uid uint32, args ...string) *process {
 		cmd.Stderr = nil
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uid, Gid: uid}, Pdeathsig: syscall.SIGKILL}
+	if cmd.SysProcAttr.Unshareflags = r.unshare; r.unshare != 0 {
+		cmd.Env = append(cmd.Env, unsharedVariable+"=1")
+	}
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	in, err := cmd.StdinPipe()

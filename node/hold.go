@@ -17,6 +17,9 @@ import (
 type Held struct {
 	Namespace, Pod, UID string
 	Disks               string // directory of this container at which the sidecar finds its disk directories and the socket
+	// KubeletPods is where this container sees the kubelet's pods directory. Without it, the
+	// application's containers cannot restart after a remount: see releaseSubPaths.
+	KubeletPods string
 }
 
 // Pauses of Hold: between tries to get the pod's volumes, and between looks for what others left behind.
@@ -49,7 +52,7 @@ func Hold(ctx context.Context, cfg Config, h Held) error {
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	n := newNode(inner, cfg)
-	n.hold = true
+	n.hold, n.kubeletPods = true, h.KubeletPods
 	n.recallEviction()
 	n.background.Go(func() { n.watch(inner) })
 	n.background.Go(func() { n.tellAll(inner) })
@@ -63,6 +66,7 @@ func Hold(ctx context.Context, cfg Config, h Held) error {
 		n.registered.Store(true)
 		<-ctx.Done()
 		err = held.end()
+		held.clearOwner()
 	}
 	stop()
 	n.letGo()
@@ -72,10 +76,11 @@ func Hold(ctx context.Context, cfg Config, h Held) error {
 
 // held is a running Hold.
 type held struct {
-	n      *node
-	id     podID
-	disks  string
-	mounts *podMounts
+	n       *node
+	id      podID
+	disks   string
+	mounts  *podMounts
+	volumes []admitted
 }
 
 // holdPod returns when the sidecar can have everything.
@@ -89,6 +94,7 @@ func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 	if err != nil {
 		return nil, err
 	}
+	mounts.stallLimit, mounts.log = n.cfg.EndBudget, n.cfg.Logger
 	if err := n.recover(); err != nil {
 		return nil, err
 	}
@@ -97,7 +103,7 @@ func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 	for {
 		err := k.publish(ctx)
 		if err == nil {
-			n.background.Go(func() { mounts.sweep(n.ctx, n.cfg.Logger) })
+			n.background.Go(func() { mounts.sweep(n.ctx) })
 			return k, nil
 		}
 		if err.Error() != said {
@@ -130,6 +136,7 @@ func (k *held) publish(ctx context.Context) error {
 		}
 		p.admission.Store(a)
 	}
+	k.volumes = a.Volumes
 	names := make([]string, 0, len(a.Volumes))
 	for _, v := range a.Volumes {
 		names = append(names, v.Volume)
@@ -151,7 +158,7 @@ func (k *held) publish(ctx context.Context) error {
 		}
 		if len(left) > 0 {
 			n.tell(k.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s was mounted anew: the container of the sidecar had ended, and with it the connection. Containers that were started before "+
-				"see \"transport endpoint is not connected\": delete the pod", name))
+				"see \"transport endpoint is not connected\": %s", name, k.remountFix()))
 		}
 		if err := n.publishMount(p, request{pod: k.id, kind: KindMount, target: target{path: path, volume: name}}, a); err != nil {
 			return err
@@ -171,13 +178,43 @@ func (k *held) publish(ctx context.Context) error {
 	return n.publishDisks(p, request{pod: k.id, kind: KindDisks, target: target{path: k.disks, volume: disksVolume}}, a, place)
 }
 
+// clearOwner removes an ending pod from the summary of its Volumes, which no controller does in
+// privileged mode. A failure leaves only an outdated column in `kubectl get volumes`.
+func (k *held) clearOwner() {
+	ctx, cancel := context.WithTimeout(k.n.ctx, 2*time.Second)
+	defer cancel()
+	api := k.n.cfg.API
+	pod, err := api.Pod(ctx, k.id.Namespace, k.id.Name)
+	if ending, _ := fate(pod, err, k.id.UID); !ending && (err != nil || !finished(pod)) {
+		return
+	}
+	for _, v := range k.volumes {
+		o, err := api.Volume(ctx, k.id.Namespace, v.Name)
+		if err == nil && o.Status.OwnerUID == k.id.UID {
+			o.Status.Summary.Pod, o.Status.Summary.Node = "", ""
+			_, err = api.UpdateVolume(ctx, o)
+		}
+		if err != nil {
+			k.n.cfg.Logger.Debug("cannot clear the owner in the summary", "volume", v.Name, "err", err)
+		}
+	}
+}
+
+// remountFix is how containers get a volume back after it was remounted.
+func (k *held) remountFix() string {
+	if k.n.kubeletPods == "" {
+		return "delete the pod"
+	}
+	return "restart them"
+}
+
 // end takes everything away, whatever state it is in.
 func (k *held) end() error {
 	p := k.n.lockPod(k.id)
 	defer k.n.release(p)
 	var errs []error
 	for volume := range p.mounts {
-		errs = append(errs, p.remove(volume))
+		errs = append(errs, k.n.endMount(p, volume))
 	}
 	p.disks = ""
 	return errors.Join(append(errs, host.Detach(k.disks), k.mounts.remove())...)

@@ -55,7 +55,8 @@ func (c *container) startHold() {
 	cfg.KubeletDir = filepath.Join(c.dir, "hold")
 	b, err := json.Marshal(cfg)
 	require.NoError(r.t, err)
-	h, err := json.Marshal(node.Held{Namespace: c.p.Namespace, Pod: c.p.Name, UID: string(c.p.UID), Disks: filepath.Join(c.dir, "disks")})
+	h, err := json.Marshal(node.Held{Namespace: c.p.Namespace, Pod: c.p.Name, UID: string(c.p.UID), Disks: filepath.Join(c.dir, "disks"),
+		KubeletPods: filepath.Join(r.dir, "kubelet/pods")})
 	require.NoError(r.t, err)
 	c.hold = r.run(roleHold, 0, string(b), r.api.kubeconfig(r.dir), string(h))
 }

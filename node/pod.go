@@ -235,6 +235,9 @@ func (n *node) fencePod(other *pod, name string, by podID) {
 
 // notify is told by the holder what sidecars do.
 func (n *node) notify(p *pod, e holder.Event) {
+	if e.Kind == holder.Attached { // not only after Remade: a plugin may die between the two
+		n.releaseSubPaths(p.id, e.Volume, e.Target)
+	}
 	p.live.Lock()
 	defer p.live.Unlock()
 	s := p.serving[e.Volume]

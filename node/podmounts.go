@@ -21,6 +21,9 @@ type podMounts struct {
 	dir, uid string // ROOT/.mounts/pods
 	path     string
 	lock     *os.File
+
+	stallLimit time.Duration // of the write-back before a block volume is detached
+	log        *slog.Logger
 }
 
 const lockSuffix = ".lock"
@@ -147,18 +150,18 @@ func (s *podMounts) make(volumes []string) error {
 
 // remove takes the directory away with everything mounted in it.
 func (s *podMounts) remove() error {
-	err := errors.Join(host.Detach(s.path), remove(s.path), remove(s.path+lockSuffix))
+	err := errors.Join(detachAbandoned(s.path, s.stallLimit, s.log), remove(s.path), remove(s.path+lockSuffix))
 	s.lock.Close()
 	return err
 }
 
 // sweep takes away what containers left behind that were killed, until ctx ends.
-func (s *podMounts) sweep(ctx context.Context, log *slog.Logger) {
+func (s *podMounts) sweep(ctx context.Context) {
 	tick := time.NewTicker(sweepEvery)
 	defer tick.Stop()
 	for {
-		if err := s.sweepOnce(log); err != nil {
-			log.Error("cannot take away what ended sidecars left", "err", err)
+		if err := s.sweepOnce(); err != nil {
+			s.log.Error("cannot take away what ended sidecars left", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -168,7 +171,7 @@ func (s *podMounts) sweep(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-func (s *podMounts) sweepOnce(log *slog.Logger) error {
+func (s *podMounts) sweepOnce() error {
 	locks, err := filepath.Glob(filepath.Join(s.dir, "*"+lockSuffix))
 	if err != nil {
 		return err
@@ -184,12 +187,13 @@ func (s *podMounts) sweepOnce(log *slog.Logger) error {
 			errs = append(errs, err)
 			continue
 		}
-		left := podMounts{dir: s.dir, uid: uid, path: filepath.Join(s.dir, uid), lock: lock}
+		left := podMounts{dir: s.dir, uid: uid, path: filepath.Join(s.dir, uid), lock: lock,
+			stallLimit: s.stallLimit, log: s.log}
 		if err := left.remove(); err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		log.Warn("took away the mounts of a pod whose sidecar has ended", "uid", uid)
+		s.log.Warn("took away the mounts of a pod whose sidecar has ended", "uid", uid)
 	}
 	return errors.Join(errs...)
 }

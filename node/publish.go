@@ -197,7 +197,7 @@ func (n *node) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolume
 func (n *node) forget(p *pod, t target) error {
 	var err error
 	if m := p.mounts[t.volume]; m != nil && m.target == t.path {
-		err = p.remove(t.volume)
+		err = n.endMount(p, t.volume)
 	}
 	if p.locals[t.volume] == t.path {
 		delete(p.locals, t.volume)

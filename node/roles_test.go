@@ -9,10 +9,13 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"unsafe"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/block"
@@ -30,6 +33,8 @@ const (
 	roleProgram  = "program"
 	// oldVariable has the plugin run as on a kernel without openat2(2).
 	oldVariable = "NODE_TEST_OLD_KERNEL"
+	// unsharedVariable is set for a plugin that has a mount namespace of its own.
+	unsharedVariable = "NODE_TEST_UNSHARED"
 )
 
 // age makes openat2(2) fail with ENOSYS in this process.
@@ -85,6 +90,17 @@ func plugin(ctx context.Context, log *slog.Logger) error {
 	if os.Getenv(oldVariable) != "" {
 		if err := age(); err != nil {
 			return err
+		}
+	}
+	if os.Getenv(unsharedVariable) != "" { // its copies of other tests' mounts would keep those busy
+		others, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
+			return !strings.HasPrefix(m.Mountpoint, os.TempDir()+"/Test"), false
+		})
+		if err != nil {
+			return err
+		}
+		for _, m := range slices.Backward(others) {
+			_ = unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // its test may have removed it
 		}
 	}
 	var cfg node.Config

@@ -46,6 +46,7 @@ type node struct {
 	warnNoQuota sync.Once
 	unlimited   atomic.Bool                // a directory was given out without a limit
 	hold        bool                       // this is Hold
+	kubeletPods string                     // of Hold: Held.KubeletPods
 	eviction    atomic.Pointer[thresholds] // of the kubelet; nil: not asked yet
 
 	mu    sync.Mutex
@@ -101,6 +102,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err == nil {
 		n.linger()
 	}
+	n.drainDisks()
 	stopSockets()
 	n.letGo()
 	n.background.Wait()

@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/node/kube"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
+	"github.com/remora-storage/remora/webhook"
 )
 
 // holdDir is what `remora hold` knows, in its container's own file system: it outlives the process, and not the container.
@@ -42,6 +43,9 @@ func holdCommand() *cobra.Command {
 			cfg.Logger = telemetry.Logger(os.Stderr, format, slog.LevelInfo)
 			cfg.Version, cfg.Node = program.Read().Version, os.Getenv("NODE_NAME")
 			h.Namespace, h.Pod, h.UID = os.Getenv("POD_NAMESPACE"), os.Getenv("POD_NAME"), os.Getenv("POD_UID")
+			if _, err := os.Stat(webhook.KubeletPodsPath); err == nil { // the injector has --kubelet-dir
+				h.KubeletPods = webhook.KubeletPodsPath
+			}
 			client, err := kube.New(kubeconfig, "remora-hold/"+cfg.Version)
 			if err != nil {
 				return err
