@@ -1,15 +1,16 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/controller/rules"
 	"github.com/remora-storage/remora/doctor"
 	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -31,17 +33,30 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 		err = c.objects.List(ctx, &events, client.MatchingFields{"reason": health.ReasonUnreachable})
 	}
 	if err != nil {
-		return []doctor.Finding{{Level: doctor.Warns, About: "copies", Text: "cannot be looked at: " + err.Error(),
-			Fix: "use an administrator's kubeconfig"}}
+		fix := "check the API server (kubectl get --raw /readyz), and run the check again"
+		if apierrors.IsForbidden(err) {
+			fix = "use an administrator's kubeconfig"
+		}
+		return []doctor.Finding{{Level: doctor.Warns, About: "copies", Text: "cannot be looked at: " + err.Error(), Fix: fix}}
 	}
 	copies := examine(s, events.Items, func(pod *corev1.Pod, set string) string {
 		found, err := c.pods.AppsV1().StatefulSets(pod.Namespace).Get(ctx, set, metav1.GetOptions{})
-		if err != nil {
+		if err != nil || !rollsOut(found, pod) {
 			return ""
 		}
 		return found.Status.UpdateRevision
 	})
 	return append(copies, examineBuckets(c.bucketProblems(ctx))...)
+}
+
+// rollsOut reports whether a StatefulSet replaces a pod by itself when its template changes.
+func rollsOut(set *appsv1.StatefulSet, pod *corev1.Pod) bool {
+	strategy := set.Spec.UpdateStrategy
+	if r := strategy.RollingUpdate; r != nil && r.Partition != nil {
+		ordinal, err := strconv.Atoi(pod.Labels[appsv1.PodIndexLabel])
+		return err != nil || ordinal >= int(*r.Partition)
+	}
+	return strategy.Type != appsv1.OnDeleteStatefulSetStrategyType
 }
 
 type examination struct {
@@ -65,7 +80,7 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 	}
 	if len(controllers) == 1 && len(s.Contacts) > 1 {
 		e.say(doctor.Warns, "controller", "runs on one node only: if that is lost, its pods wait for minutes",
-			"kubectl uncordon another; or see why: kubectl -n "+e.system+" describe pods -l app.kubernetes.io/name=remora-controller")
+			"see why the second one runs on no other node: kubectl -n "+e.system+" describe pods -l app.kubernetes.io/name=remora-controller")
 	} else if len(controllers) == 0 {
 		e.say(doctor.Stops, "controller", "none is ready: new volumes wait, and no pod leaves a lost node",
 			"see why: kubectl -n "+e.system+" describe pods -l app.kubernetes.io/name=remora-controller")
@@ -91,8 +106,15 @@ func (e *examination) node(c health.Contact) {
 	switch n := e.Nodes[c.Node]; {
 	case n.Object == nil:
 		return
+	case n.Report == nil && n.Down():
+		e.say(doctor.Warns, about, "is not ready", "bring it back; see why: kubectl describe node "+c.Node)
+		return
 	case n.Report == nil:
-		e.say(doctor.Warns, about, fmt.Sprintf("its plugin does not answer on port %d", health.Port), "see why: "+pods)
+		e.say(doctor.Warns, about, fmt.Sprintf("its plugin does not answer on port %d", health.Port),
+			"see why: "+pods+"; if the plugin is running, allow the API server to reach that port")
+	case n.Report.Disk != "":
+		e.say(doctor.Warns, about, "its data disk is "+n.Report.Disk.Describe(),
+			"repair the disk; its copies are replaced after a minute if other nodes can take them")
 	case !n.Report.Keeper:
 		e.say(doctor.Warns, about, "has no keeper, and takes no copies", "see why: "+pods)
 	}
@@ -103,66 +125,26 @@ func (e *examination) node(c health.Contact) {
 	}
 }
 
-func (e *examination) volume(o *v1alpha1.VolumeObject) {
-	about := "volume " + o.Namespace + "/" + o.Name
-	describe := fmt.Sprintf("kubectl -n %s describe volumes.remora.dev %s", o.Namespace, o.Name)
-	fixes := map[string]string{
-		"NoMajority":           fmt.Sprintf("see which are away: kubectl remora status -n %s %s", o.Namespace, o.Name),
-		rules.ReasonStuck:      "see why: kubectl -n " + e.system + " logs -l app.kubernetes.io/name=remora-keeper --prefix; or kubectl remora evacuate NODE",
-		rules.ReasonDegraded:   "bring the node back, or have the copy made elsewhere now: kubectl remora evacuate NODE",
-		rules.ReasonTooFew:     "add nodes, or kubectl uncordon those that there are",
-		rules.ReasonEvacuating: "add a node, or call it off: kubectl remora evacuate NODE --cancel",
-	}
-	for _, c := range e.Conditions(o) {
-		fix := cmp.Or(fixes[c.Reason], "see its events: "+describe)
-		for _, m := range o.Status.Members {
-			if strings.Contains(c.Message, "copy on "+m.Node+" ") {
-				fix = strings.ReplaceAll(fix, "NODE", m.Node)
-			}
-		}
-		level := doctor.Warns
-		if c.Type == v1alpha1.ConditionReady {
-			level = doctor.Stops
-		}
-		if c.Message != "" {
-			e.say(level, about, c.Message, fix)
-		}
-	}
-	members := o.Status.Members
-	on := func(kind func(map[string]string) bool) (n int) {
-		for _, m := range members {
-			if node := e.Nodes[m.Node].Object; node != nil && kind(node.Labels) {
-				n++
-			}
-		}
-		return n
-	}
-	if len(members) == 1 && on(replacedByUpgrades)+on(spot) > 0 {
-		e.say(doctor.Warns, about, "its only copy is in a node pool that deletes disks when it replaces nodes", growCommand(o))
-	} else if len(members) > 1 && 2*on(spot) > len(members) {
-		e.say(doctor.Warns, about, "most of its copies are on spot nodes, which go together and without a drain",
-			"give class "+o.Spec.Class+" a nodeSelector for lasting nodes, then: kubectl remora evacuate NODE")
-	}
-}
-
-func replacedByUpgrades(label map[string]string) bool {
-	return label["cloud.google.com/gke-nodepool"]+label["eks.amazonaws.com/nodegroup"]+
-		label["kubernetes.azure.com/agentpool"]+label["karpenter.sh/nodepool"] != ""
-}
-
-func spot(label map[string]string) bool {
-	return label["cloud.google.com/gke-spot"] == "true" || label["cloud.google.com/gke-preemptible"] == "true" ||
-		label["eks.amazonaws.com/capacityType"] == "SPOT" || label["karpenter.sh/capacity-type"] == "spot" ||
-		label["kubernetes.azure.com/scalesetpriority"] == "spot"
-}
-
 func (e *examination) pod(pod *corev1.Pod, unreachable []corev1.Event, revision func(*corev1.Pod, string) string) {
 	about := "pod " + pod.Namespace + "/" + pod.Name
-	cutOff := func(o *v1alpha1.VolumeObject) bool { return o.Status.OwnerUID == string(pod.UID) && !e.Settled(o) }
+	// An event outlives its cause. And a NetworkPolicy is not the cause while no keeper runs.
+	cutOff := func(o *v1alpha1.VolumeObject) bool {
+		hasKeeper := func(node string) bool {
+			stopped := func(d rules.Diagnosis) bool { return d.Node == node }
+			report := e.Nodes[node].Report
+			return node != o.Status.OwnerNode && report != nil && report.Keeper && !slices.ContainsFunc(e.Diagnoses(o), stopped)
+		}
+		hasLeader := func(m v1alpha1.Member) bool {
+			r := e.Replica(o, m)
+			return m.Node == o.Status.OwnerNode && r.State == status.InSync && r.Leader != ""
+		}
+		return o.Status.OwnerUID == string(pod.UID) && !e.Settled(o) && slices.ContainsFunc(o.Status.Nodes, hasKeeper) &&
+			!slices.ContainsFunc(o.Status.Members, hasLeader)
+	}
 	if slices.ContainsFunc(unreachable, func(event corev1.Event) bool { return event.InvolvedObject.UID == pod.UID }) &&
 		slices.ContainsFunc(e.Volumes, cutOff) {
 		e.say(doctor.Stops, about, "its sidecar reaches no keeper",
-			"kubectl -n "+pod.Namespace+" edit networkpolicy, and add "+health.EgressRule(e.system))
+			"if a NetworkPolicy selects the pod: kubectl -n "+pod.Namespace+" edit networkpolicy, and add "+health.EgressRule(e.system))
 	}
 	set := metav1.GetControllerOf(pod)
 	if set == nil || set.Kind != "StatefulSet" || rules.Ready(pod) || pod.DeletionTimestamp != nil {

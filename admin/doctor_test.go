@@ -25,7 +25,8 @@ func TestExamine(t *testing.T) {
 	}
 	pool := func(key, value string, copies int) func(*rules.State) {
 		return func(s *rules.State) {
-			s.Nodes["n1"].Object.Labels, s.Nodes["n2"] = map[string]string{key: value}, s.Nodes["n1"]
+			s.Nodes["n1"].Object.Labels = map[string]string{key: value}
+			s.Nodes["n2"].Object.Labels = s.Nodes["n1"].Object.Labels
 			s.Volumes[0].Status.Members = s.Volumes[0].Status.Members[:copies]
 		}
 	}
@@ -36,8 +37,10 @@ func TestExamine(t *testing.T) {
 		"has no keeper":               func(s *rules.State) { s.Nodes["n1"].Report.Keeper = false },
 		"delete pod plugin-1":         func(s *rules.State) { s.Now = s.Now.AddDate(9, 11, 0) },
 		"delete pod db-0":             func(s *rules.State) { s.Pods[0].Status.Conditions = nil },
-		"port: 9442":                  func(s *rules.State) { s.Pods[0].UID = "db-0" },
-		"remora status -n shop":       fails(v1alpha1.ConditionReady, "NoMajority"),
+		"disk is read-only":           func(s *rules.State) { s.Nodes["n1"].Report.Disk = health.DiskReadOnly },
+		"bring it back":               func(s *rules.State) { down(s, "n1"); s.Volumes = nil },
+		`"size":2147483648`:           fails(v1alpha1.ConditionFreeSpace, rules.ReasonAlmostFull),
+		`"reclaim":"Retain"`:          fails(v1alpha1.ConditionOrphaned, "WorkloadGone"),
 		"remora-keeper --prefix":      fails(v1alpha1.ConditionCopies, rules.ReasonStuck),
 		"add nodes":                   fails(v1alpha1.ConditionCopies, rules.ReasonTooFew),
 		`{"spec":{"replicas":3}}`:     pool("cloud.google.com/gke-nodepool", "a", 1),
@@ -45,7 +48,7 @@ func TestExamine(t *testing.T) {
 	} {
 		ready := corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}
 		s := &rules.State{Now: time.Now(), Volumes: []*v1alpha1.VolumeObject{volumetest.Ready("db-0", "n1", "n2", "n3")},
-			Nodes: map[string]rules.Node{"n1": {Object: &corev1.Node{}, Report: &health.Node{Keeper: true}}},
+			Nodes: healthy().Nodes,
 			Contacts: []*corev1.ConfigMap{{ObjectMeta: metav1.ObjectMeta{Name: health.ContactName("n1")},
 				Data: health.Contact{Authority: ca.Roots(), Pod: "plugin-1"}.Data()}},
 			OwnPods: []*corev1.Pod{{Status: ready,

@@ -40,6 +40,10 @@ func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 		for _, r := range statusOf(o, s).Replicas {
 			if s.Drained(r.Node) {
 				r.State = "drained (kubectl uncordon " + r.Node + ", or kubectl remora evacuate " + r.Node + ")"
+			} else if r.Full {
+				r.State += " with a full disk"
+			} else if report := s.Nodes[r.Node].Report; report != nil && report.Disk != "" {
+				r.State += " on a disk that is " + report.Disk.Describe()
 			}
 			if r.Node != node {
 				others = append(others, r.Node+" is "+r.State)
@@ -84,7 +88,11 @@ func (c *Cluster) sayOnlyCopies(s *rules.State, node string) {
 	}
 }
 
+// growCommand returns how a volume with one copy gets three.
 func growCommand(o *v1alpha1.VolumeObject) string {
+	if rules.EngineLocal(o) {
+		return "copy its files to a volume of the class replicated (engine local keeps one copy)"
+	}
 	return fmt.Sprintf(`kubectl -n %s patch volumes.remora.dev %s --type=merge -p '{"spec":{"replicas":3}}'`, o.Namespace, o.Name)
 }
 

@@ -7,14 +7,17 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/controller/rules"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -55,13 +58,18 @@ func (c *Cluster) Deleted(ctx context.Context) error {
 // vacancy returns the namespace, if it can take a volume of a name.
 func (c *Cluster) vacancy(ctx context.Context, name string) (*corev1.Namespace, error) {
 	var namespace corev1.Namespace
-	if err := c.objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &namespace); err != nil {
+	if err := c.objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &namespace); apierrors.IsNotFound(err) {
 		return nil, fmt.Errorf("%w; a volume comes back into a namespace of its old name: kubectl create namespace %s", err, c.Namespace)
+	} else if err != nil {
+		return nil, err
+	} else if namespace.DeletionTimestamp != nil {
+		return nil, fmt.Errorf("namespace %s is being deleted: wait until it is gone, run kubectl create namespace %[1]s, "+
+			"and try again", c.Namespace)
 	}
 	_, err := c.volume(ctx, name)
 	if err == nil {
-		err = fmt.Errorf("there is a Volume %s/%s; if it is a new, empty one: scale its workload to 0, delete it, and try again",
-			c.Namespace, name)
+		err = fmt.Errorf("there is a Volume %s/%s, which may be the one that you want. If it is a new one: save what "+
+			"was written to it, scale its workload to 0, delete it, and try again", c.Namespace, name)
 	}
 	return &namespace, client.IgnoreNotFound(err)
 }
@@ -144,10 +152,9 @@ func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) e
 		return fmt.Errorf("%s: %w; nothing was changed", name, err)
 	}
 	if !confirmed {
-		return fmt.Errorf("%s would go on with its copy on %s, and lose for good what only the others have, also if their "+
-			"nodes come back. Make sure that they are off, and repeat this with --accept-data-loss; nothing was changed",
-			name, survivor.Node)
+		return errors.New(lossWarning(s, o, survivor))
 	}
+	down := downNodes(s, o)
 	before := o.Status.AcceptedLosses
 	if err := c.annotate(ctx, o, v1alpha1.AnnotationAcceptLoss, strconv.FormatUint(o.Status.Generation, 10)); err != nil {
 		return err
@@ -164,7 +171,39 @@ func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) e
 		return fmt.Errorf("the controller has not done it, and nothing was changed: see kubectl remora doctor, and "+
 			"kubectl -n %s describe volumes.remora.dev %s", o.Namespace, name)
 	}
-	c.say("%s goes on with its copy on %s, and gets others when there are nodes. Delete the lost nodes "+
-		"(kubectl delete node), so that their pods are made anew", name, o.Status.Members[0].Node)
+	c.say("%s goes on with its copy on %s, and gets others when there are nodes", name, o.Status.Members[0].Node)
+	if len(down) > 0 {
+		c.say("If these nodes will not return, delete them so that their pods are recreated: kubectl delete node %s",
+			strings.Join(down, " "))
+	}
 	return nil
+}
+
+// lossWarning explains what accepting a loss gives up, and how each replica could be recovered instead.
+func lossWarning(s *rules.State, o *v1alpha1.VolumeObject, survivor v1alpha1.Member) string {
+	lines := []string{fmt.Sprintf("%s would continue with its copy on %s, and permanently lose the writes that only the "+
+		"other copies have, even if those come back:", o.Name, survivor.Node)}
+	for _, m := range o.Status.Members {
+		switch d := s.Diagnose(o, m); {
+		case m.Replica == survivor.Replica:
+		case d.Cause == rules.CauseNone:
+			lines = append(lines, "  the copy on "+m.Node+" is running, and would be discarded")
+		case d.Fix == "":
+			lines = append(lines, "  "+d.String())
+		default:
+			lines = append(lines, "  "+d.String()+". To recover it: "+d.Fix)
+		}
+	}
+	return strings.Join(append(lines, "Only if these copies cannot be recovered, and no pod still uses them, repeat the "+
+		"command with --accept-data-loss; nothing was changed"), "\n")
+}
+
+// downNodes returns the nodes of a volume that still exist and are not ready.
+func downNodes(s *rules.State, o *v1alpha1.VolumeObject) (nodes []string) {
+	for _, d := range s.Diagnoses(o) {
+		if d.Cause == rules.CauseNodeDown {
+			nodes = append(nodes, d.Node)
+		}
+	}
+	return nodes
 }

@@ -49,8 +49,11 @@ func (c *Cluster) nameIsTaken(ctx context.Context, o *v1alpha1.Snapshot) error {
 	if err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 		return err
 	}
-	return fmt.Errorf("there is a Snapshot %s already, which is %s: take another name, or first run "+
-		"kubectl remora snapshot delete %[1]s -n %[3]s", o.Name, cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending), o.Namespace)
+	fix := "take another name"
+	if o.Status.Phase == v1alpha1.SnapshotFailed { // any other one is, or becomes, a backup
+		fix += fmt.Sprintf(", or first run kubectl remora snapshot delete %s -n %s", o.Name, o.Namespace)
+	}
+	return fmt.Errorf("there is a Snapshot %s already, which is %s: %s", o.Name, cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending), fix)
 }
 
 func volumesOf(o *v1alpha1.Snapshot) string {

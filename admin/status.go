@@ -11,10 +11,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/apimachinery/pkg/api/resource"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -25,17 +23,24 @@ import (
 
 // VolumeStatus is one volume of `kubectl remora status -o json`.
 type VolumeStatus struct {
-	Namespace string           `json:"namespace"`
-	Name      string           `json:"name"`
-	Pod       string           `json:"pod"`
-	Node      string           `json:"node"`
-	Size      int64            `json:"size"`
-	Used      string           `json:"used"`
-	Copies    string           `json:"copies"`
-	Replicas  []status.Replica `json:"replicas"`
-	Problems  []string         `json:"problems"`
-	Log       *health.Log      `json:"log,omitempty"`
+	Namespace  string           `json:"namespace"`
+	Name       string           `json:"name"`
+	Pod        string           `json:"pod"`
+	Node       string           `json:"node"`
+	Size       int64            `json:"size"`
+	Used       string           `json:"used"`
+	UsedInodes string           `json:"usedInodes"`
+	State      v1alpha1.State   `json:"state"`
+	Copies     string           `json:"copies"`
+	Replicas   []status.Replica `json:"replicas"`
+	Problems   []string         `json:"problems"`
+	Log        *health.Log      `json:"log,omitempty"`
+
+	idle bool // its only replica needs no server
 }
+
+// stateUnknown is the state of a replica whose node is up and whose node plugin does not respond.
+const stateUnknown = "Unknown"
 
 // Status prints volumes with their copies. Who may not ask the nodes sees what the objects say.
 func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error {
@@ -81,17 +86,26 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	st := &o.Status
 	v := VolumeStatus{Namespace: o.Namespace, Name: o.Name, Pod: st.OwnerPod, Node: st.AssignedNode, Size: o.Spec.Size,
-		Used: st.Used, Copies: st.Copies, Replicas: []status.Replica{}, Problems: []string{}}
+		Used: st.Used, UsedInodes: st.UsedInodes, Copies: st.Copies, Replicas: []status.Replica{}, Problems: []string{}}
 	conditions := st.Conditions
 	if s != nil {
 		conditions = s.Conditions(o)
 		if st.Copies != "" { // the object tells bad news late
 			v.Copies = s.Copies(o)
 		}
-		if !slices.ContainsFunc(s.Pods, func(pod *corev1.Pod) bool { return string(pod.UID) == st.OwnerUID }) {
-			v.Pod = ""
+		if s.Owner(o) == nil {
+			v.Pod, v.Node = "", ""
 		}
+		if usage := s.Usage(o); usage.Bytes > 0 {
+			v.Used, v.UsedInodes = rules.Percentages(usage)
+		}
+		v.idle = !new(o.Volume()).Several() && len(s.Diagnoses(o)) == 0 && (v.Pod == "" || rules.EngineLocal(o))
+	} else if st.Summary.Size != "" { // older versions write no summary
+		v.Pod, v.Node = st.Summary.Pod, st.Summary.Node
 	}
+	current := *o
+	current.Status.Copies, current.Status.Conditions = v.Copies, conditions
+	v.State = current.State()
 	for _, m := range st.Members {
 		r := status.Replica{ID: m.Replica, Node: m.Node, Role: m.Role, Witness: m.Witness}
 		if m.Lost {
@@ -99,6 +113,9 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		} else if s != nil {
 			said := s.Replica(o, m)
 			r.State, r.MatchIndex, r.Missing, r.Full = cmp.Or(said.State, status.Offline), said.Applied, said.Missing, said.Full
+			if s.Diagnose(o, m).Cause == rules.CausePluginSilent {
+				r.State = stateUnknown
+			}
 			v.Log = cmp.Or(v.Log, said.Log)
 		}
 		v.Replicas = append(v.Replicas, r)
@@ -131,6 +148,9 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 		var replicas []string
 		for _, r := range v.Replicas {
 			text := strings.TrimSpace(r.Node + " " + r.State)
+			if v.idle {
+				text = r.Node
+			}
 			if r.Role != v1alpha1.RoleVoter {
 				text += " " + r.Role
 			}
@@ -142,8 +162,8 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			}
 			replicas = append(replicas, text)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, v.Name, resource.NewQuantity(v.Size, resource.BinarySI),
-			cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), v.Node, cmp.Or(v.Copies, "-"), strings.Join(replicas, ", "))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, v.Name, v1alpha1.FormatSize(v.Size),
+			cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"), strings.Join(replicas, ", "))
 		if v.Log != nil && v.Log.Until > 0 {
 			at := func(seconds int64) string { return time.Unix(seconds, 0).UTC().Format(time.RFC3339) }
 			notes = append(notes, fmt.Sprintf("%s/%s: the log is shipped up to %s (no gap since %s)", v.Namespace, v.Name,

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -41,6 +42,9 @@ func TestMachine(t *testing.T) {
 		{"enough memory", map[string]string{"proc/self/cgroup": "0::/a\n", "sys/fs/cgroup/a/memory.max": "8589934592\n"}, machine.memory, Fine, "512 MiB"},
 		{"a mount that nobody serves", map[string]string{"proc/self/mountinfo": mount, "sys/fs/fuse/connections/57/waiting": "3\n", "sys/fs/fuse/connections/58/waiting": "9\n"}, machine.hung, Warns,
 			"echo 1 > /sys/fs/fuse/connections/57/abort; umount -l /srv/db-0/data"},
+		{"a pod's mount", map[string]string{"sys/fs/fuse/connections/57/waiting": "3\n",
+			"proc/self/mountinfo": strings.ReplaceAll(mount, "/srv/db-0", "/var/lib/remora/.mounts/pods/uid")},
+			machine.hung, Warns, "belongs to a Kubernetes pod"},
 		{"a mount that is served", map[string]string{"proc/self/mountinfo": mount, "sys/fs/fuse/connections/57/waiting": "0\n", "sys/fs/fuse/connections/58/waiting": "9\n"}, machine.hung, Fine, "no request"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -21,14 +21,25 @@ func (m machine) hung() Finding {
 	for path, connection := range before {
 		if now[path] == connection {
 			paths = append(paths, path)
-			fixes = append(fixes, fmt.Sprintf("echo 1 > /sys/fs/fuse/connections/%s/abort; umount -l %s", connection, path))
+			fixes = append(fixes, unhang(path, connection))
 		}
 	}
 	if len(paths) > 0 {
 		return Finding{Warns, "mounts", "requests wait at " + strings.Join(paths, ", ") + ": it is slow, or nobody serves it, and then every program that looks there hangs",
-			"if no remora dev runs there any more: " + strings.Join(fixes, "; ")}
+			strings.Join(fixes, "; ")}
 	}
 	return Finding{Level: Fine, About: "mounts", Text: "no request waits at a mount of Remora"}
+}
+
+// unhang returns the fix for a mount whose requests wait. An abort makes applications lose what they
+// have not synced, so it is never the fix for a pod's mount, which is aborted by the node if need be.
+func unhang(path, connection string) string {
+	if strings.Contains(path, "/pods/") && (strings.Contains(path, "/kubernetes.io~csi/") ||
+		strings.Contains(path, "/volume-subpaths/") || strings.Contains(path, "/.mounts/pods/")) {
+		return path + " belongs to a Kubernetes pod: run kubectl remora doctor"
+	}
+	return fmt.Sprintf("only if no remora dev runs there any more, since unsynced writes are lost: "+
+		"echo 1 > /sys/fs/fuse/connections/%s/abort; umount -l %s", connection, path)
 }
 
 // waiting are the paths of mounts with requests that wait, and their connections.

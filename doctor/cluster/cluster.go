@@ -11,6 +11,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/version"
 	"k8s.io/client-go/rest"
@@ -25,6 +26,8 @@ const (
 	optIn   = "remora.dev/injection"
 	driver  = "remora.dev"
 	install = "kubectl apply --server-side -k manifests/overlays/self-signed (docs/install.md)"
+	// reinstall restores a missing part. Applying the manifests over a Helm release would reset its values.
+	reinstall = "install Remora again the way it was installed: helm upgrade --reuse-values, or " + install
 	// oldest is the first Kubernetes with native sidecars; the manifests as they are need the second one.
 	oldest, whole = 28, 30
 )
@@ -32,9 +35,11 @@ const (
 // patient looks at one cluster.
 type patient struct {
 	api
-	namespace  string // where Remora is installed
-	privileged bool   // sidecars make their mounts, and no node has a plugin
-	all        []doctor.Finding
+	namespace    string // where Remora is installed
+	privileged   bool   // sidecars make their mounts, and no node has a plugin
+	webhookPort  int32
+	webhookReady bool
+	all          []doctor.Finding
 }
 
 // Look answers what it finds in a cluster.
@@ -43,7 +48,7 @@ func Look(ctx context.Context, cfg *rest.Config) ([]doctor.Finding, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &patient{api: a, namespace: "remora-system"}
+	p := &patient{api: a, namespace: "remora-system", webhookPort: 9443}
 	if !p.version(ctx) {
 		return p.all, nil
 	}
@@ -60,7 +65,11 @@ func (p *patient) say(level doctor.Level, about, text, fix string) {
 
 // unread tells that a question had no answer: mostly the user has no right to ask.
 func (p *patient) unread(about string, err error) {
-	p.say(doctor.Warns, about, "cannot be looked at: "+err.Error(), "use a kubeconfig that may read it")
+	fix := "check the API server (kubectl get --raw /readyz), and run the check again"
+	if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
+		fix = "use a kubeconfig that may read it"
+	}
+	p.say(doctor.Warns, about, "cannot be looked at: "+err.Error(), fix)
 }
 
 func (p *patient) version(ctx context.Context) bool {
@@ -108,7 +117,7 @@ func (p *patient) webhook(ctx context.Context) bool {
 		return true
 	}
 	if !found {
-		p.say(doctor.Stops, "webhook", "the API server does not know of it: pods get no volumes", install)
+		p.say(doctor.Stops, "webhook", "the API server does not know of it: pods get no volumes", reinstall)
 		return false
 	}
 	for _, h := range hooks.Webhooks {
@@ -125,12 +134,18 @@ func (p *patient) webhook(ctx context.Context) bool {
 	found, err = p.read(ctx, "/apis/apps/v1/namespaces/"+p.namespace+"/deployments/remora-webhook", &server)
 	for _, c := range server.Spec.Template.Spec.Containers {
 		p.privileged = p.privileged || slices.Contains(c.Args, "--mode="+string(webhook.Privileged))
+		for _, port := range c.Ports {
+			if port.Name == "webhook" {
+				p.webhookPort = port.ContainerPort
+			}
+		}
 	}
+	p.webhookReady = server.Status.ReadyReplicas > 0
 	switch {
 	case err != nil:
 		p.unread("webhook", err)
 	case !found:
-		p.say(doctor.Stops, "webhook", "its Deployment is missing: annotated pods are refused", install)
+		p.say(doctor.Stops, "webhook", "its Deployment is missing: annotated pods are refused", reinstall)
 	case server.Status.ReadyReplicas == 0:
 		p.say(doctor.Stops, "webhook", "no server is ready: annotated pods are refused", "see why: kubectl -n "+p.namespace+" describe pods -l app.kubernetes.io/name=remora-webhook")
 	default:
@@ -157,6 +172,9 @@ func (p *patient) nodes(ctx context.Context) {
 		if os := n.Labels[corev1.LabelOSStable]; os != "" && os != "linux" {
 			continue
 		}
+		if down(n) { // it has no plugin because nothing runs there
+			continue
+		}
 		linux++
 		if release := n.Status.NodeInfo.KernelVersion; host.ReleaseBefore(release, 5, 10) {
 			p.say(doctor.Warns, "node "+n.Name, "has Linux "+release+", and volumes need 5.10 or newer",
@@ -168,8 +186,12 @@ func (p *patient) nodes(ctx context.Context) {
 			without = append(without, n.Name)
 		}
 	}
+	if linux == 0 {
+		p.say(doctor.Stops, "nodes", "no Linux node is ready", "see why: kubectl describe nodes")
+		return
+	}
 	if len(without) == 0 {
-		p.say(doctor.Fine, "nodes", fmt.Sprintf("the node plugin is registered on all %d", linux), "")
+		p.say(doctor.Fine, "nodes", fmt.Sprintf("the node plugin is registered on all %d that are ready", linux), "")
 		return
 	}
 	level := doctor.Warns
@@ -178,6 +200,12 @@ func (p *patient) nodes(ctx context.Context) {
 	}
 	p.say(level, "nodes", "pods with volumes do not start on "+strings.Join(without, ", ")+": the node plugin is not registered there",
 		"see why: kubectl -n "+p.namespace+" get pods -o wide -l app.kubernetes.io/name=remora-node; taints need tolerations, and another kubelet's folder its component (docs/node.md)")
+}
+
+func down(n corev1.Node) bool {
+	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue
+	})
 }
 
 // saveFirst: a pod without its sidecar may have written into an emptyDir, which a restart deletes.
@@ -196,6 +224,9 @@ func (p *patient) namespaces(ctx context.Context) {
 	}
 	var in []string
 	for _, s := range spaces.Items {
+		if s.DeletionTimestamp != nil { // it accepts no pods, and those that it has are being deleted
+			continue
+		}
 		opted := s.Labels[optIn] == "enabled"
 		if opted {
 			in = append(in, s.Name)
@@ -215,13 +246,14 @@ func (p *patient) namespaces(ctx context.Context) {
 		p.say(doctor.Warns, "namespaces", "none has the label "+optIn+"=enabled: nobody gets volumes", "kubectl label namespace NAME "+optIn+"=enabled")
 		return
 	}
-	p.tryPod(ctx, in[0])
+	p.tryPods(ctx, in)
 }
 
 // notInjected are pods that ask for volumes, live, and have no sidecar of any mode.
 func notInjected(pods []corev1.Pod, namespace string) (names []string) {
 	for _, pod := range pods {
-		if pod.Namespace != namespace || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed ||
+		if pod.Namespace != namespace || pod.DeletionTimestamp != nil ||
+			pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed ||
 			pod.Annotations[spec.KeyInject] == "false" || pod.Labels[spec.KeyInject] == "false" {
 			continue
 		}
@@ -230,36 +262,4 @@ func notInjected(pods []corev1.Pod, namespace string) (names []string) {
 		}
 	}
 	return names
-}
-
-// tryPod asks the API server what it would make of an annotated pod. That shows whether it reaches the webhook.
-func (p *patient) tryPod(ctx context.Context, namespace string) {
-	yes, no := true, false
-	pod := corev1.Pod{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
-		ObjectMeta: metav1.ObjectMeta{Name: "remora-doctor", Annotations: map[string]string{spec.KeyVolumes: "data", "data.remora.dev/size": "1Gi"}},
-		Spec: corev1.PodSpec{Containers: []corev1.Container{{
-			Name: "app", Image: "app", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}},
-			SecurityContext: &corev1.SecurityContext{
-				RunAsNonRoot: &yes, AllowPrivilegeEscalation: &no, Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
-				SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
-			},
-		}}},
-	}
-	about := "a pod in " + namespace
-	var made corev1.Pod
-	if err := p.try(ctx, "/api/v1/namespaces/"+namespace+"/pods", pod, &made); err != nil {
-		fix := "if the webhook is not reached: allow the control plane to reach port 9443 of its pods (private clusters have a firewall there), and see kubectl -n " + p.namespace + " get endpointslices"
-		if strings.Contains(err.Error(), "x509: ") { // the API server hands on the error's text alone
-			fix = "the Secret remora-webhook-tls needs a certificate for the name remora-webhook." + p.namespace + ".svc that has not ended, and the webhook's configuration " +
-				"the authority that signed it: helm upgrade ... --reuse-values --set caBundle=$(base64 -w0 ca.crt)"
-		}
-		p.say(doctor.Stops, about, "would be refused: "+err.Error(), fix)
-		return
-	}
-	if !slices.ContainsFunc(made.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == webhook.ContainerName }) {
-		p.say(doctor.Stops, about, "would get no sidecar, although it asks for a volume", "see that the webhook's namespaceSelector takes this namespace: kubectl get mutatingwebhookconfiguration remora -o yaml")
-		return
-	}
-	p.say(doctor.Fine, about, "would get its volume", "")
 }

@@ -103,9 +103,9 @@ func TestLook(t *testing.T) {
 		{"older than the webhook", "/api/v1/pods", fmt.Sprintf(asks, "shop"), doctor.Stops, "older than the label or the webhook: db-0", "-n shop rollout restart"},
 		{"nobody opted in", "/api/v1/namespaces", `{"items":[{"metadata":{"name":"wiki"}}]}`, doctor.Warns, "nobody gets volumes", "kubectl label"},
 		{"the webhook is not reached", "POST /api/v1/namespaces/shop/pods",
-			`{"kind":"Status","apiVersion":"v1","status":"Failure","message":"failed calling webhook: context deadline exceeded","reason":"InternalError","code":500}`, doctor.Stops, "deadline exceeded", "9443"},
+			`{"kind":"Status","apiVersion":"v1","status":"Failure","message":"failed calling webhook \"pods.remora.dev\": context deadline exceeded","reason":"InternalError","code":500}`, doctor.Stops, "deadline exceeded", "9443"},
 		{"another authority", "POST /api/v1/namespaces/shop/pods", `{"kind":"Status","apiVersion":"v1","status":"Failure",` +
-			`"message":"failed calling webhook: tls: failed to verify certificate: x509: certificate signed by unknown authority","reason":"InternalError","code":500}`, doctor.Stops, "unknown authority", "--set caBundle="},
+			`"message":"failed calling webhook \"pods.remora.dev\": tls: failed to verify certificate: x509: certificate signed by unknown authority","reason":"InternalError","code":500}`, doctor.Stops, "unknown authority", "--set caBundle="},
 		{"passed over", "POST /api/v1/namespaces/shop/pods", `{"spec":{}}`, doctor.Stops, "no sidecar", "namespaceSelector"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -239,7 +239,7 @@ func TestDiskLost(t *testing.T) {
 	require.ErrorContains(t, err, "no loss to accept")
 
 	reboot(true, others...)
-	s.until("the doctor's advice", func() bool { out, _ := s.remora("doctor"); return strings.Contains(out, "accept-loss") })
+	s.until("the doctor's advice", func() bool { out, _ := s.remora("doctor"); return strings.Contains(out, "most-copies-are-gone") })
 	s.mustRemora("accept-loss", "data-db-0", "--accept-data-loss")
 	s.writes(p)
 	s.same("data-db-0")

@@ -1,0 +1,130 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/doctor"
+	"github.com/remora-storage/remora/sidecar/status"
+)
+
+// volume reports a volume's conditions that need attention, and risks of its placement.
+func (e *examination) volume(o *v1alpha1.VolumeObject) {
+	about, before := "volume "+o.Namespace+"/"+o.Name, len(e.findings)
+	for _, c := range e.Conditions(o) {
+		level := doctor.Warns
+		if c.Type == v1alpha1.ConditionReady && !e.Unconfirmed(o) {
+			level = doctor.Stops
+		}
+		if c.Message != "" {
+			e.say(level, about, strings.TrimSuffix(c.Message, rules.SeeDoctor), e.fix(o, c))
+		}
+	}
+	if len(e.findings) == before && o.Status.Phase == v1alpha1.VolumeReady { // the object lags by 15 s
+		for _, d := range e.Diagnoses(o) {
+			e.say(doctor.Warns, about, d.String(), cmp.Or(d.Fix, replacedAutomatically))
+		}
+	}
+	e.placement(o, about)
+}
+
+const replacedAutomatically = "the controller replaces the copy when another node can take it"
+
+// fix returns what ends a condition.
+func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
+	var named []string // nodes whose copies the message is about
+	for _, m := range o.Status.Members {
+		if strings.Contains(c.Message, "copy on "+m.Node+" ") {
+			named = append(named, m.Node)
+		}
+	}
+	events := fmt.Sprintf("see its events: kubectl -n %s describe volumes.remora.dev %s", o.Namespace, o.Name)
+	patch := fmt.Sprintf("kubectl -n %s patch volumes.remora.dev %s --type=merge -p ", o.Namespace, o.Name)
+	switch c.Type {
+	case v1alpha1.ConditionReady:
+		return cmp.Or(e.QuorumFix(o), events)
+	case v1alpha1.ConditionFreeSpace:
+		return fmt.Sprintf(`to double the size, if the class allows that: %s'{"spec":{"size":%d}}', then restart the pod`,
+			patch, 2*o.Spec.Size)
+	case v1alpha1.ConditionOrphaned:
+		return "to keep the data: " + patch + `'{"spec":{"reclaim":"Retain"}}'`
+	case v1alpha1.ConditionOwnerHeard:
+		return "check the power and the network of node " + o.Status.OwnerNode
+	}
+	switch c.Reason {
+	case rules.ReasonStuck:
+		return "see why: kubectl -n " + e.system + " logs -l app.kubernetes.io/name=remora-keeper --prefix; " + replacedAutomatically
+	case rules.ReasonTooFew:
+		return "add nodes, or remove what the message says excludes the other nodes"
+	case rules.ReasonEvacuating:
+		node := "NODE"
+		if i := slices.IndexFunc(named, e.Evacuating); i >= 0 {
+			node = named[i]
+		}
+		if node == o.Status.OwnerNode && e.Owner(o) != nil {
+			return "move the pod: kubectl drain " + node + " --ignore-daemonsets --delete-emptydir-data; " +
+				"or cancel: kubectl remora evacuate " + node + " --cancel"
+		}
+		return "add a node if none can take the copy, or cancel: kubectl remora evacuate " + node + " --cancel"
+	case rules.ReasonDegraded:
+		return e.degradedFix(o, named)
+	}
+	return events
+}
+
+func (e *examination) degradedFix(o *v1alpha1.VolumeObject, named []string) string {
+	fixes := rules.Fixes(e.Diagnoses(o))
+	for _, m := range o.Status.Members {
+		r, report := e.Replica(o, m), e.Nodes[m.Node].Report
+		switch {
+		case !slices.Contains(named, m.Node):
+		case e.Drained(m.Node):
+			fixes = append(fixes, "when its maintenance is over: kubectl uncordon "+m.Node)
+		case report != nil && report.Disk != "":
+			fixes = append(fixes, "repair the disk of node "+m.Node)
+		case r.Full:
+			fixes = append(fixes, "free space on the disk of node "+m.Node)
+		case r.State == status.Syncing || r.State == status.Rebuilding:
+			fixes = append(fixes, "the copy on "+m.Node+" catches up by itself while the volume has a quorum")
+		}
+	}
+	return cmp.Or(strings.Join(fixes, "; "),
+		fmt.Sprintf("no action is needed; to follow the recovery: kubectl remora status -n %s %s", o.Namespace, o.Name))
+}
+
+func (e *examination) placement(o *v1alpha1.VolumeObject, about string) {
+	members := o.Status.Members
+	on := func(kind func(map[string]string) bool) (nodes []string) {
+		for _, m := range members {
+			if node := e.Nodes[m.Node].Object; node != nil && kind(node.Labels) {
+				nodes = append(nodes, m.Node)
+			}
+		}
+		return nodes
+	}
+	switch onSpot := on(spot); {
+	case len(members) == 1 && len(on(replacedByUpgrades))+len(onSpot) > 0:
+		e.say(doctor.Warns, about, "its only copy is in a node pool that deletes disks when it replaces nodes", growCommand(o))
+	case len(members) > 1 && 2*len(onSpot) > len(members):
+		e.say(doctor.Warns, about, "most of its copies are on spot nodes, which go together and without a drain",
+			"give class "+o.Spec.Class+" a nodeSelector for lasting nodes, then run kubectl remora evacuate for each of: "+
+				strings.Join(onSpot, ", "))
+	}
+}
+
+func replacedByUpgrades(label map[string]string) bool {
+	return label["cloud.google.com/gke-nodepool"]+label["eks.amazonaws.com/nodegroup"]+
+		label["kubernetes.azure.com/agentpool"]+label["karpenter.sh/nodepool"] != ""
+}
+
+func spot(label map[string]string) bool {
+	return label["cloud.google.com/gke-spot"] == "true" || label["cloud.google.com/gke-preemptible"] == "true" ||
+		label["eks.amazonaws.com/capacityType"] == "SPOT" || label["karpenter.sh/capacity-type"] == "spot" ||
+		label["kubernetes.azure.com/scalesetpriority"] == "spot"
+}
