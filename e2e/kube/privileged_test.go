@@ -141,8 +141,12 @@ func (s *space) uidOf(p *corev1.Pod, command string) string {
 }
 
 // installPrivileged installs the second injector of manifests/overlays/canary, in privileged mode, until the test is over.
-func (s *space) installPrivileged() {
+func (s *space) installPrivileged(flags ...string) {
 	s.t.Helper()
+	var more strings.Builder
+	for _, flag := range append(flags, "--allow-image="+*remoraName+"-next") {
+		fmt.Fprintf(&more, "    - {op: add, path: /spec/template/spec/containers/0/args/-, value: %q}\n", flag)
+	}
 	dir := filepath.Join(s.k.root, "bin", "e2e-privileged")
 	require.NoError(s.t, os.MkdirAll(dir, 0o755))
 	rbac, err := os.ReadFile(filepath.Join(s.k.root, "manifests/components/privileged/rbac.yaml"))
@@ -158,8 +162,7 @@ patches:
   patch: |
     - {op: replace, path: /spec/template/spec/containers/0/args/1, value: --mode=privileged}
     - {op: replace, path: /spec/template/spec/containers/0/args/2, value: %q}
-    - {op: add, path: /spec/template/spec/containers/0/args/-, value: %q}
-`, name, tag, "--image="+*remoraName, "--allow-image="+*remoraName+"-next"), 0o644))
+%s`, name, tag, "--image="+*remoraName, more.String()), 0o644))
 	s.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
