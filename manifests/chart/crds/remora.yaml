@@ -657,16 +657,16 @@ spec:
     - jsonPath: .spec.class
       name: Class
       type: string
-    - jsonPath: .spec.size
+    - jsonPath: .status.summary.size
       name: Size
-      type: integer
-    - jsonPath: .status.phase
-      name: Phase
       type: string
-    - jsonPath: .status.assignedNode
+    - jsonPath: .status.summary.state
+      name: State
+      type: string
+    - jsonPath: .status.summary.node
       name: Node
       type: string
-    - jsonPath: .status.ownerPod
+    - jsonPath: .status.summary.pod
       name: Owner
       type: string
     - jsonPath: .metadata.creationTimestamp
@@ -678,8 +678,15 @@ spec:
     - jsonPath: .status.used
       name: Used
       type: string
-    - jsonPath: .status.nodes
+    - jsonPath: .status.usedInodes
+      name: Inodes
+      type: string
+    - jsonPath: .status.summary.nodes
       name: Nodes
+      priority: 1
+      type: string
+    - jsonPath: .status.phase
+      name: Phase
       priority: 1
       type: string
     name: v1alpha1
@@ -778,7 +785,8 @@ spec:
                   type: string
                 type: array
               conditions:
-                description: Conditions are Ready, Copies, Room, OwnerHeard and Orphaned.
+                description: Conditions are Ready, Copies, Room, FreeSpace, OwnerHeard
+                  and Orphaned.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -955,11 +963,38 @@ spec:
                 type: integer
               restoredFrom:
                 type: string
+              summary:
+                description: Summary is what `kubectl get volumes` prints.
+                properties:
+                  node:
+                    description: Node is the node of Pod.
+                    type: string
+                  nodes:
+                    description: Nodes lists the nodes that have a replica, separated
+                      by commas.
+                    type: string
+                  pod:
+                    description: Pod is the pod that uses the volume. Unlike ownerPod,
+                      it is empty once that pod has ended.
+                    type: string
+                  size:
+                    description: Size is spec.size as a quantity, such as 8Gi.
+                    type: string
+                  state:
+                    description: |-
+                      State is Pending, Ready, Degraded (it works with fewer replicas than wanted), Unavailable (no
+                      quorum is confirmed), Terminating or Deleted. Unlike the phase, it follows the replicas' health.
+                    type: string
+                type: object
               survivor:
                 type: string
               used:
-                description: Used is how much of its size the volume has filled, in
-                  steps of 5 %.
+                description: |-
+                  Used is how much of its size the volume has filled, in whole percent. It is at most a minute
+                  old while a pod uses the volume.
+                type: string
+              usedInodes:
+                description: UsedInodes is the same for its inodes.
                 type: string
               witness:
                 type: string

@@ -943,6 +943,9 @@ spec:
 {{- with .Values.otlpEndpoint }}
         - --otlp-endpoint={{ . }}
 {{- end }}
+{{- range .Values.webhookArgs }}
+        - {{ toJson . }}
+{{- end }}
         - --health=:8081
 {{- if eq .Values.certificate "self-signed" }}
         - --self-signed
