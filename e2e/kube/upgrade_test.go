@@ -4,6 +4,7 @@ package kube
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,8 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// released is the commit that counts as released; e2e/released_test.go has the same.
-const released = "422d8e985fabaddabd2e92e9b972e4e5045a221f"
+// released is the commit that the upgrade starts from. The default is the first release, 0.1.0, which
+// is the longest upgrade. e2e/released_test.go lists the later releases.
+var released = flag.String("released", "422d8e985fabaddabd2e92e9b972e4e5045a221f",
+	"the commit that TestUpgradeFromReleased starts from")
 
 // TestUpgradeFromReleased does what docs/upgrade.md says, from the released version to today's and back, with a volume in use: the programs see no error,
 // and every pod finds what the one before it stored.
@@ -86,7 +89,7 @@ func (s *space) loadReleased(image string) {
 		dir  string
 		args []string
 	}{
-		{s.k.root, []string{"git", "-c", "safe.directory=*", "archive", "-o", filepath.Join(dir, "tree.tar"), released}},
+		{s.k.root, []string{"git", "-c", "safe.directory=*", "archive", "-o", filepath.Join(dir, "tree.tar"), *released}},
 		{tree, []string{"tar", "-xf", filepath.Join(dir, "tree.tar")}},
 		{tree, []string{"go", "run", "./manifests/image/build", "-name", image, "-arch", runtime.GOARCH, "-o", archive}},
 	} {
