@@ -17,6 +17,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 	"github.com/remora-storage/remora/tiering/browse"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/snapshot"
@@ -135,6 +136,7 @@ func (s *frozenSim) cut() {
 	require.NoError(s.t, s.sync(s.t.Context()))
 	fs := s.cutDuring(s.fs, s.work)
 	s.stop()
+	require.NoError(s.t, checktest.Intact(fs, s.path, s.key))
 	s.fs = fs
 	s.queue = s.start().newQueue()
 	s.count.Cuts++

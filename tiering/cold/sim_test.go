@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -172,6 +173,7 @@ func (s *sim) crash() {
 	s.seen.FailedFetches += st.Failures
 	s.seen.Cuts++
 	s.stop()
+	require.NoError(s.t, checktest.Intact(fs, s.path, s.key))
 	s.fs = fs
 	s.start()
 }
