@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
@@ -53,7 +54,8 @@ func (v *volume) usage() health.Usage {
 		return health.Usage{}
 	}
 	c := fs.Capacity()
-	return health.Usage{Bytes: c.Size, UsedBytes: c.Used, Inodes: c.Inodes, UsedInodes: c.Files}
+	free := (c.Size - min(c.Used, c.Size)) / record.BlockSize * record.BlockSize // as statfs rounds it
+	return health.Usage{Bytes: c.Size, UsedBytes: c.Size - free, Inodes: c.Inodes, UsedInodes: c.Files}
 }
 
 // measureDisk keeps the usage of a block volume current until ctx ends. A measurement starts a
