@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/internal/fsgroup"
 )
 
 func (j job) format() error {
@@ -76,7 +77,11 @@ func (j job) mount() error {
 	}
 	return ifMounted(j.Target, func(root *os.File) error {
 		unbounded := limitDirty(root, j.Dirty)
-		if err := giveToGroup(root, j.FSGroup); err != nil {
+		changed, err := fsgroup.Rule{GID: j.FSGroup, Policy: j.FSGroupPolicy}.Apply(int(root.Fd()))
+		if changed && err == nil { // the sidecar will not ask again for this pod
+			err = syncfs(root)
+		}
+		if err != nil {
 			return fmt.Errorf("fsGroup %d: %w", j.FSGroup, err)
 		}
 		if err := j.grow(fs, device, root); err != nil {
@@ -119,15 +124,6 @@ func (j job) grow(fs fileSystem, device, root *os.File) error {
 		}
 	}
 	return fs.grow(device, root, want)
-}
-
-// giveToGroup does for the root directory what kubelet does for a pod with fsGroup.
-func giveToGroup(root *os.File, group uint32) error {
-	var st unix.Stat_t
-	if err := unix.Fstat(int(root.Fd()), &st); err != nil || group == 0 || st.Gid == group {
-		return err
-	}
-	return errors.Join(unix.Fchmod(int(root.Fd()), st.Mode&0o7777|0o2070), root.Chown(-1, int(group)))
 }
 
 func (j job) unmount() error {

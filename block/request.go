@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+
+	"github.com/remora-storage/remora/internal/fsgroup"
 )
 
 // Op is an operation on a disk.
@@ -27,11 +29,14 @@ const (
 
 // Request asks for one operation.
 type Request struct {
-	Op      Op     `json:"op"`
-	FSType  string `json:"fsType,omitempty"`  // of Format and Mount: ext4 or xfs
-	Size    int64  `json:"size,omitempty"`    // of Format and Mount, bytes; a disk never shrinks
-	FSGroup uint32 `json:"fsGroup,omitempty"` // of Mount: the group of the root directory; 0: none
-	Dirty   int64  `json:"dirty,omitempty"`   // of Mount: its part of DirtyLimit, bytes
+	Op     Op     `json:"op"`
+	FSType string `json:"fsType,omitempty"` // of Format and Mount: ext4 or xfs
+	Size   int64  `json:"size,omitempty"`   // of Format and Mount, bytes; a disk never shrinks
+	Dirty  int64  `json:"dirty,omitempty"`  // of Mount: its part of DirtyLimit, bytes
+
+	// FSGroup and FSGroupPolicy are the fsgroup.Rule that Mount applies. Both zero: none.
+	FSGroup       uint32         `json:"fsGroup,omitempty"`
+	FSGroupPolicy fsgroup.Policy `json:"fsGroupPolicy,omitempty"`
 }
 
 // Reason is the kind of an Error, and the reason of its event in Kubernetes.

@@ -41,7 +41,8 @@ func (v *volume) openDevice(ctx context.Context) error {
 		err = v.spec.CheckMode(v.object.Name, have)
 	case v.object.FSType != "":
 		err = &block.Error{Reason: block.Damaged, Message: "the Volume says that " + v.object.FSType +
-			" was made, and this replica has none; it is not made anew: restore a snapshot, or delete the Volume"}
+			" was made, and this replica has none; it is not formatted again: keep the Volume, run `remora check` " +
+			"on each replica (docs/check.md), and restore a snapshot under a new name if none has the file system"}
 	}
 	if err != nil {
 		return err
@@ -100,9 +101,11 @@ func (v *volume) mountDisk(ctx context.Context) error {
 		switch {
 		case block.Is(err, block.NotGrown), block.Is(err, block.NoDirtyLimit):
 			log.Warn("the disk is mounted, but not as it should be", "err", err)
+			v.markFSGroupApplied()
 			return nil
 		case err == nil:
 			log.Info("the disk is mounted", "ioFlusher", v.s.flusher)
+			v.markFSGroupApplied()
 			return nil
 		case v.group.Status().Err != nil: // what a checker says then is not about the disk
 			return v.group.Status().Err
@@ -147,8 +150,12 @@ func (v *volume) formatOnce(ctx context.Context) error {
 func (v *volume) askHolder(ctx context.Context, op block.Op) (err error) {
 	v.mu.Lock()
 	name := v.object.Name
-	r := block.Request{Op: op, FSType: v.spec.FSType, Size: v.object.Size, FSGroup: v.s.cfg.FSGroup}
+	r := block.Request{Op: op, FSType: v.spec.FSType, Size: v.object.Size}
 	v.mu.Unlock()
+	if op == block.Mount {
+		rule := v.pendingFSGroup()
+		r.FSGroup, r.FSGroupPolicy = rule.GID, rule.Policy
+	}
 	r.Dirty = block.DirtyLimit(os.DirFS("/")) / int64(len(v.s.volumes))
 	end := v.s.blocks.begin(name, op)
 	defer func() { end(err) }()

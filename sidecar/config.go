@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -37,7 +38,6 @@ type Config struct {
 	PodUID       string        // of this instance of the pod
 	Node         string        // name of the node
 	Volumes      []spec.Volume // at least one; a keeper has none
-	FSGroup      uint32        // the pod's; 0: none. See fsgroup.go
 	Keeper       bool          // serve replicas of other pods' volumes, and nothing else
 	Identity     string        // file:DIR: the certificate for the sidecars of other nodes; empty: this one serves volumes of one copy only
 	Disks        string        // directory of the tenant's disk directories on this node
@@ -51,6 +51,10 @@ type Config struct {
 	WitnessBytes int64         // of records that a witness keeps for a replica that is away; 0 means 256 MiB
 	Bucket       s3.Config     // where snapshots go; without a URL there are none
 	Logger       *slog.Logger  // required
+
+	// FSGroup and FSGroupPolicy are the pod's fsGroup and fsGroupChangePolicy. Both zero: it has none.
+	FSGroup       uint32
+	FSGroupPolicy fsgroup.Policy
 
 	// Telemetry says where spans go, and may name the service and add to its resource; the sidecar fills the rest.
 	Telemetry telemetry.Config

@@ -1,26 +1,149 @@
 package sidecar
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"syscall"
+	"time"
+
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/fsgroup"
+	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// groupMode is what kubelet gives the root of a volume of a pod with fsGroup: the group may write, and what is made in it belongs to the
-// group.
-const groupMode = 0o2070
+// fsGroup is applied once per pod, before its containers start. A second walk would undo what the
+// containers have done since: PostgreSQL, for example, removes the group's write permission from
+// its data directory and does not start while that permission is set.
 
-// giveToGroup makes the root of a volume the group's, if it is another's: a pod's fsGroup. It does so before the first request is read, so
-// the kernel has nothing in its cache that it would have to forget. What is in the volume stays as it is; kubelet's policy OnRootMismatch
-// does the same from the second time on. Group 0 is no group.
-func giveToGroup(fs *cachefs.FS, group uint32) error {
-	if group == 0 {
+// fsGroupFile, in the replica's directory, holds the UID of the last pod whose fsGroup was applied.
+const fsGroupFile = "fsgroup"
+
+// pendingFSGroup returns the pod's rule, or the zero Rule if it has been applied already.
+func (v *volume) pendingFSGroup() fsgroup.Rule {
+	rule := fsgroup.Rule{GID: v.s.cfg.FSGroup, Policy: v.s.cfg.FSGroupPolicy}
+	if rule == (fsgroup.Rule{}) {
+		return rule
+	}
+	f, err := v.s.cfg.fs.Open(filepath.Join(v.hosted.path, fsGroupFile))
+	if err != nil {
+		return rule
+	}
+	defer f.Close()
+	if uid, _ := io.ReadAll(f); string(uid) == v.s.cfg.PodUID+"\n" {
+		return fsgroup.Rule{}
+	}
+	return rule
+}
+
+// markFSGroupApplied writes fsGroupFile. The file is not synced: after a power failure the pod
+// starts over with its init containers, and the kubelet would repeat the walk as well.
+func (v *volume) markFSGroupApplied() {
+	if v.pendingFSGroup() == (fsgroup.Rule{}) {
+		return
+	}
+	f, err := v.s.cfg.fs.Create(filepath.Join(v.hosted.path, fsGroupFile), disk.Category)
+	if err == nil {
+		_, err = f.Write([]byte(v.s.cfg.PodUID + "\n"))
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil {
+		v.s.cfg.Logger.Warn("cannot record that fsGroup was applied; a remount will apply it again",
+			"volume", v.object.Name, "err", err)
+	}
+}
+
+// applyFSGroup applies the pod's fsGroup to a volume in mode filesystem. It runs only on a mount
+// that has never been served, so the kernel has no cached attributes to invalidate.
+func (v *volume) applyFSGroup(ctx context.Context) error {
+	if v.spec.FSType != "" || v.client.State != holder.Fresh {
 		return nil
 	}
-	root, err := fs.Attr(meta.Root)
-	if err != nil || root.GID == group {
+	w := groupWalk{fs: v.fs, rule: v.pendingFSGroup()}
+	root, err := v.fs.Attr(meta.Root)
+	if err != nil || w.rule == (fsgroup.Rule{}) {
 		return err
 	}
-	mode := root.Mode | groupMode
-	_, err = fs.SetAttr(&cachefs.Caller{}, meta.Root, cachefs.SetAttr{GID: &group, Mode: &mode})
-	return err
+	if w.rule.NeedsWalk(root.GID, root.Mode) {
+		log, start := v.s.cfg.Logger.With("volume", v.object.Name, "fsGroup", w.rule.GID), time.Now()
+		log.Info("applying fsGroup", "policy", string(w.rule.Policy), "inodes", v.fs.Statfs().Files)
+		if err = w.visit(ctx, root); err == nil && w.changed > 0 {
+			err = v.fs.Sync(ctx, &cachefs.Caller{})
+		}
+		switch {
+		case errors.Is(err, syscall.ENOSPC): // the pod must start, or nobody can delete files
+			log.Warn("fsGroup was applied to some files only; free disk space and restart the pod", "err", err)
+			return nil
+		case err != nil:
+			return fmt.Errorf("apply fsGroup %d: %w", w.rule.GID, err)
+		}
+		log.Info("fsGroup applied", "changed", w.changed, "duration", time.Since(start))
+	}
+	v.markFSGroupApplied()
+	return nil
+}
+
+// groupWalk applies a rule to a tree, children before their directory. The log keeps its records in
+// order, so after a crash the root matches only if everything else does.
+type groupWalk struct {
+	fs      *cachefs.FS
+	rule    fsgroup.Rule
+	changed int // inodes; each costs one record
+}
+
+// walkBatch is how many directory entries a groupWalk holds in memory per level.
+const walkBatch = 256
+
+func (w *groupWalk) visit(ctx context.Context, a cachefs.Attr) error {
+	if a.Mode&syscall.S_IFMT == syscall.S_IFDIR {
+		if err := w.visitChildren(ctx, a.Ino); err != nil {
+			return err
+		}
+	}
+	if w.rule.Matches(a.GID, a.Mode) {
+		return nil
+	}
+	a, err := w.fs.Attr(a.Ino) // another hard link in the same batch may have changed it
+	if err != nil || w.rule.Matches(a.GID, a.Mode) {
+		return err
+	}
+	if err := errors.Join(ctx.Err(), w.fs.Admit()); err != nil {
+		return err
+	}
+	change := cachefs.SetAttr{GID: &w.rule.GID}
+	if mode := fsgroup.Mode(a.Mode); mode != a.Mode {
+		change.Mode = &mode
+	}
+	if _, err := w.fs.SetAttr(&cachefs.Caller{}, a.Ino, change); err != nil {
+		return fmt.Errorf("inode %d: %w", a.Ino, err)
+	}
+	w.changed++
+	return nil
+}
+
+func (w *groupWalk) visitChildren(ctx context.Context, dir meta.Ino) error {
+	var batch []cachefs.Attr
+	for cookie, more := uint64(0), true; more; {
+		batch = batch[:0]
+		err := w.fs.ReadDirAttr(dir, cookie, func(e meta.CookieEntry, a *cachefs.Attr) bool {
+			if cookie = e.Cookie; a != nil { // "." and ".." have no attributes
+				batch = append(batch, *a)
+			}
+			return len(batch) < walkBatch
+		})
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return fmt.Errorf("list directory inode %d: %w", dir, err)
+		}
+		more = len(batch) == walkBatch
+		for _, a := range batch {
+			if err := w.visit(ctx, a); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -69,9 +69,16 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 	if uses := spec.FormatBucketUses(s.Served()); uses != "" {
 		c.Env = append(c.Env, corev1.EnvVar{Name: spec.BucketVariable, Value: uses})
 	}
-	if sc := pod.SecurityContext; m != Dev && sc != nil && sc.FSGroup != nil && *sc.FSGroup > 0 {
+	if sc := pod.SecurityContext; m != Dev && sc != nil && sc.FSGroup != nil {
 		// kubelet does not do it: it would have to change owners through a mount that nobody serves yet.
-		c.Args = append(c.Args, fmt.Sprintf("--fs-group=%d", *sc.FSGroup))
+		if *sc.FSGroup > 0 {
+			c.Args = append(c.Args, fmt.Sprintf("--fs-group=%d", *sc.FSGroup))
+		}
+		policy := corev1.FSGroupChangeAlways
+		if sc.FSGroupChangePolicy != nil {
+			policy = *sc.FSGroupChangePolicy
+		}
+		c.Env = append(c.Env, corev1.EnvVar{Name: spec.FSGroupPolicyVariable, Value: string(policy)})
 	}
 	c.Args = append(c.Args, "--disks="+DisksPath)
 	switch m {
@@ -85,6 +92,7 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 		}
 	case Privileged:
 		privileged(&c, pod)
+		c.VolumeMounts = append(c.VolumeMounts, cfg.kubeletMounts()...)
 	case Dev:
 		dev(&c)
 	}
@@ -238,7 +246,7 @@ func ownVolumes(m Mode, cfg Config, pod *corev1.PodSpec) []corev1.Volume {
 	case Node:
 		volumes = []corev1.Volume{inline(disksVolume, map[string]string{AttributeKind: KindDisks})}
 	case Privileged:
-		volumes = []corev1.Volume{hostPath(disksVolume, cfg.root()), token()}
+		volumes = append([]corev1.Volume{hostPath(disksVolume, cfg.root()), token()}, cfg.kubeletVolumes()...)
 	}
 	if pod.HostNetwork {
 		volumes = append(volumes, emptyDir(runVolume))

@@ -60,7 +60,8 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 		v.changed(key+".lifecycle.postStart", "", "was changed", "as the injector wrote it")
 	}
 	for _, e := range want.Env {
-		if e.Name == spec.TracePolicyVariable { // an older webhook, beside this one in an upgrade, does not set it
+		// An older webhook, beside this one in an upgrade, does not set these.
+		if e.Name == spec.TracePolicyVariable || e.Name == spec.FSGroupPolicyVariable {
 			continue
 		}
 		if !slices.ContainsFunc(have.Env, func(h corev1.EnvVar) bool { return h.Name == e.Name && sameSource(h, e) }) {

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"fmt"
 	"log/slog"
 	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/sidecar/heap"
 	"github.com/remora-storage/remora/sidecar/session"
@@ -51,6 +53,9 @@ func sidecarCommand() *cobra.Command {
 			if err := spec.ParseBucketUses(os.Getenv(spec.BucketVariable), cfg.Volumes); err != nil {
 				return err
 			}
+			if cfg.FSGroupPolicy, err = fsgroup.ParsePolicy(os.Getenv(spec.FSGroupPolicyVariable)); err != nil {
+				return fmt.Errorf("%s: %w", spec.FSGroupPolicyVariable, err)
+			}
 			cfg.Pod, cfg.Namespace = os.Getenv("POD_NAME"), os.Getenv("POD_NAMESPACE")
 			cfg.PodUID, cfg.Node = os.Getenv("POD_UID"), os.Getenv("NODE_NAME")
 			cfg.Bucket = s3.FromEnvironment(os.Getenv, bucketURL)
@@ -75,7 +80,7 @@ func sidecarCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&cfg.Mode, "mode", "dev", "who makes the mounts: dev, node (the node plugin) or privileged (remora hold)")
 	f.StringArrayVar(&volumes, "volume", nil, "a volume: name=NAME,size=BYTES,class=CLASS,replicas=N,sealing=on|off,trace=TRACE[,fs=ext4|xfs] (repeatable)")
-	f.Uint32Var(&cfg.FSGroup, "fs-group", 0, "group that the root of every volume belongs to, and what is made in it: the pod's fsGroup; 0: none")
+	f.Uint32Var(&cfg.FSGroup, "fs-group", 0, "the pod's fsGroup, which every file of its volumes gets; "+spec.FSGroupPolicyVariable+" holds its fsGroupChangePolicy")
 	f.StringVar(&cfg.Disks, "disks", "", "directory of the tenant's disk directories on this node")
 	f.StringVar(&cfg.Authority, "authority", "", "where the Volume objects are: file:DIR, or unix:PATH of the node plugin's socket in node mode")
 	f.StringVar(&cfg.Keys, "keys", "", "where the volumes' keys are: file:DIR, or unix:PATH of the node plugin's socket in node mode")

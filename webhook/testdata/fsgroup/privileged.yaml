@@ -64,6 +64,8 @@ spec:
       valueFrom:
         fieldRef:
           fieldPath: spec.nodeName
+    - name: REMORA_FS_GROUP_POLICY
+      value: Always
     resources:
       requests:
         cpu: 50m
