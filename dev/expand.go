@@ -12,7 +12,6 @@ import (
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/webhook"
@@ -231,14 +230,13 @@ func checkSizes(ctx context.Context, groups []podGroup, l layout) error {
 }
 
 func checkSize(ctx context.Context, p *podSpec, v spec.Volume, l layout) error {
-	object, err := authority.Files{Dir: l.volumes(p.namespace)}.Get(ctx, p.object(v.Name))
-	if err != nil || v.Size >= object.Size {
+	files := authority.Files{Dir: l.volumes(p.namespace)}
+	object, err := files.Get(ctx, p.object(v.Name))
+	if err != nil {
 		return nil // a Volume that cannot be read is the sidecar's to report
 	}
-	size := func(n int64) string { return resource.NewQuantity(n, resource.BinarySI).String() }
-	return fmt.Errorf("pod %s: %w", p.title, spec.Problem{
-		Key: v.Name + ".remora.dev/size", Value: size(v.Size), HasValue: true,
-		What:    fmt.Sprintf("is less than the Volume %s has, and a volume cannot shrink", p.object(v.Name)),
-		Allowed: size(object.Size) + " or more", Fix: "write " + spec.Quote(size(object.Size)),
-	})
+	if err := v.CheckShrink(object.Name, object.Size, files.RequestedSize(object)); err != nil {
+		return fmt.Errorf("pod %s: %w", p.title, err)
+	}
+	return nil
 }

@@ -30,4 +30,10 @@ func TestAVolumeDoesNotShrink(t *testing.T) {
 	require.NoError(t, check(21<<30))
 	require.EqualError(t, check(1536<<20), `pod db-0: data.remora.dev/size: "1536Mi": is less than the Volume data-db-0 has, and a volume cannot shrink; allowed: 20Gi or more; fix: write "20Gi"
 pod db-1: data.remora.dev/size: "1536Mi": is less than the Volume data-db-1 has, and a volume cannot shrink; allowed: 20Gi or more; fix: write "20Gi"`)
+
+	for _, name := range []string{"data-db-0", "data-db-1"} {
+		require.NoError(t, authority.Files{Dir: l.volumes("default")}.SetRequestedSize(name, 10<<30))
+	}
+	require.NoError(t, check(10<<30), "the Volumes were raised, and the manifest is unchanged")
+	require.ErrorContains(t, check(9<<30), "allowed: 10Gi or more")
 }

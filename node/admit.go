@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/node/kube"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -31,7 +32,7 @@ const (
 type admitted struct {
 	Volume string `json:"volume"`          // the pod's name for it
 	Name   string `json:"name"`            // of the Volume object
-	Size   int64  `json:"size"`            // bytes, as the pod asks
+	Size   int64  `json:"size"`            // bytes: what the pod asks for, or the Volume's if that is more
 	Disk   string `json:"disk"`            // disk directory
 	Local  bool   `json:"local,omitempty"` // of engine local: no sidecar serves it
 	Block  bool   `json:"block,omitempty"` // of mode block
@@ -46,6 +47,8 @@ type admission struct {
 	User int `json:"user,omitempty"`
 	// UserNamespace says that the pod has hostUsers: false.
 	UserNamespace bool `json:"userNamespace,omitempty"`
+	// FSGroup is the pod's fsGroup, which the plugin applies to volumes of engine local.
+	FSGroup fsgroup.Rule `json:"fsGroup,omitzero"`
 }
 
 // user is the owner of what the sidecar gets.
@@ -68,6 +71,18 @@ func userOf(pod *corev1.Pod) int {
 		return int(*sc.RunAsUser)
 	}
 	return 0
+}
+
+func fsGroupOf(pod *corev1.Pod) fsgroup.Rule {
+	sc := pod.Spec.SecurityContext
+	if sc == nil || sc.FSGroup == nil {
+		return fsgroup.Rule{}
+	}
+	rule := fsgroup.Rule{GID: uint32(*sc.FSGroup), Policy: fsgroup.Always}
+	if sc.FSGroupChangePolicy != nil {
+		rule.Policy = fsgroup.Policy(*sc.FSGroupChangePolicy)
+	}
+	return rule
 }
 
 func (a *admission) find(match func(admitted) bool) (admitted, bool) {
@@ -247,9 +262,9 @@ func (n *node) admit(ctx context.Context, id podID) (*admission, error) {
 	if err != nil {
 		return nil, err
 	}
-	a, err := n.claim(ctx, claimant{id, workload, string(namespace.UID)}, slots, volumes)
+	a, err := n.claim(ctx, claimant{id, workload, string(namespace.UID), spec.ReplacedClaims(&pod.ObjectMeta)}, slots, volumes)
 	if err == nil && !n.hold {
-		a.User, a.UserNamespace = userOf(pod), spec.UserNamespace(&pod.Spec)
+		a.User, a.UserNamespace, a.FSGroup = userOf(pod), spec.UserNamespace(&pod.Spec), fsGroupOf(pod)
 	}
 	return a, err
 }

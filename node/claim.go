@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -28,6 +29,7 @@ const claimTries = 5
 type claimant struct {
 	podID
 	workload, namespaceUID string
+	replacedClaims         map[string]string // see spec.ReplacedClaims
 }
 
 // claim gives the pod the Volumes of one slot: its own; or those of a pod that is gone, whose replicas are here; or new ones. It never makes
@@ -148,6 +150,11 @@ func (n *node) take(ctx context.Context, id claimant, s *slot, want []spec.Volum
 		if err := n.check(ctx, s.objects[i], v); err != nil {
 			return nil, err
 		}
+		if o := s.objects[i]; o == nil || o.Status.Phase == v1alpha1.VolumePending {
+			if err := n.checkSharedClaim(ctx, id, v.Name, v.Name+"-"+s.name); err != nil {
+				return nil, err
+			}
+		}
 	}
 	disks, err := n.chooseDisks(id.Namespace, s, want)
 	if err != nil {
@@ -159,6 +166,8 @@ func (n *node) take(ctx context.Context, id claimant, s *slot, want []spec.Volum
 		if o == nil {
 			o = n.newObject(id.Namespace, s.name, v, disks[i])
 		}
+		recordRequest(o, v)
+		recordClaim(o, id.replacedClaims[v.Name])
 		if o, err = n.takeOver(ctx, id, o, disks[i]); err != nil {
 			if errors.Is(err, kube.ErrRefused) { // otherwise it may be done, and only the answer was lost
 				n.giveBack(id.Namespace, want[i:], disks[i:])
@@ -168,7 +177,13 @@ func (n *node) take(ctx context.Context, id claimant, s *slot, want []spec.Volum
 		if err := checkDisk(v, disks[i]); err != nil {
 			return nil, status.Errorf(codes.Internal, "Volume %s: %v", o.Name, err)
 		}
-		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: v.Size, Disk: disks[i], Local: isLocal(v), Block: v.Mode == spec.ModeBlock, Replica: volume.HasMember(new(o.Volume()), n.cfg.Node)})
+		if s.objects[i] == nil {
+			if err := n.checkSharedClaim(ctx, id, v.Name, o.Name); err != nil {
+				return nil, err
+			}
+		}
+		n.warnOfClass(id.podID, o, v)
+		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: max(v.Size, o.Spec.Size), Disk: disks[i], Local: isLocal(v), Block: v.Mode == spec.ModeBlock, Replica: volume.HasMember(new(o.Volume()), n.cfg.Node)})
 	}
 	return a, nil
 }
@@ -226,11 +241,31 @@ func (n *node) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.Volum
 			"mount that at %s again; else the node gets a new copy while the others have a majority", o.Name, n.cfg.Root)
 	case o == nil || v.Size > o.Spec.Size:
 		return n.checkClass(ctx, v)
-	case v.Size < o.Spec.Size:
-		return refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s has %d bytes, and the pod asks for %d: a volume cannot shrink; set %s.remora.dev/size to at least %[2]d",
-			o.Name, o.Spec.Size, v.Size, v.Name)
+	}
+	if err := v.CheckShrink(o.Name, o.Spec.Size, spec.RequestedSize(o)); err != nil {
+		return refuse("VolumeRefused", codes.FailedPrecondition, "%v", err)
 	}
 	return nil
+}
+
+// recordRequest notes in a Volume the size that its pod asks for. The sidecar raises spec.size when
+// it opens the volume; a volume of engine local has no sidecar.
+func recordRequest(o *v1alpha1.VolumeObject, v spec.Volume) {
+	metav1.SetMetaDataAnnotation(&o.ObjectMeta, spec.AnnotationRequestedSize, strconv.FormatInt(v.Size, 10))
+	if isLocal(v) {
+		o.Spec.Size = max(o.Spec.Size, v.Size)
+	}
+}
+
+// warnOfClass reports a pod that names another class than its Volume has, unless the pod's class is
+// one that pods get without asking.
+func (n *node) warnOfClass(id podID, o *v1alpha1.VolumeObject, v spec.Volume) {
+	if v.Class == o.Spec.Class || v.Class == spec.DefaultClass || v.Class == spec.ReplicatedClass {
+		return
+	}
+	n.tell(id, true, "VolumeClassDiffers", fmt.Sprintf("the pod names class %s, but reclaim, keepFor, nodeSelector and "+
+		"failover of Volume %s still follow class %s; fix: kubectl patch volumes.remora.dev %[2]s -n %[4]s --type=merge "+
+		`-p '{"spec":{"class":%[1]q}}'`, v.Class, o.Name, o.Spec.Class, o.Namespace))
 }
 
 // takeOver makes the pod the owner of a Volume, if it is not, and grants it its epochs in the same write.

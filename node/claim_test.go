@@ -326,3 +326,28 @@ func TestEngineLocal(t *testing.T) {
 	require.ErrorContains(t, r.publish(p, "data", map[string]string{"kind": "local", "volume": "data", "class": "scratch", "size": "1073741824"}),
 		"an empty directory never takes its place")
 }
+
+func TestEngineLocalTakesFSGroupAndSize(t *testing.T) {
+	r := newRig(t, nil)
+	r.api.put("/apis/remora.dev/v1alpha1/volumeclasses/scratch", v1alpha1.VolumeClass{Spec: v1alpha1.VolumeClassSpec{Engine: v1alpha1.EngineLocal}})
+	start := func(size string, group *int64) (*corev1.Pod, string) {
+		attributes := map[string]string{"kind": "local", "volume": "data", "class": "scratch", "size": size}
+		p := r.api.pod("default", "p", "n1", nil, func(p *corev1.Pod) {
+			p.Spec.InitContainers, p.Spec.SecurityContext = nil, &corev1.PodSecurityContext{FSGroup: group}
+			p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
+				CSI: &corev1.CSIVolumeSource{Driver: "remora.dev", VolumeAttributes: attributes}}}}
+		})
+		require.NoError(t, r.publish(p, "data", attributes))
+		return p, filepath.Join(r.target(p, "data"), "file")
+	}
+	p, file := start("1048576", nil)
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	r.unpublish(p, "data")
+	p, file = start("2097152", new(int64(1000)))
+	var st unix.Stat_t
+	require.NoError(t, unix.Stat(file, &st))
+	require.EqualValues(t, 1000, st.Gid)
+	require.EqualValues(t, unix.S_IFREG|0o660, st.Mode)
+	require.EqualValues(t, 2097152, r.api.volume("default", "data-p").Spec.Size)
+	r.unpublish(p, "data")
+}

@@ -79,6 +79,15 @@ func (a *fakeAPI) do(r *http.Request) (int, any) {
 		if label := r.URL.Query().Get("labelSelector"); label != "" {
 			return http.StatusOK, map[string]any{"items": a.labelled(r.URL.Path, label)}
 		}
+		if have == nil && strings.Contains(r.URL.Path, "/namespaces/") && strings.HasSuffix(r.URL.Path, "/volumes") {
+			items := []any{}
+			for path, o := range a.objects {
+				if strings.HasPrefix(path, r.URL.Path+"/") {
+					items = append(items, o)
+				}
+			}
+			return http.StatusOK, map[string]any{"items": items}
+		}
 		if have == nil {
 			return refuse(http.StatusNotFound)
 		}

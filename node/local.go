@@ -34,6 +34,9 @@ func (n *node) publishLocal(p *pod, q request, a *admission, place *host.Dir) er
 	if !n.limit(q.pod, dir, v.Disk, v.Size) {
 		n.tell(q.pod, true, "VolumeUnlimited", "volume "+v.Volume+" can grow beyond its size: the file system of "+n.cfg.Root+" has no project quotas")
 	}
+	if _, err := a.FSGroup.Apply(int(dir.Fd())); err != nil {
+		return status.Errorf(codes.Internal, "apply fsGroup %d to Volume %s: %v", a.FSGroup.GID, v.Name, err)
+	}
 	n.tellLacks(q.pod)
 	if err := host.Bind(dir, place, host.NoDev); err != nil {
 		return status.Error(codes.Internal, err.Error())

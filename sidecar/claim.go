@@ -120,11 +120,18 @@ func (v *volume) update(ctx context.Context) error {
 	return err
 }
 
-// checkSize lets a volume grow and refuses to shrink it.
+// checkSize refuses a size annotation that was lowered. A Volume that is larger than the annotation
+// for another reason keeps its size. In a cluster the node plugin has made this check.
 func (v *volume) checkSize() error {
-	if v.spec.Size < v.object.Size {
-		return fmt.Errorf("size %d is below the volume's %d: a volume cannot shrink; set %s.remora.dev/size to at least %d",
-			v.spec.Size, v.object.Size, v.spec.Name, v.object.Size)
+	files, ok := v.s.auth.(authority.Files)
+	if !ok {
+		return nil
+	}
+	if err := v.spec.CheckShrink(v.object.Name, v.object.Size, files.RequestedSize(v.object)); err != nil {
+		return err
+	}
+	if err := files.SetRequestedSize(v.object.Name, v.spec.Size); err != nil {
+		v.s.cfg.Logger.Warn("cannot record the requested size", "volume", v.object.Name, "err", err)
 	}
 	return nil
 }

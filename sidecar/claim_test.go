@@ -113,6 +113,19 @@ func TestAVolumeGrowsAndDoesNotShrink(t *testing.T) {
 	p.served()
 }
 
+func TestARaisedVolumeSizeOutranksTheAnnotation(t *testing.T) {
+	p := newPlace(t)
+	o := p.served().object
+	_, err := authority.Modify(t.Context(), authority.Files{Dir: filepath.Join(p.dir, "volumes")}, o.Name,
+		func(o *v1alpha1.Volume) error { o.Size = 3 << 30; return nil })
+	require.NoError(t, err)
+	for range 2 {
+		require.EqualValues(t, 3<<30, p.served().fs.Statfs().Size)
+	}
+	p.size /= 2
+	p.refused(`a volume cannot shrink; allowed: 1Gi or more`)
+}
+
 func TestTheKeyIsTheVolumes(t *testing.T) {
 	p := newPlace(t)
 	p.served()

@@ -1,0 +1,44 @@
+package spec
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// AnnotationRequestedSize, on a Volume, is the size in bytes that its latest pod asked for. It
+// distinguishes a Volume whose spec.size was raised from a workload whose size was lowered.
+const AnnotationRequestedSize = Domain + "/requested-size"
+
+// RequestedSize returns the AnnotationRequestedSize of a Volume, or 0 if it has none.
+func RequestedSize(o *v1alpha1.VolumeObject) int64 {
+	size, _ := strconv.ParseInt(o.Annotations[AnnotationRequestedSize], 10, 64)
+	return size
+}
+
+// CheckShrink returns a Problem if v asks for less than both the size of the Volume named object
+// and what that Volume's previous pod requested. Otherwise the pod gets the larger of v.Size and size.
+func (v Volume) CheckShrink(object string, size, requested int64) error {
+	least := min(size, requested)
+	if v.Size >= least {
+		return nil
+	}
+	return Problem{Key: volumeKey(v.Name, AttrSize), Value: formatSize(v.Size), HasValue: true,
+		What:    fmt.Sprintf("is less than the Volume %s has, and a volume cannot shrink", object),
+		Allowed: formatSize(least) + " or more", Fix: "write " + Quote(formatSize(least))}
+}
+
+// CheckGrowth returns a Problem if a Volume cannot have the size in its spec, given its class.
+func CheckGrowth(o *v1alpha1.VolumeObject, class Class) error {
+	most, limit := class.MaxSize, "the maximum of class "+class.Name
+	if o.Status.FSType != "" && most > maxDisk {
+		most, limit = maxDisk, "the maximum of a block volume"
+	}
+	if o.Spec.Size <= most {
+		return nil
+	}
+	return Problem{Key: "spec.size", Value: strconv.FormatInt(o.Spec.Size, 10), HasValue: true,
+		What: "exceeds " + limit, Allowed: fmt.Sprintf("at most %d (%s)", most, formatSize(most)),
+		Fix: "choose a smaller size"}
+}
