@@ -13,8 +13,8 @@ import (
 // Complete gives the template of a workload, as JSON, an emptyDir for each of its Remora volumes that a container mounts and that is
 // not there. The API server refuses a template whose mounts name no volume, although its pods would get one. A volumeClaimTemplate in whose
 // place a Remora volume comes goes, and the volume has its size; old is the workload before an update, from which none can go. In the place of a
-// claim that is an object of its own, the volume has the size that sizeOfClaim tells (Options.SizeOfClaim), or, if the claim has gone, the one before
-// the update. Everything else, and whatever is wrong with the workload, stays as it is.
+// claim that is an object of its own, the volume has the size that sizeOfClaim tells (Options.SizeOfClaim), or the one before the update
+// if that is larger. Everything else, and whatever is wrong with the workload, stays as it is.
 func Complete(data, old []byte, sizeOfClaim func(name string) string) ([]byte, []spec.Problem, error) {
 	root, err := fromJSON(data)
 	if err != nil {
@@ -57,15 +57,13 @@ func Complete(data, old []byte, sizeOfClaim func(name string) string) ([]byte, [
 			if list := get(pod, "volumes"); element(list, name) != nil { // the controller would have put the claim in its place
 				list.Content = slices.DeleteFunc(list.Content, func(e *yaml.Node) bool { return text(e, "name") == name })
 			}
-			if annotation(size) == "" && requested(claim) != "" {
+			if (annotation(size) == "" || derived(root, before, k, size)) && requested(claim) != "" {
 				set(get(node, "metadata", "annotations"), size, stringNode(requested(claim)))
 			}
 			changed = true
-		} else if claim := text(element(get(pod, "volumes"), name), "persistentVolumeClaim", "claimName"); replaces && claim != "" && annotation(size) == "" {
-			asks := sizeOfClaim(claim)
-			if asks == "" {
-				asks = text(get(before, k.template...), "metadata", "annotations", size)
-			}
+		} else if claim := text(element(get(pod, "volumes"), name), "persistentVolumeClaim", "claimName"); replaces && claim != "" &&
+			(annotation(size) == "" || derived(root, before, k, size)) {
+			asks := larger(text(get(before, k.template...), "metadata", "annotations", size), sizeOfClaim(claim))
 			if asks != "" {
 				set(get(node, "metadata", "annotations"), size, stringNode(asks))
 				changed = true
@@ -91,6 +89,31 @@ func Complete(data, old []byte, sizeOfClaim func(name string) string) ([]byte, [
 	}
 	out, err := toJSON(root)
 	return out, nil, err
+}
+
+// derived reports whether an update keeps a size annotation that Complete, not a user, has set. Such
+// an annotation follows its claim. The API server records no field manager for what a webhook adds.
+func derived(now, before *yaml.Node, k kind, key string) bool {
+	path := slices.Concat(k.template, []string{"metadata", "annotations", key})
+	managers := get(now, "metadata", "managedFields")
+	immutable := text(now, "kind") == "Job" // its pod template
+	if immutable || managers == nil || len(managers.Content) == 0 || text(now, path...) != text(before, path...) {
+		return false
+	}
+	owned := []string{"fieldsV1"}
+	for _, name := range path {
+		owned = append(owned, "f:"+name)
+	}
+	return !slices.ContainsFunc(managers.Content, func(m *yaml.Node) bool { return get(m, owned...) != nil })
+}
+
+// larger returns size b if it exceeds size a or if a is empty, and otherwise a.
+func larger(a, b string) string {
+	x, _ := spec.ParseSize(a)
+	if y, _ := spec.ParseSize(b); a == "" || y > x {
+		return b
+	}
+	return a
 }
 
 // element returns the element of a list that has the name, or nil.

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -37,6 +38,12 @@ type Options struct {
 	Prefer func() Preference
 	// SizeOfClaim says what a PersistentVolumeClaim of the object's namespace asks for that is not in the files; empty if there is none. Nil: nobody knows.
 	SizeOfClaim func(name string) string
+	// Claim returns a PersistentVolumeClaim of the object's namespace that is not in the files, or nil
+	// if there is none. Nil: only the claims in the files are checked.
+	Claim func(name string) *corev1.PersistentVolumeClaim
+	// OnFinding receives the Findings, for a caller that decides which of them refuse an object. Nil:
+	// warnings become Notes, and the others become errors.
+	OnFinding func(Finding)
 }
 
 // Result is what Inject made.
@@ -54,7 +61,7 @@ type Result struct {
 // Inject patches the pods of the files. VolumeClasses of any file count for all of them. The error is of type Errors and has
 // every problem of every document; then there is no Result. Data of the files is not changed, and may be shared with the Result.
 func Inject(files []File, o Options) (Result, error) {
-	in := injector{options: o, classes: spec.BuiltIn(), result: Result{Files: slices.Clone(files)}, sizeOfClaim: map[string]string{}, usersOfClaim: map[string][]object{}}
+	in := injector{options: o, classes: spec.BuiltIn(), result: Result{Files: slices.Clone(files)}, claimObjects: map[string]*yaml.Node{}, usersOfClaim: map[string][]object{}}
 	_, in.hasDefault = o.Classes[spec.DefaultClass]
 	maps.Copy(in.classes, o.Classes)
 	docs := make([][]*document, len(files))
@@ -128,8 +135,8 @@ type injector struct {
 	options    Options
 	classes    spec.Classes
 	hasDefault bool // the administrator has made a class of that name
-	// sizeOfClaim has what the PersistentVolumeClaims of the input ask for, by namespace/name.
-	sizeOfClaim map[string]string
+	// claimObjects has the PersistentVolumeClaims of the input, by namespace/name.
+	claimObjects map[string]*yaml.Node
 	// usersOfClaim has the objects of the input whose pods mount a PersistentVolumeClaim, by namespace/name.
 	usersOfClaim map[string][]object
 	result       Result

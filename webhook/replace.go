@@ -157,8 +157,8 @@ func (w *work) sizes(pod *yaml.Node, annotations map[string]string) {
 
 // claimSize is what a PersistentVolumeClaim of the workload's namespace asks for, empty if it is not known.
 func (w *work) claimSize(name string) string {
-	size, known := w.sizeOfClaim[text(w.node, "metadata", "namespace")+"/"+name]
-	if known || name == "" || w.options.SizeOfClaim == nil {
+	size := requested(w.claimObjects[text(w.node, "metadata", "namespace")+"/"+name])
+	if size != "" || name == "" || w.options.SizeOfClaim == nil {
 		return size
 	}
 	return w.options.SizeOfClaim(name)
@@ -182,12 +182,12 @@ func (w *work) whereSizesAre(pod *yaml.Node, problems []spec.Problem) {
 	}
 }
 
-// readClaims remembers the sizes of the claims in the input, and whose pods mount them.
+// readClaims remembers the claims in the input, and whose pods mount them.
 func (in *injector) readClaims(docs []*document) {
 	for _, d := range docs {
 		for _, o := range objects(d.root) {
-			if o.kind == "PersistentVolumeClaim" && requested(o.node) != "" {
-				in.sizeOfClaim[text(o.node, "metadata", "namespace")+"/"+text(o.node, "metadata", "name")] = requested(o.node)
+			if o.kind == "PersistentVolumeClaim" {
+				in.claimObjects[text(o.node, "metadata", "namespace")+"/"+text(o.node, "metadata", "name")] = o.node
 			}
 			k, ok := kindOf(o)
 			volumes := get(o.node, append(slices.Clone(k.template), "spec", "volumes")...)
@@ -272,7 +272,7 @@ func stays(name, set, namespace string) spec.Problem {
 // whose place there is none any more. It returns what the status must remember.
 func (w *work) templates(s spec.Spec, old status) (gone []json.RawMessage) {
 	if w.object.kind == "Pod" {
-		return nil
+		return old.Claims // spec.ReplacedClaims reads them
 	}
 	for _, raw := range old.Claims {
 		claim, err := fromJSON(raw)

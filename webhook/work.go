@@ -64,6 +64,7 @@ func (w *work) run() {
 	}
 	done := w.workload(t, s)
 	w.shared(t, s, done.Replicas)
+	w.checkClaims(t, s)
 	if len(w.problems) > 0 {
 		return
 	}

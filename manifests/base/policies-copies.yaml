@@ -10,7 +10,7 @@ spec:
   validations:
   - expression: "!has(oldObject.status) || has(object.status) && object.status == oldObject.status"
     message: >-
-      the status of a Volume follows its log, and a wrong one can lose data; allowed: spec.replicas, spec.reclaim, spec.keepFor;
+      the status of a Volume follows its log, and a wrong one can lose data; allowed: spec.size, spec.replicas, spec.reclaim, spec.keepFor;
       for the rest see kubectl remora --help
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -50,8 +50,19 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 		return nodes, problems
 	}
 	asked := &claims{live: h.places.live, namespace: req.Namespace}
-	now, result, problems, err := h.classes.inject(ctx, req.Object.Raw, webhook.Options{Mode: h.mode, Config: h.config, Place: place,
-		Prefer: places.preference, SizeOfClaim: asked.size(ctx)})
+	options := webhook.Options{Mode: h.mode, Config: h.config, Place: place, Prefer: places.preference,
+		SizeOfClaim: asked.size(ctx), OnFinding: ignoreFinding}
+	var found findings
+	if !madeByWorkload(&object.Metadata) {
+		options.Claim, options.OnFinding = asked.get(ctx), found.add
+	}
+	now, result, problems, err := h.classes.inject(ctx, req.Object.Raw, options)
+	var verdict claimVerdict
+	if err == nil && len(result.Workloads) > 0 {
+		object.Metadata.Namespace = req.Namespace
+		verdict, err = h.checkClaims(ctx, object.Metadata, result.Workloads[0], found)
+		problems = verdict.problems
+	}
 	if err == nil && len(problems)+len(result.Workloads) > 0 {
 		var more []spec.Problem
 		more, err = h.permits.problems(ctx, req.Namespace)
@@ -65,7 +76,7 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 	case string(now) == string(req.Object.Raw):
 		return admission.Allowed(""), unchanged
 	}
-	return admission.PatchResponseFromRaw(req.Object.Raw, now), injected
+	return admission.PatchResponseFromRaw(req.Object.Raw, now).WithWarnings(verdict.warnings...), injected
 }
 
 // refuse answers with all the problems.

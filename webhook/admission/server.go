@@ -237,7 +237,7 @@ func handlers(o *observer, p *pods, w *workloads) http.Handler {
 	mux.Handle(PathValidatePods, o.webhook("admission.validate_pods", PathValidatePods, p.validate))
 	mux.Handle(PathMutateWorkloads, o.webhook("admission.mutate_workloads", PathMutateWorkloads, w.mutate))
 	mux.Handle(PathValidateWorkloads, o.webhook("admission.validate_workloads", PathValidateWorkloads, w.validate))
-	mux.Handle(PathValidateObjects, o.webhook("admission.validate_objects", PathValidateObjects, validateObject))
+	mux.Handle(PathValidateObjects, o.webhook("admission.validate_objects", PathValidateObjects, updates{w.classes}.validate))
 	return mux
 }
 

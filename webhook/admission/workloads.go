@@ -46,10 +46,20 @@ func (h *workloads) mutate(ctx context.Context, req admission.Request) (admissio
 		return admission.Errored(http.StatusBadRequest, err), failed
 	case len(problems) > 0:
 		return refuse(problems), refused
-	case bytes.Equal(now, req.Object.Raw):
-		return admission.Allowed(""), unchanged
 	}
-	return admission.PatchResponseFromRaw(req.Object.Raw, now), completed
+	verdict, err := h.checkClaims(ctx, req, now, asked)
+	if err == nil && verdict.clean {
+		now, err = markChecked(req.Object.Raw, now)
+	}
+	switch {
+	case err != nil:
+		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: check the workload's claims: %w", err)), failed
+	case len(verdict.problems) > 0:
+		return refuse(verdict.problems), refused
+	case bytes.Equal(now, req.Object.Raw):
+		return admission.Allowed("").WithWarnings(verdict.warnings...), unchanged
+	}
+	return admission.PatchResponseFromRaw(req.Object.Raw, now).WithWarnings(verdict.warnings...), completed
 }
 
 func (h *workloads) validate(ctx context.Context, req admission.Request) (admission.Response, outcome) {
@@ -66,7 +76,11 @@ func (h *workloads) validate(ctx context.Context, req admission.Request) (admiss
 		}
 	}
 	asked := &claims{live: h.live, namespace: req.Namespace}
-	_, result, problems, err := h.classes.inject(ctx, req.Object.Raw, webhook.Options{Mode: h.mode, Config: h.config, SizeOfClaim: asked.size(ctx)})
+	_, result, problems, err := h.classes.inject(ctx, req.Object.Raw, webhook.Options{Mode: h.mode, Config: h.config,
+		SizeOfClaim: asked.size(ctx), OnFinding: ignoreFinding}) // mutate has checked the claims
+	if err == nil && len(result.Workloads) > 0 {
+		problems, err = h.checkShrink(ctx, req, result.Workloads[0], asked)
+	}
 	if err == nil && len(problems)+len(result.Workloads) > 0 {
 		var more []spec.Problem
 		more, err = h.permits.problems(ctx, req.Namespace)

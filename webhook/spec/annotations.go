@@ -125,7 +125,7 @@ func labelFix(name string) string {
 func podKeys() []string { return []string{KeyVolumes, KeyInject} }
 
 func volumeAttrs() []string {
-	return []string{AttrSize, AttrClass, AttrMode, AttrFS, AttrAccess, AttrTrace, AttrReplaces, AttrFrom}
+	return []string{AttrSize, AttrClass, AttrMode, AttrFS, AttrAccess, AttrTrace, AttrReplaces, AttrFrom, AttrAcceptDataLoss}
 }
 
 // administrators are keys that somebody may try, and that no pod is ever given: they would lead out of its own volumes and rights.

@@ -49,6 +49,8 @@ type Class struct {
 	Ship, ShipKeep time.Duration
 	// Bucket is where snapshots go.
 	Bucket v1alpha1.BucketSpec
+	// Reclaim is what becomes of a volume whose workload is gone; empty means Retain.
+	Reclaim v1alpha1.Reclaim
 }
 
 // Classes are the known classes by name.
@@ -75,7 +77,7 @@ func (c Classes) Names() []string {
 
 // NewClass checks a VolumeClass. The keys of its problems are field paths such as "spec.minSize".
 func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
-	c := Class{Name: name, Replicas: 1}
+	c := Class{Name: name, Replicas: 1, Reclaim: s.Reclaim}
 	var ps []Problem
 	if why := validation.IsDNS1123Subdomain(name); len(why) > 0 {
 		ps = append(ps, Problem{Key: "metadata.name", Value: name, HasValue: true, What: "is not a name",

@@ -66,16 +66,27 @@ webhooks:
   sideEffects: None
   timeoutSeconds: 5
 # A class or schedule that is wrong would stop its pods at their next start, or its snapshots. Nothing is changed: it stands here to be
-# asked before the schema, whose errors say neither what is allowed nor the fix.
+# asked before the schema, whose errors say neither what is allowed nor the fix. Updates of a Volume, and of a claim that a Volume
+# replaces, are refused if they would have no effect.
 - name: objects.remora.dev
   admissionReviewVersions: [v1]
   clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /validate-objects}}
-  rules: [{apiGroups: [remora.dev], apiVersions: [v1alpha1], operations: [CREATE, UPDATE], resources: [volumeclasses, snapshotschedules]}]
+  rules:
+  - {apiGroups: [remora.dev], apiVersions: [v1alpha1], operations: [CREATE, UPDATE], resources: [volumeclasses, snapshotschedules]}
+  - {apiGroups: [remora.dev], apiVersions: [v1alpha1], operations: [UPDATE], resources: [volumes]}
+  - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [persistentvolumeclaims]}
   objectSelector:
     matchExpressions: [{key: remora.dev/revision, operator: DoesNotExist}]
   matchConditions:
   - name: changes
     expression: request.operation != 'UPDATE' || !has(object.spec) || object.spec != oldObject.spec
+  - name: not-by-remora
+    expression: request.kind.kind != 'Volume' || !request.userInfo.username.startsWith('system:serviceaccount:remora-system:')
+  - name: claim-modified
+    expression: >-
+      request.kind.kind != 'PersistentVolumeClaim' || object.spec.resources != oldObject.spec.resources ||
+      has(object.spec.volumeAttributesClassName) && (!has(oldObject.spec.volumeAttributesClassName) ||
+      object.spec.volumeAttributesClassName != oldObject.spec.volumeAttributesClassName)
   failurePolicy: Ignore
   sideEffects: None
   timeoutSeconds: 5

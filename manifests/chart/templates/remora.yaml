@@ -1315,8 +1315,8 @@ spec:
   - expression: '!has(oldObject.status) || has(object.status) && object.status ==
       oldObject.status'
     message: 'the status of a Volume follows its log, and a wrong one can lose data;
-      allowed: spec.replicas, spec.reclaim, spec.keepFor; for the rest see kubectl
-      remora --help'
+      allowed: spec.size, spec.replicas, spec.reclaim, spec.keepFor; for the rest
+      see kubectl remora --help'
 {{- end }}
 {{- if eq .Values.mode "node" }}
 ---
@@ -1798,6 +1798,13 @@ webhooks:
   - expression: request.operation != 'UPDATE' || !has(object.spec) || object.spec
       != oldObject.spec
     name: changes
+  - expression: request.kind.kind != 'Volume' || !request.userInfo.username.startsWith('system:serviceaccount:{{ .Release.Namespace }}:')
+    name: not-by-remora
+  - expression: request.kind.kind != 'PersistentVolumeClaim' || object.spec.resources
+      != oldObject.spec.resources || has(object.spec.volumeAttributesClassName) &&
+      (!has(oldObject.spec.volumeAttributesClassName) || object.spec.volumeAttributesClassName
+      != oldObject.spec.volumeAttributesClassName)
+    name: claim-modified
   name: objects.remora.dev
   objectSelector:
     matchExpressions:
@@ -1814,6 +1821,22 @@ webhooks:
     resources:
     - volumeclasses
     - snapshotschedules
+  - apiGroups:
+    - remora.dev
+    apiVersions:
+    - v1alpha1
+    operations:
+    - UPDATE
+    resources:
+    - volumes
+  - apiGroups:
+    - ""
+    apiVersions:
+    - v1
+    operations:
+    - UPDATE
+    resources:
+    - persistentvolumeclaims
   sideEffects: None
   timeoutSeconds: 5
 ---
