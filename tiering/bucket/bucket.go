@@ -122,7 +122,7 @@ func (b *Bucket) GetAll(ctx context.Context, key string, limit int) ([]byte, Inf
 	for {
 		n, info, err := b.Get(ctx, key, p, 0)
 		switch {
-		case errors.Is(err, io.ErrUnexpectedEOF):
+		case errors.Is(err, io.ErrUnexpectedEOF) && !retried(err): // else the response was cut off, not the object
 			return p[:n], info, nil
 		case err != nil:
 			return nil, info, err

@@ -22,6 +22,8 @@ type Faults struct {
 
 	Stall time.Duration // how long a request that stalls says nothing; 0 is 30 s
 
+	Quota int64 // every Put fails with ErrNoRoom while the objects have this many bytes or more; 0: none
+
 	NoIfNoneMatch, NoIfMatch bool // as with a server that does not know the condition
 }
 

@@ -44,6 +44,9 @@ func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c buck
 		return "", err
 	}
 	defer e.mu.Unlock()
+	if e.faults.Quota > 0 && e.size() >= e.faults.Quota {
+		return "", bucket.ErrNoRoom
+	}
 	if e.hits(e.faults.Late) {
 		e.late = append(e.late, latePut{e.requests + e.random.IntN(100), key, content, body.CRC32C, c})
 		return "", fmt.Errorf("%w: the connection broke", bucket.ErrUnavailable)
@@ -152,6 +155,20 @@ func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Obj
 		}
 	}
 	return objects, "", nil
+}
+
+// Size returns the bytes of all objects.
+func (e *Endpoint) Size() int64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.size()
+}
+
+func (e *Endpoint) size() (bytes int64) {
+	for _, o := range e.objects {
+		bytes += o.info.Size
+	}
+	return bytes
 }
 
 // Keys are the names of all objects that are there, in order.

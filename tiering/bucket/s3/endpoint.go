@@ -42,7 +42,7 @@ func New(cfg Config) (*Endpoint, error) {
 	}
 	e := &Endpoint{cfg: cfg, place: p, creds: credentials.New(cfg.provider())}
 	client, err := minio.NewCore(p.host, &minio.Options{
-		Creds: e.creds, Secure: p.secure, Transport: transport, Region: p.region, BucketLookup: p.lookup,
+		Creds: e.creds, Secure: p.secure, Transport: proxyFilter{transport}, Region: p.region, BucketLookup: p.lookup,
 		MaxRetries:      1,    // package bucket tries again, and knows what it may
 		TrailingHeaders: true, // allows a checksum in the header, too
 	})
@@ -72,6 +72,9 @@ func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c buck
 	info, err := e.client.PutObject(ctx, e.place.bucket, e.object(key), content, body.Size, "", "", opts)
 	if err != nil {
 		return "", e.explain(ctx, err, c)
+	}
+	if info.ETag == "" { // S3 returns one for every object that it has stored
+		return "", e.unreachable(&proxyError{"200 OK without an ETag"})
 	}
 	return bucket.ETag(info.ETag), nil
 }
@@ -121,7 +124,7 @@ func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, 
 func (e *Endpoint) Head(ctx context.Context, key string) (bucket.Info, error) {
 	object, err := e.client.StatObject(ctx, e.place.bucket, e.object(key), minio.StatObjectOptions{Checksum: true})
 	if err != nil {
-		return bucket.Info{}, e.explain(ctx, err, bucket.Condition{})
+		return bucket.Info{}, e.confirmHead(ctx, key, e.explain(ctx, err, bucket.Condition{}))
 	}
 	return describe(object), nil
 }

@@ -94,6 +94,10 @@ func (e *Endpoint) refusal(r minio.ErrorResponse, c bucket.Condition) error {
 
 // unreachable is the error of a request that got no answer.
 func (e *Endpoint) unreachable(err error) error {
+	if proxy, ok := errors.AsType[*proxyError](err); ok {
+		return fmt.Errorf("%w: %w; if this lasts, check that %v is the S3 endpoint, and check any proxy in "+
+			"front of it", bucket.ErrUnavailable, proxy, e.place)
+	}
 	if errors.Is(err, http.ErrSchemeMismatch) {
 		return fmt.Errorf("%w: %s does not speak TLS; write http://", bucket.ErrAddress, e.place.host)
 	}
