@@ -33,6 +33,7 @@ type classBucket struct {
 	config authority.Bucket
 	read   time.Time
 	end    bucket.Endpoint // nil: not checked yet
+	full   bucket.Endpoint // the last that failed its check only because the bucket is full
 }
 
 // unknownBucket is a bucket.ErrNoBucket whose cause is in the cluster: the bucket itself may well be there.
@@ -58,19 +59,49 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 			return nil, fmt.Errorf("%w: class %s cannot be read: %w", bucket.ErrUnavailable, class, err)
 		case err != nil: // what was said last holds while the API server is away
 		case config.URL != c.config.URL || config.Secret != c.config.Secret || !maps.Equal(config.Variables, c.config.Variables):
-			c.config, c.end = config, nil
+			c.config, c.end, c.full = config, nil, nil
 		}
 		c.read = time.Now()
 	}
-	var err error
-	if c.end == nil {
-		c.end, err = b.connect(ctx, class, c.config)
+	if c.end != nil {
+		return c.end, nil
 	}
-	return c.end, err
+	return b.check(ctx, class, c)
 }
 
-// connect refuses a bucket that cannot be relied on.
-func (b *buckets) connect(ctx context.Context, class string, from authority.Bucket) (bucket.Endpoint, error) {
+// check refuses a bucket that cannot be relied on. A full bucket cannot be checked, because the check
+// writes. It is opened for reads and deletes, which restores and freeing space depend on.
+func (b *buckets) check(ctx context.Context, class string, c *classBucket) (_ bucket.Endpoint, err error) {
+	end := c.full
+	if end == nil {
+		end, err = b.connect(class, c.config)
+	}
+	if err == nil {
+		err = bucket.New(end, bucket.Config{Patience: time.Nanosecond}).Check(ctx) // the client tries again
+	}
+	switch {
+	case errors.Is(err, bucket.ErrNoRoom):
+		c.full = end
+		return fullBucket{end, err}, nil
+	case err != nil:
+		return nil, fmt.Errorf("bucket of class %s: %w", class, err)
+	}
+	c.end, c.full = end, nil
+	return end, nil
+}
+
+// fullBucket refuses writes, so that none reaches a bucket whose conditional PUTs are unchecked.
+type fullBucket struct {
+	bucket.Endpoint
+	err error
+}
+
+// Put implements bucket.Endpoint.
+func (f fullBucket) Put(context.Context, string, bucket.Body, bucket.Condition) (bucket.ETag, error) {
+	return "", f.err
+}
+
+func (b *buckets) connect(class string, from authority.Bucket) (bucket.Endpoint, error) {
 	cfg := s3.FromEnvironment(func(name string) string { return from.Variables[name] }, from.URL)
 	cfg.CredentialsFix = "correct AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the Secret " + from.Secret
 	if pem := cfg.CAFile; pem != "" { // the Secret has the certificates themselves
@@ -79,12 +110,5 @@ func (b *buckets) connect(ctx context.Context, class string, from authority.Buck
 			return nil, err
 		}
 	}
-	end, err := s3.New(cfg)
-	if err == nil {
-		err = bucket.New(end, bucket.Config{Patience: time.Nanosecond}).Check(ctx) // the client tries again
-	}
-	if err != nil {
-		return nil, fmt.Errorf("bucket of class %s: %w", class, err)
-	}
-	return end, nil
+	return s3.New(cfg)
 }

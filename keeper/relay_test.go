@@ -95,6 +95,23 @@ func TestTheRelayIsABucket(t *testing.T) {
 	require.True(t, bytes.Equal(large, got), "more than one range")
 }
 
+// TestFullBucketAllowsReadsAndDeletes: a keeper that starts while the bucket is over its quota.
+func TestFullBucketAllowsReadsAndDeletes(t *testing.T) {
+	r, ctx := newRelayRig(t), t.Context()
+	content := bucket.Bytes(make([]byte, 100))
+	_, err := r.objects.Put(ctx, "tenant/shop/v/1", content, bucket.Condition{})
+	require.NoError(t, err)
+	r.objects.Fail(faulty.Faults{Quota: 100})
+	shop := r.of(r.ca, "shop", "backed")
+	_, err = shop.Put(ctx, "v/2", content, bucket.Condition{})
+	require.ErrorIs(t, err, bucket.ErrNoRoom)
+	_, _, err = shop.Get(ctx, "v/1", make([]byte, 100), 0, "")
+	require.NoError(t, err)
+	require.NoError(t, shop.Delete(ctx, "v/1"))
+	_, err = shop.Put(ctx, "v/2", content, bucket.Condition{})
+	require.NoError(t, err)
+}
+
 func TestATenantReachesItsOwnPrefixAlone(t *testing.T) {
 	r, ctx := newRelayRig(t), t.Context()
 	shop, bank := r.of(r.ca, "shop", "backed"), r.of(r.ca, "bank", "backed")
