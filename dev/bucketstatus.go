@@ -53,6 +53,8 @@ type ColdVerdict struct {
 	Bytes  int64    `json:"bytes"`
 	Lost   []string `json:"lost"` // paths of files
 	Damage string   `json:"damage,omitempty"`
+	// Elsewhere is set if no snapshot in this bucket lists the content, as with a wrong URL.
+	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
 // VerifyCold has a volume's sidecar look for its cold data, and with read download all of it. It returns nil
@@ -72,4 +74,18 @@ func VerifyCold(ctx context.Context, dir, volume string, read bool) (verdict *Co
 		}
 	}
 	return verdict, err
+}
+
+// AllOnDisk reports whether the remora dev on dir has a volume mounted with none of its content only
+// in the bucket.
+func AllOnDisk(ctx context.Context, dir, volume string) bool {
+	r, _ := Status(ctx, dir) // none need run
+	for _, p := range r.Pods {
+		for _, v := range p.Volumes {
+			if tenant(&p)+v.Volume == volume && v.State == status.Mounted {
+				return v.InBucket == 0
+			}
+		}
+	}
+	return false
 }

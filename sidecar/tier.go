@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -42,6 +43,7 @@ func (s *sidecar) attachTier(g *replication.Group, o *v1alpha1.Volume, r *diskdi
 	t, err := cold.Open(cold.Config{
 		Replica: g, ID: r.Info().Replica.String(), FS: s.cfg.fs, Dir: r.Path(), Logger: logger,
 		Catalogue: &catalogue.Client{Bucket: s.snapshots.bucket, Volume: id, Keys: keys, Now: s.cfg.now},
+		Name:      strings.TrimPrefix(o.Namespace+"."+name, "default."),
 		PeersRoom: g.PeersRoom,
 		PeersHot: func(ctx context.Context) []store.Want {
 			if s.mountedAs(name) != nil {

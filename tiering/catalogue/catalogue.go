@@ -44,17 +44,39 @@ func (cl *Client) Catalogue(ctx context.Context) (*pack.Catalogue, error) {
 
 var errNone = fmt.Errorf("%w: the bucket has none of this volume", ErrNoSnapshot)
 
-// read returns an empty catalogue without a tag where there is none.
+// read returns an empty catalogue without a tag for a volume that has never had one. A catalogue
+// that was lost or is corrupt is ErrNeedsRepair.
 func (cl *Client) read(ctx context.Context) (*pack.Catalogue, bucket.ETag, error) {
+	for range maxTries {
+		c, tag, err := cl.get(ctx)
+		if !errors.Is(err, bucket.ErrNotFound) {
+			return c, tag, cl.explainCorruption(ctx, err)
+		}
+		if used, err := cl.hadCatalogue(ctx); err != nil || !used {
+			return &pack.Catalogue{}, "", err
+		}
+		// Another process may have created the catalogue and the evidence since the GET.
+		if _, err := cl.Bucket.Head(ctx, cl.Volume.Catalogue()); errors.Is(err, bucket.ErrNotFound) {
+			return nil, "", cl.missing()
+		} else if err != nil {
+			return nil, "", err
+		}
+	}
+	return nil, "", fmt.Errorf("read %s: %w: HEAD finds it, and GET does not", cl.Volume.Catalogue(),
+		bucket.ErrUnavailable)
+}
+
+func (cl *Client) get(ctx context.Context) (*pack.Catalogue, bucket.ETag, error) {
 	b, info, err := cl.Bucket.GetAll(ctx, cl.Volume.Catalogue(), pack.MaxDocument)
-	if errors.Is(err, bucket.ErrNotFound) {
-		return &pack.Catalogue{}, "", nil
-	} else if err != nil {
+	if err != nil {
 		return nil, "", err
 	}
 	c, err := pack.OpenCatalogue(cl.Volume.Catalogue(), b, cl.Keys)
 	return c, info.ETag, err
 }
+
+// maxTries bounds the loops that a server with inconsistent responses would keep running forever.
+const maxTries = 100
 
 // Manifest reads that of a snapshot which is stored.
 func (cl *Client) Manifest(ctx context.Context, n pack.Number) (*pack.Manifest, error) {
@@ -91,14 +113,13 @@ var errDone = errors.New("nothing to change")
 // edit changes the catalogue. change is called again if somebody else has written meanwhile, and may then
 // find its own work done: the answer to a PUT can be lost.
 func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) error {
-	const tries = 100 // a server whose tags never fit must not keep us for ever
 	key := cl.Volume.Catalogue()
-	for range tries {
+	for range maxTries {
 		c, tag, err := cl.read(ctx)
 		if err != nil {
 			return err
 		}
-		segments := c.HeldSegments()
+		segments, condemned, shipping := c.HeldSegments(), len(c.Garbage), c.Shipping.Held
 		if refusal := change(c); refusal != nil {
 			info, err := cl.Bucket.Head(ctx, key) // no If-Match tells that this catalogue was an old one
 			switch {
@@ -118,20 +139,27 @@ func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) 
 		if err != nil {
 			return err
 		}
-		if _, err = cl.Bucket.Replace(ctx, key, tag, b); !errors.Is(err, bucket.ErrChanged) {
+		if _, err = cl.Bucket.Replace(ctx, key, tag, b); errors.Is(err, bucket.ErrNoRoom) {
+			return &refusedEdit{err, c.Garbage[min(condemned, len(c.Garbage)):], shipping}
+		} else if !errors.Is(err, bucket.ErrChanged) {
 			return err
 		}
 	}
-	return fmt.Errorf("write %s: %w, %d times in a row; try again", key, bucket.ErrChanged, tries)
+	return fmt.Errorf("write %s: %w, %d times in a row; try again", key, bucket.ErrChanged, maxTries)
 }
 
 // removeAutomatic removes the automatic snapshots that are neither pinned nor the newest.
 func (cl *Client) removeAutomatic(c *pack.Catalogue) {
 	for _, s := range slices.Clone(c.Snapshots) {
-		if s.Automatic && s.Phase == pack.Stored && s.Number != c.Newest().Number && len(s.PinsAt(cl.now())) == 0 {
+		if cl.expired(c, s) {
 			cl.remove(c, s.Number)
 		}
 	}
+}
+
+// expired reports whether s is an automatic snapshot that nothing needs any more.
+func (cl *Client) expired(c *pack.Catalogue, s pack.Snapshot) bool {
+	return s.Automatic && s.Phase == pack.Stored && s.Number != c.Newest().Number && len(s.PinsAt(cl.now())) == 0
 }
 
 // condemn makes garbage of the packs that no snapshot holds.

@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// withSnapshots is a bucket with n snapshots, each of one pack of 4 bytes.
+// withSnapshots is a bucket with n snapshots, each of one pack of 4 bytes and a manifest of 1.
 func withSnapshots(t *testing.T, n int) (*catalogue.Client, *faulty.Endpoint) {
 	end := faulty.New()
 	cl := &catalogue.Client{Bucket: bucket.New(end, bucket.Config{}), Volume: volume}
@@ -23,6 +23,8 @@ func withSnapshots(t *testing.T, n int) (*catalogue.Client, *faulty.Endpoint) {
 		require.NoError(t, err)
 		id := pack.ID{Upload: b.Number}
 		_, err = cl.Bucket.PutNew(t.Context(), volume.Pack(id), bucket.Bytes([]byte("pack")))
+		require.NoError(t, err)
+		_, err = cl.Bucket.PutNew(t.Context(), volume.Manifest(b.Number), bucket.Bytes([]byte("m")))
 		require.NoError(t, err)
 		_, err = cl.Commit(t.Context(), &pack.Manifest{Number: b.Number, Packs: []pack.Info{{ID: id}}}, 1)
 		require.NoError(t, err)
@@ -65,9 +67,9 @@ func TestGrace(t *testing.T) {
 		time.Sleep(catalogue.Grace - time.Second)
 		require.Equal(t, catalogue.Swept{Next: time.Now().UTC().Add(time.Second)}, sweep(catalogue.SweepOptions{}))
 		time.Sleep(time.Second)
-		require.Equal(t, catalogue.Swept{Objects: 1, Bytes: 4}, sweep(catalogue.SweepOptions{DryRun: true}))
-		require.Equal(t, catalogue.Swept{Objects: 1, Bytes: 4}, sweep(catalogue.SweepOptions{}))
-		require.Equal(t, []string{"v/uid/catalogue", "v/uid/pack/2-0"}, end.Keys())
+		require.Equal(t, catalogue.Swept{Objects: 2, Bytes: 5}, sweep(catalogue.SweepOptions{DryRun: true}))
+		require.Equal(t, catalogue.Swept{Objects: 2, Bytes: 5}, sweep(catalogue.SweepOptions{}))
+		require.Equal(t, []string{"v/uid/catalogue", "v/uid/pack/2-0", "v/uid/snapshot/2"}, end.Keys())
 	})
 }
 
@@ -77,7 +79,7 @@ func TestLostCatalogue(t *testing.T) {
 	require.NoError(t, end.Delete(t.Context(), volume.Catalogue()))
 	_, err := cl.Begin(t.Context(), catalogue.Request{Admit: anybody, Names: 1})
 	require.ErrorIs(t, err, catalogue.ErrOutdated)
-	require.Equal(t, []string{"v/uid/pack/1-0"}, end.Keys())
+	require.Equal(t, []string{"v/uid/pack/1-0", "v/uid/snapshot/1"}, end.Keys())
 }
 
 // TestCommitNeedsItsPacks: a snapshot that names a pack which may be deleted under it does not count.

@@ -17,19 +17,29 @@ var ErrPinned = errors.New("the snapshot is in use")
 var ErrUnfinished = errors.New("the snapshot is being uploaded, or was broken off")
 
 // Delete removes a snapshot; one that is unfinished only with abort, which makes its upload fail. It returns
-// ErrNoSnapshot, ErrPinned or ErrUnfinished. What other snapshots need stays.
+// ErrNoSnapshot, ErrPinned, ErrUnfinished or ErrStillListed. What other snapshots need stays.
 func (cl *Client) Delete(ctx context.Context, n pack.Number, abort bool) error {
-	return cl.delete(ctx, n, abort, false)
+	return cl.delete(ctx, n, deleteOptions{abort: abort})
+}
+
+// DeleteMember is Delete for a member of a group snapshot: the group's own pin does not count.
+func (cl *Client) DeleteMember(ctx context.Context, n pack.Number, group string) error {
+	return cl.delete(ctx, n, deleteOptions{ownPin: GroupPin + group})
 }
 
 // ForceDelete removes a snapshot whoever needs it. Those who have pinned it lose content.
 func (cl *Client) ForceDelete(ctx context.Context, n pack.Number) error {
-	return cl.delete(ctx, n, true, true)
+	return cl.delete(ctx, n, deleteOptions{abort: true, force: true})
 }
 
-func (cl *Client) delete(ctx context.Context, n pack.Number, abort, force bool) error {
+type deleteOptions struct {
+	abort, force bool
+	ownPin       string // the ID of a pin that does not prevent the deletion
+}
+
+func (cl *Client) delete(ctx context.Context, n pack.Number, o deleteOptions) error {
 	tried := false
-	return cl.edit(ctx, func(c *pack.Catalogue) error {
+	return cl.editToDelete(ctx, o.force, func(c *pack.Catalogue) error {
 		s := c.Find(n)
 		switch {
 		case n == 0:
@@ -39,27 +49,40 @@ func (cl *Client) delete(ctx context.Context, n pack.Number, abort, force bool) 
 		case s == nil:
 			_, err := Stored(c, n)
 			return err
-		case s.Phase == pack.Uploading && !abort:
+		case s.Phase == pack.Uploading && !o.abort:
 			return ErrUnfinished
 		}
-		if pins := s.PinsAt(cl.now()); len(pins) > 0 && !force {
-			return cl.inUse(pins[0])
+		if pins := cl.otherPins(s, o.ownPin); len(pins) > 0 && !o.force {
+			return cl.InUse(pins[0])
 		}
-		if s == c.Base() || len(c.Snapshots) == 1 {
-			endChain(c)
+		if err := cl.checkUnused(ctx, c.Numbers+1); err != nil { // a forgotten snapshot may share its packs
+			return err
 		}
-		cl.remove(c, n)
+		cl.removeWithLog(c, s)
 		tried = true
 		return nil
 	})
 }
 
-func (cl *Client) inUse(p pack.Pin) error {
+// removeWithLog removes a snapshot, and ends the chain of segments that depends on it.
+func (cl *Client) removeWithLog(c *pack.Catalogue, s *pack.Snapshot) {
+	if s == c.Base() || len(c.Snapshots) == 1 {
+		endChain(c)
+	}
+	cl.remove(c, s.Number)
+}
+
+// InUse returns the ErrPinned that explains a pin, and how to end it.
+func (cl *Client) InUse(p pack.Pin) error {
 	const gone = "if that volume is gone for good, add --force"
 	switch {
 	case p.ID == pack.LogPin:
 		return fmt.Errorf("%w: the shipped log of %s builds on it, and it goes by itself after shipKeep; to "+
 			"delete it now, with the moments behind it, add --force", ErrPinned, p.For)
+	case p.ID == RepairPin:
+		return fmt.Errorf("%w: the catalogue was rebuilt, and volumes with cold data or a lazy restore have until "+
+			"%s to pin it again; once each of them has run for two minutes, or if there are none, end the wait "+
+			"with remora bucket repair --hold 0", ErrPinned, p.Until.Format(time.RFC3339))
 	case p.ID == GroupPin+p.For:
 		return fmt.Errorf("%w: it is a part of a group: remora snapshot group delete %s", ErrPinned, p.For)
 	case p.Replica != "":
@@ -78,7 +101,7 @@ func (cl *Client) Prune(ctx context.Context, keep int) (deleted []pack.Number, e
 	if keep <= 0 {
 		return nil, nil
 	}
-	err = cl.edit(ctx, func(c *pack.Catalogue) error {
+	err = cl.editToDelete(ctx, false, func(c *pack.Catalogue) error {
 		deleted = nil
 		uncounted := func(s pack.Snapshot) bool { return s.Phase != pack.Stored || s.Automatic || s.Schedule != "" }
 		stored := slices.DeleteFunc(slices.Clone(c.Snapshots), uncounted)

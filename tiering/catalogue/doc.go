@@ -17,4 +17,7 @@
 //
 // What must always hold: a name that is condemned is never held again. That is why a sweep is safe whatever
 // its clock says, however old the catalogue is that it has read, and however long it pauses.
+//
+// A bucket over its quota refuses that PUT; editToDelete describes how snapshots are deleted there. A
+// catalogue that is missing or corrupt is never replaced by an empty one: see ErrNeedsRepair.
 package catalogue

@@ -3,6 +3,7 @@ package catalogue
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/remora-storage/remora/tiering/pack"
@@ -10,6 +11,9 @@ import (
 
 // ErrChainEnded: the catalogue has a newer chain of segments, or has let go of this one's.
 var ErrChainEnded = errors.New("the catalogue does not hold this part of the log")
+
+// UnknownChain is pack.Shipping.Chain in a rebuilt catalogue, until the shipper reserves more names.
+const UnknownChain = math.MaxUint32
 
 // Reservation is of names for segments of the log.
 type Reservation struct {
@@ -29,6 +33,9 @@ func (cl *Client) ReserveSegments(ctx context.Context, r Reservation) error {
 			if err := r.Admit(last); err != nil {
 				return err
 			}
+		}
+		if now.Owner.Equal(r.Owner) && now.Chain == UnknownChain && r.Chain <= now.Held.First {
+			now.Chain, now.Keep = r.Chain, r.Keep
 		}
 		if now.Owner.Equal(r.Owner) && now.Chain == r.Chain {
 			base := c.Base()
@@ -62,7 +69,7 @@ func (cl *Client) Rebase(ctx context.Context, n pack.Number, log pack.Log) error
 		case s.Log != pack.Log{}:
 			return ErrChainEnded
 		case old != nil && old.Log.First == log.First: // it has no moment that the new one has not
-			old.Log = pack.Log{}
+			old.Log, old.Pins = pack.Log{}, cl.otherPins(old, pack.LogPin)
 		case old != nil:
 			old.Log.End, old.Log.Stored = log.First+1, log.First+1
 		}

@@ -3,6 +3,8 @@ package catalogue
 import (
 	"context"
 	"crypto/rand"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -29,13 +31,32 @@ func (cl *Client) PinForever(ctx context.Context, n pack.Number, id, volume stri
 }
 
 func (cl *Client) pin(ctx context.Context, n pack.Number, p pack.Pin) error {
-	return cl.edit(ctx, func(c *pack.Catalogue) error {
+	renews := false
+	err := cl.edit(ctx, func(c *pack.Catalogue) error {
 		s, err := Stored(c, n)
 		if err == nil {
-			s.Pins = append(cl.otherPins(s, p.ID), p)
+			others := cl.otherPins(s, p.ID)
+			n, renews = s.Number, len(others) < len(s.PinsAt(cl.now()))
+			s.Pins = append(others, p)
 		}
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	if err = cl.checkManifest(ctx, n); errors.Is(err, ErrNoSnapshot) && !renews {
+		err = errors.Join(err, cl.Unpin(ctx, n, p.ID))
+	}
+	return err
+}
+
+// checkManifest completes a pin: a deletion from a full bucket shows only in the missing manifest.
+func (cl *Client) checkManifest(ctx context.Context, n pack.Number) error {
+	ok, err := cl.exists(ctx, cl.Volume.Manifest(n))
+	if err == nil && !ok {
+		return fmt.Errorf("%w: its manifest %s does not exist", ErrNoSnapshot, cl.Volume.Manifest(n))
+	}
+	return err
 }
 
 // Unpin removes a pin, if it is there.

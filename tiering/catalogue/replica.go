@@ -20,7 +20,7 @@ type Move struct {
 // MovePin returns bucket.ErrChanged unless the pin is at From or To. It always writes, so after a success no
 // earlier move can arrive late.
 func (cl *Client) MovePin(ctx context.Context, m Move) error {
-	return cl.edit(ctx, func(c *pack.Catalogue) error {
+	err := cl.edit(ctx, func(c *pack.Catalogue) error {
 		if at := c.PinnedBy(m.Replica); at != m.From && at != m.To || c.Numbers == 0 {
 			return fmt.Errorf("pin of replica %s: %w", m.Replica, bucket.ErrChanged)
 		}
@@ -45,4 +45,8 @@ func (cl *Client) MovePin(ctx context.Context, m Move) error {
 		}
 		return err
 	})
+	if err != nil || m.To == 0 {
+		return err
+	}
+	return cl.checkManifest(ctx, m.To)
 }

@@ -3,6 +3,7 @@ package catalogue
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -27,7 +28,7 @@ type Swept struct {
 
 // Sweep deletes the garbage that is due. If it breaks off, the next one does the rest.
 func (cl *Client) Sweep(ctx context.Context, o SweepOptions) (s Swept, err error) {
-	c, _, err := cl.read(ctx)
+	c, err := cl.readExpired(ctx, o)
 	if err != nil {
 		return s, err
 	}
@@ -49,7 +50,7 @@ func (cl *Client) Sweep(ctx context.Context, o SweepOptions) (s Swept, err error
 	if len(done) == 0 || o.DryRun {
 		return s, nil
 	}
-	return s, cl.edit(ctx, func(c *pack.Catalogue) error {
+	err = cl.edit(ctx, func(c *pack.Catalogue) error {
 		var left []pack.Garbage
 		for _, g := range c.Garbage {
 			if done[g] && g.Deleted {
@@ -65,6 +66,33 @@ func (cl *Client) Sweep(ctx context.Context, o SweepOptions) (s Swept, err error
 		c.Garbage = left
 		return nil
 	})
+	if errors.Is(err, bucket.ErrNoRoom) { // the space is free, and the next sweep records that
+		return s, nil
+	}
+	return s, err
+}
+
+// readExpired returns the catalogue without the automatic snapshots whose last pin has run out.
+// Every edit removes those, but the catalogue of a deleted volume gets no more edits.
+func (cl *Client) readExpired(ctx context.Context, o SweepOptions) (*pack.Catalogue, error) {
+	c, _, err := cl.read(ctx)
+	if err != nil || !slices.ContainsFunc(c.Snapshots, func(s pack.Snapshot) bool { return cl.expired(c, s) }) {
+		return c, err
+	}
+	if o.DryRun {
+		segments := c.HeldSegments()
+		cl.removeAutomatic(c)
+		cl.condemn(c)
+		cl.condemnSegments(c, segments)
+		return c, nil
+	}
+	if err := cl.edit(ctx, func(*pack.Catalogue) error { return nil }); errors.Is(err, bucket.ErrNoRoom) {
+		return c, nil
+	} else if err != nil {
+		return nil, err
+	}
+	c, _, err = cl.read(ctx)
+	return c, err
 }
 
 // sweepObject looks first: in a bucket with versions, a DELETE of what is not there would leave a marker.

@@ -40,6 +40,9 @@ type Begun struct {
 	Inherited []pack.Range
 	Base      pack.Number // the newest snapshot that is stored; 0: none
 	Resumes   bool        // it takes the place of one that was unfinished
+
+	BaseHasColdData bool // a replica has pinned Base
+	NewOwner        bool // another owner began the previous upload
 }
 
 // Begin takes the next number. An upload that was not finished ends here, whoever runs it.
@@ -48,12 +51,12 @@ func (cl *Client) Begin(ctx context.Context, r Request) (b Begun, err error) {
 		if err := r.Admit(c.Owner); err != nil {
 			return err
 		}
-		b = Begun{Number: c.Numbers + 1}
+		b = Begun{Number: c.Numbers + 1, NewOwner: !c.Owner.Equal(r.Owner)}
 		if err := cl.checkUnused(ctx, b.Number); err != nil {
 			return err
 		}
 		if newest := c.Newest(); newest != nil {
-			b.Base = newest.Number
+			b.Base, b.BaseHasColdData = newest.Number, hasColdData(*newest)
 		}
 		if len(c.Snapshots) > 0 {
 			last := c.Snapshots[len(c.Snapshots)-1]
@@ -80,8 +83,7 @@ func (cl *Client) Begin(ctx context.Context, r Request) (b Begun, err error) {
 func (cl *Client) checkUnused(ctx context.Context, n pack.Number) error {
 	for _, key := range []string{cl.Volume.Manifest(n), cl.Volume.Pack(pack.ID{Upload: n})} {
 		if _, err := cl.Bucket.Head(ctx, key); err == nil {
-			return fmt.Errorf("%w: it does not know %s; put the newest %s back, or take another prefix in the "+
-				"bucket's URL if the volume has no cold data", ErrOutdated, key, cl.Volume.Catalogue())
+			return cl.NeedsRepair(fmt.Errorf("%w: it does not list %s", ErrOutdated, key))
 		} else if !errors.Is(err, bucket.ErrNotFound) {
 			return err
 		}

@@ -56,6 +56,9 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 		if err != nil {
 			return err
 		}
+		if o := t.origin.Load(); o != nil && !o.leaving {
+			t.warn(ctx, "cannot check the pin on the restored snapshot, retrying", o.repin(ctx, t.cfg.Name))
+		}
 		r := &round{t: t, s: s, from: t.pinned, checked: map[pack.ID]bool{}}
 		if evicting || t.usage.crowded() {
 			err = r.evictColdest(ctx)

@@ -156,7 +156,7 @@ func (f *fetch) fromOwn(ctx context.Context, anew bool) error {
 func (f *fetch) from(ctx context.Context, from *restore.Snapshot, unchanged meta.Bitmap) error {
 	w := f.h.Want
 	w.Blocks = f.left
-	pieces, err := from.Locate(ctx, w)
+	pieces, err := from.LocateReadable(ctx, w)
 	for i := 0; i < len(pieces) && err == nil; i++ {
 		p := pieces[i]
 		switch p.Blocks = same(&p, f.h, false).Or(p.Blocks.And(unchanged)); {

@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -24,6 +25,7 @@ type origin struct {
 	source   *catalogue.Client
 	snapshot atomic.Pointer[restore.Snapshot]
 	sure     bool // of its pin; guarded by Tier.rounding
+	leaving  bool // the pin was released on purpose; guarded by Tier.rounding
 }
 
 func readOrigin(cfg *Config) (*origin, error) {
@@ -49,10 +51,17 @@ func readOrigin(cfg *Config) (*origin, error) {
 	return o, nil
 }
 
+var errNoOrigin = errors.New("this bucket has nothing of the source volume, so check its URL")
+
 // open returns the snapshot, to be read into a store.
 func (o *origin) open(ctx context.Context, s *store.Store) (*restore.Snapshot, error) {
 	if o.snapshot.Load() == nil {
 		m, err := o.source.Manifest(ctx, o.Number)
+		if errors.Is(err, bucket.ErrNotFound) {
+			if _, errCatalogue := o.source.Catalogue(ctx); errors.Is(errCatalogue, catalogue.ErrNoSnapshot) {
+				err = fmt.Errorf("%w: %w", errNoOrigin, err)
+			}
+		}
 		if err != nil {
 			return nil, fmt.Errorf("the volume was restored from the bucket %s, and needs it: %w", o.Bucket, err)
 		}
@@ -92,7 +101,7 @@ func (t *Tier) leaveOrigin(ctx context.Context, s *store.Store) error {
 	if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
 		return err
 	}
-	o.sure = false
+	o.sure, o.leaving = false, true
 	if err := o.source.Unpin(ctx, o.Number, o.Pin); err != nil {
 		return err
 	}

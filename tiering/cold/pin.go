@@ -36,8 +36,9 @@ func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 	if to == nil && s.Counts().EvictedBytes > 0 && t.origin.Load() == nil {
 		t.warn(ctx, "cold data cannot be read: give --bucket the URL that it was evicted to", errNotThere)
 	}
-	t.unpinned.Store(move.From == 0 && move.To == 0)
-	if move.From != move.To || to != nil && (sure == nil || sure.Number != to.Number) {
+	others := t.pinnedByOthers(c) // MovePin drops the pins of replicas that were removed
+	t.unpinned.Store(move.From == 0 && move.To == 0 && len(others) == 0 && s.Counts().EvictedBytes == 0)
+	if move.From != move.To || to != nil && (sure == nil || sure.Number != to.Number) || t.anyRemoved(ctx, others) {
 		// A power cut must not bring back a state that needs the older snapshot.
 		if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
 			return err
@@ -66,6 +67,9 @@ func (t *Tier) choose(ctx context.Context, s *store.Store, c *pack.Catalogue) (*
 	}
 	if n := c.PinnedBy(t.cfg.ID); n != 0 {
 		return t.snapshot(ctx, n)
+	}
+	if s.Counts().EvictedBytes > 0 && t.origin.Load() == nil {
+		return t.findCovering(ctx, s, c)
 	}
 	return nil, nil
 }

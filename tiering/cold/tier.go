@@ -30,6 +30,7 @@ type Replica interface {
 // Config of a Tier.
 type Config struct {
 	Replica   Replica
+	Name      string            // of the volume, as users type it
 	ID        string            // of the replica
 	Catalogue *catalogue.Client // of the volume, with the store's keys
 	FS        disk.FS

@@ -2,10 +2,12 @@ package cold
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
@@ -14,6 +16,9 @@ type Verdict struct {
 	Bytes  int64    `json:"bytes"`
 	Lost   []string `json:"lost"`             // paths of the files of which the bucket lacks something
 	Damage string   `json:"damage,omitempty"` // the first that was met
+	// Elsewhere is set if no snapshot in this bucket even lists some of the content. A wrong URL looks
+	// like that, so the files may be intact.
+	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
 // Verify looks for every cold block as a reader would, and stores none. Those in the volume's own snapshots
@@ -26,9 +31,10 @@ func (t *Tier) Verify(ctx context.Context, read bool) (v Verdict, err error) {
 		for _, list := range []lister{s.Evicted, s.Missing} {
 			err := list.each(ctx, func(w store.Want) error {
 				bytes, err := t.verify(ctx, s, w, read)
-				if v.Bytes += bytes; !isLost(err) {
+				if v.Bytes += bytes; !isLost(err) || errors.Is(err, catalogue.ErrNeedsRepair) {
 					return err
 				}
+				v.Elsewhere = v.Elsewhere || !restore.IsDamage(err) || errors.Is(err, errNoOrigin)
 				if lost = append(lost, w.Ino); v.Damage == "" {
 					v.Damage = err.Error()
 				}

@@ -172,7 +172,7 @@ func (v *volume) settle() {
 }
 
 func (v *volume) upload(ctx context.Context, automatic, full bool) (pack.Number, error) {
-	s, err := snapshot.Create(ctx, upload.Config{Bucket: v.bucket, Volume: v.id, Name: string(v.id),
+	s, err := snapshot.Create(ctx, upload.Config{Bucket: v.bucket, Volume: v.id, Name: "tenant/" + string(v.id),
 		Keys: v.sealing, FS: v.fs, Dir: "disks", Rand: rand.Reader, Now: v.now, Logger: quiet, Names: 4,
 		PackBlocks: v.packs, Automatic: automatic, Full: full}, v.group, v.sync)
 	return s.Number, err

@@ -155,6 +155,9 @@ func (w *world) upload(ctx context.Context, pod, name string, at time.Time) erro
 	b, err := source.Begin(ctx, catalogue.Request{Admit: func(pack.Owner) error { return nil }, Names: 1,
 		SnapshotName: name, Time: at})
 	if err == nil {
+		_, err = source.Bucket.PutNew(ctx, source.Volume.Manifest(b.Number), bucket.Bytes(make([]byte, 1000)))
+	}
+	if err == nil {
 		_, err = source.Commit(ctx, &pack.Manifest{Number: b.Number, Time: at}, 0)
 	}
 	if err == nil {

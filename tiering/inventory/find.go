@@ -121,7 +121,7 @@ func (c *Client) namesakes(ctx context.Context, inv *Inventory, name string, mor
 		if v.Name != name && string(v.ID) != name {
 			continue
 		}
-		if _, err := c.Bucket.Head(ctx, v.ID.Catalogue()); errors.Is(err, bucket.ErrNotFound) {
+		if v.KeyID != "" && c.lacks(ctx, v.ID.Catalogue()) && c.lacks(ctx, pack.PointerKeyOf(v.KeyID)) {
 			continue // it never had a snapshot, so its key is not missed
 		}
 		var n Namesake
@@ -131,7 +131,9 @@ func (c *Client) namesakes(ctx context.Context, inv *Inventory, name string, mor
 		} else if err != nil {
 			return all, err
 		}
-		if n.Catalogue, err = n.Source.Catalogue(ctx); err != nil {
+		if n.Catalogue, err = n.Source.Catalogue(ctx); errors.Is(err, catalogue.ErrNoSnapshot) {
+			continue
+		} else if err != nil {
 			return all, err
 		}
 		if n.Catalogue.Newest() != nil {
@@ -139,6 +141,12 @@ func (c *Client) namesakes(ctx context.Context, inv *Inventory, name string, mor
 		}
 	}
 	return all, nil
+}
+
+// lacks reports whether an object is known not to exist.
+func (c *Client) lacks(ctx context.Context, key string) bool {
+	_, err := c.Bucket.Head(ctx, key)
+	return errors.Is(err, bucket.ErrNotFound)
 }
 
 func (inv *Inventory) noSnapshot(tenant, what string) error {
@@ -153,6 +161,9 @@ func (inv *Inventory) noSnapshot(tenant, what string) error {
 		hint = "for the group of that name, write @" + what
 	} else if len(names) > 0 {
 		hint = "its newest groups are " + strings.Join(names, ", ")
+	} else if inv.Nonce == "" {
+		hint += "; if it had snapshots, check the bucket's URL, or rebuild inventory/" + tenant +
+			" with remora bucket repair"
 	}
 	return fmt.Errorf("%w: namespace %s has no %s in this bucket; %s", catalogue.ErrNoSnapshot, tenant, what, hint)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/schedule"
@@ -63,42 +64,96 @@ func (c *Client) Add(ctx context.Context, g Group) error {
 }
 
 // Delete removes a group with its snapshots, or returns catalogue.ErrNoSnapshot. After another error it may
-// be Deleting: then it is not restored any more, and the next Delete or Prune goes on.
+// be Deleting: then it is not restored any more, and the next Delete or Prune goes on. In a bucket that
+// stays full, it frees the space and returns catalogue.ErrStillListed.
 func (c *Client) Delete(ctx context.Context, name string) error {
 	var g *Group
 	var sources []*catalogue.Client
 	err := c.edit(ctx, func(inv *Inventory) (err error) {
-		if g = inv.Group(name); g == nil {
+		if g, sources = inv.Group(name), nil; g == nil {
 			return inv.noSnapshot(c.Tenant, name)
 		}
-		sources = make([]*catalogue.Client, len(g.Members))
+		opened := make([]*catalogue.Client, len(g.Members))
 		for i, m := range g.Members { // first: who lacks a key changes nothing
-			if sources[i], err = c.openMember(ctx, inv, m); err != nil {
+			if opened[i], err = c.openMember(ctx, inv, m); err != nil {
 				return fmt.Errorf("%s: volume %s: %w", name, m.Volume, err)
 			}
 		}
-		g.Deleting = true
+		g.Deleting, sources = true, opened
 		return nil
 	})
-	if err != nil {
+	if g == nil && errors.Is(err, catalogue.ErrNoSnapshot) {
+		return c.deleteUnlisted(ctx, name, err)
+	} else if err != nil && (sources == nil || !errors.Is(err, bucket.ErrNoRoom)) {
 		return err
 	}
-	for i, m := range g.Members {
-		if err := deleteMember(ctx, sources[i], g, m.Number); err != nil {
-			return fmt.Errorf("%s: volume %s: %w", name, m.Volume, err)
-		}
+	if err := deleteMembers(ctx, sources, g); err != nil {
+		return err
 	}
-	return c.edit(ctx, func(inv *Inventory) error {
+	err = c.edit(ctx, func(inv *Inventory) error {
 		inv.Groups = slices.DeleteFunc(inv.Groups, func(other Group) bool { return g.Same(&other) })
 		return nil
 	})
+	if errors.Is(err, bucket.ErrNoRoom) {
+		return fmt.Errorf("%s: %w: %w", name, catalogue.ErrStillListed, err)
+	}
+	return err
+}
+
+// deleteMembers makes a second pass in a full bucket: a later member may free the space that the
+// catalogue of an earlier one needs.
+func deleteMembers(ctx context.Context, sources []*catalogue.Client, g *Group) (pending error) {
+	for range 2 {
+		pending = nil
+		for i, m := range g.Members {
+			if err := deleteMember(ctx, sources[i], g, m.Number); errors.Is(err, catalogue.ErrStillListed) {
+				pending = fmt.Errorf("%s: %w", g.Name, err)
+			} else if err != nil {
+				return fmt.Errorf("%s: volume %s: %w", g.Name, m.Volume, err)
+			}
+		}
+		if pending == nil {
+			break
+		}
+	}
+	return pending
+}
+
+// deleteUnlisted deletes the snapshots that an Add has pinned before it was interrupted. It returns
+// notFound if there are none.
+func (c *Client) deleteUnlisted(ctx context.Context, name string, notFound error) error {
+	inv, err := c.Read(ctx)
+	if err != nil {
+		return err
+	}
+	g := &Group{Name: name}
+	var sources []*catalogue.Client
+	for _, v := range inv.Volumes {
+		source, err := c.Open(ctx, v)
+		var all *pack.Catalogue
+		if err == nil {
+			all, err = source.Catalogue(ctx)
+		}
+		if err != nil { // the volume may have nothing to do with the group, and its key may be elsewhere
+			continue
+		}
+		for _, s := range all.Snapshots {
+			if slices.ContainsFunc(s.Pins, func(p pack.Pin) bool { return p.ID == g.pin() }) {
+				sources, g.Members = append(sources, source), append(g.Members, Member{Volume: v.Name, Number: s.Number})
+			}
+		}
+	}
+	if len(sources) == 0 {
+		return notFound
+	}
+	return deleteMembers(ctx, sources, g)
 }
 
 func deleteMember(ctx context.Context, source *catalogue.Client, g *Group, n pack.Number) error {
-	if err := source.Unpin(ctx, n, g.pin()); err != nil {
+	if err := source.Unpin(ctx, n, g.pin()); err != nil && !errors.Is(err, bucket.ErrNoRoom) {
 		return err
 	}
-	if err := source.Delete(ctx, n, false); err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
+	if err := source.DeleteMember(ctx, n, g.Name); err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
 		return err
 	}
 	// After the last snapshot of a volume that is gone, nobody would sweep again.

@@ -139,7 +139,7 @@ func decode(object string, b []byte, document any) error {
 	var head struct{ Version int }
 	switch {
 	case string(sum) != fmt.Sprintf("%08x", bucket.Sum(text)) || json.Unmarshal(text, &head) != nil:
-		return fmt.Errorf("%w: %s; remora key recover and remora restore work without it", pack.ErrDamaged, object)
+		return fmt.Errorf("%w: %s; remora bucket repair rebuilds it", pack.ErrDamaged, object)
 	case head.Version != version:
 		return fmt.Errorf("%w: %s has version %d", pack.ErrNewer, object, head.Version)
 	}

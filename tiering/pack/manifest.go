@@ -27,6 +27,14 @@ type Manifest struct {
 	Pages    []Page    `json:"pages"`  // of the metadata, in order
 	// Packs with what the volume has, oldest first: of a block that is in several, the last is the snapshot's.
 	Packs []Info `json:"packs"`
+	// DeadBlocks is how many blocks of Packs were known to be dead when an upload last read their indexes.
+	DeadBlocks int64 `json:"deadBlocks,omitempty"`
+
+	// The remaining fields repeat the catalogue, so that it can be rebuilt. Older manifests lack them.
+	Volume    string `json:"volume,omitempty"`
+	Name      string `json:"name,omitempty"`
+	Schedule  string `json:"schedule,omitempty"`
+	Automatic bool   `json:"automatic,omitempty"`
 }
 
 // Page says where a page is.

@@ -12,7 +12,7 @@ type Pointer struct {
 }
 
 // PointerKey is the key of the pointer for a volume's key.
-func PointerKey(keys *seal.Keys) string { return "key/" + keys.ID() }
+func PointerKey(keys *seal.Keys) string { return PointerKeyOf(keys.ID()) }
 
 // Seal makes the bytes of a pointer. They are never the same twice.
 func (p Pointer) Seal(keys *seal.Keys, random io.Reader) ([]byte, error) {

@@ -185,7 +185,7 @@ func TestRestoreResumesAfterPackIsPutBack(t *testing.T) {
 	end := faulty.New()
 	m := newMachine(t, mrand.New(mrand.NewPCG(12, 53)), end)
 	files := m.overwrittenFiles()
-	key := volume.Pack(pack.ID{Upload: 2})
+	key := volume.Pack(pack.ID{Upload: 3})
 	good := bytes.Clone(end.Object(key))
 	m.replace(key, nil)
 	place, _ := newPlace(t)

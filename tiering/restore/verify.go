@@ -21,6 +21,8 @@ type Verdict struct {
 	Number pack.Number `json:"number"`
 	Damage []string    `json:"damage"`        // empty: it is whole
 	Log    *Window     `json:"log,omitempty"` // of a base: the moments of the log behind it, if that is whole
+	// Warnings name missing packs that the manifest lists, but of which a restore needs nothing.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Verify reads snapshot n, or with 0 all, without a disk: every page and every block must be there, open,
@@ -41,7 +43,13 @@ func Verify(ctx context.Context, source *catalogue.Client, n pack.Number) ([]Ver
 			continue
 		}
 		verdict := Verdict{Number: s.Number, Damage: []string{}}
-		errs := v.snapshot(ctx, s.Number)
+		errs, harmless := v.snapshot(ctx, s.Number)
+		for i := 0; harmless && i < len(errs); i++ {
+			verdict.Warnings = append(verdict.Warnings, errs[i].Error())
+		}
+		if harmless {
+			errs = nil
+		}
 		if s.Log != (pack.Log{}) && len(errs) == 0 {
 			if verdict.Log, err = (segments{source, s.Log}).verify(ctx, s.Number); err != nil {
 				errs = append(errs, fmt.Errorf("the log behind it: %w", err))
@@ -61,7 +69,8 @@ func Verify(ctx context.Context, source *catalogue.Client, n pack.Number) ([]Ver
 // IsDamage tells whether an error means that an object is missing, or is not what was stored.
 func IsDamage(err error) bool {
 	kinds := []error{pack.ErrDamaged, pack.ErrWrongKey, bucket.ErrNotFound, bucket.ErrDamaged, io.ErrUnexpectedEOF}
-	return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
+	return !errors.Is(err, bucket.ErrUnavailable) && // a response that was cut off says nothing about the object
+		slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }
 
 type verifier struct {
@@ -76,7 +85,13 @@ type verifiedPack struct {
 }
 
 // blocks are those of chunks.
-type blocks map[chunk]meta.Bitmap
+type blocks map[chunk]chunkBlocks
+
+// chunkBlocks are blocks of a chunk, as of a change.
+type chunkBlocks struct {
+	meta.Bitmap
+	last meta.Change
+}
 
 type chunk struct {
 	ino    meta.Ino
@@ -84,16 +99,18 @@ type chunk struct {
 	blob   record.BlobID
 }
 
-func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error) {
+// snapshot returns the problems of a snapshot, and whether a restore succeeds in spite of them.
+func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error, harmless bool) {
 	m, err := v.source.Manifest(ctx, n)
 	if err != nil {
-		return []error{err}
+		return []error{err}, false
 	}
 	lacks, err := v.metadata(ctx, New(v.source, m))
 	if err != nil {
-		return []error{err}
+		return []error{err}, false
 	}
-	for _, info := range m.Packs {
+	var missing []pack.Chunks // of newer packs
+	for _, info := range slices.Backward(m.Packs) {
 		if !v.catalogue.Holds(n, info.ID) {
 			errs = append(errs, fmt.Errorf("%w: the catalogue does not hold pack %v", pack.ErrDamaged, info.ID))
 		}
@@ -104,19 +121,35 @@ func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error) {
 		}
 		if p.err != nil {
 			if errs = append(errs, p.err); !IsDamage(p.err) {
-				return errs
+				return errs, false
+			} else if errors.Is(p.err, bucket.ErrNotFound) {
+				missing = append(missing, info.Chunks)
 			}
 		}
-		for c, has := range p.has {
-			if lacks[c] = lacks[c].Without(has); lacks[c].Count() == 0 {
-				delete(lacks, c)
-			}
-		}
+		lacks.remove(p.has, missing)
 	}
 	if len(errs) == 0 && len(lacks) > 0 {
 		errs = append(errs, fmt.Errorf("%w: its packs lack blocks of %d chunks", pack.ErrDamaged, len(lacks)))
 	}
-	return errs
+	slices.Reverse(errs)
+	return errs, len(errs) == len(missing) && len(lacks) == 0
+}
+
+// remove takes out the blocks that a restore gets from a pack. If a newer pack that may cover a chunk
+// is missing, the restore trusts the older one only if the chunk has not changed since.
+func (b blocks) remove(has blocks, missing []pack.Chunks) {
+	for c, found := range has {
+		want, ok := b[c]
+		covers := func(m pack.Chunks) bool { return m.MayHave(c.ino, c.number) }
+		if !ok || found.last != want.last && slices.ContainsFunc(missing, covers) {
+			continue
+		}
+		if want.Bitmap = want.Without(found.Bitmap); want.IsZero() {
+			delete(b, c)
+		} else {
+			b[c] = want
+		}
+	}
 }
 
 // metadata reads all pages, teaches the keys their salts, and returns the blocks that the volume had.
@@ -142,7 +175,7 @@ func (v *verifier) metadata(ctx context.Context, s *Snapshot) (blocks, error) {
 				return nil, fmt.Errorf("%w: %w", pack.ErrDamaged, err)
 			}
 			if !row.Blocks.IsZero() {
-				had[chunk{k.Ino, k.Number, row.Blob}] = row.Blocks
+				had[chunk{k.Ino, k.Number, row.Blob}] = chunkBlocks{row.Blocks, row.Last}
 			}
 		}
 	}
@@ -172,7 +205,7 @@ func (v *verifier) pack(ctx context.Context, info pack.Info) (blocks, error) {
 			}
 		}
 		c := chunk{p.Ino, p.Chunk, p.Blob}
-		has[c] = has[c].Or(p.Blocks)
+		has[c] = chunkBlocks{has[c].Or(p.Blocks), p.Last}
 		return nil
 	})
 }

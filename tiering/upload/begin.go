@@ -34,8 +34,8 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 	if err != nil {
 		return nil, err
 	}
-	u.number = begun.Number
-	if begun.Base == 0 || cfg.Full {
+	u.number, u.base = begun.Number, begun.Base
+	if begun.Base == 0 || cfg.Full || begun.NewOwner {
 		err = u.point(ctx)
 	}
 	if err == nil && len(begun.Inherited) > 0 {
@@ -59,7 +59,7 @@ func Admit(s Source, owner, last pack.Owner) error {
 // point leads to the volume who has its key alone. It is there before the first snapshot counts.
 func (u *Upload) point(ctx context.Context) error {
 	if u.cfg.Keys == nil {
-		return nil
+		return u.catalogue.Mark(ctx)
 	}
 	b, err := pack.Pointer{Volume: u.cfg.Volume}.Seal(u.cfg.Keys, u.cfg.Rand)
 	if err == nil {
@@ -80,34 +80,27 @@ func (u *Upload) inherit(ctx context.Context, begun catalogue.Begun, owner pack.
 			base = m
 		} else if !u.unusable(err) {
 			return err
+		} else if errors.Is(err, bucket.ErrNotFound) && !begun.BaseHasColdData {
+			// The base may be in the middle of its deletion from a full bucket, which removes the
+			// manifest first and the packs afterwards.
+			begun.Inherited = slices.DeleteFunc(begun.Inherited,
+				func(r pack.Range) bool { return r.Upload <= begun.Base })
 		}
 	}
-	compact, err := u.mostlyDead(base.Packs)
-	if err != nil {
-		return err
-	}
-	if begun.Resumes || compact || !base.Position.Equal(owner) {
-		return u.reconcile(ctx, begun.Inherited, base, compact)
+	if begun.Resumes || !base.Position.Equal(owner) {
+		return u.reconcile(ctx, begun.Inherited, base)
 	}
 	u.since = meta.Change{Epoch: base.Position.Epoch, Seq: base.Position.Seq}
-	u.packs = slices.Clone(base.Packs)
+	if !later(u.since, applied(u.cfg.Store.Position())) { // else Finish returns ErrOvertaken
+		if due, err := u.usageCheckDue(base); err != nil {
+			return err
+		} else if due {
+			return u.reconcile(ctx, begun.Inherited, base)
+		}
+	}
+	u.packs, u.deadBlocks = slices.Clone(base.Packs), base.DeadBlocks
 	for _, p := range base.Pages {
 		u.pages[string(p.Hash)] = p
 	}
 	return nil
-}
-
-// mostlyDead tells whether packs have more than twice the blocks of the volume, and one pack to spare.
-func (u *Upload) mostlyDead(packs []pack.Info) (bool, error) {
-	excess := -u.cfg.PackBlocks
-	for _, p := range packs {
-		excess += p.Blocks
-	}
-	lower, upper := meta.ChunkRange()
-	err := u.cfg.Store.Scan(lower, upper, func(_, value []byte) error {
-		row, err := meta.DecodeChunk(value)
-		excess -= 2 * row.Blocks.Count()
-		return err
-	})
-	return excess > 0, err
 }

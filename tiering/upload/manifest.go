@@ -11,6 +11,33 @@ import (
 
 // manifest sends the pages that the bucket does not have, and says what the snapshot is.
 func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
+	m, err := u.scanPages(ctx)
+	if err == nil && u.dropSparsePages(m.Pages) {
+		m, err = u.scanPages(ctx)
+	}
+	if err == nil {
+		err = u.sendPack(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	paged := map[pack.ID]bool{}
+	for i := range m.Pages {
+		paged[m.Pages[i].Pack] = true
+	}
+	m.Packs = slices.DeleteFunc(slices.Clone(u.packs), func(p pack.Info) bool { return p.Blocks == 0 && !paged[p.ID] })
+	if m.DeadBlocks = u.deadBlocks; u.covered != nil { // this upload has read the indexes
+		m.DeadBlocks = -m.Blocks
+		for _, p := range m.Packs {
+			m.DeadBlocks += int64(p.Blocks)
+		}
+	}
+	return m, nil
+}
+
+// scanPages cuts the metadata into pages, and adds the new ones to packs. The manifest that it
+// returns does not list any packs yet.
+func (u *Upload) scanPages(ctx context.Context) (*pack.Manifest, error) {
 	rows, err := u.cfg.Store.Snapshot()
 	if err != nil {
 		return nil, err
@@ -23,6 +50,7 @@ func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 	}
 	m := &pack.Manifest{Number: u.number, Time: cmp.Or(u.cfg.Time, u.cfg.Now()).UTC(),
 		Class: u.cfg.Class, Size: u.cfg.Size,
+		Volume: u.cfg.Name, Name: u.cfg.SnapshotName, Schedule: u.cfg.Schedule, Automatic: u.cfg.Automatic,
 		Position: pack.Position{Index: at.Index, Owner: owner, Seq: at.Acceptance.Last}}
 	cut := pack.Pages{}
 	chunks, _ := meta.ChunkRange()
@@ -46,18 +74,7 @@ func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 	if last := cut.Last(); err == nil && last != nil {
 		err = u.page(ctx, m, last)
 	}
-	if err == nil {
-		err = u.sendPack(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	paged := map[pack.ID]bool{}
-	for i := range m.Pages {
-		paged[m.Pages[i].Pack] = true
-	}
-	m.Packs = slices.DeleteFunc(slices.Clone(u.packs), func(p pack.Info) bool { return p.Blocks == 0 && !paged[p.ID] })
-	return m, nil
+	return m, err
 }
 
 // page adds a page to the manifest, and to a pack if it is new.
@@ -82,6 +99,7 @@ func (u *Upload) page(ctx context.Context, m *pack.Manifest, page []byte) error 
 		return err
 	}
 	m.Pages = append(m.Pages, pack.Page{First: append([]byte(nil), key...), Hash: hash, Pack: u.pack.id, Place: at})
+	u.pages[string(hash)] = m.Pages[len(m.Pages)-1]
 	if !u.pack.Full() {
 		return nil
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"maps"
 	"slices"
 	"sync"
 
@@ -34,32 +35,42 @@ func (c covered) lacks(id record.BlobID, blocks meta.Bitmap) meta.Bitmap {
 	return blocks
 }
 
-// reconcile reads the indexes of packs, the newest first as a restore does, and keeps the packs that have
-// blocks as the store has them. With compact, two thirds of a pack must be such; the rest is sent anew.
-func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.Manifest, compact bool) error {
-	u.since, u.covered = applied(u.cfg.Store.Position()), covered{}
+// reconcile decides which of the inherited packs the snapshot uses.
+func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.Manifest) error {
+	u.since = applied(u.cfg.Store.Position())
 	packs, err := u.find(ctx, names, base)
 	if err != nil {
 		return err
 	}
+	kept, err := u.keepLive(ctx, packs, false)
+	if err == nil && kept.sparse() {
+		_, err = u.keepLive(ctx, u.packs, true)
+	}
+	return err
+}
+
+// keepLive reads the indexes of packs, the newest first as a restore does, and keeps the packs that
+// are not mostly dead, or with compact not sparse. The live blocks of the others are uploaded
+// again. It returns the usage of the packs that it has kept.
+func (u *Upload) keepLive(ctx context.Context, packs []pack.Info, compact bool) (kept usage, _ error) {
+	u.covered, u.packs, u.pages = covered{}, nil, map[string]pack.Page{}
 	slices.Reverse(packs)
 	for info, read := range u.indexes(ctx, packs) {
 		index, err := read.index, read.err
 		if u.unusable(err) {
 			continue
 		} else if err != nil {
-			return err
+			return kept, err
 		}
-		with, live, err := u.compare(index)
+		with, used, err := u.compare(index)
 		if err != nil {
-			return err
+			return kept, err
 		}
-		if info.Blocks = index.Blocks; info.Blocks > 0 && live == 0 || compact && 3*live < 2*info.Blocks {
+		if info.Blocks = index.Blocks; used.mostlyDead() || compact && used.sparse() {
 			continue
 		}
-		for id, c := range with {
-			u.covered[id] = c
-		}
+		kept = usage{kept.live + used.live, kept.total + used.total}
+		maps.Copy(u.covered, with)
 		for _, p := range index.Pages {
 			p.Pack = info.ID
 			u.pages[string(p.Hash)] = p
@@ -68,7 +79,7 @@ func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.M
 		u.packs = append(u.packs, info)
 	}
 	slices.Reverse(u.packs)
-	return nil
+	return kept, nil
 }
 
 // indexRequests are made at once. The shipped log has a gap for as long as a new sidecar reads indexes.
@@ -135,14 +146,15 @@ func (u *Upload) unusable(err error) bool {
 	return true
 }
 
-// compare returns the coverage of a pack's blobs if the pack is kept, and how many blocks that spares.
-func (u *Upload) compare(index *pack.Index) (with covered, live int, err error) {
+// compare returns the coverage of a pack's blobs if the pack is kept, and the usage of its blocks.
+func (u *Upload) compare(index *pack.Index) (with covered, used usage, err error) {
 	if known, err := u.owner(index.Owner.Incarnation); err != nil || !known.Equal(index.Owner) {
-		return nil, 0, err // of another history, where the same names may mean other blocks
+		return nil, used, err // of another history, where the same names may mean other blocks
 	}
 	with = covered{}
 	for i := range index.Parts {
 		p, c := &index.Parts[i], coverage{}
+		used.total += index.StoredBytes(p, p.Blocks)
 		if newer, ok := u.covered[p.Blob]; newer != nil {
 			c = *newer
 		} else if ok {
@@ -150,23 +162,23 @@ func (u *Upload) compare(index *pack.Index) (with covered, live int, err error) 
 		}
 		row, err := u.row(p)
 		if err != nil {
-			return nil, 0, err
+			return nil, used, err
 		} else if row.Blob != p.Blob {
 			continue
 		}
 		current := p.Blocks.And(row.Blocks).Without(c.any)
 		if row.Last != p.Last {
 			if current, err = u.unchanged(p, current); err != nil {
-				return nil, 0, err
+				return nil, used, err
 			}
 		}
-		live += current.Count()
+		used.live += index.StoredBytes(p, current)
 		with[p.Blob] = &coverage{any: c.any.Or(p.Blocks), current: c.current.Or(current)}
 		if with[p.Blob].current == row.Blocks {
 			with[p.Blob] = nil
 		}
 	}
-	return with, live, nil
+	return with, used, nil
 }
 
 // row is what the store has in a part's place; zero: nothing.

@@ -38,8 +38,8 @@ func (u *Upload) lacking(ino meta.Ino, why error) error {
 // Explain is the text of an upload's error for who has asked for the snapshot: with the name of the file.
 func Explain(err error) string {
 	if e, ok := errors.AsType[*fileError](err); ok {
-		return fmt.Sprintf("%q in the volume cannot be read; if that lasts, delete the snapshots that wait, and "+
-			"delete or overwrite the file: %v", e.path, err)
+		return fmt.Sprintf("%q in the volume cannot be read; to find out why, run remora bucket verify (cold "+
+			"data) or remora verify --scrub (data on disk): %v", e.path, err)
 	}
 	return err.Error()
 }

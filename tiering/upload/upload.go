@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -56,7 +58,10 @@ func (c *Config) Catalogue() *catalogue.Client {
 type Upload struct {
 	cfg       Config
 	number    pack.Number
+	base      pack.Number // the newest stored snapshot when the upload began
 	catalogue *catalogue.Client
+
+	deadBlocks int64 // see pack.Manifest
 
 	since    meta.Change          // everything up to it is in packs, but for what covered lacks
 	covered  covered              // nil without reconcile
@@ -72,6 +77,11 @@ type Upload struct {
 
 // Run stores a snapshot of a source that does not change.
 func Run(ctx context.Context, cfg Config) (s pack.Snapshot, err error) {
+	defer func() {
+		if errors.Is(err, bucket.ErrNoRoom) { // the next attempt may fit once the garbage is gone
+			_, _ = cfg.Catalogue().Sweep(ctx, catalogue.SweepOptions{Now: true})
+		}
+	}()
 	u, err := Begin(ctx, cfg)
 	if err != nil {
 		return s, err
@@ -132,7 +142,26 @@ func (u *Upload) Finish(ctx context.Context) (pack.Snapshot, error) {
 	if _, err = u.cfg.Bucket.PutNew(ctx, key, bucket.Bytes(b)); err != nil {
 		return pack.Snapshot{}, err
 	}
+	if err := u.checkNewPacks(ctx, m); err != nil {
+		return pack.Snapshot{}, err
+	}
 	return u.catalogue.Commit(ctx, m, u.next)
+}
+
+// checkNewPacks fails if a pack that no stored snapshot protects has disappeared. In a full bucket,
+// an upload is aborted by deleting these packs, because the catalogue cannot be written.
+func (u *Upload) checkNewPacks(ctx context.Context, m *pack.Manifest) error {
+	requests, ctx := errgroup.WithContext(ctx)
+	requests.SetLimit(indexRequests)
+	for _, p := range m.Packs {
+		if p.ID.Upload > u.base {
+			requests.Go(func() error {
+				_, err := u.cfg.Bucket.Head(ctx, u.cfg.Volume.Pack(p.ID))
+				return err
+			})
+		}
+	}
+	return requests.Wait()
 }
 
 // Close gives back what the upload holds. What a snapshot that is not finished has in the bucket is used by the next one.

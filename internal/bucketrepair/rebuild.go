@@ -1,0 +1,157 @@
+package bucketrepair
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// spareNames are reserved beyond the last pack of an unfinished upload, which may still be running.
+const spareNames = 64
+
+// rebuild derives a catalogue from the objects. old is an outdated catalogue, or an empty one; it
+// contributes the names and pins that it knows.
+func (r *repair) rebuild(ctx context.Context, old *pack.Catalogue) (*pack.Catalogue, error) {
+	c := &pack.Catalogue{Volume: r.Tenant + "/" + r.Name, Numbers: max(old.Numbers, r.objects.highestNumber())}
+	lastHolder := map[pack.ID]pack.Number{}
+	var manifests []*pack.Manifest
+	for _, n := range r.objects.manifests {
+		if n <= old.Numbers && old.Find(n) == nil { // it was deleted
+			c.Garbage = append(c.Garbage, pack.Garbage{Manifest: n, Since: r.now})
+			continue
+		}
+		m, err := r.Source.Manifest(ctx, n)
+		switch {
+		case errors.Is(err, bucket.ErrNotFound): // collected since the listing
+			continue
+		case isCorrupt(err): // it stays listed for verify to report, and keeps all packs that it may name
+			m = &pack.Manifest{Number: n}
+			for _, id := range r.objects.packs {
+				if id.Upload <= n {
+					lastHolder[id] = n
+				}
+			}
+		case err != nil:
+			return nil, err
+		case m.Volume != "" && m.Volume != c.Volume:
+			return nil, fmt.Errorf("the snapshots belong to volume %s, not %s: correct the name", m.Volume, c.Volume)
+		default:
+			c.Owner = m.Position.Owner
+		}
+		c.Snapshots = append(c.Snapshots, r.entry(m, old))
+		for _, p := range m.Packs {
+			lastHolder[p.ID] = n
+		}
+		m.Packs, m.Pages = nil, nil // they can take megabytes, and only the position is needed later
+		manifests = append(manifests, m)
+	}
+	r.addUnfinished(c, old, lastHolder)
+	r.addPacks(c, lastHolder)
+	if err := r.addGroups(ctx, c); err != nil {
+		return nil, err
+	}
+	return c, r.addLogs(ctx, c, manifests)
+}
+
+func isCorrupt(err error) bool {
+	return !errors.Is(err, bucket.ErrUnavailable) &&
+		slices.ContainsFunc([]error{pack.ErrDamaged, pack.ErrWrongKey, bucket.ErrDamaged, io.ErrUnexpectedEOF},
+			func(kind error) bool { return errors.Is(err, kind) })
+}
+
+func (r *repair) entry(m *pack.Manifest, old *pack.Catalogue) pack.Snapshot {
+	known := cmp.Or(old.Find(m.Number), &pack.Snapshot{})
+	s := pack.Snapshot{Number: m.Number, Phase: pack.Stored, Time: m.Time, Bytes: m.Blocks * record.BlockSize,
+		Name: cmp.Or(m.Name, known.Name), Schedule: cmp.Or(m.Schedule, known.Schedule),
+		Automatic: m.Automatic || known.Automatic}
+	for _, p := range m.Packs {
+		if p.ID.Upload == m.Number {
+			s.Sent += p.Size
+		}
+	}
+	s.Pins = slices.DeleteFunc(known.PinsAt(r.now), func(p pack.Pin) bool {
+		return p.ID == pack.LogPin || p.ID == catalogue.RepairPin
+	})
+	if r.Hold > 0 {
+		s.Pins = append(s.Pins, pack.Pin{ID: catalogue.RepairPin, For: r.Name, Until: r.now.Add(r.Hold)})
+	}
+	return s
+}
+
+// addUnfinished lists the packs that are newer than every manifest as an unfinished upload, from
+// which the next one continues.
+func (r *repair) addUnfinished(c, old *pack.Catalogue, lastHolder map[pack.ID]pack.Number) {
+	newest := cmp.Or(c.Newest(), &pack.Snapshot{}).Number
+	if c.Numbers == newest || c.Numbers == old.Numbers || slices.Contains(r.objects.manifests, c.Numbers) {
+		return
+	}
+	c.Snapshots = append(c.Snapshots, pack.Snapshot{Number: c.Numbers, Phase: pack.Uploading, Time: r.now})
+	for id, n := range lastHolder {
+		if n == newest {
+			lastHolder[id] = c.Numbers
+		}
+	}
+	for _, id := range r.objects.packs {
+		if id.Upload > newest {
+			lastHolder[id] = c.Numbers
+		}
+	}
+	last := r.objects.packs[len(r.objects.packs)-1]
+	for id := range (pack.Range{Upload: c.Numbers, First: last.N, End: last.N + 1 + spareNames}).IDs() {
+		lastHolder[id] = c.Numbers
+	}
+}
+
+// addPacks lists the packs that snapshots hold, whether they exist or not, and all others as garbage.
+func (r *repair) addPacks(c *pack.Catalogue, lastHolder map[pack.ID]pack.Number) {
+	ids := slices.Clone(r.objects.packs)
+	for id := range lastHolder {
+		ids = append(ids, id)
+	}
+	slices.SortFunc(ids, comparePacks)
+	var ranges []pack.Held
+	for _, id := range slices.Compact(ids) {
+		if k := len(ranges) - 1; k >= 0 && ranges[k].Upload == id.Upload && ranges[k].End == id.N &&
+			ranges[k].Until == lastHolder[id] {
+			ranges[k].End++
+			continue
+		}
+		one := pack.Range{Upload: id.Upload, First: id.N, End: id.N + 1}
+		ranges = append(ranges, pack.Held{Range: one, Until: lastHolder[id]})
+	}
+	for _, h := range ranges {
+		if h.Until == 0 {
+			c.Garbage = append(c.Garbage, pack.Garbage{Packs: h.Range, Since: r.now})
+		} else {
+			c.Packs = append(c.Packs, h)
+		}
+	}
+}
+
+// addGroups restores the names and pins of the members of group snapshots from the inventory.
+func (r *repair) addGroups(ctx context.Context, c *pack.Catalogue) error {
+	inv, err := r.inventory.Read(ctx)
+	if isCorrupt(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for _, g := range inv.Groups {
+		pin := pack.Pin{ID: catalogue.GroupPin + g.Name, For: g.Name, Until: pack.Forever}
+		for _, m := range g.Members {
+			if s := c.Find(m.Number); s != nil && m.ID == r.Source.Volume {
+				s.Name, s.Schedule = g.Name, g.Schedule
+				s.Pins = append(slices.DeleteFunc(s.Pins, func(p pack.Pin) bool { return p.ID == pin.ID }), pin)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package catalogue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/pack"
+)
+
+// ErrNeedsRepair means that a catalogue is missing, corrupt or outdated although the volume has
+// other objects in the bucket. Its text is the fix.
+var ErrNeedsRepair = errors.New("rebuild it from the manifests with remora bucket repair")
+
+// NeedsRepair returns the ErrNeedsRepair for a cause, such as ErrOutdated.
+func (cl *Client) NeedsRepair(cause error) error {
+	return fmt.Errorf("catalogue %s: %w; %w", cl.Volume.Catalogue(), cause, ErrNeedsRepair)
+}
+
+// missingError is an ErrOutdated that is known to be a deletion.
+type missingError struct{}
+
+func (missingError) Error() string { return "it is missing, but other objects of the volume exist" }
+func (missingError) Unwrap() error { return ErrOutdated }
+
+func (cl *Client) missing() error { return cl.NeedsRepair(missingError{}) }
+
+// explainCorruption adds the fix to the error of reading a corrupt catalogue.
+func (cl *Client) explainCorruption(ctx context.Context, err error) error {
+	corrupt := errors.Is(err, pack.ErrDamaged) || errors.Is(err, bucket.ErrDamaged)
+	if errors.Is(err, pack.ErrWrongKey) { // either the key is wrong, or the key ID in the header is
+		corrupt, _ = cl.HasPointer(ctx)
+	}
+	if corrupt {
+		return cl.NeedsRepair(err)
+	}
+	return err
+}
+
+// hadCatalogue looks for an object that is only written after the catalogue. Sidecars cannot list.
+func (cl *Client) hadCatalogue(ctx context.Context) (bool, error) {
+	if ok, err := cl.HasPointer(ctx); ok || err != nil {
+		return ok, err
+	}
+	if ok, err := cl.exists(ctx, cl.Volume.Manifest(1)); ok || err != nil {
+		return ok, err
+	}
+	if cl.Keys == nil {
+		return cl.exists(ctx, cl.Volume.Marker())
+	}
+	return false, nil
+}
+
+// HasPointer reports whether the bucket has a valid pointer from the volume's key to the volume.
+func (cl *Client) HasPointer(ctx context.Context) (bool, error) {
+	if cl.Keys == nil {
+		return false, nil
+	}
+	b, _, err := cl.Bucket.GetAll(ctx, pack.PointerKey(cl.Keys), pack.MaxDocument)
+	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrDamaged) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	p, err := pack.OpenPointer(b, cl.Keys)
+	return err == nil && p.Volume == cl.Volume, nil
+}
+
+// Mark records that an unencrypted volume has a catalogue, so that its loss can be detected.
+func (cl *Client) Mark(ctx context.Context) error {
+	_, err := cl.Bucket.PutNew(ctx, cl.Volume.Marker(), bucket.Bytes([]byte(cl.Volume)))
+	if errors.Is(err, bucket.ErrExists) { // only its existence matters
+		return nil
+	}
+	return err
+}
+
+func (cl *Client) exists(ctx context.Context, key string) (bool, error) {
+	_, err := cl.Bucket.Head(ctx, key)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
