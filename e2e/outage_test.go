@@ -44,5 +44,48 @@ func TestBucketOutage(t *testing.T) {
 	i.printed("snapshot", "delete", "data-db-0@stuck")
 	i.inVolume(": >old/file")
 	require.Contains(t, i.printed("snapshot", "create", "data-db-0", "--full"), "MiB sent")
+	require.Eventually(t, func() bool { // the replica moves its pin, and the corrupt snapshot goes
+		return !strings.Contains(i.printed("bucket", "verify", "data-db-0"), "DAMAGED")
+	}, 2*time.Minute, 200*time.Millisecond)
+	i.stop()
+}
+
+// TestColdDataOutOfReach: with a wrong prefix or a lost catalogue, verify gives advice that deletes
+// nothing, and all files are readable after following it.
+func TestColdDataOutOfReach(t *testing.T) {
+	longtest.Skip(t)
+	needRoot(t)
+	objects := faulty.New()
+	server := httptest.NewServer(objects)
+	t.Cleanup(server.Close)
+	t.Setenv("AWS_ACCESS_KEY_ID", "access")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	dir := filepath.Join(tempDir(t), "dev")
+	startWith := func(prefix string) *instance {
+		return start(t, dir, withClass("{evictAbove: 16Mi}"), "--bucket="+server.URL+"/volumes/"+prefix)
+	}
+	i := startWith("prod")
+	i.inVolume("head -c 20M /dev/urandom >file; md5sum file >sum; sync file sum")
+	require.Eventually(t, func() bool { _, n := i.content(); return n > 0 }, time.Minute, 100*time.Millisecond)
+	i.stop()
+
+	i = startWith("prdo")
+	advice := i.printed("bucket", "verify", "data-db-0")
+	require.Contains(t, advice, "check the URL and its prefix")
+	require.NotContains(t, advice, "delete")
+	i.stop()
+
+	for _, key := range objects.Keys() {
+		if strings.HasSuffix(key, "/catalogue") {
+			require.NoError(t, objects.Delete(t.Context(), key))
+		}
+	}
+	i = startWith("prod")
+	advice = i.printed("bucket", "verify", "data-db-0")
+	require.Contains(t, advice, "remora bucket repair")
+	require.NotContains(t, advice, "delete")
+	require.Contains(t, i.printed("bucket", "repair", "data-db-0"), "repaired")
+	require.Contains(t, i.printed("bucket", "verify", "data-db-0"), "of cold data: ok")
+	i.inVolume("md5sum -c sum")
 	i.stop()
 }

@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 )
 
@@ -18,7 +20,8 @@ func bucketCommand() *cobra.Command {
 		Args:  none,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(bucketLsCommand(), bucketVerifyCommand(), bucketGCCommand(), bucketMountCommand())
+	cmd.AddCommand(bucketLsCommand(), bucketVerifyCommand(), bucketRepairCommand(), bucketGCCommand(),
+		bucketMountCommand())
 	return cmd
 }
 
@@ -63,6 +66,11 @@ func (o *origin) sweep(ctx context.Context, w io.Writer, text string, options ca
 	if err != nil {
 		return err
 	}
+	if !options.DryRun {
+		if err := finishDeletes(ctx, w, name, source); err != nil {
+			return err
+		}
+	}
 	verb, more := "removed", ""
 	if options.DryRun {
 		verb = "would remove"
@@ -71,5 +79,18 @@ func (o *origin) sweep(ctx context.Context, w io.Writer, text string, options ca
 		more = "; more is due at " + s.Next.Local().Format(time.DateTime) + ", or with --now"
 	}
 	_, err = fmt.Fprintf(w, "%s: %s %d objects, %s%s\n", name, verb, s.Objects, mebibytes(s.Bytes), more)
+	return err
+}
+
+// finishDeletes removes the entries of snapshots that were deleted while the bucket was full.
+func finishDeletes(ctx context.Context, w io.Writer, name string, source *catalogue.Client) error {
+	removed, err := source.FinishDeletes(ctx)
+	for _, n := range removed {
+		fmt.Fprintf(w, "%s@%d has no objects left, and is no longer listed\n", name, n)
+	}
+	if errors.Is(err, bucket.ErrNoRoom) {
+		_, err = fmt.Fprintf(w, "%s: the bucket is still full, so deleted snapshots stay listed; run this command "+
+			"again when it accepts writes\n", name)
+	}
 	return err
 }

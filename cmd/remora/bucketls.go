@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -147,5 +148,11 @@ func writeBucketVolumes(w io.Writer, volumes []bucketVolume) error {
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", name, snapshots, newest, mebibytes(v.Bytes), v.ID,
 			cmp.Or(v.KeyID, "-"))
 	}
-	return t.Flush()
+	if err := t.Flush(); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(volumes, func(v bucketVolume) bool { return strings.HasSuffix(v.Unread, "catalogue") }) {
+		fmt.Fprintln(w, "To rebuild a catalogue: remora bucket repair VOLUME")
+	}
+	return nil
 }

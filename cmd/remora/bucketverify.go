@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/bucketrepair"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
@@ -26,8 +28,8 @@ func bucketVerifyCommand() *cobra.Command {
 Every block is downloaded once, decrypted, and compared with the checksum that the volume had; so is the shipped
 log. Nothing is written, to the bucket or to a disk. The command fails if a snapshot is damaged.
 
-Without @N, the sidecar of a mounted volume also looks for all that it has only in the bucket, and names
-the files that are lost.`,
+Without @N, it also checks the catalogue, the inventory and the wrapped keys, which remora bucket repair can
+rebuild. And the sidecar of a mounted volume looks for its cold data, and names the files that the bucket lacks.`,
 		Example: `  remora bucket verify data-db-0
   remora bucket verify data-db-0@3 --key data-db-0.key --bucket https://HOST/BUCKET`,
 		Args: one("volume", "data-db-0"),
@@ -55,31 +57,68 @@ func (o *origin) verify(ctx context.Context, w io.Writer, text, output string) e
 	if err != nil {
 		return err
 	}
-	verdicts, errNone := restore.Verify(ctx, source, number)
-	if errNone != nil && !errors.Is(errNone, catalogue.ErrNoSnapshot) {
+	var r verifyReport
+	var errNone error
+	if r.Snapshots, errNone = restore.Verify(ctx, source, number); errNone != nil &&
+		(number != 0 || !errors.Is(errNone, catalogue.ErrNoSnapshot)) {
 		return errNone
 	}
-	damaged := slices.ContainsFunc(verdicts, func(v restore.Verdict) bool { return len(v.Damage) > 0 })
-	var cold *dev.ColdVerdict
-	if number == 0 && o.isInDir(ctx, name, source) {
-		cold, err = dev.VerifyCold(ctx, o.dir, name, damaged)
+	if number == 0 {
+		r.Derived, err = o.checkDerived(ctx, name, source)
+		if err == nil && o.isInDir(ctx, name, source) {
+			r.Cold, err = dev.VerifyCold(ctx, o.dir, name, len(r.corruptSnapshots()) > 0)
+		}
 	}
 	switch {
-	case err != nil || cold == nil && errNone != nil:
-		return cmp.Or(err, errNone)
+	case err != nil:
+		return err
+	case errNone != nil && r.Cold == nil && len(r.Derived) == 0:
+		return o.withURLHint(errNone)
 	case output == "json":
-		err = writeJSON(w, map[string]any{"snapshots": append([]restore.Verdict{}, verdicts...), "cold": cold})
+		r.Snapshots = append([]restore.Verdict{}, r.Snapshots...)
+		err = writeJSON(w, r)
 	default:
-		writeVerdicts(w, name, verdicts)
-		writeCold(w, name, cold)
+		writeVerdicts(w, name, r.Snapshots)
+		writeDerived(w, name, r.Derived)
+		writeCold(w, name, r.Cold)
 	}
-	const mend = "remora snapshot create --full "
-	if cold != nil && len(cold.Lost) > 0 {
-		return errors.New("there is damage; delete or overwrite the files that cannot be read, then: " + mend + name)
-	} else if damaged {
-		return errors.New("there is damage; for a snapshot that builds on none of it: " + mend + name)
+	c, errCatalogue := source.Catalogue(ctx)
+	if errCatalogue != nil { // the advice then lacks the commands that delete snapshots
+		c = &pack.Catalogue{}
 	}
-	return err
+	return cmp.Or(r.advice(name, o.url, c), err)
+}
+
+// checkDerived returns what `remora bucket repair` would repair.
+func (o *origin) checkDerived(ctx context.Context, name string, source *catalogue.Client,
+) ([]bucketrepair.Finding, error) {
+	cfg, err := o.repairConfig(ctx, name, source)
+	if err != nil {
+		return nil, err
+	}
+	cfg.DryRun = true
+	findings, err := bucketrepair.Run(ctx, cfg)
+	if len(findings) > 0 { // a group may have been between two writes
+		findings, err = bucketrepair.Run(ctx, cfg)
+	}
+	switch {
+	case errors.Is(err, catalogue.ErrNoSnapshot):
+		return nil, nil
+	case errors.Is(err, bucket.ErrDenied): // credentials that may only read this volume
+		return append(findings, bucketrepair.Finding{Object: source.Volume.Prefix(), Harmless: true,
+			Problem: "derived objects were not checked: " + err.Error()}), nil
+	}
+	return findings, err
+}
+
+func writeDerived(w io.Writer, name string, findings []bucketrepair.Finding) {
+	for _, f := range findings {
+		level := "DAMAGED"
+		if f.Harmless {
+			level = "warning"
+		}
+		fmt.Fprintf(w, "%s: %s: %s: %s\n", name, level, f.Object, f.Problem)
+	}
 }
 
 // isInDir tells that the snapshots are of the volume that has the name now.
@@ -94,7 +133,11 @@ func writeCold(w io.Writer, name string, v *dev.ColdVerdict) {
 	case len(v.Lost) == 0:
 		fmt.Fprintf(w, "%s, %s of cold data: ok\n", name, mebibytes(v.Bytes))
 	default:
-		fmt.Fprintf(w, "%s, cold data: DAMAGED: %s\n", name, v.Damage)
+		level := "DAMAGED"
+		if v.Elsewhere {
+			level = "NOT IN THIS BUCKET"
+		}
+		fmt.Fprintf(w, "%s, cold data: %s: %s\n", name, level, v.Damage)
 		for _, path := range v.Lost {
 			fmt.Fprintf(w, "%s: the bucket lacks content of %q\n", name, path)
 		}
@@ -109,6 +152,9 @@ func writeVerdicts(w io.Writer, name string, verdicts []restore.Verdict) {
 		if v.Log != nil {
 			fmt.Fprintf(w, "%s@%d, the log behind it, %s to %s: ok\n", name, v.Number,
 				restore.FormatTime(v.Log.From), restore.FormatTime(v.Log.Until))
+		}
+		for _, what := range v.Warnings {
+			fmt.Fprintf(w, "%s@%d: warning: %s; the snapshot needs nothing of it\n", name, v.Number, what)
 		}
 		for _, what := range v.Damage {
 			fmt.Fprintf(w, "%s@%d: DAMAGED: %s\n", name, v.Number, what)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -23,11 +24,14 @@ func snapshotDeleteCommand() *cobra.Command {
 		Long: `Delete a snapshot from the bucket, or by its name one that still waits on the disk. This cannot be undone.
 
 All other snapshots stay complete. One that a volume needs is refused. The objects that it alone needed
-stay for a day; then the next snapshot create, or remora bucket gc, removes them.`,
+stay for a day; then the next snapshot create, or remora bucket gc, removes them. In a bucket that is over
+its quota, they are removed at once.`,
 		Example: "  remora snapshot delete data-db-0@1",
 		Args:    oneSnapshot("data-db-0@1"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := from.delete(cmd.Context(), args[0], abort, force); err != nil {
+			if err := from.delete(cmd.Context(), args[0], abort, force); errors.Is(err, catalogue.ErrStillListed) {
+				warnStillListed(cmd, err)
+			} else if err != nil {
 				return fmt.Errorf("delete %s: %w", args[0], err)
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", args[0])
@@ -39,6 +43,10 @@ stay for a day; then the next snapshot create, or remora bucket gc, removes them
 	cmd.Flags().BoolVar(&force, "force", false,
 		"delete it although it is pinned, for a volume that is gone; one that runs elsewhere LOSES content")
 	return cmd
+}
+
+func warnStillListed(cmd *cobra.Command, err error) {
+	cmd.PrintErrf("warning: %v; delete more snapshots or raise the quota, then repeat this command\n", err)
 }
 
 func (o *origin) delete(ctx context.Context, text string, abort, force bool) error {
@@ -76,7 +84,13 @@ func (o *origin) forceDelete(ctx context.Context, source *catalogue.Client, n pa
 		if err != nil {
 			return err
 		}
-		if known.UID == p.ID || p.Replica != "" && known.UID == string(source.Volume) {
+		// A lazy restore leaves its pin behind if the replica that it created is removed before it ends.
+		restores := known.UID == p.ID && !dev.AllOnDisk(ctx, o.dir, called(p.For))
+		// Until the repair pin ends, the pins of the volume's own replicas may still be missing.
+		if p.ID == catalogue.RepairPin && p.Until.After(time.Now()) {
+			return fmt.Errorf("--force: %w", source.InUse(p))
+		}
+		if restores || p.Replica != "" && known.UID == string(source.Volume) {
 			return fmt.Errorf("--force: volume %s is still in %s, and would lose content; without --force, the "+
 				"command says how to free the snapshot", called(p.For), o.dir)
 		}

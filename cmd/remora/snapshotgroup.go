@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os/signal"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/groupflags"
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 )
@@ -170,6 +172,10 @@ func (g *groups) deleteCommand() *cobra.Command {
 		c, err := g.inventory(cmd.Context())
 		if err == nil {
 			err = c.Delete(cmd.Context(), args[0])
+		}
+		if errors.Is(err, catalogue.ErrStillListed) {
+			warnStillListed(cmd, err)
+			err = nil
 		}
 		if err == nil {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", args[0])

@@ -13,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/bucketrepair"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -91,6 +92,9 @@ func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, er
 	}
 	source := &catalogue.Client{Bucket: b, Volume: pack.Volume(known.UID)}
 	if o.key == "" && known.UID != "" && known.KeyID == "" { // it is not sealed
+		if _, err := readCatalogue(ctx, source); !errors.Is(err, catalogue.ErrNoSnapshot) {
+			return source, err
+		}
 		return source, nil
 	}
 	if file == "" {
@@ -102,10 +106,37 @@ func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, er
 	if source.Keys.ID() == known.KeyID {
 		return source, nil
 	}
-	if source.Volume, err = restore.ByKey(ctx, b, source.Keys); err != nil {
+	if source.Volume, err = o.byKey(ctx, b, source.Keys); err != nil {
 		return nil, err
 	}
 	return source, checkName(ctx, source, known, file+" is the key")
+}
+
+// byKey follows the pointer from a key to its volume. Without a valid pointer, it searches the bucket.
+func (o *origin) byKey(ctx context.Context, b *bucket.Bucket, keys *seal.Keys) (pack.Volume, error) {
+	id, err := restore.ByKey(ctx, b, keys)
+	if !errors.Is(err, catalogue.ErrNoSnapshot) && !restore.IsDamage(err) {
+		return id, err
+	}
+	if id, errFind := bucketrepair.FindVolume(ctx, b, keys); id != "" || errFind != nil {
+		return id, errFind
+	}
+	return "", o.withURLHint(err)
+}
+
+// readCatalogue is source.Catalogue. It also detects a lost catalogue where only a listing shows that.
+func readCatalogue(ctx context.Context, source *catalogue.Client) (*pack.Catalogue, error) {
+	c, err := source.Catalogue(ctx)
+	if !errors.Is(err, catalogue.ErrNoSnapshot) {
+		return c, err
+	}
+	if used, errList := bucketrepair.HasObjects(ctx, source); !used {
+		return nil, cmp.Or(errList, err)
+	}
+	if c, err = source.Catalogue(ctx); errors.Is(err, catalogue.ErrNoSnapshot) { // else it is brand new
+		err = source.NeedsRepair(catalogue.ErrOutdated)
+	}
+	return c, err
 }
 
 func (o *origin) byID(ctx context.Context, known dev.Known) (source *catalogue.Client, err error) {
@@ -129,7 +160,7 @@ func (o *origin) byID(ctx context.Context, known dev.Known) (source *catalogue.C
 
 // checkName keeps a command from restoring, or deleting, the snapshots of another volume than it was told.
 func checkName(ctx context.Context, source *catalogue.Client, known dev.Known, given string) error {
-	c, err := source.Catalogue(ctx)
+	c, err := readCatalogue(ctx, source)
 	if want := known.Namespace + "/" + known.Name; err == nil && c.Volume != want {
 		err = fmt.Errorf("%s of volume %s, not of %s: correct one or the other", given, called(c.Volume), called(want))
 	}
@@ -163,6 +194,7 @@ func (o *origin) open(ctx context.Context) (*bucket.Bucket, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w; or say with --bucket URL where the snapshots are", err)
 		}
+		adoptConnectionSettings(a.Variables)
 		cfg = s3.FromEnvironment(func(name string) string {
 			for _, v := range a.Variables {
 				if value, ok := strings.CutPrefix(v, name+"="); ok {

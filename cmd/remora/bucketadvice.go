@@ -1,0 +1,77 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/bucketrepair"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
+)
+
+// verifyReport is what `remora bucket verify` has found.
+type verifyReport struct {
+	Snapshots []restore.Verdict      `json:"snapshots"`
+	Cold      *dev.ColdVerdict       `json:"cold"`
+	Derived   []bucketrepair.Finding `json:"derived,omitempty"`
+}
+
+func (r *verifyReport) corruptSnapshots() []restore.Verdict {
+	return slices.DeleteFunc(slices.Clone(r.Snapshots), func(v restore.Verdict) bool { return len(v.Damage) == 0 })
+}
+
+// advice returns the steps after which verify passes, or nil if it does now. Steps that lose nothing
+// come first, and while there are any, no deletion is suggested. c is the volume's catalogue.
+func (r *verifyReport) advice(name, url string, c *pack.Catalogue) error {
+	corrupt := r.corruptSnapshots()
+	switch {
+	case slices.ContainsFunc(r.Derived, func(f bucketrepair.Finding) bool { return f.NeedsRecoveryKey }):
+		return fmt.Errorf("a wrapped key is lost; run `remora bucket repair %s` with %s", name, recoveryKeyFlag)
+	case slices.ContainsFunc(r.Derived, func(f bucketrepair.Finding) bool { return !f.Harmless }):
+		return fmt.Errorf("derived objects are missing or corrupt; run `remora bucket repair %s`", name)
+	case r.Cold != nil && r.Cold.Elsewhere:
+		return fmt.Errorf("no snapshot in %s has the volume's cold data, which is probably intact elsewhere; "+
+			"check the URL and its prefix, and start remora dev with the --bucket that the data was stored in", url)
+	case len(corrupt) == 0 && (r.Cold == nil || len(r.Cold.Lost) == 0):
+		return nil
+	}
+	var steps []string
+	if r.Cold != nil && len(r.Cold.Lost) > 0 {
+		steps = append(steps, "delete or overwrite the files named above")
+	}
+	steps = append(steps, fmt.Sprintf("run `remora snapshot create --full %s` if the volume still exists", name))
+	if commands := deleteCommands(name, corrupt, c); len(commands) > 0 {
+		steps = append(steps, "restore what you still need from the corrupt snapshots, and remove them with "+
+			strings.Join(commands, ", "))
+	}
+	return errors.New("objects are missing or corrupt; put them back if you have a copy or older versions of " +
+		"them. Only if you have none: " + strings.Join(steps, ", then "))
+}
+
+// deleteCommands returns the command that removes each of some snapshots, which depends on its pins.
+func deleteCommands(name string, corrupt []restore.Verdict, c *pack.Catalogue) (commands []string) {
+	for _, v := range corrupt {
+		s := c.Find(v.Number)
+		if s == nil {
+			continue
+		}
+		command := fmt.Sprintf("`remora snapshot delete %s@%d`", name, v.Number)
+		for _, p := range s.Pins {
+			if group, ok := strings.CutPrefix(p.ID, catalogue.GroupPin); ok {
+				namespace, _, _ := strings.Cut(c.Volume, "/")
+				command = fmt.Sprintf("`remora snapshot group delete %s -n %s`", group, namespace)
+			} else if p.ID == pack.LogPin {
+				command = fmt.Sprintf("`remora snapshot delete %s@%d --force`", name, v.Number)
+			}
+		}
+		if s.Automatic && s.Log == (pack.Log{}) { // it goes by itself after the next snapshot
+			continue
+		}
+		commands = append(commands, command)
+	}
+	return commands
+}

@@ -1,0 +1,148 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/bucketrepair"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/recoverykey"
+)
+
+// repairFlags are the flags of `remora bucket repair`.
+type repairFlags struct {
+	origin
+	hold        time.Duration
+	recoveryKey string
+	dryRun      bool
+}
+
+func bucketRepairCommand() *cobra.Command {
+	var r repairFlags
+	cmd := &cobra.Command{
+		Use:   "repair VOLUME",
+		Short: "Rebuild a volume's catalogue and other derived objects from its manifests",
+		Long: `Rebuild a volume's catalogue, the pointer from its key, and its entries in the inventory.
+
+Only objects that are missing, corrupt or outdated are written. No manifest, pack or log segment is
+deleted, and the volume may be in use. After the loss of an inventory, repair each of its volumes.
+
+A lost catalogue takes the pins of cold data and lazy restores with it. So all snapshots of a rebuilt
+catalogue stay pinned for --hold, and those volumes pin theirs again when they run.`,
+		Example: `  remora bucket repair data-db-0
+  remora bucket repair data-db-0 --key data-db-0.key --bucket https://HOST/BUCKET`,
+		Args: one("volume", "data-db-0"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := r.run(cmd.Context(), cmd.OutOrStdout(), args[0]); err != nil {
+				return fmt.Errorf("repair %s: %w", args[0], err)
+			}
+			return nil
+		},
+	}
+	r.flags(cmd, dirUsage)
+	f := cmd.Flags()
+	f.DurationVar(&r.hold, "hold", bucketrepair.DefaultHold,
+		"the `DURATION` for which a rebuilt catalogue keeps all snapshots; 0 also ends an earlier hold")
+	f.StringVar(&r.recoveryKey, "recovery-key", "",
+		"the public recovery `KEY` of the volume's class, to replace a lost wrapped key")
+	f.BoolVar(&r.dryRun, "dry-run", false, "report what would be repaired, and change nothing")
+	return cmd
+}
+
+func (r *repairFlags) run(ctx context.Context, w io.Writer, text string) error {
+	name, number, err := parseSnapshot(text)
+	switch {
+	case err != nil:
+		return err
+	case number != 0:
+		return fmt.Errorf("want a volume without @N: remora bucket repair %s", name)
+	case r.hold < 0:
+		return fmt.Errorf("--hold %v: want 0 or a positive duration, for example 168h", r.hold)
+	}
+	source, err := r.source(ctx, name)
+	if err != nil && !errors.Is(err, catalogue.ErrNeedsRepair) {
+		return err
+	}
+	cfg, err := r.repairConfig(ctx, name, source)
+	if err == nil && r.recoveryKey != "" {
+		cfg.Key, err = r.keyToWrap(source)
+	}
+	if err != nil {
+		return err
+	}
+	cfg.Hold, cfg.RecoveryKey, cfg.DryRun = r.hold, r.recoveryKey, r.dryRun
+	findings, err := bucketrepair.Run(ctx, cfg)
+	r.write(w, name, findings)
+	switch {
+	case errors.Is(err, catalogue.ErrNoSnapshot):
+		return r.withURLHint(err)
+	case err != nil:
+		return err
+	case slices.ContainsFunc(findings, func(f bucketrepair.Finding) bool { return f.NeedsRecoveryKey }):
+		return errors.New("a wrapped key is lost; run the command again with " + recoveryKeyFlag)
+	case len(findings) == 0:
+		fmt.Fprintf(w, "%s: nothing to repair; remora bucket verify checks the snapshots themselves\n", name)
+	}
+	return nil
+}
+
+const recoveryKeyFlag = "--recovery-key and the spec.bucket.recoveryKey of the volume's class"
+
+func (r *repairFlags) write(w io.Writer, name string, findings []bucketrepair.Finding) {
+	for _, f := range findings {
+		outcome := "repaired"
+		if f.NeedsRecoveryKey {
+			outcome = "NOT repaired"
+		} else if r.dryRun {
+			outcome = "would repair"
+		}
+		fmt.Fprintf(w, "%s: %s %s (%s)\n", name, outcome, f.Object, f.Problem)
+		switch {
+		case r.dryRun:
+		case strings.HasSuffix(f.Object, "/catalogue") && r.hold > 0:
+			fmt.Fprintf(w, "%s: all snapshots are pinned until %s; run each volume that has cold data or a lazy "+
+				"restore in them before that\n", name, time.Now().Add(r.hold).Format(time.DateTime))
+		case strings.HasPrefix(f.Object, "inventory/"):
+			fmt.Fprintf(w, "%s: if the inventory was lost, repair the other volumes of the namespace, too\n", name)
+		}
+	}
+}
+
+func (r *repairFlags) keyToWrap(source *catalogue.Client) ([]byte, error) {
+	if _, err := recoverykey.ParsePublic(r.recoveryKey); err != nil {
+		return nil, fmt.Errorf("--recovery-key %w", err)
+	}
+	if source.Keys == nil {
+		return nil, errors.New("--recovery-key: the volume is not encrypted, so it has no key to wrap; omit the flag")
+	}
+	text, err := os.ReadFile(r.keyFile)
+	if err != nil {
+		return nil, err
+	}
+	return seal.ParseKeyFile(text)
+}
+
+// repairConfig describes the volume that source has found.
+func (o *origin) repairConfig(ctx context.Context, name string, source *catalogue.Client,
+) (bucketrepair.Config, error) {
+	known, err := dev.Lookup(ctx, o.dir, name)
+	return bucketrepair.Config{Source: source, Tenant: known.Namespace, Name: known.Name,
+		Hold:        bucketrepair.DefaultHold,
+		InInventory: strings.HasSuffix(o.url, "/tenant/"+known.Namespace), // a cluster lists every volume
+	}, err
+}
+
+// withURLHint extends an error that a wrong URL would explain.
+func (o *origin) withURLHint(err error) error {
+	return fmt.Errorf("%w; if the volume should have snapshots, check the bucket's URL and its prefix: %s", err, o.url)
+}
