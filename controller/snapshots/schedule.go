@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/schedule"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -43,6 +45,7 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 			}
 		}
 	}
+	r.pruneIfFull(ctx, o, made)
 	trouble, failed := lastTrouble(made)
 	if err != nil {
 		trouble, failed = message(err), true
@@ -91,6 +94,26 @@ func (r *runner) create(ctx context.Context, o *v1alpha1.SnapshotSchedule, at ti
 		_ = r.deleteObject(ctx, old) // else the next time
 	}
 	return err
+}
+
+// pruneIfFull applies spec.keep once a minute while a snapshot of the schedule waits for space in the
+// bucket. Otherwise lowering spec.keep could not free any, because pruning follows a stored snapshot.
+func (r *runner) pruneIfFull(ctx context.Context, o *v1alpha1.SnapshotSchedule, made []*v1alpha1.Snapshot) {
+	i := slices.IndexFunc(made, func(s *v1alpha1.Snapshot) bool { // the sidecar's error arrives as text
+		return s.Status.Phase == v1alpha1.SnapshotUploading &&
+			strings.Contains(s.Status.Message, bucket.ErrNoRoom.Error())
+	})
+	if i < 0 {
+		r.pruned.Delete(o.UID)
+		return
+	}
+	if last, ok := r.pruned.Load(o.UID); ok && time.Since(last.(time.Time)) < time.Minute {
+		return
+	}
+	r.pruned.Store(o.UID, time.Now())
+	if err := r.prune(ctx, made[i]); err != nil && ctx.Err() == nil {
+		r.Logger.Warn("cannot prune snapshots in a full bucket, retrying", "schedule", o.Name, "err", err)
+	}
 }
 
 // prune deletes what the schedule of a Snapshot does not keep, now that this one is stored.

@@ -77,6 +77,7 @@ type runner struct {
 	busy    sync.Map // context.CancelCauseFunc, by the key of a worker
 	listed  sync.Map // the places whose snapshots have objects
 	taking  sync.Map // *semaphore.Weighted, by namespace
+	pruned  sync.Map // time.Time of the last pruneIfFull, by the UID of a schedule
 	token   atomic.Pointer[string]
 	checked bucketCheck
 }

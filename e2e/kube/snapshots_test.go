@@ -32,6 +32,7 @@ import (
 type backup struct {
 	url, access, secret, public, keyFile string
 	away                                 atomic.Bool
+	full                                 atomic.Bool  // PUTs are refused until a pack is deleted
 	packDelay                            atomic.Int64 // a time.Duration, before each download of content
 }
 
@@ -58,8 +59,13 @@ func newBackup(t *testing.T) *backup {
 		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/pack/") {
 			time.Sleep(time.Duration(b.packDelay.Load()))
 		}
+		if r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "/pack/") {
+			b.full.Store(false)
+		}
 		if b.away.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
+		} else if r.Method == http.MethodPut && b.full.Load() {
+			w.WriteHeader(http.StatusInsufficientStorage)
 		} else {
 			proxy.ServeHTTP(w, r)
 		}
