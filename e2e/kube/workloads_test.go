@@ -14,9 +14,11 @@ import (
 )
 
 // restricted is the security context that Pod Security "restricted" wants of a container; podSecurity that of a pod.
+// With the policy Always, PostgreSQL would refuse its group-writable data directory in the next pod.
 const (
 	restricted  = "securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}"
-	podSecurity = "securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000, seccompProfile: {type: RuntimeDefault}}"
+	podSecurity = "securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000, " +
+		"fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}"
 )
 
 // writerContainer runs the writer on the volume.
