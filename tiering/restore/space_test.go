@@ -176,3 +176,18 @@ func TestVerifyAgreesWithRestoreOnDeadPacks(t *testing.T) {
 	m.sent(s) // restores it
 	require.NotEmpty(t, verdictWithout(pack.ID{Upload: 2}).Damage)
 }
+
+// TestPackOfAnotherHistoryIsDropped: its owner is unknown to the disk that the volume continues from.
+func TestPackOfAnotherHistoryIsDropped(t *testing.T) {
+	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New())
+	ino := m.chunks("file", 2)
+	m.sends()
+	older := m.image()
+	m.moveTo(m.image())
+	m.overwrite(ino, 0, 0, 1)
+	m.sends()
+	m.moveTo(older)
+	m.moveTo(m.image())
+	m.sends()
+	require.False(t, slices.ContainsFunc(m.newest().Packs, func(p pack.Info) bool { return p.ID.Upload == 2 && p.Blocks > 0 }))
+}

@@ -66,7 +66,8 @@ func (u *Upload) keepLive(ctx context.Context, packs []pack.Info, compact bool) 
 		if err != nil {
 			return kept, err
 		}
-		if info.Blocks = index.Blocks; used.mostlyDead() || compact && used.sparse() {
+		// compare finds no usage at all in a pack of another history, which a restore must never read.
+		if info.Blocks = index.Blocks; info.Blocks > 0 && used.live == 0 || used.mostlyDead() || compact && used.sparse() {
 			continue
 		}
 		kept = usage{kept.live + used.live, kept.total + used.total}
