@@ -12,7 +12,7 @@ import (
 
 // Metrics are the collectors that Run registers beside telemetry's own. They have no values: docs/metrics.md is made from their descriptions.
 func Metrics() []prometheus.Collector {
-	return []prometheus.Collector{(*disks)(nil), replicas{}, space{}, newBlockMetrics(nil), newJournalSyncs(), (*transport.Transport)(nil)}
+	return []prometheus.Collector{(*disks)(nil), replicas{}, space{}, usageMetrics{}, newBlockMetrics(nil), newJournalSyncs(), (*transport.Transport)(nil)}
 }
 
 // nodesOf tells on which node each replica of a volume is.

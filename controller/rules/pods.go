@@ -94,13 +94,29 @@ func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	switch why := p.immovable(pod, volumes); {
 	case why != "":
 		if p.lasted(badNewsAfter, fact{what: "stays", of: string(pod.UID)}) {
-			p.do(Tell, pod, warning("PodNotFailedOver", "node %s is lost, and the pod stays: %s. Bring the node back; "+
-				"or, if it is off: kubectl -n %s delete pod %s --force", node, why, pod.Namespace, pod.Name))
+			p.do(Tell, pod, warning("PodNotFailedOver", "node %s is lost, and the pod stays: %s. Bring the node back%s",
+				node, why, p.manualFailover(pod, volumes)))
 		}
 	case !slices.ContainsFunc(volumes, untold):
 		p.do(ForceDelete, pod, warning("PodFailedOver", "node %s is lost: it renews no Lease, and no keeper hears it. "+
 			"The pod was deleted by force; the next one finds everything that was synced on another node", node))
 	}
+}
+
+// manualFailover completes the advice for a pod on a lost node. It names a forced deletion only if
+// the next pod could then start on another node.
+func (p *pass) manualFailover(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
+	stranded := func(o *v1alpha1.VolumeObject) bool { return begun(o) && !p.Majority(o, pod.Spec.NodeName) }
+	force := fmt.Sprintf("kubectl -n %s delete pod %s --force", pod.Namespace, pod.Name)
+	switch maker := metav1.GetControllerOf(pod); {
+	case slices.ContainsFunc(volumes, stranded):
+		return "; deleting the pod does not help. See kubectl remora doctor"
+	case maker == nil:
+		return "; or, if it is powered off: save the pod's manifest, run " + force + ", and create the pod again without spec.nodeName"
+	case maker.Kind == "DaemonSet":
+		return ""
+	}
+	return "; or, if it is powered off: " + force
 }
 
 // judgeWaiting deletes a pod whose node cannot give it a volume that others could.
