@@ -227,6 +227,10 @@ func (c *claimCheck) content(claim *corev1.PersistentVolumeClaim) {
 	s := &claim.Spec
 	if s.VolumeName != "" && claim.Annotations[boundByController] == "" {
 		c.refuse("spec.volumeName", s.VolumeName, "names a PersistentVolume, but the Remora volume would start empty", "", remove)
+	} else if s.VolumeName != "" {
+		c.report(true, c.path+".spec.volumeName", s.VolumeName,
+			"is not used: the Remora volume shares no files with it, or with pods that mount the claim directly", "",
+			"if it holds data, copy the data as docs/claims.md describes")
 	}
 	if s.Selector != nil && len(s.Selector.MatchLabels)+len(s.Selector.MatchExpressions) > 0 {
 		c.refuse("spec.selector", "", "selects a PersistentVolume, but the Remora volume would start empty", "", remove)
