@@ -3,11 +3,13 @@ package e2e
 import (
 	"crypto/rand"
 	"encoding/pem"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -127,6 +129,35 @@ func TestUnfinishedFromBlocksItsPod(t *testing.T) {
 	staged, err := filepath.Glob(filepath.Join(f.dir, "nodes/*/*/*/restoring-*"))
 	require.NoError(t, err)
 	require.Empty(t, staged)
+}
+
+// TestPointInTimeWithLostPack restores a base that has lost a pack, and the log after it. What the
+// log has overwritten is not lost, and the printed command restores the same point in time.
+func TestPointInTimeWithLostPack(t *testing.T) {
+	longtest.Skip(t)
+	f := newRestoreFixture(t)
+	i := start(t, f.dir, withClass("{replicas: 1, ship: 1s}"), f.bucket)
+	i.shippedUntil(time.Time{})
+	file, err := os.OpenFile(filepath.Join(i.mount("db-0"), "large"), os.O_WRONLY|os.O_SYNC, 0)
+	require.NoError(t, err)
+	written := time.Now()
+	_, err = file.Write(f.small[:8192])
+	require.NoError(t, errors.Join(err, file.Close()))
+	i.shippedUntil(written)
+	i.stop()
+
+	f.packLost.Store(true)
+	failed := f.answers("restore", "data-db-0", "--to", "data-copy-0", f.bucket)
+	require.Contains(t, failed, `"/large" bytes 8192-`)
+	require.Contains(t, failed, "remora restore data-db-0 --at ")
+	command := regexp.MustCompile("listed ranges, run `remora ([^`]*)`").FindStringSubmatch(failed)
+	out, err := f.supervised.Command(time.Minute, strings.Fields(command[1])...)
+	require.ErrorContains(t, err, "exit status 3", string(out))
+	i = start(t, f.dir, strings.Replace(f.workload("copy"), "1Gi", "20Gi", 1), f.bucket)
+	content, err := os.ReadFile(filepath.Join(i.mount("copy-0"), "large.remora-damaged"))
+	require.NoError(t, err)
+	require.Equal(t, slices.Concat(f.small[:8192], make([]byte, 8192)), content[:16384])
+	i.stop()
 }
 
 // TestBucketMountLogsNothing reads a file in requests of the largest size.
