@@ -1,10 +1,18 @@
 package check
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+)
 
 // Advice for each class of finding. None of it deletes data that can still be read.
 // e2e/checkadvice_test.go follows each piece, and docs/check.md has the details.
 const (
+	// noAdvice is for a finding that is no corruption, or whose own text includes the fix.
+	noAdvice = ""
+
 	adviceRedundant = "One of two redundant copies is corrupt. Start the volume: Remora rewrites it."
 
 	adviceBlocks = "Copy the disk directory first (cp -a --sparse=always). If the volume has other replicas, start it " +
@@ -17,18 +25,18 @@ const (
 
 	adviceReplica = "Copy the disk directory first (cp -a --sparse=always). If the volume has other replicas, start it " +
 		"and repeat `remora verify VOLUME --scrub` (in a cluster: `kubectl remora verify`) until it succeeds: Remora " +
-		"rebuilds or replaces this replica. A replaced replica stays on the disk, unused, and keeps its findings. If " +
+		"repairs or replaces this replica. A replaced replica stays on the disk, unused, and keeps its findings. If " +
 		"this is the only replica, keep it, and restore a snapshot into a new volume (docs/recovery.md)."
 
 	adviceBug = "The checksums are valid, so this is probably a bug in Remora and not a disk fault. Copy the disk " +
 		"directory (cp -a --sparse=always), and report the output of `remora check -o json` and `remora dump`."
 )
 
-// adviceFor returns the advice for a finding in a structure, or "" if the finding's own text has it.
+// adviceFor returns the advice for a finding in a structure.
 func adviceFor(what string) string {
 	switch what {
 	case "lock", "key", "file system":
-		return ""
+		return noAdvice
 	case "snapshot":
 		return adviceSnapshot
 	case "inode", "directory", "chunk", "counters", "residency", "seals", "digest":
@@ -36,6 +44,23 @@ func adviceFor(what string) string {
 	default:
 		return adviceReplica
 	}
+}
+
+// adviceForSuperblock returns the advice for a superblock of which neither copy can be used.
+func adviceForSuperblock(s *diskdir.Super) string {
+	if s.Copies[0].IsOtherVersion() || s.Copies[1].IsOtherVersion() {
+		return noAdvice
+	}
+	return adviceReplica
+}
+
+// adviceForBlocks returns the advice for corrupt blocks. The inode of a block volume's finding is its
+// whole disk, so it does not lead to the affected files.
+func (r *replicaCheck) adviceForBlocks() string {
+	if _, isBlock, _ := r.store.Get(meta.XattrKey(meta.Root, meta.XattrDisk)); isBlock {
+		return adviceReplica
+	}
+	return adviceBlocks
 }
 
 // Advice returns the distinct advice of all findings, in their order.

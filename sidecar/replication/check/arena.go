@@ -41,7 +41,7 @@ func (c *content) run(id record.BlobID, b *blob, first, n uint32, buf []byte) {
 	from, cause := uint32(0), error(nil)
 	flush := func(to uint32) {
 		if cause != nil {
-			c.findWith(adviceBlocks, filepath.Join(c.replicaCheck.path, "arena"), "arena", fmt.Sprintf("offset %d, slot %d: %s blocks %d to %d",
+			c.findWith(c.adviceForBlocks(), filepath.Join(c.replicaCheck.path, "arena"), "arena", fmt.Sprintf("offset %d, slot %d: %s blocks %d to %d",
 				store.BlockOffset(b.slot, from), b.slot, blobName(id), from, to-1), "%s", c.means(id, cause))
 		}
 		cause = nil

@@ -315,7 +315,7 @@ func TestFileDamage(t *testing.T) {
 				t.Skip("this volume is not sealed")
 			}
 			write(t, s.fs, "keys/v.key", []byte(strings.Repeat("ab", 32)))
-		}, "the store does not open"},
+		}, "probably the key of another volume"},
 		{"no key", func(t *testing.T, s, _ *specimen) {
 			if s.h.Key() == nil {
 				t.Skip("this volume is not sealed")

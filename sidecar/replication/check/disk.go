@@ -91,7 +91,7 @@ func (d *diskCheck) superblock(used bool) (bool, error) {
 		return false, nil
 	}
 	if d.info, err = s.Disk(); err != nil {
-		d.find(path, "superblock", "both copies", "%v: no replica in this directory can be opened", err)
+		d.findWith(adviceForSuperblock(&s), path, "superblock", "both copies", "%v: no replica in this directory can be opened", err)
 		return false, nil
 	}
 	d.copies(path, &s, !used)
@@ -114,6 +114,8 @@ func (d *diskCheck) copies(path string, s *diskdir.Super, young bool) {
 		switch {
 		case c.Err != nil && c.Blank && young && other.Err == nil && other.Generation == 1:
 			d.note(path, "superblock", where, "not written yet")
+		case c.IsOtherVersion():
+			d.findWith(noAdvice, path, "superblock", where, "%v", c.Err)
 		case c.Err != nil && c.MayBeTorn(other):
 			d.note(path, "superblock", where, "incomplete, as after a crash during a checkpoint: the other copy is used, and "+
 				"the next checkpoint rewrites this one")
@@ -179,7 +181,7 @@ func (d *diskCheck) journalFinding(dir string, err error) {
 			"%s, and the log was synced up to LSN %d: records that were acknowledged are lost or changed; no replica of this directory "+
 				"may be served from it", damage.Reason, uint64(damage.SyncedEnd))
 	case errors.As(err, &mismatch):
-		d.find(filepath.Join(dir, mismatch.File), "journal", mismatch.What, "is %s, expected %s: %s", mismatch.Found, mismatch.Expected, mismatch.Fix)
+		d.findWith(noAdvice, filepath.Join(dir, mismatch.File), "journal", mismatch.What, "is %s, expected %s: %s", mismatch.Found, mismatch.Expected, mismatch.Fix)
 	default:
 		d.find(dir, "journal", "", "%v", err)
 	}

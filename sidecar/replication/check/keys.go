@@ -72,3 +72,35 @@ func (d *diskCheck) sealed(meta string) (bool, error) {
 	}
 	return false, nil
 }
+
+// keyIsWrong reports whether the metadata has several encrypted files, and the key opens the start of
+// none. Corruption rarely hits the first bytes of every file.
+func (r *replicaCheck) keyIsWrong() bool {
+	if r.keys == nil {
+		return false
+	}
+	on, dir := r.disk.cfg.FS, filepath.Join(r.path, "meta")
+	names, err := on.List(dir)
+	if err != nil {
+		return false
+	}
+	unopened := 0
+	for _, name := range names {
+		path := filepath.Join(dir, name)
+		if sealed, err := sealfs.Sealed(on, path); err != nil || !sealed {
+			continue
+		}
+		f, err := sealfs.New(on, r.keys, nil).Open(path)
+		if err == nil {
+			_, err = f.Read(make([]byte, 1))
+			_ = f.Close() // it was only read
+		}
+		if err == nil {
+			return false
+		}
+		if errors.Is(err, sealfs.ErrDamaged) {
+			unopened++
+		}
+	}
+	return unopened > 1
+}

@@ -137,7 +137,7 @@ func (r *replicaCheck) superblock(id diskdir.ID) (bool, error) {
 		return false, nil
 	}
 	if r.state, err = s.Replica(); err != nil {
-		r.find(path, "superblock", "both copies", "%v: the replica cannot be opened", err)
+		r.findWith(adviceForSuperblock(&s), path, "superblock", "both copies", "%v: the replica cannot be opened", err)
 		return false, nil
 	}
 	r.disk.copies(path, &s, !used)
@@ -235,7 +235,17 @@ func (r *replicaCheck) open(ctx context.Context) error {
 		r.store = s
 		return nil
 	}
-	r.find(filepath.Join(r.path, "meta"), "metadata", "", "the store does not open: %v", err)
+	meta := filepath.Join(r.path, "meta")
+	switch {
+	case r.keyIsWrong():
+		r.find(r.path, "key", "", "the key opens no file of the metadata, so it is probably the key of another volume named %s: "+
+			"pass the directory with this volume's key to --keys", r.state.Volume)
+		return r.overlay.close()
+	case !errors.Is(err, store.ErrDamaged): // a newer format, or an error of the operating system
+		r.findWith(noAdvice, meta, "metadata", "", "not checked: %v", err)
+		return r.overlay.close()
+	}
+	r.find(meta, "metadata", "", "the store does not open: %v", err)
 	return errors.Join(r.blame(ctx, cfg), ctx.Err(), r.overlay.close())
 }
 

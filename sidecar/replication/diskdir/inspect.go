@@ -37,6 +37,9 @@ type SuperCopy struct {
 	severalSectors    bool
 }
 
+// IsOtherVersion reports whether c is intact, and in a format that this binary does not read.
+func (c *SuperCopy) IsOtherVersion() bool { return errors.Is(c.Err, errVersion) }
+
 // sectorSize is the smallest unit that a disk writes atomically.
 const sectorSize = 512
 
