@@ -18,6 +18,12 @@ func TestPlantedBugs(t *testing.T) {
 	const lost = "../restore -run TestLostRecords -seeds 8"
 	const cold, store = "../cold -run TestSimulation -seeds 1000", "../../cachefs/store/"
 	const ship, nonces = "../ship -run ", "../pack -run TestNoNonceTwice"
+	const commands = "../../cmd/remora -run "
+	trustsPacks := planted.Edit{File: "../upload/upload.go", Old: "p.ID.Upload > u.base", New: "false"}
+	unmask := map[string][]planted.Edit{ // these remove a second check that would hide the bug
+		"T3: a pack that has failed is named":  {trustsPacks},
+		"another owner's position is believed": {{File: "../upload/compact.go", Old: "died > 0 &&", New: "false &&"}},
+	}
 	for _, bug := range []struct{ name, test, file, old, new string }{
 		{"T3: only the newest snapshot holds packs", sim, "catalogue.go", "h.By(s.Number)", "h.By(c.Numbers)"},
 		{"an old catalogue is believed", sim, "catalogue.go", "info.ETag != tag:", "info.Size < 0:"},
@@ -45,7 +51,7 @@ func TestPlantedBugs(t *testing.T) {
 			"; recent || ", "; recent && "},
 		{"T3: a base does not hold its segments", ship + "TestKeep", "../pack/log.go",
 			"held = append(held, s.Log.Segments)", "_ = s"},
-		{"T3: a pack that has failed is named", "../restore -run TestFaults -seeds 20", "../upload/growing.go",
+		{"T3: a pack that has failed is named", "../restore -run TestRefusedPack", "../upload/growing.go",
 			"s.done <- errors.Join(err, g.file.Close())", "_ = err; s.done <- g.file.Close()"},
 		{"T5: frames share a nonce", nonces, "../pack/frame.go", "PutUint32(b[:], n)", "PutUint32(b[:], n/2)"},
 		{"T5: objects share a key", nonces, "../pack/frame.go", "head[16:HeadSize]", "make([]byte, 32)"},
@@ -56,10 +62,27 @@ func TestPlantedBugs(t *testing.T) {
 			"whole || settled"},
 		{"log: a snapshot from before the gap is the base", ship + "TestSimulation -seeds 1000", "../ship/send.go",
 			" || m.Position.Seq < d.candidates[0].After", ""},
+		{"full: a pin does not check for the manifest", ". -run TestPinRaces", "pin.go", "err == nil && !ok", "ok && !ok"},
+		{"full: an upload builds on a half deleted snapshot", commands + "TestUploadDoesNot", "../upload/begin.go",
+			"!begun.BaseHasColdData", "false"},
+		{"full: an aborted upload commits", "../restore -run TestAbortedUpload", trustsPacks.File, trustsPacks.Old,
+			trustsPacks.New},
+		{"lost: a missing catalogue is an empty one", ". -run TestLostCatalogueIsNot", "catalogue.go", "|| !used",
+			"|| !used || true"},
+		{"lost: a replica does not pin again", "../cold -run TestColdDataSurvives", "../cold/pin.go",
+			"t.findCovering(ctx, s, c)", "nil, nil"},
+		{"lost: verify passes without the inventory", commands + "TestLossOfEachObject", "../inventory/repair.go",
+			"len(problems) == 0", "true"},
+		{"space: dead blocks are never looked for", "../restore -run TestBucketSize", "../upload/compact.go",
+			"died > 0 &&", "false &&"},
+		{"space: sparse packs of pages stay", "../restore -run TestSparsePages", "../upload/compact.go",
+			"n > 0 &&", "false &&"},
+		{"space: a pack of another history stays", "../restore -run TestPackOfAnother", "../upload/reconcile.go",
+			"used.live == 0", "false"},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
-			edit := planted.Edit{File: bug.file, Old: bug.old, New: bug.new}
-			out := planted.Run(t, ".", []planted.Edit{edit}, strings.Fields("-failfast "+bug.test)...)
+			edits := append(unmask[bug.name], planted.Edit{File: bug.file, Old: bug.old, New: bug.new})
+			out := planted.Run(t, ".", edits, strings.Fields("-failfast "+bug.test)...)
 			require.Contains(t, out, "--- FAIL: Test")
 		})
 	}

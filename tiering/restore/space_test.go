@@ -1,6 +1,7 @@
 package restore_test
 
 import (
+	"context"
 	"fmt"
 	mrand "math/rand/v2"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -190,4 +192,61 @@ func TestPackOfAnotherHistoryIsDropped(t *testing.T) {
 	m.moveTo(m.image())
 	m.sends()
 	require.False(t, slices.ContainsFunc(m.newest().Packs, func(p pack.Info) bool { return p.ID.Upload == 2 && p.Blocks > 0 }))
+}
+
+// TestSparsePagesAreUploadedAgain: tiny files live in pages of metadata, and one live page must not
+// keep a pack of dead ones.
+func TestSparsePagesAreUploadedAgain(t *testing.T) {
+	x := &fileMix{machine: newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New()),
+		rng: mrand.New(mrand.NewPCG(1, 1)), sizes: []sizeClass{{2000, cachefs.InlineMax}}}
+	x.grow()
+	_, err := x.try()
+	require.NoError(t, err)
+	for _, f := range x.files[len(x.files)/4:] {
+		x.writeAt(f.ino, 0, f.size)
+	}
+	x.sends()
+	referenced := int64(0)
+	for _, p := range x.newest().Packs {
+		referenced += p.Size
+	}
+	require.Less(t, referenced, x.liveBytes()*3/2)
+}
+
+// losesFirstPack deletes a pack when the manifest is written, as --abort does in a full bucket.
+type losesFirstPack struct{ *faulty.Endpoint }
+
+func (e losesFirstPack) Put(ctx context.Context, key string, b bucket.Body, c bucket.Condition) (bucket.ETag, error) {
+	if key == volume.Manifest(1) {
+		if err := e.Delete(ctx, volume.Pack(pack.ID{Upload: 1})); err != nil {
+			return "", err
+		}
+	}
+	return e.Endpoint.Put(ctx, key, b, c)
+}
+
+func TestAbortedUploadDoesNotCommit(t *testing.T) {
+	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), losesFirstPack{faulty.New()})
+	m.chunks("file", 1)
+	_, err := m.try()
+	require.ErrorIs(t, err, bucket.ErrNotFound)
+	require.Equal(t, 8, m.sends())
+}
+
+// refusesPack denies the PUT of the first pack, and accepts all others.
+type refusesPack struct{ *faulty.Endpoint }
+
+func (e refusesPack) Put(ctx context.Context, key string, b bucket.Body, c bucket.Condition) (bucket.ETag, error) {
+	if key == volume.Pack(pack.ID{Upload: 1}) {
+		return "", bucket.ErrDenied
+	}
+	return e.Endpoint.Put(ctx, key, b, c)
+}
+
+func TestRefusedPackFailsTheUpload(t *testing.T) {
+	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), refusesPack{faulty.New()})
+	m.chunks("file", 1)
+	_, err := m.try()
+	require.ErrorIs(t, err, bucket.ErrDenied)
+	require.Equal(t, 8, m.sends())
 }
