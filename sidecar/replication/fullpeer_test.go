@@ -85,8 +85,9 @@ func (c *trio) makeLeader(id uint64) {
 }
 
 // newSmallLogTrio returns a group in which a follower leaves the leader's log after 1 MiB.
+// Its clock is slow, so that a busy machine causes no elections.
 func newSmallLogTrio(t *testing.T) *trio {
-	c := newTrio(t)
+	c := newSlowTrio(t, 100*time.Millisecond)
 	c.log = 256 << 10
 	for id := range uint64(3) {
 		c.object = append(c.object, members.Member{ID: id + 1, Role: members.Voter})
