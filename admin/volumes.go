@@ -50,8 +50,8 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 	case v1alpha1.ConditionReady:
 		return cmp.Or(e.QuorumFix(o), events)
 	case v1alpha1.ConditionFreeSpace:
-		return fmt.Sprintf(`to double the size, if the class allows that: %s'{"spec":{"size":%d}}', then restart the pod`,
-			patch, 2*o.Spec.Size)
+		return fmt.Sprintf(`to increase the size, if the class allows that: %s'{"spec":{"size":%d}}', then restart the pod`,
+			patch, rules.LargerSize(o))
 	case v1alpha1.ConditionOrphaned:
 		return "to keep the data: " + patch + `'{"spec":{"reclaim":"Retain"}}'`
 	case v1alpha1.ConditionOwnerHeard:

@@ -96,11 +96,20 @@ func spaceCondition(o *v1alpha1.VolumeObject, u health.Usage) metav1.Condition {
 		}
 		if len(full) > 0 {
 			return fails(v1alpha1.ConditionFreeSpace, level.reason, "usage of the volume's %s has reached %d%%; at 100%% "+
-				"writes fail with ENOSPC. Remove files that are not needed, or increase the size (%s) and restart the pod",
-				strings.Join(full, " and "), level.percent, v1alpha1.FormatSize(o.Spec.Size))
+				"writes fail with ENOSPC. Remove files that are not needed, or increase the size, for example to %s, "+
+				"and restart the pod", strings.Join(full, " and "), level.percent, v1alpha1.FormatSize(LargerSize(o)))
 		}
 	}
 	return holds(v1alpha1.ConditionFreeSpace, ReasonEnoughSpace)
+}
+
+// LargerSize returns a size at which a volume has at least twice its bytes and twice its inodes.
+func LargerSize(o *v1alpha1.VolumeObject) int64 {
+	const blockGroup = 128 << 20 // ext4 adds inodes only with whole block groups
+	if o.Status.FSType == "ext4" {
+		return 2 * ((o.Spec.Size + blockGroup - 1) / blockGroup * blockGroup)
+	}
+	return 2 * o.Spec.Size
 }
 
 // usedPercent returns status.used as a number, or 0 while it is unknown.

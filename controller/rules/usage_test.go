@@ -64,6 +64,14 @@ func TestUsageThresholds(t *testing.T) {
 	}
 }
 
+func TestASmallExt4NeedsAnotherBlockGroup(t *testing.T) {
+	for fsType, want := range map[string]int64{"": 64 << 20, "ext4": 256 << 20} {
+		var o v1alpha1.VolumeObject
+		o.Spec.Size, o.Status.FSType = 32<<20, fsType
+		require.Equal(t, want, LargerSize(&o))
+	}
+}
+
 func TestUsageOfAnOlderSidecar(t *testing.T) {
 	for fsType, want := range map[string]string{"": "100%", "ext4": ""} { // a disk also stores deleted files
 		w := newWorld(t, 3)

@@ -82,7 +82,7 @@ func TestFullVolume(t *testing.T) {
 	s.apply(pod)
 	s.ready("p")
 	s.until("the end of the warnings", func() bool { return !strings.Contains(s.mustRemora("status"), "ENOSPC") })
-	require.Equal(t, "64Mi", s.columns("disk-p")["SIZE"])
+	require.Equal(t, "64Mi", s.columns("files-p")["SIZE"])
 }
 
 // subPathWriters are containers that exit at their first I/O error, each with another kind of mount.
