@@ -236,3 +236,26 @@ func TestSalvageUnusualFiles(t *testing.T) {
 		})
 	})
 }
+
+// TestSalvageBlockVolume: the disk file keeps its name, and no report is written beside it.
+func TestSalvageBlockVolume(t *testing.T) {
+	m := newMachine(t, mrand.New(mrand.NewPCG(16, 53)), faulty.New())
+	m.cfg.PackBlocks = 8
+	require.NoError(t, m.Volume().SetDiskType(t.Context(), "ext4"))
+	m.chunks(meta.DiskName, 2)
+	want, err := readFile(m.Volume(), meta.DiskName)
+	require.NoError(t, err)
+	_, err = m.try()
+	require.NoError(t, err)
+	m.replace(volume.Pack(pack.ID{Upload: 1}), nil)
+	clear(want[:8*record.BlockSize])
+	place, _ := newPlace(t)
+	place.AcceptDataLoss = func(*restore.DataLossError) {}
+	m.restoreAndMount(place, func(fs *cachefs.FS) {
+		got, err := readFile(fs, meta.DiskName)
+		require.NoError(t, err)
+		require.True(t, bytes.Equal(want, got))
+		_, err = fs.Lookup(meta.Root, snapshot.LossReport)
+		require.Error(t, err)
+	})
+}
