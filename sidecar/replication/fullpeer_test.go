@@ -124,7 +124,7 @@ func TestWritesContinueWithoutAFullReplica(t *testing.T) {
 			full.freeDisk()
 			full.await("the replica is rebuilt", func() bool { return full.group.Status().Replaced && full.group.Filled() })
 			c.agree()
-			require.False(t, full.group.Status().Space.Excluded)
+			full.await("the replica counts again", func() bool { return !full.group.Status().Space.Excluded })
 			c.lose(1)
 			full.own(false)
 			full.check("large", 8<<20)
