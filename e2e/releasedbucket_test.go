@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -75,18 +76,14 @@ func (i *instance) requireIntact() string {
 	}
 }
 
-// eachEnd runs a test for a clean stop and for a kill of the released binary, in parallel.
-func eachEnd(t *testing.T, name string, test func(t *testing.T, end func(*instance))) {
-	for how, end := range map[string]func(*instance){
-		"stopped": (*instance).stop,
-		"killed":  func(i *instance) { require.True(i.t, i.end(syscall.SIGKILL)) },
-	} {
-		t.Run(name+how, func(t *testing.T) {
-			t.Parallel()
-			test(t, end)
-		})
-	}
+// endings are the ways in which the released binary ends.
+var endings = map[string]func(*instance){
+	"stopped": (*instance).stop,
+	"killed":  func(i *instance) { require.True(i.t, i.end(syscall.SIGKILL)) },
 }
+
+// smallWithClass is withClass for a volume of 1Gi.
+func smallWithClass(spec string) string { return strings.Replace(withClass(spec), "20Gi", "1Gi", 1) }
 
 const (
 	// overwriteFile changes the first blocks of a file in place, syncs, and prints its checksum.
@@ -100,7 +97,7 @@ const (
 func (i *instance) requireRestores(b *localBucket, fs, want string, source ...string) {
 	i.t.Helper()
 	dir := i.restoreElsewhere(b, source...)
-	there := startProgram(i.t, programs.Remora, dir, withFS(withClass("{}"), fs), b.flag)
+	there := startProgram(i.t, programs.Remora, dir, withFS(smallWithClass("{}"), fs), b.flag)
 	require.Equal(i.t, want, there.inVolume(readFile), source)
 	there.stop()
 }
@@ -112,38 +109,57 @@ func (i *instance) restoreElsewhere(b *localBucket, source ...string) (dir strin
 	return dir
 }
 
-// TestReleasedVolumesAndSnapshots: the released binary leaves a file or block volume with three
-// replicas, a snapshot in the bucket, and a frozen state that waits for the bucket. Today's binary
-// checks, mounts and verifies the volume, uploads the frozen state, and restores both snapshots.
+// TestReleasedVolumesAndSnapshots: the released binary leaves a file or block volume, and two
+// snapshots. Today's binary checks, mounts and verifies the volume, and restores both snapshots.
+//
+// With one replica, the second snapshot is left as a frozen state, which today's binary must upload.
+// With three it is not: a replica that is behind after a restart gets a peer's state, and drops its
+// frozen states. TestReleasedBucket has file volumes with three replicas.
 func TestReleasedVolumesAndSnapshots(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	for name, fs := range map[string]string{"files": "", "ext4": "ext4", "xfs": "xfs"} {
-		eachEnd(t, name+"-", func(t *testing.T, end func(*instance)) {
-			b, manifest := newLocalBucket(t), withFS(replicated(1), fs)
-			i := startProgram(t, tieringRelease.binary(t), filepath.Join(tempDir(t), "dev"), manifest, b.flag)
-			stored := i.inVolume(fmt.Sprintf(overwriteFile, 48))
-			i.mustRun("snapshot", "create", "data-db-0", "--name", "first", "--dir", i.dir)
-			frozen := i.inVolume(fmt.Sprintf(overwriteFile, 20))
-			b.unavailable.Store(true)
-			i.mustRun("snapshot", "create", "data-db-0", "--name", "second", "--no-wait", "--dir", i.dir)
-			live := i.inVolume(fmt.Sprintf(overwriteFile, 30))
-			end(i)
-
-			report := i.requireIntact()
-			require.Contains(t, report, "second: waits for the bucket")
-			require.Equal(t, fs != "", strings.Contains(report, "clean after the replay of its journal"), report)
-			b.unavailable.Store(false)
-			i = startProgram(t, programs.Remora, i.dir, manifest, b.flag)
-			require.Equal(t, live, i.inVolume(readFile))
-			require.NotRegexp(t, ` [1-9]\d* bad`, i.verifyReplicas("data-db-0"))
-			i.awaitStored(2)
-			i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
-			i.stop()
-			i.requireRestores(b, fs, stored, "data-db-0@first")
-			i.requireRestores(b, fs, frozen, "data-db-0@second")
+	for _, c := range []struct {
+		fs, ending string
+		replicas   int
+	}{
+		{"", "stopped", 1}, {"", "killed", 1},
+		{"ext4", "stopped", 1}, {"ext4", "killed", 3},
+		{"xfs", "stopped", 3}, {"xfs", "killed", 1},
+	} {
+		t.Run(fmt.Sprintf("%s-%s-%d", cmp.Or(c.fs, "files"), c.ending, c.replicas), func(t *testing.T) {
+			t.Parallel()
+			releasedVolume(t, c.fs, c.replicas, endings[c.ending])
 		})
 	}
+}
+
+func releasedVolume(t *testing.T, fs string, replicas int, end func(*instance)) {
+	b, frozen := newLocalBucket(t), replicas == 1
+	manifest := withFS(smallWithClass(fmt.Sprintf("{replicas: %d}", replicas)), fs)
+	i := startProgram(t, tieringRelease.binary(t), filepath.Join(tempDir(t), "dev"), manifest, b.flag)
+	first := i.inVolume(fmt.Sprintf(overwriteFile, 48))
+	i.mustRun("snapshot", "create", "data-db-0", "--name", "first", "--dir", i.dir)
+	second := i.inVolume(fmt.Sprintf(overwriteFile, 20))
+	b.unavailable.Store(frozen)
+	i.mustRun("snapshot", "create", "data-db-0", "--name", "second", fmt.Sprint("--no-wait=", frozen), "--dir", i.dir)
+	live := i.inVolume(fmt.Sprintf(overwriteFile, 30))
+	end(i)
+
+	report := i.requireIntact()
+	require.Equal(t, fs != "", strings.Contains(report, "clean after the replay of its journal"), report)
+	b.unavailable.Store(false)
+	i = startProgram(t, programs.Remora, i.dir, manifest, b.flag)
+	require.Equal(t, live, i.inVolume(readFile))
+	if frozen {
+		require.Contains(t, report, "second: waits for the bucket")
+		i.awaitStored(2)
+	} else {
+		require.NotRegexp(t, ` [1-9]\d* bad`, i.verifyReplicas("data-db-0"))
+	}
+	i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
+	i.stop()
+	i.requireRestores(b, fs, first, "data-db-0@first")
+	i.requireRestores(b, fs, second, "data-db-0@second")
 }
 
 // TestReleasedBucket: the released binary leaves evicted data, a shipped log, a group snapshot, a
@@ -152,49 +168,56 @@ func TestReleasedVolumesAndSnapshots(t *testing.T) {
 func TestReleasedBucket(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	eachEnd(t, "", func(t *testing.T, end func(*instance)) {
-		old, b, dir := tieringRelease.binary(t), newLocalBucket(t), tempDir(t)
-		recoveryKey := filepath.Join(dir, "recovery.key")
-		public, err := exec.Command(old, "key", "new", recoveryKey).Output()
-		require.NoError(t, err)
-		recoverable := fmt.Sprintf("bucket: {recoveryKey: %s}", bytes.TrimSpace(public))
-		manifest := withClass("{replicas: 3, evictAbove: 16Mi, ship: 1s, " + recoverable + "}")
-		i := startProgram(t, old, filepath.Join(dir, "dev"), manifest, b.flag)
-		i.shippedUntil(time.Time{})
-		grouped := i.inVolume(fmt.Sprintf(overwriteFile, 384))
-		i.mustRun("snapshot", "group", "create", "monday", "--volume=data", "--dir", i.dir)
-		i.disksHaveAtMost(17)
-		lazy := i.restoreElsewhere(b, "data-db-0@monday", "--lazy")
-		shipped, moment := i.inVolume(fmt.Sprintf(overwriteFile, 2)), time.Now()
-		live := i.inVolume(fmt.Sprintf(overwriteFile, 1))
-		i.shippedUntil(time.Now())
-		end(i)
+	for name, end := range endings {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			releasedBucket(t, end)
+		})
+	}
+}
 
-		require.Contains(t, i.requireIntact(), "bytes are evicted")
-		i = startProgram(t, programs.Remora, i.dir, manifest, b.flag)
-		require.Equal(t, live, i.inVolume(readFile))
-		require.NotRegexp(t, ` [1-9]\d* bad`, i.verifyReplicas("data-db-0"))
-		i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
-		i.mustRun("snapshot", "create", "data-db-0", "--name", "today", "--dir", i.dir)
-		i.mustRun("bucket", "gc", "data-db-0", "--now", "--dir", i.dir)
-		i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
-		i.stop()
-		i.requireRestores(b, "", shipped, "data-db-0", "--at", moment.Format(time.RFC3339Nano))
-		i.requireRestores(b, "", live, "data-db-0@today")
+func releasedBucket(t *testing.T, end func(*instance)) {
+	old, b, dir := tieringRelease.binary(t), newLocalBucket(t), tempDir(t)
+	recoveryKey := filepath.Join(dir, "recovery.key")
+	public, err := exec.Command(old, "key", "new", recoveryKey).Output()
+	require.NoError(t, err)
+	recoverable := fmt.Sprintf("bucket: {recoveryKey: %s}", bytes.TrimSpace(public))
+	manifest := smallWithClass("{replicas: 3, evictAbove: 16Mi, ship: 1s, " + recoverable + "}")
+	i := startProgram(t, old, filepath.Join(dir, "dev"), manifest, b.flag)
+	i.shippedUntil(time.Time{})
+	grouped := i.inVolume(fmt.Sprintf(overwriteFile, 384))
+	i.mustRun("snapshot", "group", "create", "monday", "--volume=data", "--dir", i.dir)
+	i.disksHaveAtMost(17)
+	lazy := i.restoreElsewhere(b, "data-db-0@monday", "--lazy")
+	shipped, moment := i.inVolume(fmt.Sprintf(overwriteFile, 2)), time.Now()
+	live := i.inVolume(fmt.Sprintf(overwriteFile, 1))
+	i.shippedUntil(time.Now())
+	end(i)
 
-		there := startProgram(t, programs.Remora, lazy, withClass("{}"), b.flag)
-		require.Equal(t, grouped, there.inVolume(readFile), "the lazy restore")
-		there.stop()
+	require.Contains(t, i.requireIntact(), "bytes are evicted")
+	i = startProgram(t, programs.Remora, i.dir, manifest, b.flag)
+	require.Equal(t, live, i.inVolume(readFile))
+	require.NotRegexp(t, ` [1-9]\d* bad`, i.verifyReplicas("data-db-0"))
+	i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
+	i.mustRun("snapshot", "create", "data-db-0", "--name", "today", "--dir", i.dir)
+	i.mustRun("bucket", "gc", "data-db-0", "--now", "--dir", i.dir)
+	i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
+	i.stop()
+	i.requireRestores(b, "", shipped, "data-db-0", "--at", moment.Format(time.RFC3339Nano))
+	i.requireRestores(b, "", live, "data-db-0@today")
 
-		// A new machine has only the bucket and the recovery key.
-		recovered := filepath.Join(dir, "recovered")
-		i.mustRun("key", "recover", recoveryKey, b.flag, "--dir", recovered)
-		fromGroup := strings.Replace(withClass("{"+recoverable+"}"),
-			"annotations:", "annotations:\n        data.remora.dev/from: '@monday'", 1)
-		there = startProgram(t, programs.Remora, recovered, fromGroup, b.flag)
-		require.Equal(t, grouped, there.inVolume(readFile), "the group snapshot")
-		there.stop()
-	})
+	there := startProgram(t, programs.Remora, lazy, smallWithClass("{}"), b.flag)
+	require.Equal(t, grouped, there.inVolume(readFile), "the lazy restore")
+	there.stop()
+
+	// A new machine has only the bucket and the recovery key.
+	recovered := filepath.Join(dir, "recovered")
+	i.mustRun("key", "recover", recoveryKey, b.flag, "--dir", recovered)
+	fromGroup := strings.Replace(smallWithClass("{"+recoverable+"}"),
+		"annotations:", "annotations:\n        data.remora.dev/from: '@monday'", 1)
+	there = startProgram(t, programs.Remora, recovered, fromGroup, b.flag)
+	require.Equal(t, grouped, there.inVolume(readFile), "the group snapshot")
+	there.stop()
 }
 
 // TestReleasedReplicasShareABucket: in a group of released and today's replicas, the followers evict
@@ -208,7 +231,7 @@ func TestReleasedReplicasShareABucket(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b, manifest := newLocalBucket(t), withClass("{replicas: 3, evictAbove: 16Mi}")
+			b, manifest := newLocalBucket(t), smallWithClass("{replicas: 3, evictAbove: 16Mi}")
 			i := startProgram(t, binaries.followers, filepath.Join(tempDir(t), "dev"), manifest, b.flag)
 			i.inSync("db-0")
 			i.upgrade("db-0", "--binary", binaries.owner).run(time.Minute)
