@@ -243,7 +243,7 @@ func (p *patient) namespaces(ctx context.Context) {
 		}
 	}
 	if len(in) == 0 {
-		p.say(doctor.Warns, "namespaces", "none has the label "+optIn+"=enabled: nobody gets volumes", "kubectl label namespace NAME "+optIn+"=enabled")
+		p.say(doctor.Warns, "namespaces", "no active namespace has the label "+optIn+"=enabled: nobody gets volumes", "kubectl label namespace NAME "+optIn+"=enabled")
 		return
 	}
 	p.tryPods(ctx, in)
