@@ -79,12 +79,17 @@ type install struct {
 	kept    int    // blobs
 	saved   int    // of an older change, of which the sender lacks what is here
 	dropped int
+	empty   bool                        // the store had no content, so no chunk needs a lookup
 	revised map[record.BlobID]residency // of those that are saved, as they are when everything is here
 }
 
 func (in *install) run(at Checkpoint, next func() (key, value []byte, err error)) error {
 	if err := errors.Join(in.batch.Set(installingKey, nil, nil), in.commit()); err != nil {
 		return err
+	}
+	found := in.s.Scan([]byte{residencyPrefix}, []byte{residencyPrefix + 1}, func(_, _ []byte) error { return errEnough })
+	if in.empty = found == nil; found != nil && !errors.Is(found, errEnough) {
+		return found
 	}
 	// Before a key of the stream: a batch knows an order too.
 	err := errors.Join(in.batch.DeleteRange([]byte{0}, []byte{meta.LocalPrefix}, nil), in.batch.Delete(appliedKey, nil),
@@ -171,7 +176,7 @@ func (in *install) commit() error {
 // keep notes that the content of a chunk stays, if it is the chunk's.
 func (in *install) keep(w *Want) error {
 	absent := w.Blocks
-	v, ok, err := in.s.Get(residencyKey(w.Blob))
+	v, ok, err := in.residency(w.Blob)
 	if err != nil {
 		return err
 	}
@@ -195,6 +200,14 @@ func (in *install) keep(w *Want) error {
 	}
 	l := lacks{w.Ino, w.Chunk, []lack{{w.Last, absent}}}
 	return in.set(lackKey(w.Blob), l.append(nil))
+}
+
+// residency returns the encoded residency that a blob had before the installation.
+func (in *install) residency(id record.BlobID) (value []byte, found bool, _ error) {
+	if in.empty {
+		return nil, false, nil
+	}
+	return in.s.Get(residencyKey(id))
 }
 
 // drop removes residency and seals of what does not stay.

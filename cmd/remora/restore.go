@@ -29,6 +29,9 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
+// restoreCacheBytes bounds the metadata cache of a restore. The store's default is sized for a sidecar.
+const restoreCacheBytes = 128 << 20
+
 // restoring is what the command was asked for.
 type restoring struct {
 	origin
@@ -218,7 +221,7 @@ func (r *restoring) found(ctx context.Context, s *restore.Snapshot, home *dev.Ho
 		return o, err
 	}
 	place := snapshot.Place{FS: disk.OS, Disks: home.Disks, Tenant: home.Namespace, Volume: o.Name, UID: o.UID, Group: group, Rand: rand.Reader,
-		Logger: slog.New(slog.DiscardHandler)}
+		Logger: slog.New(slog.DiscardHandler), CacheBytes: restoreCacheBytes}
 	if r.acceptDataLoss {
 		place.AcceptDataLoss = func(loss *restore.DataLossError) { r.loss = loss }
 	}

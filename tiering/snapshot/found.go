@@ -29,6 +29,8 @@ type Place struct {
 	Logger *slog.Logger
 	// Origin, if it is set, is where the replica finds its content later: Found brings the metadata alone.
 	Origin *pack.Origin
+	// CacheBytes is the size of the metadata cache during the restore; 0 means the store's default.
+	CacheBytes int64
 	// AcceptDataLoss, if it is set, lets the restore complete although packs are missing or corrupt.
 	// It is called with what is lost, before the replica is created. If it is nil, such a restore
 	// fails with that error.
