@@ -113,6 +113,7 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		} else if s != nil {
 			said := s.Replica(o, m)
 			r.State, r.MatchIndex, r.Missing, r.Full = cmp.Or(said.State, status.Offline), said.Applied, said.Missing, said.Full
+			r.CatchUp = said.CatchUp
 			if s.Diagnose(o, m).Cause == rules.CausePluginSilent {
 				r.State = stateUnknown
 			}
@@ -157,7 +158,9 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			if r.Witness {
 				text += " witness"
 			}
-			if r.Missing > 0 {
+			if r.CatchUp != nil {
+				text += " (" + r.CatchUp.String() + ")"
+			} else if r.Missing > 0 {
 				text += fmt.Sprintf(" (%d MiB to come)", r.Missing>>20+1)
 			}
 			replicas = append(replicas, text)

@@ -251,6 +251,17 @@ func (fs *FS) Admit() error {
 	return fs.cfg.Log.Admit()
 }
 
+// throttler is a Log with flow control.
+type throttler interface{ Throttle() (waited bool) }
+
+// Throttle waits while the log paces changes for a replica that lags, and records the wait in the
+// trace. It is called before Admit.
+func (fs *FS) Throttle(io *telemetry.IO) {
+	if log, ok := fs.cfg.Log.(throttler); ok && log.Throttle() {
+		io.Throttled()
+	}
+}
+
 // HoldWrites has Admit wait until release is called, once; one hold at a time. Reads, fsync and operations
 // that are admitted already go on.
 func (fs *FS) HoldWrites() (release func()) {

@@ -94,7 +94,7 @@ func writeReplicas(w io.Writer, r status.Report, leads map[string]string) error 
 		for _, h := range p.Hosted {
 			if volume := tenant(&p) + h.Volume; !mounted[volume] {
 				unmounted[volume] = append(unmounted[volume], status.Replica{ID: h.ID, Pod: p.Name, Node: p.Node, Role: h.Role, State: h.State,
-					MatchIndex: h.Applied, Missing: h.Missing, Witness: h.Role == status.Witness, Kept: h.Kept, Full: h.Full})
+					MatchIndex: h.Applied, Missing: h.Missing, Witness: h.Role == status.Witness, Kept: h.Kept, Full: h.Full, CatchUp: h.CatchUp})
 			}
 		}
 	}
@@ -117,7 +117,9 @@ func replicaLine(c *status.Replica, leader string) string {
 	if c.Witness {
 		role += ", keeps " + humanSize(c.Kept)
 	}
-	if c.Missing > 0 {
+	if c.CatchUp != nil {
+		missing = c.CatchUp.String()
+	} else if c.Missing > 0 {
 		missing = humanSize(c.Missing)
 	}
 	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%d\t%s", cmp.Or(c.ID, "-"), cmp.Or(c.Node, "-"), cmp.Or(c.Pod, "-"), role, c.State, c.MatchIndex, missing)

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/telemetry"
@@ -48,6 +49,7 @@ type Config struct {
 	NoResend     bool          // behave as on a kernel without FUSE_NOTIFY_RESEND; for tests
 	Ask          []string      // command line of a process that asks the kernel for what is in memory maps (session.Ask); nil: this one does
 	SegmentBytes int64         // of a new journal; 0 means 16 MiB
+	RebuildRate  v1alpha1.Rate // for volumes that set none; empty means 200Mi
 	WitnessBytes int64         // of records that a witness keeps for a replica that is away; 0 means 256 MiB
 	Bucket       s3.Config     // where snapshots go; without a URL there are none
 	Logger       *slog.Logger  // required

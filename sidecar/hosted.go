@@ -64,6 +64,8 @@ type memberStatus struct {
 	Full               bool  // its disk takes no more
 	Excluded           bool  // the group continues without it, because its disk is full
 	Err                error // why it has stopped
+
+	CatchUp *status.CatchUp
 }
 
 // opener opens a member's group. It owns the replica, and closes it if it fails.

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
+	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -126,6 +128,9 @@ func (g *peerGroup) Member() memberStatus {
 	m.Filled, m.Unfilled, m.WentAlone = g.Filled(), g.Unfilled(), g.WentAlone()
 	m.Missing = g.FillStatus().AbsentBytes
 	room, known := g.RoomHere()
+	if p, ok := g.Progress(); ok {
+		m.CatchUp = &status.CatchUp{Remaining: p.Remaining, Rate: p.Rate, ETASeconds: int64(p.ETA.Seconds())}
+	}
 	m.Excluded = st.Space.Excluded
 	m.Full = known && room < full || m.Excluded
 	return m
@@ -178,9 +183,10 @@ func (h *host) peersOf(volume string, replica *diskdir.Replica) *replication.Pee
 			head := header(bulkKind, from)
 			return h.bulk(ctx, volume, transport.Request{Kind: head.Kind, Group: head.Group, From: head.From, To: head.To, Body: request})
 		},
-		Members: func() []members.Member { return h.wantedMembers(volume) },
-		Node:    func(replica uint64) string { return h.nodeOf(volume, replica) },
-		Failed:  h.look,
+		Members:     func() []members.Member { return h.wantedMembers(volume) },
+		Node:        func(replica uint64) string { return h.nodeOf(volume, replica) },
+		Failed:      h.look,
+		RebuildRate: func() int64 { return h.rebuildRate(volume).BytesPerSecond() },
 		Copies: func() int {
 			o, _ := h.object(volume)
 			return o.Voters()
@@ -195,6 +201,14 @@ func (h *host) peersOf(volume string, replica *diskdir.Replica) *replication.Pee
 			}
 		},
 	}
+}
+
+// rebuildRate returns the Volume's setting, or else that of this process.
+func (h *host) rebuildRate(volume string) v1alpha1.Rate {
+	if h.cluster == nil {
+		return h.cfg.RebuildRate
+	}
+	return cmp.Or(h.cluster.assigned(volume).RebuildRate, h.cfg.RebuildRate)
 }
 
 // bulkKind is a group's own bulk request: what it asks is in its body.

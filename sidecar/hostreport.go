@@ -66,7 +66,7 @@ func (h *host) report() []status.Hosted {
 func (h *host) describe(r *hosted, st memberStatus) status.Hosted {
 	e := status.Hosted{Volume: r.volume, ID: r.id.String(), State: stateOfReplica(st), Term: st.Term,
 		Applied: st.Applied, Committed: st.Committed, Last: st.Last, LastTerm: st.LastTerm,
-		Missing: uint64(max(st.Missing, 0)), Kept: uint64(max(st.Kept, 0)), Full: st.Full}
+		Missing: uint64(max(st.Missing, 0)), Kept: uint64(max(st.Kept, 0)), Full: st.Full, CatchUp: st.CatchUp}
 	o, _ := h.object(r.volume)
 	if m := o.Member(e.ID); m != nil {
 		e.Role, e.Disk = roleOf(m), m.Disk
@@ -104,6 +104,7 @@ func (h *host) replicas(volume string) []status.Replica {
 		if i := slices.IndexFunc(here, func(r *hosted) bool { return r.id.String() == m.Replica }); i >= 0 {
 			st := here[i].status()
 			r.State, r.MatchIndex, r.Missing, r.Kept, r.Full = stateOfReplica(st), st.Applied, uint64(max(st.Missing, 0)), uint64(max(st.Kept, 0)), st.Full
+			r.CatchUp = st.CatchUp
 		}
 		list = append(list, r)
 	}

@@ -40,13 +40,14 @@ var (
 	replicaReplaced = describeReplica("replaced", "1 where a peer's metadata replaced that of the replica since it was opened: it was damaged, or too far behind.")
 	replicasGivenUp = prometheus.NewDesc("remora_replicas_given_up_total", "Replicas that were given up here because their journal or superblock was damaged.",
 		[]string{"volume"}, nil)
-	replicaKept   = describeReplica("kept_bytes", "Log records that a witness keeps for copies that may still need them.")
-	volumeCopies  = prometheus.NewDesc("remora_volume_copies", "Copies of the volume whose disks are not lost, as the Volume object says.", []string{"volume"}, nil)
-	replicaRoom   = describeReplica("room_bytes", "What volumes may still take of the replica's disk. Applications get ENOSPC when nothing is left on the pod's disk, or on a majority of the replicas' disks.")
-	replicaInSync = describeReplica("in_sync", "1 where `remora status` says InSync, else 0.")
-	replicaBehind = describeReplica("behind_records", "Changes (log records) that the copies have agreed on and this one has not applied yet.")
-	replicaLeads  = describeReplica("leads", "1 where the replica leads: of all replicas of a volume, one does.")
-	replicaAbsent = describeReplica("absent_bytes", "Content that is still to come from a peer.")
+	replicaKept     = describeReplica("kept_bytes", "Log records that a witness keeps for copies that may still need them.")
+	volumeCopies    = prometheus.NewDesc("remora_volume_copies", "Copies of the volume whose disks are not lost, as the Volume object says.", []string{"volume"}, nil)
+	replicaRoom     = describeReplica("room_bytes", "What volumes may still take of the replica's disk. Applications get ENOSPC when nothing is left on the pod's disk, or on a majority of the replicas' disks.")
+	replicaInSync   = describeReplica("in_sync", "1 where `remora status` says InSync, else 0.")
+	replicaBehind   = describeReplica("behind_records", "Changes (log records) that the copies have agreed on and this one has not applied yet.")
+	replicaLeads    = describeReplica("leads", "1 where the replica leads: of all replicas of a volume, one does.")
+	replicaRetained = describeReplica("retained_log_bytes", "Disk space of the log that a leader retains for followers that are unavailable or lag.")
+	replicaAbsent   = describeReplica("absent_bytes", "Content that is still to come from a peer.")
 )
 
 // replicas is a prometheus.Collector of what the replicas served here have found, healed and filled since they were opened.
@@ -56,7 +57,7 @@ type replicas struct{ h *host }
 func (replicas) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		replicaBad, replicaHealed, replicaUnhealed, replicaScrubbed, replicaFilled, replicaAbsent, replicaRoom, replicaReplaced, replicasGivenUp, replicaKept, volumeCopies,
-		replicaInSync, replicaBehind, replicaLeads,
+		replicaInSync, replicaBehind, replicaLeads, replicaRetained,
 	} {
 		ch <- d
 	}
@@ -99,6 +100,7 @@ func (c replicas) Collect(ch chan<- prometheus.Metric) {
 		send(replicaScrubbed, prometheus.CounterValue, st.ScrubbedBytes)
 		send(replicaFilled, prometheus.CounterValue, st.FilledBytes)
 		send(replicaAbsent, prometheus.GaugeValue, st.AbsentBytes)
+		send(replicaRetained, prometheus.GaugeValue, g.RetainedBytes())
 		if room, known := g.RoomHere(); known {
 			send(replicaRoom, prometheus.GaugeValue, room)
 		}

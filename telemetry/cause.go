@@ -14,10 +14,11 @@ const (
 	causeElection              // no replica led the group
 	causeFetch                 // content that a peer had
 	causeBucket                // content that was in the bucket only
+	causeThrottle              // flow control, for a follower that lags
 	numCauses
 )
 
-var causeNames = [numCauses]string{"cpu", "queue", "disk", "peer_disk", "peer", "election", "fetch", "bucket"}
+var causeNames = [numCauses]string{"cpu", "queue", "disk", "peer_disk", "peer", "election", "fetch", "bucket", "throttle"}
 
 // breakdown is the critical path of a request: nanoseconds by cause.
 type breakdown [numCauses]int64
@@ -52,6 +53,8 @@ func (io *IO) waitedFor() cause {
 		switch stage {
 		case StageQueue:
 			b[causeQueue] += d
+		case StageThrottle:
+			b[causeThrottle] += d
 		case StageJournal, StageDisk:
 			b[causeDisk] += d
 		case StageFetch:

@@ -89,6 +89,9 @@ func (io *IO) Stage(s Stage, start, end int64) {
 // Began adds the child "queue" from the end of the newest stage, or the request's beginning, to now, if that is worth telling, and returns now.
 func (io *IO) Began() int64 { return io.stageUntilNow(StageQueue, queueWorthTelling) }
 
+// Throttled adds the child "throttle" likewise, after a wait for flow control.
+func (io *IO) Throttled() { io.stageUntilNow(StageThrottle, 0) }
+
 // ReadDisk adds the child "disk" likewise, after a read from this node's store.
 func (io *IO) ReadDisk() { io.stageUntilNow(StageDisk, shortestWait) }
 

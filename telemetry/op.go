@@ -145,20 +145,21 @@ type Stage uint8
 
 // The stages.
 const (
-	StageOther   Stage = iota
-	StageQueue         // waited before it could begin: for room, or for other changes
-	StageOverlay       // the record was made
-	StageJournal       // its payload was written to the journal, unsynced; of a replica's answer: the sync of its journal
-	StageCommit        // waited for acceptance: the group commit that the request links to
-	StageFetch         // fetched content that is not on this node
-	StageDisk          // read content from the store on this node
-	StageStall         // the longest time in which the process got no processor
+	StageOther    Stage = iota
+	StageQueue          // waited before it could begin: for room, or for other changes
+	StageOverlay        // the record was made
+	StageJournal        // its payload was written to the journal, unsynced; of a replica's answer: the sync of its journal
+	StageCommit         // waited for acceptance: the group commit that the request links to
+	StageFetch          // fetched content that is not on this node
+	StageDisk           // read content from the store on this node
+	StageStall          // the longest time in which the process got no processor
+	StageThrottle       // was held back by flow control, for a follower that lags
 	numStages
 )
 
 var stageNames = [numStages]string{
 	StageOther: "other", StageQueue: "queue", StageOverlay: "overlay", StageJournal: "journal", StageCommit: "commit", StageFetch: "fetch",
-	StageDisk: "disk", StageStall: "cpu_stall",
+	StageDisk: "disk", StageStall: "cpu_stall", StageThrottle: "throttle",
 }
 
 // String is the name of the child span: "journal".

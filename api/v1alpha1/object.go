@@ -44,6 +44,11 @@ type VolumeObjectSpec struct {
 	// +kubebuilder:validation:MaxLength=24
 	// +kubebuilder:validation:XValidation:rule="self.matches('^([0-9]{1,5}[hms])+$')",message="keepFor: allowed are hours, minutes and seconds: write for example 168h for a week"
 	KeepFor string `json:"keepFor,omitempty"`
+	// RebuildRate limits the bytes per second at which each new replica fetches content. It can be
+	// changed during a rebuild. Default: 200Mi.
+	// +kubebuilder:validation:MaxLength=8
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[1-9][0-9]{0,5}[MG]i$')",message="rebuildRate: allowed is a whole number of Mi or Gi per second, at least 1Mi, because a rebuild must finish: write for example 200Mi"
+	RebuildRate Rate `json:"rebuildRate,omitempty"`
 }
 
 // ID is the volume's: the UID of its first object.

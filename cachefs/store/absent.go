@@ -67,7 +67,7 @@ func (s *Store) Counts() Counts {
 	return c
 }
 
-// Complete tells whether every block is here, and was good when it came, or was verified. Blocks that go bad later are here: Scrub finds
+// Complete tells whether every block is here. Blocks that are corrupt are here: Scrub finds
 // them.
 func (s *Store) Complete() bool { return !s.incomplete.Load() }
 
@@ -104,10 +104,9 @@ func (s *Store) pageOfChunks(ctx context.Context, after Cursor, n int,
 type Progress struct {
 	Chunks, Bytes             int64
 	AbsentChunks, AbsentBytes int64
-	UnverifiedChunks          int64 // stayed when a snapshot was installed, and Verify has not read them since
 }
 
-// Progress counts what is absent, in one scan of all chunks. When nothing is, what was filled is durable, and what stayed was verified, the
+// Progress counts what is absent, in one scan of all chunks. When nothing is, and what was filled is durable, the
 // store is complete from then on.
 func (s *Store) Progress(ctx context.Context) (Progress, error) {
 	p := Progress{}
@@ -121,13 +120,7 @@ func (s *Store) Progress(ctx context.Context) (Progress, error) {
 		}
 		return err
 	})
-	if err == nil {
-		err = s.Scan([]byte{keptPrefix}, []byte{keptPrefix + 1}, func(_, _ []byte) error {
-			p.UnverifiedChunks++
-			return ctx.Err()
-		})
-	}
-	if err != nil || p.AbsentChunks+p.UnverifiedChunks > 0 || s.Complete() {
+	if err != nil || p.AbsentChunks > 0 || s.Complete() {
 		return p, err
 	}
 	return p, s.complete()
@@ -150,7 +143,7 @@ func (s *Store) complete() error {
 	if unsaved {
 		return nil
 	}
-	err := s.db.DeleteRange([]byte{lackPrefix}, []byte{lackPrefix + 1}, pebble.NoSync)
+	err := s.db.DeleteRange([]byte{keptPrefix}, []byte{lackPrefix + 1}, pebble.NoSync)
 	if err == nil {
 		err = s.db.Delete(incompleteKey, pebble.NoSync)
 	}

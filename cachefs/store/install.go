@@ -115,7 +115,7 @@ func (in *install) run(at Checkpoint, next func() (key, value []byte, err error)
 	return in.finish(at)
 }
 
-// keptPrefix, with the blob, is of content that stays, until Verify has read it; the value says which chunk's it is.
+// keptPrefix, with the blob, is of content that stays, until the store is complete; the value says which chunk's it is.
 const keptPrefix = meta.LocalPrefix + 3
 
 func keptKey(id record.BlobID) []byte {

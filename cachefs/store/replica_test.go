@@ -205,7 +205,8 @@ func (r *replica) complete(from *replica) {
 			break
 		}
 	}
-	require.NoError(r.t, r.store.Verify(context.Background(), 0, func(w store.Want) error { return fmt.Errorf("bad: %+v", w) }))
+	_, err := r.store.Scrub(context.Background(), nil, 0, func(w store.Want) error { return fmt.Errorf("bad: %+v", w) })
+	require.NoError(r.t, err)
 	r.checkpoint()
 	r.invariants()
 	p, err := r.store.Progress(context.Background())

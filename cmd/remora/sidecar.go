@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/sidecar/heap"
@@ -86,6 +87,11 @@ func sidecarCommand() *cobra.Command {
 	f.StringVar(&cfg.Keys, "keys", "", "where the volumes' keys are: file:DIR, or unix:PATH of the node plugin's socket in node mode")
 	f.StringVar(&cfg.Identity, "identity", "", "the certificate for sidecars of other nodes: file:DIR; without it, only volumes of one copy are served")
 	f.BoolVar(&cfg.Keeper, "keeper", false, "serve the replicas of other pods' volumes that belong on this node, and nothing else")
+	f.Func("rebuild-rate", "`RATE` in bytes per second at which a replica is rebuilt, unless its Volume sets spec.rebuildRate (default 200Mi)",
+		func(s string) (err error) {
+			cfg.RebuildRate, err = v1alpha1.ParseRate(s)
+			return err
+		})
 	f.Int64Var(&cfg.WitnessBytes, "witness-bytes", 0, "bytes of records that a witness keeps for a replica that is away, before the volume goes on with one copy; 0: 256 MiB")
 	f.StringVar(&cfg.Holder, "holder", "", "who holds the mounts: unix:PATH")
 	f.StringVar(&cfg.Listen, "listen", "", "address of /readyz, /status and /metrics: unix:PATH or HOST:PORT")

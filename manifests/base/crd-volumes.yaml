@@ -90,6 +90,17 @@ spec:
                 - message: 'keepFor: allowed are hours, minutes and seconds: write
                     for example 168h for a week'
                   rule: self.matches('^([0-9]{1,5}[hms])+$')
+              rebuildRate:
+                description: |-
+                  RebuildRate limits the bytes per second at which each new replica fetches content. It can be
+                  changed during a rebuild. Default: 200Mi.
+                maxLength: 8
+                type: string
+                x-kubernetes-validations:
+                - message: 'rebuildRate: allowed is a whole number of Mi or Gi per
+                    second, at least 1Mi, because a rebuild must finish: write for
+                    example 200Mi'
+                  rule: self.matches('^[1-9][0-9]{0,5}[MG]i$')
               reclaim:
                 description: 'Reclaim says what becomes of the volume when its workload
                   is gone. Default: the class''s, or Retain.'

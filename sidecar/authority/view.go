@@ -32,6 +32,8 @@ type Assigned struct {
 	v1alpha1.Volume
 	Disk   string `json:"disk"`             // directory that has the replica, or shall
 	Verify string `json:"verify,omitempty"` // value of v1alpha1.AnnotationVerify
+
+	RebuildRate v1alpha1.Rate `json:"rebuildRate,omitempty"` // of the Volume's spec
 }
 
 // GroupDesk is a Desk for volumes with copies on other nodes, too.

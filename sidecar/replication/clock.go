@@ -20,6 +20,8 @@ func (g *Group) hasClock() bool { return g.replica.Peers.Tick > 0 }
 func (g *Group) tick() {
 	if g.ticks++; g.ticks%lookTicks == 1 {
 		g.lookForRoom()
+		g.trimRetained()
+		g.sampleProgress()
 	}
 	if g.ticks%reloadTicks == 0 {
 		if _, release, err := g.Hold(g.ctx); err == nil {

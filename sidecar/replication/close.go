@@ -19,6 +19,7 @@ func (g *Group) Close(ctx context.Context) error {
 	g.stop()
 	r.EndHolds()
 	g.running.Wait()
+	g.log.Retained.Close()
 	if err == nil && r.Err() == nil && !r.ReplacingState() && !r.IsWitness() {
 		err = g.apply.Checkpoint()
 	}

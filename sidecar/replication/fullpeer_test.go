@@ -17,7 +17,6 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 	"github.com/remora-storage/remora/sidecar/replication/members"
-	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
 // limitDisk leaves so many bytes free for volumes, beside the reserve of the disk directory.
@@ -223,7 +222,7 @@ func TestReadsAvoidAHungPeer(t *testing.T) {
 	c.replace(1, 4)
 	var hung atomic.Uint64
 	c.intercept = func(ctx context.Context, peer uint64, request []byte) error {
-		if request[0] == wire.BulkContent && (hung.CompareAndSwap(0, peer) || hung.Load() == peer) {
+		if asksForContent(request) && (hung.CompareAndSwap(0, peer) || hung.Load() == peer) {
 			<-ctx.Done()
 			return io.ErrUnexpectedEOF
 		}

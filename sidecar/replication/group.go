@@ -38,6 +38,8 @@ type Group struct {
 	ticks   int                       // used by who ticks
 	warned  atomic.Pointer[time.Time] // when the log said last that a disk is full
 
+	progress    progressMeter
+	trimming    atomic.Bool  // trimRetained is at work
 	untilSample atomic.Int64 // bytes that peers may send before the disk is sampled again
 }
 

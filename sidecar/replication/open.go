@@ -71,6 +71,9 @@ func (d *Disk) OpenGroup(cfg GroupConfig) (*Group, error) {
 	if g.hasClock() {
 		g.running.Go(g.runClock)
 	}
+	if !d.cfg.Manual && !g.replica.IsWitness() {
+		g.running.Go(func() { g.filler.RunScrubs(g.ctx) })
+	}
 	return g, nil
 }
 
@@ -90,7 +93,8 @@ func (d *Disk) newGroup(cfg GroupConfig) *Group {
 		Replica: g.replica, Log: g.log, JournalEnd: d.journal.End, DiskRoom: d.spare,
 		OnOpened: g.startCatchUp, Delay: d.cfg.ApplyDelay, CheckpointBytes: d.cfg.CheckpointBytes,
 	})
-	parts := catchup.Config{Replica: g.replica, Log: g.log, Apply: g.apply, FreeSpace: d.left, TakeSpace: d.takeRoom}
+	parts := catchup.Config{Replica: g.replica, Log: g.log, Apply: g.apply, FreeSpace: d.left, TakeSpace: d.takeRoom,
+		Received: g.countReceived}
 	g.filler = catchup.NewFiller(parts)
 	g.installer = &catchup.Installer{Config: parts, Filler: g.filler}
 	g.verifier = &catchup.Verifier{Config: parts, Filler: g.filler}
@@ -122,6 +126,5 @@ func (g *Group) startCatchUp() {
 	g.running.Go(func() { g.installer.Run(g.ctx) })
 	if !g.replica.IsWitness() {
 		g.running.Go(func() { g.filler.Run(g.ctx) })
-		g.running.Go(func() { g.filler.RunScrubs(g.ctx) })
 	}
 }

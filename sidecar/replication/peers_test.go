@@ -56,6 +56,10 @@ type trio struct {
 	unsummed atomic.Int64 // parts of much content whose checksums are not known
 	batched  bool         // frames are delivered as the transport does it
 
+	retain int64 // bytes of log that a leader retains on disk; 0 means none, so that state transfers happen
+	// holdState, if it is set, has every state transfer call stateBegan, and then wait until it is closed.
+	holdState  chan struct{}
+	stateBegan func()
 	// intercept may delay or fail a bulk request; nil lets all pass.
 	intercept func(ctx context.Context, peer uint64, request []byte) error
 }
@@ -75,6 +79,8 @@ type node struct {
 	alone bool // a group of one
 	dead  bool // since its power cut
 	ended sync.WaitGroup
+
+	linkRate atomic.Int64 // bytes per second at which frames arrive; 0: at once
 }
 
 func newTrio(t *testing.T, founders ...uint64) *trio { return newSlowTrio(t, 0, founders...) }
@@ -141,7 +147,7 @@ func (n *node) tryStart(founders []uint64) error {
 	require.NoError(t, err)
 	inbox := make(chan func(*replication.Group), 4096)
 	peers := &replication.PeersConfig{Founders: founders, Tick: cmp.Or(n.trio.tick, 10*time.Millisecond), SendSummed: n.sendSummed, Fetch: n.fetch, Members: n.trio.members, Copies: n.trio.wanted, Node: func(id uint64) string { return fmt.Sprintf("node-%d", id) },
-		Changed: n.trio.changed, LogBytes: n.trio.log, KeepBytes: n.trio.keep, FillRate: n.trio.fillRate, Witness: n.trio.isWitness(n.id), After: n.trio.after}
+		Changed: n.trio.changed, LogBytes: n.trio.log, KeepBytes: n.trio.keep, RetainBytes: cmp.Or(n.trio.retain, -1), FillRate: n.trio.fillRate, Witness: n.trio.isWitness(n.id), After: n.trio.after}
 	if peers.Witness {
 		n.keys = nil
 	}
@@ -227,6 +233,9 @@ func (n *node) send(to uint64, kind uint8, parts ...[]byte) {
 	batched := c.batched
 	select {
 	case peer.inbox <- func(g *replication.Group) {
+		if rate := peer.linkRate.Load(); rate > 0 {
+			time.Sleep(time.Duration(len(body)) * time.Second / time.Duration(rate))
+		}
 		receive, drained := g.Receive, func() {}
 		if batched {
 			receive, drained = g.Deliver, peer.disk.Commit
@@ -251,7 +260,7 @@ func (n *node) fetch(ctx context.Context, from uint64, request []byte) (io.ReadC
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	peer := c.nodes[from]
-	if peer == nil || peer.group == nil || c.cut[[2]uint64{n.id, from}] || n.id == c.bare && request[0] == wire.BulkContent {
+	if peer == nil || peer.group == nil || c.cut[[2]uint64{n.id, from}] || n.id == c.bare && asksForContent(request) {
 		return nil, fmt.Errorf("%d does not answer", from)
 	}
 	g, slow := peer.group, c.slow
@@ -265,7 +274,31 @@ func (n *node) fetch(ctx context.Context, from uint64, request []byte) (io.ReadC
 		}
 		_ = w.CloseWithError(g.Bulk(ctx, request, w))
 	}()
+	if request[0] == wire.BulkState && c.holdState != nil {
+		return &heldReader{ReadCloser: r, began: c.stateBegan, hold: c.holdState}, nil
+	}
 	return r, nil
+}
+
+func asksForContent(request []byte) bool {
+	return request[0] == wire.BulkContent || request[0] == wire.BulkContents
+}
+
+// heldReader pauses after its first read.
+type heldReader struct {
+	io.ReadCloser
+	began func()
+	hold  chan struct{}
+}
+
+func (r *heldReader) Read(b []byte) (int, error) {
+	n, err := r.ReadCloser.Read(b)
+	if hold := r.hold; err == nil && hold != nil {
+		r.hold = nil
+		r.began()
+		<-hold
+	}
+	return n, err
 }
 
 // wanted is how many copies there shall be.

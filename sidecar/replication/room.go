@@ -30,7 +30,7 @@ func (g *Group) Room(n int64) error {
 		if ok && !g.replica.Stalled() {
 			break
 		}
-		if !g.reclaim() && !g.evict(n+overhead) && !g.disk.yieldFrozen() {
+		if !g.disk.dropRetained() && !g.reclaim() && !g.evict(n+overhead) && !g.disk.yieldFrozen() {
 			g.warnFull(wire.Room{Replica: g.replica.ID})
 			return syscall.ENOSPC
 		}
@@ -78,6 +78,7 @@ func (g *Group) lookForRoom() {
 	}
 	g.untilSample.Store(max(free/8, lookEvery))
 	g.log.Room.SetHere(free)
+	g.budgetRetained(free)
 	if s := g.Store(); free <= scarce && s != nil && s.Freed() {
 		g.apply.RequestSpace()
 	}

@@ -24,6 +24,7 @@ type simPlan struct {
 	witness                     bool  // the last node has no state
 	keepBytes                   int64 // PeersConfig.KeepBytes
 	logBytes                    int64 // PeersConfig.LogBytes
+	retainBytes                 int64 // PeersConfig.RetainBytes
 	disks                       int   // 1: bits turn over; 2: disks are full, too
 	changes                     bool  // of the number of copies, if there is no witness; and the loss of a majority, damage, disks that come back
 	beside                      bool  // a group of one shares each node's disk
@@ -40,7 +41,7 @@ var simKinds = []string{"crash", "crash at a call", "kill", "all crash", "isolat
 func drawPlan(rng *mrand.Rand) simPlan {
 	ms := func(of ...int) time.Duration { return time.Duration(of[rng.IntN(len(of))]) * time.Millisecond }
 	some := func(of ...float64) float64 { return of[rng.IntN(len(of))] }
-	p := simPlan{nodes: []int{3, 3, 3, 3, 3, 3, 5, 2}[rng.IntN(8)], duration: ms(3000, 4000, 6000), faultEvery: ms(150, 300, 500, 800), tick: ms(10),
+	p := simPlan{retainBytes: -1, nodes: []int{3, 3, 3, 3, 3, 3, 5, 2}[rng.IntN(8)], duration: ms(3000, 4000, 6000), faultEvery: ms(150, 300, 500, 800), tick: ms(10),
 		latency: ms(1, 1, 3, 10), lag: ms(1, 1, 10), applyLag: ms(1, 5, 5, 50, 500), restart: ms(10, 100, 500, 1000), syncTime: ms(1, 1, 2, 10),
 		writeEvery: ms(10, 20, 50), impatience: ms(1000, 2000), fsync: some(0.05, 0.3, 0.7, 1), loss: some(0, 0, 0.01, 0.1), repeat: some(0, 0, 0.05),
 		late: some(0, 0, 0.01, 0.1), reorder: rng.IntN(2) == 0, checkpointBytes: int64(64+rng.IntN(500)) << 10, placeBytes: []int64{-1, 4096, 4096, 8192}[rng.IntN(4)]}
@@ -71,6 +72,7 @@ func (p *simPlan) drawLater(seed uint64) {
 	if p.witness && p.exchange && mix(seed, 12)%2 == 0 { // who is away for a while is given up
 		p.keepBytes = int64(4+mix(seed, 13)%60) << 10
 	}
+	p.retainBytes = []int64{-1, -1, 0, 48 << 10}[mix(seed, 31)%4] // without a retained log, state transfers happen
 	p.beside = mix(seed, 10)%4 == 0
 	if mix(seed, 11)%10 == 0 {
 		p.disks = max(p.disks, 1)

@@ -240,7 +240,7 @@ func (l *simLife) peers() *PeersConfig {
 		l.alone = true
 		return nil
 	}
-	peers := &PeersConfig{Tick: -1, After: l.later, Send: l.send, Fetch: l.fetch, LogBytes: s.plan.logBytes, Force: force, Witness: n.witness, KeepBytes: s.plan.keepBytes}
+	peers := &PeersConfig{Tick: -1, After: l.later, Send: l.send, Fetch: l.fetch, LogBytes: s.plan.logBytes, RetainBytes: s.plan.retainBytes, Force: force, Witness: n.witness, KeepBytes: s.plan.keepBytes}
 	if mix(s.seed, 0, 0, 11)%2 == 0 { // or no group would rest between its faults
 		peers.IdleTicks = 1
 	}

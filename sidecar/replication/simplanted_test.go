@@ -65,7 +65,7 @@ func TestPlantedInGroups(t *testing.T) {
 			{core + "recordlog/retention.go", "\tif !r.log.Membership.recorded.Load() {\n", "\tif len(r.log.Status().Voters) < 2 {\n"},
 			{core + "recordlog/membership.go", "\tif !l.core.Alone() || ", "\tif !m.recorded.Load() || !l.core.Alone() || "},
 			{core + "apply/checkpoint.go", " || !hasMembers {\n", " || !hasMembers && false {\n"}}},
-		{"a learner becomes a voter before its content is here and verified", []edit{
+		{"a learner becomes a voter before its content is here", []edit{
 			{core + "catchup/filler.go", " && !f.Log.Restore.Incomplete()\n", " && !r.ReplacingState()\n"}}},
 	} {
 		t.Run(bug.name, func(t *testing.T) {

@@ -184,6 +184,7 @@ func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done b
 		}
 		w.waits++
 		w.kit.Unlock()
+		w.fs.Throttle(w.caller.IO)
 		err := w.fs.Admit()
 		w.kit.Lock()
 		return w.status(err), err != nil

@@ -67,6 +67,8 @@ type Hosted struct {
 	Kept      uint64 `json:"kept,omitempty"` // bytes of records that a witness keeps
 	Full      bool   `json:"full,omitempty"` // its disk has no space for further writes
 	Error     string `json:"error"`          // why it is not served; empty: it is
+
+	CatchUp *CatchUp `json:"catchUp,omitempty"` // while it is not in sync, and progress is known
 }
 
 // Volume is one volume of a pod, as its owner sees it.
@@ -125,4 +127,6 @@ type Replica struct {
 	Witness    bool   `json:"witness,omitempty"` // it is no copy: it keeps records
 	Kept       uint64 `json:"kept,omitempty"`    // bytes of them
 	Full       bool   `json:"full,omitempty"`    // its disk has no space for further writes
+
+	CatchUp *CatchUp `json:"catchUp,omitempty"` // while it is not in sync, and progress is known
 }

@@ -34,6 +34,7 @@ var causeTexts = map[string]string{
 	"election":  "requests wait for a leader: a majority of the copies was away",
 	"fetch":     "reads wait for content from a peer",
 	"bucket":    "reads wait for the bucket",
+	"throttle":  "writes are slowed so that a replica that lags stays in sync: check its node's disk, network and CPU",
 }
 
 // findings has first what programs feel, then the peers that the others make up for. slowTime is that of the

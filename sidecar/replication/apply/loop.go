@@ -157,6 +157,7 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	}
 	a.tellReader(items)
 	a.log.Applied(items[len(items)-1].Index, items)
+	a.log.Retained.Flush()
 	clear(items) // the queue's memory must not keep records alive
 	if a.SinceCheckpoint() >= a.cfg.CheckpointBytes {
 		if err := a.Checkpoint(); err != nil {

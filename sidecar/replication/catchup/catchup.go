@@ -29,6 +29,8 @@ type Config struct {
 	FreeSpace func() (int64, error)
 	// TakeSpace reserves n of those bytes, and reports whether they were available.
 	TakeSpace func(n int64) (bool, error)
+	// Received is told the size of log messages that did not come through the group's transport.
+	Received func(bytes int)
 }
 
 // peers are the other members that have content, the leader first.

@@ -139,12 +139,18 @@ func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) err
 func (f *Filler) fetchFrom(ctx context.Context, s *store.Store, peer uint64, want store.Want) error {
 	request := want.Append(wire.Request(wire.BulkContent))
 	b, err := f.ask(ctx, peer, request, want.Bytes()+32<<10, store.MaxContent+2)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case b[0] == wire.ContentBehind:
+	}
+	return f.storeContent(s, peer, b)
+}
+
+// storeContent takes a peer's response to one Want, which is not empty.
+func (f *Filler) storeContent(s *store.Store, peer uint64, b []byte) error {
+	switch b[0] {
+	case wire.ContentBehind:
 		return errLater
-	case b[0] == wire.ContentGone:
+	case wire.ContentGone:
 		return nil // so it will be here
 	}
 	c, err := store.DecodeContent(b[1:])

@@ -15,9 +15,10 @@ import (
 // Filler brings content from peers: what a reader needs at once, and what is absent or bad in the background.
 type Filler struct {
 	Config
-	installed chan struct{} // has an element when there is a new state
-	tier      atomic.Value  // Tier
-	slowPeer  atomic.Uint64 // the peer that timed out last; it is asked after the others
+	installed   chan struct{} // has an element when there is a new state
+	scrubWanted chan struct{} // has an element when kept content is to be scrubbed
+	tier        atomic.Value  // Tier
+	slowPeer    atomic.Uint64 // the peer that timed out last; it is asked after the others
 
 	mu       sync.Mutex
 	progress store.Progress
@@ -27,7 +28,8 @@ type Filler struct {
 
 // NewFiller returns one that fetches on demand until Run is called.
 func NewFiller(cfg Config) *Filler {
-	return &Filler{Config: cfg, installed: make(chan struct{}, 1), fetching: map[chunkID]chan struct{}{}}
+	return &Filler{Config: cfg, installed: make(chan struct{}, 1), scrubWanted: make(chan struct{}, 1),
+		fetching: map[chunkID]chan struct{}{}}
 }
 
 // FillStatus is how far a replica is with content that it did not have, and what it found of its own to be
@@ -41,7 +43,6 @@ type FillStatus struct {
 const (
 	// FillPause is between two attempts.
 	FillPause = 100 * time.Millisecond
-	fillBatch = 64
 	// fillUnsaved bytes are filled between two checkpoints: their seals are in memory until then.
 	fillUnsaved = 32 << 20
 )
@@ -67,14 +68,16 @@ func (f *Filler) Run(ctx context.Context) {
 	}
 }
 
-func (f *Filler) wake() {
+func (f *Filler) wake() { signal(f.installed) }
+
+func signal(c chan struct{}) {
 	select {
-	case f.installed <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
 
-// Attempt goes once through what is absent, and then through what stayed here while the replica was away.
+// Attempt goes once through what is absent.
 func (f *Filler) Attempt(ctx context.Context) error {
 	ctx, done, err := f.Replica.Hold(ctx)
 	if err != nil {
@@ -85,62 +88,21 @@ func (f *Filler) Attempt(ctx context.Context) error {
 	if s.Complete() {
 		return nil
 	}
+	keptContent := s.Counts().ResidentBytes > s.Counts().FilledBytes
 	if free, err := f.FreeSpace(); err == nil && free <= 0 && f.Status().AbsentBytes > 0 {
 		return errNoSpace // without scanning the metadata again
 	}
 	if err := f.fillAbsent(ctx, s); err != nil {
 		return err
 	}
-	heal := func(w store.Want) error { return f.heal(ctx, s, w) }
-	if err := s.Verify(ctx, f.Replica.Peers.FillRate, heal); err != nil {
-		return err
-	}
 	if err := f.Apply.AwaitCheckpoint(ctx); err != nil { // what was filled counts when it is durable
 		return err
 	}
-	return f.countAbsent(ctx, s)
-}
-
-func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
-	if err := f.countAbsent(ctx, s); err != nil {
-		return err
+	err = f.countAbsent(ctx, s)
+	if s.Complete() && keptContent {
+		signal(f.scrubWanted)
 	}
-	var lacking error
-	for after := store.Cursor(nil); ; {
-		wants, next, err := s.Missing(ctx, after, fillBatch)
-		if err != nil {
-			return err
-		}
-		for i := range wants {
-			if ok, err := f.TakeSpace(wants[i].Bytes()); err == nil && !ok {
-				return errNoSpace
-			}
-			start := time.Now()
-			if err := f.fetchWithin(ctx, s, wants[i]); errors.Is(err, errLacks) && f.Tier() != nil {
-				lacking = err // all peers share the bucket: what it has lost must not keep the rest away
-			} else if err != nil {
-				return err
-			}
-			f.pace(ctx, wants[i].Bytes(), time.Since(start))
-			if s.Counts().UnsavedBytes < fillUnsaved {
-				continue
-			}
-			if err := f.Apply.AwaitCheckpoint(ctx); err != nil {
-				return err
-			}
-		}
-		if after = next; after == nil {
-			return lacking
-		}
-	}
-}
-
-// pace keeps filling below a rate: what programs do comes first.
-func (f *Filler) pace(ctx context.Context, bytes int64, took time.Duration) {
-	seconds := float64(bytes) / float64(f.Replica.Peers.FillRate)
-	if wait := time.Duration(seconds*float64(time.Second)) - took; wait > 0 {
-		sleep(ctx, wait)
-	}
+	return err
 }
 
 // countAbsent counts what is absent.
@@ -167,7 +129,7 @@ func (f *Filler) Status() FillStatus {
 	defer f.mu.Unlock()
 	st.Progress = f.progress
 	if st.AbsentBytes -= min(st.AbsentBytes, st.FilledBytes-f.filled); st.Complete {
-		st.AbsentBytes, st.AbsentChunks, st.UnverifiedChunks = 0, 0, 0
+		st.AbsentBytes, st.AbsentChunks = 0, 0
 	}
 	return st
 }
@@ -180,6 +142,6 @@ func (f *Filler) Filled() bool {
 		return r.Err() == nil && s.Leader != 0 && len(s.Voters) > 0
 	}
 	applied := uint64(r.Applied())
-	near := s.Known && applied > 0 && applied+members.Near >= s.Target
+	near := s.Known && applied > 0 && (applied+members.Near >= s.Target || applied >= s.Settled)
 	return near && r.Err() == nil && !f.Log.Restore.Incomplete()
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Installer catches up a replica whose log does not meet the leader's, or whose metadata is damaged. Unless a
-// witness has the log that it lacks, the leader's state replaces its own:
+// Installer catches up a replica whose log does not meet the leader's, or whose metadata is damaged. Unless the
+// leader (log.go) or a witness has retained the log that it lacks, the leader's state replaces its own:
 //
 //  1. What our log shares with the leader's is applied: what others lack of it stays here.
 //  2. The superblock says that the store is being replaced (Installing), durably, before anything of it
@@ -96,6 +96,11 @@ func (in *Installer) catchUp(ctx context.Context) error {
 	case leader == 0:
 		return errNoLeader
 	}
+	if !r.IsWitness() && !r.Wanted().IsWitness(leader) {
+		if done, err := in.replayRetained(ctx, leader); done || err != nil {
+			return err
+		}
+	}
 	if err := in.checkSpace(ctx, leader); err != nil {
 		return err
 	}
@@ -114,7 +119,15 @@ func (in *Installer) catchUp(ctx context.Context) error {
 	if self != nil && self.Role == members.Learner && self.Filled {
 		return errCountsAsFilled
 	}
-	return in.copyState(ctx, leader)
+	if err := in.copyState(ctx, leader); err != nil {
+		return err
+	}
+	// Without this, what was written during the transfer would wait for the leader's next reminder.
+	in.Log.Restore.SetCopying(false)
+	in.Filler.wake()
+	status := in.Log.Status()
+	_, _, _ = in.fetchRetained(ctx, leader, status.Commit, status.Last) // the reminder covers a failure
+	return nil
 }
 
 // copyState fetches and installs the leader's state.

@@ -10,24 +10,39 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/local"
 )
 
-// Scrubs, where there are peers: all content is read from the disk and compared with its seals, slowly, again
-// and again.
+// A scrub reads all content from the disk and compares it with its checksums, in the background.
 const (
-	scrubRate  = 16 << 20         // bytes a second
-	scrubFirst = 10 * time.Minute // after the start
-	scrubEvery = 24 * time.Hour   // from the end of one to the start of the next
+	scrubEvery = 24 * time.Hour   // from the start of one scrub to the start of the next
+	scrubFirst = 10 * time.Minute // after the process starts, and after a failed scrub
+	// minScrubRate is in bytes per second. A larger volume is read faster, within scrubWithin.
+	minScrubRate = 16 << 20
+	scrubWithin  = 20 * time.Hour
 )
 
-// RunScrubs scrubs until the context ends.
+// scrubRate returns the bytes per second at which so much content is scrubbed.
+func scrubRate(content int64) int64 { return max(minScrubRate, content/int64(scrubWithin/time.Second)) }
+
+// RunScrubs scrubs until the context ends. It also scrubs after every state transfer: nothing has
+// read the content that the replica kept since before it was away.
 func (f *Filler) RunScrubs(ctx context.Context) {
-	for wait := scrubFirst; sleep(ctx, wait); {
-		_, err := f.Scrub(ctx, scrubRate)
-		if wait = scrubEvery; err != nil {
+	for wait := scrubFirst; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait):
+		case <-f.scrubWanted:
+		}
+		start, rate := time.Now(), int64(minScrubRate)
+		if s := f.Replica.Store(); s != nil {
+			rate = scrubRate(s.Counts().ResidentBytes)
+		}
+		_, err := f.Scrub(ctx, rate)
+		if wait = max(scrubEvery-time.Since(start), scrubFirst); err != nil {
 			wait = scrubFirst
 		}
-		if err != nil && ctx.Err() == nil && !errors.Is(err, local.ErrUnavailable) {
-			f.Replica.Logger.Error("the scrub found bad content and no copy of it, or ended early",
-				"err", err)
+		// A state transfer cancels a scrub, and so does the end of the process.
+		if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, local.ErrUnavailable) {
+			f.Replica.Logger.Error("scrub ended early, or found corrupt content that no peer could repair", "err", err)
 		}
 	}
 }
@@ -46,10 +61,6 @@ type Scrubbed struct {
 // on, and says so at the end.
 func (f *Filler) Scrub(ctx context.Context, rate int64) (Scrubbed, error) {
 	r := Scrubbed{}
-	if f.Log.Alone() {
-		return r, errors.New(
-			"a volume with one replica is not scrubbed while it is served; remora check reads it")
-	}
 	ctx, done, err := f.Replica.Hold(ctx)
 	if err != nil {
 		return r, err

@@ -46,6 +46,10 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 		return s.sendState(ctx, w)
 	case wire.BulkContent:
 		return s.sendContent(ctx, request[1:], w)
+	case wire.BulkContents:
+		return s.sendContents(ctx, request[1:], w)
+	case wire.BulkRetained:
+		return s.sendRetained(ctx, request, w)
 	case wire.BulkDigest:
 		return s.sendDigest(ctx, request, w)
 	case wire.BulkFootprint:
@@ -99,20 +103,29 @@ func (s *Server) stateNow(ctx context.Context) (*store.Snapshot, consensus.State
 }
 
 func (s *Server) sendContent(ctx context.Context, request []byte, w io.Writer) error {
+	response, err := s.appendContent(ctx, nil, request)
+	if err == nil {
+		_, err = w.Write(response)
+	}
+	return err
+}
+
+// appendContent appends the response to one encoded Want.
+func (s *Server) appendContent(ctx context.Context, b, request []byte) ([]byte, error) {
 	want, err := store.DecodeWant(request)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	c, err := s.Verifier.Filler.export(ctx, want)
 	switch {
 	case errors.Is(err, store.ErrBehind):
-		_, err = w.Write([]byte{wire.ContentBehind})
+		return append(b, wire.ContentBehind), nil
 	case errors.Is(err, store.ErrGone):
-		_, err = w.Write([]byte{wire.ContentGone})
-	case err == nil:
-		_, err = w.Write(c.Append([]byte{wire.ContentHere}))
+		return append(b, wire.ContentGone), nil
+	case err != nil:
+		return nil, err
 	}
-	return err
+	return c.Append(append(b, wire.ContentHere)), nil
 }
 
 func (s *Server) sendDigest(ctx context.Context, request []byte, w io.Writer) error {

@@ -172,7 +172,7 @@ func (v *Verifier) scrubOf(ctx context.Context, member uint64) (s scrubAnswer) {
 	var b []byte
 	var err error
 	if member == v.Replica.ID {
-		s.Scrubbed, err = v.Filler.Scrub(ctx, v.Replica.Peers.FillRate)
+		s.Scrubbed, err = v.Filler.Scrub(ctx, v.Replica.RebuildRate())
 	} else if b, err = v.ask(ctx, member, wire.Request(wire.BulkScrub), 0, 1<<20); err == nil {
 		err = json.Unmarshal(b, &s)
 	}

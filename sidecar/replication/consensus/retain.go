@@ -107,3 +107,30 @@ func (c *Core) Delivered() (uint64, record.Acceptance) { return c.delivered, c.a
 func (c *Core) Hard() HardState {
 	return HardState{c.log.hard.Term, c.log.hard.Vote, c.log.hard.Commit}
 }
+
+// EachFollower calls visit with the last index that each follower of this leader has acknowledged.
+func (c *Core) EachFollower(visit func(id, match uint64)) {
+	if !c.leads || c.Alone() {
+		return
+	}
+	c.raw.WithProgress(func(id uint64, _ raft.ProgressType, p raftProgress) {
+		if id != c.id {
+			visit(id, p.Match)
+		}
+	})
+}
+
+// AppendAfter returns an append of up to n entries after an index, for a follower. It fails unless
+// this replica leads in the given term and has that index in memory.
+func (c *Core) AppendAfter(to, index, n, term uint64) (m *pb.Message, ok bool) {
+	logTerm, err := c.log.Term(index)
+	if err != nil || !c.leads || c.term != term {
+		return nil, false
+	}
+	from, end := index-c.log.base, min(index+n, c.log.last())-c.log.base
+	return &pb.Message{Type: pb.MsgApp, To: to, From: c.id, Term: term, Index: index, LogTerm: logTerm,
+		Entries: c.log.entries[from:end:end], Commit: c.log.hard.Commit}, true
+}
+
+// BaseTerm is the term of the index Base.
+func (c *Core) BaseTerm() uint64 { return c.log.term }

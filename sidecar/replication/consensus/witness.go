@@ -28,8 +28,14 @@ func (c *Core) Behind(m *pb.Message) error {
 	if c.leader == 0 || c.leads || n == 0 {
 		return fmt.Errorf("%d entries of the log, and nobody leads", n)
 	}
-	return c.raw.Step(pb.Message{Type: pb.MsgApp, To: c.id, From: c.leader, Term: c.raw.BasicStatus().HardState.Term,
-		Index: m.Index, LogTerm: m.LogTerm, Entries: m.Entries, Commit: m.Entries[n-1].Index})
+	hard := c.raw.BasicStatus().HardState
+	app := pb.Message{Type: pb.MsgApp, To: c.id, From: c.leader, Term: hard.Term,
+		Index: m.Index, LogTerm: m.LogTerm, Entries: m.Entries, Commit: m.Entries[n-1].Index}
+	if app.Index < hard.Commit { // Raft would ignore all of the message
+		known := min(hard.Commit-app.Index, uint64(n))
+		app.Index, app.LogTerm, app.Entries = m.Entries[known-1].Index, m.Entries[known-1].Term, m.Entries[known:]
+	}
+	return c.raw.Step(app)
 }
 
 // Log returns the committed entries behind an index that are in memory, at most so many, with the index's term.

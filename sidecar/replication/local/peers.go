@@ -45,6 +45,11 @@ type PeersConfig struct {
 	// FillRate bounds the bytes a second at which absent content is filled in the background; 0 means 200
 	// MiB.
 	FillRate int64
+	// RebuildRate, if it is set and returns more than 0, overrides FillRate while the replica runs.
+	RebuildRate func() int64
+	// RetainBytes limits the log that a leader keeps on disk for followers that lag. 0 means 4 GiB or
+	// a quarter of the volume's content, whichever is more; less than 0 means none.
+	RetainBytes int64
 	// LogBytes of payloads are kept in memory for peers that are away, four times as much for those that are
 	// there and lag; 0 means 16 MiB.
 	LogBytes int64

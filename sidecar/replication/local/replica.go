@@ -123,3 +123,13 @@ func (r *Replica) Checkpointed() record.Index { return record.Index(r.checkpoint
 
 // SetCheckpointed moves it.
 func (r *Replica) SetCheckpointed(i record.Index) { r.checkpointed.Store(uint64(i)) }
+
+// RebuildRate returns the bytes per second at which absent content may be fetched in the background.
+func (r *Replica) RebuildRate() int64 {
+	if r.Peers.RebuildRate != nil {
+		if rate := r.Peers.RebuildRate(); rate > 0 {
+			return rate
+		}
+	}
+	return r.Peers.FillRate
+}

@@ -49,14 +49,26 @@ func (l *Log) Applied(index record.Index, items []Item) {
 
 	keep := l.replica.Peers.LogBytes
 	if l.table.bytes > laggingFactor*keep {
-		l.forget(index)
-		return
+		l.forget(min(index, l.indexToFree(l.table.bytes-laggingFactor*keep*7/8)))
 	}
 	most := len(l.core.Entries())
 	if l.table.bytes > keep {
 		most /= 2
 	}
 	l.compact(func() { l.core.Compact(uint64(index), most) })
+}
+
+// indexToFree returns the index up to which the log in memory has at least so many bytes of records.
+func (l *Log) indexToFree(bytes int64) (index record.Index) {
+	for _, e := range l.core.Entries() {
+		if it := l.table.named(&e); it != nil {
+			bytes -= it.memory()
+		}
+		if index = record.Index(e.Index); bytes <= 0 {
+			break
+		}
+	}
+	return index
 }
 
 // AwaitApplied returns when everything that is committed now is applied.
@@ -89,9 +101,11 @@ func (l *Log) forget(upTo record.Index) { l.compact(func() { l.core.Forget(uint6
 
 // compact drops the records of the entries that shorten takes out of the log in memory.
 func (l *Log) compact(shorten func()) {
-	base, entries := l.core.Base(), l.core.Entries()
+	base, term, entries := l.core.Base(), l.core.BaseTerm(), l.core.Entries()
 	shorten()
-	l.table.dropApplied(entries[:l.core.Base()-base], record.Index(l.core.Base()))
+	entries = entries[:l.core.Base()-base]
+	l.Retained.evict(base, term, entries)
+	l.table.dropApplied(entries, record.Index(l.core.Base()))
 }
 
 // LimitTable sets how many bytes of records the log takes from others before it has applied them.

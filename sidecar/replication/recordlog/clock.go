@@ -25,6 +25,7 @@ func (l *Log) Tick() {
 	l.core.Tick()
 	l.process()
 	l.Room.tick()
+	l.Throttle.tick()
 	l.ticks++
 	if l.ticks%reviewTicks == 0 || l.ticks%jointTicks == 0 && l.core.Joint() {
 		l.Membership.review()

@@ -46,6 +46,8 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err 
 		}
 		l.spans.answered(m.Raft, l.committed)
 		l.Room.observe(m.Raft)
+		l.Throttle.observe(m.Raft)
+		l.sender.acknowledged(m.Raft)
 	}
 	_ = l.core.Step(m) // a message that means nothing any more
 	l.process()
@@ -175,6 +177,7 @@ func (l *Log) itemsOf(done []consensus.Committed) (items []Item, own accepted, e
 			}
 		}
 		it.Index = record.Index(c.Index)
+		l.Throttle.committed += it.Size()
 		items = append(items, it)
 		if l.cfg.OnCommit != nil {
 			l.cfg.OnCommit(it.Index, c.Term, it.Record)

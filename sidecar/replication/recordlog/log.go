@@ -5,6 +5,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
+	"github.com/remora-storage/remora/sidecar/replication/internal/spool"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/sidecar/replication/members"
@@ -63,6 +64,8 @@ type Log struct {
 	Membership Membership
 	Room       Room
 	Retention  Retention
+	Retained   Retained
+	Throttle   Throttle
 	Restore    Restore
 	Witness    Witness
 	Rest       Rest
@@ -102,6 +105,10 @@ func New(cfg Config) *Log {
 	l.writer.log, l.sender.log, l.Owner.log, l.Retention.log, l.Witness.log = l, l, l, l, l
 	l.Membership = Membership{log: l, planner: members.NewPlanner()}
 	l.Room = Room{log: l, here: wire.Unlimited, plan: newSpacePlan()}
+	l.sender.windows = map[uint64]*window{}
+	l.Retained.log = l
+	l.Retained.spool = spool.New(r.FS, r.FS.PathJoin(r.Dir.Path(), "retained.tmp"), spoolSegmentFactor*r.Peers.LogBytes)
+	l.Throttle.log, l.Throttle.applied = l, map[uint64]uint64{}
 	l.Restore = Restore{log: l, requests: make(chan struct{}, 1)}
 	l.Rest = Rest{log: l, idleAt: map[uint64]int{}, woken: make(chan struct{}, 1)}
 	return l
@@ -150,13 +157,14 @@ type Position struct {
 	Committed, Applied record.Index
 	Acceptance         record.Acceptance // of what is committed
 	UnappliedBytes     int64
+	CommittedBytes     int64 // of the records that were committed since the log was opened
 }
 
 // Position returns it.
 func (l *Log) Position() Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Position{l.committed, l.replica.Applied(), l.acceptance, l.unapplied}
+	return Position{l.committed, l.replica.Applied(), l.acceptance, l.unapplied, l.Throttle.committed}
 }
 
 // Status is how the replica stands in its group.

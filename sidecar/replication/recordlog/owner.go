@@ -86,6 +86,7 @@ func (o *Owner) Append(r *record.Record, span telemetry.SpanRef) error {
 		return err
 	}
 	it.lsn, it.span, it.since = from, span, telemetry.Now()
+	l.Throttle.charge(it.Size())
 	o.propose(it)
 	much := o.unaccepted > l.cfg.MaxUnaccepted/4
 	if !l.core.Alone() && l.IsLarge(r.DataBytes()) {

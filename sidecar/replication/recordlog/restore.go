@@ -276,8 +276,19 @@ const tablePause = 5 * time.Millisecond
 // AppendFromWitness puts a message of a witness' log (Witness.LogBehind) behind ours, when the table takes
 // it, and returns how many entries were new.
 func (r *Restore) AppendFromWitness(ctx context.Context, witness uint64, body []byte) (int, error) {
+	return r.appendCommitted(ctx, r.log.decoder, witness, body)
+}
+
+// AppendRetained does the same with a message of the leader's retained log (Retained.Next).
+func (r *Restore) AppendRetained(ctx context.Context, leader uint64, body []byte) (int, error) {
+	decoder := r.log.decoder
+	decoder.Self = 0 // all followers get the same messages
+	return r.appendCommitted(ctx, decoder, leader, body)
+}
+
+func (r *Restore) appendCommitted(ctx context.Context, decoder wire.Decoder, from uint64, body []byte) (int, error) {
 	l := r.log
-	m, payloads, err := l.decoder.Decode(wire.FrameRaft, witness, body)
+	m, payloads, err := decoder.Decode(wire.FrameRaft, from, body)
 	if err != nil {
 		return 0, err
 	}
@@ -298,5 +309,8 @@ func (r *Restore) AppendFromWitness(ctx context.Context, witness uint64, body []
 	}
 	l.process()
 	l.requestSync()
+	if last := m.Raft.Entries[len(m.Raft.Entries)-1].Index; l.core.Hard().Commit < last {
+		return 0, fmt.Errorf("entries %d to %d do not continue the log of this replica", m.Raft.Index+1, last)
+	}
 	return int(l.core.Hard().Commit - before), nil
 }

@@ -19,7 +19,8 @@ import (
 type sender struct {
 	log       *Log
 	encoder   wire.Encoder
-	unflushed []uint64 // peers that something was sent to; see Log.unlock
+	windows   map[uint64]*window // by follower
+	unflushed []uint64           // peers that something was sent to; see Log.unlock
 	// cannotSend: a peer needs what this replica cannot give while its state is being replaced.
 	cannotSend bool
 }
@@ -37,24 +38,45 @@ func (s *sender) send(messages []consensus.Message) {
 	}
 }
 
-// sendRaft sends one message of Raft, in several frames if its records are large.
+// sendRaft sends one message of Raft.
 func (s *sender) sendRaft(to uint64, m *pb.Message) {
 	if s.log.Room.withholds(m) {
+		delete(s.windows, to)
 		return
 	}
-	defer s.encoder.Reset()
 	s.log.Room.annotate(m)
+	s.log.Throttle.annotate(m)
 	s.log.Rest.tell(m)
-	for m != nil {
+	if m.Type == pb.MsgApp {
+		s.sendAppend(m)
+	} else {
+		s.sendFrames(m, &window{})
+	}
+}
+
+// sendFrames sends a message, in several frames if its records are large, until the window is full.
+// It returns false if a record is missing.
+func (s *sender) sendFrames(m *pb.Message, w *window) bool {
+	defer s.encoder.Reset()
+	w.sent = m.Index
+	for m != nil && (len(m.Entries) == 0 || w.bytes < s.windowBytes()) {
 		first, rest, err := s.encoder.Raft(m, s)
 		if err != nil {
 			s.giveUp(err)
-			return
+			return false
 		}
-		s.log.spans.sent(to, first)
-		s.sendFrame(to, wire.FrameRaft, s.encoder.Sums(), s.encoder.Parts()...)
+		if n := len(first.Entries); n > 0 {
+			frame := sentFrame{last: first.Entries[n-1].Index}
+			for _, part := range s.encoder.Parts() {
+				frame.bytes += int64(len(part))
+			}
+			w.sent, w.frames, w.bytes = frame.last, append(w.frames, frame), w.bytes+frame.bytes
+		}
+		s.log.spans.sent(m.To, first)
+		s.sendFrame(m.To, wire.FrameRaft, s.encoder.Sums(), s.encoder.Parts()...)
 		m = rest
 	}
+	return true
 }
 
 // giveUp shortens the log, so that Raft has a peer fetch the state for which a record is missing. A witness

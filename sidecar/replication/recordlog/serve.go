@@ -29,10 +29,12 @@ func (r *Restore) Serve() (done func()) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.Retained.holdForTransfer()
 	r.serving++
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
+		l.Retained.holdForTransfer()
 		r.serving--
 		r.served = l.ticks
 	}

@@ -23,7 +23,9 @@ const (
 	BulkLog      = 6 // the log that a witness keeps
 	BulkHot      = 7 // the chunks that programs use
 
-	BulkFootprint = 8 // the disk space that the replica uses
+	BulkFootprint = 8  // the disk space that the replica uses
+	BulkRetained  = 9  // the log that a leader has retained
+	BulkContents  = 10 // blocks of many chunks
 )
 
 // The first byte of the answer to BulkContent.
@@ -146,6 +148,11 @@ const (
 
 // LogMessage is the next message of the answer to BulkLog, with the first n entries of m.
 func (e *Encoder) LogMessage(m pb.Message, records Source) (b []byte, n int, err error) {
+	return e.AppendLogMessage(nil, m, records)
+}
+
+// AppendLogMessage is LogMessage that appends to b.
+func (e *Encoder) AppendLogMessage(b []byte, m pb.Message, records Source) (_ []byte, n int, err error) {
 	e.Reset()
 	defer e.Reset()
 	total := 0
@@ -160,8 +167,12 @@ func (e *Encoder) LogMessage(m pb.Message, records Source) (b []byte, n int, err
 	if err := e.message(&m); err != nil {
 		return nil, 0, err
 	}
-	e.parts[0] = append(le.AppendUint32(nil, uint32(len(e.parts[0])+total)), e.parts[0]...)
-	return slices.Concat(e.parts...), n, nil
+	size := len(e.parts[0]) + total
+	b = le.AppendUint32(slices.Grow(b, 4+size), uint32(size))
+	for _, part := range e.parts {
+		b = append(b, part...)
+	}
+	return b, n, nil
 }
 
 // ReadLogMessage reads one, and returns it as the body of a FrameRaft; io.EOF where the answer ends.

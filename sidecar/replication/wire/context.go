@@ -63,3 +63,15 @@ func MarkIdle(m *pb.Message) { m.RejectHint = 1 }
 
 // SaysIdle tells whether a heartbeat or its answer has that mark.
 func SaysIdle(m *pb.Message) bool { return m.RejectHint == 1 }
+
+// SetApplied adds to a response to an append or a heartbeat the index that its sender has applied.
+// Raft does not use that field in either, so an older version ignores it.
+func SetApplied(response *pb.Message, index uint64) { response.Commit = index }
+
+// CutApplied removes that index from a message and returns it; 0 if there is none.
+func CutApplied(m *pb.Message) (index uint64) {
+	if m.Type == pb.MsgAppResp || m.Type == pb.MsgHeartbeatResp {
+		index, m.Commit = m.Commit, 0
+	}
+	return index
+}

@@ -1,0 +1,209 @@
+//go:build catchup
+
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// These measure how replicas keep up and catch up under load (make bench-catchup). They need a
+// quiet machine, and are not part of CI.
+
+var (
+	loadFor      = flag.Duration("load-for", time.Minute, "how long each flat-out workload runs")
+	awayFor      = flag.Duration("away-for", time.Minute, "how long a follower is frozen under 20 MiB/s")
+	contentMiB   = flag.Int("content", 1024, "MiB of content in the volume before a follower is frozen or rebuilt")
+	contentFiles = flag.Int("content-files", 1000, "files of 8 KiB in the volume, likewise")
+)
+
+func startLarge(t *testing.T, class string) *instance {
+	needRoot(t)
+	manifest := strings.Replace(statefulSet(1, "40Gi"), "class: default", "class: "+class, 1)
+	return start(t, filepath.Join(tempDir(t), "dev"), manifest)
+}
+
+// watchRedundancy samples the status for a while, and returns how many samples were not 3/3.
+func (i *instance) watchRedundancy(d time.Duration) (degraded, samples int) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(500 * time.Millisecond) {
+		if samples++; !i.hasThreeInSync() {
+			degraded++
+		}
+	}
+	return degraded, samples
+}
+
+func (i *instance) hasThreeInSync() bool {
+	replicas := i.pod("db-0").Volumes[0].Replicas
+	for _, r := range replicas {
+		if r.State != "InSync" || r.Role != "voter" {
+			return false
+		}
+	}
+	return len(replicas) == 3
+}
+
+func (i *instance) timeUntilInSync() time.Duration {
+	start := time.Now()
+	for !i.hasThreeInSync() {
+		require.Less(i.t, time.Since(start), 20*time.Minute, "%s", i.statusJSON())
+		time.Sleep(200 * time.Millisecond)
+	}
+	return time.Since(start).Round(100 * time.Millisecond)
+}
+
+func (i *instance) stateTransfers() (n int) {
+	logs, _ := filepath.Glob(filepath.Join(i.dir, "logs", "*"))
+	for _, name := range logs {
+		text, _ := os.ReadFile(name) // directories have none
+		n += strings.Count(string(text), "caught up with the group by a copy of its state")
+	}
+	return n
+}
+
+// followerPID returns the process of a replica that is not the owner's.
+func (i *instance) followerPID() int {
+	for _, p := range i.status().Pods {
+		if p.Name != "db-0" && p.PID != nil {
+			return *p.PID
+		}
+	}
+	require.FailNow(i.t, "no keeper runs")
+	return 0
+}
+
+func (i *instance) verify() {
+	i.program("", nil, programs.Remora, "verify", "data-db-0", "--dir", i.dir).run(10 * time.Minute)
+}
+
+// populate writes the content and the small files that the flags ask for.
+func (i *instance) populate() {
+	root := i.mount("db-0")
+	i.program("", nil, "dd", "if=/dev/zero", "of="+root+"/content", "bs=1M", fmt.Sprint("count=", *contentMiB)).run(time.Hour)
+	small := make([]byte, 8<<10)
+	for n := range *contentFiles {
+		dir := filepath.Join(root, fmt.Sprint("d", n/1000))
+		if n%1000 == 0 {
+			require.NoError(i.t, os.Mkdir(dir, 0o755))
+		}
+		require.NoError(i.t, os.WriteFile(filepath.Join(dir, fmt.Sprint(n)), small, 0o644))
+	}
+	i.program("", nil, "sync", "-f", root).run(time.Hour)
+}
+
+var flatOut = map[string]workload{
+	"sequential": {block: 1 << 20, syncEvery: 32},
+	"random":     {block: 4 << 10, syncEvery: 256, pick: rand.Int64N},
+}
+
+func TestCatchUpFlatOut(t *testing.T) {
+	for name, w := range flatOut {
+		t.Run(name, func(t *testing.T) {
+			i := startLarge(t, "replicated")
+			i.inSync("db-0")
+			pid, writer := i.followerPID(), i.startWriter(w)
+			i.watchRedundancy(5 * time.Second)
+			writer.reset()
+			before := processIO(t, pid, "write_bytes")
+			degraded, samples := i.watchRedundancy(*loadFor)
+			t.Logf("FIGURE healthy: %v; %d of %d samples not 3/3", writer.result(), degraded, samples)
+
+			diskRate := float64(processIO(t, pid, "write_bytes")-before) / loadFor.Seconds()
+			limitWrites(t, pid, i.dir, int64(0.7*diskRate))
+			writer.reset()
+			limited, samples := i.watchRedundancy(*loadFor)
+			t.Logf("FIGURE one disk at 70%%: %v; %d of %d samples not 3/3", writer.result(), limited, samples)
+			writer.stop()
+			i.timeUntilInSync()
+			i.verify()
+			require.Zero(t, i.stateTransfers())
+			require.Zero(t, degraded+limited)
+		})
+	}
+}
+
+func TestCatchUpDoesNotStallWrites(t *testing.T) {
+	faults := map[string]func(t *testing.T, i *instance, pid int){
+		"frozen": func(t *testing.T, _ *instance, pid int) { freezeProcess(t, pid) },
+		"at 1%":  func(t *testing.T, i *instance, pid int) { limitWrites(t, pid, i.dir, 1<<20) },
+	}
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			i := startLarge(t, "replicated")
+			i.inSync("db-0")
+			writer := i.startWriter(workload{block: 256 << 10, syncEvery: 1, pick: rand.Int64N})
+			time.Sleep(5 * time.Second)
+			writer.reset()
+			time.Sleep(15 * time.Second)
+			healthy := writer.result()
+			fault(t, i, i.followerPID())
+			time.Sleep(2 * time.Second)
+			writer.reset()
+			time.Sleep(15 * time.Second)
+			faulty := writer.result()
+			writer.stop()
+			t.Logf("FIGURE healthy: %v; one follower %s: %v", healthy, name, faulty)
+			require.Less(t, faulty.p99, 2*healthy.p99)
+		})
+	}
+}
+
+func TestCatchUpCostsWhatWasMissed(t *testing.T) {
+	const rate = 20 << 20
+	i := startLarge(t, "replicated")
+	i.populate()
+	i.timeUntilInSync()
+	pid, writer := i.followerPID(), i.startWriter(workload{block: 64 << 10, syncEvery: 16, rate: rate, pick: rand.Int64N})
+	time.Sleep(3 * time.Second)
+	before := processIO(t, pid, "rchar")
+	writer.reset()
+	thaw := freezeProcess(t, pid)
+	time.Sleep(*awayFor)
+	thaw()
+	time.Sleep(time.Second) // until it knows that it is behind
+	took := time.Second + i.timeUntilInSync()
+	read, missed := processIO(t, pid, "rchar")-before, writer.result().bytes
+	writer.stop()
+	t.Logf("FIGURE in sync after %v; read and received %d MiB for %d MiB written", took, read>>20, missed>>20)
+	i.verify()
+	require.Zero(t, i.stateTransfers())
+	require.Less(t, float64(read), 1.5*float64(missed))
+}
+
+func TestCatchUpRebuild(t *testing.T) {
+	i := startLarge(t, "default")
+	i.populate()
+	grow := func() time.Duration {
+		before := i.stateTransfers()
+		i.dev("replicas", "data-db-0", "3").run(time.Minute)
+		took := i.timeUntilInSync()
+		require.Equal(t, 2, i.stateTransfers()-before, "one state transfer for each new replica")
+		return took
+	}
+	idle := grow()
+	i.dev("replicas", "data-db-0", "1").run(time.Minute)
+	i.voters("db-0", 1)
+	writer := i.startWriter(flatOut["sequential"])
+	busy := grow()
+	t.Logf("FIGURE from 1 to 3 replicas: %v idle, %v beside %v", idle, busy, writer.result())
+	writer.stop()
+	i.verify()
+	require.Less(t, busy, 3*idle)
+}
+
+// freezeProcess stops a process until thaw is called, or the test ends.
+func freezeProcess(t *testing.T, pid int) (thaw func()) {
+	require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
+	thaw = func() { _ = syscall.Kill(pid, syscall.SIGCONT) } // it may have ended
+	t.Cleanup(thaw)
+	return thaw
+}

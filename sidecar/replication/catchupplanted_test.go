@@ -1,0 +1,38 @@
+//go:build planted
+
+package replication_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestPlantedInCatchUp removes one mechanism of catching up at a time; the named test must notice.
+func TestPlantedInCatchUp(t *testing.T) {
+	const core = "sidecar/replication/"
+	for _, bug := range []struct {
+		name, test string
+		edit       edit
+	}{
+		{"the log is kept only in memory", "TestCatchUpFromTheRetainedLog",
+			edit{core + "recordlog/applied.go", "\tl.Retained.evict(base, term, entries)\n", "\t_ = term\n"}},
+		{"no log is retained during a state transfer", "TestOneStateTransferUnderLoad",
+			edit{core + "recordlog/retained.go", "match < start && holding {", "match < start && holding && false {"}},
+		{"nothing slows the owner", "TestFlowControl",
+			edit{core + "recordlog/owner.go", "\tl.Throttle.charge(it.Size())\n", ""}},
+		{"the owner waits for a very slow follower", "TestFlowControl",
+			edit{core + "internal/flow/flow.go", "\tif f.ignored {\n", "\tif false {\n"}},
+		{"kept content is read before a replica is in sync", "TestKeptContentIsNotReadFirst",
+			edit{core + "catchup/filler.go", "\tif err := f.fillAbsent(ctx, s); err != nil {\n",
+				"\t_, _ = f.Scrub(ctx, 0)\n\tif err := f.fillAbsent(ctx, s); err != nil {\n"}},
+		{"a rebuild takes a round trip for each chunk", "TestRebuildIsBatched",
+			edit{core + "catchup/rebuild.go", "batchChunks = 256", "batchChunks = 1"}},
+		{"a follower is sent its whole backlog", "TestASlowFollowerIsNotFlooded",
+			edit{core + "recordlog/window.go", "LogBytes * 3 / 4", "LogBytes * 100"}},
+	} {
+		t.Run(bug.name, func(t *testing.T) {
+			require.Contains(t, runPlanted(t, ".", bug.test, []edit{bug.edit}), "--- FAIL: "+bug.test)
+		})
+	}
+}

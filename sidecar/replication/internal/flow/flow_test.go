@@ -1,0 +1,105 @@
+package flow
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+const (
+	recordBytes    = 4096
+	ticksPerSecond = 20
+	fullRate       = 1250 // records per tick: about 100 MiB/s
+)
+
+// model is an owner that writes as fast as it may, and one follower. Both rates vary by 30 % from
+// tick to tick.
+type model struct {
+	Controller
+	rng              *rand.Rand
+	written, applied uint64
+	history          []uint64 // written, at each tick
+	limit            Limit
+}
+
+func newModel(seed uint64) *model { return &model{rng: rand.New(rand.NewPCG(seed, 0))} }
+
+type outcome struct {
+	share        float64 // of fullRate, at which the owner wrote
+	maxLag       int     // ticks
+	limitedTicks int
+}
+
+// run lets seconds pass in which the owner wants, and the follower drains, shares of fullRate.
+func (m *model) run(seconds int, owner, follower float64) (o outcome) {
+	before, ticks := m.written, seconds*ticksPerSecond
+	rate := func(share float64) uint64 { return uint64(share * fullRate * (0.7 + 0.6*m.rng.Float64())) }
+	for range ticks {
+		n := rate(owner)
+		if m.limit != (Limit{}) {
+			n = min(n, uint64(m.limit.BytesPerTick/recordBytes))
+			o.limitedTicks++
+		}
+		m.applied = min(m.applied+rate(follower), m.written) // it cannot have this tick's records yet
+		m.written += n
+		m.history = append(m.history, m.written)
+		lag := 0
+		for lag < min(len(m.history), 2*ticksPerSecond) && m.history[len(m.history)-1-lag] > m.applied {
+			lag++
+		}
+		o.maxLag = max(o.maxLag, lag)
+		m.limit = m.Tick(Position{m.written, int64(m.written) * recordBytes}, []Follower{{2, m.applied}})
+	}
+	o.share = float64(m.written-before) / fullRate / float64(ticks)
+	return o
+}
+
+func eachSeed(t *testing.T, test func(m *model)) {
+	for seed := range uint64(5) {
+		t.Logf("seed %d", seed)
+		test(newModel(seed))
+	}
+}
+
+func TestAFastFollowerLimitsNothing(t *testing.T) {
+	eachSeed(t, func(m *model) { require.Zero(t, m.run(60, 1, 2).limitedTicks) })
+}
+
+func TestASlowerFollowerStaysInSync(t *testing.T) {
+	eachSeed(t, func(m *model) {
+		o := m.run(600, 1, 0.7)
+		require.Less(t, o.maxLag, ticksPerSecond/2)
+		require.Greater(t, o.share, 0.67)
+	})
+}
+
+func TestAVerySlowFollowerIsIgnoredWithinTwoSeconds(t *testing.T) {
+	for _, share := range []float64{0, 0.01, 0.3} {
+		eachSeed(t, func(m *model) {
+			m.run(10, 1, 2)
+			require.Greater(t, m.run(2, 1, share).share, 0.45, "the owner keeps about half of its rate meanwhile")
+			require.Zero(t, m.run(600, 1, share).limitedTicks)
+			require.LessOrEqual(t, len(m.marks), maxMarks)
+		})
+	}
+}
+
+func TestAReturningFollowerCatchesUpUnderLoad(t *testing.T) {
+	eachSeed(t, func(m *model) {
+		m.run(10, 1, 2)
+		m.run(60, 1, 0)
+		require.InEpsilon(t, 60*ticksPerSecond*fullRate*recordBytes, m.Backlog(m.applied), 0.05)
+		require.Greater(t, m.run(240, 1, 0.9).share, 0.5)
+		require.Less(t, m.run(10, 1, 0.9).maxLag, ticksPerSecond/2)
+	})
+}
+
+func TestAModerateWriterIsNotSlowedByACatchUp(t *testing.T) {
+	eachSeed(t, func(m *model) {
+		m.run(10, 0.2, 1)
+		m.run(60, 0.2, 0)
+		require.Greater(t, m.run(20, 0.2, 1).share, 0.19)
+		require.Zero(t, m.run(10, 0.2, 1).limitedTicks)
+	})
+}

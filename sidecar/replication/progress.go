@@ -1,0 +1,80 @@
+package replication
+
+import (
+	"sync"
+	"time"
+)
+
+// Progress is how fast a replica catches up.
+type Progress struct {
+	Remaining int64         // bytes of absent content, and an estimate of the log that it lacks
+	Rate      int64         // bytes per second that it receives
+	ETA       time.Duration // 0 while Remaining is not shrinking
+}
+
+// progressSamples are kept: with one every lookTicks, about five seconds.
+const progressSamples = 12
+
+// progressMeter derives Progress from periodic samples.
+type progressMeter struct {
+	mu      sync.Mutex
+	samples []progressSample // oldest first; none while the replica is in sync
+}
+
+type progressSample struct {
+	at                  time.Time
+	filled, absent      int64  // bytes of content
+	logBytes            int64  // of the records that were committed here
+	committed, leaderAt uint64 // log indexes
+}
+
+// sampleProgress is called by the group's clock.
+func (g *Group) sampleProgress() {
+	status, position := g.log.Status(), g.log.Position()
+	if !status.Known || uint64(position.Applied) >= status.Settled && !g.Unfilled() {
+		g.progress.reset()
+		return
+	}
+	fill := g.filler.Status()
+	g.progress.add(progressSample{at: time.Now(), filled: fill.FilledBytes, absent: fill.AbsentBytes,
+		logBytes: position.CommittedBytes, committed: uint64(position.Committed), leaderAt: status.Target})
+}
+
+// Progress returns how fast the replica catches up; ok is false if it is in sync, or that is not
+// known yet.
+func (g *Group) Progress() (p Progress, ok bool) { return g.progress.estimate() }
+
+func (m *progressMeter) reset() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.samples = nil
+}
+
+func (m *progressMeter) add(s progressSample) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	// A state transfer makes the content absent at once, and restarts the count of filled bytes.
+	if n := len(m.samples); n > 0 && (s.absent > m.samples[n-1].absent || s.filled < m.samples[n-1].filled) {
+		m.samples = nil
+	}
+	m.samples = append(m.samples[max(len(m.samples)-progressSamples+1, 0):], s)
+}
+
+func (m *progressMeter) estimate() (p Progress, ok bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.samples) < 2 {
+		return p, false
+	}
+	first, last := m.samples[0], m.samples[len(m.samples)-1]
+	seconds, replayed := last.at.Sub(first.at).Seconds(), last.logBytes-first.logBytes
+	recordBytes := replayed / int64(max(last.committed-first.committed, 1))
+	remaining := func(s progressSample) int64 {
+		return s.absent + recordBytes*int64(max(s.leaderAt, s.committed)-s.committed)
+	}
+	p = Progress{Remaining: remaining(last), Rate: int64(float64(last.filled-first.filled+replayed) / seconds)}
+	if gained := remaining(first) - p.Remaining; gained > 0 {
+		p.ETA = time.Duration(min(float64(p.Remaining)/float64(gained)*seconds+1, 1e9)) * time.Second
+	}
+	return p, p.Remaining > 0
+}

@@ -1,0 +1,177 @@
+package replication_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/sidecar/replication/members"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
+)
+
+// newRetainingTrio returns a group with 1 MiB of log in memory and so many bytes on disk, whose
+// owner is node 1. Its clock is slow, so that a busy machine causes no elections. requests counts the bulk requests by kind.
+func newRetainingTrio(t *testing.T, retain int64) (c *trio, requests *[256]atomic.Int64) {
+	c, requests = newSlowTrio(t, 100*time.Millisecond), new([256]atomic.Int64)
+	c.log, c.retain = 256<<10, retain
+	c.intercept = func(_ context.Context, _ uint64, request []byte) error {
+		requests[request[0]].Add(1)
+		return nil
+	}
+	for id := range uint64(3) {
+		c.object = append(c.object, members.Member{ID: id + 1, Role: members.Voter})
+	}
+	for _, m := range c.object {
+		c.add(m.ID, []uint64{1, 2, 3})
+	}
+	c.nodes[1].own(true)
+	c.nodes[1].file("before", 2<<20)
+	c.makeLeader(1)
+	c.agree()
+	return c, requests
+}
+
+func (n *node) files(prefix string, count, size int) {
+	for i := range count {
+		n.unsynced(fmt.Sprintf("%s-%d", prefix, i), size)
+	}
+	n.file(prefix, 0)
+}
+
+// TestCatchUpFromTheRetainedLog: a follower that missed more than the log in memory holds gets
+// only those records, also after a power cut, and the leader then frees the disk space.
+func TestCatchUpFromTheRetainedLog(t *testing.T) {
+	c, requests := newRetainingTrio(t, 64<<20)
+	owner, follower := c.nodes[1], c.nodes[3]
+	follower.crash()
+	owner.files("missed", 40, 200_000)
+	owner.await("the log is on disk", func() bool { return owner.group.RetainedBytes() > 6<<20 })
+
+	follower.start(nil)
+	owner.files("during", 10, 200_000)
+	c.agree()
+	require.Zero(t, requests[wire.BulkState].Load())
+	require.Zero(t, requests[wire.BulkContents].Load()+requests[wire.BulkContent].Load())
+	owner.await("the retained log is freed", func() bool { return owner.group.RetainedBytes() == 0 })
+
+	c.lose(1)
+	follower.own(false)
+	follower.check("missed-0", 200_000)
+	follower.check("during-9", 200_000)
+}
+
+// TestRetainedLogIsGivenUp: the retained log never exceeds its limit, and yields to the volume when
+// the disk is short. The follower then takes a state transfer.
+func TestRetainedLogIsGivenUp(t *testing.T) {
+	for name, test := range map[string]struct {
+		retain  int64
+		shorten func(*node)
+	}{
+		"limit":      {2 << 20, func(*node) {}},
+		"short disk": {64 << 20, func(n *node) { n.limitDisk(1 << 20) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, _ := newRetainingTrio(t, test.retain)
+			owner, follower := c.nodes[1], c.nodes[3]
+			follower.crash()
+			owner.files("missed", 40, 200_000)
+			test.shorten(owner)
+			owner.file("last", 3<<20)
+			owner.await("the retained log is freed", func() bool { return owner.group.RetainedBytes() == 0 })
+			require.True(t, owner.said.has("dropped the log retained for a follower"))
+
+			follower.start(nil)
+			follower.await("the rebuild", func() bool { return follower.group.Status().Replaced && follower.group.Filled() })
+			c.agree()
+		})
+	}
+}
+
+// TestOneStateTransferUnderLoad: far more than the log in memory is written between the state that
+// a new replica receives and the end of that transfer.
+func TestOneStateTransferUnderLoad(t *testing.T) {
+	c, requests := newRetainingTrio(t, 64<<20)
+	owner := c.nodes[1]
+	c.lose(3)
+	began := make(chan struct{})
+	c.holdState, c.stateBegan = make(chan struct{}), sync.OnceFunc(func() { close(began) })
+	c.replace(3, 4)
+	learner := c.add(4, nil)
+	<-began // the leader has taken its snapshot
+	owner.files("during", 40, 200_000)
+	close(c.holdState)
+	learner.await("the rebuild", learner.group.Filled)
+	c.agree()
+	require.EqualValues(t, 1, requests[wire.BulkState].Load())
+}
+
+// TestRebuildIsBatched: the requests of a rebuild do not grow with the number of small files, and
+// go to both peers.
+func TestRebuildIsBatched(t *testing.T) {
+	c, requests := newRetainingTrio(t, 64<<20)
+	const files = 1000
+	c.nodes[1].files("small", files, 8<<10)
+	c.agree()
+	var asked [5]atomic.Int64
+	count := c.intercept
+	c.intercept = func(ctx context.Context, peer uint64, request []byte) error {
+		if request[0] == wire.BulkContents {
+			asked[peer].Add(1)
+		}
+		return count(ctx, peer, request)
+	}
+	c.lose(3)
+	c.replace(3, 4)
+	learner := c.add(4, nil)
+	learner.await("the rebuild", learner.group.Filled)
+	require.Less(t, requests[wire.BulkContents].Load()+requests[wire.BulkContent].Load(), int64(files/50))
+	require.Positive(t, asked[1].Load())
+	require.Positive(t, asked[2].Load())
+}
+
+// TestASlowFollowerIsNotFlooded: the leader sends a follower that does not acknowledge at most one
+// window of records, however long its backlog is.
+func TestASlowFollowerIsNotFlooded(t *testing.T) {
+	c := newSlowTrio(t, 200*time.Millisecond, 1, 2, 3)
+	owner := c.nodes[1]
+	owner.own(true)
+	c.makeLeader(1)
+	c.agree()
+	c.mu.Lock()
+	c.cut[[2]uint64{3, 1}] = true
+	c.mu.Unlock()
+	received := c.countBytesTo(3)
+	owner.file("large", 24<<20)
+	require.Less(t, received.Load(), int64(17<<20))
+
+	c.mu.Lock()
+	clear(c.cut)
+	c.mu.Unlock()
+	c.agree()
+}
+
+// TestKeptContentIsNotReadFirst: after a state transfer, a replica is in sync before it has read the
+// content that it kept. The scrub reads that afterwards.
+func TestKeptContentIsNotReadFirst(t *testing.T) {
+	const kept = 16 << 20 // which takes a scrub a second of simulated time
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRetainingTrio(t, -1)
+		owner, follower := c.nodes[1], c.nodes[3]
+		for i := range kept >> 18 { // in steps that the small log holds
+			owner.file(fmt.Sprint("kept-", i), 1<<18)
+			c.agree()
+		}
+		follower.stop()
+		owner.files("missed", 10, 200_000)
+		follower.start(nil)
+		follower.await("the rebuild", func() bool { return follower.group.Status().Replaced && follower.group.Filled() })
+		require.Less(t, follower.group.FillStatus().ScrubbedBytes, int64(kept/4))
+		follower.await("the scrub", func() bool { return follower.group.FillStatus().ScrubbedBytes >= kept })
+	})
+}
