@@ -17,6 +17,7 @@ webhook/spec:
     - github.com/remora-storage/remora/api/
     - github.com/remora-storage/remora/tiering/recoverykey$
     - github.com/remora-storage/remora/tiering/schedule$
+    - github.com/remora-storage/remora/internal/timestamp$
   deny:
     github.com/remora-storage/remora/: "webhook/spec does not know this room; see docs/architecture.md"
 
@@ -286,6 +287,8 @@ sidecar/replication/recordlog:
     - github.com/remora-storage/remora/sidecar/replication/members$
     - github.com/remora-storage/remora/sidecar/replication/recovery$
     - github.com/remora-storage/remora/sidecar/replication/wire$
+    - github.com/remora-storage/remora/sidecar/replication/internal/flow$
+    - github.com/remora-storage/remora/sidecar/replication/internal/spool$
   deny:
     github.com/remora-storage/remora/: "sidecar/replication/recordlog does not know this room; see docs/architecture.md"
     k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
@@ -357,6 +360,7 @@ block:
   listMode: lax
   allow:
     - github.com/remora-storage/remora/cachefs/meta$
+    - github.com/remora-storage/remora/internal/fsgroup$
   deny:
     github.com/remora-storage/remora/: "block does not know this room; see docs/architecture.md"
     k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
@@ -429,6 +433,7 @@ sidecar:
     - github.com/remora-storage/remora/telemetry$
     - github.com/remora-storage/remora/volume$
     - github.com/remora-storage/remora/volume/health$
+    - github.com/remora-storage/remora/internal/fsgroup$
   deny:
     github.com/remora-storage/remora/: "sidecar does not know this room; see docs/architecture.md"
 
@@ -460,6 +465,7 @@ node:
     - github.com/remora-storage/remora/sidecar/authority$
     - github.com/remora-storage/remora/node/
     - github.com/remora-storage/remora/volume$
+    - github.com/remora-storage/remora/internal/fsgroup$
   deny:
     github.com/remora-storage/remora/: "node does not know this room; see docs/architecture.md"
 
@@ -484,6 +490,7 @@ dev:
     - github.com/remora-storage/remora/tiering/pack$
     - github.com/remora-storage/remora/tiering/resolve$
     - github.com/remora-storage/remora/tiering/schedule$
+    - github.com/remora-storage/remora/disk$
   deny:
     github.com/remora-storage/remora/: "dev does not know this room; see docs/architecture.md"
 
@@ -583,6 +590,7 @@ tiering/snapshot:
     - github.com/remora-storage/remora/disk$
     - github.com/remora-storage/remora/sidecar/replication/diskdir$
     - github.com/remora-storage/remora/tiering/
+    - github.com/remora-storage/remora/telemetry$
   deny:
     github.com/remora-storage/remora/: "tiering/snapshot does not know this room; see docs/architecture.md"
     k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
@@ -817,6 +825,9 @@ cmd:
     - github.com/remora-storage/remora/examples$
     - github.com/remora-storage/remora/keeper$
     - github.com/remora-storage/remora/cmd/groupflags$
+    - github.com/remora-storage/remora/internal/bucketrepair$
+    - github.com/remora-storage/remora/internal/fsgroup$
+    - github.com/remora-storage/remora/internal/timestamp$
   deny:
     github.com/remora-storage/remora/: "cmd does not know this room; see docs/architecture.md"
 
@@ -884,6 +895,7 @@ e2e:
   allow:
     - github.com/remora-storage/remora/e2e/bench/floor$
     - github.com/remora-storage/remora/e2e/bench/quorum$
+    - github.com/remora-storage/remora/internal/longtest$
   deny:
     github.com/remora-storage/remora/: "the binary is tested from outside; see docs/architecture.md"
     k8s.io/: "Kubernetes is known to api, webhook, authority, dev and controllers only"
@@ -989,6 +1001,7 @@ node/copies:
     - github.com/remora-storage/remora/volume/health$
     - github.com/remora-storage/remora/tiering/bucket/relay$
     - github.com/remora-storage/remora/tiering/recoverykey$
+    - github.com/remora-storage/remora/disk$
   deny:
     github.com/remora-storage/remora/: "node/copies does not know this room; see docs/architecture.md"
 
@@ -1160,11 +1173,75 @@ volume/volumetest:
   deny:
     github.com/remora-storage/remora/: "volume/volumetest does not know this room; see docs/architecture.md"
 
+internal/bucketrepair:
+  files: ["**/internal/bucketrepair/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/cachefs/record$
+    - github.com/remora-storage/remora/cachefs/seal$
+    - github.com/remora-storage/remora/tiering/bucket$
+    - github.com/remora-storage/remora/tiering/catalogue$
+    - github.com/remora-storage/remora/tiering/inventory$
+    - github.com/remora-storage/remora/tiering/pack$
+  deny:
+    github.com/remora-storage/remora/: "internal/bucketrepair may not import this package; see docs/architecture.md"
+
+internal/fsgroup:
+  files: ["**/internal/fsgroup/*.go", "!$test"]
+  listMode: lax
+  deny:
+    github.com/remora-storage/remora/: "internal/fsgroup may not import this package; see docs/architecture.md"
+
+internal/longtest:
+  files: ["**/internal/longtest/*.go", "!$test"]
+  listMode: lax
+  deny:
+    github.com/remora-storage/remora/: "internal/longtest may not import this package; see docs/architecture.md"
+
+internal/timestamp:
+  files: ["**/internal/timestamp/*.go", "!$test"]
+  listMode: lax
+  deny:
+    github.com/remora-storage/remora/: "internal/timestamp may not import this package; see docs/architecture.md"
+
+sidecar/replication/check/checktest:
+  files: ["**/sidecar/replication/check/checktest/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/disk$
+    - github.com/remora-storage/remora/disk/faultfs$
+    - github.com/remora-storage/remora/sidecar/replication/check$
+  deny:
+    github.com/remora-storage/remora/: "sidecar/replication/check/checktest may not import this package; see docs/architecture.md"
+
+sidecar/replication/internal/flow:
+  files: ["**/sidecar/replication/internal/flow/*.go", "!$test"]
+  listMode: lax
+  deny:
+    github.com/remora-storage/remora/: "sidecar/replication/internal/flow may not import this package; see docs/architecture.md"
+    os$: "it does no I/O"
+    time$: "it has no clock"
+
+sidecar/replication/internal/spool:
+  files: ["**/sidecar/replication/internal/spool/*.go", "!$test"]
+  listMode: lax
+  allow:
+    - github.com/remora-storage/remora/disk$
+  deny:
+    github.com/remora-storage/remora/: "sidecar/replication/internal/spool may not import this package; see docs/architecture.md"
+
 unlisted:
   files:
     - "$all"
     - "!$test"
     - "!**/api/v1alpha1/*.go"
+    - "!**/sidecar/replication/internal/spool/*.go"
+    - "!**/sidecar/replication/internal/flow/*.go"
+    - "!**/sidecar/replication/check/checktest/*.go"
+    - "!**/internal/timestamp/*.go"
+    - "!**/internal/longtest/*.go"
+    - "!**/internal/fsgroup/*.go"
+    - "!**/internal/bucketrepair/*.go"
     - "!**/api/v1alpha1/definition/*.go"
     - "!**/volume/*.go"
     - "!**/volume/health/*.go"

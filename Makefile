@@ -71,7 +71,7 @@ BUILT := ./controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/buck
 # The tests of `make e2e` that CI runs: one of each kind of workload, sidecars killed, a node lost, what is refused and what is left alone.
 SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies|TestObserve
 
-.PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long test-report check bench bench-commit bench-tiering failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
+.PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
 
 help: ## list the commands
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /make \1|/' | column -t -s '|' 2>/dev/null || \
@@ -124,6 +124,11 @@ test-long: ## what make test leaves out
 	$(call gotest,test-cold,./tiering/cold,-args -seeds=100)
 	$(call gotest,test-ship,./tiering/ship,-args -seeds=100)
 	$(call gotest,test-built,$(BUILT),-race)
+
+test-nightly: ## the random tests at the sizes of docs/testing.md, one after the other; it takes hours, and CI runs short forms
+	$(MAKE) sim SEEDS=10000 FROM=$$(date +%s)
+	$(MAKE) crash planted powercut fsx storm replication block
+	go test ./tiering/catalogue ./tiering/cold ./tiering/ship ./tiering/group -count=1 -timeout 12h -args -seeds=1000
 
 test-report: # for CI: every test that `make test` deferred has passed in another run
 	@go run ./e2e/testreport all bin/test*.json $(wildcard bin/e2e.json)
@@ -200,6 +205,14 @@ bench-tiering: ## snapshots of a PostgreSQL directory beside restic, cold reads 
 	@go run ./e2e/cluster/binaries/build versitygw >/dev/null
 	e2e/bench/tiering.sh
 	go test -tags tiering ./e2e -run '^Test(Tiering|LazyRestore)' -v -count=1 -timeout 30m -args -lazy-scale=$(or $(SCALE),45)
+
+bench-catchup: ## on a quiet machine: replicas under flat-out writes, slow and frozen followers, rebuilds (RUN=, ARGS='-load-for=10m -fs=ext4')
+	@scripts/need test
+	go test -tags catchup ./e2e -count=1 -v -timeout 6h $(or $(RUN),-run '^TestCatchUp') -args $(ARGS)
+
+bench-small-files: ## CPU time of the bucket commands at 30,000 and 300,000 small files (ARGS='-small-files 10000 -small-rounds 5')
+	@scripts/need test
+	go test -tags smallfiles ./e2e -run '^TestSmallFileCPU$$' -count=1 -v -timeout 3h -args $(ARGS)
 
 extremes: ## 100,000 open files, a directory of a million entries, a killed write of 1 GiB
 	@scripts/need test
