@@ -37,6 +37,8 @@ func WriteTable(w io.Writer, r status.Report) error {
 				have += ", disk full on " + strings.Join(full, ", ")
 				if slices.Contains(full, p.Node) || !quorumHasSpace(v.Replicas) {
 					have += ": ENOSPC"
+				} else {
+					have += ": new writes are not replicated there"
 				}
 			}
 			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Name, p.Node, pid, tenant(&p)+v.Volume, v.State,

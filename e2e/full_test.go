@@ -79,7 +79,7 @@ func TestOneDiskIsFull(t *testing.T) {
 	shell(`! cat /dev/zero >"$0" 2>/dev/null`, ballast)
 	shell(`dd if=/dev/zero of="$0"/big bs=1M count=100 conv=fsync`, i.mount("db-0"))
 	require.Eventually(t, func() bool {
-		return strings.Contains(i.program("", nil, programs.Remora, "status", "--dir", dir).run(time.Minute), "disk full on node-2  ")
+		return strings.Contains(i.program("", nil, programs.Remora, "status", "--dir", dir).run(time.Minute), "disk full on node-2: new writes")
 	}, time.Minute, 200*time.Millisecond, "status must name the node, and not predict ENOSPC")
 
 	require.NoError(t, os.Remove(ballast))
