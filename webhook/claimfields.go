@@ -237,9 +237,9 @@ func (c *claimCheck) content(claim *corev1.PersistentVolumeClaim) {
 	}
 	const what = "would not be copied: the Remora volume would start empty"
 	allowed := "a Remora snapshot in the annotation " + c.annotation(spec.AttrFrom)
-	if from := s.DataSource; from != nil { // the API server mirrors it in dataSourceRef
+	if from := s.DataSource; from != nil && from.Kind+from.Name != "" { // the API server mirrors it in dataSourceRef
 		c.refuse("spec.dataSource", from.Kind+"/"+from.Name, what, allowed, remove)
-	} else if from := s.DataSourceRef; from != nil {
+	} else if from := s.DataSourceRef; from != nil && from.Kind+from.Name != "" {
 		c.refuse("spec.dataSourceRef", from.Kind+"/"+from.Name, what, allowed, remove)
 	}
 }
@@ -258,7 +258,7 @@ func (c *claimCheck) capacity(r corev1.VolumeResourceRequirements) {
 
 func (c *claimCheck) classNames(s *corev1.PersistentVolumeClaimSpec) {
 	class := c.annotation(spec.AttrClass)
-	if name := s.StorageClassName; name != nil && *name != "" && !c.classNamed {
+	if name := s.StorageClassName; name != nil && !c.classNamed {
 		c.report(true, c.path+".spec.storageClassName", *name,
 			"is overridden: the volume gets VolumeClass "+c.volume.Class, "", "choose the class with "+class)
 	}

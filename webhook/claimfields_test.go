@@ -95,7 +95,9 @@ func verdict(t *testing.T, manifest string) (refused, warned string) {
 func TestClaimFields(t *testing.T) {
 	for _, c := range []struct{ annotations, metadata, fields, refused, warned string }{
 		{fields: "accessModes: [ReadWriteOnce, ReadWriteOncePod], volumeMode: Filesystem, selector: {}"},
-		{fields: `storageClassName: "", volumeAttributesClassName: "", dataSource: null`},
+		{fields: `volumeAttributesClassName: "", dataSource: null`},
+		{fields: "dataSource: {}, dataSourceRef: {}"},
+		{fields: `storageClassName: ""`, warned: "spec.storageClassName"},
 		{fields: "accessModes: [ReadWriteOnce, ReadWriteMany]", refused: "spec.accessModes"},
 		{fields: "accessModes: [ReadOnlyMany]", refused: "spec.accessModes"},
 		{fields: "volumeMode: Block", refused: "spec.volumeMode"},
