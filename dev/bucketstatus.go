@@ -33,6 +33,9 @@ func bucketNotes(v *status.Volume) (notes []string) {
 	if o := v.BucketOutage; o != nil {
 		notes = append(notes, fmt.Sprintf("requests to the bucket fail since %s: %s", local(o.Since), o.Error))
 	}
+	if v.SnapshotError != "" && v.BucketOutage == nil {
+		notes = append(notes, "a snapshot is waiting, because its upload fails: "+v.SnapshotError)
+	}
 	l := cmp.Or(v.Log, &status.Log{})
 	if !l.Until.IsZero() {
 		notes = append(notes, "the log is shipped up to "+local(l.Until))

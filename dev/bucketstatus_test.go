@@ -23,3 +23,8 @@ data-db-0: the log is shipped up to 2026-03-01 14:05:00
 data-db-0: the shipped log has a GAP: too much
 `)
 }
+
+func TestNotesNameWhyASnapshotWaits(t *testing.T) {
+	require.Equal(t, []string{"a snapshot is waiting, because its upload fails: no catalogue"},
+		bucketNotes(&status.Volume{SnapshotError: "no catalogue"}))
+}

@@ -20,6 +20,11 @@ func (v *volume) withBucket(ctx context.Context, st status.Volume) status.Volume
 	if b == nil || err != nil {
 		return st
 	}
+	if q, err := v.snapshotQueue(); err == nil {
+		if waiting := q.Waiting(); len(waiting) > 0 {
+			st.SnapshotError = waiting[0].Error
+		}
+	}
 	if v.spec.EvictAbove > 0 || st.Log != nil || st.InBucket > 0 || b.Outage().Err != nil {
 		b.Probe(ctx, id.Catalogue())
 	}

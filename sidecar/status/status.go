@@ -87,6 +87,8 @@ type Volume struct {
 	InBucket uint64 `json:"inBucket,omitempty"`
 	// BucketOutage is there while requests to the bucket fail.
 	BucketOutage *Outage `json:"bucketOutage,omitempty"`
+	// SnapshotError is why the upload of the oldest waiting snapshot has failed.
+	SnapshotError string `json:"snapshotError,omitempty"`
 	// Log is there if the class has ship.
 	Log *Log `json:"log,omitempty"`
 
