@@ -79,6 +79,7 @@ func (o *origin) sweep(ctx context.Context, w io.Writer, text string, options ca
 		more = "; more is due at " + s.Next.Local().Format(time.DateTime) + ", or with --now"
 	}
 	_, err = fmt.Fprintf(w, "%s: %s %d objects, %s%s\n", name, verb, s.Objects, mebibytes(s.Bytes), more)
+	o.noteHeldPacks(ctx, w, name)
 	return err
 }
 

@@ -75,8 +75,8 @@ func TestRepairWhileTheVolumeRuns(t *testing.T) {
 	require.Equal(t, before, b.end.Keys())
 
 	b.succeeds("bucket", "repair", backedVolume)
-	b.fails("remora bucket repair --hold 0", "snapshot", "delete", backedVolume+"@1")
-	b.fails("remora bucket repair --hold 0", "snapshot", "delete", backedVolume+"@1", "--force")
+	b.fails("remora bucket repair "+backedVolume+" --hold 0", "snapshot", "delete", backedVolume+"@1")
+	b.fails("remora bucket repair "+backedVolume+" --hold 0", "snapshot", "delete", backedVolume+"@1", "--force")
 	b.succeeds("bucket", "repair", backedVolume, "--hold", "0")
 	b.succeeds("snapshot", "delete", backedVolume+"@1")
 	b.fails("it is a part of a group", "snapshot", "delete", backedVolume+"@2")

@@ -73,6 +73,10 @@ func (o *origin) verify(ctx context.Context, w io.Writer, text, output string) e
 	case err != nil:
 		return err
 	case errNone != nil && r.Cold == nil && len(r.Derived) == 0:
+		if _, err := source.Catalogue(ctx); err == nil { // so the URL is right
+			return fmt.Errorf("%w: the volume's catalogue lists no stored snapshot; make one with "+
+				"remora snapshot create %s", catalogue.ErrNoSnapshot, name)
+		}
 		return o.withURLHint(errNone)
 	case output == "json":
 		r.Snapshots = append([]restore.Verdict{}, r.Snapshots...)

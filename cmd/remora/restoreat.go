@@ -20,8 +20,9 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 	}
 	t, err := timestamp.Parse(text, now.Location())
 	if errors.Is(err, timestamp.ErrSyntax) {
-		return t, fmt.Errorf("--at %q: want a time as %s or, local, %q; or one before now, as -10m",
-			text, now.UTC().Format(time.RFC3339), now.Format(time.DateTime))
+		return t, fmt.Errorf("--at %q: want a time as %s or, local, %q; in PostgreSQL's form, as %q; or one "+
+			"before now, as -10m. Seconds are required", text, now.UTC().Format(time.RFC3339),
+			now.Format(time.DateTime), now.UTC().Format("2006-01-02 15:04:05.000000-07"))
 	} else if err != nil {
 		return t, fmt.Errorf("--at %q %w", text, err)
 	}

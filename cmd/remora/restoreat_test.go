@@ -23,6 +23,9 @@ func TestParseMoment(t *testing.T) {
 	require.NoError(t, err)
 	_, err = parseMoment("2025-10-26 02:30:00", now.In(berlin))
 	require.ErrorIs(t, err, timestamp.ErrAmbiguous)
+	_, err = parseMoment("2026-03-01 15:05", now)
+	require.ErrorContains(t, err, "Seconds are required")
+	require.ErrorContains(t, err, `"2026-03-01 14:15:00.000000+00"`)
 	for _, text := range []string{"", "10m", "0", "yesterday", "2026-03-01", "2026-02-30 15:05:00"} {
 		_, err := parseMoment(text, now)
 		require.ErrorContains(t, err, "want a time as 2026-03-01T14:15:00Z", text)

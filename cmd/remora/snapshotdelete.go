@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -35,6 +36,8 @@ its quota, they are removed at once.`,
 				return fmt.Errorf("delete %s: %w", args[0], err)
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", args[0])
+			volume, _, _ := strings.Cut(args[0], "@")
+			from.noteHeldPacks(cmd.Context(), cmd.ErrOrStderr(), volume)
 			return err
 		},
 	}
@@ -51,7 +54,14 @@ func warnStillListed(cmd *cobra.Command, err error) {
 
 func (o *origin) delete(ctx context.Context, text string, abort, force bool) error {
 	if volume, name, _ := strings.Cut(text, "@"); o.waits(ctx, volume, name) {
-		return dev.Snapshots{Dir: o.dir, Volume: volume}.Cancel(ctx, name)
+		if err := (dev.Snapshots{Dir: o.dir, Volume: volume}).Cancel(ctx, name); err != nil || !abort {
+			return err
+		}
+		if err := o.abortUpload(ctx, volume, name); err != nil {
+			return fmt.Errorf("the waiting snapshot is deleted, but remora snapshot list may still show its "+
+				"unfinished upload: %w", err)
+		}
+		return nil
 	}
 	name, number, err := o.resolve(ctx, text)
 	if err != nil {
@@ -73,6 +83,48 @@ func (o *origin) delete(ctx context.Context, text string, abort, force bool) err
 	return err
 }
 
+// abortUpload deletes the unfinished upload of the snapshot with a name, if there is one.
+func (o *origin) abortUpload(ctx context.Context, volume, name string) error {
+	source, err := o.source(ctx, volume)
+	if err != nil {
+		return err
+	}
+	c, err := source.Catalogue(ctx)
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for _, s := range c.Snapshots {
+		if s.Phase == pack.Uploading && s.Name == name {
+			return source.Delete(ctx, s.Number, true)
+		}
+	}
+	return nil
+}
+
+// noteHeldPacks reports an unfinished upload that keeps packs from being freed. It is only a hint,
+// so it writes nothing if the bucket fails.
+func (o *origin) noteHeldPacks(ctx context.Context, w io.Writer, volume string) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	source, err := o.source(ctx, volume)
+	if err != nil {
+		return
+	}
+	s, err := source.UnfinishedHolder(ctx, 1<<20) // less is not worth giving up a snapshot
+	if err != nil || s == nil {
+		return
+	}
+	id := s.Number.String()
+	if o.waits(ctx, volume, s.Name) { // each attempt takes a new number
+		id = s.Name
+	}
+	fmt.Fprintf(w, "note: the unfinished upload %s@%s holds packs that no stored snapshot needs. If it cannot finish, "+
+		"give up that snapshot and free them with `remora snapshot delete %[1]s@%[2]s --abort`, then "+
+		"`remora bucket gc %[1]s --now`\n", volume, id)
+}
+
 // forceDelete passes over the pins of volumes that the directory does not have.
 func (o *origin) forceDelete(ctx context.Context, source *catalogue.Client, n pack.Number) error {
 	c, err := source.Catalogue(ctx)
@@ -88,7 +140,7 @@ func (o *origin) forceDelete(ctx context.Context, source *catalogue.Client, n pa
 		restores := known.UID == p.ID && !dev.AllOnDisk(ctx, o.dir, called(p.For))
 		// Until the repair pin ends, the pins of the volume's own replicas may still be missing.
 		if p.ID == catalogue.RepairPin && p.Until.After(time.Now()) {
-			return fmt.Errorf("--force: %w", source.InUse(p))
+			return fmt.Errorf("--force: %w", source.InUse(c, p))
 		}
 		if restores || p.Replica != "" && known.UID == string(source.Volume) {
 			return fmt.Errorf("--force: volume %s is still in %s, and would lose content; without --force, the "+

@@ -146,7 +146,8 @@ func (g *groups) listCommand() *cobra.Command {
 			return writeJSON(cmd.OutOrStdout(), map[string]any{"groups": append([]inventory.Group{}, inv.Groups...)})
 		case len(inv.Groups) == 0:
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no group snapshots in %s. -n names another.\n"+
-				"For those of a cluster, end the URL with /tenant/%[1]s.\n",
+				"For those of a cluster, end the URL with /tenant/%[1]s.\n"+
+				"If the inventory was deleted, run remora bucket repair for each volume of the namespace.\n",
 				g.namespace, g.url)
 			return err
 		}

@@ -101,7 +101,7 @@ func (r *repair) repairCatalogue(ctx context.Context) (_ *pack.Catalogue, err er
 	if err == nil && !r.DryRun {
 		_, err = r.Source.Bucket.Replace(ctx, key, info.ETag, content)
 	}
-	if errors.Is(err, bucket.ErrChanged) {
+	if errors.Is(err, bucket.ErrChanged) && !errors.Is(err, bucket.ErrStaleKey) {
 		return nil, fmt.Errorf("%w; run the repair again", err)
 	} else if err != nil {
 		return nil, err

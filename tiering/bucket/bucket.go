@@ -75,7 +75,9 @@ func (b *Bucket) Replace(ctx context.Context, key string, old ETag, content []by
 		}
 		there := make([]byte, len(content)+1)
 		n, info, err := b.get(ctx, key, there, 0, "")
-		if errors.Is(err, ErrNotFound) || err == nil && !bytes.Equal(there[:n], content) {
+		if errors.Is(err, ErrNotFound) && old == "" {
+			err = ErrStaleKey
+		} else if errors.Is(err, ErrNotFound) || err == nil && !bytes.Equal(there[:n], content) {
 			err = ErrChanged
 		}
 		tag = info.ETag
@@ -84,9 +86,15 @@ func (b *Bucket) Replace(ctx context.Context, key string, old ETag, content []by
 	return tag, err
 }
 
+// corruptAfter identical downloads in a row with a wrong checksum rule out the network as the cause.
+const corruptAfter = 4
+
 // Get fills p from the offset on and says which object that was. If the object ends before p is full, n is what there was and the error
 // wraps io.ErrUnexpectedEOF. What is read in parts is of one object; a whole object is compared with its checksum if the server has it.
+// With ErrCorrupt, p[:n] is what the server has stored, for callers that can verify parts of it.
 func (b *Bucket) Get(ctx context.Context, key string, p []byte, offset int64) (n int, info Info, err error) {
+	var lastSum uint32
+	mismatches := 0
 	err = b.try(ctx, "get", key, func() (progress bool, err error) {
 		more, now, err := b.get(ctx, key, p[n:], offset+int64(n), info.ETag)
 		if errors.Is(err, ErrChanged) {
@@ -105,6 +113,12 @@ func (b *Bucket) Get(ctx context.Context, key string, p []byte, offset int64) (n
 			return more > 0, err
 		}
 		if whole := offset == 0 && int64(n) == info.Size; whole && info.Summed && Sum(p[:n]) != info.CRC32C {
+			if sum := Sum(p[:n]); sum != lastSum {
+				lastSum, mismatches = sum, 0
+			}
+			if mismatches++; mismatches == corruptAfter {
+				return false, ErrCorrupt
+			}
 			n, info = 0, Info{}
 			return false, ErrDamaged
 		}

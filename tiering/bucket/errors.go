@@ -18,6 +18,25 @@ var (
 	ErrConditions  = errors.New("the bucket has no conditional PUT")
 )
 
+// ErrCorrupt is the ErrDamaged of an object that fails the server's checksum in the same way on
+// every download. It is not retried.
+var ErrCorrupt error = &specificError{ErrDamaged, "the stored object is corrupt: it does not match the server's checksum"}
+
+// ErrStaleKey is the ErrChanged of a server that refuses to create an object that it reports as
+// missing. Only an unconditional PUT clears that, and Remora never sends one.
+var ErrStaleKey error = &specificError{ErrChanged, "the server reports the object as missing but refuses to " +
+	"create it, as after its file was removed from the server's disk; if this repeats, upload any text under " +
+	"this key with an S3 client (echo x | aws s3 cp - s3://BUCKET/PREFIX/KEY), then run remora bucket repair"}
+
+// specificError is a special case of a kind of error, with its own text.
+type specificError struct {
+	kind error
+	text string
+}
+
+func (e *specificError) Error() string { return e.text }
+func (e *specificError) Unwrap() error { return e.kind }
+
 // Temporary reports whether the same call may succeed later without anybody's doing.
 func Temporary(err error) bool {
 	return retried(err) || errors.Is(err, ErrNoRoom)
@@ -27,7 +46,7 @@ func Temporary(err error) bool {
 func retried(err error) bool {
 	for _, passing := range []error{ErrUnavailable, ErrSlowDown, ErrExpired, ErrDamaged} {
 		if errors.Is(err, passing) {
-			return true
+			return !errors.Is(err, ErrCorrupt)
 		}
 	}
 	return false

@@ -25,7 +25,7 @@ type health struct {
 }
 
 // answers are the errors of a bucket that works.
-var answers = []error{ErrNotFound, ErrExists, ErrChanged, io.ErrUnexpectedEOF}
+var answers = []error{ErrNotFound, ErrExists, ErrChanged, ErrCorrupt, io.ErrUnexpectedEOF}
 
 func (h *health) note(write bool, err error) {
 	h.mu.Lock()

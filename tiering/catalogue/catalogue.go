@@ -96,7 +96,8 @@ func (cl *Client) Index(ctx context.Context, info pack.Info) (*pack.Index, error
 	}
 	for n := int(min(info.Size, int64(1024+16*info.Blocks))); ; { // a guess that saves most second requests
 		tail := make([]byte, n)
-		if _, _, err := cl.Bucket.Get(ctx, key, tail, info.Size-int64(n)); err != nil {
+		got, _, err := cl.Bucket.Get(ctx, key, tail, info.Size-int64(n))
+		if err != nil && (!errors.Is(err, bucket.ErrCorrupt) || got < n) { // the index has its own checksum
 			return nil, err
 		}
 		if n, err = r.IndexBytes(tail, info.Size); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/remora-storage/remora/tiering/pack"
@@ -53,7 +54,7 @@ func (cl *Client) delete(ctx context.Context, n pack.Number, o deleteOptions) er
 			return ErrUnfinished
 		}
 		if pins := cl.otherPins(s, o.ownPin); len(pins) > 0 && !o.force {
-			return cl.InUse(pins[0])
+			return cl.InUse(c, pins[0])
 		}
 		if err := cl.checkUnused(ctx, c.Numbers+1); err != nil { // a forgotten snapshot may share its packs
 			return err
@@ -73,16 +74,17 @@ func (cl *Client) removeWithLog(c *pack.Catalogue, s *pack.Snapshot) {
 }
 
 // InUse returns the ErrPinned that explains a pin, and how to end it.
-func (cl *Client) InUse(p pack.Pin) error {
+func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
 	const gone = "if that volume is gone for good, add --force"
 	switch {
 	case p.ID == pack.LogPin:
 		return fmt.Errorf("%w: the shipped log of %s builds on it, and it goes by itself after shipKeep; to "+
 			"delete it now, with the moments behind it, add --force", ErrPinned, p.For)
 	case p.ID == RepairPin:
+		volume := strings.Replace(strings.TrimPrefix(c.Volume, "default/"), "/", ".", 1) // as commands take it
 		return fmt.Errorf("%w: the catalogue was rebuilt, and volumes with cold data or a lazy restore have until "+
 			"%s to pin it again; once each of them has run for two minutes, or if there are none, end the wait "+
-			"with remora bucket repair --hold 0", ErrPinned, p.Until.Format(time.RFC3339))
+			"with remora bucket repair %s --hold 0", ErrPinned, p.Until.Format(time.RFC3339), volume)
 	case p.ID == GroupPin+p.For:
 		return fmt.Errorf("%w: it is a part of a group: remora snapshot group delete %s", ErrPinned, p.For)
 	case p.Replica != "":

@@ -103,6 +103,55 @@ func (cl *Client) Reserve(ctx context.Context, n pack.Number, end uint32) error 
 	})
 }
 
+// ReleaseUnused lets the upload of snapshot n hold only its own packs and those in used, or returns
+// ErrSuperseded. Deleting an older snapshot then frees the others.
+func (cl *Client) ReleaseUnused(ctx context.Context, n pack.Number, used []pack.Info) error {
+	named := map[pack.ID]bool{}
+	for _, p := range used {
+		named[p.ID] = true
+	}
+	return cl.edit(ctx, func(c *pack.Catalogue) error {
+		if s := c.Find(n); s == nil || s.Phase != pack.Uploading {
+			return ErrSuperseded
+		}
+		own := len(c.Packs) - 1
+		packs := append(release(c.Packs[:own], n, named), c.Packs[own])
+		if slices.Equal(packs, c.Packs) {
+			return errDone
+		}
+		c.Packs = packs
+		return nil
+	})
+}
+
+// UnfinishedHolder returns the unfinished upload if it alone holds at least minBytes of the packs of
+// earlier uploads, and otherwise nil.
+func (cl *Client) UnfinishedHolder(ctx context.Context, minBytes int64) (*pack.Snapshot, error) {
+	c, _, err := cl.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(c.Snapshots, func(s pack.Snapshot) bool { return s.Phase == pack.Uploading })
+	for _, h := range c.Packs {
+		stored := func(s pack.Snapshot) bool { return s.Phase == pack.Stored && h.By(s.Number) }
+		if i < 0 || h.Upload >= c.Snapshots[i].Number || slices.ContainsFunc(c.Snapshots, stored) {
+			continue
+		}
+		for id := range h.IDs() {
+			info, err := cl.Bucket.Head(ctx, cl.Volume.Pack(id))
+			if errors.Is(err, bucket.ErrNotFound) {
+				break // the remaining names were only reserved
+			} else if err != nil {
+				return nil, err
+			}
+			if minBytes -= info.Size; minBytes <= 0 {
+				return &c.Snapshots[i], nil
+			}
+		}
+	}
+	return nil, nil
+}
+
 // Commit makes a snapshot count whose manifest and packs are in the bucket, or returns ErrSuperseded. used
 // is how many of its names the upload has put.
 func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pack.Snapshot, error) {

@@ -99,6 +99,8 @@ func (c *Client) read(ctx context.Context) (*Inventory, bucket.ETag, error) {
 	b, info, err := c.Bucket.GetAll(ctx, c.object(), maxSize)
 	if errors.Is(err, bucket.ErrNotFound) {
 		return inv, "", nil
+	} else if errors.Is(err, bucket.ErrCorrupt) {
+		return nil, "", fmt.Errorf("%w; remora bucket repair rebuilds it", err)
 	} else if err != nil {
 		return nil, "", err
 	}
@@ -108,6 +110,7 @@ func (c *Client) read(ctx context.Context) (*Inventory, bucket.ETag, error) {
 // edit calls change again if somebody else has written meanwhile, and it may then find its own work done.
 func (c *Client) edit(ctx context.Context, change func(*Inventory) error) error {
 	const tries = 100
+	var refusal error
 	for range tries {
 		inv, tag, err := c.read(ctx)
 		if err != nil {
@@ -122,9 +125,12 @@ func (c *Client) edit(ctx context.Context, change func(*Inventory) error) error 
 		if len(after) > maxSize || len(after) > maxSize/2 && len(after) > len(before)+len(`"deleting":true,`) {
 			return fmt.Errorf("%s has more than %d MiB: delete group snapshots", c.object(), maxSize/2>>20)
 		}
-		if _, err := c.Bucket.Replace(ctx, c.object(), tag, after); !errors.Is(err, bucket.ErrChanged) {
-			return err
+		if _, refusal = c.Bucket.Replace(ctx, c.object(), tag, after); !errors.Is(refusal, bucket.ErrChanged) {
+			return refusal
 		}
+	}
+	if errors.Is(refusal, bucket.ErrStaleKey) {
+		return refusal
 	}
 	return fmt.Errorf("write %s: %w, %d times in a row", c.object(), bucket.ErrChanged, tries)
 }

@@ -91,7 +91,8 @@ func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) 
 	for _, id := range v.RecoveryKeys {
 		if k, err := readKey(ctx, c.Bucket, keyObject(v.ID, id)); err == nil {
 			wrapped = append(wrapped, k.Key)
-		} else if !errors.Is(err, bucket.ErrNotFound) && !errors.Is(err, pack.ErrDamaged) {
+		} else if !errors.Is(err, bucket.ErrNotFound) && !errors.Is(err, pack.ErrDamaged) &&
+			!errors.Is(err, bucket.ErrCorrupt) {
 			return nil, err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
@@ -106,7 +107,8 @@ func (s *Snapshot) fetch(ctx context.Context, packs []pack.Info, b []byte) <-cha
 	}
 	go func() {
 		b = slices.Grow(b[:0], int(packs[0].Size))[:packs[0].Size]
-		_, _, err := s.source.Bucket.Get(ctx, s.source.Volume.Pack(packs[0].ID), b, 0)
+		n, _, err := s.source.Bucket.Get(ctx, s.source.Volume.Pack(packs[0].ID), b, 0)
+		clear(b[n:]) // a truncated pack must not end with the bytes of the previous one
 		c <- fetched{b, err}
 	}()
 	return c
@@ -151,7 +153,8 @@ type packDamage struct {
 func (f *filler) takeWithRetries(ctx context.Context, info *pack.Info, got fetched) error {
 	for attempt := 1; ; attempt++ {
 		damage, err := packDamage{cause: got.err}, error(nil)
-		if got.err == nil {
+		corrupt := errors.Is(got.err, bucket.ErrCorrupt) // each frame has its own checksum
+		if got.err == nil || corrupt {
 			damage, err = f.take(info, got.pack)
 		}
 		switch {
@@ -159,7 +162,7 @@ func (f *filler) takeWithRetries(ctx context.Context, info *pack.Info, got fetch
 			return err
 		case !isLoss(damage.cause):
 			return damage.cause
-		case attempt < packAttempts:
+		case attempt < packAttempts && !corrupt:
 			got = <-f.s.fetch(ctx, []pack.Info{*info}, got.pack)
 			continue
 		case damage.parts == nil:

@@ -138,8 +138,8 @@ func (u *Upload) find(ctx context.Context, names []pack.Range, base *pack.Manife
 
 // unusable tells, and logs, that an object is missing or damaged. The snapshot does without it.
 func (u *Upload) unusable(err error) bool {
-	if !slices.ContainsFunc([]error{bucket.ErrNotFound, io.ErrUnexpectedEOF, pack.ErrDamaged, pack.ErrWrongKey},
-		func(kind error) bool { return errors.Is(err, kind) }) {
+	if !slices.ContainsFunc([]error{bucket.ErrNotFound, bucket.ErrCorrupt, io.ErrUnexpectedEOF, pack.ErrDamaged,
+		pack.ErrWrongKey}, func(kind error) bool { return errors.Is(err, kind) }) {
 		return false
 	}
 	u.cfg.Logger.Error("an object in the bucket is missing or damaged: this snapshot does not build on it; "+

@@ -87,7 +87,12 @@ func Run(ctx context.Context, cfg Config) (s pack.Snapshot, err error) {
 		return s, err
 	}
 	defer func() { err = errors.Join(err, u.Close()) }()
-	return u.Finish(ctx)
+	if s, err = u.Finish(ctx); errors.Is(err, bucket.ErrNoRoom) {
+		// Deleting an older snapshot must free space for the next attempt. If the bucket refuses this
+		// write, too, remora snapshot delete reports that this upload holds the packs.
+		_ = u.catalogue.ReleaseUnused(ctx, u.number, u.packs)
+	}
+	return s, err
 }
 
 // Number of the snapshot.

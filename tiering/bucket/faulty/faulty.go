@@ -157,6 +157,16 @@ func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Obj
 	return objects, "", nil
 }
 
+// Corrupt flips a bit of a stored object and keeps its checksum, as a failing disk of the server does.
+func (e *Endpoint) Corrupt(key string, offset int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	o := e.objects[key]
+	o.content = slices.Clone(o.content)
+	o.content[offset] ^= 1
+	e.objects[key] = o
+}
+
 // Size returns the bytes of all objects.
 func (e *Endpoint) Size() int64 {
 	e.mu.Lock()
