@@ -70,7 +70,8 @@ func (r *rebuild) eachBatch(ctx context.Context, fill func([]store.Want) error) 
 		}
 		for len(wants) > 0 {
 			n, size := 0, int64(0)
-			for ; n < len(wants) && size < batchBytes; n++ {
+			// At a low rate, a full batch would be a burst of several seconds' worth.
+			for limit := min(batchBytes, r.Replica.RebuildRate()/4+1); n < len(wants) && size < limit; n++ {
 				size += wants[n].Bytes()
 			}
 			if err := r.admit(ctx, size); err != nil {
