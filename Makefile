@@ -100,7 +100,7 @@ test-traces: ## on a quiet machine: a real Jaeger, seven causes told apart, the 
 # $(call gotest,NAME,PACKAGES,FLAGS) runs tests, and then lists the slowest and the skipped ones.
 # Results are never cached: the cache does not know about the binaries that tests build and run.
 define gotest
-go tool gotestsum --format pkgname --format-hide-empty-pkg --jsonfile bin/$(1).json --packages "$(2)" -- -count=1 -timeout $(TESTTIME) $(3)
+go tool gotestsum --format pkgname --format-hide-empty-pkg --hide-summary=skipped --jsonfile bin/$(1).json --packages "$(2)" -- -count=1 -timeout $(TESTTIME) $(3)
 @go run ./e2e/testreport run bin/$(1).json
 endef
 

@@ -92,6 +92,7 @@ func TestUpgradeToWhatDoesNotServe(t *testing.T) {
 }
 
 func TestHangBudget(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const budget = 8 * time.Second // nothing starts within it
 	r := startWithBudget(t, t.TempDir(), set("db", "default", 1), budget)
@@ -116,6 +117,7 @@ func TestHangBudget(t *testing.T) {
 }
 
 func TestASidecarThatDoesNotAnswerIsReplaced(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	r := startWithBudget(t, t.TempDir(), set("db", "default", 1), budget)
 	r.waitReady()

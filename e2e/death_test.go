@@ -8,11 +8,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestDeath kills sidecars in the middle of what programs do: listing 5,000 entries, working through handles of what has no name any
 // more, large writes, syncs, maps, an overlayfs above the volume. Each of them knows what must come of it.
 func TestDeath(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := startOne(t)
 	seed := rand.Uint64()

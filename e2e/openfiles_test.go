@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestUnlinkedFile: a file that is open and has no name any more lives through the death of a sidecar, and its space comes back.
@@ -78,6 +80,7 @@ func TestMemoryMap(t *testing.T) {
 
 // TestAppend: records that processes append without locks are whole, complete and in order.
 func TestAppend(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const processes, records = 4, 4000
 	i := startOne(t)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var points = flag.Int("points", 24, "crash points of TestCrashWhileFilled")
@@ -58,6 +59,7 @@ func (w *wrecker) take(op *faultfs.Op, when string) {
 // TestCrashWhileFilled crashes a replica while it installs snapshots, is filled, applies and makes checkpoints. After each crash what is
 // here is right, what is absent can be filled, and then the replica is the same as its peer.
 func TestCrashWhileFilled(t *testing.T) {
+	longtest.Skip(t)
 	taken, absent := 0, 0
 	for s := uint64(1); taken < *points; s++ {
 		if *seed != 0 {

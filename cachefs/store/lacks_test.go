@@ -11,6 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var errCut = errors.New("cut short")
@@ -61,6 +62,7 @@ func (r *replica) fillFrom(from *replica) {
 // TestLastCopy: what a replica lacks whose state another takes in stays at that other one, wherever it is not older than what is lacking. The
 // replica that had all of it is lost, and still nothing is.
 func TestLastCopy(t *testing.T) {
+	longtest.Skip(t)
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, lost := newVolume(t, rng)
 		defer v.fs.Close()

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // first is the first seed of a test.
@@ -117,7 +119,10 @@ func volume(t *testing.T, annotations, does, looks string) {
 }
 
 // TestFiles works on files, each with one process.
-func TestFiles(t *testing.T) { volume(t, sealed, "exercise", "verify") }
+func TestFiles(t *testing.T) {
+	longtest.Skip(t)
+	volume(t, sealed, "exercise", "verify")
+}
 
 // TestFilesRuler is TestFiles on a plain directory.
 func TestFilesRuler(t *testing.T) { ruler(t, "exercise", "verify") }

@@ -90,6 +90,7 @@ func TestNamesRuler(t *testing.T) {
 
 // TestNames works on names of a volume, and kills the sidecar in every second round.
 func TestNames(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	i := startDev(t, sealed)
 	used := i.status().Used

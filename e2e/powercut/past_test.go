@@ -10,13 +10,17 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestPastExt4 and TestPastXFS cut the power right after the sync of what was written past the page cache, as whole chunks are: all of it is there.
 // Slots are new, punched, and used again while what was in them is still on its way to the disk.
 func TestPastExt4(t *testing.T) { past(t, ext4) }
 
-func TestPastXFS(t *testing.T) { past(t, xfs) }
+func TestPastXFS(t *testing.T) {
+	longtest.Skip(t)
+	past(t, xfs)
+}
 
 func past(t *testing.T, fs fileSystem) {
 	const slots, writes = 3, 12

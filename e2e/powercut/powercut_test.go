@@ -19,7 +19,10 @@ import (
 )
 
 // TestPowerCutsExt4 and TestPowerCutsXFS cut the power of a volume's disk at random moments.
-func TestPowerCutsExt4(t *testing.T) { powerCuts(t, ext4, *images) }
+func TestPowerCutsExt4(t *testing.T) {
+	longtest.Skip(t)
+	powerCuts(t, ext4, *images)
+}
 
 func TestPowerCutsXFS(t *testing.T) {
 	longtest.Skip(t)

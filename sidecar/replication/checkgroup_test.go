@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/check"
 	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
@@ -78,6 +79,7 @@ func (n *node) overwriteBlocks(ino meta.Ino, first, count int) {
 // TestCrashPointsOfGroups runs `remora check` on crash images of the three replicas of a volume whose
 // blocks are overwritten in place. The check must find nothing, and the same digest at each index.
 func TestCrashPointsOfGroups(t *testing.T) {
+	longtest.Skip(t)
 	s := max(*seed, 1)
 	t.Logf("-seed=%d", s)
 	rng := rand.New(rand.NewPCG(s, 1))

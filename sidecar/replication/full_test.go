@@ -11,12 +11,14 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
 // TestFullDisk fills a small disk again and again: what is refused changes nothing, reading and deleting go on, space comes back
 // without a restart, and crashes at any moment lose nothing.
 func TestFullDisk(t *testing.T) {
+	longtest.Skip(t)
 	refused, images := 0, 0
 	for s := uint64(1); s <= uint64(*seeds)/4; s++ {
 		t.Run(fmt.Sprintf("seed=%d", s), func(t *testing.T) {
@@ -134,6 +136,7 @@ func TestNodeNeedsFreeSpace(t *testing.T) {
 // TestNoSpaceFromCall fills the disk from one outside at each of many calls, for a while: what needs new space fails, wherever it
 // is, on a disk that copies on write that is nearly everything. When there is space again everything goes on without a restart.
 func TestNoSpaceFromCall(t *testing.T) {
+	longtest.Skip(t)
 	fs := replicationtest.NewDisk(t, 1)
 	copies := false
 	calls := func(full func(call int64) bool, s uint64) (n int64, refused int) {

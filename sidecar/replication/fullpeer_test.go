@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
@@ -101,6 +102,7 @@ func newSmallLogTrio(t *testing.T) *trio {
 // owner, causes no ENOSPC. The replica keeps its state and its reserve, receives next to nothing,
 // and catches up when it has space.
 func TestWritesContinueWithoutAFullReplica(t *testing.T) {
+	longtest.Skip(t)
 	for _, leader := range []uint64{1, 3} {
 		t.Run(fmt.Sprintf("replica %d leads", leader), func(t *testing.T) {
 			c := newSmallLogTrio(t)
@@ -179,6 +181,7 @@ func TestDeletesBringBackAFullReplica(t *testing.T) {
 // TestAFullReplicaStandsInForALostOne: when the other follower is lost, the full one rejoins the
 // quorum. The volume then reports ENOSPC and allows deletes, instead of blocking.
 func TestAFullReplicaStandsInForALostOne(t *testing.T) {
+	longtest.Skip(t)
 	c := newTrio(t, 1, 2, 3)
 	owner, full := c.nodes[1], c.nodes[3]
 	owner.own(true)

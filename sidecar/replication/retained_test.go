@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
@@ -114,6 +115,7 @@ func TestOneStateTransferUnderLoad(t *testing.T) {
 // TestRebuildIsBatched: the requests of a rebuild do not grow with the number of small files, and
 // go to both peers.
 func TestRebuildIsBatched(t *testing.T) {
+	longtest.Skip(t)
 	c, requests := newRetainingTrio(t, 64<<20)
 	const files = 1000
 	c.nodes[1].files("small", files, 8<<10)

@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/browse"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
@@ -62,6 +63,7 @@ func requireLinear(t *testing.T, n int, cost func(n int) int64) {
 // TestRestoreGrowsLinearly counts the work in the blob cache, where every restored file stays
 // pinned until the next checkpoint. Lazy restores and log replay insert blobs in the same way.
 func TestRestoreGrowsLinearly(t *testing.T) {
+	longtest.Skip(t)
 	requireLinear(t, 100, func(n int) int64 {
 		m, _ := smallFiles(t, n, 3000)
 		s := m.newest()
@@ -80,6 +82,7 @@ func TestRestoreGrowsLinearly(t *testing.T) {
 // TestDiffGrowsLinearly counts downloaded bytes. The metadata of the larger volume does not fit in
 // the page cache.
 func TestDiffGrowsLinearly(t *testing.T) {
+	longtest.Skip(t)
 	requireLinear(t, 150, func(n int) int64 {
 		m, end := smallFiles(t, n, cachefs.InlineMax)
 		read := func(use func(cachefs.Image) error) error {

@@ -197,6 +197,7 @@ func TestPackOfAnotherHistoryIsDropped(t *testing.T) {
 // TestSparsePagesAreUploadedAgain: tiny files live in pages of metadata, and one live page must not
 // keep a pack of dead ones.
 func TestSparsePagesAreUploadedAgain(t *testing.T) {
+	longtest.Skip(t)
 	x := &fileMix{machine: newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New()),
 		rng: mrand.New(mrand.NewPCG(1, 1)), sizes: []sizeClass{{2000, cachefs.InlineMax}}}
 	x.grow()

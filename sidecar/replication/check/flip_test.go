@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/check"
 	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
@@ -199,6 +200,7 @@ func flip(t testing.TB, fs disk.FS, path string, off int64, bit byte) {
 // TestFlips: a bit that flips in what counts is found; one that flips in what does not is not reported, but for places where nobody
 // can know.
 func TestFlips(t *testing.T) {
+	longtest.Skip(t)
 	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
 		s := makeSpecimen(t, rng, rng.IntN(3) > 0)
 		for _, kind := range []string{"superblock", "journal", "sst", "manifest", "arena", "other"} {

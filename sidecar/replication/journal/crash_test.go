@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var (
@@ -279,6 +280,7 @@ func (w *crashWorld) survived(what string, err error) bool {
 // generation, a prevEnd that is ignored or too high, a sync of the current segment only, a synced end ahead of the sync, a log
 // that goes on behind a tear, an Open that syncs nothing, names without a directory sync, a refused frame that is not made void.
 func TestCrash(t *testing.T) {
+	longtest.Skip(t)
 	seeds := []uint64{*crashSeed}
 	if *crashSeed == 0 {
 		seeds = seeds[:0]

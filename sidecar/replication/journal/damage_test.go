@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // twoSegments makes a journal of two segments with several batches in each, and returns its disk and frames.
@@ -45,6 +47,7 @@ func fileBytes(t testing.TB, fs *vfs.MemFS, seq uint64) []byte {
 // TestBitFlips flips a bit in every byte of a synced journal: damage where a later frame or header says that the byte
 // was synced, the end of the log elsewhere, no difference where the byte means nothing.
 func TestBitFlips(t *testing.T) {
+	longtest.Skip(t)
 	fs, frames := twoSegments(t)
 	o := testOptions(fs)
 	seed := rand.Uint64()
