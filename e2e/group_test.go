@@ -240,8 +240,7 @@ func TestFromHalfDone(t *testing.T) {
 	objects := faulty.New()
 	withBucket := bucketOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if prefix, _ := lost.Load().(string); prefix != "" && strings.Contains(r.URL.Path, prefix) {
-			w.WriteHeader(http.StatusNotFound)
-			return
+			r.URL.Path += "-lost" // a real 404 of S3; a bare one would count as an outage
 		}
 		objects.ServeHTTP(w, r)
 	}))

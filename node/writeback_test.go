@@ -99,7 +99,8 @@ func TestKilledPluginExitsAsLastUserOfADisk(t *testing.T) {
 // plugin, whose container could then never stop.
 func TestPluginStopsDuringAStuckUnmount(t *testing.T) {
 	longtest.Skip(t)
-	r := newRig(t, func(c *node.Config) { c.EndBudget = shortStall })
+	// The plugin aborts the mount by itself after EndBudget, so the helper must be stuck before then.
+	r := newRig(t, func(c *node.Config) { c.EndBudget = 15 * time.Second })
 	p := r.blockPod("node")
 	r.publishAll(p)
 	s := r.sidecar(p)
