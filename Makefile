@@ -53,6 +53,8 @@ ARCH ?= amd64,arm64
 VERSION ?=
 # How long one package's tests may take.
 TESTTIME ?= 30m
+# RACE=-race has `make test-long` use the race detector, which makes random tests five times slower.
+RACE ?=
 # How often `make e2e` retries a failed test. No other test is ever retried.
 RETRIES ?= 0
 
@@ -110,22 +112,20 @@ test: ## the tests of all packages, with the race detector: all but what takes l
 	$(call gotest,test,$(if $(filter ./...,$(PKG)),$$(go list ./... | grep -vE '($(subst $() ,|,$(BUILT:.%=%)))$$'),$(PKG)),-race \
 		$(or $(RUN),-short))
 
-test-all: ## make test, then what it leaves out, and the random tests for longer, without the race detector
+test-all: ## make test, then make test-long
 	@$(MAKE) test PKG=./... RUN=
 	@$(MAKE) test-long
 
-test-long: ## what make test leaves out
+test-long: ## what make test leaves out (RACE=-race)
 	@scripts/need test
 	@for program in kube-apiserver versitygw; do go run ./e2e/cluster/binaries/build $$program >/dev/null; done
-	$(call gotest,test-slow,$$(go run ./e2e/testreport long packages),-race -run "$$(go run ./e2e/testreport long pattern)")
-	$(call gotest,test-random,./sidecar/replication,-args -seeds=12 -points=1000 -sim=30)
-	$(call gotest,test-journal,./sidecar/replication/journal,-args -seeds=100)
-	$(call gotest,test-catalogue,./tiering/catalogue,-args -seeds=300)
-	$(call gotest,test-cold,./tiering/cold,-args -seeds=100)
-	$(call gotest,test-ship,./tiering/ship,-args -seeds=100)
+	$(call gotest,test-slow,$$(go run ./e2e/testreport long packages),$(RACE) -run "$$(go run ./e2e/testreport long pattern)")
 	$(call gotest,test-built,$(BUILT),-race)
 
-test-nightly: ## the random tests at the sizes of docs/testing.md, one after the other; it takes hours, and CI runs short forms
+test-nightly: ## the long tests with the race detector, and the random tests at full size; it takes hours, and CI runs short forms
+	$(MAKE) test-long RACE=-race
+	go test ./sidecar/replication -count=1 -timeout 12h -args -seeds=12 -points=1000 -sim=30
+	go test ./sidecar/replication/journal -count=1 -timeout 12h -args -seeds=100
 	$(MAKE) sim SEEDS=10000 FROM=$$(date +%s)
 	$(MAKE) crash planted powercut fsx storm replication block
 	go test ./tiering/catalogue ./tiering/cold ./tiering/ship ./tiering/group -count=1 -timeout 12h -args -seeds=1000

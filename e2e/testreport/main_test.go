@@ -80,7 +80,7 @@ func TestFindLongTests(t *testing.T) {
 	long := &fstest.MapFile{Data: []byte("package p\nfunc TestLong(t *T) { longtest.Skip(t) }\nfunc TestShort(t *T) {}")}
 	packages, tests, err := findLongTests(fstest.MapFS{
 		"a/b/x_test.go": long, ".remora-dev/x_test.go": long,
-		"c/x_test.go": {Data: []byte("package c\nfunc TestRandom(t *T) { longtest.SkipRandom(t) }")},
+		"c/x_test.go": {Data: []byte("package c\nfunc TestOther(t *T) { t.Skip() }")},
 	})
 	require.NoError(t, err)
 	require.Equal(t, []string{"./a/b"}, packages)

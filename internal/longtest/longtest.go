@@ -10,18 +10,10 @@ import "testing"
 const Reason = "long test: run it with make test-long, or without -short"
 
 // Skip defers t under -short. Call it directly from the Test function, because `make test-long`
-// finds its tests by that call. They run there with the race detector.
+// finds its tests by that call.
 func Skip(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip(Reason)
 	}
-}
-
-// SkipRandom defers a randomized test that the race detector would make about five times slower.
-// `make test-long` runs it without the race detector, so its package must be listed in the
-// Makefile's test-random target.
-func SkipRandom(t *testing.T) {
-	t.Helper()
-	Skip(t)
 }

@@ -46,7 +46,7 @@ func (f punchFile) PunchHole(_, n int64) error {
 // two punches, and the disk is left alone for most of the time. (It stood still for the time of all of them: 16 s for 336 MiB where ext4 discards
 // what it frees; and each sync for up to 30 ms, when they came one after the other.)
 func TestGivesBackBetweenBatches(t *testing.T) {
-	longtest.SkipRandom(t)
+	longtest.Skip(t)
 	c := newTrio(t)
 	n := c.emptyOn(vfs.NewMem(), 1) // no crash, and so no copy of all that is synced
 	const batch, chunks, warm = 128, 80, 64

@@ -15,7 +15,7 @@ import (
 // TestPlantedLies: a disk, or a program, that says synced and did not is found by the crash points. `make planted` puts bugs into the
 // code itself.
 func TestPlantedLies(t *testing.T) {
-	longtest.SkipRandom(t)
+	longtest.Skip(t)
 	file := func(pattern string) func(*faultfs.Op) bool {
 		return func(op *faultfs.Op) bool {
 			ok, err := path.Match(pattern, op.Base())

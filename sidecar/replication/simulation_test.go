@@ -361,7 +361,7 @@ func mix(parts ...uint64) uint64 {
 // TestSimulationAgain runs groups that were not well once: each for a reason that was mended. A story changes with the code, so that a seed may
 // prove nothing any more. `make test-all` runs them.
 func TestSimulationAgain(t *testing.T) {
-	longtest.SkipRandom(t)
+	longtest.Skip(t)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	total := &simTotal{faults: map[string]int{}, work: map[string]int{}}
 	for _, seed := range simMended {

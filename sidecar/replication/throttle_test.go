@@ -48,7 +48,7 @@ func (w pacedWriter) run(d time.Duration, follower *node) (r pacedResult) {
 // TestFlowControl runs in simulated time. The link to one follower is first fast, then carries 70 %
 // of what the owner writes, and then 5 %.
 func TestFlowControl(t *testing.T) {
-	longtest.SkipRandom(t)
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newSlowTrio(t, 50*time.Millisecond, 1, 2, 3)
 		owner, follower := c.nodes[1], c.nodes[3]
