@@ -86,15 +86,20 @@ func (b *Bucket) Replace(ctx context.Context, key string, old ETag, content []by
 	return tag, err
 }
 
-// corruptAfter identical downloads in a row with a wrong checksum rule out the network as the cause.
-const corruptAfter = 4
+// An object is corrupt after corruptAfter identical downloads with a wrong checksum, which rules out
+// the network, over at least corruptFor. Some servers return the old object with the new checksum
+// while it is being replaced.
+const (
+	corruptAfter = 4
+	corruptFor   = 3 * time.Second
+)
 
 // Get fills p from the offset on and says which object that was. If the object ends before p is full, n is what there was and the error
 // wraps io.ErrUnexpectedEOF. What is read in parts is of one object; a whole object is compared with its checksum if the server has it.
 // With ErrCorrupt, p[:n] is what the server has stored, for callers that can verify parts of it.
 func (b *Bucket) Get(ctx context.Context, key string, p []byte, offset int64) (n int, info Info, err error) {
 	var lastSum uint32
-	mismatches := 0
+	mismatches, since := 0, time.Time{}
 	err = b.try(ctx, "get", key, func() (progress bool, err error) {
 		more, now, err := b.get(ctx, key, p[n:], offset+int64(n), info.ETag)
 		if errors.Is(err, ErrChanged) {
@@ -113,10 +118,10 @@ func (b *Bucket) Get(ctx context.Context, key string, p []byte, offset int64) (n
 			return more > 0, err
 		}
 		if whole := offset == 0 && int64(n) == info.Size; whole && info.Summed && Sum(p[:n]) != info.CRC32C {
-			if sum := Sum(p[:n]); sum != lastSum {
-				lastSum, mismatches = sum, 0
+			if sum := Sum(p[:n]); mismatches == 0 || sum != lastSum {
+				lastSum, mismatches, since = sum, 0, time.Now()
 			}
-			if mismatches++; mismatches == corruptAfter {
+			if mismatches++; mismatches >= corruptAfter && time.Since(since) >= min(corruptFor, b.cfg.Patience/4) {
 				return false, ErrCorrupt
 			}
 			n, info = 0, Info{}
