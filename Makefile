@@ -68,7 +68,7 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 
 # `make test` leaves to `make test-long` the tests that internal/longtest marks, and these packages.
 # Their tests need a program that takes minutes to build: a Kubernetes API server or an S3 gateway.
-BUILT := ./controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
+BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
 
 # The tests of `make e2e` that CI runs: one of each kind of workload, sidecars killed, a node lost, what is refused and what is left alone.
 SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies|TestObserve
@@ -177,7 +177,7 @@ crash: ## crash random histories at POINTS points of a simulated disk (SEED= rep
 	go test ./cachefs/store -run '^TestCrashWhileFrozen$$' -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
 
 planted: ## plant bugs in the code, one at a time; the crash points must find each
-	go test -tags planted ./controller/rules ./tiering/catalogue ./tiering/snapshot ./sidecar/replication -run '^TestPlanted' -v -count=1 -timeout 2h
+	go test -tags planted ./cluster/controller/rules ./tiering/catalogue ./tiering/snapshot ./sidecar/replication -run '^TestPlanted' -v -count=1 -timeout 2h
 
 sim: ## simulate SEEDS groups of replicas with all faults, from the seed FROM on (SEED= repeats one, and tells its story; TWICE=1)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)$(SEED)' =~ ^[0-9]+$$ ]] || \

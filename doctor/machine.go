@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/remora-storage/remora/node/host"
+	"github.com/remora-storage/remora/cluster/node/host"
 )
 
 // What `remora dev` needs: the journal of a disk directory has up to 1 GiB, and a sidecar with a busy volume some hundred MiB.

@@ -12,8 +12,8 @@ import (
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
-	"github.com/remora-storage/remora/controller"
-	"github.com/remora-storage/remora/controller/rules"
+	"github.com/remora-storage/remora/cluster/controller"
+	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
 )

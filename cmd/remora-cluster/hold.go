@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/node"
-	"github.com/remora-storage/remora/node/kube"
+	"github.com/remora-storage/remora/cluster/node"
+	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook"

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/node"
-	"github.com/remora-storage/remora/node/kube"
+	"github.com/remora-storage/remora/cluster/node"
+	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/volume/health"

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/keeper"
+	"github.com/remora-storage/remora/cluster/keeper"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/telemetry"
 )

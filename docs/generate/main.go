@@ -14,9 +14,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/remora-storage/remora/controller"
-	"github.com/remora-storage/remora/keeper"
-	"github.com/remora-storage/remora/node"
+	"github.com/remora-storage/remora/cluster/controller"
+	"github.com/remora-storage/remora/cluster/keeper"
+	"github.com/remora-storage/remora/cluster/node"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/observed"

@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/remora-storage/remora/controller"
+	"github.com/remora-storage/remora/cluster/controller"
 )
 
 // kube is a cluster, as its administrator sees it through kubectl.

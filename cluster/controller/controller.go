@@ -1,0 +1,193 @@
+// Package controller is `remora controller`: it looks at the cluster (observe.go) and at what the nodes
+// report (reports.go), has package rules decide, and does that (act.go).
+//
+// Both replicas look, so that the second knows how long a node has been silent when it takes over; the one
+// with the Lease acts. Whenever the API server has not answered, everything is forgotten and read again:
+// meanwhile no Lease could move, and etcd may have been restored. No I/O of a volume ever waits for the
+// controller.
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/leaderelection"
+	"k8s.io/client-go/tools/leaderelection/resourcelock"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/controller/snapshots"
+	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// Config of a controller.
+type Config struct {
+	rules.Config
+	REST      *rest.Config
+	Namespace string // Remora's own
+	Pod       string // this one's name
+	Listen    string // HOST:PORT of /healthz and /metrics; empty: none
+	Telemetry telemetry.Config
+	Logger    *slog.Logger
+}
+
+func (c *Config) check() error {
+	if c.Pod == "" {
+		return errors.New("POD_NAME is missing: the name by which this replica takes the Lease; the Deployment sets it")
+	}
+	if c.LostAfter < 6*time.Second {
+		return fmt.Errorf("--lost-after %v: a node that is well is silent for almost so long; allowed: 6s or more, "+
+			"and at least twice the time between two renewals of a kubelet's Lease (10s by default)", c.LostAfter)
+	}
+	if min(c.FailoverEvery, c.ReplaceAfter, c.DrainedAfter, c.GarbageAfter) < 0 {
+		return errors.New("--failover-every, --replace-after, --drained-after, --garbage-after: must not be negative")
+	}
+	return nil
+}
+
+const (
+	leaseName     = "remora-controller"
+	leaseDuration = 10 * time.Second
+	renewDeadline = 7 * time.Second
+	retryPeriod   = 2 * time.Second
+
+	passEvery = 500 * time.Millisecond // at least; and when a Volume changes
+	passPause = 10 * time.Millisecond
+)
+
+type controller struct {
+	cfg     Config
+	live    client.Client
+	spans   *telemetry.Recorder
+	metrics metrics
+	quiet   map[attempt]time.Time // until when an action is not taken again
+
+	askedUninstalling time.Time
+}
+
+// Run is the controller, until ctx ends.
+func Run(ctx context.Context, cfg Config) (err error) {
+	if err := cfg.check(); err != nil {
+		return err
+	}
+	c := &controller{cfg: cfg, metrics: newMetrics(), quiet: map[attempt]time.Time{}}
+	c.cfg.REST = rest.CopyConfig(cfg.REST)
+	c.cfg.REST.QPS = -1 // the number of workers bounds it, and the API server's own fairness
+	if c.live, err = NewClient(c.cfg.REST); err != nil {
+		return err
+	}
+	cfg.Telemetry.Service, cfg.Telemetry.Logger = cmp.Or(cfg.Telemetry.Service, leaseName), cfg.Logger
+	if c.spans, err = telemetry.New(cfg.Telemetry); err != nil {
+		return err
+	}
+	defer func() {
+		flush, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = c.spans.Close(flush) // it has logged what was lost
+	}()
+	stop, err := c.serveHTTP()
+	if err != nil {
+		return err
+	}
+	defer stop()
+	for {
+		if err := c.session(ctx); ctx.Err() == nil {
+			cfg.Logger.Warn("reading everything anew", "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(retryPeriod):
+		}
+	}
+}
+
+// session works for as long as the API server answers.
+func (c *controller) session(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	if err := c.ensureKeysNamespace(ctx); err != nil {
+		return err
+	}
+	changed := make(chan struct{}, 1)
+	cached, err := c.startCache(ctx, &running, changed)
+	if err != nil {
+		return err
+	}
+	var leads atomic.Bool
+	running.Go(func() { end(c.elect(ctx, &leads, end)) })
+	var led atomic.Pointer[rules.State]
+	running.Go(func() {
+		snapshots.Run(ctx, snapshots.Config{Live: c.live, Cached: cached, REST: c.cfg.REST, Namespace: c.cfg.Namespace,
+			State: led.Load, Tell: c.tell, Metrics: c.metrics.snapshots, Spans: c.spans, Logger: c.cfg.Logger})
+	})
+	reports := &reports{running: &running, log: c.cfg.Logger, polls: map[health.Contact]*poll{}}
+	decider, workloads := rules.New(c.cfg.Config), map[types.UID]time.Time{}
+	for ctx.Err() == nil {
+		began := time.Now()
+		state, err := c.observe(ctx, cached, reports, workloads)
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		actions := decider.Decide(state)
+		c.metrics.observe(state, leads.Load())
+		thought := time.Since(began)
+		if leads.Load() && reports.asked() {
+			led.Store(state)
+			c.act(ctx, decider, actions)
+		}
+		time.Sleep(max(passPause, min(4*thought, passEvery)))
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-time.After(passEvery):
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// elect returns when ctx ends, or the Lease was lost.
+func (c *controller) elect(ctx context.Context, leads *atomic.Bool, away func(error)) error {
+	lock, err := resourcelock.NewFromKubeconfig(resourcelock.LeasesResourceLock, c.cfg.Namespace, leaseName,
+		resourcelock.ResourceLockConfig{Identity: c.cfg.Pod}, c.cfg.REST, renewDeadline)
+	if err != nil {
+		return err
+	}
+	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
+		Lock: watchedLock{lock, away}, LeaseDuration: leaseDuration, RenewDeadline: renewDeadline, RetryPeriod: retryPeriod,
+		ReleaseOnCancel: true,
+		Callbacks: leaderelection.LeaderCallbacks{
+			OnStartedLeading: func(context.Context) { leads.Store(true) },
+			OnStoppedLeading: func() { leads.Store(false) },
+		}})
+	if err != nil {
+		return err
+	}
+	elector.Run(ctx)
+	return errors.New("the Lease was lost")
+}
+
+// watchedLock tells when the API server does not answer.
+type watchedLock struct {
+	resourcelock.Interface
+	away func(error)
+}
+
+func (l watchedLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	record, raw, err := l.Interface.Get(ctx)
+	if client.IgnoreNotFound(err) != nil {
+		l.away(err)
+	}
+	return record, raw, err
+}

@@ -1,0 +1,99 @@
+package controller
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	apimeta "k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/controller/snapshots"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+type metrics struct {
+	registry *prometheus.Registry
+	actions  *prometheus.CounterVec
+	leader   prometheus.Gauge
+	volumes  *prometheus.GaugeVec
+	silent   prometheus.Gauge
+
+	snapshots snapshots.Metrics
+}
+
+// Metrics are those of a controller that has seen nothing: docs/metrics.md is made from them.
+func Metrics() *prometheus.Registry { return newMetrics().registry }
+
+func newMetrics() metrics {
+	m := metrics{
+		registry: prometheus.NewRegistry(),
+		actions: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_controller_actions_total",
+			Help: "What the controller did, with the reason of its event: done, outdated (somebody was faster) or failed."},
+			[]string{"verb", "reason", "outcome"}),
+		leader: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_leader",
+			Help: "1 for the replica that acts."}),
+		volumes: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_volumes",
+			Help: "Volumes by their conditions: pending, healthy, degraded (not all copies) or unavailable (no majority)."},
+			[]string{"state"}),
+		silent: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_silent_nodes",
+			Help: "Nodes of the address book whose plugin does not answer."}),
+	}
+	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent,
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.snapshots = snapshots.NewMetrics(m.registry)
+	return m
+}
+
+func (m metrics) observe(s *rules.State, leads bool) {
+	counts := map[string]float64{"pending": 0, "healthy": 0, "degraded": 0, "unavailable": 0}
+	for _, o := range s.Volumes {
+		switch conditions := o.Status.Conditions; {
+		case len(conditions) == 0:
+			counts["pending"]++
+		case apimeta.IsStatusConditionFalse(conditions, v1alpha1.ConditionReady):
+			counts["unavailable"]++
+		case apimeta.IsStatusConditionFalse(conditions, v1alpha1.ConditionCopies):
+			counts["degraded"]++
+		default:
+			counts["healthy"]++
+		}
+	}
+	for state, n := range counts {
+		m.volumes.WithLabelValues(state).Set(n)
+	}
+	var silent, leader float64
+	for _, contact := range s.Contacts {
+		if s.Nodes[health.ParseContact(contact.Name, nil).Node].Report == nil {
+			silent++
+		}
+	}
+	if leads {
+		leader = 1
+	}
+	m.silent.Set(silent)
+	m.leader.Set(leader)
+}
+
+func (c *controller) serveHTTP() (stop func(), err error) {
+	if c.cfg.Listen == "" {
+		return func() {}, nil
+	}
+	l, err := net.Listen("tcp", c.cfg.Listen)
+	if err != nil {
+		return nil, fmt.Errorf("--listen: %w", err)
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	mux.Handle("GET /metrics", promhttp.HandlerFor(c.metrics.registry, promhttp.HandlerOpts{}))
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = server.Serve(l) }) // always ends with an error
+	return func() { _ = server.Close(); serving.Wait() }, nil
+}

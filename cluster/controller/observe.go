@@ -1,0 +1,173 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	kruntime "k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// Read returns volumes, nodes and pods, without reports. namespace is Remora's own.
+func Read(ctx context.Context, from client.Reader, namespace string, pods ...client.ListOption) (*rules.State, error) {
+	var (
+		volumes  v1alpha1.VolumeObjectList
+		nodes    corev1.NodeList
+		all      corev1.PodList
+		contacts corev1.ConfigMapList
+	)
+	// Pods after Volumes: an owner that is not among them is taken for gone.
+	if err := cmp.Or(from.List(ctx, &volumes), from.List(ctx, &nodes), from.List(ctx, &all, pods...),
+		from.List(ctx, &contacts, client.InNamespace(namespace), client.HasLabels{health.LabelContact})); err != nil {
+		return nil, err
+	}
+	s := &rules.State{Now: time.Now(), Volumes: sorted(volumes.Items), Contacts: sorted(contacts.Items), Nodes: map[string]rules.Node{}}
+	for _, n := range sorted(nodes.Items) {
+		s.Nodes[n.Name] = rules.Node{Object: n}
+	}
+	for _, pod := range sorted(all.Items) {
+		switch phase := pod.Status.Phase; {
+		case pod.Namespace == namespace:
+			s.OwnPods = append(s.OwnPods, pod)
+		case pod.Annotations[spec.KeyStatus] != "" && phase != corev1.PodSucceeded && phase != corev1.PodFailed:
+			s.Pods = append(s.Pods, pod)
+		}
+	}
+	return s, nil
+}
+
+// sorted points at the items of a list, by namespace and name.
+func sorted[T any, P interface {
+	*T
+	metav1.Object
+}](items []T) []P {
+	all := make([]P, len(items))
+	for i := range items {
+		all[i] = &items[i]
+	}
+	slices.SortFunc(all, func(a, b P) int {
+		return cmp.Or(cmp.Compare(a.GetNamespace(), b.GetNamespace()), cmp.Compare(a.GetName(), b.GetName()))
+	})
+	return all
+}
+
+// observe returns all that the rules go by.
+func (c *controller) observe(ctx context.Context, cached client.Reader, r *reports, workloads map[types.UID]time.Time) (*rules.State, error) {
+	s, err := Read(ctx, cached, c.cfg.Namespace, client.HasLabels{labelRead})
+	if err != nil {
+		return nil, err
+	}
+	var (
+		leases     coordinationv1.LeaseList
+		budgets    policyv1.PodDisruptionBudgetList
+		tombstones corev1.ConfigMapList
+		keys       corev1.SecretList
+	)
+	s.Classes, err = readClasses(ctx, cached)
+	if err := cmp.Or(err, cached.List(ctx, &leases), cached.List(ctx, &budgets), cached.List(ctx, &keys),
+		cached.List(ctx, &tombstones, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelTombstone})); err != nil {
+		return nil, err
+	}
+	s.Tombstones, s.KeptKeys, s.Budgets = sorted(tombstones.Items), map[string]bool{}, map[string]*policyv1.PodDisruptionBudget{}
+	for _, key := range keys.Items {
+		s.KeptKeys[strings.TrimPrefix(key.Name, volume.KeySecret(""))] = true
+	}
+	for _, budget := range sorted(budgets.Items) {
+		s.Budgets[budget.Name] = budget
+	}
+	for _, lease := range leases.Items {
+		if n, known := s.Nodes[lease.Name]; known && lease.Spec.RenewTime != nil {
+			n.Renewed = lease.Spec.RenewTime.Time
+			s.Nodes[lease.Name] = n
+		}
+	}
+	if i := slices.IndexFunc(s.OwnPods, func(pod *corev1.Pod) bool { return pod.Name == c.cfg.Pod }); i >= 0 {
+		s.Self = s.OwnPods[i]
+	}
+	r.fill(ctx, s)
+	c.findOrphans(ctx, s, workloads)
+	s.Uninstalling, err = c.uninstalling(ctx, s)
+	return s, err
+}
+
+// readClasses takes of each what the rules read. Its sizes may be numbers or strings.
+func readClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.VolumeClassSpec, error) {
+	var list unstructured.UnstructuredList
+	list.SetAPIVersion(v1alpha1.APIVersion)
+	list.SetKind(v1alpha1.KindVolumeClass + "List")
+	classes := map[string]v1alpha1.VolumeClassSpec{}
+	err := from.List(ctx, &list)
+	for _, item := range list.Items {
+		var class v1alpha1.VolumeClassSpec
+		fields, _ := item.Object["spec"].(map[string]any)
+		err = errors.Join(err, kruntime.DefaultUnstructuredConverter.FromUnstructured(fields, &class.ClusterPolicy))
+		classes[item.GetName()] = class
+	}
+	return classes, err
+}
+
+// metadata reads that of any object.
+func (c *controller) metadata(ctx context.Context, apiVersion, kind, namespace, name string) (metav1.Object, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTime)
+	defer cancel()
+	o := &metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: apiVersion, Kind: kind}}
+	return o, c.live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, o)
+}
+
+// uninstalling asks the API server itself, and after the Volumes were read: a cache might show their deletion
+// before that of their definition.
+func (c *controller) uninstalling(ctx context.Context, s *rules.State) (bool, error) {
+	matters := func(o *v1alpha1.VolumeObject) bool { // one that waits for its pod may do so for weeks
+		return o.DeletionTimestamp != nil && volume.Protected(o) &&
+			(!hasPod(s, o) || time.Since(c.askedUninstalling) > lookupEvery)
+	}
+	if !slices.ContainsFunc(s.Volumes, matters) {
+		return false, nil
+	}
+	c.askedUninstalling = time.Now()
+	definition, err := c.metadata(ctx, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
+		v1alpha1.VolumeResource+"."+v1alpha1.Group)
+	return definition.GetDeletionTimestamp() != nil, err
+}
+
+const lookupEvery = 30 * time.Second
+
+// findOrphans looks now and then for the workloads of volumes that have no pod, and go with them.
+func (c *controller) findOrphans(ctx context.Context, s *rules.State, looked map[types.UID]time.Time) {
+	versions := map[string]string{"Pod": "v1", "StatefulSet": "apps/v1", "Deployment": "apps/v1", "DaemonSet": "apps/v1",
+		"Job": "batch/v1", "CronJob": "batch/v1"}
+	maps.DeleteFunc(looked, func(_ types.UID, at time.Time) bool { return time.Since(at) > lookupEvery })
+	s.Orphans = map[types.UID]bool{}
+	for _, o := range s.Volumes {
+		kind, name, _ := strings.Cut(o.Status.Workload, "/")
+		if s.Reclaim(o) != v1alpha1.ReclaimDelete || versions[kind] == "" || !looked[o.UID].IsZero() ||
+			hasPod(s, o) || len(s.Orphans) >= workers {
+			continue
+		}
+		looked[o.UID] = s.Now
+		if _, err := c.metadata(ctx, versions[kind], kind, o.Namespace, name); client.IgnoreNotFound(err) == nil {
+			s.Orphans[o.UID] = err != nil
+		}
+	}
+}
+
+func hasPod(s *rules.State, o *v1alpha1.VolumeObject) bool {
+	return slices.ContainsFunc(s.Pods, func(pod *corev1.Pod) bool { return string(pod.UID) == o.Status.OwnerUID })
+}

@@ -1,0 +1,132 @@
+package snapshots
+
+import (
+	"context"
+	"errors"
+	"net/url"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/relay"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/recoverykey"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// relay leads through any keeper: the controller has no credentials either.
+func (r *runner) relay(at place) *relay.Client {
+	access := func(ctx context.Context) (a identity.Access, _ error) {
+		for name, n := range r.State().Nodes { // in another order each time
+			if n.Report != nil && n.Report.Keeper {
+				err := r.askPlugin(ctx, name, health.RelayPath, url.Values{"tenant": {at.namespace}}, &a)
+				return a, err
+			}
+		}
+		return a, errors.New("no node has a keeper")
+	}
+	return relay.NewClient(access, func(string) string { return at.class })
+}
+
+func (r *runner) inventory(at place) *inventory.Client {
+	return &inventory.Client{Tenant: at.namespace, Bucket: bucket.New(r.relay(at), bucket.Config{}),
+		Key: func(ctx context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
+			return r.key(ctx, at.namespace, string(v.ID), wrapped)
+		}}
+}
+
+// key is that of a tenant's volume. The ID comes from the bucket, where the tenant's sidecars write.
+func (r *runner) key(ctx context.Context, tenant, id string, wrapped [][]byte) ([]byte, error) {
+	for _, namespace := range []string{r.Namespace, v1alpha1.KeysNamespace} {
+		var s corev1.Secret
+		err := r.Live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: volume.KeySecret(id)}, &s)
+		if client.IgnoreNotFound(err) != nil {
+			return nil, err
+		} else if s.Labels[volume.LabelKeyNamespace] == tenant {
+			return seal.ParseKeyFile(s.Data["key"])
+		}
+	}
+	var s corev1.Secret
+	err := r.Live.Get(ctx, client.ObjectKey{Namespace: r.Namespace, Name: recoverykey.Secret}, &s)
+	if client.IgnoreNotFound(err) != nil {
+		return nil, err
+	}
+	return recoverykey.UnwrapAny(s.Data, tenant, id, wrapped)
+}
+
+// placesInUse are those that a pod has a volume of.
+func placesInUse(s *rules.State) map[place]bool {
+	places := map[place]bool{}
+	for _, pod := range s.Pods {
+		for _, use := range spec.BucketUsesOf(pod) {
+			if s.Classes[use.Class].Bucket.URL != "" && pod.DeletionTimestamp == nil {
+				places[place{pod.Namespace, use.Class}] = true
+			}
+		}
+	}
+	return places
+}
+
+// maxImported bounds how many objects a tenant's inventory can make the controller create.
+const maxImported = 1000
+
+// mirror makes objects for the groups that the bucket has, and deletes those of groups that it has no more.
+func (r *runner) mirror(ctx context.Context, at place) error {
+	var objects v1alpha1.List[v1alpha1.Snapshot] // first: what is Stored by now is in the inventory
+	if err := r.Live.List(ctx, &objects, client.InNamespace(at.namespace)); err != nil {
+		return err
+	}
+	inv, err := r.inventory(at).Read(ctx)
+	if err != nil {
+		return err
+	}
+	have := map[string]bool{}
+	for _, o := range objects.Items {
+		switch g := inv.Group(o.Name); {
+		case o.Status.Phase == "" && finished(&o) && g != nil: // its import was broken off
+			err = errors.Join(err, r.showImported(ctx, at, o.DeepCopy(), *g))
+		case o.Status.Phase == v1alpha1.SnapshotStored && o.Status.Class == at.class && !condemned(&o) &&
+			(g == nil || g.Deleting):
+			err = errors.Join(err, r.deleteObject(ctx, &o))
+		}
+		have[o.Name] = true
+	}
+	for _, g := range inv.Groups[max(0, len(inv.Groups)-maxImported):] {
+		if !have[g.Name] && !g.Deleting && err == nil {
+			err = r.importGroup(ctx, at, g)
+		}
+	}
+	if err == nil {
+		r.listed.Store(at, true)
+	}
+	return err
+}
+
+func (r *runner) importGroup(ctx context.Context, at place, g inventory.Group) error {
+	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: at.namespace, Name: g.Name,
+		Annotations: map[string]string{v1alpha1.AnnotationImported: "true"}}}
+	if g.Schedule != "" {
+		o.Labels = map[string]string{v1alpha1.LabelSchedule: g.Schedule}
+	}
+	for _, m := range g.Members {
+		o.Spec.Volumes = append(o.Spec.Volumes, m.Volume)
+	}
+	if err := r.Live.Create(ctx, o); err != nil {
+		return client.IgnoreAlreadyExists(err)
+	}
+	return r.showImported(ctx, at, o, g)
+}
+
+func (r *runner) showImported(ctx context.Context, at place, o *v1alpha1.Snapshot, g inventory.Group) error {
+	o.Status.Class = at.class
+	show(&o.Status, g)
+	return r.save(ctx, o, v1alpha1.SnapshotStored)
+}

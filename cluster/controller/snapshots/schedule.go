@@ -1,0 +1,141 @@
+package snapshots
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/schedule"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// keptFailures is how many of a schedule's failed Snapshots stay, to be looked at.
+const keptFailures = 3
+
+// followSchedule makes the Snapshot that is due. made are those of the schedule; all are the cache's.
+func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedule, made []*v1alpha1.Snapshot) error {
+	status, untaken := o.Status, false
+	var failures []*v1alpha1.Snapshot
+	for _, s := range made {
+		switch {
+		case s.Status.Phase == v1alpha1.SnapshotStored && s.Status.Time.After(status.LastSuccessfulTime.Time):
+			status.LastSuccessfulTime = s.Status.Time
+		case s.Status.Phase == v1alpha1.SnapshotFailed:
+			failures = append(failures, s)
+		case !finished(s) && s.Status.Phase != v1alpha1.SnapshotUploading:
+			untaken = true
+		}
+	}
+	times, problems := spec.NewSchedule(o)
+	err := spec.Join(problems)
+	if err == nil && !o.Spec.Suspend && !untaken {
+		if at, due := times.Due(cmp.Or(status.LastScheduleTime, o.CreationTimestamp).Time, time.Now()); due {
+			if err = r.create(ctx, o, at, failures); err == nil {
+				status.LastScheduleTime = metav1.NewTime(at)
+			}
+		}
+	}
+	r.pruneIfFull(ctx, o, made)
+	trouble, failed := lastTrouble(made)
+	if err != nil {
+		trouble, failed = message(err), true
+	}
+	status.Message = trouble
+	if status != o.Status {
+		next := o.DeepCopy()
+		next.Status = status
+		if err := r.Live.Status().Update(ctx, next); err != nil {
+			return err
+		}
+	}
+	if failed && status.Message != o.Status.Message {
+		r.Tell(ctx, o, rules.Event{Warning: true, Reason: "ScheduleFailed", Message: status.Message})
+	}
+	if len(problems) > 0 {
+		return nil
+	}
+	return err
+}
+
+// lastTrouble is of a schedule's Snapshots since its last stored one: the newest failure, or else what one waits for.
+func lastTrouble(made []*v1alpha1.Snapshot) (text string, failed bool) {
+	slices.SortFunc(made, func(a, b *v1alpha1.Snapshot) int { return cmp.Compare(b.Name, a.Name) }) // has the time
+	for _, s := range made {
+		switch {
+		case s.Status.Phase == v1alpha1.SnapshotStored:
+			return text, false
+		case s.Status.Phase == v1alpha1.SnapshotFailed:
+			return s.Name + " has failed: " + s.Status.Message, true
+		case s.Status.Message != "" && text == "":
+			text = s.Name + ": " + s.Status.Message
+		}
+	}
+	return text, false
+}
+
+// create gives the Snapshot no owner: it outlives its schedule.
+func (r *runner) create(ctx context.Context, o *v1alpha1.SnapshotSchedule, at time.Time,
+	failures []*v1alpha1.Snapshot) error {
+	err := client.IgnoreAlreadyExists(r.Live.Create(ctx, &v1alpha1.Snapshot{Spec: o.DeepCopy().Spec.SnapshotSpec,
+		ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: schedule.SnapshotName(o.Name, at),
+			Labels: map[string]string{v1alpha1.LabelSchedule: o.Name}}}))
+	slices.SortFunc(failures, func(a, b *v1alpha1.Snapshot) int { return cmp.Compare(a.Name, b.Name) })
+	for _, old := range failures[:max(0, len(failures)-keptFailures)] {
+		_ = r.deleteObject(ctx, old) // else the next time
+	}
+	return err
+}
+
+// pruneIfFull applies spec.keep once a minute while a snapshot of the schedule waits for space in the
+// bucket. Otherwise lowering spec.keep could not free any, because pruning follows a stored snapshot.
+func (r *runner) pruneIfFull(ctx context.Context, o *v1alpha1.SnapshotSchedule, made []*v1alpha1.Snapshot) {
+	i := slices.IndexFunc(made, func(s *v1alpha1.Snapshot) bool { // the sidecar's error arrives as text
+		return s.Status.Phase == v1alpha1.SnapshotUploading &&
+			strings.Contains(s.Status.Message, bucket.ErrNoRoom.Error())
+	})
+	if i < 0 {
+		r.pruned.Delete(o.UID)
+		return
+	}
+	if last, ok := r.pruned.Load(o.UID); ok && time.Since(last.(time.Time)) < time.Minute {
+		return
+	}
+	r.pruned.Store(o.UID, time.Now())
+	if err := r.prune(ctx, made[i]); err != nil && ctx.Err() == nil {
+		r.Logger.Warn("cannot prune snapshots in a full bucket, retrying", "schedule", o.Name, "err", err)
+	}
+}
+
+// prune deletes what the schedule of a Snapshot does not keep, now that this one is stored.
+func (r *runner) prune(ctx context.Context, stored *v1alpha1.Snapshot) error {
+	var o v1alpha1.SnapshotSchedule
+	key := client.ObjectKey{Namespace: stored.Namespace, Name: stored.Labels[v1alpha1.LabelSchedule]}
+	if err := r.Cached.Get(ctx, key, &o); err != nil {
+		return client.IgnoreNotFound(err)
+	}
+	times, problems := spec.NewSchedule(&o)
+	if len(problems) > 0 || o.Spec.Suspend {
+		return nil
+	}
+	at := place{o.Namespace, stored.Status.Class}
+	deleted, err := r.inventory(at).Prune(ctx, o.Name, times, func(id pack.Volume) bool {
+		return slices.ContainsFunc(r.State().Volumes, func(v *v1alpha1.VolumeObject) bool { return v.ID() == string(id) })
+	})
+	if err != nil {
+		r.warn(ctx, &o, "PruneFailed", fmt.Errorf("it is tried again after the next snapshot: %w", err))
+	}
+	for _, name := range deleted {
+		r.Tell(ctx, &o, rules.Event{Reason: "SnapshotDeleted", Message: name + " is deleted, by spec.keep"})
+	}
+	return r.mirror(ctx, at)
+}

@@ -1,0 +1,228 @@
+package snapshots
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/group"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// podPatience is how long a Snapshot waits for its pods to run.
+const podPatience = 2 * time.Minute
+
+func finished(o *v1alpha1.Snapshot) bool {
+	return o.Status.Phase == v1alpha1.SnapshotStored || o.Status.Phase == v1alpha1.SnapshotFailed ||
+		o.Annotations[v1alpha1.AnnotationImported] != ""
+}
+
+func condemned(o *v1alpha1.Snapshot) bool {
+	return o.Annotations[v1alpha1.AnnotationDeleteData] == "true"
+}
+
+// advance takes a Snapshot to its next phase.
+func (r *runner) advance(ctx context.Context, cached *v1alpha1.Snapshot) (err error) {
+	// A step that was begun for a Snapshot that is not wanted any more still has to clean up.
+	lasting, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTime)
+	defer cancel()
+	o := &v1alpha1.Snapshot{}
+	if err := r.Live.Get(lasting, client.ObjectKeyFromObject(cached), o); err != nil || o.UID != cached.UID {
+		return err
+	}
+	span := r.Spans.Call("controller.snapshot", "")
+	span.Set("k8s.namespace.name", o.Namespace)
+	span.Set("remora.object", o.Name)
+	defer func() { span.End(err != nil || o.Status.Phase == v1alpha1.SnapshotFailed) }()
+	switch {
+	case finished(o) && condemned(o):
+		return r.delete(ctx, o)
+	case finished(o):
+		return nil
+	case o.Status.Phase == v1alpha1.SnapshotTaking:
+		return r.fail(ctx, o, errors.Join(errors.New("the controller was interrupted while it took it"),
+			r.resume(ctx, o).RunAfter(ctx)))
+	case o.Status.Phase == v1alpha1.SnapshotUploading:
+		return r.store(ctx, o, r.resume(ctx, o))
+	case condemned(o):
+		return r.fail(ctx, o, errUnwanted)
+	}
+	g, err := r.take(ctx, o)
+	if err != nil || o.Status.Phase != v1alpha1.SnapshotUploading {
+		return err
+	}
+	return r.store(ctx, o, g)
+}
+
+// save writes the status, also when ctx has ended, unless another controller has changed the phase.
+func (r *runner) save(ctx context.Context, o *v1alpha1.Snapshot, phase v1alpha1.SnapshotPhase) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTime)
+	defer cancel()
+	for was := o.Status.Phase; ; {
+		var now v1alpha1.Snapshot
+		if err := r.Live.Get(ctx, client.ObjectKeyFromObject(o), &now); err != nil {
+			return err
+		} else if now.UID != o.UID || now.Status.Phase != was {
+			return fmt.Errorf("snapshot %s is %s by now", o.Name, now.Status.Phase)
+		}
+		o.Status.Phase = phase
+		now.Status = o.Status
+		if err := r.Live.Status().Update(ctx, &now); !apierrors.IsConflict(err) {
+			return err
+		}
+	}
+}
+
+func (r *runner) fail(ctx context.Context, o *v1alpha1.Snapshot, why error) error {
+	o.Status = v1alpha1.SnapshotStatus{Phase: o.Status.Phase, Message: message(why)}
+	if !errors.Is(why, errUnwanted) {
+		r.warn(context.WithoutCancel(ctx), o, "SnapshotFailed", why)
+	}
+	return r.save(ctx, o, v1alpha1.SnapshotFailed)
+}
+
+func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapshot, error) {
+	if err := spec.Join(append(spec.CheckSnapshot(o.Spec), spec.CheckSnapshotName(o.Name)...)); err != nil {
+		return nil, r.fail(ctx, o, err)
+	}
+	// One at a time in a namespace: the hook after one could undo the hook before another.
+	stored, _ := r.taking.LoadOrStore(o.Namespace, semaphore.NewWeighted(1))
+	turn := stored.(*semaphore.Weighted)
+	if err := turn.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer turn.Release(1)
+	pods := r.podsOf(o.Namespace)
+	chosen, class, err := pods.choose(ctx, o.Spec)
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case errors.As(err, new(mayPass)) && time.Since(o.CreationTimestamp.Time) < podPatience:
+		o.Status.Message = message(err)
+		return nil, cmp.Or(r.save(ctx, o, v1alpha1.SnapshotPending), err)
+	case err != nil:
+		return nil, r.fail(ctx, o, err)
+	}
+	o.Status.Class, o.Status.Message = class, ""
+	for _, p := range chosen {
+		for _, v := range p.Volumes {
+			o.Status.Volumes = append(o.Status.Volumes,
+				v1alpha1.SnapshotVolume{Name: v.Name, ID: string(v.ID), Time: metav1.Now()})
+		}
+	}
+	if err := r.save(ctx, o, v1alpha1.SnapshotTaking); err != nil {
+		return nil, err
+	}
+	g := r.groupOf(ctx, o, pods)
+	g.Pods = chosen
+	if err = g.Take(ctx); g.Held > 0 {
+		r.Metrics.held.Observe(g.Held.Seconds())
+	}
+	if err != nil {
+		return nil, r.fail(ctx, o, err)
+	}
+	show(&o.Status, g.Group)
+	if err = r.save(ctx, o, v1alpha1.SnapshotUploading); err != nil {
+		g.Discard(ctx)
+	}
+	return g, err
+}
+
+func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snapshot) error {
+	err := errUnwanted
+	if !condemned(o) {
+		err = g.Store(ctx)
+	}
+	switch {
+	case err == nil:
+	case ctx.Err() != nil && !condemned(o):
+		return err // the next worker goes on, if the object is still there
+	default:
+		g.Discard(ctx)
+		return r.fail(ctx, o, err)
+	}
+	show(&o.Status, g.Group)
+	if strings.HasPrefix(o.Status.Message, group.Waiting) {
+		o.Status.Message = ""
+	}
+	if err := r.save(ctx, o, v1alpha1.SnapshotStored); err != nil {
+		return err
+	}
+	r.Tell(ctx, o, rules.Event{Reason: "SnapshotStored", Message: "it is in the bucket of class " + o.Status.Class})
+	return r.prune(ctx, o)
+}
+
+func (r *runner) groupOf(ctx context.Context, o *v1alpha1.Snapshot, in *pods) *group.Snapshot {
+	return &group.Snapshot{Hooks: o.Spec.Hooks, Runtime: in, Inventory: r.inventory(place{o.Namespace, o.Status.Class}),
+		Group: inventory.Group{Name: o.Name, Schedule: o.Labels[v1alpha1.LabelSchedule]},
+		Warn: func(err error) {
+			r.warn(ctx, o, "SnapshotWarning", err)
+			if o.Status.Message == "" || strings.HasPrefix(o.Status.Message, group.Waiting) {
+				o.Status.Message = message(err)
+			}
+			_ = r.save(ctx, o, o.Status.Phase) // the event has it, too
+		}}
+}
+
+// resume makes of a status the group that an earlier worker had.
+func (r *runner) resume(ctx context.Context, o *v1alpha1.Snapshot) *group.Snapshot {
+	pods := r.podsOf(o.Namespace)
+	g := r.groupOf(ctx, o, pods)
+	g.Time, g.Consistency = o.Status.Time.UTC(), o.Status.Consistency
+	for _, v := range o.Status.Volumes {
+		m := inventory.Member{Volume: v.Name, ID: pack.Volume(v.ID), Time: v.Time.UTC()}
+		p := pods.ownerOf(m, o.Status.Class)
+		if last := len(g.Pods) - 1; last >= 0 && g.Pods[last].Name == p.Name {
+			g.Pods[last].Volumes = append(g.Pods[last].Volumes, p.Volumes...)
+		} else {
+			g.Pods = append(g.Pods, p)
+		}
+		g.Members = append(g.Members, m)
+	}
+	return g
+}
+
+func show(s *v1alpha1.SnapshotStatus, g inventory.Group) {
+	s.Time, s.Consistency, s.Volumes = metav1.NewTime(g.Time), g.Consistency, nil
+	for _, m := range g.Members {
+		s.Volumes = append(s.Volumes, v1alpha1.SnapshotVolume{Name: m.Volume, ID: string(m.ID),
+			Time: metav1.NewTime(m.Time), Number: uint64(m.Number), Bytes: m.Bytes})
+	}
+}
+
+// delete removes the data of a Snapshot, and then its object.
+func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
+	if o.Status.Phase == v1alpha1.SnapshotStored {
+		err := r.inventory(place{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
+		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
+			o.Status.Message = "its deletion waits: " + message(err)
+			return cmp.Or(r.save(ctx, o, o.Status.Phase), err)
+		}
+		r.Tell(ctx, o, rules.Event{Reason: "SnapshotDeleted", Message: "it is deleted from the bucket, as asked"})
+		return r.deleteObject(ctx, o)
+	}
+	err := r.deleteObject(ctx, o)
+	for at := range r.listed.Range { // it may have failed for its name, and hidden the group that has that
+		if at.(place).namespace == o.Namespace {
+			r.listed.Delete(at)
+		}
+	}
+	return err
+}
+
+func (r *runner) deleteObject(ctx context.Context, o *v1alpha1.Snapshot) error {
+	return client.IgnoreNotFound(r.Live.Delete(ctx, o.DeepCopy(), client.Preconditions{UID: &o.UID}))
+}

@@ -1,0 +1,193 @@
+// Package snapshots is the controller's part in Snapshots and SnapshotSchedules.
+//
+// The tenant's inventory in the bucket says which snapshots there are; the objects ask for them and show them.
+// So no deletion of an object, a namespace or Remora deletes data. Each object with something to do has one
+// worker, and its phase tells the next controller where to go on. At rest, only the cache is read, and each
+// bucket once a minute.
+package snapshots
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/client-go/rest"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// Config is what the controller lends. All of it is required.
+type Config struct {
+	Live      client.Client
+	Cached    client.Reader
+	REST      *rest.Config
+	Namespace string              // Remora's own
+	State     func() *rules.State // the newest, not to be changed; nil until this replica leads
+	Tell      func(context.Context, rules.Object, rules.Event)
+	Metrics   Metrics
+	Spans     *telemetry.Recorder
+	Logger    *slog.Logger
+}
+
+// Metrics are those beside the count of each event.
+type Metrics struct {
+	lastSuccess *prometheus.GaugeVec
+	bucketUp    *prometheus.GaugeVec
+	held        prometheus.Histogram
+}
+
+// NewMetrics registers them.
+func NewMetrics(r prometheus.Registerer) Metrics {
+	m := Metrics{
+		lastSuccess: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "remora_controller_schedule_last_success_timestamp_seconds",
+			Help: "The moment of a SnapshotSchedule's newest stored snapshot; before the first, its own creation."},
+			[]string{"tenant", "schedule"}),
+		bucketUp: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_bucket_up",
+			Help: "1 if the bucket of a class could be used at its last check, else 0."}, []string{"class"}),
+		held: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "remora_controller_snapshot_hold_seconds",
+			Help:    "For how long a snapshot of several volumes has held their writes back, at most.",
+			Buckets: []float64{.01, .03, .1, .3, 1, 3, 10}}),
+	}
+	r.MustRegister(m.lastSuccess, m.bucketUp, m.held)
+	return m
+}
+
+const (
+	passEvery   = 500 * time.Millisecond
+	retryAfter  = 10 * time.Second
+	requestTime = 10 * time.Second
+)
+
+type runner struct {
+	Config
+	workers sync.WaitGroup
+	busy    sync.Map // context.CancelCauseFunc, by the key of a worker
+	listed  sync.Map // the places whose snapshots have objects
+	taking  sync.Map // *semaphore.Weighted, by namespace
+	pruned  sync.Map // time.Time of the last pruneIfFull, by the UID of a schedule
+	token   atomic.Pointer[string]
+	checked bucketCheck
+}
+
+// place is a tenant's part of the bucket of a class.
+type place struct{ namespace, class string }
+
+// Run works until ctx ends.
+func Run(ctx context.Context, cfg Config) {
+	r := &runner{Config: cfg}
+	defer r.Metrics.lastSuccess.Reset()
+	defer r.Metrics.bucketUp.Reset()
+	defer r.workers.Wait()
+	var failed error
+	for pause(ctx, passEvery) {
+		s := r.State()
+		if s == nil || failed != nil && len(bucketsOf(s)) == 0 { // older manifests are no trouble for who has no bucket
+			continue
+		}
+		if failed = r.pass(ctx, s); failed != nil && ctx.Err() == nil {
+			r.Logger.Warn("there are no snapshots: apply the manifests of this version", "err", failed)
+			pause(ctx, retryAfter)
+		}
+	}
+}
+
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+var errUnwanted = errors.New("it was deleted")
+
+func (r *runner) pass(ctx context.Context, s *rules.State) error {
+	var all v1alpha1.List[v1alpha1.Snapshot]
+	var schedules v1alpha1.List[v1alpha1.SnapshotSchedule]
+	if err := cmp.Or(r.Cached.List(ctx, &all), r.Cached.List(ctx, &schedules)); err != nil {
+		return err
+	}
+	wanted, bySchedule := map[any]bool{}, map[client.ObjectKey][]*v1alpha1.Snapshot{}
+	for i := range all.Items {
+		o := &all.Items[i]
+		of := client.ObjectKey{Namespace: o.Namespace, Name: o.Labels[v1alpha1.LabelSchedule]}
+		bySchedule[of] = append(bySchedule[of], o)
+		wanted[o.UID] = !condemned(o) || finished(o)
+		if condemned(o) || !finished(o) {
+			r.start(ctx, o.UID, func(ctx context.Context) error { return r.advance(ctx, o) })
+		}
+	}
+	r.Metrics.lastSuccess.Reset()
+	for i := range schedules.Items {
+		o := &schedules.Items[i]
+		wanted[o.UID] = true
+		if since := cmp.Or(o.Status.LastSuccessfulTime, o.CreationTimestamp); !o.Spec.Suspend {
+			r.Metrics.lastSuccess.WithLabelValues(o.Namespace, o.Name).Set(float64(since.Unix()))
+		}
+		made := bySchedule[client.ObjectKeyFromObject(o)]
+		r.start(ctx, o.UID, func(ctx context.Context) error { return r.followSchedule(ctx, o, made) })
+	}
+	for at := range placesInUse(s) {
+		wanted[at] = true
+		if _, done := r.listed.Load(at); !done {
+			r.start(ctx, at, func(ctx context.Context) error { return r.mirror(ctx, at) })
+		}
+	}
+	wanted[health.BucketChecks] = true
+	r.start(ctx, health.BucketChecks, func(ctx context.Context) error { return r.checkBuckets(ctx, s) })
+	r.forgetAllBut(wanted)
+	return nil
+}
+
+func (r *runner) forgetAllBut(wanted map[any]bool) {
+	for key, cancel := range r.busy.Range {
+		if !wanted[key] {
+			cancel.(context.CancelCauseFunc)(errUnwanted)
+		}
+	}
+	for at := range r.listed.Range {
+		if !wanted[at] {
+			r.listed.Delete(at)
+		}
+	}
+}
+
+// start runs work unless the last for this key still runs, or has failed a moment ago.
+func (r *runner) start(ctx context.Context, key any, work func(context.Context) error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	if _, busy := r.busy.LoadOrStore(key, cancel); busy {
+		cancel(nil)
+		return
+	}
+	r.workers.Go(func() {
+		defer r.busy.Delete(key)
+		defer cancel(nil)
+		if err := client.IgnoreNotFound(work(ctx)); err != nil && !apierrors.IsConflict(err) && ctx.Err() == nil {
+			r.Logger.Warn("work on snapshots has failed; it is tried again", "of", fmt.Sprint(key), "err", err)
+			pause(ctx, retryAfter)
+		}
+	})
+}
+
+func (r *runner) warn(ctx context.Context, o rules.Object, reason string, err error) {
+	r.Tell(ctx, o, rules.Event{Warning: true, Reason: reason, Message: message(err)})
+}
+
+// message is an error on one line, as long as an event takes it.
+func message(err error) string {
+	return fmt.Sprintf("%.900s", strings.ReplaceAll(err.Error(), "\n", "; "))
+}

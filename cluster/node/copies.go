@@ -1,0 +1,148 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/copies"
+	"github.com/remora-storage/remora/cluster/node/host"
+	"github.com/remora-storage/remora/sidecar/authority"
+)
+
+// Cluster is what the plugin needs for volumes with copies on other nodes.
+type Cluster struct {
+	API       copies.API
+	Namespace string // Remora's own
+	Pod       string // the plugin's
+	Address   string // HOST:PORT at which the controller fetches the node's report
+	KeyCache  string // folder in memory that outlives the process, for keys while the API server is away
+}
+
+// openCopies leaves n.copies nil where every volume has one copy: in privileged mode, and with older
+// manifests.
+func (n *node) openCopies() (err error) {
+	c := n.cfg.Cluster
+	if c == nil {
+		return nil
+	}
+	keys := cachedKeys{n.cfg.Keys, c.KeyCache}
+	n.cfg.Keys = keys
+	n.copies, err = copies.Open(copies.Config{
+		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
+		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.event, Logger: n.cfg.Logger,
+		EnsureKey: keys.ensure, Read: n.cfg.API.Read,
+		Room: func() (free, keepFree int64) {
+			r, _ := n.room() // none where the disk is away
+			return max(r.Free-r.keep, 0), r.keep
+		}})
+	return err
+}
+
+// deskOf answers a pod's sidecar.
+func (n *node) deskOf(p *pod) authority.Desk {
+	direct := &podAPI{n: n, p: p}
+	if n.copies == nil {
+		return direct
+	}
+	n.copies.Reassign()
+	return n.copies.PodDesk(p.given(), direct.Pod)
+}
+
+func (p *pod) given() copies.Pod {
+	given := copies.Pod{Namespace: p.id.Namespace, Name: p.id.Name, UID: p.id.UID, Volumes: map[string]copies.Given{}}
+	if a := p.admission.Load(); a != nil {
+		for _, v := range a.Volumes {
+			given.Volumes[v.Name] = copies.Given{Disk: v.Disk, Size: v.Size}
+		}
+	}
+	return given
+}
+
+// podsOf implements copies.Pods.
+type podsOf struct{ *node }
+
+func (n podsOf) Admitted() (all []copies.Pod) {
+	for _, p := range n.allPods() {
+		all = append(all, p.given())
+	}
+	return all
+}
+
+func (n podsOf) Fence(uid string, by *v1alpha1.VolumeObject) {
+	n.mu.Lock()
+	p := n.pods[uid]
+	n.mu.Unlock()
+	if p != nil {
+		n.fencePod(p, by.Name, podID{by.Namespace, by.Status.OwnerPod, by.Status.OwnerUID})
+	}
+}
+
+// disksOf implements copies.Disks.
+type disksOf struct{ *node }
+
+func (n disksOf) Fresh(namespace string) (string, error) {
+	name, err := n.freshDir(namespace, false)
+	n.assigned(namespace, name)
+	return name, err
+}
+
+// inTenant calls do with the folder around a disk directory.
+func (n disksOf) inTenant(d copies.Dir, do func(tenant *host.Dir) error) error {
+	if !diskName.MatchString(d.Name) && !localName.MatchString(d.Name) {
+		return fmt.Errorf("%q is not the name of a disk directory", d.Name)
+	}
+	tenant, err := n.tenantDir(d.Namespace, true)
+	if err != nil {
+		return err
+	}
+	defer tenant.Close()
+	return do(tenant)
+}
+
+func (n disksOf) Replicas(d copies.Dir) (ids []string, _ error) {
+	if localName.MatchString(d.Name) {
+		return nil, nil
+	}
+	err := n.inTenant(d, func(tenant *host.Dir) (err error) {
+		ids, err = tenant.Names(d.Name + "/replicas")
+		return err
+	})
+	return slices.DeleteFunc(ids, func(name string) bool { return !replicaID.MatchString(name) }), err
+}
+
+func (n disksOf) ToKeeper(d copies.Dir, bytes int64) error {
+	return n.inTenant(d, func(tenant *host.Dir) error {
+		dir, err := tenant.Ensure(d.Name, 0o700, SidecarUID, SidecarUID)
+		if err != nil {
+			return err
+		}
+		defer dir.Close()
+		n.limit(podID{Namespace: d.Namespace}, dir, d.Name, withOverhead(bytes))
+		return errors.Join(tenant.LetIn(copies.KeeperGID), tenant.Sync(), giveUnlocked(dir, SidecarUID))
+	})
+}
+
+func (n disksOf) Remove(d copies.Dir) error {
+	return n.inTenant(d, func(tenant *host.Dir) error {
+		if tenant.Locked(d.Name + "/" + lockFile) {
+			return fmt.Errorf("delete %s/%s: %w", tenant.Path(), d.Name, errServed)
+		}
+		n.cfg.Logger.Info("deleting a disk directory", "namespace", d.Namespace, "disk", d.Name)
+		return errors.Join(tenant.RemoveAll(d.Name), tenant.Sync())
+	})
+}
+
+// lockFile of a disk directory is locked by who serves it.
+const lockFile = "lock"
+
+var errServed = errors.New("a process still serves it")
+
+// giveUnlocked gives a disk directory another owner, but not under the hands of its last server.
+func giveUnlocked(d *host.Dir, uid int) error {
+	if !d.OwnedBy(uid) && d.Locked(lockFile) {
+		return fmt.Errorf("give %s to user %d: %w", d.Path(), uid, errServed)
+	}
+	return d.Give(uid)
+}

@@ -1,0 +1,117 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/tiering/bucket/relay"
+	"github.com/remora-storage/remora/tiering/recoverykey"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// RelayAccess implements authority.BucketDesk.
+func (d *Desk) RelayAccess() (identity.Access, error) {
+	self := d.self
+	self.Tenant = cmp.Or(self.Tenant, relay.Service)
+	return d.s.relayAccess(&d.certificate, self)
+}
+
+func (s *Service) relayAccess(c *certificate, id identity.Identity) (a identity.Access, err error) {
+	s.mu.Lock()
+	a.Address = s.keeper.address
+	s.mu.Unlock()
+	if a.Address == "" {
+		return a, fmt.Errorf("node %s has no keeper", s.cfg.Node)
+	}
+	a.Roots = s.ca.Roots()
+	a.Certificate, err = c.get(s.ca, id)
+	return a, err
+}
+
+func refused(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", authority.ErrRefused, fmt.Sprintf(format, args...))
+}
+
+// secret reads the data of one; none if it is not there.
+func (s *Service) secret(ctx context.Context, namespace, name string) (map[string][]byte, error) {
+	var secret corev1.Secret
+	_, err := s.cfg.Read(ctx, "/api/v1/namespaces/"+namespace+"/secrets/"+name, &secret)
+	return secret.Data, err
+}
+
+// Bucket implements authority.BucketDesk. The plugin hands the credentials on, and keeps none.
+func (d *Desk) Bucket(ctx context.Context, name string) (b authority.Bucket, _ error) {
+	if d.self.Tenant != "" || len(validation.IsDNS1123Subdomain(name)) > 0 {
+		return b, refused("the bucket of class %q is not this process's to know", name)
+	}
+	var class struct{ Spec v1alpha1.ClusterPolicy }
+	if _, err := d.s.cfg.Read(ctx, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+name, &class); err != nil {
+		return b, err
+	}
+	named := class.Spec.Bucket
+	if named.URL == "" || len(validation.IsDNS1123Subdomain(named.Secret)) > 0 {
+		return b, refused("there is no VolumeClass %s with spec.bucket", name)
+	}
+	data, err := d.s.secret(ctx, d.s.cfg.Namespace, named.Secret)
+	b = authority.Bucket{URL: named.URL, Secret: d.s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{}}
+	for key, value := range data {
+		if strings.HasPrefix(key, "AWS_") {
+			b.Variables[key] = strings.TrimSpace(string(value))
+		}
+	}
+	if err == nil && (b.Variables["AWS_ACCESS_KEY_ID"] == "" || b.Variables["AWS_SECRET_ACCESS_KEY"] == "") {
+		err = refused("class %s needs the Secret %s in namespace %s, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+			name, named.Secret, d.s.cfg.Namespace)
+	}
+	return b, err
+}
+
+// SourceKey implements authority.BucketDesk. The key's Secret and its wrapping both name the tenant.
+func (d *Desk) SourceKey(ctx context.Context, name string, source authority.Source) ([]byte, error) {
+	r, by, err := d.read(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if !by.Owner || r.Object.Status.Phase != v1alpha1.VolumePending || len(validation.IsDNS1123Label(source.ID)) > 0 {
+		return nil, refused("Volume %s is not being restored from %q", name, source.ID)
+	}
+	key, err := d.s.cfg.Key(ctx, v1alpha1.Volume{Namespace: d.self.Tenant, UID: source.ID, KeyID: source.KeyID}, false)
+	if !errors.Is(err, kube.ErrNotFound) {
+		return key, err
+	}
+	files, err := d.s.secret(ctx, d.s.cfg.Namespace, recoverykey.Secret)
+	if err != nil {
+		return nil, err
+	}
+	if key, err = recoverykey.UnwrapAny(files, d.self.Tenant, source.ID, source.Wrapped); err != nil {
+		return nil, refused("%v", err)
+	}
+	return key, nil
+}
+
+// Restored implements authority.BucketDesk.
+func (d *Desk) Restored(name string, o authority.Outcome) {
+	if d.pod == nil {
+		return
+	}
+	e := kube.Event{Namespace: d.pod.Namespace, Pod: d.pod.Name, UID: d.pod.UID,
+		Warning: o.Failed || o.Skipped || o.DataLoss, Reason: "VolumeRestored", Message: "Volume " + name + ": " + o.Message}
+	if o.Failed {
+		e.Reason = health.ReasonRestoreFailed
+	} else if o.Skipped {
+		e.Reason = "RestoreSkipped"
+	} else if o.DataLoss {
+		e.Reason = "RestoredWithDataLoss"
+	}
+	d.s.cfg.Event(e)
+}

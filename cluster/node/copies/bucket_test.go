@@ -1,0 +1,102 @@
+package copies
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/tiering/recoverykey"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// has lets the service read objects, by the last word of their paths.
+func (w *world) has(objects map[string]any) {
+	w.s.cfg.Read = func(_ context.Context, path string, into any) (bool, error) {
+		o, found := objects[filepath.Base(path)]
+		text, err := json.Marshal(o)
+		return found, errors.Join(err, json.Unmarshal(text, into))
+	}
+}
+
+func TestCredentialsGoToTheKeeperAlone(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	var class v1alpha1.VolumeClass
+	class.Spec.Bucket = v1alpha1.BucketSpec{URL: "http://127.0.0.1/volumes", Secret: "credentials"}
+	objects := map[string]any{"backed": class}
+	w.has(objects)
+	_, err := w.s.keeperDesk(authority.Keeper{}).Bucket(ctx, "backed")
+	require.ErrorContains(t, err, "needs the Secret credentials")
+	objects["credentials"] = corev1.Secret{Data: map[string][]byte{
+		"AWS_ACCESS_KEY_ID": []byte("a\n"), "AWS_SECRET_ACCESS_KEY": []byte("s"), "key": []byte("other")}}
+	b, err := w.s.keeperDesk(authority.Keeper{}).Bucket(ctx, "backed")
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "s"}, b.Variables)
+	for _, d := range []*Desk{w.s.PodDesk(owner, nil), w.s.keeperDesk(authority.Keeper{Tenant: "shop"})} {
+		_, err := d.Bucket(ctx, "backed")
+		require.ErrorIs(t, err, authority.ErrRefused)
+	}
+}
+
+func TestASourceKeyIsForARestoreInItsTenant(t *testing.T) {
+	w := newWorld(t)
+	public, file, err := recoverykey.Generate()
+	require.NoError(t, err)
+	w.has(map[string]any{recoverykey.Secret: corev1.Secret{Data: map[string][]byte{"recovery.key": file}}})
+	w.s.cfg.Key = func(context.Context, v1alpha1.Volume, bool) ([]byte, error) { return nil, kube.ErrNotFound }
+	ask := func(tenant string) string {
+		wrapped, err := public.Wrap(tenant, "old", []byte("the key"))
+		require.NoError(t, err)
+		key, err := w.s.PodDesk(owner, nil).SourceKey(t.Context(), "data-db-0",
+			authority.Source{ID: "old", Wrapped: [][]byte{wrapped}})
+		return fmt.Sprint(string(key), err)
+	}
+	require.Contains(t, ask("shop"), "is not being restored")
+	w.Object.UID, w.Object.Status.ID, w.Object.Status.Phase = "new", "new", v1alpha1.VolumePending
+	w.kept()
+	require.Equal(t, "the key<nil>", ask("shop"))
+	require.Contains(t, ask("bank"), "refused: this cluster has not the key")
+}
+
+func TestTheControllerAloneAsksSidecars(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, mux, objects := newWorld(t), http.NewServeMux(), map[string]any{}
+		w.pods = []Pod{owner}
+		w.has(objects)
+		w.s.serveController(mux)
+		ask := func(path, token string) string {
+			req, res := httptest.NewRequest(http.MethodPost, path+"?pod=db-0&path=/snapshots", nil), httptest.NewRecorder()
+			req.Header.Set("Authorization", "Bearer "+token)
+			mux.ServeHTTP(res, req)
+			return res.Body.String()
+		}
+		require.Contains(t, ask(health.SidecarPath, ""), "not the controller's")
+		objects[health.TokenSecret] = corev1.Secret{Data: map[string][]byte{health.TokenField: []byte("right")}}
+		time.Sleep(2 * time.Second)
+		require.Contains(t, ask(health.RelayPath, "wrong"), "not the controller's")
+
+		desk, answered := w.s.PodDesk(owner, nil), make(chan string)
+		view, err := desk.Watch(t.Context(), "")
+		require.NoError(t, err)
+		go func() { answered <- ask(health.SidecarPath, "right") }()
+		view, err = desk.Watch(t.Context(), view.Version)
+		require.NoError(t, err)
+		require.Equal(t, "/snapshots", view.Requests[0].Path)
+		require.Empty(t, w.s.PodDesk(Pod{Namespace: "shop", UID: "other"}, nil).requests())
+		desk.Respond(authority.Response{ID: view.Requests[0].ID, Code: http.StatusConflict})
+		require.Contains(t, <-answered, `"code":409`)
+		require.Empty(t, desk.requests())
+	})
+}

@@ -1,0 +1,100 @@
+package copies
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/cluster/node/ledger"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+const contactsFile = "contacts.json"
+
+// watchContacts follows the address book.
+func (s *Service) watchContacts(ctx context.Context) error {
+	book := map[string]health.Contact{}
+	read := func(m *corev1.ConfigMap, removed bool) {
+		c := health.ParseContact(m.Name, m.Data)
+		delete(book, c.Node)
+		if _, err := identity.ParseRoots(c.Authority, c.Node); err != nil {
+			s.cfg.Logger.Error("an entry of the address book is not believed", "err", err)
+		} else if !removed {
+			book[c.Node] = c
+		}
+	}
+	return s.cfg.API.WatchConfigMaps(ctx, s.cfg.Namespace, health.LabelContact, kube.Watcher[corev1.ConfigMap]{
+		Listed: func(all []corev1.ConfigMap) error {
+			for i := range all {
+				read(&all[i], false)
+			}
+			s.setContacts(maps.Clone(book))
+			return nil
+		},
+		Changed: func(m *corev1.ConfigMap, removed bool) error {
+			read(m, removed)
+			s.setContacts(maps.Clone(book))
+			return nil
+		},
+	})
+}
+
+func (s *Service) setContacts(book map[string]health.Contact) {
+	s.mu.Lock()
+	s.contacts = book
+	s.mu.Unlock()
+	s.Reassign()
+	wake(s.republish)
+	if err := ledger.WriteFile(s.path(contactsFile), book); err != nil {
+		s.cfg.Logger.Error("the address book is in memory only", "err", err)
+	}
+}
+
+// publish writes the node's entry, if it is not what it should be.
+func (s *Service) publish(ctx context.Context) error {
+	own := health.Contact{Node: s.cfg.Node, Authority: s.ca.Roots(), Plugin: s.cfg.Address, Pod: s.cfg.Pod}
+	s.mu.Lock()
+	own.Keeper = s.keeper.address
+	written := s.contacts[s.cfg.Node] == own
+	s.mu.Unlock()
+	if written {
+		return nil
+	}
+	return s.cfg.API.PutConfigMap(ctx, &corev1.ConfigMap{Data: own.Data(), ObjectMeta: metav1.ObjectMeta{
+		Namespace: s.cfg.Namespace, Name: health.ContactName(own.Node), Labels: map[string]string{health.LabelContact: ""}}})
+}
+
+// Certificates live for a day, and are issued anew after a third of it.
+const (
+	validity   = 24 * time.Hour
+	renewAfter = validity / 3
+)
+
+// certificate is that of one process.
+type certificate struct {
+	mu     sync.Mutex
+	pem    string
+	issued time.Time // by the wall clock, which certificates go by
+}
+
+func (c *certificate) get(ca *identity.CA, id identity.Identity) (string, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if age := time.Since(c.issued); age >= 0 && age < renewAfter {
+		return c.pem, nil
+	}
+	credentials, err := ca.Issue(id, validity)
+	if err == nil {
+		c.pem, err = credentials.PEM()
+	}
+	if err == nil {
+		c.issued = time.Now().Round(0)
+	}
+	return c.pem, err
+}

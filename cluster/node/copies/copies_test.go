@@ -1,0 +1,200 @@
+package copies
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/volumetest"
+)
+
+type unused struct{ API }
+
+// world is all that is around the Service of node n1.
+type world struct {
+	unused
+	volumetest.API
+	t          *testing.T
+	s          *Service
+	pods       []Pod
+	fenced     []string
+	disks      map[string][]string
+	tombstones []corev1.ConfigMap
+	namespace  corev1.Namespace
+}
+
+func (w *world) Admitted() []Pod                            { return w.pods }
+func (w *world) Fence(pod string, _ *v1alpha1.VolumeObject) { w.fenced = append(w.fenced, pod) }
+func (w *world) Fresh(string) (string, error)               { return "disk-7", nil }
+func (w *world) Replicas(d Dir) ([]string, error)           { return w.disks[d.Name], nil }
+func (w *world) ToKeeper(Dir, int64) error                  { return nil }
+func (w *world) Remove(d Dir) error                         { delete(w.disks, d.Name); return nil }
+
+func (w *world) Namespace(context.Context, string) (*corev1.Namespace, error) {
+	return &w.namespace, nil
+}
+
+func (w *world) ConfigMaps(context.Context, string, string) ([]corev1.ConfigMap, error) {
+	return w.tombstones, nil
+}
+
+var here = volumetest.Replica("n1")
+
+func newWorld(t *testing.T) *world {
+	w := &world{t: t, disks: map[string][]string{"disk-0": {here}}}
+	w.Object, w.namespace.UID = volumetest.Ready("db-0", "n1", "n2", "n3"), "shop"
+	var err error
+	w.s, err = Open(Config{Node: "n1", Root: t.TempDir(), API: w, Pods: w, Disks: w, Event: func(kube.Event) {},
+		Room: func() (int64, int64) { return 0, 0 }, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	w.kept()
+	return w
+}
+
+// kept lets the service look, and returns the directories that the tenant's keeper is shown.
+func (w *world) kept() (disks []string) {
+	require.NoError(w.t, w.s.ledger.Refresh(w.t.Context(), "shop", "data-db-0"))
+	require.NoError(w.t, w.s.sweep(w.t.Context()))
+	w.s.assign()
+	view, err := w.s.keeperDesk(authority.Keeper{Tenant: "shop"}).Watch(w.t.Context(), "")
+	require.NoError(w.t, err)
+	for _, v := range view.Volumes {
+		disks = append(disks, v.Disk)
+	}
+	return disks
+}
+
+var owner = Pod{Namespace: "shop", Name: "db-0", UID: "db-0", Volumes: map[string]Given{"data-db-0": {Disk: "disk-0"}}}
+
+func TestADirectoryHasOneServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		require.Equal(t, []string{"disk-0"}, w.kept())
+		w.pods = []Pod{owner}
+		require.Empty(t, w.kept(), "two servers of one directory")
+		_, err := w.s.keeperDesk(authority.Keeper{Tenant: "shop"}).Key(t.Context(), "data-db-0")
+		require.ErrorIs(t, err, authority.ErrRefused)
+		w.pods = nil
+		require.Empty(t, w.kept(), "the next pod is waited for")
+		time.Sleep(PodGrace)
+		require.NotEmpty(t, w.kept())
+
+		w.pods = []Pod{owner}
+		require.Empty(t, w.kept())
+		w.Change(func(v *v1alpha1.Volume) {
+			volume.Claim(v, volume.Owner{Pod: "db-0", UID: "next", Node: "n2"}, "disk-0", nil)
+		})
+		require.NotEmpty(t, w.kept(), "not when it is elsewhere")
+		require.Equal(t, []string{"db-0"}, w.fenced)
+		_, err = w.s.PodDesk(owner, nil).Get(t.Context(), "data-db-0")
+		require.ErrorIs(t, err, authority.ErrRefused)
+	})
+}
+
+func TestAnEmptyDiskIsNoReplica(t *testing.T) {
+	w := newWorld(t)
+	clear(w.disks)
+	require.Empty(t, w.kept())
+	require.Equal(t, status.Missing, w.s.Health().Replicas["uid-db-0/"+here].State)
+	w.Change(func(v *v1alpha1.Volume) { v.GiveUp(here) })
+	require.Equal(t, []string{"disk-7"}, w.kept())
+}
+
+func TestGarbageGoesByID(t *testing.T) {
+	w := newWorld(t)
+	w.Change(func(v *v1alpha1.Volume) { v.Members, v.Nodes, v.AssignedNode = v.Members[1:], v.Nodes[1:], "n2" })
+	require.Empty(t, w.kept())
+	require.NotEmpty(t, w.disks, "it is not due")
+	w.Object.Status.Garbage[0].Due = true
+	w.Change(func(*v1alpha1.Volume) {})
+	w.disks["disk-0"] = []string{here, volumetest.Replica("n8")}
+	w.kept()
+	require.NotEmpty(t, w.disks, "another replica is in the directory")
+	w.disks["disk-0"] = []string{here}
+	w.kept()
+	require.Empty(t, w.disks)
+	require.Empty(t, w.Object.Status.Garbage)
+	require.Empty(t, w.s.ledger.All())
+}
+
+func TestOnlyATombstoneDeletes(t *testing.T) {
+	w := newWorld(t)
+	bury := func(o *v1alpha1.VolumeObject, purge bool) {
+		w.Object, w.tombstones = nil, []corev1.ConfigMap{*volume.Tombstone{Volume: o, Purge: purge}.ConfigMap("")}
+	}
+	first := w.Object
+	w.Object = nil
+	require.NotEmpty(t, w.kept())
+	require.Equal(t, first.ID(), w.Object.ID(), "nobody wanted that")
+
+	bury(first, true) // as in a backup of before it came back
+	require.NotEmpty(t, w.kept())
+
+	w.Object, w.namespace.UID = nil, "another tenant's"
+	w.kept()
+	require.Nil(t, w.Object)
+	w.namespace.Annotations = map[string]string{v1alpha1.AnnotationAdopt: first.Name}
+	w.kept()
+	last := w.Object
+	require.NotNil(t, last)
+
+	bury(last, false)
+	require.Empty(t, w.kept())
+	require.NotEmpty(t, w.disks)
+	bury(last, true)
+	w.kept()
+	require.Empty(t, w.disks)
+	require.Empty(t, w.s.Health().Volumes)
+}
+
+func TestAPodReportsOfItselfAlone(t *testing.T) {
+	w := newWorld(t)
+	says := func(id string) health.Replica {
+		return health.Replica{Hosted: status.Hosted{Volume: "data-db-0", ID: id, Error: "/var/lib/remora/shop"}}
+	}
+	w.s.PodDesk(owner, nil).Report(health.Process{
+		Replicas: []health.Replica{says(here), says(volumetest.Replica("n8"))}, Silent: map[string]time.Duration{"n2": time.Hour}})
+	require.Equal(t, map[string]health.Replica{"uid-db-0/" + here: {Hosted: status.Hosted{Volume: "uid-db-0", ID: here}}}, w.s.Health().Replicas)
+	require.Empty(t, w.s.Health().Silent)
+}
+
+func TestAKeeperAsksAsItsOwnTenant(t *testing.T) {
+	w, secret := newWorld(t), []byte("secret")
+	for tokenOf, want := range map[string]error{"shop": nil, "other": authority.ErrRefused} {
+		ours, theirs := net.Pipe()
+		go func() {
+			fmt.Fprintf(theirs, `{"op":"watch","tenant":"shop","token":%q}`+"\n", authority.KeeperToken(secret, tokenOf))
+			_, _ = io.Copy(io.Discard, theirs)
+		}()
+		require.ErrorIs(t, w.s.answerKeeper(t.Context(), ours, secret), want)
+		require.NoError(t, ours.Close())
+	}
+}
+
+func TestNoEmptyVolumeForOneThatLacksItsKey(t *testing.T) {
+	w := newWorld(t)
+	w.Object.Status.NamespaceUID = "" // as of an older version
+	w.Change(func(v *v1alpha1.Volume) { v.KeyID = "k" })
+	w.kept()
+	w.Object, w.s.cfg.EnsureKey = nil, func(context.Context, v1alpha1.Volume) error { return kube.ErrNotFound }
+	err := w.s.Revive(t.Context(), "shop", "data-db-0")
+	require.ErrorContains(t, err, "restore the Secret volume-uid-db-0")
+	require.NotErrorIs(t, err, kube.ErrNotFound)
+	w.namespace.Annotations = map[string]string{v1alpha1.AnnotationAbandon: "uid-db-0"}
+	require.NoError(t, w.s.Revive(t.Context(), "shop", "data-db-0"))
+	require.Nil(t, w.Object)
+}

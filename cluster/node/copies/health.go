@@ -1,0 +1,109 @@
+package copies
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+type report struct {
+	health.Process
+	at time.Time
+}
+
+// Report takes what the process says of the replicas that are its own, and makes events of its troubles.
+func (d *Desk) Report(p health.Process) {
+	s, names := d.s, d.names()
+	var own []health.Replica
+	for _, replica := range p.Replicas {
+		r, known := s.ledger.Find(d.self.Tenant, replica.Volume)
+		if !known || !slices.Contains(names, replica.Volume) || s.replicasHere(r.Object)[replica.ID] == "" {
+			continue
+		}
+		if replica.Error != "" {
+			s.tell(r.Object, true, "ReplicaFailed", "the copy on node %s is not served: %s", s.cfg.Node, replica.Error)
+		}
+		replica.Volume, replica.Error = r.Object.ID(), ""
+		own = append(own, replica)
+	}
+	if p.Isolated != "" && d.pod != nil {
+		s.cfg.Event(kube.Event{Namespace: d.pod.Namespace, Pod: d.pod.Name, UID: d.pod.UID, Warning: true,
+			Reason: health.ReasonUnreachable, Message: "the sidecar reaches no keeper of its volumes, so writes wait " +
+				"(its log has the error). If a NetworkPolicy selects this pod, add to it: " + health.EgressRule(s.cfg.Namespace)})
+	}
+	p.Replicas = own
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.reports, func(_ *Desk, r report) bool { return time.Since(r.at) > health.Expiry })
+	s.reports[d] = report{p, time.Now()}
+}
+
+// Health is the node's report.
+func (s *Service) Health() health.Node {
+	n := health.Node{Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
+	n.Free, _ = s.cfg.Room()
+	n.Disk = s.probe.fault()
+	for _, r := range s.ledger.All() {
+		n.Volumes = append(n.Volumes, r.Object.ID())
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n.Keeper = time.Since(s.keeper.heard) < health.Expiry
+	oldestFirst := func(a, b *Desk) int { return s.reports[a].at.Compare(s.reports[b].at) }
+	for _, d := range slices.SortedFunc(maps.Keys(s.reports), oldestFirst) {
+		r := s.reports[d]
+		if time.Since(r.at) > health.Expiry {
+			continue
+		}
+		for _, replica := range r.Replicas {
+			n.Replicas[health.ReplicaKey(replica.Volume, replica.ID)] = replica
+		}
+		for node, silent := range r.Silent {
+			if least, said := n.Silent[node]; d.pod == nil && (!said || silent < least) { // a tenant's pod is no witness
+				n.Silent[node] = silent
+			}
+		}
+	}
+	for key := range s.missing {
+		n.Replicas[key] = health.Replica{Hosted: status.Hosted{State: status.Missing}}
+	}
+	return n
+}
+
+// serveHealth shows it, with a certificate of the node's authority, until ctx ends.
+func (s *Service) serveHealth(ctx context.Context) error {
+	var own certificate
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET "+health.Path, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(s.Health()) // who asked is gone
+	})
+	s.serveController(mux)
+	server := &http.Server{Addr: s.cfg.Address, Handler: mux, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute,
+		ErrorLog: slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
+		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS13,
+			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+				text, err := own.get(s.ca, identity.Identity{Tenant: health.PluginTenant, Pod: "plugin"})
+				if err != nil {
+					return nil, err
+				}
+				cert, err := tls.X509KeyPair([]byte(text), []byte(text))
+				return &cert, err
+			}}}
+	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+	if err := server.ListenAndServeTLS("", ""); ctx.Err() == nil {
+		return fmt.Errorf("--report-address: %w", err)
+	}
+	return nil
+}

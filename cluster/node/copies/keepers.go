@@ -1,0 +1,136 @@
+package copies
+
+import (
+	"bufio"
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/cluster/node/ledger"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/sidecar/session/holder"
+)
+
+// KeeperGID is the group that keepers run with. It alone may enter the tenants' folders and that of the
+// socket: their user is the host's nobody, too.
+const KeeperGID = 59442
+
+// keeperState is what is known of the node's keeper.
+type keeperState struct {
+	address string
+	heard   time.Time
+	desks   map[string]*Desk // by tenant; "" is of the process that starts the others
+}
+
+// maxRequest bounds a line of a keeper, which may report thousands of replicas.
+const maxRequest = 8 << 20
+
+// serveKeepers answers on their socket until ctx ends.
+func (s *Service) serveKeepers(ctx context.Context) error {
+	secret, err := s.keeperSecret()
+	if err != nil {
+		return fmt.Errorf("folder of the keeper: %w", err)
+	}
+	socket := filepath.Join(s.cfg.Root, authority.KeeperSocket)
+	l, err := holder.Listen(socket)
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	if err := shareWithKeeper(socket, 0o660); err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
+	var answering sync.WaitGroup
+	defer answering.Wait()
+	for {
+		conn, err := l.Accept()
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("socket of the keeper: %w", err)
+		}
+		answering.Go(func() {
+			defer conn.Close()
+			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+			if err := s.answerKeeper(ctx, conn, secret); errors.Is(err, authority.ErrRefused) {
+				s.cfg.Logger.Warn("a keeper's request is refused", "err", err)
+			}
+		})
+	}
+}
+
+func shareWithKeeper(path string, mode os.FileMode) error {
+	return errors.Join(os.Lchown(path, 0, KeeperGID), os.Chmod(path, mode))
+}
+
+// keeperSecret reads what tokens are made from, or draws it.
+func (s *Service) keeperSecret() ([]byte, error) {
+	dir, file := filepath.Join(s.cfg.Root, authority.KeeperDir), filepath.Join(s.cfg.Root, authority.KeeperSecret)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) {
+		if err := ledger.WriteFile(file, rand.Text()); err != nil {
+			return nil, err
+		}
+	}
+	if err := errors.Join(shareWithKeeper(file, 0o640), shareWithKeeper(dir, 0o710)); err != nil {
+		return nil, err
+	}
+	return os.ReadFile(file)
+}
+
+// answerKeeper answers the one request of a connection.
+func (s *Service) answerKeeper(ctx context.Context, conn net.Conn, secret []byte) error {
+	if err := conn.SetDeadline(time.Now().Add(2 * longestWatch)); err != nil {
+		return err
+	}
+	line, err := bufio.NewReader(io.LimitReader(conn, maxRequest)).ReadBytes('\n')
+	if err != nil {
+		return err
+	}
+	var from struct {
+		Op string
+		authority.Keeper
+	}
+	if err := json.Unmarshal(line, &from); err != nil {
+		return err
+	}
+	if !hmac.Equal([]byte(from.Token), []byte(authority.KeeperToken(secret, from.Tenant))) {
+		return fmt.Errorf("%w: it has not the token of tenant %q", authority.ErrRefused, from.Tenant)
+	}
+	answer, err := authority.Answer(ctx, s.keeperDesk(from.Keeper), from.Op, line)
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(conn).Encode(answer)
+}
+
+func (s *Service) keeperDesk(k authority.Keeper) *Desk {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if k.Tenant == "" {
+		s.keeper.address, s.keeper.heard = k.Address, time.Now()
+		wake(s.republish)
+	}
+	if s.keeper.desks[k.Tenant] == nil {
+		s.keeper.desks[k.Tenant] = &Desk{s: s, self: identity.Identity{Tenant: k.Tenant, Pod: "keeper", Keeper: true},
+			about: func(context.Context) (authority.Pod, error) {
+				_, keepFree := s.cfg.Room()
+				return authority.Pod{KeepFree: keepFree}, nil
+			}}
+	}
+	return s.keeper.desks[k.Tenant]
+}

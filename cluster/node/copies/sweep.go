@@ -1,0 +1,173 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/cluster/node/ledger"
+	"github.com/remora-storage/remora/volume"
+)
+
+const sweepEvery = 20 * time.Second
+
+// sweep sees to objects that are gone, and deletes what the controller has condemned.
+func (s *Service) sweep(ctx context.Context) error {
+	purged, err := s.settleGone(ctx, func(*v1alpha1.VolumeObject) bool { return true })
+	return errors.Join(err, s.deleteCondemned(ctx, purged))
+}
+
+// Revive makes a volume's object again if that went without anybody wanting it, so that no empty volume takes
+// its name.
+func (s *Service) Revive(ctx context.Context, namespace, name string) error {
+	if r, known := s.ledger.Find(namespace, name); !known || !volume.Protected(r.Object) && !r.Gone {
+		return nil
+	}
+	if err := s.ledger.Refresh(ctx, namespace, name); err != nil {
+		return err
+	}
+	_, err := s.settleGone(ctx, func(o *v1alpha1.VolumeObject) bool { return o.Namespace == namespace && o.Name == name })
+	return err
+}
+
+// settleGone finds out why objects are gone, and returns those whose data is to go.
+func (s *Service) settleGone(ctx context.Context, match func(*v1alpha1.VolumeObject) bool) (purged []*v1alpha1.VolumeObject, _ error) {
+	gone := slices.DeleteFunc(s.ledger.All(), func(r ledger.Record) bool { return !r.Gone || !match(r.Object) })
+	if len(gone) == 0 {
+		return nil, nil
+	}
+	all, err := s.cfg.API.ConfigMaps(ctx, v1alpha1.KeysNamespace, volume.LabelTombstone)
+	if err != nil {
+		return nil, err
+	}
+	var tombstones []volume.Tombstone
+	var errs []error
+	for i := range all {
+		if t, err := volume.ParseTombstone(&all[i]); err == nil { // the controller tells of others
+			tombstones = append(tombstones, t)
+		}
+	}
+	for _, r := range gone {
+		i := slices.IndexFunc(tombstones, func(t volume.Tombstone) bool {
+			// A restored etcd may have the record of a deletion that was undone.
+			return t.Of(r.Object) && (t.Volume.UID == r.Object.UID || !volume.Behind(t.Volume, r.Object))
+		})
+		if i < 0 {
+			errs = append(errs, s.revive(ctx, r))
+			continue
+		}
+		errs = append(errs, s.ledger.Note(r.Object, func(r *ledger.Record) error {
+			if r.Retired, r.Deleted = r.Gone, r.Gone; r.Gone && tombstones[i].Purge {
+				r.Purged, purged = true, append(purged, r.Object)
+			}
+			return nil
+		}))
+	}
+	return purged, errors.Join(errs...)
+}
+
+// revive makes an object from its record: by itself in the namespace that it was of, in a later one of that
+// name on an administrator's word.
+func (s *Service) revive(ctx context.Context, r ledger.Record) error {
+	o := volume.Revived(r.Object)
+	namespace, err := s.cfg.API.Namespace(ctx, o.Namespace)
+	if errors.Is(err, kube.ErrNotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	lists := func(key, name string) bool {
+		return slices.Contains(strings.Split(namespace.Annotations[key], ","), name)
+	}
+	same := string(namespace.UID) == o.Status.NamespaceUID ||
+		o.Status.NamespaceUID == "" && !r.Object.CreationTimestamp.Before(&namespace.CreationTimestamp)
+	if !lists(v1alpha1.AnnotationAdopt, o.Name) && (r.Deleted || !same) || lists(v1alpha1.AnnotationAbandon, o.ID()) ||
+		namespace.DeletionTimestamp != nil {
+		return nil
+	}
+	if _, taken := s.ledger.Find(o.Namespace, o.Name); taken && r.Retired {
+		return nil
+	}
+	if o.Status.KeyID != "" {
+		if err := s.cfg.EnsureKey(ctx, o.Volume()); errors.Is(err, kube.ErrNotFound) {
+			return fmt.Errorf("node %s has the data of an earlier Volume %s, whose key is gone: restore the Secret %s in "+
+				"namespace %s; or, to begin with an empty volume: kubectl annotate namespace %s %s=%s", s.cfg.Node, o.Name,
+				volume.KeySecret(o.ID()), v1alpha1.KeysNamespace, o.Namespace, v1alpha1.AnnotationAbandon, o.ID())
+		} else if err != nil {
+			return err
+		}
+	}
+	o.Status.NamespaceUID = string(namespace.UID)
+	if made, err := s.cfg.API.CreateVolume(ctx, o); err == nil {
+		s.tell(made, true, "VolumeAdopted", "the object was gone, and node %s has made it again from its disk", s.cfg.Node)
+	} else if !errors.Is(err, kube.ErrConflict) {
+		return err
+	}
+	return s.ledger.Refresh(ctx, o.Namespace, o.Name)
+}
+
+// deleteCondemned deletes the directories that hold nothing else: the replicas in one share its journal.
+func (s *Service) deleteCondemned(ctx context.Context, purged []*v1alpha1.VolumeObject) error {
+	condemned, needed := map[Dir][]string{}, map[Dir]bool{}
+	records := s.ledger.All()
+	for _, r := range records {
+		o := r.Object
+		for id, name := range s.replicasHere(o) {
+			due := slices.ContainsFunc(o.Status.Garbage, func(g v1alpha1.Garbage) bool { return g.Replica == id && g.Due })
+			if dir := (Dir{o.Namespace, name}); due && !r.Gone || slices.Contains(purged, o) {
+				condemned[dir] = append(condemned[dir], id)
+			}
+		}
+		if s.wanted(r) {
+			needed[Dir{o.Namespace, s.diskOf(r)}] = true
+		}
+	}
+	for _, p := range s.cfg.Pods.Admitted() {
+		for _, given := range p.Volumes {
+			needed[Dir{p.Namespace, given.Disk}] = true
+		}
+	}
+	var errs []error
+	deleted := map[Dir]bool{}
+	for dir, ids := range condemned {
+		have, err := s.cfg.Disks.Replicas(dir)
+		if needed[dir] || slices.ContainsFunc(have, func(id string) bool { return !slices.Contains(ids, id) }) {
+			continue
+		}
+		if err == nil {
+			err = s.cfg.Disks.Remove(dir)
+		}
+		deleted[dir] = err == nil
+		errs = append(errs, err)
+	}
+	for _, r := range records {
+		errs = append(errs, s.forget(ctx, r, deleted, slices.Contains(purged, r.Object)))
+	}
+	return errors.Join(errs...)
+}
+
+// forget takes deleted replicas out of what is known of a volume.
+func (s *Service) forget(ctx context.Context, r ledger.Record, deleted map[Dir]bool, purged bool) error {
+	here := slices.Collect(maps.Values(s.replicasHere(r.Object)))
+	left := slices.DeleteFunc(slices.Clone(here), func(name string) bool { return deleted[Dir{r.Object.Namespace, name}] })
+	switch {
+	case purged && len(left) == 0:
+		return s.ledger.Note(r.Object, func(r *ledger.Record) error { *r = ledger.Record{}; return nil })
+	case r.Gone || len(left) == len(here):
+		return nil
+	}
+	s.tell(r.Object, false, "ReplicaDeleted", "node %s has deleted a copy that had left the volume", s.cfg.Node)
+	return s.ledger.Modify(ctx, r.Object.Namespace, r.Object.Name, func(o *v1alpha1.VolumeObject) error {
+		o.Status.Garbage = slices.DeleteFunc(o.Status.Garbage, func(g v1alpha1.Garbage) bool {
+			return g.Node == s.cfg.Node && deleted[Dir{o.Namespace, g.Disk}]
+		})
+		volume.Store(o, o.Volume(), time.Now())
+		return nil
+	})
+}

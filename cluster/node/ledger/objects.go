@@ -1,0 +1,127 @@
+package ledger
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/volume"
+)
+
+// Listed takes all objects that have the node's label.
+func (l *Ledger) Listed(ctx context.Context, all []v1alpha1.VolumeObject) error {
+	listed := map[key]bool{}
+	var errs []error
+	for i := range all {
+		listed[keyOf(&all[i])] = true
+		errs = append(errs, l.Observe(ctx, &all[i]))
+	}
+	for _, r := range l.All() {
+		if !listed[keyOf(r.Object)] && !r.Retired {
+			errs = append(errs, l.Refresh(ctx, r.Object.Namespace, r.Object.Name))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// Observe takes an object as it was at some time. Where that contradicts the record, the API server is asked.
+func (l *Ledger) Observe(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	if r, known := l.Find(o.Namespace, o.Name); !known || r.Object.UID == o.UID && !r.Gone {
+		if newer, err := l.accept(o); newer == nil {
+			return err
+		}
+	}
+	return l.Refresh(ctx, o.Namespace, o.Name)
+}
+
+// accept records an object, unless the record has a newer one, which it returns.
+func (l *Ledger) accept(o *v1alpha1.VolumeObject) (newer *v1alpha1.VolumeObject, _ error) {
+	err := l.Note(o, func(r *Record) error {
+		switch {
+		case r.Object != nil && volume.Behind(o, r.Object):
+			newer = r.Object
+		case !slices.Contains(volume.Concerned(o), l.cfg.Node):
+			*r = Record{}
+		case r.Object == nil || r.Gone || r.Object.ResourceVersion != o.ResourceVersion || volume.Behind(r.Object, o):
+			*r = Record{Object: o.DeepCopy(), Disk: r.Disk, Grant: r.Grant}
+			r.Object.ManagedFields = nil
+		}
+		return nil
+	})
+	return newer, err
+}
+
+// Refresh reads an object, and mends it if it has forgotten what this node has seen.
+func (l *Ledger) Refresh(ctx context.Context, namespace, name string) error {
+	for {
+		before, known := l.Find(namespace, name)
+		o, err := l.cfg.API.Volume(ctx, namespace, name)
+		missing := errors.Is(err, kube.ErrNotFound)
+		if err != nil && !missing {
+			return err
+		}
+		if known && (missing || o.ID() != before.Object.ID()) {
+			if err := l.vanished(before.Object, !missing); err != nil {
+				return err
+			}
+		}
+		if missing {
+			return nil
+		}
+		newer, err := l.accept(o)
+		if newer == nil {
+			return err
+		}
+		if known && !volume.Behind(o, before.Object) {
+			return nil // it has changed since it was read
+		}
+		volume.Restore(o, newer, time.Now())
+		if _, err = l.cfg.API.UpdateVolume(ctx, o); err == nil {
+			l.cfg.Logger.Warn("a Volume had gone back, as after a restore of etcd, and is up to date again",
+				"namespace", namespace, "volume", name, "epoch", o.Status.Epoch)
+		} else if !errors.Is(err, kube.ErrConflict) {
+			return err
+		}
+	}
+}
+
+// vanished notes that an object is gone. Of one that the controller does not see to, nothing more is heard.
+func (l *Ledger) vanished(o *v1alpha1.VolumeObject, displaced bool) error {
+	return l.Note(o, func(r *Record) error {
+		switch {
+		case r.Object == nil || r.Object.UID != o.UID: // it is back already
+		case volume.Protected(o) || new(o.Volume()).Several():
+			r.Gone, r.Retired = true, r.Retired || displaced
+		default:
+			*r = Record{}
+		}
+		return nil
+	})
+}
+
+// Modify changes an object by compare-and-swap, again from the start where the record was out of date.
+func (l *Ledger) Modify(ctx context.Context, namespace, name string, change func(*v1alpha1.VolumeObject) error) error {
+	const tries = 10
+	for try := 1; ; try++ {
+		r, err := l.Read(ctx, namespace, name)
+		if err != nil {
+			return err
+		}
+		o := r.Object.DeepCopy()
+		if err := change(o); err != nil {
+			return err
+		}
+		if o, err = l.cfg.API.UpdateVolume(ctx, o); err == nil {
+			_, err = l.accept(o)
+		}
+		if !errors.Is(err, kube.ErrConflict) || try == tries {
+			return err
+		}
+		if err := l.Refresh(ctx, namespace, name); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,114 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/volume"
+)
+
+// podAPI answers one pod's sidecar from the API server, where no copies are kept (else: package copies).
+// Whoever can run a command in the sidecar's container can ask anything here, so everything is held
+// against what the pod was admitted for.
+type podAPI struct {
+	n *node
+	p *pod
+}
+
+func refused(format string, args ...any) error {
+	return fmt.Errorf("%w: "+format, append([]any{authority.ErrRefused}, args...)...)
+}
+
+func knownOp(op string) string {
+	switch op {
+	case "names", "get", "update", "key", "watch", "report", "relay", "sourceKey", "restored", "respond":
+		return op
+	}
+	return "other"
+}
+
+// Pod says what the sidecar must know first.
+func (d *podAPI) Pod(context.Context) (authority.Pod, error) {
+	a := d.p.admission.Load()
+	if a == nil {
+		return authority.Pod{}, refused("this pod has no volumes")
+	}
+	names := map[string]string{}
+	for _, v := range a.Volumes {
+		names[v.Volume] = v.Name
+	}
+	p := authority.Pod{Names: names, KeepFree: d.n.keepFree()}
+	for _, l := range d.n.lacks() {
+		p.Lacks = append(p.Lacks, l.text)
+	}
+	return p, nil
+}
+
+// read returns a Volume of this pod, which must own it still.
+func (d *podAPI) read(ctx context.Context, name string) (*v1alpha1.VolumeObject, admitted, error) {
+	v, ok := d.p.admission.Load().byName(name)
+	if !ok {
+		return nil, v, refused("Volume %q is not one of this pod's", name)
+	}
+	o, err := d.n.cfg.API.Volume(ctx, d.p.id.Namespace, name)
+	switch {
+	case errors.Is(err, kube.ErrNotFound):
+		return nil, v, refused("Volume %s was deleted", name)
+	case err != nil:
+		return nil, v, err
+	case o.Status.OwnerUID != d.p.id.UID:
+		return nil, v, refused("Volume %s belongs to pod %s (%s) by now", name, o.Status.OwnerPod, o.Status.OwnerUID)
+	}
+	return o, v, nil
+}
+
+// Get reads a Volume.
+func (d *podAPI) Get(ctx context.Context, name string) (v1alpha1.Volume, error) {
+	o, _, err := d.read(ctx, name)
+	if err != nil {
+		return v1alpha1.Volume{}, err
+	}
+	return o.Volume(), nil
+}
+
+// Update changes a Volume, if the change is one that a sidecar makes.
+func (d *podAPI) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volume, error) {
+	o, v, err := d.read(ctx, now.Name)
+	if err != nil {
+		return now, err
+	}
+	was := o.Volume()
+	if was.Generation != now.Generation {
+		return now, fmt.Errorf("%w: %s is at generation %d, not %d", authority.ErrConflict, now.Name, was.Generation, now.Generation)
+	}
+	by := volume.Server{Node: d.n.cfg.Node, Disk: v.Disk, Owner: true, Size: v.Size}
+	if err := volume.Permit(was, now, by); err != nil {
+		return now, refused("%w", err)
+	}
+	volume.Store(o, now, time.Now())
+	updated, err := d.n.cfg.API.UpdateVolume(ctx, o)
+	if errors.Is(err, kube.ErrConflict) {
+		return now, fmt.Errorf("%w: %w", authority.ErrConflict, err)
+	}
+	if err != nil {
+		return now, err
+	}
+	return updated.Volume(), nil
+}
+
+var replicaID = regexp.MustCompile(`^[0-9a-f]{16}$`)
+
+// Key returns the volume's key.
+func (d *podAPI) Key(ctx context.Context, name string) ([]byte, error) {
+	o, _, err := d.read(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return d.n.key(ctx, o.Volume(), true)
+}

@@ -1,0 +1,50 @@
+package node_test
+
+import (
+	"io/fs"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/cluster/node"
+	"github.com/remora-storage/remora/cluster/node/host"
+)
+
+// relabel does what container runtimes do with SELinux before they make a container: a label on everything below a volume that kubelet has
+// found to take labels, which a tmpfs and the node's disk do, and FUSE does not. The first error that is not ENOTSUP ends the container.
+func relabel(path string) error {
+	return filepath.WalkDir(path, func(path string, _ fs.DirEntry, err error) error {
+		if err == nil {
+			err = unix.Lsetxattr(path, "security.selinux", []byte("system_u:object_r:container_file_t:s0:c1,c2\x00"), 0)
+		}
+		return err
+	})
+}
+
+// TestSELinux: where it is on, the runtime can label what the sidecar is shown, and the sidecar can change no more of it than elsewhere.
+func TestSELinux(t *testing.T) {
+	here, err := host.SELinux()
+	require.NoError(t, err)
+	for _, on := range []bool{here, true} {
+		r := newRig(t, func(c *node.Config) { c.SELinux = on })
+		p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
+		r.publishAll(p)
+		disks := r.target(p, "remora-disks")
+		if !on {
+			require.ErrorIs(t, relabel(disks), unix.EROFS, "nothing but the pod's disks can be changed")
+			continue
+		}
+		require.NoError(t, relabel(disks))
+		r.sidecar(p)
+		r.serves(p, 1)
+		require.NoError(t, relabel(disks), "also when the container is started again")
+		for _, dir := range []string{disks, filepath.Join(disks, "run")} {
+			var st unix.Stat_t
+			require.NoError(t, unix.Stat(dir, &st))
+			require.Zero(t, st.Uid)
+			require.Zero(t, st.Mode&0o022, "%s: only root may change it", dir)
+		}
+	}
+}

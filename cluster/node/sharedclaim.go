@@ -1,0 +1,79 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc/codes"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// checkSharedClaim refuses to start the Volume called name if another Volume of the namespace
+// already replaces the claim of the pod's volume. A Volume that has been served is never refused.
+//
+// The webhook makes the same check, but cannot see pods that have no Volume yet. The plugin calls
+// checkSharedClaim both before and after it creates a Volume, so of two pods that start at the same
+// moment on different nodes, at least one sees the Volume of the other.
+func (n *node) checkSharedClaim(ctx context.Context, id claimant, volume, name string) error {
+	claim := id.replacedClaims[volume]
+	if claim == "" {
+		return nil
+	}
+	var all v1alpha1.VolumeObjectList
+	path := "/apis/" + v1alpha1.APIVersion + "/namespaces/" + id.Namespace + "/" + v1alpha1.VolumeResource
+	if _, err := n.cfg.API.Read(ctx, path, &all); err != nil {
+		return away("list the Volumes of the namespace", err)
+	}
+	for i := range all.Items {
+		other := &all.Items[i]
+		if other.Name == name {
+			continue
+		}
+		if err := n.inferClaim(ctx, other); err != nil {
+			return err
+		}
+		if !spec.ReplacesClaim(other, claim) {
+			continue
+		}
+		if other.Status.Phase == v1alpha1.VolumePending { // it has no data, so it counts only while it has a pod
+			if owner, err := n.livingOwner(ctx, id.podID, other); err != nil {
+				return err
+			} else if owner == nil {
+				continue
+			}
+		}
+		return refuse("VolumeRefused", codes.FailedPrecondition, "%v", spec.SharedClaim(volume, claim, other))
+	}
+	return nil
+}
+
+// inferClaim annotates, in memory, a Volume whose pod was started by an earlier release, which did
+// not record claims. The pod still names the claim, if it exists.
+func (n *node) inferClaim(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	if spec.RequestedSize(o) != 0 || o.Status.OwnerPod == "" {
+		return nil
+	}
+	pod, err := n.cfg.API.Pod(ctx, o.Namespace, o.Status.OwnerPod)
+	if errors.Is(err, kube.ErrNotFound) {
+		return nil
+	} else if err != nil {
+		return away("read pod "+o.Status.OwnerPod, err)
+	}
+	if string(pod.UID) == o.Status.OwnerUID {
+		recordClaim(o, spec.ReplacedClaims(&pod.ObjectMeta)[o.Labels[spec.Domain+"/volume"]])
+	}
+	return nil
+}
+
+// recordClaim notes in a Volume which claim it replaces; an empty claim removes the note.
+func recordClaim(o *v1alpha1.VolumeObject, claim string) {
+	if claim == "" {
+		delete(o.Annotations, spec.AnnotationReplacesClaim)
+		return
+	}
+	metav1.SetMetaDataAnnotation(&o.ObjectMeta, spec.AnnotationReplacesClaim, claim)
+}
