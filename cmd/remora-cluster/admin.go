@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/remora-storage/remora/admin"
-	"github.com/remora-storage/remora/doctor"
+	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/doctor"
 )
 
 // adminCommands are those of `kubectl remora` that are about copies.

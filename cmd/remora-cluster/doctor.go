@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/admin"
-	"github.com/remora-storage/remora/doctor"
-	"github.com/remora-storage/remora/doctor/cluster"
+	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/cmd/internal/doctor/cluster"
 )
 
 // doctorCommand is `kubectl remora doctor`, and `remora doctor --kubeconfig`.

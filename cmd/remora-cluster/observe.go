@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/remora-storage/remora/admin"
-	"github.com/remora-storage/remora/cmd/observe"
+	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/observe"
+	"github.com/remora-storage/remora/cmd/internal/portforward"
 	"github.com/remora-storage/remora/sidecar/status"
-	"github.com/remora-storage/remora/telemetry/portforward"
 )
 
 func observeCommands() (top, trace, ui *cobra.Command) {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/admin"
-	"github.com/remora-storage/remora/cmd/groupflags"
+	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/groupflags"
 )
 
 func snapshotCommand() *cobra.Command {

@@ -16,10 +16,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/ui"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/examples"
 	"github.com/remora-storage/remora/telemetry"
-	"github.com/remora-storage/remora/telemetry/page"
 	"github.com/remora-storage/remora/webhook"
 )
 
@@ -29,7 +29,7 @@ const defaultDir = "./.remora-dev"
 func devCommand() *cobra.Command {
 	var files []string
 	var bucketURL string
-	var ui page.Config
+	var ui ui.Config
 	cfg := dev.Config{}
 	cmd := &cobra.Command{
 		Use:   "dev [-f FILE]... [FILE...]",
@@ -69,7 +69,7 @@ stops; the next start on the same DIR finds the data again. Root is needed.`,
 	return cmd
 }
 
-func runDev(cmd *cobra.Command, cfg dev.Config, ui page.Config, names []string) error {
+func runDev(cmd *cobra.Command, cfg dev.Config, ui ui.Config, names []string) error {
 	if err := telemetry.CheckEndpoint(cfg.OTLP); err != nil {
 		return fmt.Errorf("--otlp-endpoint: %w", err)
 	}

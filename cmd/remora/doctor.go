@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/doctor"
+	"github.com/remora-storage/remora/cmd/internal/doctor"
 )
 
 func doctorCommand() *cobra.Command {

@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/cmd/observe"
+	"github.com/remora-storage/remora/cmd/internal/observe"
+	"github.com/remora-storage/remora/cmd/internal/ui"
 	"github.com/remora-storage/remora/dev"
-	"github.com/remora-storage/remora/telemetry/page"
 )
 
 func observeCommands() (top, trace, ui *cobra.Command) {
@@ -27,17 +27,17 @@ func (t *devTarget) Open(ctx context.Context) (observe.Sidecars, string, error) 
 	return s, s.Namespace, err
 }
 
-func pageFlags(cmd *cobra.Command, ui *page.Config) {
+func pageFlags(cmd *cobra.Command, ui *ui.Config) {
 	cmd.Flags().StringVar(&ui.Listen, "ui", "", "serve the page of volumes at `HOST:PORT`; port 0 is any free one")
 	cmd.Flags().StringVar(&ui.Jaeger, "jaeger", "", observe.JaegerUsage)
 }
 
 // runDevWithPage serves the page of the first workload's namespace meanwhile, if it is asked for.
-func runDevWithPage(ctx context.Context, cfg dev.Config, ui page.Config) error {
+func runDevWithPage(ctx context.Context, cfg dev.Config, ui ui.Config) error {
 	if ui.Listen != "" && len(cfg.Workloads) > 0 {
 		ui.Namespace = cfg.Workloads[0].Namespace
 		ui.Sidecars = dev.Sidecars{Dir: cfg.Dir, Namespace: ui.Namespace}
-		server, err := page.Open(ui)
+		server, err := ui.Open(ui)
 		if err != nil {
 			return err
 		}
@@ -45,7 +45,7 @@ func runDevWithPage(ctx context.Context, cfg dev.Config, ui page.Config) error {
 		cfg.Links = append(cfg.Links, "Page of volumes: "+server.URL)
 	}
 	if ui.Jaeger != "" {
-		cfg.Links = append(cfg.Links, "Jaeger: "+page.SearchURL(ui.Jaeger, ""))
+		cfg.Links = append(cfg.Links, "Jaeger: "+ui.SearchURL(ui.Jaeger, ""))
 	}
 	return dev.Run(ctx, cfg)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/remora-storage/remora/cmd/groupflags"
+	"github.com/remora-storage/remora/cmd/internal/groupflags"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/group"

@@ -1,6 +1,6 @@
-// Package page is the web page of the volumes of one namespace: HTML without scripts, which loads nothing else
+// Package ui is the web page of the volumes of one namespace: HTML without scripts, which loads nothing else
 // and changes nothing. Sidecars are asked only while somebody looks.
-package page
+package ui
 
 import (
 	"bytes"
@@ -18,8 +18,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/remora-storage/remora/cmd/internal/top"
 	"github.com/remora-storage/remora/sidecar/status"
-	"github.com/remora-storage/remora/telemetry/top"
 )
 
 // Sidecars are those of one namespace.

@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/remora-storage/remora/doctor"
+	"github.com/remora-storage/remora/cmd/internal/doctor"
 )
 
 // installed are the objects of a cluster in which everything is right: by path, what the API server answers.

@@ -1,4 +1,4 @@
-package page
+package ui
 
 import (
 	"fmt"
@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/remora-storage/remora/cmd/internal/top"
 	"github.com/remora-storage/remora/telemetry"
-	"github.com/remora-storage/remora/telemetry/top"
 )
 
 // functions are what page.html calls.

@@ -5,14 +5,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/telemetry/page"
+	"github.com/remora-storage/remora/cmd/internal/ui"
 )
 
 // JaegerUsage explains the flag --jaeger.
 const JaegerUsage = "the `URL` of Jaeger's pages, such as http://localhost:16686: requests link to their traces"
 
 func uiCommand(program string, t Target) *cobra.Command {
-	var cfg page.Config
+	var cfg ui.Config
 	cmd := &cobra.Command{
 		Use:   "ui",
 		Short: "Serve a web page of the volumes of a namespace",
@@ -25,7 +25,7 @@ requests with their parts. It changes nothing. Its address, which is printed, ho
 			if cfg.Sidecars, cfg.Namespace, err = t.Open(cmd.Context()); err != nil {
 				return err
 			}
-			server, err := page.Open(cfg)
+			server, err := ui.Open(cfg)
 			if err != nil {
 				return err
 			}

@@ -13,7 +13,7 @@ import (
 	"k8s.io/streaming/pkg/httpstream"
 	"k8s.io/streaming/pkg/httpstream/spdy"
 
-	"github.com/remora-storage/remora/telemetry/portforward"
+	"github.com/remora-storage/remora/cmd/internal/portforward"
 )
 
 const pods = `{"kind": "PodList", "apiVersion": "v1", "items": [

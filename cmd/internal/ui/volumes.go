@@ -1,4 +1,4 @@
-package page
+package ui
 
 import (
 	"cmp"
@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/remora-storage/remora/cmd/internal/top"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
-	"github.com/remora-storage/remora/telemetry/top"
 )
 
 // overview is all volumes at one look. It is not changed afterwards.

@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/remora-storage/remora/cluster/node/host"
-	"github.com/remora-storage/remora/doctor"
+	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )

@@ -1,4 +1,4 @@
-package page_test
+package ui_test
 
 import (
 	"context"
@@ -16,9 +16,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cmd/internal/ui"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
-	"github.com/remora-storage/remora/telemetry/page"
 )
 
 var saveTo = flag.String("save", "", "write the pages into this directory, to look at them in a browser")
@@ -110,7 +110,7 @@ func TestPage(t *testing.T) {
 		p.sync()
 		p.now += idle
 	}
-	s, err := page.Open(page.Config{Sidecars: p, Namespace: long, Listen: "127.0.0.1:0", Jaeger: "http://jaeger/"})
+	s, err := ui.Open(ui.Config{Sidecars: p, Namespace: long, Listen: "127.0.0.1:0", Jaeger: "http://jaeger/"})
 	require.NoError(t, err)
 	defer s.Close()
 
@@ -135,8 +135,8 @@ func TestPage(t *testing.T) {
 }
 
 func TestBadConfig(t *testing.T) {
-	_, err := page.Open(page.Config{Listen: "8080"})
+	_, err := ui.Open(ui.Config{Listen: "8080"})
 	require.ErrorContains(t, err, "write a free HOST:PORT")
-	_, err = page.Open(page.Config{Listen: "127.0.0.1:0", Jaeger: "localhost:16686"})
+	_, err = ui.Open(ui.Config{Listen: "127.0.0.1:0", Jaeger: "localhost:16686"})
 	require.ErrorContains(t, err, "write for example http://localhost:16686")
 }

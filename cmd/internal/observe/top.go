@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/remora-storage/remora/telemetry/top"
+	"github.com/remora-storage/remora/cmd/internal/top"
 )
 
 func topCommand(program string, t Target) *cobra.Command {

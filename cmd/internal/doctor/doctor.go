@@ -1,4 +1,4 @@
-// Package doctor looks for what would stop Remora before somebody meets it: on this machine, and in doctor/cluster in a Kubernetes. Each finding says
+// Package doctor looks for what would stop Remora before somebody meets it: on this machine, and in cmd/internal/doctor/cluster in a Kubernetes. Each finding says
 // what to do about it. It changes nothing.
 package doctor
 

@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/telemetry/page"
+	"github.com/remora-storage/remora/cmd/internal/ui"
 )
 
 // Sidecars are those of one namespace.
 type Sidecars interface {
-	page.Sidecars
+	ui.Sidecars
 	// Put is Get with the other method.
 	Put(ctx context.Context, pod, path string) ([]byte, error)
 }

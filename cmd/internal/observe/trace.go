@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/top"
 	"github.com/remora-storage/remora/telemetry"
-	"github.com/remora-storage/remora/telemetry/top"
 )
 
 func traceCommand(program string, t Target) *cobra.Command {
