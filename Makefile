@@ -80,23 +80,23 @@ help: ## list the commands
 		grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST)
 
 build: ## build bin/remora, and bin/remora-cluster, which talks to an API server and is bin/kubectl-remora, too
-	@scripts/need build
+	@hack/scripts/need build
 	CGO_ENABLED=0 go build -trimpath -ldflags "$(STAMP)" -o bin/ ./cmd/remora ./cmd/remora-cluster $(ALSO)
 	@ln -sf remora-cluster bin/kubectl-remora
 
 dev: ## run an annotated StatefulSet and an S3 bucket on this machine, no Kubernetes (DIR=, F=, BUCKET=URL of another bucket); Ctrl-C stops it
-	@scripts/need dev
+	@hack/scripts/need dev
 	@$(MAKE) build ALSO=$(if $(BUCKET),,./tiering/bucket/gateway/with-bucket)
 	exec $(if $(BUCKET),,bin/with-bucket $(DIR)/bucket) bin/remora dev --dir $(DIR) --ui $(UI) $(FLAGS) --bucket $(or $(BUCKET),BUCKET) $(foreach f,$(F),-f $(f))
 
 .PHONY: traces test-traces
 traces: ## make dev beside a Jaeger that gets its spans; the first time Jaeger is built, which takes minutes
-	@scripts/need dev
-	@exec scripts/with-jaeger $(JAEGER_PORT) $(OTLP_PORT) $(MAKE) dev \
+	@hack/scripts/need dev
+	@exec hack/scripts/with-jaeger $(JAEGER_PORT) $(OTLP_PORT) $(MAKE) dev \
 		FLAGS='--otlp-endpoint http://127.0.0.1:$(OTLP_PORT) --jaeger http://127.0.0.1:$(JAEGER_PORT)'
 
 test-traces: ## on a quiet machine: a real Jaeger, seven causes told apart, the cost of spans, broken collectors (RUN='-run TestTracesCost')
-	@scripts/need test-traces
+	@hack/scripts/need test-traces
 	go test -tags traces ./e2e -count=1 -v -timeout 2h $(or $(RUN),-run '^TestTraces')
 
 # $(call gotest,NAME,PACKAGES,FLAGS) runs tests, and then lists the slowest and the skipped ones.
@@ -107,7 +107,7 @@ go tool gotestsum --format pkgname --format-hide-empty-pkg --hide-summary=skippe
 endef
 
 test: ## the tests of all packages, with the race detector: all but what takes long (PKG=, RUN=)
-	@scripts/need test
+	@hack/scripts/need test
 	@$(MAKE) build
 	$(call gotest,test,$(if $(filter ./...,$(PKG)),$$(go list ./... | grep -vE '($(subst $() ,|,$(BUILT:.%=%)))$$'),$(PKG)),-race \
 		$(or $(RUN),-short))
@@ -117,7 +117,7 @@ test-all: ## make test, then make test-long
 	@$(MAKE) test-long
 
 test-long: ## what make test leaves out (RACE=-race)
-	@scripts/need test
+	@hack/scripts/need test
 	@for program in kube-apiserver versitygw; do go run ./e2e/cluster/binaries/build $$program >/dev/null; done
 	$(call gotest,test-slow,$$(go run ./e2e/testreport long packages),$(RACE) -run "$$(go run ./e2e/testreport long pattern)")
 	$(call gotest,test-built,$(BUILT),-race)
@@ -134,15 +134,15 @@ test-report: # for CI: every test that `make test` deferred has passed in anothe
 	@go run ./e2e/testreport all bin/test*.json $(wildcard bin/e2e.json)
 
 image: ## bin/remora-image.tar: the image for all architectures, reproducible, without Docker (IMAGE=, ARCH=)
-	@scripts/need build
-	go run ./manifests/image/build -name $(IMAGE) -arch $(ARCH) -ldflags "$(STAMP)" -o bin/remora-image.tar
+	@hack/scripts/need build
+	go run ./hack/image/build -name $(IMAGE) -arch $(ARCH) -ldflags "$(STAMP)" -o bin/remora-image.tar
 
 release: ## bin/release: programs, image, Helm chart, manifests, SBOM and checksums of a VERSION=v0.2.0; the same commit makes the same bytes (ARCH=)
-	@scripts/need build
-	go run ./manifests/release -version '$(VERSION)' -arch '$(ARCH)' -o bin/release
+	@hack/scripts/need build
+	go run ./hack/release -version '$(VERSION)' -arch '$(ARCH)' -o bin/release
 
 cluster: ## a real Kubernetes of three nodes on this machine; the first time it is built from its Go modules, which takes minutes
-	@scripts/need cluster
+	@hack/scripts/need cluster
 	@go build -o bin/cluster ./e2e/cluster
 	bin/cluster up
 
@@ -151,22 +151,22 @@ cluster-down: ## stop it; nothing of it is left but the programs in the cache
 	bin/cluster down
 
 e2e: ## tests in a real Kubernetes: the cluster of `make cluster`, or that of KUBECONFIG (RUN='-run TestStatefulSet', ARGS='-kills=3')
-	@scripts/need cluster
+	@hack/scripts/need cluster
 	@[ -n "$${KUBECONFIG:-}" ] || $(MAKE) cluster
 	@$(MAKE) build image ARCH=$$(go env GOARCH) IMAGE=remora:dev,remora:dev-next
 	go vet -tags kube ./e2e/kube/...
-	go run ./manifests/chart/generate -kubectl "$$(go run ./e2e/cluster/binaries/build kube)/kubectl" -check
+	go run ./hack/chartgen -kubectl "$$(go run ./e2e/cluster/binaries/build kube)/kubectl" -check
 	go tool gotestsum --format standard-verbose --jsonfile bin/e2e.json --rerun-fails=$(RETRIES) --packages ./e2e/kube -- \
 		-tags kube -count=1 -timeout 3h $(RUN) -args $(ARGS)
 	@go run ./e2e/testreport run bin/e2e.json
 
 e2e-short: ## what CI runs of it, on a new cluster of this machine that is gone afterwards; a cluster that does not come up fails it
-	@scripts/need cluster
+	@hack/scripts/need cluster
 	@go build -o bin/cluster ./e2e/cluster
 	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE) e2e RUN='-run "^($(SHORT))"' ARGS='-kills=3 -rounds=1'
 
 bench: ## compare a volume with a plain directory of the same disk, and with an unsealed one (BENCH='-only w1 -rounds 5')
-	@scripts/need bench
+	@hack/scripts/need bench
 	@$(MAKE) build
 	go build -o bin/bench ./e2e/bench
 	bin/bench $(BENCH)
@@ -186,12 +186,12 @@ sim: ## simulate SEEDS groups of replicas with all faults, from the seed FROM on
 		$(if $(SEED),-sim-seed $(SEED)) $(if $(TWICE),-sim-twice)
 
 posix: ## what POSIX promises of names, modes, owners, times and errors: on ext4, XFS, a volume, and a volume whose sidecar is killed
-	@scripts/need test
+	@hack/scripts/need test
 	go test ./e2e/conformance -run '^TestRuler$$' -count=1 -v
 	go test ./e2e -run '^Test(Posix|Conformance|ConformanceDeath)$$' -count=1 -v -args -many-links
 
 failover: ## the node of a volume with SIZE MiB and FILES files fails ROUNDS times; until it is mounted elsewhere (CHANGED= MiB: a disk comes back)
-	@scripts/need bench
+	@hack/scripts/need bench
 	@$(MAKE) build
 	go build -o bin/bench ./e2e/bench
 	bin/bench failover -rounds $(or $(ROUNDS),20) -size $(or $(SIZE),10) -files $(or $(FILES),0) -changed $(or $(CHANGED),0)
@@ -200,64 +200,64 @@ bench-commit: ## a commit of three replicas without the kernel, beside three bar
 	go test ./e2e/bench/commit -run '^TestCommit$$' -v -count=1 -timeout 1h -args -rounds $(or $(ROUNDS),3) -for $(or $(FOR),3s) -peers $(or $(PEERS),tmpfs) -depths 1,4,16 $(if $(COUNT),-instructions)
 
 bench-tiering: ## snapshots of a PostgreSQL directory beside restic, cold reads beside minio-go, in one bucket: time and bytes (SCALE=45 of pgbench)
-	@scripts/need bench-tiering
+	@hack/scripts/need bench-tiering
 	@$(MAKE) build ALSO=./tiering/bucket/gateway/with-bucket
 	@go run ./e2e/cluster/binaries/build versitygw >/dev/null
 	e2e/bench/tiering.sh
 	go test -tags tiering ./e2e -run '^Test(Tiering|LazyRestore)' -v -count=1 -timeout 30m -args -lazy-scale=$(or $(SCALE),45)
 
 bench-catchup: ## on a quiet machine: replicas under flat-out writes, slow and frozen followers, rebuilds (RUN=, ARGS='-load-for=10m -fs=ext4')
-	@scripts/need test
+	@hack/scripts/need test
 	go test -tags catchup ./e2e -count=1 -v -timeout 6h $(or $(RUN),-run '^TestCatchUp') -args $(ARGS)
 
 bench-small-files: ## CPU time of the bucket commands at 30,000 and 300,000 small files (ARGS='-small-files 10000 -small-rounds 5')
-	@scripts/need test
+	@hack/scripts/need test
 	go test -tags smallfiles ./e2e -run '^TestSmallFileCPU$$' -count=1 -v -timeout 3h -args $(ARGS)
 
 extremes: ## 100,000 open files, a directory of a million entries, a killed write of 1 GiB
-	@scripts/need test
+	@hack/scripts/need test
 	go test ./e2e -run '^Test(ManyOpenFiles|LargeDirectory|KilledInAWrite)$$' -count=1 -v -timeout 60m -args -open-files=100000 -entries=1000000
 
 storm: ## kill -9 the sidecar KILLS times under pgbench, random I/O and a metadata storm; prints the longest pause
-	@scripts/need test
+	@hack/scripts/need test
 	go test ./e2e -run '^TestStorm$$' -count=1 -v -timeout 60m -args -kills=$(KILLS)
 
 fsx: ## OPS random calls on each of SEEDS files, and on trees, compared with a model; kills the sidecar KILLS times in each test (SEED=)
-	@scripts/need test
+	@hack/scripts/need test
 	go test ./e2e/fsx -count=1 -v -parallel 1 -timeout 6h -args -seeds=$(SEEDS) -ops=$(OPS) -kills=$(KILLS) -names=$(OPS) \
 		-rounds=$$((($(SEEDS) + 3) / 4)) $(if $(SEED),-seed=$(SEED))
 
 replication: ## pgbench on three copies for MINUTES while replicas are killed, paused, cut off and restarted; then its node fails (SEED=)
-	@scripts/need test
+	@hack/scripts/need test
 	go test ./e2e -run '^TestPostgresThreeCopies$$' -count=1 -v -timeout 12h -args -minutes=$(MINUTES) $(if $(SEED),-fault-seed=$(SEED))
 
 powercut: ## cut the power of ext4 IMAGES times and of XFS a fifth of that, shut them down, let their disks fail (SEED=)
-	@scripts/need test
+	@hack/scripts/need test
 	go test ./e2e/powercut -count=1 -v -timeout 6h -args -images=$(IMAGES) -xfs-images=$$(($(IMAGES) / 5)) -shutdowns=50 -faults=100 -steps=300 \
 		$(if $(SEED),-seed=$(SEED))
 
 block: ## block volumes: KILLS of the sidecar and a fifth as many lost nodes under pgbench, IMAGES power cuts, MINUTES at a memory limit
-	@scripts/need test
+	@hack/scripts/need test
 	go test ./e2e -run '^TestBlock' -count=1 -v -timeout 12h -args -block-kills=$$(($(KILLS) / 2)) -block-losses=$$(($(KILLS) / 10)) -dirty=$(MINUTES)m
 	go test ./e2e/powercut -run '^TestPowerCutsBlock$$' -count=1 -v -timeout 6h -args -block-images=$$(($(IMAGES) / 2))
 
 realwork: ## Linux and PostgreSQL untarred, built, diffed, in git and rsync on a volume, PostgreSQL's own tests, an LSM tree (WORK=TestTrees)
-	@scripts/need realwork
+	@hack/scripts/need realwork
 	go vet -tags realwork ./e2e
 	go test -tags realwork ./e2e -run '^($(WORK))$$' -v -count=1 -timeout 4h -args -lsm=5000 \
-		-linux="$$(ls /usr/src/linux-source-*.tar.xz | tail -n 1)" -postgres="$$(scripts/sources postgresql-$$(ls /usr/lib/postgresql | sort -V | tail -n 1) .cache/sources)"
+		-linux="$$(ls /usr/src/linux-source-*.tar.xz | tail -n 1)" -postgres="$$(hack/scripts/sources postgresql-$$(ls /usr/lib/postgresql | sort -V | tail -n 1) .cache/sources)"
 
 admission: ## what an admission costs: latency at 50 pods/s, memory and processor time of `remora webhook`, asked as an API server asks it
 	go vet -tags load ./webhook/admission
 	go test -tags load ./webhook/admission -run '^TestLoad$$' -count=1 -v -timeout 10m -args -load=60s
 
 kernels: ## what works on Debian's kernels 5.10, 6.1 and 6.12, each started in qemu: a table (SUITES=bookworm for one)
-	@scripts/need kernels
+	@hack/scripts/need kernels
 	@$(MAKE) build
-	scripts/kernels $(SUITES)
+	hack/scripts/kernels $(SUITES)
 
 fuzz: ## every fuzz target for FUZZTIME each
-	@scripts/fuzz $(FUZZTIME)
+	@hack/scripts/fuzz $(FUZZTIME)
 
 clean: ## remove what was built; data of `make dev` stays
 	rm -rf bin .cache
@@ -268,7 +268,7 @@ STEPS := fmt vet staticcheck errorlint arrows vulns tidy generate docs readme
 .PHONY: $(STEPS)
 
 check: ## gofmt, vet, staticcheck, errorlint, import arrows, known vulnerabilities, go mod tidy, go generate, the docs' links and tables, the README's commands
-	@scripts/need check
+	@hack/scripts/need check
 	@failed=; for step in $(STEPS); do echo "check: $$step"; $(MAKE) $$step || failed="$$failed $$step"; done; \
 	if [ -n "$$failed" ]; then echo "check: FAILED:$$failed (run one alone: make STEP)" >&2; exit 1; fi; echo "check: ok"
 
@@ -291,7 +291,7 @@ arrows: # of docs/architecture.md; without a readable configuration depguard wou
 	case "$$out" in *"default configuration"*) status=1;; esac; exit $$status
 
 vulns:
-	@scripts/vulns $(VULNDB)
+	@hack/scripts/vulns $(VULNDB)
 
 tidy:
 	@go mod tidy -diff
@@ -302,7 +302,7 @@ generate: # nothing that go generate writes may differ from what is here; works 
 	if [ "$$before" != "$$(state | sha256sum)" ]; then echo "go generate changed files:"; git status --short; exit 1; fi
 
 docs: # links, commands, and the tables of flags, annotations and metrics; with -race, which make test has compiled already
-	@go test -race ./cmd/remora ./webhook/spec ./docs/generate -run '^Test(Links|NamedPages|Commands|Flags|(Class)?Documented|MetricsPage)$$'
+	@go test -race ./cmd/remora ./webhook/spec ./hack/docgen -run '^Test(Links|NamedPages|Commands|Flags|(Class)?Documented|MetricsPage)$$'
 
 readme: # types what README.md tells a new user to type on one machine, in a copy of this tree; needs root and /dev/fuse
 	@go vet -tags readme ./e2e/readme

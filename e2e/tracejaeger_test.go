@@ -21,7 +21,7 @@ import (
 // TestTracesInJaeger asks a real Jaeger for the slowest fsync and the slowest read, as its search page does.
 func TestTracesInJaeger(t *testing.T) {
 	pages, otlp := freePort(t), freePort(t)
-	script, err := filepath.Abs("../scripts/with-jaeger")
+	script, err := filepath.Abs("../hack/scripts/with-jaeger")
 	require.NoError(t, err)
 	(&instance{t: t}).program("", os.Environ(), script, pages, otlp, "sh", "-c", "echo ready; read end").
 		dialog().expectWithin("ready", 10*time.Minute)

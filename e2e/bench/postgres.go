@@ -27,7 +27,7 @@ type postgres struct {
 func newPostgres(b *bench, s side) (*postgres, error) {
 	bins, err := filepath.Glob("/usr/lib/postgresql/*/bin")
 	if err != nil || len(bins) == 0 {
-		return nil, errors.New("no /usr/lib/postgresql/*/bin: run scripts/need bench")
+		return nil, errors.New("no /usr/lib/postgresql/*/bin: run hack/scripts/need bench")
 	}
 	p := &postgres{bench: b, bin: slices.Max(bins), data: filepath.Join(s.dir, "pgdata"), run: filepath.Join(b.dir, "pg-"+s.name)}
 	if os.Geteuid() != 0 {

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
-	"github.com/remora-storage/remora/manifests/image"
+	"github.com/remora-storage/remora/hack/image"
 )
 
 // pauseImage makes the image of every pod's sandbox, once; nodes import what lies in images/ when they start.

@@ -1,4 +1,4 @@
-// Command kernels is the first process of a machine that `make kernels` starts with another kernel (scripts/kernels). It loads the modules
+// Command kernels is the first process of a machine that `make kernels` starts with another kernel (hack/scripts/kernels). It loads the modules
 // that it finds, mounts the disk with the programs, tries what docs/requirements.md says of kernels, writes a line for each to the second
 // serial port, and switches the machine off.
 package main

@@ -12,7 +12,7 @@ import (
 	"runtime"
 	"strings"
 
-	"github.com/remora-storage/remora/manifests/image"
+	"github.com/remora-storage/remora/hack/image"
 )
 
 // The images of the tests. The last one has the machine's own PostgreSQL, so there is nothing to download.
@@ -88,7 +88,7 @@ func withLibraries(ctx context.Context, programs ...string) ([]image.File, error
 func postgresFiles(ctx context.Context) ([]image.File, error) {
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
-		return nil, fmt.Errorf("no /usr/lib/postgresql/*/bin/initdb: run scripts/need cluster (%w)", err)
+		return nil, fmt.Errorf("no /usr/lib/postgresql/*/bin/initdb: run hack/scripts/need cluster (%w)", err)
 	}
 	bin := filepath.Dir(found[len(found)-1])
 	version := filepath.Base(filepath.Dir(bin))

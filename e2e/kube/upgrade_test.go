@@ -91,7 +91,7 @@ func (s *space) loadReleased(image string) {
 	}{
 		{s.k.root, []string{"git", "-c", "safe.directory=*", "archive", "-o", filepath.Join(dir, "tree.tar"), *released}},
 		{tree, []string{"tar", "-xf", filepath.Join(dir, "tree.tar")}},
-		{tree, []string{"go", "run", "./manifests/image/build", "-name", image, "-arch", runtime.GOARCH, "-o", archive}},
+		{tree, []string{"go", "run", "./hack/image/build", "-name", image, "-arch", runtime.GOARCH, "-o", archive}},
 	} {
 		cmd := exec.CommandContext(s.t.Context(), c.args[0], c.args[1:]...)
 		cmd.Dir = c.dir

@@ -17,9 +17,9 @@ func runCI(t *testing.T, makeScript string, env ...string) (targets []string, ou
 	ci, err := os.ReadFile("../../.ci/run")
 	require.NoError(t, err)
 	for name, text := range map[string]string{
-		".ci/run":      string(ci),
-		"scripts/need": "#!/bin/sh\n",
-		"fake/make":    "#!/bin/sh\necho $1 >>targets\n" + makeScript,
+		".ci/run":           string(ci),
+		"hack/scripts/need": "#!/bin/sh\n",
+		"fake/make":         "#!/bin/sh\necho $1 >>targets\n" + makeScript,
 	} {
 		require.NoError(t, os.MkdirAll(filepath.Join(root, filepath.Dir(name)), 0o755))
 		require.NoError(t, os.WriteFile(filepath.Join(root, name), []byte(text), 0o755))

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/remora-storage/remora/manifests/image"
+	"github.com/remora-storage/remora/hack/image"
 )
 
 // PackageStatusDir of the image has the control file of each Debian package in it.
@@ -25,7 +25,7 @@ func blockTools(arch string) ([]image.File, error) {
 		return nil, nil
 	}
 	var said bytes.Buffer
-	cmd := exec.Command("scripts/block-tools", arch)
+	cmd := exec.Command("hack/scripts/block-tools", arch)
 	cmd.Stderr = &said
 	dir, err := cmd.Output()
 	if err != nil {
@@ -67,7 +67,7 @@ func (p packages) take(path string) error {
 		}
 		return err
 	}
-	return fmt.Errorf("no package in %s has %s; add it in scripts/block-tools", p.dir, filepath.Base(path))
+	return fmt.Errorf("no package in %s has %s; add it in hack/scripts/block-tools", p.dir, filepath.Base(path))
 }
 
 // credit adds a package's licence, and its version where scanners of images look for it.

@@ -9,14 +9,14 @@ import (
 
 // TestMetricsPage: docs/metrics.md has the metrics that the programs register, as they describe them.
 func TestMetricsPage(t *testing.T) {
-	page, err := os.ReadFile("../metrics.md")
+	page, err := os.ReadFile("../../docs/metrics.md")
 	require.NoError(t, err)
 	all, err := registered()
 	require.NoError(t, err)
 	require.Equal(t, metric{"histogram", "volume, op", "Time from reading a FUSE request to answering it."}, all["remora_fuse_request_duration_seconds"])
 	text, err := fill(string(page), all)
 	require.NoError(t, err)
-	require.Equal(t, text, string(page), "the page is another one than the code makes: run go generate ./docs/generate")
+	require.Equal(t, text, string(page), "the page is another one than the code makes: run go generate ./hack/docgen")
 }
 
 func TestFill(t *testing.T) {

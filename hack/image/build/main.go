@@ -1,7 +1,7 @@
 // Command build makes Remora's image: the static programs (remora, and remora-init that runs it) for every
 // architecture, the authorities that TLS trusts, mkfs and fsck for block volumes, and nothing else.
 //
-//	go run ./manifests/image/build -name remora:dev -arch amd64,arm64 -o bin/remora-image.tar
+//	go run ./hack/image/build -name remora:dev -arch amd64,arm64 -o bin/remora-image.tar
 package main
 
 import (
@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/remora-storage/remora/manifests/image"
-	"github.com/remora-storage/remora/manifests/programs"
+	"github.com/remora-storage/remora/hack/image"
+	"github.com/remora-storage/remora/hack/programs"
 )
 
 func main() {

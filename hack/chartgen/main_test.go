@@ -29,7 +29,7 @@ import (
 
 // valuesWith returns the chart's own values but for those that are given.
 func valuesWith(t *testing.T, given map[string]any) map[string]any {
-	defaults, err := os.ReadFile("../values.yaml")
+	defaults, err := os.ReadFile("../../manifests/chart/values.yaml")
 	require.NoError(t, err)
 	var values map[string]any
 	require.NoError(t, yaml.Unmarshal(defaults, &values))
@@ -93,7 +93,7 @@ func render(t *testing.T, text string, given map[string]any) map[string]map[stri
 
 // the returns a template of the chart.
 func the(t *testing.T, name string) string {
-	text, err := os.ReadFile("../templates/" + name)
+	text, err := os.ReadFile("../../manifests/chart/templates/" + name)
 	require.NoError(t, err)
 	return string(text)
 }
@@ -192,7 +192,7 @@ func TestValues(t *testing.T) {
 
 // problems returns what the schema says about values, as Helm asks it.
 func problems(t *testing.T, given map[string]any) string {
-	text, err := os.ReadFile("../values.schema.json")
+	text, err := os.ReadFile("../../manifests/chart/values.schema.json")
 	require.NoError(t, err)
 	var s spec.Schema
 	require.NoError(t, json.Unmarshal(text, &s))
@@ -286,7 +286,7 @@ func TestKubeletsFolder(t *testing.T) {
 	usual, err := json.Marshal(render(t, text, nil)[id])
 	require.NoError(t, err)
 	for name, dir := range map[string]string{"k0s": "/var/lib/k0s/kubelet", "microk8s": "/var/snap/microk8s/common/var/lib/kubelet"} {
-		component, err := os.ReadFile("../../components/" + name + "/kustomization.yaml")
+		component, err := os.ReadFile("../../manifests/components/" + name + "/kustomization.yaml")
 		require.NoError(t, err)
 		var k struct{ Patches []struct{ Patch string } }
 		require.NoError(t, yaml.Unmarshal(component, &k))

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/manifests/image"
+	"github.com/remora-storage/remora/hack/image"
 )
 
 func TestTheBillHasDebianPackages(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/remora-storage/remora/manifests/image"
+	"github.com/remora-storage/remora/hack/image"
 )
 
 // Names returns the programs, as they are called below cmd.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/remora-storage/remora/manifests/image"
-	"github.com/remora-storage/remora/manifests/programs"
+	"github.com/remora-storage/remora/hack/image"
+	"github.com/remora-storage/remora/hack/programs"
 )
 
 // debianPackages lists the packages of which the image has files.

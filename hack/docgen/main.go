@@ -27,11 +27,11 @@ import (
 	"github.com/remora-storage/remora/webhook/admission"
 )
 
-//go:generate go run . ../metrics.md
+//go:generate go run . ../../docs/metrics.md
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
-		fmt.Fprintln(os.Stderr, "docs/generate:", err)
+		fmt.Fprintln(os.Stderr, "hack/docgen:", err)
 		os.Exit(1)
 	}
 }

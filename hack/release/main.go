@@ -1,7 +1,7 @@
 // Command release makes what people install of a version: static programs, the image, the Helm chart, the manifests, a list of what is in
 // them, and their checksums. The same commit and the same Go make the same bytes, in any folder:
 //
-//	go run ./manifests/release -version v1.2.3 -arch amd64,arm64 -o bin/release
+//	go run ./hack/release -version v1.2.3 -arch amd64,arm64 -o bin/release
 package main
 
 import (
@@ -14,8 +14,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/remora-storage/remora/manifests/image"
-	"github.com/remora-storage/remora/manifests/programs"
+	"github.com/remora-storage/remora/hack/image"
+	"github.com/remora-storage/remora/hack/programs"
 )
 
 const sums = "SHA256SUMS"

@@ -29,7 +29,7 @@ func TestAlerts(t *testing.T) {
 		}
 	}
 	require.NoError(t, json.Unmarshal(rule.Spec, &spec))
-	cases, page := read(t, "testdata/alerts.yaml"), read(t, "../metrics.md")
+	cases, page := read(t, "testdata/alerts.yaml"), read(t, "../../docs/metrics.md")
 	for _, group := range spec.Groups {
 		for _, r := range group.Rules {
 			requireExported(t, r.Expr+" "+r.Annotations.Summary)
@@ -84,7 +84,7 @@ func requireExported(t *testing.T, expr string) {
 func promtool(t *testing.T, files map[string][]byte, args ...string) {
 	t.Helper()
 	_, err := exec.LookPath("promtool")
-	require.NoError(t, err, "scripts/need test installs it")
+	require.NoError(t, err, "hack/scripts/need test installs it")
 	cmd := exec.CommandContext(t.Context(), "promtool", args...)
 	cmd.Dir = t.TempDir()
 	for name, content := range files {

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/remora-storage/remora/manifests/programs"
+	"github.com/remora-storage/remora/hack/programs"
 )
 
 // roots is the module of the authorities in the image, which no program links.
