@@ -68,7 +68,7 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 
 # `make test` leaves to `make test-long` the tests that internal/longtest marks, and these packages.
 # Their tests need a program that takes minutes to build: a Kubernetes API server or an S3 gateway.
-BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./tiering/bucket/gateway/with-bucket
+BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./e2e/gateway/with-bucket
 
 # The tests of `make e2e` that CI runs: one of each kind of workload, sidecars killed, a node lost, what is refused and what is left alone.
 SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies|TestObserve
@@ -86,7 +86,7 @@ build: ## build bin/remora, and bin/remora-cluster, which talks to an API server
 
 dev: ## run an annotated StatefulSet and an S3 bucket on this machine, no Kubernetes (DIR=, F=, BUCKET=URL of another bucket); Ctrl-C stops it
 	@hack/scripts/need dev
-	@$(MAKE) build ALSO=$(if $(BUCKET),,./tiering/bucket/gateway/with-bucket)
+	@$(MAKE) build ALSO=$(if $(BUCKET),,./e2e/gateway/with-bucket)
 	exec $(if $(BUCKET),,bin/with-bucket $(DIR)/bucket) bin/remora dev --dir $(DIR) --ui $(UI) $(FLAGS) --bucket $(or $(BUCKET),BUCKET) $(foreach f,$(F),-f $(f))
 
 .PHONY: traces test-traces
@@ -201,7 +201,7 @@ bench-commit: ## a commit of three replicas without the kernel, beside three bar
 
 bench-tiering: ## snapshots of a PostgreSQL directory beside restic, cold reads beside minio-go, in one bucket: time and bytes (SCALE=45 of pgbench)
 	@hack/scripts/need bench-tiering
-	@$(MAKE) build ALSO=./tiering/bucket/gateway/with-bucket
+	@$(MAKE) build ALSO=./e2e/gateway/with-bucket
 	@go run ./e2e/cluster/binaries/build versitygw >/dev/null
 	e2e/bench/tiering.sh
 	go test -tags tiering ./e2e -run '^Test(Tiering|LazyRestore)' -v -count=1 -timeout 30m -args -lazy-scale=$(or $(SCALE),45)

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/remora-storage/remora/dev"
-	"github.com/remora-storage/remora/internal/bucketrepair"
+	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"

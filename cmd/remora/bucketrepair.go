@@ -14,7 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/dev"
-	"github.com/remora-storage/remora/internal/bucketrepair"
+	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/recoverykey"
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/dev"
-	"github.com/remora-storage/remora/internal/bucketrepair"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"

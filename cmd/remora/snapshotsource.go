@@ -13,9 +13,9 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/dev"
-	"github.com/remora-storage/remora/internal/bucketrepair"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
+	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/recoverykey"

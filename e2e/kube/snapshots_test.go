@@ -25,7 +25,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
-	"github.com/remora-storage/remora/tiering/bucket/gateway"
+	"github.com/remora-storage/remora/e2e/gateway"
 )
 
 // backup is a bucket on this machine that checks signatures, and a recovery key.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/e2e/planted"
+	"github.com/remora-storage/remora/internal/planted"
 )
 
 // edit changes one place of the source.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/e2e/planted"
+	"github.com/remora-storage/remora/internal/planted"
 )
 
 // TestPlantedBugs builds the tests of snapshots with one bug at a time (go test -overlay), and each must be

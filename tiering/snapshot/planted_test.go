@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/e2e/planted"
+	"github.com/remora-storage/remora/internal/planted"
 )
 
 // TestPlantedBugs puts one bug at a time into frozen states, and the test beside it must find that. T1: a

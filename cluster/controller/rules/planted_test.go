@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/e2e/planted"
+	"github.com/remora-storage/remora/internal/planted"
 )
 
 // TestPlantedBugs: each promise of copies in a cluster has a test that notices when it is broken.

@@ -126,9 +126,9 @@ func CertManager(ctx context.Context, progress io.Writer) (program, definitions 
 	return filepath.Join(dir, string(certManager)), filepath.Join(strings.TrimSpace(string(module)), "deploy", "crds"), nil
 }
 
-// Bucket returns the program versitygw of the module tiering/bucket/gateway/versitygw, built if it is not there yet.
+// Bucket returns the program versitygw of the module e2e/gateway/versitygw, built if it is not there yet.
 func Bucket(ctx context.Context, progress io.Writer) (program string, err error) {
-	return tool(ctx, progress, VersityGW, "tiering/bucket/gateway/versitygw")
+	return tool(ctx, progress, VersityGW, "e2e/gateway/versitygw")
 }
 
 // TraceStore returns Jaeger, of the module e2e/jaeger, likewise.

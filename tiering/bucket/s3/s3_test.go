@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
+	"github.com/remora-storage/remora/e2e/gateway"
 	"github.com/remora-storage/remora/tiering/bucket/buckettest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
-	"github.com/remora-storage/remora/tiering/bucket/gateway"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 

@@ -22,7 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
-	"github.com/remora-storage/remora/tiering/bucket/gateway"
+	"github.com/remora-storage/remora/e2e/gateway"
 )
 
 func main() {

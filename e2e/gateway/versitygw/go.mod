@@ -1,5 +1,5 @@
 // The program versitygw, an S3 gateway, for tests and `make dev`. It is built, and not linked.
-module github.com/remora-storage/remora/tiering/bucket/gateway/versitygw
+module github.com/remora-storage/remora/e2e/gateway/versitygw
 
 go 1.26.0
 
