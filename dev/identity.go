@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/internal/identity"
 )
 
 // issuer gives every process of dev the certificate that it shows to others: dev has an authority of its own, DIR/ca.

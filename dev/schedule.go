@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/schedule"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/resolve"
-	"github.com/remora-storage/remora/tiering/schedule"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 

@@ -7,9 +7,9 @@ import (
 	"fmt"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/sidecar/authority"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	transition "github.com/remora-storage/remora/volume"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 )
 
 const (

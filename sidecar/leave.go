@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 	"github.com/remora-storage/remora/sidecar/status"
 )

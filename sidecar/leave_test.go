@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/sidecar/identity"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/internal/identity"
 	transition "github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/volumetest"
 )

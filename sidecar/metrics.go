@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 	"github.com/remora-storage/remora/sidecar/status"
 )

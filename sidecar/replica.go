@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 )
 
 // createReplica makes an empty replica of a volume, durably.

@@ -35,7 +35,7 @@ import (
 	"github.com/remora-storage/remora/cluster/controller"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/e2e/cluster/apiserver"
-	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/volumetest"

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/volume/health"
 )
 

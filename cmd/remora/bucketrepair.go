@@ -14,9 +14,9 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
-	"github.com/remora-storage/remora/tiering/recoverykey"
 )
 
 // repairFlags are the flags of `remora bucket repair`.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/check"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
 
 func dumpCommand() *cobra.Command {

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/inventory"
-	"github.com/remora-storage/remora/tiering/recoverykey"
 )
 
 func keyCommand() *cobra.Command {

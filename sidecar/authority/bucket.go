@@ -3,7 +3,7 @@ package authority
 import (
 	"context"
 
-	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/internal/identity"
 )
 
 // BucketDesk is a Desk for volumes with snapshots in a bucket, too. Its methods return ErrRefused.

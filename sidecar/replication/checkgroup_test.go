@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
@@ -19,7 +20,6 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/check"
 	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
 
 // aheadOfCommit is in the note about entries that a replica had applied beyond its commit index.

@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/failstop"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
 
 // A replica of a group of several that is opened as a group of one would commit alone, and forget who the members are with its next checkpoint.

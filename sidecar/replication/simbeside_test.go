@@ -3,7 +3,7 @@ package replication
 import (
 	"context"
 
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 )
 
 // A group of one beside the replica, on the same disk and in the same journal, on every node: what one of the two gives back of the journal

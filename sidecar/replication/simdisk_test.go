@@ -5,10 +5,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
 
 // Faults of disks that work (-sim-disks): one bit of content turns over, and scrubs find it and heal it; and a disk is full for a while.

@@ -22,14 +22,14 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/recoverykey"
+	"github.com/remora-storage/remora/internal/schedule"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
-	"github.com/remora-storage/remora/tiering/recoverykey"
-	"github.com/remora-storage/remora/tiering/schedule"
 )
 
 var seeds = flag.Int("seeds", 20, "histories with faults of TestFaults")

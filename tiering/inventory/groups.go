@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/remora-storage/remora/internal/schedule"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
-	"github.com/remora-storage/remora/tiering/schedule"
 )
 
 // ErrExists: another group has the name.

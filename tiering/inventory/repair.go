@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
-	"github.com/remora-storage/remora/tiering/recoverykey"
 )
 
 // Evidence is what the other objects of one volume imply about the inventory.

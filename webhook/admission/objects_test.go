@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
-	"github.com/remora-storage/remora/tiering/recoverykey"
+	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/tiering/recoverykey"
+	"github.com/remora-storage/remora/internal/recoverykey"
 )
 
 // BucketVariable tells a sidecar the BucketUse of its volumes, as JSON by volume. Like TracePolicyVariable

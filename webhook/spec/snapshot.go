@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/tiering/schedule"
+	"github.com/remora-storage/remora/internal/schedule"
 )
 
 // CheckSnapshotName refuses what cannot follow the @ of a snapshot.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/sidecar/authority"
-	"github.com/remora-storage/remora/tiering/recoverykey"
 	"github.com/remora-storage/remora/volume/health"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/cluster/node/kube"
-	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
 )

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/cluster/node/ledger"
+	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/sidecar/authority"
-	"github.com/remora-storage/remora/sidecar/identity"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 

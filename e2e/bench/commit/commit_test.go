@@ -26,8 +26,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/e2e/bench/quorum"
+	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/sidecar/identity"
 )
 
 var (

@@ -20,12 +20,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/sidecar/heap"
-	"github.com/remora-storage/remora/sidecar/identity"
 	"github.com/remora-storage/remora/sidecar/replication"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 )
 

@@ -3,8 +3,8 @@ package check
 import (
 	"slices"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
 
 // Advice for each class of finding. None of it deletes data that can still be read.

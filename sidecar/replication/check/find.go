@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
 
 // target is a disk directory and which of its replicas to look at.

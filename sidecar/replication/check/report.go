@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
 
 // Finding is one thing that is not as it should be.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
 
 // TestTornSuperblock: a power cut between the sectors of a checkpoint's superblock is no finding.

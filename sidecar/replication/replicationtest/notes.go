@@ -12,9 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/replication/diskdir"
 )
 
 // Notes are what a history writes down while it runs, for others to check what the disk has after its end: a process that died

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/internal/identity"
 )
 
 // onNodes are a process that listens on n2, and one on n1 that does not, whose clock is ahead.

@@ -11,7 +11,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/internal/identity"
 )
 
 // Identity is who a peer's certificate says it is.

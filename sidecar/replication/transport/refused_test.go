@@ -21,7 +21,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/internal/identity"
 )
 
 // rogue dials a peer with any certificate, and checks nothing.

@@ -8,7 +8,7 @@ import (
 	"net"
 	"slices"
 
-	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/internal/identity"
 )
 
 // Protocols (ALPN). A version that changes what is on the wire has a new name, and an end that knows both offers both.

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/remora-storage/remora/sidecar/identity"
+	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
