@@ -15,7 +15,7 @@ JAEGER_PORT ?= 16686
 OTLP_PORT ?= 4318
 # Another bucket than the one that `make dev` starts; tests of buckets run on it, too.
 BUCKET ?=
-# Packages that `make build` builds besides: one run of go build takes less time than two.
+# Additional packages for `make build`. The former path of e2e/gateway is accepted, too.
 ALSO ?=
 # Variables of `make test`: packages, flags of go test (RUN='-run TestX -count=1'; then no test is left out).
 PKG ?= ./...
@@ -81,7 +81,7 @@ help: ## list the commands
 
 build: ## build bin/remora, and bin/remora-cluster, which talks to an API server and is bin/kubectl-remora, too
 	@hack/scripts/need build
-	CGO_ENABLED=0 go build -trimpath -ldflags "$(STAMP)" -o bin/ ./cmd/remora ./cmd/remora-cluster $(ALSO)
+	CGO_ENABLED=0 go build -trimpath -ldflags "$(STAMP)" -o bin/ ./cmd/remora ./cmd/remora-cluster $(ALSO:./tiering/bucket/gateway/%=./e2e/gateway/%)
 	@ln -sf remora-cluster bin/kubectl-remora
 
 dev: ## run an annotated StatefulSet and an S3 bucket on this machine, no Kubernetes (DIR=, F=, BUCKET=URL of another bucket); Ctrl-C stops it

@@ -29,7 +29,7 @@ const defaultDir = "./.remora-dev"
 func devCommand() *cobra.Command {
 	var files []string
 	var bucketURL string
-	var ui ui.Config
+	var page ui.Config
 	cfg := dev.Config{}
 	cmd := &cobra.Command{
 		Use:   "dev [-f FILE]... [FILE...]",
@@ -50,10 +50,10 @@ stops; the next start on the same DIR finds the data again. Root is needed.`,
 			if cfg.Bucket, err = devBucket(bucketURL); err != nil {
 				return err
 			}
-			return runDev(cmd, cfg, ui, append(files, args...))
+			return runDev(cmd, cfg, page, append(files, args...))
 		},
 	}
-	pageFlags(cmd, &ui)
+	pageFlags(cmd, &page)
 	f := cmd.Flags()
 	f.StringArrayVarP(&files, "file", "f", nil, "manifest `FILE`, - for stdin; may be repeated (default: an example StatefulSet)")
 	f.StringVar(&cfg.Dir, "dir", defaultDir, "keep data, sockets, logs and mounts in `DIR`; made if missing")
@@ -69,7 +69,7 @@ stops; the next start on the same DIR finds the data again. Root is needed.`,
 	return cmd
 }
 
-func runDev(cmd *cobra.Command, cfg dev.Config, ui ui.Config, names []string) error {
+func runDev(cmd *cobra.Command, cfg dev.Config, page ui.Config, names []string) error {
 	if err := telemetry.CheckEndpoint(cfg.OTLP); err != nil {
 		return fmt.Errorf("--otlp-endpoint: %w", err)
 	}
@@ -98,7 +98,7 @@ func runDev(cmd *cobra.Command, cfg dev.Config, ui ui.Config, names []string) er
 		defer stop()
 	}
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a reader of the log that goes away is none
-	return runDevWithPage(ctx, cfg, ui)
+	return runDevWithPage(ctx, cfg, page)
 }
 
 // manifests returns what reads and injects the named manifests, as often as it is called. Standard input is read once.

@@ -27,25 +27,25 @@ func (t *devTarget) Open(ctx context.Context) (observe.Sidecars, string, error) 
 	return s, s.Namespace, err
 }
 
-func pageFlags(cmd *cobra.Command, ui *ui.Config) {
-	cmd.Flags().StringVar(&ui.Listen, "ui", "", "serve the page of volumes at `HOST:PORT`; port 0 is any free one")
-	cmd.Flags().StringVar(&ui.Jaeger, "jaeger", "", observe.JaegerUsage)
+func pageFlags(cmd *cobra.Command, page *ui.Config) {
+	cmd.Flags().StringVar(&page.Listen, "ui", "", "serve the page of volumes at `HOST:PORT`; port 0 is any free one")
+	cmd.Flags().StringVar(&page.Jaeger, "jaeger", "", observe.JaegerUsage)
 }
 
 // runDevWithPage serves the page of the first workload's namespace meanwhile, if it is asked for.
-func runDevWithPage(ctx context.Context, cfg dev.Config, ui ui.Config) error {
-	if ui.Listen != "" && len(cfg.Workloads) > 0 {
-		ui.Namespace = cfg.Workloads[0].Namespace
-		ui.Sidecars = dev.Sidecars{Dir: cfg.Dir, Namespace: ui.Namespace}
-		server, err := ui.Open(ui)
+func runDevWithPage(ctx context.Context, cfg dev.Config, page ui.Config) error {
+	if page.Listen != "" && len(cfg.Workloads) > 0 {
+		page.Namespace = cfg.Workloads[0].Namespace
+		page.Sidecars = dev.Sidecars{Dir: cfg.Dir, Namespace: page.Namespace}
+		server, err := ui.Open(page)
 		if err != nil {
 			return err
 		}
 		defer server.Close()
 		cfg.Links = append(cfg.Links, "Page of volumes: "+server.URL)
 	}
-	if ui.Jaeger != "" {
-		cfg.Links = append(cfg.Links, "Jaeger: "+ui.SearchURL(ui.Jaeger, ""))
+	if page.Jaeger != "" {
+		cfg.Links = append(cfg.Links, "Jaeger: "+ui.SearchURL(page.Jaeger, ""))
 	}
 	return dev.Run(ctx, cfg)
 }

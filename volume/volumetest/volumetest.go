@@ -13,7 +13,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -48,7 +47,7 @@ type API struct {
 // Volume reads it.
 func (a *API) Volume(context.Context, string, string) (*v1alpha1.VolumeObject, error) {
 	if a.Away != nil || a.Object == nil {
-		return nil, cmp.Or(a.Away, kube.ErrNotFound)
+		return nil, cmp.Or(a.Away, volume.ErrNotFound)
 	}
 	return a.Object.DeepCopy(), nil
 }
@@ -56,7 +55,7 @@ func (a *API) Volume(context.Context, string, string) (*v1alpha1.VolumeObject, e
 // CreateVolume makes it.
 func (a *API) CreateVolume(ctx context.Context, o *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
 	if a.Away != nil || a.Object != nil {
-		return nil, cmp.Or(a.Away, kube.ErrConflict)
+		return nil, cmp.Or(a.Away, volume.ErrConflict)
 	}
 	a.Object = o.DeepCopy()
 	a.Object.UID = types.UID(fmt.Sprint("made-", a.Writes))
@@ -66,7 +65,7 @@ func (a *API) CreateVolume(ctx context.Context, o *v1alpha1.VolumeObject) (*v1al
 // UpdateVolume is a compare-and-swap.
 func (a *API) UpdateVolume(ctx context.Context, o *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
 	if was, err := a.Volume(ctx, o.Namespace, o.Name); err != nil || was.ResourceVersion != o.ResourceVersion {
-		return nil, cmp.Or(err, kube.ErrConflict)
+		return nil, cmp.Or(err, volume.ErrConflict)
 	}
 	a.Writes++
 	a.Object = o.DeepCopy()

@@ -17,6 +17,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/remora-storage/remora/volume"
 )
 
 // callTimeout bounds one request.
@@ -26,13 +28,13 @@ const callTimeout = 10 * time.Second
 const maxAnswer = 32 << 20
 
 // ErrNotFound: there is no such object.
-var ErrNotFound = errors.New("not found")
+var ErrNotFound = volume.ErrNotFound
 
 // ErrRefused: the API server answered, and changed nothing. ErrNotFound and ErrConflict are refusals, too.
 var ErrRefused = errors.New("refused")
 
 // ErrConflict: the object is there already, or has changed since it was read.
-var ErrConflict = errors.New("changed meanwhile")
+var ErrConflict = volume.ErrConflict
 
 var errBadRequest = errors.New("not understood")
 
