@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -136,9 +137,18 @@ func away(what string, err error) error {
 	return status.Errorf(codes.Unavailable, "%s: %v", what, err)
 }
 
+// admitter decides which volumes a pod may use, and claims their Volume objects for the pod.
+type admitter struct {
+	cfg    *Config
+	events *eventRecorder
+	disks  *diskDirs
+	copies *copies.Service // nil without Config.Cluster
+	quit   chan struct{}   // closed at shutdown, to end waits for a terminating pod
+}
+
 // identify asks the API server who the pod is, and refuses one that is not what the kubelet or its author say.
-func (n *node) identify(ctx context.Context, id podID) (*corev1.Pod, *corev1.Namespace, error) {
-	pod, err := n.cfg.API.Pod(ctx, id.Namespace, id.Name)
+func (ad *admitter) identify(ctx context.Context, id podID) (*corev1.Pod, *corev1.Namespace, error) {
+	pod, err := ad.cfg.API.Pod(ctx, id.Namespace, id.Name)
 	switch {
 	case errors.Is(err, kube.ErrNotFound):
 		return nil, nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s does not exist (any more)", id.Namespace, id.Name)
@@ -146,10 +156,10 @@ func (n *node) identify(ctx context.Context, id podID) (*corev1.Pod, *corev1.Nam
 		return nil, nil, away("read the pod", err)
 	case string(pod.UID) != id.UID:
 		return nil, nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s is %s by now, not %s", id.Namespace, id.Name, pod.UID, id.UID)
-	case pod.Spec.NodeName != n.cfg.Node:
-		return nil, nil, status.Errorf(codes.PermissionDenied, "pod %s/%s is on node %q, and this is %q", id.Namespace, id.Name, pod.Spec.NodeName, n.cfg.Node)
+	case pod.Spec.NodeName != ad.cfg.Node:
+		return nil, nil, status.Errorf(codes.PermissionDenied, "pod %s/%s is on node %q, and this is %q", id.Namespace, id.Name, pod.Spec.NodeName, ad.cfg.Node)
 	}
-	ns, err := n.cfg.API.Namespace(ctx, id.Namespace)
+	ns, err := ad.cfg.API.Namespace(ctx, id.Namespace)
 	if err != nil {
 		return nil, nil, away("read the namespace", err)
 	}
@@ -241,13 +251,13 @@ func cutFlag(arg, name string) (string, bool) {
 }
 
 // admit finds out what a pod may have, and claims it.
-func (n *node) admit(ctx context.Context, id podID) (*admission, error) {
-	pod, namespace, err := n.identify(ctx, id)
+func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
+	pod, namespace, err := ad.identify(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	want := wanted
-	if n.hold {
+	if ad.cfg.privileged {
 		want = func(pod *corev1.Pod) ([]spec.Volume, error) { return injected(pod, "privileged") }
 	}
 	volumes, err := want(pod)
@@ -255,15 +265,15 @@ func (n *node) admit(ctx context.Context, id podID) (*admission, error) {
 		return nil, refuse("NotInjected", codes.FailedPrecondition,
 			"pod %s/%s %v: it was not injected, or was changed afterwards; delete it, so that its controller makes it anew", id.Namespace, id.Name, err)
 	}
-	if err := n.checkIDMap(pod, volumes); err != nil { // before a new Volume ties the pod to this node
+	if err := ad.checkIDMap(pod, volumes); err != nil { // before a new Volume ties the pod to this node
 		return nil, err
 	}
-	slots, workload, err := n.slots(ctx, pod, volumes)
+	slots, workload, err := ad.slots(ctx, pod, volumes)
 	if err != nil {
 		return nil, err
 	}
-	a, err := n.claim(ctx, claimant{id, workload, string(namespace.UID), spec.ReplacedClaims(&pod.ObjectMeta)}, slots, volumes)
-	if err == nil && !n.hold {
+	a, err := ad.claim(ctx, claimant{id, workload, string(namespace.UID), spec.ReplacedClaims(&pod.ObjectMeta)}, slots, volumes)
+	if err == nil && !ad.cfg.privileged {
 		a.User, a.UserNamespace, a.FSGroup = userOf(pod), spec.UserNamespace(&pod.Spec), fsGroupOf(pod)
 	}
 	return a, err
@@ -274,18 +284,18 @@ func (n *node) admit(ctx context.Context, id podID) (*admission, error) {
 const leaveTime = time.Minute
 
 // admitNext is admit, and waits for a predecessor of the pod that is being deleted.
-func (n *node) admitNext(ctx context.Context, id podID) (*admission, error) {
+func (ad *admitter) admitNext(ctx context.Context, id podID) (*admission, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaveTime)
 	defer cancel()
 	pause := firstTry
 	for {
-		a, err := n.admit(ctx, id)
+		a, err := ad.admit(ctx, id)
 		var why *refusal
 		if !errors.As(err, &why) || !why.soon {
 			return a, err
 		}
 		select {
-		case <-n.quit:
+		case <-ad.quit:
 			return nil, err
 		case <-ctx.Done():
 			return nil, refuse(why.reason, codes.FailedPrecondition, "%s; it is being deleted, and was not gone within %v: see what its containers still do", status.Convert(why.err).Message(), leaveTime)
@@ -297,12 +307,12 @@ func (n *node) admitNext(ctx context.Context, id podID) (*admission, error) {
 
 // slots are the names that the pod's volumes may have behind "<volume>-": the pod's own, or, where pods come and go under names of their own,
 // those that its workload gives them one after another.
-func (n *node) slots(ctx context.Context, pod *corev1.Pod, volumes []spec.Volume) (_ []string, workload string, _ error) {
+func (ad *admitter) slots(ctx context.Context, pod *corev1.Pod, volumes []spec.Volume) (_ []string, workload string, _ error) {
 	names := make([]string, len(volumes))
 	for i, v := range volumes {
 		names[i] = v.Name
 	}
-	owners := spec.Owners{API: n.cfg.API}
+	owners := spec.Owners{API: ad.cfg.API}
 	slot, err := owners.Slot(ctx, pod, names)
 	if err == nil && slot.Name != "" {
 		return []string{slot.Name}, workloadOf(pod, slot), nil

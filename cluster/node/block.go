@@ -15,10 +15,10 @@ import (
 
 // checkMode refuses what the Volume object, nil for a new one, shows to be wrong. Whether a volume has files,
 // only its sidecar sees.
-func (n *node) checkMode(o *v1alpha1.VolumeObject, v spec.Volume) error {
-	if v.Mode == spec.ModeBlock && n.cfg.NoBlockVolumes {
+func (ad *admitter) checkMode(o *v1alpha1.VolumeObject, v spec.Volume) error {
+	if v.Mode == spec.ModeBlock && ad.cfg.NoBlockVolumes {
 		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: mode block is turned off on node %s "+
-			"(--no-block-volumes); use mode filesystem, or ask the administrator", v.Name, n.cfg.Node)
+			"(--no-block-volumes); use mode filesystem, or ask the administrator", v.Name, ad.cfg.Node)
 	}
 	if o == nil || o.Status.FSType == "" {
 		return nil
@@ -58,7 +58,7 @@ func (p *pod) diskSize(volume string) int64 {
 }
 
 func (n *node) diskFailed(p *pod, volume string, err *block.Error) {
-	n.tell(p.id, true, string(err.Reason), fmt.Sprintf("volume %s: %v", volume, err))
+	n.events.tell(p.id, true, string(err.Reason), fmt.Sprintf("volume %s: %v", volume, err))
 }
 
 // mountPoints are the folders that the pod's volumes need in privileged mode.

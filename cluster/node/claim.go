@@ -34,11 +34,11 @@ type claimant struct {
 
 // claim gives the pod the Volumes of one slot: its own; or those of a pod that is gone, whose replicas are here; or new ones. It never makes
 // a new Volume while one that the pod could have waits on another node.
-func (n *node) claim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
+func (ad *admitter) claim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
 	var err error
 	for range claimTries {
 		var a *admission
-		if a, err = n.tryClaim(ctx, id, slots, want); err == nil || !errors.Is(err, kube.ErrConflict) {
+		if a, err = ad.tryClaim(ctx, id, slots, want); err == nil || !errors.Is(err, kube.ErrConflict) {
 			return a, err
 		}
 	}
@@ -56,12 +56,12 @@ type slot struct {
 	far     error                    // a replica is on another node
 }
 
-func (n *node) tryClaim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
+func (ad *admitter) tryClaim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
 	var here, missing *slot
 	var busy *refusal
 	var far error
 	for _, name := range slots {
-		s, err := n.look(ctx, id.podID, name, want)
+		s, err := ad.look(ctx, id.podID, name, want)
 		if err != nil {
 			return nil, err
 		}
@@ -73,7 +73,7 @@ func (n *node) tryClaim(ctx context.Context, id claimant, slots []string, want [
 		case s.far != nil:
 			far = s.far
 		case s.mine:
-			return n.take(ctx, id, s, want)
+			return ad.take(ctx, id, s, want)
 		case s.missing && missing == nil:
 			missing = s
 		case !s.missing && (here == nil || s.near && !here.near):
@@ -85,20 +85,20 @@ func (n *node) tryClaim(ctx context.Context, id claimant, slots []string, want [
 	}
 	switch {
 	case here != nil:
-		return n.take(ctx, id, here, want)
+		return ad.take(ctx, id, here, want)
 	case far != nil:
 		return nil, far
 	case missing != nil:
-		return n.take(ctx, id, missing, want)
+		return ad.take(ctx, id, missing, want)
 	}
 	return nil, busy
 }
 
 // look reads the Volumes of a slot.
-func (n *node) look(ctx context.Context, id podID, name string, want []spec.Volume) (*slot, error) {
+func (ad *admitter) look(ctx context.Context, id podID, name string, want []spec.Volume) (*slot, error) {
 	s := &slot{name: name, missing: true}
 	for _, v := range want {
-		o, err := n.readVolume(ctx, id.Namespace, v.Name+"-"+name)
+		o, err := ad.readVolume(ctx, id.Namespace, v.Name+"-"+name)
 		if errors.Is(err, kube.ErrNotFound) {
 			s.objects = append(s.objects, nil)
 			continue
@@ -107,8 +107,8 @@ func (n *node) look(ctx context.Context, id podID, name string, want []spec.Volu
 			return nil, away("read Volume "+v.Name+"-"+name, err)
 		}
 		s.objects, s.missing = append(s.objects, o), false
-		s.near = s.near || volume.HasMember(new(o.Volume()), n.cfg.Node)
-		switch owner, err := n.livingOwner(ctx, id, o); {
+		s.near = s.near || volume.HasMember(new(o.Volume()), ad.cfg.Node)
+		switch owner, err := livingOwner(ctx, ad.cfg.API, id, o); {
 		case err != nil:
 			return nil, err
 		case o.Status.OwnerUID == id.UID:
@@ -117,20 +117,20 @@ func (n *node) look(ctx context.Context, id podID, name string, want []spec.Volu
 			s.busy = &refusal{reason: "VolumeBusy", soon: owner.DeletionTimestamp != nil, err: status.Errorf(codes.FailedPrecondition, "Volume %s belongs to pod %s, which still exists: "+
 				"a volume has one pod at a time; the pod starts when that one is gone (a Deployment needs strategy Recreate)", o.Name, o.Status.OwnerPod)}
 		}
-		if node := volume.Bound(new(o.Volume())); node != "" && node != n.cfg.Node {
+		if node := volume.Bound(new(o.Volume())); node != "" && node != ad.cfg.Node {
 			s.far = refuse("VolumeElsewhere", codes.FailedPrecondition, "the only replica of Volume %s is on node %s, and this is %s: the pod must run there; "+
-				"delete the pod if that node is back, so that it is scheduled again", o.Name, node, n.cfg.Node)
+				"delete the pod if that node is back, so that it is scheduled again", o.Name, node, ad.cfg.Node)
 		}
 	}
 	return s, nil
 }
 
 // livingOwner is another pod than id's that has the Volume and may still use it; nil if there is none.
-func (n *node) livingOwner(ctx context.Context, id podID, o *v1alpha1.VolumeObject) (*corev1.Pod, error) {
+func livingOwner(ctx context.Context, api Objects, id podID, o *v1alpha1.VolumeObject) (*corev1.Pod, error) {
 	if o.Status.OwnerUID == "" || o.Status.OwnerUID == id.UID {
 		return nil, nil
 	}
-	pod, err := n.cfg.API.Pod(ctx, id.Namespace, o.Status.OwnerPod)
+	pod, err := api.Pod(ctx, id.Namespace, o.Status.OwnerPod)
 	if errors.Is(err, kube.ErrNotFound) {
 		return nil, nil
 	}
@@ -145,18 +145,18 @@ func (n *node) livingOwner(ctx context.Context, id podID, o *v1alpha1.VolumeObje
 
 // take claims the Volumes of a slot, one compare-and-swap each, and makes those that are missing. What was claimed when it fails stays the
 // pod's, and is found at the next try.
-func (n *node) take(ctx context.Context, id claimant, s *slot, want []spec.Volume) (*admission, error) {
+func (ad *admitter) take(ctx context.Context, id claimant, s *slot, want []spec.Volume) (*admission, error) {
 	for i, v := range want {
-		if err := n.check(ctx, s.objects[i], v); err != nil {
+		if err := ad.check(ctx, s.objects[i], v); err != nil {
 			return nil, err
 		}
 		if o := s.objects[i]; o == nil || o.Status.Phase == v1alpha1.VolumePending {
-			if err := n.checkSharedClaim(ctx, id, v.Name, v.Name+"-"+s.name); err != nil {
+			if err := ad.checkSharedClaim(ctx, id, v.Name, v.Name+"-"+s.name); err != nil {
 				return nil, err
 			}
 		}
 	}
-	disks, err := n.chooseDisks(id.Namespace, s, want)
+	disks, err := ad.disks.chooseDisks(id.Namespace, s, want)
 	if err != nil {
 		return nil, err
 	}
@@ -164,13 +164,13 @@ func (n *node) take(ctx context.Context, id claimant, s *slot, want []spec.Volum
 	for i, v := range want {
 		o := s.objects[i]
 		if o == nil {
-			o = n.newObject(id.Namespace, s.name, v, disks[i])
+			o = ad.newObject(id.Namespace, s.name, v, disks[i])
 		}
 		recordRequest(o, v)
 		recordClaim(o, id.replacedClaims[v.Name])
-		if o, err = n.takeOver(ctx, id, o, disks[i]); err != nil {
+		if o, err = ad.takeOver(ctx, id, o, disks[i]); err != nil {
 			if errors.Is(err, kube.ErrRefused) { // otherwise it may be done, and only the answer was lost
-				n.giveBack(id.Namespace, want[i:], disks[i:])
+				ad.disks.giveBack(id.Namespace, want[i:], disks[i:])
 			}
 			return nil, err
 		}
@@ -178,12 +178,12 @@ func (n *node) take(ctx context.Context, id claimant, s *slot, want []spec.Volum
 			return nil, status.Errorf(codes.Internal, "Volume %s: %v", o.Name, err)
 		}
 		if s.objects[i] == nil {
-			if err := n.checkSharedClaim(ctx, id, v.Name, o.Name); err != nil {
+			if err := ad.checkSharedClaim(ctx, id, v.Name, o.Name); err != nil {
 				return nil, err
 			}
 		}
-		n.warnOfClass(id.podID, o, v)
-		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: max(v.Size, o.Spec.Size), Disk: disks[i], Local: isLocal(v), Block: v.Mode == spec.ModeBlock, Replica: volume.HasMember(new(o.Volume()), n.cfg.Node)})
+		ad.warnOfClass(id.podID, o, v)
+		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: max(v.Size, o.Spec.Size), Disk: disks[i], Local: isLocal(v), Block: v.Mode == spec.ModeBlock, Replica: volume.HasMember(new(o.Volume()), ad.cfg.Node)})
 	}
 	return a, nil
 }
@@ -200,7 +200,7 @@ func random() string {
 }
 
 // newObject is a Volume that is not there yet. One of engine local is its directory, and nothing comes later.
-func (n *node) newObject(namespace, slot string, v spec.Volume, disk string) *v1alpha1.VolumeObject {
+func (ad *admitter) newObject(namespace, slot string, v spec.Volume, disk string) *v1alpha1.VolumeObject {
 	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: v.Name + "-" + slot}}
 	for key, value := range map[string]string{spec.Domain + "/volume": v.Name, v1alpha1.LabelSlot: slot} {
 		if len(validation.IsValidLabelValue(value)) == 0 {
@@ -211,20 +211,20 @@ func (n *node) newObject(namespace, slot string, v spec.Volume, disk string) *v1
 	if v.Replicas > 1 {
 		o.Spec.Replicas, o.Spec.Witness = v.Replicas, v.Replicas == 2 // no class has two without one
 		// Else it gets them when the manifests are this version's, or when it is restored.
-		if n.copies != nil && v.Bucket.From == "" {
+		if ad.copies != nil && v.Bucket.From == "" {
 			o.Status.Replicas = v.Replicas
 		}
 	}
 	if isLocal(v) {
 		o.Status.Phase = v1alpha1.VolumeReady
-		o.Status.Members = []v1alpha1.Member{{Replica: random(), Node: n.cfg.Node, Disk: disk, Role: v1alpha1.RoleVoter}}
+		o.Status.Members = []v1alpha1.Member{{Replica: random(), Node: ad.cfg.Node, Disk: disk, Role: v1alpha1.RoleVoter}}
 	}
 	return o
 }
 
 // check tells whether the pod may have the Volume as it asks for it; o is nil for a new one.
-func (n *node) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.Volume) error {
-	if err := n.checkMode(o, v); err != nil {
+func (ad *admitter) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.Volume) error {
+	if err := ad.checkMode(o, v); err != nil {
 		return err
 	}
 	switch {
@@ -233,14 +233,14 @@ func (n *node) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.Volum
 	case o != nil && o.Status.Phase == v1alpha1.VolumeDeleted:
 		return refuse("VolumeDeleted", codes.FailedPrecondition, "the only replica of Volume %s was deleted by an order, and its content with it; "+
 			"to begin with an empty volume of that name: kubectl delete volumes.remora.dev %[1]s", o.Name)
-	case o != nil && new(o.Volume()).Several() && n.copies == nil:
+	case o != nil && new(o.Volume()).Several() && ad.copies == nil:
 		return refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s has copies on other nodes, which need node mode "+
 			"and keepers: apply the manifests of this version", o.Name)
-	case o != nil && new(o.Volume()).Several() && n.copies.Missing(o):
+	case o != nil && new(o.Volume()).Several() && ad.copies.Missing(o):
 		return refuse("DiskMissing", codes.FailedPrecondition, "the copy of Volume %s is not on this node's disk any more: "+
-			"mount that at %s again; else the node gets a new copy while the others have a majority", o.Name, n.cfg.Root)
+			"mount that at %s again; else the node gets a new copy while the others have a majority", o.Name, ad.cfg.Root)
 	case o == nil || v.Size > o.Spec.Size:
-		return n.checkClass(ctx, v)
+		return ad.checkClass(ctx, v)
 	}
 	if err := v.CheckShrink(o.Name, o.Spec.Size, spec.RequestedSize(o)); err != nil {
 		return refuse("VolumeRefused", codes.FailedPrecondition, "%v", err)
@@ -259,25 +259,25 @@ func recordRequest(o *v1alpha1.VolumeObject, v spec.Volume) {
 
 // warnOfClass reports a pod that names another class than its Volume has, unless the pod's class is
 // one that pods get without asking.
-func (n *node) warnOfClass(id podID, o *v1alpha1.VolumeObject, v spec.Volume) {
+func (ad *admitter) warnOfClass(id podID, o *v1alpha1.VolumeObject, v spec.Volume) {
 	if v.Class == o.Spec.Class || v.Class == spec.DefaultClass || v.Class == spec.ReplicatedClass {
 		return
 	}
-	n.tell(id, true, "VolumeClassDiffers", fmt.Sprintf("the pod names class %s, but reclaim, keepFor, nodeSelector and "+
+	ad.events.tell(id, true, "VolumeClassDiffers", fmt.Sprintf("the pod names class %s, but reclaim, keepFor, nodeSelector and "+
 		"failover of Volume %s still follow class %s; fix: kubectl patch volumes.remora.dev %[2]s -n %[4]s --type=merge "+
 		`-p '{"spec":{"class":%[1]q}}'`, v.Class, o.Name, o.Spec.Class, o.Namespace))
 }
 
 // takeOver makes the pod the owner of a Volume, if it is not, and grants it its epochs in the same write.
-func (n *node) takeOver(ctx context.Context, by claimant, o *v1alpha1.VolumeObject, disk string) (_ *v1alpha1.VolumeObject, err error) {
+func (ad *admitter) takeOver(ctx context.Context, by claimant, o *v1alpha1.VolumeObject, disk string) (_ *v1alpha1.VolumeObject, err error) {
 	was := o.Volume()
 	now := was.Clone()
-	volume.Claim(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: n.cfg.Node}, disk, o.Status.Avoid)
+	volume.Claim(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: ad.cfg.Node}, disk, o.Status.Avoid)
 	owns := volume.Equal(was, now)
-	if n.copies != nil {
-		n.copies.Reserve(copies.Dir{Namespace: o.Namespace, Name: disk})
+	if ad.copies != nil {
+		ad.copies.Reserve(copies.Dir{Namespace: o.Namespace, Name: disk})
 		if owns {
-			return o, n.copies.Ledger().Observe(ctx, o)
+			return o, ad.copies.Ledger().Observe(ctx, o)
 		}
 		volume.AdvanceEpoch(&now, volume.Grant)
 	} else if owns {
@@ -286,37 +286,37 @@ func (n *node) takeOver(ctx context.Context, by claimant, o *v1alpha1.VolumeObje
 	o.Status.Workload, o.Status.NamespaceUID = by.workload, by.namespaceUID
 	volume.Store(o, now, time.Now())
 	if o.UID != "" {
-		if o, err = n.cfg.API.UpdateVolume(ctx, o); err != nil {
+		if o, err = ad.cfg.API.UpdateVolume(ctx, o); err != nil {
 			return nil, fmt.Errorf("claim Volume %s: %w", now.Name, err)
 		}
-		n.cfg.Logger.Info("claimed a Volume", "namespace", by.Namespace, "volume", o.Name, "pod", by.Name, "before", was.OwnerPod)
+		ad.cfg.Logger.Info("claimed a Volume", "namespace", by.Namespace, "volume", o.Name, "pod", by.Name, "before", was.OwnerPod)
 	} else {
-		if o, err = n.cfg.API.CreateVolume(ctx, o); err != nil {
+		if o, err = ad.cfg.API.CreateVolume(ctx, o); err != nil {
 			return nil, fmt.Errorf("make Volume %s: %w", now.Name, err)
 		}
-		n.cfg.Logger.Info("made a Volume", "namespace", by.Namespace, "volume", o.Name, "disk", disk)
-		n.tell(by.podID, false, "VolumeCreated", fmt.Sprintf("made Volume %s in %s of node %s", o.Name, disk, n.cfg.Node))
+		ad.cfg.Logger.Info("made a Volume", "namespace", by.Namespace, "volume", o.Name, "disk", disk)
+		ad.events.tell(by.podID, false, "VolumeCreated", fmt.Sprintf("made Volume %s in %s of node %s", o.Name, disk, ad.cfg.Node))
 	}
-	n.assigned(by.Namespace, disk)
-	if n.copies != nil {
-		err = n.copies.Ledger().Granted(ctx, o)
+	ad.disks.assigned(by.Namespace, disk)
+	if ad.copies != nil {
+		err = ad.copies.Ledger().Granted(ctx, o)
 	}
 	return o, err
 }
 
 // readVolume asks the API server, after that has heard what this node knows better.
-func (n *node) readVolume(ctx context.Context, namespace, name string) (*v1alpha1.VolumeObject, error) {
-	if n.copies != nil {
-		if err := n.copies.Revive(ctx, namespace, name); err != nil {
+func (ad *admitter) readVolume(ctx context.Context, namespace, name string) (*v1alpha1.VolumeObject, error) {
+	if ad.copies != nil {
+		if err := ad.copies.Revive(ctx, namespace, name); err != nil {
 			return nil, err
 		}
 	}
-	return n.cfg.API.Volume(ctx, namespace, name)
+	return ad.cfg.API.Volume(ctx, namespace, name)
 }
 
 // checkClass holds a new volume, or a new size, against the class once more: not every pod comes by way of the webhook.
-func (n *node) checkClass(ctx context.Context, v spec.Volume) error {
-	class, err := n.class(ctx, v.Class)
+func (ad *admitter) checkClass(ctx context.Context, v spec.Volume) error {
+	class, err := ad.class(ctx, v.Class)
 	if err != nil {
 		return err
 	}
@@ -332,8 +332,8 @@ func (n *node) checkClass(ctx context.Context, v spec.Volume) error {
 	return nil
 }
 
-func (n *node) class(ctx context.Context, name string) (spec.Class, error) {
-	o, err := n.cfg.API.Class(ctx, name)
+func (ad *admitter) class(ctx context.Context, name string) (spec.Class, error) {
+	o, err := ad.cfg.API.Class(ctx, name)
 	if errors.Is(err, kube.ErrNotFound) {
 		if c, ok := spec.BuiltIn()[name]; ok {
 			return c, nil

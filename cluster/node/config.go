@@ -52,7 +52,8 @@ type Config struct {
 	// Sysctls is the folder of the kernel's settings; empty: /proc/sys.
 	Sysctls string
 
-	eviction thresholds // of EvictionHard; nil: it is empty
+	eviction   thresholds // of EvictionHard; nil: it is empty
+	privileged bool       // set by Hold
 }
 
 // API is what the plugin reads and writes at the API server. Errors are kube.ErrNotFound, kube.ErrConflict, or say that it cannot be reached.

@@ -31,12 +31,13 @@ func (n *node) openCopies() (err error) {
 	n.cfg.Keys = keys
 	n.copies, err = copies.Open(copies.Config{
 		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
-		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.event, Logger: n.cfg.Logger,
+		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.events.event, Logger: n.cfg.Logger,
 		EnsureKey: keys.ensure, Read: n.cfg.API.Read,
 		Room: func() (free, keepFree int64) {
-			r, _ := n.room() // none where the disk is away
+			r, _ := n.space.room() // none where the disk is away
 			return max(r.Free-r.keep, 0), r.keep
 		}})
+	n.disks.copies, n.admitter.copies = n.copies, n.copies
 	return err
 }
 
@@ -64,17 +65,14 @@ func (p *pod) given() copies.Pod {
 type podsOf struct{ *node }
 
 func (n podsOf) Admitted() (all []copies.Pod) {
-	for _, p := range n.allPods() {
+	for _, p := range n.pods.allPods() {
 		all = append(all, p.given())
 	}
 	return all
 }
 
 func (n podsOf) Fence(uid string, by *v1alpha1.VolumeObject) {
-	n.mu.Lock()
-	p := n.pods[uid]
-	n.mu.Unlock()
-	if p != nil {
+	if p := n.pods.get(uid); p != nil {
 		n.fencePod(p, by.Name, podID{by.Namespace, by.Status.OwnerPod, by.Status.OwnerUID})
 	}
 }
@@ -83,8 +81,8 @@ func (n podsOf) Fence(uid string, by *v1alpha1.VolumeObject) {
 type disksOf struct{ *node }
 
 func (n disksOf) Fresh(namespace string) (string, error) {
-	name, err := n.freshDir(namespace, false)
-	n.assigned(namespace, name)
+	name, err := n.disks.freshDir(namespace, false)
+	n.disks.assigned(namespace, name)
 	return name, err
 }
 
@@ -93,7 +91,7 @@ func (n disksOf) inTenant(d copies.Dir, do func(tenant *host.Dir) error) error {
 	if !diskName.MatchString(d.Name) && !localName.MatchString(d.Name) {
 		return fmt.Errorf("%q is not the name of a disk directory", d.Name)
 	}
-	tenant, err := n.tenantDir(d.Namespace, true)
+	tenant, err := n.disks.tenantDir(d.Namespace, true)
 	if err != nil {
 		return err
 	}
@@ -119,7 +117,7 @@ func (n disksOf) ToKeeper(d copies.Dir, bytes int64) error {
 			return err
 		}
 		defer dir.Close()
-		n.limit(podID{Namespace: d.Namespace}, dir, d.Name, withOverhead(bytes))
+		n.disks.limit(podID{Namespace: d.Namespace}, dir, d.Name, withOverhead(bytes))
 		return errors.Join(tenant.LetIn(copies.KeeperGID), tenant.Sync(), giveUnlocked(dir, SidecarUID))
 	})
 }

@@ -7,11 +7,14 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -34,9 +37,23 @@ func checkDisk(v spec.Volume, name string) error {
 	return nil
 }
 
+// diskDirs allocates and opens the node's disk directories, and sets their quotas.
+type diskDirs struct {
+	cfg     *Config
+	metrics *metrics
+	copies  *copies.Service // nil without Config.Cluster
+
+	warnNoQuota sync.Once
+	unlimited   atomic.Bool // a directory was handed out without a quota
+
+	mu    sync.Mutex
+	spare map[spareKey][]string // unassigned directories that can be reused
+	made  map[string]bool       // <namespace>/<directory> created by this process and not yet assigned
+}
+
 // tenantDir opens ROOT/<namespace>, and makes it if make says so.
-func (n *node) tenantDir(namespace string, make bool) (*host.Dir, error) {
-	root, err := host.Root(n.cfg.Root)
+func (dd *diskDirs) tenantDir(namespace string, make bool) (*host.Dir, error) {
+	root, err := host.Root(dd.cfg.Root)
 	if err != nil {
 		return nil, fmt.Errorf("root of the disk directories (--root; is the node's disk mounted there?): %w", err)
 	}
@@ -53,11 +70,11 @@ type disks []string
 // chooseDisks is where Volumes of a slot that have no directory here get one: a sidecar's together, with those that have one; each of
 // engine local alone. A directory that is there is never taken for a Volume that does not name it: it is somebody's, perhaps of a namespace
 // of the same name that is gone.
-func (n *node) chooseDisks(namespace string, s *slot, want []spec.Volume) (disks, error) {
+func (dd *diskDirs) chooseDisks(namespace string, s *slot, want []spec.Volume) (disks, error) {
 	chosen := make(disks, len(want))
 	shared := ""
 	for i, o := range s.objects {
-		if chosen[i] = n.diskHere(o); chosen[i] != "" && !isLocal(want[i]) {
+		if chosen[i] = dd.diskHere(o); chosen[i] != "" && !isLocal(want[i]) {
 			shared = chosen[i]
 		}
 	}
@@ -69,9 +86,9 @@ func (n *node) chooseDisks(namespace string, s *slot, want []spec.Volume) (disks
 			chosen[i] = shared
 			continue
 		}
-		name, err := n.freshDir(namespace, isLocal(want[i]))
+		name, err := dd.freshDir(namespace, isLocal(want[i]))
 		if err != nil {
-			n.giveBack(namespace, want, chosen)
+			dd.giveBack(namespace, want, chosen)
 			return nil, err
 		}
 		if chosen[i] = name; !isLocal(want[i]) {
@@ -82,19 +99,19 @@ func (n *node) chooseDisks(namespace string, s *slot, want []spec.Volume) (disks
 }
 
 // freshDir returns a directory that no Volume has ever named.
-func (n *node) freshDir(namespace string, local bool) (string, error) {
+func (dd *diskDirs) freshDir(namespace string, local bool) (string, error) {
 	key := spareKey{namespace, local}
-	n.mu.Lock()
-	if spare := n.spare[key]; len(spare) > 0 {
-		n.spare[key] = spare[1:]
-		n.mu.Unlock()
+	dd.mu.Lock()
+	if spare := dd.spare[key]; len(spare) > 0 {
+		dd.spare[key] = spare[1:]
+		dd.mu.Unlock()
 		return spare[0], nil
 	}
-	n.mu.Unlock()
+	dd.mu.Unlock()
 	if local {
-		return n.newDir(namespace, "local-", 0, 0o777) // as an emptyDir
+		return dd.newDir(namespace, "local-", 0, 0o777) // as an emptyDir
 	}
-	return n.newDir(namespace, "disk-", SidecarUID, 0o700)
+	return dd.newDir(namespace, "disk-", SidecarUID, 0o700)
 }
 
 // spareKey is what a spare directory is good for.
@@ -104,33 +121,33 @@ type spareKey struct {
 }
 
 // assigned says that a Volume names the directory now.
-func (n *node) assigned(namespace, name string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	delete(n.made, namespace+"/"+name)
+func (dd *diskDirs) assigned(namespace, name string) {
+	dd.mu.Lock()
+	defer dd.mu.Unlock()
+	delete(dd.made, namespace+"/"+name)
 }
 
 // giveBack keeps directories that were made for Volumes, and surely assigned to none, for the next ones.
-func (n *node) giveBack(namespace string, want []spec.Volume, chosen disks) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (dd *diskDirs) giveBack(namespace string, want []spec.Volume, chosen disks) {
+	dd.mu.Lock()
+	defer dd.mu.Unlock()
 	for i, name := range chosen {
-		if key := (spareKey{namespace, isLocal(want[i])}); name != "" && !slices.Contains(n.spare[key], name) && n.made[namespace+"/"+name] {
-			n.spare[key] = append(n.spare[key], name)
+		if key := (spareKey{namespace, isLocal(want[i])}); name != "" && !slices.Contains(dd.spare[key], name) && dd.made[namespace+"/"+name] {
+			dd.spare[key] = append(dd.spare[key], name)
 		}
 	}
 }
 
 // newDir makes the first PREFIX<number> that is not there, durable when it returns.
-func (n *node) newDir(namespace, prefix string, uid int, mode uint32) (string, error) {
-	tenant, err := n.tenantDir(namespace, true)
+func (dd *diskDirs) newDir(namespace, prefix string, uid int, mode uint32) (string, error) {
+	tenant, err := dd.tenantDir(namespace, true)
 	if err != nil {
 		return "", status.Error(codes.Internal, err.Error())
 	}
 	defer tenant.Close()
 	var named []string // also those that a replaced disk has no more
-	if n.copies != nil {
-		named = n.copies.Named(namespace)
+	if dd.copies != nil {
+		named = dd.copies.Named(namespace)
 	}
 	for i := 0; ; i++ {
 		name := prefix + strconv.Itoa(i)
@@ -147,21 +164,21 @@ func (n *node) newDir(namespace, prefix string, uid int, mode uint32) (string, e
 		if err != nil {
 			return "", status.Error(codes.Internal, err.Error())
 		}
-		n.mu.Lock()
-		n.made[namespace+"/"+name] = true
-		n.mu.Unlock()
+		dd.mu.Lock()
+		dd.made[namespace+"/"+name] = true
+		dd.mu.Unlock()
 		return name, nil
 	}
 }
 
 // openDisks opens the disk directories of an admission as the trees that the sidecar sees. One that holds a replica must be there.
-func (n *node) openDisks(id podID, a *admission) (trees []host.Tree, err error) {
+func (dd *diskDirs) openDisks(id podID, a *admission) (trees []host.Tree, err error) {
 	defer func() {
 		if err != nil {
 			closeTrees(trees)
 		}
 	}()
-	tenant, err := n.tenantDir(id.Namespace, true)
+	tenant, err := dd.tenantDir(id.Namespace, true)
 	if err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
@@ -173,7 +190,7 @@ func (n *node) openDisks(id podID, a *admission) (trees []host.Tree, err error) 
 		}
 		if errors.Is(err, os.ErrNotExist) {
 			err = refuse("DiskMissing", codes.FailedPrecondition, "disk directory %s is not there: the node's disk is not mounted at %s, or was replaced; an empty directory never takes its place",
-				tenant.Path()+"/"+name, n.cfg.Root)
+				tenant.Path()+"/"+name, dd.cfg.Root)
 		}
 		if err != nil {
 			return trees, err
@@ -183,7 +200,7 @@ func (n *node) openDisks(id podID, a *admission) (trees []host.Tree, err error) 
 		if err := giveUnlocked(d, a.user()); err != nil {
 			return trees, status.Error(codes.Internal, err.Error())
 		}
-		n.limit(id, d, name, a.bytes(name))
+		dd.limit(id, d, name, a.bytes(name))
 	}
 	return trees, nil
 }
@@ -225,14 +242,14 @@ func (a *admission) bytes(disk string) (sum int64) {
 func withOverhead(size int64) int64 { return size + size/4 + 1<<30 }
 
 // diskHere is the directory on this node that has a Volume's replica, or was chosen for it; "" if there is none.
-func (n *node) diskHere(o *v1alpha1.VolumeObject) string {
+func (dd *diskDirs) diskHere(o *v1alpha1.VolumeObject) string {
 	switch {
 	case o == nil:
-	case n.copies != nil:
-		return n.copies.Disk(o)
+	case dd.copies != nil:
+		return dd.copies.Disk(o)
 	case len(o.Status.Members) > 0:
 		return o.Status.Members[0].Disk
-	case o.Status.AssignedNode == n.cfg.Node:
+	case o.Status.AssignedNode == dd.cfg.Node:
 		return o.Status.AssignedDisk
 	}
 	return ""
@@ -240,19 +257,19 @@ func (n *node) diskHere(o *v1alpha1.VolumeObject) string {
 
 // limit sets a project quota where the file system has them. Where not, a volume's own size still bounds what its pod can write through
 // it, and nothing bounds a tenant that writes into its sidecar's directory by hand.
-func (n *node) limit(id podID, d *host.Dir, name string, bytes int64) bool {
+func (dd *diskDirs) limit(id podID, d *host.Dir, name string, bytes int64) bool {
 	err := host.Limit(d, host.ProjectID(id.Namespace+"/"+name), bytes)
 	switch {
 	case err == nil:
 		return true
 	case errors.Is(err, host.ErrNoQuota):
-		n.metrics.noQuota.Inc()
-		n.unlimited.Store(true)
-		n.warnNoQuota.Do(func() {
-			n.cfg.Logger.Warn("disk directories have no limit of their own", "root", n.cfg.Root, "err", err)
+		dd.metrics.noQuota.Inc()
+		dd.unlimited.Store(true)
+		dd.warnNoQuota.Do(func() {
+			dd.cfg.Logger.Warn("disk directories have no limit of their own", "root", dd.cfg.Root, "err", err)
 		})
 	default:
-		n.cfg.Logger.Error("cannot limit a disk directory", "namespace", id.Namespace, "disk", name, "err", err)
+		dd.cfg.Logger.Error("cannot limit a disk directory", "namespace", id.Namespace, "disk", name, "err", err)
 	}
 	return false
 }

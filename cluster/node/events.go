@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
 )
 
@@ -13,34 +14,41 @@ const (
 	eventApart = 5 * time.Minute
 )
 
-// tell has an event written. It never waits: where the API server is slow or away, events are dropped and counted.
-func (n *node) tell(id podID, warning bool, reason, message string) {
-	n.event(kube.Event{Namespace: id.Namespace, Pod: id.Name, UID: id.UID, Warning: warning, Reason: reason, Message: message})
+// eventRecorder writes Kubernetes events in the background.
+type eventRecorder struct {
+	cfg     *Config
+	metrics *metrics
+	queue   chan kube.Event
 }
 
-func (n *node) event(e kube.Event) {
+// tell has an event written. It never waits: where the API server is slow or away, events are dropped and counted.
+func (r *eventRecorder) tell(id podID, warning bool, reason, message string) {
+	r.event(kube.Event{Namespace: id.Namespace, Pod: id.Name, UID: id.UID, Warning: warning, Reason: reason, Message: message})
+}
+
+func (r *eventRecorder) event(e kube.Event) {
 	select {
-	case n.events <- e:
+	case r.queue <- e:
 	default:
-		n.metrics.eventsDropped.Inc()
+		r.metrics.eventsDropped.Inc()
 	}
 }
 
 // tellNow writes one itself: the process is about to end.
-func (n *node) tellNow(ctx context.Context, id podID, reason, message string) {
-	if err := n.cfg.API.Record(ctx, n.cfg.Node, kube.Event{Namespace: id.Namespace, Pod: id.Name, UID: id.UID, Warning: true, Reason: reason, Message: message}); err != nil {
-		n.cfg.Logger.Warn("cannot write an event", "reason", reason, "pod", id.Name, "err", err)
+func (r *eventRecorder) tellNow(ctx context.Context, id podID, reason, message string) {
+	if err := r.cfg.API.Record(ctx, r.cfg.Node, kube.Event{Namespace: id.Namespace, Pod: id.Name, UID: id.UID, Warning: true, Reason: reason, Message: message}); err != nil {
+		r.cfg.Logger.Warn("cannot write an event", "reason", reason, "pod", id.Name, "err", err)
 	}
 }
 
 // tellAll writes events until ctx ends.
-func (n *node) tellAll(ctx context.Context) {
+func (r *eventRecorder) tellAll(ctx context.Context) {
 	said := map[kube.Event]time.Time{}
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case e := <-n.events:
+		case e := <-r.queue:
 			for old, when := range said {
 				if time.Since(when) > eventApart {
 					delete(said, old)
@@ -49,12 +57,17 @@ func (n *node) tellAll(ctx context.Context) {
 			if _, again := said[e]; again {
 				continue
 			}
-			if err := n.cfg.API.Record(ctx, n.cfg.Node, e); err != nil {
-				n.metrics.eventsDropped.Inc()
-				n.cfg.Logger.Warn("cannot write an event", "reason", e.Reason, "pod", e.Pod, "err", err)
+			if err := r.cfg.API.Record(ctx, r.cfg.Node, e); err != nil {
+				r.metrics.eventsDropped.Inc()
+				r.cfg.Logger.Warn("cannot write an event", "reason", e.Reason, "pod", e.Pod, "err", err)
 				continue
 			}
 			said[e] = time.Now()
 		}
 	}
+}
+
+// tellVolume has an event of a Volume written.
+func (r *eventRecorder) tellVolume(o *v1alpha1.VolumeObject, reason, message string) {
+	r.event(kube.Event{Namespace: o.Namespace, Pod: o.Name, UID: string(o.UID), Volume: true, Warning: reason != "ReplicaDeleted", Reason: reason, Message: message})
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -90,11 +91,18 @@ const (
 	evictionAsk     = 2 * time.Second
 )
 
+// spaceMonitor tracks the kubelet's eviction thresholds, and derives from them how much of the data
+// disk volumes must leave free.
+type spaceMonitor struct {
+	cfg      *Config
+	eviction atomic.Pointer[thresholds] // nil until thresholds have been loaded
+}
+
 // watchEviction goes on asking the kubelet for its thresholds, until ctx ends.
-func (n *node) watchEviction(ctx context.Context) {
+func (m *spaceMonitor) watchEviction(ctx context.Context) {
 	for {
 		pause := evictionKnown
-		if !n.learnEviction(ctx) {
+		if !m.learnEviction(ctx) {
 			pause = evictionUnknown
 		}
 		select {
@@ -107,47 +115,47 @@ func (n *node) watchEviction(ctx context.Context) {
 
 // recallEviction takes what the kubelet told an earlier plugin. Keepers and sidecars ask before it has
 // answered, and without the API server it answers nobody: volumes must not be full for that.
-func (n *node) recallEviction() {
-	if n.cfg.eviction != nil {
-		n.eviction.Store(&n.cfg.eviction)
+func (m *spaceMonitor) recallEviction() {
+	if m.cfg.eviction != nil {
+		m.eviction.Store(&m.cfg.eviction)
 	}
 	var said map[string]string
-	if ledger.ReadFile(n.cfg.evictionFile(), &said) == nil && said != nil {
+	if ledger.ReadFile(m.cfg.evictionFile(), &said) == nil && said != nil {
 		if t, err := parseThresholds(said); err == nil {
-			n.eviction.CompareAndSwap(nil, &t)
+			m.eviction.CompareAndSwap(nil, &t)
 		}
 	}
 }
 
 // learnEviction asks the kubelet once; false if it does not say. Then what it has said before holds, or its defaults.
-func (n *node) learnEviction(ctx context.Context) bool {
-	t, err := n.askKubelet(ctx)
+func (m *spaceMonitor) learnEviction(ctx context.Context) bool {
+	t, err := m.askKubelet(ctx)
 	if err == nil {
-		n.eviction.Store(&t)
+		m.eviction.Store(&t)
 		return true
 	}
-	if n.eviction.CompareAndSwap(nil, &kubeletDefaults) {
-		n.cfg.Logger.Warn("the kubelet does not say when it evicts pods: taking its defaults; --eviction-hard sets others",
+	if m.eviction.CompareAndSwap(nil, &kubeletDefaults) {
+		m.cfg.Logger.Warn("the kubelet does not say when it evicts pods: taking its defaults; --eviction-hard sets others",
 			signalNode, kubeletDefaults[signalNode], signalImage, kubeletDefaults[signalImage], "err", err)
 	}
 	return false
 }
 
-func (n *node) askKubelet(ctx context.Context) (thresholds, error) {
-	if n.cfg.eviction != nil {
-		return n.cfg.eviction, nil
+func (m *spaceMonitor) askKubelet(ctx context.Context) (thresholds, error) {
+	if m.cfg.eviction != nil {
+		return m.cfg.eviction, nil
 	}
-	if n.cfg.Kubelet == "" {
+	if m.cfg.Kubelet == "" {
 		return nil, errors.New("its address is not known (--kubelet)")
 	}
 	ctx, cancel := context.WithTimeout(ctx, evictionAsk)
 	defer cancel()
-	said, err := n.cfg.API.EvictionHard(ctx, n.cfg.Kubelet)
+	said, err := m.cfg.API.EvictionHard(ctx, m.cfg.Kubelet)
 	if err != nil {
 		return nil, err
 	}
-	if err := ledger.WriteFile(n.cfg.evictionFile(), said); err != nil {
-		n.cfg.Logger.Warn("cannot note when the kubelet evicts pods", "err", err)
+	if err := ledger.WriteFile(m.cfg.evictionFile(), said); err != nil {
+		m.cfg.Logger.Warn("cannot note when the kubelet evicts pods", "err", err)
 	}
 	return parseThresholds(said)
 }
@@ -169,24 +177,24 @@ type room struct {
 }
 
 // nodefs is a path on the kubelet's own file system.
-func (n *node) nodefs() string {
-	if n.hold {
+func (m *spaceMonitor) nodefs() string {
+	if m.cfg.privileged {
 		return "/etc/hosts" // the kubelet keeps it for each pod
 	}
-	return filepath.Join(n.cfg.KubeletDir, "pods")
+	return filepath.Join(m.cfg.KubeletDir, "pods")
 }
 
 // room looks at the disk. "/" is on the file system of the container runtime, which made this container.
-func (n *node) room() (room, error) {
-	disk, err := host.SpaceOf(n.cfg.Root)
+func (m *spaceMonitor) room() (room, error) {
+	disk, err := host.SpaceOf(m.cfg.Root)
 	if err != nil {
 		return room{}, err
 	}
 	r, t := room{Space: disk}, kubeletDefaults
-	if known := n.eviction.Load(); known != nil {
+	if known := m.eviction.Load(); known != nil {
 		t = *known
 	}
-	for signal, path := range map[string]string{signalNode: n.nodefs(), signalImage: "/"} {
+	for signal, path := range map[string]string{signalNode: m.nodefs(), signalImage: "/"} {
 		other, err := host.SpaceOf(path)
 		if err != nil {
 			return r, err
@@ -202,10 +210,10 @@ func (n *node) room() (room, error) {
 }
 
 // keepFree is what a sidecar's volumes must leave free. Where that cannot be found out, they are not stopped for it.
-func (n *node) keepFree() int64 {
-	r, err := n.room()
+func (m *spaceMonitor) keepFree() int64 {
+	r, err := m.room()
 	if err != nil {
-		n.cfg.Logger.Warn("cannot tell what must stay free of the disk", "root", n.cfg.Root, "err", err)
+		m.cfg.Logger.Warn("cannot tell what must stay free of the disk", "root", m.cfg.Root, "err", err)
 	}
 	return r.keep
 }

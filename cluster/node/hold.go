@@ -51,11 +51,12 @@ func Hold(ctx context.Context, cfg Config, h Held) error {
 	}
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
+	cfg.privileged = true
 	n := newNode(inner, cfg)
-	n.hold, n.kubeletPods = true, h.KubeletPods
-	n.recallEviction()
+	n.kubeletPods = h.KubeletPods
+	n.space.recallEviction()
 	n.background.Go(func() { n.watch(inner) })
-	n.background.Go(func() { n.tellAll(inner) })
+	n.background.Go(func() { n.events.tellAll(inner) })
 	stopHTTP, err := n.listenHTTP()
 	if err != nil {
 		return err
@@ -63,7 +64,7 @@ func Hold(ctx context.Context, cfg Config, h Held) error {
 	defer stopHTTP()
 	held, err := n.holdPod(ctx, h)
 	if err == nil {
-		n.registered.Store(true)
+		n.registrar.registered.Store(true)
 		<-ctx.Done()
 		err = held.end()
 		held.clearOwner()
@@ -87,7 +88,7 @@ type held struct {
 func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 	id := podID{h.Namespace, h.Pod, h.UID}
 	if err := seenByKubelet(n.cfg.Root); err != nil {
-		n.tellNow(ctx, id, "KubeletApart", err.Error())
+		n.events.tellNow(ctx, id, "KubeletApart", err.Error())
 		return nil, err
 	}
 	mounts, err := openPodMounts(ctx, n.cfg.Root, h.UID)
@@ -112,7 +113,7 @@ func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 		}
 		var why *refusal
 		if errors.As(err, &why) {
-			n.tell(k.id, true, why.reason, status.Convert(why.err).Message())
+			n.events.tell(k.id, true, why.reason, status.Convert(why.err).Message())
 		}
 		select {
 		case <-ctx.Done():
@@ -126,12 +127,12 @@ func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 // publish makes what is not there yet. The socket becomes visible last: a sidecar never asks for a mount that is still to come.
 func (k *held) publish(ctx context.Context) error {
 	n := k.n
-	p := n.lockPod(k.id)
+	p := n.pods.lockPod(k.id)
 	defer n.release(p)
 	a := p.admission.Load()
 	if a == nil {
 		var err error
-		if a, err = n.admit(ctx, k.id); err != nil {
+		if a, err = n.admitter.admit(ctx, k.id); err != nil {
 			return err
 		}
 		p.admission.Store(a)
@@ -157,7 +158,7 @@ func (k *held) publish(ctx context.Context) error {
 			return err
 		}
 		if len(left) > 0 {
-			n.tell(k.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s was mounted anew: the container of the sidecar had ended, and with it the connection. Containers that were started before "+
+			n.events.tell(k.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s was mounted anew: the container of the sidecar had ended, and with it the connection. Containers that were started before "+
 				"see \"transport endpoint is not connected\": %s", name, k.remountFix()))
 		}
 		if err := n.publishMount(p, request{pod: k.id, kind: KindMount, target: target{path: path, volume: name}}, a); err != nil {
@@ -210,7 +211,7 @@ func (k *held) remountFix() string {
 
 // end takes everything away, whatever state it is in.
 func (k *held) end() error {
-	p := k.n.lockPod(k.id)
+	p := k.n.pods.lockPod(k.id)
 	defer k.n.release(p)
 	var errs []error
 	for volume := range p.mounts {

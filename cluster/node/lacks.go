@@ -34,15 +34,15 @@ func (n *node) lacks() []lack {
 	case kind.Remote:
 		all = append(all, lack{"DiskUnfit", root + " is " + kind.Name + ", not a local disk: whether syncs and locks hold there is not known; " + mountDisk})
 	}
-	if n.unlimited.Load() {
+	if n.disks.unlimited.Load() {
 		all = append(all, lack{text: root + " has directories without a limit of their own: its file system has no project quotas; mount it with prjquota (XFS, ext4)"})
 	}
-	if r, err := n.room(); err == nil && r.keep > 0 && r.Free <= r.keep {
+	if r, err := n.space.room(); err == nil && r.keep > 0 && r.Free <= r.keep {
 		const gib = 1 << 30
 		all = append(all, lack{"DiskNearlyFull", fmt.Sprintf("%s has %.1f GiB free, and the kubelet evicts pods when it has less than about %.1f GiB: volumes can be read, and files deleted, "+
 			"but writes get ENOSPC; free space there, give it a disk of its own, or lower the kubelet's evictionHard", root, float64(r.Free)/gib, float64(r.keep)/gib)})
 	}
-	if seconds := n.sysctl("fs/fuse/max_request_timeout"); seconds != "" && seconds != "0" {
+	if seconds := n.cfg.sysctl("fs/fuse/max_request_timeout"); seconds != "" && seconds != "0" {
 		all = append(all, lack{"FUSETimeout", fmt.Sprintf("the kernel of node %s ends a volume's mount "+
 			"when a call waits for %s s, as while its sidecar is started again; "+
 			"set sysctl fs.fuse.max_request_timeout=0 there, then restart the pod", n.cfg.Node, seconds)})
@@ -51,8 +51,8 @@ func (n *node) lacks() []lack {
 }
 
 // sysctl reads a setting of the kernel; empty if this kernel does not have it.
-func (n *node) sysctl(name string) string {
-	value, err := os.ReadFile(filepath.Join(cmp.Or(n.cfg.Sysctls, "/proc/sys"), name))
+func (c *Config) sysctl(name string) string {
+	value, err := os.ReadFile(filepath.Join(cmp.Or(c.Sysctls, "/proc/sys"), name))
 	if err != nil {
 		return ""
 	}
@@ -65,7 +65,7 @@ const mountDisk = "mount a disk of the node there (ext4, XFS or btrfs), or name 
 func (n *node) tellLacks(id podID) {
 	for _, l := range n.lacks() {
 		if l.reason != "" {
-			n.tell(id, true, l.reason, l.text)
+			n.events.tell(id, true, l.reason, l.text)
 		}
 	}
 }
@@ -79,9 +79,9 @@ func able() error {
 }
 
 // checkIDMap refuses a pod with a user namespace on a kernel that cannot map the owners of a FUSE mount.
-func (n *node) checkIDMap(pod *corev1.Pod, volumes []spec.Volume) error {
+func (ad *admitter) checkIDMap(pod *corev1.Pod, volumes []spec.Volume) error {
 	served := slices.ContainsFunc(volumes, func(v spec.Volume) bool { return !isLocal(v) })
-	release := n.sysctl("kernel/osrelease")
+	release := ad.cfg.sysctl("kernel/osrelease")
 	if served && spec.UserNamespace(&pod.Spec) && host.ReleaseBefore(release, 6, 12) {
 		return refuse("KernelTooOld", codes.FailedPrecondition, "the node's kernel is %s, and volumes "+
 			"of a pod with hostUsers: false need Linux 6.12 or newer; "+

@@ -17,7 +17,7 @@ func (n *node) publishLocal(p *pod, q request, a *admission, place *host.Dir) er
 	if !ok || !v.Local {
 		return refuse("NotInjected", codes.PermissionDenied, "volume %q is not one of engine local", q.target.volume)
 	}
-	tenant, err := n.tenantDir(q.pod.Namespace, false)
+	tenant, err := n.disks.tenantDir(q.pod.Namespace, false)
 	var dir *host.Dir
 	if err == nil {
 		defer tenant.Close()
@@ -31,8 +31,8 @@ func (n *node) publishLocal(p *pod, q request, a *admission, place *host.Dir) er
 		return status.Error(codes.Internal, err.Error())
 	}
 	defer dir.Close()
-	if !n.limit(q.pod, dir, v.Disk, v.Size) {
-		n.tell(q.pod, true, "VolumeUnlimited", "volume "+v.Volume+" can grow beyond its size: the file system of "+n.cfg.Root+" has no project quotas")
+	if !n.disks.limit(q.pod, dir, v.Disk, v.Size) {
+		n.events.tell(q.pod, true, "VolumeUnlimited", "volume "+v.Volume+" can grow beyond its size: the file system of "+n.cfg.Root+" has no project quotas")
 	}
 	if _, err := a.FSGroup.Apply(int(dir.Fd())); err != nil {
 		return status.Errorf(codes.Internal, "apply fsGroup %d to Volume %s: %v", a.FSGroup.GID, v.Name, err)

@@ -18,9 +18,11 @@ type metrics struct {
 }
 
 // Metrics is what Run registers, of a plugin without pods: docs/metrics.md is made from it.
-func Metrics() *prometheus.Registry { return newMetrics(&node{}).registry }
+func Metrics() *prometheus.Registry {
+	return newMetrics(&podTable{}, &spaceMonitor{cfg: &Config{}}).registry
+}
 
-func newMetrics(n *node) *metrics {
+func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "remora_node_" + name, Help: help})
 	}
@@ -38,11 +40,11 @@ func newMetrics(n *node) *metrics {
 		eventsDropped: counter("events_dropped_total", "Kubernetes events that could not be written."),
 	}
 	gauge := func(name, help string, count func(*serving) bool) prometheus.GaugeFunc {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "remora_node_" + name, Help: help}, func() float64 { return float64(n.count(count)) })
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "remora_node_" + name, Help: help}, func() float64 { return float64(pods.count(count)) })
 	}
 	space := func(name, help string, value func(room) int64) prometheus.GaugeFunc {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "remora_node_disk_" + name, Help: help}, func() float64 {
-			r, _ := n.room() // zeros where the disk is away
+			r, _ := disk.room() // zeros where the disk is away
 			return float64(value(r))
 		})
 	}
@@ -55,18 +57,4 @@ func newMetrics(n *node) *metrics {
 		space("kept_free_bytes", "What volumes leave free there, so that the kubelet evicts no pod; 0: the disk is not the kubelet's.", func(r room) int64 { return r.keep }),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
-}
-
-func (n *node) count(match func(*serving) bool) int {
-	count := 0
-	for _, p := range n.allPods() {
-		p.live.Lock()
-		for _, s := range p.serving {
-			if match(s) {
-				count++
-			}
-		}
-		p.live.Unlock()
-	}
-	return count
 }

@@ -69,40 +69,6 @@ func newPod(id podID) *pod {
 	return &pod{id: id, mounts: map[string]*mounted{}, locals: map[string]string{}, serving: map[string]*serving{}}
 }
 
-// lockPod returns the pod, new if it is not known, locked.
-func (n *node) lockPod(id podID) *pod {
-	for {
-		n.mu.Lock()
-		p := n.pods[id.UID]
-		if p == nil {
-			p = newPod(id)
-			n.pods[id.UID] = p
-		}
-		n.mu.Unlock()
-		p.mu.Lock()
-		if !p.gone {
-			return p
-		}
-		p.mu.Unlock()
-	}
-}
-
-// knownPod is lockPod for a pod that is known; nil if it is not.
-func (n *node) knownPod(uid string) *pod {
-	n.mu.Lock()
-	p := n.pods[uid]
-	n.mu.Unlock()
-	if p == nil {
-		return nil
-	}
-	p.mu.Lock()
-	if p.gone {
-		p.mu.Unlock()
-		return nil
-	}
-	return p
-}
-
 // release unlocks a pod, and forgets one that has nothing (any more).
 func (n *node) release(p *pod) {
 	defer p.mu.Unlock()
@@ -120,9 +86,7 @@ func (n *node) release(p *pod) {
 	if n.copies != nil {
 		defer n.copies.Reassign()
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	delete(n.pods, p.id.UID)
+	n.pods.remove(p.id.UID)
 }
 
 // runDir is what the pod sees as run/.
@@ -210,7 +174,7 @@ func (p *pod) remove(volume string) error {
 // fence ends what other pods of this node have of a Volume that is another's now: a pod that was deleted by force may run on for a while,
 // and its sidecar would keep the disk directory locked.
 func (n *node) fence(p *pod, name string) {
-	for _, other := range n.allPods() {
+	for _, other := range n.pods.allPods() {
 		if other != p && other.id.Namespace == p.id.Namespace {
 			n.fencePod(other, name, p.id)
 		}
@@ -228,7 +192,7 @@ func (n *node) fencePod(other *pod, name string, by podID) {
 			n.cfg.Logger.Error("cannot abort a mount", "volume", s.name, "err", err)
 		}
 		n.cfg.Logger.Warn("fenced a pod", "namespace", by.Namespace, "pod", other.id.Name, "uid", other.id.UID, "volume", name, "by", by.UID)
-		n.tell(other.id, true, "VolumeFenced", fmt.Sprintf("volume %s (Volume %s) belongs to pod %s (%s) now: this pod's mount was ended", volume, name, by.Name, by.UID))
+		n.events.tell(other.id, true, "VolumeFenced", fmt.Sprintf("volume %s (Volume %s) belongs to pod %s (%s) now: this pod's mount was ended", volume, name, by.Name, by.UID))
 	}
 	other.live.Unlock()
 }
@@ -265,7 +229,7 @@ func (n *node) notify(p *pod, e holder.Event) {
 		}
 		n.metrics.remade.Inc()
 		s.served, s.since = false, time.Now() // nobody waits on the new one
-		n.tell(p.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s (Volume %s) was mounted anew: its old connection had ended. "+
+		n.events.tell(p.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s (Volume %s) was mounted anew: its old connection had ended. "+
 			"Containers that were started before see \"transport endpoint is not connected\" until they are restarted", e.Volume, s.name))
 	}
 }

@@ -43,7 +43,7 @@ func (d *podAPI) Pod(context.Context) (authority.Pod, error) {
 	for _, v := range a.Volumes {
 		names[v.Volume] = v.Name
 	}
-	p := authority.Pod{Names: names, KeepFree: d.n.keepFree()}
+	p := authority.Pod{Names: names, KeepFree: d.n.space.keepFree()}
 	for _, l := range d.n.lacks() {
 		p.Lacks = append(p.Lacks, l.text)
 	}

@@ -21,12 +21,12 @@ func (n *node) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRe
 	if err != nil {
 		return nil, err
 	}
-	p := n.lockPod(q.pod)
+	p := n.pods.lockPod(q.pod)
 	defer n.release(p)
 	if err := n.publish(ctx, p, q); err != nil {
 		var why *refusal
 		if errors.As(err, &why) {
-			n.tell(q.pod, true, why.reason, status.Convert(why.err).Message())
+			n.events.tell(q.pod, true, why.reason, status.Convert(why.err).Message())
 		}
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func (n *node) publish(ctx context.Context, p *pod, q request) error {
 	a := p.admission.Load()
 	if a == nil {
 		var err error
-		if a, err = n.admitNext(ctx, q.pod); err != nil {
+		if a, err = n.admitter.admitNext(ctx, q.pod); err != nil {
 			return err
 		}
 		p.admission.Store(a)
@@ -145,14 +145,14 @@ func (n *node) publishMount(p *pod, q request, a *admission) error {
 // showFlags are those of what shows a pod its disks: read-only, unless the container runtime has to label it. Then it is only root's to change,
 // which the sidecar is not.
 func (n *node) showFlags() host.Flags {
-	if n.cfg.SELinux && !n.hold { // that is in the container already
+	if n.cfg.SELinux && !n.cfg.privileged { // that is in the container already
 		return 0
 	}
 	return host.ReadOnly
 }
 
 func (n *node) publishDisks(p *pod, q request, a *admission, place *host.Dir) error {
-	trees, err := n.openDisks(q.pod, a)
+	trees, err := n.disks.openDisks(q.pod, a)
 	if err != nil {
 		return err
 	}
@@ -182,7 +182,7 @@ func (n *node) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolume
 	if err != nil {
 		return nil, err
 	}
-	if p := n.knownPod(t.uid); p != nil {
+	if p := n.pods.knownPod(t.uid); p != nil {
 		err = n.forget(p, t)
 		n.release(p)
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/host"
-	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -21,13 +20,21 @@ import (
 //	kubectl label volumes.remora.dev data-db-0 remora.dev/delete-replica=4f0c6f2be1a86b0d
 const labelDelete = spec.Domain + "/delete-replica"
 
+// replicaDeleter deletes the replicas on this node that labelDelete names.
+type replicaDeleter struct {
+	cfg    *Config
+	events *eventRecorder
+	disks  *diskDirs
+	pods   *podTable
+}
+
 // obey looks for orders until ctx ends.
-func (n *node) obey(ctx context.Context) {
-	tick := time.NewTicker(n.cfg.Orders)
+func (d *replicaDeleter) obey(ctx context.Context) {
+	tick := time.NewTicker(d.cfg.Orders)
 	defer tick.Stop()
 	for {
-		if err := n.deleteOrdered(ctx); err != nil && ctx.Err() == nil {
-			n.cfg.Logger.Warn("cannot delete replicas now; trying again", "err", err)
+		if err := d.deleteOrdered(ctx); err != nil && ctx.Err() == nil {
+			d.cfg.Logger.Warn("cannot delete replicas now; trying again", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -50,17 +57,17 @@ type order struct {
 //  1. Nobody uses the directory: no pod that lives owns one of its Volumes, and none on this node is shown it.
 //  2. The Volumes become Deleted, by compare-and-swap: no pod can claim one any more, and a pod that did so just now lets the step fail.
 //  3. The directory goes, and with it the order.
-func (n *node) deleteOrdered(ctx context.Context) error {
-	all, err := n.cfg.API.LabelledVolumes(ctx, labelDelete)
+func (d *replicaDeleter) deleteOrdered(ctx context.Context) error {
+	all, err := d.cfg.API.LabelledVolumes(ctx, labelDelete)
 	if err != nil {
 		return err
 	}
 	byDisk := map[string][]order{}
 	for i := range all {
 		o := &all[i]
-		m, why := n.orderedMember(o)
+		m, why := d.orderedMember(o)
 		if why != "" {
-			n.tellVolume(o, "ReplicaNotDeleted", why)
+			d.events.tellVolume(o, "ReplicaNotDeleted", why)
 		}
 		if m != nil && why == "" {
 			key := o.Namespace + "/" + m.Disk
@@ -69,13 +76,13 @@ func (n *node) deleteOrdered(ctx context.Context) error {
 	}
 	var errs []error
 	for _, orders := range byDisk {
-		why, err := n.deleteDisk(ctx, orders)
+		why, err := d.deleteDisk(ctx, orders)
 		if err != nil {
 			errs = append(errs, err)
 		}
 		for _, o := range orders {
 			if why != "" {
-				n.tellVolume(o.volume, "ReplicaNotDeleted", why)
+				d.events.tellVolume(o.volume, "ReplicaNotDeleted", why)
 			}
 		}
 	}
@@ -83,9 +90,9 @@ func (n *node) deleteOrdered(ctx context.Context) error {
 }
 
 // orderedMember is the member that the order names, if it is on this node; nil and a reason if nobody can obey it.
-func (n *node) orderedMember(o *v1alpha1.VolumeObject) (*v1alpha1.Member, string) {
+func (d *replicaDeleter) orderedMember(o *v1alpha1.VolumeObject) (*v1alpha1.Member, string) {
 	id := o.Labels[labelDelete]
-	if !slices.ContainsFunc(o.Status.Members, func(m v1alpha1.Member) bool { return m.Node == n.cfg.Node }) {
+	if !slices.ContainsFunc(o.Status.Members, func(m v1alpha1.Member) bool { return m.Node == d.cfg.Node }) {
 		return nil, ""
 	}
 	if len(o.Status.Members) > 1 {
@@ -102,36 +109,36 @@ func (n *node) orderedMember(o *v1alpha1.VolumeObject) (*v1alpha1.Member, string
 }
 
 // deleteDisk deletes one directory and says why not, if somebody uses it.
-func (n *node) deleteDisk(ctx context.Context, orders []order) (why string, err error) {
+func (d *replicaDeleter) deleteDisk(ctx context.Context, orders []order) (why string, err error) {
 	namespace, disk := orders[0].volume.Namespace, orders[0].disk
-	tenant, err := n.tenantDir(namespace, true)
+	tenant, err := d.disks.tenantDir(namespace, true)
 	if err != nil {
 		return "", err
 	}
 	defer tenant.Close()
-	if why, err := n.inUse(ctx, tenant, orders); why != "" || err != nil {
+	if why, err := d.inUse(ctx, tenant, orders); why != "" || err != nil {
 		return why, err
 	}
 	for i := range orders {
-		if err := n.markDeleted(ctx, &orders[i]); err != nil {
+		if err := d.markDeleted(ctx, &orders[i]); err != nil {
 			return "", err
 		}
 	}
-	if n.shown(namespace, disk) { // claimed before the mark, and published since
+	if d.pods.shown(namespace, disk) { // claimed before the mark, and published since
 		return "a pod on this node has just been given the directory", nil
 	}
 	if err := errors.Join(tenant.RemoveAll(disk), tenant.Sync()); err != nil {
 		return "", fmt.Errorf("delete %s/%s: %w", tenant.Path(), disk, err)
 	}
 	for _, o := range orders {
-		n.cfg.Logger.Info("deleted a replica, as ordered", "namespace", namespace, "volume", o.volume.Name, "replica", o.replica, "disk", disk)
-		n.tellVolume(o.volume, "ReplicaDeleted", fmt.Sprintf("replica %s in %s of node %s was deleted, as ordered", o.replica, disk, n.cfg.Node))
+		d.cfg.Logger.Info("deleted a replica, as ordered", "namespace", namespace, "volume", o.volume.Name, "replica", o.replica, "disk", disk)
+		d.events.tellVolume(o.volume, "ReplicaDeleted", fmt.Sprintf("replica %s in %s of node %s was deleted, as ordered", o.replica, disk, d.cfg.Node))
 		v := o.volume.Volume()
 		v.Members, v.AssignedNode, v.AssignedDisk = nil, "", ""
 		o.volume.Status.Members = nil // it leaves no garbage
 		volume.Store(o.volume, v, time.Now())
 		delete(o.volume.Labels, labelDelete)
-		if _, err := n.cfg.API.UpdateVolume(ctx, o.volume); err != nil {
+		if _, err := d.cfg.API.UpdateVolume(ctx, o.volume); err != nil {
 			return "", fmt.Errorf("replica %s is deleted, and Volume %s does not say so yet: %w", o.replica, o.volume.Name, err)
 		}
 	}
@@ -139,9 +146,9 @@ func (n *node) deleteDisk(ctx context.Context, orders []order) (why string, err 
 }
 
 // inUse tells who uses the directory or what is in it that no order names.
-func (n *node) inUse(ctx context.Context, tenant *host.Dir, orders []order) (string, error) {
+func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, orders []order) (string, error) {
 	for _, o := range orders {
-		owner, err := n.livingOwner(ctx, podID{Namespace: o.volume.Namespace}, o.volume)
+		owner, err := livingOwner(ctx, d.cfg.API, podID{Namespace: o.volume.Namespace}, o.volume)
 		if err != nil {
 			return "", err
 		}
@@ -149,7 +156,7 @@ func (n *node) inUse(ctx context.Context, tenant *host.Dir, orders []order) (str
 			return fmt.Sprintf("pod %s, which has Volume %s, still exists", o.volume.Status.OwnerPod, o.volume.Name), nil
 		}
 	}
-	if n.shown(orders[0].volume.Namespace, orders[0].disk) {
+	if d.pods.shown(orders[0].volume.Namespace, orders[0].disk) {
 		return "a pod on this node still has the directory", nil
 	}
 	if localName.MatchString(orders[0].disk) {
@@ -171,36 +178,18 @@ func (n *node) inUse(ctx context.Context, tenant *host.Dir, orders []order) (str
 	return "", nil
 }
 
-// shown tells whether a pod on this node is shown the directory. Of a pod that was deleted by force the kubelet may not have unpublished it yet.
-func (n *node) shown(namespace, disk string) bool {
-	for _, p := range n.allPods() {
-		if p.id.Namespace != namespace {
-			continue
-		}
-		if _, ok := p.admission.Load().find(func(v admitted) bool { return v.Disk == disk }); ok {
-			return true
-		}
-	}
-	return false
-}
-
 // markDeleted lets no pod claim the Volume any more.
-func (n *node) markDeleted(ctx context.Context, o *order) error {
+func (d *replicaDeleter) markDeleted(ctx context.Context, o *order) error {
 	if o.volume.Status.Phase == v1alpha1.VolumeDeleted {
 		return nil // an earlier try
 	}
 	v := o.volume.Volume()
 	v.Phase, v.OwnerPod, v.OwnerUID = v1alpha1.VolumeDeleted, "", ""
 	volume.Store(o.volume, v, time.Now())
-	updated, err := n.cfg.API.UpdateVolume(ctx, o.volume)
+	updated, err := d.cfg.API.UpdateVolume(ctx, o.volume)
 	if err != nil {
 		return fmt.Errorf("mark Volume %s as deleted: %w", o.volume.Name, err)
 	}
 	o.volume = updated
 	return nil
-}
-
-// tellVolume has an event of a Volume written.
-func (n *node) tellVolume(o *v1alpha1.VolumeObject, reason, message string) {
-	n.event(kube.Event{Namespace: o.Namespace, Pod: o.Name, UID: string(o.UID), Volume: true, Warning: reason != "ReplicaDeleted", Reason: reason, Message: message})
 }

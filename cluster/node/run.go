@@ -10,7 +10,6 @@ import (
 	"path"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -18,7 +17,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
 	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/kube"
@@ -27,38 +25,35 @@ import (
 
 // node is a running plugin.
 type node struct {
-	csi.UnimplementedIdentityServer
 	csi.UnimplementedNodeServer
-	registration.UnimplementedRegistrationServer
 
 	cfg         Config
-	ctx         context.Context // of the pods' sockets: outlives the kubelet's calls
-	metrics     *metrics
-	copies      *copies.Service // nil without Config.Cluster
-	events      chan kube.Event
+	ctx         context.Context // bounds the pod sockets, which outlive the kubelet's calls
+	kubeletPods string          // Held.KubeletPods, in privileged mode
 	background  sync.WaitGroup
-	registered  atomic.Bool
-	taken       atomic.Bool           // the kubelet has registered the driver since the last refusal
-	refused     atomic.Pointer[error] // why it did not, the last time
-	again       chan struct{}         // it has just refused
-	quit        chan struct{}         // closed when the plugin stops: who waits for a pod that is leaving ends that
 	failed      chan error
-	warnNoQuota sync.Once
-	unlimited   atomic.Bool                // a directory was given out without a limit
-	hold        bool                       // this is Hold
-	kubeletPods string                     // of Hold: Held.KubeletPods
-	eviction    atomic.Pointer[thresholds] // of the kubelet; nil: not asked yet
 
-	mu    sync.Mutex
-	pods  map[string]*pod       // by UID
-	spare map[spareKey][]string // directories that were made and not assigned
-	made  map[string]bool       // <namespace>/<directory> that this process made and no Volume names
+	metrics   *metrics
+	events    *eventRecorder
+	pods      *podTable
+	space     *spaceMonitor
+	disks     *diskDirs
+	admitter  *admitter
+	deleter   *replicaDeleter
+	registrar *registrar
+	copies    *copies.Service // nil without Config.Cluster
 }
 
 func newNode(ctx context.Context, cfg Config) *node {
-	n := &node{cfg: cfg, ctx: ctx, events: make(chan kube.Event, maxEvents), failed: make(chan error, 4), again: make(chan struct{}, 1),
-		quit: make(chan struct{}), pods: map[string]*pod{}, spare: map[spareKey][]string{}, made: map[string]bool{}}
-	n.metrics = newMetrics(n)
+	n := &node{cfg: cfg, ctx: ctx, failed: make(chan error, 4)}
+	n.pods = &podTable{byUID: map[string]*pod{}}
+	n.space = &spaceMonitor{cfg: &n.cfg}
+	n.metrics = newMetrics(n.pods, n.space)
+	n.events = &eventRecorder{cfg: &n.cfg, metrics: n.metrics, queue: make(chan kube.Event, maxEvents)}
+	n.disks = &diskDirs{cfg: &n.cfg, metrics: n.metrics, spare: map[spareKey][]string{}, made: map[string]bool{}}
+	n.admitter = &admitter{cfg: &n.cfg, events: n.events, disks: n.disks, quit: make(chan struct{})}
+	n.deleter = &replicaDeleter{cfg: &n.cfg, events: n.events, disks: n.disks, pods: n.pods}
+	n.registrar = &registrar{cfg: &n.cfg, again: make(chan struct{}, 1)}
 	return n
 }
 
@@ -76,15 +71,15 @@ func Run(ctx context.Context, cfg Config) error {
 	socketsCtx, stopSockets := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopSockets()
 	n := newNode(socketsCtx, cfg)
-	n.recallEviction()
+	n.space.recallEviction()
 	if err := n.openCopies(); err != nil {
 		return err
 	}
 	n.background.Go(func() { n.watch(socketsCtx) })
-	n.background.Go(func() { n.tellAll(socketsCtx) })
+	n.background.Go(func() { n.events.tellAll(socketsCtx) })
 	obeying, stopObeying := context.WithCancel(ctx)
 	defer stopObeying()
-	n.background.Go(func() { n.obey(obeying) })
+	n.background.Go(func() { n.deleter.obey(obeying) })
 	if err := n.recover(); err != nil {
 		return err
 	}
@@ -95,8 +90,8 @@ func Run(ctx context.Context, cfg Config) error {
 			}
 		})
 	}
-	n.learnEviction(ctx)
-	n.background.Go(func() { n.watchEviction(socketsCtx) })
+	n.space.learnEviction(ctx)
+	n.background.Go(func() { n.space.watchEviction(socketsCtx) })
 	err = n.answer(ctx)
 	stopObeying()
 	if err == nil {
@@ -117,7 +112,7 @@ func (n *node) answer(ctx context.Context) error {
 	}
 	defer stopHTTP()
 	driver := grpc.NewServer(grpc.UnaryInterceptor(n.observe))
-	csi.RegisterIdentityServer(driver, n)
+	csi.RegisterIdentityServer(driver, &identityServer{cfg: &n.cfg})
 	csi.RegisterNodeServer(driver, n)
 	l, err := holder.Listen(n.cfg.csiSocket())
 	if err != nil {
@@ -132,7 +127,7 @@ func (n *node) answer(ctx context.Context) error {
 	})
 	registering, stopRegistering := context.WithCancel(ctx)
 	served.Go(func() { // the kubelet calls the driver as soon as it sees this
-		if err := n.register(registering); err != nil {
+		if err := n.registrar.register(registering); err != nil {
 			n.fail(err)
 		}
 	})
@@ -143,7 +138,7 @@ func (n *node) answer(ctx context.Context) error {
 	case err = <-n.failed:
 	}
 	stopRegistering()
-	close(n.quit)
+	close(n.admitter.quit)
 	driver.GracefulStop() // calls in progress end: each is bounded by the API server's timeouts
 	return err
 }
@@ -158,17 +153,17 @@ func (n *node) fail(err error) {
 // linger waits a little for sidecars that are just restarting: with the plugin's, their connections' last descriptors would go.
 func (n *node) linger() {
 	deadline := time.Now().Add(n.cfg.Linger)
-	for n.unserved() > 0 && time.Now().Before(deadline) {
+	for n.pods.unserved(n.cfg.HangBudget) > 0 && time.Now().Before(deadline) {
 		time.Sleep(20 * time.Millisecond)
 	}
-	if left := n.unserved(); left > 0 {
+	if left := n.pods.unserved(n.cfg.HangBudget); left > 0 {
 		n.cfg.Logger.Error("stopping while mounts are unserved: their connections end with this process", "mounts", left)
 	}
 }
 
 // letGo closes the sockets and gives the descriptors away. The mounts stay for a successor.
 func (n *node) letGo() {
-	for _, p := range n.allPods() {
+	for _, p := range n.pods.allPods() {
 		p.mu.Lock()
 		if p.stop != nil {
 			p.stop()
@@ -207,9 +202,9 @@ func (n *node) listenHTTP() (stop func(), err error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok\n")) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if !n.registered.Load() {
+		if !n.registrar.registered.Load() {
 			why := "the kubelet has not registered the driver yet, or the pod has not got its volumes"
-			if refused := n.refused.Load(); refused != nil {
+			if refused := n.registrar.refused.Load(); refused != nil {
 				why = "the kubelet does not register the driver: " + (*refused).Error()
 			}
 			http.Error(w, why, http.StatusServiceUnavailable)

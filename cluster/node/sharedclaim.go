@@ -18,14 +18,14 @@ import (
 // The webhook makes the same check, but cannot see pods that have no Volume yet. The plugin calls
 // checkSharedClaim both before and after it creates a Volume, so of two pods that start at the same
 // moment on different nodes, at least one sees the Volume of the other.
-func (n *node) checkSharedClaim(ctx context.Context, id claimant, volume, name string) error {
+func (ad *admitter) checkSharedClaim(ctx context.Context, id claimant, volume, name string) error {
 	claim := id.replacedClaims[volume]
 	if claim == "" {
 		return nil
 	}
 	var all v1alpha1.VolumeObjectList
 	path := "/apis/" + v1alpha1.APIVersion + "/namespaces/" + id.Namespace + "/" + v1alpha1.VolumeResource
-	if _, err := n.cfg.API.Read(ctx, path, &all); err != nil {
+	if _, err := ad.cfg.API.Read(ctx, path, &all); err != nil {
 		return away("list the Volumes of the namespace", err)
 	}
 	for i := range all.Items {
@@ -33,14 +33,14 @@ func (n *node) checkSharedClaim(ctx context.Context, id claimant, volume, name s
 		if other.Name == name {
 			continue
 		}
-		if err := n.inferClaim(ctx, other); err != nil {
+		if err := ad.inferClaim(ctx, other); err != nil {
 			return err
 		}
 		if !spec.ReplacesClaim(other, claim) {
 			continue
 		}
 		if other.Status.Phase == v1alpha1.VolumePending { // it has no data, so it counts only while it has a pod
-			if owner, err := n.livingOwner(ctx, id.podID, other); err != nil {
+			if owner, err := livingOwner(ctx, ad.cfg.API, id.podID, other); err != nil {
 				return err
 			} else if owner == nil {
 				continue
@@ -53,11 +53,11 @@ func (n *node) checkSharedClaim(ctx context.Context, id claimant, volume, name s
 
 // inferClaim annotates, in memory, a Volume whose pod was started by an earlier release, which did
 // not record claims. The pod still names the claim, if it exists.
-func (n *node) inferClaim(ctx context.Context, o *v1alpha1.VolumeObject) error {
+func (ad *admitter) inferClaim(ctx context.Context, o *v1alpha1.VolumeObject) error {
 	if spec.RequestedSize(o) != 0 || o.Status.OwnerPod == "" {
 		return nil
 	}
-	pod, err := n.cfg.API.Pod(ctx, o.Namespace, o.Status.OwnerPod)
+	pod, err := ad.cfg.API.Pod(ctx, o.Namespace, o.Status.OwnerPod)
 	if errors.Is(err, kube.ErrNotFound) {
 		return nil
 	} else if err != nil {

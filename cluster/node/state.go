@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/sidecar/session/holder"
@@ -87,7 +86,7 @@ func (n *node) recoverPod(file string) error {
 	if s.Pod.UID != strings.TrimSuffix(filepath.Base(file), ".json") || !podUID.MatchString(s.Pod.UID) {
 		return fmt.Errorf("it is of pod %q", s.Pod.UID)
 	}
-	p := n.lockPod(s.Pod)
+	p := n.pods.lockPod(s.Pod)
 	defer n.release(p)
 	p.admission.Store(s.Admission)
 	for volume, m := range s.Mounts {
@@ -129,29 +128,4 @@ func stillMounted(target string) (string, error) {
 		return "", err
 	}
 	return target, nil
-}
-
-// unserved lists the mounts with a descriptor here and nobody who serves: those that would be lost if the plugin stopped now.
-func (n *node) unserved() int {
-	count := 0
-	for _, p := range n.allPods() {
-		p.live.Lock()
-		for _, s := range p.serving {
-			if s.served && !s.now && !s.aborted && !s.mount.Orphan() && time.Since(s.since) < n.cfg.HangBudget {
-				count++
-			}
-		}
-		p.live.Unlock()
-	}
-	return count
-}
-
-func (n *node) allPods() []*pod {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	all := make([]*pod, 0, len(n.pods))
-	for _, p := range n.pods {
-		all = append(all, p)
-	}
-	return all
 }

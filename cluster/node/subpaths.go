@@ -14,7 +14,7 @@ import (
 // starts the container again. Without the bind mount, it creates a new one.
 func (n *node) releaseSubPaths(id podID, volume, target string) {
 	pods := filepath.Join(n.cfg.KubeletDir, "pods")
-	if n.hold {
+	if n.cfg.privileged {
 		pods = n.kubeletPods
 	}
 	if pods == "" {

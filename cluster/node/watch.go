@@ -22,7 +22,7 @@ func (n *node) watch(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		for _, p := range n.allPods() {
+		for _, p := range n.pods.allPods() {
 			n.watchPod(ctx, p)
 		}
 	}
@@ -74,7 +74,7 @@ func (n *node) abort(p *pod, volume string, s *serving, waited time.Duration) {
 		n.cfg.Logger.Error("cannot abort a mount", "volume", s.name, "err", err)
 	}
 	n.cfg.Logger.Warn("aborted a mount that nobody served", "namespace", p.id.Namespace, "pod", p.id.Name, "volume", s.name, "waited", waited, "ending", p.ending)
-	n.tell(p.id, true, "VolumeAborted", fmt.Sprintf("volume %s (Volume %s) was aborted: no sidecar has served it for %v. Programs get errors now instead of waiting; "+
+	n.events.tell(p.id, true, "VolumeAborted", fmt.Sprintf("volume %s (Volume %s) was aborted: no sidecar has served it for %v. Programs get errors now instead of waiting; "+
 		"when the sidecar (container %s) runs again, restart the containers that use the volume", volume, s.name, waited.Round(time.Second), sidecarName))
 }
 

@@ -74,7 +74,7 @@ func detachAbandoned(dir string, limit time.Duration, log *slog.Logger) error {
 func (n *node) drainDisks() {
 	var all sync.WaitGroup
 	defer all.Wait()
-	for _, p := range n.allPods() {
+	for _, p := range n.pods.allPods() {
 		p.live.Lock()
 		for volume, s := range p.serving {
 			served := s.now
@@ -100,7 +100,7 @@ func (n *node) abortStalled(p *pod, volume string, s *serving, stalled error) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 	defer cancel()
-	n.tellNow(ctx, p.id, "VolumeAborted", "volume "+volume+" (Volume "+s.name+") was aborted because its disk "+
+	n.events.tellNow(ctx, p.id, "VolumeAborted", "volume "+volume+" (Volume "+s.name+") was aborted because its disk "+
 		"stopped responding while the node plugin was shutting down. Synced data is intact; "+
 		"restart the containers that use the volume")
 }

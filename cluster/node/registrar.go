@@ -1,0 +1,93 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
+
+	"github.com/remora-storage/remora/sidecar/session/holder"
+)
+
+// registrar registers the CSI driver with the kubelet through the plugin registration socket.
+type registrar struct {
+	registration.UnimplementedRegistrationServer
+
+	cfg        *Config
+	registered atomic.Bool           // drives /readyz; Hold sets it once its pod has its volumes
+	taken      atomic.Bool           // a registration has succeeded since the last rejection
+	refused    atomic.Pointer[error] // the kubelet's last rejection
+	again      chan struct{}         // signaled after each rejection
+}
+
+// GetInfo tells the kubelet where the driver is.
+func (r *registrar) GetInfo(context.Context, *registration.InfoRequest) (*registration.PluginInfo, error) {
+	return &registration.PluginInfo{Type: registration.CSIPlugin, Name: Driver, Endpoint: r.cfg.csiSocket(), SupportedVersions: []string{"1.0.0"}}, nil
+}
+
+// NotifyRegistrationStatus learns whether the kubelet has taken the driver. Only a new socket makes it try again (register).
+func (r *registrar) NotifyRegistrationStatus(_ context.Context, s *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
+	r.registered.Store(s.GetPluginRegistered())
+	if s.GetPluginRegistered() {
+		r.taken.Store(true)
+		r.cfg.Logger.Info("the kubelet has registered the driver")
+		return &registration.RegistrationStatusResponse{}, nil
+	}
+	why := errors.New(s.GetError())
+	r.refused.Store(&why)
+	select {
+	case r.again <- struct{}{}:
+	default:
+	}
+	return &registration.RegistrationStatusResponse{}, nil
+}
+
+// register shows the kubelet a socket, and a new one whenever it has refused the driver: it may just be starting, or the API server be away.
+// After Config.Registration without a success it gives up.
+func (r *registrar) register(ctx context.Context) error {
+	pause, since := firstTry, time.Now()
+	for {
+		err := r.showRegistrar(ctx)
+		if err != nil || ctx.Err() != nil {
+			return err
+		}
+		if r.taken.Swap(false) {
+			pause, since = firstTry, time.Now()
+		}
+		why := *r.refused.Load()
+		if time.Since(since) > r.cfg.Registration {
+			return fmt.Errorf("the kubelet has not registered the driver for %v (--registration): %w", r.cfg.Registration, why)
+		}
+		r.cfg.Logger.Warn("the kubelet does not register the driver: trying again", "pause", pause, "limit", r.cfg.Registration, "err", why)
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pause):
+			pause = min(2*pause, longestTry)
+		}
+	}
+}
+
+// showRegistrar answers on one socket until the kubelet has refused the driver or ctx ends.
+func (r *registrar) showRegistrar(ctx context.Context) error {
+	l, err := holder.Listen(r.cfg.registrySocket())
+	if err != nil {
+		return err
+	}
+	server := grpc.NewServer()
+	registration.RegisterRegistrationServer(server, r)
+	ended := make(chan error, 1)
+	go func() { ended <- server.Serve(l) }()
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+	case <-r.again:
+	}
+	server.GracefulStop()
+	return <-ended
+}
