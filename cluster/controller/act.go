@@ -82,11 +82,11 @@ func (c *controller) take(ctx context.Context, a rules.Action) bool {
 		outcome = "outdated"
 	case err != nil:
 		outcome = "failed"
-		log.Error("an action has failed; it is tried again", "err", err)
+		log.Error("controller action failed, retrying", "err", err)
 	case a.Reason != "":
-		log.Info("decided", "reason", a.Reason, "why", a.Message)
+		log.Info("controller action completed", "reason", a.Reason, "why", a.Message)
 		if err := c.record(ctx, a); err != nil && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-			log.Warn("cannot write an event", "err", err)
+			log.Warn("cannot record a Kubernetes event", "err", err)
 		}
 	}
 	span.End(outcome == "failed")

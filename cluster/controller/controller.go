@@ -42,10 +42,10 @@ type Config struct {
 
 func (c *Config) check() error {
 	if c.Pod == "" {
-		return errors.New("POD_NAME is missing: the name by which this replica takes the Lease; the Deployment sets it")
+		return errors.New("POD_NAME is missing: it identifies this pod in leader election; the Deployment sets it")
 	}
 	if c.LostAfter < 6*time.Second {
-		return fmt.Errorf("--lost-after %v: a node that is well is silent for almost so long; allowed: 6s or more, "+
+		return fmt.Errorf("--lost-after %v is too short: healthy nodes would be considered lost; allowed: 6s or more, "+
 			"and at least twice the time between two renewals of a kubelet's Lease (10s by default)", c.LostAfter)
 	}
 	if min(c.FailoverEvery, c.ReplaceAfter, c.DrainedAfter, c.GarbageAfter) < 0 {
@@ -101,7 +101,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	defer stop()
 	for {
 		if err := c.session(ctx); ctx.Err() == nil {
-			cfg.Logger.Warn("reading everything anew", "err", err)
+			cfg.Logger.Warn("restarting the controller's caches and leader election", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -175,7 +175,7 @@ func (c *controller) elect(ctx context.Context, leads *atomic.Bool, away func(er
 		return err
 	}
 	elector.Run(ctx)
-	return errors.New("the Lease was lost")
+	return errors.New("lost the leader election Lease")
 }
 
 // watchedLock tells when the API server does not answer.

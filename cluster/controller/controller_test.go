@@ -41,7 +41,7 @@ import (
 	"github.com/remora-storage/remora/volume/volumetest"
 )
 
-var volumes = flag.Int("volumes", 100, "how many TestManyNodes places")
+var volumes = flag.Int("volumes", 100, "number of volumes that TestManyNodes places")
 
 // cluster is a real API server with Remora's definitions, rights and policies, and no kubelet.
 type cluster struct {
@@ -73,7 +73,7 @@ func start(t *testing.T) *cluster {
 		}
 	}
 	c.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
-	c.until("the definition", func() bool { return c.List(t.Context(), &v1alpha1.VolumeObjectList{}) == nil })
+	c.until("the CRD is served", func() bool { return c.List(t.Context(), &v1alpha1.VolumeObjectList{}) == nil })
 	return c
 }
 

@@ -27,7 +27,7 @@ func (c *controller) ensureKeysNamespace(ctx context.Context) error {
 	}
 	for _, o := range objects {
 		if err := client.IgnoreAlreadyExists(c.live.Create(ctx, o)); err != nil {
-			return fmt.Errorf("namespace %s: %w", v1alpha1.KeysNamespace, err)
+			return fmt.Errorf("set up namespace %s: %w", v1alpha1.KeysNamespace, err)
 		}
 	}
 	return nil

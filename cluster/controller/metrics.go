@@ -35,15 +35,16 @@ func newMetrics() metrics {
 	m := metrics{
 		registry: prometheus.NewRegistry(),
 		actions: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_controller_actions_total",
-			Help: "What the controller did, with the reason of its event: done, outdated (somebody was faster) or failed."},
+			Help: "Controller actions, by verb, event reason and outcome: done, failed, or outdated " +
+				"(the object changed first)."},
 			[]string{"verb", "reason", "outcome"}),
 		leader: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_leader",
-			Help: "1 for the replica that acts."}),
+			Help: "1 if this controller pod is the leader, otherwise 0."}),
 		volumes: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_volumes",
-			Help: "Volumes by their conditions: pending, healthy, degraded (not all copies) or unavailable (no majority)."},
+			Help: "Volumes by state: pending, healthy, degraded (not all replicas in sync) or unavailable (no quorum)."},
 			[]string{"state"}),
 		silent: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_silent_nodes",
-			Help: "Nodes of the address book whose plugin does not answer."}),
+			Help: "Registered nodes whose node plugin does not respond."}),
 	}
 	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -79,7 +79,7 @@ func (p *poll) run(ctx context.Context, contact health.Contact, log *slog.Logger
 	for {
 		report, err := fetch(ctx, over, "https://"+contact.Plugin+health.Path)
 		if before := p.report.Swap(report); err != nil && ctx.Err() == nil && (before != nil || !p.asked.Load()) {
-			log.Warn("a node plugin does not answer", "node", contact.Node, "err", err)
+			log.Warn("node plugin is not responding", "node", contact.Node, "err", err)
 		}
 		p.asked.Store(true)
 		select {
@@ -95,7 +95,7 @@ func verifyPlugin(leaf *x509.Certificate, contact health.Contact) error {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(contact.Authority))
 	if id, err := identity.FromCertificate(leaf); err != nil || id.Tenant != health.PluginTenant {
-		return errors.New("the certificate is not a node plugin's")
+		return errors.New("the certificate does not belong to a node plugin")
 	}
 	_, err := leaf.Verify(x509.VerifyOptions{Roots: roots})
 	return err

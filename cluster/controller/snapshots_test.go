@@ -56,11 +56,11 @@ func TestHooksNeedTheRightToExec(t *testing.T) {
 
 	c.create(hooked)
 	hooked.Status.Phase = v1alpha1.SnapshotTaking
-	require.True(t, apierrors.IsForbidden(user.Status().Update(ctx, hooked)), "that would run the hooks again")
+	require.True(t, apierrors.IsForbidden(user.Status().Update(ctx, hooked)), "a user who could change the phase could rerun the hooks")
 	hooked.Spec.Volumes = nil
 	require.ErrorContains(t, c.Update(ctx, hooked), "taken once")
 	bind("remora-hooks")
-	c.until("the right", func() bool { return user.Update(ctx, nightly) == nil })
+	c.until("the role binding takes effect", func() bool { return user.Update(ctx, nightly) == nil })
 }
 
 // TestSchedulesWithoutNodes: with the rights of its manifests, the controller says why there is no snapshot.
@@ -72,10 +72,10 @@ func TestSchedulesWithoutNodes(t *testing.T) {
 	for name, times := range map[string]string{"never": "0 0 30 2 *", "often": "@every 1s", "paused": "@every 1s"} {
 		schedules[name] = &v1alpha1.SnapshotSchedule{ObjectMeta: named(name), Spec: v1alpha1.SnapshotScheduleSpec{
 			SnapshotSpec: of, Schedule: times, Suspend: name == "paused", Keep: v1alpha1.Keep{Last: new(v1alpha1.Count(1))}}}
-		c.until("the definition", func() bool { return c.Create(ctx, schedules[name]) == nil })
+		c.until("the CRD is served", func() bool { return c.Create(ctx, schedules[name]) == nil })
 	}
 	left := &v1alpha1.Snapshot{ObjectMeta: named("left"), Spec: of}
-	c.until("the definition", func() bool { return c.Create(ctx, left) == nil })
+	c.until("the CRD is served", func() bool { return c.Create(ctx, left) == nil })
 	left.Status.Phase = v1alpha1.SnapshotTaking
 	require.NoError(t, c.Status().Update(ctx, left))
 
@@ -91,7 +91,7 @@ func TestSchedulesWithoutNodes(t *testing.T) {
 			Metrics: snapshots.NewMetrics(prometheus.NewRegistry())})
 	})
 	said := map[string]string{}
-	c.until("the reasons", func() bool {
+	c.until("the status messages are set", func() bool {
 		var list v1alpha1.List[v1alpha1.Snapshot]
 		err := errors.Join(c.List(ctx, &list), c.Get(ctx, client.ObjectKeyFromObject(schedules["never"]), schedules["never"]))
 		for _, o := range list.Items {
@@ -103,7 +103,7 @@ func TestSchedulesWithoutNodes(t *testing.T) {
 	require.Contains(t, said[""], "the controller was interrupted")
 	require.Contains(t, said["often"], "volume data-db-0 has no bucket")
 	require.Contains(t, schedules["never"].Status.Message, "names a day that never comes")
-	c.until("the schedule to tell of its snapshots", func() bool {
+	c.until("the schedule reports its failed snapshot", func() bool {
 		often := schedules["often"]
 		return c.Get(ctx, client.ObjectKeyFromObject(often), often) == nil &&
 			strings.Contains(often.Status.Message, "has failed: volume data-db-0 has no bucket")

@@ -43,7 +43,7 @@ func (unknownBucket) Unwrap() error { return bucket.ErrNoBucket }
 
 func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, error) {
 	if _, known := b.byClass.Load(class); !known && !b.lookups.Allow() {
-		return nil, fmt.Errorf("%w: the keeper was asked for too many classes", bucket.ErrSlowDown)
+		return nil, fmt.Errorf("%w: too many lookups of new VolumeClasses at the keeper", bucket.ErrSlowDown)
 	}
 	stored, _ := b.byClass.LoadOrStore(class, &classBucket{})
 	c := stored.(*classBucket)
@@ -56,7 +56,7 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 			return nil, unknownBucket{err}
 		case err != nil && c.read.IsZero():
 			b.byClass.Delete(class)
-			return nil, fmt.Errorf("%w: class %s cannot be read: %w", bucket.ErrUnavailable, class, err)
+			return nil, fmt.Errorf("%w: read class %s: %w", bucket.ErrUnavailable, class, err)
 		case err != nil: // what was said last holds while the API server is away
 		case config.URL != c.config.URL || config.Secret != c.config.Secret || !maps.Equal(config.Variables, c.config.Variables):
 			c.config, c.end, c.full = config, nil, nil

@@ -76,7 +76,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return nil
 	}
 	defer lock.Close()
-	cfg.Logger.Info("keeper is up", "node", cfg.Node, "address", cfg.Address)
+	cfg.Logger.Info("keeper started", "node", cfg.Node, "address", cfg.Address)
 	plugin := authority.Node{Socket: filepath.Join(cfg.Root, authority.KeeperSocket),
 		Keeper:  authority.Keeper{Token: authority.KeeperToken(k.secret, ""), Address: cfg.Address},
 		Waiting: func(err error) { cfg.Logger.Warn("waiting for the node plugin", "err", err) }}
@@ -117,7 +117,7 @@ func (k *keeper) awaitTurn(ctx context.Context) *os.File {
 		}
 		if err.Error() != said {
 			said = err.Error()
-			k.cfg.Logger.Info("waiting for the node plugin's first start, or for the keeper before this one", "err", err)
+			k.cfg.Logger.Info("waiting for the node plugin's first start, or for the previous keeper to exit", "err", err)
 		}
 		if !pause(ctx, 50*time.Millisecond) {
 			return nil

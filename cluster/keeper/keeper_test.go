@@ -46,7 +46,7 @@ func TestConnectionsGoToTheirTenant(t *testing.T) {
 			require.NoError(t, err)
 			got, err := io.ReadAll(conn)
 			require.NoError(t, errors.Join(err, conn.Close()))
-			require.Equal(t, says, got, "nothing was read")
+			require.Equal(t, says, got, "the keeper consumed none of the peer's bytes")
 		}
 	}
 }

@@ -22,10 +22,11 @@ func (k *keeper) awaitLeave(ctx context.Context) {
 		}
 		_ = k.askAll(ctx, http.MethodDelete) // two keepers that each have a part of it would wait for ever
 		if try%20 == 0 {
-			k.cfg.Logger.Info("waiting for leave to end", "limit", k.cfg.LeaveWait, "err", err)
+			k.cfg.Logger.Info("delaying shutdown until all volumes keep quorum without this node",
+				"limit", k.cfg.LeaveWait, "err", err)
 		}
 		if !pause(ctx, 100*time.Millisecond+rand.N(time.Second)) {
-			k.cfg.Logger.Warn("ending without leave: writes may wait until the next keeper is here", "err", err)
+			k.cfg.Logger.Warn("shutdown wait timed out; writes may block until the next keeper starts", "err", err)
 			return
 		}
 	}

@@ -31,12 +31,13 @@ func newMetrics() metrics {
 	m := metrics{
 		registry: prometheus.NewRegistry(),
 		connections: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_keeper_connections_total",
-			Help: "Connections to the port of peers: handed_over, no_hello, unknown_tenant, process_away."}, []string{"outcome"}),
+			Help: "Connections to the peer port, by outcome: handed_over, no_hello (no TLS ClientHello), " +
+				"unknown_tenant or process_away (the tenant's process is unavailable)."}, []string{"outcome"}),
 		relayed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_keeper_bucket_requests_total",
-			Help: "Requests that were relayed to a bucket. exists, changed and not_found are ordinary answers."},
+			Help: "Requests relayed to a bucket. The outcomes exists, changed and not_found are not errors."},
 			[]string{"tenant", "outcome"}),
 		restarts: prometheus.NewCounter(prometheus.CounterOpts{Name: "remora_keeper_restarts_total",
-			Help: "Processes of tenants that ended unasked, and were started again."}),
+			Help: "Tenant processes that exited unexpectedly and were restarted."}),
 	}
 	m.registry.MustRegister(m.connections, m.restarts, m.relayed)
 	return m

@@ -92,7 +92,7 @@ func TestTheRelayIsABucket(t *testing.T) {
 	require.NoError(t, err)
 	got, _, err := b.GetAll(t.Context(), "large", len(large))
 	require.NoError(t, err)
-	require.True(t, bytes.Equal(large, got), "more than one range")
+	require.True(t, bytes.Equal(large, got), "an object that spans several range requests is intact")
 }
 
 // TestFullBucketAllowsReadsAndDeletes: a keeper that starts while the bucket is over its quota.
@@ -133,6 +133,6 @@ func TestATenantReachesItsOwnPrefixAlone(t *testing.T) {
 	require.Error(t, r.of(otherNode, "shop", "backed").Delete(ctx, "v/1"))
 	require.Equal(t, []string{"tenant/shop/v/1"}, r.objects.Keys())
 	require.Equal(t, "orders", string(r.objects.Object("tenant/shop/v/1")))
-	require.Less(t, r.asked.Load(), int32(5), "the class is remembered")
+	require.Less(t, r.asked.Load(), int32(5), "the class is cached")
 	require.ErrorIs(t, r.of(r.ca, "shop", "other").Delete(ctx, "v/1"), bucket.ErrNoBucket)
 }

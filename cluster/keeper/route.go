@@ -147,7 +147,7 @@ func Peers() (net.Listener, error) {
 	conn, err := connOf(inherited)
 	from, ok := conn.(*net.UnixConn)
 	if !ok {
-		return nil, errors.Join(fmt.Errorf("%s is set, and `remora keeper` has not started this process", TokenVariable), err)
+		return nil, errors.Join(fmt.Errorf("%s is set, but this process was not started by `remora keeper`", TokenVariable), err)
 	}
 	return handedOver{from}, nil
 }
@@ -164,7 +164,7 @@ func (l handedOver) Accept() (net.Conn, error) {
 	}
 	messages, err := unix.ParseSocketControlMessage(control[:n])
 	if err != nil || len(messages) != 1 {
-		return nil, errors.Join(errors.New("the keeper has sent no connection"), err)
+		return nil, errors.Join(errors.New("the keeper's message contains no connection descriptor"), err)
 	}
 	fds, err := unix.ParseUnixRights(&messages[0])
 	if err != nil {

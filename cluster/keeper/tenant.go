@@ -55,7 +55,7 @@ func (t *tenant) run(ctx context.Context) {
 			return
 		}
 		t.k.metrics.restarts.Inc()
-		t.k.cfg.Logger.Warn("a tenant's process has ended; starting another", "namespace", t.name, "err", err)
+		t.k.cfg.Logger.Warn("tenant process exited, restarting", "namespace", t.name, "err", err)
 		pause(ctx, wait)
 	}
 }

@@ -151,20 +151,23 @@ func (ad *admitter) identify(ctx context.Context, id podID) (*corev1.Pod, *corev
 	pod, err := ad.cfg.API.Pod(ctx, id.Namespace, id.Name)
 	switch {
 	case errors.Is(err, kube.ErrNotFound):
-		return nil, nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s does not exist (any more)", id.Namespace, id.Name)
+		return nil, nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s does not exist", id.Namespace, id.Name)
 	case err != nil:
 		return nil, nil, away("read the pod", err)
 	case string(pod.UID) != id.UID:
-		return nil, nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s is %s by now, not %s", id.Namespace, id.Name, pod.UID, id.UID)
+		return nil, nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s now has UID %s, not %s",
+			id.Namespace, id.Name, pod.UID, id.UID)
 	case pod.Spec.NodeName != ad.cfg.Node:
-		return nil, nil, status.Errorf(codes.PermissionDenied, "pod %s/%s is on node %q, and this is %q", id.Namespace, id.Name, pod.Spec.NodeName, ad.cfg.Node)
+		return nil, nil, status.Errorf(codes.PermissionDenied, "pod %s/%s is scheduled on node %q, not on this node (%q)",
+			id.Namespace, id.Name, pod.Spec.NodeName, ad.cfg.Node)
 	}
 	ns, err := ad.cfg.API.Namespace(ctx, id.Namespace)
 	if err != nil {
 		return nil, nil, away("read the namespace", err)
 	}
 	if ns.Labels[injectionLabel] != injectionOn {
-		return nil, nil, refuse("NotOptedIn", codes.PermissionDenied, "namespace %s has no label %s: %s: its pods get no volumes of Remora; fix: kubectl label namespace %[1]s %[2]s=%[3]s",
+		return nil, nil, refuse("NotOptedIn", codes.PermissionDenied, "namespace %s does not have the label %s=%s, "+
+			"so its pods cannot use Remora volumes; fix: kubectl label namespace %[1]s %[2]s=%[3]s",
 			id.Namespace, injectionLabel, injectionOn)
 	}
 	return pod, ns, nil
@@ -178,7 +181,8 @@ func injected(pod *corev1.Pod, mode string) ([]spec.Volume, error) {
 	}
 	c := &pod.Spec.InitContainers[i]
 	if c.RestartPolicy == nil || *c.RestartPolicy != corev1.ContainerRestartPolicyAlways {
-		return nil, fmt.Errorf("init container %s has lost its restartPolicy: Always, probably to another webhook", sidecarName)
+		return nil, fmt.Errorf("init container %s is missing restartPolicy: Always; "+
+			"another webhook probably removed it", sidecarName)
 	}
 	if len(c.Args) == 0 || c.Args[0] != "sidecar" || !slices.Contains(c.Args, "--mode="+mode) {
 		return nil, fmt.Errorf("init container %s is not a sidecar in mode %s", sidecarName, mode)
@@ -194,13 +198,13 @@ func injected(pod *corev1.Pod, mode string) ([]spec.Volume, error) {
 			return nil, fmt.Errorf("init container %s: %w", sidecarName, err)
 		}
 		if slices.ContainsFunc(volumes, func(o spec.Volume) bool { return o.Name == v.Name }) {
-			return nil, fmt.Errorf("init container %s has volume %q twice", sidecarName, v.Name)
+			return nil, fmt.Errorf("init container %s lists volume %q twice", sidecarName, v.Name)
 		}
 		v.Bucket = spec.BucketUsesOf(pod)[v.Name]
 		volumes = append(volumes, v)
 	}
 	if len(volumes) == 0 {
-		return nil, fmt.Errorf("init container %s serves no volume", sidecarName)
+		return nil, fmt.Errorf("init container %s has no --volume argument", sidecarName)
 	}
 	return volumes, nil
 }
@@ -217,7 +221,8 @@ func wanted(pod *corev1.Pod) ([]spec.Volume, error) {
 		if a := v.CSI.VolumeAttributes; Kind(a[attrKind]) == KindLocal {
 			size, err := strconv.ParseInt(a[attrSize], 10, 64)
 			if err != nil || size <= 0 || a[attrClass] == "" {
-				return nil, fmt.Errorf("has volume %q of kind local with class %q and size %q", v.Name, a[attrClass], a[attrSize])
+				return nil, fmt.Errorf("has a local volume %q with an invalid class or size (class %q, size %q)",
+					v.Name, a[attrClass], a[attrSize])
 			}
 			volumes = append(volumes, spec.Volume{Name: v.Name, Class: a[attrClass], Size: size, Replicas: 1, Engine: v1alpha1.EngineLocal})
 			continue
@@ -226,7 +231,7 @@ func wanted(pod *corev1.Pod) ([]spec.Volume, error) {
 	}
 	if !served {
 		if len(volumes) == 0 {
-			return nil, errors.New("has no volumes of driver " + Driver)
+			return nil, errors.New("has no volumes that use the CSI driver " + Driver)
 		}
 		return volumes, nil
 	}
@@ -236,7 +241,7 @@ func wanted(pod *corev1.Pod) ([]spec.Volume, error) {
 	}
 	for _, v := range by {
 		if slices.ContainsFunc(volumes, func(o spec.Volume) bool { return o.Name == v.Name }) {
-			return nil, fmt.Errorf("has volume %q twice", v.Name)
+			return nil, fmt.Errorf("lists volume %q twice", v.Name)
 		}
 	}
 	return append(by, volumes...), nil
@@ -263,7 +268,8 @@ func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
 	volumes, err := want(pod)
 	if err != nil {
 		return nil, refuse("NotInjected", codes.FailedPrecondition,
-			"pod %s/%s %v: it was not injected, or was changed afterwards; delete it, so that its controller makes it anew", id.Namespace, id.Name, err)
+			"pod %s/%s %v: the Remora webhook did not inject the pod, or the pod was modified afterwards; "+
+				"delete the pod so that its controller recreates it", id.Namespace, id.Name, err)
 	}
 	if err := ad.checkIDMap(pod, volumes); err != nil { // before a new Volume ties the pod to this node
 		return nil, err
@@ -298,7 +304,9 @@ func (ad *admitter) admitNext(ctx context.Context, id podID) (*admission, error)
 		case <-ad.quit:
 			return nil, err
 		case <-ctx.Done():
-			return nil, refuse(why.reason, codes.FailedPrecondition, "%s; it is being deleted, and was not gone within %v: see what its containers still do", status.Convert(why.err).Message(), leaveTime)
+			return nil, refuse(why.reason, codes.FailedPrecondition, "%s; the previous pod is terminating but "+
+				"still existed after %v: check why its containers have not stopped",
+				status.Convert(why.err).Message(), leaveTime)
 		case <-time.After(pause):
 			pause = min(2*pause, time.Second)
 		}

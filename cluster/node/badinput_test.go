@@ -39,31 +39,31 @@ func TestForgedRequests(t *testing.T) {
 		{"no kind", func(q *csi.NodePublishVolumeRequest) { delete(q.VolumeContext, "kind") }, codes.InvalidArgument, "allowed: mount, disks, local"},
 		{"unknown attribute", func(q *csi.NodePublishVolumeRequest) { q.VolumeContext["hostPath"] = "/etc" }, codes.InvalidArgument, `unknown attribute "hostPath"`},
 		{"another volume's name", func(q *csi.NodePublishVolumeRequest) { q.VolumeContext["volume"] = "logs" }, codes.InvalidArgument, "allowed: the volume's own name"},
-		{"a way out", func(q *csi.NodePublishVolumeRequest) { q.VolumeContext["volume"] = "../../x" }, codes.InvalidArgument, "allowed: the volume's own name"},
+		{"path traversal", func(q *csi.NodePublishVolumeRequest) { q.VolumeContext["volume"] = "../../x" }, codes.InvalidArgument, "allowed: the volume's own name"},
 		{"disks under another name", func(q *csi.NodePublishVolumeRequest) { q.VolumeContext = with(q, "kind", "disks", "volume", "") }, codes.InvalidArgument, "only remora-disks"},
-		{"local of a served volume", func(q *csi.NodePublishVolumeRequest) { q.VolumeContext["kind"] = "local" }, codes.PermissionDenied, "not one of engine local"},
-		{"not ephemeral", func(q *csi.NodePublishVolumeRequest) { delete(q.VolumeContext, "csi.storage.k8s.io/ephemeral") }, codes.InvalidArgument, "no PersistentVolumes"},
+		{"kind local for a sidecar volume", func(q *csi.NodePublishVolumeRequest) { q.VolumeContext["kind"] = "local" }, codes.PermissionDenied, "does not use engine local"},
+		{"not ephemeral", func(q *csi.NodePublishVolumeRequest) { delete(q.VolumeContext, "csi.storage.k8s.io/ephemeral") }, codes.InvalidArgument, "not PersistentVolumes"},
 		{"no pod info", func(q *csi.NodePublishVolumeRequest) { delete(q.VolumeContext, "csi.storage.k8s.io/pod.uid") }, codes.InvalidArgument, "podInfoOnMount"},
 		{"another pod's UID", func(q *csi.NodePublishVolumeRequest) {
 			q.VolumeContext["csi.storage.k8s.io/pod.uid"] = string(other.UID)
-		}, codes.InvalidArgument, "is of pod"},
-		{"another pod's name", func(q *csi.NodePublishVolumeRequest) { q.VolumeContext["csi.storage.k8s.io/pod.name"] = "web" }, codes.FailedPrecondition, "by now"},
+		}, codes.InvalidArgument, "belongs to pod"},
+		{"another pod's name", func(q *csi.NodePublishVolumeRequest) { q.VolumeContext["csi.storage.k8s.io/pod.name"] = "web" }, codes.FailedPrecondition, "now has UID"},
 		{"another namespace", func(q *csi.NodePublishVolumeRequest) {
 			q.VolumeContext["csi.storage.k8s.io/pod.namespace"] = "kube-system"
 		}, codes.FailedPrecondition, "does not exist"},
 		{"a path as namespace", func(q *csi.NodePublishVolumeRequest) {
 			q.VolumeContext["csi.storage.k8s.io/pod.namespace"] = "../../nodes"
-		}, codes.InvalidArgument, "no names"},
+		}, codes.InvalidArgument, "invalid pod name"},
 		{"target elsewhere", func(q *csi.NodePublishVolumeRequest) { q.TargetPath = "/etc" }, codes.InvalidArgument, "not below the kubelet's directory"},
 		{"target with dots", func(q *csi.NodePublishVolumeRequest) {
 			q.TargetPath = strings.Replace(base, "/volumes/", "/../"+string(other.UID)+"/volumes/", 1)
 		}, codes.InvalidArgument, "is not pods/"},
-		{"UID with dots", func(q *csi.NodePublishVolumeRequest) { q.TargetPath = strings.Replace(base, string(p.UID), "..", 1) }, codes.InvalidArgument, "no UID"},
+		{"UID with dots", func(q *csi.NodePublishVolumeRequest) { q.TargetPath = strings.Replace(base, string(p.UID), "..", 1) }, codes.InvalidArgument, "invalid pod UID"},
 		{"block device", func(q *csi.NodePublishVolumeRequest) {
 			q.VolumeCapability.AccessType = &csi.VolumeCapability_Block{Block: &csi.VolumeCapability_BlockVolume{}}
 		}, codes.InvalidArgument, "not block devices"},
 		{"read-only", func(q *csi.NodePublishVolumeRequest) { q.Readonly = true }, codes.InvalidArgument, "volumeMounts"},
-		{"nothing", func(q *csi.NodePublishVolumeRequest) { *q = csi.NodePublishVolumeRequest{} }, codes.InvalidArgument, "target path"}, //nolint:govet // an empty one
+		{"empty request", func(q *csi.NodePublishVolumeRequest) { *q = csi.NodePublishVolumeRequest{} }, codes.InvalidArgument, "target path"}, //nolint:govet // an empty one
 	} {
 		q := publishRequest(base, p, mount)
 		c.do(q)
@@ -100,28 +100,28 @@ func TestPodsThatGetNothing(t *testing.T) {
 		change    func(*corev1.Pod)
 		want      string
 	}{
-		{"other-node", "default", "n2", nil, `is on node "n2", and this is "n1"`},
+		{"other-node", "default", "n2", nil, `is scheduled on node "n2", not on this node ("n1")`},
 		{"not-opted-in", "plain", "n1", nil, "kubectl label namespace plain remora.dev/injection=enabled"},
 		{"no-sidecar", "default", "n1", func(p *corev1.Pod) { p.Spec.InitContainers = nil }, "has no init container remora"},
-		{"stripped", "default", "n1", func(p *corev1.Pod) { remora(p).RestartPolicy = nil }, "has lost its restartPolicy: Always"},
+		{"stripped", "default", "n1", func(p *corev1.Pod) { remora(p).RestartPolicy = nil }, "is missing restartPolicy: Always"},
 		{"other-mode", "default", "n1", func(p *corev1.Pod) { remora(p).Args[1] = "--mode=dev" }, "not a sidecar in mode node"},
 		{"bad-flag", "default", "n1", func(p *corev1.Pod) { remora(p).Args[2] = "--volume=name=data" }, "is missing"},
 		{"twice", "default", "n1", func(p *corev1.Pod) { remora(p).Args = append(remora(p).Args, remora(p).Args[2]) }, "twice"},
-		{"another", "default", "n1", func(p *corev1.Pod) { remora(p).Args[2] = "--volume=" + flagOf("logs") }, "not one that the pod's sidecar serves"},
+		{"another", "default", "n1", func(p *corev1.Pod) { remora(p).Args[2] = "--volume=" + flagOf("logs") }, "not served by the pod's sidecar"},
 		{"too-large", "default", "n1", func(p *corev1.Pod) {
 			remora(p).Args[2] = "--volume=name=data,size=1073741824,class=small,replicas=1,sealing=on,trace=off"
-		}, "outside the bounds of class small"},
+		}, "outside the limits of class small"},
 		{"other-class", "default", "n1", func(p *corev1.Pod) {
 			remora(p).Args[2] = "--volume=name=data,size=1073741824,class=gold,replicas=1,sealing=on,trace=off"
-		}, `no VolumeClass "gold"`},
+		}, `VolumeClass "gold" not found`},
 		{"unsealed", "default", "n1", func(p *corev1.Pod) {
 			remora(p).Args[2] = "--volume=name=data,size=1073741824,class=default,replicas=1,sealing=off,trace=off"
-		}, "is not what class default says"},
+		}, "does not match class default"},
 	} {
 		p := r.api.pod(c.namespace, c.name, c.node, []string{"data"}, c.change)
 		require.ErrorContains(t, r.publishMount(p, "data"), c.want, c.name)
 	}
-	r.eventually("events tell the pods' owners", func() bool {
+	r.eventually("the refusals are recorded as events", func() bool {
 		return contains(r.api.reasons("no-sidecar"), "NotInjected") && contains(r.api.reasons("not-opted-in"), "NotOptedIn")
 	})
 	require.Empty(t, r.mounts())
@@ -169,7 +169,7 @@ func TestTargets(t *testing.T) {
 	require.NoError(t, os.MkdirAll(r.target(p, "data"), 0o755))
 	require.NoError(t, unix.Mount("stale", r.target(p, "data"), "tmpfs", 0, ""))
 	require.NoError(t, r.publishMount(p, "data"))
-	require.Len(t, r.mounts(), 1, "what was left is cleared away")
+	require.Len(t, r.mounts(), 1, "the leftover mount is removed")
 	require.NoError(t, r.publishDisks(p))
 	r.sidecar(p)
 	file := filepath.Join(r.target(p, "data"), "file")
@@ -227,7 +227,7 @@ func TestRegistrationRefused(t *testing.T) {
 		_, c := r.register()
 		_, err = c.NotifyRegistrationStatus(t.Context(), &registration.RegistrationStatus{Error: "CSINode cannot be written"})
 		require.NoError(t, err)
-		r.eventually("there is a new socket", func() bool {
+		r.eventually("the registration socket is recreated", func() bool {
 			now, err := os.Lstat(socket)
 			return err == nil && now.ModTime() != before.ModTime()
 		})

@@ -17,7 +17,7 @@ import (
 // only its sidecar sees.
 func (ad *admitter) checkMode(o *v1alpha1.VolumeObject, v spec.Volume) error {
 	if v.Mode == spec.ModeBlock && ad.cfg.NoBlockVolumes {
-		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: mode block is turned off on node %s "+
+		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: block mode is disabled on node %s "+
 			"(--no-block-volumes); use mode filesystem, or ask the administrator", v.Name, ad.cfg.Node)
 	}
 	if o == nil || o.Status.FSType == "" {

@@ -88,21 +88,21 @@ func TestTwoPodsForADisk(t *testing.T) {
 	require.Error(t, os.WriteFile(filepath.Join(r.target(old, "data"), "late"), nil, 0o600))
 	require.Error(t, writer.wait())
 	_ = s.wait() // its mount is gone
-	r.eventually("an event says so", func() bool { return contains(r.api.reasons("db-0"), "VolumeFenced") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "VolumeFenced") })
 	s = r.sidecar(next)
 	target := r.diskAt(r.target(next, "data"))
 	b, err := r.read(filepath.Join(target, "file"))
 	require.NoError(t, err)
 	require.Contains(t, string(b), "line 9\n")
 	r.unpublish(old, "data", "remora-disks")
-	require.Empty(t, names(t, filepath.Dir(r.target(old, "data"))), "the kubelet removes that folder")
+	require.Empty(t, names(t, filepath.Dir(r.target(old, "data"))), "the kubelet can only remove an empty directory")
 
-	r.eventually("it is unmounted", func() bool { return syscall.Unmount(target, 0) == nil })
+	r.eventually("the disk is unmounted", func() bool { return syscall.Unmount(target, 0) == nil })
 	file := filepath.Join(filepath.Dir(target), ".mount.disk/disk")
 	require.NoError(t, exec.Command("flock", file, "dd", "if=/dev/zero", "of="+file, "count=4", "conv=notrunc").Run())
 	s.kill()
 	r.sidecar(next)
-	r.eventually("an event says so", func() bool { return contains(r.api.reasons("db-0"), "DiskDamaged") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "DiskDamaged") })
 	r.unpublish(next, "data", "remora-disks")
 	require.Empty(t, r.mounts())
 
@@ -112,5 +112,5 @@ func TestTwoPodsForADisk(t *testing.T) {
 
 func TestNoBlockVolumes(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.NoBlockVolumes = true })
-	require.ErrorContains(t, r.publishMount(r.blockPod("node"), "data"), "mode block is turned off on node n1")
+	require.ErrorContains(t, r.publishMount(r.blockPod("node"), "data"), "block mode is disabled on node n1")
 }

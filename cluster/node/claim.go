@@ -114,12 +114,16 @@ func (ad *admitter) look(ctx context.Context, id podID, name string, want []spec
 		case o.Status.OwnerUID == id.UID:
 			s.mine = true
 		case owner != nil:
-			s.busy = &refusal{reason: "VolumeBusy", soon: owner.DeletionTimestamp != nil, err: status.Errorf(codes.FailedPrecondition, "Volume %s belongs to pod %s, which still exists: "+
-				"a volume has one pod at a time; the pod starts when that one is gone (a Deployment needs strategy Recreate)", o.Name, o.Status.OwnerPod)}
+			s.busy = &refusal{reason: "VolumeBusy", soon: owner.DeletionTimestamp != nil,
+				err: status.Errorf(codes.FailedPrecondition, "Volume %s is in use by pod %s; only one pod can use "+
+					"a volume at a time, so this pod starts after the other is deleted "+
+					"(a Deployment needs strategy Recreate)", o.Name, o.Status.OwnerPod)}
 		}
 		if node := volume.Bound(new(o.Volume())); node != "" && node != ad.cfg.Node {
-			s.far = refuse("VolumeElsewhere", codes.FailedPrecondition, "the only replica of Volume %s is on node %s, and this is %s: the pod must run there; "+
-				"delete the pod if that node is back, so that it is scheduled again", o.Name, node, ad.cfg.Node)
+			s.far = refuse("VolumeElsewhere", codes.FailedPrecondition,
+				"the only replica of Volume %s is on node %s, but the pod was scheduled on %s; "+
+					"once the replica's node is available, delete the pod so that it is rescheduled",
+				o.Name, node, ad.cfg.Node)
 		}
 	}
 	return s, nil
@@ -231,14 +235,16 @@ func (ad *admitter) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.
 	case o != nil && o.DeletionTimestamp != nil:
 		return refuse("VolumeDeleted", codes.FailedPrecondition, "Volume %s is being deleted", o.Name)
 	case o != nil && o.Status.Phase == v1alpha1.VolumeDeleted:
-		return refuse("VolumeDeleted", codes.FailedPrecondition, "the only replica of Volume %s was deleted by an order, and its content with it; "+
-			"to begin with an empty volume of that name: kubectl delete volumes.remora.dev %[1]s", o.Name)
+		return refuse("VolumeDeleted", codes.FailedPrecondition, "the only replica of Volume %s was deleted on "+
+			"request, with all its data; to start with an empty volume of the same name: "+
+			"kubectl delete volumes.remora.dev %[1]s", o.Name)
 	case o != nil && new(o.Volume()).Several() && ad.copies == nil:
-		return refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s has copies on other nodes, which need node mode "+
-			"and keepers: apply the manifests of this version", o.Name)
+		return refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s has replicas on other nodes, which "+
+			"requires node mode and the keeper DaemonSet; apply the manifests of this version", o.Name)
 	case o != nil && new(o.Volume()).Several() && ad.copies.Missing(o):
-		return refuse("DiskMissing", codes.FailedPrecondition, "the copy of Volume %s is not on this node's disk any more: "+
-			"mount that at %s again; else the node gets a new copy while the others have a majority", o.Name, ad.cfg.Root)
+		return refuse("DiskMissing", codes.FailedPrecondition, "the replica of Volume %s is missing from this "+
+			"node's disk: remount the data disk at %s; otherwise the replica is rebuilt, "+
+			"provided that the other replicas have a quorum", o.Name, ad.cfg.Root)
 	case o == nil || v.Size > o.Spec.Size:
 		return ad.checkClass(ctx, v)
 	}
@@ -292,10 +298,11 @@ func (ad *admitter) takeOver(ctx context.Context, by claimant, o *v1alpha1.Volum
 		ad.cfg.Logger.Info("claimed a Volume", "namespace", by.Namespace, "volume", o.Name, "pod", by.Name, "before", was.OwnerPod)
 	} else {
 		if o, err = ad.cfg.API.CreateVolume(ctx, o); err != nil {
-			return nil, fmt.Errorf("make Volume %s: %w", now.Name, err)
+			return nil, fmt.Errorf("create Volume %s: %w", now.Name, err)
 		}
-		ad.cfg.Logger.Info("made a Volume", "namespace", by.Namespace, "volume", o.Name, "disk", disk)
-		ad.events.tell(by.podID, false, "VolumeCreated", fmt.Sprintf("made Volume %s in %s of node %s", o.Name, disk, ad.cfg.Node))
+		ad.cfg.Logger.Info("created a Volume", "namespace", by.Namespace, "volume", o.Name, "disk", disk)
+		ad.events.tell(by.podID, false, "VolumeCreated",
+			fmt.Sprintf("created Volume %s in disk directory %s on node %s", o.Name, disk, ad.cfg.Node))
 	}
 	ad.disks.assigned(by.Namespace, disk)
 	if ad.copies != nil {
@@ -322,12 +329,15 @@ func (ad *admitter) checkClass(ctx context.Context, v spec.Volume) error {
 	}
 	switch {
 	case isLocal(v) != (class.Engine == v1alpha1.EngineLocal):
-		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: class %s has engine %s, and the pod was made for another; delete the pod", v.Name, v.Class, class.Engine)
+		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: class %s has engine %s, but the pod "+
+			"was injected for a different engine; recreate the pod", v.Name, v.Class, class.Engine)
 	case v.Size < class.MinSize || v.Size > class.MaxSize:
-		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: size %d is outside the bounds of class %s, %d to %d", v.Name, v.Size, v.Class, class.MinSize, class.MaxSize)
+		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: size %d is outside the limits of "+
+			"class %s; allowed: %d to %d bytes", v.Name, v.Size, v.Class, class.MinSize, class.MaxSize)
 	case !isLocal(v) && (v.Sealing != class.Sealing || v.Replicas != class.Replicas):
-		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: sealing=%s, replicas=%d is not what class %s says (sealing=%s, replicas=%d): "+
-			"the class was changed after the pod was made; delete the pod", v.Name, v.Sealing, v.Replicas, v.Class, class.Sealing, class.Replicas)
+		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: sealing=%s, replicas=%d does not "+
+			"match class %s (sealing=%s, replicas=%d): the class changed after the pod was created; recreate the pod",
+			v.Name, v.Sealing, v.Replicas, v.Class, class.Sealing, class.Replicas)
 	}
 	return nil
 }
@@ -338,7 +348,7 @@ func (ad *admitter) class(ctx context.Context, name string) (spec.Class, error) 
 		if c, ok := spec.BuiltIn()[name]; ok {
 			return c, nil
 		}
-		return spec.Class{}, refuse("VolumeRefused", codes.FailedPrecondition, "there is no VolumeClass %q", name)
+		return spec.Class{}, refuse("VolumeRefused", codes.FailedPrecondition, "VolumeClass %q not found", name)
 	}
 	if err != nil {
 		return spec.Class{}, away("read VolumeClass "+name, err)

@@ -50,7 +50,7 @@ func TestSlots(t *testing.T) {
 	require.ErrorContains(t, r.publishMount(surge, "data"), "strategy Recreate")
 	require.Equal(t, first.Name, r.api.volume("default", "data-web-0").Status.OwnerPod)
 	require.Equal(t, second.Name, r.api.volume("default", "data-web-1").Status.OwnerPod)
-	r.eventually("an event says so", func() bool { return contains(r.api.reasons(surge.Name), "VolumeBusy") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons(surge.Name), "VolumeBusy") })
 
 	second.Status.Phase = corev1.PodFailed // its containers have ended for good
 	r.api.put(podPath("default", second.Name), second)
@@ -64,8 +64,8 @@ func TestSlots(t *testing.T) {
 	r.api.put(volumePath("default", "data-web-0"), o)
 	r.api.remove(podPath("default", first.Name))
 	next := r.api.pod("default", "web-5d8f-ddddd", "n1", []string{"data"}, rs)
-	require.ErrorContains(t, r.publishMount(next, "data"), "the only replica of Volume data-web-0 is on node n2, and this is n1")
-	r.eventually("an event says so", func() bool { return contains(r.api.reasons(next.Name), "VolumeElsewhere") })
+	require.ErrorContains(t, r.publishMount(next, "data"), "the only replica of Volume data-web-0 is on node n2, but the pod was scheduled on n1")
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons(next.Name), "VolumeElsewhere") })
 	require.False(t, r.api.get(volumePath("default", "data-web-2"), &v1alpha1.VolumeObject{}))
 }
 
@@ -85,7 +85,7 @@ func TestPredecessorIsLeaving(t *testing.T) {
 	waits := func() {
 		before := r.api.gets(podPath("default", old.Name))
 		go func() { published <- r.publishMount(next, "data") }()
-		r.eventually("it is looked whether the old pod is gone", func() bool { return r.api.gets(podPath("default", old.Name)) > before+2 })
+		r.eventually("the plugin polls the old pod", func() bool { return r.api.gets(podPath("default", old.Name)) > before+2 })
 	}
 	waits()
 	r.plugin.end(syscall.SIGTERM) // which does not wait for that
@@ -134,7 +134,7 @@ func TestNamesOfVolumes(t *testing.T) {
 		p.GenerateName = "ci-"
 	})
 	require.ErrorContains(t, r.publishMount(runner, "data"), `"Runner/ci": gives each pod a new name`)
-	r.eventually("an event says so", func() bool { return contains(r.api.reasons(runner.Name), "VolumeRefused") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons(runner.Name), "VolumeRefused") })
 }
 
 // TestVolumeElsewhere: a pod that lands on a node without its volume's replica waits, and never gets an empty one.
@@ -159,14 +159,14 @@ func TestVolumeElsewhere(t *testing.T) {
 	o = r.api.volume("default", "data-db-0")
 	o.Status.Members[0].Node, o.Status.Members[0].Disk = "n1", "disk-7"
 	r.api.put(volumePath("default", "data-db-0"), o)
-	require.ErrorContains(t, r.publishDisks(p), "an empty directory never takes its place")
+	require.ErrorContains(t, r.publishDisks(p), "refusing to start with an empty directory")
 	require.NoDirExists(t, filepath.Join(r.cfg.Root, "default/disk-7"))
 
 	o = r.api.volume("default", "data-db-0")
 	o.Status.Members[0].Disk = "../../etc" // by an administrator: pods cannot
 	r.api.put(volumePath("default", "data-db-0"), o)
 	other := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
-	require.ErrorContains(t, r.publishDisks(other), "not the name of a disk directory")
+	require.ErrorContains(t, r.publishDisks(other), "invalid disk directory name")
 }
 
 // TestForceDeleted: a pod that was deleted by force still runs, and another of its name starts. The old one's mount ends, and the new one has
@@ -181,12 +181,12 @@ func TestForceDeleted(t *testing.T) {
 	r.publishAll(next)
 	require.Error(t, writer.wait())
 	_ = s.wait() // its mount is gone
-	r.eventually("an event says so", func() bool { return contains(r.api.reasons("db-0"), "VolumeFenced") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "VolumeFenced") })
 	r.sidecar(next)
 	b, err := r.read(filepath.Join(r.target(next, "data"), "file"))
 	require.NoError(t, err)
 	require.Contains(t, string(b), "line 9\n")
-	require.Error(t, r.sidecar(p).wait(), "the old one does not come back")
+	require.Error(t, r.sidecar(p).wait(), "the old pod's sidecar cannot restart")
 	r.unpublish(p, "data", "remora-disks")
 	r.program(filepath.Join(r.target(next, "data"), "file2")).finish()
 }
@@ -275,7 +275,7 @@ func TestConflicts(t *testing.T) {
 		return 0
 	})
 	require.NoError(t, r.publishMount(p, "data"))
-	require.Equal(t, "disk-0", r.api.volume("default", "data-db-0").Status.AssignedDisk, "a directory that nobody names is used again")
+	require.Equal(t, "disk-0", r.api.volume("default", "data-db-0").Status.AssignedDisk, "an unassigned directory is reused")
 	r.api.failing(func(string, string) int { return http.StatusForbidden })
 	other := r.api.pod("default", "db-1", "n1", []string{"data"}, nil)
 	require.ErrorContains(t, r.publishMount(other, "data"), "403")
@@ -297,7 +297,7 @@ func TestEngineLocal(t *testing.T) {
 		return p, r.publish(p, "data", attributes)
 	}
 	_, err := make("greedy", "scratch", "1099511627776")
-	require.ErrorContains(t, err, "outside the bounds of class scratch")
+	require.ErrorContains(t, err, "outside the limits of class scratch")
 	_, err = make("wrong", "default", "1073741824")
 	require.ErrorContains(t, err, "class default has engine replicated")
 	_, err = make("odd", "scratch", "1Gi")
@@ -320,11 +320,11 @@ func TestEngineLocal(t *testing.T) {
 	require.NoError(t, err)
 	var st unix.Stat_t
 	require.NoError(t, unix.Stat(r.target(p, "data"), &st))
-	require.EqualValues(t, unix.S_IFDIR|0o777, st.Mode, "as an emptyDir's")
+	require.EqualValues(t, unix.S_IFDIR|0o777, st.Mode, "same permissions as an emptyDir")
 	r.unpublish(p, "data")
 	require.NoError(t, os.RemoveAll(filepath.Join(r.cfg.Root, "default")))
 	require.ErrorContains(t, r.publish(p, "data", map[string]string{"kind": "local", "volume": "data", "class": "scratch", "size": "1073741824"}),
-		"an empty directory never takes its place")
+		"refusing to start with an empty directory")
 }
 
 func TestEngineLocalTakesFSGroupAndSize(t *testing.T) {

@@ -96,7 +96,8 @@ type Keys interface {
 func (c Config) withDefaults() (Config, error) {
 	var errs []error
 	if c.Node == "" {
-		errs = append(errs, errors.New("--node (NODE_NAME) is missing: the name of this node; the DaemonSet sets it from spec.nodeName"))
+		errs = append(errs, errors.New("--node (NODE_NAME) is missing: set it to the name of this node; "+
+			"the DaemonSet sets it from spec.nodeName"))
 	}
 	def := func(d *time.Duration, value time.Duration, flag string) {
 		if *d < 0 {
@@ -119,7 +120,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	for flag, dir := range map[string]string{"--kubelet-dir": c.KubeletDir, "--root": c.Root} {
 		if !filepath.IsAbs(dir) || filepath.Clean(dir) != dir {
-			errs = append(errs, fmt.Errorf("%s %q: must be an absolute path without . or .. or a / at its end", flag, dir))
+			errs = append(errs, fmt.Errorf("%s %q: must be an absolute path without ., .. or a trailing slash", flag, dir))
 		}
 	}
 	if !c.SELinux {

@@ -89,7 +89,7 @@ func (n disksOf) Fresh(namespace string) (string, error) {
 // inTenant calls do with the folder around a disk directory.
 func (n disksOf) inTenant(d copies.Dir, do func(tenant *host.Dir) error) error {
 	if !diskName.MatchString(d.Name) && !localName.MatchString(d.Name) {
-		return fmt.Errorf("%q is not the name of a disk directory", d.Name)
+		return fmt.Errorf("invalid disk directory name %q", d.Name)
 	}
 	tenant, err := n.disks.tenantDir(d.Namespace, true)
 	if err != nil {
@@ -135,12 +135,12 @@ func (n disksOf) Remove(d copies.Dir) error {
 // lockFile of a disk directory is locked by who serves it.
 const lockFile = "lock"
 
-var errServed = errors.New("a process still serves it")
+var errServed = errors.New("the disk directory is still locked by a sidecar or keeper")
 
 // giveUnlocked gives a disk directory another owner, but not under the hands of its last server.
 func giveUnlocked(d *host.Dir, uid int) error {
 	if !d.OwnedBy(uid) && d.Locked(lockFile) {
-		return fmt.Errorf("give %s to user %d: %w", d.Path(), uid, errServed)
+		return fmt.Errorf("change the owner of %s to user %d: %w", d.Path(), uid, errServed)
 	}
 	return d.Give(uid)
 }

@@ -32,7 +32,7 @@ func checkDisk(v spec.Volume, name string) error {
 		pattern = localName
 	}
 	if !pattern.MatchString(name) {
-		return fmt.Errorf("%q is not the name of a disk directory of engine %s", name, v.Engine)
+		return fmt.Errorf("invalid disk directory name %q for engine %s", name, v.Engine)
 	}
 	return nil
 }
@@ -55,7 +55,7 @@ type diskDirs struct {
 func (dd *diskDirs) tenantDir(namespace string, make bool) (*host.Dir, error) {
 	root, err := host.Root(dd.cfg.Root)
 	if err != nil {
-		return nil, fmt.Errorf("root of the disk directories (--root; is the node's disk mounted there?): %w", err)
+		return nil, fmt.Errorf("open the data directory (--root; check that the node's disk is mounted there): %w", err)
 	}
 	defer root.Close()
 	if make {
@@ -189,7 +189,8 @@ func (dd *diskDirs) openDisks(id podID, a *admission) (trees []host.Tree, err er
 			d, err = tenant.Ensure(name, 0o700, SidecarUID, SidecarUID)
 		}
 		if errors.Is(err, os.ErrNotExist) {
-			err = refuse("DiskMissing", codes.FailedPrecondition, "disk directory %s is not there: the node's disk is not mounted at %s, or was replaced; an empty directory never takes its place",
+			err = refuse("DiskMissing", codes.FailedPrecondition, "disk directory %s is missing: the node's disk "+
+				"is not mounted at %s, or was replaced; refusing to start with an empty directory",
 				tenant.Path()+"/"+name, dd.cfg.Root)
 		}
 		if err != nil {
@@ -266,10 +267,10 @@ func (dd *diskDirs) limit(id podID, d *host.Dir, name string, bytes int64) bool 
 		dd.metrics.noQuota.Inc()
 		dd.unlimited.Store(true)
 		dd.warnNoQuota.Do(func() {
-			dd.cfg.Logger.Warn("disk directories have no limit of their own", "root", dd.cfg.Root, "err", err)
+			dd.cfg.Logger.Warn("project quotas are unavailable, so disk directories have no size limit", "root", dd.cfg.Root, "err", err)
 		})
 	default:
-		dd.cfg.Logger.Error("cannot limit a disk directory", "namespace", id.Namespace, "disk", name, "err", err)
+		dd.cfg.Logger.Error("cannot set the quota of a disk directory", "namespace", id.Namespace, "disk", name, "err", err)
 	}
 	return false
 }

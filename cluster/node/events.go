@@ -37,7 +37,7 @@ func (r *eventRecorder) event(e kube.Event) {
 // tellNow writes one itself: the process is about to end.
 func (r *eventRecorder) tellNow(ctx context.Context, id podID, reason, message string) {
 	if err := r.cfg.API.Record(ctx, r.cfg.Node, kube.Event{Namespace: id.Namespace, Pod: id.Name, UID: id.UID, Warning: true, Reason: reason, Message: message}); err != nil {
-		r.cfg.Logger.Warn("cannot write an event", "reason", reason, "pod", id.Name, "err", err)
+		r.cfg.Logger.Warn("cannot record a Kubernetes event", "reason", reason, "pod", id.Name, "err", err)
 	}
 }
 
@@ -59,7 +59,7 @@ func (r *eventRecorder) tellAll(ctx context.Context) {
 			}
 			if err := r.cfg.API.Record(ctx, r.cfg.Node, e); err != nil {
 				r.metrics.eventsDropped.Inc()
-				r.cfg.Logger.Warn("cannot write an event", "reason", e.Reason, "pod", e.Pod, "err", err)
+				r.cfg.Logger.Warn("cannot record a Kubernetes event", "reason", e.Reason, "pod", e.Pod, "err", err)
 				continue
 			}
 			said[e] = time.Now()

@@ -55,7 +55,8 @@ func parseEvictionHard(text string) (thresholds, error) {
 	for part := range strings.SplitSeq(text, ",") {
 		signal, value, ok := strings.Cut(strings.TrimSpace(part), "<")
 		if !ok {
-			return nil, fmt.Errorf("%q is no SIGNAL<QUANTITY; allowed is what the kubelet takes as --eviction-hard: %s<10%%,%s<15%%", part, signalNode, signalImage)
+			return nil, fmt.Errorf("%q is not of the form SIGNAL<QUANTITY; allowed: the syntax of the kubelet's "+
+				"--eviction-hard, for example %s<10%%,%s<15%%", part, signalNode, signalImage)
 		}
 		if err := parsed.set(signal, value); err != nil {
 			return nil, err
@@ -135,7 +136,7 @@ func (m *spaceMonitor) learnEviction(ctx context.Context) bool {
 		return true
 	}
 	if m.eviction.CompareAndSwap(nil, &kubeletDefaults) {
-		m.cfg.Logger.Warn("the kubelet does not say when it evicts pods: taking its defaults; --eviction-hard sets others",
+		m.cfg.Logger.Warn("cannot read the kubelet's eviction thresholds, using its defaults; override with --eviction-hard",
 			signalNode, kubeletDefaults[signalNode], signalImage, kubeletDefaults[signalImage], "err", err)
 	}
 	return false
@@ -146,7 +147,7 @@ func (m *spaceMonitor) askKubelet(ctx context.Context) (thresholds, error) {
 		return m.cfg.eviction, nil
 	}
 	if m.cfg.Kubelet == "" {
-		return nil, errors.New("its address is not known (--kubelet)")
+		return nil, errors.New("the kubelet's address is not set (--kubelet)")
 	}
 	ctx, cancel := context.WithTimeout(ctx, evictionAsk)
 	defer cancel()
@@ -155,7 +156,7 @@ func (m *spaceMonitor) askKubelet(ctx context.Context) (thresholds, error) {
 		return nil, err
 	}
 	if err := ledger.WriteFile(m.cfg.evictionFile(), said); err != nil {
-		m.cfg.Logger.Warn("cannot note when the kubelet evicts pods", "err", err)
+		m.cfg.Logger.Warn("cannot save the kubelet's eviction thresholds", "err", err)
 	}
 	return parseThresholds(said)
 }
@@ -213,7 +214,7 @@ func (m *spaceMonitor) room() (room, error) {
 func (m *spaceMonitor) keepFree() int64 {
 	r, err := m.room()
 	if err != nil {
-		m.cfg.Logger.Warn("cannot tell what must stay free of the disk", "root", m.cfg.Root, "err", err)
+		m.cfg.Logger.Warn("cannot determine how much disk space must stay free", "root", m.cfg.Root, "err", err)
 	}
 	return r.keep
 }

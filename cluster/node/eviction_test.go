@@ -32,18 +32,18 @@ func TestEviction(t *testing.T) {
 	require.ErrorIs(t, os.WriteFile(file, []byte("x"), 0o600), syscall.ENOSPC)
 	var fs unix.Statfs_t
 	require.NoError(t, unix.Statfs(filepath.Dir(file), &fs))
-	require.Zero(t, fs.Bavail, "df says so")
-	r.eventually("an event says why", func() bool { return contains(r.api.reasons("db-0"), "DiskNearlyFull") })
+	require.Zero(t, fs.Bavail, "df shows no free space")
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "DiskNearlyFull") })
 	require.Positive(t, r.metric("remora_node_disk_kept_free_bytes"))
 
 	says("0%")
-	r.eventually("the volume takes something", func() bool { return os.WriteFile(file, []byte("x"), 0o600) == nil })
+	r.eventually("the volume accepts writes", func() bool { return os.WriteFile(file, []byte("x"), 0o600) == nil })
 	require.Zero(t, r.metric("remora_node_disk_kept_free_bytes"))
 
 	r.plugin.end(syscall.SIGTERM)
 	r.cfg.Kubelet = "127.0.0.1:1"
 	r.start()
-	require.Zero(t, r.metric("remora_node_disk_kept_free_bytes"), "a kubelet that does not answer: what it said last")
+	require.Zero(t, r.metric("remora_node_disk_kept_free_bytes"), "the saved thresholds apply while the kubelet is unreachable")
 }
 
 func TestEvictionHard(t *testing.T) {

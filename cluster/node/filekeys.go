@@ -21,7 +21,7 @@ const keysFolder = ".keys"
 
 func (k FileKeys) open(v v1alpha1.Volume) (*os.Root, string, error) {
 	if !podUID.MatchString(v.UID) || v.Namespace == "" {
-		return nil, "", fmt.Errorf("key of Volume %s: its UID is %q", v.Name, v.UID)
+		return nil, "", fmt.Errorf("open the key of Volume %s: missing namespace or invalid UID %q", v.Name, v.UID)
 	}
 	dir, err := host.Root(k.Root)
 	if err != nil {
@@ -63,7 +63,7 @@ func readKey(dir *os.Root, name string) ([]byte, error) {
 	}
 	key, err := kube.ParseKey(text)
 	if err != nil {
-		return nil, fmt.Errorf("file %s of the keys %w", name, err)
+		return nil, fmt.Errorf("key file %s %w", name, err)
 	}
 	return key, nil
 }

@@ -139,7 +139,7 @@ func (r *rig) run(role string, uid uint32, args ...string) *process {
 // guard ends everything if stop is not called in time: what waits on a mount that nobody serves cannot be killed alone.
 func (r *rig) guard(what string) (stop func()) {
 	timer := time.AfterFunc(patience, func() {
-		r.t.Errorf("not in %v: %s", patience, what)
+		r.t.Errorf("timed out after %v waiting until %s", patience, what)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, p := range r.processes {
@@ -153,7 +153,7 @@ func (p *process) kill() { p.end(syscall.SIGKILL) }
 
 // wait waits for the end of a process.
 func (p *process) wait() error {
-	defer p.r.guard("a process ends")()
+	defer p.r.guard("a process exits")()
 	return p.Wait()
 }
 
@@ -172,7 +172,7 @@ func (r *rig) start() {
 	cfg, err := json.Marshal(r.cfg)
 	require.NoError(r.t, err)
 	r.plugin = r.run(rolePlugin, 0, string(cfg), r.api.kubeconfig(r.dir))
-	r.eventually("the plugin answers", func() bool {
+	r.eventually("the plugin accepts connections", func() bool {
 		c, err := holder.Dial(r.t.Context(), filepath.Join(r.cfg.KubeletDir, "plugins_registry/remora.dev-reg.sock"))
 		if err == nil {
 			c.Close()
@@ -186,7 +186,7 @@ func (r *rig) eventually(what string, ok func() bool) {
 	r.t.Helper()
 	deadline := time.Now().Add(patience)
 	for !ok() {
-		require.True(r.t, time.Now().Before(deadline), "not in %v: %s", patience, what)
+		require.True(r.t, time.Now().Before(deadline), "timed out after %v waiting until %s", patience, what)
 		time.Sleep(5 * time.Millisecond)
 	}
 }
@@ -293,16 +293,16 @@ func (r *rig) serves(p *corev1.Pod, epoch int) {
 // progress waits for the next writes, ten of them, that are not there yet.
 func (p *process) progress() {
 	p.r.t.Helper()
-	defer p.r.guard("the program goes on")()
+	defer p.r.guard("the writer makes progress")()
 	for range 10 {
-		require.True(p.r.t, p.out.Scan(), "the program has ended: %v", p.out.Err())
+		require.True(p.r.t, p.out.Scan(), "the writer has exited: %v", p.out.Err())
 	}
 }
 
 // finish ends a program, which must not have seen any error.
 func (p *process) finish() {
 	p.r.t.Helper()
-	defer p.r.guard("the program ends")()
+	defer p.r.guard("the writer exits")()
 	p.in.Close()
 	last := ""
 	for p.out.Scan() {
@@ -347,7 +347,7 @@ func (r *rig) read(path string) ([]byte, error) {
 	case a := <-got:
 		return a.b, a.err
 	case <-time.After(patience):
-		require.FailNow(r.t, "nobody answers", path) // the clean-up ends the connection, and the call with it
+		require.FailNow(r.t, "read timed out: no sidecar serves the mount", path) // the clean-up ends the connection, and the call with it
 		return nil, nil
 	}
 }

@@ -42,11 +42,12 @@ func Hold(ctx context.Context, cfg Config, h Held) error {
 		return err
 	}
 	if h.Namespace == "" || h.Pod == "" || !podUID.MatchString(h.UID) {
-		return fmt.Errorf("POD_NAMESPACE %q, POD_NAME %q, POD_UID %q: the injector sets these", h.Namespace, h.Pod, h.UID)
+		return fmt.Errorf("missing or invalid POD_NAMESPACE %q, POD_NAME %q or POD_UID %q; "+
+			"the webhook normally sets these variables", h.Namespace, h.Pod, h.UID)
 	}
 	for _, dir := range []string{filepath.Join(cfg.pluginDir(), "state"), filepath.Join(cfg.pluginDir(), "pods"), h.Disks} {
 		if err := os.MkdirAll(dir, 0o711); err != nil {
-			return fmt.Errorf("make a directory of the container: %w", err)
+			return fmt.Errorf("create a working directory in the container: %w", err)
 		}
 	}
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -109,7 +110,7 @@ func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 		}
 		if err.Error() != said {
 			said = err.Error()
-			n.cfg.Logger.Warn("the pod's volumes cannot be had yet", "pod", h.Pod, "err", err)
+			n.cfg.Logger.Warn("cannot set up the pod's volumes yet, retrying", "pod", h.Pod, "err", err)
 		}
 		var why *refusal
 		if errors.As(err, &why) {
@@ -158,8 +159,9 @@ func (k *held) publish(ctx context.Context) error {
 			return err
 		}
 		if len(left) > 0 {
-			n.events.tell(k.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s was mounted anew: the container of the sidecar had ended, and with it the connection. Containers that were started before "+
-				"see \"transport endpoint is not connected\": %s", name, k.remountFix()))
+			n.events.tell(k.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s was remounted because the sidecar "+
+				"container exited and closed the FUSE connection. Containers that started before the remount "+
+				"get \"transport endpoint is not connected\": %s", name, k.remountFix()))
 		}
 		if err := n.publishMount(p, request{pod: k.id, kind: KindMount, target: target{path: path, volume: name}}, a); err != nil {
 			return err

@@ -153,9 +153,9 @@ func TestHoldKilledContainer(t *testing.T) {
 	r.serves(p, 1)
 	writer := r.program(filepath.Join(c.mount(), "file"))
 	c.killed()
-	require.Error(t, writer.wait(), "its connection ended")
+	require.Error(t, writer.wait(), "the FUSE connection is closed")
 	require.NoError(t, host.Detach(c.mount()))
-	require.ErrorIs(t, os.WriteFile(filepath.Join(c.mount(), "lost"), nil, 0o600), unix.EROFS, "what kubelet would bind now takes no data")
+	require.ErrorIs(t, os.WriteFile(filepath.Join(c.mount(), "lost"), nil, 0o600), unix.EROFS, "the bare mount point rejects writes")
 
 	c = r.container(p)
 	r.serves(p, 2)
@@ -167,17 +167,17 @@ func TestHoldKilledContainer(t *testing.T) {
 	r.serves(p, 3)
 	_, err = r.read(filepath.Join(c.mount(), "file"))
 	require.NoError(t, err)
-	r.eventually("the event", func() bool { return contains(r.api.reasons("db-0"), "VolumeMountedAnew") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "VolumeMountedAnew") })
 	c.killed()
 	require.NotEmpty(t, r.mountsOfRoot())
 
 	r.api.remove(podPath("default", "db-0"))
 	other := r.container(r.privileged("other"))
 	r.serves(other.p, 1)
-	r.eventually("the other pod's container takes away what is left", func() bool {
+	r.eventually("the other pod's container removes the leftover mounts", func() bool {
 		return slices.Equal(r.mountsOfRoot(), []string{"tmpfs /.mounts/pods/" + string(other.p.UID), "fuse.remora /.mounts/pods/" + string(other.p.UID) + "/data"})
 	})
-	r.eventually("its folder and its lock", func() bool { return len(names(t, filepath.Join(r.cfg.Root, ".mounts/pods"))) == 2 })
+	r.eventually("only the other pod's directory and lock file remain", func() bool { return len(names(t, filepath.Join(r.cfg.Root, ".mounts/pods"))) == 2 })
 }
 
 // TestHoldRefuses: a pod that was not injected for this mode gets nothing, an event says why, and nothing is left of the try.
@@ -185,7 +185,7 @@ func TestHoldRefuses(t *testing.T) {
 	r := newHoldRig(t)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil) // for the node plugin
 	c := r.container(p)
-	r.eventually("the event", func() bool { return contains(r.api.reasons("db-0"), "NotInjected") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "NotInjected") })
 	c.side.end(syscall.SIGTERM)
 	c.hold.end(syscall.SIGTERM)
 	require.Empty(t, r.mountsOfRoot())

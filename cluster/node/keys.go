@@ -24,7 +24,8 @@ func (n *node) key(ctx context.Context, v v1alpha1.Volume, owner bool) ([]byte, 
 		return key, err
 	}
 	if !owner || v.Phase != v1alpha1.VolumePending || v.KeyID != "" {
-		return nil, refused("the key of Volume %s is gone, and without it so is its content: put the Secret back; %w", v.Name, err)
+		return nil, refused("the encryption key of Volume %s is missing, so its data cannot be read; "+
+			"restore the key's Secret: %w", v.Name, err)
 	}
 	fresh := make([]byte, keySize)
 	_, _ = rand.Read(fresh) // never fails (crypto/rand)

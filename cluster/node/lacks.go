@@ -28,23 +28,28 @@ func (n *node) lacks() []lack {
 	root := fmt.Sprintf("%s on node %s", n.cfg.Root, n.cfg.Node)
 	switch kind, err := host.KindOf(n.cfg.Root); {
 	case err != nil:
-		n.cfg.Logger.Warn("cannot tell what the disk is", "root", n.cfg.Root, "err", err)
+		n.cfg.Logger.Warn("cannot determine the file system type of the data directory", "root", n.cfg.Root, "err", err)
 	case kind.Volatile:
-		all = append(all, lack{"DiskUnfit", root + " is " + kind.Name + ": what volumes keep there is gone when the node, or its container, is started anew; " + mountDisk})
+		all = append(all, lack{"DiskUnfit", root + " is " + kind.Name +
+			": volume data is lost when the node, or the container that acts as the node, restarts; " + mountDisk})
 	case kind.Remote:
-		all = append(all, lack{"DiskUnfit", root + " is " + kind.Name + ", not a local disk: whether syncs and locks hold there is not known; " + mountDisk})
+		all = append(all, lack{"DiskUnfit", root + " is " + kind.Name +
+			", not a local disk: fsync and file locks may be unreliable there; " + mountDisk})
 	}
 	if n.disks.unlimited.Load() {
-		all = append(all, lack{text: root + " has directories without a limit of their own: its file system has no project quotas; mount it with prjquota (XFS, ext4)"})
+		all = append(all, lack{text: root + " has no project quotas, so its disk directories have no size limit; " +
+			"mount it with prjquota (XFS, ext4)"})
 	}
 	if r, err := n.space.room(); err == nil && r.keep > 0 && r.Free <= r.keep {
 		const gib = 1 << 30
-		all = append(all, lack{"DiskNearlyFull", fmt.Sprintf("%s has %.1f GiB free, and the kubelet evicts pods when it has less than about %.1f GiB: volumes can be read, and files deleted, "+
-			"but writes get ENOSPC; free space there, give it a disk of its own, or lower the kubelet's evictionHard", root, float64(r.Free)/gib, float64(r.keep)/gib)})
+		all = append(all, lack{"DiskNearlyFull", fmt.Sprintf("%s has %.1f GiB free, and the kubelet evicts pods "+
+			"below about %.1f GiB: reads and deletes still work, but writes fail with ENOSPC; free up space, "+
+			"use a dedicated disk, or lower the kubelet's evictionHard",
+			root, float64(r.Free)/gib, float64(r.keep)/gib)})
 	}
 	if seconds := n.cfg.sysctl("fs/fuse/max_request_timeout"); seconds != "" && seconds != "0" {
-		all = append(all, lack{"FUSETimeout", fmt.Sprintf("the kernel of node %s ends a volume's mount "+
-			"when a call waits for %s s, as while its sidecar is started again; "+
+		all = append(all, lack{"FUSETimeout", fmt.Sprintf("the kernel of node %s aborts a FUSE mount "+
+			"when a request waits for %s s, which can happen while the sidecar restarts; "+
 			"set sysctl fs.fuse.max_request_timeout=0 there, then restart the pod", n.cfg.Node, seconds)})
 	}
 	return all
@@ -59,7 +64,7 @@ func (c *Config) sysctl(name string) string {
 	return strings.TrimSpace(string(value))
 }
 
-const mountDisk = "mount a disk of the node there (ext4, XFS or btrfs), or name another folder with --root"
+const mountDisk = "mount a local disk there (ext4, XFS or btrfs), or choose another directory with --root"
 
 // tellLacks tells a pod that gets volumes what it has to expect here.
 func (n *node) tellLacks(id podID) {
@@ -73,7 +78,7 @@ func (n *node) tellLacks(id podID) {
 // able refuses everything on a kernel that lacks what nothing else can do.
 func able() error {
 	if err := host.Kernel(); errors.Is(err, host.ErrOldKernel) {
-		return refuse("KernelTooOld", codes.FailedPrecondition, "%v; update the node's system", err)
+		return refuse("KernelTooOld", codes.FailedPrecondition, "%v; upgrade the node's kernel", err)
 	}
 	return nil
 }
@@ -85,7 +90,7 @@ func (ad *admitter) checkIDMap(pod *corev1.Pod, volumes []spec.Volume) error {
 	if served && spec.UserNamespace(&pod.Spec) && host.ReleaseBefore(release, 6, 12) {
 		return refuse("KernelTooOld", codes.FailedPrecondition, "the node's kernel is %s, and volumes "+
 			"of a pod with hostUsers: false need Linux 6.12 or newer; "+
-			"update the node's system, or remove hostUsers", release)
+			"upgrade the node's kernel, or remove hostUsers", release)
 	}
 	return nil
 }

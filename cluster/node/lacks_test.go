@@ -24,8 +24,8 @@ func TestLacks(t *testing.T) {
 	r.status = freePort(t)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	r.publishAll(p)
-	r.eventually("an event says it", func() bool { return contains(r.api.reasons("db-0"), "DiskUnfit") })
-	r.eventually("and the timeout", func() bool { return contains(r.api.reasons("db-0"), "FUSETimeout") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "DiskUnfit") })
+	r.eventually("the timeout event is recorded", func() bool { return contains(r.api.reasons("db-0"), "FUSETimeout") })
 	r.sidecar(p)
 	r.serves(p, 1)
 	res, err := http.Get("http://" + r.status + "/status")
@@ -53,6 +53,6 @@ func TestKernelTooOld(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	require.ErrorContains(t, r.publishMount(p, "data"), "volumes need Linux 5.10 or newer")
-	r.eventually("an event says it", func() bool { return contains(r.api.reasons("db-0"), "KernelTooOld") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "KernelTooOld") })
 	require.Empty(t, names(t, r.cfg.Root))
 }

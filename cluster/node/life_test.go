@@ -34,7 +34,7 @@ func TestLifeOfAPodsVolume(t *testing.T) {
 	require.Equal(t, v1alpha1.VolumeReady, o.Status.Phase)
 	require.EqualValues(t, 4, o.Status.Epoch)
 	require.Equal(t, []v1alpha1.Member{{Replica: o.Status.Members[0].Replica, Node: "n1", Disk: "disk-0", Role: "voter"}}, o.Status.Members)
-	require.NotEmpty(t, o.Status.KeyID, "it is sealed, with a key of the plugin's")
+	require.NotEmpty(t, o.Status.KeyID, "the volume is encrypted with a key from the plugin")
 
 	s.end(syscall.SIGTERM)
 	r.unpublish(p, "data", "remora-disks")

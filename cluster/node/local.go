@@ -15,7 +15,7 @@ import (
 func (n *node) publishLocal(p *pod, q request, a *admission, place *host.Dir) error {
 	v, ok := a.byVolume(q.target.volume)
 	if !ok || !v.Local {
-		return refuse("NotInjected", codes.PermissionDenied, "volume %q is not one of engine local", q.target.volume)
+		return refuse("NotInjected", codes.PermissionDenied, "volume %q does not use engine local", q.target.volume)
 	}
 	tenant, err := n.disks.tenantDir(q.pod.Namespace, false)
 	var dir *host.Dir
@@ -24,8 +24,9 @@ func (n *node) publishLocal(p *pod, q request, a *admission, place *host.Dir) er
 		dir, err = tenant.Open(v.Disk)
 	}
 	if errors.Is(err, os.ErrNotExist) {
-		return refuse("DiskMissing", codes.FailedPrecondition, "directory %s/%s/%s of Volume %s is not there: the node's disk is not mounted, or was replaced; "+
-			"an empty directory never takes its place", n.cfg.Root, q.pod.Namespace, v.Disk, v.Name)
+		return refuse("DiskMissing", codes.FailedPrecondition, "directory %s/%s/%s of Volume %s is missing: "+
+			"the node's disk is not mounted, or was replaced; refusing to start with an empty directory",
+			n.cfg.Root, q.pod.Namespace, v.Disk, v.Name)
 	}
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
@@ -46,6 +47,6 @@ func (n *node) publishLocal(p *pod, q request, a *admission, place *host.Dir) er
 		delete(p.locals, q.target.volume)
 		return status.Error(codes.Internal, errors.Join(err, host.Detach(q.target.path)).Error())
 	}
-	n.cfg.Logger.Info("bound a directory", "namespace", q.pod.Namespace, "pod", q.pod.Name, "volume", v.Name)
+	n.cfg.Logger.Info("bind-mounted a local volume", "namespace", q.pod.Namespace, "pod", q.pod.Name, "volume", v.Name)
 	return nil
 }

@@ -29,14 +29,17 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		calls: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "remora_node_csi_call_duration_seconds",
-			Help: "Time of the kubelet's calls, by method and gRPC code.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 15)}, []string{"method", "code"}),
+			Help: "Duration of CSI calls from the kubelet, by method and gRPC code.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 15)}, []string{"method", "code"}),
 		pause: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "remora_node_unserved_seconds",
-			Help: "How long mounts were unserved: from the death of a sidecar until the next one served.", Buckets: prometheus.ExponentialBuckets(0.01, 2, 17)}),
+			Help: "Time from the exit of a sidecar until the next sidecar served its mount.", Buckets: prometheus.ExponentialBuckets(0.01, 2, 17)}),
 		asked: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_node_sidecar_requests_total",
-			Help: "Requests of sidecars to the plugin, on their pods' sockets."}, []string{"op"}),
-		aborted:       counter("aborted_mounts_total", "Mounts that were aborted because no sidecar served them for --hang-budget: programs get errors."),
-		remade:        counter("remade_mounts_total", "Mounts made anew because their connection had ended: the containers that use them must be restarted."),
-		noQuota:       counter("unlimited_directories_total", "Disk directories given to pods without a limit, because the file system has no project quotas."),
+			Help: "Requests from sidecars to the node plugin, by operation."}, []string{"op"}),
+		aborted: counter("aborted_mounts_total",
+			"Mounts aborted because no sidecar served them for --hang-budget. Applications get I/O errors."),
+		remade: counter("remade_mounts_total",
+			"Volumes remounted after their FUSE connection closed. The containers that use them must be restarted."),
+		noQuota: counter("unlimited_directories_total",
+			"Disk directories set up without a size limit because the file system has no project quotas."),
 		eventsDropped: counter("events_dropped_total", "Kubernetes events that could not be written."),
 	}
 	gauge := func(name, help string, count func(*serving) bool) prometheus.GaugeFunc {
@@ -50,11 +53,14 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 	}
 	m.registry.MustRegister(m.calls, m.pause, m.asked, m.aborted, m.remade, m.noQuota, m.eventsDropped,
 		gauge("mounts", "FUSE mounts of pods on this node.", func(*serving) bool { return true }),
-		gauge("unserved_mounts", "Mounts that were served and are not now: programs wait.", func(s *serving) bool { return s.served && !s.now && !s.aborted }),
-		gauge("mounts_without_descriptor", "Mounts whose descriptor no sidecar has brought back since the plugin was started: they end with their sidecar.",
+		gauge("unserved_mounts", "Mounts whose sidecar has exited. Application I/O blocks until it restarts.",
+			func(s *serving) bool { return s.served && !s.now && !s.aborted }),
+		gauge("mounts_without_descriptor", "Mounts whose sidecar has not returned the FUSE descriptor since the "+
+			"node plugin restarted. These mounts break if the sidecar exits.",
 			func(s *serving) bool { return s.mount.Orphan() }),
-		space("free_bytes", "Free on the disk of --root, where volumes are.", func(r room) int64 { return r.Free }),
-		space("kept_free_bytes", "What volumes leave free there, so that the kubelet evicts no pod; 0: the disk is not the kubelet's.", func(r room) int64 { return r.keep }),
+		space("free_bytes", "Free space on the data disk (--root).", func(r room) int64 { return r.Free }),
+		space("kept_free_bytes", "Space that volumes leave free on the data disk so that the kubelet does not "+
+			"evict pods. 0 if the kubelet does not use that disk.", func(r room) int64 { return r.keep }),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

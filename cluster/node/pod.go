@@ -80,7 +80,7 @@ func (n *node) release(p *pod) {
 		p.served.Wait()
 	}
 	if err := n.removeState(p.id.UID); err != nil {
-		n.cfg.Logger.Warn("cannot remove what was kept of a pod", "pod", p.id.Name, "err", err)
+		n.cfg.Logger.Warn("cannot remove the state files of a pod", "pod", p.id.Name, "err", err)
 	}
 	p.gone = true
 	if n.copies != nil {
@@ -138,7 +138,7 @@ func (n *node) serve(p *pod) error {
 	p.server, p.stop = server, cancel
 	p.served.Go(func() {
 		if err := server.Serve(ctx, l); err != nil {
-			n.cfg.Logger.Error("the socket of a pod failed", "namespace", p.id.Namespace, "pod", p.id.Name, "err", err)
+			n.cfg.Logger.Error("cannot serve the sidecar socket of a pod", "namespace", p.id.Namespace, "pod", p.id.Name, "err", err)
 		}
 	})
 	return nil
@@ -191,8 +191,10 @@ func (n *node) fencePod(other *pod, name string, by podID) {
 		if err := s.mount.Abort(); err != nil {
 			n.cfg.Logger.Error("cannot abort a mount", "volume", s.name, "err", err)
 		}
-		n.cfg.Logger.Warn("fenced a pod", "namespace", by.Namespace, "pod", other.id.Name, "uid", other.id.UID, "volume", name, "by", by.UID)
-		n.events.tell(other.id, true, "VolumeFenced", fmt.Sprintf("volume %s (Volume %s) belongs to pod %s (%s) now: this pod's mount was ended", volume, name, by.Name, by.UID))
+		n.cfg.Logger.Warn("fenced a pod whose volume has a new owner",
+			"namespace", by.Namespace, "pod", other.id.Name, "uid", other.id.UID, "volume", name, "by", by.UID)
+		n.events.tell(other.id, true, "VolumeFenced", fmt.Sprintf("volume %s (Volume %s) now belongs to pod "+
+			"%s (%s), so this pod's mount was aborted", volume, name, by.Name, by.UID))
 	}
 	other.live.Unlock()
 }
@@ -217,11 +219,11 @@ func (n *node) notify(p *pod, e holder.Event) {
 		}
 		p.dirty = p.dirty || !s.served
 		s.served, s.now, s.since, s.aborted = true, true, time.Now(), false
-		log.Info("a sidecar serves")
+		log.Info("sidecar is serving the volume")
 	case holder.Gone:
 		if s.now {
 			s.now, s.since = false, time.Now()
-			log.Warn("the sidecar is gone; calls of programs wait for the next one", "budget", n.cfg.HangBudget)
+			log.Warn("sidecar exited; application I/O blocks until it restarts", "budget", n.cfg.HangBudget)
 		}
 	case holder.Remade:
 		if !s.served {
@@ -229,7 +231,8 @@ func (n *node) notify(p *pod, e holder.Event) {
 		}
 		n.metrics.remade.Inc()
 		s.served, s.since = false, time.Now() // nobody waits on the new one
-		n.events.tell(p.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s (Volume %s) was mounted anew: its old connection had ended. "+
-			"Containers that were started before see \"transport endpoint is not connected\" until they are restarted", e.Volume, s.name))
+		n.events.tell(p.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s (Volume %s) was remounted because "+
+			"its FUSE connection had closed. Containers that started before the remount get "+
+			"\"transport endpoint is not connected\" until they are restarted", e.Volume, s.name))
 	}
 }

@@ -54,7 +54,7 @@ func (d *podAPI) Pod(context.Context) (authority.Pod, error) {
 func (d *podAPI) read(ctx context.Context, name string) (*v1alpha1.VolumeObject, admitted, error) {
 	v, ok := d.p.admission.Load().byName(name)
 	if !ok {
-		return nil, v, refused("Volume %q is not one of this pod's", name)
+		return nil, v, refused("Volume %q does not belong to this pod", name)
 	}
 	o, err := d.n.cfg.API.Volume(ctx, d.p.id.Namespace, name)
 	switch {
@@ -63,7 +63,7 @@ func (d *podAPI) read(ctx context.Context, name string) (*v1alpha1.VolumeObject,
 	case err != nil:
 		return nil, v, err
 	case o.Status.OwnerUID != d.p.id.UID:
-		return nil, v, refused("Volume %s belongs to pod %s (%s) by now", name, o.Status.OwnerPod, o.Status.OwnerUID)
+		return nil, v, refused("Volume %s now belongs to pod %s (%s)", name, o.Status.OwnerPod, o.Status.OwnerUID)
 	}
 	return o, v, nil
 }

@@ -55,19 +55,19 @@ func TestPodAPI(t *testing.T) {
 	}
 	for what, now := range map[string]v1alpha1.Volume{
 		"another pod's directory":  born(func(n *v1alpha1.Volume) { n.Members[0].Disk = "disk-1" }),
-		"a way out":                born(func(n *v1alpha1.Volume) { n.Members[0].Disk = "../kube-system/disk-0" }),
+		"path traversal":           born(func(n *v1alpha1.Volume) { n.Members[0].Disk = "../kube-system/disk-0" }),
 		"another node":             born(func(n *v1alpha1.Volume) { n.Members[0].Node = "n2" }),
 		"two members":              born(func(n *v1alpha1.Volume) { n.Members = append(n.Members, n.Members[0]) }),
-		"no replica's name":        born(func(n *v1alpha1.Volume) { n.Members[0].Replica = "x" }),
+		"invalid replica ID":       born(func(n *v1alpha1.Volume) { n.Members[0].Replica = "x" }),
 		"another UID":              born(func(n *v1alpha1.Volume) { n.UID = "x" }),
 		"another class":            born(func(n *v1alpha1.Volume) { n.Class = "gold" }),
 		"another owner":            born(func(n *v1alpha1.Volume) { n.OwnerUID = string(victim.UID) }),
-		"another directory to be":  born(func(n *v1alpha1.Volume) { n.AssignedDisk = "disk-1" }),
+		"another assigned disk":    born(func(n *v1alpha1.Volume) { n.AssignedDisk = "disk-1" }),
 		"larger than was admitted": born(func(n *v1alpha1.Volume) { n.Size = 1 << 40 }),
 		"smaller":                  born(func(n *v1alpha1.Volume) { n.Size = 1 << 20 }),
-		"an epoch far away":        born(func(n *v1alpha1.Volume) { n.Epoch = 100 }),
+		"skipped epochs":           born(func(n *v1alpha1.Volume) { n.Epoch = 100 }),
 		"ready at once":            born(func(n *v1alpha1.Volume) { n.Phase = v1alpha1.VolumeReady }),
-		"more copies":              born(func(n *v1alpha1.Volume) { n.Replicas = 3 }),
+		"more replicas":            born(func(n *v1alpha1.Volume) { n.Replicas = 3 }),
 	} {
 		_, err = api.Update(ctx, now)
 		require.ErrorIs(t, err, authority.ErrRefused, what)
@@ -81,13 +81,13 @@ func TestPodAPI(t *testing.T) {
 	now, err := api.Update(ctx, born(func(n *v1alpha1.Volume) { n.KeyID = "abc" }))
 	require.NoError(t, err)
 	_, err = api.Update(ctx, born(func(*v1alpha1.Volume) {}))
-	require.ErrorIs(t, err, authority.ErrConflict, "a compare-and-swap")
+	require.ErrorIs(t, err, authority.ErrConflict, "a stale generation conflicts")
 	now.Members[0].Disk = "disk-1"
 	_, err = api.Update(ctx, now)
-	require.ErrorIs(t, err, authority.ErrRefused, "members stay")
+	require.ErrorIs(t, err, authority.ErrRefused, "members cannot be changed")
 	r.api.remove("/api/v1/namespaces/remora-system/secrets/volume-" + v.UID)
 	_, err = api.Key(ctx, "data-db-0")
-	require.ErrorContains(t, err, "put the Secret back", "a volume that has a key never gets another")
+	require.ErrorContains(t, err, "restore the key's Secret", "a volume that has a key never gets another")
 
 	require.ErrorContains(t, r.call(p, map[string]any{"op": "attach", "volume": "logs"}, &struct{}{}), `unknown volume "logs"`)
 	require.ErrorContains(t, r.call(p, map[string]any{"op": "format"}, &struct{}{}), `unknown op "format"`)
@@ -97,7 +97,7 @@ func TestPodAPI(t *testing.T) {
 	o.Status.OwnerUID, o.Status.OwnerPod = "another", "db-0"
 	r.api.put(volumePath("default", "data-db-0"), o)
 	_, err = api.Get(ctx, "data-db-0")
-	require.ErrorContains(t, err, "belongs to pod db-0 (another) by now")
+	require.ErrorContains(t, err, "now belongs to pod db-0 (another)")
 }
 
 // TestOffersOfAStranger: what a sidecar brings instead of its descriptor.

@@ -41,13 +41,15 @@ const (
 func seenByKubelet(root string) error {
 	top, err := host.Root(root)
 	if err != nil {
-		return fmt.Errorf("root of the disk directories (--root; is the node's folder mounted there?): %w", err)
+		return fmt.Errorf("open the data directory (--root; check that its hostPath is mounted there): %w", err)
 	}
 	defer top.Close()
 	mounts, err := top.Open(mountsFolder + "/" + podsFolder)
 	if errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("the node's kubelet does not see the folder of the disk directories (/var/lib/remora, unless the injector has another --root): it runs in a container of its own, "+
-			"and what programs write would be lost there; fix: share the folder with it (Talos: machine.kubelet.extraMounts, with the options bind, rshared, rw), or use node mode: %w", err)
+		return fmt.Errorf("the kubelet cannot see the data directory (/var/lib/remora, unless the webhook has "+
+			"another --root) because it runs in its own container, where application writes would be lost; "+
+			"fix: share the directory with the kubelet (Talos: machine.kubelet.extraMounts, with the options "+
+			"bind, rshared, rw), or use node mode: %w", err)
 	}
 	if err != nil {
 		return err
@@ -63,7 +65,7 @@ func openFolder(in *host.Dir, name string, mode uint32) (*host.Dir, error) {
 	}
 	if err := unix.Chmod(fmt.Sprintf("/proc/self/fd/%d", d.Fd()), mode); err != nil {
 		d.Close()
-		return nil, fmt.Errorf("permissions of %s: %w", d.Path(), err)
+		return nil, fmt.Errorf("set the permissions of %s: %w", d.Path(), err)
 	}
 	return d, nil
 }
@@ -72,7 +74,7 @@ func openFolder(in *host.Dir, name string, mode uint32) (*host.Dir, error) {
 func openPodMounts(ctx context.Context, root, uid string) (*podMounts, error) {
 	top, err := host.Root(root)
 	if err != nil {
-		return nil, fmt.Errorf("root of the disk directories (--root; is the node's folder mounted there?): %w", err)
+		return nil, fmt.Errorf("open the data directory (--root; check that its hostPath is mounted there): %w", err)
 	}
 	defer top.Close()
 	around, err := openFolder(top, mountsFolder, 0o700)
@@ -161,7 +163,7 @@ func (s *podMounts) sweep(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		if err := s.sweepOnce(); err != nil {
-			s.log.Error("cannot take away what ended sidecars left", "err", err)
+			s.log.Error("cannot clean up the mounts of exited sidecars", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -193,7 +195,7 @@ func (s *podMounts) sweepOnce() error {
 			errs = append(errs, err)
 			continue
 		}
-		s.log.Warn("took away the mounts of a pod whose sidecar has ended", "uid", uid)
+		s.log.Warn("removed the leftover mounts of a pod whose sidecar exited", "uid", uid)
 	}
 	return errors.Join(errs...)
 }

@@ -58,7 +58,7 @@ func (n *node) publish(ctx context.Context, p *pod, q request) error {
 		return n.publishLocal(p, q, a, place)
 	}
 	if err := n.serve(p); err != nil {
-		return status.Errorf(codes.Internal, "socket of the pod: %v", err)
+		return status.Errorf(codes.Internal, "listen on the pod's sidecar socket: %v", err)
 	}
 	if q.kind == KindDisks {
 		return n.publishDisks(p, q, a, place)
@@ -76,7 +76,7 @@ func (p *pod) published(q request) (bool, error) {
 		at = p.disks
 	}
 	if at != "" && at != q.target.path {
-		return false, status.Errorf(codes.AlreadyExists, "volume %q of the pod is published at %s", q.target.volume, at)
+		return false, status.Errorf(codes.AlreadyExists, "volume %q of the pod is already published at %s", q.target.volume, at)
 	}
 	return at != "", nil
 }
@@ -84,7 +84,7 @@ func (p *pod) published(q request) (bool, error) {
 // place opens the target directory, made if need be, with nothing mounted on it.
 func (n *node) place(t target) (*host.Dir, error) {
 	if err := n.clear(t.path); err != nil {
-		return nil, status.Errorf(codes.Internal, "clear what was left at the target: %v", err)
+		return nil, status.Errorf(codes.Internal, "remove leftover mounts at the target path: %v", err)
 	}
 	kubelet, err := host.Root(n.cfg.KubeletDir)
 	if err != nil {
@@ -93,16 +93,18 @@ func (n *node) place(t target) (*host.Dir, error) {
 	defer kubelet.Close()
 	parent, err := kubelet.Open(t.parent)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, refuse("KubeletApart", codes.FailedPrecondition, "the kubelet has made a folder for the volume, and it is not here: %s of the node is not what the kubelet has there; "+
-			"set --kubelet-dir and the DaemonSet's mounts to the kubelet's --root-dir, and share it with a kubelet that runs in a container (rshared): %v", n.cfg.KubeletDir, err)
+		return nil, refuse("KubeletApart", codes.FailedPrecondition, "the node plugin cannot see the directory "+
+			"that the kubelet created for the volume: %s differs between the node and the kubelet; set "+
+			"--kubelet-dir and the DaemonSet's mounts to the kubelet's --root-dir, and if the kubelet runs in a "+
+			"container, share the directory with it (rshared): %v", n.cfg.KubeletDir, err)
 	}
 	if err != nil {
-		return nil, status.Errorf(codes.Internal, "target: %v", err)
+		return nil, status.Errorf(codes.Internal, "open the target path: %v", err)
 	}
 	defer parent.Close()
 	d, err := parent.Ensure(lastName, 0o750, 0, 0)
 	if err != nil {
-		return nil, status.Errorf(codes.Internal, "target: %v", err)
+		return nil, status.Errorf(codes.Internal, "open the target path: %v", err)
 	}
 	return d, nil
 }
@@ -117,7 +119,7 @@ func (n *node) clear(path string) error {
 		if err != nil {
 			return err
 		}
-		n.cfg.Logger.Warn("clearing a mount of which nothing is known", "mount", path)
+		n.cfg.Logger.Warn("removing a leftover FUSE mount", "mount", path)
 		if err := m.Close(); err != nil {
 			return err
 		}
@@ -127,7 +129,7 @@ func (n *node) clear(path string) error {
 func (n *node) publishMount(p *pod, q request, a *admission) error {
 	v, ok := a.byVolume(q.target.volume)
 	if !ok || v.Local {
-		return refuse("NotInjected", codes.PermissionDenied, "volume %q is not one that the pod's sidecar serves", q.target.volume)
+		return refuse("NotInjected", codes.PermissionDenied, "volume %q is not served by the pod's sidecar", q.target.volume)
 	}
 	n.fence(p, v.Name)
 	m, err := holder.Open(q.target.path, holder.MountOptions{Volume: v.Name, AllowOther: true, Block: v.Block, Log: n.cfg.Logger})
@@ -138,7 +140,7 @@ func (n *node) publishMount(p *pod, q request, a *admission) error {
 	if err := n.save(p); err != nil {
 		return status.Error(codes.Internal, errors.Join(err, p.remove(q.target.volume)).Error())
 	}
-	n.cfg.Logger.Info("mounted", "namespace", q.pod.Namespace, "pod", q.pod.Name, "volume", v.Name)
+	n.cfg.Logger.Info("mounted a volume", "namespace", q.pod.Namespace, "pod", q.pod.Name, "volume", v.Name)
 	return nil
 }
 
@@ -171,7 +173,7 @@ func (n *node) publishDisks(p *pod, q request, a *admission, place *host.Dir) er
 		return status.Error(codes.Internal, errors.Join(err, host.Detach(q.target.path)).Error())
 	}
 	n.tellLacks(q.pod)
-	n.cfg.Logger.Info("gave disk directories", "namespace", q.pod.Namespace, "pod", q.pod.Name, "disks", a.disks())
+	n.cfg.Logger.Info("published disk directories", "namespace", q.pod.Namespace, "pod", q.pod.Name, "disks", a.disks())
 	return nil
 }
 
@@ -189,7 +191,7 @@ func (n *node) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolume
 	if err := errors.Join(err, n.clear(t.path), n.removeTarget(t)); err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
-	n.cfg.Logger.Info("unpublished", "target", t.path)
+	n.cfg.Logger.Info("unpublished a volume", "target", t.path)
 	return &csi.NodeUnpublishVolumeResponse{}, nil
 }
 
@@ -219,7 +221,7 @@ func (n *node) removeTarget(t target) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("target: %w", err)
+		return fmt.Errorf("open the target path: %w", err)
 	}
 	defer parent.Close()
 	return errors.Join(parent.Remove(block.BackingDir(lastName)), parent.Remove(lastName))

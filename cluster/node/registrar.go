@@ -62,7 +62,8 @@ func (r *registrar) register(ctx context.Context) error {
 		if time.Since(since) > r.cfg.Registration {
 			return fmt.Errorf("the kubelet has not registered the driver for %v (--registration): %w", r.cfg.Registration, why)
 		}
-		r.cfg.Logger.Warn("the kubelet does not register the driver: trying again", "pause", pause, "limit", r.cfg.Registration, "err", why)
+		r.cfg.Logger.Warn("the kubelet rejected the driver registration, retrying",
+			"pause", pause, "limit", r.cfg.Registration, "err", why)
 		select {
 		case <-ctx.Done():
 			return nil

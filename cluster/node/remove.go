@@ -34,7 +34,7 @@ func (d *replicaDeleter) obey(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		if err := d.deleteOrdered(ctx); err != nil && ctx.Err() == nil {
-			d.cfg.Logger.Warn("cannot delete replicas now; trying again", "err", err)
+			d.cfg.Logger.Warn("cannot delete the requested replicas, retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -96,14 +96,15 @@ func (d *replicaDeleter) orderedMember(o *v1alpha1.VolumeObject) (*v1alpha1.Memb
 		return nil, ""
 	}
 	if len(o.Status.Members) > 1 {
-		return nil, "the volume has other replicas: this one is taken out of the group first, not deleted"
+		return nil, "the replica was not deleted: the volume has other replicas, so it must leave the replica group first"
 	}
 	m := &o.Status.Members[0]
 	if m.Replica != id {
-		return nil, fmt.Sprintf("the order names replica %q, and the volume's is %s: nothing was deleted", id, m.Replica)
+		return nil, fmt.Sprintf("the delete-replica label names replica %q, but the volume's replica is %s; "+
+			"nothing was deleted", id, m.Replica)
 	}
 	if !diskName.MatchString(m.Disk) && !localName.MatchString(m.Disk) {
-		return nil, fmt.Sprintf("%q is not the name of a disk directory", m.Disk)
+		return nil, fmt.Sprintf("invalid disk directory name %q", m.Disk)
 	}
 	return m, ""
 }
@@ -125,21 +126,23 @@ func (d *replicaDeleter) deleteDisk(ctx context.Context, orders []order) (why st
 		}
 	}
 	if d.pods.shown(namespace, disk) { // claimed before the mark, and published since
-		return "a pod on this node has just been given the directory", nil
+		return "a pod on this node has just mounted the disk directory", nil
 	}
 	if err := errors.Join(tenant.RemoveAll(disk), tenant.Sync()); err != nil {
 		return "", fmt.Errorf("delete %s/%s: %w", tenant.Path(), disk, err)
 	}
 	for _, o := range orders {
-		d.cfg.Logger.Info("deleted a replica, as ordered", "namespace", namespace, "volume", o.volume.Name, "replica", o.replica, "disk", disk)
-		d.events.tellVolume(o.volume, "ReplicaDeleted", fmt.Sprintf("replica %s in %s of node %s was deleted, as ordered", o.replica, disk, d.cfg.Node))
+		d.cfg.Logger.Info("deleted a replica on request",
+			"namespace", namespace, "volume", o.volume.Name, "replica", o.replica, "disk", disk)
+		d.events.tellVolume(o.volume, "ReplicaDeleted",
+			fmt.Sprintf("replica %s in disk directory %s on node %s was deleted on request", o.replica, disk, d.cfg.Node))
 		v := o.volume.Volume()
 		v.Members, v.AssignedNode, v.AssignedDisk = nil, "", ""
 		o.volume.Status.Members = nil // it leaves no garbage
 		volume.Store(o.volume, v, time.Now())
 		delete(o.volume.Labels, labelDelete)
 		if _, err := d.cfg.API.UpdateVolume(ctx, o.volume); err != nil {
-			return "", fmt.Errorf("replica %s is deleted, and Volume %s does not say so yet: %w", o.replica, o.volume.Name, err)
+			return "", fmt.Errorf("deleted replica %s but cannot update Volume %s: %w", o.replica, o.volume.Name, err)
 		}
 	}
 	return "", nil
@@ -153,11 +156,11 @@ func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, orders []o
 			return "", err
 		}
 		if owner != nil {
-			return fmt.Sprintf("pod %s, which has Volume %s, still exists", o.volume.Status.OwnerPod, o.volume.Name), nil
+			return fmt.Sprintf("pod %s still uses Volume %s", o.volume.Status.OwnerPod, o.volume.Name), nil
 		}
 	}
 	if d.pods.shown(orders[0].volume.Namespace, orders[0].disk) {
-		return "a pod on this node still has the directory", nil
+		return "a pod on this node still has the disk directory mounted", nil
 	}
 	if localName.MatchString(orders[0].disk) {
 		return "", nil
@@ -173,7 +176,8 @@ func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, orders []o
 		}
 	}
 	if len(others) > 0 {
-		return "the directory also holds " + strings.Join(others, ", ") + ", which no order names; the volumes of one pod share a directory and its journal", nil
+		return "the disk directory also holds replicas that are not labeled for deletion: " +
+			strings.Join(others, ", ") + "; the volumes of one pod share a directory and its journal", nil
 	}
 	return "", nil
 }

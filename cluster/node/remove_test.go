@@ -50,10 +50,10 @@ func TestDeleteReplica(t *testing.T) {
 	outside := filepath.Join(r.dir, "outside")
 	require.NoError(t, os.Mkdir(outside, 0o755))
 	require.NoError(t, os.WriteFile(filepath.Join(outside, "file"), nil, 0o644))
-	require.NoError(t, os.Symlink(outside, filepath.Join(disk, "link")), "a tenant writes what it likes")
+	require.NoError(t, os.Symlink(outside, filepath.Join(disk, "link")), "a tenant can create symlinks")
 	why := func(volume string, times int) {
 		t.Helper()
-		r.eventually("an event that says why not", func() bool { return len(r.api.reasons(volume)) >= times })
+		r.eventually("an event explains why the replica was not deleted", func() bool { return len(r.api.reasons(volume)) >= times })
 		require.DirExists(t, filepath.Join(disk, "replicas", replica))
 		require.Equal(t, v1alpha1.VolumeReady, r.api.volume("default", volume).Status.Phase)
 	}
@@ -79,7 +79,7 @@ func TestDeleteReplica(t *testing.T) {
 		_, err := os.Stat(disk)
 		return os.IsNotExist(err)
 	})
-	r.eventually("the orders are done", func() bool {
+	r.eventually("the deletion labels are removed", func() bool {
 		return len(r.api.volume("default", "data-db-0").Labels) == len(r.api.volume("default", "logs-db-0").Labels) &&
 			!slices.Contains(slices.Collect(maps.Keys(r.api.volume("default", "data-db-0").Labels)), "remora.dev/delete-replica")
 	})
@@ -88,8 +88,8 @@ func TestDeleteReplica(t *testing.T) {
 	require.Empty(t, r.api.volume("default", "data-db-0").Status.Members)
 
 	next := r.api.pod("default", "db-0", "n1", []string{"data", "logs"}, nil)
-	require.ErrorContains(t, r.publishMount(next, "data"), "was deleted by an order")
-	r.eventually("the pod's event", func() bool { return slices.Contains(r.api.reasons("db-0"), "VolumeDeleted") })
+	require.ErrorContains(t, r.publishMount(next, "data"), "was deleted on request")
+	r.eventually("the pod's event is recorded", func() bool { return slices.Contains(r.api.reasons("db-0"), "VolumeDeleted") })
 	r.api.remove(volumePath("default", "data-db-0"))
 	r.api.remove(volumePath("default", "logs-db-0"))
 	r.publishAll(next)
@@ -118,8 +118,8 @@ func TestDeleteIsResumed(t *testing.T) {
 		Members: []v1alpha1.Member{{Replica: "00000000000000bb", Node: "n2", Disk: "local-0", Role: v1alpha1.RoleVoter}}})
 	r.api.put(volumePath("default", "data-q"), other)
 	r.api.put(volumePath("default", "data-p"), o)
-	r.eventually("the order is done", func() bool { return r.api.volume("default", "data-p").Labels["remora.dev/delete-replica"] == "" })
+	r.eventually("the deletion label is removed", func() bool { return r.api.volume("default", "data-p").Labels["remora.dev/delete-replica"] == "" })
 	require.NoDirExists(t, dir)
 	require.Equal(t, "p", r.api.volume("default", "data-p").Labels["remora.dev/slot"])
-	require.NotEmpty(t, r.api.volume("default", "data-q").Labels, "that is another node's")
+	require.NotEmpty(t, r.api.volume("default", "data-q").Labels, "a replica on another node is left alone")
 }

@@ -87,7 +87,7 @@ func TestLostConnection(t *testing.T) {
 	s := r.sidecar(p)
 	file := filepath.Join(r.target(p, "data"), "file")
 	writer := r.program(file)
-	r.eventually("the state says that it was served", func() bool { return r.stateSays(p, `"served": true`) })
+	r.eventually("the state file records the mount as served", func() bool { return r.stateSays(p, `"served": true`) })
 	r.plugin.kill()
 	s.kill()
 	require.Error(t, writer.wait())
@@ -97,7 +97,7 @@ func TestLostConnection(t *testing.T) {
 	b, err := r.read(file)
 	require.NoError(t, err)
 	require.Contains(t, string(b), "line 0\n")
-	r.eventually("an event says so", func() bool { return contains(r.api.reasons("db-0"), "VolumeMountedAnew") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "VolumeMountedAnew") })
 	r.program(file + "2").finish()
 }
 
@@ -111,7 +111,7 @@ func TestHangBudget(t *testing.T) {
 	writer := r.program(file)
 	s.kill()
 	require.Error(t, writer.wait())
-	r.eventually("an event says so", func() bool { return contains(r.api.reasons("db-0"), "VolumeAborted") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "VolumeAborted") })
 	require.EqualValues(t, 1, r.metric("remora_node_aborted_mounts_total"))
 	r.sidecar(p)
 	r.serves(p, 2)
@@ -127,12 +127,12 @@ func TestHangBudgetOutlivesThePlugin(t *testing.T) {
 	r.publishAll(p)
 	s := r.sidecar(p)
 	writer := r.program(filepath.Join(r.target(p, "data"), "file"))
-	r.eventually("the state says that it was served", func() bool { return r.stateSays(p, `"served": true`) })
+	r.eventually("the state file records the mount as served", func() bool { return r.stateSays(p, `"served": true`) })
 	require.NoError(t, s.Process.Signal(syscall.SIGSTOP)) // it has the descriptor, and never brings it
 	r.plugin.kill()
 	r.start()
 	require.Error(t, writer.wait())
-	r.eventually("an event says so", func() bool { return contains(r.api.reasons("db-0"), "VolumeAborted") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "VolumeAborted") })
 }
 
 // TestEndingPod: the sidecar of a pod that is being deleted does not come back; what waits on the mount could not even be killed.
@@ -174,16 +174,16 @@ func TestEndedPod(t *testing.T) {
 		says(terminated, running)
 		s.kill()
 		asked := r.api.gets(podPath("default", name))
-		r.eventually("the plugin has asked, twice", func() bool { return r.api.gets(podPath("default", name)) > asked+1 })
+		r.eventually("the plugin has read the pod twice", func() bool { return r.api.gets(podPath("default", name)) > asked+1 })
 		s = r.sidecar(p)
 		r.serves(p, 2)
 		writer.progress()
 		s.kill()
 		says(terminated, terminated)
-		require.Error(t, writer.wait(), "otherwise it would wait for an hour")
+		require.Error(t, writer.wait(), "the writer fails without waiting for the hang budget")
 		r.unpublish(p, "data", "remora-disks")
 		require.Empty(t, r.mounts())
-		require.NotContains(t, r.api.reasons(name), "VolumeAborted", "nobody was disturbed")
+		require.NotContains(t, r.api.reasons(name), "VolumeAborted", "closing the mount of an exited pod is not reported")
 	}
 }
 
@@ -201,7 +201,7 @@ func TestAPIServerAway(t *testing.T) {
 	writer.progress()
 	s.kill()
 	r.sidecar(p)
-	r.eventually("the sidecar has asked", func() bool { return r.metric(`remora_node_sidecar_requests_total{op="get"}`) > 1 })
+	r.eventually("the sidecar has retried its request", func() bool { return r.metric(`remora_node_sidecar_requests_total{op="get"}`) > 1 })
 	r.api.setAway(false)
 	r.serves(p, 2)
 	writer.progress()

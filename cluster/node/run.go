@@ -65,7 +65,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	for _, dir := range []string{filepath.Join(cfg.pluginDir(), "state"), filepath.Join(cfg.pluginDir(), "pods"), filepath.Dir(cfg.registrySocket())} {
 		if err := os.MkdirAll(dir, 0o711); err != nil {
-			return fmt.Errorf("make the plugin's directory (is the kubelet's directory mounted?): %w", err)
+			return fmt.Errorf("create the plugin directory (check that the kubelet's directory is mounted): %w", err)
 		}
 	}
 	socketsCtx, stopSockets := context.WithCancel(context.WithoutCancel(ctx))
@@ -131,7 +131,7 @@ func (n *node) answer(ctx context.Context) error {
 			n.fail(err)
 		}
 	})
-	n.cfg.Logger.Info("node plugin is up", "node", n.cfg.Node, "socket", n.cfg.csiSocket(), "root", n.cfg.Root)
+	n.cfg.Logger.Info("node plugin started", "node", n.cfg.Node, "socket", n.cfg.csiSocket(), "root", n.cfg.Root)
 	select {
 	case <-ctx.Done():
 		err = nil
@@ -157,7 +157,7 @@ func (n *node) linger() {
 		time.Sleep(20 * time.Millisecond)
 	}
 	if left := n.pods.unserved(n.cfg.HangBudget); left > 0 {
-		n.cfg.Logger.Error("stopping while mounts are unserved: their connections end with this process", "mounts", left)
+		n.cfg.Logger.Error("stopping while some mounts have no sidecar; their FUSE connections will close", "mounts", left)
 	}
 }
 
@@ -185,7 +185,7 @@ func (n *node) observe(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	}
 	n.metrics.calls.WithLabelValues(path.Base(info.FullMethod), status.Code(err).String()).Observe(time.Since(start).Seconds())
 	if err != nil {
-		n.cfg.Logger.Warn("refused a call of the kubelet", "method", path.Base(info.FullMethod), "err", err)
+		n.cfg.Logger.Warn("CSI call failed", "method", path.Base(info.FullMethod), "err", err)
 	}
 	return res, err
 }
@@ -203,9 +203,9 @@ func (n *node) listenHTTP() (stop func(), err error) {
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok\n")) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if !n.registrar.registered.Load() {
-			why := "the kubelet has not registered the driver yet, or the pod has not got its volumes"
+			why := "the kubelet has not registered the driver yet, or the pod's volumes are not set up yet"
 			if refused := n.registrar.refused.Load(); refused != nil {
-				why = "the kubelet does not register the driver: " + (*refused).Error()
+				why = "the kubelet rejected the driver registration: " + (*refused).Error()
 			}
 			http.Error(w, why, http.StatusServiceUnavailable)
 			return

@@ -100,5 +100,5 @@ func TestPodOfAnotherClassIsReported(t *testing.T) {
 		args[len(args)-1] = strings.Replace(args[len(args)-1], "class=default", "class=gold", 1)
 	})
 	require.NoError(t, r.publishMount(p, "data"))
-	r.eventually("the event", func() bool { return contains(r.api.reasons("db"), "VolumeClassDiffers") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db"), "VolumeClassDiffers") })
 }

@@ -43,7 +43,7 @@ func (n *node) save(p *pod) error {
 	}
 	path := n.cfg.stateFile(p.id.UID)
 	if err := os.WriteFile(path+".new", append(b, '\n'), 0o600); err != nil {
-		return fmt.Errorf("keep the state of pod %s: %w", p.id.Name, err)
+		return fmt.Errorf("save the state of pod %s: %w", p.id.Name, err)
 	}
 	return os.Rename(path+".new", path)
 }
@@ -68,7 +68,7 @@ func (n *node) recover() error {
 	for _, file := range files {
 		if err := n.recoverPod(file); err != nil {
 			// The others must not suffer. The kubelet unpublishes by target path, which needs no state.
-			n.cfg.Logger.Error("cannot take charge of a pod's mounts; restart the pod", "state", file, "err", err)
+			n.cfg.Logger.Error("cannot recover a pod's mounts; restart the pod", "state", file, "err", err)
 		}
 	}
 	return nil
@@ -84,7 +84,7 @@ func (n *node) recoverPod(file string) error {
 		return err
 	}
 	if s.Pod.UID != strings.TrimSuffix(filepath.Base(file), ".json") || !podUID.MatchString(s.Pod.UID) {
-		return fmt.Errorf("it is of pod %q", s.Pod.UID)
+		return fmt.Errorf("the state file has an invalid or mismatched pod UID %q", s.Pod.UID)
 	}
 	p := n.pods.lockPod(s.Pod)
 	defer n.release(p)
@@ -92,7 +92,7 @@ func (n *node) recoverPod(file string) error {
 	for volume, m := range s.Mounts {
 		mount, err := holder.Adopt(m.Target, holder.MountOptions{Volume: m.Name, AllowOther: true, Log: n.cfg.Logger})
 		if err != nil {
-			n.cfg.Logger.Info("a mount is gone", "mount", m.Target, "why", err)
+			n.cfg.Logger.Info("skipping a saved mount that cannot be recovered", "mount", m.Target, "why", err)
 			continue
 		}
 		p.add(volume, &mounted{target: m.Target, name: m.Name, mount: mount}, m.Served)
@@ -111,7 +111,7 @@ func (n *node) recoverPod(file string) error {
 	if len(p.mounts) == 0 && p.disks == "" && len(p.locals) == 0 {
 		return nil // the node was restarted: the kubelet publishes anew
 	}
-	n.cfg.Logger.Info("took charge of a pod's mounts", "namespace", s.Pod.Namespace, "pod", s.Pod.Name, "mounts", len(p.mounts))
+	n.cfg.Logger.Info("recovered a pod's mounts", "namespace", s.Pod.Namespace, "pod", s.Pod.Name, "mounts", len(p.mounts))
 	if s.Admission == nil {
 		return n.save(p)
 	}

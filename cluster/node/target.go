@@ -62,10 +62,10 @@ func (c *Config) parseTarget(path string) (target, error) {
 		return bad("is not pods/<uid>/volumes/kubernetes.io~csi/<volume>/mount")
 	}
 	if !podUID.MatchString(parts[1]) {
-		return bad("has no UID of a pod")
+		return bad("contains an invalid pod UID")
 	}
 	if len(validation.IsDNS1123Label(parts[4])) > 0 {
-		return bad("has no name of a pod's volume")
+		return bad("contains an invalid volume name")
 	}
 	return target{path: path, parent: strings.Join(parts[:5], "/"), uid: parts[1], volume: parts[4]}, nil
 }
@@ -96,17 +96,17 @@ func (c *Config) parsePublish(r *csi.NodePublishVolumeRequest) (request, error) 
 	}
 	switch {
 	case a[infoEphemeral] != "true":
-		return bad("driver %s has inline volumes of pods only (csi: in a pod), no PersistentVolumes", Driver)
+		return bad("driver %s supports only inline volumes (csi: in a pod spec), not PersistentVolumes", Driver)
 	case q.pod.Name == "" || q.pod.Namespace == "" || q.pod.UID == "":
-		return bad("the kubelet does not say which pod it is: CSIDriver %s needs podInfoOnMount: true", Driver)
+		return bad("the request has no pod information: CSIDriver %s needs podInfoOnMount: true", Driver)
 	case len(validation.IsDNS1123Label(q.pod.Namespace)) > 0 || len(validation.IsDNS1123Subdomain(q.pod.Name)) > 0:
-		return bad("pod %q in namespace %q: these are no names", q.pod.Name, q.pod.Namespace)
+		return bad("invalid pod name %q or namespace %q", q.pod.Name, q.pod.Namespace)
 	case q.pod.UID != t.uid:
-		return bad("target path %q is of pod %s, not of %s", t.path, t.uid, q.pod.UID)
+		return bad("target path %q belongs to pod %s, not to %s", t.path, t.uid, q.pod.UID)
 	case r.GetVolumeCapability().GetBlock() != nil:
 		return bad("volumes of driver %s are file systems, not block devices", Driver)
 	case r.GetReadonly():
-		return bad("volume %q: readOnly: true of the volume is not supported; set it at the container's volumeMounts", t.volume)
+		return bad("volume %q: readOnly is not supported on the volume; set it in the container's volumeMounts", t.volume)
 	}
 	return q, q.checkAttributes(a)
 }
@@ -115,7 +115,8 @@ func (c *Config) parsePublish(r *csi.NodePublishVolumeRequest) (request, error) 
 func (q *request) checkAttributes(a map[string]string) error {
 	known := map[Kind]string{KindMount: " kind volume ", KindDisks: " kind ", KindLocal: " kind volume class size "}[q.kind]
 	if known == "" {
-		return status.Errorf(codes.InvalidArgument, "volume %q: attribute kind %q; allowed: mount, disks, local (the injector writes it)", q.target.volume, q.kind)
+		return status.Errorf(codes.InvalidArgument, "volume %q: invalid attribute kind=%q; "+
+			"allowed: mount, disks, local (the webhook sets it)", q.target.volume, q.kind)
 	}
 	for key := range a {
 		if !strings.HasPrefix(key, "csi.storage.k8s.io/") && !strings.Contains(known, " "+key+" ") {
@@ -130,7 +131,8 @@ func (q *request) checkAttributes(a map[string]string) error {
 		return nil
 	}
 	if a[attrVolume] != want || strings.HasPrefix(want, "remora-") {
-		return status.Errorf(codes.InvalidArgument, "volume %q: attribute volume %q; allowed: the volume's own name, which must not begin with remora-", want, a[attrVolume])
+		return status.Errorf(codes.InvalidArgument, "volume %q: invalid attribute volume=%q; "+
+			"allowed: the volume's own name, which must not begin with remora-", want, a[attrVolume])
 	}
 	return nil
 }

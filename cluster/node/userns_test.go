@@ -42,7 +42,7 @@ func TestUserNamespaceOnOldKernel(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.Sysctls = sysctls(t, "kernel/osrelease", "6.8.0-45-generic") })
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, ownUsers)
 	require.ErrorContains(t, r.publishMount(p, "data"), "hostUsers: false need Linux 6.12")
-	r.eventually("an event says it", func() bool { return contains(r.api.reasons("db-0"), "KernelTooOld") })
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "KernelTooOld") })
 	require.Empty(t, names(t, r.cfg.Root))
 	r.publishAll(r.api.pod("default", "db-1", "n1", []string{"data"}, nil))
 }

@@ -59,7 +59,7 @@ func (n *node) watchPod(ctx context.Context, p *pod) {
 	if dirty && p.mu.TryLock() { // otherwise at the next tick
 		if !p.gone {
 			if err := n.save(p); err != nil {
-				n.cfg.Logger.Error("keep a pod's state", "err", err)
+				n.cfg.Logger.Error("cannot save a pod's state", "err", err)
 			}
 		}
 		p.mu.Unlock()
@@ -73,9 +73,12 @@ func (n *node) abort(p *pod, volume string, s *serving, waited time.Duration) {
 	if err := s.mount.Abort(); err != nil {
 		n.cfg.Logger.Error("cannot abort a mount", "volume", s.name, "err", err)
 	}
-	n.cfg.Logger.Warn("aborted a mount that nobody served", "namespace", p.id.Namespace, "pod", p.id.Name, "volume", s.name, "waited", waited, "ending", p.ending)
-	n.events.tell(p.id, true, "VolumeAborted", fmt.Sprintf("volume %s (Volume %s) was aborted: no sidecar has served it for %v. Programs get errors now instead of waiting; "+
-		"when the sidecar (container %s) runs again, restart the containers that use the volume", volume, s.name, waited.Round(time.Second), sidecarName))
+	n.cfg.Logger.Warn("aborted a mount after waiting too long for its sidecar",
+		"namespace", p.id.Namespace, "pod", p.id.Name, "volume", s.name, "waited", waited, "ending", p.ending)
+	n.events.tell(p.id, true, "VolumeAborted", fmt.Sprintf("volume %s (Volume %s) was aborted because no sidecar "+
+		"has served it for %v. Applications now get I/O errors instead of blocking; when the sidecar "+
+		"(container %s) is running again, restart the containers that use the volume",
+		volume, s.name, waited.Round(time.Second), sidecarName))
 }
 
 // close ends the connection of a mount that nobody is left to wait on but kubelet, which looks at the mounts of subPaths before it takes them
@@ -85,7 +88,8 @@ func (n *node) close(p *pod, s *serving) {
 	if err := s.mount.Abort(); err != nil {
 		n.cfg.Logger.Error("cannot abort a mount", "volume", s.name, "err", err)
 	}
-	n.cfg.Logger.Info("closed a mount: nothing of its pod runs any more", "namespace", p.id.Namespace, "pod", p.id.Name, "volume", s.name)
+	n.cfg.Logger.Info("closed a mount because all containers of its pod have exited",
+		"namespace", p.id.Namespace, "pod", p.id.Name, "volume", s.name)
 }
 
 // findEnding asks whether a pod with an unserved mount is ending: then no sidecar comes back, and a program that waits on the mount cannot even

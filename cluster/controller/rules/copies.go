@@ -142,11 +142,11 @@ func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	case !waited && strings.Contains(p.otherNodes(o), noKeeper): // it may be just starting
 		return Event{}
 	case o.Spec.Witness:
-		return warning("TooFewNodes", "two copies and a witness need three nodes (%s): the pod waits; add a node, "+
-			"or use the class replicated, which begins with one copy", p.otherNodes(o))
+		return warning("TooFewNodes", "two replicas and a witness need three nodes (%s), so the pod cannot start; "+
+			"add a node, or use the class replicated, which can start with one replica", p.otherNodes(o))
 	}
 	volume.Place(v, nodes[:odd(len(nodes))], false)
-	return warning("TooFewNodes", "it begins with %d of %d copies, and gets the others when there are nodes for them",
+	return warning("TooFewNodes", "the volume starts with %d of %d replicas; the rest are added when nodes are available",
 		v.Replicas, want)
 }
 
@@ -161,14 +161,15 @@ func (p *pass) acceptLoss(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	delete(o.Annotations, v1alpha1.AnnotationAcceptLoss)
 	survivor, err := p.Survivor(o)
 	if order != strconv.FormatUint(v.Generation, 10) {
-		err = errors.New("the volume has changed since the order was given: look again with kubectl remora status")
+		err = errors.New("the volume has changed since accept-loss was requested; check kubectl remora status")
 	}
 	if err != nil {
-		return warning("LossNotAccepted", "nothing was changed: %v", err)
+		return warning("LossNotAccepted", "accept-loss was rejected and nothing was changed: %v", err)
 	}
 	volume.AcceptLoss(v, survivor)
 	o.Status.AcceptedLosses++
-	return warning("LossAccepted", "it goes on with the copy on node %s; what only the others had is gone", survivor.Node)
+	return warning("LossAccepted",
+		"the volume continues from the replica on node %s; data that only the other replicas had is lost", survivor.Node)
 }
 
 // followOwner is for a pod that a restored etcd has brought back to a node whose copy was exchanged since.
@@ -177,7 +178,7 @@ func (p *pass) followOwner(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		return Event{}
 	}
 	volume.BringTo(v, v.OwnerNode, func(node string) bool { return p.suspect[node] })
-	return normal("CopyExchanged", "node %s has the pod, and gets a copy", v.OwnerNode)
+	return normal("CopyExchanged", "adding a replica on node %s, where the pod runs", v.OwnerNode)
 }
 
 func (p *pass) owner(o *v1alpha1.VolumeObject) *corev1.Pod {
@@ -191,7 +192,8 @@ func (p *pass) giveUpMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event
 		if p.Replica(o, m).State == status.Missing && p.lasted(joinTime, fact{"missing", o.ID(), m.Replica}) &&
 			p.Majority(o, m.Node) && v.CanSpare(m.Replica) {
 			v.GiveUp(m.Replica)
-			return warning("CopyLost", "the disk of node %s has its copy no more; the others fill a new one", m.Node)
+			return warning("CopyLost",
+				"the replica is missing from the disk of node %s; rebuilding it from the other replicas", m.Node)
 		}
 	}
 	return Event{}
@@ -220,15 +222,15 @@ func (p *pass) trouble(o *v1alpha1.VolumeObject, node string) (why string, due b
 	wait := p.ReplaceAfter
 	switch failing := p.failing(o, m); {
 	case n.tainted(v1alpha1.TaintEvacuate):
-		why, wait = "is to be evacuated", 0
+		why, wait = "is being evacuated", 0
 	case n.Object == nil:
-		why, wait = "is on a node that is gone", min(wait, goneAfter)
+		why, wait = "is on a node that was deleted", min(wait, goneAfter)
 	case failing != "":
 		why, wait = failing, min(wait, goneAfter)
 	case p.Drained(node):
 		why, wait = drainedText, p.DrainedAfter
 	case !working(p.Replica(o, m)):
-		why = "is away"
+		why = "is unavailable"
 	default:
 		return "", false
 	}
@@ -247,7 +249,7 @@ func (p *pass) exchange(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		staying := slices.DeleteFunc(slices.Clone(v.Nodes), func(other string) bool { return other == node })
 		if by := p.choose(o, staying, 1, node); len(by) == 1 && !p.busy(by[0]) {
 			volume.Replace(v, node, by[0], false)
-			return normal("CopyExchanged", "the copy on %s %s: node %s is filled, and takes its place", node, why, by[0])
+			return normal("CopyExchanged", "the replica on %s %s; rebuilding a replacement on node %s", node, why, by[0])
 		}
 	}
 	return Event{}
@@ -272,7 +274,8 @@ func (p *pass) resize(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		}
 		volume.Grow(v, more)
 	}
-	return normal("Resized", "it goes from %d to %d copies, on %s", have, v.Copies(), strings.Join(v.Nodes, ", "))
+	return normal("Resized",
+		"scaling from %d to %d replicas, on nodes %s", have, v.Copies(), strings.Join(v.Nodes, ", "))
 }
 
 // cannotResize tells why a volume keeps its number of copies whatever nodes there are.
@@ -284,13 +287,13 @@ func (p *pass) cannotResize(o *v1alpha1.VolumeObject) string {
 	case v.Several():
 		return ""
 	case strings.HasPrefix(v.Members[0].Disk, "local-"):
-		return "the engine local keeps one copy: copy the files to a volume of the class replicated"
+		return "engine local supports only one replica; copy the files to a volume of the class replicated"
 	case pod != nil && spec.OneCopyOnly(&pod.Spec) != "":
-		return "a pod with " + spec.OneCopyOnly(&pod.Spec) + " keeps one copy: take that out of the workload"
+		return "a pod with " + spec.OneCopyOnly(&pod.Spec) + " supports only one replica; remove that setting from the workload"
 	case p.Nodes[v.Members[0].Node].Report == nil:
-		return "the plugin of its node does not answer"
+		return "the node plugin on the replica's node is not responding"
 	case pod != nil && !working(p.Replica(o, v.Members[0])):
-		return "its sidecar is not running, or older than copies in a cluster: restart the pod"
+		return "the sidecar is not running, or is too old to support replication; restart the pod"
 	}
 	return ""
 }

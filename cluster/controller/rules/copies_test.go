@@ -28,7 +28,7 @@ func TestNothingIsWrittenAtRest(t *testing.T) {
 	require.Empty(t, w.taken)
 	w.says["n2"] = replica("")
 	w.run(10 * time.Second)
-	require.Empty(t, w.taken, "nor for a process that restarts")
+	require.Empty(t, w.taken, "a process restart causes no write")
 }
 
 func TestPlace(t *testing.T) {
@@ -51,7 +51,7 @@ func TestMoreCopiesThanNodes(t *testing.T) {
 	o.Status.Phase, o.Status.Members = v1alpha1.VolumeReady, []v1alpha1.Member{{Replica: "1", Node: "n1", Role: v1alpha1.RoleVoter}}
 	w.run(time.Minute)
 	require.Equal(t, "1/3", o.Status.Copies)
-	require.Contains(t, message(o, v1alpha1.ConditionCopies), "other nodes: 1 that could")
+	require.Contains(t, message(o, v1alpha1.ConditionCopies), "other nodes: 1 eligible")
 	w.addNode("n3")
 	require.Equal(t, []string{"Resized"}, w.run(time.Second))
 	require.Equal(t, []string{"n1", "n2", "n3"}, o.Status.Nodes)
@@ -96,11 +96,11 @@ func TestEvacuate(t *testing.T) {
 	w.addPod("db-2", "n1", "n2", "n3")
 	w.taint("n3", v1alpha1.TaintEvacuate)
 	w.run(time.Minute)
-	require.Contains(t, message(w.Volumes[0], v1alpha1.ConditionCopies), "waits for a node")
+	require.Contains(t, message(w.Volumes[0], v1alpha1.ConditionCopies), "waiting for a replacement node")
 	w.addNode("n4")
 	w.run(time.Minute)
 	for i, want := range []string{"n4", "n4", "n3"} {
-		require.Equal(t, want, w.Volumes[i].Status.Nodes[2], "two fills at a time")
+		require.Equal(t, want, w.Volumes[i].Status.Nodes[2], "at most two rebuilds per node at a time")
 	}
 }
 
@@ -126,7 +126,7 @@ func TestAcceptLoss(t *testing.T) {
 	require.Equal(t, []string{"LossAccepted"}, order(o.Status.Generation))
 	require.Equal(t, "n2", o.Status.Members[0].Node)
 	w.run(3 * time.Hour)
-	require.False(t, o.Status.Garbage[0].Due, "not before it has all copies again")
+	require.False(t, o.Status.Garbage[0].Due, "garbage is kept until the volume has all its replicas again")
 }
 
 func TestGarbageWaitsAnHour(t *testing.T) {
@@ -149,7 +149,7 @@ func TestReclaim(t *testing.T) {
 	}
 	require.Equal(t, []string{"VolumeReclaimed", "VolumeDeleted"}, w.run(2*time.Hour))
 	w.run(22 * time.Hour)
-	require.Empty(t, w.taken, "it can be brought back")
+	require.Empty(t, w.taken, "the volume can still be undeleted")
 	w.switchOff("n3")
 	w.run(3 * time.Hour)
 	record, err := volume.ParseTombstone(w.Tombstones[0])
@@ -157,7 +157,7 @@ func TestReclaim(t *testing.T) {
 	require.True(t, record.Purge)
 	clear(w.off)
 	w.run(time.Second)
-	require.Equal(t, DropKey, w.taken[0].Verb, "when no node has anything of it")
+	require.Equal(t, DropKey, w.taken[0].Verb, "the key is deleted once no node has the volume's data")
 }
 
 func TestRemovingTheDefinitionDeletesNothing(t *testing.T) {

@@ -25,8 +25,8 @@ func (p *pass) judgeOrphan(o *v1alpha1.VolumeObject) {
 	case gone:
 		c := holds(v1alpha1.ConditionOrphaned, "WorkloadGone")
 		c.LastTransitionTime = metav1.NewTime(p.Now)
-		c.Message = fmt.Sprintf("%s is gone: the volume is deleted %v later, unless that is made again or "+
-			"spec.reclaim is set to Retain", o.Status.Workload, p.keepFor(o))
+		c.Message = fmt.Sprintf("%s no longer exists; the volume will be deleted after %v unless the workload is "+
+			"recreated or spec.reclaim is set to Retain", o.Status.Workload, p.keepFor(o))
 		apimeta.SetStatusCondition(&o.Status.Conditions, c)
 	}
 }
@@ -37,7 +37,8 @@ func (p *pass) judgeDeletion(o *v1alpha1.VolumeObject) bool {
 		c := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionOrphaned)
 		due := c != nil && p.Orphans[o.UID] && p.owner(o) == nil && p.Now.Sub(c.LastTransitionTime.Time) >= p.keepFor(o)
 		if due {
-			p.do(Delete, o, normal("VolumeReclaimed", "%s is gone, and reclaim is Delete", o.Status.Workload))
+			p.do(Delete, o, normal("VolumeReclaimed",
+				"deleting the volume because %s no longer exists and its reclaim policy is Delete", o.Status.Workload))
 		}
 		return due
 	}
@@ -49,12 +50,14 @@ func (p *pass) judgeDeletion(o *v1alpha1.VolumeObject) bool {
 	case p.Uninstalling: // no record, so no data goes; and the nodes make the object again when they can
 		p.do(Update, released, Event{})
 	case p.owner(o) != nil:
-		p.do(Tell, o, warning("DeletionWaits", "pod %s has the volume: it goes when that is gone", o.Status.OwnerPod))
+		p.do(Tell, o, warning("DeletionWaits",
+			"the volume is in use by pod %s and will be deleted after that pod", o.Status.OwnerPod))
 		return false
 	case !slices.ContainsFunc(p.Tombstones, func(m *corev1.ConfigMap) bool { return m.Name == record.Name }):
 		p.do(Create, record, Event{})
 	default:
-		p.do(Update, released, normal("VolumeDeleted", "its data stays for %v: kubectl remora undelete -n %s %s",
+		p.do(Update, released, normal("VolumeDeleted", "the volume was deleted, but its data is kept for %v; "+
+			"to recover it: kubectl remora undelete -n %s %s",
 			p.keepFor(o), o.Namespace, o.Name))
 	}
 	return true
@@ -65,7 +68,7 @@ func (p *pass) judgeTombstones() {
 	tombstones, uses := map[*corev1.ConfigMap]volume.Tombstone{}, map[string]int{}
 	for _, m := range p.Tombstones {
 		if t, err := volume.ParseTombstone(m); err != nil {
-			p.do(Tell, m, warning("Unreadable", "%v; nothing is deleted for it", err))
+			p.do(Tell, m, warning("Unreadable", "cannot parse this tombstone, so no data is deleted for it: %v", err))
 		} else {
 			tombstones[m] = t
 			uses[t.Volume.ID()]++
@@ -103,8 +106,8 @@ func (p *pass) judgeTombstones() {
 func (p *pass) tellSuccessor(t volume.Tombstone) {
 	for _, o := range p.Volumes {
 		if o.Name == t.Volume.Name && o.Namespace == t.Volume.Namespace {
-			p.do(Tell, o, warning("DeletedVolumeKept", "another volume of this name was deleted, and is kept until %s. "+
-				"To get that one back: save what was written to this one, stop the workload, delete this Volume, "+
+			p.do(Tell, o, warning("DeletedVolumeKept", "an earlier volume with this name was deleted, and its data is "+
+				"kept until %s. To recover it: save any data in this volume, stop the workload, delete this Volume, "+
 				"and run kubectl remora undelete -n %s %s",
 				t.Until.UTC().Format(time.RFC3339), o.Namespace, t.Volume.ID()))
 		}

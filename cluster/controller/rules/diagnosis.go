@@ -38,7 +38,7 @@ type Diagnosis struct {
 	Fix   string // loses no data
 }
 
-func (d Diagnosis) String() string { return "the copy on " + d.Node + " " + d.Text }
+func (d Diagnosis) String() string { return "the replica on " + d.Node + " " + d.Text }
 
 // Down reports whether Kubernetes considers the node unusable.
 func (n Node) Down() bool {
@@ -81,7 +81,7 @@ func (s *State) Diagnose(o *v1alpha1.VolumeObject, m v1alpha1.Member) Diagnosis 
 	}
 	switch {
 	case m.Lost:
-		return found(CauseGivenUp, "was given up as lost", "")
+		return found(CauseGivenUp, "was declared lost", "")
 	case n.Object == nil:
 		return found(CauseNodeDeleted, "is on a node that was deleted",
 			"if %s still has its disk, join it to the cluster again under the same name", m.Node)
@@ -143,9 +143,9 @@ const SeeDoctor = ". For the fix, run kubectl remora doctor"
 
 // noQuorum is the condition Ready of a volume for which no quorum reports to be in sync.
 func (s *State) noQuorum(o *v1alpha1.VolumeObject) metav1.Condition {
-	lines := []string{"no quorum of replicas is in sync, so writes wait"}
+	lines := []string{"no quorum of replicas is in sync, so writes are blocked"}
 	if s.Unconfirmed(o) {
-		lines[0] = "no quorum of replicas can be confirmed, and writes may be waiting"
+		lines[0] = "no quorum of replicas can be confirmed, and writes may be blocked"
 	}
 	for _, d := range s.Diagnoses(o) {
 		lines = append(lines, d.String())

@@ -20,7 +20,7 @@ func TestForceDeletionIsAdvisedOnlyWhereItMovesThePod(t *testing.T) {
 	}{
 		"failover: never": {never, "--force", "manifest"},
 		"a bare pod":      {func(w *world) { w.Pods[0].OwnerReferences = nil }, "save the pod's manifest", "doctor"},
-		"a DaemonSet's":   {func(w *world) { w.Pods[0].OwnerReferences[0].Kind = "DaemonSet" }, "Bring the node back", "--force"},
+		"DaemonSet pod":   {func(w *world) { w.Pods[0].OwnerReferences[0].Kind = "DaemonSet" }, "Bring the node back", "--force"},
 		"no quorum":       {func(w *world) { w.says["n2"] = replica(status.Syncing) }, "doctor", "--force"},
 	} {
 		w := newWorld(t, 3)

@@ -96,7 +96,8 @@ func (p *pass) guardNodes() {
 		case cordoned && len(p.Blocking(node)) == 0:
 			mayGo = append(mayGo, guard)
 		case cordoned:
-			p.do(Tell, guard, warning("DrainWaits", "volumes cannot spare this node now: kubectl remora drain-check %s", node))
+			p.do(Tell, guard, warning("DrainWaits", "the drain is blocked because volumes would lose quorum without "+
+				"this node; for details: kubectl remora drain-check %s", node))
 			fallthrough
 		default:
 			stay = append(stay, guard)

@@ -45,9 +45,9 @@ func (p *pass) judgeNodes() {
 	p.forgetContacts()
 	if p.paralysed = still > 0 && 3*doubtful > len(p.Nodes); p.paralysed {
 		if p.Self != nil {
-			p.do(Tell, p.Self, warning("FailoverSuspended", "more than a third of the nodes look lost, which is more "+
-				"likely the network or the control plane: no pod is deleted and no copy exchanged. If nodes are gone "+
-				"for good: kubectl delete node NAME"))
+			p.do(Tell, p.Self, warning("FailoverSuspended", "more than a third of the nodes appear lost, which suggests "+
+				"a network or control plane failure, so no pods are failed over and no replicas are replaced. "+
+				"For each node that is permanently gone: kubectl delete node NAME"))
 		}
 		return
 	}
@@ -102,7 +102,7 @@ func (p *pass) closed(name string, o *v1alpha1.VolumeObject) string {
 	case n.diskFault() != "":
 		return "with a disk that is " + n.diskFault().Describe()
 	case n.Report.Free < leastRoom+o.Spec.Size/100*usedPercent(o):
-		return "without room"
+		return "without enough free space"
 	}
 	return ""
 }
@@ -115,7 +115,7 @@ func (n Node) diskFault() health.DiskFault {
 	return n.Report.Disk
 }
 
-const noKeeper = "without a keeper that answers"
+const noKeeper = "without a responding keeper"
 
 // choose returns up to n nodes beside some.
 func (p *pass) choose(o *v1alpha1.VolumeObject, have []string, n int, not ...string) []string {
@@ -134,7 +134,7 @@ func (p *pass) otherNodes(o *v1alpha1.VolumeObject) string {
 	counts, have := map[string]int{}, volume.Nodes(new(o.Volume()))
 	for name := range p.Nodes {
 		if !slices.Contains(have, name) {
-			counts[cmp.Or(p.closed(name, o), "that could")]++
+			counts[cmp.Or(p.closed(name, o), "eligible")]++
 		}
 	}
 	var list []string

@@ -17,16 +17,16 @@ func TestPlantedBugs(t *testing.T) {
 	require.NoError(t, err)
 	for _, bug := range []struct{ name, test, file, old, new string }{
 		{"two servers of one directory", "TestADirectoryHasOneServer", "cluster/node/copies/assign.go", "!ofPods[dir]", "true"},
-		{"a deletion on one witness", "TestFailoverNeedsTwoWitnesses", "cluster/controller/rules/nodes.go",
+		{"a force deletion on one failure signal", "TestFailoverNeedsTwoWitnesses", "cluster/controller/rules/nodes.go",
 			"silent >= min(longestSilence, p.LostAfter/2)", "silent >= 0"},
-		{"a guard that may always go", "TestGuardsGoOneAtATime", "cluster/controller/rules/guards.go", "len(p.Blocking(node)) == 0", "true"},
-		{"an epoch given twice", "TestNoEpochTwice", "cluster/node/ledger/epochs.go", "r.Grant != read.Grant || ", ""},
-		{"two given leave at once", "TestOneIsGivenLeaveAtATime", "sidecar/leave.go", "h.leaving.Load()", "false"},
-		{"the object outranks the log", "TestTheLogOutranksTheObject", "cluster/node/ledger/objects.go",
+		{"a guard that can always be evicted", "TestGuardsGoOneAtATime", "cluster/controller/rules/guards.go", "len(p.Blocking(node)) == 0", "true"},
+		{"an epoch issued twice", "TestNoEpochTwice", "cluster/node/ledger/epochs.go", "r.Grant != read.Grant || ", ""},
+		{"two shutdown permits at once", "TestOneIsGivenLeaveAtATime", "sidecar/leave.go", "h.leaving.Load()", "false"},
+		{"the Volume object overrides the log", "TestTheLogOutranksTheObject", "cluster/node/ledger/objects.go",
 			"volume.Behind(o, r.Object)", "o.Status.Generation < r.Object.Status.Generation"},
-		{"a node vouches for another", "TestANodeVouchesForItsOwn", "sidecar/cluster.go", "p.Node != m.Node", "false"},
-		{"data goes by directory", "TestGarbageGoesByID", "cluster/node/copies/sweep.go", "!slices.Contains(ids, id)", "ids == nil"},
-		{"data goes with the object", "TestOnlyATombstoneDeletes", "cluster/node/copies/sweep.go", " && tombstones[i].Purge", ""},
+		{"a node's CA signs for another node", "TestANodeVouchesForItsOwn", "sidecar/cluster.go", "p.Node != m.Node", "false"},
+		{"data deleted by directory name", "TestGarbageGoesByID", "cluster/node/copies/sweep.go", "!slices.Contains(ids, id)", "ids == nil"},
+		{"data deleted with the object", "TestOnlyATombstoneDeletes", "cluster/node/copies/sweep.go", " && tombstones[i].Purge", ""},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			out := planted.Run(t, root, []planted.Edit{{File: bug.file, Old: bug.old, New: bug.new}},

@@ -21,7 +21,7 @@ const waitedInVain = 2 * time.Minute
 func (p *pass) judgePods() {
 	for _, pod := range p.OwnPods { // or the API server asks it about the pods that take the place of the node's
 		if pod.Labels[labelName] == "remora-webhook" && p.suspect[pod.Spec.NodeName] && Ready(pod) {
-			p.do(Delete, pod, normal("NodeSilent", "its node does not answer: another takes its place"))
+			p.do(Delete, pod, normal("NodeSilent", "deleted the webhook pod because its node is not responding"))
 		}
 	}
 	p.spreadControllers()
@@ -64,22 +64,22 @@ func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) stri
 	claimed := func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil }
 	switch maker := metav1.GetControllerOf(pod); {
 	case maker == nil || maker.Kind == "DaemonSet":
-		return "nothing would make it anew on another node"
+		return "no controller would recreate it on another node"
 	case slices.ContainsFunc(pod.Spec.Volumes, claimed):
 		return "it has a PersistentVolumeClaim, which Remora cannot fence"
 	case !p.deleted[nameOf(pod)].IsZero():
-		return fmt.Sprintf("a pod of its name was moved less than %v ago", p.FailoverEvery)
+		return fmt.Sprintf("a pod with the same name was moved less than %v ago", p.FailoverEvery)
 	case pod.Status.Phase == corev1.PodPending && !slices.ContainsFunc(volumes, begun):
 		return "" // nothing was ever written
 	case len(volumes) == 0 || len(volumes) != len(webhook.VolumesOf(pod.Annotations)):
-		return "it has not got its volumes"
+		return "not all of its volumes are set up"
 	}
 	for _, o := range volumes {
 		if p.Classes[o.Spec.Class].Failover == v1alpha1.FailoverNever {
-			return "class " + o.Spec.Class + " says failover: never"
+			return "class " + o.Spec.Class + " sets failover: never"
 		}
 		if !p.Majority(o, pod.Spec.NodeName) {
-			return "Volume " + o.Name + " has no majority in sync on other nodes"
+			return "Volume " + o.Name + " has no in-sync quorum on the other nodes"
 		}
 	}
 	return ""
@@ -94,12 +94,14 @@ func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	switch why := p.immovable(pod, volumes); {
 	case why != "":
 		if p.lasted(badNewsAfter, fact{what: "stays", of: string(pod.UID)}) {
-			p.do(Tell, pod, warning("PodNotFailedOver", "node %s is lost, and the pod stays: %s. Bring the node back%s",
+			p.do(Tell, pod, warning("PodNotFailedOver", "node %s is lost, but the pod cannot be failed over: %s. "+
+				"Bring the node back%s",
 				node, why, p.manualFailover(pod, volumes)))
 		}
 	case !slices.ContainsFunc(volumes, untold):
-		p.do(ForceDelete, pod, warning("PodFailedOver", "node %s is lost: it renews no Lease, and no keeper hears it. "+
-			"The pod was deleted by force; the next one finds everything that was synced on another node", node))
+		p.do(ForceDelete, pod, warning("PodFailedOver", "node %s is lost: its Lease is not being renewed and no "+
+			"keeper receives traffic from it. The pod was force-deleted; its replacement will find all synced data "+
+			"on another node", node))
 	}
 }
 
@@ -136,8 +138,8 @@ func (p *pass) judgeWaiting(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 		})
 		if why != "" && elsewhere && (!p.Replica(o, m).Full || len(p.choose(o, v.Nodes, 1)) > 0) &&
 			p.lasted(waitedInVain, fact{what: "waits", of: string(pod.UID)}) && p.immovable(pod, volumes) == "" {
-			p.do(Delete, pod, warning("PodMoved", "the copy of Volume %s on node %s %s since %v, and other nodes have "+
-				"it: the pod was deleted, so that it is scheduled again", o.Name, node, why, waitedInVain))
+			p.do(Delete, pod, warning("PodMoved", "the replica of Volume %s on node %s %s (for at least %v), and other "+
+				"nodes have in-sync replicas; deleted the pod so that it is rescheduled", o.Name, node, why, waitedInVain))
 			return
 		}
 	}
@@ -152,7 +154,8 @@ func (p *pass) judgeUnscheduled(pod *corev1.Pod) {
 		}
 		if p.Nodes[node].Report != nil && !slices.ContainsFunc(p.Volumes, avoided) && metav1.GetControllerOf(pod) != nil &&
 			p.lasted(joinTime, fact{what: "unscheduled", of: string(pod.UID)}) {
-			p.do(Delete, pod, normal("PodMoved", "it has found no node, and %s is back: the next pod may run there", node))
+			p.do(Delete, pod, normal("PodMoved",
+				"deleted the unschedulable pod because node %s, which it avoids, has recovered", node))
 			return
 		}
 	}
@@ -172,7 +175,8 @@ func (p *pass) spreadControllers() {
 	for _, pod := range p.OwnPods {
 		twin := pod != p.Self && maps.Equal(pod.Labels, p.Self.Labels) && pod.Spec.NodeName == p.Self.Spec.NodeName
 		if twin && free && Ready(pod) && p.lasted(partAfter, fact{what: "twin", of: pod.Name}) {
-			p.do(Delete, pod, normal("PodMoved", "both controllers were on node %s", pod.Spec.NodeName))
+			p.do(Delete, pod, normal("PodMoved",
+				"deleted this controller pod because both controller pods were on node %s", pod.Spec.NodeName))
 		}
 	}
 }

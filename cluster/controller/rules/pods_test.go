@@ -18,7 +18,7 @@ func TestFailover(t *testing.T) {
 	pod := w.Pods[0]
 	w.switchOff("n1")
 	require.NotContains(t, w.run(19*time.Second), "PodFailedOver")
-	require.Equal(t, []string{"n1"}, w.Volumes[0].Status.Avoid, "before the next pod is made")
+	require.Equal(t, []string{"n1"}, w.Volumes[0].Status.Avoid, "the node is avoided before the next pod is created")
 	require.Equal(t, "2/3", w.Volumes[0].Status.Copies)
 	require.Equal(t, []string{"PodFailedOver"}, w.run(2*time.Second))
 	w.Pods = append(w.Pods, pod)
@@ -28,23 +28,23 @@ func TestFailover(t *testing.T) {
 
 func TestFailoverNeedsTwoWitnesses(t *testing.T) {
 	for name, fault := range map[string]func(*world){
-		"the Lease stands still": func(w *world) { w.still["n1"] = true },
-		"the Node is gone":       func(w *world) { delete(w.Nodes, "n1") },
-		"it is out of service":   func(w *world) { w.taint("n1", corev1.TaintNodeOutOfService) },
-		"no keeper hears it":     func(w *world) { w.off["n1"] = w.Now },
+		"Lease not renewed":     func(w *world) { w.still["n1"] = true },
+		"Node deleted":          func(w *world) { delete(w.Nodes, "n1") },
+		"out-of-service taint":  func(w *world) { w.taint("n1", corev1.TaintNodeOutOfService) },
+		"no traffic to keepers": func(w *world) { w.off["n1"] = w.Now },
 	} {
 		w := newWorld(t, 3)
 		fault(w)
 		w.run(10 * time.Minute)
-		require.Len(t, w.Pods, 1, "deleted on one witness: %s", name)
+		require.Len(t, w.Pods, 1, "the pod was deleted on a single failure signal: %s", name)
 	}
 }
 
 func TestPodsThatStay(t *testing.T) {
 	for name, change := range map[string]func(*world){
 		"no controller":  func(w *world) { w.Pods[0].OwnerReferences = nil },
-		"a DaemonSet's":  func(w *world) { w.Pods[0].OwnerReferences[0].Kind = "DaemonSet" },
-		"no majority":    func(w *world) { w.says["n2"] = replica(status.Syncing) },
+		"DaemonSet pod":  func(w *world) { w.Pods[0].OwnerReferences[0].Kind = "DaemonSet" },
+		"no quorum":      func(w *world) { w.says["n2"] = replica(status.Syncing) },
 		"another volume": func(w *world) { w.Pods[0].Annotations[spec.KeyStatus] = `{"volumes":["data","logs"]}` },
 		"a claim": func(w *world) {
 			w.Pods[0].Spec.Volumes = []corev1.Volume{{}}
@@ -78,7 +78,7 @@ func TestBadDisks(t *testing.T) {
 	for name, says := range map[string]health.Replica{"full": full, "read-only": replica(status.Offline), "hanging": hanging} {
 		w := newWorld(t, 4)
 		w.says["n1"] = says
-		require.NotEmpty(t, w.run(time.Minute), "%s: an event", name)
+		require.NotEmpty(t, w.run(time.Minute), "%s: expected an event", name)
 		require.Equal(t, []string{"n1"}, w.Volumes[0].Status.Avoid, name)
 		require.Subset(t, w.run(2*time.Minute), []string{"PodMoved", "CopyExchanged"}, name)
 		require.Equal(t, []string{"n4", "n2", "n3"}, w.Volumes[0].Status.Nodes, name)
@@ -102,7 +102,7 @@ func TestSidecarsRollOneAtATime(t *testing.T) {
 	require.Equal(t, []string{reasonSidecar}, w.run(time.Minute))
 	first := &w.Pods[0].Status.InitContainerStatuses[0]
 	first.RestartCount, first.Ready = 1, false
-	require.Empty(t, w.run(time.Minute), "a bad image stops at the first")
+	require.Empty(t, w.run(time.Minute), "a bad image stops the rollout at the first pod")
 	first.Ready = true
 	require.Equal(t, []string{reasonSidecar}, w.run(time.Minute))
 }
@@ -113,12 +113,12 @@ func TestGuardsGoOneAtATime(t *testing.T) {
 	w.says["n3"] = replica(status.Syncing)
 	w.Nodes["n1"].Object.Spec.Unschedulable, w.Nodes["n2"].Object.Spec.Unschedulable = true, true
 	w.run(5 * time.Second)
-	require.False(t, w.evict("n1"), "a guard went that a volume needs")
+	require.False(t, w.evict("n1"), "evicted the guard of a node that a volume needs")
 	clear(w.says)
 	w.run(5 * time.Second)
 	require.True(t, w.evict("n2"))
 	for range 10 {
-		require.False(t, w.evict("n1"), "a guard went that a volume needs")
+		require.False(t, w.evict("n1"), "evicted the guard of a node that a volume needs")
 		w.run(time.Second)
 	}
 	w.Nodes["n2"].Object.Spec.Unschedulable = false

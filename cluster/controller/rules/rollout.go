@@ -47,7 +47,8 @@ func (p *pass) rollSidecars(volumes map[string][]*v1alpha1.VolumeObject) {
 	if next != nil && p.lasted(health.Expiry, fact{what: "next", of: string(next.UID)}) { // no report is of before
 		p.actions = append(p.actions, Action{Verb: Patch, Object: next,
 			Patch: fmt.Sprintf(`{"spec":{"initContainers":[{"name":%q,"image":%q}]}}`, webhook.ContainerName, p.SidecarImage),
-			Event: normal(reasonSidecar, "the sidecar gets image %s; programs wait a moment, and keep their files", p.SidecarImage)})
+			Event: normal(reasonSidecar,
+				"upgrading the sidecar to image %s; application I/O pauses briefly and open files stay valid", p.SidecarImage)})
 	}
 }
 

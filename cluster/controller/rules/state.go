@@ -91,14 +91,14 @@ func (s *State) Survivor(o *v1alpha1.VolumeObject) (best v1alpha1.Member, _ erro
 	for _, m := range o.Status.Members {
 		r := s.Replica(o, m)
 		if r.Leader != "" {
-			return best, fmt.Errorf("its copy on %s knows a leader, so it has a majority: there is no loss to accept", m.Node)
+			return best, fmt.Errorf("the replica on %s has a leader, so the volume has a quorum and no loss to accept", m.Node)
 		}
 		if m.Votes() && !m.Witness && working(r) && (best.Replica == "" || volume.HasMore(&r.Hosted, new(s.Replica(o, best).Hosted))) {
 			best = m
 		}
 	}
 	if best.Replica == "" {
-		return best, errors.New("none of its copies is running, so there is none to continue with: see kubectl remora doctor")
+		return best, errors.New("no replica of the volume is running, so it cannot continue from one; see kubectl remora doctor")
 	}
 	return best, nil
 }

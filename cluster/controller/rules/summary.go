@@ -169,10 +169,11 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 			why = cmp.Or(p.Diagnose(o, m).Text, why)
 		}
 		if due && node == v.OwnerNode && p.owner(o) != nil {
-			why += ", and stays while pod " + v.OwnerPod + " is there"
+			why += ", and is not replaced while pod " + v.OwnerPod + " runs there"
 		} else if due {
-			why += ", and waits for a node to take its place (" + p.otherNodes(o) + ")"
+			why += ", and is waiting for a replacement node (" + p.otherNodes(o) + ")"
 		}
+		// Keep this wording: kubectl remora doctor searches the message for "copy on NODE ".
 		lines = append(lines, "the copy on "+node+" "+why)
 	}
 	switch want := o.Spec.Replicas; {
@@ -181,9 +182,9 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	case want <= v.Copies():
 		return holds(kind, ReasonInSync)
 	case p.cannotResize(o) != "":
-		return fails(kind, ReasonCannot, "%d of %d copies: %s", v.Copies(), want, p.cannotResize(o))
+		return fails(kind, ReasonCannot, "%d of %d replicas: %s", v.Copies(), want, p.cannotResize(o))
 	default:
-		return fails(kind, ReasonTooFew, "%d of %d copies; it grows by two at a time, when nodes can take them (%s)",
+		return fails(kind, ReasonTooFew, "%d of %d replicas; more are added in pairs when nodes are available (%s)",
 			v.Copies(), want, p.otherNodes(o))
 	}
 }
@@ -216,7 +217,8 @@ func (p *pass) roomCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 
 func (p *pass) heardCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	if node := o.Status.OwnerNode; p.suspect[node] {
-		return fails(v1alpha1.ConditionOwnerHeard, "NodeSilent", "node %s renews no Lease, and no keeper hears it", node)
+		return fails(v1alpha1.ConditionOwnerHeard, "NodeSilent",
+			"node %s is not renewing its Lease, and no keeper receives traffic from it", node)
 	}
 	return holds(v1alpha1.ConditionOwnerHeard, "Heard")
 }

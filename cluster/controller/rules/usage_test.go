@@ -37,7 +37,7 @@ func TestUsageIsFreshAndIdleVolumesAreNotWritten(t *testing.T) {
 		w.run(time.Second)
 		writes += len(w.taken)
 	}
-	require.LessOrEqual(t, writes, 4, "a busy volume, in two minutes")
+	require.LessOrEqual(t, writes, 4, "writes of a busy volume's status in two minutes")
 }
 
 func TestUsageThresholds(t *testing.T) {
@@ -98,7 +98,7 @@ func TestSummaryFollowsTheCluster(t *testing.T) {
 	w.switchOff("n1", "n2", "n3")
 	w.run(time.Minute)
 	require.Equal(t, v1alpha1.Summary{Size: "10G", State: v1alpha1.StateUnavailable, Nodes: "n1,n2,n3"}, *summary)
-	require.Equal(t, "db-0", w.Volumes[0].Status.OwnerPod, "fencing still needs it")
+	require.Equal(t, "db-0", w.Volumes[0].Status.OwnerPod, "fencing still needs the last owner")
 	require.Equal(t, v1alpha1.Summary{Size: "1Gi", State: v1alpha1.StatePending}, pending.Status.Summary)
 }
 

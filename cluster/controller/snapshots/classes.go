@@ -102,13 +102,13 @@ func (r *runner) publish(ctx context.Context, problems map[string]string) error 
 		err = r.Live.Update(ctx, m)
 	}
 	if err != nil {
-		return fmt.Errorf("say which buckets can be used: %w", err)
+		return fmt.Errorf("publish the bucket check results: %w", err)
 	}
 	for class, problem := range problems {
 		if problem != "" && before[class] == "" {
 			r.tellClass(ctx, class, rules.Event{Warning: true, Reason: "BucketUnusable", Message: problem})
 		} else if problem == "" && before[class] != "" {
-			r.tellClass(ctx, class, rules.Event{Reason: "BucketUsable", Message: "its bucket can be used again"})
+			r.tellClass(ctx, class, rules.Event{Reason: "BucketUsable", Message: "the class's bucket is usable again"})
 		}
 	}
 	return nil

@@ -30,7 +30,7 @@ func (r *runner) askPlugin(ctx context.Context, node, path string, query url.Val
 		}
 	}
 	if access.Address == "" {
-		return fmt.Errorf("node %s has no plugin", node)
+		return fmt.Errorf("node %s has no registered node plugin", node)
 	}
 	token, err := r.ensureToken(ctx)
 	if err != nil {
@@ -48,7 +48,7 @@ func (r *runner) askPlugin(ctx context.Context, node, path string, query url.Val
 	}
 	res, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: verified}).RoundTrip(req)
 	if err != nil {
-		return fmt.Errorf("plugin of node %s: %w", node, err)
+		return fmt.Errorf("request to the node plugin on %s: %w", node, err)
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
@@ -56,11 +56,11 @@ func (r *runner) askPlugin(ctx context.Context, node, path string, query url.Val
 	case http.StatusOK:
 		return cmp.Or(err, json.Unmarshal(body, answer))
 	case http.StatusNotFound:
-		return fmt.Errorf("the plugin of node %s is older than snapshots: upgrade it", node)
+		return fmt.Errorf("the node plugin on %s is too old to support snapshots; upgrade it", node)
 	case http.StatusForbidden:
 		r.token.Store(nil)
 	}
-	return fmt.Errorf("plugin of node %s: %s", node, bytes.TrimSpace(body))
+	return fmt.Errorf("request to the node plugin on %s: %s", node, bytes.TrimSpace(body))
 }
 
 // ensureToken makes the token with its first use, where only plugins and the controller can read it.
@@ -75,7 +75,7 @@ func (r *runner) ensureToken(ctx context.Context) (string, error) {
 		err = r.Live.Get(ctx, client.ObjectKeyFromObject(s), s)
 	}
 	if err != nil {
-		return "", fmt.Errorf("the controller's token: %w", err)
+		return "", fmt.Errorf("create or read the controller token: %w", err)
 	}
 	token := string(s.Data[health.TokenField])
 	r.token.Store(&token)

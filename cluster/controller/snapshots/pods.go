@@ -43,7 +43,7 @@ type pods struct {
 type mayPass struct{ error }
 
 func notRunning(format string, args ...any) error {
-	return mayPass{fmt.Errorf("a snapshot needs all its pods running: "+format, args...)}
+	return mayPass{fmt.Errorf("all pods of a snapshot must be running: "+format, args...)}
 }
 
 func (r *runner) podsOf(namespace string) *pods {
@@ -119,9 +119,10 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 				return nil, "", fmt.Errorf("volume %s has no bucket: give its class a spec.bucket and then restart "+
 					"pod %s, or name the other volumes in spec.volumes", v.Name, pod.Name)
 			case p.classes[own].Bucket.URL != p.classes[class].Bucket.URL:
-				return nil, "", fmt.Errorf("the classes %s and %s have different buckets, and a snapshot is in one", class, own)
+				return nil, "", fmt.Errorf("classes %s and %s use different buckets, but all volumes of a snapshot "+
+					"must use the same bucket", class, own)
 			case v.ID == "" || pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil:
-				return nil, "", notRunning("%s is not", pod.Name)
+				return nil, "", notRunning("pod %s is not running", pod.Name)
 			}
 		}
 	}
@@ -151,7 +152,7 @@ func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) erro
 		if client.IgnoreNotFound(err) != nil {
 			return notRunning("%w", err)
 		} else if want != nil && len(have[workload]) < int(*want) && selector.Matches(template) {
-			return notRunning("%s has %d of %d", workload, len(have[workload]), *want)
+			return notRunning("%s has %d of %d pods", workload, len(have[workload]), *want)
 		}
 	}
 	return nil
@@ -177,7 +178,7 @@ func (p *pods) readWorkload(ctx context.Context, workload string) (*int32, label
 func (p *pods) Ask(ctx context.Context, name, method, path string) (int, []byte, error) {
 	pod := p.podsOf(p.namespace).byName[name]
 	if pod == nil {
-		return 0, nil, errors.New("the pod is gone")
+		return 0, nil, errors.New("the pod no longer exists")
 	}
 	var a authority.Response
 	err := p.askPlugin(ctx, pod.Spec.NodeName, health.SidecarPath,
@@ -198,7 +199,7 @@ func (p *pods) Exec(ctx context.Context, pod, container string, command []string
 		err = executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: output, Stderr: output})
 	}
 	if err != nil && ctx.Err() == nil && p.mayNotExec(ctx) {
-		err = fmt.Errorf("the namespace has not allowed hooks: kubectl create rolebinding remora-hooks -n %s "+
+		err = fmt.Errorf("hooks are not enabled in this namespace; fix: kubectl create rolebinding remora-hooks -n %s "+
 			"--clusterrole=remora-hooks --serviceaccount=%s:remora-controller", p.namespace, p.Namespace)
 	}
 	return err
@@ -222,7 +223,7 @@ func (p *pods) Undisturbed(ctx context.Context, name string) error {
 		return a.ContainerID == b.ContainerID && (a.State.Running == nil) == (b.State.Running == nil)
 	}
 	if now.UID != was.UID || !slices.EqualFunc(now.Status.ContainerStatuses, was.Status.ContainerStatuses, same) {
-		return fmt.Errorf("a container of pod %s has ended or started since the hooks began", name)
+		return fmt.Errorf("a container of pod %s has exited or restarted since the hooks began", name)
 	}
 	return nil
 }

@@ -132,10 +132,10 @@ func (r *runner) prune(ctx context.Context, stored *v1alpha1.Snapshot) error {
 		return slices.ContainsFunc(r.State().Volumes, func(v *v1alpha1.VolumeObject) bool { return v.ID() == string(id) })
 	})
 	if err != nil {
-		r.warn(ctx, &o, "PruneFailed", fmt.Errorf("it is tried again after the next snapshot: %w", err))
+		r.warn(ctx, &o, "PruneFailed", fmt.Errorf("cannot prune snapshots, retrying after the next snapshot: %w", err))
 	}
 	for _, name := range deleted {
-		r.Tell(ctx, &o, rules.Event{Reason: "SnapshotDeleted", Message: name + " is deleted, by spec.keep"})
+		r.Tell(ctx, &o, rules.Event{Reason: "SnapshotDeleted", Message: name + " was pruned according to spec.keep"})
 	}
 	return r.mirror(ctx, at)
 }

@@ -53,7 +53,7 @@ func (r *runner) advance(ctx context.Context, cached *v1alpha1.Snapshot) (err er
 	case finished(o):
 		return nil
 	case o.Status.Phase == v1alpha1.SnapshotTaking:
-		return r.fail(ctx, o, errors.Join(errors.New("the controller was interrupted while it took it"),
+		return r.fail(ctx, o, errors.Join(errors.New("the controller was interrupted while taking the snapshot"),
 			r.resume(ctx, o).RunAfter(ctx)))
 	case o.Status.Phase == v1alpha1.SnapshotUploading:
 		return r.store(ctx, o, r.resume(ctx, o))
@@ -76,7 +76,7 @@ func (r *runner) save(ctx context.Context, o *v1alpha1.Snapshot, phase v1alpha1.
 		if err := r.Live.Get(ctx, client.ObjectKeyFromObject(o), &now); err != nil {
 			return err
 		} else if now.UID != o.UID || now.Status.Phase != was {
-			return fmt.Errorf("snapshot %s is %s by now", o.Name, now.Status.Phase)
+			return fmt.Errorf("snapshot %s was changed concurrently; its phase is now %s", o.Name, now.Status.Phase)
 		}
 		o.Status.Phase = phase
 		now.Status = o.Status
@@ -161,7 +161,8 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 	if err := r.save(ctx, o, v1alpha1.SnapshotStored); err != nil {
 		return err
 	}
-	r.Tell(ctx, o, rules.Event{Reason: "SnapshotStored", Message: "it is in the bucket of class " + o.Status.Class})
+	r.Tell(ctx, o, rules.Event{Reason: "SnapshotStored",
+		Message: "the snapshot is stored in the bucket of class " + o.Status.Class})
 	return r.prune(ctx, o)
 }
 
@@ -208,10 +209,10 @@ func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 	if o.Status.Phase == v1alpha1.SnapshotStored {
 		err := r.inventory(place{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
 		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
-			o.Status.Message = "its deletion waits: " + message(err)
+			o.Status.Message = "deletion is pending: " + message(err)
 			return cmp.Or(r.save(ctx, o, o.Status.Phase), err)
 		}
-		r.Tell(ctx, o, rules.Event{Reason: "SnapshotDeleted", Message: "it is deleted from the bucket, as asked"})
+		r.Tell(ctx, o, rules.Event{Reason: "SnapshotDeleted", Message: "the snapshot's data was deleted from the bucket"})
 		return r.deleteObject(ctx, o)
 	}
 	err := r.deleteObject(ctx, o)

@@ -53,12 +53,12 @@ func NewMetrics(r prometheus.Registerer) Metrics {
 	m := Metrics{
 		lastSuccess: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "remora_controller_schedule_last_success_timestamp_seconds",
-			Help: "The moment of a SnapshotSchedule's newest stored snapshot; before the first, its own creation."},
+			Help: "Time of a SnapshotSchedule's newest stored snapshot, or the schedule's creation time if it has none."},
 			[]string{"tenant", "schedule"}),
 		bucketUp: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_bucket_up",
-			Help: "1 if the bucket of a class could be used at its last check, else 0."}, []string{"class"}),
+			Help: "1 if the bucket of a VolumeClass passed its last check, otherwise 0."}, []string{"class"}),
 		held: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "remora_controller_snapshot_hold_seconds",
-			Help:    "For how long a snapshot of several volumes has held their writes back, at most.",
+			Help:    "Longest time for which a snapshot of several volumes blocked their writes.",
 			Buckets: []float64{.01, .03, .1, .3, 1, 3, 10}}),
 	}
 	r.MustRegister(m.lastSuccess, m.bucketUp, m.held)
@@ -98,7 +98,7 @@ func Run(ctx context.Context, cfg Config) {
 			continue
 		}
 		if failed = r.pass(ctx, s); failed != nil && ctx.Err() == nil {
-			r.Logger.Warn("there are no snapshots: apply the manifests of this version", "err", failed)
+			r.Logger.Warn("cannot list Snapshot resources; check the CRDs and RBAC rules", "err", failed)
 			pause(ctx, retryAfter)
 		}
 	}
@@ -113,7 +113,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-var errUnwanted = errors.New("it was deleted")
+var errUnwanted = errors.New("the snapshot was deleted")
 
 func (r *runner) pass(ctx context.Context, s *rules.State) error {
 	var all v1alpha1.List[v1alpha1.Snapshot]
@@ -177,7 +177,7 @@ func (r *runner) start(ctx context.Context, key any, work func(context.Context) 
 		defer r.busy.Delete(key)
 		defer cancel(nil)
 		if err := client.IgnoreNotFound(work(ctx)); err != nil && !apierrors.IsConflict(err) && ctx.Err() == nil {
-			r.Logger.Warn("work on snapshots has failed; it is tried again", "of", fmt.Sprint(key), "err", err)
+			r.Logger.Warn("snapshot task failed, retrying", "of", fmt.Sprint(key), "err", err)
 			pause(ctx, retryAfter)
 		}
 	})

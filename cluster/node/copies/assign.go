@@ -102,7 +102,7 @@ func (s *Service) assign() {
 		}
 		dir, err := s.ensureDisk(&records[i], records, ofPods)
 		if err != nil {
-			s.tell(r.Object, true, "ReplicaFailed", "node %s cannot make a directory for a copy: %v", s.cfg.Node, err)
+			s.tell(r.Object, true, "ReplicaFailed", "node %s cannot create a disk directory for a replica: %v", s.cfg.Node, err)
 		} else if !ofPods[dir] {
 			byDir[dir] = append(byDir[dir], r.Object)
 		} else if strands(pods, dir, r.Object.Name) {
@@ -210,7 +210,8 @@ func (s *Service) giveToKeepers(byDir map[Dir][]*v1alpha1.VolumeObject) map[stri
 		}
 		if s.prepared[dir] != bytes {
 			if err := s.cfg.Disks.ToKeeper(dir, bytes); err != nil {
-				s.tell(volumes[0], true, "ReplicaFailed", "the keeper of node %s cannot have its copy: %v", s.cfg.Node, err)
+				s.tell(volumes[0], true, "ReplicaFailed",
+					"cannot hand the replica over to the keeper on node %s: %v", s.cfg.Node, err)
 				continue
 			}
 		}

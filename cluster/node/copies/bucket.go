@@ -52,7 +52,7 @@ func (s *Service) secret(ctx context.Context, namespace, name string) (map[strin
 // Bucket implements authority.BucketDesk. The plugin hands the credentials on, and keeps none.
 func (d *Desk) Bucket(ctx context.Context, name string) (b authority.Bucket, _ error) {
 	if d.self.Tenant != "" || len(validation.IsDNS1123Subdomain(name)) > 0 {
-		return b, refused("the bucket of class %q is not this process's to know", name)
+		return b, refused("this process may not read the bucket configuration of class %q", name)
 	}
 	var class struct{ Spec v1alpha1.ClusterPolicy }
 	if _, err := d.s.cfg.Read(ctx, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+name, &class); err != nil {
@@ -60,7 +60,7 @@ func (d *Desk) Bucket(ctx context.Context, name string) (b authority.Bucket, _ e
 	}
 	named := class.Spec.Bucket
 	if named.URL == "" || len(validation.IsDNS1123Subdomain(named.Secret)) > 0 {
-		return b, refused("there is no VolumeClass %s with spec.bucket", name)
+		return b, refused("VolumeClass %s does not exist or has no valid spec.bucket", name)
 	}
 	data, err := d.s.secret(ctx, d.s.cfg.Namespace, named.Secret)
 	b = authority.Bucket{URL: named.URL, Secret: d.s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{}}

@@ -82,10 +82,10 @@ func TestTheControllerAloneAsksSidecars(t *testing.T) {
 			mux.ServeHTTP(res, req)
 			return res.Body.String()
 		}
-		require.Contains(t, ask(health.SidecarPath, ""), "not the controller's")
+		require.Contains(t, ask(health.SidecarPath, ""), "invalid controller token")
 		objects[health.TokenSecret] = corev1.Secret{Data: map[string][]byte{health.TokenField: []byte("right")}}
 		time.Sleep(2 * time.Second)
-		require.Contains(t, ask(health.RelayPath, "wrong"), "not the controller's")
+		require.Contains(t, ask(health.RelayPath, "wrong"), "invalid controller token")
 
 		desk, answered := w.s.PodDesk(owner, nil), make(chan string)
 		view, err := desk.Watch(t.Context(), "")

@@ -24,7 +24,7 @@ func (s *Service) watchContacts(ctx context.Context) error {
 		c := health.ParseContact(m.Name, m.Data)
 		delete(book, c.Node)
 		if _, err := identity.ParseRoots(c.Authority, c.Node); err != nil {
-			s.cfg.Logger.Error("an entry of the address book is not believed", "err", err)
+			s.cfg.Logger.Error("ignoring a node contact ConfigMap with an invalid CA certificate", "err", err)
 		} else if !removed {
 			book[c.Node] = c
 		}
@@ -52,7 +52,7 @@ func (s *Service) setContacts(book map[string]health.Contact) {
 	s.Reassign()
 	wake(s.republish)
 	if err := ledger.WriteFile(s.path(contactsFile), book); err != nil {
-		s.cfg.Logger.Error("the address book is in memory only", "err", err)
+		s.cfg.Logger.Error("cannot save the peer addresses to disk; keeping them in memory only", "err", err)
 	}
 }
 

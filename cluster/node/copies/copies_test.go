@@ -85,11 +85,11 @@ func TestADirectoryHasOneServer(t *testing.T) {
 		w := newWorld(t)
 		require.Equal(t, []string{"disk-0"}, w.kept())
 		w.pods = []Pod{owner}
-		require.Empty(t, w.kept(), "two servers of one directory")
+		require.Empty(t, w.kept(), "the keeper must not serve a pod's directory")
 		_, err := w.s.keeperDesk(authority.Keeper{Tenant: "shop"}).Key(t.Context(), "data-db-0")
 		require.ErrorIs(t, err, authority.ErrRefused)
 		w.pods = nil
-		require.Empty(t, w.kept(), "the next pod is waited for")
+		require.Empty(t, w.kept(), "the directory stays reserved for the next pod")
 		time.Sleep(PodGrace)
 		require.NotEmpty(t, w.kept())
 
@@ -98,7 +98,7 @@ func TestADirectoryHasOneServer(t *testing.T) {
 		w.Change(func(v *v1alpha1.Volume) {
 			volume.Claim(v, volume.Owner{Pod: "db-0", UID: "next", Node: "n2"}, "disk-0", nil)
 		})
-		require.NotEmpty(t, w.kept(), "not when it is elsewhere")
+		require.NotEmpty(t, w.kept(), "no reservation when the next pod is on another node")
 		require.Equal(t, []string{"db-0"}, w.fenced)
 		_, err = w.s.PodDesk(owner, nil).Get(t.Context(), "data-db-0")
 		require.ErrorIs(t, err, authority.ErrRefused)
@@ -118,7 +118,7 @@ func TestGarbageGoesByID(t *testing.T) {
 	w := newWorld(t)
 	w.Change(func(v *v1alpha1.Volume) { v.Members, v.Nodes, v.AssignedNode = v.Members[1:], v.Nodes[1:], "n2" })
 	require.Empty(t, w.kept())
-	require.NotEmpty(t, w.disks, "it is not due")
+	require.NotEmpty(t, w.disks, "the garbage is not due for deletion yet")
 	w.Object.Status.Garbage[0].Due = true
 	w.Change(func(*v1alpha1.Volume) {})
 	w.disks["disk-0"] = []string{here, volumetest.Replica("n8")}
@@ -139,7 +139,7 @@ func TestOnlyATombstoneDeletes(t *testing.T) {
 	first := w.Object
 	w.Object = nil
 	require.NotEmpty(t, w.kept())
-	require.Equal(t, first.ID(), w.Object.ID(), "nobody wanted that")
+	require.Equal(t, first.ID(), w.Object.ID(), "an object without a tombstone is recreated")
 
 	bury(first, true) // as in a backup of before it came back
 	require.NotEmpty(t, w.kept())

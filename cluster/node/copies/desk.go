@@ -50,17 +50,17 @@ func (d *Desk) names() []string {
 // read returns a volume that the process serves, and with which rights.
 func (d *Desk) read(ctx context.Context, name string) (r ledger.Record, by volume.Server, err error) {
 	if !slices.Contains(d.names(), name) {
-		return r, by, fmt.Errorf("%w: Volume %q is not this process's to serve", authority.ErrRefused, name)
+		return r, by, fmt.Errorf("%w: Volume %q is not assigned to this process", authority.ErrRefused, name)
 	}
 	switch r, err = d.s.ledger.Read(ctx, d.self.Tenant, name); {
 	case errors.Is(err, kube.ErrNotFound):
-		return r, by, fmt.Errorf("%w: Volume %s was deleted, or has left this node", authority.ErrRefused, name)
+		return r, by, fmt.Errorf("%w: Volume %s was deleted, or is no longer on this node", authority.ErrRefused, name)
 	case err != nil:
 		return r, by, err
 	case d.pod == nil:
 		return r, volume.Server{Node: d.s.cfg.Node, Disk: d.s.diskOf(r)}, nil
 	case r.Object.Status.OwnerUID != d.pod.UID:
-		return r, by, fmt.Errorf("%w: Volume %s belongs to pod %s (%s) by now",
+		return r, by, fmt.Errorf("%w: Volume %s now belongs to pod %s (%s)",
 			authority.ErrRefused, name, r.Object.Status.OwnerPod, r.Object.Status.OwnerUID)
 	}
 	given := d.pod.Volumes[name]
@@ -96,7 +96,7 @@ func (d *Desk) Key(ctx context.Context, name string) ([]byte, error) {
 	}
 	copyHere := func(m v1alpha1.Member) bool { return m.Node == by.Node && !m.Witness }
 	if !by.Owner && !slices.ContainsFunc(r.Object.Status.Members, copyHere) {
-		return nil, fmt.Errorf("%w: Volume %s has no copy on this node", authority.ErrRefused, name)
+		return nil, fmt.Errorf("%w: Volume %s has no data replica on this node", authority.ErrRefused, name)
 	}
 	return d.s.cfg.Key(ctx, r.Object.Volume(), by.Owner)
 }

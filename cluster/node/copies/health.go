@@ -32,15 +32,16 @@ func (d *Desk) Report(p health.Process) {
 			continue
 		}
 		if replica.Error != "" {
-			s.tell(r.Object, true, "ReplicaFailed", "the copy on node %s is not served: %s", s.cfg.Node, replica.Error)
+			s.tell(r.Object, true, "ReplicaFailed", "the replica on node %s has failed: %s", s.cfg.Node, replica.Error)
 		}
 		replica.Volume, replica.Error = r.Object.ID(), ""
 		own = append(own, replica)
 	}
 	if p.Isolated != "" && d.pod != nil {
 		s.cfg.Event(kube.Event{Namespace: d.pod.Namespace, Pod: d.pod.Name, UID: d.pod.UID, Warning: true,
-			Reason: health.ReasonUnreachable, Message: "the sidecar reaches no keeper of its volumes, so writes wait " +
-				"(its log has the error). If a NetworkPolicy selects this pod, add to it: " + health.EgressRule(s.cfg.Namespace)})
+			Reason: health.ReasonUnreachable, Message: "the sidecar cannot reach any keeper of its volumes, so " +
+				"writes are blocked (see the sidecar's log). If a NetworkPolicy selects this pod, add this rule: " +
+				health.EgressRule(s.cfg.Namespace)})
 	}
 	p.Replicas = own
 	s.mu.Lock()

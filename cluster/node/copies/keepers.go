@@ -39,7 +39,7 @@ const maxRequest = 8 << 20
 func (s *Service) serveKeepers(ctx context.Context) error {
 	secret, err := s.keeperSecret()
 	if err != nil {
-		return fmt.Errorf("folder of the keeper: %w", err)
+		return fmt.Errorf("set up the keeper's secret: %w", err)
 	}
 	socket := filepath.Join(s.cfg.Root, authority.KeeperSocket)
 	l, err := holder.Listen(socket)
@@ -59,13 +59,13 @@ func (s *Service) serveKeepers(ctx context.Context) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("socket of the keeper: %w", err)
+			return fmt.Errorf("accept on the keeper socket: %w", err)
 		}
 		answering.Go(func() {
 			defer conn.Close()
 			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 			if err := s.answerKeeper(ctx, conn, secret); errors.Is(err, authority.ErrRefused) {
-				s.cfg.Logger.Warn("a keeper's request is refused", "err", err)
+				s.cfg.Logger.Warn("refused a keeper's request", "err", err)
 			}
 		})
 	}
@@ -109,7 +109,7 @@ func (s *Service) answerKeeper(ctx context.Context, conn net.Conn, secret []byte
 		return err
 	}
 	if !hmac.Equal([]byte(from.Token), []byte(authority.KeeperToken(secret, from.Tenant))) {
-		return fmt.Errorf("%w: it has not the token of tenant %q", authority.ErrRefused, from.Tenant)
+		return fmt.Errorf("%w: invalid keeper token for tenant %q", authority.ErrRefused, from.Tenant)
 	}
 	answer, err := authority.Answer(ctx, s.keeperDesk(from.Keeper), from.Op, line)
 	if err != nil {

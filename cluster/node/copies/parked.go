@@ -47,5 +47,5 @@ func (d *Desk) parkedKey(ctx context.Context, name string) ([]byte, error) {
 			return d.s.cfg.Key(ctx, v.Volume, false)
 		}
 	}
-	return nil, cmp.Or(err, fmt.Errorf("%w: %s is in no directory of this process", authority.ErrRefused, name))
+	return nil, cmp.Or(err, fmt.Errorf("%w: %s is not in any disk directory that this process serves", authority.ErrRefused, name))
 }

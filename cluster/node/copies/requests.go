@@ -62,7 +62,7 @@ func (s *Service) askSidecar(req *http.Request) (any, error) {
 	r := request{pod: req.FormValue("pod"), answered: make(chan authority.Response, 1),
 		Request: authority.Request{ID: rand.Text(), Method: req.FormValue("method"), Path: req.FormValue("path")}}
 	if !slices.ContainsFunc(s.cfg.Pods.Admitted(), func(p Pod) bool { return p.UID == r.pod }) {
-		return nil, errors.New("the pod is not on this node any more")
+		return nil, errors.New("the pod is no longer on this node")
 	}
 	s.mu.Lock()
 	s.requests = append(s.requests, r)
@@ -84,7 +84,7 @@ func (s *Service) serveController(mux *http.ServeMux) {
 	handle := func(path string, answer func(*http.Request) (any, error)) {
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, req *http.Request) {
 			if !token.fits(s, req) {
-				http.Error(w, "this is not the controller's token", http.StatusForbidden)
+				http.Error(w, "invalid controller token", http.StatusForbidden)
 			} else if a, err := answer(req); err != nil {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			} else {

@@ -141,7 +141,7 @@ func Open(cfg Config) (*Service, error) {
 		return nil, err
 	}
 	if err := ledger.ReadFile(s.path(contactsFile), &s.contacts); err != nil && !errors.Is(err, os.ErrNotExist) {
-		cfg.Logger.Warn("peers are not known until the API server answers", "err", err)
+		cfg.Logger.Warn("cannot read the saved peer addresses; waiting for the API server", "err", err)
 	}
 	s.keeper.address = s.contacts[cfg.Node].Keeper
 	return s, nil
@@ -175,7 +175,7 @@ func (s *Service) Run(ctx context.Context) error {
 					said = ""
 				} else if ctx.Err() == nil && err.Error() != said {
 					said = err.Error()
-					s.cfg.Logger.Warn("trying again; what runs goes on", "what", what, "err", err)
+					s.cfg.Logger.Warn("background task failed, retrying; running volumes are not affected", "what", what, "err", err)
 				}
 				select {
 				case <-ctx.Done():
@@ -187,11 +187,11 @@ func (s *Service) Run(ctx context.Context) error {
 		})
 	}
 	repeat("watch Volumes", nil, time.Second, s.watchVolumes)
-	repeat("watch the address book", nil, time.Second, s.watchContacts)
-	repeat("write the address book", s.republish, 5*time.Second, s.publish)
-	repeat("assign", s.reassign, PodGrace/2, func(context.Context) error { s.assign(); return nil })
+	repeat("watch node contacts", nil, time.Second, s.watchContacts)
+	repeat("publish this node's contact", s.republish, 5*time.Second, s.publish)
+	repeat("assign disk directories", s.reassign, PodGrace/2, func(context.Context) error { s.assign(); return nil })
 	repeat("probe the data disk", nil, probeInterval, func(context.Context) error { return s.probe.run() })
-	repeat("sweep", s.resweep, sweepEvery, s.sweep)
+	repeat("collect garbage", s.resweep, sweepEvery, s.sweep)
 	all.Go(func() error { return s.serveKeepers(ctx) })
 	all.Go(func() error { return s.serveHealth(ctx) })
 	return all.Wait()
@@ -200,7 +200,7 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) watchVolumes(ctx context.Context) error {
 	skip := func(err error) error { // one object that cannot be mended must not hide the others
 		if errors.Is(err, kube.ErrRefused) {
-			s.cfg.Logger.Error("a Volume cannot be brought up to date", "err", err)
+			s.cfg.Logger.Error("the API server rejected a request to refresh a Volume; skipping it", "err", err)
 			return nil
 		}
 		return err

@@ -96,8 +96,9 @@ func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 	}
 	if o.Status.KeyID != "" {
 		if err := s.cfg.EnsureKey(ctx, o.Volume()); errors.Is(err, kube.ErrNotFound) {
-			return fmt.Errorf("node %s has the data of an earlier Volume %s, whose key is gone: restore the Secret %s in "+
-				"namespace %s; or, to begin with an empty volume: kubectl annotate namespace %s %s=%s", s.cfg.Node, o.Name,
+			return fmt.Errorf("node %s has data of an earlier Volume %s whose encryption key is missing: restore the "+
+				"Secret %s in namespace %s; or, to start with an empty volume: kubectl annotate namespace %s %s=%s",
+				s.cfg.Node, o.Name,
 				volume.KeySecret(o.ID()), v1alpha1.KeysNamespace, o.Namespace, v1alpha1.AnnotationAbandon, o.ID())
 		} else if err != nil {
 			return err
@@ -105,7 +106,8 @@ func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 	}
 	o.Status.NamespaceUID = string(namespace.UID)
 	if made, err := s.cfg.API.CreateVolume(ctx, o); err == nil {
-		s.tell(made, true, "VolumeAdopted", "the object was gone, and node %s has made it again from its disk", s.cfg.Node)
+		s.tell(made, true, "VolumeAdopted",
+			"the Volume object was missing, and node %s recreated it from its local record", s.cfg.Node)
 	} else if !errors.Is(err, kube.ErrConflict) {
 		return err
 	}
@@ -162,7 +164,7 @@ func (s *Service) forget(ctx context.Context, r ledger.Record, deleted map[Dir]b
 	case r.Gone || len(left) == len(here):
 		return nil
 	}
-	s.tell(r.Object, false, "ReplicaDeleted", "node %s has deleted a copy that had left the volume", s.cfg.Node)
+	s.tell(r.Object, false, "ReplicaDeleted", "node %s deleted a replica that the volume no longer uses", s.cfg.Node)
 	return s.ledger.Modify(ctx, r.Object.Namespace, r.Object.Name, func(o *v1alpha1.VolumeObject) error {
 		o.Status.Garbage = slices.DeleteFunc(o.Status.Garbage, func(g v1alpha1.Garbage) bool {
 			return g.Node == s.cfg.Node && deleted[Dir{o.Namespace, g.Disk}]

@@ -39,7 +39,7 @@ const noSymFollow = 0x2000 // ST_NOSYMFOLLOW of linux/statfs.h
 func remount(mount int, flags Flags) error {
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(mount, &fs); err != nil {
-		return fmt.Errorf("flags of the mount: %w", err)
+		return fmt.Errorf("read the mount flags: %w", err)
 	}
 	const same = unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC // the numbers of statfs(2) and mount_setattr(2), too
 	all := uintptr(flags) | uintptr(fs.Flags)&same
@@ -69,7 +69,7 @@ func aside(do func() error) error {
 			err = unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, "")
 		}
 		if err != nil {
-			done <- fmt.Errorf("mount namespace of a thread: %w", err)
+			done <- fmt.Errorf("create a private mount namespace: %w", err)
 			return
 		}
 		done <- do()

@@ -108,7 +108,7 @@ func TestFlags(t *testing.T) {
 	before := namespace(t)
 	require.NoError(t, Bind(open("disk"), open("here/bind"), NoSUID|NoDev))
 	require.NoError(t, MountsDir(open("here/mounts"), []string{"a", "b"}))
-	require.Equal(t, before, namespace(t), "of the process")
+	require.Equal(t, before, namespace(t), "the process keeps its mount namespace")
 	for _, place := range []string{here, there} {
 		for name, want := range map[string]int64{
 			"bind":   unix.ST_NOSUID | unix.ST_NODEV | unix.ST_NOEXEC | unix.ST_NOATIME,
@@ -122,7 +122,7 @@ func TestFlags(t *testing.T) {
 	}
 	found, err := MountsBelow(path)
 	require.NoError(t, err)
-	require.Len(t, found, 7, "and nothing is left of what was made aside")
+	require.Len(t, found, 7, "no temporary mount is left behind")
 }
 
 func namespace(t *testing.T) string {

@@ -60,7 +60,7 @@ func (d *Dir) Make(name string, mode uint32, uid, gid int) (*Dir, error) {
 	}
 	path := filepath.Join(d.path, name)
 	if err := unix.Mkdirat(d.fd(), name, mode); err != nil {
-		return nil, fmt.Errorf("make %s: %w", path, err)
+		return nil, fmt.Errorf("create %s: %w", path, err)
 	}
 	made, err := d.open(name, unix.O_RDONLY)
 	if err == nil {
@@ -69,7 +69,7 @@ func (d *Dir) Make(name string, mode uint32, uid, gid int) (*Dir, error) {
 		}
 		made.Close()
 	}
-	return nil, errors.Join(fmt.Errorf("make %s: %w", path, err), unix.Unlinkat(d.fd(), name, unix.AT_REMOVEDIR))
+	return nil, errors.Join(fmt.Errorf("create %s: %w", path, err), unix.Unlinkat(d.fd(), name, unix.AT_REMOVEDIR))
 }
 
 // Ensure opens the directory name in d, and makes it if it is not there. One that is there is left as it is.
@@ -145,7 +145,7 @@ func (d *Dir) Give(uid int) error {
 		err = unix.Fchownat(d.fd(), "", uid, uid, unix.AT_EMPTY_PATH)
 	}
 	if err != nil {
-		return fmt.Errorf("give %s to user %d: %w", d.path, uid, err)
+		return fmt.Errorf("change the owner of %s to user %d: %w", d.path, uid, err)
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func (d *Dir) Sync() error {
 // checkName refuses what is not one name.
 func checkName(name string) error {
 	if name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") {
-		return fmt.Errorf("%q is not the name of a directory", name)
+		return fmt.Errorf("invalid directory name %q", name)
 	}
 	return nil
 }

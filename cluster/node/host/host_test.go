@@ -44,8 +44,8 @@ func TestPathsStayBelow(t *testing.T) {
 	require.NoError(t, b.Close())
 	for _, name := range []string{"", ".", "..", "a/b", "/etc", "x\x00y"} {
 		_, err := d.Make(name, 0o700, 0, 0)
-		require.ErrorContains(t, err, "is not the name of a directory", name)
-		require.ErrorContains(t, d.Remove(name), "is not the name of a directory", name)
+		require.ErrorContains(t, err, "invalid directory name", name)
+		require.ErrorContains(t, d.Remove(name), "invalid directory name", name)
 	}
 	_, err = d.Make("link", 0o700, os.Getuid(), os.Getgid())
 	require.ErrorIs(t, err, os.ErrExist)
@@ -63,13 +63,13 @@ func TestMakeAndEnsure(t *testing.T) {
 	require.NoError(t, a.Close())
 	info, err := os.Stat(filepath.Join(path, "a"))
 	require.NoError(t, err)
-	require.Equal(t, os.FileMode(0o751), info.Mode().Perm(), "whatever the umask says")
+	require.Equal(t, os.FileMode(0o751), info.Mode().Perm(), "the umask is ignored")
 	again, err := d.Ensure("a", 0o700, os.Getuid(), os.Getgid())
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(again.Close(), d.Sync()))
 	info, err = os.Stat(filepath.Join(path, "a"))
 	require.NoError(t, err)
-	require.Equal(t, os.FileMode(0o751), info.Mode().Perm(), "one that is there is left as it is")
+	require.Equal(t, os.FileMode(0o751), info.Mode().Perm(), "an existing directory is unchanged")
 	require.NoError(t, d.Remove("a"))
 	require.NoDirExists(t, filepath.Join(path, "a"))
 }
@@ -131,7 +131,7 @@ func TestShow(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrExist)
 	found, err := MountsBelow(dst)
 	require.NoError(t, err)
-	require.Empty(t, found, "nothing is left of what failed")
+	require.Empty(t, found, "a failed call leaves no mounts")
 
 	require.NoError(t, Show(open("dst"), []Tree{{"one", open("a"), NoExec, nil}, {"two", open("b"), ReadOnly, nil}}, ReadOnly))
 	require.NoError(t, os.WriteFile(filepath.Join(dst, "one/file"), []byte("#!/bin/sh\n"), 0o700))
@@ -158,7 +158,7 @@ func TestLimit(t *testing.T) {
 	err = Limit(a, ProjectID("default/disk-0"), 1<<20)
 	if err != nil {
 		require.ErrorIs(t, err, ErrNoQuota)
-		t.Log("no limit here: ", err)
+		t.Log("project quotas are unavailable: ", err)
 		return
 	}
 	f, err := os.Create(filepath.Join(path, "a/file"))

@@ -23,7 +23,7 @@ func KindOf(path string) (Kind, error) {
 	case unix.TMPFS_MAGIC, unix.RAMFS_MAGIC:
 		return Kind{Name: "in memory (tmpfs)", Volatile: true}, nil
 	case unix.OVERLAYFS_SUPER_MAGIC:
-		return Kind{Name: "an overlay, as containers have", Volatile: true}, nil
+		return Kind{Name: "an overlay file system (a container's root)", Volatile: true}, nil
 	case unix.NFS_SUPER_MAGIC:
 		return Kind{Name: "NFS", Remote: true}, nil
 	case unix.SMB_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC:

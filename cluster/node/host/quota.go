@@ -86,7 +86,7 @@ func Limit(d *Dir, project uint32, bytes int64) error {
 	}
 	x.projid, x.xflags = project, x.xflags|projInherit
 	if err := ioctl(r.fd(), ioctlSetXattr, unsafe.Pointer(&x)); err != nil {
-		return fmt.Errorf("project of %s: %w", d.path, err)
+		return fmt.Errorf("set the quota project of %s: %w", d.path, err)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ var selinuxfs = regexp.MustCompile(`(?m)^nodev\s+selinuxfs$`)
 func SELinux() (bool, error) {
 	b, err := os.ReadFile("/proc/filesystems")
 	if err != nil {
-		return false, fmt.Errorf("find out whether SELinux is on: %w", err)
+		return false, fmt.Errorf("detect SELinux: %w", err)
 	}
 	return selinuxfs.Match(b), nil
 }

@@ -36,7 +36,7 @@ var ErrRefused = errors.New("refused")
 // ErrConflict: the object is there already, or has changed since it was read.
 var ErrConflict = volume.ErrConflict
 
-var errBadRequest = errors.New("not understood")
+var errBadRequest = errors.New("bad request")
 
 // Client asks the API server. It is safe for concurrent use.
 type Client struct {
@@ -48,16 +48,16 @@ type Client struct {
 func New(kubeconfig, userAgent string) (*Client, error) {
 	cfg, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
-		return nil, fmt.Errorf("configuration of the API server: %w", err)
+		return nil, fmt.Errorf("configure the API server client: %w", err)
 	}
 	cfg.UserAgent = userAgent
 	hc, err := rest.HTTPClientFor(cfg)
 	if err != nil {
-		return nil, fmt.Errorf("configuration of the API server: %w", err)
+		return nil, fmt.Errorf("configure the API server client: %w", err)
 	}
 	base, _, err := rest.DefaultServerUrlFor(cfg)
 	if err != nil {
-		return nil, fmt.Errorf("address of the API server: %w", err)
+		return nil, fmt.Errorf("determine the API server's address: %w", err)
 	}
 	return &Client{http: hc, base: base}, nil
 }

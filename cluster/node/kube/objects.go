@@ -119,7 +119,7 @@ func (k Keys) Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error) {
 func ParseKey(text []byte) ([]byte, error) {
 	key, err := hex.DecodeString(strings.TrimSpace(string(text)))
 	if err != nil || len(key) == 0 {
-		return nil, errors.New("is not a key in hexadecimal digits")
+		return nil, errors.New("does not contain a hex-encoded key")
 	}
 	return key, nil
 }

@@ -176,7 +176,7 @@ func TestRights(t *testing.T) {
 	}
 	for i := range reflect.TypeOf(c).NumMethod() {
 		name := reflect.TypeOf(c).Method(i).Name
-		require.Contains(t, calls, name, "a new method of the client")
+		require.Contains(t, calls, name, "add the client's new method to this test")
 		require.NoError(t, calls[name](), name)
 	}
 	_, err = keys.Make(ctx, v1alpha1.Volume{Namespace: "shop", UID: "u"}, []byte("key"))

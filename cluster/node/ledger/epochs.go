@@ -59,7 +59,8 @@ func (l *Ledger) grant(o *v1alpha1.VolumeObject, used uint64) {
 		return nil
 	})
 	if err != nil {
-		l.cfg.Logger.Warn("a grant of epochs is not noted: each start needs the API server", "volume", o.Name, "err", err)
+		l.cfg.Logger.Warn("cannot save an epoch grant; each sidecar restart will need the API server",
+			"volume", o.Name, "err", err)
 	}
 }
 
@@ -75,7 +76,7 @@ func (l *Ledger) Update(ctx context.Context, r Record, now v1alpha1.Volume, by v
 		return now, fmt.Errorf("%w: %w", authority.ErrRefused, err)
 	}
 	if len(r.Object.Status.Garbage) >= maxGarbage && by.Owner && !slices.Equal(was.Members, now.Members) {
-		return now, fmt.Errorf("%w: %d old replicas wait to be deleted", authority.ErrRefused, maxGarbage)
+		return now, fmt.Errorf("%w: %d removed replicas are still awaiting deletion", authority.ErrRefused, maxGarbage)
 	}
 	next := now.Clone()
 	next.Generation, next.Epoch, next.Incarnation = stored.Generation, stored.Epoch, stored.Incarnation

@@ -71,7 +71,7 @@ func Open(cfg Config) (*Ledger, error) {
 	for _, file := range files {
 		var r Record
 		if err := ReadFile(file, &r); err != nil || r.Object == nil {
-			cfg.Logger.Error("the record of a volume cannot be read", "file", file, "err", err)
+			cfg.Logger.Error("skipping an unreadable volume record", "file", file, "err", err)
 			continue
 		}
 		l.records[keyOf(r.Object)] = r
@@ -132,7 +132,7 @@ func (l *Ledger) Note(o *v1alpha1.VolumeObject, change func(*Record) error) erro
 	}
 	err := WriteFile(file, r)
 	if err != nil && r.Grant == l.records[k].Grant { // a full disk must not keep processes from hearing of changes
-		l.cfg.Logger.Error("the record of a volume is in memory only", "volume", o.Name, "err", err)
+		l.cfg.Logger.Error("cannot save a volume record to disk; keeping it in memory only", "volume", o.Name, "err", err)
 		err = nil
 	}
 	if err == nil {

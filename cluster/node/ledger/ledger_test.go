@@ -44,7 +44,7 @@ func (l *Ledger) takeEpoch(t *testing.T, r Record) (v1alpha1.Volume, error) {
 
 func TestAGrantNeedsNoAPIServer(t *testing.T) {
 	l, api := granted(t)
-	api.Away = errors.New("away")
+	api.Away = errors.New("API server unavailable")
 	for want := 1; want <= volume.Grant; want++ {
 		l = open(t, l.cfg.Dir, api)
 		v, err := l.takeEpoch(t, l.record(t))
@@ -90,7 +90,7 @@ func TestNoEpochTwice(t *testing.T) {
 				continue
 			}
 			require.NoError(t, err)
-			require.False(t, given[v.Epoch], "step %d: epoch %d is given twice", step, v.Epoch)
+			require.False(t, given[v.Epoch], "step %d: epoch %d was issued twice", step, v.Epoch)
 			require.EqualValues(t, v.Epoch, v.Incarnation)
 			require.LessOrEqual(t, v.Epoch, api.Object.Status.Epoch)
 			given[v.Epoch] = true
@@ -108,7 +108,7 @@ func TestTheLogOutranksTheObject(t *testing.T) {
 	})
 	require.NoError(t, l.Observe(t.Context(), exchanged))
 	require.NoError(t, l.Observe(t.Context(), backup))
-	require.Equal(t, 1, api.Writes, "an event that is late is no restore")
+	require.Equal(t, 1, api.Writes, "a late watch event is not treated as an etcd restore")
 
 	api.Object = backup
 	for range 5 { // others have written before this node has looked
@@ -116,12 +116,12 @@ func TestTheLogOutranksTheObject(t *testing.T) {
 	}
 	l = open(t, l.cfg.Dir, api)
 	require.NoError(t, l.Listed(t.Context(), []v1alpha1.VolumeObject{*api.Object}))
-	require.Equal(t, exchanged.Status.Members, l.record(t).Object.Status.Members, "a voter is dropped")
+	require.Equal(t, exchanged.Status.Members, l.record(t).Object.Status.Members, "the rollback must not drop a voter")
 	require.Equal(t, exchanged.Status.Members, api.Object.Status.Members)
 	require.Equal(t, "of-the-backup", api.Object.Status.OwnerUID)
 
 	api.Change(func(v *v1alpha1.Volume) { volume.AcceptLoss(v, v.Members[0]) })
 	api.Object.Status.AcceptedLosses++
 	require.NoError(t, l.Observe(t.Context(), api.Object))
-	require.Len(t, api.Object.Status.Members, 1, "an accepted loss is no restore, either")
+	require.Len(t, api.Object.Status.Members, 1, "an accepted loss is not treated as an etcd restore")
 }

@@ -80,7 +80,7 @@ func (l *Ledger) Refresh(ctx context.Context, namespace, name string) error {
 		}
 		volume.Restore(o, newer, time.Now())
 		if _, err = l.cfg.API.UpdateVolume(ctx, o); err == nil {
-			l.cfg.Logger.Warn("a Volume had gone back, as after a restore of etcd, and is up to date again",
+			l.cfg.Logger.Warn("repaired a Volume that had been rolled back, probably by an etcd restore",
 				"namespace", namespace, "volume", name, "epoch", o.Status.Epoch)
 		} else if !errors.Is(err, kube.ErrConflict) {
 			return err
