@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	workers     = 8
-	maxActions  = 128 // of one pass: a failover must not wait behind a thousand new volumes
-	requestTime = 10 * time.Second
+	workers        = 8
+	maxActions     = 128 // of one pass: a failover must not wait behind a thousand new volumes
+	requestTimeout = 10 * time.Second
 	// An action is not taken again before the cache can show its result; an event not for much longer.
-	actAgain  = 3 * time.Second
-	tellAgain = 30 * time.Minute
+	actionInterval = 3 * time.Second
+	eventInterval  = 30 * time.Minute
 )
 
 // attempt is an action on one version of an object.
@@ -43,16 +43,16 @@ func (c *controller) act(ctx context.Context, decider *rules.Decider, actions []
 	done, taken := make([]bool, len(actions)), 0
 	for i, a := range actions {
 		this := attempt{a.Verb, reflect.TypeOf(a.Object), a.Object.GetNamespace(), a.Object.GetName(), a.Object.GetResourceVersion()}
-		again := actAgain
-		if a.Verb == rules.Tell {
-			this.about, again = string(a.Object.GetUID())+a.Message, tellAgain
+		again := actionInterval
+		if a.Verb == rules.Notify {
+			this.about, again = string(a.Object.GetUID())+a.Message, eventInterval
 		}
 		if _, quiet := c.quiet[this]; quiet || taken == maxActions {
 			continue
 		}
 		c.quiet[this] = now.Add(again)
 		taken++
-		all.Go(func() error { done[i] = c.take(ctx, a); return nil })
+		all.Go(func() error { done[i] = c.execute(ctx, a); return nil })
 	}
 	_ = all.Wait() // each has told of its own error
 	for i, a := range actions {
@@ -63,13 +63,13 @@ func (c *controller) act(ctx context.Context, decider *rules.Decider, actions []
 }
 
 // tell makes an event alone.
-func (c *controller) tell(ctx context.Context, o rules.Object, e rules.Event) {
-	c.take(ctx, rules.Action{Verb: rules.Tell, Object: o, Event: e})
+func (c *controller) recordEvent(ctx context.Context, o rules.Object, e rules.Event) {
+	c.execute(ctx, rules.Action{Verb: rules.Notify, Object: o, Event: e})
 }
 
 // take does one action, and tells of it: a span, a count, a line, an event.
-func (c *controller) take(ctx context.Context, a rules.Action) bool {
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
+func (c *controller) execute(ctx context.Context, a rules.Action) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	log := c.cfg.Logger.With("verb", a.Verb, "namespace", a.Object.GetNamespace(), "name", a.Object.GetName())
 	span := c.spans.Call("controller."+string(a.Verb), "")

@@ -71,7 +71,7 @@ type controller struct {
 	metrics metrics
 	quiet   map[attempt]time.Time // until when an action is not taken again
 
-	askedUninstalling time.Time
+	uninstallCheckedAt time.Time
 }
 
 // Run is the controller, until ctx ends.
@@ -130,7 +130,7 @@ func (c *controller) session(ctx context.Context) error {
 	var led atomic.Pointer[rules.State]
 	running.Go(func() {
 		snapshots.Run(ctx, snapshots.Config{Live: c.live, Cached: cached, REST: c.cfg.REST, Namespace: c.cfg.Namespace,
-			State: led.Load, Tell: c.tell, Metrics: c.metrics.snapshots, Spans: c.spans, Logger: c.cfg.Logger})
+			State: led.Load, Record: c.recordEvent, Metrics: c.metrics.snapshots, Spans: c.spans, Logger: c.cfg.Logger})
 	})
 	reports := &reports{running: &running, log: c.cfg.Logger, polls: map[health.Contact]*poll{}}
 	decider, workloads := rules.New(c.cfg.Config), map[types.UID]time.Time{}
@@ -142,12 +142,12 @@ func (c *controller) session(ctx context.Context) error {
 		}
 		actions := decider.Decide(state)
 		c.metrics.observe(state, leads.Load())
-		thought := time.Since(began)
+		elapsed := time.Since(began)
 		if leads.Load() && reports.asked() {
 			led.Store(state)
 			c.act(ctx, decider, actions)
 		}
-		time.Sleep(max(passPause, min(4*thought, passEvery)))
+		time.Sleep(max(passPause, min(4*elapsed, passEvery)))
 		select {
 		case <-ctx.Done():
 		case <-changed:
@@ -158,14 +158,14 @@ func (c *controller) session(ctx context.Context) error {
 }
 
 // elect returns when ctx ends, or the Lease was lost.
-func (c *controller) elect(ctx context.Context, leads *atomic.Bool, away func(error)) error {
+func (c *controller) elect(ctx context.Context, leads *atomic.Bool, onError func(error)) error {
 	lock, err := resourcelock.NewFromKubeconfig(resourcelock.LeasesResourceLock, c.cfg.Namespace, leaseName,
 		resourcelock.ResourceLockConfig{Identity: c.cfg.Pod}, c.cfg.REST, renewDeadline)
 	if err != nil {
 		return err
 	}
 	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
-		Lock: watchedLock{lock, away}, LeaseDuration: leaseDuration, RenewDeadline: renewDeadline, RetryPeriod: retryPeriod,
+		Lock: watchedLock{lock, onError}, LeaseDuration: leaseDuration, RenewDeadline: renewDeadline, RetryPeriod: retryPeriod,
 		ReleaseOnCancel: true,
 		Callbacks: leaderelection.LeaderCallbacks{
 			OnStartedLeading: func(context.Context) { leads.Store(true) },
@@ -181,13 +181,13 @@ func (c *controller) elect(ctx context.Context, leads *atomic.Bool, away func(er
 // watchedLock tells when the API server does not answer.
 type watchedLock struct {
 	resourcelock.Interface
-	away func(error)
+	onError func(error)
 }
 
 func (l watchedLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	record, raw, err := l.Interface.Get(ctx)
 	if client.IgnoreNotFound(err) != nil {
-		l.away(err)
+		l.onError(err)
 	}
 	return record, raw, err
 }

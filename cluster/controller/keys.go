@@ -16,7 +16,7 @@ import (
 
 // ensureKeysNamespace makes what no manifest may have, because it would go with it.
 func (c *controller) ensureKeysNamespace(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	objects := []client.Object{&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.KeysNamespace}}}
 	for role, account := range map[string]string{"remora-keys-reader": "remora-node", "remora-keys-writer": leaseName} {

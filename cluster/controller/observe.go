@@ -101,7 +101,7 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, r *repor
 	if i := slices.IndexFunc(s.OwnPods, func(pod *corev1.Pod) bool { return pod.Name == c.cfg.Pod }); i >= 0 {
 		s.Self = s.OwnPods[i]
 	}
-	r.fill(ctx, s)
+	r.attach(ctx, s)
 	c.findOrphans(ctx, s, workloads)
 	s.Uninstalling, err = c.uninstalling(ctx, s)
 	return s, err
@@ -125,7 +125,7 @@ func readClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.V
 
 // metadata reads that of any object.
 func (c *controller) metadata(ctx context.Context, apiVersion, kind, namespace, name string) (metav1.Object, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	o := &metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: apiVersion, Kind: kind}}
 	return o, c.live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, o)
@@ -136,12 +136,12 @@ func (c *controller) metadata(ctx context.Context, apiVersion, kind, namespace, 
 func (c *controller) uninstalling(ctx context.Context, s *rules.State) (bool, error) {
 	matters := func(o *v1alpha1.VolumeObject) bool { // one that waits for its pod may do so for weeks
 		return o.DeletionTimestamp != nil && volume.Protected(o) &&
-			(!hasPod(s, o) || time.Since(c.askedUninstalling) > lookupEvery)
+			(!hasPod(s, o) || time.Since(c.uninstallCheckedAt) > lookupEvery)
 	}
 	if !slices.ContainsFunc(s.Volumes, matters) {
 		return false, nil
 	}
-	c.askedUninstalling = time.Now()
+	c.uninstallCheckedAt = time.Now()
 	definition, err := c.metadata(ctx, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "",
 		v1alpha1.VolumeResource+"."+v1alpha1.Group)
 	return definition.GetDeletionTimestamp() != nil, err

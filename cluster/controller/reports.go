@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	pollEvery = time.Second
-	pollTime  = 3 * time.Second
-	maxReport = 16 << 20
+	pollEvery   = time.Second
+	pollTimeout = 3 * time.Second
+	maxReport   = 16 << 20
 )
 
 // reports fetches those of all nodes, each at its own pace: a dead node delays no other.
@@ -40,7 +40,7 @@ type poll struct {
 }
 
 // fill gives each node its newest report, and follows the address book.
-func (r *reports) fill(ctx context.Context, s *rules.State) {
+func (r *reports) attach(ctx context.Context, s *rules.State) {
 	polls, asked := map[health.Contact]*poll{}, true
 	for _, m := range s.Contacts {
 		contact := health.ParseContact(m.Name, m.Data)
@@ -70,7 +70,7 @@ func (r *reports) fill(ctx context.Context, s *rules.State) {
 func (r *reports) asked() bool { return r.began }
 
 func (p *poll) run(ctx context.Context, contact health.Contact, log *slog.Logger) {
-	over := &http.Client{Timeout: pollTime, Transport: &http.Transport{TLSClientConfig: &tls.Config{
+	over := &http.Client{Timeout: pollTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		InsecureSkipVerify: true, // the certificate names no address: verifyPlugin checks it
 		VerifyConnection:   func(s tls.ConnectionState) error { return verifyPlugin(s.PeerCertificates[0], contact) },

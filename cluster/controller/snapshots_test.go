@@ -25,7 +25,7 @@ import (
 )
 
 // TestHooksNeedTheRightToExec, and what else the API server refuses of snapshots.
-func TestHooksNeedTheRightToExec(t *testing.T) {
+func TestHooksRequireExecPermission(t *testing.T) {
 	c, ctx := start(t), t.Context()
 	bind := func(role string) {
 		c.create(&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: role},
@@ -87,21 +87,21 @@ func TestSchedulesWithoutNodes(t *testing.T) {
 	running.Go(func() {
 		snapshots.Run(ctx, snapshots.Config{Live: own, Cached: own, Spans: spans, Logger: slog.New(slog.DiscardHandler),
 			State:   func() *rules.State { return &rules.State{Pods: []*corev1.Pod{pod}} },
-			Tell:    func(context.Context, rules.Object, rules.Event) {},
+			Record:  func(context.Context, rules.Object, rules.Event) {},
 			Metrics: snapshots.NewMetrics(prometheus.NewRegistry())})
 	})
-	said := map[string]string{}
+	messages := map[string]string{}
 	c.until("the status messages are set", func() bool {
 		var list v1alpha1.List[v1alpha1.Snapshot]
 		err := errors.Join(c.List(ctx, &list), c.Get(ctx, client.ObjectKeyFromObject(schedules["never"]), schedules["never"]))
 		for _, o := range list.Items {
-			said[o.Labels[v1alpha1.LabelSchedule]] += o.Status.Message
+			messages[o.Labels[v1alpha1.LabelSchedule]] += o.Status.Message
 		}
-		return err == nil && said[""] != "" && said["often"] != "" && schedules["never"].Status.Message != ""
+		return err == nil && messages[""] != "" && messages["often"] != "" && schedules["never"].Status.Message != ""
 	})
-	require.Len(t, said, 2)
-	require.Contains(t, said[""], "the controller was interrupted")
-	require.Contains(t, said["often"], "volume data-db-0 has no bucket")
+	require.Len(t, messages, 2)
+	require.Contains(t, messages[""], "the controller was interrupted")
+	require.Contains(t, messages["often"], "volume data-db-0 has no bucket")
 	require.Contains(t, schedules["never"].Status.Message, "names a day that never comes")
 	c.until("the schedule reports its failed snapshot", func() bool {
 		often := schedules["often"]

@@ -71,7 +71,7 @@ func Run(ctx context.Context, cfg Config) error {
 		defer l.Close()
 		k.running.Go(func() { serve(l) })
 	}
-	lock := k.awaitTurn(ctx)
+	lock := k.acquireNodeLock(ctx)
 	if lock == nil {
 		return nil
 	}
@@ -88,7 +88,7 @@ func Run(ctx context.Context, cfg Config) error {
 		_ = plugin.Report(limited, health.Process{}) // a sign of life; follow tells of a plugin that is away
 		cancel()
 	}
-	k.awaitLeave(life)
+	k.awaitShutdownPermit(life)
 	end()
 	following.Wait()
 	return nil
@@ -105,8 +105,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 }
 
 // awaitTurn reads the secret, whose file is the node's lock, too; nil when ctx ends first.
-func (k *keeper) awaitTurn(ctx context.Context) *os.File {
-	for said := ""; ; {
+func (k *keeper) acquireNodeLock(ctx context.Context) *os.File {
+	for lastErr := ""; ; {
 		f, err := os.Open(filepath.Join(k.cfg.Root, authority.KeeperSecret))
 		if err == nil {
 			k.secret, err = io.ReadAll(f)
@@ -115,8 +115,8 @@ func (k *keeper) awaitTurn(ctx context.Context) *os.File {
 			}
 			f.Close()
 		}
-		if err.Error() != said {
-			said = err.Error()
+		if err.Error() != lastErr {
+			lastErr = err.Error()
 			k.cfg.Logger.Info("waiting for the node plugin's first start, or for the previous keeper to exit", "err", err)
 		}
 		if !pause(ctx, 50*time.Millisecond) {

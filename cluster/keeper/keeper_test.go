@@ -27,7 +27,7 @@ func TestConnectionsGoToTheirTenant(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()
-	for want, says := range map[string][]byte{"handed_over": hello("shop"), "unknown_tenant": hello("other"),
+	for want, sent := range map[string][]byte{"handed_over": hello("shop"), "unknown_tenant": hello("other"),
 		"process_away": hello("down"), "no_hello": []byte("GET / HTTP/1.0\r\n\r\n")} {
 		peer, err := net.Dial("tcp", l.Addr().String())
 		require.NoError(t, err)
@@ -35,7 +35,7 @@ func TestConnectionsGoToTheirTenant(t *testing.T) {
 		require.NoError(t, err)
 		go func() {
 			defer peer.Close()
-			for part := range slices.Chunk(says, 3) {
+			for part := range slices.Chunk(sent, 3) {
 				_, _ = peer.Write(part) // a stranger is cut off
 			}
 		}()
@@ -46,7 +46,7 @@ func TestConnectionsGoToTheirTenant(t *testing.T) {
 			require.NoError(t, err)
 			got, err := io.ReadAll(conn)
 			require.NoError(t, errors.Join(err, conn.Close()))
-			require.Equal(t, says, got, "the keeper consumed none of the peer's bytes")
+			require.Equal(t, sent, got, "the keeper consumed none of the peer's bytes")
 		}
 	}
 }

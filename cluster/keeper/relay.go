@@ -54,7 +54,7 @@ func (k *keeper) toRelay(conn *net.TCPConn) (outcome string) {
 	select {
 	case k.relayed <- second:
 		return "handed_over"
-	case <-time.After(helloTime):
+	case <-time.After(helloTimeout):
 		second.Close()
 		return "process_away"
 	}

@@ -20,22 +20,22 @@ import (
 
 // Bounds of what a stranger can make the keeper hold.
 const (
-	helloTime   = 5 * time.Second
-	maxGreeting = 128 // connections from one address that have not said their hello
-	maxRecord   = 5 + 16<<10
+	helloTimeout     = 5 * time.Second
+	maxPendingHellos = 128 // connections from one address that have not said their hello
+	maxRecord        = 5 + 16<<10
 )
 
 // route hands connections to the tenants' processes until the listener is closed.
 func (k *keeper) route(l net.Listener) {
 	var mu sync.Mutex
-	greeting := map[string]int{}
+	pending := map[string]int{}
 	count := func(from string, n int) int {
 		mu.Lock()
 		defer mu.Unlock()
-		if greeting[from] += n; greeting[from] == 0 {
-			delete(greeting, from)
+		if pending[from] += n; pending[from] == 0 {
+			delete(pending, from)
 		}
-		return greeting[from]
+		return pending[from]
 	}
 	for {
 		conn, err := l.Accept()
@@ -50,7 +50,7 @@ func (k *keeper) route(l net.Listener) {
 			from, outcome := conn.RemoteAddr().(*net.TCPAddr).IP.String(), "no_hello"
 			defer count(from, -1)
 			defer conn.Close()
-			if count(from, 1) <= maxGreeting {
+			if count(from, 1) <= maxPendingHellos {
 				outcome = k.handOver(conn.(*net.TCPConn))
 			}
 			k.metrics.connections.WithLabelValues(outcome).Inc()
@@ -61,7 +61,7 @@ func (k *keeper) route(l net.Listener) {
 // handOver returns what has become of a connection.
 func (k *keeper) handOver(conn *net.TCPConn) (outcome string) {
 	raw, err := conn.SyscallConn()
-	if err != nil || conn.SetReadDeadline(time.Now().Add(helloTime)) != nil {
+	if err != nil || conn.SetReadDeadline(time.Now().Add(helloTimeout)) != nil {
 		return "no_hello"
 	}
 	name := serverName(peekRecord(raw))

@@ -6,9 +6,9 @@ import (
 
 // Confine leaves this process no files but those in the folders, and what every program reads: all tenants'
 // processes have one user. An error: the kernel has no Landlock of Linux 5.19, and nothing has changed.
-func Confine(folders ...string) error {
+func Confine(dirs ...string) error {
 	rules := []landlock.Rule{
-		landlock.RWDirs(folders...).WithRefer(),
+		landlock.RWDirs(dirs...).WithRefer(),
 		landlock.RODirs("/proc/self", "/proc/pressure", "/sys", "/etc").IgnoreIfMissing(),
 		landlock.ROFiles("/proc/stat").IgnoreIfMissing(),
 	}

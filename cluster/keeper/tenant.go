@@ -24,7 +24,7 @@ import (
 const TokenVariable = "REMORA_KEEPER_TOKEN"
 
 // stopTime is how long a process may take to close its replicas.
-const stopTime = 20 * time.Second
+const stopTimeout = 20 * time.Second
 
 // tenant is the process of one namespace, started again whenever it ends.
 type tenant struct {
@@ -78,13 +78,13 @@ func (t *tenant) runOnce(ctx context.Context) error {
 		"--listen=unix:" + t.socket()})...)
 	cmd.Env = slices.Concat(cfg.Env, []string{"POD_NAME=keeper", "POD_UID=keeper-" + cfg.Node, "POD_NAMESPACE=" + t.name,
 		"NODE_NAME=" + cfg.Node, TokenVariable + "=" + authority.KeeperToken(t.k.secret, t.name)})
-	cmd.Stderr, cmd.ExtraFiles, cmd.WaitDelay = os.Stderr, []*os.File{theirs}, stopTime
+	cmd.Stderr, cmd.ExtraFiles, cmd.WaitDelay = os.Stderr, []*os.File{theirs}, stopTimeout
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	return cmd.Run()
 }
 
 // ask makes a request of the process.
-func (t *tenant) ask(ctx context.Context, method, path string) ([]byte, error) {
+func (t *tenant) request(ctx context.Context, method, path string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://sidecar"+path, nil)
 	if err != nil {
 		return nil, err

@@ -117,9 +117,9 @@ func (a *admission) disks() []string {
 
 // refusal is an admission that failed for a reason that the pod's owner can read in an event.
 type refusal struct {
-	reason string // of the event
-	err    error  // with a gRPC code
-	soon   bool   // it is for a pod that is leaving
+	reason      string // of the event
+	err         error  // with a gRPC code
+	terminating bool   // it is for a pod that is leaving
 }
 
 func (r *refusal) Error() string { return r.err.Error() }
@@ -133,7 +133,7 @@ func refuse(reason string, code codes.Code, format string, args ...any) error {
 }
 
 // away is an answer that the API server did not give.
-func away(what string, err error) error {
+func unavailable(what string, err error) error {
 	return status.Errorf(codes.Unavailable, "%s: %v", what, err)
 }
 
@@ -153,7 +153,7 @@ func (ad *admitter) identify(ctx context.Context, id podID) (*corev1.Pod, *corev
 	case errors.Is(err, kube.ErrNotFound):
 		return nil, nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s does not exist", id.Namespace, id.Name)
 	case err != nil:
-		return nil, nil, away("read the pod", err)
+		return nil, nil, unavailable("read the pod", err)
 	case string(pod.UID) != id.UID:
 		return nil, nil, status.Errorf(codes.FailedPrecondition, "pod %s/%s now has UID %s, not %s",
 			id.Namespace, id.Name, pod.UID, id.UID)
@@ -163,7 +163,7 @@ func (ad *admitter) identify(ctx context.Context, id podID) (*corev1.Pod, *corev
 	}
 	ns, err := ad.cfg.API.Namespace(ctx, id.Namespace)
 	if err != nil {
-		return nil, nil, away("read the namespace", err)
+		return nil, nil, unavailable("read the namespace", err)
 	}
 	if ns.Labels[injectionLabel] != injectionOn {
 		return nil, nil, refuse("NotOptedIn", codes.PermissionDenied, "namespace %s does not have the label %s=%s, "+
@@ -287,17 +287,17 @@ func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
 
 // leaveTime is how long a pod's volumes wait for a predecessor that is leaving. The kubelet's call may last 2 minutes; where it fails, the next one
 // comes after a pause that doubles each time, up to 2 minutes.
-const leaveTime = time.Minute
+const predecessorTimeout = time.Minute
 
 // admitNext is admit, and waits for a predecessor of the pod that is being deleted.
-func (ad *admitter) admitNext(ctx context.Context, id podID) (*admission, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaveTime)
+func (ad *admitter) admitWithRetry(ctx context.Context, id podID) (*admission, error) {
+	ctx, cancel := context.WithTimeout(ctx, predecessorTimeout)
 	defer cancel()
-	pause := firstTry
+	pause := minBackoff
 	for {
 		a, err := ad.admit(ctx, id)
 		var why *refusal
-		if !errors.As(err, &why) || !why.soon {
+		if !errors.As(err, &why) || !why.terminating {
 			return a, err
 		}
 		select {
@@ -306,7 +306,7 @@ func (ad *admitter) admitNext(ctx context.Context, id podID) (*admission, error)
 		case <-ctx.Done():
 			return nil, refuse(why.reason, codes.FailedPrecondition, "%s; the previous pod is terminating but "+
 				"still existed after %v: check why its containers have not stopped",
-				status.Convert(why.err).Message(), leaveTime)
+				status.Convert(why.err).Message(), predecessorTimeout)
 		case <-time.After(pause):
 			pause = min(2*pause, time.Second)
 		}
@@ -336,7 +336,7 @@ func (ad *admitter) slots(ctx context.Context, pod *corev1.Pod, volumes []spec.V
 	case errors.Is(err, spec.ErrOwnerGone):
 		return nil, "", status.Error(codes.FailedPrecondition, err.Error())
 	case err != nil:
-		return nil, "", away("read the pod's owner", err)
+		return nil, "", unavailable("read the pod's owner", err)
 	}
 	var slots []string
 	for i := range min(max(replicas, 1), maxSlots) {

@@ -88,7 +88,7 @@ func with(q *csi.NodePublishVolumeRequest, pairs ...string) map[string]string {
 }
 
 // TestPodsThatGetNothing: what the API server says of a pod decides.
-func TestPodsThatGetNothing(t *testing.T) {
+func TestPodsAreRefused(t *testing.T) {
 	r := newRig(t, nil)
 	r.api.put("/api/v1/namespaces/plain", corev1.Namespace{})
 	r.api.put("/apis/remora.dev/v1alpha1/volumeclasses/small", v1alpha1.VolumeClass{Spec: v1alpha1.VolumeClassSpec{MaxSize: "512Mi"}})
@@ -251,7 +251,7 @@ func TestRegistrationRefused(t *testing.T) {
 
 // call asks a pod's socket as a tenant in the sidecar's container can.
 func (r *rig) call(p *corev1.Pod, request any, answer any) error {
-	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.t.Context(), waitTimeout)
 	defer cancel()
 	return holderCall(ctx, r.socket(p), request, answer)
 }

@@ -31,11 +31,11 @@ func (ad *admitter) checkMode(o *v1alpha1.VolumeObject, v spec.Volume) error {
 
 // startsNoMore tells whether a pod whose sidecar ends needs its targets for no other container. In doubt it
 // does: then its disks are only synced.
-func (n *node) startsNoMore(ctx context.Context, p *pod) bool {
+func (n *node) podIsDone(ctx context.Context, p *pod) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	pod, err := n.cfg.API.Pod(ctx, p.id.Namespace, p.id.Name)
-	if ending, _ := fate(pod, err, p.id.UID); ending || err != nil {
+	if ending, _ := terminationState(pod, err, p.id.UID); ending || err != nil {
 		return ending
 	}
 	return finished(pod)
@@ -58,7 +58,7 @@ func (p *pod) diskSize(volume string) int64 {
 }
 
 func (n *node) diskFailed(p *pod, volume string, err *block.Error) {
-	n.events.tell(p.id, true, string(err.Reason), fmt.Sprintf("volume %s: %v", volume, err))
+	n.events.podEvent(p.id, true, string(err.Reason), fmt.Sprintf("volume %s: %v", volume, err))
 }
 
 // mountPoints are the folders that the pod's volumes need in privileged mode.

@@ -47,33 +47,33 @@ func (ad *admitter) claim(ctx context.Context, id claimant, slots []string, want
 
 // slot is what is known of the Volumes that go by one name.
 type slot struct {
-	name    string
-	objects []*v1alpha1.VolumeObject // nil: there is none yet
-	mine    bool                     // this pod has claimed one of them
-	near    bool                     // a copy of one is on this node
-	missing bool                     // there are none at all
-	busy    *refusal                 // a pod that lives has one of them
-	far     error                    // a replica is on another node
+	name      string
+	objects   []*v1alpha1.VolumeObject // nil: there is none yet
+	mine      bool                     // this pod has claimed one of them
+	near      bool                     // a copy of one is on this node
+	missing   bool                     // there are none at all
+	busy      *refusal                 // a pod that lives has one of them
+	elsewhere error                    // a replica is on another node
 }
 
 func (ad *admitter) tryClaim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
 	var here, missing *slot
 	var busy *refusal
-	var far error
+	var elsewhere error
 	for _, name := range slots {
-		s, err := ad.look(ctx, id.podID, name, want)
+		s, err := ad.readSlot(ctx, id.podID, name, want)
 		if err != nil {
 			return nil, err
 		}
 		switch {
 		case s.busy != nil:
-			if busy == nil || s.busy.soon {
+			if busy == nil || s.busy.terminating {
 				busy = s.busy
 			}
-		case s.far != nil:
-			far = s.far
+		case s.elsewhere != nil:
+			elsewhere = s.elsewhere
 		case s.mine:
-			return ad.take(ctx, id, s, want)
+			return ad.claimSlot(ctx, id, s, want)
 		case s.missing && missing == nil:
 			missing = s
 		case !s.missing && (here == nil || s.near && !here.near):
@@ -85,17 +85,17 @@ func (ad *admitter) tryClaim(ctx context.Context, id claimant, slots []string, w
 	}
 	switch {
 	case here != nil:
-		return ad.take(ctx, id, here, want)
-	case far != nil:
-		return nil, far
+		return ad.claimSlot(ctx, id, here, want)
+	case elsewhere != nil:
+		return nil, elsewhere
 	case missing != nil:
-		return ad.take(ctx, id, missing, want)
+		return ad.claimSlot(ctx, id, missing, want)
 	}
 	return nil, busy
 }
 
 // look reads the Volumes of a slot.
-func (ad *admitter) look(ctx context.Context, id podID, name string, want []spec.Volume) (*slot, error) {
+func (ad *admitter) readSlot(ctx context.Context, id podID, name string, want []spec.Volume) (*slot, error) {
 	s := &slot{name: name, missing: true}
 	for _, v := range want {
 		o, err := ad.readVolume(ctx, id.Namespace, v.Name+"-"+name)
@@ -104,23 +104,23 @@ func (ad *admitter) look(ctx context.Context, id podID, name string, want []spec
 			continue
 		}
 		if err != nil {
-			return nil, away("read Volume "+v.Name+"-"+name, err)
+			return nil, unavailable("read Volume "+v.Name+"-"+name, err)
 		}
 		s.objects, s.missing = append(s.objects, o), false
 		s.near = s.near || volume.HasMember(new(o.Volume()), ad.cfg.Node)
-		switch owner, err := livingOwner(ctx, ad.cfg.API, id, o); {
+		switch owner, err := liveOwner(ctx, ad.cfg.API, id, o); {
 		case err != nil:
 			return nil, err
 		case o.Status.OwnerUID == id.UID:
 			s.mine = true
 		case owner != nil:
-			s.busy = &refusal{reason: "VolumeBusy", soon: owner.DeletionTimestamp != nil,
+			s.busy = &refusal{reason: "VolumeBusy", terminating: owner.DeletionTimestamp != nil,
 				err: status.Errorf(codes.FailedPrecondition, "Volume %s is in use by pod %s; only one pod can use "+
 					"a volume at a time, so this pod starts after the other is deleted "+
 					"(a Deployment needs strategy Recreate)", o.Name, o.Status.OwnerPod)}
 		}
 		if node := volume.Bound(new(o.Volume())); node != "" && node != ad.cfg.Node {
-			s.far = refuse("VolumeElsewhere", codes.FailedPrecondition,
+			s.elsewhere = refuse("VolumeElsewhere", codes.FailedPrecondition,
 				"the only replica of Volume %s is on node %s, but the pod was scheduled on %s; "+
 					"once the replica's node is available, delete the pod so that it is rescheduled",
 				o.Name, node, ad.cfg.Node)
@@ -130,7 +130,7 @@ func (ad *admitter) look(ctx context.Context, id podID, name string, want []spec
 }
 
 // livingOwner is another pod than id's that has the Volume and may still use it; nil if there is none.
-func livingOwner(ctx context.Context, api Objects, id podID, o *v1alpha1.VolumeObject) (*corev1.Pod, error) {
+func liveOwner(ctx context.Context, api Objects, id podID, o *v1alpha1.VolumeObject) (*corev1.Pod, error) {
 	if o.Status.OwnerUID == "" || o.Status.OwnerUID == id.UID {
 		return nil, nil
 	}
@@ -139,7 +139,7 @@ func livingOwner(ctx context.Context, api Objects, id podID, o *v1alpha1.VolumeO
 		return nil, nil
 	}
 	if err != nil {
-		return nil, away("read pod "+o.Status.OwnerPod, err)
+		return nil, unavailable("read pod "+o.Status.OwnerPod, err)
 	}
 	if string(pod.UID) != o.Status.OwnerUID || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
 		return nil, nil
@@ -149,7 +149,7 @@ func livingOwner(ctx context.Context, api Objects, id podID, o *v1alpha1.VolumeO
 
 // take claims the Volumes of a slot, one compare-and-swap each, and makes those that are missing. What was claimed when it fails stays the
 // pod's, and is found at the next try.
-func (ad *admitter) take(ctx context.Context, id claimant, s *slot, want []spec.Volume) (*admission, error) {
+func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []spec.Volume) (*admission, error) {
 	for i, v := range want {
 		if err := ad.check(ctx, s.objects[i], v); err != nil {
 			return nil, err
@@ -172,9 +172,9 @@ func (ad *admitter) take(ctx context.Context, id claimant, s *slot, want []spec.
 		}
 		recordRequest(o, v)
 		recordClaim(o, id.replacedClaims[v.Name])
-		if o, err = ad.takeOver(ctx, id, o, disks[i]); err != nil {
+		if o, err = ad.claimVolume(ctx, id, o, disks[i]); err != nil {
 			if errors.Is(err, kube.ErrRefused) { // otherwise it may be done, and only the answer was lost
-				ad.disks.giveBack(id.Namespace, want[i:], disks[i:])
+				ad.disks.returnUnassigned(id.Namespace, want[i:], disks[i:])
 			}
 			return nil, err
 		}
@@ -269,13 +269,13 @@ func (ad *admitter) warnOfClass(id podID, o *v1alpha1.VolumeObject, v spec.Volum
 	if v.Class == o.Spec.Class || v.Class == spec.DefaultClass || v.Class == spec.ReplicatedClass {
 		return
 	}
-	ad.events.tell(id, true, "VolumeClassDiffers", fmt.Sprintf("the pod names class %s, but reclaim, keepFor, nodeSelector and "+
+	ad.events.podEvent(id, true, "VolumeClassDiffers", fmt.Sprintf("the pod names class %s, but reclaim, keepFor, nodeSelector and "+
 		"failover of Volume %s still follow class %s; fix: kubectl patch volumes.remora.dev %[2]s -n %[4]s --type=merge "+
 		`-p '{"spec":{"class":%[1]q}}'`, v.Class, o.Name, o.Spec.Class, o.Namespace))
 }
 
 // takeOver makes the pod the owner of a Volume, if it is not, and grants it its epochs in the same write.
-func (ad *admitter) takeOver(ctx context.Context, by claimant, o *v1alpha1.VolumeObject, disk string) (_ *v1alpha1.VolumeObject, err error) {
+func (ad *admitter) claimVolume(ctx context.Context, by claimant, o *v1alpha1.VolumeObject, disk string) (_ *v1alpha1.VolumeObject, err error) {
 	was := o.Volume()
 	now := was.Clone()
 	volume.Claim(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: ad.cfg.Node}, disk, o.Status.Avoid)
@@ -301,7 +301,7 @@ func (ad *admitter) takeOver(ctx context.Context, by claimant, o *v1alpha1.Volum
 			return nil, fmt.Errorf("create Volume %s: %w", now.Name, err)
 		}
 		ad.cfg.Logger.Info("created a Volume", "namespace", by.Namespace, "volume", o.Name, "disk", disk)
-		ad.events.tell(by.podID, false, "VolumeCreated",
+		ad.events.podEvent(by.podID, false, "VolumeCreated",
 			fmt.Sprintf("created Volume %s in disk directory %s on node %s", o.Name, disk, ad.cfg.Node))
 	}
 	ad.disks.assigned(by.Namespace, disk)
@@ -351,7 +351,7 @@ func (ad *admitter) class(ctx context.Context, name string) (spec.Class, error) 
 		return spec.Class{}, refuse("VolumeRefused", codes.FailedPrecondition, "VolumeClass %q not found", name)
 	}
 	if err != nil {
-		return spec.Class{}, away("read VolumeClass "+name, err)
+		return spec.Class{}, unavailable("read VolumeClass "+name, err)
 	}
 	c, problems := spec.NewClass(name, o.Spec)
 	if len(problems) > 0 {

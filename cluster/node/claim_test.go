@@ -70,7 +70,7 @@ func TestSlots(t *testing.T) {
 }
 
 // TestPredecessorIsLeaving: a pod's volumes wait for the one that has them, where that is being deleted: the kubelet would come back much later.
-func TestPredecessorIsLeaving(t *testing.T) {
+func TestPublishWaitsForTerminatingPod(t *testing.T) {
 	r := newRig(t, nil)
 	r.api.deployment("web", 1)
 	rs := own("apps/v1", "ReplicaSet", "web-5d8f")

@@ -31,10 +31,10 @@ func (n *node) openCopies() (err error) {
 	n.cfg.Keys = keys
 	n.copies, err = copies.Open(copies.Config{
 		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
-		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.events.event, Logger: n.cfg.Logger,
+		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
 		EnsureKey: keys.ensure, Read: n.cfg.API.Read,
-		Room: func() (free, keepFree int64) {
-			r, _ := n.space.room() // none where the disk is away
+		FreeSpace: func() (free, keepFree int64) {
+			r, _ := n.space.measure() // none where the disk is away
 			return max(r.Free-r.keep, 0), r.keep
 		}})
 	n.disks.copies, n.admitter.copies = n.copies, n.copies
@@ -42,23 +42,23 @@ func (n *node) openCopies() (err error) {
 }
 
 // deskOf answers a pod's sidecar.
-func (n *node) deskOf(p *pod) authority.Desk {
+func (n *node) handlerFor(p *pod) authority.Desk {
 	direct := &podAPI{n: n, p: p}
 	if n.copies == nil {
 		return direct
 	}
 	n.copies.Reassign()
-	return n.copies.PodDesk(p.given(), direct.Pod)
+	return n.copies.PodHandler(p.replicationPod(), direct.Pod)
 }
 
-func (p *pod) given() copies.Pod {
-	given := copies.Pod{Namespace: p.id.Namespace, Name: p.id.Name, UID: p.id.UID, Volumes: map[string]copies.Given{}}
+func (p *pod) replicationPod() copies.Pod {
+	replicationPod := copies.Pod{Namespace: p.id.Namespace, Name: p.id.Name, UID: p.id.UID, Volumes: map[string]copies.PodVolume{}}
 	if a := p.admission.Load(); a != nil {
 		for _, v := range a.Volumes {
-			given.Volumes[v.Name] = copies.Given{Disk: v.Disk, Size: v.Size}
+			replicationPod.Volumes[v.Name] = copies.PodVolume{Disk: v.Disk, Size: v.Size}
 		}
 	}
-	return given
+	return replicationPod
 }
 
 // podsOf implements copies.Pods.
@@ -66,7 +66,7 @@ type podsOf struct{ *node }
 
 func (n podsOf) Admitted() (all []copies.Pod) {
 	for _, p := range n.pods.allPods() {
-		all = append(all, p.given())
+		all = append(all, p.replicationPod())
 	}
 	return all
 }
@@ -80,7 +80,7 @@ func (n podsOf) Fence(uid string, by *v1alpha1.VolumeObject) {
 // disksOf implements copies.Disks.
 type disksOf struct{ *node }
 
-func (n disksOf) Fresh(namespace string) (string, error) {
+func (n disksOf) Create(namespace string) (string, error) {
 	name, err := n.disks.freshDir(namespace, false)
 	n.disks.assigned(namespace, name)
 	return name, err
@@ -110,7 +110,7 @@ func (n disksOf) Replicas(d copies.Dir) (ids []string, _ error) {
 	return slices.DeleteFunc(ids, func(name string) bool { return !replicaID.MatchString(name) }), err
 }
 
-func (n disksOf) ToKeeper(d copies.Dir, bytes int64) error {
+func (n disksOf) HandToKeeper(d copies.Dir, bytes int64) error {
 	return n.inTenant(d, func(tenant *host.Dir) error {
 		dir, err := tenant.Ensure(d.Name, 0o700, SidecarUID, SidecarUID)
 		if err != nil {
@@ -118,7 +118,7 @@ func (n disksOf) ToKeeper(d copies.Dir, bytes int64) error {
 		}
 		defer dir.Close()
 		n.disks.limit(podID{Namespace: d.Namespace}, dir, d.Name, withOverhead(bytes))
-		return errors.Join(tenant.LetIn(copies.KeeperGID), tenant.Sync(), giveUnlocked(dir, SidecarUID))
+		return errors.Join(tenant.GrantGroup(copies.KeeperGID), tenant.Sync(), chownUnlocked(dir, SidecarUID))
 	})
 }
 
@@ -138,9 +138,9 @@ const lockFile = "lock"
 var errServed = errors.New("the disk directory is still locked by a sidecar or keeper")
 
 // giveUnlocked gives a disk directory another owner, but not under the hands of its last server.
-func giveUnlocked(d *host.Dir, uid int) error {
+func chownUnlocked(d *host.Dir, uid int) error {
 	if !d.OwnedBy(uid) && d.Locked(lockFile) {
 		return fmt.Errorf("change the owner of %s to user %d: %w", d.Path(), uid, errServed)
 	}
-	return d.Give(uid)
+	return d.ChownAll(uid)
 }

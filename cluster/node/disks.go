@@ -88,7 +88,7 @@ func (dd *diskDirs) chooseDisks(namespace string, s *slot, want []spec.Volume) (
 		}
 		name, err := dd.freshDir(namespace, isLocal(want[i]))
 		if err != nil {
-			dd.giveBack(namespace, want, chosen)
+			dd.returnUnassigned(namespace, want, chosen)
 			return nil, err
 		}
 		if chosen[i] = name; !isLocal(want[i]) {
@@ -128,7 +128,7 @@ func (dd *diskDirs) assigned(namespace, name string) {
 }
 
 // giveBack keeps directories that were made for Volumes, and surely assigned to none, for the next ones.
-func (dd *diskDirs) giveBack(namespace string, want []spec.Volume, chosen disks) {
+func (dd *diskDirs) returnUnassigned(namespace string, want []spec.Volume, chosen disks) {
 	dd.mu.Lock()
 	defer dd.mu.Unlock()
 	for i, name := range chosen {
@@ -198,7 +198,7 @@ func (dd *diskDirs) openDisks(id podID, a *admission) (trees []host.Tree, err er
 		}
 		trees = append(trees, host.Tree{Name: name, At: a.subPaths(name), Dir: d,
 			Flags: host.NoSUID | host.NoDev | host.NoExec})
-		if err := giveUnlocked(d, a.user()); err != nil {
+		if err := chownUnlocked(d, a.user()); err != nil {
 			return trees, status.Error(codes.Internal, err.Error())
 		}
 		dd.limit(id, d, name, a.bytes(name))

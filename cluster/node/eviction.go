@@ -29,7 +29,7 @@ const (
 var kubeletDefaults = thresholds{signalNode: {percent: 10}, signalImage: {percent: 15}}
 
 // othersPercent of the disk stay free above the threshold: logs and images go on being written when volumes have stopped.
-const othersPercent = 1
+const headroomPercent = 1
 
 // threshold is how much must be free.
 type threshold struct {
@@ -87,9 +87,9 @@ func (t thresholds) set(signal, value string) error {
 
 // How often the kubelet is asked: it may have been started anew with others. How long its answer may take.
 const (
-	evictionKnown   = 10 * time.Minute
-	evictionUnknown = time.Minute
-	evictionAsk     = 2 * time.Second
+	thresholdsInterval = 10 * time.Minute
+	thresholdsRetry    = time.Minute
+	thresholdsTimeout  = 2 * time.Second
 )
 
 // spaceMonitor tracks the kubelet's eviction thresholds, and derives from them how much of the data
@@ -100,11 +100,11 @@ type spaceMonitor struct {
 }
 
 // watchEviction goes on asking the kubelet for its thresholds, until ctx ends.
-func (m *spaceMonitor) watchEviction(ctx context.Context) {
+func (m *spaceMonitor) run(ctx context.Context) {
 	for {
-		pause := evictionKnown
-		if !m.learnEviction(ctx) {
-			pause = evictionUnknown
+		pause := thresholdsInterval
+		if !m.refreshThresholds(ctx) {
+			pause = thresholdsRetry
 		}
 		select {
 		case <-ctx.Done():
@@ -116,21 +116,21 @@ func (m *spaceMonitor) watchEviction(ctx context.Context) {
 
 // recallEviction takes what the kubelet told an earlier plugin. Keepers and sidecars ask before it has
 // answered, and without the API server it answers nobody: volumes must not be full for that.
-func (m *spaceMonitor) recallEviction() {
+func (m *spaceMonitor) loadThresholds() {
 	if m.cfg.eviction != nil {
 		m.eviction.Store(&m.cfg.eviction)
 	}
-	var said map[string]string
-	if ledger.ReadFile(m.cfg.evictionFile(), &said) == nil && said != nil {
-		if t, err := parseThresholds(said); err == nil {
+	var raw map[string]string
+	if ledger.ReadFile(m.cfg.evictionFile(), &raw) == nil && raw != nil {
+		if t, err := parseThresholds(raw); err == nil {
 			m.eviction.CompareAndSwap(nil, &t)
 		}
 	}
 }
 
 // learnEviction asks the kubelet once; false if it does not say. Then what it has said before holds, or its defaults.
-func (m *spaceMonitor) learnEviction(ctx context.Context) bool {
-	t, err := m.askKubelet(ctx)
+func (m *spaceMonitor) refreshThresholds(ctx context.Context) bool {
+	t, err := m.fetchThresholds(ctx)
 	if err == nil {
 		m.eviction.Store(&t)
 		return true
@@ -142,28 +142,28 @@ func (m *spaceMonitor) learnEviction(ctx context.Context) bool {
 	return false
 }
 
-func (m *spaceMonitor) askKubelet(ctx context.Context) (thresholds, error) {
+func (m *spaceMonitor) fetchThresholds(ctx context.Context) (thresholds, error) {
 	if m.cfg.eviction != nil {
 		return m.cfg.eviction, nil
 	}
 	if m.cfg.Kubelet == "" {
 		return nil, errors.New("the kubelet's address is not set (--kubelet)")
 	}
-	ctx, cancel := context.WithTimeout(ctx, evictionAsk)
+	ctx, cancel := context.WithTimeout(ctx, thresholdsTimeout)
 	defer cancel()
-	said, err := m.cfg.API.EvictionHard(ctx, m.cfg.Kubelet)
+	raw, err := m.cfg.API.EvictionHard(ctx, m.cfg.Kubelet)
 	if err != nil {
 		return nil, err
 	}
-	if err := ledger.WriteFile(m.cfg.evictionFile(), said); err != nil {
+	if err := ledger.WriteFile(m.cfg.evictionFile(), raw); err != nil {
 		m.cfg.Logger.Warn("cannot save the kubelet's eviction thresholds", "err", err)
 	}
-	return parseThresholds(said)
+	return parseThresholds(raw)
 }
 
-func parseThresholds(said map[string]string) (thresholds, error) {
+func parseThresholds(raw map[string]string) (thresholds, error) {
 	t := thresholds{}
-	for signal, value := range said {
+	for signal, value := range raw {
 		if err := t.set(signal, value); err != nil {
 			return nil, fmt.Errorf("kubelet: evictionHard: %w", err)
 		}
@@ -172,7 +172,7 @@ func parseThresholds(said map[string]string) (thresholds, error) {
 }
 
 // room is how the disk of the disk directories stands.
-type room struct {
+type diskSpace struct {
 	host.Space
 	keep int64 // bytes that volumes must leave free; 0: it is not the kubelet's business
 }
@@ -186,12 +186,12 @@ func (m *spaceMonitor) nodefs() string {
 }
 
 // room looks at the disk. "/" is on the file system of the container runtime, which made this container.
-func (m *spaceMonitor) room() (room, error) {
+func (m *spaceMonitor) measure() (diskSpace, error) {
 	disk, err := host.SpaceOf(m.cfg.Root)
 	if err != nil {
-		return room{}, err
+		return diskSpace{}, err
 	}
-	r, t := room{Space: disk}, kubeletDefaults
+	r, t := diskSpace{Space: disk}, kubeletDefaults
 	if known := m.eviction.Load(); known != nil {
 		t = *known
 	}
@@ -205,14 +205,14 @@ func (m *spaceMonitor) room() (room, error) {
 		}
 	}
 	if r.keep > 0 {
-		r.keep += disk.Total * othersPercent / 100
+		r.keep += disk.Total * headroomPercent / 100
 	}
 	return r, nil
 }
 
 // keepFree is what a sidecar's volumes must leave free. Where that cannot be found out, they are not stopped for it.
 func (m *spaceMonitor) keepFree() int64 {
-	r, err := m.room()
+	r, err := m.measure()
 	if err != nil {
 		m.cfg.Logger.Warn("cannot determine how much disk space must stay free", "root", m.cfg.Root, "err", err)
 	}

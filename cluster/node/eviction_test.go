@@ -16,14 +16,14 @@ import (
 // TestEviction: volumes leave free what the kubelet wants free, as it says itself; whoever changes that starts the plugin anew, and no pod.
 func TestEviction(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.EvictionHard = "" })
-	says := func(nodefs string) {
+	report := func(nodefs string) {
 		r.api.put("/configz", map[string]any{"metadata": map[string]any{}, "kubeletconfig": map[string]any{
 			"evictionHard": map[string]string{"memory.available": "100Mi", "nodefs.available": nodefs}}})
 		r.plugin.end(syscall.SIGTERM)
 		r.cfg.Kubelet = r.api.server.Listener.Addr().String()
 		r.start()
 	}
-	says("100%")
+	report("100%")
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	r.publishAll(p)
 	r.sidecar(p)
@@ -36,7 +36,7 @@ func TestEviction(t *testing.T) {
 	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "DiskNearlyFull") })
 	require.Positive(t, r.metric("remora_node_disk_kept_free_bytes"))
 
-	says("0%")
+	report("0%")
 	r.eventually("the volume accepts writes", func() bool { return os.WriteFile(file, []byte("x"), 0o600) == nil })
 	require.Zero(t, r.metric("remora_node_disk_kept_free_bytes"))
 

@@ -30,12 +30,12 @@ type fakeAPI struct {
 	t      *testing.T
 	server *httptest.Server // also the node's kubelet, which has /configz
 
-	mu      sync.Mutex
-	objects map[string]map[string]any // by path
-	version int
-	reads   map[string]int // by path
-	away    bool
-	fail    func(method, path string) int // status to answer instead; 0: none
+	mu          sync.Mutex
+	objects     map[string]map[string]any // by path
+	version     int
+	reads       map[string]int // by path
+	unavailable bool
+	fail        func(method, path string) int // status to answer instead; 0: none
 }
 
 func newFakeAPI(t *testing.T) *fakeAPI {
@@ -58,7 +58,7 @@ func (a *fakeAPI) do(r *http.Request) (int, any) {
 	refuse := func(code int) (int, any) {
 		return code, metav1.Status{Message: fmt.Sprint("fake: ", r.Method, " ", r.URL.Path), Code: int32(code)}
 	}
-	if a.away {
+	if a.unavailable {
 		return refuse(http.StatusServiceUnavailable)
 	}
 	if a.fail != nil {
@@ -174,10 +174,10 @@ func (a *fakeAPI) remove(path string) {
 	delete(a.objects, path)
 }
 
-func (a *fakeAPI) setAway(away bool) {
+func (a *fakeAPI) setUnavailable(unavailable bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.away = away
+	a.unavailable = unavailable
 }
 
 func (a *fakeAPI) failing(fail func(method, path string) int) {

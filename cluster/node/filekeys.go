@@ -17,7 +17,7 @@ import (
 type FileKeys struct{ Root string }
 
 // keysFolder is no namespace's name.
-const keysFolder = ".keys"
+const keysDir = ".keys"
 
 func (k FileKeys) open(v v1alpha1.Volume) (*os.Root, string, error) {
 	if !podUID.MatchString(v.UID) || v.Namespace == "" {
@@ -27,7 +27,7 @@ func (k FileKeys) open(v v1alpha1.Volume) (*os.Root, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	for _, name := range []string{keysFolder, v.Namespace} {
+	for _, name := range []string{keysDir, v.Namespace} {
 		next, err := dir.Ensure(name, 0o700, 0, 0)
 		if err == nil {
 			err = dir.Sync()
@@ -90,11 +90,11 @@ func (k FileKeys) Make(_ context.Context, v v1alpha1.Volume, key []byte) ([]byte
 	if err = errors.Join(err, dir.Remove(fresh)); err != nil {
 		return nil, err
 	}
-	folder, err := dir.Open(".")
+	parent, err := dir.Open(".")
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(folder.Sync(), folder.Close()); err != nil {
+	if err := errors.Join(parent.Sync(), parent.Close()); err != nil {
 		return nil, err
 	}
 	return readKey(dir, name)

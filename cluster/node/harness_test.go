@@ -35,7 +35,7 @@ import (
 )
 
 // patience bounds every wait: generous, for the machine may be busy.
-const patience = 120 * time.Second
+const waitTimeout = 120 * time.Second
 
 // rig is one node: a kubelet's directory, a disk, an API server and the plugin.
 type rig struct {
@@ -138,8 +138,8 @@ func (r *rig) run(role string, uid uint32, args ...string) *process {
 
 // guard ends everything if stop is not called in time: what waits on a mount that nobody serves cannot be killed alone.
 func (r *rig) guard(what string) (stop func()) {
-	timer := time.AfterFunc(patience, func() {
-		r.t.Errorf("timed out after %v waiting until %s", patience, what)
+	timer := time.AfterFunc(waitTimeout, func() {
+		r.t.Errorf("timed out after %v waiting until %s", waitTimeout, what)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, p := range r.processes {
@@ -184,9 +184,9 @@ func (r *rig) start() {
 // eventually waits for something that happens elsewhere.
 func (r *rig) eventually(what string, ok func() bool) {
 	r.t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for !ok() {
-		require.True(r.t, time.Now().Before(deadline), "timed out after %v waiting until %s", patience, what)
+		require.True(r.t, time.Now().Before(deadline), "timed out after %v waiting until %s", waitTimeout, what)
 		time.Sleep(5 * time.Millisecond)
 	}
 }
@@ -210,7 +210,7 @@ func publishRequest(target string, p *corev1.Pod, attributes map[string]string) 
 func (r *rig) publish(p *corev1.Pod, volume string, attributes map[string]string) error {
 	target := r.target(p, volume)
 	require.NoError(r.t, os.MkdirAll(filepath.Dir(target), 0o755))
-	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.t.Context(), waitTimeout)
 	defer cancel()
 	_, err := r.driver.NodePublishVolume(ctx, publishRequest(target, p, attributes), grpc.WaitForReady(true))
 	return err
@@ -227,7 +227,7 @@ func (r *rig) publishDisks(p *corev1.Pod) error {
 func (r *rig) unpublish(p *corev1.Pod, volumes ...string) {
 	r.t.Helper()
 	for _, v := range volumes {
-		ctx, cancel := context.WithTimeout(r.t.Context(), patience)
+		ctx, cancel := context.WithTimeout(r.t.Context(), waitTimeout)
 		_, err := r.driver.NodeUnpublishVolume(ctx, &csi.NodeUnpublishVolumeRequest{VolumeId: "v", TargetPath: r.target(p, v)}, grpc.WaitForReady(true))
 		cancel()
 		require.NoError(r.t, err)
@@ -346,7 +346,7 @@ func (r *rig) read(path string) ([]byte, error) {
 	select {
 	case a := <-got:
 		return a.b, a.err
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		require.FailNow(r.t, "read timed out: no sidecar serves the mount", path) // the clean-up ends the connection, and the call with it
 		return nil, nil
 	}
@@ -379,7 +379,7 @@ func (r *rig) register() (*registration.PluginInfo, registration.RegistrationCli
 }
 
 // stateSays tells whether what the plugin keeps of a pod has a text in it.
-func (r *rig) stateSays(p *corev1.Pod, text string) bool {
+func (r *rig) stateContains(p *corev1.Pod, text string) bool {
 	b, err := os.ReadFile(filepath.Join(r.cfg.KubeletDir, "plugins/remora.dev/state", string(p.UID)+".json"))
 	return err == nil && strings.Contains(string(b), text)
 }

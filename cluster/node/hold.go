@@ -24,8 +24,8 @@ type Held struct {
 
 // Pauses of Hold: between tries to get the pod's volumes, and between looks for what others left behind.
 const (
-	firstTry   = 100 * time.Millisecond
-	longestTry = 5 * time.Second
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 5 * time.Second
 	sweepEvery = time.Minute
 )
 
@@ -55,9 +55,9 @@ func Hold(ctx context.Context, cfg Config, h Held) error {
 	cfg.privileged = true
 	n := newNode(inner, cfg)
 	n.kubeletPods = h.KubeletPods
-	n.space.recallEviction()
+	n.space.loadThresholds()
 	n.background.Go(func() { n.watch(inner) })
-	n.background.Go(func() { n.events.tellAll(inner) })
+	n.background.Go(func() { n.events.run(inner) })
 	stopHTTP, err := n.listenHTTP()
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func Hold(ctx context.Context, cfg Config, h Held) error {
 		held.clearOwner()
 	}
 	stop()
-	n.letGo()
+	n.releaseMounts()
 	n.background.Wait()
 	return err
 }
@@ -88,8 +88,8 @@ type held struct {
 // holdPod returns when the sidecar can have everything.
 func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 	id := podID{h.Namespace, h.Pod, h.UID}
-	if err := seenByKubelet(n.cfg.Root); err != nil {
-		n.events.tellNow(ctx, id, "KubeletApart", err.Error())
+	if err := checkKubeletSharesRoot(n.cfg.Root); err != nil {
+		n.events.podWarningSync(ctx, id, "KubeletApart", err.Error())
 		return nil, err
 	}
 	mounts, err := openPodMounts(ctx, n.cfg.Root, h.UID)
@@ -101,26 +101,26 @@ func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 		return nil, err
 	}
 	k := &held{n: n, id: id, disks: h.Disks, mounts: mounts}
-	pause, said := firstTry, ""
+	pause, lastErr := minBackoff, ""
 	for {
 		err := k.publish(ctx)
 		if err == nil {
 			n.background.Go(func() { mounts.sweep(n.ctx) })
 			return k, nil
 		}
-		if err.Error() != said {
-			said = err.Error()
+		if err.Error() != lastErr {
+			lastErr = err.Error()
 			n.cfg.Logger.Warn("cannot set up the pod's volumes yet, retrying", "pod", h.Pod, "err", err)
 		}
 		var why *refusal
 		if errors.As(err, &why) {
-			n.events.tell(k.id, true, why.reason, status.Convert(why.err).Message())
+			n.events.podEvent(k.id, true, why.reason, status.Convert(why.err).Message())
 		}
 		select {
 		case <-ctx.Done():
 			return nil, errors.Join(ctx.Err(), err, k.end())
 		case <-time.After(pause):
-			pause = min(2*pause, longestTry)
+			pause = min(2*pause, maxBackoff)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func (k *held) publish(ctx context.Context) error {
 	for _, v := range a.Volumes {
 		names = append(names, v.Volume)
 	}
-	if err := errors.Join(k.mounts.make(a.mountPoints()), n.serve(p)); err != nil {
+	if err := errors.Join(k.mounts.mountDirs(a.mountPoints()), n.serve(p)); err != nil {
 		return err
 	}
 	for _, name := range names {
@@ -159,7 +159,7 @@ func (k *held) publish(ctx context.Context) error {
 			return err
 		}
 		if len(left) > 0 {
-			n.events.tell(k.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s was remounted because the sidecar "+
+			n.events.podEvent(k.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s was remounted because the sidecar "+
 				"container exited and closed the FUSE connection. Containers that started before the remount "+
 				"get \"transport endpoint is not connected\": %s", name, k.remountFix()))
 		}
@@ -173,12 +173,12 @@ func (k *held) publish(ctx context.Context) error {
 	if err := n.clear(k.disks); err != nil {
 		return err
 	}
-	place, err := host.Root(k.disks)
+	mountPoint, err := host.Root(k.disks)
 	if err != nil {
 		return err
 	}
-	defer place.Close()
-	return n.publishDisks(p, request{pod: k.id, kind: KindDisks, target: target{path: k.disks, volume: disksVolume}}, a, place)
+	defer mountPoint.Close()
+	return n.publishDisks(p, request{pod: k.id, kind: KindDisks, target: target{path: k.disks, volume: disksVolume}}, a, mountPoint)
 }
 
 // clearOwner removes an ending pod from the summary of its Volumes, which no controller does in
@@ -188,7 +188,7 @@ func (k *held) clearOwner() {
 	defer cancel()
 	api := k.n.cfg.API
 	pod, err := api.Pod(ctx, k.id.Namespace, k.id.Name)
-	if ending, _ := fate(pod, err, k.id.UID); !ending && (err != nil || !finished(pod)) {
+	if ending, _ := terminationState(pod, err, k.id.UID); !ending && (err != nil || !finished(pod)) {
 		return
 	}
 	for _, v := range k.volumes {

@@ -88,7 +88,7 @@ func (r *rig) mountsOfRoot() (all []string) {
 
 // TestKubeletApart: a kubelet in a container of its own makes the pod's folders there, and would lead programs there. Nothing is mounted, and
 // an event says what to do.
-func TestKubeletApart(t *testing.T) {
+func TestKubeletInSeparateContainer(t *testing.T) {
 	r := newHoldRig(t)
 	require.NoError(t, os.RemoveAll(filepath.Join(r.cfg.Root, ".mounts")))
 	p := r.privileged("db-0")

@@ -40,14 +40,14 @@ type cachedKeys struct {
 
 // keyPatience is how long the API server is waited for where the key is known. It is asked all the same: a
 // key that was taken away, or mended, is meant to be.
-const keyPatience = 300 * time.Millisecond
+const cachedKeyTimeout = 300 * time.Millisecond
 
 func (c cachedKeys) Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error) {
 	file := c.file(v)
 	known, _ := os.ReadFile(file)
 	if len(known) == keySize {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, keyPatience)
+		ctx, cancel = context.WithTimeout(ctx, cachedKeyTimeout)
 		defer cancel()
 	}
 	key, err := c.Keys.Key(ctx, v)

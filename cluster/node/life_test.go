@@ -13,7 +13,7 @@ import (
 
 // TestLifeOfAPodsVolume: publish, serve, kill the sidecar under a program that writes, serve on, unpublish; and the content is there for the
 // next pod of that name.
-func TestLifeOfAPodsVolume(t *testing.T) {
+func TestVolumeLifecycle(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	r.publishAll(p)

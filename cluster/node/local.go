@@ -12,7 +12,7 @@ import (
 
 // publishLocal binds a directory of the node's disk into the pod. It is the pod's as long as its Volume object says so, and its size is
 // bounded where the file system has project quotas; where not, an event says that it is not.
-func (n *node) publishLocal(p *pod, q request, a *admission, place *host.Dir) error {
+func (n *node) publishLocal(p *pod, q request, a *admission, mountPoint *host.Dir) error {
 	v, ok := a.byVolume(q.target.volume)
 	if !ok || !v.Local {
 		return refuse("NotInjected", codes.PermissionDenied, "volume %q does not use engine local", q.target.volume)
@@ -33,13 +33,13 @@ func (n *node) publishLocal(p *pod, q request, a *admission, place *host.Dir) er
 	}
 	defer dir.Close()
 	if !n.disks.limit(q.pod, dir, v.Disk, v.Size) {
-		n.events.tell(q.pod, true, "VolumeUnlimited", "volume "+v.Volume+" can grow beyond its size: the file system of "+n.cfg.Root+" has no project quotas")
+		n.events.podEvent(q.pod, true, "VolumeUnlimited", "volume "+v.Volume+" can grow beyond its size: the file system of "+n.cfg.Root+" has no project quotas")
 	}
 	if _, err := a.FSGroup.Apply(int(dir.Fd())); err != nil {
 		return status.Errorf(codes.Internal, "apply fsGroup %d to Volume %s: %v", a.FSGroup.GID, v.Name, err)
 	}
-	n.tellLacks(q.pod)
-	if err := host.Bind(dir, place, host.NoDev); err != nil {
+	n.reportLimitations(q.pod)
+	if err := host.Bind(dir, mountPoint, host.NoDev); err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
 	p.locals[q.target.volume] = q.target.path

@@ -45,9 +45,9 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 	gauge := func(name, help string, count func(*serving) bool) prometheus.GaugeFunc {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "remora_node_" + name, Help: help}, func() float64 { return float64(pods.count(count)) })
 	}
-	space := func(name, help string, value func(room) int64) prometheus.GaugeFunc {
+	space := func(name, help string, value func(diskSpace) int64) prometheus.GaugeFunc {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "remora_node_disk_" + name, Help: help}, func() float64 {
-			r, _ := disk.room() // zeros where the disk is away
+			r, _ := disk.measure() // zeros where the disk is away
 			return float64(value(r))
 		})
 	}
@@ -58,9 +58,9 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 		gauge("mounts_without_descriptor", "Mounts whose sidecar has not returned the FUSE descriptor since the "+
 			"node plugin restarted. These mounts break if the sidecar exits.",
 			func(s *serving) bool { return s.mount.Orphan() }),
-		space("free_bytes", "Free space on the data disk (--root).", func(r room) int64 { return r.Free }),
+		space("free_bytes", "Free space on the data disk (--root).", func(r diskSpace) int64 { return r.Free }),
 		space("kept_free_bytes", "Space that volumes leave free on the data disk so that the kubelet does not "+
-			"evict pods. 0 if the kubelet does not use that disk.", func(r room) int64 { return r.keep }),
+			"evict pods. 0 if the kubelet does not use that disk.", func(r diskSpace) int64 { return r.keep }),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

@@ -110,13 +110,13 @@ func (n *node) serve(p *pod) error {
 	if err := os.Lchown(socket, user, user); err != nil {
 		return errors.Join(err, l.Close())
 	}
-	d := n.deskOf(p)
-	limit := rate.NewLimiter(podAPIRate, max(podAPIBurst, 10*len(p.given().Volumes)))
+	d := n.handlerFor(p)
+	limit := rate.NewLimiter(podAPIRate, max(podAPIBurst, 10*len(p.replicationPod().Volumes)))
 	local := rate.NewLimiter(20*podAPIRate, 20*podAPIBurst) // what the API server never hears of
 	server := holder.NewServer(holder.Config{
 		Log:        n.cfg.Logger.With("namespace", p.id.Namespace, "pod", p.id.Name),
 		Notify:     func(e holder.Event) { n.notify(p, e) },
-		Ending:     func(ctx context.Context) bool { return limit.Allow() && n.startsNoMore(ctx, p) },
+		Ending:     func(ctx context.Context) bool { return limit.Allow() && n.podIsDone(ctx, p) },
 		DiskSize:   p.diskSize,
 		DiskFailed: func(volume string, err *block.Error) { n.diskFailed(p, volume, err) },
 		Other: func(ctx context.Context, op string, line []byte) (any, error) {
@@ -193,7 +193,7 @@ func (n *node) fencePod(other *pod, name string, by podID) {
 		}
 		n.cfg.Logger.Warn("fenced a pod whose volume has a new owner",
 			"namespace", by.Namespace, "pod", other.id.Name, "uid", other.id.UID, "volume", name, "by", by.UID)
-		n.events.tell(other.id, true, "VolumeFenced", fmt.Sprintf("volume %s (Volume %s) now belongs to pod "+
+		n.events.podEvent(other.id, true, "VolumeFenced", fmt.Sprintf("volume %s (Volume %s) now belongs to pod "+
 			"%s (%s), so this pod's mount was aborted", volume, name, by.Name, by.UID))
 	}
 	other.live.Unlock()
@@ -231,7 +231,7 @@ func (n *node) notify(p *pod, e holder.Event) {
 		}
 		n.metrics.remade.Inc()
 		s.served, s.since = false, time.Now() // nobody waits on the new one
-		n.events.tell(p.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s (Volume %s) was remounted because "+
+		n.events.podEvent(p.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s (Volume %s) was remounted because "+
 			"its FUSE connection had closed. Containers that started before the remount get "+
 			"\"transport endpoint is not connected\" until they are restarted", e.Volume, s.name))
 	}

@@ -44,7 +44,7 @@ func (d *podAPI) Pod(context.Context) (authority.Pod, error) {
 		names[v.Volume] = v.Name
 	}
 	p := authority.Pod{Names: names, KeepFree: d.n.space.keepFree()}
-	for _, l := range d.n.lacks() {
+	for _, l := range d.n.limitations() {
 		p.Lacks = append(p.Lacks, l.text)
 	}
 	return p, nil

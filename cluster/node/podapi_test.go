@@ -101,7 +101,7 @@ func TestPodAPI(t *testing.T) {
 }
 
 // TestOffersOfAStranger: what a sidecar brings instead of its descriptor.
-func TestOffersOfAStranger(t *testing.T) {
+func TestInvalidDescriptorOffers(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	r.publishAll(p)
@@ -150,7 +150,7 @@ func (r *rig) send(p *corev1.Pod, line string, fd int) string {
 }
 
 // TestWhatAPodSees: its own directories and socket, nothing of others, and nothing to write but its own directory.
-func TestWhatAPodSees(t *testing.T) {
+func TestPodSeesOnlyItsOwnDirectories(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	other := r.api.pod("default", "db-1", "n1", []string{"data"}, nil)

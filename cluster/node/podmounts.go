@@ -31,20 +31,20 @@ const lockSuffix = ".lock"
 // The folder of the pods' mounts, which pods have as a hostPath (webhook.MountsFolder). Where a container mounts a folder of its volume that is not there,
 // kubelet makes it, with the permissions of the hostPath: everybody's, as an emptyDir's are. So the folder around it is root's alone.
 const (
-	mountsFolder = ".mounts"
-	podsFolder   = "pods"
+	mountsDir = ".mounts"
+	podsDir   = "pods"
 )
 
 // seenByKubelet refuses a node whose kubelet has another folder at ROOT than the runtime. Before the kubelet starts any container of a pod it makes the
 // folder of the pods' mounts there, because the pod has it as a hostPath. Where it is not here, it is in a container of the kubelet's own (Talos), and there it would
 // also look for the mounts, by subPath: programs would write into that container, and lose everything with it.
-func seenByKubelet(root string) error {
+func checkKubeletSharesRoot(root string) error {
 	top, err := host.Root(root)
 	if err != nil {
 		return fmt.Errorf("open the data directory (--root; check that its hostPath is mounted there): %w", err)
 	}
 	defer top.Close()
-	mounts, err := top.Open(mountsFolder + "/" + podsFolder)
+	mounts, err := top.Open(mountsDir + "/" + podsDir)
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the kubelet cannot see the data directory (/var/lib/remora, unless the webhook has "+
 			"another --root) because it runs in its own container, where application writes would be lost; "+
@@ -58,7 +58,7 @@ func seenByKubelet(root string) error {
 }
 
 // openFolder makes or opens a folder of ours, with these permissions: kubelet may have made it, with others.
-func openFolder(in *host.Dir, name string, mode uint32) (*host.Dir, error) {
+func ensureDirMode(in *host.Dir, name string, mode uint32) (*host.Dir, error) {
 	d, err := in.Ensure(name, mode, 0, 0)
 	if err != nil {
 		return nil, err
@@ -77,12 +77,12 @@ func openPodMounts(ctx context.Context, root, uid string) (*podMounts, error) {
 		return nil, fmt.Errorf("open the data directory (--root; check that its hostPath is mounted there): %w", err)
 	}
 	defer top.Close()
-	around, err := openFolder(top, mountsFolder, 0o700)
+	around, err := ensureDirMode(top, mountsDir, 0o700)
 	if err != nil {
 		return nil, err
 	}
 	defer around.Close()
-	mounts, err := openFolder(around, podsFolder, 0o777)
+	mounts, err := ensureDirMode(around, podsDir, 0o777)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func openPodMounts(ctx context.Context, root, uid string) (*podMounts, error) {
 	s := &podMounts{dir: mounts.Path(), uid: uid}
 	s.path = filepath.Join(s.dir, uid)
 	for s.lock == nil {
-		if s.lock, err = take(s.path + lockSuffix); err != nil {
+		if s.lock, err = tryLock(s.path + lockSuffix); err != nil {
 			return nil, err
 		}
 		if s.lock != nil {
@@ -99,7 +99,7 @@ func openPodMounts(ctx context.Context, root, uid string) (*podMounts, error) {
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(firstTry):
+		case <-time.After(minBackoff):
 		}
 	}
 	made, err := mounts.Ensure(uid, 0o755, 0, 0)
@@ -110,7 +110,7 @@ func openPodMounts(ctx context.Context, root, uid string) (*podMounts, error) {
 }
 
 // take locks a file, which it makes; nil if somebody has it, or took it away meanwhile.
-func take(path string) (*os.File, error) {
+func tryLock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func take(path string) (*os.File, error) {
 }
 
 // make mounts the folders of the volumes, if they are not there from a container before.
-func (s *podMounts) make(volumes []string) error {
+func (s *podMounts) mountDirs(volumes []string) error {
 	found, err := host.MountsBelow(s.path)
 	if err != nil {
 		return err
@@ -184,7 +184,7 @@ func (s *podMounts) sweepOnce() error {
 		if uid == s.uid || !podUID.MatchString(uid) {
 			continue
 		}
-		lock, err := take(path)
+		lock, err := tryLock(path)
 		if err != nil || lock == nil {
 			errs = append(errs, err)
 			continue

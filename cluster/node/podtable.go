@@ -97,7 +97,7 @@ func (t *podTable) unserved(hangBudget time.Duration) int {
 }
 
 // shown tells whether a pod on this node is shown the directory. Of a pod that was deleted by force the kubelet may not have unpublished it yet.
-func (t *podTable) shown(namespace, disk string) bool {
+func (t *podTable) usesDisk(namespace, disk string) bool {
 	for _, p := range t.allPods() {
 		if p.id.Namespace != namespace {
 			continue

@@ -26,7 +26,7 @@ func (n *node) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRe
 	if err := n.publish(ctx, p, q); err != nil {
 		var why *refusal
 		if errors.As(err, &why) {
-			n.events.tell(q.pod, true, why.reason, status.Convert(why.err).Message())
+			n.events.podEvent(q.pod, true, why.reason, status.Convert(why.err).Message())
 		}
 		return nil, err
 	}
@@ -38,30 +38,30 @@ func (n *node) publish(ctx context.Context, p *pod, q request) error {
 	if done, err := p.published(q); done || err != nil {
 		return err
 	}
-	if err := able(); err != nil {
+	if err := checkKernel(); err != nil {
 		return err
 	}
 	a := p.admission.Load()
 	if a == nil {
 		var err error
-		if a, err = n.admitter.admitNext(ctx, q.pod); err != nil {
+		if a, err = n.admitter.admitWithRetry(ctx, q.pod); err != nil {
 			return err
 		}
 		p.admission.Store(a)
 	}
-	place, err := n.place(q.target)
+	mountPoint, err := n.prepareTarget(q.target)
 	if err != nil {
 		return err
 	}
-	defer place.Close()
+	defer mountPoint.Close()
 	if q.kind == KindLocal {
-		return n.publishLocal(p, q, a, place)
+		return n.publishLocal(p, q, a, mountPoint)
 	}
 	if err := n.serve(p); err != nil {
 		return status.Errorf(codes.Internal, "listen on the pod's sidecar socket: %v", err)
 	}
 	if q.kind == KindDisks {
-		return n.publishDisks(p, q, a, place)
+		return n.publishDisks(p, q, a, mountPoint)
 	}
 	return n.publishMount(p, q, a)
 }
@@ -82,7 +82,7 @@ func (p *pod) published(q request) (bool, error) {
 }
 
 // place opens the target directory, made if need be, with nothing mounted on it.
-func (n *node) place(t target) (*host.Dir, error) {
+func (n *node) prepareTarget(t target) (*host.Dir, error) {
 	if err := n.clear(t.path); err != nil {
 		return nil, status.Errorf(codes.Internal, "remove leftover mounts at the target path: %v", err)
 	}
@@ -102,7 +102,7 @@ func (n *node) place(t target) (*host.Dir, error) {
 		return nil, status.Errorf(codes.Internal, "open the target path: %v", err)
 	}
 	defer parent.Close()
-	d, err := parent.Ensure(lastName, 0o750, 0, 0)
+	d, err := parent.Ensure(targetName, 0o750, 0, 0)
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "open the target path: %v", err)
 	}
@@ -146,14 +146,14 @@ func (n *node) publishMount(p *pod, q request, a *admission) error {
 
 // showFlags are those of what shows a pod its disks: read-only, unless the container runtime has to label it. Then it is only root's to change,
 // which the sidecar is not.
-func (n *node) showFlags() host.Flags {
+func (n *node) treeFlags() host.Flags {
 	if n.cfg.SELinux && !n.cfg.privileged { // that is in the container already
 		return 0
 	}
 	return host.ReadOnly
 }
 
-func (n *node) publishDisks(p *pod, q request, a *admission, place *host.Dir) error {
+func (n *node) publishDisks(p *pod, q request, a *admission, mountPoint *host.Dir) error {
 	trees, err := n.disks.openDisks(q.pod, a)
 	if err != nil {
 		return err
@@ -163,8 +163,8 @@ func (n *node) publishDisks(p *pod, q request, a *admission, place *host.Dir) er
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
-	trees = append(trees, host.Tree{Name: "run", Dir: run, Flags: n.showFlags() | host.NoSUID | host.NoDev | host.NoExec})
-	if err := host.Show(place, trees, n.showFlags()); err != nil {
+	trees = append(trees, host.Tree{Name: "run", Dir: run, Flags: n.treeFlags() | host.NoSUID | host.NoDev | host.NoExec})
+	if err := host.MountTrees(mountPoint, trees, n.treeFlags()); err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
 	p.disks = q.target.path
@@ -172,7 +172,7 @@ func (n *node) publishDisks(p *pod, q request, a *admission, place *host.Dir) er
 		p.disks = ""
 		return status.Error(codes.Internal, errors.Join(err, host.Detach(q.target.path)).Error())
 	}
-	n.tellLacks(q.pod)
+	n.reportLimitations(q.pod)
 	n.cfg.Logger.Info("published disk directories", "namespace", q.pod.Namespace, "pod", q.pod.Name, "disks", a.disks())
 	return nil
 }
@@ -224,5 +224,5 @@ func (n *node) removeTarget(t target) error {
 		return fmt.Errorf("open the target path: %w", err)
 	}
 	defer parent.Close()
-	return errors.Join(parent.Remove(block.BackingDir(lastName)), parent.Remove(lastName))
+	return errors.Join(parent.Remove(block.BackingDir(targetName)), parent.Remove(targetName))
 }

@@ -19,9 +19,9 @@ type registrar struct {
 
 	cfg        *Config
 	registered atomic.Bool           // drives /readyz; Hold sets it once its pod has its volumes
-	taken      atomic.Bool           // a registration has succeeded since the last rejection
+	succeeded  atomic.Bool           // a registration has succeeded since the last rejection
 	refused    atomic.Pointer[error] // the kubelet's last rejection
-	again      chan struct{}         // signaled after each rejection
+	rejected   chan struct{}         // signaled after each rejection
 }
 
 // GetInfo tells the kubelet where the driver is.
@@ -33,14 +33,14 @@ func (r *registrar) GetInfo(context.Context, *registration.InfoRequest) (*regist
 func (r *registrar) NotifyRegistrationStatus(_ context.Context, s *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
 	r.registered.Store(s.GetPluginRegistered())
 	if s.GetPluginRegistered() {
-		r.taken.Store(true)
+		r.succeeded.Store(true)
 		r.cfg.Logger.Info("the kubelet has registered the driver")
 		return &registration.RegistrationStatusResponse{}, nil
 	}
 	why := errors.New(s.GetError())
 	r.refused.Store(&why)
 	select {
-	case r.again <- struct{}{}:
+	case r.rejected <- struct{}{}:
 	default:
 	}
 	return &registration.RegistrationStatusResponse{}, nil
@@ -48,15 +48,15 @@ func (r *registrar) NotifyRegistrationStatus(_ context.Context, s *registration.
 
 // register shows the kubelet a socket, and a new one whenever it has refused the driver: it may just be starting, or the API server be away.
 // After Config.Registration without a success it gives up.
-func (r *registrar) register(ctx context.Context) error {
-	pause, since := firstTry, time.Now()
+func (r *registrar) run(ctx context.Context) error {
+	pause, since := minBackoff, time.Now()
 	for {
-		err := r.showRegistrar(ctx)
+		err := r.serveOnce(ctx)
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		if r.taken.Swap(false) {
-			pause, since = firstTry, time.Now()
+		if r.succeeded.Swap(false) {
+			pause, since = minBackoff, time.Now()
 		}
 		why := *r.refused.Load()
 		if time.Since(since) > r.cfg.Registration {
@@ -68,13 +68,13 @@ func (r *registrar) register(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-time.After(pause):
-			pause = min(2*pause, longestTry)
+			pause = min(2*pause, maxBackoff)
 		}
 	}
 }
 
 // showRegistrar answers on one socket until the kubelet has refused the driver or ctx ends.
-func (r *registrar) showRegistrar(ctx context.Context) error {
+func (r *registrar) serveOnce(ctx context.Context) error {
 	l, err := holder.Listen(r.cfg.registrySocket())
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (r *registrar) showRegistrar(ctx context.Context) error {
 	case err := <-ended:
 		return err
 	case <-ctx.Done():
-	case <-r.again:
+	case <-r.rejected:
 	}
 	server.GracefulStop()
 	return <-ended

@@ -29,11 +29,11 @@ type replicaDeleter struct {
 }
 
 // obey looks for orders until ctx ends.
-func (d *replicaDeleter) obey(ctx context.Context) {
+func (d *replicaDeleter) run(ctx context.Context) {
 	tick := time.NewTicker(d.cfg.Orders)
 	defer tick.Stop()
 	for {
-		if err := d.deleteOrdered(ctx); err != nil && ctx.Err() == nil {
+		if err := d.deleteRequested(ctx); err != nil && ctx.Err() == nil {
 			d.cfg.Logger.Warn("cannot delete the requested replicas, retrying", "err", err)
 		}
 		select {
@@ -45,7 +45,7 @@ func (d *replicaDeleter) obey(ctx context.Context) {
 }
 
 // order is one of a replica on this node.
-type order struct {
+type deleteRequest struct {
 	volume  *v1alpha1.VolumeObject
 	replica string
 	disk    string // directory of the tenant
@@ -57,32 +57,32 @@ type order struct {
 //  1. Nobody uses the directory: no pod that lives owns one of its Volumes, and none on this node is shown it.
 //  2. The Volumes become Deleted, by compare-and-swap: no pod can claim one any more, and a pod that did so just now lets the step fail.
 //  3. The directory goes, and with it the order.
-func (d *replicaDeleter) deleteOrdered(ctx context.Context) error {
+func (d *replicaDeleter) deleteRequested(ctx context.Context) error {
 	all, err := d.cfg.API.LabelledVolumes(ctx, labelDelete)
 	if err != nil {
 		return err
 	}
-	byDisk := map[string][]order{}
+	byDisk := map[string][]deleteRequest{}
 	for i := range all {
 		o := &all[i]
-		m, why := d.orderedMember(o)
+		m, why := d.requestedMember(o)
 		if why != "" {
-			d.events.tellVolume(o, "ReplicaNotDeleted", why)
+			d.events.volumeEvent(o, "ReplicaNotDeleted", why)
 		}
 		if m != nil && why == "" {
 			key := o.Namespace + "/" + m.Disk
-			byDisk[key] = append(byDisk[key], order{o, m.Replica, m.Disk})
+			byDisk[key] = append(byDisk[key], deleteRequest{o, m.Replica, m.Disk})
 		}
 	}
 	var errs []error
-	for _, orders := range byDisk {
-		why, err := d.deleteDisk(ctx, orders)
+	for _, requests := range byDisk {
+		why, err := d.deleteDisk(ctx, requests)
 		if err != nil {
 			errs = append(errs, err)
 		}
-		for _, o := range orders {
+		for _, o := range requests {
 			if why != "" {
-				d.events.tellVolume(o.volume, "ReplicaNotDeleted", why)
+				d.events.volumeEvent(o.volume, "ReplicaNotDeleted", why)
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func (d *replicaDeleter) deleteOrdered(ctx context.Context) error {
 }
 
 // orderedMember is the member that the order names, if it is on this node; nil and a reason if nobody can obey it.
-func (d *replicaDeleter) orderedMember(o *v1alpha1.VolumeObject) (*v1alpha1.Member, string) {
+func (d *replicaDeleter) requestedMember(o *v1alpha1.VolumeObject) (*v1alpha1.Member, string) {
 	id := o.Labels[labelDelete]
 	if !slices.ContainsFunc(o.Status.Members, func(m v1alpha1.Member) bool { return m.Node == d.cfg.Node }) {
 		return nil, ""
@@ -110,31 +110,31 @@ func (d *replicaDeleter) orderedMember(o *v1alpha1.VolumeObject) (*v1alpha1.Memb
 }
 
 // deleteDisk deletes one directory and says why not, if somebody uses it.
-func (d *replicaDeleter) deleteDisk(ctx context.Context, orders []order) (why string, err error) {
-	namespace, disk := orders[0].volume.Namespace, orders[0].disk
+func (d *replicaDeleter) deleteDisk(ctx context.Context, requests []deleteRequest) (why string, err error) {
+	namespace, disk := requests[0].volume.Namespace, requests[0].disk
 	tenant, err := d.disks.tenantDir(namespace, true)
 	if err != nil {
 		return "", err
 	}
 	defer tenant.Close()
-	if why, err := d.inUse(ctx, tenant, orders); why != "" || err != nil {
+	if why, err := d.inUse(ctx, tenant, requests); why != "" || err != nil {
 		return why, err
 	}
-	for i := range orders {
-		if err := d.markDeleted(ctx, &orders[i]); err != nil {
+	for i := range requests {
+		if err := d.markDeleted(ctx, &requests[i]); err != nil {
 			return "", err
 		}
 	}
-	if d.pods.shown(namespace, disk) { // claimed before the mark, and published since
+	if d.pods.usesDisk(namespace, disk) { // claimed before the mark, and published since
 		return "a pod on this node has just mounted the disk directory", nil
 	}
 	if err := errors.Join(tenant.RemoveAll(disk), tenant.Sync()); err != nil {
 		return "", fmt.Errorf("delete %s/%s: %w", tenant.Path(), disk, err)
 	}
-	for _, o := range orders {
+	for _, o := range requests {
 		d.cfg.Logger.Info("deleted a replica on request",
 			"namespace", namespace, "volume", o.volume.Name, "replica", o.replica, "disk", disk)
-		d.events.tellVolume(o.volume, "ReplicaDeleted",
+		d.events.volumeEvent(o.volume, "ReplicaDeleted",
 			fmt.Sprintf("replica %s in disk directory %s on node %s was deleted on request", o.replica, disk, d.cfg.Node))
 		v := o.volume.Volume()
 		v.Members, v.AssignedNode, v.AssignedDisk = nil, "", ""
@@ -149,9 +149,9 @@ func (d *replicaDeleter) deleteDisk(ctx context.Context, orders []order) (why st
 }
 
 // inUse tells who uses the directory or what is in it that no order names.
-func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, orders []order) (string, error) {
-	for _, o := range orders {
-		owner, err := livingOwner(ctx, d.cfg.API, podID{Namespace: o.volume.Namespace}, o.volume)
+func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, requests []deleteRequest) (string, error) {
+	for _, o := range requests {
+		owner, err := liveOwner(ctx, d.cfg.API, podID{Namespace: o.volume.Namespace}, o.volume)
 		if err != nil {
 			return "", err
 		}
@@ -159,19 +159,19 @@ func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, orders []o
 			return fmt.Sprintf("pod %s still uses Volume %s", o.volume.Status.OwnerPod, o.volume.Name), nil
 		}
 	}
-	if d.pods.shown(orders[0].volume.Namespace, orders[0].disk) {
+	if d.pods.usesDisk(requests[0].volume.Namespace, requests[0].disk) {
 		return "a pod on this node still has the disk directory mounted", nil
 	}
-	if localName.MatchString(orders[0].disk) {
+	if localName.MatchString(requests[0].disk) {
 		return "", nil
 	}
-	replicas, err := tenant.Names(orders[0].disk + "/replicas")
+	replicas, err := tenant.Names(requests[0].disk + "/replicas")
 	if err != nil {
 		return "", err
 	}
 	var others []string
 	for _, name := range replicas {
-		if replicaID.MatchString(name) && !slices.ContainsFunc(orders, func(o order) bool { return o.replica == name }) {
+		if replicaID.MatchString(name) && !slices.ContainsFunc(requests, func(o deleteRequest) bool { return o.replica == name }) {
 			others = append(others, name)
 		}
 	}
@@ -183,7 +183,7 @@ func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, orders []o
 }
 
 // markDeleted lets no pod claim the Volume any more.
-func (d *replicaDeleter) markDeleted(ctx context.Context, o *order) error {
+func (d *replicaDeleter) markDeleted(ctx context.Context, o *deleteRequest) error {
 	if o.volume.Status.Phase == v1alpha1.VolumeDeleted {
 		return nil // an earlier try
 	}

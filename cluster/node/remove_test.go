@@ -16,7 +16,7 @@ import (
 )
 
 // order labels a Volume, as an administrator does.
-func (r *rig) order(name, replica string) {
+func (r *rig) requestDeletion(name, replica string) {
 	r.t.Helper()
 	o := r.api.volume("default", name)
 	if o.Labels == nil {
@@ -58,9 +58,9 @@ func TestDeleteReplica(t *testing.T) {
 		require.Equal(t, v1alpha1.VolumeReady, r.api.volume("default", volume).Status.Phase)
 	}
 
-	r.order("data-db-0", "0123456789abcdef")
+	r.requestDeletion("data-db-0", "0123456789abcdef")
 	why("data-db-0", 1) // another replica's ID
-	r.order("data-db-0", replica)
+	r.requestDeletion("data-db-0", replica)
 	why("data-db-0", 2) // the pod's sidecar has the directory still
 	s.end(syscall.SIGTERM)
 	r.unpublish(p, "data", "logs", "remora-disks")
@@ -71,7 +71,7 @@ func TestDeleteReplica(t *testing.T) {
 		o.Status.OwnerUID = string(owner.UID)
 		r.api.put(volumePath("default", name), o)
 	}
-	r.order("logs-db-0", logs)
+	r.requestDeletion("logs-db-0", logs)
 	why("logs-db-0", 1) // its owner lives
 	r.api.remove(podPath("default", "db-0"))
 

@@ -87,7 +87,7 @@ func TestLostConnection(t *testing.T) {
 	s := r.sidecar(p)
 	file := filepath.Join(r.target(p, "data"), "file")
 	writer := r.program(file)
-	r.eventually("the state file records the mount as served", func() bool { return r.stateSays(p, `"served": true`) })
+	r.eventually("the state file records the mount as served", func() bool { return r.stateContains(p, `"served": true`) })
 	r.plugin.kill()
 	s.kill()
 	require.Error(t, writer.wait())
@@ -127,7 +127,7 @@ func TestHangBudgetOutlivesThePlugin(t *testing.T) {
 	r.publishAll(p)
 	s := r.sidecar(p)
 	writer := r.program(filepath.Join(r.target(p, "data"), "file"))
-	r.eventually("the state file records the mount as served", func() bool { return r.stateSays(p, `"served": true`) })
+	r.eventually("the state file records the mount as served", func() bool { return r.stateContains(p, `"served": true`) })
 	require.NoError(t, s.Process.Signal(syscall.SIGSTOP)) // it has the descriptor, and never brings it
 	r.plugin.kill()
 	r.start()
@@ -164,14 +164,14 @@ func TestEndedPod(t *testing.T) {
 		r.publishAll(p)
 		s := r.sidecar(p)
 		writer := r.program(filepath.Join(r.target(p, "data"), "file"))
-		says := func(sidecar, app corev1.ContainerState) {
+		report := func(sidecar, app corev1.ContainerState) {
 			now := p.DeepCopy()
 			end(now)
 			now.Status.InitContainerStatuses = []corev1.ContainerStatus{{Name: "remora", State: sidecar}}
 			now.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "app", State: app}}
 			r.api.put(podPath("default", name), now)
 		}
-		says(terminated, running)
+		report(terminated, running)
 		s.kill()
 		asked := r.api.gets(podPath("default", name))
 		r.eventually("the plugin has read the pod twice", func() bool { return r.api.gets(podPath("default", name)) > asked+1 })
@@ -179,7 +179,7 @@ func TestEndedPod(t *testing.T) {
 		r.serves(p, 2)
 		writer.progress()
 		s.kill()
-		says(terminated, terminated)
+		report(terminated, terminated)
 		require.Error(t, writer.wait(), "the writer fails without waiting for the hang budget")
 		r.unpublish(p, "data", "remora-disks")
 		require.Empty(t, r.mounts())
@@ -188,13 +188,13 @@ func TestEndedPod(t *testing.T) {
 }
 
 // TestAPIServerAway: the plugin and what runs need it for nothing; a sidecar that starts waits for it.
-func TestAPIServerAway(t *testing.T) {
+func TestAPIServerUnavailable(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	r.publishAll(p)
 	s := r.sidecar(p)
 	writer := r.program(filepath.Join(r.target(p, "data"), "file"))
-	r.api.setAway(true)
+	r.api.setUnavailable(true)
 	r.plugin.kill()
 	r.start()
 	r.serves(p, 1)
@@ -202,7 +202,7 @@ func TestAPIServerAway(t *testing.T) {
 	s.kill()
 	r.sidecar(p)
 	r.eventually("the sidecar has retried its request", func() bool { return r.metric(`remora_node_sidecar_requests_total{op="get"}`) > 1 })
-	r.api.setAway(false)
+	r.api.setUnavailable(false)
 	r.serves(p, 2)
 	writer.progress()
 	writer.finish()

@@ -38,7 +38,7 @@ const (
 )
 
 // age makes openat2(2) fail with ENOSYS in this process.
-func age() error {
+func disableOpenat2() error {
 	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the call's number
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_OPENAT2, Jf: 1},
 		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)},
@@ -88,7 +88,7 @@ func TestMain(m *testing.M) {
 
 func plugin(ctx context.Context, log *slog.Logger) error {
 	if os.Getenv(oldVariable) != "" {
-		if err := age(); err != nil {
+		if err := disableOpenat2(); err != nil {
 			return err
 		}
 	}

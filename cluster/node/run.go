@@ -53,7 +53,7 @@ func newNode(ctx context.Context, cfg Config) *node {
 	n.disks = &diskDirs{cfg: &n.cfg, metrics: n.metrics, spare: map[spareKey][]string{}, made: map[string]bool{}}
 	n.admitter = &admitter{cfg: &n.cfg, events: n.events, disks: n.disks, quit: make(chan struct{})}
 	n.deleter = &replicaDeleter{cfg: &n.cfg, events: n.events, disks: n.disks, pods: n.pods}
-	n.registrar = &registrar{cfg: &n.cfg, again: make(chan struct{}, 1)}
+	n.registrar = &registrar{cfg: &n.cfg, rejected: make(chan struct{}, 1)}
 	return n
 }
 
@@ -71,15 +71,15 @@ func Run(ctx context.Context, cfg Config) error {
 	socketsCtx, stopSockets := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopSockets()
 	n := newNode(socketsCtx, cfg)
-	n.space.recallEviction()
+	n.space.loadThresholds()
 	if err := n.openCopies(); err != nil {
 		return err
 	}
 	n.background.Go(func() { n.watch(socketsCtx) })
-	n.background.Go(func() { n.events.tellAll(socketsCtx) })
-	obeying, stopObeying := context.WithCancel(ctx)
-	defer stopObeying()
-	n.background.Go(func() { n.deleter.obey(obeying) })
+	n.background.Go(func() { n.events.run(socketsCtx) })
+	deleterCtx, stopDeleter := context.WithCancel(ctx)
+	defer stopDeleter()
+	n.background.Go(func() { n.deleter.run(deleterCtx) })
 	if err := n.recover(); err != nil {
 		return err
 	}
@@ -90,22 +90,22 @@ func Run(ctx context.Context, cfg Config) error {
 			}
 		})
 	}
-	n.space.learnEviction(ctx)
-	n.background.Go(func() { n.space.watchEviction(socketsCtx) })
-	err = n.answer(ctx)
-	stopObeying()
+	n.space.refreshThresholds(ctx)
+	n.background.Go(func() { n.space.run(socketsCtx) })
+	err = n.serveKubelet(ctx)
+	stopDeleter()
 	if err == nil {
 		n.linger()
 	}
 	n.drainDisks()
 	stopSockets()
-	n.letGo()
+	n.releaseMounts()
 	n.background.Wait()
 	return err
 }
 
 // answer serves the kubelet until ctx ends or something breaks.
-func (n *node) answer(ctx context.Context) error {
+func (n *node) serveKubelet(ctx context.Context) error {
 	stopHTTP, err := n.listenHTTP()
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ func (n *node) answer(ctx context.Context) error {
 	})
 	registering, stopRegistering := context.WithCancel(ctx)
 	served.Go(func() { // the kubelet calls the driver as soon as it sees this
-		if err := n.registrar.register(registering); err != nil {
+		if err := n.registrar.run(registering); err != nil {
 			n.fail(err)
 		}
 	})
@@ -162,7 +162,7 @@ func (n *node) linger() {
 }
 
 // letGo closes the sockets and gives the descriptors away. The mounts stay for a successor.
-func (n *node) letGo() {
+func (n *node) releaseMounts() {
 	for _, p := range n.pods.allPods() {
 		p.mu.Lock()
 		if p.stop != nil {

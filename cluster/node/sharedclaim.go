@@ -26,7 +26,7 @@ func (ad *admitter) checkSharedClaim(ctx context.Context, id claimant, volume, n
 	var all v1alpha1.VolumeObjectList
 	path := "/apis/" + v1alpha1.APIVersion + "/namespaces/" + id.Namespace + "/" + v1alpha1.VolumeResource
 	if _, err := ad.cfg.API.Read(ctx, path, &all); err != nil {
-		return away("list the Volumes of the namespace", err)
+		return unavailable("list the Volumes of the namespace", err)
 	}
 	for i := range all.Items {
 		other := &all.Items[i]
@@ -40,7 +40,7 @@ func (ad *admitter) checkSharedClaim(ctx context.Context, id claimant, volume, n
 			continue
 		}
 		if other.Status.Phase == v1alpha1.VolumePending { // it has no data, so it counts only while it has a pod
-			if owner, err := livingOwner(ctx, ad.cfg.API, id.podID, other); err != nil {
+			if owner, err := liveOwner(ctx, ad.cfg.API, id.podID, other); err != nil {
 				return err
 			} else if owner == nil {
 				continue
@@ -61,7 +61,7 @@ func (ad *admitter) inferClaim(ctx context.Context, o *v1alpha1.VolumeObject) er
 	if errors.Is(err, kube.ErrNotFound) {
 		return nil
 	} else if err != nil {
-		return away("read pod "+o.Status.OwnerPod, err)
+		return unavailable("read pod "+o.Status.OwnerPod, err)
 	}
 	if string(pod.UID) == o.Status.OwnerUID {
 		recordClaim(o, spec.ReplacedClaims(&pod.ObjectMeta)[o.Labels[spec.Domain+"/volume"]])

@@ -85,7 +85,7 @@ func TestNextPodTakesARaisedSize(t *testing.T) {
 	r.changeVolume("data-db", func(o *v1alpha1.VolumeObject) { o.Spec.Size = 3 << 30 })
 	p, err := start("1073741824")
 	require.NoError(t, err)
-	require.True(t, r.stateSays(p, "3221225472"), "the quota and a block volume's disk get this size")
+	require.True(t, r.stateContains(p, "3221225472"), "the quota and a block volume's disk get this size")
 	require.EqualValues(t, 3<<30, r.api.volume("default", "data-db").Spec.Size)
 
 	_, err = start("536870912")

@@ -45,7 +45,7 @@ type target struct {
 }
 
 // lastName is the target's own name below its parent.
-const lastName = "mount"
+const targetName = "mount"
 
 var podUID = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z-]{0,127}$`)
 
@@ -58,7 +58,7 @@ func (c *Config) parseTarget(path string) (target, error) {
 		return bad("is not below the kubelet's directory " + c.KubeletDir + "; set --kubelet-dir to the kubelet's --root-dir")
 	}
 	parts := strings.Split(rel, "/")
-	if len(parts) != 6 || parts[0] != "pods" || parts[2] != "volumes" || parts[3] != "kubernetes.io~csi" || parts[5] != lastName {
+	if len(parts) != 6 || parts[0] != "pods" || parts[2] != "volumes" || parts[3] != "kubernetes.io~csi" || parts[5] != targetName {
 		return bad("is not pods/<uid>/volumes/kubernetes.io~csi/<volume>/mount")
 	}
 	if !podUID.MatchString(parts[1]) {

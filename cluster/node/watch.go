@@ -43,7 +43,7 @@ func (n *node) watchPod(ctx context.Context, p *pod) {
 		}
 		switch {
 		case p.ended:
-			n.close(p, s)
+			n.closeExited(p, s)
 		case waited > budget:
 			n.abort(p, volume, s, waited)
 		default:
@@ -54,7 +54,7 @@ func (n *node) watchPod(ctx context.Context, p *pod) {
 	p.asking = p.asking || ask
 	p.live.Unlock()
 	if ask {
-		n.background.Go(func() { n.findEnding(ctx, p) })
+		n.background.Go(func() { n.pollTermination(ctx, p) })
 	}
 	if dirty && p.mu.TryLock() { // otherwise at the next tick
 		if !p.gone {
@@ -75,7 +75,7 @@ func (n *node) abort(p *pod, volume string, s *serving, waited time.Duration) {
 	}
 	n.cfg.Logger.Warn("aborted a mount after waiting too long for its sidecar",
 		"namespace", p.id.Namespace, "pod", p.id.Name, "volume", s.name, "waited", waited, "ending", p.ending)
-	n.events.tell(p.id, true, "VolumeAborted", fmt.Sprintf("volume %s (Volume %s) was aborted because no sidecar "+
+	n.events.podEvent(p.id, true, "VolumeAborted", fmt.Sprintf("volume %s (Volume %s) was aborted because no sidecar "+
 		"has served it for %v. Applications now get I/O errors instead of blocking; when the sidecar "+
 		"(container %s) is running again, restart the containers that use the volume",
 		volume, s.name, waited.Round(time.Second), sidecarName))
@@ -83,7 +83,7 @@ func (n *node) abort(p *pod, volume string, s *serving, waited time.Duration) {
 
 // close ends the connection of a mount that nobody is left to wait on but kubelet, which looks at the mounts of subPaths before it takes them
 // away. p.live is held.
-func (n *node) close(p *pod, s *serving) {
+func (n *node) closeExited(p *pod, s *serving) {
 	s.aborted = true
 	if err := s.mount.Abort(); err != nil {
 		n.cfg.Logger.Error("cannot abort a mount", "volume", s.name, "err", err)
@@ -94,9 +94,9 @@ func (n *node) close(p *pod, s *serving) {
 
 // findEnding asks whether a pod with an unserved mount is ending: then no sidecar comes back, and a program that waits on the mount cannot even
 // be killed. It asks until the pod has ended.
-func (n *node) findEnding(ctx context.Context, p *pod) {
+func (n *node) pollTermination(ctx context.Context, p *pod) {
 	pod, err := n.cfg.API.Pod(ctx, p.id.Namespace, p.id.Name)
-	ending, ended := fate(pod, err, p.id.UID)
+	ending, ended := terminationState(pod, err, p.id.UID)
 	pause := n.cfg.EndBudget / 5 // not more often than is of use
 	if ending {
 		pause = min(pause, 200*time.Millisecond)
@@ -113,7 +113,7 @@ func (n *node) findEnding(ctx context.Context, p *pod) {
 }
 
 // fate says whether the pod of this UID is ending, for good, and whether none of its containers runs any more.
-func fate(pod *corev1.Pod, err error, uid string) (ending, ended bool) {
+func terminationState(pod *corev1.Pod, err error, uid string) (ending, ended bool) {
 	switch {
 	case errors.Is(err, kube.ErrNotFound):
 		return true, false // deleted by force, it may run on for a while

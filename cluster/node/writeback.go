@@ -100,7 +100,7 @@ func (n *node) abortStalled(p *pod, volume string, s *serving, stalled error) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 	defer cancel()
-	n.events.tellNow(ctx, p.id, "VolumeAborted", "volume "+volume+" (Volume "+s.name+") was aborted because its disk "+
+	n.events.podWarningSync(ctx, p.id, "VolumeAborted", "volume "+volume+" (Volume "+s.name+") was aborted because its disk "+
 		"stopped responding while the node plugin was shutting down. Synced data is intact; "+
 		"restart the containers that use the volume")
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // judgeOrphan notes since when a volume that goes with its workload has none.
-func (p *pass) judgeOrphan(o *v1alpha1.VolumeObject) {
+func (p *pass) updateOrphaned(o *v1alpha1.VolumeObject) {
 	deletes := p.Reclaim(o) == v1alpha1.ReclaimDelete
 	if deletes {
 		volume.Protect(o)
@@ -32,7 +32,7 @@ func (p *pass) judgeOrphan(o *v1alpha1.VolumeObject) {
 }
 
 // judgeDeletion takes a volume's next step towards its end; false if there is none.
-func (p *pass) judgeDeletion(o *v1alpha1.VolumeObject) bool {
+func (p *pass) reconcileDeletion(o *v1alpha1.VolumeObject) bool {
 	if o.DeletionTimestamp == nil {
 		c := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionOrphaned)
 		due := c != nil && p.Orphans[o.UID] && p.owner(o) == nil && p.Now.Sub(c.LastTransitionTime.Time) >= p.keepFor(o)
@@ -50,7 +50,7 @@ func (p *pass) judgeDeletion(o *v1alpha1.VolumeObject) bool {
 	case p.Uninstalling: // no record, so no data goes; and the nodes make the object again when they can
 		p.do(Update, released, Event{})
 	case p.owner(o) != nil:
-		p.do(Tell, o, warning("DeletionWaits",
+		p.do(Notify, o, warning("DeletionWaits",
 			"the volume is in use by pod %s and will be deleted after that pod", o.Status.OwnerPod))
 		return false
 	case !slices.ContainsFunc(p.Tombstones, func(m *corev1.ConfigMap) bool { return m.Name == record.Name }):
@@ -64,11 +64,11 @@ func (p *pass) judgeDeletion(o *v1alpha1.VolumeObject) bool {
 }
 
 // judgeTombstones lets the data of deleted volumes go, and then their keys.
-func (p *pass) judgeTombstones() {
+func (p *pass) reconcileTombstones() {
 	tombstones, uses := map[*corev1.ConfigMap]volume.Tombstone{}, map[string]int{}
 	for _, m := range p.Tombstones {
 		if t, err := volume.ParseTombstone(m); err != nil {
-			p.do(Tell, m, warning("Unreadable", "cannot parse this tombstone, so no data is deleted for it: %v", err))
+			p.do(Notify, m, warning("Unreadable", "cannot parse this tombstone, so no data is deleted for it: %v", err))
 		} else {
 			tombstones[m] = t
 			uses[t.Volume.ID()]++
@@ -91,7 +91,7 @@ func (p *pass) judgeTombstones() {
 			if t.Purge = p.Now.After(t.Until); t.Purge {
 				p.do(Update, t.ConfigMap(m.ResourceVersion), Event{})
 			} else {
-				p.tellSuccessor(t)
+				p.warnSuccessor(t)
 			}
 		case slices.ContainsFunc(volume.Concerned(t.Volume), keeps):
 		case uses[t.Volume.ID()] > 1, p.Classes[t.Volume.Spec.Class].Bucket.URL != "": // snapshots need the key, too
@@ -103,10 +103,10 @@ func (p *pass) judgeTombstones() {
 }
 
 // tellSuccessor warns whoever finds an empty volume under the name of a deleted one.
-func (p *pass) tellSuccessor(t volume.Tombstone) {
+func (p *pass) warnSuccessor(t volume.Tombstone) {
 	for _, o := range p.Volumes {
 		if o.Name == t.Volume.Name && o.Namespace == t.Volume.Namespace {
-			p.do(Tell, o, warning("DeletedVolumeKept", "an earlier volume with this name was deleted, and its data is "+
+			p.do(Notify, o, warning("DeletedVolumeKept", "an earlier volume with this name was deleted, and its data is "+
 				"kept until %s. To recover it: save any data in this volume, stop the workload, delete this Volume, "+
 				"and run kubectl remora undelete -n %s %s",
 				t.Until.UTC().Format(time.RFC3339), o.Namespace, t.Volume.ID()))

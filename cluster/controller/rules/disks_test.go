@@ -40,11 +40,11 @@ func TestAPodIsNotMovedOffASlowDisk(t *testing.T) {
 // depends on it accepts no writes.
 func TestAFullReplicaDoesNotAllowADrain(t *testing.T) {
 	w := newWorld(t, 3)
-	w.says["n3"] = fullReplica()
+	w.reports["n3"] = fullReplica()
 	w.run(time.Second)
 	require.Len(t, w.Blocking("n2"), 1)
 	require.Empty(t, w.Blocking("n3"))
-	w.says["n2"] = fullReplica()
+	w.reports["n2"] = fullReplica()
 	w.run(time.Second)
 	require.Empty(t, w.Blocking("n2"), "writes fail already, and the drain may be what frees space")
 }

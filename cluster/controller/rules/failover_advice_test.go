@@ -21,13 +21,13 @@ func TestForceDeletionIsAdvisedOnlyWhereItMovesThePod(t *testing.T) {
 		"failover: never": {never, "--force", "manifest"},
 		"a bare pod":      {func(w *world) { w.Pods[0].OwnerReferences = nil }, "save the pod's manifest", "doctor"},
 		"DaemonSet pod":   {func(w *world) { w.Pods[0].OwnerReferences[0].Kind = "DaemonSet" }, "Bring the node back", "--force"},
-		"no quorum":       {func(w *world) { w.says["n2"] = replica(status.Syncing) }, "doctor", "--force"},
+		"no quorum":       {func(w *world) { w.reports["n2"] = replica(status.Syncing) }, "doctor", "--force"},
 	} {
 		w := newWorld(t, 3)
 		c.change(w)
 		w.switchOff("n1")
 		require.Contains(t, w.run(time.Minute), "PodNotFailedOver", name)
-		for e := range w.told {
+		for e := range w.reported {
 			if e.Reason == "PodNotFailedOver" {
 				require.Contains(t, e.Message, c.has, name)
 				require.NotContains(t, e.Message, c.lacks, name)

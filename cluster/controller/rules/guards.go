@@ -78,25 +78,25 @@ func (p *pass) guardNodes() {
 	if owner == nil || p.Self == nil {
 		return
 	}
-	hasCopies := map[string]bool{}
+	hasReplicas := map[string]bool{}
 	for _, o := range p.Volumes {
 		for _, m := range o.Status.Members {
-			hasCopies[m.Node] = hasCopies[m.Node] || !m.Lost && guarded(new(o.Volume()))
+			hasReplicas[m.Node] = hasReplicas[m.Node] || !m.Lost && guarded(new(o.Volume()))
 		}
 	}
 	var mayGo, stay []*corev1.Pod
 	for _, node := range slices.Sorted(maps.Keys(p.Nodes)) {
 		switch guard, cordoned := p.guard(node), p.Nodes[node].cordoned(); {
 		case guard == nil:
-			if hasCopies[node] && !cordoned {
+			if hasReplicas[node] && !cordoned {
 				p.do(Create, p.newGuard(node, owner), Event{})
 			}
-		case !hasCopies[node] || guard.Status.Phase == corev1.PodFailed || guard.Status.Phase == corev1.PodSucceeded:
+		case !hasReplicas[node] || guard.Status.Phase == corev1.PodFailed || guard.Status.Phase == corev1.PodSucceeded:
 			p.do(Delete, guard, Event{})
 		case cordoned && len(p.Blocking(node)) == 0:
 			mayGo = append(mayGo, guard)
 		case cordoned:
-			p.do(Tell, guard, warning("DrainWaits", "the drain is blocked because volumes would lose quorum without "+
+			p.do(Notify, guard, warning("DrainWaits", "the drain is blocked because volumes would lose quorum without "+
 				"this node; for details: kubectl remora drain-check %s", node))
 			fallthrough
 		default:

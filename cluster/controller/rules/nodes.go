@@ -18,50 +18,50 @@ import (
 )
 
 // longestSilence is for how long the second witness must have heard nothing, unless LostAfter is short.
-const longestSilence = 10 * time.Second
+const minSilence = 10 * time.Second
 
 // judgeNodes finds the nodes that are lost: their Lease stands still, and no keeper hears them. One is
 // suspect when most of that time is over, so that the next pod knows to avoid it.
-func (p *pass) judgeNodes() {
+func (p *pass) classifyNodes() {
 	p.suspect, p.lost = map[string]bool{}, map[string]bool{}
 	silence := map[string]time.Duration{}
-	still, doubtful := 0, 0
+	stale, doubtful := 0, 0
 	for name, n := range p.Nodes {
-		if p.leaseStill(name, p.LostAfter) {
-			still++
+		if p.leaseStale(name, p.LostAfter) {
+			stale++
 		}
-		if p.leaseStill(name, p.LostAfter*6/10) { // those that fell silent together renewed at different moments
+		if p.leaseStale(name, p.LostAfter*6/10) { // those that fell silent together renewed at different moments
 			doubtful++
 		}
 		if n.Report == nil {
 			continue
 		}
 		for other, silent := range n.Report.Silent {
-			if least, said := silence[other]; !said || silent < least {
+			if least, seen := silence[other]; !seen || silent < least {
 				silence[other] = silent
 			}
 		}
 	}
 	p.forgetContacts()
-	if p.paralysed = still > 0 && 3*doubtful > len(p.Nodes); p.paralysed {
+	if p.suspended = stale > 0 && 3*doubtful > len(p.Nodes); p.suspended {
 		if p.Self != nil {
-			p.do(Tell, p.Self, warning("FailoverSuspended", "more than a third of the nodes appear lost, which suggests "+
+			p.do(Notify, p.Self, warning("FailoverSuspended", "more than a third of the nodes appear lost, which suggests "+
 				"a network or control plane failure, so no pods are failed over and no replicas are replaced. "+
 				"For each node that is permanently gone: kubectl delete node NAME"))
 		}
 		return
 	}
 	for name, silent := range silence {
-		if silent >= min(longestSilence, p.LostAfter/2) {
-			p.lost[name] = p.leaseStill(name, p.LostAfter)
+		if silent >= min(minSilence, p.LostAfter/2) {
+			p.lost[name] = p.leaseStale(name, p.LostAfter)
 			// Followers do not talk to each other, so a node that is well may be silent.
-			p.suspect[name] = p.lost[name] || p.Nodes[name].Report == nil && p.leaseStill(name, p.LostAfter*6/10)
+			p.suspect[name] = p.lost[name] || p.Nodes[name].Report == nil && p.leaseStale(name, p.LostAfter*6/10)
 		}
 	}
 }
 
 // leaseStill is the first witness.
-func (p *pass) leaseStill(name string, d time.Duration) bool {
+func (p *pass) leaseStale(name string, d time.Duration) bool {
 	n := p.Nodes[name]
 	return n.Object == nil || n.tainted(corev1.TaintNodeOutOfService) ||
 		p.lasted(d, fact{"lease", name, n.Renewed.UnixMicro()})
@@ -79,10 +79,10 @@ func (p *pass) forgetContacts() {
 }
 
 // leastRoom is what a new replica needs beside its content.
-const leastRoom = 256 << 20
+const minFreeSpace = 256 << 20
 
 // closed tells why a node takes no new copy of a volume; "" if it does.
-func (p *pass) closed(name string, o *v1alpha1.VolumeObject) string {
+func (p *pass) ineligible(name string, o *v1alpha1.VolumeObject) string {
 	n, selector := p.Nodes[name], p.Classes[o.Spec.Class].NodeSelector
 	// Taints keep copies away as they do pods: unless the pod's own node has them, or the class names the
 	// nodes.
@@ -101,7 +101,7 @@ func (p *pass) closed(name string, o *v1alpha1.VolumeObject) string {
 		return noKeeper
 	case n.diskFault() != "":
 		return "with a disk that is " + n.diskFault().Describe()
-	case n.Report.Free < leastRoom+o.Spec.Size/100*usedPercent(o):
+	case n.Report.Free < minFreeSpace+o.Spec.Size/100*usedPercent(o):
 		return "without enough free space"
 	}
 	return ""
@@ -124,7 +124,7 @@ func (p *pass) choose(o *v1alpha1.VolumeObject, have []string, n int, not ...str
 		nodes = append(nodes, placement.Node{
 			Name: name, Zone: p.Nodes[name].Object.Labels[corev1.LabelTopologyZone], Load: p.load[name],
 			Sibling: slices.Contains(p.slots[volume.Slot(o)], name),
-			Closed:  slices.Contains(not, name) || p.closed(name, o) != ""})
+			Closed:  slices.Contains(not, name) || p.ineligible(name, o) != ""})
 	}
 	return placement.Choose(nodes, have, n)
 }
@@ -134,7 +134,7 @@ func (p *pass) otherNodes(o *v1alpha1.VolumeObject) string {
 	counts, have := map[string]int{}, volume.Nodes(new(o.Volume()))
 	for name := range p.Nodes {
 		if !slices.Contains(have, name) {
-			counts[cmp.Or(p.closed(name, o), "eligible")]++
+			counts[cmp.Or(p.ineligible(name, o), "eligible")]++
 		}
 	}
 	var list []string

@@ -17,15 +17,15 @@ func TestPlantedBugs(t *testing.T) {
 	require.NoError(t, err)
 	for _, bug := range []struct{ name, test, file, old, new string }{
 		{"two servers of one directory", "TestADirectoryHasOneServer", "cluster/node/copies/assign.go", "!ofPods[dir]", "true"},
-		{"a force deletion on one failure signal", "TestFailoverNeedsTwoWitnesses", "cluster/controller/rules/nodes.go",
+		{"a force deletion on one failure signal", "TestFailoverNeedsTwoSignals", "cluster/controller/rules/nodes.go",
 			"silent >= min(longestSilence, p.LostAfter/2)", "silent >= 0"},
-		{"a guard that can always be evicted", "TestGuardsGoOneAtATime", "cluster/controller/rules/guards.go", "len(p.Blocking(node)) == 0", "true"},
+		{"a guard that can always be evicted", "TestGuardsAreEvictedOneAtATime", "cluster/controller/rules/guards.go", "len(p.Blocking(node)) == 0", "true"},
 		{"an epoch issued twice", "TestNoEpochTwice", "cluster/node/ledger/epochs.go", "r.Grant != read.Grant || ", ""},
 		{"two shutdown permits at once", "TestOneIsGivenLeaveAtATime", "sidecar/leave.go", "h.leaving.Load()", "false"},
-		{"the Volume object overrides the log", "TestTheLogOutranksTheObject", "cluster/node/ledger/objects.go",
+		{"the Volume object overrides the log", "TestRolledBackVolumeIsRepaired", "cluster/node/ledger/objects.go",
 			"volume.Behind(o, r.Object)", "o.Status.Generation < r.Object.Status.Generation"},
 		{"a node's CA signs for another node", "TestANodeVouchesForItsOwn", "sidecar/cluster.go", "p.Node != m.Node", "false"},
-		{"data deleted by directory name", "TestGarbageGoesByID", "cluster/node/copies/sweep.go", "!slices.Contains(ids, id)", "ids == nil"},
+		{"data deleted by directory name", "TestGarbageIsDeletedByReplicaID", "cluster/node/copies/sweep.go", "!slices.Contains(ids, id)", "ids == nil"},
 		{"data deleted with the object", "TestOnlyATombstoneDeletes", "cluster/node/copies/sweep.go", " && tombstones[i].Purge", ""},
 	} {
 		t.Run(bug.name, func(t *testing.T) {

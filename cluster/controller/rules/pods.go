@@ -16,9 +16,9 @@ import (
 )
 
 // waitedInVain is how long a pod waits for a volume that its node cannot give.
-const waitedInVain = 2 * time.Minute
+const blockedPodTimeout = 2 * time.Minute
 
-func (p *pass) judgePods() {
+func (p *pass) reconcilePods() {
 	for _, pod := range p.OwnPods { // or the API server asks it about the pods that take the place of the node's
 		if pod.Labels[labelName] == "remora-webhook" && p.suspect[pod.Spec.NodeName] && Ready(pod) {
 			p.do(Delete, pod, normal("NodeSilent", "deleted the webhook pod because its node is not responding"))
@@ -35,11 +35,11 @@ func (p *pass) judgePods() {
 		volumes[nameOf(pod)] = own
 		switch node := pod.Spec.NodeName; {
 		case node == "":
-			p.judgeUnscheduled(pod)
+			p.retryUnscheduled(pod)
 		case p.lost[node]:
 			p.failOver(pod, own)
 		case pod.DeletionTimestamp == nil:
-			p.judgeWaiting(pod, own)
+			p.moveBlockedPod(pod, own)
 		}
 	}
 	p.rollSidecars(volumes)
@@ -62,8 +62,8 @@ func begun(o *v1alpha1.VolumeObject) bool { return o.Status.Phase != v1alpha1.Vo
 // immovable tells why a pod is not deleted for the sake of another node; "" if it may be.
 func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
 	claimed := func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil }
-	switch maker := metav1.GetControllerOf(pod); {
-	case maker == nil || maker.Kind == "DaemonSet":
+	switch controller := metav1.GetControllerOf(pod); {
+	case controller == nil || controller.Kind == "DaemonSet":
 		return "no controller would recreate it on another node"
 	case slices.ContainsFunc(pod.Spec.Volumes, claimed):
 		return "it has a PersistentVolumeClaim, which Remora cannot fence"
@@ -88,17 +88,17 @@ func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) stri
 // failOver deletes a pod of a lost node. Should it run after all, the next pod's epoch fences it.
 func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
-	untold := func(o *v1alpha1.VolumeObject) bool {
+	notAvoided := func(o *v1alpha1.VolumeObject) bool {
 		return begun(o) && slices.Contains(o.Status.Nodes, node) && !slices.Contains(o.Status.Avoid, node)
 	}
 	switch why := p.immovable(pod, volumes); {
 	case why != "":
-		if p.lasted(badNewsAfter, fact{what: "stays", of: string(pod.UID)}) {
-			p.do(Tell, pod, warning("PodNotFailedOver", "node %s is lost, but the pod cannot be failed over: %s. "+
+		if p.lasted(degradedGrace, fact{what: "stays", of: string(pod.UID)}) {
+			p.do(Notify, pod, warning("PodNotFailedOver", "node %s is lost, but the pod cannot be failed over: %s. "+
 				"Bring the node back%s",
 				node, why, p.manualFailover(pod, volumes)))
 		}
-	case !slices.ContainsFunc(volumes, untold):
+	case !slices.ContainsFunc(volumes, notAvoided):
 		p.do(ForceDelete, pod, warning("PodFailedOver", "node %s is lost: its Lease is not being renewed and no "+
 			"keeper receives traffic from it. The pod was force-deleted; its replacement will find all synced data "+
 			"on another node", node))
@@ -110,19 +110,19 @@ func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 func (p *pass) manualFailover(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
 	stranded := func(o *v1alpha1.VolumeObject) bool { return begun(o) && !p.Majority(o, pod.Spec.NodeName) }
 	force := fmt.Sprintf("kubectl -n %s delete pod %s --force", pod.Namespace, pod.Name)
-	switch maker := metav1.GetControllerOf(pod); {
+	switch controller := metav1.GetControllerOf(pod); {
 	case slices.ContainsFunc(volumes, stranded):
 		return "; deleting the pod does not help. See kubectl remora doctor"
-	case maker == nil:
+	case controller == nil:
 		return "; or, if it is powered off: save the pod's manifest, run " + force + ", and create the pod again without spec.nodeName"
-	case maker.Kind == "DaemonSet":
+	case controller.Kind == "DaemonSet":
 		return ""
 	}
 	return "; or, if it is powered off: " + force
 }
 
 // judgeWaiting deletes a pod whose node cannot give it a volume that others could.
-func (p *pass) judgeWaiting(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
+func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	for _, o := range volumes {
 		v := o.Volume()
@@ -137,9 +137,9 @@ func (p *pass) judgeWaiting(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 			return m.Node != node && !m.Witness && p.inSync(o, m) && !p.Replica(o, m).Full
 		})
 		if why != "" && elsewhere && (!p.Replica(o, m).Full || len(p.choose(o, v.Nodes, 1)) > 0) &&
-			p.lasted(waitedInVain, fact{what: "waits", of: string(pod.UID)}) && p.immovable(pod, volumes) == "" {
+			p.lasted(blockedPodTimeout, fact{what: "waits", of: string(pod.UID)}) && p.immovable(pod, volumes) == "" {
 			p.do(Delete, pod, warning("PodMoved", "the replica of Volume %s on node %s %s (for at least %v), and other "+
-				"nodes have in-sync replicas; deleted the pod so that it is rescheduled", o.Name, node, why, waitedInVain))
+				"nodes have in-sync replicas; deleted the pod so that it is rescheduled", o.Name, node, why, blockedPodTimeout))
 			return
 		}
 	}
@@ -147,13 +147,13 @@ func (p *pass) judgeWaiting(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 
 // judgeUnscheduled deletes a pod that finds no node while it avoids one that is back: its affinity cannot be
 // changed.
-func (p *pass) judgeUnscheduled(pod *corev1.Pod) {
+func (p *pass) retryUnscheduled(pod *corev1.Pod) {
 	for _, node := range webhook.AvoidedBy(pod.Annotations) {
 		avoided := func(o *v1alpha1.VolumeObject) bool {
 			return o.Namespace == pod.Namespace && slices.Contains(o.Status.Avoid, node)
 		}
 		if p.Nodes[node].Report != nil && !slices.ContainsFunc(p.Volumes, avoided) && metav1.GetControllerOf(pod) != nil &&
-			p.lasted(joinTime, fact{what: "unscheduled", of: string(pod.UID)}) {
+			p.lasted(joinTimeout, fact{what: "unscheduled", of: string(pod.UID)}) {
 			p.do(Delete, pod, normal("PodMoved",
 				"deleted the unschedulable pod because node %s, which it avoids, has recovered", node))
 			return
@@ -163,7 +163,7 @@ func (p *pass) judgeUnscheduled(pod *corev1.Pod) {
 
 // spreadControllers parts two that drains have left on one node: nobody would see that node die.
 func (p *pass) spreadControllers() {
-	const partAfter = 5 * time.Second // the scheduler has heard of the free node by then
+	const spreadAfter = 5 * time.Second // the scheduler has heard of the free node by then
 	if p.Self == nil {
 		return
 	}
@@ -174,7 +174,7 @@ func (p *pass) spreadControllers() {
 	}
 	for _, pod := range p.OwnPods {
 		twin := pod != p.Self && maps.Equal(pod.Labels, p.Self.Labels) && pod.Spec.NodeName == p.Self.Spec.NodeName
-		if twin && free && Ready(pod) && p.lasted(partAfter, fact{what: "twin", of: pod.Name}) {
+		if twin && free && Ready(pod) && p.lasted(spreadAfter, fact{what: "twin", of: pod.Name}) {
 			p.do(Delete, pod, normal("PodMoved",
 				"deleted this controller pod because both controller pods were on node %s", pod.Spec.NodeName))
 		}

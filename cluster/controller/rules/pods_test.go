@@ -26,9 +26,9 @@ func TestFailover(t *testing.T) {
 	require.Contains(t, w.run(2*time.Minute), "PodFailedOver")
 }
 
-func TestFailoverNeedsTwoWitnesses(t *testing.T) {
+func TestFailoverNeedsTwoSignals(t *testing.T) {
 	for name, fault := range map[string]func(*world){
-		"Lease not renewed":     func(w *world) { w.still["n1"] = true },
+		"Lease not renewed":     func(w *world) { w.stale["n1"] = true },
 		"Node deleted":          func(w *world) { delete(w.Nodes, "n1") },
 		"out-of-service taint":  func(w *world) { w.taint("n1", corev1.TaintNodeOutOfService) },
 		"no traffic to keepers": func(w *world) { w.off["n1"] = w.Now },
@@ -40,11 +40,11 @@ func TestFailoverNeedsTwoWitnesses(t *testing.T) {
 	}
 }
 
-func TestPodsThatStay(t *testing.T) {
+func TestPodsThatAreNotFailedOver(t *testing.T) {
 	for name, change := range map[string]func(*world){
 		"no controller":  func(w *world) { w.Pods[0].OwnerReferences = nil },
 		"DaemonSet pod":  func(w *world) { w.Pods[0].OwnerReferences[0].Kind = "DaemonSet" },
-		"no quorum":      func(w *world) { w.says["n2"] = replica(status.Syncing) },
+		"no quorum":      func(w *world) { w.reports["n2"] = replica(status.Syncing) },
 		"another volume": func(w *world) { w.Pods[0].Annotations[spec.KeyStatus] = `{"volumes":["data","logs"]}` },
 		"a claim": func(w *world) {
 			w.Pods[0].Spec.Volumes = []corev1.Volume{{}}
@@ -62,7 +62,7 @@ func TestPodsThatStay(t *testing.T) {
 	}
 }
 
-func TestMoreThanAThirdIsNotBelieved(t *testing.T) {
+func TestMassNodeLossSuspendsFailover(t *testing.T) {
 	w := newWorld(t, 5)
 	w.switchOff("n1")
 	w.run(5 * time.Second) // Leases are renewed at different moments
@@ -75,9 +75,9 @@ func TestMoreThanAThirdIsNotBelieved(t *testing.T) {
 func TestBadDisks(t *testing.T) {
 	full, hanging := replica(status.InSync), replica(status.Syncing)
 	full.Full, hanging.Behind = true, 7
-	for name, says := range map[string]health.Replica{"full": full, "read-only": replica(status.Offline), "hanging": hanging} {
+	for name, reports := range map[string]health.Replica{"full": full, "read-only": replica(status.Offline), "hanging": hanging} {
 		w := newWorld(t, 4)
-		w.says["n1"] = says
+		w.reports["n1"] = reports
 		require.NotEmpty(t, w.run(time.Minute), "%s: expected an event", name)
 		require.Equal(t, []string{"n1"}, w.Volumes[0].Status.Avoid, name)
 		require.Subset(t, w.run(2*time.Minute), []string{"PodMoved", "CopyExchanged"}, name)
@@ -107,14 +107,14 @@ func TestSidecarsRollOneAtATime(t *testing.T) {
 	require.Equal(t, []string{reasonSidecar}, w.run(time.Minute))
 }
 
-func TestGuardsGoOneAtATime(t *testing.T) {
+func TestGuardsAreEvictedOneAtATime(t *testing.T) {
 	w := newWorld(t, 4)
 	require.Len(t, w.OwnPods, 3)
-	w.says["n3"] = replica(status.Syncing)
+	w.reports["n3"] = replica(status.Syncing)
 	w.Nodes["n1"].Object.Spec.Unschedulable, w.Nodes["n2"].Object.Spec.Unschedulable = true, true
 	w.run(5 * time.Second)
 	require.False(t, w.evict("n1"), "evicted the guard of a node that a volume needs")
-	clear(w.says)
+	clear(w.reports)
 	w.run(5 * time.Second)
 	require.True(t, w.evict("n2"))
 	for range 10 {
@@ -127,7 +127,7 @@ func TestGuardsGoOneAtATime(t *testing.T) {
 	require.NotNil(t, w.guard("n2"))
 }
 
-func TestControllersArePartedAgain(t *testing.T) {
+func TestControllersAreSpreadAcrossNodes(t *testing.T) {
 	w := newWorld(t, 3)
 	w.Self.Spec.NodeName, w.Self.Status = "n1", running()
 	w.OwnPods = append(w.OwnPods, w.Self, w.Self.DeepCopy())
@@ -141,17 +141,17 @@ func TestControllersArePartedAgain(t *testing.T) {
 func TestFollowersAreNotSuspect(t *testing.T) {
 	w := newWorld(t, 3)
 	for range 3 { // a kubelet renews its Lease a little later than every 10 s
-		w.unheard, w.still["n2"] = "n2", true
+		w.unheard, w.stale["n2"] = "n2", true
 		w.run(13 * time.Second)
 		require.Empty(t, w.taken)
-		clear(w.still)
+		clear(w.stale)
 		w.run(time.Second)
 	}
 }
 
 func TestASlowStartIsNoFault(t *testing.T) {
 	w := newWorld(t, 3)
-	w.Pods[0].Status.Conditions, w.says["n1"] = nil, replica("")
+	w.Pods[0].Status.Conditions, w.reports["n1"] = nil, replica("")
 	require.NotContains(t, w.run(10*time.Minute), "PodMoved")
 	w.Pods[0].Status.InitContainerStatuses[0].RestartCount = 3
 	require.Contains(t, w.run(3*time.Minute), "PodMoved")

@@ -45,7 +45,7 @@ type Verb string
 
 // The verbs.
 const (
-	Tell        Verb = "tell" // the event alone
+	Notify      Verb = "tell" // the event alone
 	Create      Verb = "create"
 	Update      Verb = "update"
 	Patch       Verb = "patch" // a strategic merge patch
@@ -108,10 +108,10 @@ type pass struct {
 	actions []Action
 
 	suspect, lost map[string]bool // nodes
-	paralysed     bool            // too many look lost for that to be believed
+	suspended     bool            // too many look lost for that to be believed
 	pods          map[types.UID]*corev1.Pod
 	load          map[string]int64 // bytes that were placed on a node
-	fills         map[string]int   // copies that are being made there
+	rebuilds      map[string]int   // copies that are being made there
 	slots         map[string][]string
 }
 
@@ -122,11 +122,11 @@ func (d *Decider) Decide(s *State) []Action {
 		p.pods[pod.UID] = pod
 	}
 	maps.DeleteFunc(d.deleted, func(_ string, at time.Time) bool { return s.Now.Sub(at) >= d.FailoverEvery })
-	p.judgeNodes()
-	p.judgePods()
+	p.classifyNodes()
+	p.reconcilePods()
 	p.guardNodes()
-	p.judgeVolumes()
-	p.judgeTombstones()
+	p.reconcileVolumes()
+	p.reconcileTombstones()
 	d.since = p.seen
 	return p.actions
 }

@@ -16,7 +16,7 @@ import (
 const (
 	// badNewsAfter is how long a volume may be less than whole unsaid: a process that restarts costs no
 	// write.
-	badNewsAfter = 15 * time.Second
+	degradedGrace = 15 * time.Second
 	// ownerGoneAfter is how long the summary still names a pod that has ended. The next pod usually
 	// claims the volume sooner, which saves a write.
 	ownerGoneAfter = 5 * time.Second
@@ -37,15 +37,15 @@ const (
 
 // Copies is how many of a volume's copies are in sync, of those that are wanted: "2/3".
 func (s *State) Copies(o *v1alpha1.VolumeObject) string {
-	return fmt.Sprintf("%d/%d", s.copiesInSync(o), cmp.Or(o.Spec.Replicas, new(o.Volume()).Copies()))
+	return fmt.Sprintf("%d/%d", s.replicasInSync(o), cmp.Or(o.Spec.Replicas, new(o.Volume()).Copies()))
 }
 
-func (s *State) copiesInSync(o *v1alpha1.VolumeObject) (n int) {
-	several := new(o.Volume()).Several()
+func (s *State) replicasInSync(o *v1alpha1.VolumeObject) (n int) {
+	replicated := new(o.Volume()).Several()
 	for _, m := range o.Status.Members {
 		// An only copy has no server without its pod, and nothing to be behind of.
 		r := s.Replica(o, m)
-		if !m.Witness && s.inSync(o, m) || !several && s.Nodes[m.Node].Report != nil && (r.State == "" || working(r)) {
+		if !m.Witness && s.inSync(o, m) || !replicated && s.Nodes[m.Node].Report != nil && (r.State == "" || working(r)) {
 			n++
 		}
 	}
@@ -53,7 +53,7 @@ func (s *State) copiesInSync(o *v1alpha1.VolumeObject) (n int) {
 }
 
 // summarise brings what people read up to date.
-func (p *pass) summarise(o *v1alpha1.VolumeObject) (event Event) {
+func (p *pass) summarize(o *v1alpha1.VolumeObject) (event Event) {
 	st, v := &o.Status, o.Volume()
 	ownerChanged := p.updateOwner(o)
 	if v.Phase != v1alpha1.VolumeReady {
@@ -68,15 +68,15 @@ func (p *pass) summarise(o *v1alpha1.VolumeObject) (event Event) {
 		}
 	}()
 	avoid := p.avoid(o)
-	conditions := []metav1.Condition{p.readyCondition(o), p.copiesCondition(o), p.roomCondition(o), p.heardCondition(o)}
+	conditions := []metav1.Condition{p.readyCondition(o), p.copiesCondition(o), p.diskSpaceCondition(o), p.ownerNodeCondition(o)}
 	ready := conditions[0].Status == metav1.ConditionTrue
 	recovered := ready && apimeta.IsStatusConditionFalse(st.Conditions, v1alpha1.ConditionReady)
 	bad := slices.ContainsFunc(conditions, func(c metav1.Condition) bool { return c.Status == metav1.ConditionFalse })
-	if !ready && !p.lasted(badNewsAfter, fact{what: "no majority", of: string(o.UID)}) {
+	if !ready && !p.lasted(degradedGrace, fact{what: "no majority", of: string(o.UID)}) {
 		conditions = conditions[1:] // every failover has such a moment, while a copy changes hands
 	}
 	urgent := recovered || !slices.Equal(avoid, st.Avoid)
-	if bad && !p.lasted(badNewsAfter, fact{"unwell", string(o.UID), o.ResourceVersion}) && !urgent {
+	if bad && !p.lasted(degradedGrace, fact{"unwell", string(o.UID), o.ResourceVersion}) && !urgent {
 		return event
 	}
 	st.Avoid, st.Copies = avoid, p.Copies(o)
@@ -143,7 +143,7 @@ func (s *State) Conditions(o *v1alpha1.VolumeObject) []metav1.Condition {
 }
 
 func (s *State) readyCondition(o *v1alpha1.VolumeObject) metav1.Condition {
-	if s.Majority(o) || !new(o.Volume()).Several() && s.copiesInSync(o) == 1 {
+	if s.Majority(o) || !new(o.Volume()).Several() && s.replicasInSync(o) == 1 {
 		return holds(v1alpha1.ConditionReady, "Majority")
 	}
 	return s.noQuorum(o)
@@ -154,7 +154,7 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	v := o.Volume()
 	reason, lines := ReasonDegraded, []string(nil)
 	for _, node := range v.Nodes {
-		why, due := p.trouble(o, node)
+		why, due := p.problem(o, node)
 		switch inSync := p.inSync(o, memberOn(&v, node)); {
 		case inSync && (why == "" || why == drainedText):
 			continue
@@ -189,7 +189,7 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	}
 }
 
-func (p *pass) roomCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+func (p *pass) diskSpaceCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	var full []string
 	voters, withSpace := 0, 0
 	for _, m := range o.Status.Members {
@@ -215,7 +215,7 @@ func (p *pass) roomCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		strings.Join(full, " and of node "), effect)
 }
 
-func (p *pass) heardCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+func (p *pass) ownerNodeCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	if node := o.Status.OwnerNode; p.suspect[node] {
 		return fails(v1alpha1.ConditionOwnerHeard, "NodeSilent",
 			"node %s is not renewing its Lease, and no keeper receives traffic from it", node)

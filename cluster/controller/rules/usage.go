@@ -65,7 +65,7 @@ func (p *pass) updateUsage(o *v1alpha1.VolumeObject) {
 	c.LastTransitionTime = metav1.NewTime(p.Now)
 	apimeta.SetStatusCondition(&st.Conditions, c)
 	if storedThreshold(o) > before {
-		p.do(Tell, o, warning(c.Reason, "%s", c.Message))
+		p.do(Notify, o, warning(c.Reason, "%s", c.Message))
 	}
 }
 

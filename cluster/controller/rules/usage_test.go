@@ -15,7 +15,7 @@ import (
 func (w *world) use(bytes, inodes uint64) {
 	r := replica(status.InSync)
 	r.Usage = health.Usage{Bytes: 100, UsedBytes: bytes, Inodes: 100, UsedInodes: inodes}
-	w.says["n1"] = r
+	w.reports["n1"] = r
 }
 
 func TestUsageIsFreshAndIdleVolumesAreNotWritten(t *testing.T) {
@@ -55,7 +55,7 @@ func TestUsageThresholds(t *testing.T) {
 			{95, []string{ReasonAlmostFull}, 95}, {100, nil, 95}, {90, nil, 80}, {50, nil, 0},
 			{99, []string{ReasonAlmostFull}, 95},
 		} {
-			clear(w.told)
+			clear(w.reported)
 			use(w, step.percent)
 			require.Equal(t, step.event, w.run(time.Minute), "%d%% of %s", step.percent, resource)
 			require.Equal(t, step.threshold, storedThreshold(w.Volumes[0]), "%d%% of %s", step.percent, resource)
@@ -77,7 +77,7 @@ func TestUsageOfAnOlderSidecar(t *testing.T) {
 		w := newWorld(t, 3)
 		o, r := w.Volumes[0], replica(status.InSync)
 		r.Used, o.Status.FSType = uint64(o.Spec.Size), fsType
-		w.says["n1"] = r
+		w.reports["n1"] = r
 		w.run(time.Minute)
 		require.Equal(t, want, o.Status.Used)
 	}
@@ -89,7 +89,7 @@ func TestSummaryFollowsTheCluster(t *testing.T) {
 	want := v1alpha1.Summary{Size: "1Gi", State: v1alpha1.StateReady, Pod: "db-0", Node: "n1", Nodes: "n1,n2,n3"}
 	require.Equal(t, want, *summary)
 
-	w.says["n3"] = replica("")
+	w.reports["n3"] = replica("")
 	w.run(time.Minute)
 	require.Equal(t, v1alpha1.StateDegraded, summary.State)
 
@@ -102,7 +102,7 @@ func TestSummaryFollowsTheCluster(t *testing.T) {
 	require.Equal(t, v1alpha1.Summary{Size: "1Gi", State: v1alpha1.StatePending}, pending.Status.Summary)
 }
 
-func TestAFullDiskMeansENOSPCOnlyWhereItDoes(t *testing.T) {
+func TestFullDiskConditionNamesItsEffect(t *testing.T) {
 	full := replica(status.InSync)
 	full.Full = true
 	for _, c := range []struct {
@@ -111,7 +111,7 @@ func TestAFullDiskMeansENOSPCOnlyWhereItDoes(t *testing.T) {
 	}{{[]string{"n2"}, "receives no writes"}, {[]string{"n1"}, "ENOSPC"}, {[]string{"n2", "n3"}, "ENOSPC"}} {
 		w := newWorld(t, 3)
 		for _, node := range c.nodes {
-			w.says[node] = full
+			w.reports[node] = full
 		}
 		w.run(time.Minute)
 		require.Contains(t, message(w.Volumes[0], v1alpha1.ConditionRoom), c.want, c.nodes)

@@ -27,22 +27,22 @@ import (
 // told otherwise.
 type world struct {
 	State
-	t       *testing.T
-	decider *Decider
-	still   map[string]bool             // Leases
-	off     map[string]time.Time        // nodes, since when
-	says    map[string]health.Replica   // by node, of all replicas there
-	disks   map[string]health.DiskFault // by node
-	unheard string                      // a node that is well, and that no keeper talks to
-	reasons []string                    // of the events since the last run
-	told    map[Event]bool
-	taken   []Action
+	t        *testing.T
+	decider  *Decider
+	stale    map[string]bool             // Leases
+	off      map[string]time.Time        // nodes, since when
+	reports  map[string]health.Replica   // by node, of all replicas there
+	disks    map[string]health.DiskFault // by node
+	unheard  string                      // a node that is well, and that no keeper talks to
+	reasons  []string                    // of the events since the last run
+	reported map[Event]bool
+	taken    []Action
 }
 
 // newWorld has nodes n1 to nN, and db-0 on n1 with copies on the first three.
 func newWorld(t *testing.T, nodes int) *world {
-	w := &world{t: t, decider: New(Defaults()), still: map[string]bool{}, off: map[string]time.Time{},
-		says: map[string]health.Replica{}, told: map[Event]bool{}}
+	w := &world{t: t, decider: New(Defaults()), stale: map[string]bool{}, off: map[string]time.Time{},
+		reports: map[string]health.Replica{}, reported: map[Event]bool{}}
 	w.State = State{Now: time.Unix(1e9, 0), Nodes: map[string]Node{},
 		Self:    &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{{}}}},
 		Budgets: map[string]*policyv1.PodDisruptionBudget{Guard: {}}}
@@ -76,7 +76,7 @@ func (w *world) addPod(name string, nodes ...string) *v1alpha1.VolumeObject {
 
 func (w *world) switchOff(nodes ...string) {
 	for _, node := range nodes {
-		w.off[node], w.still[node] = w.Now, true
+		w.off[node], w.stale[node] = w.Now, true
 	}
 }
 
@@ -93,7 +93,7 @@ func (w *world) report(name string) *health.Node {
 	for _, o := range w.Volumes {
 		for _, m := range o.Status.Members {
 			r.Silent[m.Node] = w.Now.Sub(cmp.Or(w.off[m.Node], w.Now))
-			r.Replicas[health.ReplicaKey(o.ID(), m.Replica)] = cmp.Or(w.says[name], replica(status.InSync))
+			r.Replicas[health.ReplicaKey(o.ID(), m.Replica)] = cmp.Or(w.reports[name], replica(status.InSync))
 		}
 	}
 	if w.unheard != "" {
@@ -111,16 +111,16 @@ func (w *world) run(d time.Duration) []string {
 	w.reasons, w.taken = nil, nil
 	for end := w.Now.Add(d); w.Now.Before(end); w.Now = w.Now.Add(max(time.Second, d/200)) {
 		for name, n := range w.Nodes {
-			if n.Report = w.report(name); !w.still[name] {
+			if n.Report = w.report(name); !w.stale[name] {
 				n.Renewed = w.Now
 			}
 			w.Nodes[name] = n
 		}
 		for _, a := range w.decider.Decide(&w.State) {
-			if a.Reason != "" && (a.Verb != Tell || !w.told[a.Event]) {
-				w.reasons, w.told[a.Event] = append(w.reasons, a.Reason), true
+			if a.Reason != "" && (a.Verb != Notify || !w.reported[a.Event]) {
+				w.reasons, w.reported[a.Event] = append(w.reasons, a.Reason), true
 			}
-			if a.Verb != Tell {
+			if a.Verb != Notify {
 				w.take(a)
 			}
 		}

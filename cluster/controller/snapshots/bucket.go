@@ -23,11 +23,11 @@ import (
 )
 
 // relay leads through any keeper: the controller has no credentials either.
-func (r *runner) relay(at place) *relay.Client {
+func (r *runner) relay(at location) *relay.Client {
 	access := func(ctx context.Context) (a identity.Access, _ error) {
 		for name, n := range r.State().Nodes { // in another order each time
 			if n.Report != nil && n.Report.Keeper {
-				err := r.askPlugin(ctx, name, health.RelayPath, url.Values{"tenant": {at.namespace}}, &a)
+				err := r.callPlugin(ctx, name, health.RelayPath, url.Values{"tenant": {at.namespace}}, &a)
 				return a, err
 			}
 		}
@@ -36,7 +36,7 @@ func (r *runner) relay(at place) *relay.Client {
 	return relay.NewClient(access, func(string) string { return at.class })
 }
 
-func (r *runner) inventory(at place) *inventory.Client {
+func (r *runner) inventory(at location) *inventory.Client {
 	return &inventory.Client{Tenant: at.namespace, Bucket: bucket.New(r.relay(at), bucket.Config{}),
 		Key: func(ctx context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
 			return r.key(ctx, at.namespace, string(v.ID), wrapped)
@@ -63,23 +63,23 @@ func (r *runner) key(ctx context.Context, tenant, id string, wrapped [][]byte) (
 }
 
 // placesInUse are those that a pod has a volume of.
-func placesInUse(s *rules.State) map[place]bool {
-	places := map[place]bool{}
+func locationsInUse(s *rules.State) map[location]bool {
+	locations := map[location]bool{}
 	for _, pod := range s.Pods {
 		for _, use := range spec.BucketUsesOf(pod) {
 			if s.Classes[use.Class].Bucket.URL != "" && pod.DeletionTimestamp == nil {
-				places[place{pod.Namespace, use.Class}] = true
+				locations[location{pod.Namespace, use.Class}] = true
 			}
 		}
 	}
-	return places
+	return locations
 }
 
 // maxImported bounds how many objects a tenant's inventory can make the controller create.
 const maxImported = 1000
 
 // mirror makes objects for the groups that the bucket has, and deletes those of groups that it has no more.
-func (r *runner) mirror(ctx context.Context, at place) error {
+func (r *runner) mirror(ctx context.Context, at location) error {
 	var objects v1alpha1.List[v1alpha1.Snapshot] // first: what is Stored by now is in the inventory
 	if err := r.Live.List(ctx, &objects, client.InNamespace(at.namespace)); err != nil {
 		return err
@@ -92,8 +92,8 @@ func (r *runner) mirror(ctx context.Context, at place) error {
 	for _, o := range objects.Items {
 		switch g := inv.Group(o.Name); {
 		case o.Status.Phase == "" && finished(&o) && g != nil: // its import was broken off
-			err = errors.Join(err, r.showImported(ctx, at, o.DeepCopy(), *g))
-		case o.Status.Phase == v1alpha1.SnapshotStored && o.Status.Class == at.class && !condemned(&o) &&
+			err = errors.Join(err, r.saveImported(ctx, at, o.DeepCopy(), *g))
+		case o.Status.Phase == v1alpha1.SnapshotStored && o.Status.Class == at.class && !deleteRequested(&o) &&
 			(g == nil || g.Deleting):
 			err = errors.Join(err, r.deleteObject(ctx, &o))
 		}
@@ -110,7 +110,7 @@ func (r *runner) mirror(ctx context.Context, at place) error {
 	return err
 }
 
-func (r *runner) importGroup(ctx context.Context, at place, g inventory.Group) error {
+func (r *runner) importGroup(ctx context.Context, at location, g inventory.Group) error {
 	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: at.namespace, Name: g.Name,
 		Annotations: map[string]string{v1alpha1.AnnotationImported: "true"}}}
 	if g.Schedule != "" {
@@ -122,11 +122,11 @@ func (r *runner) importGroup(ctx context.Context, at place, g inventory.Group) e
 	if err := r.Live.Create(ctx, o); err != nil {
 		return client.IgnoreAlreadyExists(err)
 	}
-	return r.showImported(ctx, at, o, g)
+	return r.saveImported(ctx, at, o, g)
 }
 
-func (r *runner) showImported(ctx context.Context, at place, o *v1alpha1.Snapshot, g inventory.Group) error {
+func (r *runner) saveImported(ctx context.Context, at location, o *v1alpha1.Snapshot, g inventory.Group) error {
 	o.Status.Class = at.class
-	show(&o.Status, g)
+	setStatus(&o.Status, g)
 	return r.save(ctx, o, v1alpha1.SnapshotStored)
 }

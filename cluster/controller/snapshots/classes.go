@@ -22,7 +22,7 @@ import (
 const (
 	checkEvery = time.Minute
 	// checkPatience outlasts a keeper that is being replaced.
-	checkPatience = 10 * time.Second
+	checkTimeout = 10 * time.Second
 )
 
 // bucketCheck is what was checked last, and when. Its one worker has it.
@@ -74,9 +74,9 @@ func (r *runner) checkBuckets(ctx context.Context, s *rules.State) error {
 
 // checkBucket reads an object that is never there. Before that, a keeper has tried to write.
 func (r *runner) checkBucket(ctx context.Context, class string) (problem string) {
-	ctx, cancel := context.WithTimeout(ctx, 2*checkPatience)
+	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
 	defer cancel()
-	b := bucket.New(r.relay(place{r.Namespace, class}), bucket.Config{Patience: checkPatience})
+	b := bucket.New(r.relay(location{r.Namespace, class}), bucket.Config{Patience: checkTimeout})
 	_, _, err := b.GetAll(ctx, "check", 1)
 	if err == nil || errors.Is(err, bucket.ErrNotFound) {
 		return ""
@@ -106,19 +106,19 @@ func (r *runner) publish(ctx context.Context, problems map[string]string) error 
 	}
 	for class, problem := range problems {
 		if problem != "" && before[class] == "" {
-			r.tellClass(ctx, class, rules.Event{Warning: true, Reason: "BucketUnusable", Message: problem})
+			r.recordClassEvent(ctx, class, rules.Event{Warning: true, Reason: "BucketUnusable", Message: problem})
 		} else if problem == "" && before[class] != "" {
-			r.tellClass(ctx, class, rules.Event{Reason: "BucketUsable", Message: "the class's bucket is usable again"})
+			r.recordClassEvent(ctx, class, rules.Event{Reason: "BucketUsable", Message: "the class's bucket is usable again"})
 		}
 	}
 	return nil
 }
 
-func (r *runner) tellClass(ctx context.Context, name string, e rules.Event) {
+func (r *runner) recordClassEvent(ctx context.Context, name string, e rules.Event) {
 	class := &unstructured.Unstructured{}
 	class.SetAPIVersion(v1alpha1.APIVersion)
 	class.SetKind(v1alpha1.KindVolumeClass)
 	if r.Cached.Get(ctx, client.ObjectKey{Name: name}, class) == nil { // else it is gone
-		r.Tell(ctx, class, e)
+		r.Record(ctx, class, e)
 	}
 }

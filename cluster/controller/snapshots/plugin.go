@@ -22,7 +22,7 @@ import (
 )
 
 // askPlugin makes a request of a node's plugin, as the controller.
-func (r *runner) askPlugin(ctx context.Context, node, path string, query url.Values, answer any) error {
+func (r *runner) callPlugin(ctx context.Context, node, path string, query url.Values, answer any) error {
 	var access identity.Access
 	for _, m := range r.State().Contacts {
 		if contact := health.ParseContact(m.Name, m.Data); contact.Node == node {

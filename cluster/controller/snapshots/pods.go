@@ -40,10 +40,10 @@ type pods struct {
 }
 
 // mayPass is an error that pods which are yet to start may end.
-type mayPass struct{ error }
+type transientError struct{ error }
 
 func notRunning(format string, args ...any) error {
-	return mayPass{fmt.Errorf("all pods of a snapshot must be running: "+format, args...)}
+	return transientError{fmt.Errorf("all pods of a snapshot must be running: "+format, args...)}
 }
 
 func (r *runner) podsOf(namespace string) *pods {
@@ -108,7 +108,7 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 		chosen = append(chosen, p.describe(p.byName[name]))
 	}
 	if chosen, err = group.Select(s, chosen); err != nil {
-		return nil, "", mayPass{err}
+		return nil, "", transientError{err}
 	}
 	for _, d := range chosen {
 		pod := p.byName[d.Name]
@@ -135,7 +135,7 @@ func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) erro
 	if err != nil {
 		return err
 	}
-	have, lacking := map[string]map[string]bool{}, map[string]bool{}
+	have, incomplete := map[string]map[string]bool{}, map[string]bool{}
 	for _, o := range p.volumes {
 		workload := o.Status.Workload
 		if pod := p.byName[o.Status.OwnerPod]; pod != nil {
@@ -144,10 +144,10 @@ func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) erro
 			}
 			have[workload][pod.Name] = true
 		} else if len(s.Volumes) == 0 || slices.Contains(s.Volumes, o.Labels[spec.Domain+"/volume"]) {
-			lacking[workload] = true // or it was scaled down
+			incomplete[workload] = true // or it was scaled down
 		}
 	}
-	for workload := range lacking {
+	for workload := range incomplete {
 		want, template, err := p.readWorkload(ctx, workload)
 		if client.IgnoreNotFound(err) != nil {
 			return notRunning("%w", err)
@@ -181,7 +181,7 @@ func (p *pods) Ask(ctx context.Context, name, method, path string) (int, []byte,
 		return 0, nil, errors.New("the pod no longer exists")
 	}
 	var a authority.Response
-	err := p.askPlugin(ctx, pod.Spec.NodeName, health.SidecarPath,
+	err := p.callPlugin(ctx, pod.Spec.NodeName, health.SidecarPath,
 		url.Values{"pod": {string(pod.UID)}, "method": {method}, "path": {path}}, &a)
 	return a.Code, a.Body, err
 }

@@ -46,11 +46,11 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 		}
 	}
 	r.pruneIfFull(ctx, o, made)
-	trouble, failed := lastTrouble(made)
+	latest, failed := lastProblem(made)
 	if err != nil {
-		trouble, failed = message(err), true
+		latest, failed = message(err), true
 	}
-	status.Message = trouble
+	status.Message = latest
 	if status != o.Status {
 		next := o.DeepCopy()
 		next.Status = status
@@ -59,7 +59,7 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 		}
 	}
 	if failed && status.Message != o.Status.Message {
-		r.Tell(ctx, o, rules.Event{Warning: true, Reason: "ScheduleFailed", Message: status.Message})
+		r.Record(ctx, o, rules.Event{Warning: true, Reason: "ScheduleFailed", Message: status.Message})
 	}
 	if len(problems) > 0 {
 		return nil
@@ -68,7 +68,7 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 }
 
 // lastTrouble is of a schedule's Snapshots since its last stored one: the newest failure, or else what one waits for.
-func lastTrouble(made []*v1alpha1.Snapshot) (text string, failed bool) {
+func lastProblem(made []*v1alpha1.Snapshot) (text string, failed bool) {
 	slices.SortFunc(made, func(a, b *v1alpha1.Snapshot) int { return cmp.Compare(b.Name, a.Name) }) // has the time
 	for _, s := range made {
 		switch {
@@ -127,7 +127,7 @@ func (r *runner) prune(ctx context.Context, stored *v1alpha1.Snapshot) error {
 	if len(problems) > 0 || o.Spec.Suspend {
 		return nil
 	}
-	at := place{o.Namespace, stored.Status.Class}
+	at := location{o.Namespace, stored.Status.Class}
 	deleted, err := r.inventory(at).Prune(ctx, o.Name, times, func(id pack.Volume) bool {
 		return slices.ContainsFunc(r.State().Volumes, func(v *v1alpha1.VolumeObject) bool { return v.ID() == string(id) })
 	})
@@ -135,7 +135,7 @@ func (r *runner) prune(ctx context.Context, stored *v1alpha1.Snapshot) error {
 		r.warn(ctx, &o, "PruneFailed", fmt.Errorf("cannot prune snapshots, retrying after the next snapshot: %w", err))
 	}
 	for _, name := range deleted {
-		r.Tell(ctx, &o, rules.Event{Reason: "SnapshotDeleted", Message: name + " was pruned according to spec.keep"})
+		r.Record(ctx, &o, rules.Event{Reason: "SnapshotDeleted", Message: name + " was pruned according to spec.keep"})
 	}
 	return r.mirror(ctx, at)
 }

@@ -23,21 +23,21 @@ import (
 )
 
 // podPatience is how long a Snapshot waits for its pods to run.
-const podPatience = 2 * time.Minute
+const podWaitTimeout = 2 * time.Minute
 
 func finished(o *v1alpha1.Snapshot) bool {
 	return o.Status.Phase == v1alpha1.SnapshotStored || o.Status.Phase == v1alpha1.SnapshotFailed ||
 		o.Annotations[v1alpha1.AnnotationImported] != ""
 }
 
-func condemned(o *v1alpha1.Snapshot) bool {
+func deleteRequested(o *v1alpha1.Snapshot) bool {
 	return o.Annotations[v1alpha1.AnnotationDeleteData] == "true"
 }
 
 // advance takes a Snapshot to its next phase.
 func (r *runner) advance(ctx context.Context, cached *v1alpha1.Snapshot) (err error) {
 	// A step that was begun for a Snapshot that is not wanted any more still has to clean up.
-	lasting, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTime)
+	lasting, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
 	o := &v1alpha1.Snapshot{}
 	if err := r.Live.Get(lasting, client.ObjectKeyFromObject(cached), o); err != nil || o.UID != cached.UID {
@@ -48,7 +48,7 @@ func (r *runner) advance(ctx context.Context, cached *v1alpha1.Snapshot) (err er
 	span.Set("remora.object", o.Name)
 	defer func() { span.End(err != nil || o.Status.Phase == v1alpha1.SnapshotFailed) }()
 	switch {
-	case finished(o) && condemned(o):
+	case finished(o) && deleteRequested(o):
 		return r.delete(ctx, o)
 	case finished(o):
 		return nil
@@ -57,8 +57,8 @@ func (r *runner) advance(ctx context.Context, cached *v1alpha1.Snapshot) (err er
 			r.resume(ctx, o).RunAfter(ctx)))
 	case o.Status.Phase == v1alpha1.SnapshotUploading:
 		return r.store(ctx, o, r.resume(ctx, o))
-	case condemned(o):
-		return r.fail(ctx, o, errUnwanted)
+	case deleteRequested(o):
+		return r.fail(ctx, o, errSnapshotDeleted)
 	}
 	g, err := r.take(ctx, o)
 	if err != nil || o.Status.Phase != v1alpha1.SnapshotUploading {
@@ -69,7 +69,7 @@ func (r *runner) advance(ctx context.Context, cached *v1alpha1.Snapshot) (err er
 
 // save writes the status, also when ctx has ended, unless another controller has changed the phase.
 func (r *runner) save(ctx context.Context, o *v1alpha1.Snapshot, phase v1alpha1.SnapshotPhase) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
 	for was := o.Status.Phase; ; {
 		var now v1alpha1.Snapshot
@@ -88,7 +88,7 @@ func (r *runner) save(ctx context.Context, o *v1alpha1.Snapshot, phase v1alpha1.
 
 func (r *runner) fail(ctx context.Context, o *v1alpha1.Snapshot, why error) error {
 	o.Status = v1alpha1.SnapshotStatus{Phase: o.Status.Phase, Message: message(why)}
-	if !errors.Is(why, errUnwanted) {
+	if !errors.Is(why, errSnapshotDeleted) {
 		r.warn(context.WithoutCancel(ctx), o, "SnapshotFailed", why)
 	}
 	return r.save(ctx, o, v1alpha1.SnapshotFailed)
@@ -110,7 +110,7 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
-	case errors.As(err, new(mayPass)) && time.Since(o.CreationTimestamp.Time) < podPatience:
+	case errors.As(err, new(transientError)) && time.Since(o.CreationTimestamp.Time) < podWaitTimeout:
 		o.Status.Message = message(err)
 		return nil, cmp.Or(r.save(ctx, o, v1alpha1.SnapshotPending), err)
 	case err != nil:
@@ -134,7 +134,7 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	if err != nil {
 		return nil, r.fail(ctx, o, err)
 	}
-	show(&o.Status, g.Group)
+	setStatus(&o.Status, g.Group)
 	if err = r.save(ctx, o, v1alpha1.SnapshotUploading); err != nil {
 		g.Discard(ctx)
 	}
@@ -142,32 +142,32 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 }
 
 func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snapshot) error {
-	err := errUnwanted
-	if !condemned(o) {
+	err := errSnapshotDeleted
+	if !deleteRequested(o) {
 		err = g.Store(ctx)
 	}
 	switch {
 	case err == nil:
-	case ctx.Err() != nil && !condemned(o):
+	case ctx.Err() != nil && !deleteRequested(o):
 		return err // the next worker goes on, if the object is still there
 	default:
 		g.Discard(ctx)
 		return r.fail(ctx, o, err)
 	}
-	show(&o.Status, g.Group)
+	setStatus(&o.Status, g.Group)
 	if strings.HasPrefix(o.Status.Message, group.Waiting) {
 		o.Status.Message = ""
 	}
 	if err := r.save(ctx, o, v1alpha1.SnapshotStored); err != nil {
 		return err
 	}
-	r.Tell(ctx, o, rules.Event{Reason: "SnapshotStored",
+	r.Record(ctx, o, rules.Event{Reason: "SnapshotStored",
 		Message: "the snapshot is stored in the bucket of class " + o.Status.Class})
 	return r.prune(ctx, o)
 }
 
 func (r *runner) groupOf(ctx context.Context, o *v1alpha1.Snapshot, in *pods) *group.Snapshot {
-	return &group.Snapshot{Hooks: o.Spec.Hooks, Runtime: in, Inventory: r.inventory(place{o.Namespace, o.Status.Class}),
+	return &group.Snapshot{Hooks: o.Spec.Hooks, Runtime: in, Inventory: r.inventory(location{o.Namespace, o.Status.Class}),
 		Group: inventory.Group{Name: o.Name, Schedule: o.Labels[v1alpha1.LabelSchedule]},
 		Warn: func(err error) {
 			r.warn(ctx, o, "SnapshotWarning", err)
@@ -196,7 +196,7 @@ func (r *runner) resume(ctx context.Context, o *v1alpha1.Snapshot) *group.Snapsh
 	return g
 }
 
-func show(s *v1alpha1.SnapshotStatus, g inventory.Group) {
+func setStatus(s *v1alpha1.SnapshotStatus, g inventory.Group) {
 	s.Time, s.Consistency, s.Volumes = metav1.NewTime(g.Time), g.Consistency, nil
 	for _, m := range g.Members {
 		s.Volumes = append(s.Volumes, v1alpha1.SnapshotVolume{Name: m.Volume, ID: string(m.ID),
@@ -207,17 +207,17 @@ func show(s *v1alpha1.SnapshotStatus, g inventory.Group) {
 // delete removes the data of a Snapshot, and then its object.
 func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 	if o.Status.Phase == v1alpha1.SnapshotStored {
-		err := r.inventory(place{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
+		err := r.inventory(location{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
 		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
 			o.Status.Message = "deletion is pending: " + message(err)
 			return cmp.Or(r.save(ctx, o, o.Status.Phase), err)
 		}
-		r.Tell(ctx, o, rules.Event{Reason: "SnapshotDeleted", Message: "the snapshot's data was deleted from the bucket"})
+		r.Record(ctx, o, rules.Event{Reason: "SnapshotDeleted", Message: "the snapshot's data was deleted from the bucket"})
 		return r.deleteObject(ctx, o)
 	}
 	err := r.deleteObject(ctx, o)
 	for at := range r.listed.Range { // it may have failed for its name, and hidden the group that has that
-		if at.(place).namespace == o.Namespace {
+		if at.(location).namespace == o.Namespace {
 			r.listed.Delete(at)
 		}
 	}

@@ -35,7 +35,7 @@ type Config struct {
 	REST      *rest.Config
 	Namespace string              // Remora's own
 	State     func() *rules.State // the newest, not to be changed; nil until this replica leads
-	Tell      func(context.Context, rules.Object, rules.Event)
+	Record    func(context.Context, rules.Object, rules.Event)
 	Metrics   Metrics
 	Spans     *telemetry.Recorder
 	Logger    *slog.Logger
@@ -66,9 +66,9 @@ func NewMetrics(r prometheus.Registerer) Metrics {
 }
 
 const (
-	passEvery   = 500 * time.Millisecond
-	retryAfter  = 10 * time.Second
-	requestTime = 10 * time.Second
+	passEvery      = 500 * time.Millisecond
+	retryAfter     = 10 * time.Second
+	requestTimeout = 10 * time.Second
 )
 
 type runner struct {
@@ -83,7 +83,7 @@ type runner struct {
 }
 
 // place is a tenant's part of the bucket of a class.
-type place struct{ namespace, class string }
+type location struct{ namespace, class string }
 
 // Run works until ctx ends.
 func Run(ctx context.Context, cfg Config) {
@@ -113,7 +113,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-var errUnwanted = errors.New("the snapshot was deleted")
+var errSnapshotDeleted = errors.New("the snapshot was deleted")
 
 func (r *runner) pass(ctx context.Context, s *rules.State) error {
 	var all v1alpha1.List[v1alpha1.Snapshot]
@@ -126,8 +126,8 @@ func (r *runner) pass(ctx context.Context, s *rules.State) error {
 		o := &all.Items[i]
 		of := client.ObjectKey{Namespace: o.Namespace, Name: o.Labels[v1alpha1.LabelSchedule]}
 		bySchedule[of] = append(bySchedule[of], o)
-		wanted[o.UID] = !condemned(o) || finished(o)
-		if condemned(o) || !finished(o) {
+		wanted[o.UID] = !deleteRequested(o) || finished(o)
+		if deleteRequested(o) || !finished(o) {
 			r.start(ctx, o.UID, func(ctx context.Context) error { return r.advance(ctx, o) })
 		}
 	}
@@ -141,7 +141,7 @@ func (r *runner) pass(ctx context.Context, s *rules.State) error {
 		made := bySchedule[client.ObjectKeyFromObject(o)]
 		r.start(ctx, o.UID, func(ctx context.Context) error { return r.followSchedule(ctx, o, made) })
 	}
-	for at := range placesInUse(s) {
+	for at := range locationsInUse(s) {
 		wanted[at] = true
 		if _, done := r.listed.Load(at); !done {
 			r.start(ctx, at, func(ctx context.Context) error { return r.mirror(ctx, at) })
@@ -156,7 +156,7 @@ func (r *runner) pass(ctx context.Context, s *rules.State) error {
 func (r *runner) forgetAllBut(wanted map[any]bool) {
 	for key, cancel := range r.busy.Range {
 		if !wanted[key] {
-			cancel.(context.CancelCauseFunc)(errUnwanted)
+			cancel.(context.CancelCauseFunc)(errSnapshotDeleted)
 		}
 	}
 	for at := range r.listed.Range {
@@ -184,7 +184,7 @@ func (r *runner) start(ctx context.Context, key any, work func(context.Context) 
 }
 
 func (r *runner) warn(ctx context.Context, o rules.Object, reason string, err error) {
-	r.Tell(ctx, o, rules.Event{Warning: true, Reason: reason, Message: message(err)})
+	r.Record(ctx, o, rules.Event{Warning: true, Reason: reason, Message: message(err)})
 }
 
 // message is an error on one line, as long as an event takes it.

@@ -102,7 +102,7 @@ func (s *Service) assign() {
 		}
 		dir, err := s.ensureDisk(&records[i], records, ofPods)
 		if err != nil {
-			s.tell(r.Object, true, "ReplicaFailed", "node %s cannot create a disk directory for a replica: %v", s.cfg.Node, err)
+			s.volumeEvent(r.Object, true, "ReplicaFailed", "node %s cannot create a disk directory for a replica: %v", s.cfg.Node, err)
 		} else if !ofPods[dir] {
 			byDir[dir] = append(byDir[dir], r.Object)
 		} else if strands(pods, dir, r.Object.Name) {
@@ -191,12 +191,12 @@ func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[D
 		}
 	}
 	if dir.Name == "" {
-		if dir.Name, err = s.cfg.Disks.Fresh(dir.Namespace); err != nil {
+		if dir.Name, err = s.cfg.Disks.Create(dir.Namespace); err != nil {
 			return dir, err
 		}
 	}
 	r.Disk = dir.Name
-	return dir, s.ledger.Note(r.Object, func(r *ledger.Record) error { r.Disk = dir.Name; return nil })
+	return dir, s.ledger.UpdateRecord(r.Object, func(r *ledger.Record) error { r.Disk = dir.Name; return nil })
 }
 
 // giveToKeepers prepares directories, and returns the volumes in those that are ready, by tenant.
@@ -209,8 +209,8 @@ func (s *Service) giveToKeepers(byDir map[Dir][]*v1alpha1.VolumeObject) map[stri
 			bytes, names = bytes+o.Spec.Size, append(names, o.Name)
 		}
 		if s.prepared[dir] != bytes {
-			if err := s.cfg.Disks.ToKeeper(dir, bytes); err != nil {
-				s.tell(volumes[0], true, "ReplicaFailed",
+			if err := s.cfg.Disks.HandToKeeper(dir, bytes); err != nil {
+				s.volumeEvent(volumes[0], true, "ReplicaFailed",
 					"cannot hand the replica over to the keeper on node %s: %v", s.cfg.Node, err)
 				continue
 			}

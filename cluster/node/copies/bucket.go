@@ -20,10 +20,10 @@ import (
 )
 
 // RelayAccess implements authority.BucketDesk.
-func (d *Desk) RelayAccess() (identity.Access, error) {
-	self := d.self
+func (h *Handler) RelayAccess() (identity.Access, error) {
+	self := h.self
 	self.Tenant = cmp.Or(self.Tenant, relay.Service)
-	return d.s.relayAccess(&d.certificate, self)
+	return h.s.relayAccess(&h.certificate, self)
 }
 
 func (s *Service) relayAccess(c *certificate, id identity.Identity) (a identity.Access, err error) {
@@ -50,20 +50,20 @@ func (s *Service) secret(ctx context.Context, namespace, name string) (map[strin
 }
 
 // Bucket implements authority.BucketDesk. The plugin hands the credentials on, and keeps none.
-func (d *Desk) Bucket(ctx context.Context, name string) (b authority.Bucket, _ error) {
-	if d.self.Tenant != "" || len(validation.IsDNS1123Subdomain(name)) > 0 {
+func (h *Handler) Bucket(ctx context.Context, name string) (b authority.Bucket, _ error) {
+	if h.self.Tenant != "" || len(validation.IsDNS1123Subdomain(name)) > 0 {
 		return b, refused("this process may not read the bucket configuration of class %q", name)
 	}
 	var class struct{ Spec v1alpha1.ClusterPolicy }
-	if _, err := d.s.cfg.Read(ctx, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+name, &class); err != nil {
+	if _, err := h.s.cfg.Read(ctx, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+name, &class); err != nil {
 		return b, err
 	}
 	named := class.Spec.Bucket
 	if named.URL == "" || len(validation.IsDNS1123Subdomain(named.Secret)) > 0 {
 		return b, refused("VolumeClass %s does not exist or has no valid spec.bucket", name)
 	}
-	data, err := d.s.secret(ctx, d.s.cfg.Namespace, named.Secret)
-	b = authority.Bucket{URL: named.URL, Secret: d.s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{}}
+	data, err := h.s.secret(ctx, h.s.cfg.Namespace, named.Secret)
+	b = authority.Bucket{URL: named.URL, Secret: h.s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{}}
 	for key, value := range data {
 		if strings.HasPrefix(key, "AWS_") {
 			b.Variables[key] = strings.TrimSpace(string(value))
@@ -71,40 +71,40 @@ func (d *Desk) Bucket(ctx context.Context, name string) (b authority.Bucket, _ e
 	}
 	if err == nil && (b.Variables["AWS_ACCESS_KEY_ID"] == "" || b.Variables["AWS_SECRET_ACCESS_KEY"] == "") {
 		err = refused("class %s needs the Secret %s in namespace %s, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-			name, named.Secret, d.s.cfg.Namespace)
+			name, named.Secret, h.s.cfg.Namespace)
 	}
 	return b, err
 }
 
 // SourceKey implements authority.BucketDesk. The key's Secret and its wrapping both name the tenant.
-func (d *Desk) SourceKey(ctx context.Context, name string, source authority.Source) ([]byte, error) {
-	r, by, err := d.read(ctx, name)
+func (h *Handler) SourceKey(ctx context.Context, name string, source authority.Source) ([]byte, error) {
+	r, by, err := h.read(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	if !by.Owner || r.Object.Status.Phase != v1alpha1.VolumePending || len(validation.IsDNS1123Label(source.ID)) > 0 {
 		return nil, refused("Volume %s is not being restored from %q", name, source.ID)
 	}
-	key, err := d.s.cfg.Key(ctx, v1alpha1.Volume{Namespace: d.self.Tenant, UID: source.ID, KeyID: source.KeyID}, false)
+	key, err := h.s.cfg.Key(ctx, v1alpha1.Volume{Namespace: h.self.Tenant, UID: source.ID, KeyID: source.KeyID}, false)
 	if !errors.Is(err, kube.ErrNotFound) {
 		return key, err
 	}
-	files, err := d.s.secret(ctx, d.s.cfg.Namespace, recoverykey.Secret)
+	files, err := h.s.secret(ctx, h.s.cfg.Namespace, recoverykey.Secret)
 	if err != nil {
 		return nil, err
 	}
-	if key, err = recoverykey.UnwrapAny(files, d.self.Tenant, source.ID, source.Wrapped); err != nil {
+	if key, err = recoverykey.UnwrapAny(files, h.self.Tenant, source.ID, source.Wrapped); err != nil {
 		return nil, refused("%v", err)
 	}
 	return key, nil
 }
 
 // Restored implements authority.BucketDesk.
-func (d *Desk) Restored(name string, o authority.Outcome) {
-	if d.pod == nil {
+func (h *Handler) Restored(name string, o authority.Outcome) {
+	if h.pod == nil {
 		return
 	}
-	e := kube.Event{Namespace: d.pod.Namespace, Pod: d.pod.Name, UID: d.pod.UID,
+	e := kube.Event{Namespace: h.pod.Namespace, Pod: h.pod.Name, UID: h.pod.UID,
 		Warning: o.Failed || o.Skipped || o.DataLoss, Reason: "VolumeRestored", Message: "Volume " + name + ": " + o.Message}
 	if o.Failed {
 		e.Reason = health.ReasonRestoreFailed
@@ -113,5 +113,5 @@ func (d *Desk) Restored(name string, o authority.Outcome) {
 	} else if o.DataLoss {
 		e.Reason = "RestoredWithDataLoss"
 	}
-	d.s.cfg.Event(e)
+	h.s.cfg.Event(e)
 }

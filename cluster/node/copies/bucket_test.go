@@ -37,14 +37,14 @@ func TestCredentialsGoToTheKeeperAlone(t *testing.T) {
 	class.Spec.Bucket = v1alpha1.BucketSpec{URL: "http://127.0.0.1/volumes", Secret: "credentials"}
 	objects := map[string]any{"backed": class}
 	w.has(objects)
-	_, err := w.s.keeperDesk(authority.Keeper{}).Bucket(ctx, "backed")
+	_, err := w.s.keeperHandler(authority.Keeper{}).Bucket(ctx, "backed")
 	require.ErrorContains(t, err, "needs the Secret credentials")
 	objects["credentials"] = corev1.Secret{Data: map[string][]byte{
 		"AWS_ACCESS_KEY_ID": []byte("a\n"), "AWS_SECRET_ACCESS_KEY": []byte("s"), "key": []byte("other")}}
-	b, err := w.s.keeperDesk(authority.Keeper{}).Bucket(ctx, "backed")
+	b, err := w.s.keeperHandler(authority.Keeper{}).Bucket(ctx, "backed")
 	require.NoError(t, err)
 	require.Equal(t, map[string]string{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "s"}, b.Variables)
-	for _, d := range []*Desk{w.s.PodDesk(owner, nil), w.s.keeperDesk(authority.Keeper{Tenant: "shop"})} {
+	for _, d := range []*Handler{w.s.PodHandler(owner, nil), w.s.keeperHandler(authority.Keeper{Tenant: "shop"})} {
 		_, err := d.Bucket(ctx, "backed")
 		require.ErrorIs(t, err, authority.ErrRefused)
 	}
@@ -59,7 +59,7 @@ func TestASourceKeyIsForARestoreInItsTenant(t *testing.T) {
 	ask := func(tenant string) string {
 		wrapped, err := public.Wrap(tenant, "old", []byte("the key"))
 		require.NoError(t, err)
-		key, err := w.s.PodDesk(owner, nil).SourceKey(t.Context(), "data-db-0",
+		key, err := w.s.PodHandler(owner, nil).SourceKey(t.Context(), "data-db-0",
 			authority.Source{ID: "old", Wrapped: [][]byte{wrapped}})
 		return fmt.Sprint(string(key), err)
 	}
@@ -70,7 +70,7 @@ func TestASourceKeyIsForARestoreInItsTenant(t *testing.T) {
 	require.Contains(t, ask("bank"), "refused: this cluster has not the key")
 }
 
-func TestTheControllerAloneAsksSidecars(t *testing.T) {
+func TestOnlyControllerCanCallSidecars(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, mux, objects := newWorld(t), http.NewServeMux(), map[string]any{}
 		w.pods = []Pod{owner}
@@ -87,16 +87,16 @@ func TestTheControllerAloneAsksSidecars(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		require.Contains(t, ask(health.RelayPath, "wrong"), "invalid controller token")
 
-		desk, answered := w.s.PodDesk(owner, nil), make(chan string)
-		view, err := desk.Watch(t.Context(), "")
+		handler, answered := w.s.PodHandler(owner, nil), make(chan string)
+		view, err := handler.Watch(t.Context(), "")
 		require.NoError(t, err)
 		go func() { answered <- ask(health.SidecarPath, "right") }()
-		view, err = desk.Watch(t.Context(), view.Version)
+		view, err = handler.Watch(t.Context(), view.Version)
 		require.NoError(t, err)
 		require.Equal(t, "/snapshots", view.Requests[0].Path)
-		require.Empty(t, w.s.PodDesk(Pod{Namespace: "shop", UID: "other"}, nil).requests())
-		desk.Respond(authority.Response{ID: view.Requests[0].ID, Code: http.StatusConflict})
+		require.Empty(t, w.s.PodHandler(Pod{Namespace: "shop", UID: "other"}, nil).requests())
+		handler.Respond(authority.Response{ID: view.Requests[0].ID, Code: http.StatusConflict})
 		require.Contains(t, <-answered, `"code":409`)
-		require.Empty(t, desk.requests())
+		require.Empty(t, handler.requests())
 	})
 }

@@ -39,9 +39,9 @@ type world struct {
 
 func (w *world) Admitted() []Pod                            { return w.pods }
 func (w *world) Fence(pod string, _ *v1alpha1.VolumeObject) { w.fenced = append(w.fenced, pod) }
-func (w *world) Fresh(string) (string, error)               { return "disk-7", nil }
+func (w *world) Create(string) (string, error)              { return "disk-7", nil }
 func (w *world) Replicas(d Dir) ([]string, error)           { return w.disks[d.Name], nil }
-func (w *world) ToKeeper(Dir, int64) error                  { return nil }
+func (w *world) HandToKeeper(Dir, int64) error              { return nil }
 func (w *world) Remove(d Dir) error                         { delete(w.disks, d.Name); return nil }
 
 func (w *world) Namespace(context.Context, string) (*corev1.Namespace, error) {
@@ -59,7 +59,7 @@ func newWorld(t *testing.T) *world {
 	w.Object, w.namespace.UID = volumetest.Ready("db-0", "n1", "n2", "n3"), "shop"
 	var err error
 	w.s, err = Open(Config{Node: "n1", Root: t.TempDir(), API: w, Pods: w, Disks: w, Event: func(kube.Event) {},
-		Room: func() (int64, int64) { return 0, 0 }, Logger: slog.New(slog.DiscardHandler)})
+		FreeSpace: func() (int64, int64) { return 0, 0 }, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	w.kept()
 	return w
@@ -70,7 +70,7 @@ func (w *world) kept() (disks []string) {
 	require.NoError(w.t, w.s.ledger.Refresh(w.t.Context(), "shop", "data-db-0"))
 	require.NoError(w.t, w.s.sweep(w.t.Context()))
 	w.s.assign()
-	view, err := w.s.keeperDesk(authority.Keeper{Tenant: "shop"}).Watch(w.t.Context(), "")
+	view, err := w.s.keeperHandler(authority.Keeper{Tenant: "shop"}).Watch(w.t.Context(), "")
 	require.NoError(w.t, err)
 	for _, v := range view.Volumes {
 		disks = append(disks, v.Disk)
@@ -78,7 +78,7 @@ func (w *world) kept() (disks []string) {
 	return disks
 }
 
-var owner = Pod{Namespace: "shop", Name: "db-0", UID: "db-0", Volumes: map[string]Given{"data-db-0": {Disk: "disk-0"}}}
+var owner = Pod{Namespace: "shop", Name: "db-0", UID: "db-0", Volumes: map[string]PodVolume{"data-db-0": {Disk: "disk-0"}}}
 
 func TestADirectoryHasOneServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -86,7 +86,7 @@ func TestADirectoryHasOneServer(t *testing.T) {
 		require.Equal(t, []string{"disk-0"}, w.kept())
 		w.pods = []Pod{owner}
 		require.Empty(t, w.kept(), "the keeper must not serve a pod's directory")
-		_, err := w.s.keeperDesk(authority.Keeper{Tenant: "shop"}).Key(t.Context(), "data-db-0")
+		_, err := w.s.keeperHandler(authority.Keeper{Tenant: "shop"}).Key(t.Context(), "data-db-0")
 		require.ErrorIs(t, err, authority.ErrRefused)
 		w.pods = nil
 		require.Empty(t, w.kept(), "the directory stays reserved for the next pod")
@@ -100,7 +100,7 @@ func TestADirectoryHasOneServer(t *testing.T) {
 		})
 		require.NotEmpty(t, w.kept(), "no reservation when the next pod is on another node")
 		require.Equal(t, []string{"db-0"}, w.fenced)
-		_, err = w.s.PodDesk(owner, nil).Get(t.Context(), "data-db-0")
+		_, err = w.s.PodHandler(owner, nil).Get(t.Context(), "data-db-0")
 		require.ErrorIs(t, err, authority.ErrRefused)
 	})
 }
@@ -114,7 +114,7 @@ func TestAnEmptyDiskIsNoReplica(t *testing.T) {
 	require.Equal(t, []string{"disk-7"}, w.kept())
 }
 
-func TestGarbageGoesByID(t *testing.T) {
+func TestGarbageIsDeletedByReplicaID(t *testing.T) {
 	w := newWorld(t)
 	w.Change(func(v *v1alpha1.Volume) { v.Members, v.Nodes, v.AssignedNode = v.Members[1:], v.Nodes[1:], "n2" })
 	require.Empty(t, w.kept())
@@ -161,18 +161,18 @@ func TestOnlyATombstoneDeletes(t *testing.T) {
 	require.Empty(t, w.s.Health().Volumes)
 }
 
-func TestAPodReportsOfItselfAlone(t *testing.T) {
+func TestPodReportsOnlyItsOwnReplicas(t *testing.T) {
 	w := newWorld(t)
 	says := func(id string) health.Replica {
 		return health.Replica{Hosted: status.Hosted{Volume: "data-db-0", ID: id, Error: "/var/lib/remora/shop"}}
 	}
-	w.s.PodDesk(owner, nil).Report(health.Process{
+	w.s.PodHandler(owner, nil).Report(health.Process{
 		Replicas: []health.Replica{says(here), says(volumetest.Replica("n8"))}, Silent: map[string]time.Duration{"n2": time.Hour}})
 	require.Equal(t, map[string]health.Replica{"uid-db-0/" + here: {Hosted: status.Hosted{Volume: "uid-db-0", ID: here}}}, w.s.Health().Replicas)
 	require.Empty(t, w.s.Health().Silent)
 }
 
-func TestAKeeperAsksAsItsOwnTenant(t *testing.T) {
+func TestKeeperTokenIsPerTenant(t *testing.T) {
 	w, secret := newWorld(t), []byte("secret")
 	for tokenOf, want := range map[string]error{"shop": nil, "other": authority.ErrRefused} {
 		ours, theirs := net.Pipe()
@@ -180,12 +180,12 @@ func TestAKeeperAsksAsItsOwnTenant(t *testing.T) {
 			fmt.Fprintf(theirs, `{"op":"watch","tenant":"shop","token":%q}`+"\n", authority.KeeperToken(secret, tokenOf))
 			_, _ = io.Copy(io.Discard, theirs)
 		}()
-		require.ErrorIs(t, w.s.answerKeeper(t.Context(), ours, secret), want)
+		require.ErrorIs(t, w.s.handleKeeper(t.Context(), ours, secret), want)
 		require.NoError(t, ours.Close())
 	}
 }
 
-func TestNoEmptyVolumeForOneThatLacksItsKey(t *testing.T) {
+func TestMissingKeyBlocksEmptyReplacement(t *testing.T) {
 	w := newWorld(t)
 	w.Object.Status.NamespaceUID = "" // as of an older version
 	w.Change(func(v *v1alpha1.Volume) { v.KeyID = "k" })

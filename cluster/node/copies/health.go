@@ -23,22 +23,22 @@ type report struct {
 }
 
 // Report takes what the process says of the replicas that are its own, and makes events of its troubles.
-func (d *Desk) Report(p health.Process) {
-	s, names := d.s, d.names()
+func (h *Handler) Report(p health.Process) {
+	s, names := h.s, h.names()
 	var own []health.Replica
 	for _, replica := range p.Replicas {
-		r, known := s.ledger.Find(d.self.Tenant, replica.Volume)
+		r, known := s.ledger.Find(h.self.Tenant, replica.Volume)
 		if !known || !slices.Contains(names, replica.Volume) || s.replicasHere(r.Object)[replica.ID] == "" {
 			continue
 		}
 		if replica.Error != "" {
-			s.tell(r.Object, true, "ReplicaFailed", "the replica on node %s has failed: %s", s.cfg.Node, replica.Error)
+			s.volumeEvent(r.Object, true, "ReplicaFailed", "the replica on node %s has failed: %s", s.cfg.Node, replica.Error)
 		}
 		replica.Volume, replica.Error = r.Object.ID(), ""
 		own = append(own, replica)
 	}
-	if p.Isolated != "" && d.pod != nil {
-		s.cfg.Event(kube.Event{Namespace: d.pod.Namespace, Pod: d.pod.Name, UID: d.pod.UID, Warning: true,
+	if p.Isolated != "" && h.pod != nil {
+		s.cfg.Event(kube.Event{Namespace: h.pod.Namespace, Pod: h.pod.Name, UID: h.pod.UID, Warning: true,
 			Reason: health.ReasonUnreachable, Message: "the sidecar cannot reach any keeper of its volumes, so " +
 				"writes are blocked (see the sidecar's log). If a NetworkPolicy selects this pod, add this rule: " +
 				health.EgressRule(s.cfg.Namespace)})
@@ -46,24 +46,24 @@ func (d *Desk) Report(p health.Process) {
 	p.Replicas = own
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.reports, func(_ *Desk, r report) bool { return time.Since(r.at) > health.Expiry })
-	s.reports[d] = report{p, time.Now()}
+	maps.DeleteFunc(s.reports, func(_ *Handler, r report) bool { return time.Since(r.at) > health.Expiry })
+	s.reports[h] = report{p, time.Now()}
 }
 
 // Health is the node's report.
 func (s *Service) Health() health.Node {
 	n := health.Node{Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
-	n.Free, _ = s.cfg.Room()
+	n.Free, _ = s.cfg.FreeSpace()
 	n.Disk = s.probe.fault()
 	for _, r := range s.ledger.All() {
 		n.Volumes = append(n.Volumes, r.Object.ID())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n.Keeper = time.Since(s.keeper.heard) < health.Expiry
-	oldestFirst := func(a, b *Desk) int { return s.reports[a].at.Compare(s.reports[b].at) }
-	for _, d := range slices.SortedFunc(maps.Keys(s.reports), oldestFirst) {
-		r := s.reports[d]
+	n.Keeper = time.Since(s.keeper.lastSeen) < health.Expiry
+	oldestFirst := func(a, b *Handler) int { return s.reports[a].at.Compare(s.reports[b].at) }
+	for _, h := range slices.SortedFunc(maps.Keys(s.reports), oldestFirst) {
+		r := s.reports[h]
 		if time.Since(r.at) > health.Expiry {
 			continue
 		}
@@ -71,7 +71,7 @@ func (s *Service) Health() health.Node {
 			n.Replicas[health.ReplicaKey(replica.Volume, replica.ID)] = replica
 		}
 		for node, silent := range r.Silent {
-			if least, said := n.Silent[node]; d.pod == nil && (!said || silent < least) { // a tenant's pod is no witness
+			if least, seen := n.Silent[node]; h.pod == nil && (!seen || silent < least) { // a tenant's pod is no witness
 				n.Silent[node] = silent
 			}
 		}

@@ -27,9 +27,9 @@ const KeeperGID = 59442
 
 // keeperState is what is known of the node's keeper.
 type keeperState struct {
-	address string
-	heard   time.Time
-	desks   map[string]*Desk // by tenant; "" is of the process that starts the others
+	address  string
+	lastSeen time.Time
+	handlers map[string]*Handler // by tenant; "" is of the process that starts the others
 }
 
 // maxRequest bounds a line of a keeper, which may report thousands of replicas.
@@ -64,7 +64,7 @@ func (s *Service) serveKeepers(ctx context.Context) error {
 		answering.Go(func() {
 			defer conn.Close()
 			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-			if err := s.answerKeeper(ctx, conn, secret); errors.Is(err, authority.ErrRefused) {
+			if err := s.handleKeeper(ctx, conn, secret); errors.Is(err, authority.ErrRefused) {
 				s.cfg.Logger.Warn("refused a keeper's request", "err", err)
 			}
 		})
@@ -93,7 +93,7 @@ func (s *Service) keeperSecret() ([]byte, error) {
 }
 
 // answerKeeper answers the one request of a connection.
-func (s *Service) answerKeeper(ctx context.Context, conn net.Conn, secret []byte) error {
+func (s *Service) handleKeeper(ctx context.Context, conn net.Conn, secret []byte) error {
 	if err := conn.SetDeadline(time.Now().Add(2 * longestWatch)); err != nil {
 		return err
 	}
@@ -111,26 +111,26 @@ func (s *Service) answerKeeper(ctx context.Context, conn net.Conn, secret []byte
 	if !hmac.Equal([]byte(from.Token), []byte(authority.KeeperToken(secret, from.Tenant))) {
 		return fmt.Errorf("%w: invalid keeper token for tenant %q", authority.ErrRefused, from.Tenant)
 	}
-	answer, err := authority.Answer(ctx, s.keeperDesk(from.Keeper), from.Op, line)
+	answer, err := authority.Answer(ctx, s.keeperHandler(from.Keeper), from.Op, line)
 	if err != nil {
 		return err
 	}
 	return json.NewEncoder(conn).Encode(answer)
 }
 
-func (s *Service) keeperDesk(k authority.Keeper) *Desk {
+func (s *Service) keeperHandler(k authority.Keeper) *Handler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if k.Tenant == "" {
-		s.keeper.address, s.keeper.heard = k.Address, time.Now()
+		s.keeper.address, s.keeper.lastSeen = k.Address, time.Now()
 		wake(s.republish)
 	}
-	if s.keeper.desks[k.Tenant] == nil {
-		s.keeper.desks[k.Tenant] = &Desk{s: s, self: identity.Identity{Tenant: k.Tenant, Pod: "keeper", Keeper: true},
+	if s.keeper.handlers[k.Tenant] == nil {
+		s.keeper.handlers[k.Tenant] = &Handler{s: s, self: identity.Identity{Tenant: k.Tenant, Pod: "keeper", Keeper: true},
 			about: func(context.Context) (authority.Pod, error) {
-				_, keepFree := s.cfg.Room()
+				_, keepFree := s.cfg.FreeSpace()
 				return authority.Pod{KeepFree: keepFree}, nil
 			}}
 	}
-	return s.keeper.desks[k.Tenant]
+	return s.keeper.handlers[k.Tenant]
 }

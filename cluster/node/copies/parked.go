@@ -16,11 +16,11 @@ import (
 const parkedPrefix = "parked/"
 
 // addOthers adds to a view the replicas that share a directory with those that the process serves.
-func (d *Desk) addOthers(view *authority.View) {
-	s := d.s
+func (h *Handler) addOthers(view *authority.View) {
+	s := h.s
 	for _, r := range s.ledger.All() {
 		v := r.Object.Volume()
-		if v.Namespace != d.self.Tenant || slices.ContainsFunc(view.Volumes, func(a authority.Assigned) bool { return a.UID == v.UID }) {
+		if v.Namespace != h.self.Tenant || slices.ContainsFunc(view.Volumes, func(a authority.Assigned) bool { return a.UID == v.UID }) {
 			continue
 		}
 		here, parked := s.replicasHere(r.Object), []v1alpha1.Member(nil)
@@ -40,11 +40,11 @@ func (d *Desk) addOthers(view *authority.View) {
 	}
 }
 
-func (d *Desk) parkedKey(ctx context.Context, name string) ([]byte, error) {
-	view, err := d.view(ctx)
+func (h *Handler) parkedKey(ctx context.Context, name string) ([]byte, error) {
+	view, err := h.view(ctx)
 	for _, v := range view.Parked {
 		if v.Name == name && slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool { return !m.Witness }) {
-			return d.s.cfg.Key(ctx, v.Volume, false)
+			return h.s.cfg.Key(ctx, v.Volume, false)
 		}
 	}
 	return nil, cmp.Or(err, fmt.Errorf("%w: %s is not in any disk directory that this process serves", authority.ErrRefused, name))

@@ -29,11 +29,11 @@ type request struct {
 }
 
 // requests are those that wait for this process.
-func (d *Desk) requests() (all []authority.Request) {
-	d.s.mu.Lock()
-	defer d.s.mu.Unlock()
-	for _, r := range d.s.requests {
-		if d.pod != nil && r.pod == d.pod.UID {
+func (h *Handler) requests() (all []authority.Request) {
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	for _, r := range h.s.requests {
+		if h.pod != nil && r.pod == h.pod.UID {
 			all = append(all, r.Request)
 		}
 	}
@@ -41,8 +41,8 @@ func (d *Desk) requests() (all []authority.Request) {
 }
 
 // Respond implements authority.BucketDesk. Only the pod that was asked knows the ID.
-func (d *Desk) Respond(response authority.Response) {
-	if r, waits := d.s.takeRequest(response.ID); waits {
+func (h *Handler) Respond(response authority.Response) {
+	if r, waits := h.s.takeRequest(response.ID); waits {
 		r.answered <- response
 	}
 }
@@ -58,7 +58,7 @@ func (s *Service) takeRequest(id string) (r request, waits bool) {
 	return r, i >= 0
 }
 
-func (s *Service) askSidecar(req *http.Request) (any, error) {
+func (s *Service) forwardToSidecar(req *http.Request) (any, error) {
 	r := request{pod: req.FormValue("pod"), answered: make(chan authority.Response, 1),
 		Request: authority.Request{ID: rand.Text(), Method: req.FormValue("method"), Path: req.FormValue("path")}}
 	if !slices.ContainsFunc(s.cfg.Pods.Admitted(), func(p Pod) bool { return p.UID == r.pod }) {
@@ -83,7 +83,7 @@ func (s *Service) serveController(mux *http.ServeMux) {
 	var token controllerToken
 	handle := func(path string, answer func(*http.Request) (any, error)) {
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, req *http.Request) {
-			if !token.fits(s, req) {
+			if !token.matches(s, req) {
 				http.Error(w, "invalid controller token", http.StatusForbidden)
 			} else if a, err := answer(req); err != nil {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -92,7 +92,7 @@ func (s *Service) serveController(mux *http.ServeMux) {
 			}
 		})
 	}
-	handle(health.SidecarPath, s.askSidecar)
+	handle(health.SidecarPath, s.forwardToSidecar)
 	handle(health.RelayPath, func(req *http.Request) (any, error) {
 		// No pod has such a name in a group, so the certificate is good for the relay alone.
 		return s.relayAccess(&certificate{}, identity.Identity{Tenant: req.FormValue("tenant"), Pod: relay.Service})
@@ -106,7 +106,7 @@ type controllerToken struct {
 	read  time.Time
 }
 
-func (t *controllerToken) fits(s *Service, req *http.Request) bool {
+func (t *controllerToken) matches(s *Service, req *http.Request) bool {
 	shown := []byte(strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer "))
 	t.mu.Lock()
 	defer t.mu.Unlock()

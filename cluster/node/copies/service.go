@@ -56,11 +56,11 @@ type Pods interface {
 // Pod is one that was given volumes.
 type Pod struct {
 	Namespace, Name, UID string
-	Volumes              map[string]Given // by the name of the Volume
+	Volumes              map[string]PodVolume // by the name of the Volume
 }
 
 // Given is what a pod has of a volume.
-type Given struct {
+type PodVolume struct {
 	Disk string
 	Size int64
 }
@@ -71,11 +71,11 @@ type Dir struct{ Namespace, Name string }
 // Disks are the node's disk directories.
 type Disks interface {
 	// Fresh makes one that nothing names.
-	Fresh(namespace string) (string, error)
+	Create(namespace string) (string, error)
 	// Replicas lists the IDs in one; none if it is not there.
 	Replicas(Dir) ([]string, error)
 	// ToKeeper lets the keeper use one, for volumes of so many bytes.
-	ToKeeper(d Dir, bytes int64) error
+	HandToKeeper(d Dir, bytes int64) error
 	// Remove deletes one, unless it is locked.
 	Remove(Dir) error
 }
@@ -96,7 +96,7 @@ type Config struct {
 	Key func(ctx context.Context, v v1alpha1.Volume, owner bool) ([]byte, error)
 	// EnsureKey sees that the API server has it, if need be from memory; kube.ErrNotFound.
 	EnsureKey func(context.Context, v1alpha1.Volume) error
-	Room      func() (free, keepFree int64)
+	FreeSpace func() (free, keepFree int64)
 	Event     func(kube.Event)
 	Logger    *slog.Logger
 }
@@ -121,7 +121,7 @@ type Service struct {
 	kept     map[string][]string // names of the volumes that keepers serve, by tenant
 	missing  map[string]bool     // members here whose directory is not
 	reserved map[Dir]time.Time   // when a pod had or wanted it last
-	reports  map[*Desk]report
+	reports  map[*Handler]report
 	requests []request // of the controller, to sidecars
 }
 
@@ -129,7 +129,7 @@ type Service struct {
 func Open(cfg Config) (*Service, error) {
 	s := &Service{cfg: cfg, changed: make(chan struct{}), contacts: map[string]health.Contact{},
 		reassign: make(chan struct{}, 1), resweep: make(chan struct{}, 1), republish: make(chan struct{}, 1),
-		reserved: map[Dir]time.Time{}, reports: map[*Desk]report{}, keeper: keeperState{desks: map[string]*Desk{}}}
+		reserved: map[Dir]time.Time{}, reports: map[*Handler]report{}, keeper: keeperState{handlers: map[string]*Handler{}}}
 	s.probe.write = func() error { return ledger.WriteFile(s.path("disk-probe"), time.Now()) }
 	var err error
 	s.ledger, err = ledger.Open(ledger.Config{
@@ -170,11 +170,11 @@ func (s *Service) Run(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	repeat := func(what string, woken chan struct{}, every time.Duration, step func(context.Context) error) {
 		all.Go(func() error {
-			for said := ""; ctx.Err() == nil; {
+			for lastErr := ""; ctx.Err() == nil; {
 				if err := step(ctx); err == nil {
-					said = ""
-				} else if ctx.Err() == nil && err.Error() != said {
-					said = err.Error()
+					lastErr = ""
+				} else if ctx.Err() == nil && err.Error() != lastErr {
+					lastErr = err.Error()
 					s.cfg.Logger.Warn("background task failed, retrying; running volumes are not affected", "what", what, "err", err)
 				}
 				select {
@@ -220,7 +220,7 @@ func (s *Service) watchVolumes(ctx context.Context) error {
 	})
 }
 
-func (s *Service) tell(o *v1alpha1.VolumeObject, warning bool, reason, format string, args ...any) {
+func (s *Service) volumeEvent(o *v1alpha1.VolumeObject, warning bool, reason, format string, args ...any) {
 	s.cfg.Event(kube.Event{Namespace: o.Namespace, Pod: o.Name, UID: string(o.UID), Volume: true,
 		Warning: warning, Reason: reason, Message: fmt.Sprintf(format, args...)})
 }

@@ -19,7 +19,7 @@ const sweepEvery = 20 * time.Second
 
 // sweep sees to objects that are gone, and deletes what the controller has condemned.
 func (s *Service) sweep(ctx context.Context) error {
-	purged, err := s.settleGone(ctx, func(*v1alpha1.VolumeObject) bool { return true })
+	purged, err := s.resolveGone(ctx, func(*v1alpha1.VolumeObject) bool { return true })
 	return errors.Join(err, s.deleteCondemned(ctx, purged))
 }
 
@@ -32,12 +32,12 @@ func (s *Service) Revive(ctx context.Context, namespace, name string) error {
 	if err := s.ledger.Refresh(ctx, namespace, name); err != nil {
 		return err
 	}
-	_, err := s.settleGone(ctx, func(o *v1alpha1.VolumeObject) bool { return o.Namespace == namespace && o.Name == name })
+	_, err := s.resolveGone(ctx, func(o *v1alpha1.VolumeObject) bool { return o.Namespace == namespace && o.Name == name })
 	return err
 }
 
 // settleGone finds out why objects are gone, and returns those whose data is to go.
-func (s *Service) settleGone(ctx context.Context, match func(*v1alpha1.VolumeObject) bool) (purged []*v1alpha1.VolumeObject, _ error) {
+func (s *Service) resolveGone(ctx context.Context, match func(*v1alpha1.VolumeObject) bool) (purged []*v1alpha1.VolumeObject, _ error) {
 	gone := slices.DeleteFunc(s.ledger.All(), func(r ledger.Record) bool { return !r.Gone || !match(r.Object) })
 	if len(gone) == 0 {
 		return nil, nil
@@ -62,7 +62,7 @@ func (s *Service) settleGone(ctx context.Context, match func(*v1alpha1.VolumeObj
 			errs = append(errs, s.revive(ctx, r))
 			continue
 		}
-		errs = append(errs, s.ledger.Note(r.Object, func(r *ledger.Record) error {
+		errs = append(errs, s.ledger.UpdateRecord(r.Object, func(r *ledger.Record) error {
 			if r.Retired, r.Deleted = r.Gone, r.Gone; r.Gone && tombstones[i].Purge {
 				r.Purged, purged = true, append(purged, r.Object)
 			}
@@ -106,7 +106,7 @@ func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 	}
 	o.Status.NamespaceUID = string(namespace.UID)
 	if made, err := s.cfg.API.CreateVolume(ctx, o); err == nil {
-		s.tell(made, true, "VolumeAdopted",
+		s.volumeEvent(made, true, "VolumeAdopted",
 			"the Volume object was missing, and node %s recreated it from its local record", s.cfg.Node)
 	} else if !errors.Is(err, kube.ErrConflict) {
 		return err
@@ -160,11 +160,11 @@ func (s *Service) forget(ctx context.Context, r ledger.Record, deleted map[Dir]b
 	left := slices.DeleteFunc(slices.Clone(here), func(name string) bool { return deleted[Dir{r.Object.Namespace, name}] })
 	switch {
 	case purged && len(left) == 0:
-		return s.ledger.Note(r.Object, func(r *ledger.Record) error { *r = ledger.Record{}; return nil })
+		return s.ledger.UpdateRecord(r.Object, func(r *ledger.Record) error { *r = ledger.Record{}; return nil })
 	case r.Gone || len(left) == len(here):
 		return nil
 	}
-	s.tell(r.Object, false, "ReplicaDeleted", "node %s deleted a replica that the volume no longer uses", s.cfg.Node)
+	s.volumeEvent(r.Object, false, "ReplicaDeleted", "node %s deleted a replica that the volume no longer uses", s.cfg.Node)
 	return s.ledger.Modify(ctx, r.Object.Namespace, r.Object.Name, func(o *v1alpha1.VolumeObject) error {
 		o.Status.Garbage = slices.DeleteFunc(o.Status.Garbage, func(g v1alpha1.Garbage) bool {
 			return g.Node == s.cfg.Node && deleted[Dir{o.Namespace, g.Disk}]

@@ -16,7 +16,7 @@ func classicAttr(mount int, flags Flags) error {
 	if !errors.Is(err, unix.EINVAL) {
 		return err
 	}
-	return aside(func() error {
+	return inPrivateNamespace(func() error {
 		err := unix.MoveMount(mount, "", unix.AT_FDCWD, "/", unix.MOVE_MOUNT_F_EMPTY_PATH)
 		if err != nil {
 			return fmt.Errorf("move_mount: %w", err)
@@ -54,13 +54,13 @@ func remount(mount int, flags Flags) error {
 
 // aside runs do on a thread that has a mount namespace of its own: unmounts reach it, and nothing that is mounted there is seen elsewhere.
 // Thread and namespace end with it.
-func aside(do func() error) error {
+func inPrivateNamespace(do func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread() // and no unlocking: so the thread ends
 		if unix.Gettid() == unix.Getpid() {
 			// /proc/self shows the namespace of the first thread, which never ends.
-			done <- aside(do)
+			done <- inPrivateNamespace(do)
 			runtime.UnlockOSThread()
 			return
 		}
@@ -79,7 +79,7 @@ func aside(do func() error) error {
 
 // oldest is the oldest kernel that volumes of pods work on (docs/requirements.md). openat2(2) came with 5.6, the last of the calls that
 // nothing else here can do.
-const oldest = "5.10"
+const minKernel = "5.10"
 
 // ErrOldKernel is in the chain of every error that comes from a kernel which is too old.
 var ErrOldKernel error = unix.ENOSYS
@@ -99,11 +99,11 @@ func Kernel() error {
 }
 
 // missing explains the error of a system call that the kernel does not have.
-func missing(err error) error {
+func explainENOSYS(err error) error {
 	if !errors.Is(err, unix.ENOSYS) {
 		return err
 	}
 	var name unix.Utsname
 	_ = unix.Uname(&name) // nothing to fail
-	return fmt.Errorf("%w: the node's kernel is %s, and volumes need Linux %s or newer", err, unix.ByteSliceToString(name.Release[:]), oldest)
+	return fmt.Errorf("%w: the node's kernel is %s, and volumes need Linux %s or newer", err, unix.ByteSliceToString(name.Release[:]), minKernel)
 }

@@ -18,7 +18,7 @@ const without = "HOST_TEST_WITHOUT"
 
 func TestMain(m *testing.M) {
 	if calls := os.Getenv(without); calls != "" {
-		if err := take(strings.Fields(calls)); err != nil {
+		if err := disableSyscalls(strings.Fields(calls)); err != nil {
 			panic(err)
 		}
 	}
@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 }
 
 // take makes system calls fail with ENOSYS in all threads of this process.
-func take(calls []string) error {
+func disableSyscalls(calls []string) error {
 	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // the call's number
 	for _, c := range calls {
 		n, err := strconv.Atoi(c)
@@ -49,7 +49,7 @@ func take(calls []string) error {
 }
 
 // again runs tests of this package in a process without these calls.
-func again(t *testing.T, run string, calls ...int) string {
+func runWithout(t *testing.T, run string, calls ...int) string {
 	t.Helper()
 	var list []string
 	for _, c := range calls {
@@ -65,7 +65,7 @@ func again(t *testing.T, run string, calls ...int) string {
 // TestBefore512: without mount_setattr(2) mounts get the same flags.
 func TestBefore512(t *testing.T) {
 	needRoot(t)
-	out := again(t, "^(TestShow|TestFlags)$", unix.SYS_MOUNT_SETATTR)
+	out := runWithout(t, "^(TestShow|TestFlags)$", unix.SYS_MOUNT_SETATTR)
 	require.Equal(t, 2, strings.Count(out, "--- PASS"), out)
 }
 
@@ -79,7 +79,7 @@ func TestRefusesOldKernel(t *testing.T) {
 		require.ErrorContains(t, err, "volumes need Linux 5.10 or newer")
 		return
 	}
-	again(t, "^TestRefusesOldKernel$", unix.SYS_OPENAT2)
+	runWithout(t, "^TestRefusesOldKernel$", unix.SYS_OPENAT2)
 }
 
 // TestFlags: a mount has its flags, and those of what it is a bind of, before it is there: its copies in other places, which are made in that

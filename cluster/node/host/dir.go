@@ -48,7 +48,7 @@ func (d *Dir) open(rel string, flags uint64) (*Dir, error) {
 	how := unix.OpenHow{Flags: flags | unix.O_DIRECTORY | unix.O_CLOEXEC | unix.O_NOFOLLOW, Resolve: resolve}
 	fd, err := unix.Openat2(d.fd(), rel, &how)
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, missing(err))
+		return nil, fmt.Errorf("open %s: %w", path, explainENOSYS(err))
 	}
 	return newDir(fd, path), nil
 }
@@ -122,7 +122,7 @@ func (d *Dir) RemoveAll(name string) error {
 
 // Give makes uid the owner of the directory and of everything in it, if the directory has another. Links are given, not followed. The directory itself comes
 // last: what was interrupted is done again.
-func (d *Dir) Give(uid int) error {
+func (d *Dir) ChownAll(uid int) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(d.fd(), &st); err != nil || int(st.Uid) == uid {
 		return err

@@ -127,13 +127,13 @@ func TestShow(t *testing.T) {
 	}
 	dst := filepath.Join(path, "dst")
 	t.Cleanup(func() { require.NoError(t, Detach(dst)) })
-	err := Show(open("dst"), []Tree{{"one", open("a"), 0, nil}, {"one", open("b"), 0, nil}}, ReadOnly)
+	err := MountTrees(open("dst"), []Tree{{"one", open("a"), 0, nil}, {"one", open("b"), 0, nil}}, ReadOnly)
 	require.ErrorIs(t, err, os.ErrExist)
 	found, err := MountsBelow(dst)
 	require.NoError(t, err)
 	require.Empty(t, found, "a failed call leaves no mounts")
 
-	require.NoError(t, Show(open("dst"), []Tree{{"one", open("a"), NoExec, nil}, {"two", open("b"), ReadOnly, nil}}, ReadOnly))
+	require.NoError(t, MountTrees(open("dst"), []Tree{{"one", open("a"), NoExec, nil}, {"two", open("b"), ReadOnly, nil}}, ReadOnly))
 	require.NoError(t, os.WriteFile(filepath.Join(dst, "one/file"), []byte("#!/bin/sh\n"), 0o700))
 	require.FileExists(t, filepath.Join(path, "a/file"))
 	require.ErrorIs(t, exec.Command(filepath.Join(dst, "one/file")).Run(), unix.EACCES)

@@ -24,7 +24,7 @@ const (
 func Bind(src, dst *Dir, flags Flags) error {
 	tree, err := unix.OpenTree(src.fd(), "", unix.AT_EMPTY_PATH|unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err != nil {
-		return fmt.Errorf("bind %s: open_tree: %w", src.path, missing(err))
+		return fmt.Errorf("bind %s: open_tree: %w", src.path, explainENOSYS(err))
 	}
 	defer unix.Close(tree)
 	if err := setAttr(tree, flags); err != nil {
@@ -66,7 +66,7 @@ func (t Tree) bindIn(root *Dir) error {
 
 // Show mounts a small tmpfs at dst that has a directory for each tree, and nothing else, and binds the trees there. With the flags ReadOnly
 // nobody can change it then; without, root can. If it fails, nothing is mounted at dst.
-func Show(dst *Dir, trees []Tree, flags Flags) (err error) {
+func MountTrees(dst *Dir, trees []Tree, flags Flags) (err error) {
 	fs, err := tmpfs()
 	if err != nil {
 		return fmt.Errorf("mount %s: %w", dst.path, err)
@@ -124,7 +124,7 @@ func dup(fd int) int {
 func tmpfs() (int, error) {
 	ctx, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {
-		return -1, fmt.Errorf("fsopen: %w", missing(err))
+		return -1, fmt.Errorf("fsopen: %w", explainENOSYS(err))
 	}
 	defer unix.Close(ctx)
 	for _, o := range [][2]string{{"source", "remora"}, {"size", "64k"}, {"mode", "0755"}} {

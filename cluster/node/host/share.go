@@ -7,7 +7,7 @@ import (
 )
 
 // LetIn lets a group enter, list and sync the directory.
-func (d *Dir) LetIn(gid int) error {
+func (d *Dir) GrantGroup(gid int) error {
 	f, err := d.open(".", unix.O_RDONLY)
 	if err != nil {
 		return err

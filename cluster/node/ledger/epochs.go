@@ -52,7 +52,7 @@ func (l *Ledger) Granted(ctx context.Context, o *v1alpha1.VolumeObject) error {
 }
 
 func (l *Ledger) grant(o *v1alpha1.VolumeObject, used uint64) {
-	err := l.Note(o, func(r *Record) error {
+	err := l.UpdateRecord(o, func(r *Record) error {
 		if r.Grant.Last <= used { // else the object was a backup's, and these may have been given
 			r.Grant = Grant{Pod: o.Status.OwnerUID, Used: used, Last: o.Status.Epoch}
 		}
@@ -107,7 +107,7 @@ func (l *Ledger) Update(ctx context.Context, r Record, now v1alpha1.Volume, by v
 
 // use counts an epoch of the grant as given, durably; false if it cannot be.
 func (l *Ledger) use(read Record, epoch uint64) bool {
-	return nil == l.Note(read.Object, func(r *Record) error {
+	return nil == l.UpdateRecord(read.Object, func(r *Record) error {
 		if r.Object == nil || r.Grant != read.Grant || r.unused() == 0 || epoch > r.Grant.Last {
 			return authority.ErrConflict
 		}

@@ -116,7 +116,7 @@ func (l *Ledger) Read(ctx context.Context, namespace, name string) (Record, erro
 
 // Note changes the record of a volume, durably; without an Object it is forgotten. With an error nothing has
 // changed.
-func (l *Ledger) Note(o *v1alpha1.VolumeObject, change func(*Record) error) error {
+func (l *Ledger) UpdateRecord(o *v1alpha1.VolumeObject, change func(*Record) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k := keyOf(o)

@@ -98,7 +98,7 @@ func TestNoEpochTwice(t *testing.T) {
 	}
 }
 
-func TestTheLogOutranksTheObject(t *testing.T) {
+func TestRolledBackVolumeIsRepaired(t *testing.T) {
 	l, api := granted(t)
 	id, backup := volumetest.Replica, api.Object
 	exchanged := api.Change(func(v *v1alpha1.Volume) {

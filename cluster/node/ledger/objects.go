@@ -39,7 +39,7 @@ func (l *Ledger) Observe(ctx context.Context, o *v1alpha1.VolumeObject) error {
 
 // accept records an object, unless the record has a newer one, which it returns.
 func (l *Ledger) accept(o *v1alpha1.VolumeObject) (newer *v1alpha1.VolumeObject, _ error) {
-	err := l.Note(o, func(r *Record) error {
+	err := l.UpdateRecord(o, func(r *Record) error {
 		switch {
 		case r.Object != nil && volume.Behind(o, r.Object):
 			newer = r.Object
@@ -90,7 +90,7 @@ func (l *Ledger) Refresh(ctx context.Context, namespace, name string) error {
 
 // vanished notes that an object is gone. Of one that the controller does not see to, nothing more is heard.
 func (l *Ledger) vanished(o *v1alpha1.VolumeObject, displaced bool) error {
-	return l.Note(o, func(r *Record) error {
+	return l.UpdateRecord(o, func(r *Record) error {
 		switch {
 		case r.Object == nil || r.Object.UID != o.UID: // it is back already
 		case volume.Protected(o) || new(o.Volume()).Several():

@@ -12,15 +12,15 @@ import (
 )
 
 // awaitLeave returns when every tenant's volumes can spare this node, or after Config.LeaveWait.
-func (k *keeper) awaitLeave(ctx context.Context) {
+func (k *keeper) awaitShutdownPermit(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, k.cfg.LeaveWait)
 	defer cancel()
 	for try := 0; ; try++ {
-		err := k.askAll(ctx, http.MethodPost)
+		err := k.requestPermits(ctx, http.MethodPost)
 		if err == nil {
 			return
 		}
-		_ = k.askAll(ctx, http.MethodDelete) // two keepers that each have a part of it would wait for ever
+		_ = k.requestPermits(ctx, http.MethodDelete) // two keepers that each have a part of it would wait for ever
 		if try%20 == 0 {
 			k.cfg.Logger.Info("delaying shutdown until all volumes keep quorum without this node",
 				"limit", k.cfg.LeaveWait, "err", err)
@@ -32,11 +32,11 @@ func (k *keeper) awaitLeave(ctx context.Context) {
 	}
 }
 
-func (k *keeper) askAll(ctx context.Context, method string) error {
+func (k *keeper) requestPermits(ctx context.Context, method string) error {
 	var asking errgroup.Group
 	for _, t := range k.all() {
 		asking.Go(func() error {
-			_, err := t.ask(ctx, method, "/leave")
+			_, err := t.request(ctx, method, "/leave")
 			if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED) {
 				return nil // it is not running, and will not be missed
 			}

@@ -21,26 +21,26 @@ import (
 )
 
 const (
-	joinTime   = 10 * time.Second // that a new volume waits for a node
-	stuckAfter = 30 * time.Second // without progress
-	goneAfter  = time.Minute      // that a Node object is gone, or a replica fails on a node that answers
-	maxFills   = 2                // at a time to one node
+	joinTimeout = 10 * time.Second // that a new volume waits for a node
+	stuckAfter  = 30 * time.Second // without progress
+	goneAfter   = time.Minute      // that a Node object is gone, or a replica fails on a node that answers
+	maxRebuilds = 2                // at a time to one node
 )
 
 // judgeVolumes makes at most one change of each, those with the fewest copies in sync first.
-func (p *pass) judgeVolumes() {
-	p.load, p.fills, p.slots = map[string]int64{}, map[string]int{}, map[string][]string{}
+func (p *pass) reconcileVolumes() {
+	p.load, p.rebuilds, p.slots = map[string]int64{}, map[string]int{}, map[string][]string{}
 	for _, o := range p.Volumes {
 		p.account(o, nil)
 	}
 	fewest := func(a, b *v1alpha1.VolumeObject) int {
-		return cmp.Or(p.copiesInSync(a)-p.copiesInSync(b), len(a.Status.Nodes)-len(b.Status.Nodes))
+		return cmp.Or(p.replicasInSync(a)-p.replicasInSync(b), len(a.Status.Nodes)-len(b.Status.Nodes))
 	}
 	for _, was := range slices.SortedStableFunc(slices.Values(p.Volumes), fewest) {
 		if was.Status.KeyID != "" && !p.KeptKeys[was.ID()] {
 			p.do(KeepKey, was, Event{})
 		}
-		if p.judgeDeletion(was) {
+		if p.reconcileDeletion(was) {
 			continue
 		}
 		o := was.DeepCopy()
@@ -49,20 +49,20 @@ func (p *pass) judgeVolumes() {
 		}
 		v := o.Volume()
 		v = v.Clone()
-		event := p.judgeCopies(o, &v)
+		event := p.reconcileReplicas(o, &v)
 		if p.condemnGarbage(o) || !volume.Equal(v, was.Volume()) {
 			volume.Store(o, v, p.Now)
 			p.account(o, was.Status.Nodes)
 		}
-		event = cmp.Or(event, p.summarise(o))
-		p.judgeOrphan(o)
+		event = cmp.Or(event, p.summarize(o))
+		p.updateOrphaned(o)
 		o.Set(o.Volume()) // one of an older version gets its ID and its labels
 		volume.Label(o)
 		if o.Status.Generation != was.Status.Generation || v.Phase == v1alpha1.VolumeReady && !reflect.DeepEqual(o.Status, was.Status) ||
 			o.Spec != was.Spec || !maps.Equal(o.Labels, was.Labels) || len(o.Finalizers)+len(o.Annotations) != len(was.Finalizers)+len(was.Annotations) {
 			p.do(Update, o, event)
 		} else if event.Reason != "" {
-			p.do(Tell, o, event)
+			p.do(Notify, o, event)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
 		// Not the pod's own, nor one that fails: these could keep others waiting for ever.
 		m := memberOn(&v, node)
 		if !m.Votes() && !m.Filled && node != v.OwnerNode && p.Majority(o) && p.failing(o, m) == "" {
-			p.fills[node]++
+			p.rebuilds[node]++
 		}
 	}
 }
@@ -94,7 +94,7 @@ func memberOn(v *v1alpha1.Volume, node string) v1alpha1.Member {
 	return v1alpha1.Member{Node: node}
 }
 
-func (p *pass) judgeCopies(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+func (p *pass) reconcileReplicas(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	if v.Phase == v1alpha1.VolumePending && v.Several() {
 		return p.place(o, v)
 	}
@@ -102,7 +102,7 @@ func (p *pass) judgeCopies(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		return Event{}
 	}
 	for _, rule := range []func(*v1alpha1.VolumeObject, *v1alpha1.Volume) Event{
-		p.acceptLoss, p.followOwner, p.giveUpMissing, p.exchange, p.resize,
+		p.acceptLoss, p.followOwner, p.rebuildMissing, p.replaceReplica, p.resize,
 	} {
 		if event := rule(o, v); event.Reason != "" {
 			return event
@@ -117,7 +117,7 @@ func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	if o.Spec.Witness {
 		want++
 	}
-	waited := p.lasted(joinTime, fact{"pending", string(o.UID), v.Generation})
+	waited := p.lasted(joinTimeout, fact{"pending", string(o.UID), v.Generation})
 	nodes, absent := []string{v.OwnerNode}, []string(nil)
 	for _, node := range v.Nodes {
 		if node != v.OwnerNode && volume.HasMember(v, node) {
@@ -187,9 +187,9 @@ func (p *pass) owner(o *v1alpha1.VolumeObject) *corev1.Pod {
 
 // giveUpMissing has a node that came back with an empty disk make a new replica. While the others have no
 // majority it waits: the disk may only not be mounted.
-func (p *pass) giveUpMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+func (p *pass) rebuildMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	for _, m := range v.Members {
-		if p.Replica(o, m).State == status.Missing && p.lasted(joinTime, fact{"missing", o.ID(), m.Replica}) &&
+		if p.Replica(o, m).State == status.Missing && p.lasted(joinTimeout, fact{"missing", o.ID(), m.Replica}) &&
 			p.Majority(o, m.Node) && v.CanSpare(m.Replica) {
 			v.GiveUp(m.Replica)
 			return warning("CopyLost",
@@ -217,7 +217,7 @@ func (p *pass) failing(o *v1alpha1.VolumeObject, m v1alpha1.Member) string {
 }
 
 // trouble tells what speaks against a volume's copy on a node, and whether it is time for another node.
-func (p *pass) trouble(o *v1alpha1.VolumeObject, node string) (why string, due bool) {
+func (p *pass) problem(o *v1alpha1.VolumeObject, node string) (why string, due bool) {
 	n, m := p.Nodes[node], memberOn(new(o.Volume()), node)
 	wait := p.ReplaceAfter
 	switch failing := p.failing(o, m); {
@@ -240,10 +240,10 @@ func (p *pass) trouble(o *v1alpha1.VolumeObject, node string) (why string, due b
 const drainedText = "is on a drained node"
 
 // exchange wants another node for one copy. The pod's own stays until the pod goes.
-func (p *pass) exchange(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	for _, node := range v.Nodes {
-		why, due := p.trouble(o, node)
-		if !due || p.paralysed || !p.Majority(o) || node == v.OwnerNode && p.owner(o) != nil {
+		why, due := p.problem(o, node)
+		if !due || p.suspended || !p.Majority(o) || node == v.OwnerNode && p.owner(o) != nil {
 			continue
 		}
 		staying := slices.DeleteFunc(slices.Clone(v.Nodes), func(other string) bool { return other == node })
@@ -255,7 +255,7 @@ func (p *pass) exchange(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	return Event{}
 }
 
-func (p *pass) busy(node string) bool { return p.fills[node] >= maxFills }
+func (p *pass) busy(node string) bool { return p.rebuilds[node] >= maxRebuilds }
 
 // resize makes spec.replicas true.
 func (p *pass) resize(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {

@@ -16,7 +16,7 @@ import (
 )
 
 // TestLacks: what a node cannot do is told to the pod, in an event and in its sidecar's status, with what to change.
-func TestLacks(t *testing.T) {
+func TestNodeLimitationsAreReported(t *testing.T) {
 	r := newRig(t, func(c *node.Config) {
 		require.NoError(t, unix.Mount("disk", c.Root, "tmpfs", 0, "size=256m"))
 		c.Sysctls = sysctls(t, "fs/fuse/max_request_timeout", "30")

@@ -21,12 +21,12 @@ func (w *world) addPending(pod string) *v1alpha1.VolumeObject {
 	return o
 }
 
-func TestNothingIsWrittenAtRest(t *testing.T) {
+func TestIdleClusterCausesNoWrites(t *testing.T) {
 	w := newWorld(t, 3)
 	require.Equal(t, "3/3", w.Volumes[0].Status.Copies)
 	w.run(time.Hour)
 	require.Empty(t, w.taken)
-	w.says["n2"] = replica("")
+	w.reports["n2"] = replica("")
 	w.run(10 * time.Second)
 	require.Empty(t, w.taken, "a process restart causes no write")
 }
@@ -42,7 +42,7 @@ func TestPlace(t *testing.T) {
 	require.Equal(t, []string{"n1", "n5", "n2"}, o.Status.Nodes, "n6 has not joined")
 }
 
-func TestMoreCopiesThanNodes(t *testing.T) {
+func TestMoreReplicasThanNodes(t *testing.T) {
 	w := newWorld(t, 3)
 	w.Volumes = nil
 	delete(w.Nodes, "n3")
@@ -57,10 +57,10 @@ func TestMoreCopiesThanNodes(t *testing.T) {
 	require.Equal(t, []string{"n1", "n2", "n3"}, o.Status.Nodes)
 }
 
-func TestVolumesThatKeepOneCopy(t *testing.T) {
+func TestVolumesThatCannotBeReplicated(t *testing.T) {
 	for want, change := range map[string]func(*world){
 		"hostNetwork":     func(w *world) { w.Pods[1].Spec.HostNetwork = true },
-		"restart the pod": func(w *world) { w.says["n4"] = replica("") },
+		"restart the pod": func(w *world) { w.reports["n4"] = replica("") },
 		"engine local":    func(w *world) { w.Volumes[1].Status.Members[0].Disk = "local-0" },
 	} {
 		w := newWorld(t, 4)
@@ -72,7 +72,7 @@ func TestVolumesThatKeepOneCopy(t *testing.T) {
 	}
 }
 
-func TestWhenACopyIsExchanged(t *testing.T) {
+func TestReplicaReplacementDelay(t *testing.T) {
 	for after, fault := range map[time.Duration]func(*world){
 		15 * time.Minute: func(w *world) { w.switchOff("n3") },
 		time.Minute:      func(w *world) { delete(w.Nodes, "n3") },
@@ -104,11 +104,11 @@ func TestEvacuate(t *testing.T) {
 	}
 }
 
-func TestAMissingDiskMayOnlyNotBeMounted(t *testing.T) {
+func TestMissingReplicaIsKeptWithoutQuorum(t *testing.T) {
 	w := newWorld(t, 3)
-	w.says["n2"], w.says["n3"] = replica(status.Missing), replica("")
+	w.reports["n2"], w.reports["n3"] = replica(status.Missing), replica("")
 	require.NotContains(t, w.run(time.Hour), "CopyLost")
-	delete(w.says, "n3")
+	delete(w.reports, "n3")
 	require.Contains(t, w.run(time.Minute), "CopyLost")
 }
 
@@ -121,7 +121,7 @@ func TestAcceptLoss(t *testing.T) {
 	}
 	require.Equal(t, []string{"LossNotAccepted"}, order(o.Status.Generation))
 	w.switchOff("n1", "n3")
-	w.says["n2"] = health.Replica{Hosted: status.Hosted{State: status.Syncing}}
+	w.reports["n2"] = health.Replica{Hosted: status.Hosted{State: status.Syncing}}
 	require.Equal(t, []string{"LossNotAccepted"}, order(o.Status.Generation-1))
 	require.Equal(t, []string{"LossAccepted"}, order(o.Status.Generation))
 	require.Equal(t, "n2", o.Status.Members[0].Node)
@@ -160,7 +160,7 @@ func TestReclaim(t *testing.T) {
 	require.Equal(t, DropKey, w.taken[0].Verb, "the key is deleted once no node has the volume's data")
 }
 
-func TestRemovingTheDefinitionDeletesNothing(t *testing.T) {
+func TestRemovingTheCRDDeletesNothing(t *testing.T) {
 	w := newWorld(t, 3)
 	w.Volumes[0].DeletionTimestamp = new(metav1.NewTime(w.Now))
 	require.Equal(t, []string{"DeletionWaits"}, w.run(time.Minute))
@@ -174,14 +174,14 @@ func TestTheFormatIsThatOfTheOldestMember(t *testing.T) {
 	w := newWorld(t, 3)
 	for _, c := range [][4]int{{1, 1, 1, 1}, {2, 2, 1, 1}, {2, 2, 0, 1}, {2, 3, 2, 2}, {1, 2, 2, 2}} {
 		for i, m := range w.Volumes[0].Status.Members {
-			w.says[m.Node] = health.Replica{Hosted: replica(status.InSync).Hosted, Format: c[i]}
+			w.reports[m.Node] = health.Replica{Hosted: replica(status.InSync).Hosted, Format: c[i]}
 		}
 		w.run(time.Second)
 		require.Equal(t, c[3], w.Volumes[0].Status.Format, c)
 	}
 }
 
-func TestANewVolumeIsToldOfTheDeletedOne(t *testing.T) {
+func TestNewVolumeWarnsAboutDeletedNamesake(t *testing.T) {
 	w := newWorld(t, 3)
 	old := w.Volumes[0].DeepCopy()
 	old.UID, old.Status.ID = "old", "old"
@@ -189,7 +189,7 @@ func TestANewVolumeIsToldOfTheDeletedOne(t *testing.T) {
 	require.Contains(t, w.run(time.Second), "DeletedVolumeKept")
 }
 
-func TestAMomentWithoutAMajorityIsNoNews(t *testing.T) {
+func TestBriefQuorumLossIsNotReported(t *testing.T) {
 	w := newWorld(t, 3)
 	w.switchOff("n3")
 	w.run(2 * time.Minute)

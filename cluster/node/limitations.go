@@ -17,38 +17,38 @@ import (
 )
 
 // lack is something that this node cannot do for pods, and what to change. It is a line of the sidecar's /status.
-type lack struct {
+type limitation struct {
 	reason string // of an event at each pod that gets volumes; empty: their owners need not care
 	text   string
 }
 
 // lacks are looked up anew each time: a disk may have been mounted, filled or emptied.
-func (n *node) lacks() []lack {
-	var all []lack
+func (n *node) limitations() []limitation {
+	var all []limitation
 	root := fmt.Sprintf("%s on node %s", n.cfg.Root, n.cfg.Node)
 	switch kind, err := host.KindOf(n.cfg.Root); {
 	case err != nil:
 		n.cfg.Logger.Warn("cannot determine the file system type of the data directory", "root", n.cfg.Root, "err", err)
 	case kind.Volatile:
-		all = append(all, lack{"DiskUnfit", root + " is " + kind.Name +
+		all = append(all, limitation{"DiskUnfit", root + " is " + kind.Name +
 			": volume data is lost when the node, or the container that acts as the node, restarts; " + mountDisk})
 	case kind.Remote:
-		all = append(all, lack{"DiskUnfit", root + " is " + kind.Name +
+		all = append(all, limitation{"DiskUnfit", root + " is " + kind.Name +
 			", not a local disk: fsync and file locks may be unreliable there; " + mountDisk})
 	}
 	if n.disks.unlimited.Load() {
-		all = append(all, lack{text: root + " has no project quotas, so its disk directories have no size limit; " +
+		all = append(all, limitation{text: root + " has no project quotas, so its disk directories have no size limit; " +
 			"mount it with prjquota (XFS, ext4)"})
 	}
-	if r, err := n.space.room(); err == nil && r.keep > 0 && r.Free <= r.keep {
+	if r, err := n.space.measure(); err == nil && r.keep > 0 && r.Free <= r.keep {
 		const gib = 1 << 30
-		all = append(all, lack{"DiskNearlyFull", fmt.Sprintf("%s has %.1f GiB free, and the kubelet evicts pods "+
+		all = append(all, limitation{"DiskNearlyFull", fmt.Sprintf("%s has %.1f GiB free, and the kubelet evicts pods "+
 			"below about %.1f GiB: reads and deletes still work, but writes fail with ENOSPC; free up space, "+
 			"use a dedicated disk, or lower the kubelet's evictionHard",
 			root, float64(r.Free)/gib, float64(r.keep)/gib)})
 	}
 	if seconds := n.cfg.sysctl("fs/fuse/max_request_timeout"); seconds != "" && seconds != "0" {
-		all = append(all, lack{"FUSETimeout", fmt.Sprintf("the kernel of node %s aborts a FUSE mount "+
+		all = append(all, limitation{"FUSETimeout", fmt.Sprintf("the kernel of node %s aborts a FUSE mount "+
 			"when a request waits for %s s, which can happen while the sidecar restarts; "+
 			"set sysctl fs.fuse.max_request_timeout=0 there, then restart the pod", n.cfg.Node, seconds)})
 	}
@@ -67,16 +67,16 @@ func (c *Config) sysctl(name string) string {
 const mountDisk = "mount a local disk there (ext4, XFS or btrfs), or choose another directory with --root"
 
 // tellLacks tells a pod that gets volumes what it has to expect here.
-func (n *node) tellLacks(id podID) {
-	for _, l := range n.lacks() {
+func (n *node) reportLimitations(id podID) {
+	for _, l := range n.limitations() {
 		if l.reason != "" {
-			n.events.tell(id, true, l.reason, l.text)
+			n.events.podEvent(id, true, l.reason, l.text)
 		}
 	}
 }
 
 // able refuses everything on a kernel that lacks what nothing else can do.
-func able() error {
+func checkKernel() error {
 	if err := host.Kernel(); errors.Is(err, host.ErrOldKernel) {
 		return refuse("KernelTooOld", codes.FailedPrecondition, "%v; upgrade the node's kernel", err)
 	}

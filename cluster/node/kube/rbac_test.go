@@ -32,7 +32,7 @@ import (
 )
 
 // right is what RBAC calls a request; empty: everybody may, to find out what is served.
-func right(method, path string) string {
+func permission(method, path string) string {
 	if path == "/configz" { // a kubelet's
 		return "get nodes/configz"
 	}
@@ -58,7 +58,7 @@ func right(method, path string) string {
 }
 
 // answer is an API server's: there is everything, and a ReplicaSet belongs to a Deployment, or to what its own name says.
-func answer(path string) any {
+func response(path string) any {
 	yes, last := true, path[strings.LastIndex(path, "/")+1:]
 	if strings.Count(path, "/") < 4 {
 		return metav1.APIResourceList{APIResources: []metav1.APIResource{{Name: "rollouts", Kind: "Rollout"}, {Name: "rollouts/scale", Kind: "Scale"}}}
@@ -71,7 +71,7 @@ func answer(path string) any {
 }
 
 // climb finds out whose volumes pods of every kind of controller take.
-func climb(ctx context.Context, c *kube.Client) error {
+func resolveOwners(ctx context.Context, c *kube.Client) error {
 	owners, yes := spec.Owners{API: c}, true
 	for _, ref := range []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "web-5d8f"}, {APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "rollout-1"},
 		{APIVersion: "v1", Kind: "ReplicationController", Name: "old"}, {APIVersion: "batch/v1", Kind: "Job", Name: "once"}, {APIVersion: "apps/v1", Kind: "StatefulSet", Name: "db"},
@@ -90,7 +90,7 @@ func climb(ctx context.Context, c *kube.Client) error {
 }
 
 // given are the rights of all roles of a name in a manifest.
-func given(t *testing.T, file, name string) []string {
+func granted(t *testing.T, file, name string) []string {
 	text, err := os.ReadFile(filepath.Join("../../../manifests", file))
 	require.NoError(t, err)
 	all := map[string]bool{}
@@ -120,13 +120,13 @@ func given(t *testing.T, file, name string) []string {
 }
 
 // TestRights: the manifests give the node plugin, privileged sidecars and the webhook the rights that they use, all of them and no others.
-func TestRights(t *testing.T) {
+func TestRBACMatchesRequests(t *testing.T) {
 	var mu sync.Mutex
 	asked := map[string]bool{}
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
-		if x := right(r.Method, r.URL.Path); r.URL.Query().Has("watch") {
+		if x := permission(r.Method, r.URL.Path); r.URL.Query().Has("watch") {
 			asked[strings.Replace(x, "list", "watch", 1)] = true
 			return
 		} else if x != "" {
@@ -135,7 +135,7 @@ func TestRights(t *testing.T) {
 		if strings.HasSuffix(r.URL.Path, "/node.new") {
 			w.WriteHeader(http.StatusNotFound)
 		}
-		_ = json.NewEncoder(w).Encode(answer(r.URL.Path))
+		_ = json.NewEncoder(w).Encode(response(r.URL.Path))
 	}))
 	defer server.Close()
 	config := filepath.Join(t.TempDir(), "kubeconfig")
@@ -146,13 +146,13 @@ func TestRights(t *testing.T) {
 	require.NoError(t, err)
 
 	// The webhook asks the same of owners, and by way of controller-runtime what is here.
-	require.NoError(t, climb(t.Context(), c))
+	require.NoError(t, resolveOwners(t.Context(), c))
 	webhook := append(slices.Collect(maps.Keys(asked)), "get pods", "get persistentvolumeclaims", "create events.events.k8s.io", "patch events.events.k8s.io")
 	for _, verb := range []string{"get", "list", "watch"} {
 		webhook = append(webhook, verb+" volumes.remora.dev", verb+" volumeclasses.remora.dev")
 	}
 	slices.Sort(webhook)
-	require.Equal(t, slices.Compact(webhook), given(t, "base/rbac-webhook.yaml", "remora-webhook"))
+	require.Equal(t, slices.Compact(webhook), granted(t, "base/rbac-webhook.yaml", "remora-webhook"))
 
 	ctx, v, keys := t.Context(), &v1alpha1.VolumeObject{}, kube.Keys{Client: c, Namespace: "remora-system"}
 	v.Namespace, v.Name = "shop", "data-db-0"
@@ -170,7 +170,7 @@ func TestRights(t *testing.T) {
 		"LabelledVolumes": func() error { _, err := c.LabelledVolumes(ctx, "label"); return err },
 		"CreateVolume":    func() error { _, err := c.CreateVolume(ctx, v); return err },
 		"UpdateVolume":    func() error { _, err := c.UpdateVolume(ctx, v); return err },
-		"Read":            func() error { return climb(ctx, c) },
+		"Read":            func() error { return resolveOwners(ctx, c) },
 		"Record":          func() error { return c.Record(ctx, "n1", kube.Event{Namespace: "shop", Pod: "db-0"}) },
 		"EvictionHard":    func() error { _, err := c.EvictionHard(ctx, server.Listener.Addr().String()); return err },
 	}
@@ -181,7 +181,7 @@ func TestRights(t *testing.T) {
 	}
 	_, err = keys.Make(ctx, v1alpha1.Volume{Namespace: "shop", UID: "u"}, []byte("key"))
 	require.Error(t, err, "the server has no keys")
-	require.Equal(t, slices.Sorted(maps.Keys(asked)), given(t, "base/rbac-node.yaml", "remora-node"))
+	require.Equal(t, slices.Sorted(maps.Keys(asked)), granted(t, "base/rbac-node.yaml", "remora-node"))
 
 	// A privileged sidecar asks no kubelet, has no peers, and has its keys on the node. Classes are everybody's to read.
 	for _, not := range []string{"get nodes/configz", "get secrets", "create secrets", "get volumeclasses.remora.dev",
@@ -189,7 +189,7 @@ func TestRights(t *testing.T) {
 		require.Contains(t, asked, not)
 		delete(asked, not)
 	}
-	require.Equal(t, slices.Sorted(maps.Keys(asked)), given(t, "components/privileged/rbac.yaml", "remora-pod"))
+	require.Equal(t, slices.Sorted(maps.Keys(asked)), granted(t, "components/privileged/rbac.yaml", "remora-pod"))
 }
 
 func ignore[T any]() kube.Watcher[T] { return kube.Watcher[T]{Listed: func([]T) error { return nil }} }
