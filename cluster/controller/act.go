@@ -21,14 +21,15 @@ import (
 
 const (
 	workers        = 8
-	maxActions     = 128 // of one pass: a failover must not wait behind a thousand new volumes
+	maxActions     = 128 // per pass, so that a failover never waits behind many new volumes
 	requestTimeout = 10 * time.Second
-	// An action is not taken again before the cache can show its result; an event not for much longer.
+	// An action is not repeated within actionInterval, which gives the cache time to show its
+	// result. An event is not repeated within eventInterval.
 	actionInterval = 3 * time.Second
 	eventInterval  = 30 * time.Minute
 )
 
-// attempt is an action on one version of an object.
+// attempt identifies an action on one version of an object.
 type attempt struct {
 	verb                   rules.Verb
 	kind                   reflect.Type
@@ -54,7 +55,7 @@ func (c *controller) act(ctx context.Context, decider *rules.Decider, actions []
 		taken++
 		all.Go(func() error { done[i] = c.execute(ctx, a); return nil })
 	}
-	_ = all.Wait() // each has told of its own error
+	_ = all.Wait() // execute has already logged each error
 	for i, a := range actions {
 		if done[i] {
 			decider.Done(a, now)
@@ -62,12 +63,13 @@ func (c *controller) act(ctx context.Context, decider *rules.Decider, actions []
 	}
 }
 
-// tell makes an event alone.
+// recordEvent records an event without changing the object.
 func (c *controller) recordEvent(ctx context.Context, o rules.Object, e rules.Event) {
 	c.execute(ctx, rules.Action{Verb: rules.Notify, Object: o, Event: e})
 }
 
-// take does one action, and tells of it: a span, a count, a line, an event.
+// execute performs one action, and reports it with a span, a metric, a log line and an event. It
+// returns whether the action succeeded.
 func (c *controller) execute(ctx context.Context, a rules.Action) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -95,13 +97,13 @@ func (c *controller) execute(ctx context.Context, a rules.Action) bool {
 }
 
 func (c *controller) request(ctx context.Context, a rules.Action) error {
-	o := a.Object.DeepCopyObject().(client.Object) // it may be the cache's
+	o := a.Object.DeepCopyObject().(client.Object) // the object may belong to the cache
 	same := client.Preconditions{UID: new(o.GetUID()), ResourceVersion: new(o.GetResourceVersion())}
 	switch a.Verb {
 	case rules.Create:
 		return c.create(ctx, o)
 	case rules.Update:
-		// Strict: an older definition would drop new fields without a word.
+		// Validate strictly, because an outdated CRD would silently drop new fields.
 		return c.live.Update(ctx, o, client.FieldValidation(metav1.FieldValidationStrict))
 	case rules.Patch:
 		return c.live.Patch(ctx, o, client.RawPatch(types.StrategicMergePatchType, []byte(a.Patch)))
@@ -123,7 +125,8 @@ func (c *controller) record(ctx context.Context, a rules.Action) error {
 		return err
 	}
 	now := metav1.Now()
-	namespace := cmp.Or(about.Namespace, metav1.NamespaceDefault) // where kubectl describe looks for those of a class
+	// kubectl describe looks in the default namespace for the events of cluster-scoped objects.
+	namespace := cmp.Or(about.Namespace, metav1.NamespaceDefault)
 	event := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, GenerateName: "remora-"},
 		InvolvedObject: *about, Type: corev1.EventTypeNormal, Reason: a.Reason, Message: a.Message,
 		Count: 1, FirstTimestamp: now, LastTimestamp: now, Source: corev1.EventSource{Component: leaseName}}

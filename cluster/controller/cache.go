@@ -22,7 +22,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// NewClient knows Kubernetes' kinds and Remora's.
+// NewClient returns a client for the built-in Kubernetes kinds and Remora's kinds.
 func NewClient(cfg *rest.Config) (client.Client, error) {
 	kinds := kruntime.NewScheme()
 	if err := errors.Join(scheme.AddToScheme(kinds), v1alpha1.AddToScheme(kinds)); err != nil {
@@ -31,7 +31,8 @@ func NewClient(cfg *rest.Config) (client.Client, error) {
 	return client.New(cfg, client.Options{Scheme: kinds})
 }
 
-// startCache watches what is read from it. changed gets an element when a Volume has.
+// startCache starts an informer cache and waits for it to sync. It signals changed whenever a
+// Volume is added or updated.
 func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, changed chan<- struct{}) (client.Reader, error) {
 	in := func(namespaces ...string) cache.ByObject {
 		by := cache.ByObject{Namespaces: map[string]cache.Config{}}
@@ -63,12 +64,13 @@ func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, ch
 	}
 	_, err = volumes.AddEventHandler(toolscache.ResourceEventHandlerFuncs{
 		AddFunc: wake, UpdateFunc: func(_, o any) { wake(o) }})
-	running.Go(func() { _ = cached.Start(ctx) }) // fails when started twice
+	running.Go(func() { _ = cached.Start(ctx) }) // Start fails only if it is called twice
 	cached.WaitForCacheSync(ctx)
 	return cached, cmp.Or(err, ctx.Err())
 }
 
-// slim keeps of an object what the rules read: a cluster has many pods that are none of their business.
+// slim strips a cached object down to what the rules read. This saves memory, because most pods in
+// a cluster do not use Remora.
 func (c *controller) slim(object any) (any, error) {
 	switch o := object.(type) {
 	case *corev1.Pod:
@@ -85,5 +87,5 @@ func (c *controller) slim(object any) (any, error) {
 	return cache.TransformStripManagedFields()(object)
 }
 
-// labelRead is on the pods that the rules read, in the cache alone.
+// labelRead marks the pods that the rules read. The label exists only in the cache.
 const labelRead = v1alpha1.Group + "/read"

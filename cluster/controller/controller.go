@@ -1,10 +1,12 @@
-// Package controller is `remora controller`: it looks at the cluster (observe.go) and at what the nodes
-// report (reports.go), has package rules decide, and does that (act.go).
+// Package controller implements `remora controller`. In each pass it reads the cluster's state
+// (observe.go) and the nodes' health reports (reports.go), lets package rules decide on actions,
+// and performs them (act.go).
 //
-// Both replicas look, so that the second knows how long a node has been silent when it takes over; the one
-// with the Lease acts. Whenever the API server has not answered, everything is forgotten and read again:
-// meanwhile no Lease could move, and etcd may have been restored. No I/O of a volume ever waits for the
-// controller.
+// Both controller pods observe the cluster, so that after a takeover the standby already knows how
+// long a node has been unresponsive. Only the holder of the leader election Lease acts. After an
+// API server outage, the controller discards all state and reads it again, because no node could
+// renew its Lease during the outage, and etcd may have been restored. Volume I/O never waits for
+// the controller.
 package controller
 
 import (
@@ -29,13 +31,13 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Config of a controller.
+// Config configures a controller.
 type Config struct {
 	rules.Config
 	REST      *rest.Config
-	Namespace string // Remora's own
-	Pod       string // this one's name
-	Listen    string // HOST:PORT of /healthz and /metrics; empty: none
+	Namespace string // the namespace in which Remora is installed
+	Pod       string // name of this controller's pod
+	Listen    string // HOST:PORT for /healthz and /metrics; empty disables them
 	Telemetry telemetry.Config
 	Logger    *slog.Logger
 }
@@ -60,7 +62,7 @@ const (
 	renewDeadline = 7 * time.Second
 	retryPeriod   = 2 * time.Second
 
-	passEvery = 500 * time.Millisecond // at least; and when a Volume changes
+	passEvery = 500 * time.Millisecond // a Volume change also triggers a pass
 	passPause = 10 * time.Millisecond
 )
 
@@ -69,19 +71,21 @@ type controller struct {
 	live    client.Client
 	spans   *telemetry.Recorder
 	metrics metrics
-	quiet   map[attempt]time.Time // until when an action is not taken again
+	quiet   map[attempt]time.Time // time before which each action is not repeated
 
 	uninstallCheckedAt time.Time
 }
 
-// Run is the controller, until ctx ends.
+// Run runs the controller until ctx is canceled.
 func Run(ctx context.Context, cfg Config) (err error) {
 	if err := cfg.check(); err != nil {
 		return err
 	}
 	c := &controller{cfg: cfg, metrics: newMetrics(), quiet: map[attempt]time.Time{}}
 	c.cfg.REST = rest.CopyConfig(cfg.REST)
-	c.cfg.REST.QPS = -1 // the number of workers bounds it, and the API server's own fairness
+	// Disable client-side rate limiting. The number of workers and the API server's priority and
+	// fairness limit the load.
+	c.cfg.REST.QPS = -1
 	if c.live, err = NewClient(c.cfg.REST); err != nil {
 		return err
 	}
@@ -92,7 +96,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	defer func() {
 		flush, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = c.spans.Close(flush) // it has logged what was lost
+		_ = c.spans.Close(flush) // Close logs any spans that it drops
 	}()
 	stop, err := c.serveHTTP()
 	if err != nil {
@@ -111,7 +115,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 }
 
-// session works for as long as the API server answers.
+// session runs passes with a fresh cache, until the API server stops responding or leadership is
+// lost.
 func (c *controller) session(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -157,7 +162,7 @@ func (c *controller) session(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// elect returns when ctx ends, or the Lease was lost.
+// elect takes part in leader election until ctx is canceled or the Lease is lost.
 func (c *controller) elect(ctx context.Context, leads *atomic.Bool, onError func(error)) error {
 	lock, err := resourcelock.NewFromKubeconfig(resourcelock.LeasesResourceLock, c.cfg.Namespace, leaseName,
 		resourcelock.ResourceLockConfig{Identity: c.cfg.Pod}, c.cfg.REST, renewDeadline)
@@ -178,7 +183,7 @@ func (c *controller) elect(ctx context.Context, leads *atomic.Bool, onError func
 	return errors.New("lost the leader election Lease")
 }
 
-// watchedLock tells when the API server does not answer.
+// watchedLock is a leader election lock that calls onError when the API server does not respond.
 type watchedLock struct {
 	resourcelock.Interface
 	onError func(error)

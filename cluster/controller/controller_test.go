@@ -43,7 +43,8 @@ import (
 
 var volumes = flag.Int("volumes", 100, "number of volumes that TestManyNodes places")
 
-// cluster is a real API server with Remora's definitions, rights and policies, and no kubelet.
+// cluster is a real API server with Remora's CRDs, RBAC rules and admission policies. It has no
+// kubelet.
 type cluster struct {
 	client.Client
 	t      *testing.T
@@ -95,7 +96,8 @@ func (c *cluster) until(what string, ok func() bool) {
 	require.Eventually(c.t, ok, 5*time.Minute, 200*time.Millisecond, what)
 }
 
-// refuses waits for that: a new policy takes a moment.
+// refuses retries request until it fails with the expected text, because a new admission policy
+// takes effect with a delay.
 func (c *cluster) refuses(why string, request func() error) {
 	c.t.Helper()
 	c.until(why, func() bool { return strings.Contains(fmt.Sprint(request()), why) })
@@ -136,7 +138,7 @@ func TestTheAPIServerRefuses(t *testing.T) {
 	require.ErrorContains(t, own.Create(ctx, &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "keys"},
 		RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: "remora-keys-reader"}}), "and nowhere else")
 
-	// A definition that is older than the program, and would drop a field.
+	// Simulate an outdated CRD that would drop a field.
 	definition := &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: "volumes.remora.dev"},
 		TypeMeta: metav1.TypeMeta{APIVersion: "apiextensions.k8s.io/v1", Kind: "CustomResourceDefinition"}}
 	require.NoError(t, c.Patch(ctx, definition, client.RawPatch(types.JSONPatchType, []byte(`[{"op": "remove", "path":
@@ -151,7 +153,8 @@ func entry(c health.Contact) *corev1.ConfigMap {
 		Namespace: "remora-system", Name: health.ContactName(c.Node), Labels: map[string]string{health.LabelContact: ""}}}
 }
 
-// addNode makes one whose report comes with a certificate of a tenant.
+// addNode creates a node whose fake plugin serves its report with a certificate of the given
+// tenant.
 func (c *cluster) addNode(name, zone, tenant string) {
 	ca, err := identity.OpenNodeCA(c.t.TempDir(), name, nil)
 	require.NoError(c.t, err)
@@ -168,8 +171,8 @@ func (c *cluster) addNode(name, zone, tenant string) {
 	c.create(entry(health.Contact{Node: name, Authority: ca.Roots(), Plugin: plugin.Listener.Addr().String()}))
 }
 
-// TestManyNodes: the program, with the rights of its manifests, spreads new volumes over 30 nodes in three
-// zones.
+// TestManyNodes checks that the controller binary, with the permissions from its manifests, spreads
+// new volumes over 30 nodes in three zones.
 func TestManyNodes(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "remora-cluster")
 	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-o", program, "../../cmd/remora-cluster")
@@ -196,7 +199,7 @@ func TestManyNodes(t *testing.T) {
 	cmd.Env, cmd.Stderr = []string{"POD_NAME=test"}, t.Output()
 	began := time.Now()
 	require.NoError(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // killed
+	t.Cleanup(func() { _ = cmd.Wait() }) // the test's context kills the process
 	var list v1alpha1.VolumeObjectList
 	require.Eventually(t, func() bool {
 		return c.List(t.Context(), &list) == nil &&

@@ -14,7 +14,8 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// ensureKeysNamespace makes what no manifest may have, because it would go with it.
+// ensureKeysNamespace creates the namespace for key backups, and its role bindings. They are not in
+// the manifests, because an uninstall would then delete the keys.
 func (c *controller) ensureKeysNamespace(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -33,7 +34,8 @@ func (c *controller) ensureKeysNamespace(ctx context.Context) error {
 	return nil
 }
 
-// create makes an object; for the next try, also that namespace, should somebody have deleted it.
+// create creates an object. If that fails in the keys namespace, create recreates the namespace for
+// the next attempt, in case it was deleted.
 func (c *controller) create(ctx context.Context, o client.Object) error {
 	err := c.live.Create(ctx, o)
 	if o.GetNamespace() == v1alpha1.KeysNamespace && client.IgnoreAlreadyExists(err) != nil {
@@ -52,7 +54,7 @@ func (c *controller) keepKey(ctx context.Context, o *v1alpha1.VolumeObject) erro
 	return c.create(ctx, &key)
 }
 
-// dropKey is the last step of a deletion.
+// dropKey deletes a volume's key and then its tombstone, as the last step of deleting the volume.
 func (c *controller) dropKey(ctx context.Context, record *corev1.ConfigMap) error {
 	t, err := volume.ParseTombstone(record)
 	if err != nil {

@@ -28,7 +28,7 @@ type metrics struct {
 	snapshots snapshots.Metrics
 }
 
-// Metrics are those of a controller that has seen nothing: docs/metrics.md is made from them.
+// Metrics returns the registry of an idle controller, from which docs/metrics.md is generated.
 func Metrics() *prometheus.Registry { return newMetrics().registry }
 
 func newMetrics() metrics {
@@ -95,6 +95,6 @@ func (c *controller) serveHTTP() (stop func(), err error) {
 	mux.Handle("GET /metrics", promhttp.HandlerFor(c.metrics.registry, promhttp.HandlerOpts{}))
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(l) }) // always ends with an error
+	serving.Go(func() { _ = server.Serve(l) }) // Serve always returns an error
 	return func() { _ = server.Close(); serving.Wait() }, nil
 }

@@ -25,7 +25,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Read returns volumes, nodes and pods, without reports. namespace is Remora's own.
+// Read returns a State with the cluster's volumes, nodes and pods, but without health reports.
+// namespace is the namespace in which Remora is installed.
 func Read(ctx context.Context, from client.Reader, namespace string, pods ...client.ListOption) (*rules.State, error) {
 	var (
 		volumes  v1alpha1.VolumeObjectList
@@ -33,7 +34,8 @@ func Read(ctx context.Context, from client.Reader, namespace string, pods ...cli
 		all      corev1.PodList
 		contacts corev1.ConfigMapList
 	)
-	// Pods after Volumes: an owner that is not among them is taken for gone.
+	// List pods after Volumes, because an owner that is missing from the pod list is considered
+	// deleted.
 	if err := cmp.Or(from.List(ctx, &volumes), from.List(ctx, &nodes), from.List(ctx, &all, pods...),
 		from.List(ctx, &contacts, client.InNamespace(namespace), client.HasLabels{health.LabelContact})); err != nil {
 		return nil, err
@@ -53,7 +55,7 @@ func Read(ctx context.Context, from client.Reader, namespace string, pods ...cli
 	return s, nil
 }
 
-// sorted points at the items of a list, by namespace and name.
+// sorted returns pointers to the items of a list, sorted by namespace and name.
 func sorted[T any, P interface {
 	*T
 	metav1.Object
@@ -68,7 +70,7 @@ func sorted[T any, P interface {
 	return all
 }
 
-// observe returns all that the rules go by.
+// observe returns the complete State on which the rules decide.
 func (c *controller) observe(ctx context.Context, cached client.Reader, r *reports, workloads map[types.UID]time.Time) (*rules.State, error) {
 	s, err := Read(ctx, cached, c.cfg.Namespace, client.HasLabels{labelRead})
 	if err != nil {
@@ -107,7 +109,8 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, r *repor
 	return s, err
 }
 
-// readClasses takes of each what the rules read. Its sizes may be numbers or strings.
+// readClasses returns the part of each VolumeClass that the rules use. It reads unstructured
+// objects, because a class's sizes may be numbers or strings.
 func readClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.VolumeClassSpec, error) {
 	var list unstructured.UnstructuredList
 	list.SetAPIVersion(v1alpha1.APIVersion)
@@ -123,7 +126,7 @@ func readClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.V
 	return classes, err
 }
 
-// metadata reads that of any object.
+// metadata reads the metadata of any object directly from the API server.
 func (c *controller) metadata(ctx context.Context, apiVersion, kind, namespace, name string) (metav1.Object, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -131,10 +134,11 @@ func (c *controller) metadata(ctx context.Context, apiVersion, kind, namespace, 
 	return o, c.live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, o)
 }
 
-// uninstalling asks the API server itself, and after the Volumes were read: a cache might show their deletion
-// before that of their definition.
+// uninstalling reports whether the Volume CRD is being deleted. It queries the API server directly,
+// after the Volumes were read, because a cache might show the Volumes' deletion before the CRD's.
 func (c *controller) uninstalling(ctx context.Context, s *rules.State) (bool, error) {
-	matters := func(o *v1alpha1.VolumeObject) bool { // one that waits for its pod may do so for weeks
+	// Check less often for a deleted Volume that is waiting for its pod, which can take weeks.
+	matters := func(o *v1alpha1.VolumeObject) bool {
 		return o.DeletionTimestamp != nil && volume.Protected(o) &&
 			(!hasPod(s, o) || time.Since(c.uninstallCheckedAt) > lookupEvery)
 	}
@@ -149,7 +153,8 @@ func (c *controller) uninstalling(ctx context.Context, s *rules.State) (bool, er
 
 const lookupEvery = 30 * time.Second
 
-// findOrphans looks now and then for the workloads of volumes that have no pod, and go with them.
+// findOrphans periodically checks whether the workload still exists, for volumes that have no pod
+// and whose reclaim policy is Delete.
 func (c *controller) findOrphans(ctx context.Context, s *rules.State, looked map[types.UID]time.Time) {
 	versions := map[string]string{"Pod": "v1", "StatefulSet": "apps/v1", "Deployment": "apps/v1", "DaemonSet": "apps/v1",
 		"Job": "batch/v1", "CronJob": "batch/v1"}

@@ -25,12 +25,12 @@ const (
 	maxReport   = 16 << 20
 )
 
-// reports fetches those of all nodes, each at its own pace: a dead node delays no other.
+// reports polls the health reports of all nodes independently, so that a dead node delays no other.
 type reports struct {
 	running *sync.WaitGroup
 	log     *slog.Logger
 	polls   map[health.Contact]*poll
-	began   bool // every node has answered or failed once
+	began   bool // every node has been polled at least once
 }
 
 type poll struct {
@@ -39,7 +39,8 @@ type poll struct {
 	report atomic.Pointer[health.Node]
 }
 
-// fill gives each node its newest report, and follows the address book.
+// attach adds each node's latest report to the State, and starts and stops pollers to match the
+// nodes' contacts.
 func (r *reports) attach(ctx context.Context, s *rules.State) {
 	polls, asked := map[health.Contact]*poll{}, true
 	for _, m := range s.Contacts {
@@ -66,13 +67,14 @@ func (r *reports) attach(ctx context.Context, s *rules.State) {
 	r.polls, r.began = polls, r.began || asked
 }
 
-// asked tells that a node without a report is one that does not answer.
+// asked reports whether every node has been polled at least once. Only then does a missing report
+// mean that a node is unresponsive.
 func (r *reports) asked() bool { return r.began }
 
 func (p *poll) run(ctx context.Context, contact health.Contact, log *slog.Logger) {
 	over := &http.Client{Timeout: pollTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{
 		MinVersion:         tls.VersionTLS13,
-		InsecureSkipVerify: true, // the certificate names no address: verifyPlugin checks it
+		InsecureSkipVerify: true, // the certificate has no host name; verifyPlugin checks it instead
 		VerifyConnection:   func(s tls.ConnectionState) error { return verifyPlugin(s.PeerCertificates[0], contact) },
 	}}}
 	defer over.CloseIdleConnections()
@@ -90,7 +92,8 @@ func (p *poll) run(ctx context.Context, contact health.Contact, log *slog.Logger
 	}
 }
 
-// verifyPlugin tells a node's plugin from whoever else has got its address.
+// verifyPlugin checks that a certificate belongs to the node's plugin, and not to another pod that
+// has taken over its address.
 func verifyPlugin(leaf *x509.Certificate, contact health.Contact) error {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(contact.Authority))

@@ -24,7 +24,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// TestHooksNeedTheRightToExec, and what else the API server refuses of snapshots.
+// TestHooksRequireExecPermission checks that only users who may exec into pods can define hooks. It
+// also covers the API server's other validation of snapshots.
 func TestHooksRequireExecPermission(t *testing.T) {
 	c, ctx := start(t), t.Context()
 	bind := func(role string) {
@@ -63,7 +64,8 @@ func TestHooksRequireExecPermission(t *testing.T) {
 	c.until("the role binding takes effect", func() bool { return user.Update(ctx, nightly) == nil })
 }
 
-// TestSchedulesWithoutNodes: with the rights of its manifests, the controller says why there is no snapshot.
+// TestSchedulesWithoutNodes checks that the controller, with the permissions from its manifests,
+// reports why it cannot take a snapshot.
 func TestSchedulesWithoutNodes(t *testing.T) {
 	c, ctx := start(t), t.Context()
 	named := func(name string) metav1.ObjectMeta { return metav1.ObjectMeta{Namespace: "shop", Name: name} }

@@ -17,26 +17,30 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 
-// rereadAfter is how old a class and its Secret may be when they are used. They are never read otherwise.
+// rereadAfter is the maximum age of a cached class and its Secret. They are reread on use, never in
+// the background.
 const rereadAfter = 30 * time.Second
 
-// buckets are those of the classes that were asked for.
+// buckets opens and caches the buckets of VolumeClasses.
 type buckets struct {
-	plugin  bucketSource
-	dir     string        // for files, in memory
-	lookups *rate.Limiter // of new names: tenants choose them, and each is a request to the API server
-	byClass sync.Map      // *classBucket
+	plugin bucketSource
+	dir    string // in-memory directory for CA files
+	// lookups limits lookups of unknown class names. Tenants choose the names, and each lookup is
+	// an API server request.
+	lookups *rate.Limiter
+	byClass sync.Map // class name to *classBucket
 }
 
 type classBucket struct {
-	mu     sync.Mutex // held while the plugin and the bucket are asked
+	mu     sync.Mutex // held during requests to the plugin and the bucket
 	config authority.Bucket
 	read   time.Time
-	end    bucket.Endpoint // nil: not checked yet
-	full   bucket.Endpoint // the last that failed its check only because the bucket is full
+	end    bucket.Endpoint // nil until the bucket has passed its check
+	full   bucket.Endpoint // the last endpoint that failed its check only because the bucket is full
 }
 
-// unknownBucket is a bucket.ErrNoBucket whose cause is in the cluster: the bucket itself may well be there.
+// unknownBucket is a bucket.ErrNoBucket that is caused by the cluster's configuration. The bucket
+// itself may exist.
 type unknownBucket struct{ error }
 
 func (unknownBucket) Unwrap() error { return bucket.ErrNoBucket }
@@ -57,7 +61,7 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 		case err != nil && c.read.IsZero():
 			b.byClass.Delete(class)
 			return nil, fmt.Errorf("%w: read class %s: %w", bucket.ErrUnavailable, class, err)
-		case err != nil: // what was said last holds while the API server is away
+		case err != nil: // keep the cached configuration while the API server is unavailable
 		case config.URL != c.config.URL || config.Secret != c.config.Secret || !maps.Equal(config.Variables, c.config.Variables):
 			c.config, c.end, c.full = config, nil, nil
 		}
@@ -77,7 +81,8 @@ func (b *buckets) check(ctx context.Context, class string, c *classBucket) (_ bu
 		end, err = b.connect(class, c.config)
 	}
 	if err == nil {
-		err = bucket.New(end, bucket.Config{Patience: time.Nanosecond}).Check(ctx) // the client tries again
+		// Do not retry here, because the relay's client retries.
+		err = bucket.New(end, bucket.Config{Patience: time.Nanosecond}).Check(ctx)
 	}
 	switch {
 	case errors.Is(err, bucket.ErrNoRoom):
@@ -104,7 +109,8 @@ func (f fullBucket) Put(context.Context, string, bucket.Body, bucket.Condition) 
 func (b *buckets) connect(class string, from authority.Bucket) (bucket.Endpoint, error) {
 	cfg := s3.FromEnvironment(func(name string) string { return from.Variables[name] }, from.URL)
 	cfg.CredentialsFix = "correct AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the Secret " + from.Secret
-	if pem := cfg.CAFile; pem != "" { // the Secret has the certificates themselves
+	// The Secret's value holds the certificates themselves, not a path.
+	if pem := cfg.CAFile; pem != "" {
 		cfg.CAFile = filepath.Join(b.dir, "ca-"+class)
 		if err := os.WriteFile(cfg.CAFile, []byte(pem), 0o600); err != nil {
 			return nil, err

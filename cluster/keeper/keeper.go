@@ -1,12 +1,16 @@
-// Package keeper is the process of the DaemonSet remora-keeper. It serves no volume itself:
+// Package keeper implements the remora-keeper DaemonSet. A keeper hosts the replicas on its node
+// that no local pod serves. It runs one child process per tenant (namespace), and serves no volume
+// itself:
 //
-//  1. It waits for the node's lock, which a keeper that it replaces still has.
-//  2. It runs a sidecar without volumes of its own for each tenant that the node plugin names, shut into that
-//     tenant's folder (tenant.go, sandbox.go).
-//  3. It listens for peers, and hands each connection to the process of the tenant that its TLS hello names,
-//     unread (route.go).
-//  4. It alone has the credentials of buckets, and relays requests there (relay.go, buckets.go).
-//  5. Told to end, it does so when all of them have been given leave.
+//  1. The keeper acquires the node's lock, which the keeper that it replaces may still hold.
+//  2. For each tenant that the node plugin lists, it runs a sidecar that has no mounts and is
+//     confined to that tenant's directory (tenant.go, sandbox.go).
+//  3. It accepts peer connections, and passes each one unread to the process of the tenant that the
+//     TLS ClientHello names (route.go).
+//  4. It is the only process that holds bucket credentials, and relays requests to the buckets
+//     (relay.go, buckets.go).
+//  5. At shutdown, it waits until every tenant process has a shutdown permit, which means that its
+//     volumes keep quorum without this node (shutdown.go).
 package keeper
 
 import (
@@ -29,16 +33,16 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Config of a keeper.
+// Config configures a keeper.
 type Config struct {
 	Node      string
-	Root      string        // of the disk directories
-	RunDir    string        // for the sockets of the tenants' processes
-	Address   string        // HOST:PORT at which peers reach it
-	Listen    string        // HOST:PORT of /healthz and /metrics
-	LeaveWait time.Duration // how long it waits for leave before it ends all the same
-	Command   []string      // that runs a sidecar
-	Env       []string      // of the sidecars, beside who they are
+	Root      string        // the data directory, which holds the disk directories
+	RunDir    string        // directory for the sockets of the tenant processes
+	Address   string        // HOST:PORT at which peers reach the keeper
+	Listen    string        // HOST:PORT for /healthz and /metrics
+	LeaveWait time.Duration // maximum wait for shutdown permits
+	Command   []string      // command that runs a sidecar
+	Env       []string      // environment of the sidecars, in addition to their identity
 	Logger    *slog.Logger
 }
 
@@ -47,13 +51,13 @@ type keeper struct {
 	secret  []byte
 	metrics metrics
 	running sync.WaitGroup
-	relayed chan net.Conn // connections to the relay
+	relayed chan net.Conn // connections for the bucket relay
 
 	mu      sync.Mutex
 	tenants map[string]*tenant
 }
 
-// Run keeps the node's copies until ctx ends.
+// Run runs the keeper until ctx is canceled.
 func Run(ctx context.Context, cfg Config) error {
 	if host, _, err := net.SplitHostPort(cfg.Address); err != nil || host == "" || cfg.Node == "" {
 		return fmt.Errorf("--node %q, --address %q: want the node's name, and HOST:PORT at which other nodes reach "+
@@ -85,7 +89,8 @@ func Run(ctx context.Context, cfg Config) error {
 	following.Go(func() { k.follow(life, plugin) })
 	for pause(ctx, health.Every) {
 		limited, cancel := context.WithTimeout(ctx, health.Every)
-		_ = plugin.Report(limited, health.Process{}) // a sign of life; follow tells of a plugin that is away
+		// Send a heartbeat. Errors are ignored because follow already logs an unavailable plugin.
+		_ = plugin.Report(limited, health.Process{})
 		cancel()
 	}
 	k.awaitShutdownPermit(life)
@@ -94,7 +99,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-// pause is false when ctx has ended.
+// pause sleeps for d. It returns false if ctx is canceled first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -104,7 +109,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// awaitTurn reads the secret, whose file is the node's lock, too; nil when ctx ends first.
+// acquireNodeLock reads the keeper secret and locks its file, which doubles as the node's lock. It
+// returns nil if ctx is canceled first.
 func (k *keeper) acquireNodeLock(ctx context.Context) *os.File {
 	for lastErr := ""; ; {
 		f, err := os.Open(filepath.Join(k.cfg.Root, authority.KeeperSecret))
@@ -125,7 +131,8 @@ func (k *keeper) acquireNodeLock(ctx context.Context) *os.File {
 	}
 }
 
-// follow runs the processes that the plugin asks for, and returns when all have ended with ctx.
+// follow runs a process for each tenant that the node plugin lists. It returns after ctx is
+// canceled and all processes have exited.
 func (k *keeper) follow(ctx context.Context, plugin authority.Node) {
 	var processes sync.WaitGroup
 	defer processes.Wait()

@@ -36,7 +36,7 @@ func TestConnectionsGoToTheirTenant(t *testing.T) {
 		go func() {
 			defer peer.Close()
 			for part := range slices.Chunk(sent, 3) {
-				_, _ = peer.Write(part) // a stranger is cut off
+				_, _ = peer.Write(part) // the keeper may close an invalid connection early
 			}
 		}()
 		require.Equal(t, want, k.handOver(conn.(*net.TCPConn)))
@@ -65,7 +65,7 @@ func FuzzServerName(f *testing.F) {
 	f.Fuzz(func(t *testing.T, record []byte) { require.LessOrEqual(t, len(serverName(record)), len(record)) })
 }
 
-// TestConfine: a process is shut in, or says that it is not.
+// TestConfine checks that Confine either restricts file access or returns an error.
 func TestConfine(t *testing.T) {
 	root := os.Getenv("CONFINED_BELOW")
 	if root == "" {

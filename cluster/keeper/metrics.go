@@ -24,7 +24,7 @@ type metrics struct {
 	restarts    prometheus.Counter
 }
 
-// Metrics are the keeper's own: docs/metrics.md is made from them.
+// Metrics returns the keeper's own metrics, from which docs/metrics.md is generated.
 func Metrics() *prometheus.Registry { return newMetrics().registry }
 
 func newMetrics() metrics {
@@ -43,8 +43,8 @@ func newMetrics() metrics {
 	return m
 }
 
-// serveHTTP answers until the listener is closed. A keeper that waits for its turn is healthy: only then is
-// the one before it told to end.
+// serveHTTP serves /healthz and /metrics until the listener is closed. A keeper that is waiting for
+// the node's lock reports healthy, because Kubernetes stops the previous keeper only then.
 func (k *keeper) serveHTTP(l net.Listener) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
@@ -57,10 +57,10 @@ func (k *keeper) serveHTTP(l net.Listener) {
 	})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	defer server.Close()
-	_ = server.Serve(l) // always ends with an error
+	_ = server.Serve(l) // Serve always returns an error
 }
 
-// gather returns the metrics of a tenant's process, with the label tenant.
+// gather returns the metrics of a tenant's process, with a tenant label added.
 func (t *tenant) gather(ctx context.Context) ([]*dto.MetricFamily, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

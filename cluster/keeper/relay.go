@@ -15,13 +15,13 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 )
 
-// bucketSource is the node plugin.
+// bucketSource provides certificates and bucket configurations. The node plugin implements it.
 type bucketSource interface {
 	RelayAccess(context.Context) (identity.Access, error)
 	Bucket(ctx context.Context, class string) (authority.Bucket, error)
 }
 
-// serveRelay carries the requests of this node's pods to their buckets, until ctx ends.
+// serveRelay forwards bucket requests from this node's pods until ctx is canceled.
 func (k *keeper) serveRelay(ctx context.Context, plugin bucketSource) {
 	all := &buckets{plugin: plugin, dir: k.cfg.RunDir, lookups: rate.NewLimiter(1, 10)}
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 8 << 10,
@@ -30,7 +30,8 @@ func (k *keeper) serveRelay(ctx context.Context, plugin bucketSource) {
 			k.metrics.relayed.WithLabelValues(tenant, outcome).Inc()
 		}}}
 	defer server.Close()
-	_ = server.Serve(tls.NewListener(routed{k.relayed, ctx.Done()}, &tls.Config{ // always ends with an error
+	// Serve always returns an error.
+	_ = server.Serve(tls.NewListener(routed{k.relayed, ctx.Done()}, &tls.Config{
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			access, err := plugin.RelayAccess(hello.Context())
 			if err != nil {
@@ -40,7 +41,7 @@ func (k *keeper) serveRelay(ctx context.Context, plugin bucketSource) {
 		}}))
 }
 
-// toRelay hands a connection over. The caller closes its own descriptor of it.
+// toRelay passes a duplicate of a connection to the bucket relay. The caller closes the original.
 func (k *keeper) toRelay(conn *net.TCPConn) (outcome string) {
 	f, err := conn.File()
 	if err != nil {
@@ -60,7 +61,7 @@ func (k *keeper) toRelay(conn *net.TCPConn) (outcome string) {
 	}
 }
 
-// routed is a listener for the connections that route picks out.
+// routed is a net.Listener for the connections that route passes to the relay.
 type routed struct {
 	conns <-chan net.Conn
 	done  <-chan struct{}

@@ -20,7 +20,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 )
 
-// relayRig is a keeper's port, with a bucket and the node's plugin behind it.
+// relayRig runs a keeper's peer port and relay, with a fake bucket and a fake node plugin.
 type relayRig struct {
 	t            *testing.T
 	ca           *identity.CA
@@ -68,7 +68,7 @@ func newRelayRig(t *testing.T) *relayRig {
 	return r
 }
 
-// listing stands in for LIST, which the relay has not.
+// listing adds LIST, which the relay does not support, by reading the bucket directly.
 type listing struct {
 	*relay.Client
 	behind *faulty.Endpoint
@@ -95,7 +95,7 @@ func TestTheRelayIsABucket(t *testing.T) {
 	require.True(t, bytes.Equal(large, got), "an object that spans several range requests is intact")
 }
 
-// TestFullBucketAllowsReadsAndDeletes: a keeper that starts while the bucket is over its quota.
+// TestFullBucketAllowsReadsAndDeletes starts a keeper while the bucket is over its quota.
 func TestFullBucketAllowsReadsAndDeletes(t *testing.T) {
 	r, ctx := newRelayRig(t), t.Context()
 	content := bucket.Bytes(make([]byte, 100))

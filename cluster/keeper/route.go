@@ -18,14 +18,14 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 )
 
-// Bounds of what a stranger can make the keeper hold.
+// These limits bound the resources that an unauthenticated peer can tie up.
 const (
 	helloTimeout     = 5 * time.Second
-	maxPendingHellos = 128 // connections from one address that have not said their hello
+	maxPendingHellos = 128 // connections per address that have not sent a ClientHello
 	maxRecord        = 5 + 16<<10
 )
 
-// route hands connections to the tenants' processes until the listener is closed.
+// route passes connections to the tenant processes until the listener is closed.
 func (k *keeper) route(l net.Listener) {
 	var mu sync.Mutex
 	pending := map[string]int{}
@@ -42,7 +42,7 @@ func (k *keeper) route(l net.Listener) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // too many files: it passes
+		if err != nil { // probably a temporary shortage of file descriptors
 			time.Sleep(100 * time.Millisecond)
 			continue
 		}
@@ -58,7 +58,8 @@ func (k *keeper) route(l net.Listener) {
 	}
 }
 
-// handOver returns what has become of a connection.
+// handOver passes a connection to the process that its ClientHello names, and returns the outcome
+// for the metric.
 func (k *keeper) handOver(conn *net.TCPConn) (outcome string) {
 	raw, err := conn.SyscallConn()
 	if err != nil || conn.SetReadDeadline(time.Now().Add(helloTimeout)) != nil {
@@ -79,7 +80,8 @@ func (k *keeper) handOver(conn *net.TCPConn) (outcome string) {
 	}
 	outcome = "process_away"
 	if to := t.peers.Load(); to != nil && to.SetWriteDeadline(time.Now().Add(time.Second)) == nil {
-		_ = raw.Control(func(fd uintptr) { // fails for a closed connection alone
+		// Control fails only if the connection is closed.
+		_ = raw.Control(func(fd uintptr) {
 			if _, _, err := to.WriteMsgUnix([]byte{0}, unix.UnixRights(int(fd)), nil); err == nil {
 				outcome = "handed_over"
 			}
@@ -88,11 +90,12 @@ func (k *keeper) handOver(conn *net.TCPConn) (outcome string) {
 	return outcome
 }
 
-// peekRecord waits for the first record of TLS, and leaves it in the socket.
+// peekRecord waits for the first TLS record, and returns it without consuming it.
 func peekRecord(raw syscall.RawConn) (record []byte) {
 	const header, handshake = 5, 22
 	buf := make([]byte, maxRecord)
-	_ = raw.Read(func(fd uintptr) bool { // what has come by the deadline is no hello
+	// After a timeout, the partial record fails to parse as a ClientHello.
+	_ = raw.Read(func(fd uintptr) bool {
 		n, _, err := unix.Recvfrom(int(fd), buf, unix.MSG_PEEK)
 		if err != nil {
 			return !errors.Is(err, unix.EAGAIN)
@@ -103,17 +106,17 @@ func peekRecord(raw syscall.RawConn) (record []byte) {
 	return record
 }
 
-// serverName has crypto/tls read a hello; "" if it is none.
+// serverName returns the server name in a TLS ClientHello, or "" if the record is not one.
 func serverName(record []byte) (name string) {
 	_ = tls.Server(recorded{in: bytes.NewReader(record)}, &tls.Config{
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			name = hello.ServerName
 			return nil, io.EOF
-		}}).Handshake() // always fails
+		}}).Handshake() // the handshake is always aborted
 	return name
 }
 
-// recorded is a connection that has only what was recorded, and answers nobody.
+// recorded is a connection that replays recorded bytes and rejects writes.
 type recorded struct {
 	net.Conn
 	in io.Reader
@@ -134,14 +137,15 @@ func socketPair() (*net.UnixConn, *os.File, error) {
 	return ours.(*net.UnixConn), os.NewFile(uintptr(fds[1]), "peers"), nil
 }
 
-// connOf takes a descriptor over.
+// connOf converts a descriptor to a net.Conn, and closes the descriptor.
 func connOf(fd int) (net.Conn, error) {
 	f := os.NewFile(uintptr(fd), "peer")
 	defer f.Close()
 	return net.FileConn(f)
 }
 
-// Peers is the other end, in a tenant's process: the connections that the keeper hands over.
+// Peers returns, in a tenant's process, a listener for the connections that the keeper passes to
+// it.
 func Peers() (net.Listener, error) {
 	const inherited = 3
 	conn, err := connOf(inherited)

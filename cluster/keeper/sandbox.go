@@ -4,15 +4,16 @@ import (
 	"github.com/landlock-lsm/go-landlock/landlock"
 )
 
-// Confine leaves this process no files but those in the folders, and what every program reads: all tenants'
-// processes have one user. An error: the kernel has no Landlock of Linux 5.19, and nothing has changed.
+// Confine uses Landlock to restrict this process to the given directories and a few read-only
+// system paths. This isolates the tenant processes, which all run as one user. If the kernel lacks
+// the Landlock version of Linux 5.19, Confine returns an error and changes nothing.
 func Confine(dirs ...string) error {
 	rules := []landlock.Rule{
 		landlock.RWDirs(dirs...).WithRefer(),
 		landlock.RODirs("/proc/self", "/proc/pressure", "/sys", "/etc").IgnoreIfMissing(),
 		landlock.ROFiles("/proc/stat").IgnoreIfMissing(),
 	}
-	if landlock.V3.RestrictPaths(rules...) == nil { // which knows truncate(2), too
+	if landlock.V3.RestrictPaths(rules...) == nil { // version 3 also restricts truncate(2)
 		return nil
 	}
 	return landlock.V2.RestrictPaths(rules...)

@@ -11,7 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// awaitLeave returns when every tenant's volumes can spare this node, or after Config.LeaveWait.
+// awaitShutdownPermit waits until every tenant's volumes keep quorum without this node, or until
+// Config.LeaveWait has passed.
 func (k *keeper) awaitShutdownPermit(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, k.cfg.LeaveWait)
 	defer cancel()
@@ -20,7 +21,8 @@ func (k *keeper) awaitShutdownPermit(ctx context.Context) {
 		if err == nil {
 			return
 		}
-		_ = k.requestPermits(ctx, http.MethodDelete) // two keepers that each have a part of it would wait for ever
+		// Return the permits already granted. Two keepers that each held some would deadlock.
+		_ = k.requestPermits(ctx, http.MethodDelete)
 		if try%20 == 0 {
 			k.cfg.Logger.Info("delaying shutdown until all volumes keep quorum without this node",
 				"limit", k.cfg.LeaveWait, "err", err)
@@ -38,7 +40,7 @@ func (k *keeper) requestPermits(ctx context.Context, method string) error {
 		asking.Go(func() error {
 			_, err := t.request(ctx, method, "/leave")
 			if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED) {
-				return nil // it is not running, and will not be missed
+				return nil // a process that is not running needs no permit
 			}
 			return err
 		})

@@ -20,19 +20,20 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// TokenVariable has what a tenant's process shows the node plugin. A sidecar that finds it is such a process.
+// TokenVariable is the environment variable with the token by which a tenant's process
+// authenticates to the node plugin. A sidecar that finds it set was started by a keeper.
 const TokenVariable = "REMORA_KEEPER_TOKEN"
 
-// stopTime is how long a process may take to close its replicas.
+// stopTimeout is how long a tenant's process may take to close its replicas.
 const stopTimeout = 20 * time.Second
 
-// tenant is the process of one namespace, started again whenever it ends.
+// tenant supervises the process of one namespace, and restarts it whenever it exits.
 type tenant struct {
 	k     *keeper
 	name  string
-	dir   string // of its socket; other tenants' processes cannot guess it
+	dir   string // holds the process's socket; the name is random to hide it from other tenants
 	stop  context.CancelFunc
-	peers atomic.Pointer[net.UnixConn] // takes connections to it
+	peers atomic.Pointer[net.UnixConn] // passes peer connections to the process
 }
 
 func newTenant(ctx context.Context, k *keeper, name string) (*tenant, context.Context) {
@@ -83,7 +84,7 @@ func (t *tenant) runOnce(ctx context.Context) error {
 	return cmd.Run()
 }
 
-// ask makes a request of the process.
+// request sends an HTTP request to the tenant's process, and returns the response body.
 func (t *tenant) request(ctx context.Context, method, path string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://sidecar"+path, nil)
 	if err != nil {

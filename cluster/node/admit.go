@@ -23,36 +23,38 @@ import (
 // sidecarName is the injected container's name (webhook.ContainerName).
 const sidecarName = "remora"
 
-// injectionLabel opts a namespace in.
+// A namespace opts in to Remora by setting injectionLabel to injectionOn.
 const (
 	injectionLabel = spec.Domain + "/injection"
 	injectionOn    = "enabled"
 )
 
-// admitted is a volume that a pod may have.
+// admitted is a volume that a pod has been granted.
 type admitted struct {
-	Volume string `json:"volume"`          // the pod's name for it
-	Name   string `json:"name"`            // of the Volume object
-	Size   int64  `json:"size"`            // bytes: what the pod asks for, or the Volume's if that is more
-	Disk   string `json:"disk"`            // disk directory
-	Local  bool   `json:"local,omitempty"` // of engine local: no sidecar serves it
-	Block  bool   `json:"block,omitempty"` // of mode block
-	// Replica says that the Volume has a replica there: then the directory must be there, and is never made.
+	Volume string `json:"volume"` // the volume's name in the pod spec
+	Name   string `json:"name"`   // name of the Volume object
+	// Size is the larger of the pod's request and the Volume's size, in bytes.
+	Size  int64  `json:"size"`
+	Disk  string `json:"disk"`            // name of the disk directory
+	Local bool   `json:"local,omitempty"` // uses engine local, which has no sidecar
+	Block bool   `json:"block,omitempty"` // uses block mode
+	// Replica is true if the Volume already has a replica in Disk. The directory must then exist,
+	// and is never created.
 	Replica bool `json:"replica"`
 }
 
-// admission is what a pod may have. It never changes.
+// admission describes the volumes that a pod has been granted. It is immutable.
 type admission struct {
 	Volumes []admitted `json:"volumes"`
-	// User is as whom the sidecar runs; 0: SidecarUID.
+	// User is the UID that the sidecar runs as. Zero means SidecarUID.
 	User int `json:"user,omitempty"`
-	// UserNamespace says that the pod has hostUsers: false.
+	// UserNamespace is true if the pod has hostUsers: false.
 	UserNamespace bool `json:"userNamespace,omitempty"`
 	// FSGroup is the pod's fsGroup, which the plugin applies to volumes of engine local.
 	FSGroup fsgroup.Rule `json:"fsGroup,omitzero"`
 }
 
-// user is the owner of what the sidecar gets.
+// user returns the UID that must own the sidecar's socket and disk directories.
 func (a *admission) user() int {
 	if a == nil || a.User == 0 {
 		return SidecarUID
@@ -60,8 +62,9 @@ func (a *admission) user() int {
 	return a.User
 }
 
-// userOf reads as whom the pod's sidecar runs, which cannot be changed in a pod: the injector's choice, or that of a platform that gives each namespace users
-// of its own.
+// userOf returns the UID that the pod's sidecar runs as, or 0 if the pod does not set one. The
+// field is immutable. It is set by the webhook, or by a platform that gives each namespace its own
+// UID range.
 func userOf(pod *corev1.Pod) int {
 	if i := slices.IndexFunc(pod.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == sidecarName }); i >= 0 {
 		if sc := pod.Spec.InitContainers[i].SecurityContext; sc != nil && sc.RunAsUser != nil {
@@ -104,7 +107,7 @@ func (a *admission) byName(name string) (admitted, bool) {
 	return a.find(func(v admitted) bool { return v.Name == name })
 }
 
-// disks are the disk directories that the pod's sidecar serves, each once.
+// disks returns the distinct disk directories that the pod's sidecar serves.
 func (a *admission) disks() []string {
 	var names []string
 	for _, v := range a.Volumes {
@@ -115,24 +118,24 @@ func (a *admission) disks() []string {
 	return names
 }
 
-// refusal is an admission that failed for a reason that the pod's owner can read in an event.
+// refusal is an admission error that is also reported to the pod's owner as an event.
 type refusal struct {
-	reason      string // of the event
-	err         error  // with a gRPC code
-	terminating bool   // it is for a pod that is leaving
+	reason      string // the event's reason
+	err         error  // carries a gRPC status code
+	terminating bool   // the volume's current pod is being deleted, so a retry may succeed
 }
 
 func (r *refusal) Error() string { return r.err.Error() }
 func (r *refusal) Unwrap() error { return r.err }
 
-// GRPCStatus is what the kubelet gets.
+// GRPCStatus returns the status that is sent to the kubelet.
 func (r *refusal) GRPCStatus() *status.Status { return status.Convert(r.err) }
 
 func refuse(reason string, code codes.Code, format string, args ...any) error {
 	return &refusal{reason: reason, err: status.Errorf(code, format, args...)}
 }
 
-// away is an answer that the API server did not give.
+// unavailable wraps a failed API server request as a gRPC Unavailable error.
 func unavailable(what string, err error) error {
 	return status.Errorf(codes.Unavailable, "%s: %v", what, err)
 }
@@ -146,7 +149,8 @@ type admitter struct {
 	quit   chan struct{}   // closed at shutdown, to end waits for a terminating pod
 }
 
-// identify asks the API server who the pod is, and refuses one that is not what the kubelet or its author say.
+// identify reads the pod and its namespace from the API server. It rejects a pod that does not
+// match the kubelet's request, or whose namespace has not opted in.
 func (ad *admitter) identify(ctx context.Context, id podID) (*corev1.Pod, *corev1.Namespace, error) {
 	pod, err := ad.cfg.API.Pod(ctx, id.Namespace, id.Name)
 	switch {
@@ -173,7 +177,8 @@ func (ad *admitter) identify(ctx context.Context, id podID) (*corev1.Pod, *corev
 	return pod, ns, nil
 }
 
-// injected reads what the injector wrote into the sidecar's arguments, which cannot be changed in a pod.
+// injected returns the volumes that the webhook wrote into the sidecar's arguments, which are
+// immutable.
 func injected(pod *corev1.Pod, mode string) ([]spec.Volume, error) {
 	i := slices.IndexFunc(pod.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == sidecarName })
 	if i < 0 {
@@ -209,7 +214,8 @@ func injected(pod *corev1.Pod, mode string) ([]spec.Volume, error) {
 	return volumes, nil
 }
 
-// wanted is what the pod's sidecar serves, and its volumes of engine local. Both are parts of a pod that cannot be changed.
+// wanted returns the volumes that the pod's sidecar serves, followed by the pod's volumes of engine
+// local. Both come from immutable fields of the pod.
 func wanted(pod *corev1.Pod) ([]spec.Volume, error) {
 	var volumes []spec.Volume
 	served := false
@@ -255,7 +261,7 @@ func cutFlag(arg, name string) (string, bool) {
 	return arg[len(prefix):], true
 }
 
-// admit finds out what a pod may have, and claims it.
+// admit determines which volumes a pod may use, and claims them for the pod.
 func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
 	pod, namespace, err := ad.identify(ctx, id)
 	if err != nil {
@@ -271,7 +277,8 @@ func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
 			"pod %s/%s %v: the Remora webhook did not inject the pod, or the pod was modified afterwards; "+
 				"delete the pod so that its controller recreates it", id.Namespace, id.Name, err)
 	}
-	if err := ad.checkIDMap(pod, volumes); err != nil { // before a new Volume ties the pod to this node
+	// Check this first, because creating a Volume ties the pod to this node.
+	if err := ad.checkIDMap(pod, volumes); err != nil {
 		return nil, err
 	}
 	slots, workload, err := ad.slots(ctx, pod, volumes)
@@ -285,11 +292,12 @@ func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
 	return a, err
 }
 
-// leaveTime is how long a pod's volumes wait for a predecessor that is leaving. The kubelet's call may last 2 minutes; where it fails, the next one
-// comes after a pause that doubles each time, up to 2 minutes.
+// predecessorTimeout is how long a publish call waits for the volume's previous pod to terminate.
+// Waiting is faster than failing: the kubelet allows a call 2 minutes, but backs off exponentially,
+// up to 2 minutes, after each failure.
 const predecessorTimeout = time.Minute
 
-// admitNext is admit, and waits for a predecessor of the pod that is being deleted.
+// admitWithRetry calls admit, and retries while the volume's previous pod is terminating.
 func (ad *admitter) admitWithRetry(ctx context.Context, id podID) (*admission, error) {
 	ctx, cancel := context.WithTimeout(ctx, predecessorTimeout)
 	defer cancel()
@@ -313,8 +321,9 @@ func (ad *admitter) admitWithRetry(ctx context.Context, id podID) (*admission, e
 	}
 }
 
-// slots are the names that the pod's volumes may have behind "<volume>-": the pod's own, or, where pods come and go under names of their own,
-// those that its workload gives them one after another.
+// slots returns the candidate slots of a pod. A slot is the suffix of the Volume name
+// "<volume>-<slot>". A pod with a stable identity has exactly one slot. Pods with generated names
+// share the numbered slots of their workload.
 func (ad *admitter) slots(ctx context.Context, pod *corev1.Pod, volumes []spec.Volume) (_ []string, workload string, _ error) {
 	names := make([]string, len(volumes))
 	for i, v := range volumes {
@@ -345,10 +354,11 @@ func (ad *admitter) slots(ctx context.Context, pod *corev1.Pod, volumes []spec.V
 	return slots, workloadOf(pod, slot), nil
 }
 
-// maxSlots bounds how many Volumes of a workload are looked at for one pod.
+// maxSlots limits how many of a workload's slots are examined for one pod.
 const maxSlots = 1000
 
-// workloadOf is KIND/NAME of what makes a pod, where that is surely one of Kubernetes' own kinds; else "".
+// workloadOf returns the pod's workload as KIND/NAME, or "" unless the workload is certainly of a
+// built-in Kubernetes kind.
 func workloadOf(pod *corev1.Pod, slot spec.Slot) string {
 	if len(pod.OwnerReferences) == 0 {
 		return "Pod/" + pod.Name

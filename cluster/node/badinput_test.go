@@ -22,7 +22,8 @@ import (
 	"github.com/remora-storage/remora/cluster/node"
 )
 
-// TestForgedRequests: what a pod's author, or a kubelet with another configuration, can put into a call.
+// TestForgedRequests checks that the plugin rejects invalid requests from a pod's author or a
+// misconfigured kubelet.
 func TestForgedRequests(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -63,7 +64,7 @@ func TestForgedRequests(t *testing.T) {
 			q.VolumeCapability.AccessType = &csi.VolumeCapability_Block{Block: &csi.VolumeCapability_BlockVolume{}}
 		}, codes.InvalidArgument, "not block devices"},
 		{"read-only", func(q *csi.NodePublishVolumeRequest) { q.Readonly = true }, codes.InvalidArgument, "volumeMounts"},
-		{"empty request", func(q *csi.NodePublishVolumeRequest) { *q = csi.NodePublishVolumeRequest{} }, codes.InvalidArgument, "target path"}, //nolint:govet // an empty one
+		{"empty request", func(q *csi.NodePublishVolumeRequest) { *q = csi.NodePublishVolumeRequest{} }, codes.InvalidArgument, "target path"}, //nolint:govet // copying an empty message is safe
 	} {
 		q := publishRequest(base, p, mount)
 		c.do(q)
@@ -77,7 +78,8 @@ func TestForgedRequests(t *testing.T) {
 	require.Equal(t, codes.InvalidArgument, status.Code(err))
 }
 
-// with returns the attributes with other values; "" takes one away.
+// with sets volume attributes from key-value pairs and returns them. An empty value deletes the
+// key.
 func with(q *csi.NodePublishVolumeRequest, pairs ...string) map[string]string {
 	for i := 0; i < len(pairs); i += 2 {
 		if q.VolumeContext[pairs[i]] = pairs[i+1]; pairs[i+1] == "" {
@@ -87,7 +89,7 @@ func with(q *csi.NodePublishVolumeRequest, pairs ...string) map[string]string {
 	return q.VolumeContext
 }
 
-// TestPodsThatGetNothing: what the API server says of a pod decides.
+// TestPodsAreRefused checks that admission depends on the pod as the API server reports it.
 func TestPodsAreRefused(t *testing.T) {
 	r := newRig(t, nil)
 	r.api.put("/api/v1/namespaces/plain", corev1.Namespace{})
@@ -128,7 +130,8 @@ func TestPodsAreRefused(t *testing.T) {
 	require.LessOrEqual(t, len(names(t, r.cfg.Root)), 1)
 }
 
-// TestLinksAreNotFollowed: whatever somebody managed to put there, nothing is mounted, made or removed behind it.
+// TestLinksAreNotFollowed checks that the plugin never mounts, creates or removes anything through
+// a symbolic link.
 func TestLinksAreNotFollowed(t *testing.T) {
 	r := newRig(t, nil)
 	trap := filepath.Join(r.dir, "trap")
@@ -160,11 +163,11 @@ func TestLinksAreNotFollowed(t *testing.T) {
 	require.Equal(t, []string{"precious"}, names(t, filepath.Join(trap, "mount")))
 }
 
-// TestTargets: missing, busy, and with a mount on it of which nobody knows.
+// TestTargets covers target paths that are missing, busy, or have an unknown mount on them.
 func TestTargets(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
-	r.unpublish(p, "data") // never published: nothing to do
+	r.unpublish(p, "data") // unpublishing a volume that was never published is a no-op
 
 	require.NoError(t, os.MkdirAll(r.target(p, "data"), 0o755))
 	require.NoError(t, unix.Mount("stale", r.target(p, "data"), "tmpfs", 0, ""))
@@ -173,20 +176,21 @@ func TestTargets(t *testing.T) {
 	require.NoError(t, r.publishDisks(p))
 	r.sidecar(p)
 	file := filepath.Join(r.target(p, "data"), "file")
-	writer := r.program(file) // has it open: unpublish is never busy
+	writer := r.program(file) // an open file must not make unpublish fail with EBUSY
 	r.unpublish(p, "data", "remora-disks")
 	require.Error(t, writer.wait())
 	require.Empty(t, r.mounts())
 
 	r.publishAll(p)
-	r.plugin.kill() // the state file is lost as well: the kubelet's calls are enough
+	// Unpublishing must work even if the state file is lost.
+	r.plugin.kill()
 	require.NoError(t, os.RemoveAll(filepath.Join(r.cfg.KubeletDir, "plugins/remora.dev/state")))
 	r.start()
 	r.unpublish(p, "data", "remora-disks")
 	require.Empty(t, r.mounts())
 }
 
-// TestConfiguration: what an administrator can get wrong.
+// TestConfiguration checks that each invalid flag is named in the error.
 func TestConfiguration(t *testing.T) {
 	err := node.Run(t.Context(), node.Config{KubeletDir: "kubelet", Root: "/a/../b", HangBudget: -1})
 	for _, want := range []string{"--node", `--kubelet-dir "kubelet"`, `--root "/a/../b"`, "--hang-budget"} {
@@ -194,7 +198,7 @@ func TestConfiguration(t *testing.T) {
 	}
 }
 
-// TestRegistration is the kubelet's way to the driver.
+// TestRegistration registers the driver the way the kubelet does.
 func TestRegistration(t *testing.T) {
 	r := newRig(t, nil)
 	info, c := r.register()
@@ -208,8 +212,8 @@ func TestRegistration(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// TestRegistrationRefused: a kubelet that refuses the driver tries again when it sees a new socket. So it gets one, and the plugin stays; not for
-// ever, for nobody would see why.
+// TestRegistrationRefused checks that the plugin recreates its socket after a rejection, which
+// makes the kubelet retry. The plugin eventually exits, so that a permanent failure is noticed.
 func TestRegistrationRefused(t *testing.T) {
 	r := newRig(t, nil)
 	ready := func() string {
@@ -249,7 +253,7 @@ func TestRegistrationRefused(t *testing.T) {
 	require.Error(t, r.plugin.wait())
 }
 
-// call asks a pod's socket as a tenant in the sidecar's container can.
+// call sends a raw request to a pod's socket, as a tenant in the sidecar container could.
 func (r *rig) call(p *corev1.Pod, request any, answer any) error {
 	ctx, cancel := context.WithTimeout(r.t.Context(), waitTimeout)
 	defer cancel()

@@ -13,8 +13,9 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// checkMode refuses what the Volume object, nil for a new one, shows to be wrong. Whether a volume has files,
-// only its sidecar sees.
+// checkMode rejects a requested mode that is disabled on this node or conflicts with the Volume
+// object. o is nil for a new volume. Only the sidecar can check whether a volume already holds
+// files.
 func (ad *admitter) checkMode(o *v1alpha1.VolumeObject, v spec.Volume) error {
 	if v.Mode == spec.ModeBlock && ad.cfg.NoBlockVolumes {
 		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: block mode is disabled on node %s "+
@@ -29,8 +30,9 @@ func (ad *admitter) checkMode(o *v1alpha1.VolumeObject, v spec.Volume) error {
 	return nil
 }
 
-// startsNoMore tells whether a pod whose sidecar ends needs its targets for no other container. In doubt it
-// does: then its disks are only synced.
+// podIsDone reports whether a pod whose sidecar is exiting will start no more containers, so that
+// its block volumes can be unmounted. If unsure, podIsDone returns false, and the volumes are only
+// synced.
 func (n *node) podIsDone(ctx context.Context, p *pod) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -43,7 +45,8 @@ func (n *node) podIsDone(ctx context.Context, p *pod) bool {
 
 // finished reports whether all of a pod's containers have ended and will not be restarted.
 func finished(pod *corev1.Pod) bool {
-	for _, c := range pod.Status.ContainerStatuses { // of a Job
+	// The containers of a Job finish before the pod's phase changes.
+	for _, c := range pod.Status.ContainerStatuses {
 		end := c.State.Terminated
 		if end == nil || end.ExitCode != 0 && pod.Spec.RestartPolicy != corev1.RestartPolicyNever {
 			return false
@@ -61,7 +64,7 @@ func (n *node) diskFailed(p *pod, volume string, err *block.Error) {
 	n.events.podEvent(p.id, true, string(err.Reason), fmt.Sprintf("volume %s: %v", volume, err))
 }
 
-// mountPoints are the folders that the pod's volumes need in privileged mode.
+// mountPoints returns the directories that the pod's volumes need in privileged mode.
 func (a *admission) mountPoints() (names []string) {
 	for _, v := range a.Volumes {
 		if names = append(names, v.Volume); v.Block {

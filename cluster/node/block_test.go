@@ -25,7 +25,7 @@ func (r *rig) blockPod(mode string) *corev1.Pod {
 	})
 }
 
-// fsFlagOf is what the --volume of a blockPod has beyond flagOf.
+// fsFlagOf returns the suffix that blockPod adds to the --volume flag, or "" for other pods.
 func fsFlagOf(p *corev1.Pod) string {
 	if strings.Contains(strings.Join(p.Spec.InitContainers[0].Args, " "), ext4Flag) {
 		return ext4Flag
@@ -44,8 +44,8 @@ func (r *rig) diskAt(target string) string {
 	return target
 }
 
-// TestDiskOfAPod, in privileged mode: an upgrade of the sidecar leaves the disk mounted, a new holder adopts it,
-// and the pod's end unmounts it with what was never synced.
+// TestDiskOfAPod covers a block volume in privileged mode. The disk stays mounted across a sidecar
+// upgrade, a new holder adopts it, and unsynced data is written back when the pod terminates.
 func TestDiskOfAPod(t *testing.T) {
 	longtest.Skip(t)
 	r := newHoldRig(t)
@@ -74,8 +74,8 @@ func TestDiskOfAPod(t *testing.T) {
 	c.hold.end(syscall.SIGTERM)
 }
 
-// TestTwoPodsForADisk: the file system of a pod that was deleted by force is dead before its successor's is
-// mounted. Then its superblock is damaged, and a pod asks for files.
+// TestTwoPodsForADisk checks that a force-deleted pod's file system is fenced before the next pod's
+// is mounted. It then corrupts the superblock, and finally requests the volume in filesystem mode.
 func TestTwoPodsForADisk(t *testing.T) {
 	longtest.Skip(t)
 	r := newRig(t, nil)
@@ -87,7 +87,7 @@ func TestTwoPodsForADisk(t *testing.T) {
 	r.publishAll(next)
 	require.Error(t, os.WriteFile(filepath.Join(r.target(old, "data"), "late"), nil, 0o600))
 	require.Error(t, writer.wait())
-	_ = s.wait() // its mount is gone
+	_ = s.wait() // the sidecar exits because its mount was aborted
 	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "VolumeFenced") })
 	s = r.sidecar(next)
 	target := r.diskAt(r.target(next, "data"))

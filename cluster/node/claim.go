@@ -22,18 +22,19 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// claimTries is how often a claim begins again when somebody else changed a Volume meanwhile.
+// claimTries limits how often a claim is attempted when Volume updates conflict.
 const claimTries = 5
 
-// claimant is a pod, with what its Volumes note of it.
+// claimant is a pod that claims Volumes, with the details that are recorded in those Volumes.
 type claimant struct {
 	podID
 	workload, namespaceUID string
 	replacedClaims         map[string]string // see spec.ReplacedClaims
 }
 
-// claim gives the pod the Volumes of one slot: its own; or those of a pod that is gone, whose replicas are here; or new ones. It never makes
-// a new Volume while one that the pod could have waits on another node.
+// claim assigns the Volumes of one slot to the pod. In order of preference, the slot is one that
+// the pod already owns, an existing slot whose pod is gone, or a new slot. claim never creates a
+// Volume while a free Volume that the pod could use is bound to another node.
 func (ad *admitter) claim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
 	var err error
 	for range claimTries {
@@ -45,15 +46,15 @@ func (ad *admitter) claim(ctx context.Context, id claimant, slots []string, want
 	return nil, status.Errorf(codes.Unavailable, "claim the volumes of pod %s/%s: %v", id.Namespace, id.Name, err)
 }
 
-// slot is what is known of the Volumes that go by one name.
+// slot describes the Volumes whose names share one slot suffix.
 type slot struct {
 	name      string
-	objects   []*v1alpha1.VolumeObject // nil: there is none yet
-	mine      bool                     // this pod has claimed one of them
-	near      bool                     // a copy of one is on this node
-	missing   bool                     // there are none at all
-	busy      *refusal                 // a pod that lives has one of them
-	elsewhere error                    // a replica is on another node
+	objects   []*v1alpha1.VolumeObject // an entry is nil if that Volume does not exist yet
+	mine      bool                     // this pod already owns one of the Volumes
+	near      bool                     // one of the Volumes has a replica on this node
+	missing   bool                     // none of the Volumes exists
+	busy      *refusal                 // set if another live pod owns one of the Volumes
+	elsewhere error                    // set if a Volume's only replica is on another node
 }
 
 func (ad *admitter) tryClaim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
@@ -80,7 +81,8 @@ func (ad *admitter) tryClaim(ctx context.Context, id claimant, slots []string, w
 			here = s
 		}
 		if missing != nil {
-			break // slots are made in order: there are none behind it that a pod could be waiting for
+			// Slots are created in order, so no later slot has Volumes.
+			break
 		}
 	}
 	switch {
@@ -94,7 +96,7 @@ func (ad *admitter) tryClaim(ctx context.Context, id claimant, slots []string, w
 	return nil, busy
 }
 
-// look reads the Volumes of a slot.
+// readSlot reads the Volumes of a slot and classifies the slot.
 func (ad *admitter) readSlot(ctx context.Context, id podID, name string, want []spec.Volume) (*slot, error) {
 	s := &slot{name: name, missing: true}
 	for _, v := range want {
@@ -129,7 +131,8 @@ func (ad *admitter) readSlot(ctx context.Context, id podID, name string, want []
 	return s, nil
 }
 
-// livingOwner is another pod than id's that has the Volume and may still use it; nil if there is none.
+// liveOwner returns the pod, other than id, that owns the Volume and may still use it. It returns
+// nil if there is no such pod.
 func liveOwner(ctx context.Context, api Objects, id podID, o *v1alpha1.VolumeObject) (*corev1.Pod, error) {
 	if o.Status.OwnerUID == "" || o.Status.OwnerUID == id.UID {
 		return nil, nil
@@ -147,8 +150,9 @@ func liveOwner(ctx context.Context, api Objects, id podID, o *v1alpha1.VolumeObj
 	return pod, nil
 }
 
-// take claims the Volumes of a slot, one compare-and-swap each, and makes those that are missing. What was claimed when it fails stays the
-// pod's, and is found at the next try.
+// claimSlot claims the Volumes of a slot with one compare-and-swap each, and creates any that are
+// missing. After a failure, the pod keeps the Volumes already claimed, and the next attempt finds
+// them.
 func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []spec.Volume) (*admission, error) {
 	for i, v := range want {
 		if err := ad.check(ctx, s.objects[i], v); err != nil {
@@ -173,7 +177,9 @@ func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []
 		recordRequest(o, v)
 		recordClaim(o, id.replacedClaims[v.Name])
 		if o, err = ad.claimVolume(ctx, id, o, disks[i]); err != nil {
-			if errors.Is(err, kube.ErrRefused) { // otherwise it may be done, and only the answer was lost
+			// Reuse the directories only after a definite rejection. After other errors, the write
+			// may have succeeded.
+			if errors.Is(err, kube.ErrRefused) {
 				ad.disks.returnUnassigned(id.Namespace, want[i:], disks[i:])
 			}
 			return nil, err
@@ -194,7 +200,7 @@ func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []
 
 func isLocal(v spec.Volume) bool { return v.Engine == v1alpha1.EngineLocal }
 
-// random is an ID of 16 hexadecimal digits, not all 0.
+// random returns a nonzero random ID of 16 hexadecimal digits.
 func random() string {
 	var b [8]byte
 	for b == [8]byte{} {
@@ -203,7 +209,8 @@ func random() string {
 	return hex.EncodeToString(b[:])
 }
 
-// newObject is a Volume that is not there yet. One of engine local is its directory, and nothing comes later.
+// newObject builds the object for a new Volume. A Volume of engine local is only a directory, so it
+// starts out Ready.
 func (ad *admitter) newObject(namespace, slot string, v spec.Volume, disk string) *v1alpha1.VolumeObject {
 	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: v.Name + "-" + slot}}
 	for key, value := range map[string]string{spec.Domain + "/volume": v.Name, v1alpha1.LabelSlot: slot} {
@@ -213,8 +220,9 @@ func (ad *admitter) newObject(namespace, slot string, v spec.Volume, disk string
 	}
 	o.Set(v1alpha1.Volume{Class: v.Class, Size: v.Size, Group: random()})
 	if v.Replicas > 1 {
-		o.Spec.Replicas, o.Spec.Witness = v.Replicas, v.Replicas == 2 // no class has two without one
-		// Else it gets them when the manifests are this version's, or when it is restored.
+		o.Spec.Replicas, o.Spec.Witness = v.Replicas, v.Replicas == 2 // a class with two replicas always has a witness
+		// Otherwise the volume gets its replicas later: after the manifests are upgraded, or after
+		// its restore.
 		if ad.copies != nil && v.Bucket.From == "" {
 			o.Status.Replicas = v.Replicas
 		}
@@ -226,7 +234,7 @@ func (ad *admitter) newObject(namespace, slot string, v spec.Volume, disk string
 	return o
 }
 
-// check tells whether the pod may have the Volume as it asks for it; o is nil for a new one.
+// check returns an error if the pod may not use the Volume as requested. o is nil for a new Volume.
 func (ad *admitter) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.Volume) error {
 	if err := ad.checkMode(o, v); err != nil {
 		return err
@@ -254,8 +262,8 @@ func (ad *admitter) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.
 	return nil
 }
 
-// recordRequest notes in a Volume the size that its pod asks for. The sidecar raises spec.size when
-// it opens the volume; a volume of engine local has no sidecar.
+// recordRequest records in a Volume the size that its pod requests. The sidecar raises spec.size
+// when it opens the volume. A volume of engine local has no sidecar, so its size is raised here.
 func recordRequest(o *v1alpha1.VolumeObject, v spec.Volume) {
 	metav1.SetMetaDataAnnotation(&o.ObjectMeta, spec.AnnotationRequestedSize, strconv.FormatInt(v.Size, 10))
 	if isLocal(v) {
@@ -263,8 +271,8 @@ func recordRequest(o *v1alpha1.VolumeObject, v spec.Volume) {
 	}
 }
 
-// warnOfClass reports a pod that names another class than its Volume has, unless the pod's class is
-// one that pods get without asking.
+// warnOfClass records a warning if the pod names a different class than its Volume has, unless the
+// pod's class is a default class.
 func (ad *admitter) warnOfClass(id podID, o *v1alpha1.VolumeObject, v spec.Volume) {
 	if v.Class == o.Spec.Class || v.Class == spec.DefaultClass || v.Class == spec.ReplicatedClass {
 		return
@@ -274,7 +282,8 @@ func (ad *admitter) warnOfClass(id podID, o *v1alpha1.VolumeObject, v spec.Volum
 		`-p '{"spec":{"class":%[1]q}}'`, v.Class, o.Name, o.Spec.Class, o.Namespace))
 }
 
-// takeOver makes the pod the owner of a Volume, if it is not, and grants it its epochs in the same write.
+// claimVolume makes the pod the owner of a Volume, and grants the pod a range of epochs in the same
+// write. It writes nothing if the pod is already the owner.
 func (ad *admitter) claimVolume(ctx context.Context, by claimant, o *v1alpha1.VolumeObject, disk string) (_ *v1alpha1.VolumeObject, err error) {
 	was := o.Volume()
 	now := was.Clone()
@@ -311,7 +320,8 @@ func (ad *admitter) claimVolume(ctx context.Context, by claimant, o *v1alpha1.Vo
 	return o, err
 }
 
-// readVolume asks the API server, after that has heard what this node knows better.
+// readVolume reads a Volume from the API server. If the object was lost but this node still has its
+// record, readVolume recreates the object first.
 func (ad *admitter) readVolume(ctx context.Context, namespace, name string) (*v1alpha1.VolumeObject, error) {
 	if ad.copies != nil {
 		if err := ad.copies.Revive(ctx, namespace, name); err != nil {
@@ -321,7 +331,8 @@ func (ad *admitter) readVolume(ctx context.Context, namespace, name string) (*v1
 	return ad.cfg.API.Volume(ctx, namespace, name)
 }
 
-// checkClass holds a new volume, or a new size, against the class once more: not every pod comes by way of the webhook.
+// checkClass validates a new volume, or a new size, against the class. The webhook does the same,
+// but a pod can bypass the webhook.
 func (ad *admitter) checkClass(ctx context.Context, v spec.Volume) error {
 	class, err := ad.class(ctx, v.Class)
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node"
 )
 
-// own makes a pod that a controller has made.
+// own returns a function that gives a pod a controller reference.
 func own(apiVersion, kind, name string) func(*corev1.Pod) {
 	yes := true
 	return func(p *corev1.Pod) {
@@ -37,7 +37,8 @@ func (a *fakeAPI) deployment(name string, replicas int32) {
 		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "Deployment", Name: name, Controller: &yes}}}})
 }
 
-// TestSlots: a Deployment's pods take over the volumes of those that are gone, and never get a new one while one is taken or elsewhere.
+// TestSlots checks that a Deployment's pods take over the volumes of deleted pods, and never get a
+// new volume while an existing one is in use or on another node.
 func TestSlots(t *testing.T) {
 	r := newRig(t, nil)
 	r.api.deployment("web", 2)
@@ -52,12 +53,12 @@ func TestSlots(t *testing.T) {
 	require.Equal(t, second.Name, r.api.volume("default", "data-web-1").Status.OwnerPod)
 	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons(surge.Name), "VolumeBusy") })
 
-	second.Status.Phase = corev1.PodFailed // its containers have ended for good
+	second.Status.Phase = corev1.PodFailed // its containers have exited and will not restart
 	r.api.put(podPath("default", second.Name), second)
 	require.NoError(t, r.publishMount(surge, "data"))
 	require.Equal(t, surge.Name, r.api.volume("default", "data-web-1").Status.OwnerPod)
 
-	// A replica that is elsewhere is waited for, also where a slot has no Volume yet.
+	// The pod waits for a replica on another node, even though another slot has no Volume yet.
 	r.api.deployment("web", 3)
 	o := r.api.volume("default", "data-web-0")
 	o.Status.Members = []v1alpha1.Member{{Replica: "00000000000000ab", Node: "n2", Disk: "disk-0", Role: "voter"}}
@@ -69,7 +70,8 @@ func TestSlots(t *testing.T) {
 	require.False(t, r.api.get(volumePath("default", "data-web-2"), &v1alpha1.VolumeObject{}))
 }
 
-// TestPredecessorIsLeaving: a pod's volumes wait for the one that has them, where that is being deleted: the kubelet would come back much later.
+// TestPublishWaitsForTerminatingPod checks that publish waits for the volume's previous pod to be
+// deleted, because the kubelet would retry a failed call much later.
 func TestPublishWaitsForTerminatingPod(t *testing.T) {
 	r := newRig(t, nil)
 	r.api.deployment("web", 1)
@@ -88,7 +90,7 @@ func TestPublishWaitsForTerminatingPod(t *testing.T) {
 		r.eventually("the plugin polls the old pod", func() bool { return r.api.gets(podPath("default", old.Name)) > before+2 })
 	}
 	waits()
-	r.plugin.end(syscall.SIGTERM) // which does not wait for that
+	r.plugin.end(syscall.SIGTERM) // shutdown must not wait for the pending call
 	require.Error(t, <-published)
 	r.start()
 	waits()
@@ -97,7 +99,7 @@ func TestPublishWaitsForTerminatingPod(t *testing.T) {
 	require.Equal(t, next.Name, r.api.volume("default", "data-web-0").Status.OwnerPod)
 }
 
-// TestNamesOfVolumes by what made the pod.
+// TestNamesOfVolumes checks the Volume name for each kind of workload.
 func TestNamesOfVolumes(t *testing.T) {
 	r := newRig(t, nil)
 	two, yes := int32(2), true
@@ -137,14 +139,15 @@ func TestNamesOfVolumes(t *testing.T) {
 	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons(runner.Name), "VolumeRefused") })
 }
 
-// TestVolumeElsewhere: a pod that lands on a node without its volume's replica waits, and never gets an empty one.
+// TestVolumeElsewhere checks that a pod on a node without its volume's replica waits, and never
+// gets an empty volume.
 func TestVolumeElsewhere(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	require.NoError(t, r.publishMount(p, "data"))
 	r.unpublish(p, "data")
 	o := r.api.volume("default", "data-db-0")
-	o.Status.AssignedNode = "n2" // chosen, and nothing kept there yet: it may still be made here
+	o.Status.AssignedNode = "n2" // the volume has no data yet, so it can still be created here
 	r.api.put(volumePath("default", "data-db-0"), o)
 	require.NoError(t, r.publishMount(p, "data"))
 	require.Equal(t, "n1", r.api.volume("default", "data-db-0").Status.AssignedNode)
@@ -163,14 +166,14 @@ func TestVolumeElsewhere(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(r.cfg.Root, "default/disk-7"))
 
 	o = r.api.volume("default", "data-db-0")
-	o.Status.Members[0].Disk = "../../etc" // by an administrator: pods cannot
+	o.Status.Members[0].Disk = "../../etc" // only an administrator could write this path
 	r.api.put(volumePath("default", "data-db-0"), o)
 	other := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	require.ErrorContains(t, r.publishDisks(other), "invalid disk directory name")
 }
 
-// TestForceDeleted: a pod that was deleted by force still runs, and another of its name starts. The old one's mount ends, and the new one has
-// everything that it had written.
+// TestForceDeleted starts a pod while a force-deleted pod of the same name is still running. The
+// old pod's mount is aborted, and the new pod sees everything that the old pod wrote.
 func TestForceDeleted(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -180,7 +183,7 @@ func TestForceDeleted(t *testing.T) {
 	next := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	r.publishAll(next)
 	require.Error(t, writer.wait())
-	_ = s.wait() // its mount is gone
+	_ = s.wait() // the sidecar exits because its mount was aborted
 	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "VolumeFenced") })
 	r.sidecar(next)
 	b, err := r.read(filepath.Join(r.target(next, "data"), "file"))
@@ -191,8 +194,8 @@ func TestForceDeleted(t *testing.T) {
 	r.program(filepath.Join(r.target(next, "data"), "file2")).finish()
 }
 
-// TestUserOfASidecar: where a platform gives a namespace users of its own, the sidecar gets its socket and directories as one of them, also those that
-// another left.
+// TestUserOfASidecar covers platforms that assign each namespace its own UIDs. The sidecar's user
+// must own its socket and disk directories, including directories that another user created.
 func TestUserOfASidecar(t *testing.T) {
 	r := newRig(t, nil)
 	for i, user := range []int64{1000620000, 1000770000, node.SidecarUID} {
@@ -213,7 +216,7 @@ func TestUserOfASidecar(t *testing.T) {
 	}
 }
 
-// TestTwoVolumesOfAPod share a disk directory; another pod has one of its own.
+// TestTwoVolumesOfAPod checks that the volumes of one pod share a disk directory.
 func TestTwoVolumesOfAPod(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data", "logs"}, nil)
@@ -231,10 +234,10 @@ func TestTwoVolumesOfAPod(t *testing.T) {
 	a.finish()
 	b.finish()
 	r.unpublish(p, "logs")
-	r.program(filepath.Join(r.target(p, "data"), "file2")).finish() // the other one is served on
+	r.program(filepath.Join(r.target(p, "data"), "file2")).finish() // the remaining volume is still served
 }
 
-// TestManyPods start at once; each gets its own.
+// TestManyPods starts many pods at once, and checks that each gets its own disk directory.
 func TestManyPods(t *testing.T) {
 	r := newRig(t, nil)
 	var all sync.WaitGroup
@@ -262,7 +265,7 @@ func TestManyPods(t *testing.T) {
 	require.EqualValues(t, count, r.metric("remora_node_mounts"))
 }
 
-// TestConflicts: somebody else changes Volumes at the same time, and the API server refuses for a while.
+// TestConflicts covers conflicting Volume writes and temporary API server errors.
 func TestConflicts(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -284,7 +287,8 @@ func TestConflicts(t *testing.T) {
 	require.Equal(t, []string{"disk-0", "disk-1"}, names(t, filepath.Join(r.cfg.Root, "default")))
 }
 
-// TestEngineLocal: a directory of the node's disk, which outlives the pod and is never exchanged for an empty one.
+// TestEngineLocal checks that a local volume's directory outlives its pod, and is never replaced
+// with an empty one.
 func TestEngineLocal(t *testing.T) {
 	r := newRig(t, nil)
 	r.api.put("/apis/remora.dev/v1alpha1/volumeclasses/scratch", v1alpha1.VolumeClass{Spec: v1alpha1.VolumeClassSpec{Engine: v1alpha1.EngineLocal, MaxSize: "2Gi"}})

@@ -19,54 +19,69 @@ import (
 // Driver is the CSI driver's name.
 const Driver = "remora.dev"
 
-// SidecarUID is who injected sidecars run as, unless their pod says otherwise: the owner of sockets and disk directories.
+// SidecarUID is the UID that injected sidecars run as unless their pod sets another. This user owns
+// the pod sockets and disk directories.
 const SidecarUID = 65534
 
-// Config of the node plugin.
+// Config configures the node plugin.
 type Config struct {
-	Node       string        // this node's name
-	KubeletDir string        // the kubelet's root directory; empty means /var/lib/kubelet
-	Root       string        // of the disk directories, one folder for each namespace; empty means /var/lib/remora
-	Listen     string        // HOST:PORT of /healthz, /readyz and /metrics; empty: none
-	HangBudget time.Duration // how long a mount that was served may be unserved before it is aborted; 0 means 10 minutes
-	EndBudget  time.Duration // the same, of a pod that is being deleted; 0 means 10 s
-	Linger     time.Duration // how long a plugin that is told to stop waits for sidecars that are just restarting; 0 means 15 s
-	// Registration is for how long the plugin goes on showing itself to a kubelet that refuses it; 0 means 5 minutes.
+	Node       string // this node's name
+	KubeletDir string // the kubelet's root directory; empty means /var/lib/kubelet
+	// Root is the data directory, which has a subdirectory of disk directories for each namespace.
+	// Empty means /var/lib/remora.
+	Root   string
+	Listen string // HOST:PORT for /healthz, /readyz and /metrics; empty disables them
+	// HangBudget is how long a mount may be without a sidecar, after having had one, before the
+	// mount is aborted. Zero means 10 minutes.
+	HangBudget time.Duration
+	// EndBudget replaces HangBudget for a pod that is being deleted. Zero means 10 seconds.
+	EndBudget time.Duration
+	// Linger is how long a stopping plugin waits for sidecars that are restarting. Zero means 15
+	// seconds.
+	Linger time.Duration
+	// Registration is how long the plugin retries while the kubelet rejects its registration. Zero
+	// means 5 minutes.
 	Registration time.Duration
-	Orders       time.Duration // how often orders to delete replicas are looked for; 0 means 30 s
-	Version      string        // shown to the kubelet
-	// Kubelet is this node's: IP or IP:PORT. It is asked when it evicts pods. Empty: its defaults are taken.
+	// Orders is the interval between checks for replica deletion requests. Zero means 30 seconds.
+	Orders  time.Duration
+	Version string // reported to the kubelet
+	// Kubelet is the IP or IP:PORT of this node's kubelet, from which eviction thresholds are read.
+	// If it is empty, the kubelet's default thresholds are assumed.
 	Kubelet string
-	// EvictionHard is when the kubelet evicts pods, as its flag of that name says it; empty: it is asked.
+	// EvictionHard overrides the eviction thresholds, in the syntax of the kubelet's
+	// --eviction-hard. If it is empty, the thresholds are read from the kubelet.
 	EvictionHard string
 	API          API          // required
 	Keys         Keys         // required
-	Cluster      *Cluster     // nil: every volume has one copy
+	Cluster      *Cluster     // nil disables replication: every volume has one replica
 	Logger       *slog.Logger // required
 
-	// SELinux is on: the container runtime writes a label on everything that a pod is shown, and starts no container where it cannot. False: it is
-	// found out.
+	// SELinux is true if SELinux is enabled. The container runtime then relabels everything that is
+	// mounted into a pod, and fails to start the container if it cannot. False means autodetect.
 	SELinux bool
-	// NoBlockVolumes refuses mode block, in which the kernel reads a disk that a tenant's sidecar serves.
+	// NoBlockVolumes disables block mode, in which the kernel reads a disk image that a tenant's
+	// sidecar serves.
 	NoBlockVolumes bool
-	// Sysctls is the folder of the kernel's settings; empty: /proc/sys.
+	// Sysctls is the directory of kernel settings. Empty means /proc/sys.
 	Sysctls string
 
-	eviction   thresholds // of EvictionHard; nil: it is empty
+	eviction   thresholds // parsed EvictionHard; nil if EvictionHard is empty
 	privileged bool       // set by Hold
 }
 
-// API is what the plugin reads and writes at the API server. Errors are kube.ErrNotFound, kube.ErrConflict, or say that it cannot be reached.
+// API is the node plugin's interface to the API server. An error wraps kube.ErrNotFound or
+// kube.ErrConflict, or means that the request failed.
 type API interface {
 	Objects
 	Volumes
-	// EvictionHard asks the kubelet at an address when it evicts pods, by signal.
+	// EvictionHard returns the hard eviction thresholds, by signal, of the kubelet at the given
+	// address.
 	EvictionHard(ctx context.Context, kubelet string) (map[string]string, error)
 	// Record writes an event.
 	Record(ctx context.Context, node string, e kube.Event) error
 }
 
-// Objects are what others make.
+// Objects reads the Kubernetes objects that the plugin never writes.
 type Objects interface {
 	Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error)
 	Namespace(ctx context.Context, name string) (*corev1.Namespace, error)
@@ -74,22 +89,23 @@ type Objects interface {
 	spec.Reader
 }
 
-// Volumes are the Volume objects.
+// Volumes reads and writes Volume objects.
 type Volumes interface {
 	Volume(ctx context.Context, namespace, name string) (*v1alpha1.VolumeObject, error)
-	// LabelledVolumes are those of all namespaces that have the label, whatever its value.
+	// LabelledVolumes lists the Volumes in all namespaces that have the label, with any value.
 	LabelledVolumes(ctx context.Context, label string) ([]v1alpha1.VolumeObject, error)
-	// CreateVolume fails with kube.ErrConflict if there is one of that name.
+	// CreateVolume fails with kube.ErrConflict if the Volume already exists.
 	CreateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error)
-	// UpdateVolume fails with kube.ErrConflict if it has changed since it was read.
+	// UpdateVolume fails with kube.ErrConflict if the Volume has changed since it was read.
 	UpdateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error)
 }
 
-// Keys keeps the volumes' keys, where tenants cannot read them.
+// Keys stores the encryption keys of volumes where tenants cannot read them.
 type Keys interface {
-	// Key reads the key of a volume; kube.ErrNotFound.
+	// Key returns the key of a volume, or kube.ErrNotFound.
 	Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error)
-	// Make keeps the key of a new volume, durable when it returns, and returns it or the one that was there first.
+	// Make durably stores the key of a new volume and returns it. If the volume already has a key,
+	// Make returns the existing key.
 	Make(ctx context.Context, v v1alpha1.Volume, key []byte) ([]byte, error)
 }
 
@@ -138,10 +154,10 @@ func (c Config) withDefaults() (Config, error) {
 	return c, errors.Join(errs...)
 }
 
-// tick is how often the budgets are looked at.
+// tick returns the interval at which HangBudget and EndBudget are checked.
 func (c *Config) tick() time.Duration { return min(time.Second, c.HangBudget/5, c.EndBudget/5) }
 
-// The plugin's own places.
+// The following methods return the paths of the plugin's files below the kubelet's directory.
 func (c *Config) pluginDir() string    { return filepath.Join(c.KubeletDir, "plugins", Driver) }
 func (c *Config) csiSocket() string    { return filepath.Join(c.pluginDir(), "csi.sock") }
 func (c *Config) evictionFile() string { return filepath.Join(c.pluginDir(), "eviction.json") }

@@ -11,17 +11,19 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 )
 
-// Cluster is what the plugin needs for volumes with copies on other nodes.
+// Cluster holds the settings that the plugin needs for volumes with replicas on several nodes.
 type Cluster struct {
 	API       copies.API
-	Namespace string // Remora's own
-	Pod       string // the plugin's
+	Namespace string // the namespace in which Remora is installed
+	Pod       string // name of the plugin's pod
 	Address   string // HOST:PORT at which the controller fetches the node's report
-	KeyCache  string // folder in memory that outlives the process, for keys while the API server is away
+	// KeyCache is a directory in memory that outlives the process. It caches volume keys for use
+	// while the API server is unavailable.
+	KeyCache string
 }
 
-// openCopies leaves n.copies nil where every volume has one copy: in privileged mode, and with older
-// manifests.
+// openCopies sets up replication. It leaves n.copies nil if every volume has one replica, which is
+// the case in privileged mode and with older manifests.
 func (n *node) openCopies() (err error) {
 	c := n.cfg.Cluster
 	if c == nil {
@@ -34,14 +36,14 @@ func (n *node) openCopies() (err error) {
 		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
 		EnsureKey: keys.ensure, Read: n.cfg.API.Read,
 		FreeSpace: func() (free, keepFree int64) {
-			r, _ := n.space.measure() // none where the disk is away
+			r, _ := n.space.measure() // zero if the disk is unavailable
 			return max(r.Free-r.keep, 0), r.keep
 		}})
 	n.disks.copies, n.admitter.copies = n.copies, n.copies
 	return err
 }
 
-// deskOf answers a pod's sidecar.
+// handlerFor returns the handler for the requests of a pod's sidecar.
 func (n *node) handlerFor(p *pod) authority.Desk {
 	direct := &podAPI{n: n, p: p}
 	if n.copies == nil {
@@ -86,7 +88,8 @@ func (n disksOf) Create(namespace string) (string, error) {
 	return name, err
 }
 
-// inTenant calls do with the folder around a disk directory.
+// inTenant validates the name of a disk directory, and calls do with its parent, the tenant's
+// directory.
 func (n disksOf) inTenant(d copies.Dir, do func(tenant *host.Dir) error) error {
 	if !diskName.MatchString(d.Name) && !localName.MatchString(d.Name) {
 		return fmt.Errorf("invalid disk directory name %q", d.Name)
@@ -132,12 +135,13 @@ func (n disksOf) Remove(d copies.Dir) error {
 	})
 }
 
-// lockFile of a disk directory is locked by who serves it.
+// lockFile is the file in a disk directory that the serving process keeps locked.
 const lockFile = "lock"
 
 var errServed = errors.New("the disk directory is still locked by a sidecar or keeper")
 
-// giveUnlocked gives a disk directory another owner, but not under the hands of its last server.
+// chownUnlocked changes the owner of a disk directory. It fails if the previous sidecar or keeper
+// still holds the directory's lock.
 func chownUnlocked(d *host.Dir, uid int) error {
 	if !d.OwnedBy(uid) && d.Locked(lockFile) {
 		return fmt.Errorf("change the owner of %s to user %d: %w", d.Path(), uid, errServed)

@@ -19,13 +19,15 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// diskName is what a disk directory is called; localName one of engine local.
+// diskName matches the name of a disk directory, and localName matches the directory of a volume of
+// engine local.
 var (
 	diskName  = regexp.MustCompile(`^disk-(0|[1-9][0-9]{0,8})$`)
 	localName = regexp.MustCompile(`^local-(0|[1-9][0-9]{0,8})$`)
 )
 
-// checkDisk refuses a name that somebody wrote into a Volume object and that is no directory of its kind.
+// checkDisk validates a directory name that was read from a Volume object against the volume's
+// engine.
 func checkDisk(v spec.Volume, name string) error {
 	pattern := diskName
 	if isLocal(v) {
@@ -51,7 +53,7 @@ type diskDirs struct {
 	made  map[string]bool       // <namespace>/<directory> created by this process and not yet assigned
 }
 
-// tenantDir opens ROOT/<namespace>, and makes it if make says so.
+// tenantDir opens ROOT/<namespace>. If make is true, tenantDir creates the directory if needed.
 func (dd *diskDirs) tenantDir(namespace string, make bool) (*host.Dir, error) {
 	root, err := host.Root(dd.cfg.Root)
 	if err != nil {
@@ -64,12 +66,13 @@ func (dd *diskDirs) tenantDir(namespace string, make bool) (*host.Dir, error) {
 	return root.Open(namespace)
 }
 
-// disks are the directories of the Volumes of a slot, in their order.
+// disks lists the directory of each Volume of a slot, in the same order as the Volumes.
 type disks []string
 
-// chooseDisks is where Volumes of a slot that have no directory here get one: a sidecar's together, with those that have one; each of
-// engine local alone. A directory that is there is never taken for a Volume that does not name it: it is somebody's, perhaps of a namespace
-// of the same name that is gone.
+// chooseDisks picks a directory on this node for each Volume of a slot. Volumes that a sidecar
+// serves share one disk directory, and each volume of engine local gets its own. An existing
+// directory is never given to a Volume that does not already name it, because it may hold other
+// data, such as that of a deleted namespace with the same name.
 func (dd *diskDirs) chooseDisks(namespace string, s *slot, want []spec.Volume) (disks, error) {
 	chosen := make(disks, len(want))
 	shared := ""
@@ -109,25 +112,26 @@ func (dd *diskDirs) freshDir(namespace string, local bool) (string, error) {
 	}
 	dd.mu.Unlock()
 	if local {
-		return dd.newDir(namespace, "local-", 0, 0o777) // as an emptyDir
+		return dd.newDir(namespace, "local-", 0, 0o777) // same permissions as an emptyDir
 	}
 	return dd.newDir(namespace, "disk-", SidecarUID, 0o700)
 }
 
-// spareKey is what a spare directory is good for.
+// spareKey identifies the namespace and engine for which a spare directory can be reused.
 type spareKey struct {
 	namespace string
 	local     bool
 }
 
-// assigned says that a Volume names the directory now.
+// assigned records that a Volume now names the directory, so that the directory is never reused.
 func (dd *diskDirs) assigned(namespace, name string) {
 	dd.mu.Lock()
 	defer dd.mu.Unlock()
 	delete(dd.made, namespace+"/"+name)
 }
 
-// giveBack keeps directories that were made for Volumes, and surely assigned to none, for the next ones.
+// returnUnassigned keeps newly created directories for reuse. The caller must be certain that no
+// Volume names them.
 func (dd *diskDirs) returnUnassigned(namespace string, want []spec.Volume, chosen disks) {
 	dd.mu.Lock()
 	defer dd.mu.Unlock()
@@ -138,14 +142,16 @@ func (dd *diskDirs) returnUnassigned(namespace string, want []spec.Volume, chose
 	}
 }
 
-// newDir makes the first PREFIX<number> that is not there, durable when it returns.
+// newDir durably creates the directory PREFIX<number>, using the lowest unused number.
 func (dd *diskDirs) newDir(namespace, prefix string, uid int, mode uint32) (string, error) {
 	tenant, err := dd.tenantDir(namespace, true)
 	if err != nil {
 		return "", status.Error(codes.Internal, err.Error())
 	}
 	defer tenant.Close()
-	var named []string // also those that a replaced disk has no more
+	// Skip every name that a Volume uses, even if the directory is missing after a disk
+	// replacement.
+	var named []string
 	if dd.copies != nil {
 		named = dd.copies.Named(namespace)
 	}
@@ -171,7 +177,8 @@ func (dd *diskDirs) newDir(namespace, prefix string, uid int, mode uint32) (stri
 	}
 }
 
-// openDisks opens the disk directories of an admission as the trees that the sidecar sees. One that holds a replica must be there.
+// openDisks opens a pod's disk directories as the trees to mount for its sidecar. A directory that
+// holds a replica must already exist.
 func (dd *diskDirs) openDisks(id podID, a *admission) (trees []host.Tree, err error) {
 	defer func() {
 		if err != nil {
@@ -206,7 +213,8 @@ func (dd *diskDirs) openDisks(id podID, a *admission) (trees []host.Tree, err er
 	return trees, nil
 }
 
-// subPaths are where a sidecar in a user namespace mounts a disk directory; none for other sidecars.
+// subPaths returns the subPaths at which a sidecar in a user namespace mounts a disk directory.
+// Other sidecars have none.
 func (a *admission) subPaths(disk string) (names []string) {
 	for _, v := range a.Volumes {
 		if a.UserNamespace && v.Disk == disk {
@@ -222,13 +230,13 @@ func closeTrees(trees []host.Tree) {
 	}
 }
 
-// replicaOn tells whether a Volume has a replica in the directory.
+// replicaOn reports whether one of the pod's Volumes has a replica in the disk directory.
 func (a *admission) replicaOn(disk string) bool {
 	_, ok := a.find(func(v admitted) bool { return v.Disk == disk && v.Replica })
 	return ok
 }
 
-// bytes is what a disk directory may hold.
+// bytes returns the quota for a disk directory.
 func (a *admission) bytes(disk string) (sum int64) {
 	for _, v := range a.Volumes {
 		if v.Disk == disk {
@@ -238,11 +246,12 @@ func (a *admission) bytes(disk string) (sum int64) {
 	return withOverhead(sum)
 }
 
-// withOverhead adds to the size of volumes a quarter for seals, metadata and what waits to be punched, and the
-// journal.
+// withOverhead returns the disk space that volumes of the given total size may need. It adds 25%
+// for per-block seals, metadata and freed blocks awaiting hole punching, and 1 GiB for the journal.
 func withOverhead(size int64) int64 { return size + size/4 + 1<<30 }
 
-// diskHere is the directory on this node that has a Volume's replica, or was chosen for it; "" if there is none.
+// diskHere returns the directory on this node that holds the Volume's replica or was chosen for it,
+// or "" if there is none.
 func (dd *diskDirs) diskHere(o *v1alpha1.VolumeObject) string {
 	switch {
 	case o == nil:
@@ -256,8 +265,9 @@ func (dd *diskDirs) diskHere(o *v1alpha1.VolumeObject) string {
 	return ""
 }
 
-// limit sets a project quota where the file system has them. Where not, a volume's own size still bounds what its pod can write through
-// it, and nothing bounds a tenant that writes into its sidecar's directory by hand.
+// limit sets a project quota on a directory, and reports whether it succeeded. Without project
+// quotas, the volume's size still limits writes through the mount, but nothing limits a tenant that
+// writes directly into its sidecar's disk directory.
 func (dd *diskDirs) limit(id podID, d *host.Dir, name string, bytes int64) bool {
 	err := host.Limit(d, host.ProjectID(id.Namespace+"/"+name), bytes)
 	switch {

@@ -1,32 +1,46 @@
-// Package node is the node plugin: a CSI driver of inline ephemeral volumes that makes the FUSE mounts of the pods of one node, keeps their
-// descriptors while sidecars come and go, and gives each pod a socket of its own for its descriptors, its Volume objects and its keys, and
-// the disk directories of its volumes. It is the only privileged part of Remora.
+// Package node implements the node plugin, a CSI driver for inline ephemeral volumes. The plugin
+// creates the FUSE mounts for the pods on one node, and keeps their descriptors open across sidecar
+// restarts. It gives each pod its disk directories, which hold the data of its replicas, and a
+// private socket from which the sidecar gets its descriptors, Volume objects and keys. It is the
+// only privileged part of Remora.
 //
-// # The life of a pod's volumes
+// A tenant is a namespace. A mount is served while a sidecar handles its FUSE requests; I/O on an
+// unserved mount blocks. In privileged mode, Hold does the plugin's work for a single pod.
 //
-//  1. The kubelet publishes the pod's volumes, one call each and in any order. The first call admits the pod (admit.go): the API server is
-//     asked whether the pod is what the kubelet says, on this node, injected, in a namespace that opted in; then each of its Volume objects
-//     is found or made, and claimed for the pod by compare-and-swap (claim.go). A Volume whose replica is on another node, or whose owner
-//     lives, is not claimed: the call fails, the kubelet tries again, and the event says why.
-//  2. kind "mount": a FUSE mount at the target path. Nobody serves it yet. kind "disks": a small read-only tree at the target path that
-//     shows run/, with the pod's socket, and the disk directories that the Volume objects name, and nothing else. kind "local": a directory
-//     of the node's disk, bound.
-//  3. The sidecar starts, asks on the socket which Volumes it serves, takes their descriptors (package holder) and keys, and serves. When it
-//     dies, the descriptor is kept; its successor gets it. A mount that was served, and is not for longer than the hang budget, is aborted,
-//     with an event: programs get errors instead of waiting for ever. A pod that is being deleted gets a short budget.
-//  4. The kubelet unpublishes: the mount is detached and aborted, never looked at. Directories outlive pods. With its last volume the pod's
-//     socket goes.
+// # Lifecycle of a pod's volumes
 //
-// # When the plugin itself restarts
+//  1. The kubelet publishes the pod's volumes, one call each and in any order. The first call
+//     admits the pod (admit.go): the plugin verifies with the API server that the pod matches the
+//     request, is on this node, was injected, and is in a namespace that opted in. The plugin then
+//     finds or creates each Volume object and claims it by compare-and-swap (claim.go). If a
+//     Volume's only replica is on another node, or its owner still exists, the call fails with an
+//     event and the kubelet retries.
+//  2. What is mounted at the target path depends on the volume's kind. Kind "mount" is a FUSE
+//     mount, initially unserved. Kind "disks" is a small read-only tree that contains only run/,
+//     with the pod's socket, and the disk directories that the Volume objects name. Kind "local" is
+//     a bind mount of a directory on the node's disk.
+//  3. The sidecar starts, fetches its Volumes, descriptors (package holder) and keys from the
+//     socket, and serves the mounts. If the sidecar exits, the plugin keeps the descriptors for the
+//     next one. A mount that stays unserved for longer than the hang budget is aborted with an
+//     event, so that applications get errors instead of blocking forever. A terminating pod has a
+//     shorter budget.
+//  4. The kubelet unpublishes each volume. The plugin detaches and aborts the mount without
+//     accessing it. The pod's socket is removed with its last volume. Disk directories outlive
+//     pods.
 //
-// Mounts stay. What a successor must know is in <plugin directory>/state, a file per pod. It listens on every pod's socket again, and the
-// sidecars, which went on serving, bring their descriptors back. A sidecar that died meanwhile took the last descriptor with it: the
-// connection is at its end, the next sidecar gets a new mount, and an event tells that the containers have to be restarted to see it.
+// # Plugin restarts
 //
-// # What a pod cannot do
+// Mounts survive a restart of the plugin, which keeps one state file per pod in <plugin
+// directory>/state. The new plugin listens on every pod's socket again, and the sidecars, which
+// kept serving, send their descriptors back. If a sidecar also exited in the meantime, the FUSE
+// connection is closed. The next sidecar then gets a new mount, and an event reports that the
+// containers must be restarted to see it.
 //
-// Nothing that a tenant writes decides what it gets: attributes of the volume are only compared with what the API server says of the pod.
-// What the pod's socket takes is checked against the pod (podapi.go). Paths are walked without links (package host).
+// # Isolation
 //
-// Lock order: pod.mu, node.mu, pod.live.
+// Nothing that a tenant writes determines what it gets: volume attributes are only compared with
+// the pod as the API server reports it. Requests on a pod's socket are checked against the pod's
+// admission (podapi.go). Paths are resolved without following symbolic links (package host).
+//
+// Lock order: pod.mu, then podTable.mu or diskDirs.mu, then pod.live.
 package node

@@ -8,7 +8,8 @@ import (
 	"github.com/remora-storage/remora/cluster/node/kube"
 )
 
-// Events are written off the path; one that says what was said a while ago is not written again.
+// Up to maxEvents events are queued. An event that is identical to one recorded within
+// eventDedupWindow is skipped.
 const (
 	maxEvents        = 256
 	eventDedupWindow = 5 * time.Minute
@@ -21,7 +22,8 @@ type eventRecorder struct {
 	queue   chan kube.Event
 }
 
-// tell has an event written. It never waits: where the API server is slow or away, events are dropped and counted.
+// podEvent queues an event for a pod. It never blocks: if the API server is slow or unavailable,
+// events are dropped and counted.
 func (r *eventRecorder) podEvent(id podID, warning bool, reason, message string) {
 	r.enqueue(kube.Event{Namespace: id.Namespace, Pod: id.Name, UID: id.UID, Warning: warning, Reason: reason, Message: message})
 }
@@ -34,14 +36,14 @@ func (r *eventRecorder) enqueue(e kube.Event) {
 	}
 }
 
-// tellNow writes one itself: the process is about to end.
+// podWarningSync records a warning synchronously, for use when the process is about to exit.
 func (r *eventRecorder) podWarningSync(ctx context.Context, id podID, reason, message string) {
 	if err := r.cfg.API.Record(ctx, r.cfg.Node, kube.Event{Namespace: id.Namespace, Pod: id.Name, UID: id.UID, Warning: true, Reason: reason, Message: message}); err != nil {
 		r.cfg.Logger.Warn("cannot record a Kubernetes event", "reason", reason, "pod", id.Name, "err", err)
 	}
 }
 
-// tellAll writes events until ctx ends.
+// run records queued events until ctx is canceled.
 func (r *eventRecorder) run(ctx context.Context) {
 	recorded := map[kube.Event]time.Time{}
 	for {
@@ -67,7 +69,7 @@ func (r *eventRecorder) run(ctx context.Context) {
 	}
 }
 
-// tellVolume has an event of a Volume written.
+// volumeEvent queues an event for a Volume.
 func (r *eventRecorder) volumeEvent(o *v1alpha1.VolumeObject, reason, message string) {
 	r.enqueue(kube.Event{Namespace: o.Namespace, Pod: o.Name, UID: string(o.UID), Volume: true, Warning: reason != "ReplicaDeleted", Reason: reason, Message: message})
 }

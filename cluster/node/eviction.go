@@ -16,25 +16,28 @@ import (
 	"github.com/remora-storage/remora/cluster/node/ledger"
 )
 
-// The kubelet evicts pods when the node's disk has less free than its thresholds say, long before the disk is full. So volumes must not fill
-// it further than that: their programs get ENOSPC instead. Two thresholds count: of the file system with the kubelet's directory (nodefs),
-// and of the one with the container runtime's images (imagefs). Mostly both are the same, and the larger one counts. Disk directories
-// elsewhere may fill their disk.
+// The kubelet evicts pods when free disk space falls below its thresholds, long before the disk is
+// full. Volumes must not cause that, so applications get ENOSPC first. Two eviction signals matter:
+// nodefs, the file system of the kubelet's directory, and imagefs, the file system of the container
+// images. They are usually the same file system, and then the larger threshold applies. Disk
+// directories on any other file system may fill it completely.
 const (
 	signalNode  = "nodefs.available"
 	signalImage = "imagefs.available"
 )
 
-// kubeletDefaults are the kubelet's own (k8s.io/kubernetes/pkg/kubelet/apis/config/v1beta1, DefaultEvictionHard).
+// kubeletDefaults are the kubelet's default thresholds (DefaultEvictionHard in
+// k8s.io/kubernetes/pkg/kubelet/apis/config/v1beta1).
 var kubeletDefaults = thresholds{signalNode: {percent: 10}, signalImage: {percent: 15}}
 
-// othersPercent of the disk stay free above the threshold: logs and images go on being written when volumes have stopped.
+// headroomPercent is the share of the disk that stays free in addition to the threshold, because
+// logs and images keep growing after volumes have stopped.
 const headroomPercent = 1
 
-// threshold is how much must be free.
+// threshold is a minimum amount of free space.
 type threshold struct {
 	bytes   int64
-	percent float64 // of the file system
+	percent float64 // percentage of the file system's size
 }
 
 func (t threshold) String() string {
@@ -46,10 +49,11 @@ func (t threshold) String() string {
 
 func (t threshold) of(total int64) int64 { return t.bytes + int64(t.percent/100*float64(total)) }
 
-// thresholds are the kubelet's, by signal. One that is missing is none.
+// thresholds maps eviction signals to their thresholds. A missing signal has no threshold.
 type thresholds map[string]threshold
 
-// parseEvictionHard reads what the kubelet takes as --eviction-hard. Signals that are not of disks' space are left out.
+// parseEvictionHard parses the syntax of the kubelet's --eviction-hard. It ignores signals other
+// than disk space.
 func parseEvictionHard(text string) (thresholds, error) {
 	parsed := thresholds{}
 	for part := range strings.SplitSeq(text, ",") {
@@ -85,7 +89,8 @@ func (t thresholds) set(signal, value string) error {
 	return nil
 }
 
-// How often the kubelet is asked: it may have been started anew with others. How long its answer may take.
+// The thresholds are polled because the kubelet may restart with new ones. These are the intervals
+// after a success and after a failure, and the request timeout.
 const (
 	thresholdsInterval = 10 * time.Minute
 	thresholdsRetry    = time.Minute
@@ -99,7 +104,7 @@ type spaceMonitor struct {
 	eviction atomic.Pointer[thresholds] // nil until thresholds have been loaded
 }
 
-// watchEviction goes on asking the kubelet for its thresholds, until ctx ends.
+// run polls the kubelet for its thresholds until ctx is canceled.
 func (m *spaceMonitor) run(ctx context.Context) {
 	for {
 		pause := thresholdsInterval
@@ -114,8 +119,9 @@ func (m *spaceMonitor) run(ctx context.Context) {
 	}
 }
 
-// recallEviction takes what the kubelet told an earlier plugin. Keepers and sidecars ask before it has
-// answered, and without the API server it answers nobody: volumes must not be full for that.
+// loadThresholds loads the configured thresholds, or those that a previous plugin saved. Keepers
+// and sidecars need them before the kubelet responds, and the kubelet cannot respond while the API
+// server is down. Falling back to the defaults then could make volumes appear full.
 func (m *spaceMonitor) loadThresholds() {
 	if m.cfg.eviction != nil {
 		m.eviction.Store(&m.cfg.eviction)
@@ -128,7 +134,8 @@ func (m *spaceMonitor) loadThresholds() {
 	}
 }
 
-// learnEviction asks the kubelet once; false if it does not say. Then what it has said before holds, or its defaults.
+// refreshThresholds queries the kubelet once, and reports whether it succeeded. After a failure,
+// the last known thresholds or the kubelet's defaults apply.
 func (m *spaceMonitor) refreshThresholds(ctx context.Context) bool {
 	t, err := m.fetchThresholds(ctx)
 	if err == nil {
@@ -171,21 +178,22 @@ func parseThresholds(raw map[string]string) (thresholds, error) {
 	return t, nil
 }
 
-// room is how the disk of the disk directories stands.
+// diskSpace describes the space on the data disk.
 type diskSpace struct {
 	host.Space
-	keep int64 // bytes that volumes must leave free; 0: it is not the kubelet's business
+	keep int64 // bytes that volumes must leave free; 0 if the kubelet does not use this disk
 }
 
-// nodefs is a path on the kubelet's own file system.
+// nodefs returns a path on the kubelet's file system.
 func (m *spaceMonitor) nodefs() string {
 	if m.cfg.privileged {
-		return "/etc/hosts" // the kubelet keeps it for each pod
+		return "/etc/hosts" // the kubelet stores this file for each pod
 	}
 	return filepath.Join(m.cfg.KubeletDir, "pods")
 }
 
-// room looks at the disk. "/" is on the file system of the container runtime, which made this container.
+// measure returns the current space on the data disk. The path "/" stands in for imagefs, because
+// the container runtime created this container's root file system.
 func (m *spaceMonitor) measure() (diskSpace, error) {
 	disk, err := host.SpaceOf(m.cfg.Root)
 	if err != nil {
@@ -210,7 +218,8 @@ func (m *spaceMonitor) measure() (diskSpace, error) {
 	return r, nil
 }
 
-// keepFree is what a sidecar's volumes must leave free. Where that cannot be found out, they are not stopped for it.
+// keepFree returns how many bytes a sidecar's volumes must leave free. An error is only logged, so
+// that it does not stop the volumes.
 func (m *spaceMonitor) keepFree() int64 {
 	r, err := m.measure()
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/cluster/node"
 )
 
-// TestEviction: volumes leave free what the kubelet wants free, as it says itself; whoever changes that starts the plugin anew, and no pod.
+// TestEviction checks that volumes respect the eviction thresholds that the kubelet reports. New
+// thresholds take effect after a plugin restart, without restarting pods.
 func TestEviction(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.EvictionHard = "" })
 	report := func(nodefs string) {

@@ -24,18 +24,19 @@ import (
 	"github.com/remora-storage/remora/cluster/node"
 )
 
-// fakeAPI is an API server of objects in memory: GET, POST with 409 if the object is there, PUT with 409 if resourceVersion is not the
-// object's. It is a server of its own so that the plugin is a process that can be killed.
+// fakeAPI is an in-memory API server. It supports GET, POST (409 if the object exists) and PUT (409
+// if the resourceVersion is stale). It is a real HTTP server, so that the plugin can run as a
+// separate process and be killed.
 type fakeAPI struct {
 	t      *testing.T
-	server *httptest.Server // also the node's kubelet, which has /configz
+	server *httptest.Server // also serves the kubelet's /configz
 
 	mu          sync.Mutex
-	objects     map[string]map[string]any // by path
+	objects     map[string]map[string]any // by URL path
 	version     int
-	reads       map[string]int // by path
+	reads       map[string]int // number of GET requests, by URL path
 	unavailable bool
-	fail        func(method, path string) int // status to answer instead; 0: none
+	fail        func(method, path string) int // returns an HTTP status to inject, or 0
 }
 
 func newFakeAPI(t *testing.T) *fakeAPI {
@@ -114,7 +115,7 @@ func (a *fakeAPI) do(r *http.Request) (int, any) {
 	return refuse(http.StatusMethodNotAllowed)
 }
 
-// labelled are the objects of a resource, of all namespaces, that have a label.
+// labelled returns the objects of a resource, in all namespaces, that have a label.
 func (a *fakeAPI) labelled(path, label string) []any {
 	all := []any{}
 	group, resource := path[:strings.LastIndex(path, "/")], path[strings.LastIndex(path, "/"):]
@@ -135,14 +136,14 @@ func (a *fakeAPI) store(path string, o map[string]any) {
 	a.objects[path] = o
 }
 
-// gets is how often an object was read.
+// gets returns how often an object was read.
 func (a *fakeAPI) gets(path string) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.reads[path]
 }
 
-// put makes or replaces an object.
+// put creates or replaces an object.
 func (a *fakeAPI) put(path string, o any) {
 	a.t.Helper()
 	b, err := json.Marshal(o)
@@ -194,7 +195,7 @@ func podPath(namespace, name string) string {
 	return "/api/v1/namespaces/" + namespace + "/pods/" + name
 }
 
-// volume reads a Volume that must be there.
+// volume returns a Volume, and fails the test if it does not exist.
 func (a *fakeAPI) volume(namespace, name string) v1alpha1.VolumeObject {
 	a.t.Helper()
 	var o v1alpha1.VolumeObject
@@ -202,7 +203,7 @@ func (a *fakeAPI) volume(namespace, name string) v1alpha1.VolumeObject {
 	return o
 }
 
-// reasons are those of the events of a pod.
+// reasons returns the reasons of the events recorded for a pod.
 func (a *fakeAPI) reasons(pod string) []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -215,12 +216,12 @@ func (a *fakeAPI) reasons(pod string) []string {
 	return all
 }
 
-// optIn makes a namespace whose pods may have volumes.
+// optIn creates a namespace that has opted in to Remora.
 func (a *fakeAPI) optIn(name string) {
 	a.put("/api/v1/namespaces/"+name, corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"remora.dev/injection": "enabled"}}})
 }
 
-// pod makes an injected pod on a node; change, if any, changes it before.
+// pod creates an injected pod on a node. If change is not nil, it modifies the pod first.
 func (a *fakeAPI) pod(namespace, name, on string, volumes []string, change func(*corev1.Pod)) *corev1.Pod {
 	always := corev1.ContainerRestartPolicyAlways
 	p := &corev1.Pod{
@@ -248,7 +249,7 @@ func flagOf(volume string) string {
 	return "name=" + volume + ",size=1073741824,class=default,replicas=1,sealing=on,trace=off"
 }
 
-// kubeconfig writes a file with which to reach the server.
+// kubeconfig writes a kubeconfig file for the server, and returns its path.
 func (a *fakeAPI) kubeconfig(dir string) string {
 	path := filepath.Join(dir, "kubeconfig")
 	text := fmt.Sprintf(`{"apiVersion":"v1","kind":"Config","current-context":"c","contexts":[{"name":"c","context":{"cluster":"c","user":"u"}}],

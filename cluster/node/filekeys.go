@@ -12,11 +12,13 @@ import (
 	"github.com/remora-storage/remora/cluster/node/kube"
 )
 
-// FileKeys keeps keys on the node, as ROOT/.keys/<namespace>/<UID of the Volume>, for root alone. It is where privileged mode has them: a pod's
-// own account must not read Secrets. Beside the data that they seal they protect it from other pods, and not from who takes the disk.
+// FileKeys stores keys on the node in ROOT/.keys/<namespace>/<Volume UID>, readable only by root.
+// Privileged mode uses it because a pod's service account must not read Secrets. The keys are
+// stored next to the data, so they protect the data from other pods, but not from theft of the
+// disk.
 type FileKeys struct{ Root string }
 
-// keysFolder is no namespace's name.
+// keysDir is not a valid namespace name, so it cannot collide with a tenant's directory.
 const keysDir = ".keys"
 
 func (k FileKeys) open(v v1alpha1.Volume) (*os.Root, string, error) {
@@ -68,7 +70,8 @@ func readKey(dir *os.Root, name string) ([]byte, error) {
 	return key, nil
 }
 
-// Make keeps a new volume's key and returns it; if there is one, it returns that.
+// Make stores the key of a new volume and returns it. If the volume already has a key, Make returns
+// the existing key.
 func (k FileKeys) Make(_ context.Context, v v1alpha1.Volume, key []byte) ([]byte, error) {
 	dir, name, err := k.open(v)
 	if err != nil {

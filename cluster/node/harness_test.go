@@ -34,10 +34,10 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// patience bounds every wait: generous, for the machine may be busy.
+// waitTimeout bounds every wait. It is generous because the machine may be busy.
 const waitTimeout = 120 * time.Second
 
-// rig is one node: a kubelet's directory, a disk, an API server and the plugin.
+// rig simulates one node, with a kubelet directory, a data disk, an API server and the plugin.
 type rig struct {
 	t       *testing.T
 	dir     string
@@ -45,8 +45,8 @@ type rig struct {
 	api     *fakeAPI
 	plugin  *process
 	driver  csi.NodeClient
-	status  string  // HOST:PORT at which sidecars answer /status; empty: none
-	unshare uintptr // namespaces of the next process
+	status  string  // HOST:PORT at which sidecars serve /status; empty disables it
+	unshare uintptr // unshare flags for the next process
 
 	mu        sync.Mutex
 	processes []*process
@@ -56,9 +56,10 @@ func newRig(t *testing.T, change func(*node.Config)) *rig {
 	t.Helper()
 	needFUSE(t)
 	dir := t.TempDir()
-	require.NoError(t, os.Chmod(filepath.Dir(dir), 0o755)) // sidecars are nobody
+	require.NoError(t, os.Chmod(filepath.Dir(dir), 0o755)) // sidecars run as the user nobody
 	r := &rig{t: t, dir: dir, api: newFakeAPI(t), cfg: node.Config{Node: "n1", KubeletDir: filepath.Join(dir, "kubelet"), Root: filepath.Join(dir, "disk"), Listen: freePort(t),
-		EvictionHard: "nodefs.available<0%,imagefs.available<0%"}} // however full this machine is
+		// Disable the eviction thresholds, in case the test machine's disk is nearly full.
+		EvictionHard: "nodefs.available<0%,imagefs.available<0%"}}
 	for _, d := range []string{"kubelet/pods", "kubelet/plugins_registry", "disk"} {
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, d), 0o755))
 	}
@@ -66,12 +67,13 @@ func newRig(t *testing.T, change func(*node.Config)) *rig {
 		change(&r.cfg)
 	}
 	r.api.optIn("default")
-	t.Cleanup(func() { // after the plugin and the sidecars: nobody serves any more
+	// This cleanup runs after the plugin and the sidecars have been killed.
+	t.Cleanup(func() {
 		_, err := holder.Sweep(dir, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
 		require.NoError(t, host.Detach(dir))
 	})
-	if r.cfg.KubeletDir == "" { // of privileged mode: there is no plugin
+	if r.cfg.KubeletDir == "" { // privileged mode has no node plugin
 		return r
 	}
 	r.start()
@@ -102,7 +104,7 @@ func freePort(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// process is a part of the test that can be killed.
+// process is a child process of the test.
 type process struct {
 	*exec.Cmd
 	r   *rig
@@ -136,7 +138,8 @@ func (r *rig) run(role string, uid uint32, args ...string) *process {
 	return p
 }
 
-// guard ends everything if stop is not called in time: what waits on a mount that nobody serves cannot be killed alone.
+// guard kills all processes unless stop is called in time. A process that is blocked on an unserved
+// mount cannot be killed on its own.
 func (r *rig) guard(what string) (stop func()) {
 	timer := time.AfterFunc(waitTimeout, func() {
 		r.t.Errorf("timed out after %v waiting until %s", waitTimeout, what)
@@ -151,13 +154,13 @@ func (r *rig) guard(what string) (stop func()) {
 
 func (p *process) kill() { p.end(syscall.SIGKILL) }
 
-// wait waits for the end of a process.
+// wait waits for the process to exit.
 func (p *process) wait() error {
 	defer p.r.guard("a process exits")()
 	return p.Wait()
 }
 
-// end sends a signal and waits.
+// end sends a signal and waits for the process to exit.
 func (p *process) end(sig syscall.Signal) {
 	if p.ProcessState != nil {
 		return
@@ -166,7 +169,7 @@ func (p *process) end(sig syscall.Signal) {
 	_ = p.wait()
 }
 
-// start starts the plugin and waits until it answers.
+// start starts the plugin and waits until it accepts connections.
 func (r *rig) start() {
 	r.t.Helper()
 	cfg, err := json.Marshal(r.cfg)
@@ -181,7 +184,7 @@ func (r *rig) start() {
 	})
 }
 
-// eventually waits for something that happens elsewhere.
+// eventually polls ok until it returns true, and fails the test after waitTimeout.
 func (r *rig) eventually(what string, ok func() bool) {
 	r.t.Helper()
 	deadline := time.Now().Add(waitTimeout)
@@ -191,7 +194,7 @@ func (r *rig) eventually(what string, ok func() bool) {
 	}
 }
 
-// target is where the kubelet wants a volume of a pod.
+// target returns the kubelet's target path for a volume of a pod.
 func (r *rig) target(p *corev1.Pod, volume string) string {
 	return filepath.Join(r.cfg.KubeletDir, "pods", string(p.UID), "volumes/kubernetes.io~csi", volume, "mount")
 }
@@ -206,7 +209,7 @@ func publishRequest(target string, p *corev1.Pod, attributes map[string]string) 
 		AccessType: &csi.VolumeCapability_Mount{Mount: &csi.VolumeCapability_MountVolume{}}}}
 }
 
-// publish is what the kubelet does before it starts containers.
+// publish calls NodePublishVolume, as the kubelet does before it starts containers.
 func (r *rig) publish(p *corev1.Pod, volume string, attributes map[string]string) error {
 	target := r.target(p, volume)
 	require.NoError(r.t, os.MkdirAll(filepath.Dir(target), 0o755))
@@ -235,7 +238,7 @@ func (r *rig) unpublish(p *corev1.Pod, volumes ...string) {
 	}
 }
 
-// publishAll publishes everything of a pod of one volume, called data.
+// publishAll publishes a pod's volume "data" and its disk directories.
 func (r *rig) publishAll(p *corev1.Pod) {
 	r.t.Helper()
 	require.NoError(r.t, r.publishMount(p, "data"))
@@ -246,7 +249,8 @@ func (r *rig) socket(p *corev1.Pod) string {
 	return filepath.Join(r.target(p, "remora-disks"), "run/node.sock")
 }
 
-// sidecar starts the pod's sidecar, as nobody, with what it sees in its container.
+// sidecar starts the pod's sidecar as an unprivileged user, with the paths that it would see in its
+// container.
 func (r *rig) sidecar(p *corev1.Pod, volumes ...string) *process {
 	return r.sidecarAt(p, "node", r.target(p, "remora-disks"), volumes...)
 }
@@ -273,7 +277,7 @@ func (r *rig) sidecarAt(p *corev1.Pod, mode, disks string, volumes ...string) *p
 	return r.run(roleSidecar, user, string(b))
 }
 
-// program starts something that writes, and returns when it has written once.
+// program starts a writer process, and returns after its first writes.
 func (r *rig) program(path string) *process {
 	r.t.Helper()
 	p := r.run(roleProgram, 0, path)
@@ -281,7 +285,7 @@ func (r *rig) program(path string) *process {
 	return p
 }
 
-// serves waits until the sidecar that opened an epoch of volume data serves.
+// serves waits until a sidecar serves the volume "data" in the given epoch or a later one.
 func (r *rig) serves(p *corev1.Pod, epoch int) {
 	r.t.Helper()
 	r.eventually(fmt.Sprint("a sidecar serves in epoch ", epoch), func() bool {
@@ -290,7 +294,7 @@ func (r *rig) serves(p *corev1.Pod, epoch int) {
 	})
 }
 
-// progress waits for the next writes, ten of them, that are not there yet.
+// progress waits for the writer to report ten more writes.
 func (p *process) progress() {
 	p.r.t.Helper()
 	defer p.r.guard("the writer makes progress")()
@@ -299,7 +303,7 @@ func (p *process) progress() {
 	}
 }
 
-// finish ends a program, which must not have seen any error.
+// finish stops a writer, and checks that it saw no errors.
 func (p *process) finish() {
 	p.r.t.Helper()
 	defer p.r.guard("the writer exits")()
@@ -312,7 +316,7 @@ func (p *process) finish() {
 	require.Equal(p.r.t, "all there", last)
 }
 
-// metric reads one of the plugin's, -1 if it is not there.
+// metric returns the value of a plugin metric, or -1 if it is unavailable.
 func (r *rig) metric(name string) float64 {
 	res, err := http.Get("http://" + r.cfg.Listen + "/metrics")
 	if err != nil {
@@ -331,7 +335,7 @@ func (r *rig) metric(name string) float64 {
 	return -1
 }
 
-// read reads a file on a mount. While nobody serves it, that waits.
+// read reads a file on a mount, with a timeout because an unserved mount blocks.
 func (r *rig) read(path string) ([]byte, error) {
 	r.t.Helper()
 	type answer struct {
@@ -347,7 +351,8 @@ func (r *rig) read(path string) ([]byte, error) {
 	case a := <-got:
 		return a.b, a.err
 	case <-time.After(waitTimeout):
-		require.FailNow(r.t, "read timed out: no sidecar serves the mount", path) // the clean-up ends the connection, and the call with it
+		// The test's cleanup aborts the connection, which unblocks the read.
+		require.FailNow(r.t, "read timed out: no sidecar serves the mount", path)
 		return nil, nil
 	}
 }
@@ -364,7 +369,7 @@ func (r *rig) mounts() []string {
 	return all
 }
 
-// register is the kubelet's side of the registration.
+// register performs the kubelet's side of plugin registration.
 func (r *rig) register() (*registration.PluginInfo, registration.RegistrationClient) {
 	conn, err := grpc.NewClient("passthrough:///reg", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
@@ -378,7 +383,7 @@ func (r *rig) register() (*registration.PluginInfo, registration.RegistrationCli
 	return info, c
 }
 
-// stateSays tells whether what the plugin keeps of a pod has a text in it.
+// stateContains reports whether the pod's state file contains text.
 func (r *rig) stateContains(p *corev1.Pod, text string) bool {
 	b, err := os.ReadFile(filepath.Join(r.cfg.KubeletDir, "plugins/remora.dev/state", string(p.UID)+".json"))
 	return err == nil && strings.Contains(string(b), text)

@@ -13,29 +13,35 @@ import (
 	"github.com/remora-storage/remora/cluster/node/host"
 )
 
-// Held is the one pod for which Hold does what the plugin does for all pods of a node.
+// Held identifies the single pod whose volumes Hold manages.
 type Held struct {
 	Namespace, Pod, UID string
-	Disks               string // directory of this container at which the sidecar finds its disk directories and the socket
+	// Disks is the directory in this container where the sidecar finds its disk directories and its
+	// socket.
+	Disks string
 	// KubeletPods is where this container sees the kubelet's pods directory. Without it, the
 	// application's containers cannot restart after a remount: see releaseSubPaths.
 	KubeletPods string
 }
 
-// Pauses of Hold: between tries to get the pod's volumes, and between looks for what others left behind.
+// minBackoff and maxBackoff bound the delay between retries. sweepEvery is the interval at which
+// Hold cleans up the leftover mounts of other pods.
 const (
 	minBackoff = 100 * time.Millisecond
 	maxBackoff = 5 * time.Second
 	sweepEvery = time.Minute
 )
 
-// Hold is the node plugin of one pod, in a privileged sidecar's container, until ctx ends: then nothing of it is mounted any more. It keeps the
-// descriptors while `remora sidecar` beside it is started anew, and gets them back from that after its own death (what it knows is in
-// Config.KubeletDir, which is the container's own). With the container everything ends: mounts that it left are taken away by the next one of
-// this pod, or by that of any other pod of this node.
+// Hold acts as the node plugin for one pod, inside a privileged sidecar container. It runs until
+// ctx is canceled, and then unmounts everything. Hold keeps the FUSE descriptors open while the
+// `remora sidecar` process restarts. If Hold itself restarts, it reads its state from
+// Config.KubeletDir, a directory of the container, and gets the descriptors back from the sidecar.
+// If the whole container is killed, its leftover mounts are removed by the next container of this
+// pod, or by that of any other pod on the node.
 //
-// Below Config.Root, which must be the node's folder with Bidirectional propagation, it mounts at .mounts/pods/<uid>/<volume>. The folder <uid> is a
-// read-only tmpfs: where a mount is missing, kubelet finds a directory there in which nothing can be written.
+// Config.Root must be the node's data directory, mounted with Bidirectional propagation. Hold
+// mounts each volume at .mounts/pods/<uid>/<volume> below it. The directory <uid> is a read-only
+// tmpfs, so if a mount is missing, the kubelet finds a directory that rejects writes.
 func Hold(ctx context.Context, cfg Config, h Held) error {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -76,7 +82,7 @@ func Hold(ctx context.Context, cfg Config, h Held) error {
 	return err
 }
 
-// held is a running Hold.
+// held is the state of a running Hold.
 type held struct {
 	n       *node
 	id      podID
@@ -85,7 +91,7 @@ type held struct {
 	volumes []admitted
 }
 
-// holdPod returns when the sidecar can have everything.
+// holdPod sets up the pod's volumes, and retries until the sidecar can use all of them.
 func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 	id := podID{h.Namespace, h.Pod, h.UID}
 	if err := checkKubeletSharesRoot(n.cfg.Root); err != nil {
@@ -125,7 +131,8 @@ func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 	}
 }
 
-// publish makes what is not there yet. The socket becomes visible last: a sidecar never asks for a mount that is still to come.
+// publish creates whatever mounts are still missing. The socket becomes visible last, so that the
+// sidecar never requests a mount that does not exist yet.
 func (k *held) publish(ctx context.Context) error {
 	n := k.n
 	p := n.pods.lockPod(k.id)
@@ -203,7 +210,7 @@ func (k *held) clearOwner() {
 	}
 }
 
-// remountFix is how containers get a volume back after it was remounted.
+// remountFix returns the advice for containers whose volume was remounted.
 func (k *held) remountFix() string {
 	if k.n.kubeletPods == "" {
 		return "delete the pod"
@@ -211,7 +218,7 @@ func (k *held) remountFix() string {
 	return "restart them"
 }
 
-// end takes everything away, whatever state it is in.
+// end removes all of the pod's mounts, whatever state they are in.
 func (k *held) end() error {
 	p := k.n.pods.lockPod(k.id)
 	defer k.n.release(p)

@@ -18,7 +18,8 @@ import (
 	"github.com/remora-storage/remora/cluster/node/host"
 )
 
-// container is the privileged sidecar's of one pod: its own folders, and two processes.
+// container simulates the privileged sidecar container of one pod: its private directories, and its
+// hold and sidecar processes.
 type container struct {
 	r    *rig
 	p    *corev1.Pod
@@ -29,7 +30,8 @@ type container struct {
 
 func newHoldRig(t *testing.T) *rig {
 	r := newRig(t, func(c *node.Config) { c.KubeletDir = "" })
-	require.NoError(t, os.MkdirAll(filepath.Join(r.cfg.Root, ".mounts/pods"), 0o755)) // as the kubelet does, for the pods' hostPath
+	// The kubelet would create this directory for the pods' hostPath.
+	require.NoError(t, os.MkdirAll(filepath.Join(r.cfg.Root, ".mounts/pods"), 0o755))
 	return r
 }
 
@@ -37,7 +39,7 @@ func (r *rig) privileged(name string) *corev1.Pod {
 	return r.api.pod("default", name, "n1", []string{"data"}, func(p *corev1.Pod) { p.Spec.InitContainers[0].Args[1] = "--mode=privileged" })
 }
 
-// container makes a new one: nothing of an earlier one's file system is in it.
+// container starts a new container with an empty file system.
 func (r *rig) container(p *corev1.Pod) *container {
 	r.t.Helper()
 	dir, err := os.MkdirTemp(r.dir, "container")
@@ -65,12 +67,12 @@ func (c *container) startSide() {
 	c.side = c.r.sidecarAt(c.p, "privileged", filepath.Join(c.dir, "disks"))
 }
 
-// killed is what happens to a container that ran out of memory: both at once.
+// killed kills both processes at once, as an OOM kill of the container does.
 func (c *container) killed() {
 	_ = c.hold.Process.Kill()
 	c.side.kill()
 	c.hold.kill()
-	require.NoError(c.r.t, host.Detach(c.dir)) // of its own mount namespace
+	require.NoError(c.r.t, host.Detach(c.dir)) // a real container's mounts vanish with its mount namespace
 }
 
 func (c *container) mount() string {
@@ -86,8 +88,9 @@ func (r *rig) mountsOfRoot() (all []string) {
 	return all
 }
 
-// TestKubeletApart: a kubelet in a container of its own makes the pod's folders there, and would lead programs there. Nothing is mounted, and
-// an event says what to do.
+// TestKubeletInSeparateContainer covers a kubelet that does not share the data directory, and would
+// direct application writes into its own container. Nothing is mounted, and an event explains the
+// fix.
 func TestKubeletInSeparateContainer(t *testing.T) {
 	r := newHoldRig(t)
 	require.NoError(t, os.RemoveAll(filepath.Join(r.cfg.Root, ".mounts")))
@@ -98,8 +101,8 @@ func TestKubeletInSeparateContainer(t *testing.T) {
 	require.Empty(t, names(t, r.cfg.Root))
 }
 
-// TestHold: one pod's life in privileged mode. Either process is killed under a program that writes, and is started again, as remora-init
-// does; then both are told to end, and nothing is left but the data.
+// TestHold covers a pod's lifecycle in privileged mode. Each process is killed and restarted, as
+// remora-init would do, while an application writes. After both are stopped, only the data remains.
 func TestHold(t *testing.T) {
 	r := newHoldRig(t)
 	p := r.privileged("db-0")
@@ -118,7 +121,7 @@ func TestHold(t *testing.T) {
 		r.serves(p, epoch)
 		writer.progress()
 		c.hold.kill()
-		writer.progress() // goes on meanwhile
+		writer.progress() // the sidecar keeps serving without the holder
 		c.startHold()
 		r.serves(p, epoch)
 		writer.progress()
@@ -144,8 +147,9 @@ func TestHold(t *testing.T) {
 	require.Contains(t, string(b), "line 0\n")
 }
 
-// TestHoldKilledContainer: what a container leaves that was killed as a whole. Nobody can write past the missing mount; the same pod's next
-// container mounts anew and says so; and when the pod is gone for good, another pod's takes the rest away.
+// TestHoldKilledContainer kills a whole sidecar container. Writes to the bare mount point fail, the
+// pod's next container remounts the volume and records an event, and after the pod is deleted,
+// another pod's container cleans up.
 func TestHoldKilledContainer(t *testing.T) {
 	r := newHoldRig(t)
 	p := r.privileged("db-0")
@@ -180,10 +184,11 @@ func TestHoldKilledContainer(t *testing.T) {
 	r.eventually("only the other pod's directory and lock file remain", func() bool { return len(names(t, filepath.Join(r.cfg.Root, ".mounts/pods"))) == 2 })
 }
 
-// TestHoldRefuses: a pod that was not injected for this mode gets nothing, an event says why, and nothing is left of the try.
+// TestHoldRefuses checks that a pod not injected for privileged mode gets an event, no volumes, and
+// no leftover mounts.
 func TestHoldRefuses(t *testing.T) {
 	r := newHoldRig(t)
-	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil) // for the node plugin
+	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil) // injected for node mode
 	c := r.container(p)
 	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "NotInjected") })
 	c.side.end(syscall.SIGTERM)

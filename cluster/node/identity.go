@@ -13,28 +13,28 @@ type identityServer struct {
 	cfg *Config
 }
 
-// GetPluginInfo names the driver.
+// GetPluginInfo returns the driver's name and version.
 func (s *identityServer) GetPluginInfo(context.Context, *csi.GetPluginInfoRequest) (*csi.GetPluginInfoResponse, error) {
 	return &csi.GetPluginInfoResponse{Name: Driver, VendorVersion: s.cfg.Version}, nil
 }
 
-// GetPluginCapabilities says that there is no controller service.
+// GetPluginCapabilities reports that the driver has no controller service.
 func (s *identityServer) GetPluginCapabilities(context.Context, *csi.GetPluginCapabilitiesRequest) (*csi.GetPluginCapabilitiesResponse, error) {
 	return &csi.GetPluginCapabilitiesResponse{}, nil
 }
 
-// Probe answers as long as the plugin runs.
+// Probe always succeeds while the plugin runs.
 func (s *identityServer) Probe(context.Context, *csi.ProbeRequest) (*csi.ProbeResponse, error) {
 	return &csi.ProbeResponse{}, nil
 }
 
-// NodeGetInfo names the node.
+// NodeGetInfo returns the node's name.
 func (n *node) NodeGetInfo(context.Context, *csi.NodeGetInfoRequest) (*csi.NodeGetInfoResponse, error) {
 	return &csi.NodeGetInfoResponse{NodeId: n.cfg.Node}, nil
 }
 
-// NodeGetCapabilities says that there is nothing but publish and unpublish: no staging, and no statistics, for which one would have to
-// look at a mount that perhaps nobody serves.
+// NodeGetCapabilities reports that the driver supports only publish and unpublish. It has no
+// staging, and no volume statistics, which would block on a mount that no sidecar serves.
 func (n *node) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRequest) (*csi.NodeGetCapabilitiesResponse, error) {
 	return &csi.NodeGetCapabilitiesResponse{}, nil
 }

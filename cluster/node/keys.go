@@ -14,10 +14,11 @@ import (
 	"github.com/remora-storage/remora/cluster/node/kube"
 )
 
-// keySize is AES-256's.
+// keySize is the size of an AES-256 key in bytes.
 const keySize = 32
 
-// key returns a volume's. For its owner, one that was never served gets one; one that was never gets another.
+// key returns a volume's encryption key. It generates a key only for the owner of a volume that has
+// never been served. A missing key is never replaced.
 func (n *node) key(ctx context.Context, v v1alpha1.Volume, owner bool) ([]byte, error) {
 	key, err := n.cfg.Keys.Key(ctx, v)
 	if !errors.Is(err, kube.ErrNotFound) {
@@ -32,14 +33,14 @@ func (n *node) key(ctx context.Context, v v1alpha1.Volume, owner bool) ([]byte, 
 	return n.cfg.Keys.Make(ctx, v, fresh)
 }
 
-// cachedKeys answers from a folder in memory while the API server does not.
+// cachedKeys caches keys in a directory in memory, for use while the API server is unavailable.
 type cachedKeys struct {
 	Keys
 	dir string
 }
 
-// keyPatience is how long the API server is waited for where the key is known. It is asked all the same: a
-// key that was taken away, or mended, is meant to be.
+// cachedKeyTimeout limits the wait for the API server when the key is cached. The API server is
+// still tried first, so that deleting or repairing a key takes effect.
 const cachedKeyTimeout = 300 * time.Millisecond
 
 func (c cachedKeys) Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error) {
@@ -53,7 +54,8 @@ func (c cachedKeys) Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error) 
 	key, err := c.Keys.Key(ctx, v)
 	switch {
 	case err == nil && !bytes.Equal(key, known):
-		_ = os.WriteFile(file, key, 0o600) // without it, the next start waits for the API server
+		// If caching fails, the next sidecar start merely depends on the API server.
+		_ = os.WriteFile(file, key, 0o600)
 	case err != nil && !errors.Is(err, kube.ErrNotFound) && len(known) == keySize:
 		return known, nil
 	}
@@ -64,7 +66,8 @@ func (c cachedKeys) file(v v1alpha1.Volume) string {
 	return filepath.Join(c.dir, v.Namespace+"."+url.PathEscape(v.UID))
 }
 
-// ensure stores a key again that a restored etcd has never had.
+// ensure checks that the API server has a volume's key, and stores the cached key if it does not,
+// as after etcd is restored from an older backup.
 func (c cachedKeys) ensure(ctx context.Context, v v1alpha1.Volume) error {
 	_, err := c.Keys.Key(ctx, v)
 	if known, _ := os.ReadFile(c.file(v)); errors.Is(err, kube.ErrNotFound) && len(known) == keySize {

@@ -11,13 +11,13 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// TestLifeOfAPodsVolume: publish, serve, kill the sidecar under a program that writes, serve on, unpublish; and the content is there for the
-// next pod of that name.
+// TestVolumeLifecycle publishes a volume, kills its sidecar during writes, and unpublishes it. The
+// next pod of the same name must see the data.
 func TestVolumeLifecycle(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	r.publishAll(p)
-	r.publishAll(p) // once more is the same
+	r.publishAll(p) // publish is idempotent
 	require.ElementsMatch(t, []string{"run", "disk-0"}, names(t, r.target(p, "remora-disks")))
 
 	s := r.sidecar(p)
@@ -38,7 +38,7 @@ func TestVolumeLifecycle(t *testing.T) {
 
 	s.end(syscall.SIGTERM)
 	r.unpublish(p, "data", "remora-disks")
-	r.unpublish(p, "data", "remora-disks") // once more is the same
+	r.unpublish(p, "data", "remora-disks") // unpublish is idempotent
 	require.Empty(t, r.mounts())
 	require.Empty(t, names(t, filepath.Join(r.cfg.KubeletDir, "plugins/remora.dev/pods")))
 	require.Empty(t, names(t, filepath.Join(r.cfg.KubeletDir, "plugins/remora.dev/state")))

@@ -16,13 +16,17 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// lack is something that this node cannot do for pods, and what to change. It is a line of the sidecar's /status.
+// limitation is a shortcoming of this node that affects volumes, with its fix. Each one appears in
+// the sidecar's /status.
 type limitation struct {
-	reason string // of an event at each pod that gets volumes; empty: their owners need not care
+	// reason is the reason of the event recorded for each pod that gets volumes. If it is empty, no
+	// event is recorded.
+	reason string
 	text   string
 }
 
-// lacks are looked up anew each time: a disk may have been mounted, filled or emptied.
+// limitations returns the node's current limitations. The result is not cached, because a disk may
+// be mounted, filled or emptied at any time.
 func (n *node) limitations() []limitation {
 	var all []limitation
 	root := fmt.Sprintf("%s on node %s", n.cfg.Root, n.cfg.Node)
@@ -55,7 +59,7 @@ func (n *node) limitations() []limitation {
 	return all
 }
 
-// sysctl reads a setting of the kernel; empty if this kernel does not have it.
+// sysctl returns a kernel setting, or "" if this kernel does not have it.
 func (c *Config) sysctl(name string) string {
 	value, err := os.ReadFile(filepath.Join(cmp.Or(c.Sysctls, "/proc/sys"), name))
 	if err != nil {
@@ -66,7 +70,7 @@ func (c *Config) sysctl(name string) string {
 
 const mountDisk = "mount a local disk there (ext4, XFS or btrfs), or choose another directory with --root"
 
-// tellLacks tells a pod that gets volumes what it has to expect here.
+// reportLimitations records the node's limitations as events on a pod that gets volumes.
 func (n *node) reportLimitations(id podID) {
 	for _, l := range n.limitations() {
 		if l.reason != "" {
@@ -75,7 +79,7 @@ func (n *node) reportLimitations(id podID) {
 	}
 }
 
-// able refuses everything on a kernel that lacks what nothing else can do.
+// checkKernel refuses all volumes if the kernel lacks a system call for which there is no fallback.
 func checkKernel() error {
 	if err := host.Kernel(); errors.Is(err, host.ErrOldKernel) {
 		return refuse("KernelTooOld", codes.FailedPrecondition, "%v; upgrade the node's kernel", err)
@@ -83,7 +87,8 @@ func checkKernel() error {
 	return nil
 }
 
-// checkIDMap refuses a pod with a user namespace on a kernel that cannot map the owners of a FUSE mount.
+// checkIDMap refuses a pod with a user namespace if the kernel does not support ID-mapped FUSE
+// mounts.
 func (ad *admitter) checkIDMap(pod *corev1.Pod, volumes []spec.Volume) error {
 	served := slices.ContainsFunc(volumes, func(v spec.Volume) bool { return !isLocal(v) })
 	release := ad.cfg.sysctl("kernel/osrelease")

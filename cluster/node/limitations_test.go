@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// TestLacks: what a node cannot do is told to the pod, in an event and in its sidecar's status, with what to change.
+// TestNodeLimitationsAreReported checks that a node's limitations and their fixes appear in the
+// pod's events and in its sidecar's status.
 func TestNodeLimitationsAreReported(t *testing.T) {
 	r := newRig(t, func(c *node.Config) {
 		require.NoError(t, unix.Mount("disk", c.Root, "tmpfs", 0, "size=256m"))
@@ -39,7 +40,7 @@ func TestNodeLimitationsAreReported(t *testing.T) {
 	require.Contains(t, lacks, "fs.fuse.max_request_timeout=0")
 }
 
-// sysctls makes a folder like /proc/sys with one setting.
+// sysctls creates a stand-in for /proc/sys that holds one setting.
 func sysctls(t *testing.T, name, value string) string {
 	dir := t.TempDir()
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o755))
@@ -47,7 +48,8 @@ func sysctls(t *testing.T, name, value string) string {
 	return dir
 }
 
-// TestKernelTooOld: nothing is made, and the event says which kernel is needed.
+// TestKernelTooOld checks that an old kernel creates nothing, and that the error names the required
+// version.
 func TestKernelTooOld(t *testing.T) {
 	t.Setenv(oldVariable, "1")
 	r := newRig(t, nil)

@@ -10,8 +10,9 @@ import (
 	"github.com/remora-storage/remora/cluster/node/host"
 )
 
-// publishLocal binds a directory of the node's disk into the pod. It is the pod's as long as its Volume object says so, and its size is
-// bounded where the file system has project quotas; where not, an event says that it is not.
+// publishLocal bind-mounts a directory of the node's disk into the pod. The directory belongs to
+// the pod that the Volume object names. Its size is limited by a project quota; if the file system
+// has none, an event reports that.
 func (n *node) publishLocal(p *pod, q request, a *admission, mountPoint *host.Dir) error {
 	v, ok := a.byVolume(q.target.volume)
 	if !ok || !v.Local {

@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
-// metrics of the plugin. Names follow Prometheus' conventions.
+// metrics holds the plugin's Prometheus metrics.
 type metrics struct {
 	registry      *prometheus.Registry
 	calls         *prometheus.HistogramVec
@@ -17,7 +17,7 @@ type metrics struct {
 	eventsDropped prometheus.Counter
 }
 
-// Metrics is what Run registers, of a plugin without pods: docs/metrics.md is made from it.
+// Metrics returns the registry of a plugin without pods, from which docs/metrics.md is generated.
 func Metrics() *prometheus.Registry {
 	return newMetrics(&podTable{}, &spaceMonitor{cfg: &Config{}}).registry
 }
@@ -47,7 +47,7 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 	}
 	space := func(name, help string, value func(diskSpace) int64) prometheus.GaugeFunc {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "remora_node_disk_" + name, Help: help}, func() float64 {
-			r, _ := disk.measure() // zeros where the disk is away
+			r, _ := disk.measure() // zero if the disk is unavailable
 			return float64(value(r))
 		})
 	}

@@ -20,9 +20,10 @@ import (
 // socketName is the pod's socket in its run directory.
 const socketName = "node.sock"
 
-// A sidecar asks about ten questions when it starts. A tenant that asks more must not be a burden to the API server.
+// These constants rate-limit a sidecar's requests, so that a tenant cannot overload the API server.
+// A sidecar makes about ten requests at startup.
 const (
-	podAPIRate  = 10 // a second
+	podAPIRate  = 10 // requests per second
 	podAPIBurst = 50
 )
 
@@ -32,44 +33,45 @@ type pod struct {
 	admission atomic.Pointer[admission]
 
 	mu     sync.Mutex
-	mounts map[string]*mounted // by the pod's name for the volume
-	disks  string              // target of kind disks; empty: not published
-	locals map[string]string   // targets of kind local, by the pod's name for the volume
-	server *holder.Server      // nil: not started
+	mounts map[string]*mounted // by the volume's name in the pod spec
+	disks  string              // target path of the volume of kind disks; empty if unpublished
+	locals map[string]string   // target paths of volumes of kind local, by name in the pod spec
+	server *holder.Server      // nil until the pod's socket is served
 	stop   context.CancelFunc
 	served sync.WaitGroup
-	gone   bool // not in node.pods any more
+	gone   bool // the pod was removed from the podTable
 
 	live    sync.Mutex
-	serving map[string]*serving // as mounts
-	asking  bool                // whether the pod is ending is being found out
-	ending  bool                // it is
-	ended   bool                // and nothing of it runs any more
-	dirty   bool                // serving has something that the state file has not
+	serving map[string]*serving // same keys as mounts
+	asking  bool                // pollTermination is running
+	ending  bool                // the pod is terminating
+	ended   bool                // all of the pod's containers have exited
+	dirty   bool                // serving has changes that are not in the state file yet
 }
 
 // mounted is a FUSE mount of a pod.
 type mounted struct {
 	target string
-	name   string // of the Volume object
+	name   string // name of the Volume object
 	mount  *holder.Mount
 }
 
-// serving is what the watch knows of a mount.
+// serving tracks whether a sidecar serves a mount.
 type serving struct {
 	mount   *holder.Mount
 	name    string
-	served  bool      // at any time since it was made: programs may wait on it
-	now     bool      // a sidecar serves it
-	since   time.Time // when that changed last
-	aborted bool      // and no sidecar has a new connection yet
+	served  bool      // a sidecar has served the mount, so applications may be blocked on it
+	now     bool      // a sidecar is serving the mount now
+	since   time.Time // when a sidecar last started or stopped serving
+	aborted bool      // the connection was aborted, and no sidecar has a new one yet
 }
 
 func newPod(id podID) *pod {
 	return &pod{id: id, mounts: map[string]*mounted{}, locals: map[string]string{}, serving: map[string]*serving{}}
 }
 
-// release unlocks a pod, and forgets one that has nothing (any more).
+// release unlocks a pod. If the pod has no published volumes, release also stops its socket and
+// removes it from the table.
 func (n *node) release(p *pod) {
 	defer p.mu.Unlock()
 	if p.gone || len(p.mounts) > 0 || p.disks != "" || len(p.locals) > 0 {
@@ -89,10 +91,10 @@ func (n *node) release(p *pod) {
 	n.pods.remove(p.id.UID)
 }
 
-// runDir is what the pod sees as run/.
+// runDir returns the host directory that the pod sees as run/.
 func (n *node) runDir(uid string) string { return filepath.Join(n.cfg.podDir(uid), "run") }
 
-// serve answers the pod's sidecar on its socket. p.mu is held.
+// serve starts serving the pod's socket, unless it is already served. The caller holds p.mu.
 func (n *node) serve(p *pod) error {
 	if p.server != nil {
 		return nil
@@ -112,7 +114,8 @@ func (n *node) serve(p *pod) error {
 	}
 	d := n.handlerFor(p)
 	limit := rate.NewLimiter(podAPIRate, max(podAPIBurst, 10*len(p.replicationPod().Volumes)))
-	local := rate.NewLimiter(20*podAPIRate, 20*podAPIBurst) // what the API server never hears of
+	// Requests that never reach the API server have a higher rate limit.
+	local := rate.NewLimiter(20*podAPIRate, 20*podAPIBurst)
 	server := holder.NewServer(holder.Config{
 		Log:        n.cfg.Logger.With("namespace", p.id.Namespace, "pod", p.id.Name),
 		Notify:     func(e holder.Event) { n.notify(p, e) },
@@ -131,7 +134,9 @@ func (n *node) serve(p *pod) error {
 			return authority.Answer(ctx, d, op, line)
 		},
 	})
-	for volume, m := range p.mounts { // before the first question: a sidecar that knows better is refused for good
+	// Add the mounts before serving. A sidecar that offers a descriptor for an unknown mount is
+	// rejected permanently.
+	for volume, m := range p.mounts {
 		server.Add(volume, m.mount)
 	}
 	ctx, cancel := context.WithCancel(n.ctx)
@@ -144,7 +149,7 @@ func (n *node) serve(p *pod) error {
 	return nil
 }
 
-// add makes a mount the pod's. p.mu is held.
+// add registers a mount with the pod. The caller holds p.mu.
 func (p *pod) add(volume string, m *mounted, served bool) {
 	p.mounts[volume] = m
 	p.live.Lock()
@@ -155,7 +160,7 @@ func (p *pod) add(volume string, m *mounted, served bool) {
 	}
 }
 
-// remove ends a mount. p.mu is held.
+// remove unregisters and closes a mount. The caller holds p.mu.
 func (p *pod) remove(volume string) error {
 	m := p.mounts[volume]
 	if m == nil {
@@ -171,8 +176,8 @@ func (p *pod) remove(volume string) error {
 	return m.mount.Close()
 }
 
-// fence ends what other pods of this node have of a Volume that is another's now: a pod that was deleted by force may run on for a while,
-// and its sidecar would keep the disk directory locked.
+// fence aborts other pods' mounts of a Volume that now belongs to p. A force-deleted pod may keep
+// running for a while, and its sidecar would keep the disk directory locked.
 func (n *node) fence(p *pod, name string) {
 	for _, other := range n.pods.allPods() {
 		if other != p && other.id.Namespace == p.id.Namespace {
@@ -199,9 +204,11 @@ func (n *node) fencePod(other *pod, name string, by podID) {
 	other.live.Unlock()
 }
 
-// notify is told by the holder what sidecars do.
+// notify handles the holder's notifications about a pod's sidecar.
 func (n *node) notify(p *pod, e holder.Event) {
-	if e.Kind == holder.Attached { // not only after Remade: a plugin may die between the two
+	// Do this on every attach, not only after a remount, because the plugin may crash between the
+	// two.
+	if e.Kind == holder.Attached {
 		n.releaseSubPaths(p.id, e.Volume, e.Target)
 	}
 	p.live.Lock()
@@ -230,7 +237,7 @@ func (n *node) notify(p *pod, e holder.Event) {
 			return
 		}
 		n.metrics.remade.Inc()
-		s.served, s.since = false, time.Now() // nobody waits on the new one
+		s.served, s.since = false, time.Now() // no application is blocked on the new mount
 		n.events.podEvent(p.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s (Volume %s) was remounted because "+
 			"its FUSE connection had closed. Containers that started before the remount get "+
 			"\"transport endpoint is not connected\" until they are restarted", e.Volume, s.name))

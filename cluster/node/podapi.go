@@ -13,9 +13,9 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// podAPI answers one pod's sidecar from the API server, where no copies are kept (else: package copies).
-// Whoever can run a command in the sidecar's container can ask anything here, so everything is held
-// against what the pod was admitted for.
+// podAPI handles the requests of one pod's sidecar directly against the API server. With
+// replication enabled, package copies handles them instead. Anyone who can exec into the sidecar
+// container can send any request, so every request is checked against the pod's admission.
 type podAPI struct {
 	n *node
 	p *pod
@@ -33,7 +33,7 @@ func knownOp(op string) string {
 	return "other"
 }
 
-// Pod says what the sidecar must know first.
+// Pod returns the information that the sidecar needs at startup.
 func (d *podAPI) Pod(context.Context) (authority.Pod, error) {
 	a := d.p.admission.Load()
 	if a == nil {
@@ -50,7 +50,7 @@ func (d *podAPI) Pod(context.Context) (authority.Pod, error) {
 	return p, nil
 }
 
-// read returns a Volume of this pod, which must own it still.
+// read returns one of the pod's Volumes. It fails if the pod no longer owns the Volume.
 func (d *podAPI) read(ctx context.Context, name string) (*v1alpha1.VolumeObject, admitted, error) {
 	v, ok := d.p.admission.Load().byName(name)
 	if !ok {
@@ -77,7 +77,7 @@ func (d *podAPI) Get(ctx context.Context, name string) (v1alpha1.Volume, error) 
 	return o.Volume(), nil
 }
 
-// Update changes a Volume, if the change is one that a sidecar makes.
+// Update changes a Volume, if a sidecar is permitted to make that change.
 func (d *podAPI) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volume, error) {
 	o, v, err := d.read(ctx, now.Name)
 	if err != nil {

@@ -20,7 +20,8 @@ func holderCall(ctx context.Context, socket string, request, answer any) error {
 	return holder.Call(ctx, socket, request, answer)
 }
 
-// TestPodAPI: whoever runs commands in a sidecar's container can ask its socket anything, and gets its own pod's volumes only.
+// TestPodAPI checks that arbitrary requests on a pod's socket give access only to that pod's
+// volumes.
 func TestPodAPI(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -92,7 +93,7 @@ func TestPodAPI(t *testing.T) {
 	require.ErrorContains(t, r.call(p, map[string]any{"op": "attach", "volume": "logs"}, &struct{}{}), `unknown volume "logs"`)
 	require.ErrorContains(t, r.call(p, map[string]any{"op": "format"}, &struct{}{}), `unknown op "format"`)
 
-	// The owner's place is taken: the old pod's socket is of no use any more.
+	// Once another pod owns the Volume, requests on the old pod's socket are refused.
 	o := r.api.volume("default", "data-db-0")
 	o.Status.OwnerUID, o.Status.OwnerPod = "another", "db-0"
 	r.api.put(volumePath("default", "data-db-0"), o)
@@ -100,7 +101,8 @@ func TestPodAPI(t *testing.T) {
 	require.ErrorContains(t, err, "now belongs to pod db-0 (another)")
 }
 
-// TestOffersOfAStranger: what a sidecar brings instead of its descriptor.
+// TestInvalidDescriptorOffers checks that the plugin rejects anything but a valid FUSE descriptor
+// from a sidecar.
 func TestInvalidDescriptorOffers(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -118,7 +120,8 @@ func TestInvalidDescriptorOffers(t *testing.T) {
 	require.Contains(t, r.send(p, offer, -1), "comes with a descriptor")
 	require.Contains(t, r.send(p, strings.Replace(offer, `"session":"1"`, `"session":"x"`, 1), int(null.Fd())), "is not a number")
 	require.Contains(t, r.send(p, strings.Replace(offer, "data", "logs", 1), int(null.Fd())), "unknown volume")
-	stays, err := holder.Dial(t.Context(), r.socket(p)) // refused, and still there: it must not be in the way
+	// A rejected client that stays connected must not block the real sidecar.
+	stays, err := holder.Dial(t.Context(), r.socket(p))
 	require.NoError(t, err)
 	defer stays.Close()
 	_, _, err = stays.WriteMsgUnix([]byte(offer), unix.UnixRights(int(null.Fd())), nil)
@@ -131,7 +134,7 @@ func TestInvalidDescriptorOffers(t *testing.T) {
 	writer.finish()
 }
 
-// send sends a line and a descriptor to a pod's socket and returns the answer.
+// send sends a line and a descriptor to a pod's socket, and returns the response.
 func (r *rig) send(p *corev1.Pod, line string, fd int) string {
 	r.t.Helper()
 	conn, err := holder.Dial(r.t.Context(), r.socket(p))
@@ -149,7 +152,8 @@ func (r *rig) send(p *corev1.Pod, line string, fd int) string {
 	return string(b[:n])
 }
 
-// TestWhatAPodSees: its own directories and socket, nothing of others, and nothing to write but its own directory.
+// TestPodSeesOnlyItsOwnDirectories checks that a pod sees only its own socket and disk directory,
+// and can write only to that directory.
 func TestPodSeesOnlyItsOwnDirectories(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)

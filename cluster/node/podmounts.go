@@ -15,29 +15,36 @@ import (
 	"github.com/remora-storage/remora/cluster/node/host"
 )
 
-// podMounts is ROOT/.mounts/pods/<uid>: where the mounts of a pod of privileged mode are. <uid>.lock beside it is locked as long as its container
-// lives, so that others know what is left behind.
+// podMounts manages ROOT/.mounts/pods/<uid>, which holds the mounts of a pod in privileged mode.
+// The pod's sidecar container keeps the adjacent file <uid>.lock locked while it runs, so that
+// other pods can recognize leftover mounts.
 type podMounts struct {
 	dir, uid string // ROOT/.mounts/pods
 	path     string
 	lock     *os.File
 
-	stallLimit time.Duration // of the write-back before a block volume is detached
+	// stallLimit is how long the write-back of a block volume may stall before the volume is
+	// detached.
+	stallLimit time.Duration
 	log        *slog.Logger
 }
 
 const lockSuffix = ".lock"
 
-// The folder of the pods' mounts, which pods have as a hostPath (webhook.MountsFolder). Where a container mounts a folder of its volume that is not there,
-// kubelet makes it, with the permissions of the hostPath: everybody's, as an emptyDir's are. So the folder around it is root's alone.
+// Pods mount ROOT/.mounts/pods as a hostPath (webhook.MountsFolder). If a container mounts a
+// subdirectory of its volume that does not exist, the kubelet creates it with the permissions of
+// the hostPath. Those are world-writable, like an emptyDir's, so the parent directory is accessible
+// only to root.
 const (
 	mountsDir = ".mounts"
 	podsDir   = "pods"
 )
 
-// seenByKubelet refuses a node whose kubelet has another folder at ROOT than the runtime. Before the kubelet starts any container of a pod it makes the
-// folder of the pods' mounts there, because the pod has it as a hostPath. Where it is not here, it is in a container of the kubelet's own (Talos), and there it would
-// also look for the mounts, by subPath: programs would write into that container, and lose everything with it.
+// checkKubeletSharesRoot fails if the kubelet sees a different directory at ROOT than the container
+// runtime does. The kubelet creates the hostPath .mounts/pods before it starts any container of the
+// pod. If that directory is missing here, the kubelet runs in its own container (as on Talos), and
+// would also resolve the volumes' subPaths there. Applications would then write into the kubelet's
+// container, and lose their data with it.
 func checkKubeletSharesRoot(root string) error {
 	top, err := host.Root(root)
 	if err != nil {
@@ -57,7 +64,8 @@ func checkKubeletSharesRoot(root string) error {
 	return mounts.Close()
 }
 
-// openFolder makes or opens a folder of ours, with these permissions: kubelet may have made it, with others.
+// ensureDirMode opens or creates a directory and sets its permissions, because the kubelet may have
+// created it with different ones.
 func ensureDirMode(in *host.Dir, name string, mode uint32) (*host.Dir, error) {
 	d, err := in.Ensure(name, mode, 0, 0)
 	if err != nil {
@@ -70,7 +78,8 @@ func ensureDirMode(in *host.Dir, name string, mode uint32) (*host.Dir, error) {
 	return d, nil
 }
 
-// openPodMounts waits, if another container of this pod is just ending.
+// openPodMounts locks and creates the pod's mount directory. It waits while a previous container of
+// the pod still holds the lock.
 func openPodMounts(ctx context.Context, root, uid string) (*podMounts, error) {
 	top, err := host.Root(root)
 	if err != nil {
@@ -109,7 +118,8 @@ func openPodMounts(ctx context.Context, root, uid string) (*podMounts, error) {
 	return s, made.Close()
 }
 
-// take locks a file, which it makes; nil if somebody has it, or took it away meanwhile.
+// tryLock creates and locks a file. It returns nil if another process holds the lock or has just
+// removed the file.
 func tryLock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -131,7 +141,8 @@ func tryLock(path string) (*os.File, error) {
 	return nil, err
 }
 
-// make mounts the folders of the volumes, if they are not there from a container before.
+// mountDirs mounts the tmpfs that holds the volumes' mount points, unless a previous container has
+// already done so.
 func (s *podMounts) mountDirs(volumes []string) error {
 	found, err := host.MountsBelow(s.path)
 	if err != nil {
@@ -150,14 +161,14 @@ func (s *podMounts) mountDirs(volumes []string) error {
 	return host.MountsDir(dst, volumes)
 }
 
-// remove takes the directory away with everything mounted in it.
+// remove unmounts everything in the directory, and deletes the directory and its lock file.
 func (s *podMounts) remove() error {
 	err := errors.Join(detachAbandoned(s.path, s.stallLimit, s.log), remove(s.path), remove(s.path+lockSuffix))
 	s.lock.Close()
 	return err
 }
 
-// sweep takes away what containers left behind that were killed, until ctx ends.
+// sweep periodically removes the mounts that killed containers left behind, until ctx is canceled.
 func (s *podMounts) sweep(ctx context.Context) {
 	tick := time.NewTicker(sweepEvery)
 	defer tick.Stop()

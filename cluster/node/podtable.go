@@ -25,7 +25,7 @@ func (t *podTable) remove(uid string) {
 	delete(t.byUID, uid)
 }
 
-// lockPod returns the pod, new if it is not known, locked.
+// lockPod returns the pod with pod.mu held, and adds it to the table first if needed.
 func (t *podTable) lockPod(id podID) *pod {
 	for {
 		t.mu.Lock()
@@ -43,7 +43,7 @@ func (t *podTable) lockPod(id podID) *pod {
 	}
 }
 
-// knownPod is lockPod for a pod that is known; nil if it is not.
+// knownPod returns the pod with pod.mu held, or nil if the pod is not in the table.
 func (t *podTable) knownPod(uid string) *pod {
 	p := t.get(uid)
 	if p == nil {
@@ -81,7 +81,8 @@ func (t *podTable) count(match func(*serving) bool) int {
 	return count
 }
 
-// unserved lists the mounts with a descriptor here and nobody who serves: those that would be lost if the plugin stopped now.
+// unserved counts the mounts that are waiting for a sidecar and whose descriptor only the plugin
+// holds. These mounts would break if the plugin stopped now.
 func (t *podTable) unserved(hangBudget time.Duration) int {
 	count := 0
 	for _, p := range t.allPods() {
@@ -96,7 +97,8 @@ func (t *podTable) unserved(hangBudget time.Duration) int {
 	return count
 }
 
-// shown tells whether a pod on this node is shown the directory. Of a pod that was deleted by force the kubelet may not have unpublished it yet.
+// usesDisk reports whether a pod on this node has been granted the disk directory. This includes a
+// force-deleted pod whose volumes the kubelet has not unpublished yet.
 func (t *podTable) usesDisk(namespace, disk string) bool {
 	for _, p := range t.allPods() {
 		if p.id.Namespace != namespace {

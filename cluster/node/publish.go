@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// NodePublishVolume makes one volume of a pod. Doing it again changes nothing.
+// NodePublishVolume mounts one volume of a pod. It is idempotent.
 func (n *node) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
 	q, err := n.cfg.parsePublish(r)
 	if err != nil {
@@ -33,7 +33,7 @@ func (n *node) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRe
 	return &csi.NodePublishVolumeResponse{}, nil
 }
 
-// publish makes one volume of a pod that is locked.
+// publish mounts one volume of a pod. The caller holds p.mu.
 func (n *node) publish(ctx context.Context, p *pod, q request) error {
 	if done, err := p.published(q); done || err != nil {
 		return err
@@ -66,7 +66,7 @@ func (n *node) publish(ctx context.Context, p *pod, q request) error {
 	return n.publishMount(p, q, a)
 }
 
-// published tells whether the volume is there already, at this target.
+// published reports whether the volume is already published at the requested target path.
 func (p *pod) published(q request) (bool, error) {
 	at := p.locals[q.target.volume]
 	if m := p.mounts[q.target.volume]; m != nil {
@@ -81,7 +81,8 @@ func (p *pod) published(q request) (bool, error) {
 	return at != "", nil
 }
 
-// place opens the target directory, made if need be, with nothing mounted on it.
+// prepareTarget removes any mounts at the target path, creates the directory if needed, and opens
+// it.
 func (n *node) prepareTarget(t target) (*host.Dir, error) {
 	if err := n.clear(t.path); err != nil {
 		return nil, status.Errorf(codes.Internal, "remove leftover mounts at the target path: %v", err)
@@ -109,9 +110,10 @@ func (n *node) prepareTarget(t target) (*host.Dir, error) {
 	return d, nil
 }
 
-// clear takes away every mount at a path, aborts FUSE connections of ours, and looks at none of them.
+// clear removes every mount at a path and aborts Remora's FUSE connections among them. It never
+// accesses the mounts, which could block.
 func (n *node) clear(path string) error {
-	for { // each turn takes one away
+	for { // each iteration removes one mount
 		m, err := holder.Adopt(path, holder.MountOptions{})
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, holder.ErrNotMounted) {
 			return host.Detach(path)
@@ -144,10 +146,12 @@ func (n *node) publishMount(p *pod, q request, a *admission) error {
 	return nil
 }
 
-// showFlags are those of what shows a pod its disks: read-only, unless the container runtime has to label it. Then it is only root's to change,
-// which the sidecar is not.
+// treeFlags returns the mount flags for the tree that exposes a pod's disk directories. The tree is
+// read-only unless the container runtime must relabel it for SELinux. Even then only root can
+// change the tree, and the sidecar is not root.
 func (n *node) treeFlags() host.Flags {
-	if n.cfg.SELinux && !n.cfg.privileged { // that is in the container already
+	// In privileged mode the tree is mounted inside the container, and is not relabeled.
+	if n.cfg.SELinux && !n.cfg.privileged {
 		return 0
 	}
 	return host.ReadOnly
@@ -177,8 +181,8 @@ func (n *node) publishDisks(p *pod, q request, a *admission, mountPoint *host.Di
 	return nil
 }
 
-// NodeUnpublishVolume takes one volume of a pod away, whatever state it is in. It never looks at a mount, and removes nothing that it did
-// not make: directories outlive pods.
+// NodeUnpublishVolume unmounts one volume of a pod, whatever state it is in. It never accesses the
+// mount, and removes only what the plugin created for the mount: disk directories outlive pods.
 func (n *node) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolumeRequest) (*csi.NodeUnpublishVolumeResponse, error) {
 	t, err := n.cfg.parseTarget(r.GetTargetPath())
 	if err != nil {
@@ -195,7 +199,7 @@ func (n *node) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolume
 	return &csi.NodeUnpublishVolumeResponse{}, nil
 }
 
-// forget ends what the pod has at the target. p.mu is held.
+// forget closes and unregisters whatever the pod has at the target path. The caller holds p.mu.
 func (n *node) forget(p *pod, t target) error {
 	var err error
 	if m := p.mounts[t.volume]; m != nil && m.target == t.path {

@@ -24,12 +24,13 @@ type registrar struct {
 	rejected   chan struct{}         // signaled after each rejection
 }
 
-// GetInfo tells the kubelet where the driver is.
+// GetInfo returns the driver's name and socket to the kubelet.
 func (r *registrar) GetInfo(context.Context, *registration.InfoRequest) (*registration.PluginInfo, error) {
 	return &registration.PluginInfo{Type: registration.CSIPlugin, Name: Driver, Endpoint: r.cfg.csiSocket(), SupportedVersions: []string{"1.0.0"}}, nil
 }
 
-// NotifyRegistrationStatus learns whether the kubelet has taken the driver. Only a new socket makes it try again (register).
+// NotifyRegistrationStatus receives the result of the registration. After a rejection, the kubelet
+// retries only when it sees a new socket, which run creates.
 func (r *registrar) NotifyRegistrationStatus(_ context.Context, s *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
 	r.registered.Store(s.GetPluginRegistered())
 	if s.GetPluginRegistered() {
@@ -46,8 +47,9 @@ func (r *registrar) NotifyRegistrationStatus(_ context.Context, s *registration.
 	return &registration.RegistrationStatusResponse{}, nil
 }
 
-// register shows the kubelet a socket, and a new one whenever it has refused the driver: it may just be starting, or the API server be away.
-// After Config.Registration without a success it gives up.
+// run serves the registration socket, and recreates it after each rejection: the kubelet may still
+// be starting, or the API server may be unavailable. run fails after Config.Registration without a
+// success.
 func (r *registrar) run(ctx context.Context) error {
 	pause, since := minBackoff, time.Now()
 	for {
@@ -73,7 +75,7 @@ func (r *registrar) run(ctx context.Context) error {
 	}
 }
 
-// showRegistrar answers on one socket until the kubelet has refused the driver or ctx ends.
+// serveOnce serves one registration socket until the kubelet rejects the driver or ctx is canceled.
 func (r *registrar) serveOnce(ctx context.Context) error {
 	l, err := holder.Listen(r.cfg.registrySocket())
 	if err != nil {

@@ -14,8 +14,9 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// labelDelete on a Volume is the order to delete a replica: its value is the replica's ID, so that an order that was meant for another life
-// of the volume deletes nothing. Users of a namespace may not write Volumes; administrators and the controller may.
+// labelDelete on a Volume requests the deletion of a replica. Its value is the replica's ID, so
+// that a stale request cannot delete a later volume with the same name. Only administrators and the
+// controller can write Volumes; the users of a namespace cannot.
 //
 //	kubectl label volumes.remora.dev data-db-0 remora.dev/delete-replica=4f0c6f2be1a86b0d
 const labelDelete = spec.Domain + "/delete-replica"
@@ -28,7 +29,7 @@ type replicaDeleter struct {
 	pods   *podTable
 }
 
-// obey looks for orders until ctx ends.
+// run polls for deletion requests until ctx is canceled.
 func (d *replicaDeleter) run(ctx context.Context) {
 	tick := time.NewTicker(d.cfg.Orders)
 	defer tick.Stop()
@@ -44,19 +45,21 @@ func (d *replicaDeleter) run(ctx context.Context) {
 	}
 }
 
-// order is one of a replica on this node.
+// deleteRequest is a request to delete a replica on this node.
 type deleteRequest struct {
 	volume  *v1alpha1.VolumeObject
 	replica string
-	disk    string // directory of the tenant
+	disk    string // name of the disk directory
 }
 
-// deleteOrdered deletes the disk directories all of whose replicas are ordered to be deleted, in three steps that a successor can go on
-// with:
+// deleteRequested deletes each disk directory in which all replicas are labeled for deletion. A
+// restarted plugin can resume after any of the three steps:
 //
-//  1. Nobody uses the directory: no pod that lives owns one of its Volumes, and none on this node is shown it.
-//  2. The Volumes become Deleted, by compare-and-swap: no pod can claim one any more, and a pod that did so just now lets the step fail.
-//  3. The directory goes, and with it the order.
+//  1. Check that the directory is unused: no live pod owns one of its Volumes, and no pod on this
+//     node has it mounted.
+//  2. Set the Volumes' phase to Deleted by compare-and-swap. No pod can claim them afterwards, and
+//     a concurrent claim makes this step fail.
+//  3. Delete the directory, and then the label.
 func (d *replicaDeleter) deleteRequested(ctx context.Context) error {
 	all, err := d.cfg.API.LabelledVolumes(ctx, labelDelete)
 	if err != nil {
@@ -89,7 +92,8 @@ func (d *replicaDeleter) deleteRequested(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// orderedMember is the member that the order names, if it is on this node; nil and a reason if nobody can obey it.
+// requestedMember returns the member that the deletion label names, if the Volume has a member on
+// this node. For an invalid request it returns nil and the reason.
 func (d *replicaDeleter) requestedMember(o *v1alpha1.VolumeObject) (*v1alpha1.Member, string) {
 	id := o.Labels[labelDelete]
 	if !slices.ContainsFunc(o.Status.Members, func(m v1alpha1.Member) bool { return m.Node == d.cfg.Node }) {
@@ -109,7 +113,8 @@ func (d *replicaDeleter) requestedMember(o *v1alpha1.VolumeObject) (*v1alpha1.Me
 	return m, ""
 }
 
-// deleteDisk deletes one directory and says why not, if somebody uses it.
+// deleteDisk deletes one disk directory. If the directory is in use, deleteDisk returns the reason
+// instead.
 func (d *replicaDeleter) deleteDisk(ctx context.Context, requests []deleteRequest) (why string, err error) {
 	namespace, disk := requests[0].volume.Namespace, requests[0].disk
 	tenant, err := d.disks.tenantDir(namespace, true)
@@ -125,7 +130,8 @@ func (d *replicaDeleter) deleteDisk(ctx context.Context, requests []deleteReques
 			return "", err
 		}
 	}
-	if d.pods.usesDisk(namespace, disk) { // claimed before the mark, and published since
+	// A pod may have claimed a Volume before it was marked, and been admitted since.
+	if d.pods.usesDisk(namespace, disk) {
 		return "a pod on this node has just mounted the disk directory", nil
 	}
 	if err := errors.Join(tenant.RemoveAll(disk), tenant.Sync()); err != nil {
@@ -138,7 +144,7 @@ func (d *replicaDeleter) deleteDisk(ctx context.Context, requests []deleteReques
 			fmt.Sprintf("replica %s in disk directory %s on node %s was deleted on request", o.replica, disk, d.cfg.Node))
 		v := o.volume.Volume()
 		v.Members, v.AssignedNode, v.AssignedDisk = nil, "", ""
-		o.volume.Status.Members = nil // it leaves no garbage
+		o.volume.Status.Members = nil // the deleted replica must not be recorded as garbage
 		volume.Store(o.volume, v, time.Now())
 		delete(o.volume.Labels, labelDelete)
 		if _, err := d.cfg.API.UpdateVolume(ctx, o.volume); err != nil {
@@ -148,7 +154,8 @@ func (d *replicaDeleter) deleteDisk(ctx context.Context, requests []deleteReques
 	return "", nil
 }
 
-// inUse tells who uses the directory or what is in it that no order names.
+// inUse returns why the directory cannot be deleted: a pod uses it, or it holds a replica that no
+// request names. It returns "" if the directory can be deleted.
 func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, requests []deleteRequest) (string, error) {
 	for _, o := range requests {
 		owner, err := liveOwner(ctx, d.cfg.API, podID{Namespace: o.volume.Namespace}, o.volume)
@@ -182,10 +189,10 @@ func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, requests [
 	return "", nil
 }
 
-// markDeleted lets no pod claim the Volume any more.
+// markDeleted sets the Volume's phase to Deleted, so that no pod can claim it.
 func (d *replicaDeleter) markDeleted(ctx context.Context, o *deleteRequest) error {
 	if o.volume.Status.Phase == v1alpha1.VolumeDeleted {
-		return nil // an earlier try
+		return nil // marked by an earlier attempt
 	}
 	v := o.volume.Volume()
 	v.Phase, v.OwnerPod, v.OwnerUID = v1alpha1.VolumeDeleted, "", ""

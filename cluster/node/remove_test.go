@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node"
 )
 
-// order labels a Volume, as an administrator does.
+// requestDeletion labels a Volume for replica deletion, as an administrator would.
 func (r *rig) requestDeletion(name, replica string) {
 	r.t.Helper()
 	o := r.api.volume("default", name)
@@ -26,7 +26,7 @@ func (r *rig) requestDeletion(name, replica string) {
 	r.api.put(volumePath("default", name), o)
 }
 
-// ready waits until Volumes have a replica that is served.
+// ready waits until the named Volumes are Ready.
 func (r *rig) ready(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
@@ -34,8 +34,9 @@ func (r *rig) ready(names ...string) {
 	}
 }
 
-// TestDeleteReplica: a directory goes by an order that names the replica in it, when nobody uses it, and not before; then no pod gets a new volume
-// of that name until somebody deletes the Volume.
+// TestDeleteReplica checks that a disk directory is deleted only when it is unused and all its
+// replicas are labeled. Afterwards, no pod gets a new volume of that name until the Volume object
+// is deleted.
 func TestDeleteReplica(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.Orders = 20 * time.Millisecond })
 	p := r.api.pod("default", "db-0", "n1", []string{"data", "logs"}, nil)
@@ -43,7 +44,7 @@ func TestDeleteReplica(t *testing.T) {
 	require.NoError(t, r.publishMount(p, "logs"))
 	s := r.sidecar(p, "data", "logs")
 	r.ready("data-db-0", "logs-db-0")
-	r.api.remove(podPath("default", "db-0")) // by force: its sidecar still runs
+	r.api.remove(podPath("default", "db-0")) // a force deletion: the sidecar is still running
 	replica := r.api.volume("default", "data-db-0").Status.Members[0].Replica
 	logs := r.api.volume("default", "logs-db-0").Status.Members[0].Replica
 	disk := filepath.Join(r.cfg.Root, "default/disk-0")
@@ -59,12 +60,12 @@ func TestDeleteReplica(t *testing.T) {
 	}
 
 	r.requestDeletion("data-db-0", "0123456789abcdef")
-	why("data-db-0", 1) // another replica's ID
+	why("data-db-0", 1) // the label names a different replica
 	r.requestDeletion("data-db-0", replica)
-	why("data-db-0", 2) // the pod's sidecar has the directory still
+	why("data-db-0", 2) // the pod's sidecar still has the directory mounted
 	s.end(syscall.SIGTERM)
 	r.unpublish(p, "data", "logs", "remora-disks")
-	why("data-db-0", 3) // the replica of the other volume is in it
+	why("data-db-0", 3) // the directory also holds the other volume's replica
 	owner := r.api.pod("default", "db-0", "n2", []string{"data", "logs"}, nil)
 	for _, name := range []string{"data-db-0", "logs-db-0"} {
 		o := r.api.volume("default", name)
@@ -72,7 +73,7 @@ func TestDeleteReplica(t *testing.T) {
 		r.api.put(volumePath("default", name), o)
 	}
 	r.requestDeletion("logs-db-0", logs)
-	why("logs-db-0", 1) // its owner lives
+	why("logs-db-0", 1) // the volume's owner pod still exists
 	r.api.remove(podPath("default", "db-0"))
 
 	r.eventually("the directory is gone", func() bool {
@@ -101,8 +102,8 @@ func TestDeleteReplica(t *testing.T) {
 	r.unpublish(next, "data", "logs", "remora-disks")
 }
 
-// TestDeleteIsResumed: the plugin dies, or the API server goes away, between the mark and the deletion; the next plugin goes on. A local
-// volume's directory goes the same way.
+// TestDeleteIsResumed checks that the plugin finishes a deletion that was interrupted after the
+// Volume was marked Deleted. It uses a volume of engine local.
 func TestDeleteIsResumed(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.Orders = 20 * time.Millisecond })
 	dir := filepath.Join(r.cfg.Root, "default/local-0")

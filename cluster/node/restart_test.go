@@ -13,8 +13,9 @@ import (
 	"github.com/remora-storage/remora/cluster/node"
 )
 
-// TestPluginRestarts kills and stops the plugin under a program that writes: nobody notices. The descriptor comes back from the sidecar, so
-// that the sidecar can die afterwards.
+// TestPluginRestarts checks that killing or stopping the plugin does not disturb a writing
+// application. The sidecar returns its descriptor to the new plugin, so the sidecar can then
+// restart too.
 func TestPluginRestarts(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -27,7 +28,7 @@ func TestPluginRestarts(t *testing.T) {
 		writer.progress()
 		r.start()
 		r.serves(p, epoch)
-		r.publishAll(p) // as a kubelet that was restarted, too, does
+		r.publishAll(p) // a restarted kubelet publishes all volumes again
 		s.kill()
 		s = r.sidecar(p)
 		epoch++
@@ -40,11 +41,12 @@ func TestPluginRestarts(t *testing.T) {
 	r.serves(p, epoch)
 	r.unpublish(p, "data", "remora-disks")
 	require.Empty(t, r.mounts())
-	_ = s.wait() // a sidecar whose mount is gone ends
+	_ = s.wait() // a sidecar exits when its mount is removed
 	require.Zero(t, r.metric("remora_node_mounts"))
 }
 
-// TestUnpublishedAfterBothDied: the kubelet calls a plugin that has only its state file, and no sidecar.
+// TestUnpublishedAfterBothDied unpublishes through a restarted plugin that has only its state file,
+// and no sidecar.
 func TestUnpublishedAfterBothDied(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -59,8 +61,9 @@ func TestUnpublishedAfterBothDied(t *testing.T) {
 	require.Empty(t, names(t, filepath.Join(r.cfg.KubeletDir, "plugins/remora.dev/state")))
 }
 
-// TestUnpublishedUnserved: mounts that nobody serves, where the least look at one would wait for ever, go at once: of a pod that never had a sidecar,
-// and of one whose sidecar was killed and does not come back while a program waits. The budgets are hours here.
+// TestUnpublishedUnserved checks that unserved mounts, on which any access would block, are
+// unpublished immediately. It covers a pod that never had a sidecar, and a pod whose sidecar was
+// killed during writes. The hang budgets are too long to help.
 func TestUnpublishedUnserved(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.HangBudget, c.EndBudget = time.Hour, time.Hour })
 	never := r.api.pod("default", "never-0", "n1", []string{"data"}, nil)
@@ -78,8 +81,9 @@ func TestUnpublishedUnserved(t *testing.T) {
 	require.Empty(t, r.mounts())
 }
 
-// TestLostConnection: plugin and sidecar die together, and with them the last descriptor. Programs get errors, and the pod an event; the
-// next sidecar gets a new mount with everything that was written.
+// TestLostConnection kills the plugin and the sidecar together, which closes the last FUSE
+// descriptor. Applications get errors, the pod gets an event, and the next sidecar gets a new mount
+// with all the data.
 func TestLostConnection(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -101,7 +105,8 @@ func TestLostConnection(t *testing.T) {
 	r.program(file + "2").finish()
 }
 
-// TestHangBudget: a mount that nobody serves any more is aborted, and the next sidecar gets a new one.
+// TestHangBudget checks that a mount is aborted when it stays unserved, and that the next sidecar
+// gets a new mount.
 func TestHangBudget(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.HangBudget = 300 * time.Millisecond })
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -120,7 +125,8 @@ func TestHangBudget(t *testing.T) {
 	r.program(file + "2").finish()
 }
 
-// TestHangBudgetOutlivesThePlugin: a plugin that was started anew and gets no descriptor aborts, too.
+// TestHangBudgetOutlivesThePlugin checks that a restarted plugin also aborts a mount whose
+// descriptor it never gets back.
 func TestHangBudgetOutlivesThePlugin(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.HangBudget = 300 * time.Millisecond })
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -128,14 +134,15 @@ func TestHangBudgetOutlivesThePlugin(t *testing.T) {
 	s := r.sidecar(p)
 	writer := r.program(filepath.Join(r.target(p, "data"), "file"))
 	r.eventually("the state file records the mount as served", func() bool { return r.stateContains(p, `"served": true`) })
-	require.NoError(t, s.Process.Signal(syscall.SIGSTOP)) // it has the descriptor, and never brings it
+	require.NoError(t, s.Process.Signal(syscall.SIGSTOP)) // a stopped sidecar holds the descriptor but never returns it
 	r.plugin.kill()
 	r.start()
 	require.Error(t, writer.wait())
 	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "VolumeAborted") })
 }
 
-// TestEndingPod: the sidecar of a pod that is being deleted does not come back; what waits on the mount could not even be killed.
+// TestEndingPod checks that a deleted pod's mount is aborted after EndBudget. Its sidecar will not
+// restart, and a process blocked on the mount could not be killed.
 func TestEndingPod(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.EndBudget = 300 * time.Millisecond })
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
@@ -150,8 +157,9 @@ func TestEndingPod(t *testing.T) {
 	require.Empty(t, r.mounts())
 }
 
-// TestEndedPod: where nothing of a pod runs any more, its mount is closed at once, for kubelet looks at it; as long as something runs, a pod
-// that ends still gets its next sidecar.
+// TestEndedPod checks that a mount is closed as soon as all of its pod's containers have exited,
+// because the kubelet would block on it. While any container runs, a terminating pod can still get
+// a new sidecar.
 func TestEndedPod(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.HangBudget, c.EndBudget = time.Hour, time.Hour })
 	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
@@ -187,7 +195,8 @@ func TestEndedPod(t *testing.T) {
 	}
 }
 
-// TestAPIServerAway: the plugin and what runs need it for nothing; a sidecar that starts waits for it.
+// TestAPIServerUnavailable checks that the plugin and running sidecars work without the API server,
+// and that a starting sidecar waits for it.
 func TestAPIServerUnavailable(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)

@@ -24,22 +24,23 @@ import (
 	"github.com/remora-storage/remora/sidecar"
 )
 
-// The test binary plays the plugin, sidecars and programs, which are processes of their own so that they can be killed.
+// The test binary also acts as the plugin, the sidecars and the applications. They run as separate
+// processes so that tests can kill them.
 const (
 	roleVariable = "NODE_TEST_ROLE"
 	rolePlugin   = "plugin"
 	roleHold     = "hold"
 	roleSidecar  = "sidecar"
 	roleProgram  = "program"
-	// oldVariable has the plugin run as on a kernel without openat2(2).
+	// oldVariable makes the plugin run as if the kernel had no openat2(2).
 	oldVariable = "NODE_TEST_OLD_KERNEL"
-	// unsharedVariable is set for a plugin that has a mount namespace of its own.
+	// unsharedVariable is set for a plugin that runs in its own mount namespace.
 	unsharedVariable = "NODE_TEST_UNSHARED"
 )
 
-// age makes openat2(2) fail with ENOSYS in this process.
+// disableOpenat2 makes openat2(2) fail with ENOSYS in this process.
 func disableOpenat2() error {
-	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the call's number
+	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // load the system call number
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_OPENAT2, Jf: 1},
 		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)},
 		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW}}
@@ -92,7 +93,8 @@ func plugin(ctx context.Context, log *slog.Logger) error {
 			return err
 		}
 	}
-	if os.Getenv(unsharedVariable) != "" { // its copies of other tests' mounts would keep those busy
+	// The new namespace inherits the mounts of other tests, and would keep them busy.
+	if os.Getenv(unsharedVariable) != "" {
 		others, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
 			return !strings.HasPrefix(m.Mountpoint, os.TempDir()+"/Test"), false
 		})
@@ -100,7 +102,8 @@ func plugin(ctx context.Context, log *slog.Logger) error {
 			return err
 		}
 		for _, m := range slices.Backward(others) {
-			_ = unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // its test may have removed it
+			// The other test may already have removed the mount.
+			_ = unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 		}
 	}
 	var cfg node.Config
@@ -129,7 +132,8 @@ func hold(ctx context.Context, log *slog.Logger) error {
 	return node.Hold(ctx, cfg, h)
 }
 
-// program appends lines to a file, each synced, and says how many there are, until its input ends; then it reads all of them back.
+// program appends and syncs lines to a file, printing the count after each, until its stdin is
+// closed. It then reads all lines back.
 func program(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o600)
 	if err != nil {

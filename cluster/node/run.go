@@ -23,7 +23,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// node is a running plugin.
+// node is a running node plugin. It implements the CSI Node service, manages the pods' mounts and
+// sockets, and owns the plugin's other components.
 type node struct {
 	csi.UnimplementedNodeServer
 
@@ -57,7 +58,7 @@ func newNode(ctx context.Context, cfg Config) *node {
 	return n
 }
 
-// Run is the node plugin, until ctx ends. Mounts stay when it returns.
+// Run runs the node plugin until ctx is canceled. Mounts stay in place when it returns.
 func Run(ctx context.Context, cfg Config) error {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -104,7 +105,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return err
 }
 
-// answer serves the kubelet until ctx ends or something breaks.
+// serveKubelet serves the CSI and registration sockets until ctx is canceled or a component fails.
 func (n *node) serveKubelet(ctx context.Context) error {
 	stopHTTP, err := n.listenHTTP()
 	if err != nil {
@@ -126,7 +127,9 @@ func (n *node) serveKubelet(ctx context.Context) error {
 		}
 	})
 	registering, stopRegistering := context.WithCancel(ctx)
-	served.Go(func() { // the kubelet calls the driver as soon as it sees this
+	// Register only now, because the kubelet calls the driver as soon as it sees the registration
+	// socket.
+	served.Go(func() {
 		if err := n.registrar.run(registering); err != nil {
 			n.fail(err)
 		}
@@ -139,7 +142,8 @@ func (n *node) serveKubelet(ctx context.Context) error {
 	}
 	stopRegistering()
 	close(n.admitter.quit)
-	driver.GracefulStop() // calls in progress end: each is bounded by the API server's timeouts
+	// Wait for calls in progress. The API server's request timeouts bound each of them.
+	driver.GracefulStop()
 	return err
 }
 
@@ -150,7 +154,8 @@ func (n *node) fail(err error) {
 	}
 }
 
-// linger waits a little for sidecars that are just restarting: with the plugin's, their connections' last descriptors would go.
+// linger briefly waits for sidecars that are restarting. The plugin holds the last descriptor of
+// their FUSE connections, which would close if the plugin exited.
 func (n *node) linger() {
 	deadline := time.Now().Add(n.cfg.Linger)
 	for n.pods.unserved(n.cfg.HangBudget) > 0 && time.Now().Before(deadline) {
@@ -161,7 +166,8 @@ func (n *node) linger() {
 	}
 }
 
-// letGo closes the sockets and gives the descriptors away. The mounts stay for a successor.
+// releaseMounts closes the pods' sockets and the plugin's descriptors. The mounts stay in place for
+// the next plugin.
 func (n *node) releaseMounts() {
 	for _, p := range n.pods.allPods() {
 		p.mu.Lock()
@@ -176,7 +182,7 @@ func (n *node) releaseMounts() {
 	}
 }
 
-// observe times the kubelet's calls, and gives every error a code.
+// observe records the duration of each CSI call, and gives every error a gRPC code.
 func (n *node) observe(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	start := time.Now()
 	res, err := handler(ctx, req)
@@ -190,7 +196,7 @@ func (n *node) observe(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	return res, err
 }
 
-// listenHTTP answers /healthz, /readyz and /metrics until stop is called.
+// listenHTTP serves /healthz, /readyz and /metrics until stop is called.
 func (n *node) listenHTTP() (stop func(), err error) {
 	if n.cfg.Listen == "" {
 		return func() {}, nil

@@ -12,8 +12,9 @@ import (
 	"github.com/remora-storage/remora/cluster/node/host"
 )
 
-// relabel does what container runtimes do with SELinux before they make a container: a label on everything below a volume that kubelet has
-// found to take labels, which a tmpfs and the node's disk do, and FUSE does not. The first error that is not ENOTSUP ends the container.
+// relabel labels everything below path, as a container runtime does under SELinux for volumes that
+// support labels. A tmpfs and the node's disk support them, but FUSE does not. In a real runtime,
+// any error other than ENOTSUP keeps the container from starting.
 func relabel(path string) error {
 	return filepath.WalkDir(path, func(path string, _ fs.DirEntry, err error) error {
 		if err == nil {
@@ -23,7 +24,8 @@ func relabel(path string) error {
 	})
 }
 
-// TestSELinux: where it is on, the runtime can label what the sidecar is shown, and the sidecar can change no more of it than elsewhere.
+// TestSELinux checks that with SELinux enabled, the runtime can relabel the sidecar's mounts, and
+// the sidecar gains no write access.
 func TestSELinux(t *testing.T) {
 	here, err := host.SELinux()
 	require.NoError(t, err)

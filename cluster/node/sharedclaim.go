@@ -17,7 +17,7 @@ import (
 //
 // The webhook makes the same check, but cannot see pods that have no Volume yet. The plugin calls
 // checkSharedClaim both before and after it creates a Volume, so of two pods that start at the same
-// moment on different nodes, at least one sees the Volume of the other.
+// time on different nodes, at least one sees the Volume of the other.
 func (ad *admitter) checkSharedClaim(ctx context.Context, id claimant, volume, name string) error {
 	claim := id.replacedClaims[volume]
 	if claim == "" {
@@ -39,7 +39,8 @@ func (ad *admitter) checkSharedClaim(ctx context.Context, id claimant, volume, n
 		if !spec.ReplacesClaim(other, claim) {
 			continue
 		}
-		if other.Status.Phase == v1alpha1.VolumePending { // it has no data, so it counts only while it has a pod
+		// A pending Volume has no data, so it conflicts only while its pod exists.
+		if other.Status.Phase == v1alpha1.VolumePending {
 			if owner, err := liveOwner(ctx, ad.cfg.API, id.podID, other); err != nil {
 				return err
 			} else if owner == nil {
@@ -69,7 +70,8 @@ func (ad *admitter) inferClaim(ctx context.Context, o *v1alpha1.VolumeObject) er
 	return nil
 }
 
-// recordClaim notes in a Volume which claim it replaces; an empty claim removes the note.
+// recordClaim records in a Volume which PersistentVolumeClaim it replaces. An empty claim removes
+// the annotation.
 func recordClaim(o *v1alpha1.VolumeObject, claim string) {
 	if claim == "" {
 		delete(o.Annotations, spec.AnnotationReplacesClaim)

@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// replacing makes a pod look as if its volume "data" had been injected in place of a claim.
+// replacing makes a pod look as if its volume "data" had been injected in place of a PVC.
 func replacing(claim string) func(*corev1.Pod) {
 	return func(p *corev1.Pod) {
 		p.Annotations = map[string]string{"data.remora.dev/replaces": "claim", spec.KeyStatus: `{"volumes":["data"],` +
@@ -53,7 +53,8 @@ func TestTwoPodsForAClaimAtOnce(t *testing.T) {
 	r := newRig(t, nil)
 	rival := r.api.pod("default", "rival", "n2", []string{"data"}, replacing("one"))
 	r.api.mu.Lock()
-	r.api.fail = func(method, path string) int { // another node creates its Volume just before this one
+	// Simulate another node creating its Volume just before this node does.
+	r.api.fail = func(method, path string) int {
 		if method == http.MethodPost && strings.HasSuffix(path, "/volumes") {
 			r.api.store(path+"/data-rival", map[string]any{
 				"metadata": map[string]any{"name": "data-rival", "namespace": "default", "annotations": map[string]any{

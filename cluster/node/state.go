@@ -12,8 +12,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// state is what a successor must know of a pod, <plugin directory>/state/<uid>.json. It is of no use after the node's restart, when its
-// mounts are gone, so it is not synced.
+// state is what a restarted plugin needs to know about a pod. It is stored in <plugin
+// directory>/state/<uid>.json. The file is not synced, because a node reboot also removes the
+// mounts that it describes.
 type state struct {
 	Pod       podID                 `json:"pod"`
 	Admission *admission            `json:"admission,omitempty"`
@@ -28,7 +29,7 @@ type mountState struct {
 	Served bool   `json:"served"`
 }
 
-// save keeps the pod's state. p.mu is held.
+// save writes the pod's state file. The caller holds p.mu.
 func (n *node) save(p *pod) error {
 	s := state{Pod: p.id, Admission: p.admission.Load(), Mounts: map[string]mountState{}, Disks: p.disks, Locals: p.locals}
 	p.live.Lock()
@@ -59,7 +60,7 @@ func remove(path string) error {
 	return nil
 }
 
-// recover takes charge of what an earlier plugin left.
+// recover adopts the mounts that a previous plugin process left.
 func (n *node) recover() error {
 	files, err := filepath.Glob(filepath.Join(n.cfg.pluginDir(), "state", "*.json"))
 	if err != nil {
@@ -67,7 +68,8 @@ func (n *node) recover() error {
 	}
 	for _, file := range files {
 		if err := n.recoverPod(file); err != nil {
-			// The others must not suffer. The kubelet unpublishes by target path, which needs no state.
+			// Continue with the other pods. The kubelet can still unpublish this one, because
+			// unpublishing needs only the target path.
 			n.cfg.Logger.Error("cannot recover a pod's mounts; restart the pod", "state", file, "err", err)
 		}
 	}
@@ -109,7 +111,7 @@ func (n *node) recoverPod(file string) error {
 		}
 	}
 	if len(p.mounts) == 0 && p.disks == "" && len(p.locals) == 0 {
-		return nil // the node was restarted: the kubelet publishes anew
+		return nil // the node rebooted, and the kubelet will publish the volumes again
 	}
 	n.cfg.Logger.Info("recovered a pod's mounts", "namespace", s.Pod.Namespace, "pod", s.Pod.Name, "mounts", len(p.mounts))
 	if s.Admission == nil {
@@ -118,7 +120,7 @@ func (n *node) recoverPod(file string) error {
 	return errors.Join(n.serve(p), n.save(p))
 }
 
-// stillMounted returns target if something is mounted there.
+// stillMounted returns target if something is mounted there, and "" otherwise.
 func stillMounted(target string) (string, error) {
 	if target == "" {
 		return "", nil

@@ -10,20 +10,21 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// Kind is what a pod's inline volume asks for.
+// Kind is the type of a pod's inline CSI volume.
 type Kind string
 
-// The kinds.
+// The kinds of inline volumes.
 const (
 	KindMount Kind = "mount" // a volume that the sidecar serves
-	KindDisks Kind = "disks" // what the sidecar needs for that
+	KindDisks Kind = "disks" // the sidecar's disk directories and socket
 	KindLocal Kind = "local" // a directory of the node's disk
 )
 
 // disksVolume is the only pod volume that may be of kind disks.
 const disksVolume = "remora-disks"
 
-// The attributes of an inline volume, and what the kubelet adds to them (podInfoOnMount). The kubelet's own win over the pod's.
+// These are the attributes of an inline volume, and the keys that the kubelet adds
+// (podInfoOnMount). The kubelet's values override any that the pod sets.
 const (
 	attrKind   = "kind"
 	attrVolume = "volume"
@@ -36,7 +37,8 @@ const (
 	infoEphemeral = "csi.storage.k8s.io/ephemeral"
 )
 
-// target is where the kubelet wants a volume: <kubelet>/pods/<uid>/volumes/kubernetes.io~csi/<volume>/mount.
+// target is a parsed CSI target path:
+// <kubelet>/pods/<uid>/volumes/kubernetes.io~csi/<volume>/mount.
 type target struct {
 	path   string
 	parent string // relative to the kubelet's directory
@@ -44,7 +46,7 @@ type target struct {
 	volume string
 }
 
-// lastName is the target's own name below its parent.
+// targetName is the last element of every target path.
 const targetName = "mount"
 
 var podUID = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z-]{0,127}$`)
@@ -70,10 +72,10 @@ func (c *Config) parseTarget(path string) (target, error) {
 	return target{path: path, parent: strings.Join(parts[:5], "/"), uid: parts[1], volume: parts[4]}, nil
 }
 
-// podID is who the kubelet says a pod is.
+// podID identifies a pod, as reported by the kubelet.
 type podID struct{ Namespace, Name, UID string }
 
-// request is a checked NodePublishVolumeRequest.
+// request is a validated NodePublishVolumeRequest.
 type request struct {
 	pod    podID
 	target target
@@ -82,7 +84,7 @@ type request struct {
 	size   string
 }
 
-// parsePublish checks everything that can be checked without asking anybody.
+// parsePublish validates a request as far as is possible without the API server.
 func (c *Config) parsePublish(r *csi.NodePublishVolumeRequest) (request, error) {
 	t, err := c.parseTarget(r.GetTargetPath())
 	if err != nil {
@@ -111,7 +113,8 @@ func (c *Config) parsePublish(r *csi.NodePublishVolumeRequest) (request, error) 
 	return q, q.checkAttributes(a)
 }
 
-// checkAttributes refuses what does not fit together. Attributes are the pod author's: they say what is asked for, never what is given.
+// checkAttributes rejects inconsistent volume attributes. The pod's author controls the attributes,
+// so they only express a request and never grant access.
 func (q *request) checkAttributes(a map[string]string) error {
 	known := map[Kind]string{KindMount: " kind volume ", KindDisks: " kind ", KindLocal: " kind volume class size "}[q.kind]
 	if known == "" {

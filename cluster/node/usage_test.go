@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestUsageMetricsMatchDf: in both modes the sidecar exports what the application sees.
+// TestUsageMetricsMatchDf checks that the sidecar's usage metrics match statfs, in filesystem and
+// block mode.
 func TestUsageMetricsMatchDf(t *testing.T) {
 	longtest.Skip(t)
 	for _, mode := range []string{"filesystem", "block"} {

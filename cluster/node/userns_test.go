@@ -14,8 +14,8 @@ import (
 
 func ownUsers(p *corev1.Pod) { p.Spec.HostUsers = new(false) }
 
-// TestUserNamespace: a pod with hostUsers: false finds its disk directory at each subPath that the injection
-// names, and its sidecar serves through these.
+// TestUserNamespace checks that a pod with hostUsers: false finds its disk directory at each
+// subPath that the webhook injects, and that its sidecar can serve from them.
 func TestUserNamespace(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.Sysctls = sysctls(t, "kernel/osrelease", "6.12.0") })
 	volumes := []string{"data", "logs"}
@@ -37,7 +37,8 @@ func TestUserNamespace(t *testing.T) {
 	require.FileExists(t, filepath.Join(r.cfg.Root, "default/disk-0/superblock"))
 }
 
-// TestUserNamespaceOnOldKernel: nothing is made for such a pod, and other pods get their volumes.
+// TestUserNamespaceOnOldKernel checks that an old kernel refuses pods with hostUsers: false without
+// creating anything, and still serves other pods.
 func TestUserNamespaceOnOldKernel(t *testing.T) {
 	r := newRig(t, func(c *node.Config) { c.Sysctls = sysctls(t, "kernel/osrelease", "6.8.0-45-generic") })
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, ownUsers)

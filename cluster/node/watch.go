@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/kube"
 )
 
-// watch ends waits that have lasted too long, until ctx ends.
+// watch aborts mounts that have waited too long for a sidecar, until ctx is canceled.
 func (n *node) watch(ctx context.Context) {
 	tick := time.NewTicker(max(n.cfg.tick(), time.Millisecond))
 	defer tick.Stop()
@@ -56,7 +56,8 @@ func (n *node) watchPod(ctx context.Context, p *pod) {
 	if ask {
 		n.background.Go(func() { n.pollTermination(ctx, p) })
 	}
-	if dirty && p.mu.TryLock() { // otherwise at the next tick
+	// If the pod is locked, its state is saved at the next tick.
+	if dirty && p.mu.TryLock() {
 		if !p.gone {
 			if err := n.save(p); err != nil {
 				n.cfg.Logger.Error("cannot save a pod's state", "err", err)
@@ -66,7 +67,8 @@ func (n *node) watchPod(ctx context.Context, p *pod) {
 	}
 }
 
-// abort ends the connection of a mount that nobody has served for too long. p.live is held.
+// abort aborts the FUSE connection of a mount that has been unserved for too long. The caller holds
+// p.live.
 func (n *node) abort(p *pod, volume string, s *serving, waited time.Duration) {
 	s.aborted = true
 	n.metrics.aborted.Inc()
@@ -81,8 +83,9 @@ func (n *node) abort(p *pod, volume string, s *serving, waited time.Duration) {
 		volume, s.name, waited.Round(time.Second), sidecarName))
 }
 
-// close ends the connection of a mount that nobody is left to wait on but kubelet, which looks at the mounts of subPaths before it takes them
-// away. p.live is held.
+// closeExited aborts the FUSE connection of a pod whose containers have all exited. Otherwise the
+// kubelet would block, because it accesses subPath mounts before it removes them. The caller holds
+// p.live.
 func (n *node) closeExited(p *pod, s *serving) {
 	s.aborted = true
 	if err := s.mount.Abort(); err != nil {
@@ -92,12 +95,13 @@ func (n *node) closeExited(p *pod, s *serving) {
 		"namespace", p.id.Namespace, "pod", p.id.Name, "volume", s.name)
 }
 
-// findEnding asks whether a pod with an unserved mount is ending: then no sidecar comes back, and a program that waits on the mount cannot even
-// be killed. It asks until the pod has ended.
+// pollTermination checks once whether a pod with an unserved mount is terminating. Such a pod's
+// sidecar may never restart, and a process that is blocked on the mount cannot even be killed.
+// watchPod repeats the check until the pod's containers have exited.
 func (n *node) pollTermination(ctx context.Context, p *pod) {
 	pod, err := n.cfg.API.Pod(ctx, p.id.Namespace, p.id.Name)
 	ending, ended := terminationState(pod, err, p.id.UID)
-	pause := n.cfg.EndBudget / 5 // not more often than is of use
+	pause := n.cfg.EndBudget / 5 // limits the rate of API server requests
 	if ending {
 		pause = min(pause, 200*time.Millisecond)
 	}
@@ -112,11 +116,12 @@ func (n *node) pollTermination(ctx context.Context, p *pod) {
 	p.asking, p.ending, p.ended = false, p.ending || ending, p.ended || ended
 }
 
-// fate says whether the pod of this UID is ending, for good, and whether none of its containers runs any more.
+// terminationState interprets the result of reading a pod. It reports whether the pod with the
+// given UID is terminating, and whether all of its containers have exited.
 func terminationState(pod *corev1.Pod, err error, uid string) (ending, ended bool) {
 	switch {
 	case errors.Is(err, kube.ErrNotFound):
-		return true, false // deleted by force, it may run on for a while
+		return true, false // a force-deleted pod may keep running for a while
 	case err != nil:
 		return false, false
 	case string(pod.UID) != uid:

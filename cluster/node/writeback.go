@@ -18,7 +18,7 @@ import (
 // mount in two steps: a helper process writes back for as long as the disk makes progress, and only
 // after the connection has been aborted does the plugin itself detach anything.
 
-// writeBack flushes and unmounts a block volume that is about to be closed. It gives up when the
+// writeBack flushes and unmounts a block volume that is about to be closed. It stops when the
 // disk stalls for limit.
 func writeBack(m *holder.Mount, limit time.Duration, log *slog.Logger) {
 	if !m.Block() {
@@ -26,12 +26,14 @@ func writeBack(m *holder.Mount, limit time.Duration, log *slog.Logger) {
 	}
 	ctx, stop := m.UntilStalled(context.Background(), limit)
 	defer stop()
-	if err := m.Unmount(ctx); err != nil && !errors.Is(err, holder.ErrBusy) { // busy: all is written
+	// ErrBusy means that all data was written, and only the unmount failed.
+	if err := m.Unmount(ctx); err != nil && !errors.Is(err, holder.ErrBusy) {
 		log.Warn("cannot write a block volume back; data that was not synced is lost", "mount", m.Target(), "err", err)
 	}
 }
 
-// endMount removes a pod's mount, after a write-back if its sidecar is still serving. p.mu is held.
+// endMount removes a pod's mount, after a write-back if its sidecar is still serving. The caller
+// holds p.mu.
 func (n *node) endMount(p *pod, volume string) error {
 	p.live.Lock()
 	s := p.serving[volume]

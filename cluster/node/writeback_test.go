@@ -76,7 +76,9 @@ func TestKilledPluginExitsAsLastUserOfADisk(t *testing.T) {
 	r.unshare = 0
 	p := r.blockPod("node")
 	r.publishAll(p)
-	disks := filepath.Join(r.dir, "disks") // the pod's own is mounted in the plugin's namespace only
+	// The pod's disks volume is mounted only in the plugin's mount namespace, so the test builds
+	// its own.
+	disks := filepath.Join(r.dir, "disks")
 	for name, source := range map[string]string{
 		"run":    filepath.Join(r.cfg.KubeletDir, "plugins/remora.dev/pods", string(p.UID), "run"),
 		"disk-0": filepath.Join(r.cfg.Root, "default/disk-0"),
@@ -130,7 +132,8 @@ func TestPluginStopsDuringAStuckUnmount(t *testing.T) {
 	r.eventually("the helper exits", func() bool { return threadsOf(helpers[0]) == 0 })
 }
 
-// TestHoldWritesBackWhenItStops: the sidecar is still serving, so nothing needs to be lost.
+// TestHoldWritesBackWhenItStops checks that Hold flushes a block volume's unsynced data on shutdown
+// while the sidecar is still serving.
 func TestHoldWritesBackWhenItStops(t *testing.T) {
 	longtest.Skip(t)
 	r := newHoldRig(t)
@@ -151,7 +154,8 @@ func TestHoldWritesBackWhenItStops(t *testing.T) {
 	require.Equal(t, "not synced", string(last))
 }
 
-// TestSweepOfAnUnservedDisk: a pod's holder is gone, and its hung sidecar keeps the connection open.
+// TestSweepOfAnUnservedDisk checks that a block volume is cleaned up after its holder has exited,
+// although its hung sidecar keeps the FUSE connection open.
 func TestSweepOfAnUnservedDisk(t *testing.T) {
 	longtest.Skip(t)
 	r := newHoldRig(t)

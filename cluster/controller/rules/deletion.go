@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// judgeOrphan notes since when a volume that goes with its workload has none.
+// updateOrphaned maintains the Orphaned condition, which records since when the workload of a
+// volume with reclaim policy Delete has been gone.
 func (p *pass) updateOrphaned(o *v1alpha1.VolumeObject) {
 	deletes := p.Reclaim(o) == v1alpha1.ReclaimDelete
 	if deletes {
@@ -31,7 +32,8 @@ func (p *pass) updateOrphaned(o *v1alpha1.VolumeObject) {
 	}
 }
 
-// judgeDeletion takes a volume's next step towards its end; false if there is none.
+// reconcileDeletion takes the next step in deleting a volume. It returns false if the volume should
+// be reconciled as usual.
 func (p *pass) reconcileDeletion(o *v1alpha1.VolumeObject) bool {
 	if o.DeletionTimestamp == nil {
 		c := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionOrphaned)
@@ -47,7 +49,9 @@ func (p *pass) reconcileDeletion(o *v1alpha1.VolumeObject) bool {
 	released.Finalizers = slices.DeleteFunc(released.Finalizers, func(f string) bool { return f == v1alpha1.FinalizerData })
 	switch {
 	case !volume.Protected(o):
-	case p.Uninstalling: // no record, so no data goes; and the nodes make the object again when they can
+	// Write no tombstone, so that no data is deleted. The nodes recreate the object after a
+	// reinstall.
+	case p.Uninstalling:
 		p.do(Update, released, Event{})
 	case p.owner(o) != nil:
 		p.do(Notify, o, warning("DeletionWaits",
@@ -63,7 +67,8 @@ func (p *pass) reconcileDeletion(o *v1alpha1.VolumeObject) bool {
 	return true
 }
 
-// judgeTombstones lets the data of deleted volumes go, and then their keys.
+// reconcileTombstones approves the purge of deleted volumes whose retention has expired, and then
+// deletes their keys.
 func (p *pass) reconcileTombstones() {
 	tombstones, uses := map[*corev1.ConfigMap]volume.Tombstone{}, map[string]int{}
 	for _, m := range p.Tombstones {
@@ -74,7 +79,8 @@ func (p *pass) reconcileTombstones() {
 			uses[t.Volume.ID()]++
 		}
 	}
-	for _, o := range p.Volumes { // a backup that was restored into another namespace names the same key
+	// A backup that was restored into another namespace uses the same key.
+	for _, o := range p.Volumes {
 		uses[o.ID()]++
 	}
 	for m, t := range tombstones {
@@ -84,7 +90,7 @@ func (p *pass) reconcileTombstones() {
 		}
 		switch i := slices.IndexFunc(p.Volumes, t.Of); {
 		case i >= 0:
-			if p.Volumes[i].UID != t.Volume.UID { // it was brought back
+			if p.Volumes[i].UID != t.Volume.UID { // the volume was undeleted
 				p.do(Delete, m, Event{})
 			}
 		case !t.Purge:
@@ -94,7 +100,8 @@ func (p *pass) reconcileTombstones() {
 				p.warnSuccessor(t)
 			}
 		case slices.ContainsFunc(volume.Concerned(t.Volume), keeps):
-		case uses[t.Volume.ID()] > 1, p.Classes[t.Volume.Spec.Class].Bucket.URL != "": // snapshots need the key, too
+		// Keep the key if another volume or a snapshot may need it.
+		case uses[t.Volume.ID()] > 1, p.Classes[t.Volume.Spec.Class].Bucket.URL != "":
 			p.do(Delete, m, Event{})
 		default:
 			p.do(DropKey, m, Event{})
@@ -102,7 +109,8 @@ func (p *pass) reconcileTombstones() {
 	}
 }
 
-// tellSuccessor warns whoever finds an empty volume under the name of a deleted one.
+// warnSuccessor warns on a new volume that has the same name as a deleted volume whose data is
+// still kept.
 func (p *pass) warnSuccessor(t volume.Tombstone) {
 	for _, o := range p.Volumes {
 		if o.Name == t.Volume.Name && o.Namespace == t.Volume.Namespace {

@@ -16,17 +16,17 @@ import (
 // Cause is why a replica does not serve its volume.
 type Cause int
 
-// The causes.
+// The possible causes.
 const (
 	CauseNone         Cause = iota // the replica is running
-	CauseGivenUp                   // its disk was declared lost
-	CauseNodeDeleted               // its Node object is gone
-	CauseNodeDown                  // Kubernetes has marked its node as not ready
-	CausePluginSilent              // its state is unknown: replicas also run without their node plugin
-	CauseDiskMissing               // its node is up, and its directory is not there
-	CauseFailed                    // it has stopped with an error
-	CauseNoSidecar                 // the pod's sidecar should serve it
-	CauseNoKeeper                  // the node's keeper should serve it
+	CauseGivenUp                   // the replica's disk was declared lost
+	CauseNodeDeleted               // the Node object was deleted
+	CauseNodeDown                  // Kubernetes has marked the node as not ready
+	CausePluginSilent              // unknown state: the node plugin is down, but the replica may be running
+	CauseDiskMissing               // the node is up, but the replica's directory is missing
+	CauseFailed                    // the replica has stopped with an error
+	CauseNoSidecar                 // the pod's sidecar should serve the replica but does not
+	CauseNoKeeper                  // the node's keeper should serve the replica but does not
 )
 
 // Diagnosis describes a replica that does not serve its volume. Events, `kubectl remora status`,
@@ -34,8 +34,8 @@ const (
 type Diagnosis struct {
 	Node  string
 	Cause Cause
-	Text  string // completes "the copy on NODE ..."
-	Fix   string // loses no data
+	Text  string // completes "the replica on NODE ..."
+	Fix   string // a remedy that loses no data
 }
 
 func (d Diagnosis) String() string { return "the replica on " + d.Node + " " + d.Text }
@@ -98,7 +98,7 @@ func (s *State) Diagnose(o *v1alpha1.VolumeObject, m v1alpha1.Member) Diagnosis 
 		return found(CauseFailed, "has stopped with an error",
 			"read the error in the ReplicaFailed event: kubectl -n %s describe volumes.remora.dev %s", o.Namespace, o.Name)
 	case !new(o.Volume()).Several():
-		return Diagnosis{Node: m.Node} // an only replica has no server without its pod
+		return Diagnosis{Node: m.Node} // a single-replica volume is not served while it has no pod
 	case m.Node == o.Status.OwnerNode && s.Owner(o) != nil:
 		return found(CauseNoSidecar, "is not served by the sidecar of pod "+o.Status.OwnerPod,
 			"check the sidecar: kubectl -n %s describe pod %s", o.Namespace, o.Status.OwnerPod)
@@ -107,7 +107,7 @@ func (s *State) Diagnose(o *v1alpha1.VolumeObject, m v1alpha1.Member) Diagnosis 
 		"check the keeper on %s: %s", m.Node, pods("describe", "remora-keeper"))
 }
 
-// Diagnoses returns those of all voters that are not running.
+// Diagnoses returns a Diagnosis for each voter that is not running.
 func (s *State) Diagnoses(o *v1alpha1.VolumeObject) (all []Diagnosis) {
 	for _, m := range o.Status.Members {
 		if d := s.Diagnose(o, m); m.Votes() && d.Cause != CauseNone {
@@ -131,17 +131,18 @@ func (s *State) quorumWith(o *v1alpha1.VolumeObject, causes ...Cause) bool {
 	return left > voters/2
 }
 
-// Unconfirmed reports whether a volume may be working although no quorum reports: silent node
-// plugins hide enough replicas to make one.
+// Unconfirmed reports whether a volume may be working although no quorum is reported, because
+// enough replicas for a quorum are behind unresponsive node plugins.
 func (s *State) Unconfirmed(o *v1alpha1.VolumeObject) bool {
 	return slices.ContainsFunc(s.Diagnoses(o), func(d Diagnosis) bool { return d.Cause == CausePluginSilent }) &&
 		s.quorumWith(o, CauseNone, CausePluginSilent)
 }
 
-// SeeDoctor ends the message of the condition Ready. The fix is too long for a condition.
+// SeeDoctor is the suffix of the Ready condition's message. The fix itself is too long for a
+// condition.
 const SeeDoctor = ". For the fix, run kubectl remora doctor"
 
-// noQuorum is the condition Ready of a volume for which no quorum reports to be in sync.
+// noQuorum returns the Ready condition for a volume that has no quorum of in-sync replicas.
 func (s *State) noQuorum(o *v1alpha1.VolumeObject) metav1.Condition {
 	lines := []string{"no quorum of replicas is in sync, so writes are blocked"}
 	if s.Unconfirmed(o) {
@@ -153,8 +154,8 @@ func (s *State) noQuorum(o *v1alpha1.VolumeObject) metav1.Condition {
 	return fails(v1alpha1.ConditionReady, ReasonNoMajority, "%s", strings.Join(lines, "; ")+SeeDoctor)
 }
 
-// QuorumFix returns how to restore a volume's quorum. It names accept-loss only if no quorum is
-// possible without replicas that were given up or whose nodes an administrator has deleted.
+// QuorumFix returns how to restore a volume's quorum. It suggests accept-loss only if no quorum is
+// possible without replicas that were declared lost or whose nodes an administrator has deleted.
 func (s *State) QuorumFix(o *v1alpha1.VolumeObject) string {
 	fixes := Fixes(s.Diagnoses(o))
 	_, err := s.Survivor(o)

@@ -36,8 +36,8 @@ func TestAPodIsNotMovedOffASlowDisk(t *testing.T) {
 	require.Contains(t, w.run(3*time.Minute), "PodMoved")
 }
 
-// TestAFullReplicaDoesNotAllowADrain: an idle replica on a full disk is in sync, but a quorum that
-// depends on it accepts no writes.
+// TestAFullReplicaDoesNotAllowADrain covers an idle replica on a full disk. The replica is in sync,
+// but a quorum that depends on it accepts no writes.
 func TestAFullReplicaDoesNotAllowADrain(t *testing.T) {
 	w := newWorld(t, 3)
 	w.reports["n3"] = fullReplica()

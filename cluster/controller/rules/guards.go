@@ -15,17 +15,19 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// A drain leaves keepers alone, as it does every DaemonSet. So each node with copies has a guard: a pod that
-// does nothing, and that the drain has to evict. Two budgets decide: no guard may go without LabelMayGo, and
-// of those with it one at a time.
+// A drain ignores DaemonSet pods, including keepers. Each node with replicas therefore has a guard:
+// an idle pod that the drain must evict. Two PodDisruptionBudgets control the eviction. The first
+// protects every guard without LabelMayGo, and the second allows one labeled guard to be evicted at
+// a time.
 const (
-	Guard       = "remora-guard" // the guards' name, and that of the first budget, which owns them
+	// Guard is the name of the guard pods, and of the first budget, which owns them.
+	Guard       = "remora-guard"
 	mayGoBudget = Guard + "-may-go"
 	LabelMayGo  = v1alpha1.Group + "/may-go"
 	labelName   = "app.kubernetes.io/name"
 )
 
-// guard is a node's; nil if it has none that stays.
+// guard returns a node's guard pod, or nil if it has none or the guard is terminating.
 func (s *State) guard(node string) *corev1.Pod {
 	for _, pod := range s.OwnPods {
 		if pod.Spec.NodeName == node && pod.Labels[labelName] == Guard && pod.DeletionTimestamp == nil {
@@ -35,11 +37,11 @@ func (s *State) guard(node string) *corev1.Pod {
 	return nil
 }
 
-// Drained tells that a node may be switched off at any moment.
+// Drained reports whether a node has been drained, and may therefore be shut down at any time.
 func (s *State) Drained(node string) bool { return s.Nodes[node].cordoned() && s.guard(node) == nil }
 
-// Blocking are the volumes that cannot spare a node, because they would have no majority on nodes that were
-// not drained.
+// Blocking returns the volumes that block the drain of a node, because they would have no quorum on
+// the remaining undrained nodes.
 func (s *State) Blocking(node string) (volumes []*v1alpha1.VolumeObject) {
 	without := []string{node}
 	for name := range s.Nodes {
@@ -70,7 +72,8 @@ func (s *State) unwritable(o *v1alpha1.VolumeObject) (nodes []string) {
 	return nodes
 }
 
-// guarded: a drain would wait for ever for a volume that is meant to have one copy.
+// guarded reports whether a volume can block drains. A single-replica volume cannot, because the
+// drain would wait forever.
 func guarded(v *v1alpha1.Volume) bool { return v.Phase == v1alpha1.VolumeReady && v.Voters() > 1 }
 
 func (p *pass) guardNodes() {
@@ -103,13 +106,13 @@ func (p *pass) guardNodes() {
 			stay = append(stay, guard)
 		}
 	}
-	// In this order, a pass each, so that at no moment two may be evicted.
+	// Apply these steps in order, one per pass, so that two guards are never evictable at once.
 	if !p.label(stay, false) && !p.allowOne(mayGo, owner) {
 		p.label(mayGo, true)
 	}
 }
 
-// label tells whether any guard had to be changed.
+// label adds or removes LabelMayGo on the guards, and reports whether any guard needed a change.
 func (p *pass) label(guards []*corev1.Pod, mayGo bool) (changed bool) {
 	value := "null"
 	if mayGo {
@@ -125,8 +128,9 @@ func (p *pass) label(guards []*corev1.Pod, mayGo bool) (changed bool) {
 	return changed
 }
 
-// allowOne has the second budget keep all of these guards but one, and tells whether it had to be changed.
-// maxUnavailable would say that once for all, but counts the pods of workloads only.
+// allowOne sets the second budget's minAvailable so that only one of the guards can be evicted, and
+// reports whether the budget needed a change. A constant maxUnavailable would be simpler, but works
+// only for the pods of workloads.
 func (p *pass) allowOne(guards []*corev1.Pod, owner *policyv1.PodDisruptionBudget) bool {
 	ready := slices.DeleteFunc(slices.Clone(guards), func(pod *corev1.Pod) bool { return !Ready(pod) })
 	keep := intstr.FromInt(max(len(ready)-1, 0))
@@ -142,7 +146,8 @@ func (p *pass) allowOne(guards []*corev1.Pod, owner *policyv1.PodDisruptionBudge
 	return true
 }
 
-// ownedBy lets an object go with Remora's manifests. A drain also wants pods to have a controller.
+// ownedBy returns metadata that makes the budget the object's controller, so that uninstalling
+// Remora deletes the object. A drain also refuses to evict pods that have no controller.
 func ownedBy(budget *policyv1.PodDisruptionBudget, name string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Namespace: budget.Namespace, Name: name,
 		Labels: map[string]string{labelName: Guard, "app.kubernetes.io/part-of": "remora"},

@@ -17,11 +17,13 @@ import (
 	"github.com/remora-storage/remora/volume/placement"
 )
 
-// longestSilence is for how long the second witness must have heard nothing, unless LostAfter is short.
+// minSilence is how long all keepers must have received nothing from a node before it can be
+// considered lost. Half of LostAfter applies if that is shorter.
 const minSilence = 10 * time.Second
 
-// judgeNodes finds the nodes that are lost: their Lease stands still, and no keeper hears them. One is
-// suspect when most of that time is over, so that the next pod knows to avoid it.
+// classifyNodes finds the lost nodes. A node is lost if two failure signals agree: its Lease is not
+// being renewed, and no keeper receives traffic from it. A node becomes suspect after 60% of
+// LostAfter, so that the next pod already avoids it.
 func (p *pass) classifyNodes() {
 	p.suspect, p.lost = map[string]bool{}, map[string]bool{}
 	silence := map[string]time.Duration{}
@@ -30,7 +32,9 @@ func (p *pass) classifyNodes() {
 		if p.leaseStale(name, p.LostAfter) {
 			stale++
 		}
-		if p.leaseStale(name, p.LostAfter*6/10) { // those that fell silent together renewed at different moments
+		// Use a shorter limit, because nodes that failed together renewed their Leases at different
+		// times.
+		if p.leaseStale(name, p.LostAfter*6/10) {
 			doubtful++
 		}
 		if n.Report == nil {
@@ -54,21 +58,23 @@ func (p *pass) classifyNodes() {
 	for name, silent := range silence {
 		if silent >= min(minSilence, p.LostAfter/2) {
 			p.lost[name] = p.leaseStale(name, p.LostAfter)
-			// Followers do not talk to each other, so a node that is well may be silent.
+			// Followers do not exchange messages, so silence alone does not make a healthy node
+			// suspect.
 			p.suspect[name] = p.lost[name] || p.Nodes[name].Report == nil && p.leaseStale(name, p.LostAfter*6/10)
 		}
 	}
 }
 
-// leaseStill is the first witness.
+// leaseStale checks the first failure signal: the node's Lease has not been renewed for d, or the
+// node was deleted or marked out of service.
 func (p *pass) leaseStale(name string, d time.Duration) bool {
 	n := p.Nodes[name]
 	return n.Object == nil || n.tainted(corev1.TaintNodeOutOfService) ||
 		p.lasted(d, fact{"lease", name, n.Renewed.UnixMicro()})
 }
 
-// forgetContacts ends the trust in nodes that have left the cluster. One that comes back writes its entry
-// again.
+// forgetContacts deletes the contacts of nodes that have left the cluster, so that peers stop
+// trusting their CAs. A node that rejoins publishes its contact again.
 func (p *pass) forgetContacts() {
 	for _, m := range p.Contacts {
 		node := health.ParseContact(m.Name, nil).Node
@@ -78,14 +84,14 @@ func (p *pass) forgetContacts() {
 	}
 }
 
-// leastRoom is what a new replica needs beside its content.
+// minFreeSpace is the free space that a new replica needs in addition to its data.
 const minFreeSpace = 256 << 20
 
-// closed tells why a node takes no new copy of a volume; "" if it does.
+// ineligible returns why a node cannot take a new replica of a volume, or "" if it can.
 func (p *pass) ineligible(name string, o *v1alpha1.VolumeObject) string {
 	n, selector := p.Nodes[name], p.Classes[o.Spec.Class].NodeSelector
-	// Taints keep copies away as they do pods: unless the pod's own node has them, or the class names the
-	// nodes.
+	// Taints repel replicas as they repel pods, unless the pod's own node has the same taint or the
+	// class has a node selector.
 	repels := func(t corev1.Taint) bool {
 		return t.Effect != corev1.TaintEffectPreferNoSchedule && len(selector) == 0 &&
 			!p.Nodes[o.Status.AssignedNode].tainted(t.Key)
@@ -117,7 +123,7 @@ func (n Node) diskFault() health.DiskFault {
 
 const noKeeper = "without a responding keeper"
 
-// choose returns up to n nodes beside some.
+// choose returns up to n nodes for new replicas, excluding the nodes in have and not.
 func (p *pass) choose(o *v1alpha1.VolumeObject, have []string, n int, not ...string) []string {
 	var nodes []placement.Node
 	for _, name := range slices.Sorted(maps.Keys(p.Nodes)) {
@@ -129,7 +135,8 @@ func (p *pass) choose(o *v1alpha1.VolumeObject, have []string, n int, not ...str
 	return placement.Choose(nodes, have, n)
 }
 
-// otherNodes says for people why the nodes beside a volume's take no copy of it.
+// otherNodes summarizes, for a user-facing message, why the nodes without a replica of the volume
+// cannot take one.
 func (p *pass) otherNodes(o *v1alpha1.VolumeObject) string {
 	counts, have := map[string]int{}, volume.Nodes(new(o.Volume()))
 	for name := range p.Nodes {

@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/internal/planted"
 )
 
-// TestPlantedBugs: each promise of copies in a cluster has a test that notices when it is broken.
+// TestPlantedBugs breaks each invariant of replication in a cluster, and checks that the
+// invariant's test fails.
 func TestPlantedBugs(t *testing.T) {
 	root, err := filepath.Abs("../../..")
 	require.NoError(t, err)

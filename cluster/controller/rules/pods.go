@@ -15,17 +15,21 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// waitedInVain is how long a pod waits for a volume that its node cannot give.
+// blockedPodTimeout is how long a pod waits for a volume that its node cannot serve, before the pod
+// is rescheduled.
 const blockedPodTimeout = 2 * time.Minute
 
 func (p *pass) reconcilePods() {
-	for _, pod := range p.OwnPods { // or the API server asks it about the pods that take the place of the node's
+	// Delete webhook pods on suspect nodes. Otherwise the API server would call them to admit the
+	// replacements for that node's pods.
+	for _, pod := range p.OwnPods {
 		if pod.Labels[labelName] == "remora-webhook" && p.suspect[pod.Spec.NodeName] && Ready(pod) {
 			p.do(Delete, pod, normal("NodeSilent", "deleted the webhook pod because its node is not responding"))
 		}
 	}
 	p.spreadControllers()
-	volumes := map[string][]*v1alpha1.VolumeObject{} // by pod; a StatefulSet's next one has the same name
+	// Group volumes by pod name, because a StatefulSet's replacement pod has the same name.
+	volumes := map[string][]*v1alpha1.VolumeObject{}
 	for _, o := range p.Volumes {
 		owner := o.Namespace + "/" + o.Status.OwnerPod
 		volumes[owner] = append(volumes[owner], o)
@@ -45,21 +49,22 @@ func (p *pass) reconcilePods() {
 	p.rollSidecars(volumes)
 }
 
-// Ready tells whether a pod is, and is not being deleted.
+// Ready reports whether a pod is ready and is not being deleted.
 func Ready(pod *corev1.Pod) bool {
 	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 	})
 }
 
-// usesVolume tells a pod's Volumes from those that only an earlier pod of its name had.
+// usesVolume reports whether the pod uses the Volume, which may instead belong to an earlier pod of
+// the same name.
 func usesVolume(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 	return slices.Contains(webhook.VolumesOf(pod.Annotations), o.Labels[spec.Domain+"/volume"])
 }
 
 func begun(o *v1alpha1.VolumeObject) bool { return o.Status.Phase != v1alpha1.VolumePending }
 
-// immovable tells why a pod is not deleted for the sake of another node; "" if it may be.
+// immovable returns why a pod must not be deleted to move it to another node, or "" if it may be.
 func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
 	claimed := func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil }
 	switch controller := metav1.GetControllerOf(pod); {
@@ -70,7 +75,7 @@ func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) stri
 	case !p.deleted[nameOf(pod)].IsZero():
 		return fmt.Sprintf("a pod with the same name was moved less than %v ago", p.FailoverEvery)
 	case pod.Status.Phase == corev1.PodPending && !slices.ContainsFunc(volumes, begun):
-		return "" // nothing was ever written
+		return "" // the pod has no data yet
 	case len(volumes) == 0 || len(volumes) != len(webhook.VolumesOf(pod.Annotations)):
 		return "not all of its volumes are set up"
 	}
@@ -85,7 +90,8 @@ func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) stri
 	return ""
 }
 
-// failOver deletes a pod of a lost node. Should it run after all, the next pod's epoch fences it.
+// failOver force-deletes a pod on a lost node. If the pod is in fact still running, the next pod's
+// higher epoch fences it.
 func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	notAvoided := func(o *v1alpha1.VolumeObject) bool {
@@ -121,7 +127,7 @@ func (p *pass) manualFailover(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 	return "; or, if it is powered off: " + force
 }
 
-// judgeWaiting deletes a pod whose node cannot give it a volume that others could.
+// moveBlockedPod deletes a pod whose node cannot serve one of its volumes, if another node could.
 func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	for _, o := range volumes {
@@ -129,7 +135,8 @@ func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 		m := memberOn(&v, node)
 		why := p.failing(o, m)
 		sidecar := sidecarStatus(pod)
-		starting := p.owner(o) == pod && sidecar.RestartCount == 0 && sidecar.State.Running == nil // a slow image, say
+		// A sidecar that has not started yet, for example during a slow image pull, is not a fault.
+		starting := p.owner(o) == pod && sidecar.RestartCount == 0 && sidecar.State.Running == nil
 		if why == "" && !starting && p.Nodes[node].Report != nil && !working(p.Replica(o, m)) && !Ready(pod) {
 			why = "is not served"
 		}
@@ -145,8 +152,8 @@ func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 	}
 }
 
-// judgeUnscheduled deletes a pod that finds no node while it avoids one that is back: its affinity cannot be
-// changed.
+// retryUnscheduled deletes an unschedulable pod that avoids a node which has recovered. The pod's
+// node affinity is immutable, so only a new pod can use that node.
 func (p *pass) retryUnscheduled(pod *corev1.Pod) {
 	for _, node := range webhook.AvoidedBy(pod.Annotations) {
 		avoided := func(o *v1alpha1.VolumeObject) bool {
@@ -161,9 +168,10 @@ func (p *pass) retryUnscheduled(pod *corev1.Pod) {
 	}
 }
 
-// spreadControllers parts two that drains have left on one node: nobody would see that node die.
+// spreadControllers deletes one controller pod if drains have left both on the same node, because
+// no controller would remain to handle that node's failure.
 func (p *pass) spreadControllers() {
-	const spreadAfter = 5 * time.Second // the scheduler has heard of the free node by then
+	const spreadAfter = 5 * time.Second // time for the scheduler to learn about the free node
 	if p.Self == nil {
 		return
 	}

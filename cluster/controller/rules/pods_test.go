@@ -65,7 +65,7 @@ func TestPodsThatAreNotFailedOver(t *testing.T) {
 func TestMassNodeLossSuspendsFailover(t *testing.T) {
 	w := newWorld(t, 5)
 	w.switchOff("n1")
-	w.run(5 * time.Second) // Leases are renewed at different moments
+	w.run(5 * time.Second) // nodes renew their Leases at different times
 	w.switchOff("n5")
 	require.Contains(t, w.run(time.Minute), "FailoverSuspended")
 	require.NotContains(t, w.run(time.Hour), "CopyExchanged")
@@ -140,7 +140,7 @@ func TestControllersAreSpreadAcrossNodes(t *testing.T) {
 
 func TestFollowersAreNotSuspect(t *testing.T) {
 	w := newWorld(t, 3)
-	for range 3 { // a kubelet renews its Lease a little later than every 10 s
+	for range 3 { // a kubelet renews its Lease at intervals slightly above 10 s
 		w.unheard, w.stale["n2"] = "n2", true
 		w.run(13 * time.Second)
 		require.Empty(t, w.taken)

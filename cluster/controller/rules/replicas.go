@@ -21,13 +21,16 @@ import (
 )
 
 const (
-	joinTimeout = 10 * time.Second // that a new volume waits for a node
-	stuckAfter  = 30 * time.Second // without progress
-	goneAfter   = time.Minute      // that a Node object is gone, or a replica fails on a node that answers
-	maxRebuilds = 2                // at a time to one node
+	joinTimeout = 10 * time.Second // how long a new volume waits for a node to join
+	stuckAfter  = 30 * time.Second // how long a catch-up may make no progress
+	// goneAfter is how long a Node object may be missing, or a replica may be failing on a
+	// responsive node, before the replica is replaced.
+	goneAfter   = time.Minute
+	maxRebuilds = 2 // concurrent rebuilds per target node
 )
 
-// judgeVolumes makes at most one change of each, those with the fewest copies in sync first.
+// reconcileVolumes makes at most one change to each volume, starting with the volumes that have the
+// fewest replicas in sync.
 func (p *pass) reconcileVolumes() {
 	p.load, p.rebuilds, p.slots = map[string]int64{}, map[string]int{}, map[string][]string{}
 	for _, o := range p.Volumes {
@@ -45,7 +48,7 @@ func (p *pass) reconcileVolumes() {
 		}
 		o := was.DeepCopy()
 		if _, own := p.Classes[o.Spec.Class]; !own && o.Spec.Class == spec.ReplicatedClass && o.Spec.Replicas == 0 {
-			o.Spec.Replicas = 3 // an older plugin has made it, in the middle of an upgrade
+			o.Spec.Replicas = 3 // an older plugin created the Volume during an upgrade
 		}
 		v := o.Volume()
 		v = v.Clone()
@@ -56,7 +59,7 @@ func (p *pass) reconcileVolumes() {
 		}
 		event = cmp.Or(event, p.summarize(o))
 		p.updateOrphaned(o)
-		o.Set(o.Volume()) // one of an older version gets its ID and its labels
+		o.Set(o.Volume()) // gives a Volume of an older version its ID and labels
 		volume.Label(o)
 		if o.Status.Generation != was.Status.Generation || v.Phase == v1alpha1.VolumeReady && !reflect.DeepEqual(o.Status, was.Status) ||
 			o.Spec != was.Spec || !maps.Equal(o.Labels, was.Labels) || len(o.Finalizers)+len(o.Annotations) != len(was.Finalizers)+len(was.Annotations) {
@@ -67,7 +70,7 @@ func (p *pass) reconcileVolumes() {
 	}
 }
 
-// account counts a volume on its nodes, but for those where it was counted.
+// account adds a volume to the load of each of its nodes, except those in counted.
 func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
 	v, slot := o.Volume(), volume.Slot(o)
 	for _, node := range volume.Nodes(&v) {
@@ -76,7 +79,8 @@ func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
 		}
 		p.load[node] += v.Size
 		p.slots[slot] = append(p.slots[slot], node)
-		// Not the pod's own, nor one that fails: these could keep others waiting for ever.
+		// Do not count the pod's own replica or a failing one as a rebuild, because they could
+		// block other rebuilds forever.
 		m := memberOn(&v, node)
 		if !m.Votes() && !m.Filled && node != v.OwnerNode && p.Majority(o) && p.failing(o, m) == "" {
 			p.rebuilds[node]++
@@ -84,7 +88,8 @@ func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
 	}
 }
 
-// memberOn is a volume's newest member on a node; one without an ID if there is none.
+// memberOn returns a volume's newest member on a node, or a member without a replica ID if there is
+// none.
 func memberOn(v *v1alpha1.Volume, node string) v1alpha1.Member {
 	for _, m := range slices.Backward(v.Members) {
 		if m.Node == node && !m.Lost {
@@ -111,7 +116,7 @@ func (p *pass) reconcileReplicas(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) E
 	return Event{}
 }
 
-// place gives a new volume its nodes, and others for those that do not join.
+// place chooses the nodes for a new volume, and replaces nodes that do not join in time.
 func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	want := max(o.Spec.Replicas, 1)
 	if o.Spec.Witness {
@@ -130,7 +135,8 @@ func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		return Event{}
 	}
 	nodes = append(nodes, p.choose(o, nodes, want-len(nodes), absent...)...)
-	if !p.lasted(goneAfter, fact{"pending", string(o.UID), v.Generation}) { // a busy keeper is better than none
+	// Until goneAfter, nodes that have not joined stay eligible: a busy keeper is better than none.
+	if !p.lasted(goneAfter, fact{"pending", string(o.UID), v.Generation}) {
 		nodes = append(nodes, p.choose(o, nodes, want-len(nodes))...)
 	}
 	switch {
@@ -139,7 +145,7 @@ func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 			volume.Place(v, nodes[:want], o.Spec.Witness)
 		}
 		return Event{}
-	case !waited && strings.Contains(p.otherNodes(o), noKeeper): // it may be just starting
+	case !waited && strings.Contains(p.otherNodes(o), noKeeper): // a keeper may still be starting
 		return Event{}
 	case o.Spec.Witness:
 		return warning("TooFewNodes", "two replicas and a witness need three nodes (%s), so the pod cannot start; "+
@@ -150,7 +156,8 @@ func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		v.Replicas, want)
 }
 
-// odd rounds down: an even number of copies survives no more losses than one less.
+// odd rounds n down to an odd number. An even number of replicas tolerates no more failures than
+// one replica fewer.
 func odd(n int) int { return n - 1 + n%2 }
 
 func (p *pass) acceptLoss(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
@@ -172,7 +179,8 @@ func (p *pass) acceptLoss(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		"the volume continues from the replica on node %s; data that only the other replicas had is lost", survivor.Node)
 }
 
-// followOwner is for a pod that a restored etcd has brought back to a node whose copy was exchanged since.
+// followOwner adds a replica on the owner's node if that node has none. This happens when an etcd
+// restore brings a pod back to a node whose replica has since been replaced.
 func (p *pass) followOwner(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	if !v.Several() || p.owner(o) == nil || slices.Contains(v.Nodes, v.OwnerNode) || p.Nodes[v.OwnerNode].Report == nil {
 		return Event{}
@@ -185,8 +193,8 @@ func (p *pass) owner(o *v1alpha1.VolumeObject) *corev1.Pod {
 	return p.pods[types.UID(o.Status.OwnerUID)]
 }
 
-// giveUpMissing has a node that came back with an empty disk make a new replica. While the others have no
-// majority it waits: the disk may only not be mounted.
+// rebuildMissing rebuilds the replica of a node that came back with an empty disk. It waits while
+// the other replicas have no quorum, because the disk may merely be unmounted.
 func (p *pass) rebuildMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	for _, m := range v.Members {
 		if p.Replica(o, m).State == status.Missing && p.lasted(joinTimeout, fact{"missing", o.ID(), m.Replica}) &&
@@ -199,7 +207,7 @@ func (p *pass) rebuildMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 	return Event{}
 }
 
-// failing tells what is wrong with a replica on a node that answers; "" if nothing is.
+// failing describes what is wrong with a replica on a responsive node, or returns "" if nothing is.
 func (p *pass) failing(o *v1alpha1.VolumeObject, m v1alpha1.Member) string {
 	r, disk := p.Replica(o, m), p.Nodes[m.Node].diskFault()
 	switch progress := (fact{"progress", health.ReplicaKey(o.ID(), m.Replica), [2]uint64{r.Applied, r.Missing}}); {
@@ -216,7 +224,8 @@ func (p *pass) failing(o *v1alpha1.VolumeObject, m v1alpha1.Member) string {
 	return ""
 }
 
-// trouble tells what speaks against a volume's copy on a node, and whether it is time for another node.
+// problem describes what is wrong with a volume's replica on a node, and reports whether the
+// replica is due for replacement.
 func (p *pass) problem(o *v1alpha1.VolumeObject, node string) (why string, due bool) {
 	n, m := p.Nodes[node], memberOn(new(o.Volume()), node)
 	wait := p.ReplaceAfter
@@ -239,7 +248,8 @@ func (p *pass) problem(o *v1alpha1.VolumeObject, node string) (why string, due b
 
 const drainedText = "is on a drained node"
 
-// exchange wants another node for one copy. The pod's own stays until the pod goes.
+// replaceReplica moves at most one replica to another node. The replica on the pod's own node is
+// not moved while the pod exists.
 func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	for _, node := range v.Nodes {
 		why, due := p.problem(o, node)
@@ -257,7 +267,7 @@ func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 
 func (p *pass) busy(node string) bool { return p.rebuilds[node] >= maxRebuilds }
 
-// resize makes spec.replicas true.
+// resize adds or removes replicas to match spec.replicas.
 func (p *pass) resize(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	have, want := v.Copies(), o.Spec.Replicas
 	if want == 0 || want == have || v.Witness != "" || p.cannotResize(o) != "" {
@@ -278,7 +288,8 @@ func (p *pass) resize(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		"scaling from %d to %d replicas, on nodes %s", have, v.Copies(), strings.Join(v.Nodes, ", "))
 }
 
-// cannotResize tells why a volume keeps its number of copies whatever nodes there are.
+// cannotResize returns why a volume's replica count cannot change even if nodes are available, or
+// "" if it can.
 func (p *pass) cannotResize(o *v1alpha1.VolumeObject) string {
 	v, pod := o.Volume(), p.owner(o)
 	switch err := volume.CheckResize(&v); {
@@ -298,7 +309,9 @@ func (p *pass) cannotResize(o *v1alpha1.VolumeObject) string {
 	return ""
 }
 
-// condemnGarbage lets nodes delete what has left long ago, while nothing could want it back.
+// condemnGarbage approves the deletion of replicas that left the volume at least GarbageAfter ago.
+// It does so only while the volume is fully in sync, when their data cannot be needed. It reports
+// whether it changed the object.
 func (p *pass) condemnGarbage(o *v1alpha1.VolumeObject) bool {
 	if len(o.Status.Garbage) == 0 || !p.Settled(o) {
 		return false

@@ -14,14 +14,14 @@ import (
 
 const reasonSidecar = "SidecarUpgraded"
 
-// rollout is the pod whose sidecar is being exchanged.
+// rollout identifies the pod whose sidecar is being upgraded.
 type rollout struct {
 	pod      types.UID
-	restarts int32 // of the container, before
+	restarts int32 // the sidecar's restart count before the upgrade
 }
 
-// rollSidecars gives running pods Config.SidecarImage, one at a time. It goes on while every pod that has the
-// image is well, so a bad one stops at the first.
+// rollSidecars upgrades running pods to Config.SidecarImage, one at a time. It continues only while
+// every upgraded pod is healthy, so a bad image stops the rollout at the first pod.
 func (p *pass) rollSidecars(volumes map[string][]*v1alpha1.VolumeObject) {
 	if p.SidecarImage == "" {
 		return
@@ -44,7 +44,8 @@ func (p *pass) rollSidecars(volumes map[string][]*v1alpha1.VolumeObject) {
 			next = pod
 		}
 	}
-	if next != nil && p.lasted(health.Expiry, fact{what: "next", of: string(next.UID)}) { // no report is of before
+	// Wait until all health reports from before the previous upgrade have expired.
+	if next != nil && p.lasted(health.Expiry, fact{what: "next", of: string(next.UID)}) {
 		p.actions = append(p.actions, Action{Verb: Patch, Object: next,
 			Patch: fmt.Sprintf(`{"spec":{"initContainers":[{"name":%q,"image":%q}]}}`, webhook.ContainerName, p.SidecarImage),
 			Event: normal(reasonSidecar,

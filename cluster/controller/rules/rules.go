@@ -1,15 +1,22 @@
-// Package rules decides what the controller does. It has no I/O and no clock: a State goes in, Actions come
-// out, and all that it remembers is for how long things have been as they are. To forget that only makes it
-// wait.
+// Package rules decides what the controller does. It has no I/O and no clock: it takes a State and
+// returns Actions. Its main memory is how long each condition has held, and losing that only delays
+// actions.
 //
-// Every action on an object is a compare-and-swap on what was seen, so two controllers do no harm.
+// A pass is one call of Decide. A node is suspect, and later lost, when its Lease is not renewed
+// and no keeper receives traffic from it. A guard is an idle pod that delays the drain of its node.
+// A tombstone records that a Volume was deleted on purpose. Garbage is a replica that has left its
+// volume.
 //
-//	nodes.go     which nodes are lost, by two witnesses
-//	copies.go    where new volumes go; exchanges, another number of copies, accepted losses, garbage
-//	summary.go   what `kubectl get volumes` shows
-//	pods.go      failover; pods that wait in vain; new sidecar images
+// Every action on an object is a compare-and-swap on the observed version, so two active
+// controllers do no harm.
+//
+//	nodes.go     detection of lost nodes, from two failure signals
+//	replicas.go  placement, replacement, scaling, accept-loss and garbage
+//	summary.go   the status that `kubectl get volumes` shows
+//	pods.go      failover, and rescheduling of blocked pods
+//	rollout.go   sidecar upgrades
 //	guards.go    which node may be drained
-//	deletion.go  volumes without a workload, deleted ones, and their keys
+//	deletion.go  orphaned and deleted volumes, and their keys
 package rules
 
 import (
@@ -24,17 +31,23 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Config are the times that an administrator chooses.
+// Config holds the settings that an administrator chooses.
 type Config struct {
-	LostAfter     time.Duration // that a node's Lease stands still
-	FailoverEvery time.Duration // at least between two deletions of pods of one name
-	ReplaceAfter  time.Duration // that a copy is away
-	DrainedAfter  time.Duration // the same, on a node that was drained
-	GarbageAfter  time.Duration // that a replica has left
-	SidecarImage  string        // that running pods are to get; empty: they stay as they are
+	// LostAfter is how long a node's Lease may go unrenewed before the node is considered lost.
+	LostAfter time.Duration
+	// FailoverEvery is the minimum time between two deletions of pods with the same name.
+	FailoverEvery time.Duration
+	// ReplaceAfter is how long a replica may be unavailable before it is replaced.
+	ReplaceAfter time.Duration
+	// DrainedAfter applies instead of ReplaceAfter on a drained node.
+	DrainedAfter time.Duration
+	// GarbageAfter is how long a replica's data is kept after the replica has left its volume.
+	GarbageAfter time.Duration
+	// SidecarImage is the image to roll out to running pods. Empty disables the rollout.
+	SidecarImage string
 }
 
-// Defaults are those of the flags.
+// Defaults returns the default values of the controller's flags.
 func Defaults() Config {
 	return Config{LostAfter: 20 * time.Second, FailoverEvery: 5 * time.Minute, ReplaceAfter: 15 * time.Minute,
 		DrainedAfter: time.Hour, GarbageAfter: time.Hour}
@@ -43,25 +56,25 @@ func Defaults() Config {
 // Verb is what an Action does with its object.
 type Verb string
 
-// The verbs.
+// The possible verbs.
 const (
-	Notify      Verb = "tell" // the event alone
+	Notify      Verb = "tell" // only record the event
 	Create      Verb = "create"
 	Update      Verb = "update"
 	Patch       Verb = "patch" // a strategic merge patch
 	Delete      Verb = "delete"
 	ForceDelete Verb = "force_delete"
-	KeepKey     Verb = "keep_key" // of a Volume: copy it to where removing Remora leaves it
-	DropKey     Verb = "drop_key" // of a Tombstone: delete the volume's key, then the record
+	KeepKey     Verb = "keep_key" // back up a Volume's key to a namespace that survives an uninstall
+	DropKey     Verb = "drop_key" // delete the key of a tombstone's volume, then the tombstone
 )
 
-// Object is one of Kubernetes.
+// Object is a Kubernetes object.
 type Object interface {
 	metav1.Object
 	kruntime.Object
 }
 
-// Action is one request to the API server, and the event that tells of it when it is done.
+// Action is one request to the API server, and the event to record when it succeeds.
 type Action struct {
 	Verb   Verb
 	Object Object
@@ -69,7 +82,7 @@ type Action struct {
 	Event
 }
 
-// Event says why, and what comes next. Without a Reason there is none.
+// Event explains an action to the user. If Reason is empty, no event is recorded.
 type Event struct {
 	Warning         bool
 	Reason, Message string
@@ -83,39 +96,40 @@ func warning(reason, format string, args ...any) Event {
 	return Event{Warning: true, Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
-// Decider is not safe for concurrent use.
+// Decider decides on actions, and carries timing state from one pass to the next. It is not safe
+// for concurrent use.
 type Decider struct {
 	Config
 	since   map[fact]time.Time
-	deleted map[string]time.Time // pods, by namespace/name
+	deleted map[string]time.Time // when each pod was deleted, by namespace/name
 	rolling *rollout
 }
 
-// fact is something that is so of a node, a volume or a replica.
+// fact identifies a condition of a node, volume or replica whose duration is tracked.
 type fact struct {
 	what, of string
 	value    any
 }
 
-// New has seen nothing.
+// New returns a Decider with no history.
 func New(cfg Config) *Decider { return &Decider{Config: cfg, deleted: map[string]time.Time{}} }
 
-// pass is one decision about everything.
+// pass holds the state of one call of Decide.
 type pass struct {
 	*Decider
 	*State
 	seen    map[fact]time.Time
 	actions []Action
 
-	suspect, lost map[string]bool // nodes
-	suspended     bool            // too many look lost for that to be believed
+	suspect, lost map[string]bool // sets of node names
+	suspended     bool            // too many nodes appear lost, so failover is suspended
 	pods          map[types.UID]*corev1.Pod
-	load          map[string]int64 // bytes that were placed on a node
-	rebuilds      map[string]int   // copies that are being made there
+	load          map[string]int64 // bytes placed on each node
+	rebuilds      map[string]int   // rebuilds in progress on each node
 	slots         map[string][]string
 }
 
-// Decide returns what is to be done now, the most urgent first. The State is not changed.
+// Decide returns the actions to take now, most urgent first. It does not modify the State.
 func (d *Decider) Decide(s *State) []Action {
 	p := &pass{Decider: d, State: s, seen: map[fact]time.Time{}, pods: map[types.UID]*corev1.Pod{}}
 	for _, pod := range s.Pods {
@@ -131,7 +145,7 @@ func (d *Decider) Decide(s *State) []Action {
 	return p.actions
 }
 
-// Done says that an action was taken.
+// Done records that an action succeeded.
 func (d *Decider) Done(a Action, now time.Time) {
 	pod, ok := a.Object.(*corev1.Pod)
 	switch {
@@ -149,7 +163,8 @@ func (p *pass) do(verb Verb, o Object, e Event) {
 	p.actions = append(p.actions, Action{Verb: verb, Object: o, Event: e})
 }
 
-// lasted tells whether a fact has been asked about in every pass for so long. Ask only while it holds.
+// lasted reports whether a fact has held for at least d. A fact holds for as long as every pass
+// calls lasted with it, so call lasted only while the fact is true.
 func (p *pass) lasted(d time.Duration, f fact) bool {
 	p.seen[f] = cmp.Or(p.since[f], p.Now)
 	return p.Now.Sub(p.seen[f]) >= d

@@ -17,32 +17,32 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// State is a cluster at one moment.
+// State is the observed state of a cluster at one point in time.
 type State struct {
 	Now     time.Time
 	Volumes []*v1alpha1.VolumeObject
 	Classes map[string]v1alpha1.VolumeClassSpec
-	Nodes   map[string]Node // one that is not here is gone
-	Pods    []*corev1.Pod   // that were injected, and have not ended
-	OwnPods []*corev1.Pod   // Remora's
-	Self    *corev1.Pod     // the controller's, whose image guards get; nil outside of a cluster
+	Nodes   map[string]Node // by name; a deleted node has no entry
+	Pods    []*corev1.Pod   // injected pods that have not terminated
+	OwnPods []*corev1.Pod   // pods in Remora's own namespace
+	Self    *corev1.Pod     // the controller's pod, whose image the guards use; nil outside a cluster
 	Budgets map[string]*policyv1.PodDisruptionBudget
 
 	Contacts   []*corev1.ConfigMap
 	Tombstones []*corev1.ConfigMap
-	KeptKeys   map[string]bool // by the volume's ID
-	// Orphans tells whether the workload is gone, of those Volumes whose Reclaim is Delete for which that is
-	// known.
+	KeptKeys   map[string]bool // IDs of the volumes whose keys have been backed up
+	// Orphans records whether a Volume's workload is gone. It has entries only for recently checked
+	// Volumes whose reclaim policy is Delete.
 	Orphans map[types.UID]bool
-	// Uninstalling: the definition of Volumes is being deleted, and they with it.
+	// Uninstalling is true while the Volume CRD, and with it every Volume, is being deleted.
 	Uninstalling bool
 }
 
-// Node is what is known of one.
+// Node is the observed state of one node.
 type Node struct {
 	Object  *corev1.Node
-	Renewed time.Time    // its Lease, by its own clock: only a change means something
-	Report  *health.Node // nil: its plugin does not answer
+	Renewed time.Time    // last Lease renewal by the node's own clock; only changes are meaningful
+	Report  *health.Node // nil if the node plugin does not respond
 }
 
 func (n Node) tainted(key string) bool {
@@ -51,7 +51,8 @@ func (n Node) tainted(key string) bool {
 
 func (n Node) cordoned() bool { return n.Object != nil && n.Object.Spec.Unschedulable }
 
-// Replica is what a member's server says of it; without a State where none does.
+// Replica returns the latest health report for a member. Its State is empty if no process reports
+// on the member.
 func (s *State) Replica(o *v1alpha1.VolumeObject, m v1alpha1.Member) health.Replica {
 	if report := s.Nodes[m.Node].Report; report != nil && !m.Lost {
 		return report.Replicas[health.ReplicaKey(o.ID(), m.Replica)]
@@ -63,7 +64,8 @@ func (s *State) inSync(o *v1alpha1.VolumeObject, m v1alpha1.Member) bool {
 	return m.Votes() && s.Replica(o, m).State == status.InSync
 }
 
-// Majority tells whether a volume has one in sync without some nodes, and a copy of the content among it.
+// Majority reports whether a volume has a quorum of in-sync voters, including a data replica,
+// without counting the given nodes.
 func (s *State) Majority(o *v1alpha1.VolumeObject, without ...string) bool {
 	voters, good, content := 0, 0, false
 	for _, m := range o.Status.Members {
@@ -77,7 +79,7 @@ func (s *State) Majority(o *v1alpha1.VolumeObject, without ...string) bool {
 	return o.Status.Phase == v1alpha1.VolumeReady && good > voters/2 && content
 }
 
-// Settled tells whether a volume has the members that it shall, all in sync.
+// Settled reports whether a volume has exactly its intended members, and all of them are in sync.
 func (s *State) Settled(o *v1alpha1.VolumeObject) bool {
 	v := o.Volume()
 	return len(v.Members) == v.Voters() && !slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool {
@@ -85,8 +87,8 @@ func (s *State) Settled(o *v1alpha1.VolumeObject) bool {
 	})
 }
 
-// Survivor is the copy that a volume without a majority would go on with: of those that answer, the one that
-// has most.
+// Survivor returns the replica from which a volume without a quorum would continue after
+// accept-loss: the most up-to-date running replica.
 func (s *State) Survivor(o *v1alpha1.VolumeObject) (best v1alpha1.Member, _ error) {
 	for _, m := range o.Status.Members {
 		r := s.Replica(o, m)
@@ -107,7 +109,7 @@ func working(r health.Replica) bool {
 	return r.State == status.InSync || r.State == status.Syncing || r.State == status.Rebuilding
 }
 
-// Reclaim is what becomes of a volume without its workload.
+// Reclaim returns the policy that applies to a volume when its workload is deleted.
 func (s *State) Reclaim(o *v1alpha1.VolumeObject) v1alpha1.Reclaim {
 	return cmp.Or(o.Spec.Reclaim, s.Classes[o.Spec.Class].Reclaim, v1alpha1.ReclaimRetain)
 }

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// badNewsAfter is how long a volume may be less than whole unsaid: a process that restarts costs no
-	// write.
+	// degradedGrace is how long a volume may be degraded before its status reports it, so that a
+	// process restart causes no API server write.
 	degradedGrace = 15 * time.Second
 	// ownerGoneAfter is how long the summary still names a pod that has ended. The next pod usually
 	// claims the volume sooner, which saves a write.
@@ -35,7 +35,7 @@ const (
 	ReasonEvacuating = "Evacuating"
 )
 
-// Copies is how many of a volume's copies are in sync, of those that are wanted: "2/3".
+// Copies returns a volume's in-sync and desired replica counts, such as "2/3".
 func (s *State) Copies(o *v1alpha1.VolumeObject) string {
 	return fmt.Sprintf("%d/%d", s.replicasInSync(o), cmp.Or(o.Spec.Replicas, new(o.Volume()).Copies()))
 }
@@ -43,7 +43,8 @@ func (s *State) Copies(o *v1alpha1.VolumeObject) string {
 func (s *State) replicasInSync(o *v1alpha1.VolumeObject) (n int) {
 	replicated := new(o.Volume()).Several()
 	for _, m := range o.Status.Members {
-		// An only copy has no server without its pod, and nothing to be behind of.
+		// A single-replica volume is not served while it has no pod, and its replica cannot fall
+		// behind.
 		r := s.Replica(o, m)
 		if !m.Witness && s.inSync(o, m) || !replicated && s.Nodes[m.Node].Report != nil && (r.State == "" || working(r)) {
 			n++
@@ -52,18 +53,19 @@ func (s *State) replicasInSync(o *v1alpha1.VolumeObject) (n int) {
 	return n
 }
 
-// summarise brings what people read up to date.
+// summarize updates the conditions and other user-facing fields of a volume's status.
 func (p *pass) summarize(o *v1alpha1.VolumeObject) (event Event) {
 	st, v := &o.Status, o.Volume()
 	ownerChanged := p.updateOwner(o)
 	if v.Phase != v1alpha1.VolumeReady {
-		if ownerChanged { // judgeVolumes writes such a volume only for a decision
+		// reconcileVolumes does not write a volume in this phase for a status change alone.
+		if ownerChanged {
 			p.do(Update, o, Event{})
 		}
 		return event
 	}
 	defer func() {
-		if st.Copies != "" { // else the volume has no conditions yet
+		if st.Copies != "" { // otherwise the volume has no conditions yet
 			p.updateUsage(o)
 		}
 	}()
@@ -73,7 +75,9 @@ func (p *pass) summarize(o *v1alpha1.VolumeObject) (event Event) {
 	recovered := ready && apimeta.IsStatusConditionFalse(st.Conditions, v1alpha1.ConditionReady)
 	bad := slices.ContainsFunc(conditions, func(c metav1.Condition) bool { return c.Status == metav1.ConditionFalse })
 	if !ready && !p.lasted(degradedGrace, fact{what: "no majority", of: string(o.UID)}) {
-		conditions = conditions[1:] // every failover has such a moment, while a copy changes hands
+		// Omit Ready for now. Every failover briefly loses quorum while a replica moves between
+		// processes.
+		conditions = conditions[1:]
 	}
 	urgent := recovered || !slices.Equal(avoid, st.Avoid)
 	if bad && !p.lasted(degradedGrace, fact{"unwell", string(o.UID), o.ResourceVersion}) && !urgent {
@@ -102,7 +106,8 @@ func (p *pass) updateOwner(o *v1alpha1.VolumeObject) (changed bool) {
 	return *summary != before
 }
 
-// formatOfAll is the newest that every member reads; 0 while one does not say.
+// formatOfAll returns the newest format version that every member supports, or 0 if any member has
+// not reported one.
 func (p *pass) formatOfAll(o *v1alpha1.VolumeObject) (format int) {
 	for i, m := range o.Status.Members {
 		if reads := p.Replica(o, m).Format; i == 0 || reads < format {
@@ -112,8 +117,8 @@ func (p *pass) formatOfAll(o *v1alpha1.VolumeObject) (format int) {
 	return format
 }
 
-// avoid are the nodes that the volume's next pod shall not get: the scheduler takes a dead node for ready
-// much longer than we do.
+// avoid returns the nodes that the volume's next pod must avoid. The scheduler treats a dead node
+// as ready for much longer than the controller does.
 func (p *pass) avoid(o *v1alpha1.VolumeObject) (nodes []string) {
 	v := o.Volume()
 	for _, node := range v.Nodes {
@@ -132,8 +137,8 @@ func fails(kind, reason, format string, args ...any) metav1.Condition {
 	return metav1.Condition{Type: kind, Status: metav1.ConditionFalse, Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
-// Conditions are a volume's, with Ready as the nodes say now: the object tells bad news late, and not at all
-// without a controller.
+// Conditions returns a volume's conditions, with Ready recomputed from the current health reports.
+// The stored condition lags, and is not updated at all while no controller runs.
 func (s *State) Conditions(o *v1alpha1.VolumeObject) []metav1.Condition {
 	conditions := slices.Clone(o.Status.Conditions)
 	if o.Status.Copies != "" {

@@ -34,7 +34,7 @@ const (
 // Usage returns how full a volume is according to its sidecar, or the zero Usage if none reports.
 func (s *State) Usage(o *v1alpha1.VolumeObject) health.Usage {
 	r := s.Replica(o, memberOn(new(o.Volume()), o.Status.OwnerNode))
-	if r.Usage.Bytes == 0 && r.Used > 0 && o.Status.FSType == "" { // an older sidecar or node plugin
+	if r.Usage.Bytes == 0 && r.Used > 0 && o.Status.FSType == "" { // older versions report only Used
 		return health.Usage{Bytes: uint64(o.Spec.Size), UsedBytes: r.Used}
 	}
 	return r.Usage
@@ -53,7 +53,7 @@ func Percentages(u health.Usage) (bytes, inodes string) {
 func (p *pass) updateUsage(o *v1alpha1.VolumeObject) {
 	st, usage := &o.Status, p.Usage(o)
 	if EngineLocal(o) {
-		st.Used = "" // no sidecar measures it, and older controllers wrote 0%
+		st.Used = "" // local volumes are not measured; older controllers wrote 0%
 	}
 	due := p.lasted(usageEvery, fact{"usage", string(o.UID), [2]string{st.Used, st.UsedInodes}})
 	if usage.Bytes == 0 || !due && st.Used != "" {

@@ -73,7 +73,8 @@ func TestASmallExt4NeedsAnotherBlockGroup(t *testing.T) {
 }
 
 func TestUsageOfAnOlderSidecar(t *testing.T) {
-	for fsType, want := range map[string]string{"": "100%", "ext4": ""} { // a disk also stores deleted files
+	// The disk of a block volume also holds deleted files, so its usage is not shown.
+	for fsType, want := range map[string]string{"": "100%", "ext4": ""} {
 		w := newWorld(t, 3)
 		o, r := w.Volumes[0], replica(status.InSync)
 		r.Used, o.Status.FSType = uint64(o.Spec.Size), fsType

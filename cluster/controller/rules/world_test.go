@@ -23,23 +23,23 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// world is a cluster in which the actions are taken at once. Its nodes report every member in sync, unless
-// told otherwise.
+// world simulates a cluster in which actions take effect immediately. By default, its nodes report
+// every member as in sync.
 type world struct {
 	State
 	t        *testing.T
 	decider  *Decider
-	stale    map[string]bool             // Leases
-	off      map[string]time.Time        // nodes, since when
-	reports  map[string]health.Replica   // by node, of all replicas there
+	stale    map[string]bool             // nodes whose Leases are not renewed
+	off      map[string]time.Time        // when each powered-off node went down
+	reports  map[string]health.Replica   // by node; overrides the report of every replica there
 	disks    map[string]health.DiskFault // by node
-	unheard  string                      // a node that is well, and that no keeper talks to
-	reasons  []string                    // of the events since the last run
+	unheard  string                      // a healthy node from which no keeper receives traffic
+	reasons  []string                    // reasons of the events in the last run
 	reported map[Event]bool
 	taken    []Action
 }
 
-// newWorld has nodes n1 to nN, and db-0 on n1 with copies on the first three.
+// newWorld creates nodes n1 to nN, and pod db-0 on n1 with replicas on the first three nodes.
 func newWorld(t *testing.T, nodes int) *world {
 	w := &world{t: t, decider: New(Defaults()), stale: map[string]bool{}, off: map[string]time.Time{},
 		reports: map[string]health.Replica{}, reported: map[Event]bool{}}
@@ -106,7 +106,7 @@ func replica(state string) health.Replica {
 	return health.Replica{Hosted: status.Hosted{State: state, Leader: "1"}}
 }
 
-// run lets time pass, in at most 200 passes, and returns the reasons of the events.
+// run advances time by d, in at most 200 passes, and returns the reasons of the resulting events.
 func (w *world) run(d time.Duration) []string {
 	w.reasons, w.taken = nil, nil
 	for end := w.Now.Add(d); w.Now.Before(end); w.Now = w.Now.Add(max(time.Second, d/200)) {
@@ -164,7 +164,8 @@ func (w *world) remove(pod *corev1.Pod) {
 	w.Pods, w.OwnPods = slices.DeleteFunc(w.Pods, this), slices.DeleteFunc(w.OwnPods, this)
 }
 
-// evict is the API server's answer to a drain.
+// evict simulates a drain's attempt to evict a node's guard, and reports whether the budgets allow
+// it.
 func (w *world) evict(node string) bool {
 	mayGo := slices.DeleteFunc(slices.Clone(w.OwnPods), func(p *corev1.Pod) bool { return p.Labels[LabelMayGo] == "" })
 	allowed := slices.Contains(mayGo, w.guard(node)) && len(mayGo) > w.Budgets[mayGoBudget].Spec.MinAvailable.IntValue()

@@ -22,10 +22,11 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// relay leads through any keeper: the controller has no credentials either.
+// relay returns a bucket client that goes through any node's keeper, because the controller has no
+// bucket credentials.
 func (r *runner) relay(at location) *relay.Client {
 	access := func(ctx context.Context) (a identity.Access, _ error) {
-		for name, n := range r.State().Nodes { // in another order each time
+		for name, n := range r.State().Nodes { // map iteration picks a random node
 			if n.Report != nil && n.Report.Keeper {
 				err := r.callPlugin(ctx, name, health.RelayPath, url.Values{"tenant": {at.namespace}}, &a)
 				return a, err
@@ -43,7 +44,8 @@ func (r *runner) inventory(at location) *inventory.Client {
 		}}
 }
 
-// key is that of a tenant's volume. The ID comes from the bucket, where the tenant's sidecars write.
+// key returns the key of a tenant's volume. The ID is untrusted, because it comes from the bucket,
+// which the tenant's sidecars write to.
 func (r *runner) key(ctx context.Context, tenant, id string, wrapped [][]byte) ([]byte, error) {
 	for _, namespace := range []string{r.Namespace, v1alpha1.KeysNamespace} {
 		var s corev1.Secret
@@ -62,7 +64,7 @@ func (r *runner) key(ctx context.Context, tenant, id string, wrapped [][]byte) (
 	return recoverykey.UnwrapAny(s.Data, tenant, id, wrapped)
 }
 
-// placesInUse are those that a pod has a volume of.
+// locationsInUse returns the bucket locations for which a pod currently has a volume.
 func locationsInUse(s *rules.State) map[location]bool {
 	locations := map[location]bool{}
 	for _, pod := range s.Pods {
@@ -75,12 +77,14 @@ func locationsInUse(s *rules.State) map[location]bool {
 	return locations
 }
 
-// maxImported bounds how many objects a tenant's inventory can make the controller create.
+// maxImported limits how many Snapshot objects a tenant's inventory can make the controller create.
 const maxImported = 1000
 
-// mirror makes objects for the groups that the bucket has, and deletes those of groups that it has no more.
+// mirror creates a Snapshot object for each snapshot group in the bucket, and deletes the objects
+// whose group no longer exists.
 func (r *runner) mirror(ctx context.Context, at location) error {
-	var objects v1alpha1.List[v1alpha1.Snapshot] // first: what is Stored by now is in the inventory
+	// List the objects first, so that every Stored object is in the inventory that is read next.
+	var objects v1alpha1.List[v1alpha1.Snapshot]
 	if err := r.Live.List(ctx, &objects, client.InNamespace(at.namespace)); err != nil {
 		return err
 	}
@@ -91,7 +95,7 @@ func (r *runner) mirror(ctx context.Context, at location) error {
 	have := map[string]bool{}
 	for _, o := range objects.Items {
 		switch g := inv.Group(o.Name); {
-		case o.Status.Phase == "" && finished(&o) && g != nil: // its import was broken off
+		case o.Status.Phase == "" && finished(&o) && g != nil: // finish an interrupted import
 			err = errors.Join(err, r.saveImported(ctx, at, o.DeepCopy(), *g))
 		case o.Status.Phase == v1alpha1.SnapshotStored && o.Status.Class == at.class && !deleteRequested(&o) &&
 			(g == nil || g.Deleting):

@@ -21,11 +21,12 @@ import (
 
 const (
 	checkEvery = time.Minute
-	// checkPatience outlasts a keeper that is being replaced.
+	// checkTimeout is long enough to ride out the replacement of a keeper.
 	checkTimeout = 10 * time.Second
 )
 
-// bucketCheck is what was checked last, and when. Its one worker has it.
+// bucketCheck records which buckets were last checked, and when. Only the checkBuckets worker
+// accesses it.
 type bucketCheck struct {
 	buckets map[string]v1alpha1.BucketSpec
 	at      time.Time
@@ -41,7 +42,8 @@ func bucketsOf(s *rules.State) map[string]v1alpha1.BucketSpec {
 	return buckets
 }
 
-// checkBuckets tries the bucket of each class, so that a mistake does not wait for the first snapshot.
+// checkBuckets tests the bucket of each class, so that a misconfiguration is found before the first
+// snapshot.
 func (r *runner) checkBuckets(ctx context.Context, s *rules.State) error {
 	buckets := bucketsOf(s)
 	if maps.Equal(buckets, r.checked.buckets) && time.Since(r.checked.at) < checkEvery {
@@ -72,7 +74,8 @@ func (r *runner) checkBuckets(ctx context.Context, s *rules.State) error {
 	return r.publish(ctx, problems)
 }
 
-// checkBucket reads an object that is never there. Before that, a keeper has tried to write.
+// checkBucket reads an object that never exists. This also tests writes, because the keeper checks
+// a bucket by writing to it before first use.
 func (r *runner) checkBucket(ctx context.Context, class string) (problem string) {
 	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
 	defer cancel()
@@ -81,13 +84,14 @@ func (r *runner) checkBucket(ctx context.Context, class string) (problem string)
 	if err == nil || errors.Is(err, bucket.ErrNotFound) {
 		return ""
 	}
-	if inner := errors.Unwrap(err); inner != nil { // without the object's name
+	if inner := errors.Unwrap(err); inner != nil { // strip the object's name from the message
 		err = inner
 	}
 	return message(err)
 }
 
-// publish writes health.BucketChecks if something has changed, and then tells the classes.
+// publish updates the ConfigMap health.BucketChecks if a result has changed, and then records
+// events on the affected classes.
 func (r *runner) publish(ctx context.Context, problems map[string]string) error {
 	m := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: health.BucketChecks}}
 	err := client.IgnoreNotFound(r.Cached.Get(ctx, client.ObjectKeyFromObject(m), m))
@@ -95,7 +99,7 @@ func (r *runner) publish(ctx context.Context, problems map[string]string) error 
 	if err != nil || maps.Equal(before, problems) {
 		return err
 	}
-	m = m.DeepCopy() // it may be the cache's
+	m = m.DeepCopy() // the object may belong to the cache
 	if m.Data = problems; m.UID == "" {
 		err = r.Live.Create(ctx, m)
 	} else {
@@ -118,7 +122,7 @@ func (r *runner) recordClassEvent(ctx context.Context, name string, e rules.Even
 	class := &unstructured.Unstructured{}
 	class.SetAPIVersion(v1alpha1.APIVersion)
 	class.SetKind(v1alpha1.KindVolumeClass)
-	if r.Cached.Get(ctx, client.ObjectKey{Name: name}, class) == nil { // else it is gone
+	if r.Cached.Get(ctx, client.ObjectKey{Name: name}, class) == nil { // a deleted class gets no event
 		r.Record(ctx, class, e)
 	}
 }

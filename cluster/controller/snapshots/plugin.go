@@ -21,7 +21,7 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// askPlugin makes a request of a node's plugin, as the controller.
+// callPlugin sends a request to a node plugin, authenticated as the controller.
 func (r *runner) callPlugin(ctx context.Context, node, path string, query url.Values, answer any) error {
 	var access identity.Access
 	for _, m := range r.State().Contacts {
@@ -63,7 +63,8 @@ func (r *runner) callPlugin(ctx context.Context, node, path string, query url.Va
 	return fmt.Errorf("request to the node plugin on %s: %s", node, bytes.TrimSpace(body))
 }
 
-// ensureToken makes the token with its first use, where only plugins and the controller can read it.
+// ensureToken returns the controller's token. On first use it creates the token, in a namespace
+// that only the node plugins and the controller can read.
 func (r *runner) ensureToken(ctx context.Context) (string, error) {
 	if token := r.token.Load(); token != nil {
 		return *token, nil

@@ -30,7 +30,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// pods are those of a namespace, as they were when a Snapshot began. It implements group.Runtime.
+// pods holds a namespace's pods as they were when a Snapshot began. It implements group.Runtime.
 type pods struct {
 	*runner
 	namespace string
@@ -39,7 +39,7 @@ type pods struct {
 	volumes   []*v1alpha1.VolumeObject
 }
 
-// mayPass is an error that pods which are yet to start may end.
+// transientError is an error that may resolve itself when pods start.
 type transientError struct{ error }
 
 func notRunning(format string, args ...any) error {
@@ -62,7 +62,7 @@ func (r *runner) podsOf(namespace string) *pods {
 	return p
 }
 
-// describe gives a volume that the pod has not mounted yet no ID.
+// describe converts a pod for package group. A volume that the pod has not mounted yet has no ID.
 func (p *pods) describe(pod *corev1.Pod) group.Pod {
 	d := group.Pod{Name: pod.Name, Labels: pod.Labels}
 	for _, c := range pod.Spec.Containers {
@@ -83,7 +83,8 @@ func (p *pods) describe(pod *corev1.Pod) group.Pod {
 	return d
 }
 
-// ownerOf is the pod that has a member's volume, or had it last, with that volume alone.
+// ownerOf returns the current or last owner pod of a member's volume. The result lists only that
+// volume.
 func (p *pods) ownerOf(m inventory.Member, class string) (d group.Pod) {
 	v := group.Volume{Volume: inventory.Volume{Name: m.Volume, ID: m.ID}}
 	for _, o := range p.volumes {
@@ -102,7 +103,7 @@ func (p *pods) ownerOf(m inventory.Member, class string) (d group.Pod) {
 	return d
 }
 
-// choose returns what a Snapshot is of, and a class that names its bucket.
+// choose returns the pods and volumes that a Snapshot selects, and a class that names their bucket.
 func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []group.Pod, class string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(p.byName)) {
 		chosen = append(chosen, p.describe(p.byName[name]))
@@ -129,7 +130,8 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 	return chosen, class, p.checkWorkloads(ctx, s)
 }
 
-// checkWorkloads keeps a snapshot from passing for whole while a pod is just being made anew.
+// checkWorkloads fails if a selected workload has fewer pods than it wants, so that a snapshot
+// taken while a pod is being recreated does not appear complete.
 func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) error {
 	selector, err := metav1.LabelSelectorAsSelector(cmp.Or(s.Selector, &metav1.LabelSelector{}))
 	if err != nil {
@@ -144,7 +146,7 @@ func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) erro
 			}
 			have[workload][pod.Name] = true
 		} else if len(s.Volumes) == 0 || slices.Contains(s.Volumes, o.Labels[spec.Domain+"/volume"]) {
-			incomplete[workload] = true // or it was scaled down
+			incomplete[workload] = true // a pod is missing, or the workload was scaled down
 		}
 	}
 	for workload := range incomplete {
@@ -158,7 +160,8 @@ func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) erro
 	return nil
 }
 
-// readWorkload returns how many pods it wants, if its kind says that, and their labels.
+// readWorkload returns a workload's desired number of pods and their labels. The number is nil for
+// kinds that have none.
 func (p *pods) readWorkload(ctx context.Context, workload string) (*int32, labels.Set, error) {
 	kind, name, _ := strings.Cut(workload, "/")
 	switch key := (client.ObjectKey{Namespace: p.namespace, Name: name}); kind {
@@ -174,7 +177,8 @@ func (p *pods) readWorkload(ctx context.Context, workload string) (*int32, label
 	return nil, nil, nil
 }
 
-// Ask asks the pod that has the name now: a successor on the same node goes on with an upload.
+// Ask sends a request to the sidecar of the pod that currently has the name, because a replacement
+// pod on the same node continues an upload.
 func (p *pods) Ask(ctx context.Context, name, method, path string) (int, []byte, error) {
 	pod := p.podsOf(p.namespace).byName[name]
 	if pod == nil {
@@ -186,7 +190,8 @@ func (p *pods) Ask(ctx context.Context, name, method, path string) (int, []byte,
 	return a.Code, a.Body, err
 }
 
-// Exec is kubectl exec, with the rights that the namespace has given the controller.
+// Exec runs a command in a container, like kubectl exec. The namespace must have granted the
+// controller that permission.
 func (p *pods) Exec(ctx context.Context, pod, container string, command []string, output io.Writer) error {
 	server, _, err := rest.DefaultServerUrlFor(p.REST)
 	if err != nil {
@@ -212,7 +217,8 @@ func (p *pods) mayNotExec(ctx context.Context) bool {
 	return p.Live.Create(ctx, review) == nil && !review.Status.Allowed
 }
 
-// Undisturbed goes by what the kubelet has told the API server.
+// Undisturbed returns an error if a container of the pod has exited or restarted since the Snapshot
+// began. It relies on the pod status that the kubelet has reported.
 func (p *pods) Undisturbed(ctx context.Context, name string) error {
 	var now corev1.Pod
 	was := p.byName[name]

@@ -19,10 +19,11 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// keptFailures is how many of a schedule's failed Snapshots stay, to be looked at.
+// keptFailures is how many of a schedule's failed Snapshots are kept for inspection.
 const keptFailures = 3
 
-// followSchedule makes the Snapshot that is due. made are those of the schedule; all are the cache's.
+// followSchedule creates a Snapshot if one is due, and updates the schedule's status. made lists
+// the schedule's Snapshots. All of these objects belong to the cache and must not be modified.
 func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedule, made []*v1alpha1.Snapshot) error {
 	status, untaken := o.Status, false
 	var failures []*v1alpha1.Snapshot
@@ -67,9 +68,11 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 	return err
 }
 
-// lastTrouble is of a schedule's Snapshots since its last stored one: the newest failure, or else what one waits for.
+// lastProblem examines a schedule's Snapshots since its last stored one. It returns the newest
+// failure, or otherwise what the newest pending Snapshot is waiting for.
 func lastProblem(made []*v1alpha1.Snapshot) (text string, failed bool) {
-	slices.SortFunc(made, func(a, b *v1alpha1.Snapshot) int { return cmp.Compare(b.Name, a.Name) }) // has the time
+	// Sort newest first. The names contain the scheduled time.
+	slices.SortFunc(made, func(a, b *v1alpha1.Snapshot) int { return cmp.Compare(b.Name, a.Name) })
 	for _, s := range made {
 		switch {
 		case s.Status.Phase == v1alpha1.SnapshotStored:
@@ -83,7 +86,8 @@ func lastProblem(made []*v1alpha1.Snapshot) (text string, failed bool) {
 	return text, false
 }
 
-// create gives the Snapshot no owner: it outlives its schedule.
+// create creates a scheduled Snapshot and deletes old failed ones. The Snapshot has no owner
+// reference, so that it outlives its schedule.
 func (r *runner) create(ctx context.Context, o *v1alpha1.SnapshotSchedule, at time.Time,
 	failures []*v1alpha1.Snapshot) error {
 	err := client.IgnoreAlreadyExists(r.Live.Create(ctx, &v1alpha1.Snapshot{Spec: o.DeepCopy().Spec.SnapshotSpec,
@@ -91,7 +95,7 @@ func (r *runner) create(ctx context.Context, o *v1alpha1.SnapshotSchedule, at ti
 			Labels: map[string]string{v1alpha1.LabelSchedule: o.Name}}}))
 	slices.SortFunc(failures, func(a, b *v1alpha1.Snapshot) int { return cmp.Compare(a.Name, b.Name) })
 	for _, old := range failures[:max(0, len(failures)-keptFailures)] {
-		_ = r.deleteObject(ctx, old) // else the next time
+		_ = r.deleteObject(ctx, old) // retried with the next snapshot
 	}
 	return err
 }
@@ -99,7 +103,8 @@ func (r *runner) create(ctx context.Context, o *v1alpha1.SnapshotSchedule, at ti
 // pruneIfFull applies spec.keep once a minute while a snapshot of the schedule waits for space in the
 // bucket. Otherwise lowering spec.keep could not free any, because pruning follows a stored snapshot.
 func (r *runner) pruneIfFull(ctx context.Context, o *v1alpha1.SnapshotSchedule, made []*v1alpha1.Snapshot) {
-	i := slices.IndexFunc(made, func(s *v1alpha1.Snapshot) bool { // the sidecar's error arrives as text
+	// The sidecar's error is only available as text.
+	i := slices.IndexFunc(made, func(s *v1alpha1.Snapshot) bool {
 		return s.Status.Phase == v1alpha1.SnapshotUploading &&
 			strings.Contains(s.Status.Message, bucket.ErrNoRoom.Error())
 	})
@@ -116,7 +121,7 @@ func (r *runner) pruneIfFull(ctx context.Context, o *v1alpha1.SnapshotSchedule, 
 	}
 }
 
-// prune deletes what the schedule of a Snapshot does not keep, now that this one is stored.
+// prune deletes the snapshots that the schedule of the given Snapshot no longer keeps.
 func (r *runner) prune(ctx context.Context, stored *v1alpha1.Snapshot) error {
 	var o v1alpha1.SnapshotSchedule
 	key := client.ObjectKey{Namespace: stored.Namespace, Name: stored.Labels[v1alpha1.LabelSchedule]}

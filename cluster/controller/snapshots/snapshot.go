@@ -22,7 +22,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// podPatience is how long a Snapshot waits for its pods to run.
+// podWaitTimeout is how long a Snapshot waits for its pods to be running.
 const podWaitTimeout = 2 * time.Minute
 
 func finished(o *v1alpha1.Snapshot) bool {
@@ -34,9 +34,10 @@ func deleteRequested(o *v1alpha1.Snapshot) bool {
 	return o.Annotations[v1alpha1.AnnotationDeleteData] == "true"
 }
 
-// advance takes a Snapshot to its next phase.
+// advance moves a Snapshot to its next phase.
 func (r *runner) advance(ctx context.Context, cached *v1alpha1.Snapshot) (err error) {
-	// A step that was begun for a Snapshot that is not wanted any more still has to clean up.
+	// Ignore cancellation, because a Snapshot that is no longer wanted must still clean up a step
+	// that was in progress.
 	lasting, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
 	o := &v1alpha1.Snapshot{}
@@ -67,7 +68,8 @@ func (r *runner) advance(ctx context.Context, cached *v1alpha1.Snapshot) (err er
 	return r.store(ctx, o, g)
 }
 
-// save writes the status, also when ctx has ended, unless another controller has changed the phase.
+// save writes the status with the given phase, even if ctx is canceled. It fails if another
+// controller has changed the phase.
 func (r *runner) save(ctx context.Context, o *v1alpha1.Snapshot, phase v1alpha1.SnapshotPhase) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
@@ -98,7 +100,8 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	if err := spec.Join(append(spec.CheckSnapshot(o.Spec), spec.CheckSnapshotName(o.Name)...)); err != nil {
 		return nil, r.fail(ctx, o, err)
 	}
-	// One at a time in a namespace: the hook after one could undo the hook before another.
+	// Take one snapshot at a time per namespace, because one snapshot's after hook could undo
+	// another's before hook.
 	stored, _ := r.taking.LoadOrStore(o.Namespace, semaphore.NewWeighted(1))
 	turn := stored.(*semaphore.Weighted)
 	if err := turn.Acquire(ctx, 1); err != nil {
@@ -149,7 +152,7 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 	switch {
 	case err == nil:
 	case ctx.Err() != nil && !deleteRequested(o):
-		return err // the next worker goes on, if the object is still there
+		return err // the next worker resumes if the object still exists
 	default:
 		g.Discard(ctx)
 		return r.fail(ctx, o, err)
@@ -174,11 +177,11 @@ func (r *runner) groupOf(ctx context.Context, o *v1alpha1.Snapshot, in *pods) *g
 			if o.Status.Message == "" || strings.HasPrefix(o.Status.Message, group.Waiting) {
 				o.Status.Message = message(err)
 			}
-			_ = r.save(ctx, o, o.Status.Phase) // the event has it, too
+			_ = r.save(ctx, o, o.Status.Phase) // the event also carries the warning
 		}}
 }
 
-// resume makes of a status the group that an earlier worker had.
+// resume reconstructs an earlier worker's snapshot group from a Snapshot's status.
 func (r *runner) resume(ctx context.Context, o *v1alpha1.Snapshot) *group.Snapshot {
 	pods := r.podsOf(o.Namespace)
 	g := r.groupOf(ctx, o, pods)
@@ -204,7 +207,7 @@ func setStatus(s *v1alpha1.SnapshotStatus, g inventory.Group) {
 	}
 }
 
-// delete removes the data of a Snapshot, and then its object.
+// delete deletes a Snapshot's data from the bucket, and then its object.
 func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 	if o.Status.Phase == v1alpha1.SnapshotStored {
 		err := r.inventory(location{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
@@ -216,7 +219,9 @@ func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 		return r.deleteObject(ctx, o)
 	}
 	err := r.deleteObject(ctx, o)
-	for at := range r.listed.Range { // it may have failed for its name, and hidden the group that has that
+	// List the namespace's buckets again. The Snapshot may have failed because its name was taken,
+	// and kept the group with that name from being imported.
+	for at := range r.listed.Range {
 		if at.(location).namespace == o.Namespace {
 			r.listed.Delete(at)
 		}

@@ -1,9 +1,10 @@
-// Package snapshots is the controller's part in Snapshots and SnapshotSchedules.
+// Package snapshots reconciles Snapshot and SnapshotSchedule objects for the controller.
 //
-// The tenant's inventory in the bucket says which snapshots there are; the objects ask for them and show them.
-// So no deletion of an object, a namespace or Remora deletes data. Each object with something to do has one
-// worker, and its phase tells the next controller where to go on. At rest, only the cache is read, and each
-// bucket once a minute.
+// The source of truth is the inventory, a tenant's list of snapshot groups in the bucket. The
+// objects only request snapshots and display them, so deleting an object, a namespace or Remora
+// deletes no data. Each object with pending work has one worker, and its phase tells the next
+// controller where to resume. When idle, the package reads only the cache, and each bucket once a
+// minute.
 package snapshots
 
 import (
@@ -28,27 +29,27 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Config is what the controller lends. All of it is required.
+// Config holds the dependencies that the controller provides. All fields are required.
 type Config struct {
 	Live      client.Client
 	Cached    client.Reader
 	REST      *rest.Config
-	Namespace string              // Remora's own
-	State     func() *rules.State // the newest, not to be changed; nil until this replica leads
+	Namespace string              // the namespace in which Remora is installed
+	State     func() *rules.State // the latest State, read-only; nil until this controller is the leader
 	Record    func(context.Context, rules.Object, rules.Event)
 	Metrics   Metrics
 	Spans     *telemetry.Recorder
 	Logger    *slog.Logger
 }
 
-// Metrics are those beside the count of each event.
+// Metrics holds the snapshot metrics. The controller counts events separately.
 type Metrics struct {
 	lastSuccess *prometheus.GaugeVec
 	bucketUp    *prometheus.GaugeVec
 	held        prometheus.Histogram
 }
 
-// NewMetrics registers them.
+// NewMetrics creates the metrics and registers them with r.
 func NewMetrics(r prometheus.Registerer) Metrics {
 	m := Metrics{
 		lastSuccess: prometheus.NewGaugeVec(prometheus.GaugeOpts{
@@ -74,18 +75,18 @@ const (
 type runner struct {
 	Config
 	workers sync.WaitGroup
-	busy    sync.Map // context.CancelCauseFunc, by the key of a worker
-	listed  sync.Map // the places whose snapshots have objects
-	taking  sync.Map // *semaphore.Weighted, by namespace
-	pruned  sync.Map // time.Time of the last pruneIfFull, by the UID of a schedule
+	busy    sync.Map // worker key to context.CancelCauseFunc
+	listed  sync.Map // set of locations whose snapshots have been imported
+	taking  sync.Map // namespace to *semaphore.Weighted
+	pruned  sync.Map // schedule UID to the time.Time of its last pruneIfFull
 	token   atomic.Pointer[string]
 	checked bucketCheck
 }
 
-// place is a tenant's part of the bucket of a class.
+// location is a tenant's prefix in the bucket of a class.
 type location struct{ namespace, class string }
 
-// Run works until ctx ends.
+// Run reconciles snapshots until ctx is canceled.
 func Run(ctx context.Context, cfg Config) {
 	r := &runner{Config: cfg}
 	defer r.Metrics.lastSuccess.Reset()
@@ -94,7 +95,8 @@ func Run(ctx context.Context, cfg Config) {
 	var failed error
 	for pause(ctx, passEvery) {
 		s := r.State()
-		if s == nil || failed != nil && len(bucketsOf(s)) == 0 { // older manifests are no trouble for who has no bucket
+		// Without any bucket, a failure caused by older manifests is harmless and is not retried.
+		if s == nil || failed != nil && len(bucketsOf(s)) == 0 {
 			continue
 		}
 		if failed = r.pass(ctx, s); failed != nil && ctx.Err() == nil {
@@ -166,7 +168,8 @@ func (r *runner) forgetAllBut(wanted map[any]bool) {
 	}
 }
 
-// start runs work unless the last for this key still runs, or has failed a moment ago.
+// start runs work in the background, unless a worker for the same key is still running or is
+// backing off after a failure.
 func (r *runner) start(ctx context.Context, key any, work func(context.Context) error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	if _, busy := r.busy.LoadOrStore(key, cancel); busy {
@@ -187,7 +190,7 @@ func (r *runner) warn(ctx context.Context, o rules.Object, reason string, err er
 	r.Record(ctx, o, rules.Event{Warning: true, Reason: reason, Message: message(err)})
 }
 
-// message is an error on one line, as long as an event takes it.
+// message formats an error as one line that fits in an event.
 func message(err error) string {
 	return fmt.Sprintf("%.900s", strings.ReplaceAll(err.Error(), "\n", "; "))
 }

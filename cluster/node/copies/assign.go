@@ -12,17 +12,19 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// PodGrace is how long a directory waits for the next pod before the keeper takes it.
+// PodGrace is how long a disk directory stays reserved for the next pod before the keeper takes it
+// over.
 const PodGrace = 10 * time.Second
 
-// Reserve keeps a directory for a pod that is about to claim its volumes.
+// Reserve reserves a disk directory for a pod that is about to claim its volumes.
 func (s *Service) Reserve(d Dir) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reserved[d] = time.Now()
 }
 
-// Disk is the directory here that has a volume's replica, or shall; "" if none was chosen.
+// Disk returns the directory on this node that holds the volume's replica or was chosen for it, or
+// "" if there is none.
 func (s *Service) Disk(o *v1alpha1.VolumeObject) string {
 	r, known := s.ledger.Find(o.Namespace, o.Name)
 	if !known || r.Object.ID() != o.ID() {
@@ -39,7 +41,8 @@ func (s *Service) diskOf(r ledger.Record) string {
 			return m.Disk
 		}
 	}
-	// A new replica does not go where an old one lies: that directory is damaged, or to be deleted.
+	// A new replica never goes into the directory of an old one, which is corrupt or awaiting
+	// deletion.
 	used := slices.Collect(maps.Values(s.replicasHere(r.Object)))
 	if st.AssignedNode == s.cfg.Node && !slices.Contains(used, st.AssignedDisk) {
 		return st.AssignedDisk
@@ -50,7 +53,8 @@ func (s *Service) diskOf(r ledger.Record) string {
 	return r.Disk
 }
 
-// replicasHere are the directories of a volume's members and garbage on this node, by replica.
+// replicasHere maps the IDs of a volume's replicas on this node, including garbage, to their
+// directories.
 func (s *Service) replicasHere(o *v1alpha1.VolumeObject) map[string]string {
 	here := map[string]string{}
 	for _, m := range o.Status.Members {
@@ -66,7 +70,7 @@ func (s *Service) replicasHere(o *v1alpha1.VolumeObject) map[string]string {
 	return here
 }
 
-// Named are the directories of a tenant that some volume names, whether they are there or not.
+// Named returns the tenant's directories that any volume refers to, whether or not they exist.
 func (s *Service) Named(namespace string) (names []string) {
 	for _, r := range s.ledger.All() {
 		if r.Object.Namespace == namespace {
@@ -76,22 +80,24 @@ func (s *Service) Named(namespace string) (names []string) {
 	return names
 }
 
-// wanted tells whether a volume has a replica here that counts, or shall.
+// wanted reports whether a volume has, or should have, an active replica on this node.
 func (s *Service) wanted(r ledger.Record) bool {
 	v := r.Object.Volume()
 	return !r.Retired && v.Phase != v1alpha1.VolumeDeleted &&
 		(volume.WantedOn(&v, s.cfg.Node) || volume.HasMember(&v, s.cfg.Node))
 }
 
-// assign decides anew what the keepers serve, and has every desk look at its view.
+// assign recomputes which volumes the keepers serve, and wakes every Handler.Watch call.
 func (s *Service) assign() {
-	pods := s.cfg.Pods.Admitted() // first: the ledger has the claim of each
+	// Read the pods before the records, so that the records include every admitted pod's claim.
+	pods := s.cfg.Pods.Admitted()
 	records := slices.DeleteFunc(s.ledger.All(), func(r ledger.Record) bool { return !s.wanted(r) })
 	ofPods := s.dirsOfPods(pods, records)
 	missing, byDir := map[string]bool{}, map[Dir][]*v1alpha1.VolumeObject{}
 	for i, r := range records {
 		if v := r.Object.Volume(); !v.Several() {
-			// No keeper serves an only replica. A directory of engine local has no replica in it.
+			// Keepers never serve single-replica volumes. A directory of engine local contains no
+			// replica to check for.
 			if v.Phase == v1alpha1.VolumeReady && !strings.HasPrefix(s.diskOf(r), "local-") {
 				s.findMissing(r.Object, missing)
 			}
@@ -106,7 +112,9 @@ func (s *Service) assign() {
 		} else if !ofPods[dir] {
 			byDir[dir] = append(byDir[dir], r.Object)
 		} else if strands(pods, dir, r.Object.Name) {
-			for id := range s.replicasHere(r.Object) { // the keeper makes another, in a directory of its own
+			// Report the replica as missing, so that the keeper rebuilds it in a separate
+			// directory.
+			for id := range s.replicasHere(r.Object) {
 				missing[health.ReplicaKey(r.Object.ID(), id)] = true
 			}
 		}
@@ -119,8 +127,8 @@ func (s *Service) assign() {
 	s.changed = make(chan struct{})
 }
 
-// dirsOfPods are the directories that a pod has, or is expected to take. Pods that have lost a volume are
-// fenced.
+// dirsOfPods returns the directories that a pod uses or is expected to use. It also fences pods
+// whose volume has a new owner.
 func (s *Service) dirsOfPods(pods []Pod, records []ledger.Record) map[Dir]bool {
 	dirs := map[Dir]bool{}
 	for _, p := range pods {
@@ -145,7 +153,8 @@ func (s *Service) dirsOfPods(pods []Pod, records []ledger.Record) map[Dir]bool {
 	return dirs
 }
 
-// strands tells whether a pod has a directory, and a volume in it no more.
+// strands reports whether a volume's replica is stranded: a pod uses its directory, but no longer
+// uses the volume.
 func strands(pods []Pod, dir Dir, volume string) (stranded bool) {
 	for _, p := range pods {
 		for name, given := range p.Volumes {
@@ -158,7 +167,8 @@ func strands(pods []Pod, dir Dir, volume string) (stranded bool) {
 	return stranded
 }
 
-// findMissing notes the members of a volume that should be on this node's disk, and are not.
+// findMissing adds to missing each member of a volume that should be on this node's disk but is
+// not, and reports whether it found any.
 func (s *Service) findMissing(o *v1alpha1.VolumeObject, missing map[string]bool) (found bool) {
 	for _, m := range o.Status.Members {
 		if m.Node != s.cfg.Node || m.Lost {
@@ -171,10 +181,11 @@ func (s *Service) findMissing(o *v1alpha1.VolumeObject, missing map[string]bool)
 	return found
 }
 
-// Missing tells whether a volume has such a member.
+// Missing reports whether a replica of the volume should be on this node's disk but is not.
 func (s *Service) Missing(o *v1alpha1.VolumeObject) bool { return s.findMissing(o, map[string]bool{}) }
 
-// ensureDisk chooses a volume's directory if it has none: that of its slot's other volumes, or a new one.
+// ensureDisk returns a volume's directory. If the volume has none, ensureDisk picks the directory
+// of another volume in the same slot, or creates one.
 func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[Dir]bool) (_ Dir, err error) {
 	dir := Dir{r.Object.Namespace, s.diskOf(*r)}
 	if dir.Name != "" {
@@ -199,7 +210,8 @@ func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[D
 	return dir, s.ledger.UpdateRecord(r.Object, func(r *ledger.Record) error { r.Disk = dir.Name; return nil })
 }
 
-// giveToKeepers prepares directories, and returns the volumes in those that are ready, by tenant.
+// giveToKeepers prepares directories for the keepers, and returns, by tenant, the volumes whose
+// directories are ready.
 func (s *Service) giveToKeepers(byDir map[Dir][]*v1alpha1.VolumeObject) map[string][]string {
 	kept, prepared := map[string][]string{}, map[Dir]int64{}
 	for dir, volumes := range byDir {

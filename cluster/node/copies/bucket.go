@@ -42,14 +42,15 @@ func refused(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", authority.ErrRefused, fmt.Sprintf(format, args...))
 }
 
-// secret reads the data of one; none if it is not there.
+// secret returns the data of a Secret, or nil if the Secret does not exist.
 func (s *Service) secret(ctx context.Context, namespace, name string) (map[string][]byte, error) {
 	var secret corev1.Secret
 	_, err := s.cfg.Read(ctx, "/api/v1/namespaces/"+namespace+"/secrets/"+name, &secret)
 	return secret.Data, err
 }
 
-// Bucket implements authority.BucketDesk. The plugin hands the credentials on, and keeps none.
+// Bucket implements authority.BucketDesk. The plugin passes the credentials to the keeper without
+// storing them.
 func (h *Handler) Bucket(ctx context.Context, name string) (b authority.Bucket, _ error) {
 	if h.self.Tenant != "" || len(validation.IsDNS1123Subdomain(name)) > 0 {
 		return b, refused("this process may not read the bucket configuration of class %q", name)
@@ -76,7 +77,8 @@ func (h *Handler) Bucket(ctx context.Context, name string) (b authority.Bucket, 
 	return b, err
 }
 
-// SourceKey implements authority.BucketDesk. The key's Secret and its wrapping both name the tenant.
+// SourceKey implements authority.BucketDesk. A tenant cannot get another tenant's key, because both
+// the key's Secret and the wrapped key are bound to the tenant.
 func (h *Handler) SourceKey(ctx context.Context, name string, source authority.Source) ([]byte, error) {
 	r, by, err := h.read(ctx, name)
 	if err != nil {

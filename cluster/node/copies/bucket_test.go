@@ -22,7 +22,7 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// has lets the service read objects, by the last word of their paths.
+// has makes objects readable by the service, keyed by the last element of their API paths.
 func (w *world) has(objects map[string]any) {
 	w.s.cfg.Read = func(_ context.Context, path string, into any) (bool, error) {
 		o, found := objects[filepath.Base(path)]

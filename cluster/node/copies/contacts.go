@@ -17,7 +17,7 @@ import (
 
 const contactsFile = "contacts.json"
 
-// watchContacts follows the address book.
+// watchContacts keeps the service's contacts in sync with the nodes' contact ConfigMaps.
 func (s *Service) watchContacts(ctx context.Context) error {
 	book := map[string]health.Contact{}
 	read := func(m *corev1.ConfigMap, removed bool) {
@@ -56,7 +56,7 @@ func (s *Service) setContacts(book map[string]health.Contact) {
 	}
 }
 
-// publish writes the node's entry, if it is not what it should be.
+// publish writes this node's contact ConfigMap if it is missing or out of date.
 func (s *Service) publish(ctx context.Context) error {
 	own := health.Contact{Node: s.cfg.Node, Authority: s.ca.Roots(), Plugin: s.cfg.Address, Pod: s.cfg.Pod}
 	s.mu.Lock()
@@ -70,17 +70,17 @@ func (s *Service) publish(ctx context.Context) error {
 		Namespace: s.cfg.Namespace, Name: health.ContactName(own.Node), Labels: map[string]string{health.LabelContact: ""}}})
 }
 
-// Certificates live for a day, and are issued anew after a third of it.
+// Certificates are valid for a day, and are renewed after a third of that time.
 const (
 	validity   = 24 * time.Hour
 	renewAfter = validity / 3
 )
 
-// certificate is that of one process.
+// certificate caches and renews the TLS certificate of one process.
 type certificate struct {
 	mu     sync.Mutex
 	pem    string
-	issued time.Time // by the wall clock, which certificates go by
+	issued time.Time // wall-clock time, because certificate validity uses the wall clock
 }
 
 func (c *certificate) get(ca *identity.CA, id identity.Identity) (string, error) {

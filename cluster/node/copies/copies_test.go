@@ -24,7 +24,7 @@ import (
 
 type unused struct{ API }
 
-// world is all that is around the Service of node n1.
+// world fakes everything that the Service of node n1 depends on.
 type world struct {
 	unused
 	volumetest.API
@@ -65,7 +65,8 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// kept lets the service look, and returns the directories that the tenant's keeper is shown.
+// kept runs one sweep and assignment, and returns the directories that are assigned to the tenant's
+// keeper.
 func (w *world) kept() (disks []string) {
 	require.NoError(w.t, w.s.ledger.Refresh(w.t.Context(), "shop", "data-db-0"))
 	require.NoError(w.t, w.s.sweep(w.t.Context()))
@@ -141,7 +142,8 @@ func TestOnlyATombstoneDeletes(t *testing.T) {
 	require.NotEmpty(t, w.kept())
 	require.Equal(t, first.ID(), w.Object.ID(), "an object without a tombstone is recreated")
 
-	bury(first, true) // as in a backup of before it came back
+	// An etcd backup may contain a tombstone from before the volume was recreated.
+	bury(first, true)
 	require.NotEmpty(t, w.kept())
 
 	w.Object, w.namespace.UID = nil, "another tenant's"
@@ -187,7 +189,7 @@ func TestKeeperTokenIsPerTenant(t *testing.T) {
 
 func TestMissingKeyBlocksEmptyReplacement(t *testing.T) {
 	w := newWorld(t)
-	w.Object.Status.NamespaceUID = "" // as of an older version
+	w.Object.Status.NamespaceUID = "" // older versions did not set this field
 	w.Change(func(v *v1alpha1.Volume) { v.KeyID = "k" })
 	w.kept()
 	w.Object, w.s.cfg.EnsureKey = nil, func(context.Context, v1alpha1.Volume) error { return kube.ErrNotFound }

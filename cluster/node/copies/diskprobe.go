@@ -27,7 +27,7 @@ type diskProbe struct {
 
 	mu        sync.Mutex
 	slowSince time.Time // start of the first probe since the last fast one; zero after a fast one
-	err       error     // of the last probe that returned
+	err       error     // result of the last probe that returned
 }
 
 // run probes the disk once, and returns the error of a write that failed.

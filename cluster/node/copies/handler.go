@@ -19,25 +19,26 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// Desk answers one process: a pod's sidecar, or a tenant's keeper. It implements authority.GroupDesk.
+// Handler serves the requests of one process: a pod's sidecar, or a tenant's keeper. It implements
+// authority.GroupDesk.
 type Handler struct {
 	s           *Service
 	self        identity.Identity
-	pod         *Pod // nil: a keeper
+	pod         *Pod // nil for a keeper
 	about       func(context.Context) (authority.Pod, error)
 	certificate certificate
 }
 
-// PodDesk is the desk of a pod's sidecar. about answers its first question.
+// PodHandler returns the handler for a pod's sidecar. about supplies the result of Handler.Pod.
 func (s *Service) PodHandler(p Pod, about func(context.Context) (authority.Pod, error)) *Handler {
 	return &Handler{s: s, pod: &p, about: about,
 		self: identity.Identity{Tenant: p.Namespace, Pod: p.Name, Volumes: slices.Sorted(maps.Keys(p.Volumes))}}
 }
 
-// Pod says what the process must know first.
+// Pod returns the information that the process needs at startup.
 func (h *Handler) Pod(ctx context.Context) (authority.Pod, error) { return h.about(ctx) }
 
-// names are those of the volumes that it was given.
+// names returns the names of the volumes that are assigned to the process.
 func (h *Handler) names() []string {
 	if h.pod != nil {
 		return h.self.Volumes
@@ -47,7 +48,8 @@ func (h *Handler) names() []string {
 	return h.s.kept[h.self.Tenant]
 }
 
-// read returns a volume that the process serves, and with which rights.
+// read returns the record of a volume that the process serves, and the role in which the process
+// may update it.
 func (h *Handler) read(ctx context.Context, name string) (r ledger.Record, by volume.Server, err error) {
 	if !slices.Contains(h.names(), name) {
 		return r, by, fmt.Errorf("%w: Volume %q is not assigned to this process", authority.ErrRefused, name)
@@ -76,7 +78,7 @@ func (h *Handler) Get(ctx context.Context, name string) (v1alpha1.Volume, error)
 	return r.Volume(by.Owner), nil
 }
 
-// Update changes a Volume, if the change is one that such a process makes.
+// Update changes a Volume, if the process is permitted to make that change.
 func (h *Handler) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volume, error) {
 	r, by, err := h.read(ctx, now.Name)
 	if err != nil {
@@ -85,7 +87,7 @@ func (h *Handler) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Vol
 	return h.s.ledger.Update(ctx, r, now, by)
 }
 
-// Key returns a volume's key. A node that has its witness alone gets none.
+// Key returns a volume's encryption key. A node that hosts only the volume's witness is refused.
 func (h *Handler) Key(ctx context.Context, name string) ([]byte, error) {
 	if strings.HasPrefix(name, parkedPrefix) {
 		return h.parkedKey(ctx, name)
@@ -101,10 +103,11 @@ func (h *Handler) Key(ctx context.Context, name string) ([]byte, error) {
 	return h.s.cfg.Key(ctx, r.Object.Volume(), by.Owner)
 }
 
-// longestWatch ends the wait for a process that may be gone.
+// longestWatch limits one Watch call, because the calling process may have exited.
 const longestWatch = time.Minute
 
-// Watch returns when the view has another version, or after a while.
+// Watch returns the process's view as soon as its version differs from the given one, or after
+// longestWatch.
 func (h *Handler) Watch(ctx context.Context, version string) (authority.View, error) {
 	limit := time.After(longestWatch)
 	for {

@@ -22,7 +22,8 @@ type report struct {
 	at time.Time
 }
 
-// Report takes what the process says of the replicas that are its own, and makes events of its troubles.
+// Report stores the process's health report, and records an event for each error in it. Entries for
+// replicas that the process does not serve are dropped.
 func (h *Handler) Report(p health.Process) {
 	s, names := h.s, h.names()
 	var own []health.Replica
@@ -50,7 +51,7 @@ func (h *Handler) Report(p health.Process) {
 	s.reports[h] = report{p, time.Now()}
 }
 
-// Health is the node's report.
+// Health returns the node's health report.
 func (s *Service) Health() health.Node {
 	n := health.Node{Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
 	n.Free, _ = s.cfg.FreeSpace()
@@ -71,7 +72,8 @@ func (s *Service) Health() health.Node {
 			n.Replicas[health.ReplicaKey(replica.Volume, replica.ID)] = replica
 		}
 		for node, silent := range r.Silent {
-			if least, seen := n.Silent[node]; h.pod == nil && (!seen || silent < least) { // a tenant's pod is no witness
+			// Only keepers are trusted to report a silent node; a tenant's pod is not.
+			if least, seen := n.Silent[node]; h.pod == nil && (!seen || silent < least) {
 				n.Silent[node] = silent
 			}
 		}
@@ -82,13 +84,14 @@ func (s *Service) Health() health.Node {
 	return n
 }
 
-// serveHealth shows it, with a certificate of the node's authority, until ctx ends.
+// serveHealth serves the health report over TLS, with a certificate from the node's CA, until ctx
+// is canceled.
 func (s *Service) serveHealth(ctx context.Context) error {
 	var own certificate
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+health.Path, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(s.Health()) // who asked is gone
+		_ = json.NewEncoder(w).Encode(s.Health()) // fails only if the client has disconnected
 	})
 	s.serveController(mux)
 	server := &http.Server{Addr: s.cfg.Address, Handler: mux, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute,

@@ -21,21 +21,21 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// KeeperGID is the group that keepers run with. It alone may enter the tenants' folders and that of the
-// socket: their user is the host's nobody, too.
+// KeeperGID is the group that keepers run as. Access to the tenants' directories and the keeper
+// socket is granted by group, because the keepers' user is also the host's user nobody.
 const KeeperGID = 59442
 
-// keeperState is what is known of the node's keeper.
+// keeperState is what the plugin knows about the node's keeper.
 type keeperState struct {
 	address  string
 	lastSeen time.Time
-	handlers map[string]*Handler // by tenant; "" is of the process that starts the others
+	handlers map[string]*Handler // by tenant; "" is the keeper's parent process
 }
 
-// maxRequest bounds a line of a keeper, which may report thousands of replicas.
+// maxRequest limits the size of a keeper's request, which may report on thousands of replicas.
 const maxRequest = 8 << 20
 
-// serveKeepers answers on their socket until ctx ends.
+// serveKeepers serves the keeper socket until ctx is canceled.
 func (s *Service) serveKeepers(ctx context.Context) error {
 	secret, err := s.keeperSecret()
 	if err != nil {
@@ -75,7 +75,8 @@ func shareWithKeeper(path string, mode os.FileMode) error {
 	return errors.Join(os.Lchown(path, 0, KeeperGID), os.Chmod(path, mode))
 }
 
-// keeperSecret reads what tokens are made from, or draws it.
+// keeperSecret returns the secret from which keeper tokens are derived, and generates it on first
+// use.
 func (s *Service) keeperSecret() ([]byte, error) {
 	dir, file := filepath.Join(s.cfg.Root, authority.KeeperDir), filepath.Join(s.cfg.Root, authority.KeeperSecret)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -92,7 +93,7 @@ func (s *Service) keeperSecret() ([]byte, error) {
 	return os.ReadFile(file)
 }
 
-// answerKeeper answers the one request of a connection.
+// handleKeeper authenticates and handles the single request on a connection.
 func (s *Service) handleKeeper(ctx context.Context, conn net.Conn, secret []byte) error {
 	if err := conn.SetDeadline(time.Now().Add(2 * longestWatch)); err != nil {
 		return err

@@ -12,10 +12,12 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// parkedPrefix and a volume's ID are its name where it is parked: its own may be another's by now.
+// A parked replica shares a disk directory with served volumes, but is not served itself. It is
+// named parkedPrefix plus the volume's ID, because another volume may have taken its name.
 const parkedPrefix = "parked/"
 
-// addOthers adds to a view the replicas that share a directory with those that the process serves.
+// addOthers adds to a view the replicas that the process does not serve, but that share a directory
+// with replicas that it does serve.
 func (h *Handler) addOthers(view *authority.View) {
 	s := h.s
 	for _, r := range s.ledger.All() {

@@ -19,16 +19,17 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// The controller's requests reach a sidecar in its view: a NetworkPolicy or a mesh may close every other way.
+// The controller's requests are delivered to a sidecar as part of its view, because a NetworkPolicy
+// or a service mesh may block direct connections.
 
-// request waits for a sidecar's answer.
+// request is a controller request that is waiting for a sidecar's response.
 type request struct {
 	authority.Request
-	pod      string // UID
+	pod      string // the pod's UID
 	answered chan authority.Response
 }
 
-// requests are those that wait for this process.
+// requests returns the pending requests for this process.
 func (h *Handler) requests() (all []authority.Request) {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
@@ -40,7 +41,8 @@ func (h *Handler) requests() (all []authority.Request) {
 	return all
 }
 
-// Respond implements authority.BucketDesk. Only the pod that was asked knows the ID.
+// Respond implements authority.BucketDesk. The random request ID authenticates the response,
+// because only the addressed pod knows it.
 func (h *Handler) Respond(response authority.Response) {
 	if r, waits := h.s.takeRequest(response.ID); waits {
 		r.answered <- response
@@ -78,7 +80,7 @@ func (s *Service) forwardToSidecar(req *http.Request) (any, error) {
 	}
 }
 
-// serveController adds what the controller alone may ask.
+// serveController registers the HTTP routes that only the controller may call.
 func (s *Service) serveController(mux *http.ServeMux) {
 	var token controllerToken
 	handle := func(path string, answer func(*http.Request) (any, error)) {
@@ -88,18 +90,20 @@ func (s *Service) serveController(mux *http.ServeMux) {
 			} else if a, err := answer(req); err != nil {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			} else {
-				_ = json.NewEncoder(w).Encode(a) // who asked is gone
+				_ = json.NewEncoder(w).Encode(a) // fails only if the client has disconnected
 			}
 		})
 	}
 	handle(health.SidecarPath, s.forwardToSidecar)
 	handle(health.RelayPath, func(req *http.Request) (any, error) {
-		// No pod has such a name in a group, so the certificate is good for the relay alone.
+		// No member of a replica group has this pod name, so the certificate is valid only for the
+		// bucket relay.
 		return s.relayAccess(&certificate{}, identity.Identity{Tenant: req.FormValue("tenant"), Pod: relay.Service})
 	})
 }
 
-// controllerToken is read when somebody shows another, and at most once a second whatever strangers send.
+// controllerToken caches the controller's token. The token is reread hourly and after a mismatch,
+// but at most once a second, so that unauthorized clients cannot overload the API server.
 type controllerToken struct {
 	mu    sync.Mutex
 	value []byte

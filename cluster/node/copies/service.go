@@ -1,17 +1,23 @@
-// Package copies is the node plugin's part in volumes with copies on several nodes.
+// Package copies implements the node plugin's support for volumes with replicas on several nodes.
 //
-//  1. It watches the node's Volumes into a ledger, and the address book, where it keeps the node's own entry
-//     (contacts.go).
-//  2. It says who serves which disk directory: the pod that has it, else the tenant's keeper (assign.go). The
-//     directory's lock proves it.
-//  3. Each of these processes has a desk, which shows it its volumes, its peers and its certificate, and
-//     takes its changes (desk.go, keepers.go).
-//  4. What they report, the controller fetches (health.go).
-//  5. It deletes a directory when the controller has condemned every replica in it, and makes an object again
-//     that went without anybody wanting that (sweep.go).
-//  6. For snapshots it passes on the controller's requests (requests.go), and credentials and keys (bucket.go).
+// A contact is a ConfigMap with one node's addresses and CA certificate. A view is what one process
+// needs in order to serve its replicas: its volumes, peers and certificate. Garbage is a replica
+// that has left its volume. A tombstone is the controller's record that a Volume was deleted on
+// purpose.
 //
-// Nothing that runs needs the API server for any of this, but to change members.
+//  1. The Service watches the node's Volumes and stores them in a ledger. It also watches all
+//     contacts, and publishes the node's own (contacts.go).
+//  2. It decides which process serves each disk directory: the pod that uses the directory, or
+//     otherwise the tenant's keeper (assign.go). The directory's lock enforces the decision.
+//  3. Each of these processes has a Handler, which serves its view and accepts its Volume updates
+//     (handler.go, keepers.go).
+//  4. The processes' health reports are collected for the controller to fetch (health.go).
+//  5. A directory is deleted once the controller has approved the deletion of every replica in it.
+//     A Volume object that disappeared without a tombstone is recreated (sweep.go).
+//  6. For snapshots, the Service forwards the controller's requests (requests.go), and provides
+//     credentials and keys (bucket.go).
+//
+// Running volumes need the API server only for membership changes.
 package copies
 
 import (
@@ -35,7 +41,7 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// API is what is read and written at the API server. Errors are those of package kube.
+// API is the Service's interface to the API server. It returns the errors of package kube.
 type API interface {
 	ledger.API
 	CreateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error)
@@ -46,20 +52,20 @@ type API interface {
 	PutConfigMap(ctx context.Context, m *corev1.ConfigMap) error
 }
 
-// Pods are those of the node.
+// Pods gives access to the node's pods.
 type Pods interface {
 	Admitted() []Pod
-	// Fence ends a pod's mount of a volume that is another's now.
+	// Fence aborts a pod's mount of a volume that now belongs to another pod.
 	Fence(pod string, by *v1alpha1.VolumeObject)
 }
 
-// Pod is one that was given volumes.
+// Pod is a pod that has been granted volumes.
 type Pod struct {
 	Namespace, Name, UID string
 	Volumes              map[string]PodVolume // by the name of the Volume
 }
 
-// Given is what a pod has of a volume.
+// PodVolume is the disk directory and size that a pod was granted for a volume.
 type PodVolume struct {
 	Disk string
 	Size int64
@@ -68,64 +74,69 @@ type PodVolume struct {
 // Dir is a disk directory of a tenant.
 type Dir struct{ Namespace, Name string }
 
-// Disks are the node's disk directories.
+// Disks manages the node's disk directories.
 type Disks interface {
-	// Fresh makes one that nothing names.
+	// Create returns a new directory that no volume refers to.
 	Create(namespace string) (string, error)
-	// Replicas lists the IDs in one; none if it is not there.
+	// Replicas lists the replica IDs in a directory. A missing directory has none.
 	Replicas(Dir) ([]string, error)
-	// ToKeeper lets the keeper use one, for volumes of so many bytes.
+	// HandToKeeper gives the keeper access to a directory, with a quota for volumes of the given
+	// total size.
 	HandToKeeper(d Dir, bytes int64) error
-	// Remove deletes one, unless it is locked.
+	// Remove deletes a directory, unless a process holds its lock.
 	Remove(Dir) error
 }
 
-// Config of a Service. All of it is required.
+// Config configures a Service. All fields are required.
 type Config struct {
 	Node      string
-	Root      string // of the disk directories
-	Namespace string // Remora's own
-	Pod       string // the plugin's
+	Root      string // the data directory, which holds the disk directories
+	Namespace string // the namespace in which Remora is installed
+	Pod       string // name of the plugin's pod
 	Address   string // HOST:PORT at which the controller fetches the report
 	API       API
 	Pods      Pods
 	Disks     Disks
-	// Read reads any object, by its path.
+	// Read reads the object at an API path.
 	Read func(ctx context.Context, path string, into any) (found bool, err error)
-	// Key reads a volume's key. For its owner, a new volume gets one.
+	// Key returns a volume's key. If owner is true and the volume is new, Key generates one.
 	Key func(ctx context.Context, v v1alpha1.Volume, owner bool) ([]byte, error)
-	// EnsureKey sees that the API server has it, if need be from memory; kube.ErrNotFound.
+	// EnsureKey makes sure that the API server has the volume's key, restoring it from the node's
+	// cache if needed. It returns kube.ErrNotFound if the key is lost.
 	EnsureKey func(context.Context, v1alpha1.Volume) error
 	FreeSpace func() (free, keepFree int64)
 	Event     func(kube.Event)
 	Logger    *slog.Logger
 }
 
-// stateDir is below the root. No namespace has such a name.
+// stateDir holds the Service's files below Config.Root. It is not a valid namespace name, so it
+// cannot collide with a tenant's directory.
 const stateDir = ".node"
 
-// Service is safe for concurrent use.
+// Service manages the replicated volumes of one node. It is safe for concurrent use.
 type Service struct {
 	cfg    Config
 	ledger *ledger.Ledger
 	ca     *identity.CA
 	probe  diskProbe
-	// Wake who assigns, sweeps and publishes.
+	// These channels wake the assign, sweep and publish loops.
 	reassign, resweep, republish chan struct{}
-	prepared                     map[Dir]int64 // given to the keeper, for so many bytes; by who assigns
+	// prepared holds the volume bytes for which each directory was handed to the keeper. Only
+	// assign uses it.
+	prepared map[Dir]int64
 
 	mu       sync.Mutex
-	changed  chan struct{} // closed and replaced when any view may have
+	changed  chan struct{} // closed and replaced whenever a view may have changed
 	contacts map[string]health.Contact
 	keeper   keeperState
 	kept     map[string][]string // names of the volumes that keepers serve, by tenant
-	missing  map[string]bool     // members here whose directory is not
-	reserved map[Dir]time.Time   // when a pod had or wanted it last
+	missing  map[string]bool     // keys of the replicas that are missing from this node's disk
+	reserved map[Dir]time.Time   // when a pod last used or reserved the directory
 	reports  map[*Handler]report
-	requests []request // of the controller, to sidecars
+	requests []request // pending requests from the controller to sidecars
 }
 
-// Open reads what an earlier plugin left.
+// Open creates a Service, and loads the state that a previous plugin process saved.
 func Open(cfg Config) (*Service, error) {
 	s := &Service{cfg: cfg, changed: make(chan struct{}), contacts: map[string]health.Contact{},
 		reassign: make(chan struct{}, 1), resweep: make(chan struct{}, 1), republish: make(chan struct{}, 1),
@@ -151,10 +162,10 @@ func (s *Service) path(names ...string) string {
 	return filepath.Join(append([]string{s.cfg.Root, stateDir}, names...)...)
 }
 
-// Ledger has the node's Volumes.
+// Ledger returns the node's records of its Volumes.
 func (s *Service) Ledger() *ledger.Ledger { return s.ledger }
 
-// Reassign says that a pod has come or gone.
+// Reassign triggers a new assignment of directories, for example after a pod was added or removed.
 func (s *Service) Reassign() { wake(s.reassign) }
 
 func wake(c chan struct{}) {
@@ -164,9 +175,11 @@ func wake(c chan struct{}) {
 	}
 }
 
-// Run works until ctx ends. Pods that an earlier plugin left must be known by then.
+// Run runs the Service until ctx is canceled. The caller must first recover the pods of a previous
+// plugin process.
 func (s *Service) Run(ctx context.Context) error {
-	s.assign() // before a keeper hears that it has nothing
+	// Assign before serving, so that a keeper never receives an empty view by mistake.
+	s.assign()
 	all, ctx := errgroup.WithContext(ctx)
 	repeat := func(what string, woken chan struct{}, every time.Duration, step func(context.Context) error) {
 		all.Go(func() error {
@@ -198,7 +211,8 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 func (s *Service) watchVolumes(ctx context.Context) error {
-	skip := func(err error) error { // one object that cannot be mended must not hide the others
+	// One object that cannot be repaired must not stop the watch for the others.
+	skip := func(err error) error {
 		if errors.Is(err, kube.ErrRefused) {
 			s.cfg.Logger.Error("the API server rejected a request to refresh a Volume; skipping it", "err", err)
 			return nil

@@ -17,14 +17,15 @@ import (
 
 const sweepEvery = 20 * time.Second
 
-// sweep sees to objects that are gone, and deletes what the controller has condemned.
+// sweep handles Volume objects that have disappeared, and deletes the replicas whose deletion the
+// controller has approved.
 func (s *Service) sweep(ctx context.Context) error {
 	purged, err := s.resolveGone(ctx, func(*v1alpha1.VolumeObject) bool { return true })
 	return errors.Join(err, s.deleteCondemned(ctx, purged))
 }
 
-// Revive makes a volume's object again if that went without anybody wanting it, so that no empty volume takes
-// its name.
+// Revive recreates a Volume object that disappeared without a tombstone, so that an empty volume
+// cannot take its name.
 func (s *Service) Revive(ctx context.Context, namespace, name string) error {
 	if r, known := s.ledger.Find(namespace, name); !known || !volume.Protected(r.Object) && !r.Gone {
 		return nil
@@ -36,7 +37,8 @@ func (s *Service) Revive(ctx context.Context, namespace, name string) error {
 	return err
 }
 
-// settleGone finds out why objects are gone, and returns those whose data is to go.
+// resolveGone looks for a tombstone for each missing object that match selects, and recreates the
+// objects that have none. It returns the volumes whose data must be purged.
 func (s *Service) resolveGone(ctx context.Context, match func(*v1alpha1.VolumeObject) bool) (purged []*v1alpha1.VolumeObject, _ error) {
 	gone := slices.DeleteFunc(s.ledger.All(), func(r ledger.Record) bool { return !r.Gone || !match(r.Object) })
 	if len(gone) == 0 {
@@ -49,13 +51,13 @@ func (s *Service) resolveGone(ctx context.Context, match func(*v1alpha1.VolumeOb
 	var tombstones []volume.Tombstone
 	var errs []error
 	for i := range all {
-		if t, err := volume.ParseTombstone(&all[i]); err == nil { // the controller tells of others
+		if t, err := volume.ParseTombstone(&all[i]); err == nil { // the controller reports unparsable tombstones
 			tombstones = append(tombstones, t)
 		}
 	}
 	for _, r := range gone {
 		i := slices.IndexFunc(tombstones, func(t volume.Tombstone) bool {
-			// A restored etcd may have the record of a deletion that was undone.
+			// A restored etcd may contain the tombstone of a deletion that was later undone.
 			return t.Of(r.Object) && (t.Volume.UID == r.Object.UID || !volume.Behind(t.Volume, r.Object))
 		})
 		if i < 0 {
@@ -72,8 +74,9 @@ func (s *Service) resolveGone(ctx context.Context, match func(*v1alpha1.VolumeOb
 	return purged, errors.Join(errs...)
 }
 
-// revive makes an object from its record: by itself in the namespace that it was of, in a later one of that
-// name on an administrator's word.
+// revive recreates a Volume object from its record. This is automatic in the volume's original
+// namespace. In a recreated namespace of the same name, an administrator must request it with an
+// annotation.
 func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 	o := volume.Revived(r.Object)
 	namespace, err := s.cfg.API.Namespace(ctx, o.Namespace)
@@ -114,7 +117,8 @@ func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 	return s.ledger.Refresh(ctx, o.Namespace, o.Name)
 }
 
-// deleteCondemned deletes the directories that hold nothing else: the replicas in one share its journal.
+// deleteCondemned deletes each directory that holds only replicas approved for deletion. Replicas
+// are not deleted individually, because those in one directory share its journal.
 func (s *Service) deleteCondemned(ctx context.Context, purged []*v1alpha1.VolumeObject) error {
 	condemned, needed := map[Dir][]string{}, map[Dir]bool{}
 	records := s.ledger.All()
@@ -154,7 +158,7 @@ func (s *Service) deleteCondemned(ctx context.Context, purged []*v1alpha1.Volume
 	return errors.Join(errs...)
 }
 
-// forget takes deleted replicas out of what is known of a volume.
+// forget removes deleted replicas from a volume's object, or drops the record of a purged volume.
 func (s *Service) forget(ctx context.Context, r ledger.Record, deleted map[Dir]bool, purged bool) error {
 	here := slices.Collect(maps.Values(s.replicasHere(r.Object)))
 	left := slices.DeleteFunc(slices.Clone(here), func(name string) bool { return deleted[Dir{r.Object.Namespace, name}] })

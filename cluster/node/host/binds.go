@@ -34,7 +34,8 @@ func DetachStaleBinds(dir, source string) (detached int, err error) {
 		switch err := unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); {
 		case err == nil:
 			detached++
-		case !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT): // the kubelet was faster
+		// EINVAL and ENOENT mean that the kubelet has already removed the mount.
+		case !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT):
 			errs = append(errs, fmt.Errorf("unmount %s: %w", m.Mountpoint, err))
 		}
 	}

@@ -8,9 +8,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// classicAttr is mount_setattr(2) for kernels before 5.12, by mount(2). That changes mounts of a namespace only, and a tree that was just
-// cloned is in none. Nobody may see the tree before it has its flags: so it gets them in a namespace that one thread has for a moment, and the
-// descriptor then stands for a clone of it, which has them too.
+// classicAttr emulates mount_setattr(2) with mount(2) for kernels before 5.12. mount(2) only
+// changes mounts that are attached to a namespace, and a newly cloned tree is not. The tree must
+// not be visible before it has its flags, so classicAttr attaches it in a temporary private
+// namespace, sets the flags, and replaces the descriptor with a clone of the result.
 func classicAttr(mount int, flags Flags) error {
 	err := remount(mount, flags)
 	if !errors.Is(err, unix.EINVAL) {
@@ -35,13 +36,15 @@ func classicAttr(mount int, flags Flags) error {
 
 const noSymFollow = 0x2000 // ST_NOSYMFOLLOW of linux/statfs.h
 
-// remount adds flags to those that the mount has; mount(2) would take away what it is not told. EINVAL if the mount is in no namespace.
+// remount adds flags to a mount. It repeats the existing flags, which mount(2) would otherwise
+// clear. It fails with EINVAL if the mount is not attached to a namespace.
 func remount(mount int, flags Flags) error {
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(mount, &fs); err != nil {
 		return fmt.Errorf("read the mount flags: %w", err)
 	}
-	const same = unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC // the numbers of statfs(2) and mount_setattr(2), too
+	// These flags have the same values in mount(2), statfs(2) and mount_setattr(2).
+	const same = unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
 	all := uintptr(flags) | uintptr(fs.Flags)&same
 	if fs.Flags&noSymFollow != 0 {
 		all |= unix.MS_NOSYMFOLLOW
@@ -52,14 +55,15 @@ func remount(mount int, flags Flags) error {
 	return nil
 }
 
-// aside runs do on a thread that has a mount namespace of its own: unmounts reach it, and nothing that is mounted there is seen elsewhere.
-// Thread and namespace end with it.
+// inPrivateNamespace runs do on a thread with its own mount namespace. Unmounts propagate into the
+// namespace, but its mounts are invisible elsewhere. The thread and the namespace are destroyed
+// afterwards.
 func inPrivateNamespace(do func() error) error {
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // and no unlocking: so the thread ends
+		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 		if unix.Gettid() == unix.Getpid() {
-			// /proc/self shows the namespace of the first thread, which never ends.
+			// Avoid the main thread: it never exits, and /proc/self shows its namespace.
 			done <- inPrivateNamespace(do)
 			runtime.UnlockOSThread()
 			return
@@ -77,14 +81,14 @@ func inPrivateNamespace(do func() error) error {
 	return <-done
 }
 
-// oldest is the oldest kernel that volumes of pods work on (docs/requirements.md). openat2(2) came with 5.6, the last of the calls that
-// nothing else here can do.
+// minKernel is the oldest supported kernel (docs/requirements.md). The newest system call without a
+// fallback is openat2(2), added in 5.6.
 const minKernel = "5.10"
 
-// ErrOldKernel is in the chain of every error that comes from a kernel which is too old.
+// ErrOldKernel is wrapped by every error that is caused by a kernel that is too old.
 var ErrOldKernel error = unix.ENOSYS
 
-// Kernel tells whether this one has what nothing else can do.
+// Kernel returns an error if the running kernel lacks a required system call.
 func Kernel() error {
 	root, err := Root("/")
 	if err != nil {
@@ -98,12 +102,12 @@ func Kernel() error {
 	return d.Close()
 }
 
-// missing explains the error of a system call that the kernel does not have.
+// explainENOSYS adds the running and required kernel versions to an ENOSYS error.
 func explainENOSYS(err error) error {
 	if !errors.Is(err, unix.ENOSYS) {
 		return err
 	}
 	var name unix.Utsname
-	_ = unix.Uname(&name) // nothing to fail
+	_ = unix.Uname(&name) // uname(2) cannot fail here
 	return fmt.Errorf("%w: the node's kernel is %s, and volumes need Linux %s or newer", err, unix.ByteSliceToString(name.Release[:]), minKernel)
 }

@@ -13,7 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// without names system calls that this test binary shall not have, as on an older kernel.
+// without is an environment variable that lists the system calls to disable, to simulate an older
+// kernel.
 const without = "HOST_TEST_WITHOUT"
 
 func TestMain(m *testing.M) {
@@ -25,9 +26,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// take makes system calls fail with ENOSYS in all threads of this process.
+// disableSyscalls makes system calls fail with ENOSYS in all threads of this process.
 func disableSyscalls(calls []string) error {
-	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // the call's number
+	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // load the system call number
 	for _, c := range calls {
 		n, err := strconv.Atoi(c)
 		if err != nil {
@@ -48,7 +49,8 @@ func disableSyscalls(calls []string) error {
 	return nil
 }
 
-// again runs tests of this package in a process without these calls.
+// runWithout runs tests of this package in a child process in which the given system calls are
+// disabled.
 func runWithout(t *testing.T, run string, calls ...int) string {
 	t.Helper()
 	var list []string
@@ -62,14 +64,15 @@ func runWithout(t *testing.T, run string, calls ...int) string {
 	return string(out)
 }
 
-// TestBefore512: without mount_setattr(2) mounts get the same flags.
+// TestBefore512 checks that mounts get the same flags on kernels without mount_setattr(2).
 func TestBefore512(t *testing.T) {
 	needRoot(t)
 	out := runWithout(t, "^(TestShow|TestFlags)$", unix.SYS_MOUNT_SETATTR)
 	require.Equal(t, 2, strings.Count(out, "--- PASS"), out)
 }
 
-// TestRefusesOldKernel: what nothing else can do is refused with the version that has it.
+// TestRefusesOldKernel checks that a missing system call produces an error that names the required
+// kernel version.
 func TestRefusesOldKernel(t *testing.T) {
 	needRoot(t)
 	if os.Getenv(without) != "" {
@@ -82,8 +85,9 @@ func TestRefusesOldKernel(t *testing.T) {
 	runWithout(t, "^TestRefusesOldKernel$", unix.SYS_OPENAT2)
 }
 
-// TestFlags: a mount has its flags, and those of what it is a bind of, before it is there: its copies in other places, which are made in that
-// moment and keep what it had then, have them too.
+// TestFlags checks that a mount has its own flags and those of its bind source before it is
+// attached. Propagated mounts keep the flags from the time of attachment, so they must have them
+// too.
 func TestFlags(t *testing.T) {
 	needRoot(t)
 	d, path := root(t)
@@ -116,7 +120,7 @@ func TestFlags(t *testing.T) {
 		} {
 			var fs unix.Statfs_t
 			require.NoError(t, unix.Statfs(filepath.Join(place, name), &fs))
-			require.Equal(t, want, fs.Flags&^0x20, "%s/%s", place, name) // ST_VALID
+			require.Equal(t, want, fs.Flags&^0x20, "%s/%s", place, name) // 0x20 is ST_VALID
 		}
 		require.DirExists(t, filepath.Join(place, "mounts/a"))
 	}

@@ -1,6 +1,7 @@
-// Package host is what the node plugin does to the node's file systems: directories below a trusted root, binds, small read-only trees,
-// limits by project. It promises that no symbolic link, ".." or magic link in a path takes it anywhere else, that it never looks at a mount
-// that it did not make, and that it changes nothing on the way to an error. It knows nothing of pods or volumes.
+// Package host performs the node plugin's file system operations: directories below a trusted root,
+// bind mounts, small read-only trees, and project quotas. It never follows a symbolic link, ".." or
+// magic link out of a directory, never accesses a mount that it did not create, and leaves nothing
+// changed when it fails. It knows nothing about pods or volumes.
 package host
 
 import (
@@ -18,13 +19,14 @@ import (
 // Dir is an open directory.
 type Dir struct {
 	*os.File
-	path string // for messages
+	path string // used in error messages
 }
 
-// resolve is how every path below a Dir is walked (openat2(2)).
+// resolve holds the openat2(2) flags for resolving every path below a Dir.
 const resolve = unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_MAGICLINKS
 
-// Root opens a directory that the administrator named. Links in its own path are the administrator's choice.
+// Root opens a directory that the administrator configured. Symbolic links in that path are trusted
+// and followed.
 func Root(path string) (*Dir, error) {
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -37,10 +39,11 @@ func newDir(fd int, path string) *Dir { return &Dir{os.NewFile(uintptr(fd), path
 
 func (d *Dir) fd() int { return int(d.Fd()) }
 
-// Path is what the directory was opened as.
+// Path returns the path by which the directory was opened.
 func (d *Dir) Path() string { return d.path }
 
-// Open opens the directory rel below d. It fails with ELOOP at a link, with EXDEV at a way out.
+// Open opens the directory rel below d. It fails with ELOOP at a symbolic link, and with EXDEV if
+// rel escapes d.
 func (d *Dir) Open(rel string) (*Dir, error) { return d.open(rel, unix.O_PATH) }
 
 func (d *Dir) open(rel string, flags uint64) (*Dir, error) {
@@ -53,7 +56,7 @@ func (d *Dir) open(rel string, flags uint64) (*Dir, error) {
 	return newDir(fd, path), nil
 }
 
-// Make makes the directory name in d and opens it. ErrExist if it is there.
+// Make creates the directory name in d and opens it. It returns os.ErrExist if the name exists.
 func (d *Dir) Make(name string, mode uint32, uid, gid int) (*Dir, error) {
 	if err := checkName(name); err != nil {
 		return nil, err
@@ -64,7 +67,8 @@ func (d *Dir) Make(name string, mode uint32, uid, gid int) (*Dir, error) {
 	}
 	made, err := d.open(name, unix.O_RDONLY)
 	if err == nil {
-		if err = errors.Join(unix.Fchown(made.fd(), uid, gid), unix.Fchmod(made.fd(), mode)); err == nil { // umask
+		// Set the mode again, because mkdirat applies the umask.
+		if err = errors.Join(unix.Fchown(made.fd(), uid, gid), unix.Fchmod(made.fd(), mode)); err == nil {
 			return made, nil
 		}
 		made.Close()
@@ -72,7 +76,8 @@ func (d *Dir) Make(name string, mode uint32, uid, gid int) (*Dir, error) {
 	return nil, errors.Join(fmt.Errorf("create %s: %w", path, err), unix.Unlinkat(d.fd(), name, unix.AT_REMOVEDIR))
 }
 
-// Ensure opens the directory name in d, and makes it if it is not there. One that is there is left as it is.
+// Ensure opens the directory name in d, and creates it if needed. An existing directory keeps its
+// owner and mode.
 func (d *Dir) Ensure(name string, mode uint32, uid, gid int) (*Dir, error) {
 	made, err := d.Make(name, mode, uid, gid)
 	if errors.Is(err, os.ErrExist) {
@@ -81,7 +86,7 @@ func (d *Dir) Ensure(name string, mode uint32, uid, gid int) (*Dir, error) {
 	return made, err
 }
 
-// Remove removes the empty directory name. One that is not there is removed already.
+// Remove removes the empty directory name. A missing directory is not an error.
 func (d *Dir) Remove(name string) error {
 	if err := checkName(name); err != nil {
 		return err
@@ -93,7 +98,7 @@ func (d *Dir) Remove(name string) error {
 	return nil
 }
 
-// Names lists a directory below d; none if there is no such directory.
+// Names lists the directory rel below d. A missing directory has no names.
 func (d *Dir) Names(rel string) ([]string, error) {
 	r, err := d.open(rel, unix.O_RDONLY)
 	if errors.Is(err, os.ErrNotExist) {
@@ -106,8 +111,8 @@ func (d *Dir) Names(rel string) ([]string, error) {
 	return r.Readdirnames(-1)
 }
 
-// RemoveAll removes what has this name in the directory, with everything below it; nothing is not an error. Links are removed, not
-// followed, whatever somebody does there meanwhile.
+// RemoveAll removes name and everything below it. A missing name is not an error. Symbolic links
+// are never followed, even if the tree is modified concurrently.
 func (d *Dir) RemoveAll(name string) error {
 	if err := checkName(name); err != nil {
 		return err
@@ -120,8 +125,9 @@ func (d *Dir) RemoveAll(name string) error {
 	return root.RemoveAll(name)
 }
 
-// Give makes uid the owner of the directory and of everything in it, if the directory has another. Links are given, not followed. The directory itself comes
-// last: what was interrupted is done again.
+// ChownAll makes uid the owner of the directory and everything in it, unless uid already owns the
+// directory. Symbolic links are not followed. The directory itself is changed last, so that the
+// next call redoes an interrupted one.
 func (d *Dir) ChownAll(uid int) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(d.fd(), &st); err != nil || int(st.Uid) == uid {
@@ -137,7 +143,7 @@ func (d *Dir) ChownAll(uid int) error {
 			err = root.Lchown(path, uid, uid)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil // removed meanwhile
+			return nil // the file was removed concurrently
 		}
 		return err
 	})
@@ -159,7 +165,7 @@ func (d *Dir) Sync() error {
 	return errors.Join(f.File.Sync(), f.Close())
 }
 
-// checkName refuses what is not one name.
+// checkName rejects anything but a single path element.
 func checkName(name string) error {
 	if name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") {
 		return fmt.Errorf("invalid directory name %q", name)

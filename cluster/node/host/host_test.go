@@ -74,8 +74,8 @@ func TestMakeAndEnsure(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(path, "a"))
 }
 
-// TestSwappedForALink: a name changes between a directory and a link to another tenant's while it is opened. The directory is opened or
-// nothing is, never what the link names.
+// TestSwappedForALink opens a name while it alternates between a directory and a symbolic link to
+// another tenant's directory. Open must never return the link's target.
 func TestSwappedForALink(t *testing.T) {
 	d, path := root(t)
 	outside := t.TempDir()
@@ -148,7 +148,8 @@ func TestShow(t *testing.T) {
 	require.FileExists(t, filepath.Join(path, "a/file"))
 }
 
-// TestLimit: this kernel may have no project quotas at all. Then nothing is changed, and the error says so.
+// TestLimit checks that a quota is enforced, or that Limit returns ErrNoQuota if the file system
+// has no project quotas.
 func TestLimit(t *testing.T) {
 	needRoot(t)
 	d, path := root(t)
@@ -174,7 +175,8 @@ func TestProjectID(t *testing.T) {
 	require.GreaterOrEqual(t, ProjectID(""), uint32(1<<30))
 }
 
-// TestSizes are those of the kernel's structures (gcc on linux/quota.h, linux/dqblk_xfs.h and linux/fs.h).
+// TestSizes compares struct layouts with the kernel's, as gcc computes them from linux/quota.h,
+// linux/dqblk_xfs.h and linux/fs.h.
 func TestSizes(t *testing.T) {
 	require.EqualValues(t, 72, unsafe.Sizeof(ifDqblk{}))
 	require.EqualValues(t, 112, unsafe.Sizeof(fsDiskQuota{}))

@@ -6,14 +6,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Kind is what a file system is, as far as data that must last cares.
+// Kind classifies a file system by its suitability for durable data.
 type Kind struct {
-	Name     string // empty: a disk of the machine, or one that is not known to be anything else
-	Volatile bool   // what is in it ends with the machine's, or a container's, run
-	Remote   bool   // other machines keep it
+	Name     string // empty for a local disk or an unrecognized file system
+	Volatile bool   // data is lost when the machine or container restarts
+	Remote   bool   // data is stored on other machines
 }
 
-// KindOf looks at the file system of a path.
+// KindOf classifies the file system that contains path.
 func KindOf(path string) (Kind, error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(path, &fs); err != nil {

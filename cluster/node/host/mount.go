@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Flags of a mount that a pod gets.
+// Flags are the attributes of a mount that is created for a pod.
 type Flags uint64
 
-// The flags.
+// The supported mount flags.
 const (
 	NoSUID   Flags = unix.MOUNT_ATTR_NOSUID
 	NoDev    Flags = unix.MOUNT_ATTR_NODEV
@@ -20,7 +20,7 @@ const (
 	ReadOnly Flags = unix.MOUNT_ATTR_RDONLY
 )
 
-// Bind shows src at dst. Both are open, so no name is looked up again.
+// Bind bind-mounts src at dst. Both are open directories, so no path is resolved again.
 func Bind(src, dst *Dir, flags Flags) error {
 	tree, err := unix.OpenTree(src.fd(), "", unix.AT_EMPTY_PATH|unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err != nil {
@@ -33,16 +33,17 @@ func Bind(src, dst *Dir, flags Flags) error {
 	return attach(tree, dst)
 }
 
-// Tree is one of the directories that Show shows.
+// Tree is a directory that MountTrees mounts.
 type Tree struct {
 	Name  string
 	Dir   *Dir
 	Flags Flags
-	// At are the names at which it is mounted, and then Name is a symbolic link to the first. None: at Name.
+	// At lists the names at which the tree is mounted, and Name is then a symbolic link to the
+	// first. If At is empty, the tree is mounted at Name.
 	At []string
 }
 
-// bindIn shows the tree in root.
+// bindIn bind-mounts the tree in root.
 func (t Tree) bindIn(root *Dir) error {
 	names := t.At
 	if len(names) == 0 {
@@ -64,8 +65,9 @@ func (t Tree) bindIn(root *Dir) error {
 	return nil
 }
 
-// Show mounts a small tmpfs at dst that has a directory for each tree, and nothing else, and binds the trees there. With the flags ReadOnly
-// nobody can change it then; without, root can. If it fails, nothing is mounted at dst.
+// MountTrees mounts a small tmpfs at dst, and bind-mounts each tree in it. With ReadOnly in flags
+// the tmpfs cannot be changed; otherwise only root can change it. On failure, nothing is mounted at
+// dst.
 func MountTrees(dst *Dir, trees []Tree, flags Flags) (err error) {
 	fs, err := tmpfs()
 	if err != nil {
@@ -90,8 +92,9 @@ func MountTrees(dst *Dir, trees []Tree, flags Flags) (err error) {
 	return setAttr(fs, flags|NoSUID|NoDev|NoExec)
 }
 
-// MountsDir mounts at dst a small tmpfs with these directories, in which nothing can be made: places for mounts. It is read-only before it is
-// there, so that its copies in other mount namespaces are, too.
+// MountsDir mounts at dst a small read-only tmpfs that contains the named directories as mount
+// points. The tmpfs is made read-only before it is attached, so that it is also read-only in the
+// mount namespaces that it propagates to.
 func MountsDir(dst *Dir, names []string) error {
 	fs, err := tmpfs()
 	if err != nil {
@@ -164,15 +167,15 @@ func attach(mount int, dst *Dir) error {
 	return nil
 }
 
-// Detach takes away every mount at path and below, without looking at them: one that nobody serves would wait for ever. It is not an
-// error if there is none.
+// Detach lazily unmounts everything at and below path. It never accesses the mounts, because an
+// unserved FUSE mount would block forever. It is not an error if nothing is mounted.
 func Detach(path string) error {
 	points, err := MountsBelow(path)
 	if err != nil {
 		return err
 	}
 	var errs []error
-	for i := len(points) - 1; i >= 0; i-- { // upper ones first
+	for i := len(points) - 1; i >= 0; i-- { // upper mounts first
 		err := unix.Unmount(points[i].Path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 		if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
 			errs = append(errs, fmt.Errorf("unmount %s: %w", points[i].Path, err))
@@ -181,13 +184,13 @@ func Detach(path string) error {
 	return errors.Join(errs...)
 }
 
-// Mount is a line of mountinfo.
+// Mount is an entry of /proc/self/mountinfo.
 type Mount struct {
 	Path string
 	Type string
 }
 
-// MountsBelow lists the mounts at path and below it, in the order in which they were made.
+// MountsBelow lists the mounts at and below path, oldest first.
 func MountsBelow(path string) ([]Mount, error) {
 	table, err := mountinfo.GetMounts(mountinfo.PrefixFilter(path))
 	if err != nil {

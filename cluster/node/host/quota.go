@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrNoQuota: the file system has no project quotas, or they are switched off.
+// ErrNoQuota means that the file system does not support project quotas, or that they are disabled.
 var ErrNoQuota = errors.New("the file system has no project quotas (mount it with prjquota)")
 
 // From linux/fs.h, linux/quota.h and linux/dqblk_xfs.h.
@@ -59,15 +59,16 @@ type fsDiskQuota struct {
 	pad4                                               [8]byte
 }
 
-// ProjectID names a directory's project: above what people number by hand, and the same after every restart.
+// ProjectID derives a directory's quota project ID from its name. The ID is stable across restarts,
+// and far above the range that administrators assign by hand.
 func ProjectID(name string) uint32 {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name))
 	return 1<<30 | h.Sum32()&(1<<30-1)
 }
 
-// Limit bounds what the directory and everything in it may hold. Where the file system cannot, it is ErrNoQuota and the directory is as it
-// was.
+// Limit sets a project quota on a directory and everything in it. If the file system has no project
+// quotas, Limit returns ErrNoQuota and leaves the directory unchanged.
 func Limit(d *Dir, project uint32, bytes int64) error {
 	r, err := d.open(".", unix.O_RDONLY)
 	if err != nil {
@@ -91,7 +92,7 @@ func Limit(d *Dir, project uint32, bytes int64) error {
 	return nil
 }
 
-// setLimit asks ext4's way and then XFS's.
+// setLimit tries the generic quota interface that ext4 uses, and then the XFS interface.
 func setLimit(d *Dir, project uint32, bytes int64) error {
 	generic := ifDqblk{bhardlimit: uint64((bytes + quotaBlock - 1) / quotaBlock), valid: qifBLimits}
 	err := quotactl(d.fd(), qSetQuota<<8|prjQuota, project, unsafe.Pointer(&generic))

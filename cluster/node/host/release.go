@@ -2,8 +2,8 @@ package host
 
 import "fmt"
 
-// ReleaseBefore says whether a kernel release such as "6.1.0-18-amd64" is older than major.minor. One that
-// cannot be read is not.
+// ReleaseBefore reports whether a kernel release such as "6.1.0-18-amd64" is older than
+// major.minor. It returns false if the release cannot be parsed.
 func ReleaseBefore(release string, major, minor int) bool {
 	var x, y int
 	if _, err := fmt.Sscanf(release, "%d.%d", &x, &y); err != nil {

@@ -8,7 +8,8 @@ import (
 
 var selinuxfs = regexp.MustCompile(`(?m)^nodev\s+selinuxfs$`)
 
-// SELinux tells whether it is switched on in this kernel, be it enforcing or not: only then there is its file system.
+// SELinux reports whether SELinux is enabled, in enforcing or permissive mode. The kernel lists
+// selinuxfs only in that case.
 func SELinux() (bool, error) {
 	b, err := os.ReadFile("/proc/filesystems")
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LetIn lets a group enter, list and sync the directory.
+// GrantGroup lets a group enter, list and sync the directory.
 func (d *Dir) GrantGroup(gid int) error {
 	f, err := d.open(".", unix.O_RDONLY)
 	if err != nil {
@@ -15,13 +15,13 @@ func (d *Dir) GrantGroup(gid int) error {
 	return errors.Join(f.Chown(-1, gid), f.Chmod(0o750), f.Close())
 }
 
-// OwnedBy tells whether the directory is a user's.
+// OwnedBy reports whether uid owns the directory.
 func (d *Dir) OwnedBy(uid int) bool {
 	var st unix.Stat_t
 	return unix.Fstat(d.fd(), &st) == nil && int(st.Uid) == uid
 }
 
-// Locked tells whether a process has a lock of fcntl(2) on a file below the directory.
+// Locked reports whether any process holds an fcntl(2) lock on the file rel below the directory.
 func (d *Dir) Locked(rel string) bool {
 	fd, err := unix.Openat2(d.fd(), rel, &unix.OpenHow{Flags: unix.O_RDONLY | unix.O_NONBLOCK | unix.O_CLOEXEC, Resolve: resolve})
 	if err != nil {

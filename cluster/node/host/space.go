@@ -6,13 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Space is what a file system says of itself.
+// Space is the size and free space of a file system.
 type Space struct {
-	Total, Free int64 // bytes; Free is for users other than root
+	Total, Free int64 // in bytes; Free excludes space reserved for root
 	device      uint64
 }
 
-// SpaceOf looks at the file system of a path.
+// SpaceOf returns the Space of the file system that contains path.
 func SpaceOf(path string) (Space, error) {
 	var fs unix.Statfs_t
 	var st unix.Stat_t
@@ -25,8 +25,9 @@ func SpaceOf(path string) (Space, error) {
 	return Space{Total: int64(fs.Blocks) * fs.Bsize, Free: int64(fs.Bavail) * fs.Bsize, device: st.Dev}, nil
 }
 
-// Shares tells whether what fills the one fills the other. Subvolumes of btrfs and an overlay have a device number of their own, and the
-// size and the free space of what they are on; between the two looks somebody may have written.
+// Shares reports whether two file systems draw on the same space. Btrfs subvolumes and overlays
+// have their own device numbers, but report the size and free space of the underlying file system.
+// The comparison tolerates writes between the two measurements.
 func (s Space) Shares(o Space) bool {
 	return s.device == o.device || s.Total == o.Total && max(s.Free-o.Free, o.Free-s.Free) <= s.Total/1000
 }

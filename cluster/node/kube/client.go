@@ -1,5 +1,6 @@
-// Package kube is the node plugin's view of the API server: the few objects that it reads and those that it writes (Volumes, Secrets
-// with keys, its entry in the address book, events). Plain JSON over client-go's transport, without caches.
+// Package kube is the node plugin's API server client. It reads a few kinds of objects, and writes
+// Volumes, key Secrets, the node's contact ConfigMap and events. It sends plain JSON over
+// client-go's transport, and has no caches.
 package kube
 
 import (
@@ -24,27 +25,29 @@ import (
 // callTimeout bounds one request.
 const callTimeout = 10 * time.Second
 
-// maxAnswer bounds what the API server may send; a list has all Volumes of a node.
+// maxAnswer limits the size of a response. It must allow a list of all Volumes of a node.
 const maxAnswer = 32 << 20
 
-// ErrNotFound: there is no such object.
+// ErrNotFound means that the object does not exist.
 var ErrNotFound = volume.ErrNotFound
 
-// ErrRefused: the API server answered, and changed nothing. ErrNotFound and ErrConflict are refusals, too.
+// ErrRefused means that the API server rejected the request and changed nothing. Errors that match
+// ErrNotFound or ErrConflict also match ErrRefused.
 var ErrRefused = errors.New("refused")
 
-// ErrConflict: the object is there already, or has changed since it was read.
+// ErrConflict means that the object already exists, or has changed since it was read.
 var ErrConflict = volume.ErrConflict
 
 var errBadRequest = errors.New("bad request")
 
-// Client asks the API server. It is safe for concurrent use.
+// Client sends requests to the API server. It is safe for concurrent use.
 type Client struct {
 	http *http.Client
 	base *url.URL
 }
 
-// New connects with a kubeconfig file, or, where its path is empty, as a pod does. Nothing is sent yet.
+// New creates a Client from a kubeconfig file, or from the in-cluster configuration if the path is
+// empty. It sends no request.
 func New(kubeconfig, userAgent string) (*Client, error) {
 	cfg, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
@@ -62,7 +65,7 @@ func New(kubeconfig, userAgent string) (*Client, error) {
 	return &Client{http: hc, base: base}, nil
 }
 
-// do sends in, if any, and reads the answer into out.
+// do sends a request with the JSON body in, if not nil, and decodes the response into out.
 func (c *Client) do(ctx context.Context, method, path string, in, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

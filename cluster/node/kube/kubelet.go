@@ -9,12 +9,13 @@ import (
 	"net/http"
 )
 
-// kubeletPort is where a kubelet listens, unless it was told otherwise.
+// kubeletPort is the kubelet's default port.
 const kubeletPort = "10250"
 
-// EvictionHard asks the kubelet at address (IP, or IP:PORT) when it evicts pods, by signal. Its certificate must be one that the API server's
-// authority signed, for the client's credentials go there; and the client needs the right to get nodes/configz, which kubelets
-// know since Kubernetes 1.33.
+// EvictionHard returns the hard eviction thresholds, by signal, of the kubelet at address (IP or
+// IP:PORT). The kubelet's certificate must be signed by the API server's CA, because the request
+// carries the client's credentials. The client needs permission to get nodes/configz, which
+// kubelets support since Kubernetes 1.33.
 func (c *Client) EvictionHard(ctx context.Context, address string) (map[string]string, error) {
 	if net.ParseIP(address) != nil {
 		address = net.JoinHostPort(address, kubeletPort)
@@ -24,7 +25,8 @@ func (c *Client) EvictionHard(ctx context.Context, address string) (map[string]s
 		return nil, fmt.Errorf("kubelet: %w", err)
 	}
 	direct := *c.http
-	direct.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse } // the credentials go nowhere else
+	// Do not follow redirects, so that the credentials are never sent elsewhere.
+	direct.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	res, err := direct.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("kubelet: %w", err)

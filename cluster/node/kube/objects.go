@@ -19,19 +19,19 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// Pod reads a pod. ErrNotFound.
+// Pod returns a pod, or ErrNotFound.
 func (c *Client) Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
 	var p corev1.Pod
 	return &p, c.do(ctx, http.MethodGet, "/api/v1/namespaces/"+namespace+"/pods/"+name, nil, &p)
 }
 
-// Namespace reads a namespace. ErrNotFound.
+// Namespace returns a namespace, or ErrNotFound.
 func (c *Client) Namespace(ctx context.Context, name string) (*corev1.Namespace, error) {
 	var n corev1.Namespace
 	return &n, c.do(ctx, http.MethodGet, "/api/v1/namespaces/"+name, nil, &n)
 }
 
-// Class reads a VolumeClass. ErrNotFound.
+// Class returns a VolumeClass, or ErrNotFound.
 func (c *Client) Class(ctx context.Context, name string) (*v1alpha1.VolumeClass, error) {
 	var v v1alpha1.VolumeClass
 	return &v, c.do(ctx, http.MethodGet, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+name, nil, &v)
@@ -41,13 +41,13 @@ func volumes(namespace string) string {
 	return "/apis/" + v1alpha1.APIVersion + "/namespaces/" + namespace + "/" + v1alpha1.VolumeResource
 }
 
-// Volume reads a Volume. ErrNotFound.
+// Volume returns a Volume, or ErrNotFound.
 func (c *Client) Volume(ctx context.Context, namespace, name string) (*v1alpha1.VolumeObject, error) {
 	var v v1alpha1.VolumeObject
 	return &v, c.do(ctx, http.MethodGet, volumes(namespace)+"/"+name, nil, &v)
 }
 
-// LabelledVolumes are those of all namespaces that have the label, whatever its value.
+// LabelledVolumes lists the Volumes in all namespaces that have the label, with any value.
 func (c *Client) LabelledVolumes(ctx context.Context, label string) ([]v1alpha1.VolumeObject, error) {
 	var list struct {
 		Items []v1alpha1.VolumeObject `json:"items"`
@@ -55,17 +55,18 @@ func (c *Client) LabelledVolumes(ctx context.Context, label string) ([]v1alpha1.
 	return list.Items, c.do(ctx, http.MethodGet, "/apis/"+v1alpha1.APIVersion+"/"+v1alpha1.VolumeResource+"?labelSelector="+url.QueryEscape(label), nil, &list)
 }
 
-// CreateVolume makes a Volume. ErrConflict if there is one of that name.
+// CreateVolume creates a Volume. It returns ErrConflict if the Volume already exists.
 func (c *Client) CreateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
 	return c.writeVolume(ctx, http.MethodPost, volumes(v.Namespace), v)
 }
 
-// UpdateVolume changes a Volume if it is what was read. ErrConflict if it is not.
+// UpdateVolume updates a Volume. It returns ErrConflict if the Volume has changed since it was
+// read.
 func (c *Client) UpdateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
 	return c.writeVolume(ctx, http.MethodPut, volumes(v.Namespace)+"/"+v.Name, v)
 }
 
-// writeVolume is strict: an older definition would drop new fields without a word.
+// writeVolume uses strict field validation, because an outdated CRD would silently drop new fields.
 func (c *Client) writeVolume(ctx context.Context, method, path string, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
 	var now v1alpha1.VolumeObject
 	err := c.do(ctx, method, path+"?fieldValidation="+metav1.FieldValidationStrict, v, &now)
@@ -75,7 +76,7 @@ func (c *Client) writeVolume(ctx context.Context, method, path string, v *v1alph
 	return &now, err
 }
 
-// Read reads what is at a path; found is false where nothing is. It is what spec.Owners asks.
+// Read decodes the object at an API path, and reports whether it exists. It implements spec.Reader.
 func (c *Client) Read(ctx context.Context, path string, into any) (found bool, err error) {
 	err = c.do(ctx, http.MethodGet, path, nil, into)
 	if errors.Is(err, ErrNotFound) {
@@ -84,18 +85,18 @@ func (c *Client) Read(ctx context.Context, path string, into any) (found bool, e
 	return err == nil, err
 }
 
-// Keys keeps the keys of volumes as Secrets of one namespace that tenants cannot read.
+// Keys stores the encryption keys of volumes as Secrets in a namespace that tenants cannot read.
 type Keys struct {
 	Client    *Client
 	Namespace string
-	Fallback  string // namespace with copies of them that outlive the installation; may be empty
+	Fallback  string // optional namespace with backup keys that survive an uninstall
 }
 
 const keyField = "key"
 
 func (k Keys) path() string { return "/api/v1/namespaces/" + k.Namespace + "/secrets" }
 
-// Key reads the key of a volume. ErrNotFound.
+// Key returns the key of a volume, or ErrNotFound.
 func (k Keys) Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error) {
 	var s corev1.Secret
 	err := k.Client.do(ctx, http.MethodGet, k.path()+"/"+volume.KeySecret(v.UID), nil, &s)
@@ -115,7 +116,7 @@ func (k Keys) Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error) {
 	return key, nil
 }
 
-// ParseKey reads a key as FormatKey writes it. How long one must be is the sidecar's to know.
+// ParseKey decodes a key that FormatKey encoded. The sidecar validates the key's length.
 func ParseKey(text []byte) ([]byte, error) {
 	key, err := hex.DecodeString(strings.TrimSpace(string(text)))
 	if err != nil || len(key) == 0 {
@@ -124,10 +125,11 @@ func ParseKey(text []byte) ([]byte, error) {
 	return key, nil
 }
 
-// FormatKey writes a key as it is kept.
+// FormatKey encodes a key for storage.
 func FormatKey(key []byte) []byte { return []byte(hex.EncodeToString(key) + "\n") }
 
-// Make keeps a new volume's key and returns it; if another was faster, it returns that one.
+// Make stores the key of a new volume and returns it. If the volume already has a key, Make returns
+// the existing key.
 func (k Keys) Make(ctx context.Context, v v1alpha1.Volume, key []byte) ([]byte, error) {
 	immutable := true
 	s := corev1.Secret{
@@ -145,15 +147,15 @@ func (k Keys) Make(ctx context.Context, v v1alpha1.Volume, key []byte) ([]byte, 
 	return k.Key(ctx, v)
 }
 
-// Event is something that happened to a pod, or to a Volume.
+// Event is a Kubernetes event about a pod or a Volume.
 type Event struct {
 	Namespace, Pod, UID string
-	Volume              bool // Pod is the name of a Volume
+	Volume              bool // if true, Pod holds the name of a Volume
 	Warning             bool
 	Reason, Message     string
 }
 
-// maxMessage is what the API server takes.
+// maxMessage is the longest event message that the API server accepts.
 const maxMessage = 1024
 
 // Record writes an event.

@@ -31,9 +31,10 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// right is what RBAC calls a request; empty: everybody may, to find out what is served.
+// permission returns the RBAC permission that a request needs, or "" for API discovery, which needs
+// none.
 func permission(method, path string) string {
-	if path == "/configz" { // a kubelet's
+	if path == "/configz" { // a request to the kubelet
 		return "get nodes/configz"
 	}
 	parts := strings.Split(strings.Trim(path, "/"), "/")
@@ -51,13 +52,14 @@ func permission(method, path string) string {
 	switch {
 	case verb == "get" && len(parts) == 1:
 		verb = "list"
-	case len(parts) == 3: // of any kind
+	case len(parts) == 3: // a subresource, which the roles grant for all kinds
 		return verb + " */" + parts[2] + ".*"
 	}
 	return verb + " " + parts[0] + group
 }
 
-// answer is an API server's: there is everything, and a ReplicaSet belongs to a Deployment, or to what its own name says.
+// response fakes an API server in which every object exists. An object's controller is a
+// Deployment, except for the ReplicaSet rollout-1.
 func response(path string) any {
 	yes, last := true, path[strings.LastIndex(path, "/")+1:]
 	if strings.Count(path, "/") < 4 {
@@ -70,7 +72,7 @@ func response(path string) any {
 	return map[string]any{"metadata": metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{up}}}
 }
 
-// climb finds out whose volumes pods of every kind of controller take.
+// resolveOwners looks up the volume slot for a pod of every kind of controller.
 func resolveOwners(ctx context.Context, c *kube.Client) error {
 	owners, yes := spec.Owners{API: c}, true
 	for _, ref := range []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "web-5d8f"}, {APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "rollout-1"},
@@ -89,13 +91,13 @@ func resolveOwners(ctx context.Context, c *kube.Client) error {
 	return nil
 }
 
-// given are the rights of all roles of a name in a manifest.
+// granted returns the permissions of all roles with the given name in a manifest.
 func granted(t *testing.T, file, name string) []string {
 	text, err := os.ReadFile(filepath.Join("../../../manifests", file))
 	require.NoError(t, err)
 	all := map[string]bool{}
 	for documents := yaml.NewYAMLOrJSONDecoder(bytes.NewReader(text), 4096); ; {
-		var role rbacv1.ClusterRole // a Role has the same rules
+		var role rbacv1.ClusterRole // a Role decodes into the same fields
 		err := documents.Decode(&role)
 		if errors.Is(err, io.EOF) {
 			return slices.Sorted(maps.Keys(all))
@@ -119,7 +121,8 @@ func granted(t *testing.T, file, name string) []string {
 	}
 }
 
-// TestRights: the manifests give the node plugin, privileged sidecars and the webhook the rights that they use, all of them and no others.
+// TestRBACMatchesRequests checks that the manifests give the node plugin, privileged sidecars and
+// the webhook exactly the permissions that they use.
 func TestRBACMatchesRequests(t *testing.T) {
 	var mu sync.Mutex
 	asked := map[string]bool{}
@@ -145,7 +148,8 @@ func TestRBACMatchesRequests(t *testing.T) {
 	c, err := kube.New(config, "test")
 	require.NoError(t, err)
 
-	// The webhook asks the same of owners, and by way of controller-runtime what is here.
+	// The webhook makes the same owner lookups, and the requests listed here through
+	// controller-runtime.
 	require.NoError(t, resolveOwners(t.Context(), c))
 	webhook := append(slices.Collect(maps.Keys(asked)), "get pods", "get persistentvolumeclaims", "create events.events.k8s.io", "patch events.events.k8s.io")
 	for _, verb := range []string{"get", "list", "watch"} {
@@ -183,7 +187,8 @@ func TestRBACMatchesRequests(t *testing.T) {
 	require.Error(t, err, "the server has no keys")
 	require.Equal(t, slices.Sorted(maps.Keys(asked)), granted(t, "base/rbac-node.yaml", "remora-node"))
 
-	// A privileged sidecar asks no kubelet, has no peers, and has its keys on the node. Classes are everybody's to read.
+	// A privileged sidecar never queries the kubelet, has no peers, and stores its keys on the
+	// node. All users can already read VolumeClasses.
 	for _, not := range []string{"get nodes/configz", "get secrets", "create secrets", "get volumeclasses.remora.dev",
 		"watch volumes.remora.dev", "list configmaps", "watch configmaps", "create configmaps", "update configmaps"} {
 		require.Contains(t, asked, not)

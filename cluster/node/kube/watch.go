@@ -16,17 +16,18 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// Watcher takes what a watch brings. An error ends the watch.
+// Watcher holds the callbacks of a watch. An error from a callback ends the watch.
 type Watcher[T any] struct {
 	Listed  func(all []T) error
 	Changed func(object *T, removed bool) error
 }
 
-// watchSeconds is after how long the API server ends a watch.
+// watchSeconds is the server-side timeout of a watch.
 const watchSeconds = 600
 
-// watch lists, and then tells of changes until the connection ends. A watch is never resumed: after etcd was
-// restored, the API server would wait in silence for a version that is still to come.
+// watch lists objects, and then reports changes until the connection closes. A watch is never
+// resumed, because after an etcd restore the API server would silently wait for a resource version
+// that lies in the future.
 func watch[T any](ctx context.Context, c *Client, path, selector string, w Watcher[T]) error {
 	query := url.Values{"labelSelector": {selector}}
 	var list struct {
@@ -71,26 +72,26 @@ func watch[T any](ctx context.Context, c *Client, path, selector string, w Watch
 	}
 }
 
-// WatchVolumes watches those with a label, until the connection ends.
+// WatchVolumes watches the Volumes that have a label, until the connection closes.
 func (c *Client) WatchVolumes(ctx context.Context, label string, w Watcher[v1alpha1.VolumeObject]) error {
 	return watch(ctx, c, "/apis/"+v1alpha1.APIVersion+"/"+v1alpha1.VolumeResource, label, w)
 }
 
 func configMaps(namespace string) string { return "/api/v1/namespaces/" + namespace + "/configmaps" }
 
-// WatchConfigMaps watches those with a label, until the connection ends.
+// WatchConfigMaps watches the ConfigMaps that have a label, until the connection closes.
 func (c *Client) WatchConfigMaps(ctx context.Context, namespace, label string, w Watcher[corev1.ConfigMap]) error {
 	return watch(ctx, c, configMaps(namespace), label, w)
 }
 
-// ConfigMaps lists those with a label.
+// ConfigMaps lists the ConfigMaps that have a label.
 func (c *Client) ConfigMaps(ctx context.Context, namespace, label string) ([]corev1.ConfigMap, error) {
 	var list corev1.ConfigMapList
 	err := c.do(ctx, http.MethodGet, configMaps(namespace)+"?labelSelector="+url.QueryEscape(label), nil, &list)
 	return list.Items, err
 }
 
-// PutConfigMap makes one, or replaces it whatever it was.
+// PutConfigMap creates a ConfigMap, or replaces it unconditionally.
 func (c *Client) PutConfigMap(ctx context.Context, m *corev1.ConfigMap) error {
 	err := c.do(ctx, http.MethodPut, configMaps(m.Namespace)+"/"+m.Name, m, nil)
 	if errors.Is(err, ErrNotFound) {

@@ -11,18 +11,19 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// maxGarbage bounds how large a sidecar can make an object.
+// maxGarbage limits the number of removed replicas in an object, so that a sidecar cannot grow the
+// object without bound.
 const maxGarbage = 64
 
-// Grant counts the epochs that the object has given a pod at once. Where it does not fit the object, all
-// count as used.
+// Grant tracks a range of epochs that the Volume object has reserved for a pod. If the Grant does
+// not match the object's owner and epoch, the whole range counts as used.
 type Grant struct {
-	Pod  string `json:"pod"`  // UID
-	Used uint64 `json:"used"` // the newest that a sidecar has got
-	Last uint64 `json:"last"` // the object's epoch
+	Pod  string `json:"pod"`  // the pod's UID
+	Used uint64 `json:"used"` // the highest epoch issued to a sidecar
+	Last uint64 `json:"last"` // the end of the range, which is the object's epoch
 }
 
-// unused is how many epochs can be given without the API server.
+// unused returns how many epochs can be issued without the API server.
 func (r Record) unused() uint64 {
 	if s := &r.Object.Status; r.Grant.Pod != s.OwnerUID || r.Grant.Last != s.Epoch {
 		return 0
@@ -30,8 +31,9 @@ func (r Record) unused() uint64 {
 	return r.Grant.Last - r.Grant.Used
 }
 
-// Volume is the volume as a process sees it. Its owner sees the newest epoch that was used, and a generation
-// that rises with that: so to take the next is a compare-and-swap like any other.
+// Volume returns the volume as a process sees it. The owner sees the highest used epoch, and a
+// generation that increases with that epoch, so that taking the next epoch is an ordinary
+// compare-and-swap.
 func (r Record) Volume(owner bool) v1alpha1.Volume {
 	v := r.Object.DeepCopy().Volume()
 	if owner {
@@ -42,7 +44,7 @@ func (r Record) Volume(owner bool) v1alpha1.Volume {
 	return v
 }
 
-// Granted takes an object that this node has just written with a new grant for its owner.
+// Granted records an object that this node has just written with a new grant for its owner.
 func (l *Ledger) Granted(ctx context.Context, o *v1alpha1.VolumeObject) error {
 	if err := l.Observe(ctx, o); err != nil {
 		return err
@@ -53,7 +55,9 @@ func (l *Ledger) Granted(ctx context.Context, o *v1alpha1.VolumeObject) error {
 
 func (l *Ledger) grant(o *v1alpha1.VolumeObject, used uint64) {
 	err := l.UpdateRecord(o, func(r *Record) error {
-		if r.Grant.Last <= used { // else the object was a backup's, and these may have been given
+		// Otherwise the object came from an etcd backup, and these epochs may already have been
+		// issued.
+		if r.Grant.Last <= used {
 			r.Grant = Grant{Pod: o.Status.OwnerUID, Used: used, Last: o.Status.Epoch}
 		}
 		return nil
@@ -64,8 +68,9 @@ func (l *Ledger) grant(o *v1alpha1.VolumeObject, used uint64) {
 	}
 }
 
-// Update is the compare-and-swap of a process that has read r. The API server is not asked for an epoch of
-// the grant. authority.ErrConflict, authority.ErrRefused.
+// Update performs a compare-and-swap for a process that has read r. Taking an epoch from the grant
+// does not contact the API server. Update returns authority.ErrConflict if r is stale, and
+// authority.ErrRefused if the change is not permitted.
 func (l *Ledger) Update(ctx context.Context, r Record, now v1alpha1.Volume, by volume.Server) (v1alpha1.Volume, error) {
 	was, stored := r.Volume(by.Owner), r.Volume(false)
 	conflict := fmt.Errorf("%w: %s", authority.ErrConflict, was.Name)
@@ -81,7 +86,8 @@ func (l *Ledger) Update(ctx context.Context, r Record, now v1alpha1.Volume, by v
 	next := now.Clone()
 	next.Generation, next.Epoch, next.Incarnation = stored.Generation, stored.Epoch, stored.Incarnation
 	if now.Epoch > was.Epoch && !l.use(r, now.Epoch) {
-		// None is left, or the disk takes no note of it: then the epoch is one of a new grant.
+		// The grant is exhausted, or its use cannot be saved to disk. Take the epoch from a new
+		// grant.
 		volume.AdvanceEpoch(&now, max(now.Epoch, stored.Epoch+1)-now.Epoch)
 		volume.AdvanceEpoch(&next, now.Epoch+volume.Grant-1-next.Epoch)
 	}
@@ -105,7 +111,7 @@ func (l *Ledger) Update(ctx context.Context, r Record, now v1alpha1.Volume, by v
 	return r.Volume(by.Owner), nil
 }
 
-// use counts an epoch of the grant as given, durably; false if it cannot be.
+// use durably marks an epoch of the grant as issued, and reports whether it succeeded.
 func (l *Ledger) use(read Record, epoch uint64) bool {
 	return nil == l.UpdateRecord(read.Object, func(r *Record) error {
 		if r.Object == nil || r.Grant != read.Grant || r.unused() == 0 || epoch > r.Grant.Last {

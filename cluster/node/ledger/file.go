@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 )
 
-// WriteFile replaces a file with JSON. A power cut leaves the old one or the new one; after the call, the new
-// one.
+// WriteFile atomically and durably replaces a file with the JSON encoding of content. A power
+// failure during the call leaves either the old or the new file.
 func WriteFile(path string, content any) error {
 	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -27,7 +27,7 @@ func WriteFile(path string, content any) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// ReadFile reads it.
+// ReadFile decodes a file that WriteFile wrote.
 func ReadFile(path string, into any) error {
 	text, err := os.ReadFile(path)
 	if err != nil {

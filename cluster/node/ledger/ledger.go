@@ -1,8 +1,15 @@
-// Package ledger is what a node knows of the Volumes that concern it, in memory and on its disk.
+// Package ledger keeps a record of each Volume that concerns a node, in memory and on the node's
+// disk. An epoch numbers one run of a volume's owner, and a grant is a range of epochs that the
+// Volume object has reserved for a pod.
 //
-// It promises that its answers need no API server; that they never go back, also when etcd does: such an
-// object is mended from here; and that no epoch is given twice. It does not decide who serves a volume, nor
-// when data goes.
+// The ledger guarantees that:
+//
+//   - known Volumes can be read without the API server;
+//   - a record never moves backward, and an object that etcd rolls back is repaired from its
+//     record;
+//   - no epoch is issued twice.
+//
+// The ledger does not decide which process serves a volume, or when data is deleted.
 package ledger
 
 import (
@@ -21,39 +28,40 @@ import (
 	"github.com/remora-storage/remora/cluster/node/kube"
 )
 
-// API has the Volume objects. Errors are those of package kube.
+// API reads and writes Volume objects. It returns the errors of package kube.
 type API interface {
 	Volume(ctx context.Context, namespace, name string) (*v1alpha1.VolumeObject, error)
 	UpdateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error)
 }
 
-// Config of a ledger. All of it is required.
+// Config configures a Ledger. All fields are required.
 type Config struct {
 	Node    string
 	Dir     string
 	API     API
-	Changed func() // must not block, nor call the ledger
+	Changed func() // called after each change; must not block or call the Ledger
 	Logger  *slog.Logger
 }
 
-// Record is what is known of one volume.
+// Record is what the node knows about one volume.
 type Record struct {
-	Object *v1alpha1.VolumeObject `json:"object"`         // is never changed in place
-	Disk   string                 `json:"disk,omitempty"` // chosen for a replica that a keeper is to make
+	Object *v1alpha1.VolumeObject `json:"object"`         // never modified in place
+	Disk   string                 `json:"disk,omitempty"` // directory chosen for a replica that a keeper will create
 	Grant  Grant                  `json:"grant,omitzero"`
-	// Gone: the API server has no such object any more. Retired: and a person wanted that (Deleted), or
-	// another volume has its name.
+	// Gone means that the object no longer exists in the API server. Retired means that, in
+	// addition, it was deleted on purpose (Deleted) or another volume has taken its name.
 	Gone    bool `json:"gone,omitempty"`
 	Retired bool `json:"retired,omitempty"`
 	Deleted bool `json:"deleted,omitempty"`
-	Purged  bool `json:"purged,omitempty"` // and it cannot be brought back any more
+	// Purged means that the deleted volume can no longer be recovered.
+	Purged bool `json:"purged,omitempty"`
 }
 
-// Ledger is safe for concurrent use.
+// Ledger holds the records of one node. It is safe for concurrent use.
 type Ledger struct {
 	cfg Config
 
-	mu      sync.Mutex // held over the sync of a record
+	mu      sync.Mutex // held while a record is synced to disk
 	records map[key]Record
 }
 
@@ -61,7 +69,8 @@ type key struct{ namespace, id string }
 
 func keyOf(o *v1alpha1.VolumeObject) key { return key{o.Namespace, o.ID()} }
 
-// Open reads the records. One that cannot be read is left out: the API server has the rest.
+// Open loads the records from disk. It skips unreadable records, which are rebuilt from the API
+// server.
 func Open(cfg Config) (*Ledger, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, err
@@ -79,7 +88,7 @@ func Open(cfg Config) (*Ledger, error) {
 	return l, err
 }
 
-// All returns the records, by namespace and name.
+// All returns all records, sorted by namespace and name.
 func (l *Ledger) All() []Record {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,7 +98,7 @@ func (l *Ledger) All() []Record {
 	})
 }
 
-// Find returns the record of the volume that has a name now.
+// Find returns the record of the volume that currently has the given name.
 func (l *Ledger) Find(namespace, name string) (Record, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,7 +110,8 @@ func (l *Ledger) Find(namespace, name string) (Record, bool) {
 	return Record{}, false
 }
 
-// Read is Find, and asks the API server for what is not known; kube.ErrNotFound.
+// Read is like Find, but fetches an unknown volume from the API server. It returns kube.ErrNotFound
+// if the volume does not exist or does not concern this node.
 func (l *Ledger) Read(ctx context.Context, namespace, name string) (Record, error) {
 	if r, known := l.Find(namespace, name); known {
 		return r, nil
@@ -114,8 +124,8 @@ func (l *Ledger) Read(ctx context.Context, namespace, name string) (Record, erro
 	return r, err
 }
 
-// Note changes the record of a volume, durably; without an Object it is forgotten. With an error nothing has
-// changed.
+// UpdateRecord durably applies change to a volume's record. A record left without an Object is
+// deleted. If change fails, or a changed grant cannot be saved, the record is unchanged.
 func (l *Ledger) UpdateRecord(o *v1alpha1.VolumeObject, change func(*Record) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,7 +141,9 @@ func (l *Ledger) UpdateRecord(o *v1alpha1.VolumeObject, change func(*Record) err
 		return os.RemoveAll(file)
 	}
 	err := WriteFile(file, r)
-	if err != nil && r.Grant == l.records[k].Grant { // a full disk must not keep processes from hearing of changes
+	// Only grants must be durable. A full disk must not hide other changes from sidecars and
+	// keepers.
+	if err != nil && r.Grant == l.records[k].Grant {
 		l.cfg.Logger.Error("cannot save a volume record to disk; keeping it in memory only", "volume", o.Name, "err", err)
 		err = nil
 	}

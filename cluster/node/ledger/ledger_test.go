@@ -35,7 +35,7 @@ func (l *Ledger) record(t *testing.T) Record {
 	return r
 }
 
-// takeEpoch is the start of a sidecar.
+// takeEpoch takes the next epoch, as a starting sidecar does.
 func (l *Ledger) takeEpoch(t *testing.T, r Record) (v1alpha1.Volume, error) {
 	v := r.Volume(true)
 	volume.NextEpoch(&v, 0)
@@ -69,18 +69,18 @@ func TestNoEpochTwice(t *testing.T) {
 		switch random.IntN(8) {
 		case 0: // the plugin restarts
 			l = open(t, l.cfg.Dir, api)
-		case 1: // without its records
+		case 1: // the plugin restarts and has lost its records
 			l = open(t, t.TempDir(), api)
-		case 2: // another pod
+		case 2: // another pod claims the volume
 			require.NoError(t, l.Granted(t.Context(), api.Change(func(v *v1alpha1.Volume) {
 				v.OwnerUID = strconv.Itoa(step)
 				volume.AdvanceEpoch(v, volume.Grant)
 			})))
-		case 3: // etcd goes back
+		case 3: // etcd is restored from a backup
 			api.Object = backup
 			require.NoError(t, l.Observe(t.Context(), backup))
 			backup = api.Object
-		case 4: // the disk takes nothing
+		case 4: // writes to the disk fail
 			require.NoError(t, os.RemoveAll(l.cfg.Dir))
 		}
 		read := l.record(t)
@@ -111,7 +111,8 @@ func TestRolledBackVolumeIsRepaired(t *testing.T) {
 	require.Equal(t, 1, api.Writes, "a late watch event is not treated as an etcd restore")
 
 	api.Object = backup
-	for range 5 { // others have written before this node has looked
+	// Other clients update the restored object before this node sees it.
+	for range 5 {
 		api.Change(func(v *v1alpha1.Volume) { v.OwnerUID = "of-the-backup" })
 	}
 	l = open(t, l.cfg.Dir, api)

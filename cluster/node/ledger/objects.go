@@ -11,7 +11,7 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// Listed takes all objects that have the node's label.
+// Listed reconciles the ledger with a full list of the objects that have the node's label.
 func (l *Ledger) Listed(ctx context.Context, all []v1alpha1.VolumeObject) error {
 	listed := map[key]bool{}
 	var errs []error
@@ -27,7 +27,8 @@ func (l *Ledger) Listed(ctx context.Context, all []v1alpha1.VolumeObject) error 
 	return errors.Join(errs...)
 }
 
-// Observe takes an object as it was at some time. Where that contradicts the record, the API server is asked.
+// Observe records a possibly stale version of an object. If it contradicts the record, Observe
+// rereads the object from the API server.
 func (l *Ledger) Observe(ctx context.Context, o *v1alpha1.VolumeObject) error {
 	if r, known := l.Find(o.Namespace, o.Name); !known || r.Object.UID == o.UID && !r.Gone {
 		if newer, err := l.accept(o); newer == nil {
@@ -37,7 +38,7 @@ func (l *Ledger) Observe(ctx context.Context, o *v1alpha1.VolumeObject) error {
 	return l.Refresh(ctx, o.Namespace, o.Name)
 }
 
-// accept records an object, unless the record has a newer one, which it returns.
+// accept records an object, unless the record has a newer version, which accept returns instead.
 func (l *Ledger) accept(o *v1alpha1.VolumeObject) (newer *v1alpha1.VolumeObject, _ error) {
 	err := l.UpdateRecord(o, func(r *Record) error {
 		switch {
@@ -54,7 +55,8 @@ func (l *Ledger) accept(o *v1alpha1.VolumeObject) (newer *v1alpha1.VolumeObject,
 	return newer, err
 }
 
-// Refresh reads an object, and mends it if it has forgotten what this node has seen.
+// Refresh reads an object from the API server, and repairs it if it is older than the version that
+// this node has seen.
 func (l *Ledger) Refresh(ctx context.Context, namespace, name string) error {
 	for {
 		before, known := l.Find(namespace, name)
@@ -76,7 +78,7 @@ func (l *Ledger) Refresh(ctx context.Context, namespace, name string) error {
 			return err
 		}
 		if known && !volume.Behind(o, before.Object) {
-			return nil // it has changed since it was read
+			return nil // the record was updated concurrently, so the read was merely stale
 		}
 		volume.Restore(o, newer, time.Now())
 		if _, err = l.cfg.API.UpdateVolume(ctx, o); err == nil {
@@ -88,11 +90,12 @@ func (l *Ledger) Refresh(ctx context.Context, namespace, name string) error {
 	}
 }
 
-// vanished notes that an object is gone. Of one that the controller does not see to, nothing more is heard.
+// vanished records that an object no longer exists. The record of a volume that the controller does
+// not manage is dropped, because no tombstone will follow.
 func (l *Ledger) vanished(o *v1alpha1.VolumeObject, displaced bool) error {
 	return l.UpdateRecord(o, func(r *Record) error {
 		switch {
-		case r.Object == nil || r.Object.UID != o.UID: // it is back already
+		case r.Object == nil || r.Object.UID != o.UID: // the object has already been recreated
 		case volume.Protected(o) || new(o.Volume()).Several():
 			r.Gone, r.Retired = true, r.Retired || displaced
 		default:
@@ -102,7 +105,8 @@ func (l *Ledger) vanished(o *v1alpha1.VolumeObject, displaced bool) error {
 	})
 }
 
-// Modify changes an object by compare-and-swap, again from the start where the record was out of date.
+// Modify changes an object by compare-and-swap. After a conflict, it refreshes the record and
+// retries.
 func (l *Ledger) Modify(ctx context.Context, namespace, name string, change func(*v1alpha1.VolumeObject) error) error {
 	const tries = 10
 	for try := 1; ; try++ {
