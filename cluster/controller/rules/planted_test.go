@@ -19,7 +19,7 @@ func TestPlantedBugs(t *testing.T) {
 	for _, bug := range []struct{ name, test, file, old, new string }{
 		{"two servers of one directory", "TestADirectoryHasOneServer", "cluster/node/copies/assign.go", "!ofPods[dir]", "true"},
 		{"a force deletion on one failure signal", "TestFailoverNeedsTwoSignals", "cluster/controller/rules/nodes.go",
-			"silent >= min(longestSilence, p.LostAfter/2)", "silent >= 0"},
+			"silent >= min(minSilence, p.LostAfter/2)", "silent >= 0"},
 		{"a guard that can always be evicted", "TestGuardsAreEvictedOneAtATime", "cluster/controller/rules/guards.go", "len(p.Blocking(node)) == 0", "true"},
 		{"an epoch issued twice", "TestNoEpochTwice", "cluster/node/ledger/epochs.go", "r.Grant != read.Grant || ", ""},
 		{"two shutdown permits at once", "TestOneIsGivenLeaveAtATime", "sidecar/leave.go", "h.leaving.Load()", "false"},
