@@ -4,14 +4,14 @@ import (
 	"cmp"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume/report"
 )
 
 // HasMore tells whether one replica has more than another: a state, if the other one's was being replaced by
 // that of a peer that is lost; and the log that Raft would have led. What was acknowledged is in it, also if
 // this replica has not heard that it was.
-func HasMore(a, b *status.Hosted) bool {
-	if rebuilding := a.State == status.Rebuilding; rebuilding != (b.State == status.Rebuilding) {
+func HasMore(a, b *report.Hosted) bool {
+	if rebuilding := a.State == report.Rebuilding; rebuilding != (b.State == report.Rebuilding) {
 		return !rebuilding
 	}
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last)) > 0

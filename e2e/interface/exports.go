@@ -57,7 +57,7 @@ func (s *source) exportSpecs(p *pkg, f *ast.File, d *ast.GenDecl, l list) {
 		switch spec := spec.(type) {
 		case *ast.TypeSpec:
 			if spec.Name.IsExported() {
-				exportType(prefix+spec.Name.Name, spec.Type, l)
+				exportType(prefix+spec.Name.Name, s.resolveAlias(p, f, spec), l)
 			}
 		case *ast.ValueSpec:
 			for _, name := range spec.Names {
@@ -71,6 +71,24 @@ func (s *source) exportSpecs(p *pkg, f *ast.File, d *ast.GenDecl, l list) {
 			}
 		}
 	}
+}
+
+// resolveAlias returns the definition behind an alias of a struct or interface in this module, so
+// that moving a type does not hide its members. For any other type it returns spec.Type.
+func (s *source) resolveAlias(p *pkg, f *ast.File, spec *ast.TypeSpec) ast.Expr {
+	if !spec.Assign.IsValid() {
+		return spec.Type
+	}
+	if sel, ok := spec.Type.(*ast.SelectorExpr); ok {
+		if p, _ = s.imported(f, typeName(sel.X)); p == nil {
+			return spec.Type
+		}
+	}
+	switch target := p.types[baseName(spec.Type)].expr; target.(type) {
+	case *ast.StructType, *ast.InterfaceType:
+		return target
+	}
+	return spec.Type
 }
 
 func exportType(name string, t ast.Expr, l list) {

@@ -2,7 +2,11 @@
 // always present; sizes are integers in bytes.
 package status
 
-import "time"
+import (
+	"time"
+
+	"github.com/remora-storage/remora/volume/report"
+)
 
 // Volume states.
 const (
@@ -19,11 +23,20 @@ const (
 
 // Replica states.
 const (
-	InSync     = "InSync"
-	Syncing    = "Syncing"    // is behind, or lacks blocks
-	Rebuilding = "Rebuilding" // its metadata is being replaced by a peer's: it was damaged, or too far behind
-	Lost       = "Lost"       // its disk is gone for good
-	Missing    = "Missing"    // it was given up, and no other one is there yet
+	InSync     = report.InSync
+	Syncing    = report.Syncing
+	Rebuilding = report.Rebuilding
+	Lost       = report.Lost
+	Missing    = report.Missing
+)
+
+type (
+	// Hosted is the status of one replica, as reported by the process that serves it.
+	Hosted = report.Hosted
+	// CatchUp is the progress of a replica that is not in sync.
+	CatchUp = report.CatchUp
+	// Log is the progress of shipping a volume's log to the bucket.
+	Log = report.Log
 )
 
 // Replica roles.
@@ -50,27 +63,6 @@ type Pod struct {
 	Lacks []string `json:"lacks,omitempty"`
 }
 
-// Hosted is one replica as the process that serves it sees it.
-type Hosted struct {
-	Volume    string `json:"volume"` // the Volume object
-	ID        string `json:"id"`
-	Disk      string `json:"disk"`
-	Role      string `json:"role"`
-	State     string `json:"state"`          // one of the replica states
-	Leader    string `json:"leader"`         // ID of the group's leader; empty: none is known
-	Term      uint64 `json:"term"`           // of the leader
-	Applied   uint64 `json:"applied"`        // last log position in its state
-	Committed uint64 `json:"committed"`      // last log position that it knows to be on a majority
-	Last      uint64 `json:"last"`           // last log position that it has
-	LastTerm  uint64 `json:"lastTerm"`       // of the leader that wrote it: of two logs, the one with the higher one has more of what was acknowledged
-	Missing   uint64 `json:"missing"`        // bytes that are still to come
-	Kept      uint64 `json:"kept,omitempty"` // bytes of records that a witness keeps
-	Full      bool   `json:"full,omitempty"` // its disk has no space for further writes
-	Error     string `json:"error"`          // why it is not served; empty: it is
-
-	CatchUp *CatchUp `json:"catchUp,omitempty"` // while it is not in sync, and progress is known
-}
-
 // Volume is one volume of a pod, as its owner sees it.
 type Volume struct {
 	Name           string    `json:"name"`           // the pod's volume
@@ -93,16 +85,6 @@ type Volume struct {
 	Log *Log `json:"log,omitempty"`
 
 	Block *Block `json:"block,omitempty"` // of a block volume that is open
-}
-
-// Log is how far a volume's log is in the bucket.
-type Log struct {
-	Since  time.Time `json:"since,omitzero"` // from when there is no gap up to Until
-	Until  time.Time `json:"until,omitzero"` // the newest moment since the sidecar's start that can be restored
-	Queued uint64    `json:"queued"`         // bytes that wait for the bucket
-	Gap    string    `json:"gap"`            // why the moments of now will not be there; empty: they will
-	Gaps   uint64    `json:"gaps"`           // since the sidecar's start
-	Error  string    `json:"error"`          // of what is being tried again
 }
 
 // Outage is a time in which requests fail.

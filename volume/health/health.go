@@ -5,7 +5,7 @@ package health
 import (
 	"time"
 
-	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume/report"
 )
 
 // Every is how often a process reports at least, and Expiry for how long its word counts.
@@ -20,9 +20,9 @@ const (
 	Path = "/health"
 )
 
-// Replica is one as its server sees it. State is status.Missing where its directory is not on the node.
+// Replica is one as its server sees it. State is report.Missing where its directory is not on the node.
 type Replica struct {
-	status.Hosted
+	report.Hosted
 	Behind  uint64   `json:"behind,omitempty"` // positions of the log that it has not applied
 	Used    uint64   `json:"used,omitempty"`   // bytes of content; the owner's replica knows
 	Format  int      `json:"format,omitempty"` // the newest that its server reads
@@ -32,7 +32,7 @@ type Replica struct {
 	Usage Usage `json:"usage,omitzero"`
 }
 
-// Log is how far a volume's log is shipped: status.Log without its texts, which may have names.
+// Log is how far a volume's log is shipped: report.Log without its texts, which may have names.
 type Log struct {
 	Since   int64 `json:"since,omitempty"` // Unix time, in seconds
 	Until   int64 `json:"until,omitempty"`
