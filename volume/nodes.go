@@ -99,9 +99,9 @@ func Bound(v *v1alpha1.Volume) string {
 func CheckResize(v *v1alpha1.Volume) error {
 	switch {
 	case v.Phase != v1alpha1.VolumeReady || len(v.Members) == 0:
-		return errors.New("it has not been mounted yet: its number of copies is what its class says")
+		return errors.New("the volume has not been mounted yet, so its class still determines the number of replicas")
 	case v.MajorityLost() || v.Survivor != "":
-		return fmt.Errorf("it has lost the majority of its disks (%s): see to that first", Describe(v))
+		return fmt.Errorf("the volume has lost a majority of its replicas (%s): recover it first", Describe(v))
 	}
 	return nil
 }
@@ -129,13 +129,13 @@ func Shrink(v *v1alpha1.Volume, n int, inSync func(replica string) bool) error {
 		case good:
 			nodes = append(nodes, m.Node)
 		case m.Node == v.OwnerNode && !m.Lost:
-			return fmt.Errorf("the replica on %s, where its pod is, is no voter in sync yet (%s)", m.Node, m.Role)
+			return fmt.Errorf("the replica on the pod's node %s is not yet an in-sync voter (%s)", m.Node, m.Role)
 		default:
 			behind = append(behind, m.Node)
 		}
 	}
 	if len(nodes) < n {
-		return fmt.Errorf("only %d replicas are voters in sync (not: %s)", len(nodes), strings.Join(behind, ", "))
+		return fmt.Errorf("only %d replicas are in-sync voters (not in sync: %s)", len(nodes), strings.Join(behind, ", "))
 	}
 	v.Replicas, v.Nodes, v.Grouped = n, nodes[:n], true
 	for _, m := range slices.Clone(v.Members) {

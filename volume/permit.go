@@ -36,7 +36,7 @@ func Permit(was, now v1alpha1.Volume, by Server) error {
 	allowed.Members = now.Members
 	if was.Phase == v1alpha1.VolumePending && now.Phase == v1alpha1.VolumeBootstrapping {
 		if len(now.Members) != was.Voters() {
-			return fmt.Errorf("a new Volume begins with %d replicas, not %d", was.Voters(), len(now.Members))
+			return fmt.Errorf("a new Volume must bootstrap with %d replicas, not %d", was.Voters(), len(now.Members))
 		}
 		allowed.Phase = now.Phase
 	}
@@ -50,7 +50,7 @@ func Permit(was, now v1alpha1.Volume, by Server) error {
 		permitOwner(&allowed, &was, &now, by)
 	}
 	if !Equal(allowed, now) {
-		return fmt.Errorf("a sidecar may not change Volume %s like that", was.Name)
+		return fmt.Errorf("update of Volume %s changes fields that a sidecar may not change", was.Name)
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func permitMembers(was, now *v1alpha1.Volume, by Server) error {
 	announced := was.Several() && now.ConfIndex > was.ConfIndex
 	for _, m := range was.Members {
 		if now.Member(m.Replica) == nil && !announced && (m.Node != by.Node || m.Votes()) {
-			return fmt.Errorf("replica %s leaves by the group's log alone", m.Replica)
+			return fmt.Errorf("replica %s can only be removed by a Raft membership change", m.Replica)
 		}
 	}
 	for i, m := range now.Members {
@@ -101,7 +101,7 @@ func permitMembers(was, now *v1alpha1.Volume, by Server) error {
 		if before := was.Member(m.Replica); before != nil {
 			allowed = *before
 		} else if !WantedOn(was, by.Node) || !begins && !was.Several() {
-			return fmt.Errorf("no new replica is wanted on node %s", by.Node)
+			return fmt.Errorf("no new replica is assigned to node %s", by.Node)
 		}
 		switch own := allowed.Node == by.Node && was.Several(); {
 		case begins:
@@ -117,7 +117,7 @@ func permitMembers(was, now *v1alpha1.Volume, by Server) error {
 			allowed.Pod, allowed.Address = m.Pod, m.Address
 		}
 		if m != allowed || i >= maxMembers || now.Member(m.Replica) != &now.Members[i] || !replicaID.MatchString(m.Replica) {
-			return fmt.Errorf("replica %q in %s of node %s, as %s: this process has %s of node %s",
+			return fmt.Errorf("update of replica %q (directory %s, node %s, role %s) is not permitted for the process that serves %s on node %s",
 				m.Replica, m.Disk, m.Node, m.Role, by.Disk, by.Node)
 		}
 	}

@@ -28,10 +28,10 @@ const tombstoneKey = "tombstone"
 // ParseTombstone reads one.
 func ParseTombstone(m *corev1.ConfigMap) (t Tombstone, err error) {
 	if err = json.Unmarshal([]byte(m.Data[tombstoneKey]), &t); err == nil && t.Volume == nil {
-		err = errors.New("it names no volume")
+		err = errors.New("the volume field is missing")
 	}
 	if err != nil {
-		return t, fmt.Errorf("record %s/%s: %w", m.Namespace, m.Name, err)
+		return t, fmt.Errorf("parse tombstone %s/%s: %w", m.Namespace, m.Name, err)
 	}
 	return t, nil
 }

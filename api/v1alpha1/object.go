@@ -24,13 +24,13 @@ type VolumeObject struct {
 
 // VolumeObjectSpec is what was asked for.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.witness) && self.witness ? has(self.replicas) && self.replicas == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]",message="replicas: allowed are 1, 3 and 5, since an even number survives no more losses than one less; a volume that was made with a witness has 2"
-// +kubebuilder:validation:XValidation:rule="(has(self.witness) && self.witness) == (has(oldSelf.witness) && oldSelf.witness)",message="a witness comes and goes with the volume alone: make a volume of another class, and copy the files"
+// +kubebuilder:validation:XValidation:rule="has(self.witness) && self.witness ? has(self.replicas) && self.replicas == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]",message="replicas: allowed are 1, 3 and 5, because an even number tolerates no more failures than the odd number below it; a volume that was created with a witness has 2"
+// +kubebuilder:validation:XValidation:rule="(has(self.witness) && self.witness) == (has(oldSelf.witness) && oldSelf.witness)",message="a witness cannot be added or removed after creation: create a volume of another class, and copy the files"
 type VolumeObjectSpec struct {
 	Class string `json:"class"`
 	// Size is in bytes.
 	// +kubebuilder:validation:Minimum=1
-	// +kubebuilder:validation:XValidation:rule="self >= oldSelf",message="a volume cannot shrink: make a smaller one, and copy the files"
+	// +kubebuilder:validation:XValidation:rule="self >= oldSelf",message="a volume cannot shrink: create a smaller volume, and copy the files"
 	Size int64 `json:"size"`
 	// Replicas is how many copies are wanted; it can be changed while the volume is in use. Without it, the
 	// volume keeps what it has.
@@ -56,12 +56,12 @@ func (o *VolumeObject) ID() string { return cmp.Or(o.Status.ID, string(o.UID)) }
 
 // VolumeObjectStatus is what is true of a volume whoever serves it. The fields are Volume's.
 //
-// +kubebuilder:validation:XValidation:rule="!has(oldSelf.phase) || oldSelf.phase != 'Ready' || has(self.phase) && self.phase in ['Ready', 'Deleted']",message="a volume that was Ready never begins again: empty disks would pass for its content"
-// +kubebuilder:validation:XValidation:rule="!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch",message="the epoch never goes back: it would be given twice"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.phase) || oldSelf.phase != 'Ready' || has(self.phase) && self.phase in ['Ready', 'Deleted']",message="a Ready volume cannot return to an earlier phase: empty replicas would be mistaken for its content"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch",message="the epoch cannot decrease: two owners would get the same epoch"
 type VolumeObjectStatus struct {
 	// ID is what replicas and the key know the volume by. It stays when the object is restored from a backup.
 	// +kubebuilder:validation:MaxLength=64
-	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="the id is the volume's for good"
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="the volume ID is immutable"
 	ID string `json:"id,omitempty"`
 
 	ClusterStatus `json:",inline"`

@@ -41,7 +41,7 @@ func fill(t *testing.T, v reflect.Value) {
 		case reflect.Struct:
 			fill(t, f)
 		default:
-			t.Fatalf("field %s is of kind %v: teach fill about it", v.Type().Field(i).Name, f.Kind())
+			t.Fatalf("field %s is of kind %v: extend populate", v.Type().Field(i).Name, f.Kind())
 		}
 	}
 }

@@ -87,14 +87,14 @@ func (v *Volume) Voters() int {
 // CheckWitness tells why the object may not follow another one: a witness goes with two copies, and comes and goes with the volume alone. was is of
 // generation 0 where there is none yet.
 func (v *Volume) CheckWitness(was *Volume) error {
-	const fix = "make a volume of another class, and copy the files"
+	const fix = "create a volume of another class, and copy the files"
 	switch {
 	case v.Witness != "" && v.Copies() != 2:
-		return fmt.Errorf("volume %s: %d copies and a witness: allowed with a witness: 2; %s", v.Name, v.Copies(), fix)
+		return fmt.Errorf("volume %s: %d replicas and a witness: a witness requires exactly 2 replicas; %s", v.Name, v.Copies(), fix)
 	case was.Generation > 0 && was.Witness == "" && v.Witness != "":
-		return fmt.Errorf("volume %s: it was made without a witness, and gets none; %s", v.Name, fix)
+		return fmt.Errorf("volume %s: cannot add a witness after creation; %s", v.Name, fix)
 	case was.Witness != "" && v.Witness == "":
-		return fmt.Errorf("volume %s: it was made with a witness, and keeps it; %s", v.Name, fix)
+		return fmt.Errorf("volume %s: cannot remove the witness after creation; %s", v.Name, fix)
 	}
 	return nil
 }

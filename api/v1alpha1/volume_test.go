@@ -19,7 +19,7 @@ func TestMajorityLost(t *testing.T) {
 		{"one of three", []Member{member(RoleVoter, false), member(RoleLeaving, true), member(RoleVoter, false)}, false},
 		{"two of three", []Member{member(RoleVoter, false), member(RoleLeaving, true), member(RoleLeaving, true)}, true},
 		{"a learner does not count", []Member{member(RoleVoter, false), member(RoleLeaving, true), member(RoleLeaving, true), member(RoleLearner, false)}, true},
-		{"one that leaves and lives counts", []Member{member(RoleVoter, false), member(RoleLeaving, false), member(RoleVoter, true)}, false},
+		{"a leaving member with an intact disk counts", []Member{member(RoleVoter, false), member(RoleLeaving, false), member(RoleVoter, true)}, false},
 	} {
 		v := Volume{Members: c.members}
 		require.Equal(t, c.lost, v.MajorityLost(), c.what)
@@ -47,7 +47,7 @@ func TestWitnessIsNoCopy(t *testing.T) {
 	v.GiveUp("2")
 	require.Equal(t, 1, v.Have())
 	require.False(t, v.MajorityLost())
-	require.False(t, v.CanSpare("1"), "the witness has nothing of it")
+	require.False(t, v.CanSpare("1"), "the witness stores no content")
 	require.False(t, v.CanSpare("3"), "a majority would be lost")
 }
 
@@ -64,16 +64,16 @@ func TestCheckWitness(t *testing.T) {
 		{none, is(2, "c"), ""},
 		{none, is(3, ""), ""},
 		{none, is(0, ""), ""},
-		{none, is(3, "c"), "3 copies and a witness"},
-		{none, is(0, "c"), "1 copies and a witness"},
+		{none, is(3, "c"), "3 replicas and a witness"},
+		{none, is(0, "c"), "1 replicas and a witness"},
 		{is(2, "c"), is(2, "b"), ""},
-		{is(2, "c"), is(3, "c"), "allowed with a witness: 2"},
-		{is(2, "c"), is(1, "c"), "allowed with a witness: 2"},
-		{is(2, "c"), is(2, ""), "keeps it"},
-		{is(2, "c"), is(3, ""), "keeps it"},
-		{is(2, "c"), is(1, ""), "keeps it"},
-		{is(3, ""), is(2, "c"), "gets none"},
-		{is(1, ""), is(2, "c"), "gets none"},
+		{is(2, "c"), is(3, "c"), "requires exactly 2 replicas"},
+		{is(2, "c"), is(1, "c"), "requires exactly 2 replicas"},
+		{is(2, "c"), is(2, ""), "cannot remove"},
+		{is(2, "c"), is(3, ""), "cannot remove"},
+		{is(2, "c"), is(1, ""), "cannot remove"},
+		{is(3, ""), is(2, "c"), "cannot add"},
+		{is(1, ""), is(2, "c"), "cannot add"},
 		{is(1, ""), is(3, ""), ""},
 		{is(3, ""), is(1, ""), ""},
 	} {

@@ -25,7 +25,7 @@ type Snapshot struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
-	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="a Snapshot is taken once: make another"
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="the spec of a Snapshot is immutable: create another Snapshot"
 	Spec   v1alpha1.SnapshotSpec   `json:"spec"`
 	Status v1alpha1.SnapshotStatus `json:"status,omitempty"`
 }
