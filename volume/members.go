@@ -66,7 +66,7 @@ func leave(v *v1alpha1.Volume, node string, lost bool) {
 }
 
 // stay takes that back for a node that is wanted again.
-func stay(v *v1alpha1.Volume, node string) {
+func cancelLeave(v *v1alpha1.Volume, node string) {
 	for i := range v.Members {
 		m := &v.Members[i]
 		if m.Node == node && m.Role == v1alpha1.RoleLeaving && !m.Lost && m.Witness == (v.Witness == node) {

@@ -32,19 +32,19 @@ func Replace(v *v1alpha1.Volume, node, by string, lost bool) {
 	if v.Witness == node {
 		v.Witness = by
 	}
-	stay(v, by)
+	cancelLeave(v, by)
 }
 
 // BringTo wants a copy on the node where the volume's pod is about to run. Where there is none, the node
 // gives way that is missed least: one that is away, one that has no voter yet, or the one that the pod comes
 // from.
-func BringTo(v *v1alpha1.Volume, node string, away func(node string) bool) {
+func BringTo(v *v1alpha1.Volume, node string, unavailable func(node string) bool) {
 	from := v.OwnerNode
 	v.OwnerNode = node
-	leastMissed := func(except ...string) string {
+	evictionCandidate := func(except ...string) string {
 		nodes := slices.DeleteFunc(slices.Clone(v.Nodes), func(n string) bool { return slices.Contains(except, n) })
 		for _, spare := range []func(string) bool{
-			away,
+			unavailable,
 			func(n string) bool { return !hasVoter(v, n) },
 			func(n string) bool { return n == from },
 			func(n string) bool { return n != v.Witness },
@@ -60,14 +60,14 @@ func BringTo(v *v1alpha1.Volume, node string, away func(node string) bool) {
 	if len(v.Nodes) == 0 {
 		v.Nodes = []string{node}
 	} else if !slices.Contains(v.Nodes, node) {
-		Replace(v, leastMissed(), node, false)
+		Replace(v, evictionCandidate(), node, false)
 	}
-	if to := leastMissed(node); v.Witness == node && to != "" { // the witness and a copy change places
+	if to := evictionCandidate(node); v.Witness == node && to != "" { // the witness and a copy change places
 		leave(v, node, false)
 		leave(v, to, false)
 		v.Witness = to
-		stay(v, node)
-		stay(v, to)
+		cancelLeave(v, node)
+		cancelLeave(v, to)
 	}
 }
 
@@ -114,7 +114,7 @@ func Grow(v *v1alpha1.Volume, more []string) {
 	v.Nodes = append(Nodes(v), more...)
 	v.Replicas, v.Grouped = len(v.Nodes), true
 	for _, node := range more {
-		stay(v, node)
+		cancelLeave(v, node)
 	}
 }
 

@@ -21,11 +21,11 @@ func AdvanceEpoch(v *v1alpha1.Volume, n uint64) {
 
 // Claim gives the volume to a pod in a cluster. disk is the directory on its node that has its replica, or
 // shall.
-func Claim(v *v1alpha1.Volume, by Owner, disk string, away []string) {
+func Claim(v *v1alpha1.Volume, by Owner, disk string, unavailable []string) {
 	switch {
 	case !v.Several():
 	case v.Phase != v1alpha1.VolumePending:
-		BringTo(v, by.Node, func(node string) bool { return slices.Contains(away, node) })
+		BringTo(v, by.Node, func(node string) bool { return slices.Contains(unavailable, node) })
 	case v.OwnerNode != by.Node: // nothing has begun, and the owner has to join itself: it brings the key
 		v.Nodes, v.Members, v.Witness = nil, nil, ""
 	}

@@ -13,9 +13,9 @@ import (
 
 func TestBringTo(t *testing.T) {
 	for name, c := range map[string]struct {
-		witness, away string
-		moves         []string
-		nodes, voters string
+		witness, unavailable string
+		moves                []string
+		nodes, voters        string
 	}{
 		"to a node with a replica":        {"", "", []string{"n2"}, "n1 n2 n3", "n1 n2 n3"},
 		"the old node is replaced":        {"", "", []string{"n4"}, "n4 n2 n3", "n2 n3"},
@@ -28,7 +28,7 @@ func TestBringTo(t *testing.T) {
 		v := volumetest.Ready("db-0", "n1", "n2", "n3").Volume()
 		v.Witness, v.Members[2].Witness = c.witness, c.witness != ""
 		for _, node := range c.moves {
-			volume.BringTo(&v, node, func(n string) bool { return n == c.away })
+			volume.BringTo(&v, node, func(n string) bool { return n == c.unavailable })
 			require.NotEqual(t, node, v.Witness, name)
 		}
 		var staying []string
@@ -83,7 +83,7 @@ func TestPermit(t *testing.T) {
 	}
 }
 
-func TestAnnounceWritesOnlyNews(t *testing.T) {
+func TestAnnounceIgnoresStaleAndUnchangedMembership(t *testing.T) {
 	id := volumetest.Replica
 	v := volumetest.Ready("db-0", "n1", "n2", "n3").Volume()
 	require.False(t, volume.Announce(&v, 5, []string{id("n1"), id("n2"), id("n3")}, nil), "a new leader does not change the membership")
@@ -92,7 +92,7 @@ func TestAnnounceWritesOnlyNews(t *testing.T) {
 	require.Len(t, v.Members, 1)
 }
 
-func TestEpochsLeaveALostGrantOut(t *testing.T) {
+func TestNextEpochSkipsALostGrant(t *testing.T) {
 	v := v1alpha1.Volume{Epoch: 3, Incarnation: 3}
 	volume.NextEpoch(&v, 257)
 	require.Greater(t, v.Epoch, uint64(512))

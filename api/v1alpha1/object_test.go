@@ -11,7 +11,7 @@ import (
 // TestVolumeObjectCarriesEveryField fails when Volume gets a field that Kubernetes would lose.
 func TestVolumeObjectCarriesEveryField(t *testing.T) {
 	var v Volume
-	fill(t, reflect.ValueOf(&v).Elem())
+	populate(t, reflect.ValueOf(&v).Elem())
 	var o VolumeObject
 	o.Name, o.Namespace, o.UID = v.Name, v.Namespace, types.UID(v.UID)
 	o.Set(v)
@@ -19,7 +19,7 @@ func TestVolumeObjectCarriesEveryField(t *testing.T) {
 }
 
 // fill gives every field a value of its own.
-func fill(t *testing.T, v reflect.Value) {
+func populate(t *testing.T, v reflect.Value) {
 	for i := range v.NumField() {
 		f := v.Field(i)
 		switch f.Kind() {
@@ -34,12 +34,12 @@ func fill(t *testing.T, v reflect.Value) {
 		case reflect.Slice:
 			f.Set(reflect.MakeSlice(f.Type(), 1, 1))
 			if f.Type().Elem().Kind() == reflect.Struct {
-				fill(t, f.Index(0))
+				populate(t, f.Index(0))
 			} else {
 				f.Index(0).SetString(v.Type().Field(i).Name)
 			}
 		case reflect.Struct:
-			fill(t, f)
+			populate(t, f)
 		default:
 			t.Fatalf("field %s is of kind %v: extend populate", v.Type().Field(i).Name, f.Kind())
 		}

@@ -36,7 +36,7 @@ func TestCloneSharesNothing(t *testing.T) {
 	require.Equal(t, 1, v.Copies())
 }
 
-func TestWitnessIsNoCopy(t *testing.T) {
+func TestWitnessIsNotADataReplica(t *testing.T) {
 	v := Volume{Phase: VolumeReady, Replicas: 2, Witness: "c", Members: []Member{{Replica: "1", Role: RoleVoter}, {Replica: "2", Role: RoleVoter},
 		{Replica: "3", Role: RoleVoter, Witness: true}}}
 	require.Equal(t, 3, v.Voters())
@@ -87,7 +87,7 @@ func TestCheckWitness(t *testing.T) {
 }
 
 // TestWhoIsToLeaveIsNoOther: those who are to leave may have left already, and what was written since is with the one who stays.
-func TestWhoIsToLeaveIsNoOther(t *testing.T) {
+func TestLeavingMembersDoNotProvideRedundancy(t *testing.T) {
 	v := Volume{Phase: VolumeReady, Replicas: 1, Grouped: true, Members: []Member{{Replica: "1", Role: RoleVoter}, {Replica: "2", Role: RoleLeaving},
 		{Replica: "3", Role: RoleLeaving}, {Replica: "4", Role: RoleLearner, Filled: true}}}
 	require.False(t, v.CanSpare("1"))
