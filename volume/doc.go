@@ -1,13 +1,14 @@
-// Package volume has the transitions of a Volume: every way in which its nodes, members, phase and owner
-// change. They are functions without I/O or a clock, which dev mode, sidecars, the node plugin and the
-// controller apply inside a compare-and-swap.
+// Package volume defines the state transitions of a Volume: all changes to its nodes, members,
+// phase and owner. The transitions are functions without I/O or a clock. Dev mode, sidecars, the
+// node plugin and the controller apply them inside a compare-and-swap.
 //
-// The life of a volume of several copies:
+// The lifecycle of a replicated volume:
 //
-//  1. Its first pod makes it, Pending (Claim). It is given nodes (Place).
-//  2. Each node makes an empty replica (Join). The last one makes it Bootstrapping; the owner's first record,
-//     Ready.
-//  3. From then on the object only wishes (BringTo, Replace, Grow, Shrink). The group's leader changes the
-//     members in the log, and tells the object (Announce).
-//  4. An object that has forgotten what the log did is mended from what nodes remember (Restore).
+//  1. The first pod creates the volume in phase Pending (Claim), and nodes are assigned (Place).
+//  2. Each node creates an empty replica (Join). The last join moves the volume to Bootstrapping,
+//     and the owner's first record moves it to Ready.
+//  3. From then on, the object only expresses the desired membership (BringTo, Replace, Grow,
+//     Shrink). The Raft leader makes the change in the log and records it in the object (Announce).
+//  4. If the object falls behind the log, as after an etcd restore, it is repaired from the state
+//     that nodes have persisted (Restore).
 package volume

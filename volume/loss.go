@@ -7,9 +7,10 @@ import (
 	"github.com/remora-storage/remora/volume/report"
 )
 
-// HasMore tells whether one replica has more than another: a state, if the other one's was being replaced by
-// that of a peer that is lost; and the log that Raft would have led. What was acknowledged is in it, also if
-// this replica has not heard that it was.
+// HasMore reports whether replica a is a better survivor than replica b. A replica with usable
+// state beats one whose state transfer was interrupted. Otherwise the more up-to-date Raft log
+// wins: it contains all acknowledged writes, even if the replica has not learned that they were
+// committed.
 func HasMore(a, b *report.Hosted) bool {
 	if rebuilding := a.State == report.Rebuilding; rebuilding != (b.State == report.Rebuilding) {
 		return !rebuilding
@@ -17,9 +18,10 @@ func HasMore(a, b *report.Hosted) bool {
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last)) > 0
 }
 
-// AcceptLoss lets the volume go on with what one member has. What only the others had is gone.
+// AcceptLoss lets the volume continue from a single member. Writes that only other members stored
+// are lost.
 func AcceptLoss(v *v1alpha1.Volume, survivor v1alpha1.Member) {
 	survivor.Role, survivor.Filled = v1alpha1.RoleVoter, true
 	v.Members, v.Survivor = []v1alpha1.Member{survivor}, survivor.Replica
-	v.ConfIndex = 0 // its log may end before what was told last
+	v.ConfIndex = 0 // the survivor's log may end before the last announced index
 }

@@ -7,12 +7,13 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// HasMember tells whether a node has a member whose disk is not lost.
+// HasMember reports whether a node has a member whose disk is not lost.
 func HasMember(v *v1alpha1.Volume, node string) bool {
 	return slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool { return m.Node == node && !m.Lost })
 }
 
-// Join adds an empty replica as a learner. The last of a new volume's members makes all of them voters.
+// Join adds an empty replica as a learner. When the last member of a new volume joins, all members
+// become voters.
 func Join(v *v1alpha1.Volume, m v1alpha1.Member) {
 	m.Role, m.Witness = v1alpha1.RoleLearner, v.Witness == m.Node
 	v.Members = append(v.Members, m)
@@ -30,8 +31,8 @@ func bootstrap(v *v1alpha1.Volume) {
 	v.Phase = v1alpha1.VolumeBootstrapping
 }
 
-// Announce takes over who votes and who learns as of an index of the log. False: the object says so already,
-// or knows something newer.
+// Announce records the voters and learners as of a log index. It returns false if the object
+// already has this membership or a newer one.
 func Announce(v *v1alpha1.Volume, index uint64, voters, learners []string) bool {
 	if index <= v.ConfIndex {
 		return false
@@ -43,7 +44,7 @@ func Announce(v *v1alpha1.Volume, index uint64, voters, learners []string) bool 
 			continue
 		case m.Role == v1alpha1.RoleLearner && votes:
 			m.Role = v1alpha1.RoleVoter
-		case m.Role == v1alpha1.RoleVoter && learns: // a witness, beside one copy
+		case m.Role == v1alpha1.RoleVoter && learns: // the witness is demoted when only one replica remains
 			m.Role = v1alpha1.RoleLearner
 		}
 		members = append(members, m)
@@ -55,7 +56,7 @@ func Announce(v *v1alpha1.Volume, index uint64, voters, learners []string) bool 
 	return true
 }
 
-// leave has the members on a node exchanged for others. Who does not count yet needs no exchange.
+// leave marks the voters on a node for replacement, and removes its learners immediately.
 func leave(v *v1alpha1.Volume, node string, lost bool) {
 	v.Members = slices.DeleteFunc(v.Members, func(m v1alpha1.Member) bool { return m.Node == node && !m.Votes() })
 	for i := range v.Members {
@@ -65,7 +66,7 @@ func leave(v *v1alpha1.Volume, node string, lost bool) {
 	}
 }
 
-// stay takes that back for a node that is wanted again.
+// cancelLeave undoes leave for a node that is part of the desired placement again.
 func cancelLeave(v *v1alpha1.Volume, node string) {
 	for i := range v.Members {
 		m := &v.Members[i]
@@ -76,7 +77,7 @@ func cancelLeave(v *v1alpha1.Volume, node string) {
 	}
 }
 
-// SetLost says whether the disk of a node is gone for good.
+// SetLost records whether the disk of a node is permanently lost.
 func SetLost(v *v1alpha1.Volume, node string, lost bool) {
 	for i := range v.Members {
 		if m := &v.Members[i]; m.Node == node {
@@ -85,7 +86,7 @@ func SetLost(v *v1alpha1.Volume, node string, lost bool) {
 	}
 }
 
-// Describe lists the members for a message.
+// Describe formats the members for use in a message.
 func Describe(v *v1alpha1.Volume) string {
 	var list []string
 	for _, m := range v.Members {
@@ -101,7 +102,8 @@ func Describe(v *v1alpha1.Volume) string {
 	return strings.Join(list, "; ")
 }
 
-// WantedOn tells whether a node is to have a member. The only one of a new volume is where its owner is.
+// WantedOn reports whether a node should have a member. A new single-replica volume accepts any
+// node, because its replica is created wherever the owner runs.
 func WantedOn(v *v1alpha1.Volume, node string) bool {
 	return slices.Contains(v.Nodes, node) || !v.Several() && v.Phase == v1alpha1.VolumePending
 }

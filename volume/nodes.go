@@ -9,8 +9,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// Place names the nodes of a volume that is Pending, the owner's first. With witness, the last has the
-// witness.
+// Place assigns nodes to a Pending volume. The first node is the owner's. If witness is true, the
+// last node hosts the witness.
 func Place(v *v1alpha1.Volume, nodes []string, witness bool) {
 	v.Nodes, v.Replicas, v.Witness = nodes, len(nodes), ""
 	if witness {
@@ -23,7 +23,7 @@ func Place(v *v1alpha1.Volume, nodes []string, witness bool) {
 	bootstrap(v)
 }
 
-// Replace wants a replica on another node in the place of one. lost says that the old one's disk is gone.
+// Replace moves a replica from node to by. lost marks the old replica's disk as permanently lost.
 func Replace(v *v1alpha1.Volume, node, by string, lost bool) {
 	leave(v, node, lost)
 	if i := slices.Index(v.Nodes, node); i >= 0 {
@@ -35,9 +35,9 @@ func Replace(v *v1alpha1.Volume, node, by string, lost bool) {
 	cancelLeave(v, by)
 }
 
-// BringTo wants a copy on the node where the volume's pod is about to run. Where there is none, the node
-// gives way that is missed least: one that is away, one that has no voter yet, or the one that the pod comes
-// from.
+// BringTo ensures that the node on which the volume's pod will run gets a replica. If that node has
+// none, it replaces another node, preferring an unavailable node, then a node without a voter, then
+// the pod's previous node.
 func BringTo(v *v1alpha1.Volume, node string, unavailable func(node string) bool) {
 	from := v.OwnerNode
 	v.OwnerNode = node
@@ -62,7 +62,8 @@ func BringTo(v *v1alpha1.Volume, node string, unavailable func(node string) bool
 	} else if !slices.Contains(v.Nodes, node) {
 		Replace(v, evictionCandidate(), node, false)
 	}
-	if to := evictionCandidate(node); v.Witness == node && to != "" { // the witness and a copy change places
+	// A witness cannot serve the pod, so swap the witness with a data replica.
+	if to := evictionCandidate(node); v.Witness == node && to != "" {
 		leave(v, node, false)
 		leave(v, to, false)
 		v.Witness = to
@@ -75,7 +76,7 @@ func hasVoter(v *v1alpha1.Volume, node string) bool {
 	return slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool { return m.Node == node && m.Votes() && !m.Lost })
 }
 
-// Nodes are where the volume's members shall be.
+// Nodes returns the desired nodes of the volume's members.
 func Nodes(v *v1alpha1.Volume) []string {
 	if !v.Several() && len(v.Members) > 0 {
 		return []string{v.Members[0].Node}
@@ -83,8 +84,8 @@ func Nodes(v *v1alpha1.Volume) []string {
 	return slices.Clone(v.Nodes)
 }
 
-// Bound returns the node on which alone a pod can have the volume, because its only copy is there; "" if any
-// will do.
+// Bound returns the node that has the volume's only replica, to which pods are therefore
+// restricted. It returns "" if pods can run on any node.
 func Bound(v *v1alpha1.Volume) string {
 	for _, m := range v.Members {
 		only := v.Have() == 1 && m.Votes() && !m.Lost && !m.Witness
@@ -95,7 +96,7 @@ func Bound(v *v1alpha1.Volume) string {
 	return ""
 }
 
-// CheckResize tells why the number of copies cannot be changed now.
+// CheckResize returns an error if the number of replicas cannot be changed now.
 func CheckResize(v *v1alpha1.Volume) error {
 	switch {
 	case v.Phase != v1alpha1.VolumeReady || len(v.Members) == 0:
@@ -106,7 +107,7 @@ func CheckResize(v *v1alpha1.Volume) error {
 	return nil
 }
 
-// Grow wants copies on more nodes. They are filled while the volume is in use.
+// Grow adds replicas on more nodes. They are rebuilt while the volume is in use.
 func Grow(v *v1alpha1.Volume, more []string) {
 	if !v.Several() {
 		v.OwnerNode = v.Members[0].Node
@@ -118,8 +119,8 @@ func Grow(v *v1alpha1.Volume, more []string) {
 	}
 }
 
-// Shrink keeps n copies, the owner's among them, and lets the others leave. Those that stay must be voters in
-// sync.
+// Shrink keeps n replicas, including the owner's, and marks the others as leaving. The remaining
+// replicas must be in-sync voters.
 func Shrink(v *v1alpha1.Volume, n int, inSync func(replica string) bool) error {
 	var nodes, behind []string
 	for _, m := range v.Members {

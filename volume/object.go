@@ -16,13 +16,14 @@ import (
 
 const nodeLabelPrefix = "on." + v1alpha1.Group + "/"
 
-// NodeLabel is on the Volumes that a node has to know. A node's name may be longer than a label's.
+// NodeLabel returns the label that marks the Volumes that a node must watch. It uses a hash because
+// a node name may be longer than a label key allows.
 func NodeLabel(node string) string {
 	sum := sha256.Sum256([]byte(node))
 	return nodeLabelPrefix + hex.EncodeToString(sum[:8])
 }
 
-// Concerned are the nodes that have something of a volume, or shall.
+// Concerned returns the nodes that store data of a volume or are assigned to do so.
 func Concerned(o *v1alpha1.VolumeObject) []string {
 	nodes := append([]string{o.Status.AssignedNode}, o.Status.Nodes...)
 	for _, m := range o.Status.Members {
@@ -35,7 +36,7 @@ func Concerned(o *v1alpha1.VolumeObject) []string {
 	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool { return node == "" })
 }
 
-// Store makes the next generation of an object say what v says. Members that are gone become garbage.
+// Store writes v into the object as its next generation. Removed members are recorded as garbage.
 func Store(o *v1alpha1.VolumeObject, v v1alpha1.Volume, now time.Time) {
 	for _, m := range o.Status.Members {
 		o.Status.Garbage = append(o.Status.Garbage,
@@ -52,7 +53,7 @@ func Store(o *v1alpha1.VolumeObject, v v1alpha1.Volume, now time.Time) {
 	}
 }
 
-// Label brings the labels of nodes up to date.
+// Label updates the object's node labels; see NodeLabel.
 func Label(o *v1alpha1.VolumeObject) {
 	maps.DeleteFunc(o.Labels, func(key, _ string) bool { return strings.HasPrefix(key, nodeLabelPrefix) })
 	for _, node := range Concerned(o) {
@@ -60,19 +61,19 @@ func Label(o *v1alpha1.VolumeObject) {
 	}
 }
 
-// Protect has the controller see to the volume's deletion.
+// Protect adds the finalizer through which the controller handles the volume's deletion.
 func Protect(o *v1alpha1.VolumeObject) {
 	if !Protected(o) && o.DeletionTimestamp == nil {
 		o.Finalizers = append(o.Finalizers, v1alpha1.FinalizerData)
 	}
 }
 
-// Protected tells whether it does.
+// Protected reports whether the object has the finalizer that Protect adds.
 func Protected(o *v1alpha1.VolumeObject) bool {
 	return slices.Contains(o.Finalizers, v1alpha1.FinalizerData)
 }
 
-// Revived is an object that is gone, as it is made again: the same volume.
+// Revived returns a new object for the same volume as the deleted object gone.
 func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	o := gone.DeepCopy()
 	v := o.Volume()
@@ -83,7 +84,7 @@ func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	return o
 }
 
-// compareMembers orders two objects of one volume by how far they have followed its log.
+// compareMembers orders two versions of a Volume's status by how recent their membership is.
 func compareMembers(a, b *v1alpha1.VolumeObjectStatus) int {
 	phases := []v1alpha1.Phase{
 		v1alpha1.VolumePending, v1alpha1.VolumeBootstrapping, v1alpha1.VolumeReady, v1alpha1.VolumeDeleted}
@@ -94,14 +95,15 @@ func compareMembers(a, b *v1alpha1.VolumeObjectStatus) int {
 		cmp.Compare(a.Generation, b.Generation))
 }
 
-// Behind tells whether an object lacks something that was seen of the same volume before.
+// Behind reports whether o is older than a previously seen version of the same Volume.
 func Behind(o, seen *v1alpha1.VolumeObject) bool {
 	return compareMembers(&o.Status, &seen.Status) < 0 || o.Status.Epoch < seen.Status.Epoch ||
 		o.Status.Generation < seen.Status.Generation
 }
 
-// Restore mends an object that is Behind because etcd went back to a backup. Members and epochs are the
-// log's, which has not gone back. The owner stays: the pods are those of the backup, too.
+// Restore repairs an object that is Behind because etcd was restored from a backup. Members and
+// epochs come from seen, because the Raft log was not rolled back. The owner is kept, because the
+// pods were restored from the same backup.
 func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 	live, v := o.Volume(), o.Volume()
 	if compareMembers(&o.Status, &seen.Status) < 0 {
@@ -117,13 +119,13 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 	Store(o, v, now)
 }
 
-// Slot is the same for the volumes that one pod has together.
+// Slot returns a key that is the same for all volumes of one pod.
 func Slot(o *v1alpha1.VolumeObject) string {
 	return o.Namespace + "/" + cmp.Or(o.Labels[v1alpha1.LabelSlot], o.Status.OwnerPod)
 }
 
-// KeySecret is the name of the Secret with a volume's key. Its LabelKeyNamespace says whose it is.
+// KeySecret returns the name of the Secret that holds a volume's encryption key.
 func KeySecret(id string) string { return "volume-" + id }
 
-// LabelKeyNamespace is on such a Secret.
+// LabelKeyNamespace on a key Secret names the namespace of the volume.
 const LabelKeyNamespace = v1alpha1.Group + "/namespace"

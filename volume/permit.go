@@ -9,25 +9,26 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// Server is a process that asks for a change: the owner's sidecar, or a keeper. Whoever can run a command in
-// a sidecar's container can ask for anything.
+// Server is a process that requests a change to a Volume: the owner's sidecar or a keeper. It is
+// not trusted, because anyone who can exec into a sidecar container can send any request.
 type Server struct {
 	Node  string
-	Disk  string // the directory that it was given for the volume
+	Disk  string // the disk directory assigned to the process for this volume
 	Owner bool
-	Size  int64 // that the owner's pod was admitted with
+	Size  int64 // the volume size with which the owner's pod was admitted
 }
 
-// These bound what a process can add to an object.
+// Limits on what a sidecar or keeper can add to a Volume object.
 const (
 	maxMembers = 16
 	maxLeap    = 1 << 20
-	maxFrom    = 1024 // bytes
+	maxFrom    = 1024 // maximum length of RestoredFrom in bytes
 )
 
 var replicaID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
-// Permit refuses a change that no honest process makes. Above all, none names another node or directory.
+// Permit rejects any change that a correct sidecar or keeper would not make, in particular one that
+// refers to another node or disk directory.
 func Permit(was, now v1alpha1.Volume, by Server) error {
 	allowed := was.Clone()
 	if err := permitMembers(&was, &now, by); err != nil {
@@ -55,7 +56,7 @@ func Permit(was, now v1alpha1.Volume, by Server) error {
 	return nil
 }
 
-// Equal compares two volumes. An empty list is none.
+// Equal reports whether two volumes are equal, treating empty and nil lists alike.
 func Equal(a, b v1alpha1.Volume) bool {
 	lists := slices.Equal(a.Members, b.Members) && slices.Equal(a.Nodes, b.Nodes)
 	a.Members, a.Nodes, b.Members, b.Nodes = nil, nil, nil, nil

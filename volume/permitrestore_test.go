@@ -9,7 +9,8 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// TestPermitRestoreRecord: only the owner records that a restore has begun, and no sidecar clears it.
+// TestPermitRestoreRecord checks that only the owner may record the start of a restore, and that no
+// sidecar may clear that record.
 func TestPermitRestoreRecord(t *testing.T) {
 	pending, begun := v1alpha1.Volume{Name: "data-db-0"}, v1alpha1.Volume{Name: "data-db-0", RestoredFrom: "@monday"}
 	owner := volume.Server{Node: "n1", Disk: "disk-0", Owner: true}

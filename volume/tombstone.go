@@ -12,20 +12,20 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// LabelTombstone is on the ConfigMaps of v1alpha1.KeysNamespace that hold a Tombstone.
+// LabelTombstone marks the ConfigMaps in v1alpha1.KeysNamespace that hold a Tombstone.
 const LabelTombstone = v1alpha1.Group + "/deleted"
 
-// Tombstone is the record of a Volume that somebody has deleted. Nodes delete data on its word alone, never
-// because an object is missing.
+// Tombstone records that a user deleted a Volume. Nodes delete data only because of a tombstone,
+// never because a Volume object is missing.
 type Tombstone struct {
 	Volume *v1alpha1.VolumeObject `json:"volume"`
-	Until  time.Time              `json:"until"` // it can be brought back
-	Purge  bool                   `json:"purge"` // that time is over
+	Until  time.Time              `json:"until"` // the deletion can be undone until this time
+	Purge  bool                   `json:"purge"` // Until has passed, so nodes delete the data
 }
 
 const tombstoneKey = "tombstone"
 
-// ParseTombstone reads one.
+// ParseTombstone decodes a Tombstone from its ConfigMap.
 func ParseTombstone(m *corev1.ConfigMap) (t Tombstone, err error) {
 	if err = json.Unmarshal([]byte(m.Data[tombstoneKey]), &t); err == nil && t.Volume == nil {
 		err = errors.New("the volume field is missing")
@@ -36,9 +36,10 @@ func ParseTombstone(m *corev1.ConfigMap) (t Tombstone, err error) {
 	return t, nil
 }
 
-// ConfigMap is how it is kept. version is that of the one that it replaces, if any.
+// ConfigMap encodes the tombstone. version is the resourceVersion of the ConfigMap to replace, if
+// any.
 func (t Tombstone) ConfigMap(version string) *corev1.ConfigMap {
-	text, _ := json.Marshal(t) // plain data
+	text, _ := json.Marshal(t) // plain data, so encoding cannot fail
 	return &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: "deleted-" + string(t.Volume.UID),
 			ResourceVersion: version, Labels: map[string]string{LabelTombstone: ""}},
@@ -46,7 +47,7 @@ func (t Tombstone) ConfigMap(version string) *corev1.ConfigMap {
 	}
 }
 
-// Of tells whether it is of the same volume as an object.
+// Of reports whether the tombstone belongs to the same volume as o.
 func (t Tombstone) Of(o *v1alpha1.VolumeObject) bool {
 	return t.Volume.ID() == o.ID() && t.Volume.Namespace == o.Namespace
 }

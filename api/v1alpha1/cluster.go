@@ -4,82 +4,87 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Labels, annotations and other names of a Volume in a cluster.
+// Labels, annotations and other well-known names of a Volume in a cluster.
 const (
-	// LabelSlot names the pod, or the place in a workload, whose volumes share a disk directory.
+	// LabelSlot identifies the pod, or the position in a workload, whose volumes share a disk
+	// directory.
 	LabelSlot = Group + "/slot"
-	// FinalizerData keeps a deleted Volume until its pod is gone and it can be brought back.
+	// FinalizerData keeps a deleted Volume until its pod is gone and a tombstone has been written,
+	// from which the deletion can be undone.
 	FinalizerData = Group + "/data"
-	// TaintEvacuate on a node moves its copies to others.
+	// TaintEvacuate on a node moves all replicas on that node to other nodes.
 	TaintEvacuate = Group + "/evacuate"
-	// AnnotationVerify has the copies compared, once for each value. One that begins with "scrub" reads all
-	// content.
+	// AnnotationVerify requests a comparison of the replicas, once for each new value. A value that
+	// begins with "scrub" also reads all content.
 	AnnotationVerify = Group + "/verify"
-	// AnnotationAcceptLoss lets a volume without a majority go on with one copy. Its value is
-	// status.generation.
+	// AnnotationAcceptLoss lets a volume that has lost its quorum continue from a single replica.
+	// The value must equal status.generation.
 	AnnotationAcceptLoss = Group + "/accept-loss"
-	// AnnotationAdopt on a namespace lists Volumes that nodes may bring back from an earlier one of its name.
+	// AnnotationAdopt on a namespace lists Volumes that nodes may recreate from the data of an
+	// earlier namespace with the same name.
 	AnnotationAdopt = Group + "/adopt"
-	// AnnotationAbandon on a namespace lists IDs of volumes that nodes shall not bring back.
+	// AnnotationAbandon on a namespace lists the IDs of volumes that nodes must not recreate.
 	AnnotationAbandon = Group + "/abandon"
-	// KeysNamespace has the keys of volumes, and the records of deleted ones. Removing Remora does not remove
-	// it.
+	// KeysNamespace holds the encryption keys of volumes and the tombstones of deleted volumes.
+	// Uninstalling Remora does not delete this namespace.
 	KeysNamespace = "remora-keys"
-	// PeerPort is where keepers listen.
+	// PeerPort is the TCP port on which keepers accept replication traffic.
 	PeerPort = 9442
 )
 
 // Types of a Volume's conditions.
 const (
-	ConditionReady      = "Ready"      // a majority of its members is in sync
-	ConditionCopies     = "Copies"     // it has all the copies that are wanted
-	ConditionRoom       = "Room"       // no disk with a copy is full
+	ConditionReady      = "Ready"      // a quorum of members is in sync
+	ConditionCopies     = "Copies"     // the volume has the desired number of replicas
+	ConditionRoom       = "Room"       // no replica is on a full disk
 	ConditionFreeSpace  = "FreeSpace"  // less than 80% of its bytes and inodes are used
-	ConditionOwnerHeard = "OwnerHeard" // its pod's node answers
-	ConditionOrphaned   = "Orphaned"   // its workload is gone, and reclaim is Delete
+	ConditionOwnerHeard = "OwnerHeard" // the node of the volume's pod is responding
+	ConditionOrphaned   = "Orphaned"   // the workload is gone and reclaim is Delete
 )
 
-// Reclaim says what becomes of a volume whose workload is gone.
+// Reclaim determines what happens to a volume after its workload is deleted.
 type Reclaim string
 
-// The policies.
+// Reclaim policies.
 const (
 	ReclaimRetain Reclaim = "Retain"
-	ReclaimDelete Reclaim = "Delete" // after KeepFor
+	ReclaimDelete Reclaim = "Delete" // the volume is deleted after KeepFor
 )
 
-// Failover says whether the pods of a lost node are moved.
+// Failover determines whether pods on a lost node are moved to other nodes.
 type Failover string
 
-// The policies.
+// Failover policies.
 const (
 	FailoverAuto  Failover = "auto"
 	FailoverNever Failover = "never"
 )
 
-// ClusterStatus is the part of a Volume's status that sidecars do not know.
+// ClusterStatus is the part of a Volume's status that only the controller and node plugins use.
 type ClusterStatus struct {
-	// NamespaceUID tells the volume's namespace from a later one of the same name.
+	// NamespaceUID distinguishes the volume's namespace from a later namespace with the same name.
 	NamespaceUID string `json:"namespaceUID,omitempty"`
-	// Workload is KIND/NAME of what makes the volume's pods; empty for kinds that are not Kubernetes' own.
+	// Workload is the KIND/NAME of the workload that creates the volume's pods. It is empty for
+	// kinds that are not built into Kubernetes.
 	Workload string `json:"workload,omitempty"`
-	// AcceptedLosses counts how often the volume went on with one copy. ConfIndex begins anew each time.
+	// AcceptedLosses counts how often an administrator accepted data loss and the volume continued
+	// from one replica. ConfIndex restarts each time.
 	AcceptedLosses int `json:"acceptedLosses,omitempty"`
-	// Garbage are replicas that are no members any more, and still on a disk.
+	// Garbage lists replicas that are no longer members but are still on a disk.
 	Garbage []Garbage `json:"garbage,omitempty"`
 
-	// Format is the newest that all members read. Nobody writes a newer one.
+	// Format is the newest format version that all members can read. No member writes a newer one.
 	Format int `json:"format,omitempty"`
-	// Copies is how many are in sync, of how many that are wanted: "3/3".
+	// Copies is the number of in-sync replicas and the desired number, such as "3/3".
 	Copies string `json:"copies,omitempty"`
-	// Used is how much of its size the volume has filled, in whole percent. It is at most a minute
-	// old while a pod uses the volume.
+	// Used is the percentage of the volume's size that is in use. It is at most a minute old while
+	// a pod uses the volume.
 	Used string `json:"used,omitempty"`
-	// UsedInodes is the same for its inodes.
+	// UsedInodes is the percentage of the volume's inodes that is in use.
 	UsedInodes string `json:"usedInodes,omitempty"`
 	// Summary is what `kubectl get volumes` prints.
 	Summary Summary `json:"summary,omitzero"`
-	// Avoid are nodes on which the next pod could not get the volume.
+	// Avoid lists nodes on which the next pod would be unable to mount the volume.
 	Avoid []string `json:"avoid,omitempty"`
 	// Conditions are Ready, Copies, Room, FreeSpace, OwnerHeard and Orphaned.
 	// +listType=map
@@ -87,25 +92,27 @@ type ClusterStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Garbage is a replica that has left its group.
+// Garbage is a replica that was removed from its replica group and awaits deletion.
 type Garbage struct {
 	Replica string      `json:"replica"`
 	Node    string      `json:"node"`
 	Disk    string      `json:"disk"`
 	Since   metav1.Time `json:"since"`
-	// Due is the controller's word that the node may delete it.
+	// Due is set by the controller when the node may delete the replica.
 	Due bool `json:"due,omitempty"`
 }
 
-// ClusterPolicy is what the controller reads of a class. A change counts for the volumes that exist, too.
+// ClusterPolicy is the part of a class that the controller reads. Changes also apply to existing
+// volumes.
 type ClusterPolicy struct {
-	// Reclaim and KeepFor are those of volumes whose spec has none. Empty means Retain, and 24h.
+	// Reclaim and KeepFor are the defaults for volumes whose spec omits them. Empty means Retain
+	// and 24h.
 	Reclaim Reclaim `json:"reclaim,omitempty"`
 	KeepFor string  `json:"keepFor,omitempty"`
-	// NodeSelector are labels of the nodes that get the copies beside the pod's own.
+	// NodeSelector selects the nodes for replicas other than the one on the pod's node.
 	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
-	// Failover says whether the pods of a lost node are moved. Empty means "auto".
+	// Failover determines whether pods on a lost node are moved. Empty means "auto".
 	Failover Failover `json:"failover,omitempty"`
-	// Bucket is where snapshots go. Pods that are older than it must be restarted.
+	// Bucket is where snapshots are stored. Pods created before it was set must be restarted.
 	Bucket BucketSpec `json:"bucket,omitzero"`
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// TestDefinitionHasAllFields: what the definition does not list the API server takes away from a VolumeClass without a word to most clients.
+// TestDefinitionHasAllFields checks that the VolumeClass CRD lists every field of the Go type,
+// because the API server silently prunes unlisted fields.
 func TestDefinitionHasAllFields(t *testing.T) {
 	text, err := os.ReadFile("../../manifests/base/crd-volumeclasses.yaml")
 	require.NoError(t, err)
@@ -45,7 +46,7 @@ func (s schema) fields(path string) []string {
 	return all
 }
 
-// fieldsOf are the paths of a type's fields; of the quantities of resources, cpu and memory are the keys that there are.
+// fieldsOf returns the JSON paths of a type's fields. Resource maps have the keys cpu and memory.
 func fieldsOf(t reflect.Type, path string) []string {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()

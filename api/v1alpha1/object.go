@@ -6,14 +6,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// KindVolume is the kind of a Volume in Kubernetes, and VolumeResource its plural in URLs.
+// KindVolume is the Kubernetes kind of a Volume, and VolumeResource is its plural resource name.
 const (
 	KindVolume     = "Volume"
 	VolumeResource = "volumes"
 )
 
-// VolumeObject is a Volume as Kubernetes keeps it: namespaced, and changed as a whole, so that its resourceVersion is the compare-and-swap.
-// People change its spec; node plugins and the controller write the rest.
+// VolumeObject is a Volume as stored in Kubernetes. It is namespaced and always updated as a whole,
+// so its resourceVersion provides compare-and-swap. Users edit the spec; node plugins and the
+// controller write the status.
 type VolumeObject struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -22,25 +23,26 @@ type VolumeObject struct {
 	Status VolumeObjectStatus `json:"status,omitempty"`
 }
 
-// VolumeObjectSpec is what was asked for.
-//
+// VolumeObjectSpec is the desired state of a volume.
 // +kubebuilder:validation:XValidation:rule="has(self.witness) && self.witness ? has(self.replicas) && self.replicas == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]",message="replicas: allowed are 1, 3 and 5, because an even number tolerates no more failures than the odd number below it; a volume that was created with a witness has 2"
 // +kubebuilder:validation:XValidation:rule="(has(self.witness) && self.witness) == (has(oldSelf.witness) && oldSelf.witness)",message="a witness cannot be added or removed after creation: create a volume of another class, and copy the files"
 type VolumeObjectSpec struct {
 	Class string `json:"class"`
-	// Size is in bytes.
+	// Size is the capacity in bytes.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:XValidation:rule="self >= oldSelf",message="a volume cannot shrink: create a smaller volume, and copy the files"
 	Size int64 `json:"size"`
-	// Replicas is how many copies are wanted; it can be changed while the volume is in use. Without it, the
-	// volume keeps what it has.
+	// Replicas is the desired number of replicas. It can be changed while the volume is in use. If
+	// it is omitted, the volume keeps its current number.
 	Replicas int `json:"replicas,omitempty"`
-	// Witness is a voter without content, beside two copies.
+	// Witness adds a voter that stores no content to a volume with two replicas.
 	Witness bool `json:"witness,omitempty"`
-	// Reclaim says what becomes of the volume when its workload is gone. Default: the class's, or Retain.
+	// Reclaim determines what happens to the volume after its workload is deleted. Default: the
+	// value of the class, or Retain.
 	// +kubebuilder:validation:Enum=Retain;Delete
 	Reclaim Reclaim `json:"reclaim,omitempty"`
-	// KeepFor is how long Delete waits, and how long a deletion can be undone. Default: the class's, or 24h.
+	// KeepFor is how long reclaim policy Delete waits, and how long a deletion can be undone.
+	// Default: the value of the class, or 24h.
 	// +kubebuilder:validation:MaxLength=24
 	// +kubebuilder:validation:XValidation:rule="self.matches('^([0-9]{1,5}[hms])+$')",message="keepFor: allowed are hours, minutes and seconds: write for example 168h for a week"
 	KeepFor string `json:"keepFor,omitempty"`
@@ -51,15 +53,15 @@ type VolumeObjectSpec struct {
 	RebuildRate Rate `json:"rebuildRate,omitempty"`
 }
 
-// ID is the volume's: the UID of its first object.
+// ID returns the volume's permanent ID, which is the UID of its first Volume object.
 func (o *VolumeObject) ID() string { return cmp.Or(o.Status.ID, string(o.UID)) }
 
-// VolumeObjectStatus is what is true of a volume whoever serves it. The fields are Volume's.
-//
+// VolumeObjectStatus is the shared state of a volume: its members, epoch and owner.
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.phase) || oldSelf.phase != 'Ready' || has(self.phase) && self.phase in ['Ready', 'Deleted']",message="a Ready volume cannot return to an earlier phase: empty replicas would be mistaken for its content"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch",message="the epoch cannot decrease: two owners would get the same epoch"
 type VolumeObjectStatus struct {
-	// ID is what replicas and the key know the volume by. It stays when the object is restored from a backup.
+	// ID identifies the volume to its replicas and its encryption key. It is preserved when the
+	// object is restored from a backup.
 	// +kubebuilder:validation:MaxLength=64
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="the volume ID is immutable"
 	ID string `json:"id,omitempty"`
@@ -93,7 +95,7 @@ type VolumeObjectStatus struct {
 	RestoredFrom string `json:"restoredFrom,omitempty"`
 }
 
-// Volume returns the object as sidecars know it.
+// Volume converts the object to the form that sidecars use.
 func (o *VolumeObject) Volume() Volume {
 	return Volume{
 		Generation: o.Status.Generation, UID: o.ID(), Namespace: o.Namespace, Name: o.Name, Class: o.Spec.Class, Size: o.Spec.Size,
@@ -105,7 +107,7 @@ func (o *VolumeObject) Volume() Volume {
 	}
 }
 
-// Set makes the object say what v says. Its identity (name, namespace, UID) stays its own.
+// Set updates the object from v, except for its name, namespace and UID.
 func (o *VolumeObject) Set(v Volume) {
 	o.APIVersion, o.Kind = APIVersion, KindVolume
 	o.Spec.Class, o.Spec.Size = v.Class, v.Size

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// TestVolumeObjectCarriesEveryField fails when Volume gets a field that Kubernetes would lose.
+// TestVolumeObjectCarriesEveryField fails if Volume gains a field that VolumeObject does not store.
 func TestVolumeObjectCarriesEveryField(t *testing.T) {
 	var v Volume
 	populate(t, reflect.ValueOf(&v).Elem())
@@ -18,7 +18,7 @@ func TestVolumeObjectCarriesEveryField(t *testing.T) {
 	require.Equal(t, v, o.Volume())
 }
 
-// fill gives every field a value of its own.
+// populate sets every field to a distinct value.
 func populate(t *testing.T, v reflect.Value) {
 	for i := range v.NumField() {
 		f := v.Field(i)

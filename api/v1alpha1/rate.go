@@ -11,10 +11,10 @@ import (
 // Rate means the default.
 type Rate string
 
-// ratePattern is the rule of VolumeObjectSpec.RebuildRate in the CRD.
+// ratePattern matches the CRD's validation rule for VolumeObjectSpec.RebuildRate.
 var ratePattern = regexp.MustCompile(`^[1-9][0-9]{0,5}[MG]i$`)
 
-// ParseRate checks a rate.
+// ParseRate validates a rate such as "200Mi".
 func ParseRate(s string) (Rate, error) {
 	if !ratePattern.MatchString(s) {
 		return "", fmt.Errorf("rate %q: allowed is a whole number of Mi or Gi per second, at least 1Mi, "+

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// AddToScheme lets clients of Kubernetes read and write the objects.
+// AddToScheme registers the API types with a Kubernetes client scheme.
 func AddToScheme(s *runtime.Scheme) error {
 	version := schema.GroupVersion{Group: Group, Version: Version}
 	s.AddKnownTypeWithName(version.WithKind(KindVolume), &VolumeObject{})
@@ -20,7 +20,7 @@ func AddToScheme(s *runtime.Scheme) error {
 	return nil
 }
 
-// VolumeObjectList is what a list of Volumes is read into.
+// VolumeObjectList is a list of Volumes.
 type VolumeObjectList struct {
 	metav1.TypeMeta `json:",inline"`
 	metav1.ListMeta `json:"metadata,omitempty"`
@@ -28,7 +28,7 @@ type VolumeObjectList struct {
 	Items []VolumeObject `json:"items"`
 }
 
-// DeepCopyInto copies the object.
+// DeepCopyInto makes to a deep copy of the object.
 func (o *VolumeObject) DeepCopyInto(to *VolumeObject) {
 	*to = *o
 	o.ObjectMeta.DeepCopyInto(&to.ObjectMeta)
@@ -39,17 +39,17 @@ func (o *VolumeObject) DeepCopyInto(to *VolumeObject) {
 	to.Status.Conditions = slices.Clone(o.Status.Conditions)
 }
 
-// DeepCopy copies the object.
+// DeepCopy returns a deep copy of the object.
 func (o *VolumeObject) DeepCopy() *VolumeObject {
 	to := &VolumeObject{}
 	o.DeepCopyInto(to)
 	return to
 }
 
-// DeepCopyObject copies the object.
+// DeepCopyObject implements runtime.Object.
 func (o *VolumeObject) DeepCopyObject() runtime.Object { return o.DeepCopy() }
 
-// DeepCopyObject copies the list.
+// DeepCopyObject implements runtime.Object.
 func (l *VolumeObjectList) DeepCopyObject() runtime.Object {
 	to := &VolumeObjectList{TypeMeta: l.TypeMeta, Items: make([]VolumeObject, len(l.Items))}
 	l.ListMeta.DeepCopyInto(&to.ListMeta)

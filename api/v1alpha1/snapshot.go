@@ -8,30 +8,32 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// The kinds of snapshots, and their labels and annotations.
+// Kinds, labels and annotations of snapshots.
 const (
 	KindSnapshot         = "Snapshot"
 	KindSnapshotSchedule = "SnapshotSchedule"
 
-	// LabelSchedule names the SnapshotSchedule that has made a Snapshot.
+	// LabelSchedule names the SnapshotSchedule that created a Snapshot.
 	LabelSchedule = Group + "/schedule"
-	// AnnotationImported marks a Snapshot that was found in the bucket. It is never taken.
+	// AnnotationImported marks a Snapshot object that was created for a snapshot found in the
+	// bucket. The controller does not take a new snapshot for such an object.
 	AnnotationImported = Group + "/imported"
-	// AnnotationDeleteData with "true" deletes a Snapshot from the bucket, and then its object.
+	// AnnotationDeleteData set to "true" deletes a snapshot's data from the bucket, and then the
+	// Snapshot object.
 	AnnotationDeleteData = Group + "/delete-data"
 )
 
-// BucketSpec is where the snapshots of a class's volumes go.
+// BucketSpec names the bucket that stores the snapshots of a class's volumes.
 type BucketSpec struct {
-	// URL of an S3 bucket. Dev mode takes its own instead.
+	// URL of an S3 bucket. Dev mode uses its own bucket instead.
 	URL string `json:"url,omitempty"`
-	// Secret, in Remora's namespace, has the credentials.
+	// Secret names the Secret in Remora's namespace that holds the bucket credentials.
 	Secret string `json:"secret,omitempty"`
-	// RecoveryKey is the public key for which the keys of the volumes are stored in the bucket.
+	// RecoveryKey is a public key. Volume keys are encrypted with it and stored in the bucket.
 	RecoveryKey string `json:"recoveryKey,omitempty"`
 }
 
-// Snapshot is one moment of one or more volumes.
+// Snapshot is a point-in-time backup of one or more volumes.
 type Snapshot struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -40,60 +42,65 @@ type Snapshot struct {
 	Status SnapshotStatus `json:"status,omitzero"`
 }
 
-// SnapshotSpec says of which volumes, and what runs around that moment.
+// SnapshotSpec selects the volumes of a snapshot and the hooks that run around it.
 type SnapshotSpec struct {
-	// Selector chooses pods of the namespace. Without it, volumes must be given.
+	// Selector selects pods in the namespace. If it is omitted, volumes is required.
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
-	// Volumes of these pods, as data-db-0, or as data for that of each pod. Default: all.
+	// Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
+	// in each pod (data). Default: all.
 	Volumes []string `json:"volumes,omitempty"`
-	// Hooks need the right to exec into the pods of the namespace.
+	// Hooks run commands before and after the snapshot. They require permission to exec into the
+	// pods of the namespace.
 	// +optional
 	Hooks Hooks `json:"hooks,omitzero"`
 }
 
-// Hooks are commands that run in each pod, one after the other.
+// Hooks are commands that run sequentially in each pod.
 type Hooks struct {
-	// Before the moment. If one fails, there is no snapshot.
+	// Before lists commands that run before the snapshot. If one fails, no snapshot is taken.
 	Before []Hook `json:"before,omitempty"`
-	// After the moment, also if it was not taken. They do not wait for the upload.
+	// After lists commands that run after the snapshot, even if it failed. They do not wait for the
+	// upload.
 	After []Hook `json:"after,omitempty"`
 }
 
-// Hook is one command.
+// Hook is a command that runs in a container.
 type Hook struct {
-	// Command is a program and its arguments, without a shell.
+	// Command is an executable and its arguments. It does not run in a shell.
 	// +kubebuilder:validation:MinItems=1
 	Command []string `json:"command"`
-	// Container in which it runs. Pods without it are passed over. Default: the first of each pod.
+	// Container names the container that runs the command. Pods without this container are skipped.
+	// Default: the first container of each pod.
 	Container string `json:"container,omitempty"`
-	// Timeout is from 1s to 1h. Default: 30s.
+	// Timeout limits the command's run time, from 1s to 1h. Default: 30s.
 	Timeout string `json:"timeout,omitempty"`
 }
 
-// SnapshotPhase is how far a Snapshot has come.
+// SnapshotPhase is the progress of a Snapshot.
 type SnapshotPhase string
 
-// The phases.
+// Snapshot phases.
 const (
 	SnapshotPending   SnapshotPhase = "Pending"
 	SnapshotTaking    SnapshotPhase = "Taking"    // hooks may have run
-	SnapshotUploading SnapshotPhase = "Uploading" // the moment is fixed, on the nodes' disks
+	SnapshotUploading SnapshotPhase = "Uploading" // the data is frozen on the nodes' disks
 	SnapshotStored    SnapshotPhase = "Stored"
 	SnapshotFailed    SnapshotPhase = "Failed"
 )
 
-// SnapshotStatus is written by the controller.
+// SnapshotStatus is the observed state of a Snapshot, written by the controller.
 type SnapshotStatus struct {
 	// Phase is Pending, Taking, Uploading, Stored or Failed.
 	Phase SnapshotPhase `json:"phase,omitempty"`
-	// Message says what it waits for, or what went wrong.
+	// Message explains what the snapshot is waiting for, or why it failed.
 	Message string `json:"message,omitempty"`
-	// Time is the moment.
+	// Time is the point in time that the snapshot captures.
 	// +optional
 	Time metav1.Time `json:"time,omitzero"`
-	// Consistency is Application if there were hooks before the moment and all hooks succeeded, else Crash.
+	// Consistency is Application if there were before hooks and all hooks succeeded, otherwise
+	// Crash.
 	Consistency string `json:"consistency,omitempty"`
-	// Class names the bucket.
+	// Class names the VolumeClass whose bucket stores the snapshot.
 	Class   string           `json:"class,omitempty"`
 	Volumes []SnapshotVolume `json:"volumes,omitempty"`
 }
@@ -103,13 +110,13 @@ type SnapshotVolume struct {
 	Name string      `json:"name"`
 	ID   string      `json:"id"`
 	Time metav1.Time `json:"time"`
-	// Number is the N of NAME@N, once it is stored.
+	// Number is the N in NAME@N. It is set once the snapshot is stored.
 	Number uint64 `json:"number,omitempty"`
-	// Bytes of content.
+	// Bytes is the size of the volume's content.
 	Bytes int64 `json:"bytes,omitempty"`
 }
 
-// SnapshotSchedule makes Snapshots, and deletes old ones.
+// SnapshotSchedule creates Snapshots periodically and deletes expired ones.
 type SnapshotSchedule struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -118,22 +125,22 @@ type SnapshotSchedule struct {
 	Status SnapshotScheduleStatus `json:"status,omitzero"`
 }
 
-// SnapshotScheduleSpec says when, of what, and which stay.
+// SnapshotScheduleSpec defines when snapshots are taken, of which volumes, and which are retained.
 type SnapshotScheduleSpec struct {
 	SnapshotSpec `json:",inline"`
 
-	// Schedule is written as a CronJob's: "0 3 * * *", "@hourly", "@every 10m".
+	// Schedule uses CronJob syntax: "0 3 * * *", "@hourly", "@every 10m".
 	Schedule string `json:"schedule"`
-	// TimeZone of the schedule, and of the days that keep counts: "Europe/Berlin". Default: UTC.
+	// TimeZone applies to the schedule and to the periods in keep, such as "Europe/Berlin".
+	// Default: UTC.
 	TimeZone string `json:"timeZone,omitempty"`
-	// Suspend makes no more snapshots, and deletes none.
+	// Suspend stops the schedule from creating and deleting snapshots.
 	Suspend bool `json:"suspend,omitempty"`
 	Keep    Keep `json:"keep"`
 }
 
-// Keep says which snapshots stay: the last ones, and the newest of each of so many hours, days, weeks and
-// months that have one.
-//
+// Keep is the retention policy. It retains the last N snapshots, and the newest snapshot in each of
+// the last N hours, days, weeks and months that have one.
 // +kubebuilder:validation:MinProperties=1
 type Keep struct {
 	Last    *Count `json:"last,omitempty"`
@@ -149,9 +156,10 @@ type Keep struct {
 // +kubebuilder:validation:Maximum=1000
 type Count int
 
-// SnapshotScheduleStatus is written by the controller.
+// SnapshotScheduleStatus is the observed state of a schedule, written by the controller.
 type SnapshotScheduleStatus struct {
-	// Message says why it makes no snapshots, or what has kept them from the bucket since the last one that is there.
+	// Message explains why the schedule creates no snapshots, or why none has reached the bucket
+	// since the last successful one.
 	Message string `json:"message,omitempty"`
 	// +optional
 	LastScheduleTime metav1.Time `json:"lastScheduleTime,omitzero"`
@@ -159,7 +167,7 @@ type SnapshotScheduleStatus struct {
 	LastSuccessfulTime metav1.Time `json:"lastSuccessfulTime,omitzero"`
 }
 
-// List is what a list of Snapshots or SnapshotSchedules is read into.
+// List is a list of Snapshots or SnapshotSchedules.
 type List[T any] struct {
 	metav1.TypeMeta `json:",inline"`
 	metav1.ListMeta `json:"metadata,omitempty"`
@@ -167,27 +175,28 @@ type List[T any] struct {
 	Items []T `json:"items"`
 }
 
-// DeepCopy copies the object.
+// DeepCopy returns a deep copy of the object.
 func (o *Snapshot) DeepCopy() *Snapshot { return copyByJSON(o) }
 
-// DeepCopy copies the object.
+// DeepCopy returns a deep copy of the object.
 func (o *SnapshotSchedule) DeepCopy() *SnapshotSchedule { return copyByJSON(o) }
 
-// DeepCopyObject copies the object.
+// DeepCopyObject implements runtime.Object.
 func (o *Snapshot) DeepCopyObject() runtime.Object { return copyByJSON(o) }
 
-// DeepCopyObject copies the object.
+// DeepCopyObject implements runtime.Object.
 func (o *SnapshotSchedule) DeepCopyObject() runtime.Object { return copyByJSON(o) }
 
-// DeepCopyObject copies the list.
+// DeepCopyObject implements runtime.Object.
 func (l *List[T]) DeepCopyObject() runtime.Object { return copyByJSON(l) }
 
-// copyByJSON is for objects that are seldom copied. It forgets no field that is added later.
+// copyByJSON deep-copies an object through JSON. This is slow, but cannot miss a field that is
+// added later, so it suits objects that are rarely copied.
 func copyByJSON[T any](from *T) *T {
 	to := new(T)
 	text, err := json.Marshal(from)
 	if err := errors.Join(err, json.Unmarshal(text, to)); err != nil {
-		panic(err) // every type of the API has a form in JSON
+		panic(err) // unreachable: every API type can be encoded as JSON
 	}
 	return to
 }

@@ -26,7 +26,7 @@ type Summary struct {
 // State is the overall health of a volume.
 type State string
 
-// The states.
+// Volume health states.
 const (
 	StatePending     State = "Pending"
 	StateReady       State = "Ready"

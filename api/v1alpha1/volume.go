@@ -5,78 +5,89 @@ import (
 	"slices"
 )
 
-// Phase is how far the life of a volume has come.
+// Phase is the lifecycle phase of a volume.
 type Phase string
 
-// Phases. A volume that has left Pending is never created again: an empty disk in its place would pass for its content.
+// Volume phases. A volume that has left Pending is never created again, because an empty replica
+// would be mistaken for its content.
 const (
-	VolumePending       Phase = ""              // not all of its first replicas are there
-	VolumeBootstrapping Phase = "Bootstrapping" // the members are chosen; nothing was ever answered
+	VolumePending       Phase = ""              // some initial replicas do not exist yet
+	VolumeBootstrapping Phase = "Bootstrapping" // members are chosen; no write was acknowledged yet
 	VolumeReady         Phase = "Ready"
-	VolumeDeleted       Phase = "Deleted" // its only replica was deleted by an order; the object stays until somebody deletes it
+	// VolumeDeleted means that the only replica was deleted on request. The object remains until a
+	// user deletes it.
+	VolumeDeleted Phase = "Deleted"
 )
 
 // Roles of a member.
 const (
-	RoleVoter   = "voter"   // counts for the majority
-	RoleLearner = "learner" // is being filled; counts once it is
-	RoleLeaving = "leaving" // still counts, and goes when another has taken its place
+	RoleVoter   = "voter"   // counts toward the quorum
+	RoleLearner = "learner" // is being rebuilt; becomes a voter afterward
+	RoleLeaving = "leaving" // counts toward the quorum until it has been replaced
 )
 
-// Volume is what is true of a volume whoever serves it: its members, and who may open the next epoch. It is changed by
-// compare-and-swap on Generation only. In dev mode it is a file.
+// Volume is the shared state of a volume: its members, and which pod may open the next epoch. It is
+// only updated by compare-and-swap on Generation. Dev mode stores it in a file.
 type Volume struct {
-	Generation  uint64   `json:"generation"` // raised by every update
-	UID         string   `json:"uid"`
-	Namespace   string   `json:"namespace"`
-	Name        string   `json:"name"`
-	Class       string   `json:"class"`
-	Size        int64    `json:"size"` // bytes
-	Group       string   `json:"group"`
-	KeyID       string   `json:"keyID"` // of the key that seals it; empty: sealing is off, or, while Pending, not decided
-	Phase       Phase    `json:"phase"`
-	Replicas    int      `json:"replicas,omitempty"` // copies that it shall have; 0 stands for 1
-	Grouped     bool     `json:"grouped,omitempty"`  // it has one copy, or had: its replica is a group of several all the same
-	Nodes       []string `json:"nodes,omitempty"`    // where these shall be, and the witness; of no meaning to a volume that was always of one copy
-	Witness     string   `json:"witness,omitempty"`  // which of the nodes has the witness; empty: there is none
-	Members     []Member `json:"members"`
-	ConfIndex   uint64   `json:"confIndex,omitempty"` // position in the log of the newest change of members that is told here
-	Survivor    string   `json:"survivor,omitempty"`  // the replica that goes on alone after a loss that somebody accepted
-	Epoch       uint64   `json:"epoch"`               // of the newest owner
-	Incarnation uint32   `json:"incarnation"`         // of its process
-	OwnerPod    string   `json:"ownerPod"`
-	OwnerUID    string   `json:"ownerUID"`
-	OwnerNode   string   `json:"ownerNode,omitempty"` // where its pod runs or is to run
-	// AssignedNode and AssignedDisk say, in a cluster, which disk directory of which node its newest pod was given.
+	Generation uint64 `json:"generation"` // incremented by every update
+	UID        string `json:"uid"`
+	Namespace  string `json:"namespace"`
+	Name       string `json:"name"`
+	Class      string `json:"class"`
+	Size       int64  `json:"size"` // capacity in bytes
+	Group      string `json:"group"`
+	// KeyID identifies the encryption key. It is empty if encryption is off, or not yet chosen
+	// while the volume is Pending.
+	KeyID    string `json:"keyID"`
+	Phase    Phase  `json:"phase"`
+	Replicas int    `json:"replicas,omitempty"` // desired number of replicas; 0 means 1
+	// Grouped marks a volume that uses the multi-replica protocol even while it has one replica.
+	Grouped bool `json:"grouped,omitempty"`
+	// Nodes lists the desired nodes of the replicas and the witness. It is unused for a volume that
+	// has only ever had one replica.
+	Nodes   []string `json:"nodes,omitempty"`
+	Witness string   `json:"witness,omitempty"` // node of the witness; empty if there is none
+	Members []Member `json:"members"`
+	// ConfIndex is the log index of the newest membership change that this object reflects.
+	ConfIndex uint64 `json:"confIndex,omitempty"`
+	// Survivor is the replica that continues alone after an administrator accepted data loss.
+	Survivor    string `json:"survivor,omitempty"`
+	Epoch       uint64 `json:"epoch"`       // epoch of the newest owner
+	Incarnation uint32 `json:"incarnation"` // incarnation of the newest owner's process
+	OwnerPod    string `json:"ownerPod"`
+	OwnerUID    string `json:"ownerUID"`
+	OwnerNode   string `json:"ownerNode,omitempty"` // node on which the pod runs or will run
+	// AssignedNode and AssignedDisk name the node and disk directory that were assigned to the
+	// newest pod. They are only set in a cluster.
 	AssignedNode string `json:"assignedNode,omitempty"`
 	AssignedDisk string `json:"assignedDisk,omitempty"`
-	// FSType is the file system that was made on the disk of a block volume, ext4 or xfs. Its owner sets it once,
-	// when mkfs is in the log. Empty: a volume of files, or nothing was made yet.
+	// FSType is the file system of a block volume, ext4 or xfs. The owner sets it once, after the
+	// writes of mkfs are in the log. It is empty for a FUSE volume and before formatting.
 	FSType string `json:"fsType,omitempty"`
-	// EvictAbove is how many bytes of content each replica keeps on its disk; 0: all.
+	// EvictAbove is how many bytes of content each replica keeps on its disk. 0 means no limit.
 	EvictAbove int64 `json:"evictAbove,omitempty"`
-	// RestoredFrom is the annotation from that it began with; empty: it had none. While the volume is
-	// Pending, it means that the restore has begun, and that the volume must not start empty.
+	// RestoredFrom is the value of the "from" annotation at creation, or empty. While the volume is
+	// Pending, a value means that a restore has begun and the volume must not start empty.
 	RestoredFrom string `json:"restoredFrom,omitempty"`
 }
 
 // Member is one replica of a volume.
 type Member struct {
-	Replica string `json:"replica"` // 16 hexadecimal digits
+	Replica string `json:"replica"` // replica ID, 16 hexadecimal digits
 	Node    string `json:"node"`
 	Disk    string `json:"disk"`              // disk directory on the node
 	Role    string `json:"role"`              // voter, learner or leaving
-	Pod     string `json:"pod,omitempty"`     // who serves it: a pod or a keeper
-	Address string `json:"address,omitempty"` // HOST:PORT where it is served; written by the one who serves it
-	Filled  bool   `json:"filled,omitempty"`  // a learner that has everything, verified
-	Lost    bool   `json:"lost,omitempty"`    // its disk is gone for good
-	Witness bool   `json:"witness,omitempty"` // it keeps records and no content: it counts for the majority, and is no copy
+	Pod     string `json:"pod,omitempty"`     // the pod or keeper that serves the replica
+	Address string `json:"address,omitempty"` // HOST:PORT, written by the serving process
+	Filled  bool   `json:"filled,omitempty"`  // a learner has been fully rebuilt and verified
+	Lost    bool   `json:"lost,omitempty"`    // the replica's disk is permanently lost
+	Witness bool   `json:"witness,omitempty"` // the member votes, but stores no content
 }
 
-// Copies is how many replicas the volume shall have.
+// Copies returns the desired number of replicas.
 func (v *Volume) Copies() int { return max(v.Replicas, 1) }
 
-// Voters is how many members the volume shall have that count for the majority: its copies, and the witness.
+// Voters returns the desired number of voting members: the replicas plus the witness, if any.
 func (v *Volume) Voters() int {
 	if v.Witness != "" {
 		return v.Copies() + 1
@@ -84,8 +95,8 @@ func (v *Volume) Voters() int {
 	return v.Copies()
 }
 
-// CheckWitness tells why the object may not follow another one: a witness goes with two copies, and comes and goes with the volume alone. was is of
-// generation 0 where there is none yet.
+// CheckWitness validates an update from was to v. A witness requires two replicas, and cannot be
+// added or removed after creation. For a new volume, was has generation 0.
 func (v *Volume) CheckWitness(was *Volume) error {
 	const fix = "create a volume of another class, and copy the files"
 	switch {
@@ -99,7 +110,7 @@ func (v *Volume) CheckWitness(was *Volume) error {
 	return nil
 }
 
-// Have is how many copies the volume has: voters with content whose disks are not lost.
+// Have returns the number of voters that store content and whose disks are not lost.
 func (v *Volume) Have() (n int) {
 	for i := range v.Members {
 		if m := &v.Members[i]; m.Votes() && !m.Lost && !m.Witness {
@@ -109,10 +120,11 @@ func (v *Volume) Have() (n int) {
 	return n
 }
 
-// Several tells whether the volume's replicas are a group of several, which they stay when only one is left: what it has voted for counts.
+// Several reports whether the volume uses the multi-replica protocol. It continues to do so after
+// shrinking to one replica, because that replica's past votes still matter.
 func (v *Volume) Several() bool { return v.Replicas > 1 || v.Grouped }
 
-// Member finds a member by its replica's ID; nil if there is none.
+// Member returns the member with the given replica ID, or nil.
 func (v *Volume) Member(replica string) *Member {
 	i := slices.IndexFunc(v.Members, func(m Member) bool { return m.Replica == replica })
 	if i < 0 {
@@ -121,10 +133,11 @@ func (v *Volume) Member(replica string) *Member {
 	return &v.Members[i]
 }
 
-// Votes tells whether the member counts for the majority.
+// Votes reports whether the member counts toward the quorum.
 func (m *Member) Votes() bool { return m.Role == RoleVoter || m.Role == RoleLeaving }
 
-// MajorityLost tells that the volume can never decide anything again: the disks of too many voters are gone for good.
+// MajorityLost reports whether so many voters' disks are permanently lost that the volume can never
+// reach quorum again.
 func (v *Volume) MajorityLost() bool {
 	voters, left := 0, 0
 	for i := range v.Members {
@@ -138,8 +151,9 @@ func (v *Volume) MajorityLost() bool {
 	return voters > 0 && left < voters/2+1
 }
 
-// CanSpare tells whether the volume stays as it is without the disk of a member: a majority of its voters has a disk, and another one
-// of them has the content and is not to leave. Who is to leave may have left, and what was written since may be with this member alone.
+// CanSpare reports whether the volume survives the loss of the given replica's disk: a quorum must
+// remain, and another voter that is not leaving must store the content. A leaving member does not
+// count, because it may already have left and missed recent writes.
 func (v *Volume) CanSpare(replica string) bool {
 	c := v.Clone()
 	m := c.Member(replica)
@@ -150,7 +164,8 @@ func (v *Volume) CanSpare(replica string) bool {
 	return !c.MajorityLost() && slices.ContainsFunc(c.Members, func(m Member) bool { return m.Role == RoleVoter && !m.Lost && !m.Witness })
 }
 
-// GiveUp says that the disk of a member is gone for good. A voter is one until another has taken its place; a learner goes.
+// GiveUp marks a member's disk as permanently lost. A voter remains a member until it has been
+// replaced; a learner is removed immediately.
 func (v *Volume) GiveUp(replica string) {
 	m := v.Member(replica)
 	switch {
@@ -162,7 +177,7 @@ func (v *Volume) GiveUp(replica string) {
 	}
 }
 
-// Clone is a copy that shares nothing.
+// Clone returns a deep copy.
 func (v *Volume) Clone() Volume {
 	c := *v
 	c.Nodes, c.Members = slices.Clone(v.Nodes), slices.Clone(v.Members)

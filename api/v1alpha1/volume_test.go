@@ -51,7 +51,8 @@ func TestWitnessIsNotADataReplica(t *testing.T) {
 	require.False(t, v.CanSpare("3"), "a majority would be lost")
 }
 
-// TestCheckWitness: two copies and a witness stay what they are; either may be on another node.
+// TestCheckWitness checks that a volume with two replicas and a witness keeps that layout, although
+// its members may move to other nodes.
 func TestCheckWitness(t *testing.T) {
 	is := func(replicas int, witness string) *Volume {
 		return &Volume{Name: "v", Generation: 7, Replicas: replicas, Witness: witness}
@@ -86,7 +87,8 @@ func TestCheckWitness(t *testing.T) {
 	}
 }
 
-// TestWhoIsToLeaveIsNoOther: those who are to leave may have left already, and what was written since is with the one who stays.
+// TestLeavingMembersDoNotProvideRedundancy checks that the last regular voter cannot be spared:
+// leaving members may already have left and missed recent writes.
 func TestLeavingMembersDoNotProvideRedundancy(t *testing.T) {
 	v := Volume{Phase: VolumeReady, Replicas: 1, Grouped: true, Members: []Member{{Replica: "1", Role: RoleVoter}, {Replica: "2", Role: RoleLeaving},
 		{Replica: "3", Role: RoleLeaving}, {Replica: "4", Role: RoleLearner, Filled: true}}}

@@ -4,7 +4,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// The group and version of Remora's Kubernetes API, as they stand in a manifest's apiVersion.
+// Group and version of Remora's Kubernetes API, as they appear in a manifest's apiVersion.
 const (
 	Group      = "remora.dev"
 	Version    = "v1alpha1"
@@ -23,51 +23,57 @@ type VolumeClass struct {
 	Spec VolumeClassSpec `json:"spec"`
 }
 
-// VolumeClassSpec holds what a class decides (replicas, durability, sealing) and what it lets users decide within bounds
-// (size, trace). Sizes are Kubernetes quantities of whole bytes. A zero field means the default that its comment names.
+// VolumeClassSpec holds the settings that a class fixes (replicas, durability, encryption) and the
+// bounds within which users may choose (size, tracing). Sizes are Kubernetes quantities of whole
+// bytes. A zero value selects the default that the field's comment names.
 type VolumeClassSpec struct {
 	ClusterPolicy `json:",inline"`
 
-	// Replicas is the number of synchronous copies. Nil means 1.
+	// Replicas is the number of synchronous replicas. Nil means 1.
 	Replicas *int `json:"replicas,omitempty"`
-	// Witness adds a voter that keeps the log and no content to two copies, on a third node: less disk than a third copy. Nil means no.
+	// Witness adds a voter on a third node to a volume with two replicas. It stores the log but no
+	// content, so it needs less disk space than a third replica. Nil means false.
 	Witness *bool `json:"witness,omitempty"`
-	// Durability says what an answered write has survived. Empty means "fsync".
+	// Durability determines when a write becomes durable on a quorum. Empty means "fsync".
 	Durability Durability `json:"durability,omitempty"`
-	// Sealing says whether blocks are encrypted and authenticated. Empty means "on"; "off" leaves a CRC32C.
+	// Sealing determines whether blocks are encrypted and authenticated. Empty means "on". With
+	// "off", blocks only have a CRC32C checksum.
 	Sealing Sealing `json:"sealing,omitempty"`
-	// MinSize and MaxSize bound <volume>.remora.dev/size. Empty means no bound of the class.
+	// MinSize and MaxSize bound <volume>.remora.dev/size. Empty means no bound.
 	MinSize string `json:"minSize,omitempty"`
 	MaxSize string `json:"maxSize,omitempty"`
-	// DefaultSize is used where a pod gives no size. Empty means that the pod must.
+	// DefaultSize applies if a pod specifies no size. Empty means that pods must specify one.
 	DefaultSize string `json:"defaultSize,omitempty"`
-	// Engine says what serves the volumes. Empty means "replicated".
+	// Engine selects the implementation that serves the volumes. Empty means "replicated".
 	Engine Engine `json:"engine,omitempty"`
-	// Sidecar is about the container that serves the volumes.
+	// Sidecar configures the container that serves the volumes.
 	Sidecar SidecarPolicy `json:"sidecar,omitempty"`
-	// Trace bounds <volume>.remora.dev/trace.
+	// Trace sets the default and the allowed values of <volume>.remora.dev/trace.
 	Trace TracePolicy `json:"trace,omitempty"`
-	// EvictAbove is how much content each copy keeps on its disk; colder content is in the bucket. Empty means all.
+	// EvictAbove is how much content each replica keeps on its disk. Colder content is evicted to
+	// the bucket. Empty means no limit.
 	EvictAbove string `json:"evictAbove,omitempty"`
-	// Ship is how often the log goes to the bucket, for example "5s". Empty means never.
+	// Ship is the interval at which the log is uploaded to the bucket, such as "5s". Empty means
+	// never.
 	Ship string `json:"ship,omitempty"`
 
-	// ShipKeep is how far back any moment can be restored. Empty means 24h.
+	// ShipKeep is how far back a point-in-time restore can reach. Empty means 24h.
 	ShipKeep string `json:"shipKeep,omitempty"`
 
-	// Snapshots is about those in the bucket.
+	// Snapshots configures the retention of snapshots in the bucket.
 	Snapshots SnapshotPolicy `json:"snapshots,omitzero"`
 }
 
-// SnapshotPolicy is what becomes of the snapshots of a class's volumes.
+// SnapshotPolicy is the retention policy for the snapshots of a class's volumes.
 type SnapshotPolicy struct {
-	// Keep is how many of a volume's newest snapshots stay when another one is stored. Nil means all.
+	// Keep is how many of a volume's newest snapshots are retained. Nil means all.
 	Keep *int `json:"keep,omitempty"`
 }
 
-// TracePolicy is which I/O traces a class takes by default, and which others its users may choose.
+// TracePolicy sets the default I/O tracing mode of a class, and the modes that users may choose.
 type TracePolicy struct {
-	// Default is used where a pod says nothing: "auto", "every", "slow", "off" or "ratio:R" with 0 < R <= 1. Empty means "every".
+	// Default applies if a pod specifies no mode: "auto", "every", "slow", "off" or "ratio:R" with
+	// 0 < R <= 1. Empty means "every".
 	Default string `json:"default,omitempty"`
 	// Allowed lists what a pod may choose: "auto", "every", "slow", "off", "ratio" (any ratio). Nil means all of them; an empty list
 	// means the default only.
@@ -76,22 +82,24 @@ type TracePolicy struct {
 	DirectoryNames bool `json:"directoryNames,omitempty"`
 }
 
-// Engine says what serves a volume.
+// Engine selects the implementation that serves a volume.
 type Engine string
 
-// The engines of a class.
+// Volume engines.
 const (
-	// EngineReplicated is the sidecar in the pod, with what it does: copies, sealing, traces.
+	// EngineReplicated serves the volume from the pod's sidecar, with replication, encryption and
+	// tracing.
 	EngineReplicated Engine = "replicated"
-	// EngineLocal is a directory of the node's disk with a quota, bound straight into the pod: native speed, one node, no sealing, no
-	// traces, no copies.
+	// EngineLocal bind-mounts a directory of the node's disk, with a quota, into the pod. It has
+	// native speed, but no replication, encryption or tracing.
 	EngineLocal Engine = "local"
 )
 
-// SidecarPolicy is what a class gives the sidecar of pods that use it.
+// SidecarPolicy configures the sidecar of pods that use a class.
 type SidecarPolicy struct {
-	// Resources of the container. Nil means requests of 50m CPU and 64Mi memory, and no limits. Of several classes in a pod the
-	// largest request counts, and the largest limit if all of them have one.
+	// Resources of the sidecar container. Nil means requests of 50m CPU and 64Mi memory, and no
+	// limits. If a pod uses several classes, the largest request applies, and the largest limit if
+	// all classes set one.
 	Resources *SidecarResources `json:"resources,omitempty"`
 }
 
@@ -101,21 +109,21 @@ type SidecarResources struct {
 	Limits   map[string]string `json:"limits,omitempty"`
 }
 
-// Durability says what an answered write has survived.
+// Durability determines when a write becomes durable on a quorum of disks.
 type Durability string
 
-// The durabilities of a class.
+// Durability levels.
 const (
-	// DurabilityFsync makes fsync(2) wait for a majority of disks; a write is answered before.
+	// DurabilityFsync makes fsync(2) wait for a quorum of disks. A plain write returns earlier.
 	DurabilityFsync Durability = "fsync"
-	// DurabilityWrite makes every write wait for it.
+	// DurabilityWrite makes every write wait for a quorum of disks.
 	DurabilityWrite Durability = "write"
 )
 
-// Sealing says whether every block is sealed (AES-256-GCM) or only checksummed (CRC32C).
+// Sealing determines whether blocks are encrypted (AES-256-GCM) or only checksummed (CRC32C).
 type Sealing string
 
-// The settings of Sealing.
+// Values of Sealing.
 const (
 	SealingOn  Sealing = "on"
 	SealingOff Sealing = "off"

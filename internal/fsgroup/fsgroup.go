@@ -15,10 +15,10 @@ import (
 	"syscall"
 )
 
-// Policy says when a volume is walked.
+// Policy determines when fsGroup is applied to all files of a volume.
 type Policy string
 
-// The policies.
+// fsGroup change policies.
 const (
 	// OnGroupMismatch applies to pods that were injected without a policy: the volume is walked if
 	// its root has another group. Group 0 means that the pod has no fsGroup.
@@ -29,7 +29,7 @@ const (
 	Always Policy = "Always"
 )
 
-// ParsePolicy is the inverse of the conversion to string.
+// ParsePolicy validates the name of a policy.
 func ParsePolicy(s string) (Policy, error) {
 	switch p := Policy(s); p {
 	case OnGroupMismatch, OnRootMismatch, Always:

@@ -6,14 +6,14 @@ import (
 	"fmt"
 )
 
-// Access is one end's part of TLS with a service of one node.
+// Access holds the TLS settings of a client or server of a node-local service.
 type Access struct {
 	Address     string `json:"address,omitempty"`     // HOST:PORT of the service
-	Certificate string `json:"certificate,omitempty"` // PEM, with its key; a client may have none
-	Roots       string `json:"roots,omitempty"`       // PEM: the node's authority
+	Certificate string `json:"certificate,omitempty"` // PEM certificate and key; optional for a client
+	Roots       string `json:"roots,omitempty"`       // PEM certificates of the node's CA
 }
 
-// Server wants a certificate of the node's authority of each client.
+// Server returns a TLS configuration that requires client certificates signed by the node's CA.
 func (a Access) Server() (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAndVerifyClientCert,
 		ClientCAs: x509.NewCertPool(), SessionTicketsDisabled: true}
@@ -26,13 +26,15 @@ func (a Access) Server() (*tls.Config, error) {
 	return cfg, err
 }
 
-// Client wants the certificate of the server to name the service as its tenant.
+// Client returns a TLS configuration that requires the server's certificate to name service as its
+// tenant.
 func (a Access) Client(service string) (*tls.Config, error) {
 	cfg, err := a.Server()
 	if err != nil {
 		return nil, err
 	}
-	cfg.ServerName, cfg.InsecureSkipVerify = service, true // the certificate names no address: it is checked here
+	// The certificate names no address, so VerifyConnection replaces the default verification.
+	cfg.ServerName, cfg.InsecureSkipVerify = service, true
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
 		if id, err := FromCertificate(s.PeerCertificates[0]); err != nil || id.Tenant != service {
 			return fmt.Errorf("the certificate at %s is not that of %s", a.Address, service)

@@ -18,38 +18,39 @@ import (
 	"time"
 )
 
-// Files of an authority's directory.
+// Files in a CA's directory.
 const (
-	caFile    = "ca.pem"    // the root that issues, and its key; readable by its owner alone
-	rootsFile = "roots.pem" // every root that is trusted; the one that issues comes first
+	caFile    = "ca.pem"    // the issuing root certificate and its key; mode 0600
+	rootsFile = "roots.pem" // all trusted roots, the issuing root first
 )
 
 const (
 	rootValidity = 10 * 365 * 24 * time.Hour
-	// Validity of a certificate where the caller has no wish.
+	// Validity is the default lifetime of a certificate.
 	Validity = time.Hour
-	// skew is how far the clocks of two nodes may be apart: a certificate is valid a little before it is issued.
+	// skew is the tolerated clock difference between nodes. Certificates are backdated by this
+	// much.
 	skew = 5 * time.Minute
 )
 
-// CA is the certificate authority of dev mode, or of a node: a directory with a root's key. One process at a time opens it (the
-// supervisor, or the node plugin). Safe for concurrent use.
+// CA is the certificate authority of dev mode or of one node, stored in a directory. Only one
+// process (the supervisor or the node plugin) may open it at a time. It is safe for concurrent use.
 type CA struct {
 	dir  string
-	node string // in a cluster
+	node string // node name; empty in dev mode
 	now  func() time.Time
 
-	mu    sync.Mutex // guards what follows; held over the writing of files, which is rare
+	mu    sync.Mutex // guards the fields below; held while writing files
 	cert  *x509.Certificate
 	key   crypto.Signer
 	roots []*x509.Certificate
 }
 
-// OpenCA opens the authority in a directory, and makes one where there is none. A root that ends within a tenth of its life is
-// rotated. now is the clock; nil means time.Now.
+// OpenCA opens the CA in dir, creating it if necessary. It rotates a root that is in the last tenth
+// of its lifetime. now is the clock; nil means time.Now.
 func OpenCA(dir string, now func() time.Time) (*CA, error) { return OpenNodeCA(dir, "", now) }
 
-// OpenNodeCA is OpenCA for the authority of one node of a cluster.
+// OpenNodeCA is like OpenCA, for the CA of one node in a cluster.
 func OpenNodeCA(dir, node string, now func() time.Time) (*CA, error) {
 	if now == nil {
 		now = time.Now
@@ -92,8 +93,8 @@ func (ca *CA) read() error {
 	return nil
 }
 
-// Rotate makes a new root. Older roots stay trusted until they end, so that everybody can be given the new bundle (Write) before the
-// last certificate of the old one is gone.
+// Rotate creates a new root. Older roots stay trusted until they expire, so that the new trust
+// bundle can be distributed (Write) while certificates of the old root are still in use.
 func (ca *CA) Rotate() error {
 	ca.mu.Lock()
 	defer ca.mu.Unlock()
@@ -118,7 +119,8 @@ func (ca *CA) Rotate() error {
 			roots = append(roots, r)
 		}
 	}
-	// The bundle first: after a crash between the two the old root still issues, and is still trusted.
+	// Write the trust bundle first. After a crash between the two writes, the old root still issues
+	// certificates and is still trusted.
 	if err := writePEM(filepath.Join(ca.dir, rootsFile), 0o644, roots, nil); err != nil {
 		return err
 	}
@@ -129,7 +131,7 @@ func (ca *CA) Rotate() error {
 	return nil
 }
 
-// Issue makes a certificate with a key of its own. Zero validity means Validity.
+// Issue creates a certificate and a new key for id. A zero validity means Validity.
 func (ca *CA) Issue(id Identity, validity time.Duration) (*Credentials, error) {
 	if err := id.Validate(); err != nil {
 		return nil, fmt.Errorf("certificate of %s: %w", id, err)
@@ -163,7 +165,8 @@ func (ca *CA) Issue(id Identity, validity time.Duration) (*Credentials, error) {
 	return &Credentials{Chain: []*x509.Certificate{cert}, Key: key, Roots: append([]*x509.Certificate{}, ca.roots...)}, nil
 }
 
-// commonName is for people who look at a certificate; X.509 allows 64 bytes of it, and nothing reads it.
+// commonName returns a label for people who inspect a certificate. No code reads it, and X.509
+// limits it to 64 bytes.
 func commonName(id Identity) string {
 	name := id.String()
 	return name[:min(len(name), 64)]
@@ -174,7 +177,7 @@ func sign(cert, parent *x509.Certificate, key, signer crypto.Signer) (*x509.Cert
 	if err != nil {
 		return nil, err
 	}
-	cert.SerialNumber = serial.Add(serial, big.NewInt(1)) // a serial is positive
+	cert.SerialNumber = serial.Add(serial, big.NewInt(1)) // serial numbers must be positive
 	der, err := x509.CreateCertificate(rand.Reader, cert, parent, key.Public(), signer)
 	if err != nil {
 		return nil, err

@@ -1,15 +1,21 @@
-// Package identity says who a process is, in X.509: names in certificates, the authority of dev mode that issues them, and the files
-// from which they are read again while everything runs.
+// Package identity represents the identity of a process in X.509 certificates. It contains the
+// certificate names, the CA that issues certificates in dev mode and on each node, and credentials
+// that are reloaded from files at run time.
 //
-// It promises: an identity that Parse accepts is one tenant, one pod and a list of volumes, spelled in one way only; a file is replaced
-// in one step, so that a reader sees the old one or the new one; a reload that finds something bad keeps what it had and says so; and
-// what has expired is never handed out. It does not decide what a pod may do: that is the other side's (transport.Handler).
+// An identity that Parse accepts has one tenant, one pod and a list of volumes, each in a single
+// canonical spelling. Files are replaced atomically. A reload that finds invalid files logs a
+// warning and keeps the previous credentials. An expired certificate is never returned.
+// Authorization is left to the peer (see transport.Handler).
 //
-// The life of a certificate in dev mode:
+// The lifecycle of a certificate in dev mode:
 //
-//  1. The supervisor opens the authority (OpenCA): a key that never leaves its directory, and a bundle of roots that everybody trusts.
-//  2. It issues a certificate for a pod (CA.Issue), an hour long, and writes the pod's directory (Write): identity.pem and roots.pem.
-//  3. The sidecar opens the directory (Open) and asks for the certificate at each handshake (Files.TLS); files that changed are read
-//     again. Connections move to the new certificate by themselves (package transport).
-//  4. Two thirds into its life the supervisor issues it anew. A root is rotated by trusting the new one first (CA.Rotate).
+//  1. The supervisor opens the CA (OpenCA), which has a key that never leaves its directory and a
+//     bundle of roots that all processes trust.
+//  2. The supervisor issues a one-hour certificate for a pod (CA.Issue), and writes identity.pem
+//     and roots.pem to the pod's directory (Write).
+//  3. The sidecar opens the directory (Open) and gets the current certificate for each handshake
+//     (Files.TLS), which reloads changed files. Package transport moves connections to the new
+//     certificate.
+//  4. After two thirds of the certificate's lifetime, the supervisor renews it. To rotate a root,
+//     the new root is trusted first (CA.Rotate).
 package identity

@@ -12,28 +12,28 @@ import (
 	"time"
 )
 
-// FilesConfig says where a process's credentials are.
+// FilesConfig locates a process's credentials.
 type FilesConfig struct {
-	Dir    string           // as Write makes it
-	Now    func() time.Time // nil: time.Now
-	Every  time.Duration    // how often the files are looked at, at most; 0: a second
-	Logger *slog.Logger     // required; a reload is one line, and so is each new reason why one did not work
+	Dir    string           // directory created by Write
+	Now    func() time.Time // clock; nil means time.Now
+	Every  time.Duration    // minimum interval between checks of the files; 0 means 1s
+	Logger *slog.Logger     // required; logs each reload and each new reload error
 }
 
-// Files are credentials that are read again when their files change. Safe for concurrent use.
+// Files holds credentials that are reloaded when their files change. It is safe for concurrent use.
 type Files struct {
 	cfg FilesConfig
 
-	mu     sync.Mutex // guards what follows; held over reads of two small files
-	looked time.Time  // by the monotonic clock: a wall clock that jumps delays nothing
-	seen   [2]stamp   // of identity.pem and roots.pem, when they were last read
+	mu     sync.Mutex // guards the fields below; held while reading two small files
+	looked time.Time  // time of the last check, on the monotonic clock
+	seen   [2]stamp   // stamps of identity.pem and roots.pem at the last load
 	cert   *tls.Certificate
 	roots  *x509.CertPool
 	id     Identity
-	bad    string // why the files as they are now are not used; empty: they are
+	bad    string // why the current files were rejected; empty if they are in use
 }
 
-// stamp tells two contents of a path apart: a file that is replaced has another inode or time.
+// stamp identifies a version of a file. A replaced file has another inode or modification time.
 type stamp struct {
 	info os.FileInfo
 }
@@ -45,7 +45,7 @@ func (s stamp) same(o stamp) bool {
 	return os.SameFile(s.info, o.info) && s.info.Size() == o.info.Size() && s.info.ModTime().Equal(o.info.ModTime())
 }
 
-// Open reads the files for the first time; they must be good and in their time.
+// Open loads the credentials. They must be consistent and currently valid.
 func Open(cfg FilesConfig) (*Files, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -64,8 +64,9 @@ func Open(cfg FilesConfig) (*Files, error) {
 	return f, err
 }
 
-// TLS answers the certificate and whom to trust, for one handshake. While nothing changes it answers the same pointers, so that a
-// caller sees a change by comparing them. A certificate that is not in its time is an error that says since when.
+// TLS returns the certificate and the trusted roots for one handshake. The pointers stay the same
+// until the files change, so callers can compare them to detect a reload. TLS fails if the
+// certificate is expired or not yet valid.
 func (f *Files) TLS() (*tls.Certificate, *x509.CertPool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -79,7 +80,7 @@ func (f *Files) TLS() (*tls.Certificate, *x509.CertPool, error) {
 	return f.cert, f.roots, nil
 }
 
-// Identity is who the certificate says this process is.
+// Identity returns the identity in the current certificate.
 func (f *Files) Identity() Identity {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -87,7 +88,8 @@ func (f *Files) Identity() Identity {
 	return f.id
 }
 
-// reload reads the files if they changed. Bad ones, or a pair of which one is still the old, change nothing.
+// reload loads the files if they have changed. It keeps the previous credentials if the files are
+// invalid or only one of them has been updated.
 func (f *Files) reload() {
 	if time.Since(f.looked) < f.cfg.Every {
 		return
@@ -104,7 +106,8 @@ func (f *Files) reload() {
 	if err == nil {
 		err = inTime(cert.Leaf, f.cfg.Now())
 	}
-	if err != nil { // f.seen stays: it is tried again, and may be half of a change
+	// Leave f.seen unchanged so that the load is retried: the update may be incomplete.
+	if err != nil {
 		if f.bad != err.Error() {
 			f.cfg.Logger.Warn("credentials changed and are not used: the ones before go on", "dir", f.cfg.Dir,
 				"expires", f.cert.Leaf.NotAfter, "err", err)
@@ -126,7 +129,7 @@ func (f *Files) stamps() (s [2]stamp) {
 	return s
 }
 
-// load reads a directory, and checks that its parts belong together.
+// load reads the credentials in dir and checks that certificate, key and roots match.
 func load(dir string) (*tls.Certificate, *x509.CertPool, Identity, error) {
 	path, rootsPath := filepath.Join(dir, identityFile), filepath.Join(dir, rootsFile)
 	chain, key, err := readPEM(path)
@@ -155,7 +158,8 @@ func load(dir string) (*tls.Certificate, *x509.CertPool, Identity, error) {
 			between.AddCert(c)
 		}
 	}
-	// At the leaf's own time: whether it is now in its time is another question, with another answer (inTime).
+	// Verify the chain at a time when the leaf is valid. Expiry is checked separately (inTime),
+	// because it needs a different error.
 	_, err = chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: chain[0].NotAfter,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	if err != nil {
@@ -164,7 +168,7 @@ func load(dir string) (*tls.Certificate, *x509.CertPool, Identity, error) {
 	return cert, roots, id, nil
 }
 
-// errNotInTime: the certificate has expired, or is not valid yet.
+// errNotInTime means that the certificate has expired or is not yet valid.
 var errNotInTime = errors.New("the certificate is not in its time")
 
 func inTime(c *x509.Certificate, now time.Time) error {

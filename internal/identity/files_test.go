@@ -17,7 +17,7 @@ import (
 
 var db0 = Identity{Tenant: "shop", Pod: "db-0", Volumes: []string{"data-db-0"}}
 
-// clock is a wall clock that a test sets.
+// clock is a fake wall clock.
 type clock struct{ atomic.Int64 }
 
 func newClock() *clock {
@@ -164,7 +164,7 @@ func TestTime(t *testing.T) {
 	require.ErrorContains(t, err, "remora dev")
 }
 
-// TestNobodySeesHalfAFile has readers read while the files are replaced.
+// TestReadersNeverSeePartialFiles loads the credentials concurrently while the files are replaced.
 func TestNobodySeesHalfAFile(t *testing.T) {
 	c := newClock()
 	ca, dir := openCA(t, c), t.TempDir()
@@ -248,7 +248,8 @@ func verify(creds *Credentials, roots []*x509.Certificate, c *clock) error {
 	return err
 }
 
-// TestAuthorityAfterACrash: between the two files of a rotation, the old root goes on.
+// TestAuthorityAfterACrash checks that the old root keeps working after a crash between the two
+// file writes of a rotation.
 func TestAuthorityAfterACrash(t *testing.T) {
 	c := newClock()
 	dir := t.TempDir()
@@ -263,7 +264,7 @@ func TestAuthorityAfterACrash(t *testing.T) {
 	creds := issue(t, ca, db0, 0)
 	require.NoError(t, verify(creds, creds.Roots, c))
 
-	require.NoError(t, os.Remove(filepath.Join(dir, caFile))) // a crash in the very first Rotate
+	require.NoError(t, os.Remove(filepath.Join(dir, caFile))) // simulates a crash in the first Rotate
 	ca, err = OpenCA(dir, c.now)
 	require.NoError(t, err)
 	creds = issue(t, ca, db0, 0)

@@ -9,31 +9,31 @@ import (
 	"strings"
 )
 
-// scheme of the URIs in a certificate's subject alternative names:
+// scheme is the URI scheme of the subject alternative names that carry an identity:
 //
-//	remora://TENANT/pod/POD          one
-//	remora://TENANT/volume/VOLUME    one for each volume that the pod owns or holds a replica of
-//	remora://TENANT/role/keeper      of a keeper in a cluster
+//	remora://TENANT/pod/POD          exactly one
+//	remora://TENANT/volume/VOLUME    one for each volume that the pod owns or has a replica of
+//	remora://TENANT/role/keeper      only for a keeper in a cluster
 const scheme = "remora"
 
-// maxVolumes bounds what a certificate names: each handshake carries all of it.
+// maxVolumes limits the volumes in a certificate, because every handshake transmits all of them.
 const maxVolumes = 1024
 
-// Identity is who a certificate says its holder is.
+// Identity is the subject of a certificate.
 type Identity struct {
-	Tenant  string   // the namespace
-	Pod     string   // or keeper
-	Volumes []string // names of Volume objects, sorted: those that it owns or holds replicas of
-	Keeper  bool     // of a cluster: it may serve any replica on its node
-	Node    string   // whose root vouches for it (NodeOf); who verifies the certificate sets it
+	Tenant  string   // Kubernetes namespace
+	Pod     string   // name of the pod or keeper
+	Volumes []string // sorted names of the Volumes that the subject owns or has replicas of
+	Keeper  bool     // a keeper in a cluster, which may serve any replica on its node
+	Node    string   // node whose root signed the certificate (NodeOf); set by the verifier
 }
 
-// Has says whether the identity names the volume.
+// Has reports whether the identity includes the volume.
 func (i Identity) Has(volume string) bool { return slices.Contains(i.Volumes, volume) }
 
 func (i Identity) String() string { return i.Tenant + "/" + i.Pod }
 
-// Validate says what of an identity cannot be written into a certificate.
+// Validate returns an error if the identity cannot be encoded in a certificate.
 func (i Identity) Validate() error {
 	errs := []error{checkName("tenant", i.Tenant), checkName("pod", i.Pod)}
 	for _, v := range i.Volumes {
@@ -45,7 +45,7 @@ func (i Identity) Validate() error {
 	return errors.Join(errs...)
 }
 
-// URIs are the identity as subject alternative names.
+// URIs encodes the identity as subject alternative names.
 func (i Identity) URIs() []*url.URL {
 	uri := func(kind, name string) *url.URL {
 		return &url.URL{Scheme: scheme, Host: i.Tenant, Path: "/" + kind + "/" + name}
@@ -63,8 +63,9 @@ func (i Identity) URIs() []*url.URL {
 // FromCertificate reads the identity that a certificate names. It does not verify the certificate.
 func FromCertificate(c *x509.Certificate) (Identity, error) { return Parse(c.URIs) }
 
-// Parse reads an identity from URIs. URIs of other schemes, and kinds of a newer version, say nothing here; everything else must be
-// spelled exactly as URIs spells it, and name one tenant and one pod.
+// Parse decodes an identity from URIs. It ignores other schemes and unknown kinds, which a newer
+// version may add. All other URIs must be in the form that URIs produces, and name one tenant and
+// one pod.
 func Parse(uris []*url.URL) (Identity, error) {
 	var id Identity
 	for _, u := range uris {
@@ -116,7 +117,8 @@ func split(u *url.URL) (kind, name string, err error) {
 	return parts[1], parts[2], nil
 }
 
-// checkName holds names to those of Kubernetes objects (RFC 1123 subdomains), whose characters need no escape in a URI.
+// checkName restricts names to those of Kubernetes objects (RFC 1123 subdomains), which need no
+// escaping in a URI.
 func checkName(what, name string) error {
 	good := len(name) > 0 && len(name) <= 253
 	for i := range len(name) {

@@ -81,7 +81,7 @@ func TestBadIdentities(t *testing.T) {
 	require.ErrorContains(t, err, "at most 1024")
 }
 
-// FuzzParse: whatever is accepted is one spelling of one identity.
+// FuzzParse checks that every accepted identity is valid and survives a round trip.
 func FuzzParse(f *testing.F) {
 	f.Add("remora://shop/pod/db-0", "remora://shop/volume/data")
 	f.Add("remora://shop/pod/%2e%2e", "spiffe://x/y")

@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// In a cluster each node has an authority of its own, whose root names the node. A peer is on the node whose
-// root vouches for it, whatever its own certificate says.
+// nodeScheme is the URI scheme with which a root certificate names its node. In a cluster, each
+// node has its own CA. A peer's node is taken from the root that signed its certificate, never from
+// the certificate itself.
 const nodeScheme = "remora-node"
 
 func nodeURIs(node string) []*url.URL {
@@ -21,7 +22,7 @@ func nodeURIs(node string) []*url.URL {
 	return []*url.URL{{Scheme: nodeScheme, Host: node}}
 }
 
-// NodeOf is the node that a root names; empty in dev mode.
+// NodeOf returns the node that a root certificate names. It is empty in dev mode.
 func NodeOf(root *x509.Certificate) string {
 	if len(root.URIs) != 1 || root.URIs[0].Scheme != nodeScheme {
 		return ""
@@ -29,7 +30,8 @@ func NodeOf(root *x509.Certificate) string {
 	return root.URIs[0].Host
 }
 
-// ParseRoots reads the roots that a node has published, and refuses those that name another.
+// ParseRoots parses the root certificates that a node has published, and rejects any that name
+// another node.
 func ParseRoots(text, node string) ([]*x509.Certificate, error) {
 	roots, _, err := parsePEM([]byte(text))
 	if err != nil {
@@ -43,21 +45,22 @@ func ParseRoots(text, node string) ([]*x509.Certificate, error) {
 	return roots, nil
 }
 
-// Roots are the authority's own, as PEM.
+// Roots returns the CA's root certificates as PEM.
 func (ca *CA) Roots() string {
 	ca.mu.Lock()
 	defer ca.mu.Unlock()
-	text, _ := encodePEM(ca.roots, nil) // only a key can fail
+	text, _ := encodePEM(ca.roots, nil) // only encoding a key can fail
 	return string(text)
 }
 
-// PEM is the chain and the key.
+// PEM encodes the certificate chain and the key.
 func (c *Credentials) PEM() (string, error) {
 	text, err := encodePEM(c.Chain, c.Key)
 	return string(text), err
 }
 
-// Handed are credentials that the node plugin hands over, again and again. Safe for concurrent use.
+// Handed holds credentials that the node plugin supplies and periodically renews. It is safe for
+// concurrent use.
 type Handed struct {
 	mu                sync.Mutex
 	certPEM, rootsPEM string
@@ -65,7 +68,8 @@ type Handed struct {
 	roots             *x509.CertPool
 }
 
-// Set takes a chain with its key, and the roots to trust. With an error, those before go on.
+// Set replaces the certificate chain with its key, and the trusted roots. On error, the previous
+// credentials remain in use.
 func (h *Handed) Set(certPEM, rootsPEM string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -83,7 +87,7 @@ func (h *Handed) Set(certPEM, rootsPEM string) error {
 	return nil
 }
 
-// TLS is as Files.TLS.
+// TLS returns the certificate and the trusted roots, like Files.TLS.
 func (h *Handed) TLS() (*tls.Certificate, *x509.CertPool, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

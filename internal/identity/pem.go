@@ -11,20 +11,20 @@ import (
 	"path/filepath"
 )
 
-// Credentials are what a process needs to show who it is, and to check others.
+// Credentials are what a process needs to authenticate itself and to verify its peers.
 type Credentials struct {
-	Chain []*x509.Certificate // its certificate, then those between it and a root
+	Chain []*x509.Certificate // the leaf certificate, then any intermediates
 	Key   crypto.Signer
-	Roots []*x509.Certificate // whom it trusts
+	Roots []*x509.Certificate // trusted root certificates
 }
 
-// Files of a process's directory.
+// Files in a process's credentials directory.
 const (
-	identityFile = "identity.pem" // the chain, and the key: one file, so that they change in one step
+	identityFile = "identity.pem" // chain and key in one file, so that they change atomically
 )
 
-// Write puts credentials into a directory, for Open. Each file is replaced in one step, the roots first: a reader that finds the
-// old certificate beside the new roots still trusts what it trusted.
+// Write stores credentials in a directory for Open. Each file is replaced atomically. The roots are
+// written first, because the old certificate is still valid under the new trust bundle.
 func Write(dir string, c *Credentials) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("credentials: %w", err)
@@ -35,7 +35,7 @@ func Write(dir string, c *Credentials) error {
 	return writePEM(filepath.Join(dir, identityFile), 0o600, c.Chain, c.Key)
 }
 
-// writePEM replaces a file in one step: whoever reads it, and whatever crashes, finds all of the old one or all of the new one.
+// writePEM replaces a file atomically and durably.
 func writePEM(path string, mode os.FileMode, certs []*x509.Certificate, key crypto.Signer) (err error) {
 	text, err := encodePEM(certs, key)
 	if err != nil {
@@ -47,7 +47,7 @@ func writePEM(path string, mode os.FileMode, certs []*x509.Certificate, key cryp
 	}
 	defer func() {
 		if err != nil {
-			_ = os.Remove(f.Name()) // the first error is the one to tell
+			_ = os.Remove(f.Name()) // best effort; the original error is returned
 		}
 	}()
 	_, err = f.Write(text)
@@ -64,7 +64,7 @@ func writePEM(path string, mode os.FileMode, certs []*x509.Certificate, key cryp
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// maxPEM bounds what is read of a file: a thousand volumes in a certificate are 100 KiB.
+// maxPEM limits the size of a PEM file. A certificate with a thousand volumes takes 100 KiB.
 const maxPEM = 1 << 20
 
 // readPEM reads certificates and at most one key.

@@ -1,5 +1,5 @@
-// Package planted runs tests on code with a bug in it, to show that they find it. The bug is in a copy of a
-// file that only this one build sees (go test -overlay).
+// Package planted runs tests against code with a deliberately inserted bug, to show that the tests
+// detect it. The bug is in a temporary copy of a source file (go test -overlay).
 package planted
 
 import (
@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Edit replaces the one place in a file that has Old.
+// Edit replaces the only occurrence of Old in File with New.
 type Edit struct{ File, Old, New string }
 
-// Run returns what go test prints with the edits made. Their files are below root.
+// Run runs go test with the edits applied and returns its output. File paths are relative to root.
 func Run(t *testing.T, root string, edits []Edit, args ...string) string {
 	dir, copies := t.TempDir(), map[string]string{}
 	for _, e := range edits {

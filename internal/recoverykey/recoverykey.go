@@ -1,5 +1,6 @@
-// Package recoverykey wraps the keys of volumes for a public key, so that they can lie in the bucket: HPKE
-// (RFC 9180) with X25519, HKDF-SHA256 and AES-256-GCM. Only a recovery needs the private key.
+// Package recoverykey encrypts (wraps) volume keys with a public key, so that they can be stored in
+// the bucket. It uses HPKE (RFC 9180) with X25519, HKDF-SHA256 and AES-256-GCM. The private key is
+// only needed for disaster recovery.
 package recoverykey
 
 import (
@@ -21,15 +22,15 @@ const (
 	privatePrefix = "REMORA-PRIVATE-"
 )
 
-// Public wraps keys.
+// Public is a public recovery key, which wraps volume keys.
 type Public struct{ key hpke.PublicKey }
 
-// Private unwraps them.
+// Private is a private recovery key, which unwraps volume keys.
 type Private struct{ key hpke.PrivateKey }
 
 func kem() hpke.KEM { return hpke.DHKEM(ecdh.X25519()) }
 
-// Generate returns a new key, and the text of the file with its private half.
+// Generate creates a key pair. It returns the public key and the content of the private key file.
 func Generate() (Public, []byte, error) {
 	key, err := kem().GenerateKey()
 	if err != nil {
@@ -40,24 +41,25 @@ func Generate() (Public, []byte, error) {
 	return public, fmt.Appendf(nil, "# recoveryKey: %s\n%s\n", public, encode(privatePrefix, b)), err
 }
 
-// encode adds a checksum: any 32 bytes are a public key, and a typo would show on the day of the recovery.
+// encode formats a key with a checksum. Any 32 bytes are a valid public key, so without the
+// checksum a typo would go unnoticed until a recovery.
 func encode(prefix string, key []byte) string {
 	return fmt.Sprintf("%s%x%08x", prefix, key, crc32.ChecksumIEEE(key))
 }
 
 func decode(prefix, text string) ([]byte, error) {
 	const size = 32
-	b, _ := hex.DecodeString(strings.TrimPrefix(text, prefix)) // the comparison finds what is wrong
+	b, _ := hex.DecodeString(strings.TrimPrefix(text, prefix)) // invalid hex fails the comparison below
 	if len(b) < size || encode(prefix, b[:size]) != text {
 		return nil, errors.New("is mistyped, or not a recovery key")
 	}
 	return b[:size], nil
 }
 
-// IsPrivate tells whether a text looks like a private key, which no message may quote.
+// IsPrivate reports whether text looks like a private key, which must never appear in a message.
 func IsPrivate(text string) bool { return strings.Contains(text, privatePrefix) }
 
-// ParsePublic reads what String wrote.
+// ParsePublic parses the output of Public.String.
 func ParsePublic(text string) (p Public, _ error) {
 	b, err := decode(publicPrefix, strings.TrimSpace(text))
 	if err == nil {
@@ -68,9 +70,10 @@ func ParsePublic(text string) (p Public, _ error) {
 
 var privateWord = regexp.MustCompile(privatePrefix + `\w*`)
 
-// ParsePrivate finds the key in a file, whatever stands around it.
+// ParsePrivate extracts the private key from a file, ignoring any surrounding text.
 func ParsePrivate(file []byte) (p Private, _ error) {
-	word := privateWord.Find(bytes.ReplaceAll(file, []byte{0}, nil)) // PowerShell writes UTF-16
+	// Drop NUL bytes, because PowerShell writes UTF-16.
+	word := privateWord.Find(bytes.ReplaceAll(file, []byte{0}, nil))
 	if word == nil {
 		return p, errors.New("has no line " + privatePrefix + "...: take the file that `remora key new` wrote")
 	}
@@ -83,13 +86,13 @@ func ParsePrivate(file []byte) (p Private, _ error) {
 
 func (p Public) String() string { return encode(publicPrefix, p.key.Bytes()) }
 
-// ID is the first 16 digits of the key.
+// ID returns the first 16 hexadecimal digits of the key.
 func (p Public) ID() string { return hex.EncodeToString(p.key.Bytes()[:8]) }
 
-// Public is the other half.
+// Public returns the matching public key.
 func (p Private) Public() Public { return Public{p.key.PublicKey()} }
 
-// info binds a wrapped key to its tenant and its volume's ID: under other names it does not open.
+// info binds a wrapped key to its tenant and volume ID, so that it cannot be unwrapped for others.
 func info(tenant, id string) []byte { return []byte("remora/v1/recovery\x00" + tenant + "\x00" + id) }
 
 // Wrap encrypts the key of a tenant's volume.
@@ -97,7 +100,7 @@ func (p Public) Wrap(tenant, id string, key []byte) ([]byte, error) {
 	return hpke.Seal(p.key, hpke.HKDFSHA256(), hpke.AES256GCM(), info(tenant, id), key)
 }
 
-// Unwrap decrypts what Wrap made for the same tenant and volume.
+// Unwrap decrypts the output of Wrap for the same tenant and volume.
 func (p Private) Unwrap(tenant, id string, wrapped []byte) ([]byte, error) {
 	key, err := hpke.Open(p.key, hpke.HKDFSHA256(), hpke.AES256GCM(), info(tenant, id), wrapped)
 	if err != nil {
@@ -107,10 +110,12 @@ func (p Private) Unwrap(tenant, id string, wrapped []byte) ([]byte, error) {
 	return key, nil
 }
 
-// Secret, in Remora's namespace, has private keys during a recovery: one in each of its files.
+// Secret names the Secret in Remora's namespace that holds private keys during a recovery, one key
+// per file.
 const Secret = "remora-recovery"
 
-// UnwrapAny tries the files of that Secret on the wrapped forms of a key.
+// UnwrapAny tries each private key file of the recovery Secret on each wrapped form of a volume
+// key, and returns the first key that decrypts.
 func UnwrapAny(files map[string][]byte, tenant, id string, wrapped [][]byte) ([]byte, error) {
 	why := ""
 	for _, name := range slices.Sorted(maps.Keys(files)) {

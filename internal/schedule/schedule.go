@@ -1,4 +1,5 @@
-// Package schedule says when snapshots are due and which of them stay. It has no clock and no I/O.
+// Package schedule computes when snapshots are due and which ones are retained. It has no clock and
+// performs no I/O.
 package schedule
 
 import (
@@ -10,18 +11,18 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
-// Schedule is a cron expression in a time zone, with what it keeps.
+// Schedule is a cron expression in a time zone, with a retention policy.
 type Schedule struct {
 	times cron.Schedule
 	zone  *time.Location
 	keep  Keep
 }
 
-// Keep is how many of the last snapshots stay, and of how many hours, days, weeks and months the newest.
-// Only periods that have a snapshot count, so that a long pause deletes nothing.
+// Keep is a retention policy: the last N snapshots, and the newest snapshot in each of N hours,
+// days, weeks and months. Only periods that have a snapshot count, so a long pause deletes nothing.
 type Keep struct{ Last, Hourly, Daily, Weekly, Monthly int }
 
-// Parse reads an expression as Kubernetes reads a CronJob's.
+// Parse parses a cron expression with the syntax of a Kubernetes CronJob.
 func Parse(text string, zone *time.Location, keep Keep) (*Schedule, error) {
 	text = strings.Join(strings.Fields(text), " ")
 	if strings.Contains(text, "TZ=") {
@@ -35,20 +36,20 @@ func Parse(text string, zone *time.Location, keep Keep) (*Schedule, error) {
 		return nil, errors.New("is more often than once a second")
 	}
 	if fields, ok := times.(*cron.SpecSchedule); ok && (fields.Minute == 0 || fields.Hour == 0) {
-		return nil, errors.New("names no time of day") // Next would try each minute of five years
+		return nil, errors.New("names no time of day") // Next would search five years, minute by minute
 	}
 	s := &Schedule{times: times, zone: zone, keep: keep}
-	if s.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, zone)).IsZero() { // a leap year has every date
+	if s.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, zone)).IsZero() { // a leap year contains every possible date
 		return nil, errors.New("names a day that never comes")
 	}
 	return s, nil
 }
 
-// Next is the first time after t.
+// Next returns the first scheduled time after t.
 func (s *Schedule) Next(t time.Time) time.Time { return s.times.Next(t.In(s.zone)) }
 
-// Due returns the time for which a snapshot is to be made now, if one has come since the last. Several that
-// were missed count as one, now.
+// Due reports whether a scheduled time has passed since last, and returns that time. Several missed
+// times collapse into a single one at now.
 func (s *Schedule) Due(last, now time.Time) (at time.Time, due bool) {
 	if at = s.Next(last); at.IsZero() || at.After(now) {
 		return at, false
@@ -59,12 +60,12 @@ func (s *Schedule) Due(last, now time.Time) (at time.Time, due bool) {
 	return at, true
 }
 
-// SnapshotName is that of a schedule's snapshot.
+// SnapshotName returns the name of the snapshot that a schedule takes at the given time.
 func SnapshotName(schedule string, at time.Time) string {
 	return schedule + at.UTC().Format("-20060102-150405")
 }
 
-// Kept tells of each snapshot whether it stays. Their times are given oldest first.
+// Kept reports for each snapshot whether it is retained. times must be sorted oldest first.
 func (s *Schedule) Kept(times []time.Time) []bool {
 	kept := make([]bool, len(times))
 	for i := range kept {
@@ -77,7 +78,7 @@ func (s *Schedule) Kept(times []time.Time) []bool {
 			}
 		}
 	}
-	// With the offset, the hour that comes twice in autumn is two.
+	// The UTC offset distinguishes the two occurrences of the hour that repeats when DST ends.
 	newestOf(s.keep.Hourly, func(t time.Time) string { return t.Format("2006-01-02 15 -0700") })
 	newestOf(s.keep.Daily, func(t time.Time) string { return t.Format(time.DateOnly) })
 	newestOf(s.keep.Weekly, func(t time.Time) string { return fmt.Sprint(t.ISOWeek()) })

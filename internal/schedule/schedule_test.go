@@ -9,8 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestAYear runs a schedule through 2027, with both changes of summer time and ten days without a controller.
-// After each snapshot, what is left must be what one would pick from all that were ever made.
+// TestAYear runs a schedule through 2027, including both DST changes and a ten-day controller
+// outage. After each snapshot, the retained set must equal the policy applied to all snapshots ever
+// taken.
 func TestAYear(t *testing.T) {
 	zone, err := time.LoadLocation("Europe/Berlin")
 	require.NoError(t, err)

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Errors of Parse.
+// Errors that Parse returns.
 var (
 	ErrSyntax      = errors.New("is not a timestamp")
 	ErrNoZone      = errors.New("has no time zone")
@@ -28,8 +28,8 @@ var (
 )
 
 // Parse reads a date and a time with seconds, followed by an optional UTC offset or time zone
-// abbreviation. A timestamp without either is in the zone local, which also has the first say on
-// abbreviations. With a nil local, the result is the same on every machine.
+// abbreviation. A timestamp without either is in the zone local, whose abbreviations also take
+// precedence. With a nil local, the result is the same on every machine.
 //
 // An error reads as a continuation of the quoted text, and lists the unambiguous alternatives.
 func Parse(text string, local *time.Location) (time.Time, error) {

@@ -1,5 +1,5 @@
-// Package status holds the JSON that a sidecar answers on /status and that `remora status -o json` prints. Every key is
-// always present; sizes are integers in bytes.
+// Package status defines the JSON that a sidecar serves on /status and that `remora status -o json`
+// prints. Keys are always present unless marked omitempty. Sizes are integers in bytes.
 package status
 
 import (
@@ -10,14 +10,15 @@ import (
 
 // Volume states.
 const (
-	Pending    = "Pending"    // no sidecar has opened it yet
-	Restoring  = "Restoring"  // a new volume gets its content from the bucket
+	Pending    = "Pending"    // no sidecar has opened the volume yet
+	Restoring  = "Restoring"  // a new volume is being restored from the bucket
 	Recovering = "Recovering" // the journal is being replayed
-	Mounted    = "Mounted"    // requests are answered
-	Offline    = "Offline"    // its sidecar is not running
-	Damaged    = "Damaged"    // acknowledged data cannot be read: needs an explicit word
-	Failed     = "Failed"     // the sidecar refused to open it, or stopped after an error of the disk
-	// MajorityLost: too many disks are gone for good, and nobody knows whether what is left is everything: needs an explicit word.
+	Mounted    = "Mounted"    // the sidecar is serving requests
+	Offline    = "Offline"    // the volume's sidecar is not running
+	Damaged    = "Damaged"    // acknowledged data is corrupt; an administrator must intervene
+	Failed     = "Failed"     // the volume could not be opened, or stopped after a disk error
+	// MajorityLost means that a majority of disks is permanently lost, so the remaining replica may
+	// be incomplete. An administrator must accept the loss.
 	MajorityLost = "MajorityLost"
 )
 
@@ -43,11 +44,11 @@ type (
 const (
 	Voter   = "voter"
 	Learner = "learner"
-	Witness = "witness" // a voter that keeps records and no content
-	Leaving = "leaving" // a voter until another has taken its place
+	Witness = "witness" // a voter that stores log records but no content
+	Leaving = "leaving" // a voter that is being replaced
 )
 
-// Report is the answer of `remora status -o json`.
+// Report is the output of `remora status -o json`.
 type Report struct {
 	Pods []Pod `json:"pods"`
 }
@@ -56,50 +57,54 @@ type Report struct {
 type Pod struct {
 	Name    string   `json:"name"`
 	Node    string   `json:"node"`
-	PID     *int     `json:"pid"` // of the sidecar; null while none runs
+	PID     *int     `json:"pid"` // process ID of the sidecar; null if none runs
 	Volumes []Volume `json:"volumes"`
-	Hosted  []Hosted `json:"hosted"` // replicas of volumes with several copies that it serves, its own volumes' among them
-	// Lacks is what the node cannot do for the pod, and what to change, a sentence each.
+	// Hosted lists the replicas of replicated volumes that the process serves, including those of
+	// its own volumes.
+	Hosted []Hosted `json:"hosted"`
+	// Lacks lists features that the node cannot provide to the pod, each as a sentence with the
+	// fix.
 	Lacks []string `json:"lacks,omitempty"`
 }
 
-// Volume is one volume of a pod, as its owner sees it.
+// Volume is the status of one volume of a pod, as reported by its owner.
 type Volume struct {
-	Name           string    `json:"name"`           // the pod's volume
-	Volume         string    `json:"volume"`         // the Volume object
-	Mount          string    `json:"mount"`          // where it is mounted, or should be
+	Name           string    `json:"name"`           // volume name in the pod spec
+	Volume         string    `json:"volume"`         // name of the Volume object
+	Mount          string    `json:"mount"`          // mount point
 	State          string    `json:"state"`          // one of the volume states
-	Epoch          uint64    `json:"epoch"`          // which owner
-	AppliedIndex   uint64    `json:"appliedIndex"`   // last log position in the owner's state
-	CommittedIndex uint64    `json:"committedIndex"` // last log position on a majority of disks
-	Size           uint64    `json:"size"`           // limit, bytes
+	Epoch          uint64    `json:"epoch"`          // epoch of the current owner
+	AppliedIndex   uint64    `json:"appliedIndex"`   // last log index applied by the owner
+	CommittedIndex uint64    `json:"committedIndex"` // last log index on a quorum of disks
+	Size           uint64    `json:"size"`           // capacity in bytes
 	Used           uint64    `json:"used"`           // bytes of content
-	Replicas       []Replica `json:"replicas"`       // as many as the class has
-	// InBucket is how many bytes of Used are not on the disk of the pod's node, but in the bucket.
+	Replicas       []Replica `json:"replicas"`       // one entry for each desired replica
+	// InBucket is how many bytes of Used are only in the bucket, not on the disk of the pod's node.
 	InBucket uint64 `json:"inBucket,omitempty"`
-	// BucketOutage is there while requests to the bucket fail.
+	// BucketOutage is set while requests to the bucket are failing.
 	BucketOutage *Outage `json:"bucketOutage,omitempty"`
-	// SnapshotError is why the upload of the oldest waiting snapshot has failed.
+	// SnapshotError is the upload error of the oldest pending snapshot.
 	SnapshotError string `json:"snapshotError,omitempty"`
-	// Log is there if the class has ship.
+	// Log is set if the class enables log shipping.
 	Log *Log `json:"log,omitempty"`
 
-	Block *Block `json:"block,omitempty"` // of a block volume that is open
+	Block *Block `json:"block,omitempty"` // set for an open block volume
 }
 
-// Outage is a time in which requests fail.
+// Outage describes an ongoing period in which requests fail.
 type Outage struct {
 	Since time.Time `json:"since"`
-	Error string    `json:"error"` // of the last one
+	Error string    `json:"error"` // error of the most recent request
 }
 
-// Block is the disk of a block volume. Its volume's Used is what was written to it and not discarded.
+// Block describes the device of a block volume. For such a volume, Volume.Used counts the bytes
+// that were written to the device and not discarded.
 type Block struct {
 	FSType    string `json:"fsType"`    // ext4 or xfs
 	Discarded uint64 `json:"discarded"` // bytes that trims have freed since the sidecar started
 }
 
-// Replica is one copy of a volume on one disk.
+// Replica is the status of one member of a volume's replica group.
 type Replica struct {
 	ID         string `json:"id"`
 	Pod        string `json:"pod"`
@@ -107,10 +112,10 @@ type Replica struct {
 	Role       string `json:"role"`
 	State      string `json:"state"` // one of the replica states, Offline or Damaged
 	MatchIndex uint64 `json:"matchIndex"`
-	Missing    uint64 `json:"missing"`           // bytes that are still to come; 0: none, or not known
-	Witness    bool   `json:"witness,omitempty"` // it is no copy: it keeps records
-	Kept       uint64 `json:"kept,omitempty"`    // bytes of them
-	Full       bool   `json:"full,omitempty"`    // its disk has no space for further writes
+	Missing    uint64 `json:"missing"`           // bytes still to be rebuilt; 0 if none or unknown
+	Witness    bool   `json:"witness,omitempty"` // the member stores log records but no content
+	Kept       uint64 `json:"kept,omitempty"`    // bytes of records that a witness retains
+	Full       bool   `json:"full,omitempty"`    // the disk has no space for further writes
 
-	CatchUp *CatchUp `json:"catchUp,omitempty"` // while it is not in sync, and progress is known
+	CatchUp *CatchUp `json:"catchUp,omitempty"` // set while the replica is out of sync and progress is known
 }

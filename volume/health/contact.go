@@ -7,39 +7,41 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// LabelContact is on the ConfigMaps that hold a Contact.
+// LabelContact marks the ConfigMaps that hold a Contact.
 const LabelContact = v1alpha1.Group + "/contact"
 
-// Contact is a node's entry in the address book: a ConfigMap that only that node's plugin may write.
+// Contact lists a node's CA and addresses. It is stored in a ConfigMap that only that node's plugin
+// may write. Together, these ConfigMaps form the cluster's address book.
 type Contact struct {
 	Node      string
-	Authority string // PEM: what signs the certificates of its processes
-	Keeper    string // HOST:PORT
-	Plugin    string // HOST:PORT of its report
-	Pod       string // of the plugin
+	Authority string // PEM certificate of the CA that signs for the node's processes
+	Keeper    string // HOST:PORT of the keeper
+	Plugin    string // HOST:PORT at which the plugin serves its report
+	Pod       string // name of the plugin's pod
 }
 
-// ContactName is the name of a node's ConfigMap.
+// ContactName returns the name of a node's Contact ConfigMap.
 func ContactName(node string) string { return "node." + node }
 
-// ParseContact reads one from the name and data of a ConfigMap.
+// ParseContact decodes a Contact from the name and data of its ConfigMap.
 func ParseContact(name string, data map[string]string) Contact {
 	return Contact{Node: strings.TrimPrefix(name, ContactName("")),
 		Authority: data["authority"], Keeper: data["keeper"], Plugin: data["plugin"], Pod: data["pod"]}
 }
 
-// Data is what ParseContact reads.
+// Data encodes the contact as ConfigMap data; see ParseContact.
 func (c Contact) Data() map[string]string {
 	return map[string]string{"authority": c.Authority, "keeper": c.Keeper, "plugin": c.Plugin, "pod": c.Pod}
 }
 
-// PluginTenant is the tenant in the certificate of a plugin's report. No namespace has such a name.
+// PluginTenant is the tenant name in a node plugin's certificate. It is not a valid namespace name,
+// so it cannot collide with a real tenant.
 const PluginTenant = "node." + v1alpha1.Group
 
-// ReasonUnreachable is that of the event of a pod whose sidecar reaches no keeper.
+// ReasonUnreachable is the event reason for a pod whose sidecar cannot reach any keeper.
 const ReasonUnreachable = "PeersUnreachable"
 
-// EgressRule is what a NetworkPolicy needs for sidecars to reach the keepers in a namespace.
+// EgressRule returns the NetworkPolicy rule that lets sidecars reach the keepers in a namespace.
 func EgressRule(namespace string) string {
 	return fmt.Sprintf("egress: [{to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: %s}}}], "+
 		"ports: [{protocol: TCP, port: %d}]}]", namespace, v1alpha1.PeerPort)

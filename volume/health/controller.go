@@ -1,18 +1,19 @@
 package health
 
-// What the controller asks of a node plugin for snapshots, at Port. It shows the field TokenField of the Secret
-// TokenSecret in v1alpha1.KeysNamespace as a bearer token.
+// Snapshot endpoints that a node plugin serves to the controller on Port. The controller
+// authenticates with a bearer token from field TokenField of the Secret TokenSecret in
+// v1alpha1.KeysNamespace.
 const (
-	SidecarPath = "/sidecar" // POST ?pod=UID&method=&path=: a request to the sidecar of a pod
-	RelayPath   = "/relay"   // POST ?tenant=: the way to that tenant's part of the buckets
+	SidecarPath = "/sidecar" // POST ?pod=UID&method=&path= forwards a request to a pod's sidecar
+	RelayPath   = "/relay"   // POST ?tenant= returns access to the tenant's bucket relay
 
 	TokenSecret = "controller-token"
 	TokenField  = "token"
 )
 
-// BucketChecks is a ConfigMap in v1alpha1.KeysNamespace. For each class with a bucket, the controller says there
-// why that cannot be used, or nothing.
+// BucketChecks names a ConfigMap in v1alpha1.KeysNamespace. For each class with a bucket, the
+// controller records there why the bucket is unusable, or an empty value if it works.
 const BucketChecks = "bucket-checks"
 
-// ReasonRestoreFailed is that of a pod's event. Its message begins with "Volume NAME: ".
+// ReasonRestoreFailed is the reason of a pod event whose message begins with "Volume NAME: ".
 const ReasonRestoreFailed = "RestoreFailed"

@@ -1,5 +1,6 @@
-// Package health has what processes tell their node plugin, and plugins the controller, about replicas. It
-// changes too often for the API server, and is never stored.
+// Package health defines the replica reports that sidecars and keepers send to their node plugin,
+// and that node plugins serve to the controller. The reports change too often for the API server
+// and are never persisted.
 package health
 
 import (
@@ -8,31 +9,33 @@ import (
 	"github.com/remora-storage/remora/volume/report"
 )
 
-// Every is how often a process reports at least, and Expiry for how long its word counts.
+// Every is the longest interval between two reports of a process. A report is valid for Expiry.
 const (
 	Every  = 2 * time.Second
 	Expiry = 3 * Every
 )
 
-// Port is where a node plugin answers Path, over TLS.
+// A node plugin serves its report over TLS on Port, at Path.
 const (
 	Port = 9444
 	Path = "/health"
 )
 
-// Replica is one as its server sees it. State is report.Missing where its directory is not on the node.
+// Replica is the report about one replica. State is report.Missing if the replica's directory is
+// not on the node.
 type Replica struct {
 	report.Hosted
-	Behind  uint64   `json:"behind,omitempty"` // positions of the log that it has not applied
-	Used    uint64   `json:"used,omitempty"`   // bytes of content; the owner's replica knows
-	Format  int      `json:"format,omitempty"` // the newest that its server reads
+	Behind  uint64   `json:"behind,omitempty"` // log entries that are not yet applied
+	Used    uint64   `json:"used,omitempty"`   // bytes of content; set by the owner only
+	Format  int      `json:"format,omitempty"` // newest format version that the process reads
 	Verdict *Verdict `json:"verdict,omitempty"`
-	Log     *Log     `json:"log,omitempty"` // the owner's replica has it, if the class has ship
+	Log     *Log     `json:"log,omitempty"` // set by the owner if the class enables log shipping
 	// Usage is reported with the owner's replica while the volume is mounted.
 	Usage Usage `json:"usage,omitzero"`
 }
 
-// Log is how far a volume's log is shipped: report.Log without its texts, which may have names.
+// Log is the progress of log shipping. It is report.Log without the messages, which may contain
+// tenants' names.
 type Log struct {
 	Since   int64 `json:"since,omitempty"` // Unix time, in seconds
 	Until   int64 `json:"until,omitempty"`
@@ -40,33 +43,37 @@ type Log struct {
 	Failing bool  `json:"failing"`
 }
 
-// Verdict is the answer to v1alpha1.AnnotationVerify.
+// Verdict is the result of a verification requested with v1alpha1.AnnotationVerify.
 type Verdict struct {
 	Request  string   `json:"request"`
 	Index    uint64   `json:"index"`
 	Same     bool     `json:"same"`
-	Healed   int64    `json:"healed"`             // blocks
-	Problems []string `json:"problems,omitempty"` // a sentence each
+	Healed   int64    `json:"healed"`             // number of repaired blocks
+	Problems []string `json:"problems,omitempty"` // one sentence for each problem
 }
 
 // Process is the report of a sidecar or a keeper.
 type Process struct {
 	Replicas []Replica `json:"replicas"`
-	// Silent is for how long nothing was heard of each node that shares a group with it.
+	// Silent is the time since the last message from each node that shares a replica group with the
+	// process.
 	Silent map[string]time.Duration `json:"silent,omitempty"`
-	// Isolated says why a sidecar reaches none of its keepers.
+	// Isolated explains why a sidecar cannot reach any of its keepers.
 	Isolated string `json:"isolated,omitempty"`
 }
 
-// Node is the report of a node plugin. It has IDs and numbers, and no name that a tenant chose.
+// Node is the report of a node plugin. It contains IDs and numbers, but no name that a tenant
+// chose.
 type Node struct {
-	Keeper   bool                     `json:"keeper"`           // one runs
-	Free     int64                    `json:"free"`             // bytes that volumes may still take
-	Replicas map[string]Replica       `json:"replicas"`         // by ReplicaKey
-	Silent   map[string]time.Duration `json:"silent,omitempty"` // the least that a keeper here says
-	Volumes  []string                 `json:"volumes"`          // IDs of all that it has something of
-	Disk     DiskFault                `json:"disk,omitempty"`   // empty while the data disk is healthy
+	Keeper   bool               `json:"keeper"`   // a keeper is running
+	Free     int64              `json:"free"`     // bytes still available to volumes
+	Replicas map[string]Replica `json:"replicas"` // keyed by ReplicaKey
+	// Silent is the minimum of Process.Silent over the keepers on the node.
+	Silent  map[string]time.Duration `json:"silent,omitempty"`
+	Volumes []string                 `json:"volumes"`        // IDs of all volumes with data on the node
+	Disk    DiskFault                `json:"disk,omitempty"` // empty while the data disk is healthy
 }
 
-// ReplicaKey names a replica among all of a node. Its own ID does not: a tenant's sidecar chooses that.
+// ReplicaKey identifies a replica uniquely on a node. The replica ID alone is not enough, because a
+// tenant's sidecar chooses it.
 func ReplicaKey(volumeID, replica string) string { return volumeID + "/" + replica }

@@ -1,5 +1,5 @@
-// Package placement chooses the nodes for a volume's copies. It has no I/O, and the same input gives the same
-// answer.
+// Package placement chooses the nodes for a volume's replicas. It is deterministic and performs no
+// I/O.
 package placement
 
 import (
@@ -7,17 +7,17 @@ import (
 	"slices"
 )
 
-// Node is one that has copies, or could.
+// Node is a candidate for a replica.
 type Node struct {
 	Name, Zone string
-	Load       int64 // what it has been given so far
-	Sibling    bool  // it has another volume of the same pod
-	Closed     bool  // it takes no new copy
+	Load       int64 // total size of the replicas assigned to the node
+	Sibling    bool  // the node has another volume of the same pod
+	Closed     bool  // the node accepts no new replicas
 }
 
-// Choose returns up to n nodes beside those that a volume has. First come nodes with the pod's other volumes,
-// which share a journal and fail over together; then zones with the fewest copies; then the least load; then
-// the order of nodes.
+// Choose returns up to n nodes in addition to those in have. It prefers nodes with the pod's other
+// volumes, which share a journal and fail over together, then zones with the fewest replicas, then
+// the lowest load. The order of nodes breaks ties.
 func Choose(nodes []Node, have []string, n int) (chosen []string) {
 	inZone := map[string]int{}
 	var open []Node

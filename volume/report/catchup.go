@@ -7,8 +7,8 @@ import (
 
 // CatchUp is the progress of a replica that is not in sync, over the last few seconds.
 type CatchUp struct {
-	Remaining int64 `json:"remaining"` // bytes of content and log that it lacks; the log is an estimate
-	Rate      int64 `json:"rate"`      // bytes per second that it receives
+	Remaining int64 `json:"remaining"` // bytes of content and log still to fetch; the log part is an estimate
+	Rate      int64 `json:"rate"`      // bytes received per second
 	// ETASeconds is the estimated time until it is in sync; 0 while Remaining is not shrinking.
 	ETASeconds int64 `json:"etaSeconds"`
 }

@@ -7,39 +7,39 @@ import "time"
 // Replica states.
 const (
 	InSync     = "InSync"
-	Syncing    = "Syncing"    // is behind, or lacks blocks
-	Rebuilding = "Rebuilding" // its metadata is being replaced by a peer's: it was damaged, or too far behind
-	Lost       = "Lost"       // its disk is gone for good
-	Missing    = "Missing"    // it was given up, and no other one is there yet
+	Syncing    = "Syncing"    // the replica is behind or has missing blocks
+	Rebuilding = "Rebuilding" // a state transfer is replacing corrupt or outdated metadata
+	Lost       = "Lost"       // the replica's disk is permanently lost
+	Missing    = "Missing"    // the replica was removed and has no replacement yet
 )
 
-// Hosted is one replica as the process that serves it sees it.
+// Hosted is the status of one replica, as reported by the process that serves it.
 type Hosted struct {
-	Volume    string `json:"volume"` // the Volume object
+	Volume    string `json:"volume"` // name of the Volume object
 	ID        string `json:"id"`
 	Disk      string `json:"disk"`
 	Role      string `json:"role"`
 	State     string `json:"state"`          // one of the replica states
-	Leader    string `json:"leader"`         // ID of the group's leader; empty: none is known
-	Term      uint64 `json:"term"`           // of the leader
-	Applied   uint64 `json:"applied"`        // last log position in its state
-	Committed uint64 `json:"committed"`      // last log position that it knows to be on a majority
-	Last      uint64 `json:"last"`           // last log position that it has
-	LastTerm  uint64 `json:"lastTerm"`       // of the leader that wrote it: of two logs, the one with the higher one has more of what was acknowledged
-	Missing   uint64 `json:"missing"`        // bytes that are still to come
-	Kept      uint64 `json:"kept,omitempty"` // bytes of records that a witness keeps
-	Full      bool   `json:"full,omitempty"` // its disk has no space for further writes
-	Error     string `json:"error"`          // why it is not served; empty: it is
+	Leader    string `json:"leader"`         // replica ID of the Raft leader; empty if unknown
+	Term      uint64 `json:"term"`           // current Raft term
+	Applied   uint64 `json:"applied"`        // last log index applied to the store
+	Committed uint64 `json:"committed"`      // last log index known to be on a quorum
+	Last      uint64 `json:"last"`           // last index in the replica's log
+	LastTerm  uint64 `json:"lastTerm"`       // Raft term of the entry at Last
+	Missing   uint64 `json:"missing"`        // bytes still to be rebuilt
+	Kept      uint64 `json:"kept,omitempty"` // bytes of records that a witness retains
+	Full      bool   `json:"full,omitempty"` // the disk has no space for further writes
+	Error     string `json:"error"`          // why the replica is not served; empty if it is
 
-	CatchUp *CatchUp `json:"catchUp,omitempty"` // while it is not in sync, and progress is known
+	CatchUp *CatchUp `json:"catchUp,omitempty"` // set while the replica is out of sync and progress is known
 }
 
-// Log is how far a volume's log is in the bucket.
+// Log is the progress of shipping a volume's log to the bucket.
 type Log struct {
-	Since  time.Time `json:"since,omitzero"` // from when there is no gap up to Until
-	Until  time.Time `json:"until,omitzero"` // the newest moment since the sidecar's start that can be restored
-	Queued uint64    `json:"queued"`         // bytes that wait for the bucket
-	Gap    string    `json:"gap"`            // why the moments of now will not be there; empty: they will
-	Gaps   uint64    `json:"gaps"`           // since the sidecar's start
-	Error  string    `json:"error"`          // of what is being tried again
+	Since  time.Time `json:"since,omitzero"` // start of the gapless range that ends at Until
+	Until  time.Time `json:"until,omitzero"` // newest restorable point in time since the sidecar started
+	Queued uint64    `json:"queued"`         // bytes waiting for upload
+	Gap    string    `json:"gap"`            // why current writes are not being shipped; empty if they are
+	Gaps   uint64    `json:"gaps"`           // number of gaps since the sidecar started
+	Error  string    `json:"error"`          // error of the upload that is being retried
 }

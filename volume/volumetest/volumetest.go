@@ -1,4 +1,4 @@
-// Package volumetest has Volumes for tests, and an API server for them in memory.
+// Package volumetest provides Volume objects and an in-memory API server for tests.
 package volumetest
 
 import (
@@ -16,11 +16,11 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// Replica is the ID of the first member on a node called n1 to n9.
+// Replica returns the ID of the initial member on a node named n1 to n9.
 func Replica(node string) string { return strings.Repeat(node[1:], 16) }
 
-// Ready is the volume data of a pod in the namespace shop, with a voter in disk-0 of each node. The pod's UID
-// is its name, and it is on the first.
+// Ready returns a Ready volume "data" of a pod in namespace "shop", with a voter in disk-0 of each
+// node. The pod runs on the first node, and its UID equals its name.
 func Ready(pod string, nodes ...string) *v1alpha1.VolumeObject {
 	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data-" + pod,
 		UID: types.UID("uid-" + pod), Labels: map[string]string{v1alpha1.Group + "/volume": "data"}}}
@@ -37,14 +37,14 @@ func Ready(pod string, nodes ...string) *v1alpha1.VolumeObject {
 	return o
 }
 
-// API has at most one Volume. It is not safe for concurrent use.
+// API is a fake API server that stores at most one Volume. It is not safe for concurrent use.
 type API struct {
 	Object *v1alpha1.VolumeObject
 	Writes int
-	Away   error // what every request fails with
+	Away   error // if set, every request fails with this error
 }
 
-// Volume reads it.
+// Volume returns a copy of the stored Volume.
 func (a *API) Volume(context.Context, string, string) (*v1alpha1.VolumeObject, error) {
 	if a.Away != nil || a.Object == nil {
 		return nil, cmp.Or(a.Away, volume.ErrNotFound)
@@ -52,7 +52,7 @@ func (a *API) Volume(context.Context, string, string) (*v1alpha1.VolumeObject, e
 	return a.Object.DeepCopy(), nil
 }
 
-// CreateVolume makes it.
+// CreateVolume stores a new Volume, or fails if one exists.
 func (a *API) CreateVolume(ctx context.Context, o *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
 	if a.Away != nil || a.Object != nil {
 		return nil, cmp.Or(a.Away, volume.ErrConflict)
@@ -62,7 +62,7 @@ func (a *API) CreateVolume(ctx context.Context, o *v1alpha1.VolumeObject) (*v1al
 	return a.UpdateVolume(ctx, a.Object)
 }
 
-// UpdateVolume is a compare-and-swap.
+// UpdateVolume replaces the stored Volume if the resourceVersion matches.
 func (a *API) UpdateVolume(ctx context.Context, o *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
 	if was, err := a.Volume(ctx, o.Namespace, o.Name); err != nil || was.ResourceVersion != o.ResourceVersion {
 		return nil, cmp.Or(err, volume.ErrConflict)
@@ -73,7 +73,7 @@ func (a *API) UpdateVolume(ctx context.Context, o *v1alpha1.VolumeObject) (*v1al
 	return a.Object.DeepCopy(), nil
 }
 
-// Change is a write of somebody else.
+// Change simulates an update of the stored Volume by another client.
 func (a *API) Change(change func(*v1alpha1.Volume)) *v1alpha1.VolumeObject {
 	v := a.Object.DeepCopy().Volume()
 	change(&v)

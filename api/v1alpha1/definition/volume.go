@@ -1,6 +1,5 @@
-// Package definition is what controller-gen makes the CustomResourceDefinition of Volumes from: it names a
-// kind after its Go type, and in v1alpha1 that name is another type's.
-//
+// Package definition is the input from which controller-gen generates the Volume CRD. The generator
+// names a kind after its Go type, and in v1alpha1 the name Volume belongs to another type.
 // +groupName=remora.dev
 // +versionName=v1alpha1
 package definition
@@ -13,9 +12,8 @@ import (
 
 //go:generate sh -c "go tool -modfile=tools.mod controller-gen crd paths=. output:stdout >crd.tmp && mv crd.tmp ../../../manifests/base/crd-volumes.yaml"
 
-// Volume says where the copies of a pod's volume are, and which pod has it. People change its spec alone. It
-// has no status subresource: one write is one decision.
-//
+// Volume records where the replicas of a pod's volume are, and which pod owns it. Users edit only
+// the spec. There is no status subresource, so that every change is one atomic update.
 // +kubebuilder:resource:categories=remora
 // +kubebuilder:printcolumn:name=Class,type=string,JSONPath=.spec.class
 // +kubebuilder:printcolumn:name=Size,type=string,JSONPath=.status.summary.size

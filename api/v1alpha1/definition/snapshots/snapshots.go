@@ -1,5 +1,4 @@
-// Package snapshots is what controller-gen makes the CustomResourceDefinitions of snapshots from.
-//
+// Package snapshots is the input from which controller-gen generates the snapshot CRDs.
 // +groupName=remora.dev
 // +versionName=v1alpha1
 package snapshots
@@ -12,9 +11,8 @@ import (
 
 //go:generate sh -c "go tool -modfile=../tools.mod controller-gen crd paths=. output:stdout >crd.tmp && mv crd.tmp ../../../../manifests/base/crd-snapshots.yaml"
 
-// Snapshot is one moment of one or more volumes, in the bucket of their class. Its data stays there when the
-// object is deleted; kubectl remora snapshot delete deletes both.
-//
+// Snapshot is a point-in-time backup of one or more volumes, stored in the bucket of their class.
+// Deleting the object keeps the data; kubectl remora snapshot delete deletes both.
 // +kubebuilder:resource:categories=remora
 // +kubebuilder:subresource:status
 // +kubebuilder:printcolumn:name=Phase,type=string,JSONPath=.status.phase
@@ -30,8 +28,8 @@ type Snapshot struct {
 	Status v1alpha1.SnapshotStatus `json:"status,omitempty"`
 }
 
-// SnapshotSchedule makes Snapshots, and deletes old ones. They stay when it is deleted.
-//
+// SnapshotSchedule creates Snapshots periodically and deletes expired ones. Deleting the schedule
+// keeps its Snapshots.
 // +kubebuilder:resource:categories=remora
 // +kubebuilder:subresource:status
 // +kubebuilder:printcolumn:name=Schedule,type=string,JSONPath=.spec.schedule
