@@ -37,7 +37,7 @@ func (a Access) Client(service string) (*tls.Config, error) {
 	cfg.ServerName, cfg.InsecureSkipVerify = service, true
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
 		if id, err := FromCertificate(s.PeerCertificates[0]); err != nil || id.Tenant != service {
-			return fmt.Errorf("the certificate at %s is not that of %s", a.Address, service)
+			return fmt.Errorf("the certificate at %s does not belong to service %s", a.Address, service)
 		}
 		_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: cfg.ClientCAs})
 		return err

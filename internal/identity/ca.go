@@ -78,9 +78,9 @@ func (ca *CA) read() error {
 	if err != nil {
 		return err
 	}
-	again := "; remove the directory to begin with a new authority, and restart everything that it issued certificates to"
+	again := "; remove the directory to create a new CA, and restart all processes that use its certificates"
 	if len(certs) != 1 || key == nil || !certs[0].IsCA || !samePublic(certs[0], key) {
-		return fmt.Errorf("%s: not one root certificate and its key%s", path, again)
+		return fmt.Errorf("%s: expected exactly one root certificate and its key%s", path, again)
 	}
 	ca.cert, ca.key = certs[0], key
 	ca.roots, _, err = readPEM(filepath.Join(ca.dir, rootsFile))
@@ -88,7 +88,7 @@ func (ca *CA) read() error {
 		return fmt.Errorf("%w%s", err, again)
 	}
 	if !contains(ca.roots, ca.cert) {
-		return fmt.Errorf("%s: does not hold the root of %s%s", filepath.Join(ca.dir, rootsFile), caFile, again)
+		return fmt.Errorf("%s: does not contain the root certificate from %s%s", filepath.Join(ca.dir, rootsFile), caFile, again)
 	}
 	return nil
 }

@@ -24,13 +24,13 @@ type FilesConfig struct {
 type Files struct {
 	cfg FilesConfig
 
-	mu     sync.Mutex // guards the fields below; held while reading two small files
-	looked time.Time  // time of the last check, on the monotonic clock
-	seen   [2]stamp   // stamps of identity.pem and roots.pem at the last load
-	cert   *tls.Certificate
-	roots  *x509.CertPool
-	id     Identity
-	bad    string // why the current files were rejected; empty if they are in use
+	mu        sync.Mutex // guards the fields below; held while reading two small files
+	lastCheck time.Time  // time of the last check, on the monotonic clock
+	seen      [2]stamp   // stamps of identity.pem and roots.pem at the last load
+	cert      *tls.Certificate
+	roots     *x509.CertPool
+	id        Identity
+	bad       string // why the current files were rejected; empty if they are in use
 }
 
 // stamp identifies a version of a file. A replaced file has another inode or modification time.
@@ -53,11 +53,11 @@ func Open(cfg FilesConfig) (*Files, error) {
 	if cfg.Every == 0 {
 		cfg.Every = time.Second
 	}
-	f := &Files{cfg: cfg, looked: time.Now()}
+	f := &Files{cfg: cfg, lastCheck: time.Now()}
 	f.seen = f.stamps()
 	cert, roots, id, err := load(cfg.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("credentials: %w; whoever starts this process writes them (`remora dev` does)", err)
+		return nil, fmt.Errorf("load credentials: %w; the parent process, such as `remora dev`, must write them first", err)
 	}
 	f.cert, f.roots, f.id = cert, roots, id
 	_, _, err = f.TLS()
@@ -73,7 +73,7 @@ func (f *Files) TLS() (*tls.Certificate, *x509.CertPool, error) {
 	f.reload()
 	if err := inTime(f.cert.Leaf, f.cfg.Now()); err != nil {
 		if f.bad != "" {
-			err = fmt.Errorf("%w (the files hold something newer, which is not used: %s)", err, f.bad)
+			err = fmt.Errorf("%w (the updated files were rejected: %s)", err, f.bad)
 		}
 		return nil, nil, fmt.Errorf("%s: %w", filepath.Join(f.cfg.Dir, identityFile), err)
 	}
@@ -91,10 +91,10 @@ func (f *Files) Identity() Identity {
 // reload loads the files if they have changed. It keeps the previous credentials if the files are
 // invalid or only one of them has been updated.
 func (f *Files) reload() {
-	if time.Since(f.looked) < f.cfg.Every {
+	if time.Since(f.lastCheck) < f.cfg.Every {
 		return
 	}
-	f.looked = time.Now()
+	f.lastCheck = time.Now()
 	now := f.stamps()
 	if now[0].same(f.seen[0]) && now[1].same(f.seen[1]) {
 		return
@@ -109,7 +109,7 @@ func (f *Files) reload() {
 	// Leave f.seen unchanged so that the load is retried: the update may be incomplete.
 	if err != nil {
 		if f.bad != err.Error() {
-			f.cfg.Logger.Warn("credentials changed and are not used: the ones before go on", "dir", f.cfg.Dir,
+			f.cfg.Logger.Warn("cannot reload credentials, keeping the previous ones", "dir", f.cfg.Dir,
 				"expires", f.cert.Leaf.NotAfter, "err", err)
 		}
 		f.bad = err.Error()
@@ -117,7 +117,7 @@ func (f *Files) reload() {
 	}
 	f.seen, f.bad = now, ""
 	f.cert, f.roots, f.id = cert, roots, id
-	f.cfg.Logger.Info("credentials read again", "dir", f.cfg.Dir, "pod", id.String(), "expires", cert.Leaf.NotAfter)
+	f.cfg.Logger.Info("reloaded credentials", "dir", f.cfg.Dir, "pod", id.String(), "expires", cert.Leaf.NotAfter)
 }
 
 func (f *Files) stamps() (s [2]stamp) {
@@ -141,7 +141,7 @@ func load(dir string) (*tls.Certificate, *x509.CertPool, Identity, error) {
 		return nil, nil, Identity{}, err
 	}
 	if key == nil || !samePublic(chain[0], key) {
-		return nil, nil, Identity{}, fmt.Errorf("%s: holds no key, or another certificate's", path)
+		return nil, nil, Identity{}, fmt.Errorf("%s: the private key is missing or does not match the certificate", path)
 	}
 	id, err := FromCertificate(chain[0])
 	if err != nil {
@@ -163,21 +163,21 @@ func load(dir string) (*tls.Certificate, *x509.CertPool, Identity, error) {
 	_, err = chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: chain[0].NotAfter,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	if err != nil {
-		return nil, nil, Identity{}, fmt.Errorf("%s: its own roots (%s) do not vouch for it, so no peer would: %w", path, rootsFile, err)
+		return nil, nil, Identity{}, fmt.Errorf("%s: the certificate is not signed by a trusted root in %s: %w", path, rootsFile, err)
 	}
 	return cert, roots, id, nil
 }
 
 // errNotInTime means that the certificate has expired or is not yet valid.
-var errNotInTime = errors.New("the certificate is not in its time")
+var errNotInTime = errors.New("the certificate is expired or not yet valid")
 
 func inTime(c *x509.Certificate, now time.Time) error {
 	switch {
 	case now.After(c.NotAfter):
-		return fmt.Errorf("%w: it expired at %s, and now is %s; whoever issues it (the node plugin; in dev mode the supervisor) must run and be able to "+
-			"write here", errNotInTime, c.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w: it expired at %s, and the current time is %s; the issuer (the node plugin, or "+
+			"the supervisor in dev mode) must be running and able to write this file", errNotInTime, c.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	case now.Before(c.NotBefore):
-		return fmt.Errorf("%w: it begins at %s, and now is %s: compare this machine's clock with the issuer's",
+		return fmt.Errorf("%w: it is valid from %s, and the current time is %s: compare this machine's clock with the issuer's",
 			errNotInTime, c.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	}
 	return nil

@@ -51,7 +51,7 @@ func openFiles(t testing.TB, dir string, c *clock) (*Files, *bytes.Buffer) {
 	return f, &log
 }
 
-func TestFilesAreReadAgain(t *testing.T) {
+func TestFilesAreReloaded(t *testing.T) {
 	c := newClock()
 	ca, dir := openCA(t, c), t.TempDir()
 	require.NoError(t, Write(dir, issue(t, ca, db0, 0)))
@@ -72,14 +72,14 @@ func TestFilesAreReadAgain(t *testing.T) {
 	require.NoError(t, err)
 	require.NotSame(t, cert, again)
 	require.Equal(t, more, f.Identity())
-	require.Equal(t, 1, strings.Count(log.String(), "credentials read again"))
+	require.Equal(t, 1, strings.Count(log.String(), "reloaded credentials"))
 }
 
 func TestBadFilesChangeNothing(t *testing.T) {
 	c := newClock()
 	ca := openCA(t, c)
 	good := issue(t, ca, db0, 0)
-	stranger := issue(t, openCA(t, c), db0, 0)
+	otherCA := issue(t, openCA(t, c), db0, 0)
 	for name, spoil := range map[string]func(dir string) error{
 		"another pod": func(dir string) error {
 			return Write(dir, issue(t, ca, Identity{Tenant: "shop", Pod: "db-1"}, 0))
@@ -88,10 +88,10 @@ func TestBadFilesChangeNothing(t *testing.T) {
 			return Write(dir, issue(t, ca, Identity{Tenant: "bank", Pod: "db-0"}, 0))
 		},
 		"another's key": func(dir string) error {
-			return Write(dir, &Credentials{Chain: good.Chain, Key: stranger.Key, Roots: good.Roots})
+			return Write(dir, &Credentials{Chain: good.Chain, Key: otherCA.Key, Roots: good.Roots})
 		},
 		"not of its roots": func(dir string) error {
-			return Write(dir, &Credentials{Chain: stranger.Chain, Key: stranger.Key, Roots: good.Roots})
+			return Write(dir, &Credentials{Chain: otherCA.Chain, Key: otherCA.Key, Roots: good.Roots})
 		},
 		"expired": func(dir string) error {
 			past := issue(t, ca, db0, -time.Second)
@@ -124,7 +124,7 @@ func TestBadFilesChangeNothing(t *testing.T) {
 				require.Equal(t, db0, f.Identity())
 			}
 			require.Equal(t, 1, strings.Count(log.String(), "\n"), "one line for one reason:\n%s", log)
-			require.Contains(t, log.String(), "not used")
+			require.Contains(t, log.String(), "cannot reload")
 
 			next := issue(t, ca, db0, 0)
 			require.NoError(t, Write(dir, next))
@@ -159,13 +159,13 @@ func TestTime(t *testing.T) {
 	require.ErrorIs(t, err, errNotInTime)
 	require.NoError(t, Write(dir, issue(t, ca, db0, time.Hour)))
 	_, _, err = f.TLS()
-	require.NoError(t, err, "issued anew")
+	require.NoError(t, err, "after renewal")
 	_, err = Open(FilesConfig{Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
 	require.ErrorContains(t, err, "remora dev")
 }
 
 // TestReadersNeverSeePartialFiles loads the credentials concurrently while the files are replaced.
-func TestNobodySeesHalfAFile(t *testing.T) {
+func TestReadersNeverSeePartialFiles(t *testing.T) {
 	c := newClock()
 	ca, dir := openCA(t, c), t.TempDir()
 	require.NoError(t, Write(dir, issue(t, ca, db0, 0)))

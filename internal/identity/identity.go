@@ -102,14 +102,14 @@ func Parse(uris []*url.URL) (Identity, error) {
 
 func split(u *url.URL) (kind, name string, err error) {
 	bad := func(what string) (string, string, error) {
-		return "", "", fmt.Errorf("the certificate names %q, which has %s and is not remora://TENANT/KIND/NAME", u, what)
+		return "", "", fmt.Errorf("certificate URI %q has %s; expected remora://TENANT/KIND/NAME", u, what)
 	}
 	if u.User != nil || u.RawQuery != "" || u.ForceQuery || u.Fragment != "" || u.Opaque != "" || u.RawPath != "" {
-		return bad("more than a path")
+		return bad("a user, query, fragment or escape")
 	}
 	parts := strings.Split(u.Path, "/")
 	if len(parts) != 3 || parts[0] != "" {
-		return bad("another path")
+		return bad("an invalid path")
 	}
 	if err := errors.Join(checkName("tenant", u.Host), checkName("name", parts[2])); err != nil {
 		return bad("a bad name (" + err.Error() + ")")

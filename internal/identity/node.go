@@ -35,11 +35,11 @@ func NodeOf(root *x509.Certificate) string {
 func ParseRoots(text, node string) ([]*x509.Certificate, error) {
 	roots, _, err := parsePEM([]byte(text))
 	if err != nil {
-		return nil, fmt.Errorf("authority of node %s: %w", node, err)
+		return nil, fmt.Errorf("parse CA certificates of node %s: %w", node, err)
 	}
 	for _, root := range roots {
 		if NodeOf(root) != node {
-			return nil, fmt.Errorf("authority of node %s: it names node %q", node, NodeOf(root))
+			return nil, fmt.Errorf("the CA certificate published by node %s names another node, %q", node, NodeOf(root))
 		}
 	}
 	return roots, nil
@@ -92,7 +92,7 @@ func (h *Handed) TLS() (*tls.Certificate, *x509.CertPool, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.cert == nil {
-		return nil, nil, errors.New("the node plugin has given no certificate: upgrade it to this sidecar's version")
+		return nil, nil, errors.New("the node plugin provided no certificate: upgrade it to this sidecar's version")
 	}
 	return h.cert, h.roots, inTime(h.cert.Leaf, time.Now())
 }

@@ -107,11 +107,11 @@ func parsePEM(b []byte) (certs []*x509.Certificate, key crypto.Signer, err error
 			}
 			key = signer
 		default:
-			return nil, nil, fmt.Errorf("a PEM block of type %q; allowed: CERTIFICATE, PRIVATE KEY", block.Type)
+			return nil, nil, fmt.Errorf("unexpected PEM block of type %q; allowed: CERTIFICATE, PRIVATE KEY", block.Type)
 		}
 	}
 	if len(bytes.TrimSpace(b)) > 0 || len(certs) == 0 {
-		return nil, nil, errors.New("not PEM, cut off, or without a certificate")
+		return nil, nil, errors.New("the PEM data is invalid, truncated or contains no certificate")
 	}
 	return certs, key, nil
 }

@@ -75,7 +75,7 @@ func ParsePrivate(file []byte) (p Private, _ error) {
 	// Drop NUL bytes, because PowerShell writes UTF-16.
 	word := privateWord.Find(bytes.ReplaceAll(file, []byte{0}, nil))
 	if word == nil {
-		return p, errors.New("has no line " + privatePrefix + "...: take the file that `remora key new` wrote")
+		return p, errors.New("has no line " + privatePrefix + "...: use the file that `remora key new` wrote")
 	}
 	b, err := decode(privatePrefix, string(word))
 	if err == nil {
@@ -104,7 +104,7 @@ func (p Public) Wrap(tenant, id string, key []byte) ([]byte, error) {
 func (p Private) Unwrap(tenant, id string, wrapped []byte) ([]byte, error) {
 	key, err := hpke.Open(p.key, hpke.HKDFSHA256(), hpke.AES256GCM(), info(tenant, id), wrapped)
 	if err != nil {
-		return nil, fmt.Errorf("recovery key %s does not open the key of volume %s for namespace %s: %w",
+		return nil, fmt.Errorf("recovery key %s cannot decrypt the key of volume %s for namespace %s: %w",
 			p.Public().ID(), id, tenant, err)
 	}
 	return key, nil
@@ -129,8 +129,8 @@ func UnwrapAny(files map[string][]byte, tenant, id string, wrapped [][]byte) ([]
 				return key, nil
 			}
 		}
-		why += fmt.Sprintf(" (%s is another key)", name)
+		why += fmt.Sprintf(" (%s is not the matching key)", name)
 	}
-	return nil, fmt.Errorf("this cluster has not the key of volume %s%s; an administrator gives it the recovery "+
-		"key, in Remora's namespace: kubectl create secret generic %s -n remora-system --from-file=FILE", id, why, Secret)
+	return nil, fmt.Errorf("this cluster does not have the encryption key of volume %s%s; an administrator "+
+		"must provide the recovery key in Remora's namespace: kubectl create secret generic %s -n remora-system --from-file=FILE", id, why, Secret)
 }

@@ -20,7 +20,7 @@ func TestAKeyOpensForItsTenantAndVolumeAlone(t *testing.T) {
 
 	files := map[string][]byte{"a": other, "b": []byte(public.String())}
 	_, err = UnwrapAny(files, "shop", "id", all)
-	require.ErrorContains(t, err, "(a is another key) (b has no line")
+	require.ErrorContains(t, err, "(a is not the matching key) (b has no line")
 	files["c"] = bytes.ReplaceAll(file, []byte("\n"), []byte("\r\n"))
 	key, err := UnwrapAny(files, "shop", "id", all)
 	require.NoError(t, err)

@@ -26,21 +26,21 @@ type Keep struct{ Last, Hourly, Daily, Weekly, Monthly int }
 func Parse(text string, zone *time.Location, keep Keep) (*Schedule, error) {
 	text = strings.Join(strings.Fields(text), " ")
 	if strings.Contains(text, "TZ=") {
-		return nil, errors.New("has a time zone, which belongs into timeZone")
+		return nil, errors.New("contains a time zone; set timeZone instead")
 	}
 	times, err := cron.ParseStandard(text)
 	if err != nil {
 		return nil, fmt.Errorf("is not a schedule (%w)", err)
 	}
 	if d, err := time.ParseDuration(strings.TrimPrefix(text, "@every ")); err == nil && d < time.Second {
-		return nil, errors.New("is more often than once a second")
+		return nil, errors.New("runs more often than once a second")
 	}
 	if fields, ok := times.(*cron.SpecSchedule); ok && (fields.Minute == 0 || fields.Hour == 0) {
-		return nil, errors.New("names no time of day") // Next would search five years, minute by minute
+		return nil, errors.New("matches no time of day") // Next would search five years, minute by minute
 	}
 	s := &Schedule{times: times, zone: zone, keep: keep}
 	if s.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, zone)).IsZero() { // a leap year contains every possible date
-		return nil, errors.New("names a day that never comes")
+		return nil, errors.New("matches no existing date")
 	}
 	return s, nil
 }

@@ -59,7 +59,7 @@ func TestAYear(t *testing.T) {
 
 func TestParse(t *testing.T) {
 	for text, why := range map[string]string{
-		"0 0 30 2 *": "never comes", "0 0 31 4,6 *": "never comes", "0 24 * * *": "above maximum", "": "empty",
+		"0 0 30 2 *": "no existing date", "0 0 31 4,6 *": "no existing date", "0 24 * * *": "above maximum", "": "empty",
 		"* * * * * *": "5 fields", "TZ=UTC": "timeZone", "@every 0s": "once a second", "@every -1h": "once a second",
 		", * * * *": "no time of day", "0 0 29 2 *": "<nil>", " @every  10m\n": "<nil>", "0 3 * * MON-FRI": "<nil>",
 	} {
