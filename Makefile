@@ -264,10 +264,10 @@ clean: ## remove what was built; data of `make dev` stays
 
 # --- make check: every step can be run alone ------------------------------------------------------------------------------
 
-STEPS := fmt vet staticcheck errorlint arrows vulns tidy generate docs readme
+STEPS := fmt vet staticcheck errorlint arrows apidiff vulns tidy generate docs readme
 .PHONY: $(STEPS)
 
-check: ## gofmt, vet, staticcheck, errorlint, import arrows, known vulnerabilities, go mod tidy, go generate, the docs' links and tables, the README's commands
+check: ## gofmt, vet, staticcheck, errorlint, import layers, Go API compatibility, known vulnerabilities, go mod tidy, go generate, the docs' links and tables, the README's commands
 	@hack/scripts/need check
 	@failed=; for step in $(STEPS); do echo "check: $$step"; $(MAKE) $$step || failed="$$failed $$step"; done; \
 	if [ -n "$$failed" ]; then echo "check: FAILED:$$failed (run one alone: make STEP)" >&2; exit 1; fi; echo "check: ok"
@@ -289,6 +289,9 @@ errorlint:
 arrows: # of docs/architecture.md; without a readable configuration depguard would check something else, and pass
 	@out=$$(go tool depguard ./... 2>&1) && status=0 || status=$$?; [ -z "$$out" ] || echo "$$out"; \
 	case "$$out" in *"default configuration"*) status=1;; esac; exit $$status
+
+apidiff:
+	@hack/scripts/apidiff
 
 vulns:
 	@hack/scripts/vulns $(VULNDB)
