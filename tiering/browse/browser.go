@@ -120,7 +120,7 @@ func (b *Browser) Find(ctx context.Context, name string) (pack.Snapshot, error) 
 		return nameOf(s) == name || s.Number != 0 && numberOf(s) == name
 	})
 	if errors.Is(err, catalogue.ErrNoSnapshot) {
-		err = fmt.Errorf("%w: @%s; remora snapshot list shows which there are", err, name)
+		err = fmt.Errorf("%w: @%s; run remora snapshot list to see the available snapshots", err, name)
 	}
 	return s, err
 }

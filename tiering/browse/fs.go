@@ -84,7 +84,7 @@ func (fs *FS) serve(work func(context.Context) error) fuse.Status {
 	if errors.Is(err, catalogue.ErrNoSnapshot) {
 		return fuse.Status(syscall.ESTALE)
 	}
-	fs.logger.Error("a snapshot cannot be read", "err", err)
+	fs.logger.Error("cannot read snapshot", "err", err)
 	return fuse.EIO
 }
 

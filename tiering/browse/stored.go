@@ -120,7 +120,7 @@ func (im *storedImage) learnSalts(p *restore.Piece) error {
 func (im *storedImage) learn(i record.Incarnation) error {
 	value, _, err := im.Get(meta.SaltKey(uint32(i)))
 	if len(value) != 8+seal.SaltSize {
-		return cmp.Or(err, fmt.Errorf("%w: no salt of incarnation %d", pack.ErrDamaged, i))
+		return cmp.Or(err, fmt.Errorf("%w: missing salt for incarnation %d", pack.ErrDamaged, i))
 	}
 	return im.b.cfg.Catalogue.Keys.Learn(i, value[8:])
 }

@@ -52,7 +52,7 @@ func (b *Bucket) PutNew(ctx context.Context, key string, body Body) (ETag, error
 		}
 		info, same, err := b.compare(ctx, key, body.Size, body.CRC32C)
 		if errors.Is(err, ErrNotFound) {
-			return false, fmt.Errorf("%w: it was deleted meanwhile", ErrUnavailable)
+			return false, fmt.Errorf("%w: the object was deleted concurrently", ErrUnavailable)
 		} else if err == nil && !same {
 			err = ErrExists
 		}
@@ -104,11 +104,11 @@ func (b *Bucket) Get(ctx context.Context, key string, p []byte, offset int64) (n
 		more, now, err := b.get(ctx, key, p[n:], offset+int64(n), info.ETag)
 		if errors.Is(err, ErrChanged) {
 			n, info = 0, Info{}
-			return false, fmt.Errorf("%w: it was replaced while it was read", ErrUnavailable)
+			return false, fmt.Errorf("%w: the object was replaced during the read", ErrUnavailable)
 		}
 		if n > 0 && now.ETag != "" && now.Size != info.Size {
 			n, info = 0, Info{}
-			return false, fmt.Errorf("%w: of one object, the server tells two sizes", ErrDamaged)
+			return false, fmt.Errorf("%w: the server reported two different sizes for the same object", ErrDamaged)
 		}
 		n += more
 		if now.ETag != "" {
@@ -146,7 +146,8 @@ func (b *Bucket) GetAll(ctx context.Context, key string, limit int) ([]byte, Inf
 		case err != nil:
 			return nil, info, err
 		case info.Size > int64(limit):
-			return nil, info, fmt.Errorf("bucket: get %s: the object has %d bytes, and at most %d are expected", key, info.Size, limit)
+			return nil, info, fmt.Errorf("bucket: get %s: object size of %d bytes exceeds the limit of %d bytes",
+				key, info.Size, limit)
 		}
 		p = make([]byte, info.Size+1)
 	}
@@ -189,7 +190,7 @@ func (b *Bucket) compare(ctx context.Context, key string, size int64, sum uint32
 func (b *Bucket) get(ctx context.Context, key string, p []byte, offset int64, same ETag) (int, Info, error) {
 	n, info, err := b.end.Get(ctx, key, p, offset, same)
 	if err == nil && n < len(p) && offset+int64(n) < info.Size {
-		err = fmt.Errorf("%w: it was too short", ErrUnavailable)
+		err = fmt.Errorf("%w: the response was truncated", ErrUnavailable)
 	}
 	return n, info, err
 }
@@ -197,7 +198,7 @@ func (b *Bucket) get(ctx context.Context, key string, p []byte, offset int64, sa
 // try makes requests until one succeeds, fails for good, or the patience is over. Progress makes it patient again.
 func (b *Bucket) try(ctx context.Context, verb, key string, request func() (progress bool, err error)) error {
 	if key == "" || strings.HasPrefix(key, "/") || strings.HasSuffix(key, "/") {
-		return fmt.Errorf("bucket: %s %q: a key is a path without a slash at its ends", verb, key)
+		return fmt.Errorf("bucket: %s %q: object key must not be empty, or start or end with a slash", verb, key)
 	}
 	pause, end := b.cfg.FirstPause, time.Time{}
 	for {
@@ -207,7 +208,7 @@ func (b *Bucket) try(ctx context.Context, verb, key string, request func() (prog
 			return nil
 		}
 		if errors.Is(err, context.DeadlineExceeded) && !retried(err) {
-			err = fmt.Errorf("the bucket does not answer in time: %w", err)
+			err = fmt.Errorf("bucket request timed out: %w", err)
 		}
 		if progress || end.IsZero() {
 			pause, end = b.cfg.FirstPause, time.Now().Add(b.cfg.Patience)

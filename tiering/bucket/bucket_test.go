@@ -21,12 +21,12 @@ func TestCheck(t *testing.T) {
 	end.Fail(faulty.Faults{NoIfNoneMatch: true})
 	err := b.Check(t.Context())
 	require.ErrorIs(t, err, bucket.ErrConditions)
-	require.ErrorContains(t, err, "in spite of If-None-Match, so of two writers one would destroy the other's snapshots")
+	require.ErrorContains(t, err, "ignored If-None-Match, so concurrent writers could destroy each other's snapshots")
 	end.Fail(faulty.Faults{NoIfMatch: true})
 	err = b.Check(t.Context())
 	require.ErrorIs(t, err, bucket.ErrConditions)
-	require.ErrorContains(t, err, "in spite of If-Match, so of two writers")
-	require.Empty(t, end.Keys(), "nothing is left")
+	require.ErrorContains(t, err, "ignored If-Match, so concurrent writers")
+	require.Empty(t, end.Keys(), "Check must delete its test object")
 }
 
 // TestPatience measures, by a clock that stands still meanwhile, how long a call goes on.
@@ -49,7 +49,7 @@ func TestPatience(t *testing.T) {
 				return
 			}
 			require.LessOrEqual(t, took, 20*time.Second)
-			require.Greater(t, took, 15*time.Second, "a pause is no longer than 4 s")
+			require.Greater(t, took, 15*time.Second, "the backoff is at most 4 s")
 
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
@@ -86,7 +86,7 @@ func TestDamagedReads(t *testing.T) {
 				require.Equal(t, content, string(got))
 			}
 		}
-		require.Positive(t, missing, "a server that says so is believed")
+		require.Positive(t, missing, "a not-found response is trusted")
 	})
 }
 
@@ -95,11 +95,11 @@ func TestLimits(t *testing.T) {
 	_, err := b.PutNew(t.Context(), "key", bucket.Bytes(make([]byte, 100_000)))
 	require.NoError(t, err)
 	_, _, err = b.GetAll(t.Context(), "key", 99_999)
-	require.ErrorContains(t, err, "the object has 100000 bytes, and at most 99999 are expected")
+	require.ErrorContains(t, err, "object size of 100000 bytes exceeds the limit of 99999 bytes")
 	_, _, err = b.Get(t.Context(), "key", make([]byte, 2), 99_999)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 	for _, key := range []string{"", "/key", "key/"} {
-		require.ErrorContains(t, b.Delete(t.Context(), key), "a key is a path without a slash at its ends")
+		require.ErrorContains(t, b.Delete(t.Context(), key), "must not be empty, or start or end with a slash")
 	}
 }
 

@@ -7,7 +7,8 @@ import (
 	"fmt"
 )
 
-const lost = "so of two writers one would destroy the other's snapshots, and they are not made; take a server that has it, or a newer version"
+const lost = "so concurrent writers could destroy each other's snapshots; snapshots are disabled " +
+	"until you upgrade the server or use one that supports conditional writes"
 
 // Check finds out whether a bucket can be used: it makes a small object below check/, tries to replace it in the ways that must fail, and
 // deletes it. Its errors say what to do. One that is Temporary says nothing about the bucket.
@@ -21,7 +22,8 @@ func (b *Bucket) Check(ctx context.Context) error {
 	}
 	err = b.checkConditions(ctx, key, tag)
 	if _, missing := b.Head(ctx, key+"-missing"); err == nil && errors.Is(missing, ErrDenied) {
-		err = fmt.Errorf("%w to say that an object is not there; allow ListBucket, too, though nothing is ever listed", ErrDenied)
+		err = fmt.Errorf("%w for a missing object; also allow ListBucket, which S3 requires to report that an "+
+			"object does not exist", ErrDenied)
 	} else if err == nil && !errors.Is(missing, ErrNotFound) {
 		err = cause(missing)
 	}
@@ -38,7 +40,7 @@ func cause(err error) error {
 
 func (b *Bucket) checkConditions(ctx context.Context, key string, tag ETag) error {
 	if _, err := b.PutNew(ctx, key, Bytes([]byte("newer"))); err == nil {
-		return fmt.Errorf("%w: it replaced an object in spite of If-None-Match, %s", ErrConditions, lost)
+		return fmt.Errorf("%w: the server ignored If-None-Match, %s", ErrConditions, lost)
 	} else if !errors.Is(err, ErrExists) {
 		return err
 	}
@@ -46,7 +48,7 @@ func (b *Bucket) checkConditions(ctx context.Context, key string, tag ETag) erro
 		return err
 	}
 	if _, err := b.Replace(ctx, key, tag, []byte("late")); err == nil {
-		return fmt.Errorf("%w: it replaced an object that had changed in spite of If-Match, %s", ErrConditions, lost)
+		return fmt.Errorf("%w: the server ignored If-Match, %s", ErrConditions, lost)
 	} else if !errors.Is(err, ErrChanged) {
 		return err
 	}

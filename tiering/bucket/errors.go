@@ -4,18 +4,18 @@ import "errors"
 
 // The kinds of errors; everything that this package and its endpoints return wraps one of them, or the context's.
 var (
-	ErrNotFound    = errors.New("there is no such object")
-	ErrExists      = errors.New("there is an object of this name already, with other content")
-	ErrChanged     = errors.New("the object was changed meanwhile")
-	ErrNoBucket    = errors.New("there is no such bucket")
-	ErrAddress     = errors.New("the bucket's URL is wrong")
-	ErrDenied      = errors.New("the bucket denies it")
-	ErrExpired     = errors.New("the credentials have run out")
+	ErrNotFound    = errors.New("object not found")
+	ErrExists      = errors.New("object already exists with different content")
+	ErrChanged     = errors.New("object was modified concurrently")
+	ErrNoBucket    = errors.New("bucket not found")
+	ErrAddress     = errors.New("incorrect bucket URL")
+	ErrDenied      = errors.New("bucket access denied")
+	ErrExpired     = errors.New("bucket credentials have expired")
 	ErrNoRoom      = errors.New("the bucket has no room")
-	ErrSlowDown    = errors.New("the bucket wants fewer requests")
-	ErrUnavailable = errors.New("the bucket gives no answer")
-	ErrDamaged     = errors.New("the content arrived damaged")
-	ErrConditions  = errors.New("the bucket has no conditional PUT")
+	ErrSlowDown    = errors.New("bucket is throttling requests")
+	ErrUnavailable = errors.New("bucket is unavailable")
+	ErrDamaged     = errors.New("data was corrupted in transit")
+	ErrConditions  = errors.New("bucket does not support conditional PUT")
 )
 
 // ErrCorrupt is the ErrDamaged of an object that fails the server's checksum in the same way on

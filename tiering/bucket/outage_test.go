@@ -38,6 +38,6 @@ func TestOutage(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 0)
 		defer cancel()
 		_, err := b.Head(ctx, "a")
-		require.ErrorContains(t, err, "the bucket does not answer")
+		require.ErrorContains(t, err, "bucket request timed out")
 	})
 }

@@ -78,7 +78,7 @@ func (o *objects) checkKey(ctx context.Context, source *catalogue.Client) error 
 	if len(o.encrypted) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %s; give the volume's key with --key FILE", pack.ErrWrongKey, o.encrypted[0])
+	return fmt.Errorf("%w: %s; pass the volume's key with --key FILE", pack.ErrWrongKey, o.encrypted[0])
 }
 
 // unreadableKey is the key ID of an object that has no complete header.

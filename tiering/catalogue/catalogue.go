@@ -42,7 +42,7 @@ func (cl *Client) Catalogue(ctx context.Context) (*pack.Catalogue, error) {
 	return c, err
 }
 
-var errNone = fmt.Errorf("%w: the bucket has none of this volume", ErrNoSnapshot)
+var errNone = fmt.Errorf("%w: the bucket has no snapshots of this volume", ErrNoSnapshot)
 
 // read returns an empty catalogue without a tag for a volume that has never had one. A catalogue
 // that was lost or is corrupt is ErrNeedsRepair.
@@ -62,7 +62,7 @@ func (cl *Client) read(ctx context.Context) (*pack.Catalogue, bucket.ETag, error
 			return nil, "", err
 		}
 	}
-	return nil, "", fmt.Errorf("read %s: %w: HEAD finds it, and GET does not", cl.Volume.Catalogue(),
+	return nil, "", fmt.Errorf("read %s: %w: HEAD finds the object, but GET does not", cl.Volume.Catalogue(),
 		bucket.ErrUnavailable)
 }
 
@@ -193,11 +193,11 @@ func Stored(c *pack.Catalogue, n pack.Number) (*pack.Snapshot, error) {
 	case s != nil && s.Phase == pack.Stored:
 		return s, nil
 	case s != nil:
-		why = " is being uploaded, or was broken off"
+		why = " is still uploading, or its upload was interrupted"
 	case n <= c.Numbers:
 		why = " was deleted, or never finished"
 	}
-	return nil, fmt.Errorf("%w: %s@%d%s; there are %s", ErrNoSnapshot, c.Volume, n, why, storedNames(c))
+	return nil, fmt.Errorf("%w: %s@%d%s; available snapshots: %s", ErrNoSnapshot, c.Volume, n, why, storedNames(c))
 }
 
 func storedNames(c *pack.Catalogue) string {

@@ -88,5 +88,5 @@ func TestCommitNeedsItsPacks(t *testing.T) {
 	_, err := cl.Begin(t.Context(), catalogue.Request{Admit: anybody, Names: 1})
 	require.NoError(t, err)
 	_, err = cl.Commit(t.Context(), &pack.Manifest{Number: 3, Packs: []pack.Info{{ID: pack.ID{Upload: 1}}}}, 0)
-	require.ErrorContains(t, err, "names pack 1-0, which it does not hold")
+	require.ErrorContains(t, err, "references pack 1-0, which the catalogue does not retain")
 }

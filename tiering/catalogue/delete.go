@@ -15,7 +15,7 @@ import (
 var ErrPinned = errors.New("the snapshot is in use")
 
 // ErrUnfinished: the snapshot may be on its way.
-var ErrUnfinished = errors.New("the snapshot is being uploaded, or was broken off")
+var ErrUnfinished = errors.New("the snapshot is still uploading, or its upload was interrupted")
 
 // Delete removes a snapshot; one that is unfinished only with abort, which makes its upload fail. It returns
 // ErrNoSnapshot, ErrPinned, ErrUnfinished or ErrStillListed. What other snapshots need stays.
@@ -44,7 +44,7 @@ func (cl *Client) delete(ctx context.Context, n pack.Number, o deleteOptions) er
 		s := c.Find(n)
 		switch {
 		case n == 0:
-			return fmt.Errorf("%w: numbers begin with 1", ErrNoSnapshot)
+			return fmt.Errorf("%w: snapshot numbers start at 1", ErrNoSnapshot)
 		case s == nil && tried:
 			return errDone
 		case s == nil:
@@ -75,27 +75,27 @@ func (cl *Client) removeWithLog(c *pack.Catalogue, s *pack.Snapshot) {
 
 // InUse returns the ErrPinned that explains a pin, and how to end it.
 func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
-	const gone = "if that volume is gone for good, add --force"
+	const gone = "if that volume no longer exists, add --force"
 	switch {
 	case p.ID == pack.LogPin:
-		return fmt.Errorf("%w: the shipped log of %s builds on it, and it goes by itself after shipKeep; to "+
-			"delete it now, with the moments behind it, add --force", ErrPinned, p.For)
+		return fmt.Errorf("%w: the shipped log of %s builds on it, and it is deleted automatically after shipKeep; "+
+			"to delete it now and lose point-in-time restores based on it, add --force", ErrPinned, p.For)
 	case p.ID == RepairPin:
 		volume := strings.Replace(strings.TrimPrefix(c.Volume, "default/"), "/", ".", 1) // as commands take it
 		return fmt.Errorf("%w: the catalogue was rebuilt, and volumes with cold data or a lazy restore have until "+
 			"%s to pin it again; once each of them has run for two minutes, or if there are none, end the wait "+
 			"with remora bucket repair %s --hold 0", ErrPinned, p.Until.Format(time.RFC3339), volume)
 	case p.ID == GroupPin+p.For:
-		return fmt.Errorf("%w: it is a part of a group: remora snapshot group delete %s", ErrPinned, p.For)
+		return fmt.Errorf("%w: it belongs to a snapshot group; run remora snapshot group delete %s", ErrPinned, p.For)
 	case p.Replica != "":
-		return fmt.Errorf("%w: %s has cold data only there; make a newer snapshot, and try again in a "+
-			"minute; %s", ErrPinned, p.For, gone)
+		return fmt.Errorf("%w: %s has cold data that exists only in this snapshot; take a newer snapshot and "+
+			"retry in a minute; %s", ErrPinned, p.For, gone)
 	case p.Until.Equal(pack.Forever):
-		return fmt.Errorf("%w: %s still fetches content from it; let a pod run on that volume until remora "+
-			"status shows nothing in the bucket, or make a snapshot of it; %s", ErrPinned, p.For, gone)
+		return fmt.Errorf("%w: %s still fetches content from it; run a pod on that volume until remora "+
+			"status shows nothing in the bucket, or take a snapshot of that volume; %s", ErrPinned, p.For, gone)
 	}
-	return fmt.Errorf("%w: %s is being restored from it; try again when that has ended, or, if it was "+
-		"killed, in %v", ErrPinned, p.For, p.Until.Sub(cl.now()).Round(time.Second))
+	return fmt.Errorf("%w: %s is being restored from it; retry when the restore has finished or, if the "+
+		"restore was killed, in %v", ErrPinned, p.For, p.Until.Sub(cl.now()).Round(time.Second))
 }
 
 // Prune deletes the stored snapshots that are older than the newest keep and not pinned. 0 keeps all.

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrChainEnded: the catalogue has a newer chain of segments, or has let go of this one's.
-var ErrChainEnded = errors.New("the catalogue does not hold this part of the log")
+var ErrChainEnded = errors.New("the catalogue no longer retains this part of the shipped log")
 
 // UnknownChain is pack.Shipping.Chain in a rebuilt catalogue, until the shipper reserves more names.
 const UnknownChain = math.MaxUint32

@@ -29,7 +29,7 @@ func (cl *Client) MovePin(ctx context.Context, m Move) error {
 			return err
 		}
 		if !slices.Contains(members, m.Replica) {
-			return fmt.Errorf("replica %s is no member of the volume", m.Replica)
+			return fmt.Errorf("replica %s is not a member of the volume", m.Replica)
 		}
 		for i := range c.Snapshots {
 			c.Snapshots[i].Pins = slices.DeleteFunc(c.Snapshots[i].Pins, func(p pack.Pin) bool {

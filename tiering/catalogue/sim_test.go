@@ -21,8 +21,8 @@ import (
 )
 
 var (
-	seeds = flag.Uint64("seeds", 10, "how many simulations")
-	seed  = flag.Uint64("seed", 1, "of the first simulation")
+	seeds = flag.Uint64("seeds", 10, "number of simulations to run")
+	seed  = flag.Uint64("seed", 1, "seed of the first simulation")
 )
 
 const (
@@ -47,7 +47,7 @@ func TestSimulation(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			defer func() {
 				if t.Failed() {
-					t.Logf("again: -seed %d -seeds 1", n)
+					t.Logf("to reproduce: -seed %d -seeds 1", n)
 				}
 			}()
 			w := &world{t: t, rng: mrand.New(mrand.NewPCG(n, 16)), bucket: faulty.New(), now: time.Now(),
@@ -240,7 +240,7 @@ func (w *world) upload(cl *catalogue.Client) error {
 	}
 	if _, err = cl.Commit(ctx, m, own.End); err == nil {
 		w.check()
-		require.Contains(w.t, w.everyone, b.Number, "it was said to be stored")
+		require.Contains(w.t, w.everyone, b.Number, "Commit reported success, but the snapshot was never stored")
 	}
 	return err
 }
@@ -281,7 +281,7 @@ func (w *world) delete(cl *catalogue.Client) error {
 	err := cl.Delete(w.t.Context(), n, w.rng.IntN(4) == 0)
 	if err == nil {
 		w.check()
-		require.Nil(w.t, w.catalogue.Find(n), "it was said to be deleted")
+		require.Nil(w.t, w.catalogue.Find(n), "Delete reported success, but the snapshot is still listed")
 	}
 	return err
 }
@@ -319,13 +319,13 @@ func (w *world) check() {
 	for _, n := range stored(w.catalogue) {
 		for _, key := range w.needs[n] {
 			if w.bucket.Object(key) == nil {
-				w.t.Fatalf("snapshot %d lacks %s", n, key)
+				w.t.Fatalf("snapshot %d is missing object %s", n, key)
 			}
 		}
 	}
 	for _, p := range w.pins {
 		if w.now.Before(p.until) && w.catalogue.Find(p.number) == nil {
-			w.t.Fatalf("snapshot %d is pinned, and gone", p.number)
+			w.t.Fatalf("snapshot %d was deleted while pinned", p.number)
 		}
 	}
 }
@@ -346,6 +346,6 @@ func (w *world) finish(sleepers bool) {
 		needed = append(needed, w.needs[n]...)
 	}
 	if slices.Sort(needed); !sleepers {
-		require.Equal(w.t, slices.Compact(needed), w.bucket.Keys(), "objects are left")
+		require.Equal(w.t, slices.Compact(needed), w.bucket.Keys(), "unreferenced objects remain in the bucket")
 	}
 }

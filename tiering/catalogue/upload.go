@@ -14,7 +14,7 @@ import (
 )
 
 // ErrSuperseded: the snapshot that was being uploaded is not in the catalogue any more.
-var ErrSuperseded = errors.New("another upload of the volume has taken this one's place, or it was aborted")
+var ErrSuperseded = errors.New("the upload was aborted, or superseded by another upload of the volume")
 
 // ErrOutdated: the bucket has objects under a number that its catalogue has not given yet.
 var ErrOutdated = errors.New("the catalogue was deleted, or replaced by an older one")
@@ -180,7 +180,8 @@ func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pa
 		own.End = min(own.End, used)
 		c.Packs = release(c.Packs, m.Number, named)
 		if i := slices.IndexFunc(m.Packs, func(p pack.Info) bool { return !c.Holds(m.Number, p.ID) }); i >= 0 {
-			return fmt.Errorf("snapshot %d names pack %v, which it does not hold", m.Number, m.Packs[i].ID)
+			return fmt.Errorf("snapshot %d references pack %v, which the catalogue does not retain for it",
+				m.Number, m.Packs[i].ID)
 		}
 		return nil
 	})

@@ -73,11 +73,11 @@ func TestEvictionFreesTheDisk(t *testing.T) {
 	_, err = s.Scrub(t.Context(), nil, 0, func(store.Want) error { return store.ErrDamaged })
 	require.NoError(t, err)
 	require.Zero(t, v.misses(kept))
-	require.ErrorContains(t, v.client().Delete(t.Context(), 1, false), "has cold data only there")
+	require.ErrorContains(t, v.client().Delete(t.Context(), 1, false), "has cold data that exists only in this snapshot")
 
 	v.stop()
 	v.start().snapshot()
-	require.Zero(t, v.tier.Status().Fetches, "a snapshot needs no content that the last one has")
+	require.Zero(t, v.tier.Status().Fetches, "an upload must not fetch blocks that the previous snapshot has")
 	v.round()
 	require.NoError(t, v.client().Delete(t.Context(), 1, false))
 	v.readAll()
@@ -127,7 +127,7 @@ func TestBucketAway(t *testing.T) {
 	})
 	first := v.inodes()[0]
 	v.tier.Hurry(time.Millisecond)
-	require.Error(t, v.read(first, 0, block), "a reader gives up")
+	require.Error(t, v.read(first, 0, block), "the read must time out")
 	<-hanging
 	v.tier.Hurry(time.Hour)
 	var waiting sync.WaitGroup
@@ -233,7 +233,7 @@ func TestHealsTheOnlyCopy(t *testing.T) {
 		require.NoError(t, v.fs.Flip(v.group.Store().Dir()+"/arena", i*block, 1))
 	}
 	require.NoError(t, v.read(ino, 0, block))
-	require.Error(t, v.read(ino, block, block), "the snapshot has an older one")
+	require.Error(t, v.read(ino, block, block), "the snapshot has only an older version of the block")
 }
 
 // TestRestoreGoesOn: Ctrl-C after a few requests, again and again, and the restore comes to its end.

@@ -24,7 +24,7 @@ const (
 )
 
 // errNotThere: the snapshots that were asked have other blocks in that place, or none.
-var errNotThere = errors.New("no snapshot in this bucket has the content")
+var errNotThere = errors.New("no snapshot in this bucket contains the requested blocks")
 
 // Fetch brings blocks [first, first+n) of a chunk into the store, as far as they are only in the bucket;
 // false if none is. The caller holds the store.

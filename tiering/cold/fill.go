@@ -20,7 +20,7 @@ const (
 	maxUnsaved = 64 << 20
 )
 
-var errNoRoom = errors.New("the disk has no room for more: make room, or set evictAbove in the volume's class")
+var errNoRoom = errors.New("not enough free disk space: free some space, or set evictAbove in the volume's class")
 
 // restoring tells whether the origin has content that was never here.
 func (t *Tier) restoring(s *store.Store) bool { return t.origin.Load() != nil && !s.Complete() }

@@ -178,7 +178,7 @@ func (v *volume) compare(im cachefs.Image, want files) error {
 		if err != nil {
 			return err
 		}
-		require.True(v.t, bytes.Equal(want[ino], got[:n]), "inode %d is not as it was", ino)
+		require.True(v.t, bytes.Equal(want[ino], got[:n]), "inode %d differs from its content at the snapshot", ino)
 	}
 	return nil
 }
@@ -300,12 +300,12 @@ func TestAutomaticSnapshotsTakeNoPlace(t *testing.T) {
 		v.freeze(q, snapshot.Request{Automatic: automatic})
 	}
 	require.Len(t, q.Waiting(), store.MaxFrozen)
-	v.intercept(func(context.Context) error { return errors.New("away") })
+	v.intercept(func(context.Context) error { return errors.New("unavailable") })
 	require.Error(t, q.Next(t.Context()))
 	require.Len(t, q.Waiting(), 3)
 	for _, st := range q.Waiting() {
 		require.False(t, st.Automatic)
-		require.Contains(t, st.Error, "away")
+		require.Contains(t, st.Error, "unavailable")
 	}
 }
 

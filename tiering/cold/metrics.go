@@ -8,13 +8,13 @@ import (
 
 var (
 	contentDesc = prometheus.NewDesc("remora_bucket_content_bytes",
-		"Content of the replica here: resident on its disk, evicted, or absent until a lazy restore brings it.",
+		"Bytes of the local replica by state: resident on disk, evicted, or absent until a lazy restore fetches them.",
 		[]string{"volume", "state"}, nil)
 	fetchesDesc = prometheus.NewDesc("remora_bucket_fetches_total",
-		"Times that a program, an upload or a peer has waited for content from the bucket.",
+		"Number of times that an application, an upload or a peer waited for data from the bucket.",
 		[]string{"volume"}, nil)
 	failuresDesc = prometheus.NewDesc("remora_bucket_fetch_failures_total",
-		"Those of them that have failed. A program then gets EIO, unless another copy has the content.",
+		"Number of failed fetches from the bucket. The application gets EIO unless another replica has the data.",
 		[]string{"volume"}, nil)
 )
 

@@ -51,7 +51,7 @@ func readOrigin(cfg *Config) (*origin, error) {
 	return o, nil
 }
 
-var errNoOrigin = errors.New("this bucket has nothing of the source volume, so check its URL")
+var errNoOrigin = errors.New("the source volume was not found in this bucket; check the bucket URL")
 
 // open returns the snapshot, to be read into a store.
 func (o *origin) open(ctx context.Context, s *store.Store) (*restore.Snapshot, error) {
@@ -63,7 +63,8 @@ func (o *origin) open(ctx context.Context, s *store.Store) (*restore.Snapshot, e
 			}
 		}
 		if err != nil {
-			return nil, fmt.Errorf("the volume was restored from the bucket %s, and needs it: %w", o.Bucket, err)
+			return nil, fmt.Errorf("the volume was restored from the bucket %s and still depends on it: %w",
+				o.Bucket, err)
 		}
 		o.snapshot.CompareAndSwap(nil, restore.New(o.source, m))
 	}
@@ -106,7 +107,7 @@ func (t *Tier) leaveOrigin(ctx context.Context, s *store.Store) error {
 		return err
 	}
 	t.origin.Store(nil)
-	t.cfg.Logger.Info("the restore is complete: the volume needs its snapshot no more")
+	t.cfg.Logger.Info("lazy restore complete, released the source snapshot")
 	err := t.cfg.FS.Remove(t.cfg.FS.PathJoin(t.cfg.Dir, pack.OriginFile))
 	return errors.Join(err, disk.SyncDir(t.cfg.FS, t.cfg.Dir))
 }

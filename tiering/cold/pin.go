@@ -34,7 +34,7 @@ func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 		}
 	}
 	if to == nil && s.Counts().EvictedBytes > 0 && t.origin.Load() == nil {
-		t.warn(ctx, "cold data cannot be read: give --bucket the URL that it was evicted to", errNotThere)
+		t.warn(ctx, "cannot read cold data; set --bucket to the URL that the data was evicted to", errNotThere)
 	}
 	others := t.pinnedByOthers(c) // MovePin drops the pins of replicas that were removed
 	t.unpinned.Store(move.From == 0 && move.To == 0 && len(others) == 0 && s.Counts().EvictedBytes == 0)

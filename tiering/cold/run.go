@@ -64,12 +64,12 @@ func (t *Tier) Run(ctx context.Context) {
 	work.Go(func() { t.runDropBehind(ctx) })
 	work.Go(func() {
 		for ok := true; ok; ok = sleep(ctx, retryEvery) {
-			t.warn(ctx, "content is not fetched from the bucket yet; it is tried again", t.Fill(ctx))
+			t.warn(ctx, "background download from the bucket failed, retrying", t.Fill(ctx))
 		}
 	})
 	work.Go(func() {
 		for sleep(ctx, learnEvery) {
-			t.warn(ctx, "what the pod uses is not brought to this copy", t.LearnHot(ctx))
+			t.warn(ctx, "cannot prefetch the pod's frequently read data to this replica", t.LearnHot(ctx))
 		}
 	})
 	t.asked.Store(t.Status().Evicted > 0)
@@ -152,7 +152,7 @@ func (t *Tier) runRound(ctx context.Context) Result {
 		return err
 	})
 	t.failing.Store(err != nil)
-	t.warn(ctx, "cold data stays on the disk for now", err)
+	t.warn(ctx, "eviction failed, keeping cold data on disk", err)
 	return o.Result
 }
 
@@ -161,7 +161,7 @@ func (t *Tier) upload(ctx context.Context) {
 	stored, err := t.cfg.Upload(ctx)
 	t.unsent.Store(err != nil || !stored)
 	if err != nil {
-		t.warn(ctx, "cold data stays on the disk: its snapshot has failed, and is tried again", err)
+		t.warn(ctx, "snapshot for eviction failed, keeping cold data on disk and retrying", err)
 		sleep(ctx, retryEvery)
 	} else if stored {
 		t.awaitRound(ctx) // one that has not seen this snapshot would ask for another

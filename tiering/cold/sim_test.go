@@ -24,8 +24,8 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 2, "of TestSimulation")
-	firstSeed = flag.Uint64("seed", 1, "the first of them")
+	seeds     = flag.Uint64("seeds", 2, "number of simulations to run")
+	firstSeed = flag.Uint64("seed", 1, "seed of the first simulation")
 )
 
 // TestSimulation takes a volume through its life with a bucket that fails in all ways: snapshots, eviction at
@@ -226,7 +226,7 @@ func (s *sim) requireCollected() {
 	}
 	for _, key := range s.Keys() {
 		_, ofVolume := pack.VolumeOf(key)
-		require.True(s.t, !ofVolume || strings.HasSuffix(key, "/catalogue"), "%s is left", key)
+		require.True(s.t, !ofVolume || strings.HasSuffix(key, "/catalogue"), "%s was not garbage collected", key)
 	}
 	s.crash()
 	s.readAll()

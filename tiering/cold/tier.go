@@ -107,7 +107,7 @@ func (t *Tier) Status() Status {
 }
 
 // errBusy: the replica has no store now.
-var errBusy = errors.New("the replica is being closed, or caught up")
+var errBusy = errors.New("the replica is closing or receiving a state transfer")
 
 // withStore calls work with a store that stays.
 func (t *Tier) withStore(ctx context.Context, work func(context.Context, *store.Store) error) error {

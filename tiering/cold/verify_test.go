@@ -43,7 +43,7 @@ func TestLostFilesAreNamed(t *testing.T) {
 	require.Equal(t, []string{"/dir/moved"}, v.verify(true).Lost)
 	_, err := v.upload(t.Context(), false, true)
 	require.Contains(t, upload.Explain(err), `"/dir/moved" in the volume cannot be read`)
-	require.NotContains(t, err.Error(), "moved", "a log has no names of files")
+	require.NotContains(t, err.Error(), "moved", "logged errors must not contain file names")
 
 	require.NoError(t, v.client().ForceDelete(t.Context(), 1))
 	require.Contains(t, v.verify(false).Lost, "/2")

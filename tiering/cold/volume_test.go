@@ -223,7 +223,7 @@ func (v *volume) read(ino meta.Ino, at, n int) error {
 	want = want[min(at, len(want)):min(at+n, len(want))]
 	n, err := v.vol.Read(&cachefs.Caller{}, ino, uint64(at), got)
 	if err == nil && !bytes.Equal(want, got[:n]) {
-		v.t.Errorf("inode %d has wrong bytes from %d on", ino, at)
+		v.t.Errorf("inode %d returned wrong data for a read at offset %d", ino, at)
 	}
 	return err
 }

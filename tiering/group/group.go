@@ -94,12 +94,12 @@ func Select(s v1alpha1.SnapshotSpec, pods []Pod) (chosen []Pod, _ error) {
 	}
 	for _, name := range s.Volumes {
 		if !slices.Contains(known, name) {
-			return nil, fmt.Errorf("no selected pod has a volume %s; they have %s", name, list(known))
+			return nil, fmt.Errorf("no selected pod has a volume %s; available volumes: %s", name, list(known))
 		}
 	}
 	for _, h := range slices.Concat(s.Hooks.Before, s.Hooks.After) {
 		if h.Container != "" && !slices.Contains(containers, h.Container) {
-			return nil, fmt.Errorf("no selected pod has the container %s of a hook; they have %s",
+			return nil, fmt.Errorf("no selected pod has the hook's container %s; available containers: %s",
 				h.Container, list(containers))
 		}
 	}
@@ -157,7 +157,7 @@ func (s *Snapshot) ask(ctx context.Context, p part, method, path string, query .
 	}
 	code, body, err := s.Runtime.Ask(ctx, p.pod, method, path+"?"+values.Encode())
 	if err != nil {
-		return a, fmt.Errorf("the sidecar of pod %s does not answer: %w", p.pod, err)
+		return a, fmt.Errorf("the sidecar of pod %s is not responding: %w", p.pod, err)
 	}
 	if err = json.Unmarshal(body, &a); code != http.StatusOK {
 		err = errors.New(cmp.Or(a.Error, http.StatusText(code)))

@@ -32,7 +32,7 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-var seeds = flag.Int("seeds", 20, "histories with faults of TestFaults")
+var seeds = flag.Int("seeds", 20, "number of random histories for TestFaults")
 
 // world is three pods, a to c, with a volume each. Its sidecars store a snapshot when they are asked about it.
 type world struct {
@@ -195,10 +195,10 @@ func TestSteps(t *testing.T) {
 	const all = "[lock get hold freeze unlock look get]"
 	for _, c := range []struct{ fails, steps, outcome string }{
 		{"nothing", all, "Application"},
-		{"lock b", "[lock unlock]", `hook before (lock) in pod b: broken; it said "output"`},
-		{"lock b hangs", "[lock unlock]", "has not ended within its timeout of 30s"},
+		{"lock b", "[lock unlock]", `hook before (lock) in pod b: broken; output: "output"`},
+		{"lock b hangs", "[lock unlock]", "timed out after 30s"},
 		{"lock c interrupted", "[lock unlock]", "context canceled"},
-		{"get b hangs", "[lock get unlock]", "the sidecar of pod b does not answer"},
+		{"get b hangs", "[lock get unlock]", "the sidecar of pod b is not responding"},
 		{"hold b", "[lock get hold release unlock]", "volume data-b"},
 		{"freeze c", "[lock get hold freeze release unlock cancel]", "volume data-c"},
 		{"unlock a", "[lock get hold freeze unlock get]", "Crash"},
@@ -285,7 +285,7 @@ func TestPodHasMoved(t *testing.T) {
 		w.fails = func(string) error { return map[bool]error{true: errors.New("no route")}[time.Now().Before(away)] }
 		time.AfterFunc(4*time.Minute, func() { _ = w.upload(ctx, "a", "left", left.Time) })
 		require.NoError(t, left.Store(ctx))
-		require.Regexp(t, `^\[waiting: .*no route waiting: .*its pod has left, which is given 5 min[^:]*\]$`,
+		require.Regexp(t, `^\[waiting: .*no route waiting: .*its pod no longer runs; that node has 5 min[^:]*\]$`,
 			fmt.Sprint(w.warnings))
 
 		lost := w.snapshot("lost", "ab")
@@ -293,7 +293,7 @@ func TestPodHasMoved(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.NoError(t, w.create(w.snapshot("later", "a")))
 		began := time.Now()
-		require.ErrorContains(t, lost.Store(ctx), "a later one is stored")
+		require.ErrorContains(t, lost.Store(ctx), "a later snapshot is already stored")
 		require.Less(t, time.Since(began), time.Second)
 	})
 }
@@ -335,8 +335,8 @@ func TestNames(t *testing.T) {
 		require.NoError(t, w.create(again))
 		for from, want := range map[string]string{
 			"data-a@monday": "is a@1", "data-a@tuesday": "is c@1", "a@1": "is a@1", "data-b@1": "is b@1",
-			"data-a@1": "2 volumes were called data-a", "data-b@2": "groups are @tuesday, @monday",
-			"data-b@tuesday": "has data-a, and no volume data-b",
+			"data-a@1": "2 volumes were named data-a", "data-b@2": "groups are @tuesday, @monday",
+			"data-b@tuesday": "contains data-a, but no volume data-b",
 		} {
 			name, which, _ := strings.Cut(from, "@")
 			source, n, err := w.c.Find(ctx, name, which)
@@ -346,9 +346,9 @@ func TestNames(t *testing.T) {
 			require.ErrorContains(t, err, want)
 		}
 		_, _, err := (&inventory.Client{Bucket: w.c.Bucket, Tenant: "bank"}).Find(ctx, "data-a", "monday")
-		require.ErrorContains(t, err, "in its own namespace only")
+		require.ErrorContains(t, err, "only be restored in its own namespace")
 		_, err = w.c.Namesakes(ctx, "monday")
-		require.ErrorContains(t, err, "write @monday")
+		require.ErrorContains(t, err, "specify @monday")
 
 		keyless := *w.c
 		keyless.Key = func(context.Context, inventory.Volume, [][]byte) ([]byte, error) { return nil, errors.New("no key") }
@@ -373,7 +373,7 @@ func TestSelect(t *testing.T) {
 		`{"selector": {"matchLabels": {"pod": "b"}}}`:                        "[b]",
 		`{"selector": {"matchLabels": {"pod": "x"}}}`:                        `matches the selector "pod=x"`,
 		`{"selector": {"matchLabels": {"pod": "b"}}, "volumes": ["data-a"]}`: "no selected pod has a volume data-a",
-		`{"selector": {}, "hooks": {"after": [{"container": "remora"}]}}`:    "container remora of a hook",
+		`{"selector": {}, "hooks": {"after": [{"container": "remora"}]}}`:    "the hook's container remora",
 	} {
 		var s v1alpha1.SnapshotSpec
 		require.NoError(t, json.Unmarshal([]byte(text), &s))

@@ -35,7 +35,7 @@ func (s *Snapshot) RunAfter(ctx context.Context) (err error) {
 
 func (s *Snapshot) runHook(ctx context.Context, when string, h v1alpha1.Hook) error {
 	limit := spec.HookTimeout(h)
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it has not ended within its timeout of %v", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %v", limit))
 	defer cancel()
 	var all errgroup.Group
 	for _, p := range s.Pods {
@@ -74,5 +74,5 @@ func (t *tail) quoted() string {
 	if len(t.text) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; it said %q", bytes.TrimSpace(t.text))
+	return fmt.Sprintf("; output: %q", bytes.TrimSpace(t.text))
 }

@@ -22,7 +22,7 @@ const warnEvery = 30 * time.Second
 // Waiting begins the warnings that are over when Store returns.
 const Waiting = "waiting: "
 
-var errUploading = errors.New("it is being uploaded")
+var errUploading = errors.New("the snapshot is uploading")
 
 // Store returns when the group that Take has fixed is in the bucket. It waits for a bucket that is away. Another
 // process can go on with it, given the Group; who gives it up calls Discard.
@@ -47,17 +47,17 @@ func (s *Snapshot) locate(ctx context.Context, p part) error {
 	case a.Phase == "failed":
 		return fmt.Errorf("%w: %s", catalogue.ErrNoSnapshot, a.Error)
 	case a.Error != "":
-		return fmt.Errorf("%w, and the last try has failed: %s", errUploading, a.Error)
+		return fmt.Errorf("%w, and the last attempt failed: %s", errUploading, a.Error)
 	default:
 		return errUploading
 	}
 	err := s.Inventory.Locate(ctx, p.Volume.Volume, s.Name, &s.Members[p.index])
-	const left = "it was on a node that its pod has left"
+	const left = "the snapshot was taken on a node where its pod no longer runs"
 	switch {
 	case a.unknown && errors.Is(err, inventory.ErrOvertaken):
 		return fmt.Errorf("%s: %w", left, err)
 	case a.unknown && errors.Is(err, catalogue.ErrNoSnapshot):
-		return fmt.Errorf("%s, which is given %.0f min to upload it", left, patience.Minutes())
+		return fmt.Errorf("%s; that node has %.0f min to upload it", left, patience.Minutes())
 	case unanswered != nil && errors.Is(err, catalogue.ErrNoSnapshot): // its next sidecar, or a keeper, may go on
 		return unanswered
 	}

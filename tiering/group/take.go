@@ -41,7 +41,7 @@ func (s *Snapshot) Take(ctx context.Context) error {
 	}
 	s.Time, s.Consistency = s.Members[0].Time, inventory.Crash
 	if doubt != nil {
-		s.Warn(fmt.Errorf("the snapshot counts as after a power cut only: %w", doubt))
+		s.Warn(fmt.Errorf("the snapshot is only crash-consistent: %w", doubt))
 	} else if prepared {
 		s.Consistency = inventory.Application
 	}
@@ -88,7 +88,7 @@ func (s *Snapshot) hold(ctx context.Context, holds []answer) error {
 		ctx, cancel := context.WithTimeout(ctx, holdLimit)
 		defer cancel()
 		if _, _, err := s.Runtime.Ask(ctx, p.pod, http.MethodGet, "/snapshots/status?volume="+p.Name); err != nil {
-			return fmt.Errorf("the sidecar of pod %s does not answer: %w", p.pod, err)
+			return fmt.Errorf("the sidecar of pod %s is not responding: %w", p.pod, err)
 		}
 		return nil
 	})
@@ -118,6 +118,6 @@ func (s *Snapshot) Discard(ctx context.Context) {
 		return err
 	})
 	if err := s.Inventory.Discard(ctx, s.Group, volumes); err != nil {
-		s.Warn(fmt.Errorf("single volumes may keep a snapshot %s: %w", s.Name, err))
+		s.Warn(fmt.Errorf("cleanup failed, some volumes may still have a snapshot named %s: %w", s.Name, err))
 	}
 }

@@ -44,14 +44,14 @@ func (c *Client) Find(ctx context.Context, name, which string, more ...Volume,
 	case volumes.Locked != nil && len(choices) == 0:
 		return nil, 0, volumes.Locked
 	case volumes.Locked != nil:
-		return nil, 0, fmt.Errorf("write %s; or, if another volume called %s is meant: %w",
+		return nil, 0, fmt.Errorf("specify %s; or, if you mean another volume named %s: %w",
 			strings.Join(choices, ", or "), name, volumes.Locked)
 	case len(choices) == 0:
 		return nil, 0, inv.noSnapshot(c.Tenant, name+"@"+which)
 	case len(choices) == 1:
 		return source, n, nil
 	}
-	return nil, 0, fmt.Errorf("%d volumes were called %s and have such a snapshot; write %s",
+	return nil, 0, fmt.Errorf("%d volumes were named %s and have a matching snapshot; specify %s",
 		len(choices), name, strings.Join(choices, ", or "))
 }
 
@@ -79,7 +79,7 @@ func (c *Client) findMember(ctx context.Context, inv *Inventory, g *Group, name 
 			return source, m.Number, err
 		}
 	}
-	return nil, 0, fmt.Errorf("%w: %s has %s, and no volume %s", catalogue.ErrNoSnapshot, g.Name,
+	return nil, 0, fmt.Errorf("%w: group %s contains %s, but no volume %s", catalogue.ErrNoSnapshot, g.Name,
 		strings.Join(names, ", "), name)
 }
 
@@ -156,13 +156,13 @@ func (inv *Inventory) noSnapshot(tenant, what string) error {
 			names = append(names, "@"+g.Name)
 		}
 	}
-	hint := "a snapshot is restored in its own namespace only"
+	hint := "a snapshot can only be restored in its own namespace"
 	if g := inv.Group(what); g != nil && !g.Deleting { // it was taken for a volume's name
-		hint = "for the group of that name, write @" + what
+		hint = "for the snapshot group of that name, specify @" + what
 	} else if len(names) > 0 {
 		hint = "its newest groups are " + strings.Join(names, ", ")
 	} else if inv.Nonce == "" {
-		hint += "; if it had snapshots, check the bucket's URL, or rebuild inventory/" + tenant +
+		hint += "; if the namespace had snapshots, check the bucket URL, or rebuild inventory/" + tenant +
 			" with remora bucket repair"
 	}
 	return fmt.Errorf("%w: namespace %s has no %s in this bucket; %s", catalogue.ErrNoSnapshot, tenant, what, hint)

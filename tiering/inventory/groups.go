@@ -15,10 +15,10 @@ import (
 )
 
 // ErrExists: another group has the name.
-var ErrExists = errors.New("the bucket has a snapshot of this name already: take another name")
+var ErrExists = errors.New("a snapshot with this name already exists in the bucket; choose another name")
 
 // ErrOvertaken is a catalogue.ErrNoSnapshot that will stay one: a volume's snapshots are stored in their order.
-var ErrOvertaken = fmt.Errorf("%w, and a later one is stored", catalogue.ErrNoSnapshot)
+var ErrOvertaken = fmt.Errorf("%w, and a later snapshot is already stored", catalogue.ErrNoSnapshot)
 
 // Same tells whether two groups are one. Kubernetes keeps times in whole seconds.
 func (g *Group) Same(other *Group) bool {

@@ -123,7 +123,7 @@ func (c *Client) edit(ctx context.Context, change func(*Inventory) error) error 
 		inv.Nonce = rand.Text()
 		after := encode(inv)
 		if len(after) > maxSize || len(after) > maxSize/2 && len(after) > len(before)+len(`"deleting":true,`) {
-			return fmt.Errorf("%s has more than %d MiB: delete group snapshots", c.object(), maxSize/2>>20)
+			return fmt.Errorf("%s exceeds %d MiB; delete some group snapshots", c.object(), maxSize/2>>20)
 		}
 		if _, refusal = c.Bucket.Replace(ctx, c.object(), tag, after); !errors.Is(refusal, bucket.ErrChanged) {
 			return refusal

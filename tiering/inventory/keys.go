@@ -115,7 +115,7 @@ func KeysIn(dir string) func(context.Context, Volume, [][]byte) ([]byte, error) 
 				return key, nil
 			}
 		}
-		return nil, fmt.Errorf("the key of the earlier volume %s is not in %s: get it with remora key recover, or "+
+		return nil, fmt.Errorf("the key of the earlier volume %s is not in %s: recover it with remora key recover, or "+
 			"copy it there as %[1]s@%[3]s.key", v.Name, dir, v.ID)
 	}
 }

@@ -133,24 +133,25 @@ func (c *Catalogue) check() error {
 	last := Number(0)
 	for _, s := range c.Snapshots {
 		if s.Number <= last || s.Number > c.Numbers {
-			return fmt.Errorf("snapshot %d of %d, behind snapshot %d", s.Number, c.Numbers, last)
+			return fmt.Errorf("snapshot number %d is out of order (highest assigned %d, previous entry %d)",
+				s.Number, c.Numbers, last)
 		}
 		reserved := s.Number == c.Numbers && len(c.Packs) > 0 && c.Packs[len(c.Packs)-1].Upload == s.Number
 		if s.Phase != Stored && (s.Phase != Uploading || !reserved) {
-			return fmt.Errorf("snapshot %d is %q", s.Number, s.Phase)
+			return fmt.Errorf("snapshot %d has invalid phase %q", s.Number, s.Phase)
 		}
 		last = s.Number
 	}
 	before := Range{}
 	for _, h := range c.Packs {
 		if h.First >= h.End || h.Upload == 0 || max(h.Upload, h.Until) > c.Numbers || order(before, h.Range) >= 0 {
-			return fmt.Errorf("packs %+v behind %+v", h, before)
+			return fmt.Errorf("pack range %+v is invalid or out of order (previous range %+v)", h, before)
 		}
 		before = h.Range
 	}
 	for _, g := range c.Garbage {
 		if c.Find(g.Manifest) != nil || c.held(g.Packs) != nil || max(g.Manifest, g.Packs.Upload) > c.Numbers {
-			return fmt.Errorf("garbage %+v is in use", g)
+			return fmt.Errorf("garbage entry %+v refers to objects that are still in use", g)
 		}
 	}
 	return c.checkLog()

@@ -15,7 +15,7 @@ const MaxDocument = 64 << 20
 func sealDocument(object string, magic [4]byte, v any, keys *seal.Keys, random io.Reader) ([]byte, error) {
 	content, err := json.Marshal(v)
 	if err == nil && len(content) > MaxDocument/2 {
-		err = fmt.Errorf("%d bytes, at most %d can be read again", len(content), MaxDocument/2)
+		err = fmt.Errorf("document of %d bytes exceeds the limit of %d bytes", len(content), MaxDocument/2)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("write %s: %w", object, err)

@@ -92,7 +92,7 @@ func newSealer(object string, magic [4]byte, keys *seal.Keys, random io.Reader) 
 		copy(head[8:16], id)
 	}
 	if _, err := io.ReadFull(random, head[16:]); err != nil {
-		return nil, nil, fmt.Errorf("draw a salt for %s: %w", object, err)
+		return nil, nil, fmt.Errorf("generate a salt for %s: %w", object, err)
 	}
 	s, err = sealerOf(object, keys, head)
 	return head, s, err
@@ -119,7 +119,8 @@ func openSealer(object string, magic [4]byte, keys *seal.Keys, head []byte) (*se
 		return nil, err
 	}
 	if id != keys.ID() {
-		return nil, fmt.Errorf("%w: %s needs %s, and this is %s", ErrWrongKey, object, keyName(id), keyName(keys.ID()))
+		return nil, fmt.Errorf("%w: %s needs %s, but was read with %s",
+			ErrWrongKey, object, keyName(id), keyName(keys.ID()))
 	}
 	return sealerOf(object, keys, head)
 }
@@ -127,13 +128,14 @@ func openSealer(object string, magic [4]byte, keys *seal.Keys, head []byte) (*se
 // checkHead returns the ID of the key that an object was sealed with; "" if it was sealed with none.
 func checkHead(object string, magic [4]byte, head []byte) (key string, err error) {
 	if len(head) < HeadSize || [4]byte(head) != magic {
-		return "", fmt.Errorf("%w: %s begins with %x", ErrDamaged, object, head[:min(len(head), 8)])
+		return "", fmt.Errorf("%w: %s has an invalid header %x", ErrDamaged, object, head[:min(len(head), 8)])
 	}
 	if v := head[4]; v > FormatVersion {
-		return "", fmt.Errorf("%w: %s has version %d, and this one reads up to %d", ErrNewer, object, v, FormatVersion)
+		return "", fmt.Errorf("%w: %s has format version %d, but the highest supported version is %d",
+			ErrNewer, object, v, FormatVersion)
 	}
 	if head[4] == 0 || [3]byte(head[5:8]) != [3]byte{} {
-		return "", fmt.Errorf("%w: %s begins with %x", ErrDamaged, object, head[:8])
+		return "", fmt.Errorf("%w: %s has an invalid header %x", ErrDamaged, object, head[:8])
 	}
 	if [8]byte(head[8:16]) == [8]byte{} {
 		return "", nil
@@ -178,7 +180,7 @@ func (s *sealer) open(dst []byte, kind byte, n uint32, frame []byte, limit int) 
 	nonce := frameNonce(n)
 	plain, err := s.aead.Open(frame[:0], nonce[:], frame, s.data(kind))
 	if err != nil {
-		return nil, fmt.Errorf("%w: frame %d of %s does not open", ErrDamaged, n, s.object)
+		return nil, fmt.Errorf("%w: cannot decrypt frame %d of %s", ErrDamaged, n, s.object)
 	}
 	if dst, err = s.decode(dst, plain, limit); err != nil {
 		return nil, fmt.Errorf("%w: frame %d of %s: %w", ErrDamaged, n, s.object, err)
@@ -192,7 +194,7 @@ func (s *sealer) decode(dst, plain []byte, limit int) ([]byte, error) {
 	}
 	size := int(binary.LittleEndian.Uint32(plain[1:]))
 	if size > limit {
-		return nil, fmt.Errorf("%d bytes of content, at most %d are possible", size, limit)
+		return nil, fmt.Errorf("frame content of %d bytes exceeds the limit of %d bytes", size, limit)
 	}
 	switch plain[0] {
 	case rawFrame:
@@ -210,5 +212,5 @@ func (s *sealer) decode(dst, plain []byte, limit int) ([]byte, error) {
 		}
 		return append(dst, b...), err // as a rule it is there already, and nothing is moved
 	}
-	return nil, errors.New("an unknown encoding")
+	return nil, errors.New("unknown frame encoding")
 }

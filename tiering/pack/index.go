@@ -45,11 +45,11 @@ const indexHead = 4 + 4 + 8 + 4 + seal.SaltSize
 // IndexBytes is how many bytes of a pack's end Index needs. tail is at least the last 8.
 func (r *Reader) IndexBytes(tail []byte, size int64) (int, error) {
 	if len(tail) < tailSize || [4]byte(tail[len(tail)-4:]) != packMagic {
-		return 0, fmt.Errorf("%w: %s does not end as a pack does", ErrDamaged, r.seal.object)
+		return 0, fmt.Errorf("%w: %s has no valid pack trailer", ErrDamaged, r.seal.object)
 	}
 	n := int64(binary.LittleEndian.Uint32(tail[len(tail)-tailSize:]))
 	if n > min(size-HeadSize-tailSize, maxIndex+frameHead+tagSize) {
-		return 0, fmt.Errorf("%w: %s has an index of %d bytes", ErrDamaged, r.seal.object, n)
+		return 0, fmt.Errorf("%w: %s has an invalid index length of %d bytes", ErrDamaged, r.seal.object, n)
 	}
 	return int(n) + tailSize, nil
 }
@@ -58,7 +58,7 @@ func (r *Reader) IndexBytes(tail []byte, size int64) (int, error) {
 func (r *Reader) Index(tail []byte, size int64) (*Index, error) {
 	n, err := r.IndexBytes(tail, size)
 	if err == nil && n > len(tail) {
-		err = fmt.Errorf("%w: %s has an index of %d bytes", ErrDamaged, r.seal.object, n)
+		err = fmt.Errorf("%w: %s has an invalid index length of %d bytes", ErrDamaged, r.seal.object, n)
 	}
 	if err != nil {
 		return nil, err
@@ -76,9 +76,9 @@ func (r *Reader) Index(tail []byte, size int64) (*Index, error) {
 
 // decodeIndex checks that frames fill a pack up to an offset, and that the parts have their blocks.
 func decodeIndex(b []byte, end int64) (*Index, error) {
-	damaged := func(what string) error { return fmt.Errorf("%w: its index has %s", ErrDamaged, what) }
+	damaged := func(what string) error { return fmt.Errorf("%w: invalid pack index: %s", ErrDamaged, what) }
 	if len(b) < indexHead {
-		return nil, damaged("no head")
+		return nil, damaged("truncated header")
 	}
 	le := binary.LittleEndian
 	frames, parts := le.Uint32(b), le.Uint32(b[4:])
@@ -88,11 +88,11 @@ func decodeIndex(b []byte, end int64) (*Index, error) {
 	at := int64(HeadSize)
 	for i := range frames {
 		if i == maxFrames || len(b) < frameSize {
-			return nil, damaged(fmt.Sprint("a length for ", frames, " frames"))
+			return nil, damaged(fmt.Sprint("table of ", frames, " frames is truncated or too long"))
 		}
 		f := frame{offset: at, length: int(le.Uint32(b)), first: x.Blocks, blocks: int(le.Uint16(b[4:]))}
 		if b = b[frameSize:]; f.blocks > FrameBlocks || f.blocks == 0 && len(b) < HashSize {
-			return nil, damaged(fmt.Sprint("a frame of ", f.blocks, " blocks"))
+			return nil, damaged(fmt.Sprint("invalid entry for a frame of ", f.blocks, " blocks"))
 		}
 		if f.blocks == 0 {
 			x.Pages = append(x.Pages, Page{Hash: bytes.Clone(b[:HashSize]), Place: Place{i, at, f.length}})
@@ -114,7 +114,7 @@ func decodeIndex(b []byte, end int64) (*Index, error) {
 		blocks += p.Count()
 	}
 	if at != end || blocks != x.Blocks || len(b) > 0 {
-		return nil, damaged("parts that are not in its frames")
+		return nil, damaged("parts and frames do not match")
 	}
 	return x, nil
 }

@@ -84,13 +84,13 @@ func (c *Catalogue) Base() *Snapshot {
 func (c *Catalogue) checkLog() error {
 	for _, s := range c.Bases() {
 		if l := s.Log; s.Phase != Stored || l.First >= l.Stored || l.Stored > l.End {
-			return fmt.Errorf("snapshot %d has the log %+v", s.Number, l)
+			return fmt.Errorf("snapshot %d has an invalid log segment range %+v", s.Number, l)
 		}
 	}
 	held := c.HeldSegments()
 	for _, g := range c.Garbage {
 		if g.Segments != (Segments{}) && !slices.Equal(g.Segments.Without(held), []Segments{g.Segments}) {
-			return fmt.Errorf("garbage %+v is in use", g)
+			return fmt.Errorf("garbage entry %+v refers to log segments that are still in use", g)
 		}
 	}
 	return nil

@@ -68,26 +68,27 @@ func OpenManifest(object string, b []byte, keys *seal.Keys) (*Manifest, error) {
 // check finds a manifest that names what cannot be there.
 func (m *Manifest) check() error {
 	if m.Number == 0 || m.Size < 0 || m.Blocks < 0 {
-		return fmt.Errorf("snapshot %d of %d bytes with %d blocks", m.Number, m.Size, m.Blocks)
+		return fmt.Errorf("invalid manifest: snapshot number %d, volume size %d bytes, %d blocks",
+			m.Number, m.Size, m.Blocks)
 	}
 	packs := make(map[ID]int64, len(m.Packs))
 	for i := range m.Packs {
 		p := &m.Packs[i]
 		if p.Size < HeadSize || p.Size > MaxSize || len(p.Head) != HeadSize || p.Blocks < 0 || p.Blocks > MaxBlocks {
-			return fmt.Errorf("pack %v of %d bytes with %d blocks", p.ID, p.Size, p.Blocks)
+			return fmt.Errorf("invalid manifest entry for pack %v: %d bytes, %d blocks", p.ID, p.Size, p.Blocks)
 		}
 		if _, twice := packs[p.ID]; twice {
-			return fmt.Errorf("pack %v comes twice", p.ID)
+			return fmt.Errorf("manifest lists pack %v twice", p.ID)
 		}
 		packs[p.ID] = p.Size
 	}
 	for i := range m.Pages {
 		p := &m.Pages[i]
 		if size, ok := packs[p.Pack]; !ok || p.Offset < HeadSize || p.Length <= 0 || int64(p.Length) > size || p.Offset > size-int64(p.Length) {
-			return fmt.Errorf("page %d at %d of pack %v, which is not there", i, p.Offset, p.Pack)
+			return fmt.Errorf("metadata page %d at offset %d of pack %v is outside the listed packs", i, p.Offset, p.Pack)
 		}
 		if len(p.Hash) != HashSize || len(p.First) == 0 || i > 0 && string(m.Pages[i-1].First) >= string(p.First) {
-			return fmt.Errorf("page %d is out of order", i)
+			return fmt.Errorf("metadata page %d is invalid or out of order", i)
 		}
 	}
 	return nil

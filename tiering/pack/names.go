@@ -15,7 +15,7 @@ type Volume string
 func ParseVolume(s string) (Volume, error) {
 	valid := s != "" && len(s) <= 128 && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") == ""
 	if !valid {
-		return "", fmt.Errorf("volume ID %q: want up to 128 letters, digits, - and _", s)
+		return "", fmt.Errorf("invalid volume ID %q: must be 1 to 128 letters, digits, - or _", s)
 	}
 	return Volume(s), nil
 }
@@ -51,7 +51,7 @@ func (n Number) String() string { return strconv.FormatUint(uint64(n), 10) }
 func ParseNumber(s string) (Number, error) {
 	n, err := parseDigits(s, 64)
 	if err != nil || n == 0 {
-		return 0, fmt.Errorf("number of a snapshot %q: want a number from 1 on", s)
+		return 0, fmt.Errorf("invalid snapshot number %q: must be a positive integer", s)
 	}
 	return Number(n), nil
 }
@@ -71,7 +71,7 @@ func ParseID(s string) (ID, error) {
 	u, err := parseDigits(upload, 64)
 	m, err2 := parseDigits(n, 32)
 	if !ok || errors.Join(err, err2) != nil {
-		return ID{}, fmt.Errorf("name of a pack %q: want two numbers, as 12-3", s)
+		return ID{}, fmt.Errorf("invalid pack ID %q: must be two numbers, such as 12-3", s)
 	}
 	return ID{Number(u), uint32(m)}, nil
 }

@@ -181,7 +181,8 @@ func TestRefused(t *testing.T) {
 		b = bytes.Clone(good)
 		require.ErrorIs(t, read(object, k, b[:rng.IntN(len(b))]), ErrDamaged)
 	}
-	require.ErrorIs(t, read(volume.Pack(ID{1, 2}), k, bytes.Clone(good)), ErrDamaged, "another object's bytes")
+	require.ErrorIs(t, read(volume.Pack(ID{1, 2}), k, bytes.Clone(good)), ErrDamaged,
+		"content stored under another object's name")
 	require.ErrorIs(t, read(object, keys(t, 2), bytes.Clone(good)), ErrWrongKey)
 	require.ErrorIs(t, read(object, nil, bytes.Clone(good)), ErrWrongKey)
 	newer := bytes.Clone(good)
@@ -192,7 +193,7 @@ func TestRefused(t *testing.T) {
 	require.NoError(t, err)
 	p := part(rng, 5, 2)
 	p.Seals[1].Origin = 4
-	require.ErrorContains(t, w.Add(p), "blob 4", "a pack would lose whose seal it is")
+	require.ErrorContains(t, w.Add(p), "blob 4", "a pack cannot store the seal of another blob")
 	p = part(rng, 5, 2)
 	p.Data = p.Data[1:]
 	require.Error(t, w.Add(p))
@@ -376,12 +377,12 @@ func TestGolden(t *testing.T) {
 // TestDocumentsRefused: a manifest is never written or read that names a pack it does not list.
 func TestDocumentsRefused(t *testing.T) {
 	for name, spoil := range map[string]func(m *Manifest){
-		"no number":         func(m *Manifest) { m.Number = 0 },
-		"pack not listed":   func(m *Manifest) { m.Packs = m.Packs[:1] },
-		"pack listed twice": func(m *Manifest) { m.Packs[1] = m.Packs[0] },
-		"behind the pack":   func(m *Manifest) { m.Pages[0].Offset = 150 },
-		"pages not sorted":  func(m *Manifest) { m.Pages[0].First = []byte{9} },
-		"no head":           func(m *Manifest) { m.Packs[0].Head = nil },
+		"no number":                       func(m *Manifest) { m.Number = 0 },
+		"pack not listed":                 func(m *Manifest) { m.Packs = m.Packs[:1] },
+		"pack listed twice":               func(m *Manifest) { m.Packs[1] = m.Packs[0] },
+		"page beyond the end of its pack": func(m *Manifest) { m.Pages[0].Offset = 150 },
+		"pages not sorted":                func(m *Manifest) { m.Pages[0].First = []byte{9} },
+		"no head":                         func(m *Manifest) { m.Packs[0].Head = nil },
 	} {
 		m := sampleManifest()
 		spoil(m)
@@ -397,7 +398,7 @@ func TestDocumentsRefused(t *testing.T) {
 	require.Equal(t, Uploading, c.Find(4).Phase)
 	require.Nil(t, c.Find(2))
 	for name, spoil := range map[string]func(c *Catalogue){
-		"number not given":   func(c *Catalogue) { c.Numbers = 3 },
+		"unassigned number":  func(c *Catalogue) { c.Numbers = 3 },
 		"unknown phase":      func(c *Catalogue) { c.Snapshots[0].Phase = "x" },
 		"no names reserved":  func(c *Catalogue) { c.Packs = c.Packs[:2] },
 		"pack held twice":    func(c *Catalogue) { c.Packs[1].First = 1 },
@@ -412,7 +413,7 @@ func TestDocumentsRefused(t *testing.T) {
 	b, err := sampleCatalogue().Seal("x", nil, random(1))
 	require.NoError(t, err)
 	_, err = OpenManifest("x", b, nil)
-	require.ErrorIs(t, err, ErrDamaged, "a catalogue is no manifest")
+	require.ErrorIs(t, err, ErrDamaged, "a catalogue must not be accepted as a manifest")
 }
 
 // TestDecodeKeepsItsBuffer: a restore must not allocate for each frame.

@@ -29,7 +29,8 @@ type Pages struct {
 // Add takes the next key. If it begins a new page, the old one is returned; it is valid until the next call.
 func (p *Pages) Add(key, value []byte) (full []byte, err error) {
 	if len(key) == 0 || len(key) > maxKey || len(value) > maxValue {
-		return nil, fmt.Errorf("a key of %d bytes with a value of %d does not fit on a page", len(key), len(value))
+		return nil, fmt.Errorf("metadata entry exceeds the size limits: key of %d bytes, value of %d bytes",
+			len(key), len(value))
 	}
 	ends := len(p.page) >= minPage && record.Checksum(key)%1024 == 0 || len(p.page) >= minOfKind && key[0] != p.kind
 	p.kind = key[0]
@@ -61,12 +62,14 @@ func HashPage(page []byte) []byte {
 // NextPair returns the first key of a page with its value, and the page behind them.
 func NextPair(page []byte) (key, value, rest []byte, err error) {
 	if len(page) < pairHead {
-		return nil, nil, nil, fmt.Errorf("%w: a page ends after %d bytes of a key", ErrDamaged, len(page))
+		return nil, nil, nil, fmt.Errorf("%w: metadata page is truncated after %d bytes of an entry header",
+			ErrDamaged, len(page))
 	}
 	k, v := int64(binary.LittleEndian.Uint32(page)), int64(binary.LittleEndian.Uint32(page[4:]))
 	page = page[pairHead:]
 	if k == 0 || k > maxKey || v > maxValue || k+v > int64(len(page)) {
-		return nil, nil, nil, fmt.Errorf("%w: a page with a key of %d bytes and a value of %d", ErrDamaged, k, v)
+		return nil, nil, nil, fmt.Errorf("%w: invalid metadata page entry: key of %d bytes, value of %d bytes",
+			ErrDamaged, k, v)
 	}
 	return page[:k:k], page[k : k+v : k+v], page[k+v:], nil
 }

@@ -37,7 +37,8 @@ func (p *Part) Count() int { return p.Blocks.Count() }
 func (p *Part) check() error {
 	n := p.Count()
 	if n == 0 || len(p.Seals) != n || len(p.Data) != n*record.BlockSize {
-		return fmt.Errorf("blob %d: %d blocks, %d seals and %d bytes", p.Blob, n, len(p.Seals), len(p.Data))
+		return fmt.Errorf("inconsistent part of blob %d: %d blocks, %d seals, %d bytes",
+			p.Blob, n, len(p.Seals), len(p.Data))
 	}
 	i := 0
 	for b := range uint32(record.ChunkBlocks) {
@@ -72,7 +73,7 @@ func (p *Part) append(b []byte) []byte {
 // decodePart reads what append wrote, and returns what is behind it.
 func decodePart(b []byte) (p Part, rest []byte, err error) {
 	if len(b) < partHeader {
-		return p, nil, fmt.Errorf("%w: a part of %d bytes", ErrDamaged, len(b))
+		return p, nil, fmt.Errorf("%w: part header in the pack index is truncated to %d bytes", ErrDamaged, len(b))
 	}
 	le := binary.LittleEndian
 	p = Part{Ino: meta.Ino(le.Uint64(b)), Chunk: le.Uint64(b[8:]), Blob: record.BlobID(le.Uint64(b[16:])),
@@ -81,7 +82,8 @@ func decodePart(b []byte) (p Part, rest []byte, err error) {
 	b = b[partHeader:]
 	n := p.Count()
 	if p.Blob == 0 || n == 0 || len(b) < n*nameSize {
-		return p, nil, fmt.Errorf("%w: blob %d with %d blocks, and %d bytes of names", ErrDamaged, p.Blob, n, len(b))
+		return p, nil, fmt.Errorf("%w: invalid pack index entry for blob %d: %d blocks, %d bytes of seals",
+			ErrDamaged, p.Blob, n, len(b))
 	}
 	p.names = b[:n*nameSize]
 	return p, b[n*nameSize:], nil

@@ -105,7 +105,8 @@ func (r *Reader) Blocks(data []byte, run Run, b []byte, offset int64) (_ []byte,
 func (r *Reader) frame(dst []byte, number int, sealed []byte, blocks int) ([]byte, error) {
 	b, err := r.seal.open(dst, frameBlocks, uint32(number), sealed, blocks*record.BlockSize)
 	if err == nil && len(b)-len(dst) != blocks*record.BlockSize {
-		err = fmt.Errorf("%w: frame %d of %s has not %d blocks", ErrDamaged, number, r.seal.object, blocks)
+		err = fmt.Errorf("%w: frame %d of %s does not contain the expected %d blocks",
+			ErrDamaged, number, r.seal.object, blocks)
 	}
 	return b, err
 }

@@ -56,13 +56,14 @@ func NewSegmentWriter(object string, after record.Seq, keys *seal.Keys, random i
 // segment is as before.
 func (w *SegmentWriter) Add(r *record.Record) error {
 	if r.Name.Seq != w.summary.Last+1 || r.EncodedSize() > maxRecordFrame-recordFrame {
-		return fmt.Errorf("record %v of %d bytes behind record %d", r.Name, r.EncodedSize(), w.summary.Last)
+		return fmt.Errorf("record %v (%d bytes) is too large or does not follow record %d",
+			r.Name, r.EncodedSize(), w.summary.Last)
 	}
 	bare := w.withoutTags(r)
 	b, err := bare.AppendMeta(append(w.plain, 0, 0, 0, 0), nil)
 	for _, o := range r.Ops {
 		if len(o.Data) != len(o.Seals)*record.BlockSize {
-			return fmt.Errorf("record %v is without its content", r.Name)
+			return fmt.Errorf("record %v is missing its block data", r.Name)
 		}
 		b = append(b, o.Data...)
 		for i := 0; i < len(o.Seals) && err == nil; i++ {
@@ -139,7 +140,7 @@ func openSegment(object string, b []byte, keys *seal.Keys) (Summary, *sealer, er
 	}
 	le := binary.LittleEndian
 	if len(b) != summarySize || le.Uint64(b) > le.Uint64(b[8:]) || le.Uint32(b[24:]) < SegmentHead {
-		return Summary{}, nil, fmt.Errorf("%w: the summary of %s", ErrDamaged, object)
+		return Summary{}, nil, fmt.Errorf("%w: invalid summary in log segment %s", ErrDamaged, object)
 	}
 	return Summary{record.Seq(le.Uint64(b)), record.Seq(le.Uint64(b[8:])),
 		time.Unix(0, int64(le.Uint64(b[16:]))).UTC(), int(le.Uint32(b[24:]))}, s, nil
@@ -153,7 +154,7 @@ func ReadSegment(object string, b []byte, keys *seal.Keys, visit func([]*record.
 	if err != nil {
 		return summary, err
 	} else if len(b) != summary.Size {
-		return summary, fmt.Errorf("%w: %s has %d bytes, and had %d", ErrDamaged, object, len(b), summary.Size)
+		return summary, fmt.Errorf("%w: %s has %d bytes, expected %d", ErrDamaged, object, len(b), summary.Size)
 	}
 	var frame, plain []byte
 	last := summary.After
@@ -172,7 +173,7 @@ func ReadSegment(object string, b []byte, keys *seal.Keys, visit func([]*record.
 		}
 	}
 	if last != summary.Last {
-		return summary, fmt.Errorf("%w: %s ends with record %d, not %d", ErrDamaged, object, last, summary.Last)
+		return summary, fmt.Errorf("%w: %s ends with record %d, expected %d", ErrDamaged, object, last, summary.Last)
 	}
 	return summary, nil
 }
@@ -194,7 +195,8 @@ func decodeRecords(b []byte, after record.Seq) (records []*record.Record, _ erro
 			return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 		if after++; r.Kind != record.Change || r.Name.Seq != after {
-			return nil, fmt.Errorf("%w: record %v in the place of %d", ErrDamaged, r.Name, after)
+			return nil, fmt.Errorf("%w: found record %v, expected a change record with sequence number %d",
+				ErrDamaged, r.Name, after)
 		}
 		records = append(records, r)
 	}

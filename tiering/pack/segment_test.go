@@ -39,10 +39,10 @@ func sampleSegment(t testing.TB, records int) (b []byte, want []*record.Record) 
 	for i := range record.Seq(records) {
 		sealed, bare := written(t, 11+i)
 		sealed.Ops[0].Data[0]++
-		require.Error(t, w.Add(sealed), "damaged in memory")
+		require.Error(t, w.Add(sealed), "record corrupted in memory")
 		sealed.Ops[0].Data[0]--
 		require.NoError(t, w.Add(sealed))
-		require.Error(t, w.Add(sealed), "out of turn")
+		require.Error(t, w.Add(sealed), "record out of sequence")
 		want = append(want, bare)
 	}
 	b, _ = w.Close(sampleTime)

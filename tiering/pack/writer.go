@@ -84,7 +84,7 @@ func (w *Writer) Add(p *Part) error {
 		return err
 	}
 	if w.blocks += len(p.Seals); w.blocks > MaxBlocks {
-		return fmt.Errorf("a pack of more than %d blocks", MaxBlocks)
+		return fmt.Errorf("pack exceeds the limit of %d blocks", MaxBlocks)
 	}
 	w.parts = p.append(w.parts)
 	w.made++
@@ -146,7 +146,8 @@ type Place struct {
 // Page adds a page of metadata.
 func (w *Writer) Page(page []byte) (Place, error) {
 	if w.pages++; w.pages > MaxPages || len(page) > MaxPage {
-		return Place{}, fmt.Errorf("page %d of a pack, of %d bytes", w.pages, len(page))
+		return Place{}, fmt.Errorf("metadata page %d (%d bytes) exceeds the page count or page size limit of a pack",
+			w.pages, len(page))
 	}
 	if err := w.flush(); err != nil {
 		return Place{}, err
@@ -157,7 +158,7 @@ func (w *Writer) Page(page []byte) (Place, error) {
 // Close writes the index. The pack is whole then. owner is the newest that the store knows.
 func (w *Writer) Close(owner Owner) (Info, error) {
 	if len(owner.Salt) != seal.SaltSize {
-		return Info{}, fmt.Errorf("an owner with a salt of %d bytes", len(owner.Salt))
+		return Info{}, fmt.Errorf("owner has an invalid salt length of %d bytes", len(owner.Salt))
 	}
 	if err := w.flush(); err != nil {
 		return Info{}, err
@@ -170,7 +171,7 @@ func (w *Writer) Close(owner Owner) (Info, error) {
 	b := w.seal.seal(nil, frameIndex, indexFrame, index)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(b)))
 	err := w.write(append(b, packMagic[:]...))
-	w.err = errors.Join(w.err, errors.New("the pack is closed"))
+	w.err = errors.Join(w.err, errors.New("pack writer is closed"))
 	return Info{Size: w.size, Blocks: w.blocks, Head: w.head, Chunks: w.chunks}, err
 }
 

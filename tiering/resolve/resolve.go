@@ -41,15 +41,16 @@ func From(ctx context.Context, c *inventory.Client, name string, from spec.From,
 	if !from.Time.IsZero() {
 		s, err := moment(ctx, name, histories, from.Time)
 		if errors.Is(err, restore.ErrNoMoment) && volumes.Locked != nil {
-			err = fmt.Errorf("%w. Another volume called %s may have it: %w", err, name, volumes.Locked)
+			err = fmt.Errorf("%w. Another volume named %s may have it: %w", err, name, volumes.Locked)
 		}
 		return s, err
 	}
 	newest := slices.MaxFunc(histories, func(a, b history) int { return a.end().Compare(b.end()) })
 	lives := slices.ContainsFunc(more, func(v inventory.Volume) bool { return v.ID == newest.Source.Volume })
 	if volumes.Locked != nil && !lives { // that may have gone on elsewhere, after a drill here
-		return nil, fmt.Errorf("of the volumes called %s whose keys are here, the newest ends at %s: write that time "+
-			"or %s@latest. Another one may be newer: %w", name, restore.FormatTime(newest.end()), newest.Source.Volume,
+		return nil, fmt.Errorf("of the volumes named %s whose keys are available, the newest ends at %s: specify "+
+			"that time or %s@latest. Another volume of that name may be newer: %w",
+			name, restore.FormatTime(newest.end()), newest.Source.Volume,
 			volumes.Locked)
 	}
 	return restore.Latest(ctx, newest.Source)
@@ -107,6 +108,6 @@ func moment(ctx context.Context, name string, histories []history, t time.Time) 
 	case 1:
 		return found, nil
 	}
-	return nil, fmt.Errorf("%d volumes were called %s at that moment; write %s",
+	return nil, fmt.Errorf("%d volumes were named %s at that time; specify %s",
 		len(choices), name, strings.Join(choices, ", or "))
 }

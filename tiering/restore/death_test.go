@@ -122,7 +122,7 @@ func TestDeath(t *testing.T) {
 		were[s.Number] = was
 		used := end.check(t, m)
 		for key := range end.objects {
-			require.True(t, used[key] || !strings.Contains(key, "/pack/"), "%s is left", key)
+			require.True(t, used[key] || !strings.Contains(key, "/pack/"), "unreferenced pack %s was not deleted", key)
 		}
 		c, err := (&catalogue.Client{Bucket: m.bucket, Volume: volume, Keys: m.cfg.Keys}).Catalogue(t.Context())
 		require.NoError(t, err)
@@ -164,7 +164,7 @@ func (m *mortal) check(t *testing.T, of *machine) map[string]bool {
 		f, err := of.source().Manifest(t.Context(), s.Number)
 		require.NoError(t, err)
 		for _, p := range f.Packs {
-			require.Equal(t, p.Size, m.objects[volume.Pack(p.ID)], "snapshot %d names pack %v", s.Number, p.ID)
+			require.Equal(t, p.Size, m.objects[volume.Pack(p.ID)], "snapshot %d references pack %v", s.Number, p.ID)
 			used[volume.Pack(p.ID)] = true
 		}
 	}

@@ -46,7 +46,7 @@ func TestFaults(t *testing.T) {
 				requireSnapshot(t, rng, found, were, false)
 			}
 		}
-		t.Logf("%d snapshots were made, %d were not", made, failed)
+		t.Logf("%d snapshots succeeded, %d failed", made, failed)
 		end.Fail(faulty.Faults{})
 		end.Settle()
 		s, was, err := m.create(t.Context(), rng)

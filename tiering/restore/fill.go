@@ -42,7 +42,8 @@ func (s *Snapshot) Fill(ctx context.Context, to *store.Store, keys *seal.Keys, s
 	}
 	loss := &DataLossError{Causes: f.lost.causes}
 	if len(loss.Causes) == 0 {
-		loss.Causes = []error{fmt.Errorf("%w: its packs lack %d bytes", pack.ErrDamaged, p.AbsentBytes)}
+		loss.Causes = []error{fmt.Errorf("%w: %d bytes of the snapshot are in none of its packs",
+			pack.ErrDamaged, p.AbsentBytes)}
 	}
 	if loss.Files, err = lostFiles(ctx, to); err != nil {
 		return err

@@ -95,7 +95,7 @@ func (p *pages) read() error {
 	var err error
 	p.rest, err = r.Page(page.Place, p.ahead[:page.Length:page.Length])
 	if err == nil && len(p.rest) == 0 {
-		err = fmt.Errorf("%w: an empty page in %s", pack.ErrDamaged, object)
+		err = fmt.Errorf("%w: empty metadata page in %s", pack.ErrDamaged, object)
 	}
 	p.ahead = p.ahead[page.Length:]
 	p.page++

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrNoMoment: the shipped log does not have the volume as it was then.
-var ErrNoMoment = errors.New("the bucket does not have that moment")
+var ErrNoMoment = errors.New("the bucket cannot restore that point in time")
 
 // FormatTime is a moment as people can give it back, to the bit.
 func FormatTime(t time.Time) string { return t.Local().Format(time.RFC3339Nano) }
@@ -92,17 +92,17 @@ func NoMoment(windows []Window, t time.Time) error {
 	}
 	switch {
 	case len(windows) == 0:
-		return fmt.Errorf("%w: it has no log of the volume; that needs ship in the class. "+
-			"Name a snapshot in place of the time", ErrNoMoment)
+		return fmt.Errorf("%w: the volume has no shipped log, which requires ship in its class; "+
+			"specify a snapshot instead of a time", ErrNoMoment)
 	case before.IsZero():
-		return fmt.Errorf("%w: the first is %s; give that, or an older snapshot with @N",
+		return fmt.Errorf("%w: the earliest available time is %s; specify that time, or an older snapshot with @N",
 			ErrNoMoment, FormatTime(after))
 	case after.IsZero():
-		return fmt.Errorf("%w: the last so far is %s; if the volume still runs, more comes within a minute or "+
-			"its class's ship; else give that time, or @latest",
+		return fmt.Errorf("%w: the latest available time is %s; if the volume is running, more is shipped within "+
+			"a minute or its class's ship interval; otherwise specify that time, or @latest",
 			ErrNoMoment, FormatTime(before))
 	}
-	return fmt.Errorf("%w: the log has a gap there; the nearest are %s and %s",
+	return fmt.Errorf("%w: the shipped log has a gap; the nearest available times are %s and %s",
 		ErrNoMoment, FormatTime(before), FormatTime(after))
 }
 

@@ -73,7 +73,7 @@ func (s *Snapshot) Check(ctx context.Context, p *pack.Info) error {
 	key := s.source.Volume.Pack(p.ID)
 	info, err := s.source.Bucket.Head(ctx, key)
 	if err == nil && info.Size != p.Size {
-		err = fmt.Errorf("%w: %s has %d bytes, and had %d", pack.ErrDamaged, key, info.Size, p.Size)
+		err = fmt.Errorf("%w: %s has %d bytes, expected %d", pack.ErrDamaged, key, info.Size, p.Size)
 	}
 	return err
 }

@@ -110,7 +110,7 @@ func TestNoSuchSnapshot(t *testing.T) {
 	for _, n := range []pack.Number{3, 4} {
 		_, err = restore.Find(t.Context(), from, n)
 		require.ErrorIs(t, err, catalogue.ErrNoSnapshot)
-		require.ErrorContains(t, err, "there are @2, @1")
+		require.ErrorContains(t, err, "available snapshots: @2, @1")
 	}
 	from.Keys = keysOf(t, make([]byte, 32))
 	_, err = restore.Find(t.Context(), from, 1)

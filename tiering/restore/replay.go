@@ -81,7 +81,8 @@ func (s *Snapshot) records(ctx context.Context, keys *seal.Keys, visit func([]*r
 			})
 			for _, r := range records {
 				if !next.Step(r.Kind, r.Name) {
-					return fmt.Errorf("%w: %s has record %v behind %d", pack.ErrDamaged, s.log.key(n), r.Name, next.Last)
+					return fmt.Errorf("%w: %s has record %v, which cannot follow record %d",
+						pack.ErrDamaged, s.log.key(n), r.Name, next.Last)
 				}
 				if err := s.resealRecord(r, keys, scratch); err != nil {
 					return fmt.Errorf("%s: %w", s.log.key(n), err)
@@ -95,7 +96,7 @@ func (s *Snapshot) records(ctx context.Context, keys *seal.Keys, visit func([]*r
 		}
 	}
 	if at.Last != p.Seq {
-		return fmt.Errorf("%w: the log ends with record %d, not %d", pack.ErrDamaged, at.Last, p.Seq)
+		return fmt.Errorf("%w: the log ends with record %d, expected %d", pack.ErrDamaged, at.Last, p.Seq)
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func checkBlock(keys *seal.Keys, name *record.Seal, block, dst []byte) error {
 	was := *name
 	err := keys.Block(name, dst, block)
 	if err == nil && name.CRC != was.CRC {
-		err = fmt.Errorf("%w: blob %d block %d is not what the volume had", pack.ErrDamaged, was.Origin, was.Block)
+		err = fmt.Errorf("%w: checksum mismatch in blob %d block %d", pack.ErrDamaged, was.Origin, was.Block)
 	}
 	return err
 }
@@ -51,7 +51,7 @@ func checkBlock(keys *seal.Keys, name *record.Seal, block, dst []byte) error {
 // saltOf reads the value of an incarnation's key.
 func saltOf(i record.Incarnation, value []byte) ([]byte, error) {
 	if len(value) != 8+seal.SaltSize {
-		return nil, fmt.Errorf("%w: no salt of incarnation %d", pack.ErrDamaged, i)
+		return nil, fmt.Errorf("%w: missing salt for incarnation %d", pack.ErrDamaged, i)
 	}
 	return value[8:], nil
 }

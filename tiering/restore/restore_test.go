@@ -34,8 +34,8 @@ import (
 )
 
 var (
-	seeds = flag.Int("seeds", 2, "random histories of each test")
-	seed  = flag.Uint64("seed", 0, "run this history alone")
+	seeds = flag.Int("seeds", 2, "number of random histories per test")
+	seed  = flag.Uint64("seed", 0, "run only the history with this seed")
 )
 
 func eachSeed(t *testing.T, test func(t *testing.T, rng *mrand.Rand)) {

@@ -98,7 +98,7 @@ func TestOnlyChanges(t *testing.T) {
 	m.overwrite(ino, 2, 3, 2)
 	m.moveTo(m.image())
 	m.overwrite(ino, 5, 2, 1)
-	require.Equal(t, 3, m.sends(), "of the old owner and the new one")
+	require.Equal(t, 3, m.sends(), "changes of both the old and the new owner")
 	m.cfg.Full = true
 	require.Equal(t, 48, m.sends())
 }
@@ -208,7 +208,7 @@ func TestResume(t *testing.T) {
 			m.moveTo(m.image())
 		}
 		m.sends()
-		require.Len(t, end.packs(), packs, "dead at request %d", n/2)
+		require.Len(t, end.packs(), packs, "killed at request %d", n/2)
 	}
 }
 
@@ -252,7 +252,7 @@ func TestAnotherOwner(t *testing.T) {
 	for range 3 { // an older epoch, the same, a newer one
 		_, err := upload.Begin(t.Context(), m.cfg)
 		require.ErrorIs(t, err, upload.ErrNotOwner)
-		require.ErrorContains(t, err, "take another prefix")
+		require.ErrorContains(t, err, "use a different prefix")
 		copied.own().Close()
 	}
 	require.Equal(t, before, end.Object(volume.Catalogue()))

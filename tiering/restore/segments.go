@@ -85,11 +85,11 @@ func (l segments) advise(ctx context.Context, n uint32, err error) error {
 	}
 	for ; n > l.First; n-- {
 		if s, errBefore := l.summary(ctx, n-1); errBefore == nil {
-			return fmt.Errorf("%w; the log before it ends at %s: restore that moment, or a snapshot with @N",
+			return fmt.Errorf("%w; the readable log ends at %s: restore that point in time, or a snapshot with @N",
 				err, FormatTime(s.Until))
 		} else if !IsDamage(errBefore) {
 			break
 		}
 	}
-	return fmt.Errorf("%w; a snapshot, given with @N, needs no log", err)
+	return fmt.Errorf("%w; restore a snapshot with @N instead, which does not need the log", err)
 }

@@ -52,7 +52,7 @@ func Verify(ctx context.Context, source *catalogue.Client, n pack.Number) ([]Ver
 		}
 		if s.Log != (pack.Log{}) && len(errs) == 0 {
 			if verdict.Log, err = (segments{source, s.Log}).verify(ctx, s.Number); err != nil {
-				errs = append(errs, fmt.Errorf("the log behind it: %w", err))
+				errs = append(errs, fmt.Errorf("shipped log after the snapshot: %w", err))
 			}
 		}
 		for _, err := range errs {
@@ -112,7 +112,7 @@ func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error, h
 	var missing []pack.Chunks // of newer packs
 	for _, info := range slices.Backward(m.Packs) {
 		if !v.catalogue.Holds(n, info.ID) {
-			errs = append(errs, fmt.Errorf("%w: the catalogue does not hold pack %v", pack.ErrDamaged, info.ID))
+			errs = append(errs, fmt.Errorf("%w: the catalogue does not retain pack %v", pack.ErrDamaged, info.ID))
 		}
 		p, ok := v.packs[info.ID]
 		if !ok {
@@ -129,7 +129,8 @@ func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error, h
 		lacks.remove(p.has, missing)
 	}
 	if len(errs) == 0 && len(lacks) > 0 {
-		errs = append(errs, fmt.Errorf("%w: its packs lack blocks of %d chunks", pack.ErrDamaged, len(lacks)))
+		errs = append(errs, fmt.Errorf("%w: the snapshot's packs are missing blocks of %d chunks",
+			pack.ErrDamaged, len(lacks)))
 	}
 	slices.Reverse(errs)
 	return errs, len(errs) == len(missing) && len(lacks) == 0
@@ -187,7 +188,7 @@ func (v *verifier) pack(ctx context.Context, info pack.Info) (blocks, error) {
 		return nil, err
 	}
 	if !bytes.HasPrefix(whole, info.Head) {
-		return nil, fmt.Errorf("%w: %s begins otherwise than its manifest says", pack.ErrDamaged, key)
+		return nil, fmt.Errorf("%w: the header of %s does not match the manifest", pack.ErrDamaged, key)
 	}
 	r, err := pack.NewReader(key, v.source.Keys, info.Head)
 	if err != nil {

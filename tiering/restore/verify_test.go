@@ -63,6 +63,6 @@ func TestVerify(t *testing.T) {
 		short.Packs = short.Packs[1:]
 		b, err := short.Seal(volume.Manifest(2), m.cfg.Keys, rand.Reader)
 		require.NoError(t, err)
-		require.Equal(t, []pack.Number{2}, damagedWith(volume.Manifest(2), b, "its packs lack blocks"))
+		require.Equal(t, []pack.Number{2}, damagedWith(volume.Manifest(2), b, "packs are missing blocks"))
 	})
 }

@@ -59,11 +59,11 @@ func TestVolumesOfOneName(t *testing.T) {
 	}
 	first, second, format := old.windows()[0], living.windows()[0], restore.FormatTime
 	for from, want := range map[spec.From]string{
-		{Time: early}:                   "the first is " + format(first.From),
-		{Time: between}:                 "the nearest are " + format(first.Until) + " and " + format(second.From),
-		{Time: time.Now()}:              "the last so far is " + format(second.Until),
+		{Time: early}:                   "the earliest available time is " + format(first.From),
+		{Time: between}:                 "nearest available times are " + format(first.Until) + " and " + format(second.From),
+		{Time: time.Now()}:              "the latest available time is " + format(second.Until),
 		{Time: inBoth.time}:             ", or drill@" + format(inBoth.time),
-		{Volume: "data", Snapshot: "1"}: "3 volumes were called data",
+		{Volume: "data", Snapshot: "1"}: "3 volumes were named data",
 		{Volume: "never-stored"}:        "has no never-stored in this bucket",
 	} {
 		_, err := restored(from)
@@ -80,9 +80,9 @@ func TestVolumesOfOneName(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, last.state, state)
 	for from, want := range map[spec.From]string{
-		{}:                              "ends at " + format(second.Until) + ": write that time or living@latest",
-		{Time: inOld.time}:              "Another volume called data may have it: no key",
-		{Volume: "data", Snapshot: "1"}: "write living@1",
+		{}:                              "ends at " + format(second.Until) + ": specify that time or living@latest",
+		{Time: inOld.time}:              "Another volume named data may have it: no key",
+		{Volume: "data", Snapshot: "1"}: "specify living@1",
 		{Volume: "old"}:                 "no key",
 	} {
 		_, err := restored(from)

@@ -4,13 +4,13 @@ import "github.com/prometheus/client_golang/prometheus"
 
 var (
 	lagDesc = prometheus.NewDesc("remora_bucket_log_lag_seconds",
-		"Time since the shipped log had everything: at most so much work goes with all nodes.",
+		"Time since the shipped log was last complete. At most this much work is lost if all nodes fail.",
 		[]string{"volume"}, nil)
 	queuedDesc = prometheus.NewDesc("remora_bucket_log_queued_bytes",
-		"Records and segments that wait in memory for the bucket. At 64 MiB a gap begins.",
+		"Bytes of log records and segments queued in memory for upload. At 64 MiB, records are dropped.",
 		[]string{"volume"}, nil)
 	gapsDesc = prometheus.NewDesc("remora_bucket_log_gaps_total",
-		"Gaps in the shipped log, without the one at the sidecar's start.", []string{"volume"}, nil)
+		"Number of gaps in the shipped log, excluding the gap at sidecar startup.", []string{"volume"}, nil)
 )
 
 // Collector is a prometheus.Collector of the shippers that it returns, by volume.

@@ -121,6 +121,6 @@ func (r running) note(ctx context.Context, of int, err error) {
 	r.problems[of] = err
 	r.mu.Unlock()
 	if err != nil && first && ctx.Err() == nil {
-		r.cfg.Logger.Warn("shipping the log has failed, and is tried again", "err", err)
+		r.cfg.Logger.Warn("log shipping failed, retrying", "err", err)
 	}
 }

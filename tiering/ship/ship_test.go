@@ -30,20 +30,20 @@ func TestAnyMoment(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{Names: 2, BaseSegments: 3})
 	require.NoError(t, v.snapshot(t.Context()))
 	_, err := v.at(time.Now())
-	require.ErrorContains(t, err, "that needs ship in the class")
+	require.ErrorContains(t, err, "requires ship in its class")
 	v.shipped(5)
 	for _, m := range v.moments[15:] {
 		v.requireMoment(m)
 	}
 	require.Len(t, v.windows(), 1)
 	w := v.windows()[0]
-	require.WithinDuration(t, w.From, v.shipper.Status().Since, 0, "a later base is no gap")
+	require.WithinDuration(t, w.From, v.shipper.Status().Since, 0, "a new base snapshot must not cause a gap")
 	v.requireMoment(moment{w.From, v.moments[14].state})
 	v.requireMoment(moment{w.Until, v.Now()})
 	_, err = v.at(w.From.Add(-1))
-	require.ErrorContains(t, err, "the first is "+restore.FormatTime(w.From))
+	require.ErrorContains(t, err, "the earliest available time is "+restore.FormatTime(w.From))
 	_, err = v.at(w.Until.Add(1))
-	require.ErrorContains(t, err, "the last so far is "+restore.FormatTime(w.Until))
+	require.ErrorContains(t, err, "the latest available time is "+restore.FormatTime(w.Until))
 }
 
 // TestGap: with the bucket away, writes go on and memory is bounded. A snapshot closes the gap.
@@ -75,7 +75,7 @@ func TestGap(t *testing.T) {
 	w := v.windows()
 	require.WithinDuration(t, w[1].From, v.shipper.Status().Since, 0)
 	_, err = v.at(lost.time)
-	require.ErrorContains(t, err, "gap there; the nearest are "+restore.FormatTime(w[0].Until)+" and "+
+	require.ErrorContains(t, err, "gap; the nearest available times are "+restore.FormatTime(w[0].Until)+" and "+
 		restore.FormatTime(w[1].From))
 }
 
@@ -119,7 +119,7 @@ func TestMissingSegment(t *testing.T) {
 	require.NoError(t, v.end.Delete(t.Context(), "v/uid/log/1-3"))
 	v.requireMoment(moments[0])
 	_, err = v.latest()
-	require.ErrorContains(t, err, "log/1-3: there is no such object; the log before it ends at")
+	require.ErrorContains(t, err, "log/1-3: object not found; the readable log ends at")
 	verdicts, err = restore.Verify(t.Context(), v.client(), 0)
 	require.NoError(t, err)
 	require.Nil(t, verdicts[0].Log)

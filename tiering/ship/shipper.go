@@ -133,9 +133,9 @@ func (s *Shipper) Status() Status {
 	st := Status{Since: s.since, Until: s.until, Lag: max(s.cfg.Now().Sub(s.level), 0), Queued: s.queued, Gaps: s.gaps,
 		Err: cmp.Or(s.problems[:]...)}
 	if s.dropping {
-		st.Gap = "the bucket has not taken all that was written"
+		st.Gap = "records were dropped before they could be uploaded"
 	} else if !s.based {
-		st.Gap = "it waits for a snapshot"
+		st.Gap = "waiting for a base snapshot"
 	}
 	return st
 }

@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 2, "of TestSimulation")
-	firstSeed = flag.Uint64("seed", 1, "the first of them")
+	seeds     = flag.Uint64("seeds", 2, "number of simulations to run")
+	firstSeed = flag.Uint64("seed", 1, "seed of the first simulation")
 )
 
 type tally struct{ Owners, Gaps, Windows, Restored, Refused int }
@@ -162,6 +162,6 @@ func (v *volume) requireCollected() {
 		v.deleteAll(true)
 	}
 	for _, key := range v.end.Keys() {
-		require.True(v.t, key == "v/uid/catalogue" || strings.HasPrefix(key, "key/"), "%s is left", key)
+		require.True(v.t, key == "v/uid/catalogue" || strings.HasPrefix(key, "key/"), "%s was not garbage collected", key)
 	}
 }

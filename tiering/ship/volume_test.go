@@ -159,7 +159,7 @@ func (v *volume) catchUp() {
 			return
 		}
 	}
-	v.t.Fatalf("the gap stays: %+v", v.shipper.Status())
+	v.t.Fatalf("the gap in the shipped log was not closed: %+v", v.shipper.Status())
 }
 
 // at restores a moment.

@@ -43,7 +43,8 @@ func FoundIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir, p Place
 func checkMode(staged *store.Store, fsType string) error {
 	value, _, err := staged.Get(meta.XattrKey(meta.Root, meta.XattrDisk))
 	if have := string(value); err == nil && have != fsType && have != meta.DiskUnformatted {
-		err = fmt.Errorf("the snapshot has %s, and the pod wants %s: name another, or change the volume's mode and fs",
+		err = fmt.Errorf("the snapshot contains %s, but the pod requests %s: choose another snapshot, or change "+
+			"the volume's mode and fs",
 			cmp.Or(have, "files"), cmp.Or(fsType, "files"))
 	}
 	return err

@@ -27,8 +27,8 @@ type Request struct {
 }
 
 // ErrBadName: a snapshot cannot be called so.
-var ErrBadName = errors.New("want up to 253 of a-z, 0-9, '.' and '-', beginning with a letter or digit, and " +
-	"neither only digits nor latest, for example before-upgrade")
+var ErrBadName = errors.New("must be at most 253 characters of a-z, 0-9, '.' and '-', must start with a letter " +
+	"or digit, and must not be a number or latest (example: before-upgrade)")
 
 var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{0,252}$`)
 
@@ -140,7 +140,7 @@ func (q *Queue) prepare(ctx context.Context, s *store.Store, r Request) error {
 			err = q.cfg.Replica.Checkpoint(ctx)
 		}
 		if err != nil {
-			return fmt.Errorf("fetch what this copy still lacks: %w", err)
+			return fmt.Errorf("fetch the missing blocks of this replica: %w", err)
 		}
 		if after = next; after == nil {
 			break
@@ -179,7 +179,7 @@ func (q *Queue) fill(ctx context.Context, s *store.Store, w store.Want) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%d blocks of inode %d do not come", w.Blocks.Count(), w.Ino)
+	return fmt.Errorf("%d blocks of inode %d are still missing after repeated fetches", w.Blocks.Count(), w.Ino)
 }
 
 // fetch brings blocks into the live state.

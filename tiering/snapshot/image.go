@@ -12,7 +12,7 @@ import (
 )
 
 // errLost: neither this disk, nor the bucket, nor a peer has given blocks of a frozen state.
-var errLost = errors.New("no copy is to be had")
+var errLost = errors.New("not available on this disk, in the bucket or from any other replica")
 
 // image is a frozen state with all its content, for the time of one upload or request.
 type image struct {

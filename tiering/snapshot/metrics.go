@@ -9,11 +9,13 @@ import (
 
 var (
 	waitingDesc = prometheus.NewDesc("remora_bucket_snapshots_waiting",
-		"Snapshots that are on this disk and not yet in the bucket; at most 4.", []string{"volume"}, nil)
+		"Number of snapshots on the local disk that are waiting for upload to the bucket (at most 4).",
+		[]string{"volume"}, nil)
 	frozenDesc = prometheus.NewDesc("remora_bucket_frozen_bytes",
-		"Overwritten and deleted content that is kept on this disk for them.", []string{"volume"}, nil)
+		"Bytes of overwritten or deleted data kept on the local disk for snapshots waiting for upload.",
+		[]string{"volume"}, nil)
 	givenUpDesc = prometheus.NewDesc("remora_bucket_snapshots_given_up_total",
-		"Snapshots that were given up or deleted before they were in the bucket.", []string{"volume"}, nil)
+		"Number of snapshots that were aborted or deleted before their upload completed.", []string{"volume"}, nil)
 )
 
 // Queues are those of a process, by volume. It is a prometheus.Collector.

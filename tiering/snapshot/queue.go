@@ -140,7 +140,7 @@ func (q *Queue) observe(ctx context.Context, operation string, work func(context
 	return q.cfg.Observe(ctx, operation, func(ctx context.Context) error { return q.withStore(ctx, work) })
 }
 
-var errReplaced = fmt.Errorf("%w: the replica's state was replaced by a peer's", store.ErrDropped)
+var errReplaced = fmt.Errorf("%w: the replica's state was replaced by a state transfer from a peer", store.ErrDropped)
 
 // refresh makes the jobs say what the store has.
 func (q *Queue) refresh(s *store.Store) {
@@ -232,7 +232,8 @@ func Named(c *pack.Catalogue, name string) (pack.Snapshot, error) {
 			return s, nil
 		}
 	}
-	return pack.Snapshot{}, fmt.Errorf("%w: the bucket has none called %s; remora snapshot list shows the names",
+	return pack.Snapshot{}, fmt.Errorf("%w: the bucket has no snapshot named %s; run remora snapshot list to "+
+		"see the names",
 		catalogue.ErrNoSnapshot, name)
 }
 
@@ -271,11 +272,11 @@ func (q *Queue) Cancel(name string) error {
 	return q.withStore(context.Background(), func(_ context.Context, s *store.Store) error {
 		for _, f := range s.Frozen() {
 			if f.Name == name {
-				f.GiveUp(errors.New("it was deleted"))
+				f.GiveUp(errors.New("the snapshot was deleted"))
 				q.refresh(s)
 				return nil
 			}
 		}
-		return fmt.Errorf("%w: none called %s waits for the bucket", catalogue.ErrNoSnapshot, name)
+		return fmt.Errorf("%w: no snapshot named %s is waiting for upload", catalogue.ErrNoSnapshot, name)
 	})
 }

@@ -39,7 +39,7 @@ func (q *Queue) Run(ctx context.Context) {
 			continue
 		}
 		retry = min(max(2*retry, firstRetry), lastRetry)
-		q.cfg.Upload.Logger.Warn("a snapshot waits on this disk: its upload is tried again", "err", err)
+		q.cfg.Upload.Logger.Warn("snapshot upload failed, retrying", "err", err)
 	}
 }
 
@@ -79,7 +79,8 @@ func (q *Queue) Guard(ctx context.Context) {
 		makesRoom := q.cfg.Cold != nil && q.cfg.Cold.Evicts() // by this very upload
 		switch {
 		case scheduled >= 0 && s.FrozenBytes() > SharePercent*percent:
-			all[scheduled].GiveUp(fmt.Errorf("snapshots that wait take more than %d %% of the disk", SharePercent))
+			all[scheduled].GiveUp(fmt.Errorf("snapshots waiting for upload use more than %d %% of the disk",
+				SharePercent))
 		case s.Stalled() || !makesRoom && !s.Freed() && q.cfg.Replica.DiskRoom() < min(scarce, percent):
 			s.YieldFrozen()
 		}

@@ -145,7 +145,8 @@ func (q *Queue) stored(ctx context.Context, j *job, st Status) {
 		return err
 	})
 	if err != nil {
-		st.Warning = fmt.Sprint("the snapshot is stored, but cleaning up is left to the next one: ", err)
+		st.Warning = fmt.Sprint("the snapshot is stored, but cleanup failed and will be retried after the "+
+			"next snapshot: ", err)
 	}
 	if !st.Automatic {
 		q.cfg.Upload.Logger.Info("snapshot is stored", "snapshot", uint64(st.Number), "name", st.Name,

@@ -146,6 +146,6 @@ func TestFoundBreaksOff(t *testing.T) {
 
 	name, _, err = snapshot.Found(t.Context(), s, place)
 	require.NoError(t, err)
-	require.Equal(t, "disk-1", name, "the first has somebody's replica")
+	require.Equal(t, "disk-1", name, "disk-0 already contains a replica")
 	require.Equal(t, []string{id.String()}, there())
 }

@@ -29,7 +29,7 @@ func (p *Place) lockStaging() (io.Closer, error) {
 	}
 	lock, err := p.FS.Lock(filepath.Join(p.Staging(), "lock"))
 	if err != nil {
-		return nil, fmt.Errorf("another restore makes %s just now: wait until it has ended (%w)", p.Volume, err)
+		return nil, fmt.Errorf("another restore of volume %s is in progress; wait for it to finish (%w)", p.Volume, err)
 	}
 	return lock, nil
 }

@@ -30,12 +30,12 @@ func TestThrottle(t *testing.T) {
 		store        writtenStore
 		step, paused time.Duration
 	}{
-		"idle":          {writtenStore{waiting: 1}, time.Millisecond, 0},
-		"written":       {writtenStore{waiting: 1, last: 1e9}, time.Millisecond, work},
-		"written once":  {writtenStore{waiting: 1, last: 1}, time.Millisecond, busyFor / 2},
-		"slow bucket":   {writtenStore{waiting: 1, last: 1e9}, time.Second, 10 * maxPause},
-		"another waits": {writtenStore{waiting: 2, last: 1e9}, time.Millisecond, 0},
-		"overwritten":   {writtenStore{waiting: 1, last: 1e9, bytes: urgentBytes}, time.Millisecond, 0},
+		"idle":                         {writtenStore{waiting: 1}, time.Millisecond, 0},
+		"continuous writes":            {writtenStore{waiting: 1, last: 1e9}, time.Millisecond, work},
+		"single write":                 {writtenStore{waiting: 1, last: 1}, time.Millisecond, busyFor / 2},
+		"slow bucket":                  {writtenStore{waiting: 1, last: 1e9}, time.Second, 10 * maxPause},
+		"another snapshot is queued":   {writtenStore{waiting: 2, last: 1e9}, time.Millisecond, 0},
+		"too much data is overwritten": {writtenStore{waiting: 1, last: 1e9, bytes: urgentBytes}, time.Millisecond, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()

@@ -49,8 +49,8 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 func Admit(s Source, owner, last pack.Owner) error {
 	known, err := OwnerOf(s, last.Incarnation)
 	if err == nil && (last.Epoch > owner.Epoch || known.Salt != nil && !known.Equal(last)) {
-		err = fmt.Errorf("%w (epoch %d; this one has %d): make the snapshot where the pod runs now, or, if this "+
-			"is a copy of that cluster and has no cold data, take another prefix in the bucket's URL",
+		err = fmt.Errorf("%w (epoch %d in the bucket, epoch %d here): take the snapshot where the pod runs now; "+
+			"if this cluster is a clone of another and has no cold data, use a different prefix in the bucket URL",
 			ErrNotOwner, last.Epoch, owner.Epoch)
 	}
 	return err

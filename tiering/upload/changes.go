@@ -17,7 +17,7 @@ import (
 // maxPart of the changes is listed at once: an iterator that is open for long keeps files that the store does not need.
 const maxPart = 64 << 20
 
-var errEnough = errors.New("enough")
+var errEnough = errors.New("batch is full")
 
 // changes lists blocks that the packs lack, from a key on, until they are maxPart bytes; next is where to go on, nil behind the last.
 func (u *Upload) changes(ctx context.Context, after []byte) (wants []store.Want, next []byte, err error) {
@@ -152,7 +152,7 @@ func (u *Upload) add(ctx context.Context, c *store.Content) (err error) {
 func (u *Upload) export(w store.Want, old store.Content) (store.Content, error) {
 	c, err := u.cfg.Store.ExportTo(w, old)
 	if err == nil && c.Blocks != w.Blocks {
-		err = fmt.Errorf("%d blocks", w.Blocks.Without(c.Blocks).Count())
+		err = fmt.Errorf("%d blocks are unavailable", w.Blocks.Without(c.Blocks).Count())
 	}
 	if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, store.ErrDropped) {
 		err = u.lacking(w.Ino, err)

@@ -34,7 +34,7 @@ func (u *Upload) newPack() (*growing, error) {
 	name := u.cfg.FS.PathJoin(u.cfg.Dir, "pack-"+string(u.cfg.Volume)+"-"+g.id.String())
 	var err error
 	if g.file, err = u.cfg.FS.Create(name, disk.Category); err != nil {
-		return nil, fmt.Errorf("make a file for a pack: %w", err)
+		return nil, fmt.Errorf("create a temporary file for a pack: %w", err)
 	}
 	if err = u.cfg.FS.Remove(name); err == nil {
 		g.Writer, err = pack.NewWriter(g, u.cfg.Volume.Pack(g.id), u.cfg.Keys, u.cfg.Rand)

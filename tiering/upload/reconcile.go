@@ -142,8 +142,8 @@ func (u *Upload) unusable(err error) bool {
 		pack.ErrWrongKey}, func(kind error) bool { return errors.Is(err, kind) }) {
 		return false
 	}
-	u.cfg.Logger.Error("an object in the bucket is missing or damaged: this snapshot does not build on it; "+
-		"remora bucket verify tells which older ones need it", "volume", u.cfg.Name, "err", err)
+	u.cfg.Logger.Error("skipping a missing or corrupt bucket object for this snapshot; "+
+		"run remora bucket verify to find the affected older snapshots", "volume", u.cfg.Name, "err", err)
 	return true
 }
 

@@ -21,7 +21,7 @@ import (
 )
 
 // ErrOvertaken: a snapshot is never older than one before it.
-var ErrOvertaken = errors.New("the bucket has a snapshot of a later moment")
+var ErrOvertaken = errors.New("the bucket already has a snapshot of a later point in time")
 
 // Config of an upload.
 type Config struct {
@@ -101,7 +101,7 @@ func (u *Upload) Number() pack.Number { return u.number }
 // content sends the blocks that the bucket lacks.
 func (u *Upload) content(ctx context.Context) error {
 	if at := applied(u.cfg.Store.Position()); later(u.since, at) {
-		return fmt.Errorf("%w: it has %d/%d, and this one %d/%d",
+		return fmt.Errorf("%w: epoch/sequence is %d/%d in the bucket and %d/%d in this snapshot",
 			ErrOvertaken, u.since.Epoch, u.since.Seq, at.Epoch, at.Seq)
 	}
 	for after := []byte(nil); ; {

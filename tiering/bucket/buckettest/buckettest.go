@@ -25,7 +25,9 @@ import (
 func Run(t *testing.T, end bucket.Endpoint) {
 	s := newSuite(end)
 	for _, check := range append(s.promises(), []check{
-		{"a request never replaces", s.request}, {"a wrong checksum is refused", s.refusesDamage}, {"a context that is over", s.over},
+		{"single requests honor conditions", s.request},
+		{"a wrong checksum is rejected", s.refusesDamage},
+		{"canceled context", s.over},
 	}...) {
 		t.Run(check.name, check.run)
 	}
@@ -56,9 +58,14 @@ func newSuite(end bucket.Endpoint) suite {
 
 func (s suite) promises() []check {
 	return []check{
-		{"an object comes back", s.comesBack}, {"a put never replaces", s.neverReplaces}, {"a replace needs the newest tag", s.needsNewest},
-		{"ranges", s.ranges}, {"what is missing", s.missing}, {"one of many writers wins", s.oneWins}, {"no change of many writers is lost", s.noneLost},
-		{"a folder is listed", s.lists},
+		{"put and get round trip", s.comesBack},
+		{"a put never overwrites", s.neverReplaces},
+		{"a replace needs the current ETag", s.needsNewest},
+		{"range reads", s.ranges},
+		{"missing objects", s.missing},
+		{"one of many concurrent writers wins", s.oneWins},
+		{"no concurrent update is lost", s.noneLost},
+		{"list by prefix", s.lists},
 	}
 }
 
@@ -82,7 +89,7 @@ func content(size int) []byte {
 func comesBack(t *testing.T, s suite, key string, want []byte, tag bucket.ETag) {
 	got, info, err := s.b.GetAll(t.Context(), key, len(want))
 	require.NoError(t, err)
-	require.True(t, bytes.Equal(want, got), "%d bytes came back, other than the %d that were put", len(got), len(want))
+	require.True(t, bytes.Equal(want, got), "the %d bytes read differ from the %d bytes written", len(got), len(want))
 	require.Equal(t, tag, info.ETag)
 	head, err := s.b.Head(t.Context(), key)
 	require.NoError(t, err)
@@ -108,7 +115,7 @@ func (s suite) neverReplaces(t *testing.T) {
 	tag, err := s.b.PutNew(t.Context(), key, bucket.Bytes(want))
 	require.NoError(t, err)
 	again, err := s.b.PutNew(t.Context(), key, bucket.Bytes(want))
-	require.NoError(t, err, "it is there")
+	require.NoError(t, err, "repeating a put with the same content must succeed")
 	require.Equal(t, tag, again)
 	for _, other := range [][]byte{content(99), append(content(99), want[99]+1), {}} {
 		_, err = s.b.PutNew(t.Context(), key, bucket.Bytes(other))
@@ -122,7 +129,7 @@ func (s suite) request(t *testing.T) {
 	tag, err := s.end.Put(t.Context(), key, body, bucket.Condition{})
 	require.NoError(t, err)
 	_, err = s.end.Put(t.Context(), key, body, bucket.Condition{})
-	require.ErrorIs(t, err, bucket.ErrExists, "it knows nothing of the one before")
+	require.ErrorIs(t, err, bucket.ErrExists, "an Endpoint does not recognize a repeated request")
 	_, err = s.end.Put(t.Context(), key, body, bucket.Condition{Same: tag[1:] + "0"})
 	require.ErrorIs(t, err, bucket.ErrChanged)
 	_, _, err = s.end.Get(t.Context(), key, make([]byte, 10), 0, tag)
@@ -152,7 +159,7 @@ func (s suite) needsNewest(t *testing.T) {
 	_, err = s.b.Replace(t.Context(), key, first, []byte("third"))
 	require.ErrorIs(t, err, bucket.ErrChanged)
 	again, err := s.b.Replace(t.Context(), key, first, []byte("second"))
-	require.NoError(t, err, "it is there: the answer may have been lost")
+	require.NoError(t, err, "repeating a replace must succeed, because its response may have been lost")
 	require.Equal(t, second, again)
 	comesBack(t, s, key, []byte("second"), second)
 }
@@ -174,7 +181,7 @@ func (s suite) ranges(t *testing.T) {
 		}
 		require.Equal(t, r.there, n, "%+v", r)
 		if n > 0 {
-			require.True(t, bytes.Equal(all[r.offset:r.offset+n], p[:n]), "%+v: other bytes", r)
+			require.True(t, bytes.Equal(all[r.offset:r.offset+n], p[:n]), "%+v: wrong content", r)
 		}
 		require.EqualValues(t, len(all), info.Size, "%+v", r)
 		require.Equal(t, tag, info.ETag, "%+v", r)

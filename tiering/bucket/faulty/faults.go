@@ -101,7 +101,7 @@ func (e *Endpoint) begin(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(wait):
-		return fmt.Errorf("%w: nothing came for %v", bucket.ErrUnavailable, wait)
+		return fmt.Errorf("%w: no data received for %v", bucket.ErrUnavailable, wait)
 	}
 }
 

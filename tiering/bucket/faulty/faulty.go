@@ -38,7 +38,7 @@ func New() *Endpoint { return &Endpoint{objects: map[string]object{}, past: map[
 func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c bucket.Condition) (bucket.ETag, error) {
 	content := make([]byte, body.Size)
 	if n, err := body.Content.ReadAt(content, 0); int64(n) < body.Size {
-		return "", fmt.Errorf("body of %d bytes: %w", body.Size, err)
+		return "", fmt.Errorf("read request body of %d bytes: %w", body.Size, err)
 	}
 	if err := e.begin(ctx); err != nil {
 		return "", err
@@ -56,7 +56,7 @@ func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c buck
 		if e.hits(0.5) {
 			return e.put(key, content, body.CRC32C, c)
 		}
-		return "", fmt.Errorf("%w: the answer was lost", bucket.ErrUnavailable)
+		return "", fmt.Errorf("%w: the response was lost", bucket.ErrUnavailable)
 	}
 	return tag, err
 }
@@ -89,7 +89,7 @@ func (e *Endpoint) put(key string, content []byte, sum uint32, c bucket.Conditio
 // Get implements bucket.Endpoint.
 func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, same bucket.ETag) (int, bucket.Info, error) {
 	if offset < 0 || len(p) == 0 {
-		return 0, bucket.Info{}, fmt.Errorf("%d bytes from offset %d: there is no such range", len(p), offset)
+		return 0, bucket.Info{}, fmt.Errorf("invalid range: %d bytes at offset %d", len(p), offset)
 	}
 	if err := e.begin(ctx); err != nil {
 		return 0, bucket.Info{}, err
@@ -134,7 +134,7 @@ func (e *Endpoint) Delete(ctx context.Context, key string) error {
 	defer e.mu.Unlock()
 	delete(e.objects, key)
 	if e.hits(e.faults.Lost) {
-		return fmt.Errorf("%w: the answer was lost", bucket.ErrUnavailable)
+		return fmt.Errorf("%w: the response was lost", bucket.ErrUnavailable)
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-var seeds = flag.Uint64("seeds", 30, "how many buckets fail at random")
+var seeds = flag.Uint64("seeds", 30, "number of random fault sequences to run")
 
 func TestConformance(t *testing.T) { buckettest.Run(t, faulty.New()) }
 

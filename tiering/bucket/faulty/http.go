@@ -38,7 +38,7 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusNoContent)
 		}
 	default:
-		answer(w, fmt.Errorf("%s is not served", r.Method))
+		answer(w, fmt.Errorf("unsupported method %s", r.Method))
 	}
 }
 
@@ -62,7 +62,7 @@ func (e *Endpoint) servePut(w http.ResponseWriter, r *http.Request, key string) 
 func (e *Endpoint) serveGet(w http.ResponseWriter, r *http.Request, key string) {
 	var first, last int64
 	if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-%d", &first, &last); err != nil {
-		answer(w, fmt.Errorf("a Get without a range: %w", err))
+		answer(w, fmt.Errorf("GET without a valid Range header: %w", err))
 		return
 	}
 	p := make([]byte, last-first+1)

@@ -31,15 +31,17 @@ func New(next bucket.Endpoint, name string, r *telemetry.Recorder) *Endpoint {
 
 func newDuration() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name:    "remora_bucket_request_duration_seconds",
-		Help:    "Time of a request to the bucket. What failed may be tried again. exists, changed and not_found are ordinary answers.",
+		Name: "remora_bucket_request_duration_seconds",
+		Help: "Duration of bucket requests. Failed requests may be retried. " +
+			"The outcomes exists, changed and not_found are normal responses.",
 		Buckets: []float64{.002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60},
 	}, []string{"operation", "outcome"})
 }
 
 func newBytes() *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "remora_bucket_bytes_total", Help: "Content that successful puts sent to the bucket, and that gets received.",
+		Name: "remora_bucket_bytes_total",
+		Help: "Bytes uploaded by successful PUT requests and downloaded by successful GET requests.",
 	}, []string{"operation"})
 }
 

@@ -47,7 +47,7 @@ func TestRequests(t *testing.T) {
 	require.NoError(t, r.Close(t.Context()))
 
 	require.NoError(t, testutil.GatherAndCompare(r.Registry(), strings.NewReader(`
-# HELP remora_bucket_bytes_total Content that successful puts sent to the bucket, and that gets received.
+# HELP remora_bucket_bytes_total Bytes uploaded by successful PUT requests and downloaded by successful GET requests.
 # TYPE remora_bucket_bytes_total counter
 remora_bucket_bytes_total{operation="get"} 3
 remora_bucket_bytes_total{operation="put"} 7

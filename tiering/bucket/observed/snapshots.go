@@ -25,9 +25,9 @@ func NewOperations(r *telemetry.Recorder) *Operations {
 func newOperationDuration() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "remora_bucket_snapshot_duration_seconds",
-		Help: "Time to store a snapshot (create), to delete old ones and garbage after it (clean), " +
-			"to begin a volume with one (restore), " +
-			"to move cold data (evict, fill, warm, readahead), and to put a segment of the log (ship).",
+		Help: "Duration of bucket operations: uploading a snapshot (create), deleting old snapshots and " +
+			"garbage (clean), restoring a volume (restore), " +
+			"moving cold data (evict, fill, warm, readahead), and uploading a log segment (ship).",
 		Buckets: []float64{.1, 1, 10, 60, 600, 3600},
 	}, []string{"volume", "operation", "outcome"})
 }

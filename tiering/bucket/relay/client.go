@@ -78,10 +78,12 @@ func (c *Client) Delete(ctx context.Context, key string) error {
 func (c *Client) do(ctx context.Context, r request, body io.Reader, into []byte) (int, bucket.Info, error) {
 	var a answer
 	away := func(err error) error {
-		return cmp.Or(ctx.Err(), fmt.Errorf("%w: the node's keeper: %w", bucket.ErrUnavailable, err))
+		return cmp.Or(ctx.Err(), fmt.Errorf("%w: request through the node's keeper failed: %w",
+			bucket.ErrUnavailable, err))
 	}
 	if r.Class = c.class(r.Key); r.Class == "" {
-		return 0, a.Info, fmt.Errorf("%w: the volume's class had no spec.bucket when its pod was made", bucket.ErrNoBucket)
+		return 0, a.Info, fmt.Errorf("%w: the volume's class had no spec.bucket when its pod was created",
+			bucket.ErrNoBucket)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+Service, body)
 	if err != nil {
@@ -98,7 +100,7 @@ func (c *Client) do(ctx context.Context, r request, body io.Reader, into []byte)
 	}
 	n, err := io.ReadFull(res.Body, into[:min(int64(len(into)), max(res.ContentLength, 0))])
 	if err != nil { // not wrapped: io.ErrUnexpectedEOF would say that the object ends here
-		return n, a.Info, away(errors.New("its answer broke off"))
+		return n, a.Info, away(errors.New("the response was truncated"))
 	}
 	if a.Error != "" {
 		err = relayedError{a.Kind, a.Error}

@@ -46,7 +46,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	id, err := identity.FromCertificate(req.TLS.PeerCertificates[0])
 	if err != nil || json.Unmarshal([]byte(req.Header.Get(header)), &r) != nil || !validKey.MatchString(r.Key) ||
 		r.Length < 0 || r.Offset < 0 || r.Op == "get" && r.Length > maxRange {
-		s.answer(w, id.Tenant, bucket.Info{}, nil, fmt.Errorf("%w: the keeper takes no such request", bucket.ErrDenied))
+		s.answer(w, id.Tenant, bucket.Info{}, nil, fmt.Errorf("%w: the keeper rejected an invalid request",
+			bucket.ErrDenied))
 		return
 	}
 	cost := int64(leastCost)
@@ -83,7 +84,7 @@ func (s *Server) forward(ctx context.Context, key string, r request, body io.Rea
 	case "delete":
 		err = end.Delete(ctx, key)
 	default:
-		err = fmt.Errorf("the keeper does not know the request %q: upgrade it", r.Op)
+		err = fmt.Errorf("the keeper does not support the operation %q; upgrade the keeper", r.Op)
 	}
 	return info, nil, err
 }
@@ -112,7 +113,7 @@ type stream struct {
 
 func (s *stream) ReadAt(p []byte, offset int64) (int, error) {
 	if !s.at.CompareAndSwap(offset, offset+int64(len(p))) {
-		return 0, fmt.Errorf("%w: the content would have to be sent again", bucket.ErrUnavailable)
+		return 0, fmt.Errorf("%w: the keeper cannot resend a streamed request body", bucket.ErrUnavailable)
 	}
 	return io.ReadFull(s.from, p)
 }

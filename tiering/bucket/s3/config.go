@@ -78,17 +78,18 @@ type place struct {
 	lookup         minio.BucketLookupType
 }
 
-const forms = "write https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET"
+const forms = "use https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET"
 
 func parse(text string) (place, error) {
 	u, err := url.Parse(text)
 	if err != nil {
-		return place{}, errors.New("bucket: the URL cannot be read; " + forms) // without it: there may be a secret in it
+		return place{}, errors.New("bucket: cannot parse the URL; " + forms) // without it: there may be a secret in it
 	}
 	p := place{host: u.Host, secure: u.Scheme != "http"}
 	bad := func(why string) (place, error) { return p, fmt.Errorf("bucket %s: %s; %s", u.Redacted(), why, forms) }
 	if u.User != nil {
-		return bad("credentials do not belong into the URL, where ps and logs show them: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE")
+		return bad("the URL must not contain credentials, because ps and logs would show them: set " +
+			"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE")
 	}
 	full := strings.Trim(u.Path, "/")
 	switch u.Scheme {
@@ -96,16 +97,16 @@ func parse(text string) (place, error) {
 	case "s3":
 		p.host, full = "s3.amazonaws.com", strings.Trim(u.Host+u.Path, "/")
 	case "":
-		return bad("has no scheme")
+		return bad("the URL has no scheme")
 	default:
-		return bad("has an unknown scheme")
+		return bad("the URL has an unknown scheme")
 	}
 	p.bucket, p.prefix, _ = strings.Cut(full, "/")
 	if p.host == "" || p.bucket == "" {
-		return bad("names no bucket")
+		return bad("the URL has no bucket name")
 	}
 	if err := s3utils.CheckValidBucketName(p.bucket); err != nil {
-		return bad(fmt.Sprintf("%q cannot be a bucket's name (%v)", p.bucket, err))
+		return bad(fmt.Sprintf("%q is not a valid bucket name (%v)", p.bucket, err))
 	}
 	for name, values := range u.Query() {
 		switch {
@@ -116,7 +117,8 @@ func parse(text string) (place, error) {
 		case name == "lookup" && values[0] == "path":
 			p.lookup = minio.BucketLookupPath
 		default:
-			return bad(fmt.Sprintf("%q is unknown; allowed are region=REGION, lookup=dns and lookup=path", name+"="+values[0]))
+			return bad(fmt.Sprintf("unknown parameter %q (allowed: region=REGION, lookup=dns, lookup=path)",
+				name+"="+values[0]))
 		}
 	}
 	server := url.URL{Scheme: "https", Host: p.host}

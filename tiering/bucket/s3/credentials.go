@@ -8,7 +8,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-const credentialsFix = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE to a file that has them"
+const credentialsFix = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE to a " +
+	"credentials file"
 
 // credentialsError says why there are no credentials. It never holds one.
 type credentialsError struct{ why string }
@@ -21,14 +22,14 @@ type fileCredentials struct{ credentials.FileAWSCredentials }
 // RetrieveWithCredContext implements credentials.Provider.
 func (f *fileCredentials) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
 	if f.Filename == "" {
-		return credentials.Value{}, &credentialsError{"there are no credentials"}
+		return credentials.Value{}, &credentialsError{"no credentials found"}
 	}
 	v, err := f.FileAWSCredentials.RetrieveWithCredContext(cc)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return v, &credentialsError{fmt.Sprintf("there are no credentials: there is no file %s", f.Filename)}
+		return v, &credentialsError{fmt.Sprintf("no credentials found: file %s does not exist", f.Filename)}
 	case errors.Is(err, fs.ErrPermission):
-		return v, &credentialsError{fmt.Sprintf("the credentials in %s cannot be read: permission denied", f.Filename)}
+		return v, &credentialsError{fmt.Sprintf("cannot read credentials file %s: permission denied", f.Filename)}
 	case err != nil || v.AccessKeyID == "": // the library's words may quote a line of the file
 		return v, &credentialsError{fmt.Sprintf("%s has no section [%s] with aws_access_key_id and aws_secret_access_key", f.Filename, f.Profile)}
 	}

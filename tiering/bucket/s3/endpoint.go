@@ -83,7 +83,7 @@ func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c buck
 func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, same bucket.ETag) (int, bucket.Info, error) {
 	opts := minio.GetObjectOptions{Checksum: true}
 	if offset < 0 || len(p) == 0 {
-		return 0, bucket.Info{}, fmt.Errorf("%d bytes from offset %d: there is no such range", len(p), offset)
+		return 0, bucket.Info{}, fmt.Errorf("invalid range: %d bytes at offset %d", len(p), offset)
 	}
 	if err := opts.SetRange(offset, offset+int64(len(p))-1); err != nil {
 		return 0, bucket.Info{}, err
@@ -97,7 +97,7 @@ func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, 
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && response.StatusCode == http.StatusRequestedRangeNotSatisfiable {
 		info, err := e.Head(ctx, key) // the object ends before the offset
 		if err == nil && info.Size > offset {
-			err = fmt.Errorf("%w: it was replaced while it was read", bucket.ErrUnavailable)
+			err = fmt.Errorf("%w: the object was replaced during the read", bucket.ErrUnavailable)
 		}
 		return 0, info, err
 	}

@@ -41,7 +41,7 @@ func (e *Endpoint) refusal(r minio.ErrorResponse, c bucket.Condition) error {
 	}
 	switch r.Code {
 	case "NoSuchBucket":
-		return fmt.Errorf("%w: make %s, or correct the URL", bucket.ErrNoBucket, e.place.bucket)
+		return fmt.Errorf("%w: create the bucket %s, or correct the URL", bucket.ErrNoBucket, e.place.bucket)
 	case "NoSuchKey", "NotFound":
 		return bucket.ErrNotFound
 	case "ExpiredToken", "TokenRefreshRequired", "ExpiredTokenException", "400 Bad Request": // the last is that of a HEAD, which has no words
@@ -49,10 +49,10 @@ func (e *Endpoint) refusal(r minio.ErrorResponse, c bucket.Condition) error {
 		return fmt.Errorf("%w (%s); %s", bucket.ErrExpired, said, e.cfg.CredentialsFix)
 	case "SignatureDoesNotMatch":
 		e.creds.Expire()
-		return fmt.Errorf("%w: the secret key does not belong to the access key; %s", bucket.ErrDenied, e.cfg.CredentialsFix)
+		return fmt.Errorf("%w: the secret key does not match the access key; %s", bucket.ErrDenied, e.cfg.CredentialsFix)
 	case "InvalidAccessKeyId", "InvalidToken", "XAdminUserNotFound":
 		e.creds.Expire()
-		return fmt.Errorf("%w: it does not know the access key; %s", bucket.ErrDenied, e.cfg.CredentialsFix)
+		return fmt.Errorf("%w: the server does not recognize the access key; %s", bucket.ErrDenied, e.cfg.CredentialsFix)
 	case "RequestTimeTooSkewed":
 		return fmt.Errorf("%w: the clock of this machine is wrong (%s); correct it", bucket.ErrDenied, said)
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "InvalidRegion", "IllegalLocationConstraintException", "301 Moved Permanently":
@@ -60,7 +60,7 @@ func (e *Endpoint) refusal(r minio.ErrorResponse, c bucket.Condition) error {
 		if r.Region != "" {
 			fix = "add ?region=" + r.Region + " to the URL"
 		}
-		return fmt.Errorf("%w: the bucket is in another region than %s; %s", bucket.ErrAddress, e.place.region, fix)
+		return fmt.Errorf("%w: the bucket is not in region %s; %s", bucket.ErrAddress, e.place.region, fix)
 	case "BadDigest", "InvalidDigest", "XAmzContentChecksumMismatch", "IncompleteBody", "XAmzContentSHA256Mismatch":
 		return fmt.Errorf("%w (%s)", bucket.ErrDamaged, said)
 	case "SlowDown", "SlowDownWrite", "SlowDownRead", "Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequests":
@@ -78,7 +78,8 @@ func (e *Endpoint) refusal(r minio.ErrorResponse, c bucket.Condition) error {
 		return fmt.Errorf("%w (%s)", bucket.ErrConditions, said)
 	case http.StatusForbidden, http.StatusUnauthorized:
 		e.creds.Expire()
-		return fmt.Errorf("%w (%s); it must allow PutObject, GetObject and DeleteObject below %v", bucket.ErrDenied, said, e.place)
+		return fmt.Errorf("%w (%s); the bucket policy must allow PutObject, GetObject and DeleteObject under %v",
+			bucket.ErrDenied, said, e.place)
 	case http.StatusTooManyRequests:
 		return fmt.Errorf("%w (%s)", bucket.ErrSlowDown, said)
 	case http.StatusInsufficientStorage:
@@ -89,35 +90,37 @@ func (e *Endpoint) refusal(r minio.ErrorResponse, c bucket.Condition) error {
 	if r.StatusCode >= 500 {
 		return fmt.Errorf("%w (%s)", bucket.ErrUnavailable, said)
 	}
-	return fmt.Errorf("the bucket answered %d, %s", r.StatusCode, said)
+	return fmt.Errorf("bucket request failed with HTTP %d, %s", r.StatusCode, said)
 }
 
 // unreachable is the error of a request that got no answer.
 func (e *Endpoint) unreachable(err error) error {
 	if proxy, ok := errors.AsType[*proxyError](err); ok {
-		return fmt.Errorf("%w: %w; if this lasts, check that %v is the S3 endpoint, and check any proxy in "+
+		return fmt.Errorf("%w: %w; if this persists, check that %v is the S3 endpoint, and check any proxy in "+
 			"front of it", bucket.ErrUnavailable, proxy, e.place)
 	}
 	if errors.Is(err, http.ErrSchemeMismatch) {
-		return fmt.Errorf("%w: %s does not speak TLS; write http://", bucket.ErrAddress, e.place.host)
+		return fmt.Errorf("%w: %s does not use TLS; change the URL to http://", bucket.ErrAddress, e.place.host)
 	}
 	if errors.Is(err, errTLS) {
-		return fmt.Errorf("%w: %s speaks TLS; write https://", bucket.ErrAddress, e.place.host)
+		return fmt.Errorf("%w: %s requires TLS; change the URL to https://", bucket.ErrAddress, e.place.host)
 	}
 	if errors.Is(err, errSilent) {
-		return fmt.Errorf("%w: %s hung up without a word; if it speaks TLS, write https://", bucket.ErrUnavailable, e.place.host)
+		return fmt.Errorf("%w: %s closed the connection without a response; if it requires TLS, change the URL "+
+			"to https://", bucket.ErrUnavailable, e.place.host)
 	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return fmt.Errorf("%w: the authority of %s's certificate is not known here; set AWS_CA_BUNDLE to the file of its certificate (PEM)", bucket.ErrAddress, e.place.host)
+		return fmt.Errorf("%w: the certificate of %s is signed by an unknown CA; set AWS_CA_BUNDLE to the CA "+
+			"certificate file (PEM)", bucket.ErrAddress, e.place.host)
 	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return fmt.Errorf("%w: the certificate of %s is not valid: %w", bucket.ErrAddress, e.place.host, errors.Unwrap(err))
 	}
 	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
-		return fmt.Errorf("%w: there is no host %s; correct the URL", bucket.ErrUnavailable, dns.Name)
+		return fmt.Errorf("%w: host %s not found; correct the URL", bucket.ErrUnavailable, dns.Name)
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return fmt.Errorf("%w: nothing came for %v", bucket.ErrUnavailable, e.cfg.Stall)
+		return fmt.Errorf("%w: no data received for %v", bucket.ErrUnavailable, e.cfg.Stall)
 	}
 	return fmt.Errorf("%w: %w", bucket.ErrUnavailable, err)
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 
-var seeds = flag.Uint64("seeds", 1, "how many buckets fail at random")
+var seeds = flag.Uint64("seeds", 1, "number of random fault sequences to run")
 
 // TestConformance runs on the bucket that BUCKET names, with the credentials of AWS' variables, or on one of its own.
 func TestConformance(t *testing.T) {
@@ -49,7 +49,7 @@ func TestVersions(t *testing.T) {
 		require.NoError(t, o.Err)
 		versions++
 	}
-	require.Positive(t, versions, "the bucket has kept something")
+	require.Positive(t, versions, "the bucket must have retained old versions")
 }
 
 // serve starts a bucket that ends with the test.

@@ -40,14 +40,14 @@ func newTransport(cfg Config, p place) (*http.Transport, error) {
 	}
 	pem, err := os.ReadFile(cfg.CAFile)
 	if err != nil {
-		return nil, fmt.Errorf("bucket %v: AWS_CA_BUNDLE: %w; name a file of certificates in PEM form", p, err)
+		return nil, fmt.Errorf("bucket %v: AWS_CA_BUNDLE: %w; set it to a file of PEM certificates", p, err)
 	}
 	roots, err := x509.SystemCertPool()
 	if err != nil {
 		roots = x509.NewCertPool()
 	}
 	if !roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("bucket %v: AWS_CA_BUNDLE: %s has no certificate in PEM form", p, cfg.CAFile)
+		return nil, fmt.Errorf("bucket %v: AWS_CA_BUNDLE: %s contains no PEM certificate", p, cfg.CAFile)
 	}
 	t.TLSClientConfig.RootCAs = roots
 	return t, nil
@@ -55,8 +55,8 @@ func newTransport(cfg Config, p place) (*http.Transport, error) {
 
 // The other end of a connection without TLS speaks it; or may speak it, as the alert that says so is often lost.
 var (
-	errTLS    = errors.New("the server speaks TLS")
-	errSilent = errors.New("the server hung up without a word")
+	errTLS    = errors.New("the server requires TLS")
+	errSilent = errors.New("the server closed the connection without a response")
 )
 
 // moving is a connection that breaks when no byte has come or gone for a while. Each direction keeps the other alive: the answer to a long

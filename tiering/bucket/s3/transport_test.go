@@ -61,5 +61,5 @@ func TestStalled(t *testing.T) {
 	require.NoError(t, err)
 	_, err = end.Put(t.Context(), "key", bucket.Bytes(make([]byte, 1<<20)), bucket.Condition{})
 	require.ErrorIs(t, err, bucket.ErrUnavailable)
-	require.ErrorContains(t, err, "nothing came for 100ms")
+	require.ErrorContains(t, err, "no data received for 100ms")
 }

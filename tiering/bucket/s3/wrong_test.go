@@ -50,28 +50,37 @@ func TestCheck(t *testing.T) {
 		kind   error
 		words  string
 	}{
-		{"no bucket", func(c *s3.Config) { c.URL += "-other" }, bucket.ErrNoBucket, "there is no such bucket: make volumes-other, or correct the URL"},
-		{"wrong secret", func(c *s3.Config) { c.AccessKey, c.SecretKey = "remora", "hush" }, bucket.ErrDenied, "the secret key does not belong to the access key; set AWS_"},
-		{"wrong key", func(c *s3.Config) { c.AccessKey, c.SecretKey = "nobody", "hush" }, bucket.ErrDenied, "it does not know the access key; set AWS_"},
-		{"no credentials", func(c *s3.Config) { c.CredentialsFile = "" }, bucket.ErrDenied, "there are no credentials; set AWS_"},
-		{"no file", func(c *s3.Config) { c.CredentialsFile = "/nowhere/file" }, bucket.ErrDenied, "there is no file /nowhere/file; set AWS_"},
-		{"half of them", func(c *s3.Config) {
+		{"no bucket", func(c *s3.Config) { c.URL += "-other" }, bucket.ErrNoBucket,
+			"bucket not found: create the bucket volumes-other, or correct the URL"},
+		{"wrong secret", func(c *s3.Config) { c.AccessKey, c.SecretKey = "remora", "hush" }, bucket.ErrDenied,
+			"the secret key does not match the access key; set AWS_"},
+		{"wrong key", func(c *s3.Config) { c.AccessKey, c.SecretKey = "nobody", "hush" }, bucket.ErrDenied,
+			"does not recognize the access key; set AWS_"},
+		{"no credentials", func(c *s3.Config) { c.CredentialsFile = "" }, bucket.ErrDenied,
+			"no credentials found; set AWS_"},
+		{"no file", func(c *s3.Config) { c.CredentialsFile = "/nowhere/file" }, bucket.ErrDenied,
+			"file /nowhere/file does not exist; set AWS_"},
+		{"incomplete credentials", func(c *s3.Config) {
 			write("[default]\naws_secret_access_key = hush\n")
 			c.CredentialsFile = wrong
 		}, bucket.ErrDenied, "credentials has no section [default] with aws_access_key_id and aws_secret_access_key; set AWS_"},
-		{"not theirs", func(c *s3.Config) {
+		{"malformed credentials file", func(c *s3.Config) {
 			write("hush = hush ]\n[[")
 			c.CredentialsFile = wrong
 		}, bucket.ErrDenied, "credentials has no section [default]"},
-		{"region", func(c *s3.Config) { c.URL += "?region=eu-west-1" }, bucket.ErrAddress, "the bucket is in another region than eu-west-1; add ?region="},
-		{"https", func(c *s3.Config) { c.URL = strings.Replace(c.URL, "http:", "https:", 1) }, bucket.ErrAddress, "does not speak TLS; write http://"},
-		{"away", func(c *s3.Config) { c.URL = away }, bucket.ErrUnavailable, "connection refused"},
-		{"password in it", func(c *s3.Config) { c.URL = "https://remora:hush@localhost/volumes" }, nil, "credentials do not belong into the URL"},
-		{"no scheme", func(c *s3.Config) { c.URL = "localhost/volumes" }, nil, "has no scheme; write https://HOST/BUCKET"},
-		{"scheme", func(c *s3.Config) { c.URL = "gs://volumes" }, nil, "has an unknown scheme; write https://HOST/BUCKET"},
-		{"only a host", func(c *s3.Config) { c.URL = "https://localhost" }, nil, "names no bucket; write https://HOST/BUCKET"},
-		{"name", func(c *s3.Config) { c.URL = "https://localhost/v" }, nil, `"v" cannot be a bucket's name`},
-		{"parameter", func(c *s3.Config) { c.URL += "?secret=x" }, nil, `"secret=x" is unknown; allowed are region=REGION`},
+		{"region", func(c *s3.Config) { c.URL += "?region=eu-west-1" }, bucket.ErrAddress,
+			"the bucket is not in region eu-west-1; add ?region="},
+		{"https", func(c *s3.Config) { c.URL = strings.Replace(c.URL, "http:", "https:", 1) }, bucket.ErrAddress,
+			"does not use TLS; change the URL to http://"},
+		{"unreachable", func(c *s3.Config) { c.URL = away }, bucket.ErrUnavailable, "connection refused"},
+		{"password in the URL", func(c *s3.Config) { c.URL = "https://remora:hush@localhost/volumes" }, nil, "the URL must not contain credentials"},
+		{"no scheme", func(c *s3.Config) { c.URL = "localhost/volumes" }, nil, "has no scheme; use https://HOST/BUCKET"},
+		{"scheme", func(c *s3.Config) { c.URL = "gs://volumes" }, nil, "has an unknown scheme; use https://HOST/BUCKET"},
+		{"only a host", func(c *s3.Config) { c.URL = "https://localhost" }, nil,
+			"has no bucket name; use https://HOST/BUCKET"},
+		{"name", func(c *s3.Config) { c.URL = "https://localhost/v" }, nil, `"v" is not a valid bucket name`},
+		{"parameter", func(c *s3.Config) { c.URL += "?secret=x" }, nil,
+			`unknown parameter "secret=x" (allowed: region=REGION`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			bad := cfg
@@ -93,14 +102,14 @@ func TestCertificates(t *testing.T) {
 	cfg := serve(t, gateway.Config{Certificate: certificate, Key: key})
 	err := check(t, cfg)
 	require.ErrorIs(t, err, bucket.ErrAddress)
-	require.ErrorContains(t, err, "certificate is not known here; set AWS_CA_BUNDLE")
+	require.ErrorContains(t, err, "is signed by an unknown CA; set AWS_CA_BUNDLE")
 	plain := cfg
 	plain.URL = strings.Replace(cfg.URL, "https:", "http:", 1)
-	require.ErrorContains(t, check(t, plain), "write https://")
+	require.ErrorContains(t, check(t, plain), "change the URL to https://")
 	cfg.CAFile = certificate
 	require.NoError(t, check(t, cfg))
 	cfg.CAFile = key
-	require.ErrorContains(t, check(t, cfg), "has no certificate in PEM form")
+	require.ErrorContains(t, check(t, cfg), "contains no PEM certificate")
 }
 
 // TestRefusals gives the client answers that the gateway never gives.
@@ -111,11 +120,14 @@ func TestRefusals(t *testing.T) {
 		kind   error
 		words  string
 	}{
-		{501, "<Code>NotImplemented</Code>", bucket.ErrConditions, "so of two writers one would destroy the other's snapshots, and they are not made; take a server that has it"},
+		{501, "<Code>NotImplemented</Code>", bucket.ErrConditions,
+			"could destroy each other's snapshots; snapshots are disabled until you upgrade the server"},
 		{403, "<Code>RequestTimeTooSkewed</Code><Message>too far</Message>", bucket.ErrDenied, "the clock of this machine is wrong (RequestTimeTooSkewed: too far); correct it"},
-		{403, "<Code>AccessDenied</Code>", bucket.ErrDenied, "it must allow PutObject, GetObject and DeleteObject below http://"},
+		{403, "<Code>AccessDenied</Code>", bucket.ErrDenied,
+			"must allow PutObject, GetObject and DeleteObject under http://"},
 		{507, "<Code>Whatever</Code>", bucket.ErrNoRoom, ""},
-		{400, "<Code>Strange</Code><Message>a word</Message>", nil, "the bucket answered 400, Strange: a word"},
+		{400, "<Code>Strange</Code><Message>a word</Message>", nil,
+			"bucket request failed with HTTP 400, Strange: a word"},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(c.status)
@@ -143,7 +155,8 @@ func TestWithoutList(t *testing.T) {
 	}))
 	defer server.Close()
 	err := check(t, s3.Config{URL: server.URL + "/volumes", AccessKey: "a", SecretKey: "b"})
-	require.EqualError(t, err, "the bucket denies it to say that an object is not there; allow ListBucket, too, though nothing is ever listed")
+	require.EqualError(t, err, "bucket access denied for a missing object; also allow ListBucket, "+
+		"which S3 requires to report that an object does not exist")
 	require.Empty(t, far.Keys())
 }
 
