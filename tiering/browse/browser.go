@@ -45,10 +45,10 @@ type Browser struct {
 
 const (
 	// listFor is how long a snapshot is believed to be there.
-	listFor = 5 * time.Second
+	listTTL = 5 * time.Second
 	// listPatience is how long a list waits for the bucket if there is something to show without it.
-	listPatience = 3 * time.Second
-	maxOpen      = 4
+	listTimeout = 3 * time.Second
+	maxOpen     = 4
 )
 
 // New makes no request.
@@ -61,7 +61,7 @@ func New(cfg Config) *Browser {
 func (b *Browser) List(ctx context.Context) ([]pack.Snapshot, error) {
 	if known, _ := b.known(); len(known) > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, listPatience)
+		ctx, cancel = context.WithTimeout(ctx, listTimeout)
 		defer cancel()
 	}
 	err := b.refresh(ctx)
@@ -126,14 +126,14 @@ func (b *Browser) Find(ctx context.Context, name string) (pack.Snapshot, error) 
 }
 
 func (b *Browser) find(ctx context.Context, match func(pack.Snapshot) bool) (pack.Snapshot, error) {
-	for asked := false; ; asked = true {
+	for refreshed := false; ; refreshed = true {
 		all, listed := b.known()
 		for _, s := range slices.Backward(all) {
-			if match(s) && (asked || s.Number == 0 || time.Since(listed) < listFor) {
+			if match(s) && (refreshed || s.Number == 0 || time.Since(listed) < listTTL) {
 				return s, nil
 			}
 		}
-		if asked {
+		if refreshed {
 			return pack.Snapshot{}, catalogue.ErrNoSnapshot
 		}
 		if err := b.refresh(ctx); err != nil {

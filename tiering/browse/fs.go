@@ -21,7 +21,7 @@ import (
 
 const (
 	// patience is how long a request waits for the bucket.
-	patience = 30 * time.Second
+	requestTimeout = 30 * time.Second
 	// cacheTime is how long the kernel may believe what is in a snapshot.
 	cacheTime = 24 * time.Hour
 )
@@ -49,7 +49,7 @@ func NewFS(b *Browser, logger *slog.Logger) *FS {
 // bucket, because the kernel has locked the directory above. It has the bucket asked for the next call.
 func (fs *FS) Entry(out *fuse.EntryOut) bool {
 	known, listed := fs.b.known()
-	if len(known) == 0 && time.Since(listed) > listFor && !fs.listing.Swap(true) {
+	if len(known) == 0 && time.Since(listed) > listTTL && !fs.listing.Swap(true) {
 		go fs.serve(func(ctx context.Context) error {
 			defer fs.listing.Store(false)
 			_ = fs.b.refresh(ctx) // who lists the directory meets the error
@@ -75,7 +75,7 @@ func listAttr() fuse.Attr {
 // serve gives work its time. What the file system refuses is an errno itself; one inside an error is of a
 // socket or a disk, and would mislead.
 func (fs *FS) serve(work func(context.Context) error) fuse.Status {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	err := work(ctx)
 	if errno, ok := any(err).(syscall.Errno); ok || err == nil {

@@ -58,7 +58,7 @@ func (im *storedImage) page(i int) (*page, error) {
 		return p, nil
 	}
 	p := &page{}
-	err := again(func() (err error) {
+	err := retryCorrupt(func() (err error) {
 		p.pairs, err = im.from.Page(im.ctx, i)
 		return err
 	})
@@ -72,7 +72,7 @@ func (im *storedImage) page(i int) (*page, error) {
 }
 
 // again repeats a read whose answer is damaged: that may have happened on the way.
-func again(read func() error) (err error) {
+func retryCorrupt(read func() error) (err error) {
 	for range 3 {
 		if err = read(); !restore.IsDamage(err) {
 			break
@@ -90,7 +90,7 @@ func (im *storedImage) ExportTo(w store.Want, _ store.Content) (all store.Conten
 	if w.Last = row.Last; err != nil {
 		return all, err
 	}
-	err = again(func() error {
+	err = retryCorrupt(func() error {
 		pieces, err := im.from.LocateReadable(im.ctx, w)
 		for i := 0; i < len(pieces) && err == nil; i++ {
 			if err = im.learnSalts(&pieces[i]); err == nil {

@@ -73,11 +73,11 @@ func (b *Bucket) Replace(ctx context.Context, key string, old ETag, content []by
 		if !errors.Is(err, ErrExists) && !errors.Is(err, ErrChanged) {
 			return false, err
 		}
-		there := make([]byte, len(content)+1)
-		n, info, err := b.get(ctx, key, there, 0, "")
+		stored := make([]byte, len(content)+1)
+		n, info, err := b.get(ctx, key, stored, 0, "")
 		if errors.Is(err, ErrNotFound) && old == "" {
 			err = ErrStaleKey
-		} else if errors.Is(err, ErrNotFound) || err == nil && !bytes.Equal(there[:n], content) {
+		} else if errors.Is(err, ErrNotFound) || err == nil && !bytes.Equal(stored[:n], content) {
 			err = ErrChanged
 		}
 		tag = info.ETag

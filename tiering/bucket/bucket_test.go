@@ -30,7 +30,7 @@ func TestCheck(t *testing.T) {
 }
 
 // TestPatience measures, by a clock that stands still meanwhile, how long a call goes on.
-func TestPatience(t *testing.T) {
+func TestRetryTimeout(t *testing.T) {
 	for _, c := range []struct {
 		faults faulty.Faults
 		tries  bool
@@ -62,7 +62,7 @@ func TestPatience(t *testing.T) {
 }
 
 // TestDamagedReads reads while the server returns what is not there. Of a whole object, every wrong byte is noticed.
-func TestDamagedReads(t *testing.T) {
+func TestCorruptReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		end := faulty.New()
 		b := bucket.New(end, bucket.Config{Patience: time.Hour})
@@ -104,12 +104,12 @@ func TestLimits(t *testing.T) {
 }
 
 // breaking lets the first read end in its middle, and replaces the object before the next.
-type breaking struct {
+type interruptedRead struct {
 	*faulty.Endpoint
 	replace func()
 }
 
-func (b *breaking) Get(ctx context.Context, key string, p []byte, offset int64, same bucket.ETag) (int, bucket.Info, error) {
+func (b *interruptedRead) Get(ctx context.Context, key string, p []byte, offset int64, same bucket.ETag) (int, bucket.Info, error) {
 	n, info, err := b.Endpoint.Get(ctx, key, p, offset, same)
 	if b.replace != nil {
 		b.replace()
@@ -124,7 +124,7 @@ func TestReplacedWhileRead(t *testing.T) {
 		writer := bucket.New(end, bucket.Config{})
 		tag, err := writer.Replace(t.Context(), "catalogue", "", []byte("aaaaaaaa"))
 		require.NoError(t, err)
-		reader := bucket.New(&breaking{Endpoint: end, replace: func() {
+		reader := bucket.New(&interruptedRead{Endpoint: end, replace: func() {
 			_, err := writer.Replace(t.Context(), "catalogue", tag, []byte("bbbbbbbb"))
 			require.NoError(t, err)
 		}}, bucket.Config{})

@@ -7,7 +7,7 @@ import (
 	"fmt"
 )
 
-const lost = "so concurrent writers could destroy each other's snapshots; snapshots are disabled " +
+const conditionsAdvice = "so concurrent writers could destroy each other's snapshots; snapshots are disabled " +
 	"until you upgrade the server or use one that supports conditional writes"
 
 // Check finds out whether a bucket can be used: it makes a small object below check/, tries to replace it in the ways that must fail, and
@@ -16,7 +16,7 @@ func (b *Bucket) Check(ctx context.Context) error {
 	key := "check/" + rand.Text()
 	tag, err := b.PutNew(ctx, key, Bytes([]byte("new")))
 	if errors.Is(err, ErrConditions) {
-		return fmt.Errorf("%w, %s", cause(err), lost)
+		return fmt.Errorf("%w, %s", cause(err), conditionsAdvice)
 	} else if err != nil {
 		return cause(err)
 	}
@@ -40,7 +40,7 @@ func cause(err error) error {
 
 func (b *Bucket) checkConditions(ctx context.Context, key string, tag ETag) error {
 	if _, err := b.PutNew(ctx, key, Bytes([]byte("newer"))); err == nil {
-		return fmt.Errorf("%w: the server ignored If-None-Match, %s", ErrConditions, lost)
+		return fmt.Errorf("%w: the server ignored If-None-Match, %s", ErrConditions, conditionsAdvice)
 	} else if !errors.Is(err, ErrExists) {
 		return err
 	}
@@ -48,7 +48,7 @@ func (b *Bucket) checkConditions(ctx context.Context, key string, tag ETag) erro
 		return err
 	}
 	if _, err := b.Replace(ctx, key, tag, []byte("late")); err == nil {
-		return fmt.Errorf("%w: the server ignored If-Match, %s", ErrConditions, lost)
+		return fmt.Errorf("%w: the server ignored If-Match, %s", ErrConditions, conditionsAdvice)
 	} else if !errors.Is(err, ErrChanged) {
 		return err
 	}

@@ -44,8 +44,8 @@ func Temporary(err error) bool {
 
 // retried are the errors after which Bucket tries again by itself.
 func retried(err error) bool {
-	for _, passing := range []error{ErrUnavailable, ErrSlowDown, ErrExpired, ErrDamaged} {
-		if errors.Is(err, passing) {
+	for _, transient := range []error{ErrUnavailable, ErrSlowDown, ErrExpired, ErrDamaged} {
+		if errors.Is(err, transient) {
 			return !errors.Is(err, ErrCorrupt)
 		}
 	}

@@ -17,15 +17,15 @@ type Outage struct {
 
 // health is what the last requests have shown.
 type health struct {
-	mu      sync.Mutex
-	outage  Outage
-	writes  bool // alone are refused, so a read that succeeds says nothing
-	heard   time.Time
-	probing bool
+	mu           sync.Mutex
+	outage       Outage
+	writes       bool // alone are refused, so a read that succeeds says nothing
+	lastResponse time.Time
+	probing      bool
 }
 
 // answers are the errors of a bucket that works.
-var answers = []error{ErrNotFound, ErrExists, ErrChanged, ErrCorrupt, io.ErrUnexpectedEOF}
+var healthyErrors = []error{ErrNotFound, ErrExists, ErrChanged, ErrCorrupt, io.ErrUnexpectedEOF}
 
 func (h *health) note(write bool, err error) {
 	h.mu.Lock()
@@ -33,7 +33,7 @@ func (h *health) note(write bool, err error) {
 	switch {
 	case errors.Is(err, context.Canceled):
 		return
-	case err == nil || !retried(err) && slices.ContainsFunc(answers, func(a error) bool { return errors.Is(err, a) }):
+	case err == nil || !retried(err) && slices.ContainsFunc(healthyErrors, func(a error) bool { return errors.Is(err, a) }):
 		if write || !h.writes {
 			h.outage, h.writes = Outage{}, false
 		}
@@ -46,7 +46,7 @@ func (h *health) note(write bool, err error) {
 		}
 		h.outage.Err, h.writes = err, write && !retried(err)
 	}
-	h.heard = time.Now()
+	h.lastResponse = time.Now()
 }
 
 // Outage is the one that goes on, as far as requests have shown.
@@ -67,7 +67,7 @@ const (
 func (b *Bucket) Probe(ctx context.Context, key string) {
 	h := &b.health
 	h.mu.Lock()
-	due := !h.probing && time.Since(h.heard) >= probeAfter
+	due := !h.probing && time.Since(h.lastResponse) >= probeAfter
 	h.probing = h.probing || due
 	h.mu.Unlock()
 	if !due {

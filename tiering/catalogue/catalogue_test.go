@@ -19,7 +19,7 @@ func withSnapshots(t *testing.T, n int) (*catalogue.Client, *faulty.Endpoint) {
 	end := faulty.New()
 	cl := &catalogue.Client{Bucket: bucket.New(end, bucket.Config{}), Volume: volume}
 	for range n {
-		b, err := cl.Begin(t.Context(), catalogue.Request{Admit: anybody, Names: 1})
+		b, err := cl.Begin(t.Context(), catalogue.Request{Admit: admitAll, Names: 1})
 		require.NoError(t, err)
 		id := pack.ID{Upload: b.Number}
 		_, err = cl.Bucket.PutNew(t.Context(), volume.Pack(id), bucket.Bytes([]byte("pack")))
@@ -77,7 +77,7 @@ func TestGrace(t *testing.T) {
 func TestLostCatalogue(t *testing.T) {
 	cl, end := withSnapshots(t, 1)
 	require.NoError(t, end.Delete(t.Context(), volume.Catalogue()))
-	_, err := cl.Begin(t.Context(), catalogue.Request{Admit: anybody, Names: 1})
+	_, err := cl.Begin(t.Context(), catalogue.Request{Admit: admitAll, Names: 1})
 	require.ErrorIs(t, err, catalogue.ErrOutdated)
 	require.Equal(t, []string{"v/uid/pack/1-0", "v/uid/snapshot/1"}, end.Keys())
 }
@@ -85,7 +85,7 @@ func TestLostCatalogue(t *testing.T) {
 // TestCommitNeedsItsPacks: a snapshot that names a pack which may be deleted under it does not count.
 func TestCommitNeedsItsPacks(t *testing.T) {
 	cl, _ := withSnapshots(t, 2)
-	_, err := cl.Begin(t.Context(), catalogue.Request{Admit: anybody, Names: 1})
+	_, err := cl.Begin(t.Context(), catalogue.Request{Admit: admitAll, Names: 1})
 	require.NoError(t, err)
 	_, err = cl.Commit(t.Context(), &pack.Manifest{Number: 3, Packs: []pack.Info{{ID: pack.ID{Upload: 1}}}}, 0)
 	require.ErrorContains(t, err, "references pack 1-0, which the catalogue does not retain")

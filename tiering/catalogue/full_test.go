@@ -86,7 +86,7 @@ func TestSweepCollectsAfterAPinExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cl, end := withSnapshots(t, 0)
 		for range 2 {
-			b, err := cl.Begin(t.Context(), catalogue.Request{Admit: anybody, Names: 1, Automatic: true})
+			b, err := cl.Begin(t.Context(), catalogue.Request{Admit: admitAll, Names: 1, Automatic: true})
 			require.NoError(t, err)
 			_, err = cl.Bucket.PutNew(t.Context(), volume.Manifest(b.Number), bucket.Bytes([]byte("m")))
 			require.NoError(t, err)
@@ -116,9 +116,9 @@ func TestLostCatalogueIsNotAnEmptyOne(t *testing.T) {
 	before := end.Keys()
 
 	_, errRead := cl.Catalogue(ctx)
-	_, errBegin := cl.Begin(ctx, catalogue.Request{Admit: anybody, Names: 1})
+	_, errBegin := cl.Begin(ctx, catalogue.Request{Admit: admitAll, Names: 1})
 	_, errSweep := cl.Sweep(ctx, catalogue.SweepOptions{Now: true})
-	errShip := cl.ReserveSegments(ctx, catalogue.Reservation{Admit: anybody, End: 32})
+	errShip := cl.ReserveSegments(ctx, catalogue.Reservation{Admit: admitAll, End: 32})
 	for _, err := range []error{errRead, errBegin, errSweep, errShip, cl.Unpin(ctx, 2, "id")} {
 		require.ErrorIs(t, err, catalogue.ErrNeedsRepair)
 		require.NotErrorIs(t, err, catalogue.ErrNoSnapshot)

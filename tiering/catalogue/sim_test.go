@@ -51,7 +51,7 @@ func TestSimulation(t *testing.T) {
 				}
 			}()
 			w := &world{t: t, rng: mrand.New(mrand.NewPCG(n, 16)), bucket: faulty.New(), now: time.Now(),
-				counts: counts, needs: map[pack.Number][]string{}, asked: map[pack.Number]bool{},
+				counts: counts, needs: map[pack.Number][]string{}, deleteRequested: map[pack.Number]bool{},
 				pins: map[string]pinned{}, catalogue: &pack.Catalogue{}}
 			w.run()
 		})
@@ -69,12 +69,12 @@ type world struct {
 	counts    map[string]int
 	keep      int
 
-	needs     map[pack.Number][]string // objects of each snapshot
-	asked     map[pack.Number]bool     // somebody has begun to delete it
-	pins      map[string]pinned
-	catalogue *pack.Catalogue // after the last request
-	sealed    string          // its bytes
-	everyone  []pack.Number   // that it has had as stored
+	needs           map[pack.Number][]string // objects of each snapshot
+	deleteRequested map[pack.Number]bool     // somebody has begun to delete it
+	pins            map[string]pinned
+	catalogue       *pack.Catalogue // after the last request
+	sealed          string          // its bytes
+	everStored      []pack.Number   // that it has had as stored
 }
 
 type pinned struct {
@@ -131,7 +131,7 @@ func (w *world) run() {
 	if w.rng.IntN(3) > 0 {
 		w.bucket.Fail(faulty.Faults{Seed: w.rng.Uint64(), Passing: .05, Final: .005, Lost: .1, Late: .05, Content: .1})
 	}
-	sleepers := w.rng.IntN(4) == 0 // uploads and PUTs may be days late: that may leave objects, and no other harm
+	longDelays := w.rng.IntN(4) == 0 // uploads and PUTs may be days late: that may leave objects, and no other harm
 	for range 400 {
 		if len(w.processes) == 0 || len(w.processes) < 4 && w.rng.IntN(8) == 0 {
 			w.start()
@@ -141,7 +141,7 @@ func (w *world) run() {
 		case 0, 1:
 			w.processes[i].kill()
 		case 2:
-			w.nextDay(sleepers)
+			w.nextDay(longDelays)
 		}
 		if _, lives := w.processes[i].step(); !lives {
 			w.processes = slices.Delete(w.processes, i, i+1)
@@ -151,7 +151,7 @@ func (w *world) run() {
 	w.killAll()
 	w.bucket.Fail(faulty.Faults{})
 	w.bucket.Settle()
-	w.finish(sleepers)
+	w.finish(longDelays)
 }
 
 func (w *world) killAll() {
@@ -160,13 +160,13 @@ func (w *world) killAll() {
 	}
 }
 
-func (w *world) nextDay(sleepers bool) {
+func (w *world) nextDay(longDelays bool) {
 	for _, p := range w.processes {
-		if p.uploads && !sleepers {
+		if p.uploads && !longDelays {
 			p.kill()
 		}
 	}
-	if !sleepers {
+	if !longDelays {
 		w.bucket.Settle()
 		w.check()
 	}
@@ -201,12 +201,12 @@ func (w *world) start() {
 	w.processes = append(w.processes, p)
 }
 
-func anybody(pack.Owner) error { return nil }
+func admitAll(pack.Owner) error { return nil }
 
 // upload keeps most of the packs that it finds, and adds some.
 func (w *world) upload(cl *catalogue.Client) error {
 	ctx := w.t.Context()
-	b, err := cl.Begin(ctx, catalogue.Request{Admit: anybody, Names: 2, Full: w.rng.IntN(10) == 0})
+	b, err := cl.Begin(ctx, catalogue.Request{Admit: admitAll, Names: 2, Full: w.rng.IntN(10) == 0})
 	if err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ func (w *world) upload(cl *catalogue.Client) error {
 	}
 	if _, err = cl.Commit(ctx, m, own.End); err == nil {
 		w.check()
-		require.Contains(w.t, w.everyone, b.Number, "Commit reported success, but the snapshot was never stored")
+		require.Contains(w.t, w.everStored, b.Number, "Commit reported success, but the snapshot was never stored")
 	}
 	return err
 }
@@ -277,7 +277,7 @@ func (w *world) restore(cl *catalogue.Client) error {
 
 func (w *world) delete(cl *catalogue.Client) error {
 	n := w.any()
-	w.asked[n] = true
+	w.deleteRequested[n] = true
 	err := cl.Delete(w.t.Context(), n, w.rng.IntN(4) == 0)
 	if err == nil {
 		w.check()
@@ -312,9 +312,9 @@ func (w *world) check() {
 		require.NoError(w.t, err)
 		for _, n := range stored(w.catalogue) {
 			newer := slices.DeleteFunc(stored(c), func(m pack.Number) bool { return m < n })
-			require.True(w.t, c.Find(n) != nil || w.asked[n] || len(newer) >= w.keep, "snapshot %d is lost", n)
+			require.True(w.t, c.Find(n) != nil || w.deleteRequested[n] || len(newer) >= w.keep, "snapshot %d is lost", n)
 		}
-		w.catalogue, w.sealed, w.everyone = c, string(b), append(w.everyone, stored(c)...)
+		w.catalogue, w.sealed, w.everStored = c, string(b), append(w.everStored, stored(c)...)
 	}
 	for _, n := range stored(w.catalogue) {
 		for _, key := range w.needs[n] {
@@ -330,7 +330,7 @@ func (w *world) check() {
 	}
 }
 
-func (w *world) finish(sleepers bool) {
+func (w *world) finish(longDelays bool) {
 	w.check()
 	cl := w.client(w.bucket)
 	require.NoError(w.t, w.upload(cl))
@@ -345,7 +345,7 @@ func (w *world) finish(sleepers bool) {
 	for _, n := range stored(w.catalogue) {
 		needed = append(needed, w.needs[n]...)
 	}
-	if slices.Sort(needed); !sleepers {
+	if slices.Sort(needed); !longDelays {
 		require.Equal(w.t, slices.Compact(needed), w.bucket.Keys(), "unreferenced objects remain in the bucket")
 	}
 }

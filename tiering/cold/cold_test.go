@@ -26,7 +26,7 @@ import (
 const fileSize = 4 * block
 
 // fiveTimes is a volume of a hundred files with room for twenty, all in a snapshot.
-func fiveTimes(t *testing.T) *volume {
+func oversizedVolume(t *testing.T) *volume {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	for range 100 {
 		v.create(fileSize)
@@ -56,7 +56,7 @@ func (v *volume) clone(lazy bool) *volume {
 }
 
 func TestEvictionFreesTheDisk(t *testing.T) {
-	v := fiveTimes(t)
+	v := oversizedVolume(t)
 	kept := v.inodes()[:3]
 	for _, ino := range kept {
 		require.NoError(t, v.vol.SetXattr(&cachefs.Caller{}, ino, cold.KeepAttribute, nil, 0))
@@ -85,7 +85,7 @@ func TestEvictionFreesTheDisk(t *testing.T) {
 
 // TestScan: reading everything once costs a working set nothing, and a new working set takes its place.
 func TestScan(t *testing.T) {
-	v := fiveTimes(t)
+	v := oversizedVolume(t)
 	v.round()
 	for _, hot := range [][]meta.Ino{v.inodes()[10:20], v.inodes()[40:50]} {
 		for range 10 {
@@ -97,8 +97,8 @@ func TestScan(t *testing.T) {
 	}
 }
 
-func TestNothingLeavesForAMissingPack(t *testing.T) {
-	v := fiveTimes(t)
+func TestNoEvictionToMissingPack(t *testing.T) {
+	v := oversizedVolume(t)
 	v.round()
 	v.readAll()
 	require.NoError(t, v.Delete(t.Context(), "v/source/pack/1-0"))
@@ -113,8 +113,8 @@ func TestNothingLeavesForAMissingPack(t *testing.T) {
 
 // TestBucketAway: while a round, an upload and a reader hang on the bucket, local I/O goes on. Nothing leaves.
 // After an hour it is back, and so is everything.
-func TestBucketAway(t *testing.T) {
-	v := fiveTimes(t)
+func TestBucketUnavailable(t *testing.T) {
+	v := oversizedVolume(t)
 	v.round()
 	evicted, hanging, back := v.tier.Status().Evicted, make(chan bool, 100), make(chan bool)
 	v.intercept(func(ctx context.Context) error {
@@ -126,10 +126,10 @@ func TestBucketAway(t *testing.T) {
 		return bucket.ErrDenied
 	})
 	first := v.inodes()[0]
-	v.tier.Hurry(time.Millisecond)
+	v.tier.SetTimeout(time.Millisecond)
 	require.Error(t, v.read(first, 0, block), "the read must time out")
 	<-hanging
-	v.tier.Hurry(time.Hour)
+	v.tier.SetTimeout(time.Hour)
 	var waiting sync.WaitGroup
 	waiting.Go(func() { _, _ = v.tier.Round(t.Context()) })
 	waiting.Go(func() { _, _ = v.upload(t.Context(), true, false) })
@@ -155,7 +155,7 @@ func TestBucketAway(t *testing.T) {
 }
 
 // TestByItself: nobody asks for snapshots, and those that were made for eviction do not pile up.
-func TestByItself(t *testing.T) {
+func TestBackgroundEviction(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true)
 	v.runs = true
 	v.limit.Store(10 * fileSize)
@@ -223,7 +223,7 @@ func TestOriginHasOnlyOldBlocks(t *testing.T) {
 	require.Equal(t, meta.BitmapOf(0, 1), h.Absent)
 }
 
-func TestHealsTheOnlyCopy(t *testing.T) {
+func TestRepairsOnlyReplicaFromBucket(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	ino := v.create(fileSize)
 	v.snapshot()
@@ -237,7 +237,7 @@ func TestHealsTheOnlyCopy(t *testing.T) {
 }
 
 // TestRestoreGoesOn: Ctrl-C after a few requests, again and again, and the restore comes to its end.
-func TestRestoreGoesOn(t *testing.T) {
+func TestRestoreResumes(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	v.packs = 4
 	for range 8 {
@@ -302,8 +302,8 @@ func TestSmallDisk(t *testing.T) {
 
 // TestRestoredLargerThanItsRoom: content goes on leaving when all of it was here once, and the volume has no
 // snapshot of its own yet.
-func TestRestoredLargerThanItsRoom(t *testing.T) {
-	c := fiveTimes(t).clone(true)
+func TestRestoredVolumeLargerThanLimit(t *testing.T) {
+	c := oversizedVolume(t).clone(true)
 	c.limit.Store(20 * fileSize)
 	c.readAll()
 	require.Positive(t, c.round().Evicted)
@@ -325,7 +325,7 @@ func TestSnapshotForAFullPeer(t *testing.T) {
 	require.Eventually(t, func() bool { return v.Object(v.id.Manifest(1)) != nil }, time.Minute, time.Millisecond)
 }
 
-func TestNoRoomForMetadata(t *testing.T) {
+func TestNoSpaceForMetadata(t *testing.T) {
 	v := threePacks(t)
 	c := v.newVolume("clone", true)
 	c.fs.Limit(8 << 20)

@@ -40,6 +40,6 @@ func (t *Tier) dropBehind(s *store.Store, c passedChunk) error {
 	bytes, err := s.EvictAgain(c.blob)
 	t.pinning.Unlock()
 	t.usage.dropped(c.blob, bytes, limit)
-	t.brought.Add(-bytes)
+	t.downloaded.Add(-bytes)
 	return err
 }

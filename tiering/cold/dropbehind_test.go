@@ -37,7 +37,7 @@ func TestDropBehind(t *testing.T) {
 }
 
 // TestReaderIsOvertaken: who has missed what was read ahead meanwhile looks again; the second time it is damage.
-func TestReaderIsOvertaken(t *testing.T) {
+func TestReadAheadOvertakesReader(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	ino := v.create(2 << 20)
 	c := v.clone(true)

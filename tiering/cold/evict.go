@@ -15,7 +15,7 @@ const (
 	// KeepAttribute is the extended attribute of files that are not evicted.
 	KeepAttribute = "user.remora.keep"
 	// leastLimit bytes stay, however full the disk is.
-	leastLimit = 16 << 20
+	minLimit = 16 << 20
 )
 
 // Result of a round.
@@ -30,7 +30,7 @@ func (t *Tier) limit(resident int64) int64 {
 	if limit == 0 {
 		return 0
 	}
-	return min(limit, max(leastLimit, (resident+t.cfg.Replica.DiskRoom())/100*85))
+	return min(limit, max(minLimit, (resident+t.cfg.Replica.DiskRoom())/100*85))
 }
 
 // excess is how many bytes are to leave now: above the limit, down to seven eighths of it.
@@ -47,8 +47,8 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 	t.rounding.Lock()
 	defer t.rounding.Unlock()
 	err = t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
-		t.notice()
-		t.brought.Store(0)
+		t.updateTracking()
+		t.downloaded.Store(0)
 		evicting := t.excess() > 0
 		t.pinning.Lock()
 		err := t.repin(ctx, s, evicting)
@@ -60,7 +60,7 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 			t.warn(ctx, "cannot check the pin on the restored snapshot, retrying", o.repin(ctx, t.cfg.Name))
 		}
 		r := &round{t: t, s: s, from: t.pinned, checked: map[pack.ID]bool{}}
-		if evicting || t.usage.crowded() {
+		if evicting || t.usage.needsPruning() {
 			err = r.evictColdest(ctx)
 		}
 		if res = r.Result; res.Evicted > 0 {
@@ -75,7 +75,7 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 }
 
 // notice has reads noted while the volume has a limit. t.rounding is held.
-func (t *Tier) notice() {
+func (t *Tier) updateTracking() {
 	limited := t.cfg.Limit() > 0
 	if t.usage.enable(limited); limited {
 		t.watch(t.cfg.Replica.Store())

@@ -6,7 +6,7 @@ import (
 )
 
 // Hurry has the filler yield to nobody, and readers wait for so long.
-func (t *Tier) Hurry(patience time.Duration) { t.patience, t.yield = patience, 0 }
+func (t *Tier) SetTimeout(timeout time.Duration) { t.timeout, t.yield = timeout, 0 }
 
 // ReadAhead fetches what is queued, and drops what was passed.
 func (t *Tier) ReadAhead(ctx context.Context) {

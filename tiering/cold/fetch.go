@@ -18,13 +18,13 @@ import (
 
 const (
 	// Patience is how long a reader waits for the bucket.
-	Patience = 30 * time.Second
+	FetchTimeout = 30 * time.Second
 	// attempts are made at content that arrives damaged, or is not where it was.
 	attempts = 4
 )
 
 // errNotThere: the snapshots that were asked have other blocks in that place, or none.
-var errNotThere = errors.New("no snapshot in this bucket contains the requested blocks")
+var errNotInBucket = errors.New("no snapshot in this bucket contains the requested blocks")
 
 // Fetch brings blocks [first, first+n) of a chunk into the store, as far as they are only in the bucket;
 // false if none is. The caller holds the store.
@@ -38,10 +38,10 @@ func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n u
 	t.fetches.Add(1)
 	t.demanded.Store(time.Now().UnixNano())
 	t.throttle(ctx)
-	ctx, cancel := context.WithTimeout(ctx, t.patience)
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	t.usage.touch(h.Blob)
-	if err = t.bring(ctx, s, id, t.ahead.missed(id, first, n, t.cfg.Limit()), false); err != nil {
+	if err = t.download(ctx, s, id, t.ahead.missed(id, first, n, t.cfg.Limit()), false); err != nil {
 		t.failures.Add(1)
 		t.ahead.unmark(h.Blob) // what a peer gives in its place must stay
 	}
@@ -51,9 +51,9 @@ func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n u
 
 // Heal brings blocks that are bad on the disk, if a snapshot has them. The caller holds the store.
 func (t *Tier) Heal(ctx context.Context, w store.Want) error {
-	ctx, cancel := context.WithTimeout(ctx, t.patience)
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	return t.bring(ctx, t.cfg.Replica.Store(), chunkID{w.Ino, w.Chunk}, w.Blocks, true)
+	return t.download(ctx, t.cfg.Replica.Store(), chunkID{w.Ino, w.Chunk}, w.Blocks, true)
 }
 
 // cold is which blocks of a chunk are the bucket's to give.
@@ -65,7 +65,7 @@ func (t *Tier) cold(h *store.Holding) meta.Bitmap {
 }
 
 // bring fetches those of some blocks that are cold, or with heal all of them.
-func (t *Tier) bring(ctx context.Context, s *store.Store, id chunkID, blocks meta.Bitmap, heal bool) error {
+func (t *Tier) download(ctx context.Context, s *store.Store, id chunkID, blocks meta.Bitmap, heal bool) error {
 	unlock, err := t.chunks.lock(ctx, id)
 	if err != nil {
 		return fmt.Errorf("wait for the bucket: %w", err)
@@ -88,7 +88,7 @@ func (t *Tier) bring(ctx context.Context, s *store.Store, id chunkID, blocks met
 
 // isLost tells that the bucket has answered, and not with the content.
 func isLost(err error) bool {
-	return restore.IsDamage(err) || errors.Is(err, errNotThere) || errors.Is(err, catalogue.ErrNoSnapshot)
+	return restore.IsDamage(err) || errors.Is(err, errNotInBucket) || errors.Is(err, catalogue.ErrNoSnapshot)
 }
 
 // fetch is one attempt at blocks of a chunk.
@@ -98,13 +98,13 @@ type fetch struct {
 	h    *store.Holding
 	left meta.Bitmap
 	// instead, if it is set, gets the pieces in the place of the store.
-	instead func(*restore.Snapshot, restore.Piece) error
+	onPiece func(*restore.Snapshot, restore.Piece) error
 }
 
-func (f *fetch) run(ctx context.Context, anew bool) error {
+func (f *fetch) run(ctx context.Context, refresh bool) error {
 	errOrigin := f.fromOrigin(ctx)
-	if err := f.fromOwn(ctx, anew); !f.left.IsZero() {
-		return cmp.Or(err, errOrigin, errNotThere)
+	if err := f.fromOwn(ctx, refresh); !f.left.IsZero() {
+		return cmp.Or(err, errOrigin, errNotInBucket)
 	}
 	return nil
 }
@@ -128,11 +128,11 @@ func (f *fetch) fromOrigin(ctx context.Context) error {
 }
 
 // fromOwn asks the snapshot that has served last; with anew, the pinned one and then the newest.
-func (f *fetch) fromOwn(ctx context.Context, anew bool) error {
+func (f *fetch) fromOwn(ctx context.Context, refresh bool) error {
 	if f.left.Without(f.h.Absent).Count() == 0 {
 		return nil
 	}
-	if from := f.t.reading.Load(); from != nil && !anew {
+	if from := f.t.reading.Load(); from != nil && !refresh {
 		return f.from(ctx, from, meta.Bitmap{})
 	}
 	c, err := f.t.cfg.Catalogue.Catalogue(ctx)
@@ -161,8 +161,8 @@ func (f *fetch) from(ctx context.Context, from *restore.Snapshot, unchanged meta
 		p := pieces[i]
 		switch p.Blocks = same(&p, f.h, false).Or(p.Blocks.And(unchanged)); {
 		case p.Blocks.IsZero():
-		case f.instead != nil:
-			err = f.instead(from, p)
+		case f.onPiece != nil:
+			err = f.onPiece(from, p)
 		default:
 			err = from.Read(ctx, p, f.t.cfg.Catalogue.Keys, f.fill)
 		}
@@ -179,7 +179,7 @@ func (f *fetch) fill(c store.Content) error {
 	if err == nil && filled.Newer == 0 {
 		f.left = f.left.Without(c.Blocks)
 	}
-	f.t.brought.Add(int64(len(c.Data)))
+	f.t.downloaded.Add(int64(len(c.Data)))
 	if f.s.Counts().UnsavedBytes >= maxUnsaved {
 		f.t.signal()
 	}

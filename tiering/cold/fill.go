@@ -14,13 +14,13 @@ import (
 const (
 	fillRequests = 4 // are made at once
 	fillBatch    = 8 // chunks
-	fillRoom     = fillBatch * record.ChunkSize
+	fillBytes    = fillBatch * record.ChunkSize
 	fillYield    = time.Second // between two batches while readers wait for the bucket
 	// maxUnsaved bytes are fetched between two checkpoints: their seals are in memory until then.
 	maxUnsaved = 64 << 20
 )
 
-var errNoRoom = errors.New("not enough free disk space: free some space, or set evictAbove in the volume's class")
+var errNoSpace = errors.New("not enough free disk space: free some space, or set evictAbove in the volume's class")
 
 // restoring tells whether the origin has content that was never here.
 func (t *Tier) restoring(s *store.Store) bool { return t.origin.Load() != nil && !s.Complete() }
@@ -93,14 +93,14 @@ func (t *Tier) fillAll(ctx context.Context, s *store.Store, list lister) error {
 		sleep(ctx, t.yield-time.Since(time.Unix(0, t.demanded.Load())))
 		t.throttle(ctx)
 		wants, next, err := list(ctx, after, fillBatch)
-		if err == nil && len(wants) > 0 && t.cfg.Replica.DiskRoom() < fillRoom && !t.MakeRoom(ctx, fillRoom) {
-			err = errNoRoom
+		if err == nil && len(wants) > 0 && t.cfg.Replica.DiskRoom() < fillBytes && !t.MakeRoom(ctx, fillBytes) {
+			err = errNoSpace
 		}
 		if err != nil {
 			return errors.Join(err, requests.Wait())
 		}
 		for _, w := range wants {
-			requests.Go(func() error { return t.bring(ctx, s, chunkID{w.Ino, w.Chunk}, w.Blocks, false) })
+			requests.Go(func() error { return t.download(ctx, s, chunkID{w.Ino, w.Chunk}, w.Blocks, false) })
 		}
 		if after = next; after == nil {
 			return errors.Join(requests.Wait(), t.cfg.Replica.Checkpoint(ctx))

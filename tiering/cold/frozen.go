@@ -42,7 +42,7 @@ func (t *Tier) ReadFrozen(ctx context.Context, st *store.FrozenState, w store.Wa
 		return store.Content{}, err
 	}
 	t.fetches.Add(1)
-	ctx, cancel := context.WithTimeout(ctx, t.patience)
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	r := &frozenRead{t: t, st: st, h: h, left: w}
 	for range attempts {

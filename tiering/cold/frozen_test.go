@@ -105,7 +105,7 @@ func (s *frozenSim) run() {
 func (s *frozenSim) take() {
 	s.taken++
 	r, waiting := snapshot.Request{Name: fmt.Sprint("s", s.taken), Full: s.rng.IntN(3) == 0}, s.queue.Waiting()
-	_, err := s.queue.Freeze(s.t.Context(), r, snapshot.Moment{Sync: s.sync})
+	_, err := s.queue.Freeze(s.t.Context(), r, snapshot.FreezeHooks{Sync: s.sync})
 	if len(waiting) == store.MaxFrozen {
 		require.ErrorIs(s.t, err, store.ErrTooManyFrozen)
 		s.count.Refused++
@@ -184,7 +184,7 @@ func (v *volume) compare(im cachefs.Image, want files) error {
 }
 
 func (v *volume) freeze(q *snapshot.Queue, r snapshot.Request) files {
-	_, err := q.Freeze(v.t.Context(), r, snapshot.Moment{Sync: v.sync})
+	_, err := q.Freeze(v.t.Context(), r, snapshot.FreezeHooks{Sync: v.sync})
 	require.NoError(v.t, err)
 	return maps.Clone(v.files)
 }
@@ -198,13 +198,13 @@ func (v *volume) requireSnapshot(q *snapshot.Queue, name string, want files) {
 
 // TestSnapshotIsOfItsMoment: it has the last write before it, which nobody has synced, and none of those that
 // race with its readers and its upload.
-func TestSnapshotIsOfItsMoment(t *testing.T) {
+func TestSnapshotIsPointInTime(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	q, ino := v.newQueue(), v.create(300*block)
 	// That write is as slow as can be: it is committed only for who waits for it.
 	last := sync.OnceFunc(func() { require.NoError(t, v.write(ino, 0, v.bytes(block))) })
 	_, err := q.Freeze(t.Context(), snapshot.Request{Name: "then"},
-		snapshot.Moment{Sync: func(ctx context.Context) error { last(); return v.sync(ctx) }})
+		snapshot.FreezeHooks{Sync: func(ctx context.Context) error { last(); return v.sync(ctx) }})
 	require.NoError(t, err)
 	last()
 	was := maps.Clone(v.files)
@@ -261,7 +261,7 @@ func TestNothingWaitsForTheBucket(t *testing.T) {
 
 // TestFrozenStatesGiveWay: above their share the scheduled one goes, and the other only when a write needs its
 // space.
-func TestFrozenStatesGiveWay(t *testing.T) {
+func TestFrozenStatesYieldDiskSpace(t *testing.T) {
 	const size = 4 << 20
 	v := newWorld(t, 1).newVolume("source", false).start()
 	q, ino := v.newQueue(), v.create(size)
@@ -293,7 +293,7 @@ func TestFrozenStatesGiveWay(t *testing.T) {
 }
 
 // TestAutomaticSnapshotsTakeNoPlace: they neither pile up while the bucket is away, nor have another refused.
-func TestAutomaticSnapshotsTakeNoPlace(t *testing.T) {
+func TestAutomaticSnapshotsYieldQueueSlots(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	q := v.newQueue()
 	for _, automatic := range []bool{false, true, true, false, false} {
@@ -310,7 +310,7 @@ func TestAutomaticSnapshotsTakeNoPlace(t *testing.T) {
 }
 
 // TestLostContentBlocksNoQueue: a snapshot whose cold content the bucket has lost is given up, and the next is stored.
-func TestLostContentBlocksNoQueue(t *testing.T) {
+func TestLostContentDoesNotBlockQueue(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	q, ino := v.newQueue(), v.create(20*block)
 	v.snapshot()
@@ -325,7 +325,7 @@ func TestLostContentBlocksNoQueue(t *testing.T) {
 	require.NoError(t, v.write(ino, 0, v.bytes(20*block)))
 	was := v.freeze(q, snapshot.Request{Name: "whole", Full: true})
 	for range 3 {
-		require.ErrorIs(t, q.Next(t.Context()), upload.ErrLacking)
+		require.ErrorIs(t, q.Next(t.Context()), upload.ErrMissingBlocks)
 	}
 	require.Empty(t, q.Waiting()[0].Error)
 	require.NoError(t, q.Next(t.Context()))

@@ -28,13 +28,13 @@ func (t *Tier) Hot(ctx context.Context) (hot []store.Want, err error) {
 // it: a pod that moves here is not cold.
 func (t *Tier) LearnHot(ctx context.Context) error {
 	st := t.Status()
-	room := t.limit(st.Resident) / 2
-	if room == 0 || st.Evicted == 0 && st.Resident < room {
+	space := t.limit(st.Resident) / 2
+	if space == 0 || st.Evicted == 0 && st.Resident < space {
 		return nil
 	}
 	hot := t.cfg.PeersHot(ctx)
 	for i := range hot {
-		if room -= hot[i].Bytes(); room < 0 {
+		if space -= hot[i].Bytes(); space < 0 {
 			hot = hot[:i]
 			break
 		}
@@ -42,14 +42,14 @@ func (t *Tier) LearnHot(ctx context.Context) error {
 	if len(hot) == 0 { // the pod may be on its way here
 		return nil
 	}
-	t.usage.tell(hot)
+	t.usage.setOwnerHot(hot)
 	return t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
 		return t.cfg.Observe(ctx, "warm", func(ctx context.Context) error {
 			for _, w := range hot {
-				if t.throttle(ctx); t.cfg.Replica.DiskRoom() < fillRoom {
+				if t.throttle(ctx); t.cfg.Replica.DiskRoom() < fillBytes {
 					return nil
 				}
-				if err := t.bring(ctx, s, chunkID{w.Ino, w.Chunk}, w.Blocks, false); err != nil {
+				if err := t.download(ctx, s, chunkID{w.Ino, w.Chunk}, w.Blocks, false); err != nil {
 					return err
 				}
 			}

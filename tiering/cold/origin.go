@@ -22,10 +22,10 @@ import (
 // origin is the snapshot that the replica was restored from.
 type origin struct {
 	pack.Origin
-	source   *catalogue.Client
-	snapshot atomic.Pointer[restore.Snapshot]
-	sure     bool // of its pin; guarded by Tier.rounding
-	leaving  bool // the pin was released on purpose; guarded by Tier.rounding
+	source    *catalogue.Client
+	snapshot  atomic.Pointer[restore.Snapshot]
+	confirmed bool // of its pin; guarded by Tier.rounding
+	leaving   bool // the pin was released on purpose; guarded by Tier.rounding
 }
 
 func readOrigin(cfg *Config) (*origin, error) {
@@ -84,11 +84,11 @@ func (o *origin) openPinned(ctx context.Context, s *store.Store) (*restore.Snaps
 	if i < 0 {
 		return nil, nil
 	}
-	if !o.sure { // after this write, no earlier Unpin can arrive late
+	if !o.confirmed { // after this write, no earlier Unpin can arrive late
 		if err := o.source.PinForever(ctx, o.Number, o.Pin, entry.Pins[i].For); err != nil {
 			return nil, err
 		}
-		o.sure = true
+		o.confirmed = true
 	}
 	return o.open(ctx, s)
 }
@@ -102,7 +102,7 @@ func (t *Tier) leaveOrigin(ctx context.Context, s *store.Store) error {
 	if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
 		return err
 	}
-	o.sure, o.leaving = false, true
+	o.confirmed, o.leaving = false, true
 	if err := o.source.Unpin(ctx, o.Number, o.Pin); err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ import (
 // repin moves the replica's pin as far as it may go, or takes it off. Afterwards t.pinned is where it is, or
 // nil. t.rounding is held.
 func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
-	sure := t.pinned
+	confirmed := t.pinned
 	t.pinned = nil
 	c, err := t.cfg.Catalogue.Catalogue(ctx)
 	if errors.Is(err, catalogue.ErrNoSnapshot) {
@@ -34,11 +34,11 @@ func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 		}
 	}
 	if to == nil && s.Counts().EvictedBytes > 0 && t.origin.Load() == nil {
-		t.warn(ctx, "cannot read cold data; set --bucket to the URL that the data was evicted to", errNotThere)
+		t.warn(ctx, "cannot read cold data; set --bucket to the URL that the data was evicted to", errNotInBucket)
 	}
 	others := t.pinnedByOthers(c) // MovePin drops the pins of replicas that were removed
 	t.unpinned.Store(move.From == 0 && move.To == 0 && len(others) == 0 && s.Counts().EvictedBytes == 0)
-	if move.From != move.To || to != nil && (sure == nil || sure.Number != to.Number) || t.anyRemoved(ctx, others) {
+	if move.From != move.To || to != nil && (confirmed == nil || confirmed.Number != to.Number) || t.anyRemoved(ctx, others) {
 		// A power cut must not bring back a state that needs the older snapshot.
 		if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
 			return err

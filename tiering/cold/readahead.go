@@ -51,14 +51,14 @@ func (r *readAhead) missed(id chunkID, first, n uint32, limit int64) meta.Bitmap
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.window = aheadChunks; limit > 0 { // it must not leave again before it is read
-		r.window = uint64(min(aheadChunks, newcomers(limit)/2/record.ChunkSize))
+		r.window = uint64(min(aheadChunks, protectedBytes(limit)/2/record.ChunkSize))
 	}
 	if slices.ContainsFunc(r.ends[:], func(p position) bool {
 		return p.ino == id.ino && start+uint64(first) <= p.block && p.block < start+uint64(end)
 	}) {
 		end = record.ChunkBlocks
 		for i := range r.window {
-			r.ask(chunkID{id.ino, id.chunk + 1 + i})
+			r.enqueue(chunkID{id.ino, id.chunk + 1 + i})
 		}
 	}
 	r.ends[r.misses%len(r.ends)] = position{id.ino, start + uint64(end)}
@@ -66,7 +66,7 @@ func (r *readAhead) missed(id chunkID, first, n uint32, limit int64) meta.Bitmap
 	return meta.BitmapOf(first, end-first)
 }
 
-func (r *readAhead) ask(id chunkID) {
+func (r *readAhead) enqueue(id chunkID) {
 	select {
 	case r.queue <- id:
 	default:
@@ -109,7 +109,7 @@ func (r *readAhead) read(blob record.BlobID, blocks meta.Bitmap) {
 		return
 	}
 	if !m.reached {
-		r.ask(chunkID{m.ino, m.chunk + r.window})
+		r.enqueue(chunkID{m.ino, m.chunk + r.window})
 	}
 	if m.reached, m.unread = true, m.unread.Without(blocks); !m.unread.IsZero() {
 		return
@@ -145,9 +145,9 @@ func (t *Tier) prefetch(ctx context.Context, s *store.Store, id chunkID) error {
 	}
 	t.throttle(ctx)
 	t.usage.touch(h.Blob)
-	ctx, cancel := context.WithTimeout(ctx, t.patience)
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	return t.cfg.Observe(ctx, "readahead", func(ctx context.Context) error {
-		return t.bring(ctx, s, id, h.Blocks, false)
+		return t.download(ctx, s, id, h.Blocks, false)
 	})
 }

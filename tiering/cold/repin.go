@@ -46,7 +46,7 @@ func checkCovered(ctx context.Context, s *store.Store, from *restore.Snapshot, w
 		stored = stored.Or(same(&pieces[i], h, true))
 	}
 	if h.Evicted.Without(stored).Count() > 0 {
-		return errNotThere
+		return errNotInBucket
 	}
 	return nil
 }

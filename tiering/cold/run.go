@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	lookEvery  = 250 * time.Millisecond // at how much is on the disk, where there is a limit
+	checkEvery = 250 * time.Millisecond // at how much is on the disk, where there is a limit
 	retryEvery = 5 * time.Second        // after a failure, and where nothing could leave
 	repinEvery = time.Minute            // so that old snapshots can go
 	warnEvery  = time.Minute
@@ -19,13 +19,13 @@ const (
 
 // background is what Run shares with those who wait for it.
 type background struct {
-	wake      chan struct{}
-	ended     func()      // called by Run; may be nil
-	asked     atomic.Bool // for a round
-	running   atomic.Bool
-	uploading atomic.Bool
-	failing   atomic.Bool // the last round has
-	unsent    atomic.Bool // the last upload has failed
+	wake           chan struct{}
+	ended          func()      // called by Run; may be nil
+	roundRequested atomic.Bool // for a round
+	running        atomic.Bool
+	uploading      atomic.Bool
+	failing        atomic.Bool // the last round has
+	unsent         atomic.Bool // the last upload has failed
 
 	mu     sync.Mutex
 	next   *outcome // of the round that has not begun yet
@@ -39,7 +39,7 @@ type outcome struct {
 
 // Wake has a round made soon: there is a new snapshot, or another limit.
 func (t *Tier) Wake() {
-	t.asked.Store(true)
+	t.roundRequested.Store(true)
 	t.signal()
 }
 
@@ -72,21 +72,21 @@ func (t *Tier) Run(ctx context.Context) {
 			t.warn(ctx, "cannot prefetch the pod's frequently read data to this replica", t.LearnHot(ctx))
 		}
 	})
-	t.asked.Store(t.Status().Evicted > 0)
+	t.roundRequested.Store(t.Status().Evicted > 0)
 	peers := peerWatch{most: 1 << 62}
-	for last, rest := time.Now(), time.Duration(0); t.idle(ctx); {
+	for last, backoff := time.Now(), time.Duration(0); t.idle(ctx); {
 		if !t.uploading.Load() && peers.needSnapshot(t) {
 			t.uploading.Store(true)
 			work.Go(func() { t.upload(ctx) })
 		}
 		since := time.Since(last)
-		tidy := !t.unpinned.Load() || t.origin.Load() != nil || t.usage.crowded()
-		if !t.asked.Swap(false) && (since < rest || t.excess() == 0) && (since < repinEvery || !tidy) {
+		needsUpkeep := !t.unpinned.Load() || t.origin.Load() != nil || t.usage.needsPruning()
+		if !t.roundRequested.Swap(false) && (since < backoff || t.excess() == 0) && (since < repinEvery || !needsUpkeep) {
 			continue
 		}
 		res := t.runRound(ctx)
-		if last, rest = time.Now(), min(2*rest+lookEvery, retryEvery); res.Evicted > 0 {
-			rest = 0
+		if last, backoff = time.Now(), min(2*backoff+checkEvery, retryEvery); res.Evicted > 0 {
+			backoff = 0
 		}
 		if res.Unsent && !t.uploading.Swap(true) {
 			work.Go(func() { t.upload(ctx) })
@@ -105,24 +105,24 @@ func (w *peerWatch) needSnapshot(t *Tier) bool {
 	if s == nil || t.cfg.Limit() == 0 {
 		return false
 	}
-	room := t.cfg.PeersRoom()
-	if w.most = max(w.most, room); room > max(s.Counts().ResidentBytes/8, 4*leastLimit) {
+	space := t.cfg.PeersRoom()
+	if w.most = max(w.most, space); space > max(s.Counts().ResidentBytes/8, 4*minLimit) {
 		return false
 	}
 	at := s.Position()
-	if !t.unsent.Load() && (at == w.at || room > max(w.most/4*3, leastLimit/8)) {
+	if !t.unsent.Load() && (at == w.at || space > max(w.most/4*3, minLimit/8)) {
 		return false
 	}
-	w.most, w.at = room, at
+	w.most, w.at = space, at
 	return true
 }
 
 // idle waits until it is time to look again, and saves what was fetched; false if the context has ended.
 func (t *Tier) idle(ctx context.Context) bool {
 	t.rounding.Lock()
-	t.notice()
+	t.updateTracking()
 	t.rounding.Unlock()
-	pause := lookEvery
+	pause := checkEvery
 	if t.cfg.Limit() == 0 {
 		pause = retryEvery
 	}
@@ -186,7 +186,7 @@ func (t *Tier) awaitRound(ctx context.Context) Result {
 func (t *Tier) throttle(ctx context.Context) {
 	resident := t.Status().Resident
 	limit := t.limit(resident)
-	if limit > 0 && resident > limit && t.brought.Load() > limit/8 && t.running.Load() && !t.failing.Load() {
+	if limit > 0 && resident > limit && t.downloaded.Load() > limit/8 && t.running.Load() && !t.failing.Load() {
 		if t.signal(); resident < limit+limit/8 {
 			return
 		}
@@ -198,7 +198,7 @@ func (t *Tier) throttle(ctx context.Context) {
 
 // MakeRoom is for what a full disk would refuse. It waits until so many bytes fit; false if they will not.
 func (t *Tier) MakeRoom(ctx context.Context, bytes int64) bool {
-	ctx, cancel := context.WithTimeout(ctx, t.patience)
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	for t.cfg.Limit() > 0 && t.running.Load() && !t.failing.Load() {
 		uploading := t.uploading.Load() // its packs take room for a while
@@ -211,7 +211,7 @@ func (t *Tier) MakeRoom(ctx context.Context, bytes int64) bool {
 		case !res.Unsent && !uploading || t.unsent.Load():
 			return false
 		default:
-			sleep(ctx, lookEvery)
+			sleep(ctx, checkEvery)
 		}
 	}
 	return false

@@ -60,10 +60,10 @@ type Tier struct {
 	ahead   readAhead
 	chunks  chunkLocks
 
-	patience, yield time.Duration
+	timeout, yield time.Duration
 
 	absent, fetches, failures atomic.Int64
-	brought                   atomic.Int64 // bytes, since the last round
+	downloaded                atomic.Int64 // bytes, since the last round
 	demanded                  atomic.Int64 // when a reader has waited last, in Unix nanoseconds
 
 	rounding sync.Mutex        // held over a round, with its requests
@@ -80,7 +80,7 @@ func Open(cfg Config) (*Tier, error) {
 	t.ahead.passed = make(chan passedChunk, 4*aheadChunks)
 	t.wake, t.next = make(chan struct{}, 1), &outcome{done: make(chan struct{})}
 	t.warned = map[string]time.Time{}
-	t.patience, t.yield = Patience, fillYield
+	t.timeout, t.yield = FetchTimeout, fillYield
 	t.demanded.Store(time.Now().UnixNano())
 	o, err := readOrigin(&cfg)
 	t.origin.Store(o)

@@ -17,19 +17,19 @@ const (
 )
 
 // newcomers is how many bytes of what was used last stay in any case, so that they can be used again.
-func newcomers(limit int64) int64 { return min(max(limit/10, 4<<20), limit/4) }
+func protectedBytes(limit int64) int64 { return min(max(limit/10, 4<<20), limit/4) }
 
 // usage decides what is cold, after the ideas of S3-FIFO. What was read at most once leaves first, so a scan
 // pushes out only itself. A chunk that has left is remembered until as much has left as the disk holds, so
 // a new working set proves itself by coming back.
 type usage struct {
-	mu      sync.Mutex
-	blobs   map[record.BlobID]*use // nil: nothing is evicted, and nothing is noted
-	clock   int64                  // counts uses
-	ordered int64                  // the clock at the last order
-	kept    int                    // entries after it
-	left    int64                  // bytes that were evicted so far
-	told    map[record.BlobID]bool // hot at the owner
+	mu       sync.Mutex
+	blobs    map[record.BlobID]*use // nil: nothing is evicted, and nothing is noted
+	clock    int64                  // counts uses
+	ordered  int64                  // the clock at the last order
+	kept     int                    // entries after it
+	left     int64                  // bytes that were evicted so far
+	ownerHot map[record.BlobID]bool // hot at the owner
 
 	cooled   int64 // the clock at the last cooling
 	warmLeft int64 // bytes with rereads that were evicted since
@@ -101,12 +101,12 @@ func (u *usage) anyReread() bool {
 }
 
 // tell replaces what is known to be hot at the owner.
-func (u *usage) tell(hot []store.Want) {
+func (u *usage) setOwnerHot(hot []store.Want) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.told = make(map[record.BlobID]bool, len(hot))
+	u.ownerHot = make(map[record.BlobID]bool, len(hot))
 	for i := range hot {
-		u.told[hot[i].Blob] = true
+		u.ownerHot[hot[i].Blob] = true
 	}
 }
 
@@ -148,7 +148,7 @@ func (u *usage) dropped(id record.BlobID, bytes, limit int64) {
 }
 
 // crowded tells that order should run, to forget files that were deleted.
-func (u *usage) crowded() bool {
+func (u *usage) needsPruning() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return len(u.blobs) > 2*u.kept+4096
@@ -167,8 +167,8 @@ func (u *usage) order(resident []store.Want, limit int64, now time.Time) []candi
 		return cmp.Or(cmp.Compare(a.clock, b.clock), cmp.Compare(a.Last.Epoch, b.Last.Epoch),
 			cmp.Compare(a.Last.Seq, b.Last.Seq))
 	})
-	for room := newcomers(limit); len(all) > 0 && room >= all[len(all)-1].Bytes(); all = all[:len(all)-1] {
-		room -= all[len(all)-1].Bytes()
+	for space := protectedBytes(limit); len(all) > 0 && space >= all[len(all)-1].Bytes(); all = all[:len(all)-1] {
+		space -= all[len(all)-1].Bytes()
 	}
 	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(a.rereads, b.rereads) })
 	return all
@@ -187,7 +187,7 @@ func (u *usage) age(resident []store.Want, limit int64, now time.Time) []candida
 			e.rereads, e.warm = max(e.rereads-int(idle/coolsIn), 0), now
 		}
 		e.left, kept[w.Blob], all[i] = u.left, e, candidate{w, e.rereads, e.clock}
-		if u.told[w.Blob] {
+		if u.ownerHot[w.Blob] {
 			all[i].rereads = max(e.rereads, 1)
 		}
 	}

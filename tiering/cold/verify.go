@@ -58,7 +58,7 @@ func (t *Tier) verify(ctx context.Context, s *store.Store, w store.Want, read bo
 			return 0, err
 		}
 		f := &fetch{t: t, s: s, h: h, left: w.Blocks}
-		f.instead = func(from *restore.Snapshot, p restore.Piece) (err error) {
+		f.onPiece = func(from *restore.Snapshot, p restore.Piece) (err error) {
 			if read || from.Volume() != t.cfg.Catalogue.Volume {
 				err = from.Read(ctx, p, nil, func(store.Content) error { return nil })
 			}

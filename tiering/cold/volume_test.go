@@ -84,7 +84,7 @@ func (v *volume) openTier(id string, r cold.Replica, fs *faultfs.FS, keys *seal.
 		Upload:    func(ctx context.Context) (bool, error) { _, err := v.upload(ctx, true, false); return true, err },
 		Observe:   func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }})
 	require.NoError(v.t, err)
-	t.Hurry(time.Minute)
+	t.SetTimeout(time.Minute)
 	return t
 }
 
@@ -255,7 +255,7 @@ func (v *volume) restoreFrom(ctx context.Context, of *volume, n pack.Number, laz
 			return err
 		}
 	}
-	name, id, err := snapshot.Found(ctx, s, p)
+	name, id, err := snapshot.CreateReplica(ctx, s, p)
 	v.path, v.replica, v.epoch = "disks/"+name, id, s.Position.Epoch
 	return err
 }

@@ -141,14 +141,14 @@ func (s *Snapshot) each(do func(part) error) error {
 }
 
 // answer has the fields of all that a sidecar says.
-type answer struct {
+type response struct {
 	Hold, Phase, Error string
 	Time               time.Time
 	unknown            bool // the sidecar is there, and has nothing of that name
 }
 
 // ask makes a request about a volume. query are names and values in turn.
-func (s *Snapshot) ask(ctx context.Context, p part, method, path string, query ...string) (a answer, _ error) {
+func (s *Snapshot) request(ctx context.Context, p part, method, path string, query ...string) (a response, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*holdLimit)
 	defer cancel()
 	values := url.Values{"volume": {p.Name}}

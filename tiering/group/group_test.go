@@ -122,7 +122,7 @@ func (w *world) Ask(ctx context.Context, pod, method, path string) (int, []byte,
 	if err := w.step(ctx, what, pod); err != nil {
 		return 0, nil, err
 	}
-	name, answer := r.FormValue("name"), map[string]any{"hold": "h", "time": time.Now(), "phase": "stored"}
+	name, response := r.FormValue("name"), map[string]any{"hold": "h", "time": time.Now(), "phase": "stored"}
 	w.mu.Lock()
 	at := w.frozen[pod+name]
 	switch what {
@@ -143,10 +143,10 @@ func (w *world) Ask(ctx context.Context, pod, method, path string) (int, []byte,
 		return http.StatusNotFound, nil, nil
 	} else if what == "get" && !at.IsZero() {
 		if err := w.upload(ctx, pod, name, at); err != nil {
-			answer["phase"], answer["error"] = "waiting", err.Error()
+			response["phase"], response["error"] = "waiting", err.Error()
 		}
 	}
-	body, err := json.Marshal(answer)
+	body, err := json.Marshal(response)
 	return http.StatusOK, body, err
 }
 
@@ -281,8 +281,10 @@ func TestPodHasMoved(t *testing.T) {
 		w.moved = map[string]bool{"aleft": true, "alost": true}
 		left := w.snapshot("left", "a")
 		require.NoError(t, left.Take(ctx))
-		away := time.Now().Add(time.Minute)
-		w.fails = func(string) error { return map[bool]error{true: errors.New("no route")}[time.Now().Before(away)] }
+		unreachableUntil := time.Now().Add(time.Minute)
+		w.fails = func(string) error {
+			return map[bool]error{true: errors.New("no route")}[time.Now().Before(unreachableUntil)]
+		}
 		time.AfterFunc(4*time.Minute, func() { _ = w.upload(ctx, "a", "left", left.Time) })
 		require.NoError(t, left.Store(ctx))
 		require.Regexp(t, `^\[waiting: .*no route waiting: .*its pod no longer runs; that node has 5 min[^:]*\]$`,
@@ -299,7 +301,7 @@ func TestPodHasMoved(t *testing.T) {
 }
 
 // TestKeepSparesTheLastOfAVolume: after scaling down, until the volume is deleted.
-func TestKeepSparesTheLastOfAVolume(t *testing.T) {
+func TestPruneKeepsLastGroupOfVolume(t *testing.T) {
 	keep, err := schedule.Parse("@hourly", time.UTC, schedule.Keep{Last: 1})
 	require.NoError(t, err)
 	synctest.Test(t, func(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 )
 
 // patience is for how long Store goes on with an error that need not pass, such as a pod that is gone.
-const patience = 5 * time.Minute
+const retryTimeout = 5 * time.Minute
 
 // warnEvery is how soon another reason for waiting is told.
 const warnEvery = 30 * time.Second
@@ -41,9 +41,9 @@ func (s *Snapshot) Store(ctx context.Context) error {
 
 // locate believes the bucket that a member is stored, and its sidecar that it is not.
 func (s *Snapshot) locate(ctx context.Context, p part) error {
-	a, unanswered := s.ask(ctx, p, http.MethodGet, "/snapshots/status", "name", s.Name)
+	a, errRequest := s.request(ctx, p, http.MethodGet, "/snapshots/status", "name", s.Name)
 	switch {
-	case unanswered != nil || a.Phase == string(pack.Stored):
+	case errRequest != nil || a.Phase == string(pack.Stored):
 	case a.Phase == "failed":
 		return fmt.Errorf("%w: %s", catalogue.ErrNoSnapshot, a.Error)
 	case a.Error != "":
@@ -57,27 +57,27 @@ func (s *Snapshot) locate(ctx context.Context, p part) error {
 	case a.unknown && errors.Is(err, inventory.ErrOvertaken):
 		return fmt.Errorf("%s: %w", left, err)
 	case a.unknown && errors.Is(err, catalogue.ErrNoSnapshot):
-		return fmt.Errorf("%s; that node has %.0f min to upload it", left, patience.Minutes())
-	case unanswered != nil && errors.Is(err, catalogue.ErrNoSnapshot): // its next sidecar, or a keeper, may go on
-		return unanswered
+		return fmt.Errorf("%s; that node has %.0f min to upload it", left, retryTimeout.Minutes())
+	case errRequest != nil && errors.Is(err, catalogue.ErrNoSnapshot): // its next sidecar, or a keeper, may go on
+		return errRequest
 	}
 	return err
 }
 
 func (s *Snapshot) retry(ctx context.Context, try func() error) error {
-	began, hopeful, warned, said := time.Now(), time.Now(), time.Time{}, ""
+	began, lastTransient, warned, lastWarning := time.Now(), time.Now(), time.Time{}, ""
 	for {
 		err := try()
 		if errors.Is(err, errUploading) || bucket.Temporary(err) {
-			hopeful = time.Now()
+			lastTransient = time.Now()
 		}
 		if err == nil || errors.Is(err, inventory.ErrExists) || errors.Is(err, catalogue.ErrNoSnapshot) ||
-			time.Since(hopeful) > patience || ctx.Err() != nil {
+			time.Since(lastTransient) > retryTimeout || ctx.Err() != nil {
 			return err
 		}
 		normal := errors.Is(err, errUploading) && errors.Unwrap(err) == nil
-		if !normal && err.Error() != said && time.Since(warned) >= warnEvery {
-			warned, said = time.Now(), err.Error()
+		if !normal && err.Error() != lastWarning && time.Since(warned) >= warnEvery {
+			warned, lastWarning = time.Now(), err.Error()
 			s.Warn(fmt.Errorf(Waiting+"%w", err))
 		}
 		select {

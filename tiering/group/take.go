@@ -33,15 +33,15 @@ func (s *Snapshot) Take(ctx context.Context) error {
 		defer s.Discard(ctx)
 		return errors.Join(err, s.RunAfter(ctx))
 	}
-	prepared, doubt := len(s.Hooks.Before) > 0, s.RunAfter(ctx)
+	prepared, errHooks := len(s.Hooks.Before) > 0, s.RunAfter(ctx)
 	for _, p := range s.Pods {
-		if prepared && doubt == nil {
-			doubt = s.Runtime.Undisturbed(ctx, p.Name)
+		if prepared && errHooks == nil {
+			errHooks = s.Runtime.Undisturbed(ctx, p.Name)
 		}
 	}
 	s.Time, s.Consistency = s.Members[0].Time, inventory.Crash
-	if doubt != nil {
-		s.Warn(fmt.Errorf("the snapshot is only crash-consistent: %w", doubt))
+	if errHooks != nil {
+		s.Warn(fmt.Errorf("the snapshot is only crash-consistent: %w", errHooks))
 	} else if prepared {
 		s.Consistency = inventory.Application
 	}
@@ -57,7 +57,7 @@ func (s *Snapshot) nameIsTaken(ctx context.Context) bool {
 }
 
 func (s *Snapshot) freeze(ctx context.Context) (err error) {
-	holds, began := make([]answer, len(s.Members)), time.Now()
+	holds, began := make([]response, len(s.Members)), time.Now()
 	if len(holds) > 1 { // one volume is of one moment by itself
 		defer func() { s.Held = min(time.Since(began), holdLimit) }()
 		err = s.hold(ctx, holds)
@@ -65,7 +65,7 @@ func (s *Snapshot) freeze(ctx context.Context) (err error) {
 	ctx = context.WithoutCancel(ctx) // an answer that is not waited for would leave a snapshot behind
 	if err == nil {
 		err = s.each(func(p part) error {
-			a, err := s.ask(ctx, p, http.MethodPost, "/snapshots",
+			a, err := s.request(ctx, p, http.MethodPost, "/snapshots",
 				"name", s.Name, "schedule", s.Schedule, "hold", holds[p.index].Hold, "wait", "false")
 			s.Members[p.index].Time = a.Time
 			return err
@@ -74,7 +74,7 @@ func (s *Snapshot) freeze(ctx context.Context) (err error) {
 	if err != nil {
 		_ = s.each(func(p part) (err error) { // else they run out
 			if hold := holds[p.index].Hold; hold != "" {
-				_, err = s.ask(ctx, p, http.MethodDelete, "/snapshots/hold", "hold", hold)
+				_, err = s.request(ctx, p, http.MethodDelete, "/snapshots/hold", "hold", hold)
 			}
 			return err
 		})
@@ -82,7 +82,7 @@ func (s *Snapshot) freeze(ctx context.Context) (err error) {
 	return err
 }
 
-func (s *Snapshot) hold(ctx context.Context, holds []answer) error {
+func (s *Snapshot) hold(ctx context.Context, holds []response) error {
 	// A sidecar that is away shall not make the programs of the others wait.
 	err := s.each(func(p part) error {
 		ctx, cancel := context.WithTimeout(ctx, holdLimit)
@@ -96,7 +96,7 @@ func (s *Snapshot) hold(ctx context.Context, holds []answer) error {
 		return err
 	}
 	return s.each(func(p part) (err error) {
-		holds[p.index], err = s.ask(ctx, p, http.MethodPost, "/snapshots/hold", "limit", holdLimit.String())
+		holds[p.index], err = s.request(ctx, p, http.MethodPost, "/snapshots/hold", "limit", holdLimit.String())
 		return err
 	})
 }
@@ -113,7 +113,7 @@ func (s *Snapshot) Discard(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, cleanUpTime/2)
 		defer cancel()
 		if volumes[p.index] = p.Volume.Volume; !s.Members[p.index].Time.IsZero() {
-			_, err = s.ask(ctx, p, http.MethodDelete, "/snapshots", "name", s.Name)
+			_, err = s.request(ctx, p, http.MethodDelete, "/snapshots", "name", s.Name)
 		}
 		return err
 	})

@@ -121,11 +121,11 @@ func (c *Client) namesakes(ctx context.Context, inv *Inventory, name string, mor
 		if v.Name != name && string(v.ID) != name {
 			continue
 		}
-		if v.KeyID != "" && c.lacks(ctx, v.ID.Catalogue()) && c.lacks(ctx, pack.PointerKeyOf(v.KeyID)) {
+		if v.KeyID != "" && c.isMissing(ctx, v.ID.Catalogue()) && c.isMissing(ctx, pack.PointerKeyOf(v.KeyID)) {
 			continue // it never had a snapshot, so its key is not missed
 		}
 		var n Namesake
-		if n.Source, err = c.Open(ctx, v); errors.As(err, new(noKey)) {
+		if n.Source, err = c.Open(ctx, v); errors.As(err, new(noKeyError)) {
 			all.Locked = err
 			continue
 		} else if err != nil {
@@ -144,7 +144,7 @@ func (c *Client) namesakes(ctx context.Context, inv *Inventory, name string, mor
 }
 
 // lacks reports whether an object is known not to exist.
-func (c *Client) lacks(ctx context.Context, key string) bool {
+func (c *Client) isMissing(ctx context.Context, key string) bool {
 	_, err := c.Bucket.Head(ctx, key)
 	return errors.Is(err, bucket.ErrNotFound)
 }

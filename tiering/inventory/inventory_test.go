@@ -24,7 +24,7 @@ const (
 		`"number":7,"bytes":4096}]}]}` + "\n" + `005fbd86`
 )
 
-func TestWhatWasStoredOpens(t *testing.T) {
+func TestGoldenObjects(t *testing.T) {
 	c, ctx := &Client{Bucket: bucket.New(faulty.New(), bucket.Config{}), Tenant: "shop"}, t.Context()
 	private, err := recoverykey.ParsePrivate([]byte(goldenPrivate))
 	require.NoError(t, err)

@@ -77,9 +77,9 @@ func (c *Client) storeKey(ctx context.Context, v Volume, recoveryKey string) (id
 }
 
 // noKey is an error of Client.Key.
-type noKey struct{ error }
+type noKeyError struct{ error }
 
-func (e noKey) Unwrap() error { return e.error }
+func (e noKeyError) Unwrap() error { return e.error }
 
 // Open returns the catalogue of a volume, with its key.
 func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) {
@@ -98,7 +98,7 @@ func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) 
 	}
 	key, err := c.Key(ctx, v, wrapped)
 	if err != nil {
-		return nil, noKey{err}
+		return nil, noKeyError{err}
 	}
 	source.Keys, err = seal.New(key, c.Tenant)
 	return source, err

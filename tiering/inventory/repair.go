@@ -176,7 +176,7 @@ func (inv *Inventory) merge(e Evidence, intact, dropped []string) (problems []st
 
 // sameMoment bounds how far apart the members of a group are, including the skew of node clocks. A
 // snapshot outside of it is left over from an earlier group of the same name.
-const sameMoment = time.Minute
+const maxMemberSkew = time.Minute
 
 // addMember reports whether it has added a snapshot to a group. Whether hooks ran is not known any
 // more, so a new group gets the weaker consistency.
@@ -186,7 +186,7 @@ func (inv *Inventory) addMember(name string, v Volume, s pack.Snapshot) bool {
 		slices.SortStableFunc(inv.Groups, func(a, b Group) int { return a.Time.Compare(b.Time) })
 	}
 	g := inv.Group(name)
-	if g.Time.Sub(s.Time).Abs() > sameMoment ||
+	if g.Time.Sub(s.Time).Abs() > maxMemberSkew ||
 		slices.ContainsFunc(g.Members, func(m Member) bool { return m.ID == v.ID }) {
 		return false
 	}

@@ -76,9 +76,9 @@ func (r *Reader) Index(tail []byte, size int64) (*Index, error) {
 
 // decodeIndex checks that frames fill a pack up to an offset, and that the parts have their blocks.
 func decodeIndex(b []byte, end int64) (*Index, error) {
-	damaged := func(what string) error { return fmt.Errorf("%w: invalid pack index: %s", ErrDamaged, what) }
+	corrupt := func(what string) error { return fmt.Errorf("%w: invalid pack index: %s", ErrDamaged, what) }
 	if len(b) < indexHead {
-		return nil, damaged("truncated header")
+		return nil, corrupt("truncated header")
 	}
 	le := binary.LittleEndian
 	frames, parts := le.Uint32(b), le.Uint32(b[4:])
@@ -88,11 +88,11 @@ func decodeIndex(b []byte, end int64) (*Index, error) {
 	at := int64(HeadSize)
 	for i := range frames {
 		if i == maxFrames || len(b) < frameSize {
-			return nil, damaged(fmt.Sprint("table of ", frames, " frames is truncated or too long"))
+			return nil, corrupt(fmt.Sprint("table of ", frames, " frames is truncated or too long"))
 		}
 		f := frame{offset: at, length: int(le.Uint32(b)), first: x.Blocks, blocks: int(le.Uint16(b[4:]))}
 		if b = b[frameSize:]; f.blocks > FrameBlocks || f.blocks == 0 && len(b) < HashSize {
-			return nil, damaged(fmt.Sprint("invalid entry for a frame of ", f.blocks, " blocks"))
+			return nil, corrupt(fmt.Sprint("invalid entry for a frame of ", f.blocks, " blocks"))
 		}
 		if f.blocks == 0 {
 			x.Pages = append(x.Pages, Page{Hash: bytes.Clone(b[:HashSize]), Place: Place{i, at, f.length}})
@@ -114,7 +114,7 @@ func decodeIndex(b []byte, end int64) (*Index, error) {
 		blocks += p.Count()
 	}
 	if at != end || blocks != x.Blocks || len(b) > 0 {
-		return nil, damaged("parts and frames do not match")
+		return nil, corrupt("parts and frames do not match")
 	}
 	return x, nil
 }

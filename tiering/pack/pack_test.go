@@ -161,7 +161,7 @@ func TestFull(t *testing.T) {
 }
 
 // TestRefused: bytes that were changed, cut, or are another object's never pass for what was written.
-func TestRefused(t *testing.T) {
+func TestCorruptPackIsRejected(t *testing.T) {
 	rng := rand.New(random(3))
 	k := keys(t, 1)
 	object := volume.Pack(ID{1, 1})
@@ -375,7 +375,7 @@ func TestGolden(t *testing.T) {
 }
 
 // TestDocumentsRefused: a manifest is never written or read that names a pack it does not list.
-func TestDocumentsRefused(t *testing.T) {
+func TestInvalidDocumentsAreRejected(t *testing.T) {
 	for name, spoil := range map[string]func(m *Manifest){
 		"no number":                       func(m *Manifest) { m.Number = 0 },
 		"pack not listed":                 func(m *Manifest) { m.Packs = m.Packs[:1] },

@@ -78,7 +78,7 @@ func TestSegment(t *testing.T) {
 	requireSegment(t, golden, want)
 }
 
-func TestSegmentRefused(t *testing.T) {
+func TestCorruptSegmentIsRejected(t *testing.T) {
 	whole, _ := sampleSegment(t, 2)
 	read := func(n uint32, b []byte) error {
 		_, err := ReadSegment(volume.Segment(5, n), bytes.Clone(b), keys(t, 1),

@@ -33,20 +33,20 @@ const (
 
 // Writer writes one pack, from start to end.
 type Writer struct {
-	out    io.Writer
-	head   []byte
-	seal   *sealer
-	size   int64
-	frames []byte // of the index
-	count  uint32
-	parts  []byte // of the index
-	made   int    // parts
-	blocks int
-	chunks Chunks
-	pages  int
-	plain  []byte // of the next frame of blocks
-	sealed []byte
-	err    error
+	out       io.Writer
+	head      []byte
+	seal      *sealer
+	size      int64
+	frames    []byte // of the index
+	count     uint32
+	parts     []byte // of the index
+	partCount int    // parts
+	blocks    int
+	chunks    Chunks
+	pages     int
+	plain     []byte // of the next frame of blocks
+	sealed    []byte
+	err       error
 }
 
 // NewWriter begins a pack that will be stored under the key object. What is drawn from random is never drawn again.
@@ -87,7 +87,7 @@ func (w *Writer) Add(p *Part) error {
 		return fmt.Errorf("pack exceeds the limit of %d blocks", MaxBlocks)
 	}
 	w.parts = p.append(w.parts)
-	w.made++
+	w.partCount++
 	w.chunks.add(p)
 	if len(p.Seals) == record.ChunkBlocks { // reads of large files then need no frame of a neighbour
 		if err := w.flush(); err != nil {
@@ -164,7 +164,7 @@ func (w *Writer) Close(owner Owner) (Info, error) {
 		return Info{}, err
 	}
 	index := binary.LittleEndian.AppendUint32(nil, w.count)
-	index = binary.LittleEndian.AppendUint32(index, uint32(w.made))
+	index = binary.LittleEndian.AppendUint32(index, uint32(w.partCount))
 	index = binary.LittleEndian.AppendUint64(index, uint64(owner.Epoch))
 	index = binary.LittleEndian.AppendUint32(index, uint32(owner.Incarnation))
 	index = slices.Concat(index, owner.Salt, w.frames, w.parts)

@@ -39,15 +39,15 @@ func From(ctx context.Context, c *inventory.Client, name string, from spec.From,
 		}
 	}
 	if !from.Time.IsZero() {
-		s, err := moment(ctx, name, histories, from.Time)
-		if errors.Is(err, restore.ErrNoMoment) && volumes.Locked != nil {
+		s, err := atTime(ctx, name, histories, from.Time)
+		if errors.Is(err, restore.ErrTimeUnavailable) && volumes.Locked != nil {
 			err = fmt.Errorf("%w. Another volume named %s may have it: %w", err, name, volumes.Locked)
 		}
 		return s, err
 	}
 	newest := slices.MaxFunc(histories, func(a, b history) int { return a.end().Compare(b.end()) })
-	lives := slices.ContainsFunc(more, func(v inventory.Volume) bool { return v.ID == newest.Source.Volume })
-	if volumes.Locked != nil && !lives { // that may have gone on elsewhere, after a drill here
+	existsHere := slices.ContainsFunc(more, func(v inventory.Volume) bool { return v.ID == newest.Source.Volume })
+	if volumes.Locked != nil && !existsHere { // that may have gone on elsewhere, after a drill here
 		return nil, fmt.Errorf("of the volumes named %s whose keys are available, the newest ends at %s: specify "+
 			"that time or %s@latest. Another volume of that name may be newer: %w",
 			name, restore.FormatTime(newest.end()), newest.Source.Volume,
@@ -88,7 +88,7 @@ func (h history) end() time.Time {
 	return end
 }
 
-func moment(ctx context.Context, name string, histories []history, t time.Time) (*restore.Snapshot, error) {
+func atTime(ctx context.Context, name string, histories []history, t time.Time) (*restore.Snapshot, error) {
 	var found *restore.Snapshot
 	var choices []string
 	var windows []restore.Window
@@ -98,13 +98,13 @@ func moment(ctx context.Context, name string, histories []history, t time.Time) 
 			found = s
 			choices = append(choices, fmt.Sprintf("%s@%s (its log ends at %s)", s.Volume(), restore.FormatTime(t),
 				restore.FormatTime(h.end().Truncate(time.Second))))
-		} else if !errors.Is(err, restore.ErrNoMoment) {
+		} else if !errors.Is(err, restore.ErrTimeUnavailable) {
 			return nil, err
 		}
 	}
 	switch len(choices) {
 	case 0:
-		return nil, restore.NoMoment(windows, t)
+		return nil, restore.TimeUnavailable(windows, t)
 	case 1:
 		return found, nil
 	}

@@ -22,7 +22,7 @@ import (
 var errDead = errors.New("the process is dead")
 
 // mortal is a bucket whose user dies at one of its requests: that one is made or not, and there are no answers from then on.
-type mortal struct {
+type crashingEndpoint struct {
 	bucket.Endpoint
 	mu      sync.Mutex
 	left    int // requests; negative: it lives on
@@ -31,23 +31,23 @@ type mortal struct {
 	objects map[string]int64
 }
 
-func newMortal() *mortal {
-	return &mortal{Endpoint: faulty.New(), left: -1, objects: map[string]int64{}}
+func newCrashingEndpoint() *crashingEndpoint {
+	return &crashingEndpoint{Endpoint: faulty.New(), left: -1, objects: map[string]int64{}}
 }
 
 // die has the user die at the request number n from now on, 0 being the next; made: the bucket does it all the same. Negative: never.
-func (m *mortal) die(n int, made bool) {
+func (m *crashingEndpoint) die(n int, made bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.left, m.made, m.at = n, made, ""
 }
 
-func (m *mortal) dieAt(key string) {
+func (m *crashingEndpoint) dieAt(key string) {
 	m.die(0, true)
 	m.at = key
 }
 
-func (m *mortal) request(key string, do func() error) error {
+func (m *crashingEndpoint) request(key string, do func() error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.at == key {
@@ -67,7 +67,7 @@ func (m *mortal) request(key string, do func() error) error {
 	return do()
 }
 
-func (m *mortal) Put(ctx context.Context, key string, body bucket.Body, c bucket.Condition) (tag bucket.ETag, err error) {
+func (m *crashingEndpoint) Put(ctx context.Context, key string, body bucket.Body, c bucket.Condition) (tag bucket.ETag, err error) {
 	err = m.request(key, func() (err error) {
 		if tag, err = m.Endpoint.Put(ctx, key, body, c); err == nil {
 			m.objects[key] = body.Size
@@ -77,25 +77,25 @@ func (m *mortal) Put(ctx context.Context, key string, body bucket.Body, c bucket
 	return tag, err
 }
 
-func (m *mortal) Get(ctx context.Context, key string, p []byte, offset int64, same bucket.ETag) (n int, info bucket.Info, err error) {
+func (m *crashingEndpoint) Get(ctx context.Context, key string, p []byte, offset int64, same bucket.ETag) (n int, info bucket.Info, err error) {
 	err = m.request(key, func() (err error) { n, info, err = m.Endpoint.Get(ctx, key, p, offset, same); return err })
 	return n, info, err
 }
 
-func (m *mortal) Head(ctx context.Context, key string) (info bucket.Info, err error) {
+func (m *crashingEndpoint) Head(ctx context.Context, key string) (info bucket.Info, err error) {
 	err = m.request(key, func() (err error) { info, err = m.Endpoint.Head(ctx, key); return err })
 	return info, err
 }
 
-func (m *mortal) Delete(ctx context.Context, key string) error {
+func (m *crashingEndpoint) Delete(ctx context.Context, key string) error {
 	return m.request(key, func() error { delete(m.objects, key); return m.Endpoint.Delete(ctx, key) })
 }
 
 // TestDeath: an uploader dies at each of its requests, one after the other. Never does a manifest name what is not there; the next upload
 // goes on from whatever the last one has left, and the rest is garbage; and every snapshot that counts is what the volume was.
-func TestDeath(t *testing.T) {
+func TestUploaderCrashes(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
-		end := newMortal()
+		end := newCrashingEndpoint()
 		m := newMachine(t, rng, end)
 		m.steps(60)
 		were := map[pack.Number]string{}
@@ -138,7 +138,7 @@ func TestDeath(t *testing.T) {
 	})
 }
 
-func (m *mortal) packs() (keys []string) {
+func (m *crashingEndpoint) packs() (keys []string) {
 	for key := range m.objects {
 		if strings.Contains(key, "/pack/") {
 			keys = append(keys, key)
@@ -148,7 +148,7 @@ func (m *mortal) packs() (keys []string) {
 }
 
 // check deletes all garbage, and returns the packs that snapshots name. They are there.
-func (m *mortal) check(t *testing.T, of *machine) map[string]bool {
+func (m *crashingEndpoint) check(t *testing.T, of *machine) map[string]bool {
 	_, err := of.source().Sweep(t.Context(), catalogue.SweepOptions{Now: true})
 	require.NoError(t, err)
 	used := map[string]bool{}
@@ -174,7 +174,7 @@ func (m *mortal) check(t *testing.T, of *machine) map[string]bool {
 // TestTwoUploads: of two processes that take each other for dead, one stores its snapshot, and is told so.
 func TestTwoUploads(t *testing.T) {
 	rng := mrand.New(mrand.NewPCG(1, 52))
-	end := newMortal()
+	end := newCrashingEndpoint()
 	m := newMachine(t, rng, end)
 	m.steps(60)
 	cfg := m.cfg

@@ -72,7 +72,7 @@ func requireSnapshot(t *testing.T, rng *mrand.Rand, s *restore.Snapshot, were ma
 	require.NoError(t, fs.MkdirAll("disks", 0o755))
 	require.NoError(t, disk.SyncDir(fs, "/"))
 	place := snapshot.Place{FS: fs, Disks: "disks", Tenant: "tenant", Volume: "copy-0", UID: "other", Group: 1, Rand: rand.Reader, Logger: slog.New(slog.DiscardHandler)}
-	name, id, err := snapshot.Found(t.Context(), s, place)
+	name, id, err := snapshot.CreateReplica(t.Context(), s, place)
 	if err != nil && !succeeds {
 		return
 	}

@@ -72,7 +72,7 @@ func (s *Snapshot) needed(ctx context.Context, to *store.Store) (packs []pack.In
 	done := to.Counts().ResidentBytes > 0
 	for _, info := range slices.Backward(s.Packs) {
 		if done {
-			if done, err = s.taken(ctx, info, to); err != nil {
+			if done, err = s.alreadyFilled(ctx, info, to); err != nil {
 				return nil, err
 			}
 		}
@@ -84,7 +84,7 @@ func (s *Snapshot) needed(ctx context.Context, to *store.Store) (packs []pack.In
 }
 
 // taken tells whether a store lacks nothing of a pack.
-func (s *Snapshot) taken(ctx context.Context, info pack.Info, to *store.Store) (bool, error) {
+func (s *Snapshot) alreadyFilled(ctx context.Context, info pack.Info, to *store.Store) (bool, error) {
 	index, err := s.source.Index(ctx, info)
 	if isLoss(err) {
 		return false, nil // takeAll must see this pack before the older ones

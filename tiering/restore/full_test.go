@@ -33,7 +33,7 @@ func TestDiskFillsUp(t *testing.T) {
 			}
 			return nil
 		}})
-		_, _, err := snapshot.Found(t.Context(), m.newest(), place)
+		_, _, err := snapshot.CreateReplica(t.Context(), m.newest(), place)
 		if err == nil {
 			require.Greater(t, n, int64(10))
 			return

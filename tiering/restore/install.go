@@ -79,7 +79,7 @@ func (p *pages) read() error {
 	page := &p.s.Pages[p.page]
 	object := p.s.source.Volume.Pack(page.Pack)
 	if len(p.ahead) == 0 {
-		p.ahead = make([]byte, p.beside())
+		p.ahead = make([]byte, p.contiguousBytes())
 		if _, _, err := p.s.source.Bucket.Get(p.ctx, object, p.ahead, page.Offset); err != nil {
 			return err
 		}
@@ -103,7 +103,7 @@ func (p *pages) read() error {
 }
 
 // beside is how many bytes the next pages have that follow each other in one pack.
-func (p *pages) beside() int {
+func (p *pages) contiguousBytes() int {
 	next := p.s.Pages[p.page:]
 	n := next[0].Length
 	for i := 1; i < len(next) && next[i].Pack == next[0].Pack && next[i].Offset == next[0].Offset+int64(n) && n+next[i].Length <= readAhead; i++ {

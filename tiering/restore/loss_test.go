@@ -37,7 +37,7 @@ func newPlace(t testing.TB) (snapshot.Place, *faultfs.FS) {
 
 // restoreAndMount restores the newest snapshot, and calls use with the new volume.
 func (m *machine) restoreAndMount(place snapshot.Place, use func(*cachefs.FS)) {
-	name, id, err := snapshot.Found(m.t.Context(), m.newest(), place)
+	name, id, err := snapshot.CreateReplica(m.t.Context(), m.newest(), place)
 	require.NoError(m.t, err)
 	c := openClone(m.t, place, name, id)
 	defer c.close()
@@ -111,7 +111,7 @@ func TestUnreadablePack(t *testing.T) {
 		for _, bad := range [][]byte{nil, flipped(good, pack.HeadSize+40), flipped(good, len(good)-20)} {
 			m.replace(key, bad)
 			place, _ := newPlace(t)
-			_, _, err := snapshot.Found(t.Context(), m.newest(), place)
+			_, _, err := snapshot.CreateReplica(t.Context(), m.newest(), place)
 			switch loss, ok := errors.AsType[*restore.DataLossError](err); {
 			case ok:
 				require.ErrorContains(t, err, key)
@@ -190,7 +190,7 @@ func TestRestoreResumesAfterPackIsPutBack(t *testing.T) {
 	m.replace(key, nil)
 	place, _ := newPlace(t)
 	for range 2 {
-		_, _, err := snapshot.Found(t.Context(), m.newest(), place)
+		_, _, err := snapshot.CreateReplica(t.Context(), m.newest(), place)
 		require.ErrorAs(t, err, new(*restore.DataLossError))
 	}
 	m.replace(key, good)

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrNoMoment: the shipped log does not have the volume as it was then.
-var ErrNoMoment = errors.New("the bucket cannot restore that point in time")
+var ErrTimeUnavailable = errors.New("the bucket cannot restore that point in time")
 
 // FormatTime is a moment as people can give it back, to the bit.
 func FormatTime(t time.Time) string { return t.Local().Format(time.RFC3339Nano) }
@@ -66,10 +66,10 @@ func At(ctx context.Context, source *catalogue.Client, t time.Time) (*Snapshot, 
 		if err != nil {
 			return nil, err
 		}
-		if n, err := l.reaching(ctx, t, last); err != nil {
+		if n, err := l.firstReaching(ctx, t, last); err != nil {
 			return nil, err
 		} else if n <= last {
-			return l.moment(ctx, base.Number, n, t)
+			return l.snapshotAt(ctx, base.Number, n, t)
 		}
 		break
 	}
@@ -77,11 +77,11 @@ func At(ctx context.Context, source *catalogue.Client, t time.Time) (*Snapshot, 
 	if err != nil {
 		return nil, err
 	}
-	return nil, NoMoment(windows, t)
+	return nil, TimeUnavailable(windows, t)
 }
 
 // NoMoment is the ErrNoMoment of a time that is in none of some windows, in any order.
-func NoMoment(windows []Window, t time.Time) error {
+func TimeUnavailable(windows []Window, t time.Time) error {
 	var before, after time.Time
 	for _, w := range windows {
 		if later := w.From.After(t); later && (after.IsZero() || w.From.Before(after)) {
@@ -93,17 +93,17 @@ func NoMoment(windows []Window, t time.Time) error {
 	switch {
 	case len(windows) == 0:
 		return fmt.Errorf("%w: the volume has no shipped log, which requires ship in its class; "+
-			"specify a snapshot instead of a time", ErrNoMoment)
+			"specify a snapshot instead of a time", ErrTimeUnavailable)
 	case before.IsZero():
 		return fmt.Errorf("%w: the earliest available time is %s; specify that time, or an older snapshot with @N",
-			ErrNoMoment, FormatTime(after))
+			ErrTimeUnavailable, FormatTime(after))
 	case after.IsZero():
 		return fmt.Errorf("%w: the latest available time is %s; if the volume is running, more is shipped within "+
 			"a minute or its class's ship interval; otherwise specify that time, or @latest",
-			ErrNoMoment, FormatTime(before))
+			ErrTimeUnavailable, FormatTime(before))
 	}
 	return fmt.Errorf("%w: the shipped log has a gap; the nearest available times are %s and %s",
-		ErrNoMoment, FormatTime(before), FormatTime(after))
+		ErrTimeUnavailable, FormatTime(before), FormatTime(after))
 }
 
 // Latest returns the newest state that the bucket has: the end of the log, or a snapshot that is as new.
@@ -126,7 +126,7 @@ func Latest(ctx context.Context, source *catalogue.Client) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	end, err := l.moment(ctx, base.Number, last, pack.Forever)
+	end, err := l.snapshotAt(ctx, base.Number, last, pack.Forever)
 	if err == nil && newest.Position.Epoch == l.Epoch && newest.Position.Seq >= end.Position.Seq {
 		return newest, nil
 	}
@@ -134,7 +134,7 @@ func Latest(ctx context.Context, source *catalogue.Client) (*Snapshot, error) {
 }
 
 // moment ends in segment n, before the first record that is later than t.
-func (l segments) moment(ctx context.Context, base pack.Number, n uint32, t time.Time) (*Snapshot, error) {
+func (l segments) snapshotAt(ctx context.Context, base pack.Number, n uint32, t time.Time) (*Snapshot, error) {
 	m, err := l.source.Manifest(ctx, base)
 	if err != nil {
 		return nil, err
@@ -152,7 +152,7 @@ func (l segments) moment(ctx context.Context, base pack.Number, n uint32, t time
 		})
 	}
 	if err != nil {
-		return nil, l.advise(ctx, n, err)
+		return nil, l.withAdvice(ctx, n, err)
 	}
 	s := New(l.source, m)
 	l.End, m.Time = n+1, summary.Until

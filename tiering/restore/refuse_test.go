@@ -52,7 +52,7 @@ func (h healing) Fetch(_ context.Context, ino meta.Ino, chunk uint64, first, n u
 }
 
 // TestLacking: content that is damaged here is fetched before it is uploaded, and never goes into the bucket as it is.
-func TestLacking(t *testing.T) {
+func TestCorruptBlocksAreRepairedBeforeUpload(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(3, 53)), faulty.New())
 	ino := m.large("file", 100_000)
 	var at int64
@@ -78,7 +78,7 @@ func TestLacking(t *testing.T) {
 	require.NoError(t, err)
 
 	_, err = upload.Run(t.Context(), m.cfg)
-	require.ErrorIs(t, err, upload.ErrLacking)
+	require.ErrorIs(t, err, upload.ErrMissingBlocks)
 	replica := healing{m.Group(), func(of meta.Ino, chunk uint64, first, n uint32) error {
 		require.Equal(t, []any{ino, uint64(0), uint32(5), uint32(1)}, []any{of, chunk, first, n})
 		_, err := f.WriteAt(good, at)

@@ -14,7 +14,7 @@ import (
 )
 
 // replayRoom is free on the disk before records are applied, so that the replay does not fill it.
-const replayRoom = 32 << 20
+const replayFreeBytes = 32 << 20
 
 // replay applies the log to a store that has the metadata of its base, durably. The base's content comes
 // later, and only as far as the log has left it.
@@ -43,7 +43,7 @@ type replayer struct {
 }
 
 func (r *replayer) apply(records []*record.Record) error {
-	if room, err := r.cfg.FS.GetDiskUsage(r.cfg.Dir); err == nil && room.AvailBytes < replayRoom {
+	if space, err := r.cfg.FS.GetDiskUsage(r.cfg.Dir); err == nil && space.AvailBytes < replayFreeBytes {
 		return fmt.Errorf("replay the shipped log in %s: %w", r.cfg.Dir, syscall.ENOSPC)
 	}
 	entries, index := make([]store.Entry, len(records)), r.to.Position().Index
@@ -92,7 +92,7 @@ func (s *Snapshot) records(ctx context.Context, keys *seal.Keys, visit func([]*r
 			return visit(records)
 		})
 		if err != nil {
-			return s.log.advise(ctx, n, err)
+			return s.log.withAdvice(ctx, n, err)
 		}
 	}
 	if at.Last != p.Seq {
@@ -121,7 +121,7 @@ func (l segments) verify(ctx context.Context, base pack.Number) (*Window, error)
 	if err != nil {
 		return nil, err
 	}
-	s, err := l.moment(ctx, base, last, pack.Forever)
+	s, err := l.snapshotAt(ctx, base, last, pack.Forever)
 	if err != nil {
 		return nil, err
 	}

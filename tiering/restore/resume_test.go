@@ -45,7 +45,7 @@ func (m *machine) try() (pack.Snapshot, error) {
 }
 
 // sends stores a snapshot that comes back to the bit, and returns how many blocks were sent for it.
-func (m *machine) sends() (blocks int) {
+func (m *machine) uploadedBlocks() (blocks int) {
 	s, err := m.try()
 	require.NoError(m.t, err)
 	return m.sent(s)
@@ -88,19 +88,19 @@ func (m *machine) moveTo(fs *faultfs.FS) {
 func TestOnlyChanges(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(6, 53)), faulty.New())
 	ino := m.chunks("file", 6)
-	require.Equal(t, 48, m.sends())
+	require.Equal(t, 48, m.uploadedBlocks())
 	s, err := m.try()
 	require.NoError(t, err)
 	require.Zero(t, s.Sent, "nothing has changed")
 	m.overwrite(ino, 5, 1, 1)
-	require.Equal(t, 1, m.sends())
+	require.Equal(t, 1, m.uploadedBlocks())
 
 	m.overwrite(ino, 2, 3, 2)
 	m.moveTo(m.image())
 	m.overwrite(ino, 5, 2, 1)
-	require.Equal(t, 3, m.sends(), "changes of both the old and the new owner")
+	require.Equal(t, 3, m.uploadedBlocks(), "changes of both the old and the new owner")
 	m.cfg.Full = true
-	require.Equal(t, 48, m.sends())
+	require.Equal(t, 48, m.uploadedBlocks())
 }
 
 // filling is a replica whose store is a clone's.
@@ -122,13 +122,13 @@ func (f filling) Freeze(_ context.Context, fixed func() (store.Label, error)) (*
 func TestEmptyReplica(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(6, 53)), faulty.New())
 	ino := m.chunks("file", 6)
-	m.sends()
+	m.uploadedBlocks()
 	m.moveTo(m.image())
 	m.overwrite(ino, 4, 2, 1)
 	other := m.cfg // the metadata get to the replica by way of another bucket
 	m.bucket = newBucket(faulty.New())
 	m.cfg.Bucket = m.bucket
-	m.sends()
+	m.uploadedBlocks()
 	empty := install(t, mrand.New(m.noise), m.newest(), m.Key(), original)
 	defer empty.close()
 	m.bucket = other.Bucket
@@ -142,16 +142,16 @@ func TestEmptyReplica(t *testing.T) {
 		_, err = empty.store.Fill(c)
 		return err
 	}
-	sends := func(automatic bool) int {
+	uploadedBlocks := func(automatic bool) int {
 		other.Automatic = automatic
 		s, err := snapshot.Create(t.Context(), other, filling{healing{m.Group(), fetch}, empty},
 			func(context.Context) error { return nil })
 		require.NoError(t, err)
 		return m.sent(s)
 	}
-	require.Equal(t, 1, sends(true))
+	require.Equal(t, 1, uploadedBlocks(true))
 	require.Equal(t, []uint64{4}, fetched)
-	require.Zero(t, sends(false))
+	require.Zero(t, uploadedBlocks(false))
 	require.Len(t, fetched, 6)
 }
 
@@ -160,7 +160,7 @@ func TestEmptyReplica(t *testing.T) {
 func TestLostRecords(t *testing.T) {
 	longtest.Skip(t)
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
-		end := newMortal()
+		end := newCrashingEndpoint()
 		m := newMachine(t, rng, end)
 		ino := m.chunks("file", 3)
 		write := func() {
@@ -168,7 +168,7 @@ func TestLostRecords(t *testing.T) {
 				m.overwrite(ino, rng.IntN(4), rng.IntN(8), 1+rng.IntN(3))
 			}
 		}
-		m.sends()
+		m.uploadedBlocks()
 		for range 4 {
 			write()
 			older := m.image()
@@ -181,7 +181,7 @@ func TestLostRecords(t *testing.T) {
 			end.die(-1, false)
 			m.moveTo(older)
 			write()
-			m.sends()
+			m.uploadedBlocks()
 		}
 	})
 }
@@ -195,7 +195,7 @@ func TestResume(t *testing.T) {
 	m.chunks("file", 5)
 	const packs = 5 + 1 // the last has the metadata
 	for n := 0; ; n++ {
-		end := newMortal()
+		end := newCrashingEndpoint()
 		m.bucket = newBucket(end)
 		m.cfg.Bucket = m.bucket
 		end.die(n/2, n%2 == 1)
@@ -207,7 +207,7 @@ func TestResume(t *testing.T) {
 		if there := len(end.packs()); there < packs && n%3 == 0 {
 			m.moveTo(m.image())
 		}
-		m.sends()
+		m.uploadedBlocks()
 		require.Len(t, end.packs(), packs, "killed at request %d", n/2)
 	}
 }
@@ -217,10 +217,10 @@ func TestDeadPacks(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New())
 	m.cfg.PackBlocks = 8
 	ino := m.chunks("file", 3)
-	m.sends()
+	m.uploadedBlocks()
 	for range 8 {
 		m.overwrite(ino, 0, 0, 7)
-		require.LessOrEqual(t, m.sends(), 8)
+		require.LessOrEqual(t, m.uploadedBlocks(), 8)
 	}
 	require.Equal(t, pack.ID{Upload: 1, N: 1}, m.newest().Packs[0].ID)
 	require.Less(t, len(m.newest().Packs), 8)
@@ -231,10 +231,10 @@ func TestMissingPack(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(9, 53)), faulty.New())
 	m.cfg.PackBlocks = 8
 	m.chunks("file", 3)
-	m.sends()
+	m.uploadedBlocks()
 	require.NoError(t, m.bucket.Delete(t.Context(), volume.Pack(pack.ID{Upload: 1, N: 1})))
 	m.moveTo(m.image())
-	require.Equal(t, 8, m.sends())
+	require.Equal(t, 8, m.uploadedBlocks())
 }
 
 // TestAnotherOwner: neither a copy of the volume elsewhere nor a replaced owner changes the bucket.
@@ -242,11 +242,11 @@ func TestAnotherOwner(t *testing.T) {
 	end := faulty.New()
 	m := newMachine(t, mrand.New(mrand.NewPCG(10, 53)), end)
 	m.chunks("file", 1)
-	m.sends()
+	m.uploadedBlocks()
 	copied := restoreTo(t, mrand.New(m.noise), m.bucket, m.Key(), m.Key(), 0, original)
 	defer copied.close()
 	m.moveTo(m.image())
-	m.sends()
+	m.uploadedBlocks()
 	before := end.Object(volume.Catalogue())
 	m.cfg.Store = copied.store
 	for range 3 { // an older epoch, the same, a newer one

@@ -21,7 +21,7 @@ type segments struct {
 func (l segments) key(n uint32) string { return l.source.Volume.Segment(l.Epoch, n) }
 
 // again repeats a read whose answer was damaged: the object may be sound.
-func again(read func() error) error {
+func retryCorrupt(read func() error) error {
 	err := read()
 	for tries := 1; tries < 3 && IsDamage(err); tries++ {
 		err = read()
@@ -40,7 +40,7 @@ func (l segments) last(ctx context.Context) (uint32, error) {
 }
 
 func (l segments) summary(ctx context.Context, n uint32) (s pack.Summary, err error) {
-	err = again(func() (err error) {
+	err = retryCorrupt(func() (err error) {
 		head := make([]byte, pack.SegmentHead)
 		if _, _, err = l.source.Bucket.Get(ctx, l.key(n), head, 0); err == nil {
 			s, err = pack.OpenSummary(l.key(n), head, l.source.Keys)
@@ -52,7 +52,7 @@ func (l segments) summary(ctx context.Context, n uint32) (s pack.Summary, err er
 
 // read visits the records of a segment; after damage, from the first one again.
 func (l segments) read(ctx context.Context, n uint32, visit func([]*record.Record) error) error {
-	return again(func() error {
+	return retryCorrupt(func() error {
 		b, _, err := l.source.Bucket.GetAll(ctx, l.key(n), pack.MaxSegment)
 		if err == nil {
 			_, err = pack.ReadSegment(l.key(n), b, l.source.Keys, visit)
@@ -62,7 +62,7 @@ func (l segments) read(ctx context.Context, n uint32, visit func([]*record.Recor
 }
 
 // reaching finds the first segment that reaches a moment, or one before it that is damaged; last+1: none.
-func (l segments) reaching(ctx context.Context, t time.Time, last uint32) (uint32, error) {
+func (l segments) firstReaching(ctx context.Context, t time.Time, last uint32) (uint32, error) {
 	from, to := l.First, last+1
 	for from < to {
 		n := from + (to-from)/2
@@ -79,7 +79,7 @@ func (l segments) reaching(ctx context.Context, t time.Time, last uint32) (uint3
 }
 
 // advise adds to the damage of a segment what can still be had.
-func (l segments) advise(ctx context.Context, n uint32, err error) error {
+func (l segments) withAdvice(ctx context.Context, n uint32, err error) error {
 	if !IsDamage(err) {
 		return err
 	}

@@ -150,9 +150,9 @@ func TestPackWithoutLiveDataIsDropped(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New())
 	m.cfg.PackBlocks = 8
 	ino := m.chunks("file", 10)
-	m.sends()
+	m.uploadedBlocks()
 	m.overwrite(ino, 0, 0, 8)
-	require.Equal(t, 8, m.sends())
+	require.Equal(t, 8, m.uploadedBlocks())
 	require.Equal(t, pack.ID{Upload: 1, N: 1}, m.newest().Packs[0].ID)
 }
 
@@ -162,7 +162,7 @@ func TestVerifyAgreesWithRestoreOnDeadPacks(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New())
 	m.cfg.PackBlocks = 8
 	ino := m.chunks("file", 20)
-	m.sends()
+	m.uploadedBlocks()
 	m.overwrite(ino, 0, 0, 8)
 	s, err := m.try()
 	require.NoError(t, err)
@@ -183,14 +183,14 @@ func TestVerifyAgreesWithRestoreOnDeadPacks(t *testing.T) {
 func TestPackOfAnotherHistoryIsDropped(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New())
 	ino := m.chunks("file", 2)
-	m.sends()
+	m.uploadedBlocks()
 	older := m.image()
 	m.moveTo(m.image())
 	m.overwrite(ino, 0, 0, 1)
-	m.sends()
+	m.uploadedBlocks()
 	m.moveTo(older)
 	m.moveTo(m.image())
-	m.sends()
+	m.uploadedBlocks()
 	require.False(t, slices.ContainsFunc(m.newest().Packs, func(p pack.Info) bool { return p.ID.Upload == 2 && p.Blocks > 0 }))
 }
 
@@ -206,7 +206,7 @@ func TestSparsePagesAreUploadedAgain(t *testing.T) {
 	for _, f := range x.files[len(x.files)/4:] {
 		x.writeAt(f.ino, 0, f.size)
 	}
-	x.sends()
+	x.uploadedBlocks()
 	referenced := int64(0)
 	for _, p := range x.newest().Packs {
 		referenced += p.Size
@@ -231,7 +231,7 @@ func TestAbortedUploadDoesNotCommit(t *testing.T) {
 	m.chunks("file", 1)
 	_, err := m.try()
 	require.ErrorIs(t, err, bucket.ErrNotFound)
-	require.Equal(t, 8, m.sends())
+	require.Equal(t, 8, m.uploadedBlocks())
 }
 
 // refusesPack denies the PUT of the first pack, and accepts all others.
@@ -249,5 +249,5 @@ func TestRefusedPackFailsTheUpload(t *testing.T) {
 	m.chunks("file", 1)
 	_, err := m.try()
 	require.ErrorIs(t, err, bucket.ErrDenied)
-	require.Equal(t, 8, m.sends())
+	require.Equal(t, 8, m.uploadedBlocks())
 }

@@ -105,7 +105,7 @@ func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error, h
 	if err != nil {
 		return []error{err}, false
 	}
-	lacks, err := v.metadata(ctx, New(v.source, m))
+	needed, err := v.metadata(ctx, New(v.source, m))
 	if err != nil {
 		return []error{err}, false
 	}
@@ -126,14 +126,14 @@ func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error, h
 				missing = append(missing, info.Chunks)
 			}
 		}
-		lacks.remove(p.has, missing)
+		needed.remove(p.has, missing)
 	}
-	if len(errs) == 0 && len(lacks) > 0 {
+	if len(errs) == 0 && len(needed) > 0 {
 		errs = append(errs, fmt.Errorf("%w: the snapshot's packs are missing blocks of %d chunks",
-			pack.ErrDamaged, len(lacks)))
+			pack.ErrDamaged, len(needed)))
 	}
 	slices.Reverse(errs)
-	return errs, len(errs) == len(missing) && len(lacks) == 0
+	return errs, len(errs) == len(missing) && len(needed) == 0
 }
 
 // remove takes out the blocks that a restore gets from a pack. If a newer pack that may cover a chunk

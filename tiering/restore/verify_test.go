@@ -31,7 +31,7 @@ func TestVerify(t *testing.T) {
 				needs[volume.Pack(p.ID)] = append(needs[volume.Pack(p.ID)], s.Number)
 			}
 		}
-		damagedWith := func(key string, content []byte, says string) (damaged []pack.Number) {
+		damagedWith := func(key string, content []byte, wantText string) (damaged []pack.Number) {
 			require.NoError(t, end.Delete(t.Context(), key))
 			if content != nil {
 				_, err := m.bucket.PutNew(t.Context(), key, bucket.Bytes(content))
@@ -41,7 +41,7 @@ func TestVerify(t *testing.T) {
 			require.NoError(t, err)
 			for _, v := range verdicts {
 				if len(v.Damage) > 0 {
-					require.Contains(t, strings.Join(v.Damage, "\n"), says)
+					require.Contains(t, strings.Join(v.Damage, "\n"), wantText)
 					damaged = append(damaged, v.Number)
 				}
 			}

@@ -29,7 +29,7 @@ type encoder struct {
 	until   time.Time // it never goes back, whatever the clock does
 }
 
-func (e *encoder) reach(t time.Time) {
+func (e *encoder) advanceTime(t time.Time) {
 	if t.After(e.until) {
 		e.until = t
 	}
@@ -48,9 +48,9 @@ func (s *Shipper) Cut(ctx context.Context, force bool) error {
 	case err != nil:
 		return err
 	case current && (e.writer != nil || force || e.next == e.chain || now.Sub(e.until) >= heartbeat):
-		e.reach(now)
+		e.advanceTime(now)
 	case current:
-		s.noteLevel(now)
+		s.noteCaughtUp(now)
 		return nil
 	case e.writer == nil:
 		return nil
@@ -65,16 +65,16 @@ func (s *Shipper) resume() {
 	if e := &s.encoder; s.dropping && s.queued == 0 && e.writer == nil && s.at.Epoch == s.owner.Epoch {
 		e.next += s.cfg.Names - e.next%s.cfg.Names
 		e.chain, e.last = e.next, s.at.Last
-		e.reach(s.cfg.Now().UTC())
+		e.advanceTime(s.cfg.Now().UTC())
 		s.dropping, s.based = false, false
 	}
 }
 
-func (s *Shipper) noteLevel(now time.Time) {
+func (s *Shipper) noteCaughtUp(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.based && len(s.segments) == 0 {
-		s.level = now
+		s.caughtUp = now
 	}
 }
 
@@ -107,7 +107,7 @@ func (s *Shipper) add(r *record.Record) error {
 		return err
 	}
 	e.last, e.content = r.Name.Seq, e.content+int64(r.DataBytes())
-	if e.reach(time.Unix(0, r.Time)); e.writer.Full() {
+	if e.advanceTime(time.Unix(0, r.Time)); e.writer.Full() {
 		return s.endSegment()
 	}
 	return nil

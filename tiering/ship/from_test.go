@@ -18,7 +18,7 @@ import (
 )
 
 // TestVolumesOfOneName: a volume is replaced by another of its name, and beside that one a drill runs for a while.
-func TestVolumesOfOneName(t *testing.T) {
+func TestVolumesWithSameName(t *testing.T) {
 	objects, volumes := faulty.New(), map[pack.Volume]*volume{}
 	var locked pack.Volume
 	tenant := &inventory.Client{Tenant: "tenant",

@@ -9,13 +9,13 @@ import (
 
 const (
 	retryFirst = time.Second // after a failure, and between two snapshots
-	retryMost  = time.Minute
+	retryMax   = time.Minute
 )
 
 // What a problem is of.
 const (
-	ofSegment = iota
-	ofSnapshot
+	segmentProblem = iota
+	snapshotProblem
 )
 
 // running is how the goroutines of Run ask each other.
@@ -84,7 +84,7 @@ func (r running) runSender(ctx context.Context) {
 		if err == nil {
 			snapshot, err = r.Rebase(ctx)
 		}
-		r.note(ctx, ofSegment, err)
+		r.note(ctx, segmentProblem, err)
 		if again = nil; snapshot || err != nil {
 			again = time.After(5 * retryFirst)
 		}
@@ -102,8 +102,8 @@ func (r running) runSnapshots(ctx context.Context) {
 		case <-r.snapshot:
 		}
 		err := r.cfg.Snapshot(ctx)
-		r.note(ctx, ofSnapshot, err)
-		if pause = min(2*pause, retryMost); err == nil {
+		r.note(ctx, snapshotProblem, err)
+		if pause = min(2*pause, retryMax); err == nil {
 			pause = retryFirst
 			signal(r.cut)
 		}

@@ -74,7 +74,7 @@ func (s *Shipper) sent(done *segment) {
 	defer s.mu.Unlock()
 	s.segments, s.queued, done.bytes = s.segments[1:], s.queued-int64(cap(done.bytes)), nil
 	if d.base.Number != 0 {
-		s.until, s.level = done.Until, done.Until
+		s.until, s.caughtUp = done.Until, done.Until
 	}
 }
 
@@ -129,7 +129,7 @@ func (s *Shipper) adopt(ctx context.Context, c *pack.Catalogue) (snapshot bool, 
 		s.since = entry.Log.Since
 	}
 	d.base, d.content, d.candidates = entry, 0, nil
-	s.based, s.until, s.level = d.chain == s.encoder.chain, last.Until, last.Until
-	s.problems[ofSnapshot] = nil
+	s.based, s.until, s.caughtUp = d.chain == s.encoder.chain, last.Until, last.Until
+	s.problems[snapshotProblem] = nil
 	return false, nil
 }

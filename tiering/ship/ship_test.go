@@ -16,30 +16,30 @@ import (
 )
 
 // shipped writes and ships so many times, and returns the moment behind each.
-func (v *volume) shipped(times int) (moments []moment) {
+func (v *volume) shipped(times int) (points []pointInTime) {
 	v.catchUp()
 	for range times {
-		moments = append(moments, v.write(4))
+		points = append(points, v.write(4))
 		v.catchUp()
 	}
-	return moments
+	return points
 }
 
 // TestAnyMoment: each comes back, inside segments and across bases; of others, the nearest is named.
-func TestAnyMoment(t *testing.T) {
+func TestAnyPointInTime(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{Names: 2, BaseSegments: 3})
 	require.NoError(t, v.snapshot(t.Context()))
 	_, err := v.at(time.Now())
 	require.ErrorContains(t, err, "requires ship in its class")
 	v.shipped(5)
-	for _, m := range v.moments[15:] {
-		v.requireMoment(m)
+	for _, m := range v.points[15:] {
+		v.requirePoint(m)
 	}
 	require.Len(t, v.windows(), 1)
 	w := v.windows()[0]
 	require.WithinDuration(t, w.From, v.shipper.Status().Since, 0, "a new base snapshot must not cause a gap")
-	v.requireMoment(moment{w.From, v.moments[14].state})
-	v.requireMoment(moment{w.Until, v.Now()})
+	v.requirePoint(pointInTime{w.From, v.points[14].state})
+	v.requirePoint(pointInTime{w.Until, v.Now()})
 	_, err = v.at(w.From.Add(-1))
 	require.ErrorContains(t, err, "the earliest available time is "+restore.FormatTime(w.From))
 	_, err = v.at(w.Until.Add(1))
@@ -69,8 +69,8 @@ func TestGap(t *testing.T) {
 	require.Greater(t, metrics[1].Metric[0].Gauge.GetValue(), atLeast.Seconds())
 	require.Positive(t, metrics[2].Metric[0].Gauge.GetValue())
 	v.end.putsLeft.Store(endless)
-	v.requireMoment(v.shipped(1)[0])
-	v.requireMoment(queued)
+	v.requirePoint(v.shipped(1)[0])
+	v.requirePoint(queued)
 	require.EqualValues(t, 1, v.shipper.Status().Gaps)
 	w := v.windows()
 	require.WithinDuration(t, w[1].From, v.shipper.Status().Since, 0)
@@ -82,17 +82,17 @@ func TestGap(t *testing.T) {
 // TestKeep: segments stay with their base, for as long as the class says or a restore needs them.
 func TestKeep(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{Names: 2, BaseSegments: 3, Keep: time.Hour})
-	moments := v.shipped(6)
+	points := v.shipped(6)
 	v.skew = 50 * time.Minute
 	v.deleteAll(false)
 	require.ErrorContains(t, v.client().Delete(t.Context(), 1, false), "the shipped log of data builds on it")
-	for _, m := range moments {
-		v.requireMoment(m)
+	for _, m := range points {
+		v.requirePoint(m)
 	}
 	require.NoError(t, v.client().Pin(t.Context(), 1, "restore", "copy"))
 	v.skew = 70 * time.Minute
 	v.deleteAll(false)
-	v.requireMoment(moments[0])
+	v.requirePoint(points[0])
 
 	v.skew = 1000 * time.Hour
 	v.shipped(2)
@@ -112,12 +112,12 @@ func TestKeep(t *testing.T) {
 // TestMissingSegment: it does not pass for the end of the log, and what is before it can be had.
 func TestMissingSegment(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{})
-	moments := v.shipped(4)
+	points := v.shipped(4)
 	verdicts, err := restore.Verify(t.Context(), v.client(), 0)
 	require.NoError(t, err)
 	require.Equal(t, &v.windows()[0], verdicts[0].Log)
 	require.NoError(t, v.end.Delete(t.Context(), "v/uid/log/1-3"))
-	v.requireMoment(moments[0])
+	v.requirePoint(points[0])
 	_, err = v.latest()
 	require.ErrorContains(t, err, "log/1-3: object not found; the readable log ends at")
 	verdicts, err = restore.Verify(t.Context(), v.client(), 0)
@@ -152,7 +152,7 @@ func TestIdle(t *testing.T) {
 	v.requireLatest(v.Now())
 }
 
-func TestByItself(t *testing.T) {
+func TestBackgroundShipping(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{Every: 10 * time.Millisecond})
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -171,7 +171,7 @@ func TestByItself(t *testing.T) {
 // TestNoList: snapshots, the log, restores and garbage do without.
 func TestNoList(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{})
-	v.requireMoment(v.shipped(2)[0])
+	v.requirePoint(v.shipped(2)[0])
 	v.requireLatest(v.Now())
 	v.requireCollected()
 	require.Zero(t, v.end.lists.Load())

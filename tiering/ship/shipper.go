@@ -54,7 +54,7 @@ type Shipper struct {
 	based    bool      // the chain has a base
 	since    time.Time // see Status
 	until    time.Time // likewise
-	level    time.Time // when the bucket had everything last
+	caughtUp time.Time // when the bucket had everything last
 	gaps     int64
 	problems [2]error // of the last segment, and the last snapshot
 }
@@ -65,7 +65,7 @@ func New(cfg Config) (*Shipper, error) {
 	cfg.Names, cfg.BaseSegments = cmp.Or(cfg.Names, 32), cmp.Or(cfg.BaseSegments, 720)
 	at := cfg.Store.Position().Acceptance
 	owner, err := upload.OwnerOf(cfg.Store, at.Incarnation)
-	return &Shipper{cfg: cfg, owner: owner, at: at, level: cfg.Now(), grown: make(chan struct{}, 1),
+	return &Shipper{cfg: cfg, owner: owner, at: at, caughtUp: cfg.Now(), grown: make(chan struct{}, 1),
 		encoder: encoder{last: at.Last, until: cfg.Now().UTC()}}, err
 }
 
@@ -130,7 +130,7 @@ type Status struct {
 func (s *Shipper) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st := Status{Since: s.since, Until: s.until, Lag: max(s.cfg.Now().Sub(s.level), 0), Queued: s.queued, Gaps: s.gaps,
+	st := Status{Since: s.since, Until: s.until, Lag: max(s.cfg.Now().Sub(s.caughtUp), 0), Queued: s.queued, Gaps: s.gaps,
 		Err: cmp.Or(s.problems[:]...)}
 	if s.dropping {
 		st.Gap = "records were dropped before they could be uploaded"

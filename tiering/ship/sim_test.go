@@ -75,7 +75,7 @@ func (s *sim) step() {
 		s.skew += time.Duration(s.rng.IntN(81)-20) * time.Minute
 		s.deleteAll(false)
 	case n < 38:
-		m := s.moments[len(s.moments)-1-s.rng.IntN(15)]
+		m := s.points[len(s.points)-1-s.rng.IntN(15)]
 		if state, err := s.at(m.time); err == nil {
 			require.Equal(s.t, m.state, state)
 			s.seen.Restored++
@@ -104,13 +104,13 @@ func (s *sim) check() {
 	if !s.promised.IsZero() { // all nodes are lost now
 		state, err := s.latest()
 		require.NoError(t, err)
-		since := s.moments
+		since := s.points
 		for len(since) > 1 && !since[1].time.After(s.promised) {
 			since = since[1:]
 		}
 		// A gap may begin between two records of one step.
 		require.True(t, s.gaps+s.shipper.Status().Gaps > 0 && s.reaches(s.promised) ||
-			slices.ContainsFunc(since, func(m moment) bool { return m.state == state }), "%s", state)
+			slices.ContainsFunc(since, func(m pointInTime) bool { return m.state == state }), "%s", state)
 	}
 	s.catchUp()
 	s.requireLatest(s.Now())
@@ -123,14 +123,14 @@ func (s *sim) check() {
 	s.seen.Windows += len(windows)
 	s.seen.Gaps += int(s.gaps + s.shipper.Status().Gaps)
 	for range 4 {
-		m := s.moments[15+s.rng.IntN(len(s.moments)-15)]
+		m := s.points[15+s.rng.IntN(len(s.points)-15)]
 		inside := func(w restore.Window) bool { return !m.time.Before(w.From) && !m.time.After(w.Until) }
 		if slices.ContainsFunc(windows, inside) {
-			s.requireMoment(m)
+			s.requirePoint(m)
 			s.seen.Restored++
 		} else {
 			_, err := s.at(m.time)
-			require.ErrorIs(t, err, restore.ErrNoMoment)
+			require.ErrorIs(t, err, restore.ErrTimeUnavailable)
 			s.seen.Refused++
 		}
 	}

@@ -50,7 +50,7 @@ func (e *endpoint) Put(ctx context.Context, key string, b bucket.Body, c bucket.
 const endless = 1 << 60
 
 // moment is what the volume was at a time.
-type moment struct {
+type pointInTime struct {
 	time  time.Time
 	state string
 }
@@ -66,7 +66,7 @@ type volume struct {
 	skew    time.Duration // of the clock by which things are kept
 	cfg     ship.Config
 	shipper *ship.Shipper
-	moments []moment
+	points  []pointInTime
 }
 
 func newVolume(t *testing.T, seed uint64, cfg ship.Config) *volume {
@@ -131,13 +131,13 @@ func (v *volume) restart() {
 	v.own()
 }
 
-func (v *volume) write(steps int) moment {
+func (v *volume) write(steps int) pointInTime {
 	for range steps {
 		v.Step()
 		require.NoError(v.t, v.Sync())
-		v.moments = append(v.moments, moment{time.Now(), v.Now()})
+		v.points = append(v.points, pointInTime{time.Now(), v.Now()})
 	}
-	return v.moments[len(v.moments)-1]
+	return v.points[len(v.points)-1]
 }
 
 func (v *volume) snapshot(ctx context.Context) error {
@@ -171,7 +171,7 @@ func (v *volume) latest() (string, error) {
 	return v.describe(restore.Latest(v.t.Context(), v.client()))
 }
 
-func (v *volume) requireMoment(m moment) {
+func (v *volume) requirePoint(m pointInTime) {
 	state, err := v.at(m.time)
 	require.NoError(v.t, err)
 	require.Equal(v.t, m.state, state)

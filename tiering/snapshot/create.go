@@ -16,7 +16,7 @@ func Create(ctx context.Context, cfg upload.Config, replica Replica, sync func(c
 	r := Request{Name: cfg.SnapshotName, Schedule: cfg.Schedule, Automatic: cfg.Automatic, Full: cfg.Full,
 		Class: cfg.Class, Size: cfg.Size}
 	err = q.withStore(ctx, func(ctx context.Context, s *store.Store) error {
-		st, err := q.Freeze(ctx, r, Moment{Sync: sync})
+		st, err := q.Freeze(ctx, r, FreezeHooks{Sync: sync})
 		if err != nil {
 			return err
 		}

@@ -41,23 +41,23 @@ type Place struct {
 const SegmentBytes = 16 << 20
 
 // founded is the position in a new volume's log of what a snapshot had.
-const founded record.Index = 1
+const restoredIndex record.Index = 1
 
 // unfinished is a file in a replica's directory while a store is moved there. Nobody was told of the replica yet.
-const unfinished = "restoring"
+const unfinishedFile = "restoring"
 
 // Found makes a replica of a snapshot, in a disk directory of its own, and names both. They are durable, and
 // nobody serves them: the caller makes the Volume object. After an error, the next Found
 // resumes from the staging directory, provided that the metadata was complete. The volume's epochs
 // must continue after s.Position, which Found may advance.
-func Found(ctx context.Context, s *restore.Snapshot, p Place) (diskName string, id diskdir.ID, err error) {
+func CreateReplica(ctx context.Context, s *restore.Snapshot, p Place) (diskName string, id diskdir.ID, err error) {
 	lock, err := p.lockStaging()
 	if err != nil {
 		return "", 0, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	if err = p.stage(ctx, s, nil); err == nil {
-		diskName, id, err = p.settle(s)
+		diskName, id, err = p.placeReplica(s)
 	}
 	if err = p.explainFull(err); err != nil && (ctx.Err() != nil || p.resumable()) {
 		return "", 0, err
@@ -66,8 +66,8 @@ func Found(ctx context.Context, s *restore.Snapshot, p Place) (diskName string, 
 }
 
 // settle makes a replica of what is staged.
-func (p *Place) settle(s *restore.Snapshot) (diskName string, id diskdir.ID, err error) {
-	dir, diskName, err := p.free()
+func (p *Place) placeReplica(s *restore.Snapshot) (diskName string, id diskdir.ID, err error) {
+	dir, diskName, err := p.openFreeDir()
 	if err != nil {
 		return "", 0, err
 	}
@@ -76,11 +76,11 @@ func (p *Place) settle(s *restore.Snapshot) (diskName string, id diskdir.ID, err
 		return "", 0, err
 	}
 	path := dir.ReplicaPath(id)
-	if err = errors.Join(p.FS.MkdirAll(path, 0o700), p.write(path, unfinished, nil)); err == nil {
+	if err = errors.Join(p.FS.MkdirAll(path, 0o700), p.write(path, unfinishedFile, nil)); err == nil {
 		err = p.move(s, dir, id)
 	}
 	if err == nil {
-		err = p.remove(path, unfinished)
+		err = p.remove(path, unfinishedFile)
 	}
 	if err != nil {
 		return "", 0, errors.Join(err, p.FS.RemoveAll(path))
@@ -89,7 +89,7 @@ func (p *Place) settle(s *restore.Snapshot) (diskName string, id diskdir.ID, err
 }
 
 // free opens a disk directory without replicas that nobody serves. What a restore left that was killed is removed.
-func (p *Place) free() (*diskdir.Dir, string, error) {
+func (p *Place) openFreeDir() (*diskdir.Dir, string, error) {
 	for n := 0; ; n++ {
 		name := fmt.Sprintf("disk-%d", n)
 		dir, err := diskdir.Open(p.FS, filepath.Join(p.Disks, name), p.Tenant, SegmentBytes, p.Rand)
@@ -103,7 +103,7 @@ func (p *Place) free() (*diskdir.Dir, string, error) {
 		names, _ := p.FS.List(replicas) // there is none before the first replica
 		left := 0
 		for _, id := range names {
-			if _, err := p.FS.Stat(filepath.Join(replicas, id, unfinished)); err != nil {
+			if _, err := p.FS.Stat(filepath.Join(replicas, id, unfinishedFile)); err != nil {
 				left++
 			} else if err := p.FS.RemoveAll(filepath.Join(replicas, id)); err != nil {
 				return nil, "", errors.Join(err, dir.Close())
@@ -142,5 +142,5 @@ func (p *Place) move(s *restore.Snapshot, dir *diskdir.Dir, id diskdir.ID) (err 
 		}
 	}
 	return errors.Join(disk.SyncDir(p.FS, replica.Path()), disk.SyncDir(p.FS, p.Staging()),
-		replica.SaveCheckpoint(s.Checkpoint(founded), 0)) // there is no journal
+		replica.SaveCheckpoint(s.Checkpoint(restoredIndex), 0)) // there is no journal
 }

@@ -14,7 +14,7 @@ import (
 
 // FoundIn is Found for a disk directory that the caller serves, and for a volume that has no member yet. What
 // is staged stays after any error, for the next call. fsType is that of a block volume, else "".
-func FoundIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir, p Place, fsType string,
+func CreateReplicaIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir, p Place, fsType string,
 ) (diskdir.ID, error) {
 	p.Disks = dir.Path()
 	earlier, err := dir.Replicas()

@@ -41,7 +41,7 @@ func CheckName(name string) error {
 }
 
 // Moment is how the volume's owner takes part in Freeze.
-type Moment struct {
+type FreezeHooks struct {
 	// Sync returns when all that programs have been answered is committed.
 	Sync func(context.Context) error
 	// Fixed is called when nothing more can get into the snapshot, and must not wait for a write. With its
@@ -51,7 +51,7 @@ type Moment struct {
 
 // Freeze takes a snapshot with everything that was answered before the call. It is durable on this disk when
 // Freeze returns, and waits for its upload. The errors of store.CanFreeze and CheckName refuse it.
-func (q *Queue) Freeze(ctx context.Context, r Request, m Moment) (st Status, err error) {
+func (q *Queue) Freeze(ctx context.Context, r Request, m FreezeHooks) (st Status, err error) {
 	if r.Name != "" {
 		if err := CheckName(r.Name); err != nil {
 			return st, err

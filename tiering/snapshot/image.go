@@ -24,24 +24,24 @@ type image struct {
 // ExportTo returns all the blocks, or an error.
 func (im image) ExportTo(w store.Want, old store.Content) (store.Content, error) {
 	c, err := im.FrozenState.ExportTo(w, old)
-	lacks := func() bool {
+	missing := func() bool {
 		w.Blocks = w.Blocks.Without(c.Blocks)
 		return !w.IsZero()
 	}
-	if err != nil || !lacks() {
+	if err != nil || !missing() {
 		return c, err
 	}
 	var errCold error
 	if cold := im.q.cfg.Cold; cold != nil {
 		var more store.Content
 		more, errCold = cold.ReadFrozen(im.ctx, im.FrozenState, w)
-		if c = c.With(more); !lacks() {
+		if c = c.With(more); !missing() {
 			return c, nil
 		}
 	}
 	errPeers := im.q.fetch(im.ctx, w) // it fills or heals what the live state still shares
 	more, err := im.FrozenState.ExportTo(w, store.Content{})
-	if c = c.With(more); err != nil || !lacks() {
+	if c = c.With(more); err != nil || !missing() {
 		return c, err
 	}
 	if errCold != nil && !restore.IsDamage(errCold) {

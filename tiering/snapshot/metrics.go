@@ -14,7 +14,7 @@ var (
 	frozenDesc = prometheus.NewDesc("remora_bucket_frozen_bytes",
 		"Bytes of overwritten or deleted data kept on the local disk for snapshots waiting for upload.",
 		[]string{"volume"}, nil)
-	givenUpDesc = prometheus.NewDesc("remora_bucket_snapshots_given_up_total",
+	abortedDesc = prometheus.NewDesc("remora_bucket_snapshots_given_up_total",
 		"Number of snapshots that were aborted or deleted before their upload completed.", []string{"volume"}, nil)
 )
 
@@ -41,7 +41,7 @@ func (qs *Queues) Get(volume string) *Queue {
 func (*Queues) Describe(to chan<- *prometheus.Desc) {
 	to <- waitingDesc
 	to <- frozenDesc
-	to <- givenUpDesc
+	to <- abortedDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -53,8 +53,8 @@ func (qs *Queues) Collect(to chan<- prometheus.Metric) {
 			to <- prometheus.MustNewConstMetric(frozenDesc, prometheus.GaugeValue, float64(s.FrozenBytes()), volume)
 		}
 		q.mu.Lock()
-		givenUp := q.givenUp
+		aborted := q.aborted
 		q.mu.Unlock()
-		to <- prometheus.MustNewConstMetric(givenUpDesc, prometheus.CounterValue, float64(givenUp), volume)
+		to <- prometheus.MustNewConstMetric(abortedDesc, prometheus.CounterValue, float64(aborted), volume)
 	}
 }

@@ -14,11 +14,11 @@ import (
 // TestPlantedBugs puts one bug at a time into frozen states, and the test beside it must find that. T1: a
 // snapshot is not of its moment. T4: local I/O waits for the bucket. `make planted` runs it.
 func TestPlantedBugs(t *testing.T) {
-	const store, moment = "../../cachefs/store/", "../cold -run TestSnapshotIsOfItsMoment"
+	const store, pointInTime = "../../cachefs/store/", "../cold -run TestSnapshotIsPointInTime"
 	const sim = "../cold -run TestFrozenSimulation -seeds 1000"
 	for _, bug := range []struct{ name, test, file, old, new string }{
-		{"T1 freeze does not wait for acknowledged writes", moment, "freeze.go", "m.Sync(ctx)", "ctx.Err()"},
-		{"T1 the live state is uploaded", moment, "send.go", "image{st, ctx, q}", "q.cfg.Replica.Store()"},
+		{"T1 freeze does not wait for acknowledged writes", pointInTime, "freeze.go", "m.Sync(ctx)", "ctx.Err()"},
+		{"T1 the live state is uploaded", pointInTime, "send.go", "image{st, ctx, q}", "q.cfg.Replica.Store()"},
 		{"T1 overwritten data is not preserved",
 			store + " -run TestFrozenStates", store + "apply.go", "s.preserve(entries)", ""},
 		{"T1 a restart frees the slots of frozen states", store + " -run TestFreedSlotsStayFrozen", store + "reclaim.go",

@@ -81,24 +81,24 @@ type Queue struct {
 	mu       sync.Mutex
 	jobs     []*job        // the oldest first, with some that are done
 	changed  chan struct{} // closed, and replaced, when a job has
-	givenUp  int
+	aborted  int
 	second   string // of the newest default name
 	inSecond int
 }
 
 // job is a snapshot. Guarded by Queue.mu.
 type job struct {
-	frozen   *store.Frozen // nil: it is done
-	request  Request
-	status   Status
-	active   bool  // Next has it
-	err      error // of the last attempt at it, or at one before it
-	failures int
-	hopeless int // attempts in a row that found content lost
+	frozen       *store.Frozen // nil: it is done
+	request      Request
+	status       Status
+	active       bool  // Next has it
+	err          error // of the last attempt at it, or at one before it
+	failures     int
+	lostAttempts int // attempts in a row that found content lost
 }
 
 // remembered jobs are kept for those who ask late.
-const remembered = 32
+const maxJobs = 32
 
 func newJob(f *store.Frozen) *job {
 	j := &job{frozen: f}
@@ -154,7 +154,7 @@ func (q *Queue) refresh(s *store.Store) {
 		j.fail(cmp.Or(j.frozen.Err(), errReplaced))
 		j.frozen, j.status.Phase = nil, Failed
 		if !j.request.Automatic {
-			q.givenUp++
+			q.aborted++
 		}
 		q.broadcast()
 		q.cfg.Replica.GiveBack()
@@ -165,7 +165,7 @@ func (q *Queue) refresh(s *store.Store) {
 		}
 	}
 	done := slices.IndexFunc(q.jobs, func(j *job) bool { return j.frozen == nil })
-	if len(q.jobs) > remembered && done >= 0 {
+	if len(q.jobs) > maxJobs && done >= 0 {
 		q.jobs = slices.Delete(q.jobs, done, done+1)
 	}
 }
@@ -237,7 +237,7 @@ func Named(c *pack.Catalogue, name string) (pack.Snapshot, error) {
 		catalogue.ErrNoSnapshot, name)
 }
 
-var errEnded = errors.New("the replica is being closed")
+var errClosing = errors.New("the replica is being closed")
 
 // Wait returns when a snapshot is stored, or with an error when it is given up or the next attempt fails. The
 // phase tells which.
@@ -255,7 +255,7 @@ func (q *Queue) Wait(ctx context.Context, name string) (Status, error) {
 		select {
 		case <-changed:
 		case <-q.ended:
-			err = errEnded
+			err = errClosing
 		case <-ctx.Done():
 			err = ctx.Err()
 		}

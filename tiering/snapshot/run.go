@@ -19,7 +19,7 @@ const (
 	SharePercent = 20
 	// scarce bytes of room, or a hundredth of a small disk, are left when any is given up: other processes
 	// write there, too.
-	scarce = 64 << 20
+	minFreeBytes = 64 << 20
 )
 
 // Run uploads, and keeps frozen states from filling the disk, until the context ends.
@@ -76,12 +76,12 @@ func (q *Queue) Guard(ctx context.Context) {
 		defer q.refresh(s)
 		percent, all := int64(usage.TotalBytes/100), s.Frozen()
 		scheduled := slices.IndexFunc(all, func(f *store.Frozen) bool { return f.Expendable && f.Bytes() > 0 })
-		makesRoom := q.cfg.Cold != nil && q.cfg.Cold.Evicts() // by this very upload
+		freesSpace := q.cfg.Cold != nil && q.cfg.Cold.Evicts() // by this very upload
 		switch {
 		case scheduled >= 0 && s.FrozenBytes() > SharePercent*percent:
 			all[scheduled].GiveUp(fmt.Errorf("snapshots waiting for upload use more than %d %% of the disk",
 				SharePercent))
-		case s.Stalled() || !makesRoom && !s.Freed() && q.cfg.Replica.DiskRoom() < min(scarce, percent):
+		case s.Stalled() || !freesSpace && !s.Freed() && q.cfg.Replica.DiskRoom() < min(minFreeBytes, percent):
 			s.YieldFrozen()
 		}
 		return nil

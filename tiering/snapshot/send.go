@@ -14,7 +14,7 @@ import (
 )
 
 // hopelessTries in a row must find content lost before a snapshot is given up for it.
-const hopelessTries = 3
+const maxLostAttempts = 3
 
 // Next makes one attempt at the oldest snapshot that waits, if there is one.
 func (q *Queue) Next(ctx context.Context) error {
@@ -107,20 +107,20 @@ func (q *Queue) sentBefore(ctx context.Context, f *store.Frozen) (none pack.Snap
 
 // failed gives a snapshot up if another attempt cannot help. If the bucket is the cause, all that wait are told.
 func (q *Queue) failed(j *job, err error) {
-	if j.hopeless++; !errors.Is(err, errLost) && !errors.Is(err, store.ErrDamaged) {
-		j.hopeless = 0
+	if j.lostAttempts++; !errors.Is(err, errLost) && !errors.Is(err, store.ErrDamaged) {
+		j.lostAttempts = 0
 	}
 	refused := errors.Is(err, upload.ErrNotOwner) || errors.Is(err, catalogue.ErrSuperseded) ||
 		errors.Is(err, upload.ErrOvertaken)
-	if !j.request.Automatic && (refused || j.hopeless >= hopelessTries) {
+	if !j.request.Automatic && (refused || j.lostAttempts >= maxLostAttempts) {
 		j.frozen.GiveUp(err)
 	}
-	ofAll := j.hopeless == 0 && j.frozen.Err() == nil && !j.request.Automatic
+	affectsAll := j.lostAttempts == 0 && j.frozen.Err() == nil && !j.request.Automatic
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	j.active = false
 	for _, other := range q.jobs {
-		if other.frozen == nil || other.frozen.Err() != nil || other != j && !ofAll {
+		if other.frozen == nil || other.frozen.Err() != nil || other != j && !affectsAll {
 			continue
 		}
 		if other.fail(err); other.request.Automatic { // who needs it asks again, and gets a newer one

@@ -62,7 +62,7 @@ func source(t *testing.T) (from *catalogue.Client, was string) {
 }
 
 // TestFound: a volume that was founded with a snapshot is served like any other, again and again.
-func TestFound(t *testing.T) {
+func TestCreateReplica(t *testing.T) {
 	from, was := source(t)
 	s, err := restore.Find(t.Context(), from, 1)
 	require.NoError(t, err)
@@ -70,7 +70,7 @@ func TestFound(t *testing.T) {
 	_, _ = rand.Read(key)
 	place := snapshot.Place{FS: disk.OS, Disks: t.TempDir(), Tenant: "tenant", Volume: "copy-0", UID: "other", Group: 3, Keys: keysOf(t, key), Rand: rand.Reader,
 		Logger: slog.New(slog.DiscardHandler)}
-	name, id, err := snapshot.Found(t.Context(), s, place)
+	name, id, err := snapshot.CreateReplica(t.Context(), s, place)
 	require.NoError(t, err)
 	for n := range 3 {
 		dir, err := diskdir.Open(disk.OS, filepath.Join(place.Disks, name), "tenant", snapshot.SegmentBytes, rand.Reader)
@@ -108,7 +108,7 @@ func TestFound(t *testing.T) {
 }
 
 // TestFoundBreaksOff: a restore that ends in the middle makes no replica, and one that is killed leaves nothing that the next does not remove.
-func TestFoundBreaksOff(t *testing.T) {
+func TestCreateReplicaInterrupted(t *testing.T) {
 	from, _ := source(t)
 	s, err := restore.Find(t.Context(), from, 1)
 	require.NoError(t, err)
@@ -122,12 +122,12 @@ func TestFoundBreaksOff(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, _, err = snapshot.Found(ctx, s, place)
+	_, _, err = snapshot.CreateReplica(ctx, s, place)
 	require.ErrorIs(t, err, context.Canceled)
 	require.DirExists(t, place.Staging())
 
 	s.Blocks += 1 << 45
-	_, _, err = snapshot.Found(t.Context(), s, place)
+	_, _, err = snapshot.CreateReplica(t.Context(), s, place)
 	require.True(t, disk.IsNoSpace(err), err)
 	require.DirExists(t, place.Staging())
 	require.NoDirExists(t, replicas)
@@ -139,12 +139,12 @@ func TestFoundBreaksOff(t *testing.T) {
 	require.NoError(t, disk.OS.MkdirAll(killed, 0o700))
 	f, err := disk.OS.Create(filepath.Join(killed, "restoring"), disk.Category)
 	require.NoError(t, errors.Join(err, f.Close()))
-	name, id, err := snapshot.Found(t.Context(), s, place)
+	name, id, err := snapshot.CreateReplica(t.Context(), s, place)
 	require.NoError(t, err)
 	require.Equal(t, "disk-0", name)
 	require.Equal(t, []string{id.String()}, there())
 
-	name, _, err = snapshot.Found(t.Context(), s, place)
+	name, _, err = snapshot.CreateReplica(t.Context(), s, place)
 	require.NoError(t, err)
 	require.Equal(t, "disk-1", name, "disk-0 already contains a replica")
 	require.Equal(t, []string{id.String()}, there())

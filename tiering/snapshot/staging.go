@@ -57,16 +57,16 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*stor
 		if _, err := to.Checkpoint(); err != nil {
 			return err
 		}
-		return to.Reclaim(founded, false)
+		return to.Reclaim(restoredIndex, false)
 	}
 	if err := save(); err != nil || p.Origin != nil {
 		return err
 	}
-	if err := to.Reclaim(founded, true); err != nil { // frees what an earlier run wrote after its last checkpoint
+	if err := to.Reclaim(restoredIndex, true); err != nil { // frees what an earlier run wrote after its last checkpoint
 		return err
 	}
-	lacks := s.Blocks*record.BlockSize - to.Counts().ResidentBytes
-	if err := p.checkRoom(lacks+lacks/64, "content"); err != nil { // with its seals
+	missing := s.Blocks*record.BlockSize - to.Counts().ResidentBytes
+	if err := p.checkFreeWithJournal(missing+missing/64, "content"); err != nil { // with its seals
 		return err
 	}
 	err = s.Fill(ctx, to, p.Keys, save)
@@ -94,7 +94,7 @@ func (p *Place) completeWithout(ctx context.Context, s *restore.Snapshot, to *st
 	} else if !to.Complete() {
 		return fmt.Errorf("%d bytes are still absent after discarding the lost ranges", progress.AbsentBytes)
 	}
-	s.Advance(founded, to.Position())
+	s.Advance(restoredIndex, to.Position())
 	if len(loss.Files) > 0 {
 		p.AcceptDataLoss(loss)
 	}
@@ -114,10 +114,10 @@ func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Sto
 		}
 		err := p.remove(dir, installedFile, "meta", "arena")
 		if err == nil {
-			err = p.checkRoom(needs, "metadata")
+			err = p.checkFreeWithJournal(needs, "metadata")
 		}
 		if err == nil {
-			_, err = s.Install(ctx, cfg, founded)
+			_, err = s.Install(ctx, cfg, restoredIndex)
 		}
 		if err == nil {
 			err = p.write(dir, installedFile, []byte(what))
@@ -129,7 +129,7 @@ func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Sto
 	if err := p.checkFree(openBytes, "metadata"); err != nil {
 		return nil, err
 	}
-	cfg.Checkpoint = s.Checkpoint(founded)
+	cfg.Checkpoint = s.Checkpoint(restoredIndex)
 	return store.Open(cfg)
 }
 
@@ -137,14 +137,14 @@ func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Sto
 const openBytes = 1 << 20
 
 // checkRoom also wants room for the journal, without which the volume would not mount.
-func (p *Place) checkRoom(needs int64, what string) error {
+func (p *Place) checkFreeWithJournal(needs int64, what string) error {
 	return p.checkFree(needs+2*SegmentBytes, what)
 }
 
 func (p *Place) checkFree(needs int64, what string) error {
-	if room, err := p.FS.GetDiskUsage(p.Disks); err == nil && room.AvailBytes < uint64(max(needs, 0)) {
+	if space, err := p.FS.GetDiskUsage(p.Disks); err == nil && space.AvailBytes < uint64(max(needs, 0)) {
 		return noSpaceError(fmt.Sprintf("the snapshot's %s needs at least %d MiB, and %s has %d MiB free",
-			what, needs>>20+1, p.Disks, room.AvailBytes>>20))
+			what, needs>>20+1, p.Disks, space.AvailBytes>>20))
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 	}
 	u.number, u.base = begun.Number, begun.Base
 	if begun.Base == 0 || cfg.Full || begun.NewOwner {
-		err = u.point(ctx)
+		err = u.writePointer(ctx)
 	}
 	if err == nil && len(begun.Inherited) > 0 {
 		err = u.inherit(ctx, begun, owner)
@@ -57,7 +57,7 @@ func Admit(s Source, owner, last pack.Owner) error {
 }
 
 // point leads to the volume who has its key alone. It is there before the first snapshot counts.
-func (u *Upload) point(ctx context.Context) error {
+func (u *Upload) writePointer(ctx context.Context) error {
 	if u.cfg.Keys == nil {
 		return u.catalogue.Mark(ctx)
 	}

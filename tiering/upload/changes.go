@@ -17,7 +17,7 @@ import (
 // maxPart of the changes is listed at once: an iterator that is open for long keeps files that the store does not need.
 const maxPart = 64 << 20
 
-var errEnough = errors.New("batch is full")
+var errBatchFull = errors.New("batch is full")
 
 // changes lists blocks that the packs lack, from a key on, until they are maxPart bytes; next is where to go on, nil behind the last.
 func (u *Upload) changes(ctx context.Context, after []byte) (wants []store.Want, next []byte, err error) {
@@ -45,19 +45,19 @@ func (u *Upload) changes(ctx context.Context, after []byte) (wants []store.Want,
 			}
 		}
 		if u.covered != nil {
-			w.Blocks = w.Blocks.Or(u.covered.lacks(row.Blob, row.Blocks))
+			w.Blocks = w.Blocks.Or(u.covered.toUpload(row.Blob, row.Blocks))
 		}
 		if w.IsZero() {
 			return nil
 		}
 		if bytes += w.Bytes(); bytes > maxPart && len(wants) > 0 {
 			next = append([]byte(nil), key...)
-			return errEnough
+			return errBatchFull
 		}
 		wants = append(wants, w)
 		return nil
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errBatchFull) {
 		err = nil
 	}
 	return wants, next, err
@@ -155,7 +155,7 @@ func (u *Upload) export(w store.Want, old store.Content) (store.Content, error) 
 		err = fmt.Errorf("%d blocks are unavailable", w.Blocks.Without(c.Blocks).Count())
 	}
 	if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, store.ErrDropped) {
-		err = u.lacking(w.Ino, err)
+		err = u.missingBlocksError(w.Ino, err)
 	}
 	return c, err
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // growing is a pack in a file without a name: it is gone with the process, and its length and checksum are known before it is sent.
-type growing struct {
+type pendingPack struct {
 	*pack.Writer
 	id   pack.ID
 	info pack.Info
@@ -23,13 +23,13 @@ type growing struct {
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Write implements io.Writer.
-func (g *growing) Write(b []byte) (int, error) {
+func (g *pendingPack) Write(b []byte) (int, error) {
 	g.sum = crc32.Update(g.sum, castagnoli, b)
 	return g.file.Write(b)
 }
 
-func (u *Upload) newPack() (*growing, error) {
-	g := &growing{id: pack.ID{Upload: u.number, N: u.next}}
+func (u *Upload) newPack() (*pendingPack, error) {
+	g := &pendingPack{id: pack.ID{Upload: u.number, N: u.next}}
 	u.next++
 	name := u.cfg.FS.PathJoin(u.cfg.Dir, "pack-"+string(u.cfg.Volume)+"-"+g.id.String())
 	var err error
@@ -46,7 +46,7 @@ func (u *Upload) newPack() (*growing, error) {
 }
 
 // endPack completes the pack that grows, if there is one. It is the newest from then on.
-func (u *Upload) endPack() (*growing, error) {
+func (u *Upload) endPack() (*pendingPack, error) {
 	g := u.pack
 	if g == nil {
 		return nil, nil
@@ -70,7 +70,7 @@ type sender struct {
 }
 
 // send waits for the pack before. It closes the file.
-func (s *sender) send(ctx context.Context, u *Upload, g *growing) error {
+func (s *sender) send(ctx context.Context, u *Upload, g *pendingPack) error {
 	err := s.wait()
 	if err == nil && g.id.N >= u.reserved {
 		u.reserved = g.id.N + u.cfg.Names

@@ -26,7 +26,7 @@ type coverage struct {
 type covered map[record.BlobID]*coverage
 
 // lacks is which of a blob's blocks have to be sent.
-func (c covered) lacks(id record.BlobID, blocks meta.Bitmap) meta.Bitmap {
+func (c covered) toUpload(id record.BlobID, blocks meta.Bitmap) meta.Bitmap {
 	if of, ok := c[id]; of != nil {
 		return blocks.Without(of.current)
 	} else if ok {

@@ -21,7 +21,7 @@ type Source interface {
 }
 
 // ErrLacking: blocks are not in the store, or are damaged there.
-var ErrLacking = errors.New("this replica has missing or corrupt blocks")
+var ErrMissingBlocks = errors.New("this replica has missing or corrupt blocks")
 
 // fileError keeps the path out of its text, which may be logged.
 type fileError struct {
@@ -31,8 +31,8 @@ type fileError struct {
 
 func (e *fileError) Unwrap() error { return e.error }
 
-func (u *Upload) lacking(ino meta.Ino, why error) error {
-	return &fileError{fmt.Errorf("%w in inode %d: %w", ErrLacking, ino, why), meta.Paths(u.cfg.Store.Scan, ino)[0]}
+func (u *Upload) missingBlocksError(ino meta.Ino, why error) error {
+	return &fileError{fmt.Errorf("%w in inode %d: %w", ErrMissingBlocks, ino, why), meta.Paths(u.cfg.Store.Scan, ino)[0]}
 }
 
 // Explain is the text of an upload's error for who has asked for the snapshot: with the name of the file.

@@ -69,7 +69,7 @@ type Upload struct {
 	pages    map[string]pack.Page // that the bucket has, by their hashes
 	next     uint32               // pack of this upload
 	reserved uint32               // packs below it may be put
-	pack     *growing             // nil: none was begun
+	pack     *pendingPack         // nil: none was begun
 	sender   sender
 	read     [2]store.Content // the last that were read, for their memory
 	owners   map[record.Incarnation]pack.Owner
@@ -120,11 +120,11 @@ func (u *Upload) content(ctx context.Context) error {
 
 // sendPack ends the pack that grows, if there is one, and sends it.
 func (u *Upload) sendPack(ctx context.Context) error {
-	grown, err := u.endPack()
-	if err != nil || grown == nil {
+	finished, err := u.endPack()
+	if err != nil || finished == nil {
 		return err
 	}
-	return u.sender.send(ctx, u, grown)
+	return u.sender.send(ctx, u, finished)
 }
 
 // Finish stores the snapshot, and returns what the catalogue says of it.

@@ -24,10 +24,10 @@ import (
 // Run makes objects below a name of its own in the bucket, and deletes them.
 func Run(t *testing.T, end bucket.Endpoint) {
 	s := newSuite(end)
-	for _, check := range append(s.promises(), []check{
+	for _, check := range append(s.guarantees(), []check{
 		{"single requests honor conditions", s.request},
-		{"a wrong checksum is rejected", s.refusesDamage},
-		{"canceled context", s.over},
+		{"a wrong checksum is rejected", s.rejectsCorruption},
+		{"canceled context", s.canceled},
 	}...) {
 		t.Run(check.name, check.run)
 	}
@@ -36,7 +36,7 @@ func Run(t *testing.T, end bucket.Endpoint) {
 // Promises checks what package bucket promises even if each request may fail and its answer be lost. It has no subtests, so that it can run
 // in a bubble of testing/synctest.
 func Promises(t *testing.T, end bucket.Endpoint) {
-	for _, check := range newSuite(end).promises() {
+	for _, check := range newSuite(end).guarantees() {
 		check.run(t)
 	}
 }
@@ -47,18 +47,18 @@ type check struct {
 }
 
 type suite struct {
-	end   bucket.Endpoint
-	b     *bucket.Bucket
-	below string
+	end    bucket.Endpoint
+	b      *bucket.Bucket
+	prefix string
 }
 
 func newSuite(end bucket.Endpoint) suite {
-	return suite{end: end, b: bucket.New(end, bucket.Config{Patience: 10 * time.Minute, FirstPause: 10 * time.Millisecond}), below: "conformance-" + rand.Text() + "/"}
+	return suite{end: end, b: bucket.New(end, bucket.Config{Patience: 10 * time.Minute, FirstPause: 10 * time.Millisecond}), prefix: "conformance-" + rand.Text() + "/"}
 }
 
-func (s suite) promises() []check {
+func (s suite) guarantees() []check {
 	return []check{
-		{"put and get round trip", s.comesBack},
+		{"put and get round trip", s.roundTrip},
 		{"a put never overwrites", s.neverReplaces},
 		{"a replace needs the current ETag", s.needsNewest},
 		{"range reads", s.ranges},
@@ -71,7 +71,7 @@ func (s suite) promises() []check {
 
 // key names an object that is gone after the test.
 func (s suite) key(t *testing.T, name string) string {
-	key := s.below + name
+	key := s.prefix + name
 	t.Cleanup(func() { // the test's own context is over
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Minute)
 		defer cancel()
@@ -86,7 +86,7 @@ func content(size int) []byte {
 	return b
 }
 
-func comesBack(t *testing.T, s suite, key string, want []byte, tag bucket.ETag) {
+func roundTrip(t *testing.T, s suite, key string, want []byte, tag bucket.ETag) {
 	got, info, err := s.b.GetAll(t.Context(), key, len(want))
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(want, got), "the %d bytes read differ from the %d bytes written", len(got), len(want))
@@ -100,13 +100,13 @@ func comesBack(t *testing.T, s suite, key string, want []byte, tag bucket.ETag) 
 	}
 }
 
-func (s suite) comesBack(t *testing.T) {
+func (s suite) roundTrip(t *testing.T) {
 	for _, size := range []int{0, 1, 4096, 64<<10 + 1, 1<<20 + 7} {
 		key, want := s.key(t, fmt.Sprintf("v/0f-e/pack/1-%d.x_y", size)), content(size)
 		tag, err := s.b.PutNew(t.Context(), key, bucket.Bytes(want))
 		require.NoError(t, err)
 		require.NotEmpty(t, tag)
-		comesBack(t, s, key, want, tag)
+		roundTrip(t, s, key, want, tag)
 	}
 }
 
@@ -121,7 +121,7 @@ func (s suite) neverReplaces(t *testing.T) {
 		_, err = s.b.PutNew(t.Context(), key, bucket.Bytes(other))
 		require.ErrorIs(t, err, bucket.ErrExists)
 	}
-	comesBack(t, s, key, want, tag)
+	roundTrip(t, s, key, want, tag)
 }
 
 func (s suite) request(t *testing.T) {
@@ -138,7 +138,7 @@ func (s suite) request(t *testing.T) {
 	require.ErrorIs(t, err, bucket.ErrChanged)
 }
 
-func (s suite) refusesDamage(t *testing.T) {
+func (s suite) rejectsCorruption(t *testing.T) {
 	key, body := s.key(t, "damaged"), bucket.Bytes(content(1000))
 	body.CRC32C++
 	_, err := s.end.Put(t.Context(), key, body, bucket.Condition{})
@@ -161,25 +161,25 @@ func (s suite) needsNewest(t *testing.T) {
 	again, err := s.b.Replace(t.Context(), key, first, []byte("second"))
 	require.NoError(t, err, "repeating a replace must succeed, because its response may have been lost")
 	require.Equal(t, second, again)
-	comesBack(t, s, key, []byte("second"), second)
+	roundTrip(t, s, key, []byte("second"), second)
 }
 
 func (s suite) ranges(t *testing.T) {
 	key, all := s.key(t, "ranges"), content(100_000)
 	tag, err := s.b.PutNew(t.Context(), key, bucket.Bytes(all))
 	require.NoError(t, err)
-	for _, r := range []struct{ offset, length, there int }{
+	for _, r := range []struct{ offset, length, available int }{
 		{0, 1, 1}, {0, 100_000, 100_000}, {1, 99_999, 99_999}, {4096, 8192, 8192}, {99_999, 1, 1},
 		{0, 100_001, 100_000}, {99_999, 2, 1}, {100_000, 1, 0}, {200_000, 10, 0},
 	} {
 		p := make([]byte, r.length)
 		n, info, err := s.b.Get(t.Context(), key, p, int64(r.offset))
-		if r.there < r.length {
+		if r.available < r.length {
 			require.ErrorIs(t, err, io.ErrUnexpectedEOF, "%+v", r)
 		} else {
 			require.NoError(t, err, "%+v", r)
 		}
-		require.Equal(t, r.there, n, "%+v", r)
+		require.Equal(t, r.available, n, "%+v", r)
 		if n > 0 {
 			require.True(t, bytes.Equal(all[r.offset:r.offset+n], p[:n]), "%+v: wrong content", r)
 		}
@@ -267,7 +267,7 @@ func (s suite) add(ctx context.Context, key, word string) error {
 	}
 }
 
-func (s suite) over(t *testing.T) {
+func (s suite) canceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	key := s.key(t, "over")
@@ -285,7 +285,7 @@ func (s suite) lists(t *testing.T) {
 		require.NoError(t, err)
 		want = append(want, bucket.Object{Key: key, Size: int64(len(name))})
 	}
-	err := s.b.List(t.Context(), s.below+"folder", func(o bucket.Object) { got = append(got, o) })
+	err := s.b.List(t.Context(), s.prefix+"folder", func(o bucket.Object) { got = append(got, o) })
 	if _, ok := s.end.(bucket.Lister); !ok {
 		require.ErrorIs(t, err, errors.ErrUnsupported)
 		return

@@ -64,24 +64,24 @@ func (e *Endpoint) request() (wait time.Duration, err error) {
 		_, _ = e.put(l.key, l.content, l.sum, l.condition)
 	}
 	e.late = rest
-	if e.hits(e.faults.Final) {
-		return 0, e.one(fmt.Errorf("%w: 403", bucket.ErrDenied), fmt.Errorf("%w: 507", bucket.ErrNoRoom))
+	if e.happens(e.faults.Final) {
+		return 0, e.pick(fmt.Errorf("%w: 403", bucket.ErrDenied), fmt.Errorf("%w: 507", bucket.ErrNoRoom))
 	}
-	if !e.hits(e.faults.Passing) {
+	if !e.happens(e.faults.Passing) {
 		return 0, nil
 	}
-	if e.hits(0.1) {
+	if e.happens(0.1) {
 		wait = cmp.Or(e.faults.Stall, 30*time.Second)
 	}
-	return wait, e.one(errServer, fmt.Errorf("%w: 503", bucket.ErrSlowDown), fmt.Errorf("%w: 429", bucket.ErrSlowDown),
+	return wait, e.pick(errServer, fmt.Errorf("%w: 503", bucket.ErrSlowDown), fmt.Errorf("%w: 429", bucket.ErrSlowDown),
 		fmt.Errorf("%w: 400", bucket.ErrExpired), fmt.Errorf("%w: connection refused", bucket.ErrUnavailable), fmt.Errorf("%w: connection reset", bucket.ErrUnavailable))
 }
 
 var errServer = fmt.Errorf("%w: 500", bucket.ErrUnavailable)
 
-func (e *Endpoint) hits(chance float64) bool { return chance > 0 && e.random.Float64() < chance }
+func (e *Endpoint) happens(chance float64) bool { return chance > 0 && e.random.Float64() < chance }
 
-func (e *Endpoint) one(errs ...error) error { return errs[e.random.IntN(len(errs))] }
+func (e *Endpoint) pick(errs ...error) error { return errs[e.random.IntN(len(errs))] }
 
 // begin lets a request fail before it does anything. Without an error, it returns with mu held.
 func (e *Endpoint) begin(ctx context.Context) error {
@@ -106,8 +106,8 @@ func (e *Endpoint) begin(ctx context.Context) error {
 }
 
 // spoil makes a Get return something else. o is what is there, if found.
-func (e *Endpoint) spoil(key string, o object, found bool) (object, bool) {
-	if !found || !e.hits(e.faults.Content) {
+func (e *Endpoint) corruptRead(key string, o object, found bool) (object, bool) {
+	if !found || !e.happens(e.faults.Content) {
 		return o, found
 	}
 	switch e.random.IntN(5) {

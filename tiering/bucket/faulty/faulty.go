@@ -47,13 +47,13 @@ func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c buck
 	if e.faults.Quota > 0 && e.size() >= e.faults.Quota {
 		return "", bucket.ErrNoRoom
 	}
-	if e.hits(e.faults.Late) {
+	if e.happens(e.faults.Late) {
 		e.late = append(e.late, latePut{e.requests + e.random.IntN(100), key, content, body.CRC32C, c})
 		return "", fmt.Errorf("%w: the connection broke", bucket.ErrUnavailable)
 	}
 	tag, err := e.put(key, content, body.CRC32C, c)
-	if e.hits(e.faults.Lost) {
-		if e.hits(0.5) {
+	if e.happens(e.faults.Lost) {
+		if e.happens(0.5) {
 			return e.put(key, content, body.CRC32C, c)
 		}
 		return "", fmt.Errorf("%w: the response was lost", bucket.ErrUnavailable)
@@ -96,7 +96,7 @@ func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, 
 	}
 	defer e.mu.Unlock()
 	o, found := e.objects[key]
-	o, found = e.spoil(key, o, found)
+	o, found = e.corruptRead(key, o, found)
 	if !found {
 		return 0, bucket.Info{}, bucket.ErrNotFound
 	}
@@ -104,7 +104,7 @@ func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, 
 		return 0, bucket.Info{}, bucket.ErrChanged
 	}
 	n := copy(p, o.content[min(offset, int64(len(o.content))):])
-	if e.hits(e.faults.Passing) {
+	if e.happens(e.faults.Passing) {
 		return e.random.IntN(n + 1), o.info, fmt.Errorf("%w: connection reset", bucket.ErrUnavailable)
 	}
 	return n, o.info, nil
@@ -120,7 +120,7 @@ func (e *Endpoint) Head(ctx context.Context, key string) (bucket.Info, error) {
 	if !found {
 		return bucket.Info{}, bucket.ErrNotFound
 	}
-	if e.hits(e.faults.Content) {
+	if e.happens(e.faults.Content) {
 		o.info.CRC32C, o.info.Summed = 0, false
 	}
 	return o.info, nil
@@ -133,7 +133,7 @@ func (e *Endpoint) Delete(ctx context.Context, key string) error {
 	}
 	defer e.mu.Unlock()
 	delete(e.objects, key)
-	if e.hits(e.faults.Lost) {
+	if e.happens(e.faults.Lost) {
 		return fmt.Errorf("%w: the response was lost", bucket.ErrUnavailable)
 	}
 	return nil

@@ -29,16 +29,16 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	case http.MethodHead:
 		info, err := e.Head(r.Context(), key)
-		if answer(w, err) {
+		if respond(w, err) {
 			describe(w, info)
 			w.Header().Set("Content-Length", strconv.FormatInt(info.Size, 10))
 		}
 	case http.MethodDelete:
-		if answer(w, e.Delete(r.Context(), key)) {
+		if respond(w, e.Delete(r.Context(), key)) {
 			w.WriteHeader(http.StatusNoContent)
 		}
 	default:
-		answer(w, fmt.Errorf("unsupported method %s", r.Method))
+		respond(w, fmt.Errorf("unsupported method %s", r.Method))
 	}
 }
 
@@ -48,13 +48,13 @@ func (e *Endpoint) servePut(w http.ResponseWriter, r *http.Request, key string) 
 	content, err := io.ReadAll(r.Body)
 	sum, errSum := base64.StdEncoding.DecodeString(r.Header.Get(checksumHeader))
 	if err != nil || errSum != nil || len(sum) != 4 {
-		answer(w, bucket.ErrDamaged)
+		respond(w, bucket.ErrDamaged)
 		return
 	}
 	body := bucket.Bytes(content)
 	body.CRC32C = binary.BigEndian.Uint32(sum)
 	tag, err := e.Put(r.Context(), key, body, bucket.Condition{Same: unquote(r.Header.Get("If-Match"))})
-	if answer(w, err) {
+	if respond(w, err) {
 		w.Header().Set("ETag", strconv.Quote(string(tag)))
 	}
 }
@@ -62,12 +62,12 @@ func (e *Endpoint) servePut(w http.ResponseWriter, r *http.Request, key string) 
 func (e *Endpoint) serveGet(w http.ResponseWriter, r *http.Request, key string) {
 	var first, last int64
 	if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-%d", &first, &last); err != nil {
-		answer(w, fmt.Errorf("GET without a valid Range header: %w", err))
+		respond(w, fmt.Errorf("GET without a valid Range header: %w", err))
 		return
 	}
 	p := make([]byte, last-first+1)
 	n, info, err := e.Get(r.Context(), key, p, first, unquote(r.Header.Get("If-Match")))
-	if n == 0 && !answer(w, err) {
+	if n == 0 && !respond(w, err) {
 		return
 	}
 	if first >= info.Size {
@@ -92,7 +92,7 @@ func (e *Endpoint) serveList(w http.ResponseWriter, r *http.Request) {
 	}
 	after := max(r.FormValue("continuation-token"), r.FormValue("start-after"))
 	objects, next, err := e.List(r.Context(), strings.TrimSuffix(r.FormValue("prefix"), "/"), after)
-	if answer(w, err) {
+	if respond(w, err) {
 		_ = xml.NewEncoder(w).Encode(ListBucketResult{objects, next != "", next}) // the client may have hung up
 	}
 }
@@ -108,7 +108,7 @@ func describe(w http.ResponseWriter, info bucket.Info) {
 }
 
 // answer reports whether err is nil, and answers with it if not.
-func answer(w http.ResponseWriter, err error) bool {
+func respond(w http.ResponseWriter, err error) bool {
 	switch {
 	case err == nil:
 		return true

@@ -65,23 +65,23 @@ remora_bucket_bytes_total{operation="put"} 7
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.NoError(t, json.Unmarshal(text, &got))
-	told := map[string]string{}
+	attributes := map[string]string{}
 	for _, s := range got.ResourceSpans[0].ScopeSpans[0].Spans {
-		words := ""
+		summary := ""
 		for _, a := range s.Attributes {
-			words += a.Key + "=" + a.Value.StringValue + " "
+			summary += a.Key + "=" + a.Value.StringValue + " "
 		}
 		if s.Status.Code == 2 {
-			words += "failed"
+			summary += "failed"
 		}
-		told[s.Name] = words
+		attributes[s.Name] = summary
 	}
-	require.Equal(t, "aws.s3.bucket=volumes aws.s3.key=v/1 remora.bucket.bytes=7 ", told["bucket.put"])
-	require.Equal(t, "aws.s3.bucket=volumes aws.s3.key=v/1 remora.bucket.bytes=3 ", told["bucket.get"])
-	require.Equal(t, "aws.s3.bucket=volumes aws.s3.key=v/2 error.type=not_found ", told["bucket.head"])
-	require.Regexp(t, "error.type=(denied|no_room) failed$", told["bucket.delete"])
-	require.Regexp(t, "^remora.volume=data-db-0 error.type=(denied|no_room) failed$", told["snapshot.create"])
-	require.Len(t, told, 5)
+	require.Equal(t, "aws.s3.bucket=volumes aws.s3.key=v/1 remora.bucket.bytes=7 ", attributes["bucket.put"])
+	require.Equal(t, "aws.s3.bucket=volumes aws.s3.key=v/1 remora.bucket.bytes=3 ", attributes["bucket.get"])
+	require.Equal(t, "aws.s3.bucket=volumes aws.s3.key=v/2 error.type=not_found ", attributes["bucket.head"])
+	require.Regexp(t, "error.type=(denied|no_room) failed$", attributes["bucket.delete"])
+	require.Regexp(t, "^remora.volume=data-db-0 error.type=(denied|no_room) failed$", attributes["snapshot.create"])
+	require.Len(t, attributes, 5)
 }
 
 type span struct {

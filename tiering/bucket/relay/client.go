@@ -19,8 +19,8 @@ import (
 
 // Client implements bucket.Endpoint.
 type Client struct {
-	class func(key string) string
-	over  *http.Client
+	class      func(key string) string
+	httpClient *http.Client
 }
 
 // NewClient asks for the keeper's address and a certificate whenever it connects. class names the bucket of a
@@ -39,7 +39,7 @@ func NewClient(access func(context.Context) (identity.Access, error), class func
 		}
 		return (&tls.Dialer{Config: cfg}).DialContext(ctx, "tcp", a.Address)
 	}
-	return &Client{class, &http.Client{Timeout: requestTime, Transport: &http.Transport{
+	return &Client{class, &http.Client{Timeout: requestTimeout, Transport: &http.Transport{
 		DialTLSContext: dial, MaxIdleConnsPerHost: 16, IdleConnTimeout: 15 * time.Second, DisableCompression: true}}}
 }
 
@@ -76,8 +76,8 @@ func (c *Client) Delete(ctx context.Context, key string) error {
 }
 
 func (c *Client) do(ctx context.Context, r request, body io.Reader, into []byte) (int, bucket.Info, error) {
-	var a answer
-	away := func(err error) error {
+	var a response
+	unavailable := func(err error) error {
 		return cmp.Or(ctx.Err(), fmt.Errorf("%w: request through the node's keeper failed: %w",
 			bucket.ErrUnavailable, err))
 	}
@@ -90,17 +90,17 @@ func (c *Client) do(ctx context.Context, r request, body io.Reader, into []byte)
 		return 0, a.Info, err
 	}
 	setHeader(req.Header, r)
-	res, err := c.over.Do(req)
+	res, err := c.httpClient.Do(req)
 	if err != nil {
-		return 0, a.Info, away(errors.Unwrap(err)) // without the URL, which is nobody's address
+		return 0, a.Info, unavailable(errors.Unwrap(err)) // without the URL, which is nobody's address
 	}
 	defer res.Body.Close()
 	if err := json.Unmarshal([]byte(res.Header.Get(header)), &a); err != nil {
-		return 0, a.Info, away(err)
+		return 0, a.Info, unavailable(err)
 	}
 	n, err := io.ReadFull(res.Body, into[:min(int64(len(into)), max(res.ContentLength, 0))])
 	if err != nil { // not wrapped: io.ErrUnexpectedEOF would say that the object ends here
-		return n, a.Info, away(errors.New("the response was truncated"))
+		return n, a.Info, unavailable(errors.New("the response was truncated"))
 	}
 	if a.Error != "" {
 		err = relayedError{a.Kind, a.Error}

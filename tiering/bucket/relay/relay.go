@@ -20,7 +20,7 @@ const (
 	header   = "Remora-Bucket"
 	maxRange = 16 << 20 // of one get: the keeper has it in memory
 	// requestTime ends what the other side has forgotten. A bucket that stalls is given up much earlier.
-	requestTime = 15 * time.Minute
+	requestTimeout = 15 * time.Minute
 )
 
 type request struct {
@@ -33,7 +33,7 @@ type request struct {
 	CRC32C uint32      `json:"crc32c,omitempty"`
 }
 
-type answer struct {
+type response struct {
 	Info  bucket.Info `json:"info"`
 	Kind  string      `json:"kind,omitempty"` // of the error
 	Error string      `json:"error,omitempty"`

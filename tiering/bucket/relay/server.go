@@ -32,25 +32,25 @@ type Server struct {
 
 // A tenant's requests wait for each other above this much memory, and never for another tenant's.
 const (
-	budget    = 2 * maxRange
-	leastCost = budget / 64
+	budget  = 2 * maxRange
+	minCost = budget / 64
 )
 
 // validKey has no part that begins with a dot, so it cannot lead out of a prefix.
 var validKey = regexp.MustCompile(`^\w[\w.-]*(/[\w-][\w.-]*)*$`)
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	deadline, control := time.Now().Add(requestTime), http.NewResponseController(w)
+	deadline, control := time.Now().Add(requestTimeout), http.NewResponseController(w)
 	_, _ = control.SetReadDeadline(deadline), control.SetWriteDeadline(deadline) // fail for a closed connection
 	var r request
 	id, err := identity.FromCertificate(req.TLS.PeerCertificates[0])
 	if err != nil || json.Unmarshal([]byte(req.Header.Get(header)), &r) != nil || !validKey.MatchString(r.Key) ||
 		r.Length < 0 || r.Offset < 0 || r.Op == "get" && r.Length > maxRange {
-		s.answer(w, id.Tenant, bucket.Info{}, nil, fmt.Errorf("%w: the keeper rejected an invalid request",
+		s.respond(w, id.Tenant, bucket.Info{}, nil, fmt.Errorf("%w: the keeper rejected an invalid request",
 			bucket.ErrDenied))
 		return
 	}
-	cost := int64(leastCost)
+	cost := int64(minCost)
 	if r.Op == "get" {
 		cost = max(cost, r.Length)
 	}
@@ -62,7 +62,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	defer memory.Release(cost)
 	info, content, err := s.forward(req.Context(), "tenant/"+id.Tenant+"/"+r.Key, r, req.Body)
 	_, _ = io.Copy(io.Discard, req.Body) // a client that still sends would miss the answer
-	s.answer(w, id.Tenant, info, content, err)
+	s.respond(w, id.Tenant, info, content, err)
 }
 
 func (s *Server) forward(ctx context.Context, key string, r request, body io.Reader,
@@ -89,8 +89,8 @@ func (s *Server) forward(ctx context.Context, key string, r request, body io.Rea
 	return info, nil, err
 }
 
-func (s *Server) answer(w http.ResponseWriter, tenant string, info bucket.Info, content []byte, err error) {
-	a := answer{Info: info}
+func (s *Server) respond(w http.ResponseWriter, tenant string, info bucket.Info, content []byte, err error) {
+	a := response{Info: info}
 	if err != nil {
 		a.Kind, a.Error = "other", err.Error()
 		for name, kind := range kinds() {

@@ -70,7 +70,7 @@ func (c Config) withDefaults() Config {
 }
 
 // place is a URL, taken apart.
-type place struct {
+type location struct {
 	secure         bool
 	host           string // with the port
 	bucket, prefix string
@@ -80,13 +80,15 @@ type place struct {
 
 const forms = "use https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET"
 
-func parse(text string) (place, error) {
+func parse(text string) (location, error) {
 	u, err := url.Parse(text)
 	if err != nil {
-		return place{}, errors.New("bucket: cannot parse the URL; " + forms) // without it: there may be a secret in it
+		return location{}, errors.New("bucket: cannot parse the URL; " + forms) // without it: there may be a secret in it
 	}
-	p := place{host: u.Host, secure: u.Scheme != "http"}
-	bad := func(why string) (place, error) { return p, fmt.Errorf("bucket %s: %s; %s", u.Redacted(), why, forms) }
+	p := location{host: u.Host, secure: u.Scheme != "http"}
+	bad := func(why string) (location, error) {
+		return p, fmt.Errorf("bucket %s: %s; %s", u.Redacted(), why, forms)
+	}
 	if u.User != nil {
 		return bad("the URL must not contain credentials, because ps and logs would show them: set " +
 			"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE")
@@ -128,7 +130,7 @@ func parse(text string) (place, error) {
 	return p, nil
 }
 
-func (p place) String() string {
+func (p location) String() string {
 	scheme := "http"
 	if p.secure {
 		scheme = "https"
@@ -137,7 +139,7 @@ func (p place) String() string {
 	return u.String()
 }
 
-func (p place) bad(why string) error { return fmt.Errorf("bucket %v: %s; %s", p, why, forms) }
+func (p location) bad(why string) error { return fmt.Errorf("bucket %v: %s; %s", p, why, forms) }
 
 // provider gives the credentials, and gives them again when they have run out.
 func (c Config) provider() credentials.Provider {

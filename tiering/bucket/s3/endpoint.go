@@ -23,10 +23,10 @@ import (
 
 // Endpoint implements bucket.Endpoint.
 type Endpoint struct {
-	cfg    Config
-	place  place
-	client minio.Core
-	creds  *credentials.Credentials
+	cfg      Config
+	location location
+	client   minio.Core
+	creds    *credentials.Credentials
 }
 
 // New returns the bucket that the Config names. Nothing is sent; bucket.Check finds out whether it can be used.
@@ -40,7 +40,7 @@ func New(cfg Config) (*Endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Endpoint{cfg: cfg, place: p, creds: credentials.New(cfg.provider())}
+	e := &Endpoint{cfg: cfg, location: p, creds: credentials.New(cfg.provider())}
 	client, err := minio.NewCore(p.host, &minio.Options{
 		Creds: e.creds, Secure: p.secure, Transport: proxyFilter{transport}, Region: p.region, BucketLookup: p.lookup,
 		MaxRetries:      1,    // package bucket tries again, and knows what it may
@@ -55,7 +55,7 @@ func New(cfg Config) (*Endpoint, error) {
 }
 
 // String is the bucket's URL, as messages name it.
-func (e *Endpoint) String() string { return e.place.String() }
+func (e *Endpoint) String() string { return e.location.String() }
 
 // Put implements bucket.Endpoint.
 func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c bucket.Condition) (bucket.ETag, error) {
@@ -69,7 +69,7 @@ func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c buck
 		opts.SetMatchETag(string(c.Same))
 	}
 	content := io.NewSectionReader(body.Content, 0, body.Size)
-	info, err := e.client.PutObject(ctx, e.place.bucket, e.object(key), content, body.Size, "", "", opts)
+	info, err := e.client.PutObject(ctx, e.location.bucket, e.object(key), content, body.Size, "", "", opts)
 	if err != nil {
 		return "", e.explain(ctx, err, c)
 	}
@@ -93,7 +93,7 @@ func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, 
 			return 0, bucket.Info{}, err
 		}
 	}
-	body, object, header, err := e.client.GetObject(ctx, e.place.bucket, e.object(key), opts)
+	body, object, header, err := e.client.GetObject(ctx, e.location.bucket, e.object(key), opts)
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && response.StatusCode == http.StatusRequestedRangeNotSatisfiable {
 		info, err := e.Head(ctx, key) // the object ends before the offset
 		if err == nil && info.Size > offset {
@@ -122,7 +122,7 @@ func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, 
 
 // Head implements bucket.Endpoint.
 func (e *Endpoint) Head(ctx context.Context, key string) (bucket.Info, error) {
-	object, err := e.client.StatObject(ctx, e.place.bucket, e.object(key), minio.StatObjectOptions{Checksum: true})
+	object, err := e.client.StatObject(ctx, e.location.bucket, e.object(key), minio.StatObjectOptions{Checksum: true})
 	if err != nil {
 		return bucket.Info{}, e.confirmHead(ctx, key, e.explain(ctx, err, bucket.Condition{}))
 	}
@@ -131,7 +131,7 @@ func (e *Endpoint) Head(ctx context.Context, key string) (bucket.Info, error) {
 
 // Delete implements bucket.Endpoint.
 func (e *Endpoint) Delete(ctx context.Context, key string) error {
-	err := e.client.RemoveObject(ctx, e.place.bucket, e.object(key), minio.RemoveObjectOptions{})
+	err := e.client.RemoveObject(ctx, e.location.bucket, e.object(key), minio.RemoveObjectOptions{})
 	if err = e.explain(ctx, err, bucket.Condition{}); errors.Is(err, bucket.ErrNotFound) {
 		return nil // some servers say so
 	}
@@ -142,7 +142,7 @@ func (e *Endpoint) Delete(ctx context.Context, key string) error {
 func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Object, string, error) {
 	opts := minio.ListObjectsOptions{Prefix: e.object(folder) + "/", Recursive: true, StartAfter: token}
 	var objects []bucket.Object
-	for o := range e.client.ListObjectsIter(ctx, e.place.bucket, opts) {
+	for o := range e.client.ListObjectsIter(ctx, e.location.bucket, opts) {
 		if o.Err != nil {
 			err := e.explain(ctx, o.Err, bucket.Condition{})
 			if len(objects) > 0 && bucket.Temporary(err) {
@@ -158,7 +158,7 @@ func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Obj
 	return objects, "", ctx.Err()
 }
 
-func (e *Endpoint) object(key string) string { return path.Join(e.place.prefix, key) }
+func (e *Endpoint) object(key string) string { return path.Join(e.location.prefix, key) }
 
 const checksumHeader = "X-Amz-Checksum-Crc32c"
 

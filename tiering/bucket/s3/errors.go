@@ -24,7 +24,7 @@ func (e *Endpoint) explain(ctx context.Context, err error, c bucket.Condition) e
 		return ctx.Err()
 	}
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && response.StatusCode != 0 {
-		return e.refusal(response, c)
+		return e.responseError(response, c)
 	}
 	if missing, ok := errors.AsType[*credentialsError](err); ok {
 		e.creds.Expire()
@@ -34,19 +34,19 @@ func (e *Endpoint) explain(ctx context.Context, err error, c bucket.Condition) e
 }
 
 // refusal is the error of a request that the server answered.
-func (e *Endpoint) refusal(r minio.ErrorResponse, c bucket.Condition) error {
-	said := r.Code
+func (e *Endpoint) responseError(r minio.ErrorResponse, c bucket.Condition) error {
+	detail := r.Code
 	if r.Message != "" && r.Message != r.Code {
-		said += ": " + r.Message
+		detail += ": " + r.Message
 	}
 	switch r.Code {
 	case "NoSuchBucket":
-		return fmt.Errorf("%w: create the bucket %s, or correct the URL", bucket.ErrNoBucket, e.place.bucket)
+		return fmt.Errorf("%w: create the bucket %s, or correct the URL", bucket.ErrNoBucket, e.location.bucket)
 	case "NoSuchKey", "NotFound":
 		return bucket.ErrNotFound
 	case "ExpiredToken", "TokenRefreshRequired", "ExpiredTokenException", "400 Bad Request": // the last is that of a HEAD, which has no words
 		e.creds.Expire()
-		return fmt.Errorf("%w (%s); %s", bucket.ErrExpired, said, e.cfg.CredentialsFix)
+		return fmt.Errorf("%w (%s); %s", bucket.ErrExpired, detail, e.cfg.CredentialsFix)
 	case "SignatureDoesNotMatch":
 		e.creds.Expire()
 		return fmt.Errorf("%w: the secret key does not match the access key; %s", bucket.ErrDenied, e.cfg.CredentialsFix)
@@ -54,19 +54,19 @@ func (e *Endpoint) refusal(r minio.ErrorResponse, c bucket.Condition) error {
 		e.creds.Expire()
 		return fmt.Errorf("%w: the server does not recognize the access key; %s", bucket.ErrDenied, e.cfg.CredentialsFix)
 	case "RequestTimeTooSkewed":
-		return fmt.Errorf("%w: the clock of this machine is wrong (%s); correct it", bucket.ErrDenied, said)
+		return fmt.Errorf("%w: the clock of this machine is wrong (%s); correct it", bucket.ErrDenied, detail)
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "InvalidRegion", "IllegalLocationConstraintException", "301 Moved Permanently":
 		fix := "add ?region=REGION to the URL"
 		if r.Region != "" {
 			fix = "add ?region=" + r.Region + " to the URL"
 		}
-		return fmt.Errorf("%w: the bucket is not in region %s; %s", bucket.ErrAddress, e.place.region, fix)
+		return fmt.Errorf("%w: the bucket is not in region %s; %s", bucket.ErrAddress, e.location.region, fix)
 	case "BadDigest", "InvalidDigest", "XAmzContentChecksumMismatch", "IncompleteBody", "XAmzContentSHA256Mismatch":
-		return fmt.Errorf("%w (%s)", bucket.ErrDamaged, said)
+		return fmt.Errorf("%w (%s)", bucket.ErrDamaged, detail)
 	case "SlowDown", "SlowDownWrite", "SlowDownRead", "Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequests":
-		return fmt.Errorf("%w (%s)", bucket.ErrSlowDown, said)
+		return fmt.Errorf("%w (%s)", bucket.ErrSlowDown, detail)
 	case "QuotaExceeded", "XMinioStorageFull", "InsufficientStorage", "XMinioAdminBucketQuotaExceeded":
-		return fmt.Errorf("%w (%s)", bucket.ErrNoRoom, said)
+		return fmt.Errorf("%w (%s)", bucket.ErrNoRoom, detail)
 	}
 	switch r.StatusCode {
 	case http.StatusPreconditionFailed:
@@ -75,46 +75,46 @@ func (e *Endpoint) refusal(r minio.ErrorResponse, c bucket.Condition) error {
 		}
 		return bucket.ErrChanged
 	case http.StatusNotImplemented:
-		return fmt.Errorf("%w (%s)", bucket.ErrConditions, said)
+		return fmt.Errorf("%w (%s)", bucket.ErrConditions, detail)
 	case http.StatusForbidden, http.StatusUnauthorized:
 		e.creds.Expire()
 		return fmt.Errorf("%w (%s); the bucket policy must allow PutObject, GetObject and DeleteObject under %v",
-			bucket.ErrDenied, said, e.place)
+			bucket.ErrDenied, detail, e.location)
 	case http.StatusTooManyRequests:
-		return fmt.Errorf("%w (%s)", bucket.ErrSlowDown, said)
+		return fmt.Errorf("%w (%s)", bucket.ErrSlowDown, detail)
 	case http.StatusInsufficientStorage:
-		return fmt.Errorf("%w (%s)", bucket.ErrNoRoom, said)
+		return fmt.Errorf("%w (%s)", bucket.ErrNoRoom, detail)
 	case http.StatusConflict, http.StatusRequestTimeout: // another conditional request was under way
-		return fmt.Errorf("%w (%s)", bucket.ErrUnavailable, said)
+		return fmt.Errorf("%w (%s)", bucket.ErrUnavailable, detail)
 	}
 	if r.StatusCode >= 500 {
-		return fmt.Errorf("%w (%s)", bucket.ErrUnavailable, said)
+		return fmt.Errorf("%w (%s)", bucket.ErrUnavailable, detail)
 	}
-	return fmt.Errorf("bucket request failed with HTTP %d, %s", r.StatusCode, said)
+	return fmt.Errorf("bucket request failed with HTTP %d, %s", r.StatusCode, detail)
 }
 
 // unreachable is the error of a request that got no answer.
 func (e *Endpoint) unreachable(err error) error {
 	if proxy, ok := errors.AsType[*proxyError](err); ok {
 		return fmt.Errorf("%w: %w; if this persists, check that %v is the S3 endpoint, and check any proxy in "+
-			"front of it", bucket.ErrUnavailable, proxy, e.place)
+			"front of it", bucket.ErrUnavailable, proxy, e.location)
 	}
 	if errors.Is(err, http.ErrSchemeMismatch) {
-		return fmt.Errorf("%w: %s does not use TLS; change the URL to http://", bucket.ErrAddress, e.place.host)
+		return fmt.Errorf("%w: %s does not use TLS; change the URL to http://", bucket.ErrAddress, e.location.host)
 	}
 	if errors.Is(err, errTLS) {
-		return fmt.Errorf("%w: %s requires TLS; change the URL to https://", bucket.ErrAddress, e.place.host)
+		return fmt.Errorf("%w: %s requires TLS; change the URL to https://", bucket.ErrAddress, e.location.host)
 	}
-	if errors.Is(err, errSilent) {
+	if errors.Is(err, errNoResponse) {
 		return fmt.Errorf("%w: %s closed the connection without a response; if it requires TLS, change the URL "+
-			"to https://", bucket.ErrUnavailable, e.place.host)
+			"to https://", bucket.ErrUnavailable, e.location.host)
 	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return fmt.Errorf("%w: the certificate of %s is signed by an unknown CA; set AWS_CA_BUNDLE to the CA "+
-			"certificate file (PEM)", bucket.ErrAddress, e.place.host)
+			"certificate file (PEM)", bucket.ErrAddress, e.location.host)
 	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return fmt.Errorf("%w: the certificate of %s is not valid: %w", bucket.ErrAddress, e.place.host, errors.Unwrap(err))
+		return fmt.Errorf("%w: the certificate of %s is not valid: %w", bucket.ErrAddress, e.location.host, errors.Unwrap(err))
 	}
 	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
 		return fmt.Errorf("%w: host %s not found; correct the URL", bucket.ErrUnavailable, dns.Name)

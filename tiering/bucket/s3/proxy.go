@@ -87,7 +87,7 @@ func (e *Endpoint) confirmHead(ctx context.Context, key string, headErr error) e
 	if err := opts.SetRange(0, 0); err != nil {
 		return err
 	}
-	body, _, _, err := e.client.GetObject(ctx, e.place.bucket, e.object(key), opts)
+	body, _, _, err := e.client.GetObject(ctx, e.location.bucket, e.object(key), opts)
 	if err == nil {
 		_ = body.Close() // nothing was read
 		return fmt.Errorf("%w: HEAD failed for an object that GET returned", bucket.ErrUnavailable)

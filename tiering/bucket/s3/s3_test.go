@@ -54,10 +54,10 @@ func TestVersions(t *testing.T) {
 
 // serve starts a bucket that ends with the test.
 func serve(t *testing.T, cfg gateway.Config) s3.Config {
-	program, err := binaries.Bucket(t.Context(), os.Stderr)
+	executable, err := binaries.Bucket(t.Context(), os.Stderr)
 	require.NoError(t, err)
 	cfg.Dir, cfg.Bucket = t.TempDir(), "volumes"
-	g, err := gateway.Start(t.Context(), cfg, program)
+	g, err := gateway.Start(t.Context(), cfg, executable)
 	require.NoError(t, err)
 	t.Cleanup(g.Close)
 	return s3.Config{URL: g.URL, CredentialsFile: g.Credentials}

@@ -16,7 +16,7 @@ import (
 )
 
 // newTransport makes connections that end when nothing moves on them. A slow one lives as long as bytes come or go.
-func newTransport(cfg Config, p place) (*http.Transport, error) {
+func newTransport(cfg Config, p location) (*http.Transport, error) {
 	dialer := &net.Dialer{Timeout: min(cfg.Stall, 10*time.Second)}
 	t := &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
@@ -29,7 +29,7 @@ func newTransport(cfg Config, p place) (*http.Transport, error) {
 			if err != nil {
 				return nil, err
 			}
-			return &moving{Conn: c, stall: cfg.Stall, plain: !p.secure}, nil
+			return &idleTimeoutConn{Conn: c, stall: cfg.Stall, plain: !p.secure}, nil
 		},
 	}
 	if p.secure {
@@ -55,49 +55,49 @@ func newTransport(cfg Config, p place) (*http.Transport, error) {
 
 // The other end of a connection without TLS speaks it; or may speak it, as the alert that says so is often lost.
 var (
-	errTLS    = errors.New("the server requires TLS")
-	errSilent = errors.New("the server closed the connection without a response")
+	errTLS        = errors.New("the server requires TLS")
+	errNoResponse = errors.New("the server closed the connection without a response")
 )
 
 // moving is a connection that breaks when no byte has come or gone for a while. Each direction keeps the other alive: the answer to a long
 // PUT comes late.
-type moving struct {
+type idleTimeoutConn struct {
 	net.Conn
-	stall time.Duration
-	plain bool // without TLS
-	heard atomic.Bool
-	why   atomic.Pointer[error] // errTLS or errSilent: whichever direction fails next says so, too, as one of the errors gets lost in net/http
+	stall    time.Duration
+	plain    bool // without TLS
+	received atomic.Bool
+	why      atomic.Pointer[error] // errTLS or errSilent: whichever direction fails next says so, too, as one of the errors gets lost in net/http
 }
 
 // Read implements net.Conn.
-func (c *moving) Read(p []byte) (int, error) {
-	c.moved()
+func (c *idleTimeoutConn) Read(p []byte) (int, error) {
+	c.extendDeadline()
 	n, err := c.Conn.Read(p)
-	if c.plain && !c.heard.Load() && n >= 2 && p[0] == 0x15 && p[1] == 3 { // an alert, of any version of TLS (RFC 8446, 5.1)
+	if c.plain && !c.received.Load() && n >= 2 && p[0] == 0x15 && p[1] == 3 { // an alert, of any version of TLS (RFC 8446, 5.1)
 		c.why.Store(&errTLS)
 		return 0, errTLS
 	}
 	if n > 0 {
-		c.heard.Store(true)
-		c.moved()
+		c.received.Store(true)
+		c.extendDeadline()
 	}
 	return n, c.explain(err)
 }
 
 // Write implements net.Conn.
-func (c *moving) Write(p []byte) (int, error) {
-	c.moved()
+func (c *idleTimeoutConn) Write(p []byte) (int, error) {
+	c.extendDeadline()
 	n, err := c.Conn.Write(p)
 	return n, c.explain(err)
 }
 
 // explain says of a connection without TLS that the other end went away before it said anything.
-func (c *moving) explain(err error) error {
-	if err == nil || !c.plain || c.heard.Load() {
+func (c *idleTimeoutConn) explain(err error) error {
+	if err == nil || !c.plain || c.received.Load() {
 		return err
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
-		c.why.CompareAndSwap(nil, &errSilent)
+		c.why.CompareAndSwap(nil, &errNoResponse)
 	}
 	if why := c.why.Load(); why != nil {
 		return *why
@@ -105,4 +105,4 @@ func (c *moving) explain(err error) error {
 	return err
 }
 
-func (c *moving) moved() { _ = c.SetDeadline(time.Now().Add(c.stall)) } // fails only for a closed connection, as what comes next
+func (c *idleTimeoutConn) extendDeadline() { _ = c.SetDeadline(time.Now().Add(c.stall)) } // fails only for a closed connection, as what comes next

@@ -20,12 +20,12 @@ func TestSlowIsNotStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer func() { _, _ = near.Close(), far.Close() }()
-		c := &moving{Conn: near, stall: 30 * time.Second}
+		c := &idleTimeoutConn{Conn: near, stall: 30 * time.Second}
 		one := make([]byte, 1)
-		answer := make(chan error)
+		reply := make(chan error)
 		go func() {
 			_, err := c.Read(one)
-			answer <- err
+			reply <- err
 		}()
 		for range 20 { // a long PUT, while the answer is waited for
 			time.Sleep(20 * time.Second)
@@ -35,7 +35,7 @@ func TestSlowIsNotStalled(t *testing.T) {
 		}
 		_, err := far.Write(one)
 		require.NoError(t, err)
-		require.NoError(t, <-answer)
+		require.NoError(t, <-reply)
 		for range 20 { // a long GET
 			go func() {
 				time.Sleep(20 * time.Second)

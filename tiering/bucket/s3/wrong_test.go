@@ -37,18 +37,18 @@ func TestCheck(t *testing.T) {
 
 	wrong := filepath.Join(t.TempDir(), "credentials")
 	write := func(text string) { require.NoError(t, os.WriteFile(wrong, []byte(text), 0o600)) }
-	nobody, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0) // has a port, and does not listen on it
+	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0) // has a port, and does not listen on it
 	require.NoError(t, err)
-	defer func() { _ = syscall.Close(nobody) }()
-	require.NoError(t, syscall.Bind(nobody, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
-	address, err := syscall.Getsockname(nobody)
+	defer func() { _ = syscall.Close(socket) }()
+	require.NoError(t, syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
+	address, err := syscall.Getsockname(socket)
 	require.NoError(t, err)
-	away := fmt.Sprintf("http://127.0.0.1:%d/volumes", address.(*syscall.SockaddrInet4).Port)
+	unreachableURL := fmt.Sprintf("http://127.0.0.1:%d/volumes", address.(*syscall.SockaddrInet4).Port)
 	for _, c := range []struct {
 		name   string
 		change func(*s3.Config)
 		kind   error
-		words  string
+		want   string
 	}{
 		{"no bucket", func(c *s3.Config) { c.URL += "-other" }, bucket.ErrNoBucket,
 			"bucket not found: create the bucket volumes-other, or correct the URL"},
@@ -72,7 +72,7 @@ func TestCheck(t *testing.T) {
 			"the bucket is not in region eu-west-1; add ?region="},
 		{"https", func(c *s3.Config) { c.URL = strings.Replace(c.URL, "http:", "https:", 1) }, bucket.ErrAddress,
 			"does not use TLS; change the URL to http://"},
-		{"unreachable", func(c *s3.Config) { c.URL = away }, bucket.ErrUnavailable, "connection refused"},
+		{"unreachable", func(c *s3.Config) { c.URL = unreachableURL }, bucket.ErrUnavailable, "connection refused"},
 		{"password in the URL", func(c *s3.Config) { c.URL = "https://remora:hush@localhost/volumes" }, nil, "the URL must not contain credentials"},
 		{"no scheme", func(c *s3.Config) { c.URL = "localhost/volumes" }, nil, "has no scheme; use https://HOST/BUCKET"},
 		{"scheme", func(c *s3.Config) { c.URL = "gs://volumes" }, nil, "has an unknown scheme; use https://HOST/BUCKET"},
@@ -86,7 +86,7 @@ func TestCheck(t *testing.T) {
 			bad := cfg
 			c.change(&bad)
 			err := check(t, bad)
-			require.ErrorContains(t, err, c.words)
+			require.ErrorContains(t, err, c.want)
 			if c.kind != nil {
 				require.ErrorIs(t, err, c.kind)
 			}
@@ -113,12 +113,12 @@ func TestCertificates(t *testing.T) {
 }
 
 // TestRefusals gives the client answers that the gateway never gives.
-func TestRefusals(t *testing.T) {
+func TestErrorResponses(t *testing.T) {
 	for _, c := range []struct {
 		status int
-		answer string
+		reply  string
 		kind   error
-		words  string
+		want   string
 	}{
 		{501, "<Code>NotImplemented</Code>", bucket.ErrConditions,
 			"could destroy each other's snapshots; snapshots are disabled until you upgrade the server"},
@@ -131,11 +131,11 @@ func TestRefusals(t *testing.T) {
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(c.status)
-			_, _ = w.Write([]byte("<Error>" + c.answer + "</Error>"))
+			_, _ = w.Write([]byte("<Error>" + c.reply + "</Error>"))
 		}))
 		err := check(t, s3.Config{URL: server.URL + "/volumes", AccessKey: "a", SecretKey: "b"})
 		server.Close()
-		require.ErrorContains(t, err, c.words)
+		require.ErrorContains(t, err, c.want)
 		if c.kind != nil {
 			require.ErrorIs(t, err, c.kind)
 		}

@@ -1,0 +1,6 @@
+package cold
+
+// Patience is the former name of FetchTimeout.
+//
+// Deprecated: use FetchTimeout.
+const Patience = FetchTimeout
