@@ -1,8 +1,8 @@
-// Package browse reads the files of snapshots where they are, without a restore: for .snapshots in a mount,
-// `remora bucket mount` and `remora snapshot diff`.
+// Package browse reads files directly from snapshots, without a restore. It implements the
+// .snapshots directory of a mount, `remora bucket mount` and `remora snapshot diff`.
 //
-// It needs no disk, and never writes to the bucket. So it pins nothing: a snapshot that is deleted meanwhile
-// can be read until its objects are removed.
+// It needs no disk and never writes to the bucket. It therefore pins nothing: a snapshot that is
+// deleted while it is being browsed stays readable until its objects are garbage collected.
 package browse
 
 import (
@@ -23,41 +23,42 @@ import (
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
-// Config of a Browser.
+// Config configures a Browser.
 type Config struct {
 	Catalogue *catalogue.Client
-	// Queue is that of the replica whose keys the catalogue has. nil: there is none, and the keys are taught
-	// the salts of the snapshots.
+	// Queue is the snapshot queue of the local replica, which shares its keys with Catalogue. If
+	// Queue is nil, the salts of the snapshots are loaded into the keys as needed.
 	Queue     *snapshot.Queue
-	PageBytes int // of metadata are kept in memory; 0 means 16 MiB
+	PageBytes int // size of the metadata page cache; 0 means 16 MiB
 }
 
-// Browser reads the snapshots of one volume. All methods may be called at once.
+// Browser reads the snapshots of one volume. It is safe for concurrent use.
 type Browser struct {
 	cfg   Config
 	pages pageCache
 
 	mu     sync.Mutex
 	stored []pack.Snapshot
-	listed time.Time           // when that was read; zero: never
-	open   []*restore.Snapshot // the last that were opened
+	listed time.Time           // when stored was last refreshed; zero means never
+	open   []*restore.Snapshot // most recently opened snapshots
 }
 
 const (
-	// listFor is how long a snapshot is believed to be there.
+	// listTTL is how long the cached list of snapshots is trusted.
 	listTTL = 5 * time.Second
-	// listPatience is how long a list waits for the bucket if there is something to show without it.
+	// listTimeout is how long List waits for the bucket if it has cached snapshots to return
+	// instead.
 	listTimeout = 3 * time.Second
 	maxOpen     = 4
 )
 
-// New makes no request.
+// New returns a Browser without contacting the bucket.
 func New(cfg Config) *Browser {
 	return &Browser{cfg: cfg, pages: pageCache{limit: cmp.Or(cfg.PageBytes, 16<<20), byHash: map[string]*page{}}}
 }
 
-// List returns the snapshots, the oldest first. Those that wait on the disk have no number. While the bucket
-// is away, it returns those that are known.
+// List returns the snapshots, oldest first. Snapshots that are still waiting for upload have no
+// number. During a bucket outage, List returns the snapshots that it already knows.
 func (b *Browser) List(ctx context.Context) ([]pack.Snapshot, error) {
 	if known, _ := b.known(); len(known) > 0 {
 		var cancel context.CancelFunc
@@ -88,7 +89,8 @@ func (b *Browser) refresh(ctx context.Context) error {
 	return nil
 }
 
-// known is List without a request, and when the bucket was asked.
+// known returns the cached and queued snapshots without a request, and the time of the last
+// refresh.
 func (b *Browser) known() (all []pack.Snapshot, listed time.Time) {
 	b.mu.Lock()
 	all, listed = slices.Clone(b.stored), b.listed
@@ -105,7 +107,7 @@ func (b *Browser) known() (all []pack.Snapshot, listed time.Time) {
 	return all, listed
 }
 
-// sameAs recognizes a snapshot before and after its upload.
+// sameAs returns a predicate that matches snapshot a both before and after its upload.
 func sameAs(a pack.Snapshot) func(pack.Snapshot) bool {
 	return func(b pack.Snapshot) bool { return nameOf(a) == nameOf(b) && a.Time.Equal(b.Time) }
 }
@@ -114,7 +116,8 @@ func nameOf(s pack.Snapshot) string { return cmp.Or(s.Name, numberOf(s)) }
 
 func numberOf(s pack.Snapshot) string { return strconv.FormatUint(uint64(s.Number), 10) }
 
-// Find returns the snapshot of a number, or the newest of a name; catalogue.ErrNoSnapshot if there is none.
+// Find returns the snapshot with the given number, or the newest with the given name, or
+// catalogue.ErrNoSnapshot.
 func (b *Browser) Find(ctx context.Context, name string) (pack.Snapshot, error) {
 	s, err := b.find(ctx, func(s pack.Snapshot) bool {
 		return nameOf(s) == name || s.Number != 0 && numberOf(s) == name
@@ -142,7 +145,8 @@ func (b *Browser) find(ctx context.Context, match func(pack.Snapshot) bool) (pac
 	}
 }
 
-// Read calls read with a snapshot of List or Find. It is called again if the snapshot leaves the disk meanwhile.
+// Read calls read with the image of a snapshot from List or Find. If a queued snapshot is uploaded
+// and dropped from the disk during the call, read is called again with the stored snapshot.
 func (b *Browser) Read(ctx context.Context, s pack.Snapshot, read func(cachefs.Image) error) (err error) {
 	if s.Number == 0 {
 		if err := b.cfg.Queue.Read(ctx, s.Time, read); !errors.Is(err, store.ErrDropped) {

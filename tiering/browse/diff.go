@@ -10,25 +10,26 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// Kind of a Change.
+// Kind is the type of a Change.
 type Kind string
 
-// Kinds. A rename is one name removed and one added.
+// The kinds of changes. A rename appears as one removal and one addition.
 const (
 	Added    Kind = "added"
 	Removed  Kind = "removed"
 	Modified Kind = "modified" // written to, or replaced by another file
-	Metadata Kind = "metadata" // only mode, owner, extended attributes, or a file's modification time
+	Metadata Kind = "metadata" // only the mode, owner, extended attributes or file mtime changed
 )
 
-// Change is a name that differs between two snapshots.
+// Change is a path that differs between two snapshots.
 type Change struct {
 	Kind Kind   `json:"change"`
-	Path string `json:"path"` // from the root; that of a directory ends in a slash
+	Path string `json:"path"` // path from the root; directories end in a slash
 }
 
-// Diff reports the changes from one snapshot of a volume to another, a directory before its entries, and those
-// by name. It reads metadata alone, so a file that was written to is modified whatever its bytes are.
+// Diff reports the changes between two snapshots of a volume. It reports a directory before its
+// entries, and entries in name order. It reads only metadata, so a file that was written to counts
+// as modified even if its bytes are the same.
 func Diff(ctx context.Context, from, to cachefs.Image, report func(Change) error) error {
 	d := differ{images: [2]cachefs.Image{from, to}, report: report}
 	for i, im := range d.images {
@@ -46,7 +47,7 @@ type differ struct {
 	report func(Change) error
 }
 
-// walk compares what a path is on both sides; inode 0 is nothing.
+// walk compares a path in both snapshots. Inode 0 means that the path does not exist on that side.
 func (d *differ) walk(ctx context.Context, path string, inos [2]meta.Ino) (err error) {
 	var sides [2]summary
 	for i, ino := range inos {

@@ -20,15 +20,15 @@ import (
 )
 
 const (
-	// patience is how long a request waits for the bucket.
+	// requestTimeout is how long a FUSE request waits for the bucket.
 	requestTimeout = 30 * time.Second
-	// cacheTime is how long the kernel may believe what is in a snapshot.
+	// cacheTime is how long the kernel may cache the entries and attributes of a snapshot.
 	cacheTime = 24 * time.Hour
 )
 
-// FS is a directory with one for each snapshot, as a FUSE file system. It can share a connection with a volume:
-// its nodes are ListNode and above, and it says ENOSYS, which holds for a whole connection, to nothing that a
-// volume can do.
+// FS is a FUSE file system with one subdirectory per snapshot. It can share a FUSE connection with
+// a volume: its node IDs start at ListNode, and it never returns ENOSYS for an operation that
+// volumes support, because ENOSYS disables the operation for the whole connection.
 type FS struct {
 	readOnly
 	b       *Browser
@@ -37,7 +37,7 @@ type FS struct {
 	listing atomic.Bool
 }
 
-// NewFS begins to find out whether there are snapshots.
+// NewFS returns the file system and starts checking in the background whether snapshots exist.
 func NewFS(b *Browser, logger *slog.Logger) *FS {
 	fs := &FS{readOnly: readOnly{fuse.NewDefaultRawFileSystem()}, b: b, logger: logger,
 		tags: tags{given: map[uint64]pack.Snapshot{}}}
@@ -45,14 +45,15 @@ func NewFS(b *Browser, logger *slog.Logger) *FS {
 	return fs
 }
 
-// Entry describes the directory of all snapshots; false if there are known to be none. It never waits for the
-// bucket, because the kernel has locked the directory above. It has the bucket asked for the next call.
+// Entry fills in the entry of the snapshot list directory, or returns false if there are known to
+// be no snapshots. It never waits for the bucket, because the kernel holds the lock of the parent
+// directory. Instead it refreshes the list in the background for the next call.
 func (fs *FS) Entry(out *fuse.EntryOut) bool {
 	known, listed := fs.b.known()
 	if len(known) == 0 && time.Since(listed) > listTTL && !fs.listing.Swap(true) {
 		go fs.serve(func(ctx context.Context) error {
 			defer fs.listing.Store(false)
-			_ = fs.b.refresh(ctx) // who lists the directory meets the error
+			_ = fs.b.refresh(ctx) // a later listing of the directory reports the error
 			return nil
 		})
 	}
@@ -65,15 +66,17 @@ func (fs *FS) Entry(out *fuse.EntryOut) bool {
 
 func isList(node uint64) bool { return node <= ListNode }
 
-// listAttr has a new time with each call, so that the kernel does not keep the list.
+// listAttr returns the attributes of the snapshot list directory. The timestamps change on every
+// call, so that the kernel does not cache the listing.
 func listAttr() fuse.Attr {
 	a, now := fuse.Attr{Ino: ListNode, Mode: syscall.S_IFDIR | 0o555, Nlink: 1, Blksize: record.BlockSize}, time.Now()
 	a.SetTimes(&now, &now, &now)
 	return a
 }
 
-// serve gives work its time. What the file system refuses is an errno itself; one inside an error is of a
-// socket or a disk, and would mislead.
+// serve runs work with a timeout and converts its error to a FUSE status. Only a bare errno, which
+// comes from the file system, is passed through. A wrapped errno comes from a socket or disk and
+// would mislead the application.
 func (fs *FS) serve(work func(context.Context) error) fuse.Status {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
@@ -88,11 +91,11 @@ func (fs *FS) serve(work func(context.Context) error) fuse.Status {
 	return fuse.EIO
 }
 
-// file is a node, with the file system of its snapshot.
+// file is an inode together with the file system of its snapshot.
 type file struct {
 	*cachefs.FS
 	ino        meta.Ino
-	base       uint64 // the node without the inode
+	base       uint64 // node ID without the inode bits
 	generation uint64
 }
 
@@ -127,7 +130,8 @@ func (f file) entry(a *cachefs.Attr, out *fuse.EntryOut) error {
 		return syscall.EOVERFLOW
 	}
 	*out = fuse.EntryOut{NodeId: f.base | uint64(a.Ino), Generation: f.generation, Attr: f.attr(a)}
-	if out.SetAttrTimeout(cacheTime); a.Ino != meta.Root { // a snapshot's name may go, or become another's
+	// The entry of a snapshot's root is not cached, because the name may be deleted or reused.
+	if out.SetAttrTimeout(cacheTime); a.Ino != meta.Root {
 		out.SetEntryTimeout(cacheTime)
 	}
 	return nil
@@ -156,7 +160,7 @@ func (fs *FS) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse
 
 func (fs *FS) rootOf(ctx context.Context, name string) (uint64, error) {
 	if _, err := pack.ParseNumber(name); err != nil && snapshot.CheckName(name) != nil {
-		return 0, syscall.ENOENT // shells look for .git and the like
+		return 0, syscall.ENOENT // avoid a bucket request when shells probe for .git and similar
 	}
 	s, err := fs.b.Find(ctx, name)
 	if errors.Is(err, catalogue.ErrNoSnapshot) {
@@ -204,14 +208,15 @@ func (fs *FS) readDir(in *fuse.ReadIn, add func(fuse.DirEntry) *fuse.EntryOut) f
 		return f.ReadDirAttr(f.ino, in.Offset, func(e meta.CookieEntry, a *cachefs.Attr) bool {
 			out := add(fuse.DirEntry{Mode: uint32(e.Type) << 12, Name: e.Name, Ino: f.base | uint64(e.Ino), Off: e.Cookie})
 			if out != nil && a != nil {
-				_ = f.entry(a, out) // the kernel then looks the name up
+				_ = f.entry(a, out) // on error, the kernel looks the name up separately
 			}
 			return out != nil
 		})
 	})
 }
 
-// readList shows a snapshot by its name, or by its number if a newer one has the same.
+// readList lists each snapshot under its name, or under its number if a newer snapshot has the same
+// name.
 func (fs *FS) readList(ctx context.Context, after uint64, add func(fuse.DirEntry) *fuse.EntryOut) (err error) {
 	all, _ := fs.b.known()
 	if after == 0 {

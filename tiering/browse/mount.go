@@ -11,8 +11,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Mount serves the file system on a directory, to this user alone and without a check of permissions, until
-// the context ends or somebody unmounts it. mounted is called when it can be read.
+// Mount serves the file system at dir until ctx is canceled or dir is unmounted. The mount is
+// accessible only to the current user, and file permissions are not checked. mounted is called once
+// the mount is ready.
 func (fs *FS) Mount(ctx context.Context, dir string, mounted func()) error {
 	server, err := fuse.NewServer(fs, dir, &fuse.MountOptions{
 		FsName: "remora", Name: "remora-snapshots", Options: []string{"ro"}, DirectMount: true,
@@ -39,7 +40,7 @@ func (fs *FS) Mount(ctx context.Context, dir string, mounted func()) error {
 		case <-ctx.Done():
 		}
 	}
-	// Who still has a file open gets errors when this process ends.
+	// Processes that still have files open get errors once this process exits.
 	if busy := server.Unmount(); busy != nil && syscall.Unmount(dir, syscall.MNT_DETACH) != nil {
 		err = errors.Join(err, busy)
 	}

@@ -10,10 +10,11 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// A node ID is bit 63, 23 bits for the snapshot, and 40 for the inode. So nothing is kept for the inodes that
-// the kernel knows, and the next process understands them.
+// A FUSE node ID consists of bit 63, a 23-bit snapshot tag and a 40-bit inode number. No per-inode
+// state is needed, and node IDs stay valid after a restart.
 const (
-	// ListNode is the directory of all snapshots, and the lowest ID. So is the root of a mount of its own.
+	// ListNode is the node ID of the snapshot list directory, and the lowest ID that FS uses. In a
+	// standalone mount, the FUSE root ID refers to the same directory.
 	ListNode = 1 << 63
 	inoBits  = 40
 	inoMask  = 1<<inoBits - 1
@@ -22,7 +23,7 @@ const (
 
 func inoOf(node uint64) meta.Ino { return meta.Ino(node & inoMask) }
 
-// tags are the bits of the snapshots that were looked up. None is given twice.
+// tags assigns a unique node ID tag to each snapshot that is looked up.
 type tags struct {
 	mu    sync.Mutex
 	given map[uint64]pack.Snapshot
@@ -32,7 +33,7 @@ func preferredTag(s pack.Snapshot) uint64 {
 	return uint64(crc32.ChecksumIEEE(fmt.Append(nil, nameOf(s), s.Time.UnixNano()))) & tagMask
 }
 
-// rootOf is the node of a snapshot's root.
+// rootOf returns the node ID of a snapshot's root directory.
 func (t *tags) rootOf(s pack.Snapshot) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -44,7 +45,7 @@ func (t *tags) rootOf(s pack.Snapshot) uint64 {
 	}
 }
 
-// snapshotOf finds that of a node, which an earlier process may have given.
+// snapshotOf returns the snapshot of a node ID, which an earlier process may have assigned.
 func (t *tags) snapshotOf(ctx context.Context, b *Browser, node uint64) (pack.Snapshot, error) {
 	tag := node >> inoBits & tagMask
 	t.mu.Lock()

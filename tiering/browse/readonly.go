@@ -2,7 +2,7 @@ package browse
 
 import "github.com/hanwen/go-fuse/v2/fuse"
 
-// readOnly refuses every change.
+// readOnly rejects every modifying operation with EROFS.
 type readOnly struct{ fuse.RawFileSystem }
 
 type interrupt = <-chan struct{}
@@ -43,7 +43,7 @@ func (readOnly) Fallocate(interrupt, *fuse.FallocateIn) fuse.Status { return fus
 
 func (readOnly) Write(interrupt, *fuse.WriteIn, []byte) (uint32, fuse.Status) { return 0, fuse.EROFS }
 
-// CopyFileRange has the kernel read and write instead.
+// CopyFileRange returns EXDEV, which makes the kernel fall back to reads and writes.
 func (readOnly) CopyFileRange(interrupt, *fuse.CopyFileRangeIn) (uint32, fuse.Status) {
 	return 0, fuse.EXDEV
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// storedImage is a snapshot in the bucket as a cachefs.Image, for the time of one Read.
+// storedImage implements cachefs.Image for a snapshot in the bucket. It is valid during one
+// Browser.Read.
 type storedImage struct {
 	ctx  context.Context
 	b    *Browser
@@ -71,7 +72,8 @@ func (im *storedImage) page(i int) (*page, error) {
 	return p, err
 }
 
-// again repeats a read whose answer is damaged: that may have happened on the way.
+// retryCorrupt retries a read that returned corrupt data, because the corruption may have happened
+// in transit.
 func retryCorrupt(read func() error) (err error) {
 	for range 3 {
 		if err = read(); !restore.IsDamage(err) {
@@ -105,7 +107,8 @@ func (im *storedImage) ExportTo(w store.Want, _ store.Content) (all store.Conten
 	return all, err
 }
 
-// learnSalts leaves a replica's keys alone: they have their salts from its log, and seal what it writes.
+// learnSalts loads the salts that a piece needs into the keys. It never modifies a replica's keys,
+// which get their salts from the replica's log and encrypt its writes.
 func (im *storedImage) learnSalts(p *restore.Piece) error {
 	for _, name := range p.Names {
 		if im.b.cfg.Queue == nil && p.Blocks.Has(name.Block) && im.b.cfg.Catalogue.Keys.Knows(name.Incarnation) != nil {
@@ -125,19 +128,19 @@ func (im *storedImage) learn(i record.Incarnation) error {
 	return im.b.cfg.Catalogue.Keys.Learn(i, value[8:])
 }
 
-// page is keys with their values, in order.
+// page is a cached metadata page: sorted keys and values, and their offsets.
 type page struct {
 	pairs  []byte
 	starts []uint32
-	used   int // by pageCache.clock
+	used   int // pageCache.clock at the last use
 }
 
 func (p *page) pair(at uint32) (key, value []byte) {
-	key, value, _, _ = pack.NextPair(p.pairs[at:]) // it was read before
+	key, value, _, _ = pack.NextPair(p.pairs[at:]) // the page was validated when it was loaded
 	return key, value
 }
 
-// search is how many keys are below one.
+// search returns the number of keys in the page that are less than key.
 func (p *page) search(key []byte) int {
 	i, _ := slices.BinarySearchFunc(p.starts, key, func(at uint32, key []byte) int {
 		k, _ := p.pair(at)
@@ -146,7 +149,7 @@ func (p *page) search(key []byte) int {
 	return i
 }
 
-// pageCache keeps the pages that were used last. Snapshots share those that have not changed.
+// pageCache is an LRU cache of metadata pages by hash, so snapshots share unchanged pages.
 type pageCache struct {
 	mu                  sync.Mutex
 	byHash              map[string]*page

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// summary is what Diff compares of an inode; zero if there is none.
+// summary holds the properties of an inode that Diff compares. The zero value means that the inode
+// does not exist.
 type summary struct {
 	mode                uint32
 	content, attributes digest
@@ -35,7 +36,7 @@ type inodeSummary struct {
 	summary
 }
 
-// summaries are sorted by inode number.
+// summaries is a list of inode summaries, sorted by inode number.
 type summaries []inodeSummary
 
 func (all summaries) find(ino meta.Ino) *inodeSummary {

@@ -12,11 +12,13 @@ import (
 	"time"
 )
 
-// Config says how long a Bucket tries.
+// Config configures the retries of a Bucket.
 type Config struct {
-	Patience   time.Duration // of one call, from its first failed request on; 0 is a minute. The context can end it earlier
-	FirstPause time.Duration // after a failed request, then doubled; 0 is 100 ms
-	MaxPause   time.Duration // 0 is 10 s
+	// Patience is how long a call retries after its first failed request, unless its context ends
+	// earlier. 0 means one minute.
+	Patience   time.Duration
+	FirstPause time.Duration // initial backoff, doubled after each failure; 0 means 100 ms
+	MaxPause   time.Duration // maximum backoff; 0 means 10 s
 }
 
 func (c Config) withDefaults() Config {
@@ -31,18 +33,19 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Bucket is a bucket that can be relied on; see the package comment. All methods may be called at once.
+// Bucket wraps an Endpoint with retries and handles lost responses, as the package comment
+// describes. It is safe for concurrent use.
 type Bucket struct {
 	end    Endpoint
 	cfg    Config
 	health health
 }
 
-// New returns the bucket behind an endpoint.
+// New returns a Bucket that sends its requests to end.
 func New(end Endpoint, cfg Config) *Bucket { return &Bucket{end: end, cfg: cfg.withDefaults()} }
 
-// PutNew stores an object that does not exist yet. If it is there with this very content, that is a success, whoever stored it; with other
-// content it is ErrExists.
+// PutNew creates an object. If the object already exists with the same content, PutNew succeeds, no
+// matter who wrote it. If it exists with different content, PutNew returns ErrExists.
 func (b *Bucket) PutNew(ctx context.Context, key string, body Body) (ETag, error) {
 	var tag ETag
 	err := b.try(ctx, "put", key, func() (progress bool, err error) {
@@ -62,9 +65,9 @@ func (b *Bucket) PutNew(ctx context.Context, key string, body Body) (ETag, error
 	return tag, err
 }
 
-// Replace writes an object anew that still has the tag; with an empty one, the object must not exist. The content is small, and was never
-// written before. ErrChanged says that the object has other content now, and an empty tag that it exists; whether this content was there in
-// between is not known.
+// Replace overwrites an object if its ETag is still old. If old is empty, the object must not
+// exist. The content must be small and must never have been written before. ErrChanged means that
+// the object now has different content; this content may or may not have been stored in between.
 func (b *Bucket) Replace(ctx context.Context, key string, old ETag, content []byte) (ETag, error) {
 	body := Bytes(content)
 	var tag ETag
@@ -94,9 +97,11 @@ const (
 	corruptFor   = 3 * time.Second
 )
 
-// Get fills p from the offset on and says which object that was. If the object ends before p is full, n is what there was and the error
-// wraps io.ErrUnexpectedEOF. What is read in parts is of one object; a whole object is compared with its checksum if the server has it.
-// With ErrCorrupt, p[:n] is what the server has stored, for callers that can verify parts of it.
+// Get reads len(p) bytes at offset and returns the object's Info. If the object ends before p is
+// full, n is the number of bytes read and the error wraps io.ErrUnexpectedEOF. A read that takes
+// several requests never mixes versions of the object. A read of the whole object is verified
+// against the server's checksum, if there is one. With ErrCorrupt, p[:n] is what the server has
+// stored, for callers that can verify parts of it.
 func (b *Bucket) Get(ctx context.Context, key string, p []byte, offset int64) (n int, info Info, err error) {
 	var lastSum uint32
 	mismatches, since := 0, time.Time{}
@@ -114,7 +119,7 @@ func (b *Bucket) Get(ctx context.Context, key string, p []byte, offset int64) (n
 		if now.ETag != "" {
 			info = now
 		}
-		if err != nil && n < len(p) { // one that comes after the last byte does not matter
+		if err != nil && n < len(p) { // an error after the last byte does not matter
 			return more > 0, err
 		}
 		if whole := offset == 0 && int64(n) == info.Size; whole && info.Summed && Sum(p[:n]) != info.CRC32C {
@@ -141,7 +146,8 @@ func (b *Bucket) GetAll(ctx context.Context, key string, limit int) ([]byte, Inf
 	for {
 		n, info, err := b.Get(ctx, key, p, 0)
 		switch {
-		case errors.Is(err, io.ErrUnexpectedEOF) && !retried(err): // else the response was cut off, not the object
+		// A retryable ErrUnexpectedEOF means a truncated response, not the end of the object.
+		case errors.Is(err, io.ErrUnexpectedEOF) && !retried(err):
 			return p[:n], info, nil
 		case err != nil:
 			return nil, info, err
@@ -153,7 +159,7 @@ func (b *Bucket) GetAll(ctx context.Context, key string, limit int) ([]byte, Inf
 	}
 }
 
-// Head describes an object.
+// Head returns the size, ETag and checksum of an object.
 func (b *Bucket) Head(ctx context.Context, key string) (info Info, err error) {
 	err = b.try(ctx, "head", key, func() (progress bool, err error) {
 		info, err = b.end.Head(ctx, key)
@@ -162,12 +168,13 @@ func (b *Bucket) Head(ctx context.Context, key string) (info Info, err error) {
 	return info, err
 }
 
-// Delete removes an object. That there is none is a success.
+// Delete removes an object. Deleting a missing object succeeds.
 func (b *Bucket) Delete(ctx context.Context, key string) error {
 	return b.try(ctx, "delete", key, func() (progress bool, err error) { return false, b.end.Delete(ctx, key) })
 }
 
-// compare tells whether an object has this size and checksum. If the server does not keep the checksum, the object is read.
+// compare reports whether an object has the given size and checksum. If the server does not store
+// checksums, compare downloads the object.
 func (b *Bucket) compare(ctx context.Context, key string, size int64, sum uint32) (info Info, same bool, err error) {
 	info, err = b.end.Head(ctx, key)
 	if err != nil || info.Size != size || info.Summed {
@@ -186,7 +193,7 @@ func (b *Bucket) compare(ctx context.Context, key string, size int64, sum uint32
 	return info, found == sum, nil
 }
 
-// get makes one request, and does not take a part for the whole.
+// get makes a single GET request and treats a short response as an error.
 func (b *Bucket) get(ctx context.Context, key string, p []byte, offset int64, same ETag) (int, Info, error) {
 	n, info, err := b.end.Get(ctx, key, p, offset, same)
 	if err == nil && n < len(p) && offset+int64(n) < info.Size {
@@ -195,7 +202,8 @@ func (b *Bucket) get(ctx context.Context, key string, p []byte, offset int64, sa
 	return n, info, err
 }
 
-// try makes requests until one succeeds, fails for good, or the patience is over. Progress makes it patient again.
+// try calls request until it succeeds, fails permanently, or Config.Patience runs out. Progress
+// resets the timeout and the backoff.
 func (b *Bucket) try(ctx context.Context, verb, key string, request func() (progress bool, err error)) error {
 	if key == "" || strings.HasPrefix(key, "/") || strings.HasSuffix(key, "/") {
 		return fmt.Errorf("bucket: %s %q: object key must not be empty, or start or end with a slash", verb, key)
@@ -213,7 +221,7 @@ func (b *Bucket) try(ctx context.Context, verb, key string, request func() (prog
 		if progress || end.IsZero() {
 			pause, end = b.cfg.FirstPause, time.Now().Add(b.cfg.Patience)
 		}
-		wait := pause/2 + rand.N(pause/2+1) // so that many who were refused at once do not come back at once
+		wait := pause/2 + rand.N(pause/2+1) // jitter keeps clients from retrying in lockstep
 		if !retried(err) || ctx.Err() != nil || time.Now().Add(wait).After(end) {
 			return fmt.Errorf("bucket: %s %s: %w", verb, key, err)
 		}

@@ -29,7 +29,7 @@ func TestCheck(t *testing.T) {
 	require.Empty(t, end.Keys(), "Check must delete its test object")
 }
 
-// TestPatience measures, by a clock that stands still meanwhile, how long a call goes on.
+// TestRetryTimeout uses a fake clock to check how long a failing call retries.
 func TestRetryTimeout(t *testing.T) {
 	for _, c := range []struct {
 		faults faulty.Faults
@@ -61,7 +61,8 @@ func TestRetryTimeout(t *testing.T) {
 	}
 }
 
-// TestDamagedReads reads while the server returns what is not there. Of a whole object, every wrong byte is noticed.
+// TestCorruptReads reads from a server that returns wrong data. A read of a whole object must
+// detect every wrong byte.
 func TestCorruptReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		end := faulty.New()
@@ -79,7 +80,7 @@ func TestCorruptReads(t *testing.T) {
 				if errors.Is(err, bucket.ErrNotFound) {
 					missing++
 					continue
-				} else if errors.Is(err, bucket.ErrCorrupt) { // the same wrong bytes, several times in a row
+				} else if errors.Is(err, bucket.ErrCorrupt) { // the same wrong bytes were returned several times in a row
 					continue
 				}
 				require.NoError(t, err)
@@ -103,7 +104,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// breaking lets the first read end in its middle, and replaces the object before the next.
+// interruptedRead cuts off the first GET halfway and replaces the object before the next GET.
 type interruptedRead struct {
 	*faulty.Endpoint
 	replace func()
@@ -128,7 +129,7 @@ func TestReplacedWhileRead(t *testing.T) {
 			_, err := writer.Replace(t.Context(), "catalogue", tag, []byte("bbbbbbbb"))
 			require.NoError(t, err)
 		}}, bucket.Config{})
-		got := make([]byte, 6) // of a part, there is no checksum
+		got := make([]byte, 6) // a partial read cannot be verified by checksum
 		_, _, err = reader.Get(t.Context(), "catalogue", got, 1)
 		require.NoError(t, err)
 		require.Equal(t, "bbbbbb", string(got))

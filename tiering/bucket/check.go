@@ -10,8 +10,9 @@ import (
 const conditionsAdvice = "so concurrent writers could destroy each other's snapshots; snapshots are disabled " +
 	"until you upgrade the server or use one that supports conditional writes"
 
-// Check finds out whether a bucket can be used: it makes a small object below check/, tries to replace it in the ways that must fail, and
-// deletes it. Its errors say what to do. One that is Temporary says nothing about the bucket.
+// Check verifies that the bucket is usable. It creates a small object under check/, verifies that
+// conditional writes fail when they should, and deletes the object. Its errors include the fix. A
+// Temporary error says nothing about whether the bucket is suitable.
 func (b *Bucket) Check(ctx context.Context) error {
 	key := "check/" + rand.Text()
 	tag, err := b.PutNew(ctx, key, Bytes([]byte("new")))
@@ -30,7 +31,7 @@ func (b *Bucket) Check(ctx context.Context) error {
 	return errors.Join(err, cause(b.Delete(ctx, key)))
 }
 
-// cause leaves out which object it was.
+// cause strips the operation and object key from an error.
 func cause(err error) error {
 	if inner := errors.Unwrap(err); inner != nil {
 		return inner

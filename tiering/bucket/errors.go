@@ -2,7 +2,11 @@ package bucket
 
 import "errors"
 
-// The kinds of errors; everything that this package and its endpoints return wraps one of them, or the context's.
+// The kinds of bucket errors. Errors from this package and its endpoints wrap one of these or a
+// context error.
+//
+// The text of ErrNoRoom must not change: the controller searches for it in status messages from
+// sidecars, which may run another release.
 var (
 	ErrNotFound    = errors.New("object not found")
 	ErrExists      = errors.New("object already exists with different content")
@@ -18,17 +22,17 @@ var (
 	ErrConditions  = errors.New("bucket does not support conditional PUT")
 )
 
-// ErrCorrupt is the ErrDamaged of an object that fails the server's checksum in the same way on
-// every download. It is not retried.
+// ErrCorrupt is a kind of ErrDamaged for an object that fails the server's checksum in the same way
+// on every download. It is not retried.
 var ErrCorrupt error = &specificError{ErrDamaged, "the stored object is corrupt: it does not match the server's checksum"}
 
-// ErrStaleKey is the ErrChanged of a server that refuses to create an object that it reports as
-// missing. Only an unconditional PUT clears that, and Remora never sends one.
+// ErrStaleKey is a kind of ErrChanged for a server that refuses to create an object that it reports
+// as missing. Only an unconditional PUT clears that state, and Remora never sends one.
 var ErrStaleKey error = &specificError{ErrChanged, "the server reports the object as missing but refuses to " +
 	"create it, as after its file was removed from the server's disk; if this repeats, upload any text under " +
 	"this key with an S3 client (echo x | aws s3 cp - s3://BUCKET/PREFIX/KEY), then run remora bucket repair"}
 
-// specificError is a special case of a kind of error, with its own text.
+// specificError is a special case of a sentinel error, with its own text.
 type specificError struct {
 	kind error
 	text string
@@ -37,12 +41,12 @@ type specificError struct {
 func (e *specificError) Error() string { return e.text }
 func (e *specificError) Unwrap() error { return e.kind }
 
-// Temporary reports whether the same call may succeed later without anybody's doing.
+// Temporary reports whether the same call may succeed later without intervention.
 func Temporary(err error) bool {
 	return retried(err) || errors.Is(err, ErrNoRoom)
 }
 
-// retried are the errors after which Bucket tries again by itself.
+// retried reports whether Bucket retries err automatically.
 func retried(err error) bool {
 	for _, transient := range []error{ErrUnavailable, ErrSlowDown, ErrExpired, ErrDamaged} {
 		if errors.Is(err, transient) {

@@ -6,20 +6,21 @@ import (
 	"fmt"
 )
 
-// Lister is an Endpoint that can list. Only tools do that: the endpoint of a sidecar is not one.
+// Lister is implemented by endpoints that can list objects. Only command-line tools list; a
+// sidecar's endpoint does not implement Lister.
 type Lister interface {
-	// List returns some of the objects below a folder. token is "", or what the call before has returned
-	// as next; behind the last objects, next is "".
+	// List returns one page of the objects under the prefix folder. token is "" for the first page,
+	// and otherwise the next value of the previous call. next is "" after the last page.
 	List(ctx context.Context, folder, token string) (objects []Object, next string, err error)
 }
 
-// Object is one that was listed.
+// Object is an entry in a listing.
 type Object struct {
 	Key  string
 	Size int64
 }
 
-// List visits all objects whose keys begin with the folder and a slash.
+// List calls visit for every object whose key starts with folder and a slash.
 func (b *Bucket) List(ctx context.Context, folder string, visit func(Object)) error {
 	lister, ok := b.end.(Lister)
 	if !ok {

@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-// wrongChecksum is a server that returns every object with another checksum until a point in time.
+// wrongChecksum is a server that returns a wrong checksum for every object until a given time.
 type wrongChecksum struct {
 	*faulty.Endpoint
 	until time.Time

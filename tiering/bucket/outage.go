@@ -9,22 +9,22 @@ import (
 	"time"
 )
 
-// Outage is a time in which requests fail. The zero value is none.
+// Outage describes an ongoing period of failing requests. The zero value means no outage.
 type Outage struct {
 	Since time.Time
-	Err   error // of the last request
+	Err   error // error of the last failed request
 }
 
-// health is what the last requests have shown.
+// health tracks the outcome of recent requests.
 type health struct {
 	mu           sync.Mutex
 	outage       Outage
-	writes       bool // alone are refused, so a read that succeeds says nothing
+	writes       bool // only writes fail, so a successful read does not end the outage
 	lastResponse time.Time
 	probing      bool
 }
 
-// answers are the errors of a bucket that works.
+// healthyErrors are the errors that a working bucket returns in normal operation.
 var healthyErrors = []error{ErrNotFound, ErrExists, ErrChanged, ErrCorrupt, io.ErrUnexpectedEOF}
 
 func (h *health) note(write bool, err error) {
@@ -49,7 +49,7 @@ func (h *health) note(write bool, err error) {
 	h.lastResponse = time.Now()
 }
 
-// Outage is the one that goes on, as far as requests have shown.
+// Outage returns the current outage, based on the most recent requests.
 func (b *Bucket) Outage() Outage {
 	b.health.mu.Lock()
 	defer b.health.mu.Unlock()
@@ -57,13 +57,13 @@ func (b *Bucket) Outage() Outage {
 }
 
 const (
-	probeAfter = 2 * time.Second // without a request
+	probeAfter = 2 * time.Second // minimum idle time before Probe sends a request
 	probeWait  = 100 * time.Millisecond
 	probeLimit = 5 * time.Second
 )
 
-// Probe brings Outage up to date by one HEAD of a key, unless there was a request just now. It waits only
-// a moment for that: a slow answer counts for the next caller.
+// Probe refreshes the outage state with one HEAD request for key, unless there was a recent
+// request. It waits only briefly for the response; a slower response benefits the next caller.
 func (b *Bucket) Probe(ctx context.Context, key string) {
 	h := &b.health
 	h.mu.Lock()

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-// TestOutage: it begins with the first request that fails, and a probe finds its end, unless writes are refused.
+// TestOutage checks that an outage starts with the first failed request, and that a probe detects
+// its end unless writes are being rejected.
 func TestOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		end, start := faulty.New(), time.Now()

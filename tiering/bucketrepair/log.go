@@ -14,13 +14,14 @@ import (
 const (
 	// reservation is how many segment names a shipper reserves at a time.
 	reservation = 32
-	// minKeep is the default of shipKeep. The value of the class was lost with the catalogue.
+	// minKeep is the default of shipKeep. It is used because the class's value was lost with the
+	// catalog.
 	minKeep = 24 * time.Hour
 )
 
-// addLogs attaches each run of segments to the snapshots that it can be replayed on. The newest run
-// stays reserved for a shipper that may still be appending to it. Segments that no snapshot leads
-// to become garbage.
+// addLogs attaches each run of consecutive log segments to the snapshots that it can be replayed
+// on. The newest run stays reserved for a shipper that may still be appending to it. Segments that
+// cannot be replayed on any snapshot become garbage.
 func (r *repair) addLogs(ctx context.Context, c *pack.Catalogue, manifests []*pack.Manifest) error {
 	keep := max(r.Hold, minKeep)
 	for i, run := range r.objects.runs {
@@ -33,7 +34,7 @@ func (r *repair) addLogs(ctx context.Context, c *pack.Catalogue, manifests []*pa
 		}
 		c.Shipping = pack.Shipping{Owner: owner, Chain: catalogue.UnknownChain, Held: run, Keep: keep}
 		held := &c.Shipping.Held
-		if c.Owner.Epoch > run.Epoch { // its shipper was replaced
+		if c.Owner.Epoch > run.Epoch { // the run's shipper was replaced by a newer owner
 			held.First = held.End
 			continue
 		}
@@ -59,8 +60,8 @@ func (r *repair) addLogs(ctx context.Context, c *pack.Catalogue, manifests []*pa
 	return nil
 }
 
-// attach gives a log to each snapshot whose last record is in a run. It returns the owner that wrote
-// the run, as far as a manifest names it, and the last such snapshot or nil.
+// attach sets the log of each snapshot whose last record is in the run. It returns the owner that
+// wrote the run, if a manifest names it, and the last such snapshot or nil.
 func (r *repair) attach(ctx context.Context, c *pack.Catalogue, manifests []*pack.Manifest, run pack.Segments,
 ) (owner pack.Owner, base *pack.Snapshot, _ error) {
 	owner.Epoch = run.Epoch
@@ -93,7 +94,8 @@ func (r *repair) attach(ctx context.Context, c *pack.Catalogue, manifests []*pac
 	return owner, base, nil
 }
 
-// findRecord returns the first readable segment of a run that reaches a record; run.End if none does.
+// findRecord returns the first readable segment of a run that extends to record seq, or run.End if
+// there is none.
 func (r *repair) findRecord(ctx context.Context, run pack.Segments, seq record.Seq) (uint32, pack.Summary, error) {
 	found, summary := run.End, pack.Summary{}
 	for from, to := run.First, run.End; from < to; {

@@ -13,12 +13,12 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// objects is the listing of a volume, in ascending order.
+// objects is the sorted listing of a volume's objects.
 type objects struct {
 	manifests []pack.Number
 	packs     []pack.ID
-	runs      []pack.Segments // of segments with consecutive numbers
-	encrypted []string        // the keys of all of the above
+	runs      []pack.Segments // ranges of consecutively numbered log segments
+	encrypted []string        // object keys of all manifests, packs and segments
 	other     []string
 }
 
@@ -57,7 +57,7 @@ func comparePacks(a, b pack.ID) int {
 	return cmp.Or(cmp.Compare(a.Upload, b.Upload), cmp.Compare(a.N, b.N))
 }
 
-// highestNumber returns that of the newest snapshot that has an object.
+// highestNumber returns the highest snapshot number that has a manifest or pack.
 func (o *objects) highestNumber() (n pack.Number) {
 	if len(o.manifests) > 0 {
 		n = o.manifests[len(o.manifests)-1]
@@ -68,7 +68,8 @@ func (o *objects) highestNumber() (n pack.Number) {
 	return n
 }
 
-// checkKey keeps a repair with the wrong key from writing a catalogue that the volume cannot read.
+// checkKey verifies the encryption key, so that a repair with the wrong key does not write a
+// catalog that the volume cannot read.
 func (o *objects) checkKey(ctx context.Context, source *catalogue.Client) error {
 	for _, key := range o.encrypted {
 		if id, err := keyID(ctx, source.Bucket, key); err != nil || id == source.Keys.ID() {
@@ -96,7 +97,7 @@ func keyID(ctx context.Context, b *bucket.Bucket, key string) (string, error) {
 // FindVolume lists the bucket for the volume that a key encrypts, for when its pointer is lost. It
 // returns "" if there is none.
 func FindVolume(ctx context.Context, b *bucket.Bucket, keys *seal.Keys) (pack.Volume, error) {
-	samples := map[pack.Volume][]string{} // the catalogue and one manifest, in case either is corrupt
+	samples := map[pack.Volume][]string{} // the catalog and one manifest, in case either is corrupt
 	err := b.List(ctx, pack.Volumes, func(o bucket.Object) {
 		v, ok := pack.VolumeOf(o.Key)
 		if _, manifest := v.ParseManifestKey(o.Key); ok && (manifest && len(samples[v]) < 2 || o.Key == v.Catalogue()) {

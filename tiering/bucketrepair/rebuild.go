@@ -14,25 +14,28 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// spareNames are reserved beyond the last pack of an unfinished upload, which may still be running.
+// spareNames is the number of pack names reserved beyond the last pack of an unfinished upload,
+// which may still be running.
 const spareNames = 64
 
-// rebuild derives a catalogue from the objects. old is an outdated catalogue, or an empty one; it
+// rebuild derives a catalog from the listed objects. old is an outdated or empty catalog, which
 // contributes the names and pins that it knows.
 func (r *repair) rebuild(ctx context.Context, old *pack.Catalogue) (*pack.Catalogue, error) {
 	c := &pack.Catalogue{Volume: r.Tenant + "/" + r.Name, Numbers: max(old.Numbers, r.objects.highestNumber())}
 	lastHolder := map[pack.ID]pack.Number{}
 	var manifests []*pack.Manifest
 	for _, n := range r.objects.manifests {
-		if n <= old.Numbers && old.Find(n) == nil { // it was deleted
+		if n <= old.Numbers && old.Find(n) == nil { // the snapshot was deleted
 			c.Garbage = append(c.Garbage, pack.Garbage{Manifest: n, Since: r.now})
 			continue
 		}
 		m, err := r.Source.Manifest(ctx, n)
 		switch {
-		case errors.Is(err, bucket.ErrNotFound): // collected since the listing
+		case errors.Is(err, bucket.ErrNotFound): // garbage collected since the listing
 			continue
-		case isCorrupt(err): // it stays listed for verify to report, and keeps all packs that it may name
+		// A corrupt manifest stays listed so that verify reports it, and retains every pack that it
+		// may reference.
+		case isCorrupt(err):
 			m = &pack.Manifest{Number: n}
 			for _, id := range r.objects.packs {
 				if id.Upload <= n {
@@ -50,7 +53,7 @@ func (r *repair) rebuild(ctx context.Context, old *pack.Catalogue) (*pack.Catalo
 		for _, p := range m.Packs {
 			lastHolder[p.ID] = n
 		}
-		m.Packs, m.Pages = nil, nil // they can take megabytes, and only the position is needed later
+		m.Packs, m.Pages = nil, nil // these can take megabytes, and only the position is needed later
 		manifests = append(manifests, m)
 	}
 	r.addUnfinished(c, old, lastHolder)
@@ -86,8 +89,8 @@ func (r *repair) entry(m *pack.Manifest, old *pack.Catalogue) pack.Snapshot {
 	return s
 }
 
-// addUnfinished lists the packs that are newer than every manifest as an unfinished upload, from
-// which the next one continues.
+// addUnfinished lists the packs that are newer than every manifest as an unfinished upload, so that
+// the next upload can reuse them.
 func (r *repair) addUnfinished(c, old *pack.Catalogue, lastHolder map[pack.ID]pack.Number) {
 	newest := cmp.Or(c.Newest(), &pack.Snapshot{}).Number
 	if c.Numbers == newest || c.Numbers == old.Numbers || slices.Contains(r.objects.manifests, c.Numbers) {

@@ -1,10 +1,10 @@
 // Package bucketrepair checks and rebuilds the objects of a volume that can be derived from others:
 //
-//  1. The catalogue, from the manifests, packs and log segments that a listing finds.
+//  1. The catalog, from the manifests, packs and log segments that a listing finds.
 //  2. The pointer from the volume's key to the volume, from the key.
-//  3. The volume's entries in the inventory, from the catalogue and the wrapped keys.
+//  3. The volume's entries in the inventory, from the catalog and the wrapped keys.
 //
-// A repair never deletes a manifest, pack or segment. It replaces the catalogue with a conditional
+// A repair never deletes a manifest, pack or segment. It replaces the catalog with a conditional
 // PUT, so it may run while the volume is in use, and may be interrupted and repeated.
 package bucketrepair
 
@@ -27,17 +27,18 @@ const DefaultHold = 7 * 24 * time.Hour
 
 // Config describes the repair of one volume.
 type Config struct {
-	Source       *catalogue.Client // its bucket must be able to list
-	Tenant, Name string            // of the volume
+	Source       *catalogue.Client // its bucket must support List
+	Tenant, Name string            // namespace and name of the volume
 	// InInventory is set if the inventory must list the volume even without a group or a wrapped key.
 	InInventory bool
-	// Hold is how long the snapshots of a rebuilt catalogue stay pinned, so that volumes that depend
-	// on them can pin them again. 0 sets no such pins, and removes those of an earlier repair.
+	// Hold is how long the snapshots of a rebuilt catalog stay pinned, which gives dependent
+	// volumes time to pin them again. 0 sets no such pins, and removes those of an earlier repair.
 	Hold time.Duration
-	// RecoveryKey is a public recovery key to wrap Key for; "": wrapped keys are only checked.
+	// RecoveryKey is a public recovery key with which to wrap Key. If it is empty, wrapped keys are
+	// only checked.
 	RecoveryKey string
-	Key         []byte // of the volume; needed with RecoveryKey
-	DryRun      bool   // report, and write nothing
+	Key         []byte // the volume's key; required with RecoveryKey
+	DryRun      bool   // report problems without writing
 }
 
 // Finding is a problem with one object.
@@ -50,8 +51,9 @@ type Finding struct {
 	NeedsRecoveryKey bool `json:"needsRecoveryKey,omitempty"`
 }
 
-// Run returns the problems that it has found, and fixed unless DryRun or NeedsRecoveryKey is set. It
-// returns catalogue.ErrNoSnapshot if the bucket has nothing of the volume.
+// Run repairs a volume's objects and returns the problems that it found. They are fixed unless
+// DryRun or NeedsRecoveryKey is set. Run returns catalogue.ErrNoSnapshot if the bucket has no
+// objects of the volume.
 func Run(ctx context.Context, cfg Config) ([]Finding, error) {
 	r := &repair{Config: cfg, now: time.Now().UTC(), inventory: &inventory.Client{Bucket: cfg.Source.Bucket,
 		Tenant: cfg.Tenant, Key: func(context.Context, inventory.Volume, [][]byte) ([]byte, error) { return cfg.Key, nil }}}
@@ -76,10 +78,11 @@ type repair struct {
 	findings  []Finding
 }
 
-// repairCatalogue returns the catalogue as it is after the repair.
+// repairCatalogue rebuilds the catalog if necessary, and returns the resulting catalog.
 func (r *repair) repairCatalogue(ctx context.Context) (_ *pack.Catalogue, err error) {
 	key := r.Source.Volume.Catalogue()
-	// The listing comes first, so that a catalogue that is in use is at least as new.
+	// List the objects first, so that a catalog that is being updated is at least as new as the
+	// listing.
 	if r.objects, err = list(ctx, r.Source); err != nil {
 		return nil, err
 	}
@@ -110,7 +113,8 @@ func (r *repair) repairCatalogue(ctx context.Context) (_ *pack.Catalogue, err er
 	return c, nil
 }
 
-// diagnose returns what is readable of the catalogue, and why it must be rebuilt; "": it need not.
+// diagnose returns the readable contents of the catalog and the reason to rebuild it, which is
+// empty if the catalog is intact.
 func (r *repair) diagnose(ctx context.Context, exists bool) (_ *pack.Catalogue, problem string, _ error) {
 	c, err := r.Source.Catalogue(ctx)
 	if errors.Is(err, pack.ErrDamaged) { // the object may be intact, and only the response corrupt
@@ -158,7 +162,8 @@ func (r *repair) repairPointer(ctx context.Context, c *pack.Catalogue) error {
 	key, problem := pack.PointerKey(s.Keys), "missing"
 	content, info, err := s.Bucket.GetAll(ctx, key, pack.MaxDocument)
 	if err == nil {
-		if _, err = pack.OpenPointer(content, s.Keys); err == nil { // possibly to an earlier user of the key
+		// the pointer may refer to an earlier volume with this key
+		if _, err = pack.OpenPointer(content, s.Keys); err == nil {
 			return nil
 		}
 		problem = "corrupt"

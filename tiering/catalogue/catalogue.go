@@ -14,16 +14,16 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrNoSnapshot: there is no such snapshot, not yet, or not any more.
+// ErrNoSnapshot means that the snapshot does not exist, is not stored yet, or was deleted.
 var ErrNoSnapshot = errors.New("no such snapshot")
 
-// Client reads and changes the catalogue of one volume. Its methods may be called at once. After an error of
-// the bucket, a change may have been made all the same.
+// Client reads and updates the catalog of one volume. It is safe for concurrent use. An update that
+// returns a bucket error may still have been applied.
 type Client struct {
 	Bucket *bucket.Bucket
 	Volume pack.Volume
-	Keys   *seal.Keys       // of the volume; nil: sealing is off
-	Now    func() time.Time // nil: the machine's clock
+	Keys   *seal.Keys       // volume keys; nil if the volume is unencrypted
+	Now    func() time.Time // nil means time.Now
 }
 
 func (cl *Client) now() time.Time {
@@ -33,7 +33,7 @@ func (cl *Client) now() time.Time {
 	return cl.Now().UTC()
 }
 
-// Catalogue returns what the bucket has of the volume; ErrNoSnapshot if that is nothing.
+// Catalogue returns the volume's catalog, or ErrNoSnapshot if the volume has never had one.
 func (cl *Client) Catalogue(ctx context.Context) (*pack.Catalogue, error) {
 	c, tag, err := cl.read(ctx)
 	if err == nil && tag == "" {
@@ -44,8 +44,8 @@ func (cl *Client) Catalogue(ctx context.Context) (*pack.Catalogue, error) {
 
 var errNone = fmt.Errorf("%w: the bucket has no snapshots of this volume", ErrNoSnapshot)
 
-// read returns an empty catalogue without a tag for a volume that has never had one. A catalogue
-// that was lost or is corrupt is ErrNeedsRepair.
+// read returns the catalog and its ETag. For a volume that has never had a catalog, both are empty.
+// A lost or corrupt catalog results in ErrNeedsRepair.
 func (cl *Client) read(ctx context.Context) (*pack.Catalogue, bucket.ETag, error) {
 	for range maxTries {
 		c, tag, err := cl.get(ctx)
@@ -55,7 +55,7 @@ func (cl *Client) read(ctx context.Context) (*pack.Catalogue, bucket.ETag, error
 		if used, err := cl.hadCatalogue(ctx); err != nil || !used {
 			return &pack.Catalogue{}, "", err
 		}
-		// Another process may have created the catalogue and the evidence since the GET.
+		// Another process may have created both the catalog and the other objects since the GET.
 		if _, err := cl.Bucket.Head(ctx, cl.Volume.Catalogue()); errors.Is(err, bucket.ErrNotFound) {
 			return nil, "", cl.missing()
 		} else if err != nil {
@@ -75,10 +75,11 @@ func (cl *Client) get(ctx context.Context) (*pack.Catalogue, bucket.ETag, error)
 	return c, info.ETag, err
 }
 
-// maxTries bounds the loops that a server with inconsistent responses would keep running forever.
+// maxTries bounds retry loops, which a server with inconsistent responses would otherwise keep
+// running forever.
 const maxTries = 100
 
-// Manifest reads that of a snapshot which is stored.
+// Manifest reads the manifest of a stored snapshot.
 func (cl *Client) Manifest(ctx context.Context, n pack.Number) (*pack.Manifest, error) {
 	b, _, err := cl.Bucket.GetAll(ctx, cl.Volume.Manifest(n), pack.MaxDocument)
 	if err != nil {
@@ -87,14 +88,15 @@ func (cl *Client) Manifest(ctx context.Context, n pack.Number) (*pack.Manifest, 
 	return pack.OpenManifest(cl.Volume.Manifest(n), b, cl.Keys)
 }
 
-// Index reads that of a pack.
+// Index reads the index of a pack.
 func (cl *Client) Index(ctx context.Context, info pack.Info) (*pack.Index, error) {
 	key := cl.Volume.Pack(info.ID)
 	r, err := pack.NewReader(key, cl.Keys, info.Head)
 	if err != nil {
 		return nil, err
 	}
-	for n := int(min(info.Size, int64(1024+16*info.Blocks))); ; { // a guess that saves most second requests
+	// The first read estimates the index size, which usually avoids a second request.
+	for n := int(min(info.Size, int64(1024+16*info.Blocks))); ; {
 		tail := make([]byte, n)
 		got, _, err := cl.Bucket.Get(ctx, key, tail, info.Size-int64(n))
 		if err != nil && (!errors.Is(err, bucket.ErrCorrupt) || got < n) { // the index has its own checksum
@@ -108,11 +110,12 @@ func (cl *Client) Index(ctx context.Context, info pack.Info) (*pack.Index, error
 	}
 }
 
-// errDone is how a change says that the catalogue is as it shall be.
+// errDone is returned by an edit callback when the catalog already has the desired state.
 var errDone = errors.New("nothing to change")
 
-// edit changes the catalogue. change is called again if somebody else has written meanwhile, and may then
-// find its own work done: the answer to a PUT can be lost.
+// edit applies change to the catalog with a conditional write. If another writer got there first,
+// change is called again. It may then find its own update already applied, because the response to
+// a PUT can be lost.
 func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) error {
 	key := cl.Volume.Catalogue()
 	for range maxTries {
@@ -122,7 +125,9 @@ func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) 
 		}
 		segments, condemned, shipping := c.HeldSegments(), len(c.Garbage), c.Shipping.Held
 		if refusal := change(c); refusal != nil {
-			info, err := cl.Bucket.Head(ctx, key) // no If-Match tells that this catalogue was an old one
+			// Without a conditional PUT, only a HEAD can reveal that the catalog just read was
+			// stale.
+			info, err := cl.Bucket.Head(ctx, key)
 			switch {
 			case err != nil && !errors.Is(err, bucket.ErrNotFound):
 				return err
@@ -163,7 +168,7 @@ func (cl *Client) expired(c *pack.Catalogue, s pack.Snapshot) bool {
 	return s.Automatic && s.Phase == pack.Stored && s.Number != c.Newest().Number && len(s.PinsAt(cl.now())) == 0
 }
 
-// condemn makes garbage of the packs that no snapshot holds.
+// condemn marks the packs that no snapshot holds as garbage.
 func (cl *Client) condemn(c *pack.Catalogue) {
 	var held []pack.Held
 	for _, h := range c.Packs {
@@ -176,13 +181,14 @@ func (cl *Client) condemn(c *pack.Catalogue) {
 	c.Packs = held
 }
 
-// remove takes a snapshot out, and condemns its manifest.
+// remove removes a snapshot from the catalog and marks its manifest as garbage.
 func (cl *Client) remove(c *pack.Catalogue, n pack.Number) {
 	c.Snapshots = slices.DeleteFunc(c.Snapshots, func(s pack.Snapshot) bool { return s.Number == n })
 	c.Garbage = append(c.Garbage, pack.Garbage{Manifest: n, Since: cl.now()})
 }
 
-// Stored returns the entry of a snapshot that can be restored, or says why not; 0 is the newest.
+// Stored returns the entry of snapshot n if it can be restored, and otherwise an error that
+// explains why not. If n is 0, it returns the newest stored snapshot.
 func Stored(c *pack.Catalogue, n pack.Number) (*pack.Snapshot, error) {
 	s, why := c.Find(n), ""
 	switch {

@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// withSnapshots is a bucket with n snapshots, each of one pack of 4 bytes and a manifest of 1.
+// withSnapshots returns a bucket with n snapshots, each with a 4-byte pack and a 1-byte manifest.
 func withSnapshots(t *testing.T, n int) (*catalogue.Client, *faulty.Endpoint) {
 	end := faulty.New()
 	cl := &catalogue.Client{Bucket: bucket.New(end, bucket.Config{}), Volume: volume}
@@ -32,7 +32,8 @@ func withSnapshots(t *testing.T, n int) (*catalogue.Client, *faulty.Endpoint) {
 	return cl, end
 }
 
-// TestHold: a pin lasts as long as its restore, and an hour longer if that is killed.
+// TestHold checks that a pin lasts as long as its restore, and expires within an hour if the
+// restore is killed.
 func TestHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cl, _ := withSnapshots(t, 4)
@@ -54,7 +55,7 @@ func TestHold(t *testing.T) {
 	})
 }
 
-// TestGrace: garbage stays for a day, and a dry run changes nothing.
+// TestGrace checks that garbage is kept for a day, and that a dry run changes nothing.
 func TestGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cl, end := withSnapshots(t, 2)
@@ -73,7 +74,7 @@ func TestGrace(t *testing.T) {
 	})
 }
 
-// TestLostCatalogue: no new catalogue is begun over the objects of a lost one.
+// TestLostCatalogue checks that no new catalog is created while objects of a lost catalog exist.
 func TestLostCatalogue(t *testing.T) {
 	cl, end := withSnapshots(t, 1)
 	require.NoError(t, end.Delete(t.Context(), volume.Catalogue()))
@@ -82,7 +83,8 @@ func TestLostCatalogue(t *testing.T) {
 	require.Equal(t, []string{"v/uid/pack/1-0", "v/uid/snapshot/1"}, end.Keys())
 }
 
-// TestCommitNeedsItsPacks: a snapshot that names a pack which may be deleted under it does not count.
+// TestCommitNeedsItsPacks checks that a snapshot cannot be committed if it references a pack that
+// the catalog does not retain for it.
 func TestCommitNeedsItsPacks(t *testing.T) {
 	cl, _ := withSnapshots(t, 2)
 	_, err := cl.Begin(t.Context(), catalogue.Request{Admit: admitAll, Names: 1})

@@ -11,24 +11,25 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrPinned: a restore or a volume needs the snapshot.
+// ErrPinned means that a restore or a volume still needs the snapshot.
 var ErrPinned = errors.New("the snapshot is in use")
 
-// ErrUnfinished: the snapshot may be on its way.
+// ErrUnfinished means that the snapshot's upload may still be running.
 var ErrUnfinished = errors.New("the snapshot is still uploading, or its upload was interrupted")
 
-// Delete removes a snapshot; one that is unfinished only with abort, which makes its upload fail. It returns
-// ErrNoSnapshot, ErrPinned, ErrUnfinished or ErrStillListed. What other snapshots need stays.
+// Delete removes a snapshot and keeps the objects that other snapshots need. An unfinished snapshot
+// is removed only if abort is set, which makes its upload fail. Delete can return ErrNoSnapshot,
+// ErrPinned, ErrUnfinished or ErrStillListed.
 func (cl *Client) Delete(ctx context.Context, n pack.Number, abort bool) error {
 	return cl.delete(ctx, n, deleteOptions{abort: abort})
 }
 
-// DeleteMember is Delete for a member of a group snapshot: the group's own pin does not count.
+// DeleteMember is like Delete for a member of a snapshot group. It ignores the group's own pin.
 func (cl *Client) DeleteMember(ctx context.Context, n pack.Number, group string) error {
 	return cl.delete(ctx, n, deleteOptions{ownPin: GroupPin + group})
 }
 
-// ForceDelete removes a snapshot whoever needs it. Those who have pinned it lose content.
+// ForceDelete removes a snapshot even if it is pinned. Volumes that pinned it lose data.
 func (cl *Client) ForceDelete(ctx context.Context, n pack.Number) error {
 	return cl.delete(ctx, n, deleteOptions{abort: true, force: true})
 }
@@ -56,7 +57,8 @@ func (cl *Client) delete(ctx context.Context, n pack.Number, o deleteOptions) er
 		if pins := cl.otherPins(s, o.ownPin); len(pins) > 0 && !o.force {
 			return cl.InUse(c, pins[0])
 		}
-		if err := cl.checkUnused(ctx, c.Numbers+1); err != nil { // a forgotten snapshot may share its packs
+		// A snapshot that an outdated catalog does not list may share this snapshot's packs.
+		if err := cl.checkUnused(ctx, c.Numbers+1); err != nil {
 			return err
 		}
 		cl.removeWithLog(c, s)
@@ -65,7 +67,7 @@ func (cl *Client) delete(ctx context.Context, n pack.Number, o deleteOptions) er
 	})
 }
 
-// removeWithLog removes a snapshot, and ends the chain of segments that depends on it.
+// removeWithLog removes a snapshot and ends the chain of log segments that depends on it.
 func (cl *Client) removeWithLog(c *pack.Catalogue, s *pack.Snapshot) {
 	if s == c.Base() || len(c.Snapshots) == 1 {
 		endChain(c)
@@ -73,7 +75,7 @@ func (cl *Client) removeWithLog(c *pack.Catalogue, s *pack.Snapshot) {
 	cl.remove(c, s.Number)
 }
 
-// InUse returns the ErrPinned that explains a pin, and how to end it.
+// InUse returns an ErrPinned that explains the pin and how to release it.
 func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
 	const gone = "if that volume no longer exists, add --force"
 	switch {
@@ -81,7 +83,8 @@ func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
 		return fmt.Errorf("%w: the shipped log of %s builds on it, and it is deleted automatically after shipKeep; "+
 			"to delete it now and lose point-in-time restores based on it, add --force", ErrPinned, p.For)
 	case p.ID == RepairPin:
-		volume := strings.Replace(strings.TrimPrefix(c.Volume, "default/"), "/", ".", 1) // as commands take it
+		// the form that CLI commands accept
+		volume := strings.Replace(strings.TrimPrefix(c.Volume, "default/"), "/", ".", 1)
 		return fmt.Errorf("%w: the catalogue was rebuilt, and volumes with cold data or a lazy restore have until "+
 			"%s to pin it again; once each of them has run for two minutes, or if there are none, end the wait "+
 			"with remora bucket repair %s --hold 0", ErrPinned, p.Until.Format(time.RFC3339), volume)
@@ -98,7 +101,9 @@ func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
 		"restore was killed, in %v", ErrPinned, p.For, p.Until.Sub(cl.now()).Round(time.Second))
 }
 
-// Prune deletes the stored snapshots that are older than the newest keep and not pinned. 0 keeps all.
+// Prune deletes the unpinned snapshots that are older than the newest keep snapshots. It neither
+// counts nor deletes unfinished, automatic or scheduled snapshots. If keep is 0, it deletes
+// nothing.
 func (cl *Client) Prune(ctx context.Context, keep int) (deleted []pack.Number, err error) {
 	if keep <= 0 {
 		return nil, nil

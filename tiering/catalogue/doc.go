@@ -1,23 +1,29 @@
-// Package catalogue keeps the one object of a volume that changes in a bucket, and deletes what it condemns.
+// Package catalogue maintains a volume's catalog, its only mutable object in a bucket, and collects
+// garbage. A snapshot holds a pack if the pack must be retained for it. A pin protects a snapshot
+// from deletion. To condemn an object is to mark it as garbage in the catalog.
 //
-// Every change is one PUT with If-Match, so uploaders, restores and sweeps on any machine take turns without
-// a lock, and each may die between any two requests.
+// Every update is a single PUT with If-Match. Uploads, restores and sweeps on any machine are
+// therefore serialized without a lock, and each may crash between any two requests.
 //
-//  1. Begin adds a snapshot that is being uploaded. It holds the packs of the snapshot before it. If that
-//     one was unfinished, it ends here: its uploader can neither reserve nor commit any more.
-//  2. Reserve adds names of packs. Nothing is put under a name that was not reserved, so all objects are
-//     known without a LIST.
-//  3. Commit makes the snapshot count, and lets go of the packs that its manifest does not name.
-//  4. Delete and Prune remove snapshots, unless a restore or a replica that evicts has pinned them.
-//  5. What no snapshot holds after a change is condemned by the same PUT.
-//  6. Sweep deletes what was condemned a day ago, and again a day later, for PUTs that came late.
+//  1. Begin adds a snapshot in the uploading phase, which holds the packs of its predecessor. An
+//     unfinished predecessor is superseded: its uploader can no longer reserve names or commit.
+//  2. Reserve reserves pack names. Objects are only written under reserved names, so all objects
+//     are known without a LIST.
+//  3. Commit marks the snapshot as stored and releases the packs that its manifest does not
+//     reference.
+//  4. Delete and Prune remove snapshots, unless a restore or a replica with evicted data has pinned
+//     them.
+//  5. Objects that no snapshot holds after an update are condemned in the same PUT.
+//  6. Sweep deletes objects a day after they were condemned, and again a day later to catch delayed
+//     PUTs.
 //
-// Segments of the shipped log have their names reserved, too. They are held by the snapshot that is their
-// base, and until there is one by the newest chain.
+// The names of shipped log segments are reserved in the same way. Segments are held by their base
+// snapshot or, until they have one, by the newest chain (see pack.Shipping).
 //
-// What must always hold: a name that is condemned is never held again. That is why a sweep is safe whatever
-// its clock says, however old the catalogue is that it has read, and however long it pauses.
+// The key invariant is that a condemned name is never held again. A sweep is therefore safe even
+// with a wrong clock, a stale catalog, or an arbitrarily long pause.
 //
-// A bucket over its quota refuses that PUT; editToDelete describes how snapshots are deleted there. A
-// catalogue that is missing or corrupt is never replaced by an empty one: see ErrNeedsRepair.
+// A bucket that is over its quota rejects catalog updates; editToDelete describes how snapshots are
+// deleted in that case. A missing or corrupt catalog is never replaced by an empty one; see
+// ErrNeedsRepair.
 package catalogue

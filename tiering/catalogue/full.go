@@ -10,32 +10,33 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrStillListed means that the objects of a snapshot were deleted from a full bucket, which still
-// refuses to store the catalogue. It comes with bucket.ErrNoRoom. Repeating the deletion completes it.
+// ErrStillListed means that a snapshot's objects were deleted from a full bucket, but the bucket
+// still rejects the catalog update. It is returned together with bucket.ErrNoRoom. Repeating the
+// deletion later completes it.
 var ErrStillListed = errors.New("the snapshot's objects are deleted, but it stays listed until the bucket " +
 	"accepts writes")
 
-// refusedEdit is the error of an edit that a full bucket has refused.
+// refusedEdit is the error of a catalog update that a full bucket rejected.
 type refusedEdit struct {
 	error
-	garbage  []pack.Garbage // that the edit would have added
-	shipping pack.Segments  // that were held for the newest chain before the edit
+	garbage  []pack.Garbage // garbage that the update would have added
+	shipping pack.Segments  // segments held for the newest chain before the update
 }
 
 func (e *refusedEdit) Unwrap() error { return e.error }
 
-// editToDelete is edit for a change that removes snapshots. It also works in a bucket that is over
-// its quota, which refuses every PUT and allows DELETE. There it takes these steps, and retries the
-// edit after each, so that every step is decided on a current catalogue:
+// editToDelete is like edit, for a change that removes snapshots. It also works in a bucket that is
+// over its quota, which rejects every PUT but allows DELETE. In that case it takes the following
+// steps, and retries the edit after each one so that every step is based on a current catalog:
 //
-//  1. Delete the existing garbage, however young it is.
-//  2. Delete the manifests of the snapshots. A missing manifest takes the place of the catalogue
-//     write: pins and uploads check for the manifest after they have written the catalogue. So
-//     either the next edit sees them, or they see that the snapshot is gone.
+//  1. Delete the existing garbage, regardless of its age.
+//  2. Delete the manifests of the snapshots. The missing manifest stands in for the catalog update,
+//     because pins and uploads check for the manifest after they have written the catalog. Either
+//     the next edit sees the pin or upload, or the pin or upload sees that the snapshot is gone.
 //  3. Delete the packs and segments that no other snapshot holds.
 //
-// An unfinished upload has no manifest. Its packs are deleted one for each edit, and the uploader
-// checks that they exist before it commits.
+// An unfinished upload has no manifest. Its packs are deleted one per edit, and the uploader checks
+// that they exist before it commits.
 func (cl *Client) editToDelete(ctx context.Context, force bool, change func(*pack.Catalogue) error) error {
 	err := cl.edit(ctx, change)
 	if !errors.Is(err, bucket.ErrNoRoom) {
@@ -53,7 +54,7 @@ func (cl *Client) editToDelete(ctx context.Context, force bool, change func(*pac
 		err := cl.edit(ctx, d.apply)
 		refused, full := errors.AsType[*refusedEdit](err)
 		switch {
-		case err == nil: // the bucket is nearly full, so the garbage cannot wait for a day
+		case err == nil: // the bucket is nearly full, so skip the grace period
 			_, err = cl.Sweep(ctx, SweepOptions{Now: true})
 			return err
 		case !full:
@@ -67,20 +68,21 @@ func (cl *Client) editToDelete(ctx context.Context, force bool, change func(*pac
 	}
 }
 
-// directDelete deletes objects before the catalogue has condemned them.
+// directDelete deletes objects before the catalog marks them as garbage.
 type directDelete struct {
 	cl     *Client
 	force  bool
 	change func(*pack.Catalogue) error
 
-	gone      []pack.Number     // snapshots that an earlier directDelete could not remove from the catalogue
+	gone      []pack.Number     // snapshots that an earlier directDelete could not remove from the catalog
 	aborts    bool              // the change removes an unfinished upload
-	coldPin   pack.Number       // the oldest snapshot that a replica has pinned; 0: none
-	deleted   map[string]bool   // by key
-	manifests map[string][]byte // that were deleted, until the first pack is
+	coldPin   pack.Number       // oldest snapshot that a replica has pinned, or 0
+	deleted   map[string]bool   // keys of the objects deleted so far
+	manifests map[string][]byte // deleted manifests, kept for undo until a pack is deleted
 }
 
-// apply makes the change, and drops the snapshots in d.gone, which would hold shared packs.
+// apply applies d.change and also removes the snapshots in d.gone, which would otherwise keep
+// shared packs alive.
 func (d *directDelete) apply(c *pack.Catalogue) error {
 	unfinished := func(s pack.Snapshot) bool { return s.Phase == pack.Uploading }
 	uploading := slices.ContainsFunc(c.Snapshots, unfinished)
@@ -103,21 +105,23 @@ func hasColdData(s pack.Snapshot) bool {
 	return slices.ContainsFunc(s.Pins, func(p pack.Pin) bool { return p.Replica != "" })
 }
 
-// hasReader reports whether a restore or a volume has pinned s. It may have the manifest in memory.
+// hasReader reports whether a restore or a volume has pinned s. Such a reader may still have the
+// manifest in memory.
 func (cl *Client) hasReader(s *pack.Snapshot) bool {
 	return slices.ContainsFunc(s.PinsAt(cl.now()), func(p pack.Pin) bool {
 		return p.ID != pack.LogPin && p.ID != GroupPin+p.For
 	})
 }
 
-// step deletes the next objects, and reports whether any were left.
+// step deletes the next batch of objects and reports whether there were any.
 func (d *directDelete) step(ctx context.Context, refused *refusedEdit) (progress bool, err error) {
 	if progress, err = d.deleteManifests(ctx, refused); progress || err != nil {
 		return progress, err
 	}
 	clear(d.manifests)
 	for _, g := range refused.garbage {
-		if g.Segments.Epoch == refused.shipping.Epoch { // a running shipper may give these to its next base
+		// A running log shipper may still assign its held segments to its next base snapshot.
+		if g.Segments.Epoch == refused.shipping.Epoch {
 			g.Segments.End = min(g.Segments.End, refused.shipping.First)
 		}
 		for key := range g.Keys(d.cl.Volume) {
@@ -164,7 +168,8 @@ func (d *directDelete) deleteManifests(ctx context.Context, refused *refusedEdit
 	return progress, nil
 }
 
-// undo puts the manifests back if no pack was deleted yet: a pin arrived just before they went.
+// undo restores the deleted manifests if no pack has been deleted yet. It is needed when a pin was
+// added just before the manifests were deleted.
 func (d *directDelete) undo(ctx context.Context) (err error) {
 	for key, content := range d.manifests {
 		_, errPut := d.cl.Bucket.PutNew(context.WithoutCancel(ctx), key, bucket.Bytes(content))
@@ -189,8 +194,9 @@ func (cl *Client) withoutManifest(ctx context.Context) (numbers []pack.Number, _
 	return numbers, nil
 }
 
-// FinishDeletes completes the deletions that ended with ErrStillListed, and returns their numbers.
-// It removes only unpinned snapshots of which no object is left, not those that lost their manifest.
+// FinishDeletes completes the deletions that ended with ErrStillListed and returns their snapshot
+// numbers. It removes only unpinned snapshots that have no objects left, not snapshots that merely
+// lost their manifest.
 func (cl *Client) FinishDeletes(ctx context.Context) (removed []pack.Number, _ error) {
 	gone, err := cl.withoutManifest(ctx)
 	if err != nil || len(gone) == 0 {
@@ -221,7 +227,8 @@ func (cl *Client) FinishDeletes(ctx context.Context) (removed []pack.Number, _ e
 	return removed, nil
 }
 
-// hasOwnPacks reports whether a pack exists that snapshot n holds, and no snapshot outside of gone.
+// hasOwnPacks reports whether a pack still exists that is held by snapshot n and by no snapshot
+// outside of gone.
 func (cl *Client) hasOwnPacks(ctx context.Context, c *pack.Catalogue, n pack.Number, gone []pack.Number,
 ) (bool, error) {
 	for _, h := range c.Packs {

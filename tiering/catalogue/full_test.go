@@ -26,8 +26,8 @@ func (b beforeDelete) Delete(ctx context.Context, key string) error {
 	return b.Endpoint.Delete(ctx, key)
 }
 
-// TestPinRacesWithDeleteFromFullBucket: the bucket accepts a pin before each DELETE in turn. Either
-// the pin fails, or the snapshot stays complete.
+// TestPinRacesWithDeleteFromFullBucket pins a snapshot just before each DELETE in turn. Either the
+// pin must fail or the snapshot must stay complete.
 func TestPinRacesWithDeleteFromFullBucket(t *testing.T) {
 	for at, wantPinned := range []bool{true, false} {
 		cl, end := withSnapshots(t, 2)
@@ -69,7 +69,8 @@ func TestFullBucketKeepsWhatIsInUse(t *testing.T) {
 	require.Len(t, end.Keys(), len(before)-2)
 }
 
-// TestFinishDeletesKeepsALostManifestVisible: only a snapshot without any objects was deleted.
+// TestFinishDeletesKeepsALostManifestVisible checks that FinishDeletes removes only snapshots that
+// have no objects left.
 func TestFinishDeletesKeepsALostManifestVisible(t *testing.T) {
 	cl, end := withSnapshots(t, 3)
 	end.Fail(faulty.Faults{Quota: 1})
@@ -81,7 +82,8 @@ func TestFinishDeletesKeepsALostManifestVisible(t *testing.T) {
 	require.Equal(t, []pack.Number{1}, removed)
 }
 
-// TestSweepCollectsAfterAPinExpires: without any other change, as for a volume that was deleted.
+// TestSweepCollectsAfterAPinExpires checks that Sweep collects an automatic snapshot after its pin
+// expires even if nothing else updates the catalog, as for a deleted volume.
 func TestSweepCollectsAfterAPinExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cl, end := withSnapshots(t, 0)
@@ -104,7 +106,8 @@ func TestSweepCollectsAfterAPinExpires(t *testing.T) {
 	})
 }
 
-// TestLostCatalogueIsNotAnEmptyOne: also when the first snapshot is long gone, nothing writes a new one.
+// TestLostCatalogueIsNotAnEmptyOne checks that no operation replaces a lost catalog, even after the
+// first snapshot has been deleted.
 func TestLostCatalogueIsNotAnEmptyOne(t *testing.T) {
 	cl, end := withSnapshots(t, 2)
 	ctx := t.Context()

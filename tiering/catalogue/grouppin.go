@@ -1,7 +1,8 @@
 package catalogue
 
-// GroupPin and the name of a group snapshot are the ID of the pins that keep its members.
+// GroupPin is the ID prefix of the pins that protect the members of a snapshot group. The group's
+// name follows the prefix.
 const GroupPin = "group/"
 
-// RepairPin is the ID of the pins that stand in for those that were lost with a catalogue.
+// RepairPin is the ID of the temporary pins that replace the pins lost with a catalog.
 const RepairPin = "repair"

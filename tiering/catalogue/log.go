@@ -9,23 +9,26 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrChainEnded: the catalogue has a newer chain of segments, or has let go of this one's.
+// ErrChainEnded means that the catalog has a newer chain of log segments, or has released the
+// segments of this chain.
 var ErrChainEnded = errors.New("the catalogue no longer retains this part of the shipped log")
 
-// UnknownChain is pack.Shipping.Chain in a rebuilt catalogue, until the shipper reserves more names.
+// UnknownChain is the value of pack.Shipping.Chain in a rebuilt catalog, until the log shipper
+// reserves more names.
 const UnknownChain = math.MaxUint32
 
-// Reservation is of names for segments of the log.
+// Reservation is a request to reserve names for log segments.
 type Reservation struct {
-	Name      string // of the volume, for people
+	Name      string // volume name, for display
 	Owner     pack.Owner
-	Admit     func(last pack.Owner) error // see Request
-	Chain     uint32                      // its segments from here on and below Next are stored
-	Next, End uint32                      // the names
+	Admit     func(last pack.Owner) error // see Request.Admit
+	Chain     uint32                      // first segment of the chain; [Chain, Next) are stored
+	Next, End uint32                      // range of segment numbers to reserve
 	Keep      time.Duration               // see pack.Shipping
 }
 
-// ReserveSegments lets an owner put more segments. If they begin a chain, the one before ends.
+// ReserveSegments reserves names so that an owner may upload more log segments. If the reservation
+// starts a new chain, the previous chain ends.
 func (cl *Client) ReserveSegments(ctx context.Context, r Reservation) error {
 	return cl.edit(ctx, func(c *pack.Catalogue) error {
 		now := &c.Shipping
@@ -53,8 +56,9 @@ func (cl *Client) ReserveSegments(ctx context.Context, r Reservation) error {
 	})
 }
 
-// Rebase makes a snapshot the base of the newest chain, from the segment on that has its last record. The
-// End of the log is not looked at. Earlier bases stay for the chain's Keep.
+// Rebase makes snapshot n the base of the newest chain. log.First is the segment that contains the
+// snapshot's last record; log.End is ignored. Earlier bases are retained for the chain's Keep
+// duration.
 func (cl *Client) Rebase(ctx context.Context, n pack.Number, log pack.Log) error {
 	return cl.edit(ctx, func(c *pack.Catalogue) error {
 		held, old := &c.Shipping.Held, c.Base()
@@ -68,7 +72,7 @@ func (cl *Client) Rebase(ctx context.Context, n pack.Number, log pack.Log) error
 			return errDone
 		case s.Log != pack.Log{}:
 			return ErrChainEnded
-		case old != nil && old.Log.First == log.First: // it has no moment that the new one has not
+		case old != nil && old.Log.First == log.First: // the new base covers all times that the old one does
 			old.Log, old.Pins = pack.Log{}, cl.otherPins(old, pack.LogPin)
 		case old != nil:
 			old.Log.End, old.Log.Stored = log.First+1, log.First+1
@@ -80,7 +84,8 @@ func (cl *Client) Rebase(ctx context.Context, n pack.Number, log pack.Log) error
 	})
 }
 
-// retireBases lets the pins of all bases run out: the bucket has a newer state.
+// retireBases sets an expiry time on the log pins of all base snapshots, because the bucket now has
+// a newer state.
 func (cl *Client) retireBases(c *pack.Catalogue) {
 	for _, s := range c.Snapshots {
 		for i, p := range s.Pins {
@@ -91,10 +96,11 @@ func (cl *Client) retireBases(c *pack.Catalogue) {
 	}
 }
 
-// endChain lets go of what the newest chain holds for a base to come.
+// endChain releases the segments that the newest chain holds for a future base snapshot.
 func endChain(c *pack.Catalogue) { c.Shipping.Held.First = c.Shipping.Held.End }
 
-// condemnSegments makes garbage of those that were held before a change, and are not now.
+// condemnSegments marks as garbage the segments that were held before an update and are no longer
+// held.
 func (cl *Client) condemnSegments(c *pack.Catalogue, before []pack.Segments) {
 	spared := c.HeldSegments()
 	for _, held := range before {

@@ -9,16 +9,16 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrNeedsRepair means that a catalogue is missing, corrupt or outdated although the volume has
-// other objects in the bucket. Its text is the fix.
+// ErrNeedsRepair means that the catalog is missing, corrupt or outdated although the volume has
+// other objects in the bucket. The error text describes the fix.
 var ErrNeedsRepair = errors.New("rebuild it from the manifests with remora bucket repair")
 
-// NeedsRepair returns the ErrNeedsRepair for a cause, such as ErrOutdated.
+// NeedsRepair wraps a cause, such as ErrOutdated, in ErrNeedsRepair.
 func (cl *Client) NeedsRepair(cause error) error {
 	return fmt.Errorf("catalogue %s: %w; %w", cl.Volume.Catalogue(), cause, ErrNeedsRepair)
 }
 
-// missingError is an ErrOutdated that is known to be a deletion.
+// missingError is the ErrOutdated of a catalog that is known to have been deleted.
 type missingError struct{}
 
 func (missingError) Error() string { return "it is missing, but other objects of the volume exist" }
@@ -26,10 +26,10 @@ func (missingError) Unwrap() error { return ErrOutdated }
 
 func (cl *Client) missing() error { return cl.NeedsRepair(missingError{}) }
 
-// explainCorruption adds the fix to the error of reading a corrupt catalogue.
+// explainCorruption wraps err in ErrNeedsRepair if err means that the catalog is corrupt.
 func (cl *Client) explainCorruption(ctx context.Context, err error) error {
 	corrupt := errors.Is(err, pack.ErrDamaged) || errors.Is(err, bucket.ErrDamaged)
-	if errors.Is(err, pack.ErrWrongKey) { // either the key is wrong, or the key ID in the header is
+	if errors.Is(err, pack.ErrWrongKey) { // either the key is wrong or the header's key ID is corrupt
 		corrupt, _ = cl.HasPointer(ctx)
 	}
 	if corrupt {
@@ -38,7 +38,8 @@ func (cl *Client) explainCorruption(ctx context.Context, err error) error {
 	return err
 }
 
-// hadCatalogue looks for an object that is only written after the catalogue. Sidecars cannot list.
+// hadCatalogue reports whether an object exists that is only written after the catalog. It probes
+// known keys because sidecars cannot list the bucket.
 func (cl *Client) hadCatalogue(ctx context.Context) (bool, error) {
 	if ok, err := cl.HasPointer(ctx); ok || err != nil {
 		return ok, err
@@ -67,10 +68,11 @@ func (cl *Client) HasPointer(ctx context.Context) (bool, error) {
 	return err == nil && p.Volume == cl.Volume, nil
 }
 
-// Mark records that an unencrypted volume has a catalogue, so that its loss can be detected.
+// Mark records that an unencrypted volume has a catalog, so that the loss of the catalog can be
+// detected.
 func (cl *Client) Mark(ctx context.Context) error {
 	_, err := cl.Bucket.PutNew(ctx, cl.Volume.Marker(), bucket.Bytes([]byte(cl.Volume)))
-	if errors.Is(err, bucket.ErrExists) { // only its existence matters
+	if errors.Is(err, bucket.ErrExists) { // only the marker's existence matters
 		return nil
 	}
 	return err

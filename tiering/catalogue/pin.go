@@ -13,19 +13,23 @@ import (
 )
 
 const (
-	// Lease is how long a pin lasts that is not renewed: a restore that was killed blocks nothing for good.
+	// Lease is how long a pin lasts without renewal, so that a killed restore does not block
+	// deletion forever.
 	Lease = time.Hour
-	// renewEvery leaves room for two clocks that are 20 minutes off, each in its own direction.
+	// renewEvery is short enough to tolerate two clocks that are each 20 minutes off in opposite
+	// directions.
 	renewEvery = 5 * time.Minute
 )
 
-// Pin keeps a stored snapshot from being deleted for the time of Lease, or returns ErrNoSnapshot. With the
-// same id it renews the pin. volume is the one that is made of the snapshot, for people.
+// Pin protects a stored snapshot from deletion for the duration of Lease, or returns ErrNoSnapshot.
+// Calling it again with the same id renews the pin. volume names the volume being restored, for
+// display.
 func (cl *Client) Pin(ctx context.Context, n pack.Number, id, volume string) error {
 	return cl.pin(ctx, n, pack.Pin{ID: id, For: volume, Until: cl.now().Add(Lease)})
 }
 
-// PinForever is Pin for a volume that has content nowhere else: only Unpin ends it.
+// PinForever is like Pin, but the pin lasts until Unpin. It is for volumes whose data exists only
+// in the snapshot.
 func (cl *Client) PinForever(ctx context.Context, n pack.Number, id, volume string) error {
 	return cl.pin(ctx, n, pack.Pin{ID: id, For: volume, Until: pack.Forever})
 }
@@ -50,7 +54,8 @@ func (cl *Client) pin(ctx context.Context, n pack.Number, p pack.Pin) error {
 	return err
 }
 
-// checkManifest completes a pin: a deletion from a full bucket shows only in the missing manifest.
+// checkManifest verifies that a newly pinned snapshot still has its manifest. A deletion from a
+// full bucket is visible only as a missing manifest.
 func (cl *Client) checkManifest(ctx context.Context, n pack.Number) error {
 	ok, err := cl.exists(ctx, cl.Volume.Manifest(n))
 	if err == nil && !ok {
@@ -59,7 +64,7 @@ func (cl *Client) checkManifest(ctx context.Context, n pack.Number) error {
 	return err
 }
 
-// Unpin removes a pin, if it is there.
+// Unpin removes a pin if it exists.
 func (cl *Client) Unpin(ctx context.Context, n pack.Number, id string) error {
 	return cl.edit(ctx, func(c *pack.Catalogue) error {
 		s := c.Find(n)
@@ -75,7 +80,8 @@ func (cl *Client) otherPins(s *pack.Snapshot, id string) []pack.Pin {
 	return slices.DeleteFunc(s.PinsAt(cl.now()), func(p pack.Pin) bool { return p.ID == id })
 }
 
-// Hold pins a snapshot, and renews the pin until release is called. That works after ctx has ended, too.
+// Hold pins a snapshot and renews the pin until release is called. release also works after ctx is
+// canceled.
 func (cl *Client) Hold(ctx context.Context, n pack.Number, volume string) (release func(), err error) {
 	id := rand.Text()
 	if err := cl.Pin(ctx, n, id, volume); err != nil {
@@ -89,7 +95,9 @@ func (cl *Client) Hold(ctx context.Context, n pack.Number, volume string) (relea
 			case <-ctx.Done():
 				return
 			case <-time.After(renewEvery):
-				_ = cl.Pin(ctx, n, id, volume) // a lease has room for more tries, and Grace comes after it
+				// A failure can be ignored: the lease allows several more attempts, and Grace
+				// follows it.
+				_ = cl.Pin(ctx, n, id, volume)
 			}
 		}
 	})
@@ -98,6 +106,6 @@ func (cl *Client) Hold(ctx context.Context, n pack.Number, volume string) (relea
 		renewing.Wait()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		defer cancel()
-		_ = cl.Unpin(ctx, n, id) // else it runs out
+		_ = cl.Unpin(ctx, n, id) // on failure, the pin expires by itself
 	}, nil
 }

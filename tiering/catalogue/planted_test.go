@@ -11,8 +11,8 @@ import (
 	"github.com/remora-storage/remora/internal/planted"
 )
 
-// TestPlantedBugs builds the tests of snapshots with one bug at a time (go test -overlay), and each must be
-// found. `make planted` runs it.
+// TestPlantedBugs injects one bug at a time into the snapshot code (with go test -overlay) and
+// checks that the named test fails. Run it with `make planted`.
 func TestPlantedBugs(t *testing.T) {
 	const sim = "../catalogue -run TestSimulation -seeds 1000"
 	const lost = "../restore -run TestLostRecords -seeds 8"
@@ -20,7 +20,7 @@ func TestPlantedBugs(t *testing.T) {
 	const ship, nonces = "../ship -run ", "../pack -run TestNoNonceTwice"
 	const commands = "../../cmd/remora -run "
 	trustsPacks := planted.Edit{File: "../upload/upload.go", Old: "p.ID.Upload > u.base", New: "false"}
-	unmask := map[string][]planted.Edit{ // these remove a second check that would hide the bug
+	unmask := map[string][]planted.Edit{ // these edits remove a second check that would hide the bug
 		"T3: the manifest references a pack whose upload failed": {trustsPacks},
 		"another owner's " +
 			"position is trusted": {{File: "../upload/compact.go",

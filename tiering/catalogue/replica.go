@@ -9,22 +9,26 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// Move is a change of the one snapshot that a replica pins for its evicted content.
+// Move is a request to move the single pin that protects a replica's evicted blocks to another
+// snapshot.
 type Move struct {
 	Replica  string
-	From, To pack.Number // 0: none
-	// Members are the volume's replicas, as they are at the call and not earlier. Pins of others are dropped.
+	From, To pack.Number // 0 means no pin
+	// Members returns the IDs of the volume's current replicas, and must not return a cached list.
+	// The pins of all other replicas are removed.
 	Members func(context.Context) ([]string, error)
 }
 
-// MovePin returns bucket.ErrChanged unless the pin is at From or To. It always writes, so after a success no
-// earlier move can arrive late.
+// MovePin moves a replica's pin. It returns bucket.ErrChanged unless the pin is at m.From or m.To.
+// It always writes the catalog, so after it succeeds no delayed earlier move can take effect.
 func (cl *Client) MovePin(ctx context.Context, m Move) error {
 	err := cl.edit(ctx, func(c *pack.Catalogue) error {
 		if at := c.PinnedBy(m.Replica); at != m.From && at != m.To || c.Numbers == 0 {
 			return fmt.Errorf("pin of replica %s: %w", m.Replica, bucket.ErrChanged)
 		}
-		members, err := m.Members(ctx) // after the catalogue was read: who has a pin there had joined by now
+		// List the members after reading the catalog, so that every replica with a pin has already
+		// joined.
+		members, err := m.Members(ctx)
 		if err != nil {
 			return err
 		}

@@ -27,20 +27,21 @@ var (
 
 const (
 	volume = pack.Volume("uid")
-	skew   = 20 * time.Minute // of a process' clock, at most
+	skew   = 20 * time.Minute // maximum clock skew of a process
 )
 
 var errDead = errors.New("the process is dead")
 
-// TestSimulation has uploads, restores, deletes and sweeps take turns request by request, on a bucket that
-// fails. Each may die or pause for days before any request. After every request:
+// TestSimulation interleaves uploads, restores, deletes and sweeps request by request on a faulty
+// bucket. Each process may crash, or pause for days, before any request. After every request it
+// checks that:
 //
-//   - each snapshot of the catalogue has its manifest and its packs;
-//   - one that was stored is there until somebody deletes it, or enough newer ones are;
-//   - one that is pinned is there.
+//   - every stored snapshot in the catalog has its manifest and its packs;
+//   - a stored snapshot exists until it is deleted or enough newer snapshots exist;
+//   - a pinned snapshot exists.
 //
-// In the end the bucket has what its snapshots name, and nothing else. The packs here are names without
-// content; package restore has the tests with stores.
+// At the end, the bucket must contain exactly the objects that its snapshots reference. The packs
+// in this test have dummy content; package restore has the tests with real stores.
 func TestSimulation(t *testing.T) {
 	counts := map[string]int{}
 	for n := *seed; n < *seed+*seeds; n++ {
@@ -59,7 +60,7 @@ func TestSimulation(t *testing.T) {
 	t.Log(*seeds, "seeds:", counts)
 }
 
-// world is a bucket, the processes that use it, and what they were promised.
+// world is a bucket, the processes that use it, and the guarantees that they were given.
 type world struct {
 	t         *testing.T
 	rng       *mrand.Rand
@@ -70,11 +71,11 @@ type world struct {
 	keep      int
 
 	needs           map[pack.Number][]string // objects of each snapshot
-	deleteRequested map[pack.Number]bool     // somebody has begun to delete it
+	deleteRequested map[pack.Number]bool     // snapshots that a process has tried to delete
 	pins            map[string]pinned
-	catalogue       *pack.Catalogue // after the last request
-	sealed          string          // its bytes
-	everStored      []pack.Number   // that it has had as stored
+	catalogue       *pack.Catalogue // catalog after the last request
+	sealed          string          // stored bytes of that catalog
+	everStored      []pack.Number   // every snapshot that was ever listed as stored
 }
 
 type pinned struct {
@@ -82,7 +83,7 @@ type pinned struct {
 	until  time.Time
 }
 
-// process is an endpoint that waits for its turn before each request.
+// process is an endpoint that yields to the scheduler before each request.
 type process struct {
 	bucket.Endpoint
 	uploads bool
@@ -131,7 +132,9 @@ func (w *world) run() {
 	if w.rng.IntN(3) > 0 {
 		w.bucket.Fail(faulty.Faults{Seed: w.rng.Uint64(), Passing: .05, Final: .005, Lost: .1, Late: .05, Content: .1})
 	}
-	longDelays := w.rng.IntN(4) == 0 // uploads and PUTs may be days late: that may leave objects, and no other harm
+	// With long delays, uploads and PUTs may be days late. That may leak objects but must do no
+	// other harm.
+	longDelays := w.rng.IntN(4) == 0
 	for range 400 {
 		if len(w.processes) == 0 || len(w.processes) < 4 && w.rng.IntN(8) == 0 {
 			w.start()
@@ -203,7 +206,7 @@ func (w *world) start() {
 
 func admitAll(pack.Owner) error { return nil }
 
-// upload keeps most of the packs that it finds, and adds some.
+// upload simulates an upload that keeps most inherited packs and adds a few new ones.
 func (w *world) upload(cl *catalogue.Client) error {
 	ctx := w.t.Context()
 	b, err := cl.Begin(ctx, catalogue.Request{Admit: admitAll, Names: 2, Full: w.rng.IntN(10) == 0})
@@ -245,7 +248,8 @@ func (w *world) upload(cl *catalogue.Client) error {
 	return err
 }
 
-// misread: where a HEAD has no checksum and the GET after it is spoilt, a PUT does not know its own object.
+// misread maps ErrExists to a tolerated error. If a HEAD returns no checksum and the following GET
+// is corrupted, a retried PUT does not recognize its own object.
 func misread(err error) error {
 	if errors.Is(err, bucket.ErrExists) {
 		return bucket.ErrNotFound

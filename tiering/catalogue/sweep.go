@@ -10,23 +10,25 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// Grace is how long garbage stays, for readers that have no pin, and how late a PUT may arrive.
+// Grace is how long garbage is kept before deletion. It protects readers that have no pin, and is
+// also the longest expected delay of a PUT.
 const Grace = 24 * time.Hour
 
-// SweepOptions say what a sweep does.
+// SweepOptions configures Sweep.
 type SweepOptions struct {
-	Now    bool // garbage is deleted however young it is
-	DryRun bool // nothing is changed
+	Now    bool // delete garbage without waiting for Grace
+	DryRun bool // only report what would be deleted
 }
 
-// Swept is what a sweep has deleted, or would.
+// Swept summarizes what a sweep deleted or, in a dry run, would delete.
 type Swept struct {
 	Objects int
 	Bytes   int64
-	Next    time.Time // when more garbage is due; zero: there is none
+	Next    time.Time // when more garbage is due; zero if there is none
 }
 
-// Sweep deletes the garbage that is due. If it breaks off, the next one does the rest.
+// Sweep deletes the garbage whose grace period has passed. If it is interrupted, the next sweep
+// finishes the work.
 func (cl *Client) Sweep(ctx context.Context, o SweepOptions) (s Swept, err error) {
 	c, err := cl.readExpired(ctx, o)
 	if err != nil {
@@ -66,14 +68,15 @@ func (cl *Client) Sweep(ctx context.Context, o SweepOptions) (s Swept, err error
 		c.Garbage = left
 		return nil
 	})
-	if errors.Is(err, bucket.ErrNoRoom) { // the space is free, and the next sweep records that
+	if errors.Is(err, bucket.ErrNoRoom) { // the space is freed; the next sweep updates the catalog
 		return s, nil
 	}
 	return s, err
 }
 
-// readExpired returns the catalogue without the automatic snapshots whose last pin has run out.
-// Every edit removes those, but the catalogue of a deleted volume gets no more edits.
+// readExpired returns the catalog after removing the automatic snapshots whose last pin has
+// expired. Every edit removes those snapshots, but the catalog of a deleted volume gets no more
+// edits.
 func (cl *Client) readExpired(ctx context.Context, o SweepOptions) (*pack.Catalogue, error) {
 	c, _, err := cl.read(ctx)
 	if err != nil || !slices.ContainsFunc(c.Snapshots, func(s pack.Snapshot) bool { return cl.expired(c, s) }) {
@@ -95,7 +98,8 @@ func (cl *Client) readExpired(ctx context.Context, o SweepOptions) (*pack.Catalo
 	return c, err
 }
 
-// sweepObject looks first: in a bucket with versions, a DELETE of what is not there would leave a marker.
+// sweepObject deletes an object if it exists. It checks first because, in a versioned bucket,
+// deleting a missing object would create a delete marker.
 func (cl *Client) sweepObject(ctx context.Context, key string, o SweepOptions, s *Swept) error {
 	info, err := cl.Bucket.Head(ctx, key)
 	if errors.Is(err, bucket.ErrNotFound) {

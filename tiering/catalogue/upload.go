@@ -13,39 +13,42 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrSuperseded: the snapshot that was being uploaded is not in the catalogue any more.
+// ErrSuperseded means that the snapshot being uploaded is no longer in the catalog.
 var ErrSuperseded = errors.New("the upload was aborted, or superseded by another upload of the volume")
 
-// ErrOutdated: the bucket has objects under a number that its catalogue has not given yet.
+// ErrOutdated means that the bucket has objects with a snapshot number that the catalog has not
+// assigned yet.
 var ErrOutdated = errors.New("the catalogue was deleted, or replaced by an older one")
 
-// Request is for the upload of a snapshot.
+// Request describes a snapshot upload to begin.
 type Request struct {
-	Name  string     // of the volume, for people
-	Owner pack.Owner // who uploads
-	// Admit decides whether this owner may follow the one who has begun the last upload.
+	Name  string     // volume name, for display
+	Owner pack.Owner // owner that uploads the snapshot
+	// Admit returns an error if Owner may not follow the owner that began the previous upload.
 	Admit     func(last pack.Owner) error
-	Names     uint32 // of packs to reserve, at least 1
-	Full      bool   // the snapshot builds on nothing
+	Names     uint32 // number of pack names to reserve; at least 1
+	Full      bool   // do not inherit packs from earlier snapshots
 	Automatic bool   // see pack.Snapshot
 
 	SnapshotName, Schedule string
-	Time                   time.Time // zero: now
+	Time                   time.Time // zero means now
 }
 
-// Begun is a snapshot that is being uploaded.
+// Begun describes a snapshot upload that has begun.
 type Begun struct {
 	Number pack.Number
-	// Inherited are the packs that it may use, oldest first. Those of unfinished uploads need not be there.
+	// Inherited lists the packs that the upload may reuse, oldest first. Packs of unfinished
+	// uploads may not exist.
 	Inherited []pack.Range
-	Base      pack.Number // the newest snapshot that is stored; 0: none
-	Resumes   bool        // it takes the place of one that was unfinished
+	Base      pack.Number // newest stored snapshot, or 0
+	Resumes   bool        // this upload replaces an unfinished one
 
 	BaseHasColdData bool // a replica has pinned Base
 	NewOwner        bool // another owner began the previous upload
 }
 
-// Begin takes the next number. An upload that was not finished ends here, whoever runs it.
+// Begin allocates the next snapshot number. It supersedes any unfinished upload, even one of
+// another process.
 func (cl *Client) Begin(ctx context.Context, r Request) (b Begun, err error) {
 	err = cl.edit(ctx, func(c *pack.Catalogue) error {
 		if err := r.Admit(c.Owner); err != nil {
@@ -79,7 +82,8 @@ func (cl *Client) Begin(ctx context.Context, r Request) (b Begun, err error) {
 	return b, err
 }
 
-// checkUnused keeps a catalogue that has forgotten snapshots from taking their objects for its garbage.
+// checkUnused fails if objects with snapshot number n already exist. This prevents an outdated
+// catalog from treating the objects of unlisted snapshots as garbage.
 func (cl *Client) checkUnused(ctx context.Context, n pack.Number) error {
 	for _, key := range []string{cl.Volume.Manifest(n), cl.Volume.Pack(pack.ID{Upload: n})} {
 		if _, err := cl.Bucket.Head(ctx, key); err == nil {
@@ -91,7 +95,8 @@ func (cl *Client) checkUnused(ctx context.Context, n pack.Number) error {
 	return nil
 }
 
-// Reserve lets the upload of a snapshot put its packs below the number end, or returns ErrSuperseded.
+// Reserve reserves the pack numbers below end for the upload of snapshot n, or returns
+// ErrSuperseded.
 func (cl *Client) Reserve(ctx context.Context, n pack.Number, end uint32) error {
 	return cl.edit(ctx, func(c *pack.Catalogue) error {
 		if s := c.Find(n); s == nil || s.Phase != pack.Uploading {
@@ -103,8 +108,8 @@ func (cl *Client) Reserve(ctx context.Context, n pack.Number, end uint32) error 
 	})
 }
 
-// ReleaseUnused lets the upload of snapshot n hold only its own packs and those in used, or returns
-// ErrSuperseded. Deleting an older snapshot then frees the others.
+// ReleaseUnused makes the upload of snapshot n release all inherited packs except those in used, or
+// returns ErrSuperseded. Deleting an older snapshot then frees the released packs.
 func (cl *Client) ReleaseUnused(ctx context.Context, n pack.Number, used []pack.Info) error {
 	named := map[pack.ID]bool{}
 	for _, p := range used {
@@ -124,8 +129,8 @@ func (cl *Client) ReleaseUnused(ctx context.Context, n pack.Number, used []pack.
 	})
 }
 
-// UnfinishedHolder returns the unfinished upload if it alone holds at least minBytes of the packs of
-// earlier uploads, and otherwise nil.
+// UnfinishedHolder returns the unfinished upload if it is the only holder of at least minBytes of
+// packs from earlier uploads, and otherwise nil.
 func (cl *Client) UnfinishedHolder(ctx context.Context, minBytes int64) (*pack.Snapshot, error) {
 	c, _, err := cl.read(ctx)
 	if err != nil {
@@ -152,8 +157,8 @@ func (cl *Client) UnfinishedHolder(ctx context.Context, minBytes int64) (*pack.S
 	return nil, nil
 }
 
-// Commit makes a snapshot count whose manifest and packs are in the bucket, or returns ErrSuperseded. used
-// is how many of its names the upload has put.
+// Commit marks a snapshot as stored, or returns ErrSuperseded. The manifest and packs must already
+// be in the bucket. used is the number of reserved pack names that the upload has written.
 func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pack.Snapshot, error) {
 	entry := pack.Snapshot{Number: m.Number, Phase: pack.Stored, Time: m.Time}
 	entry.Bytes = m.Blocks * record.BlockSize
@@ -172,7 +177,7 @@ func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pa
 		}
 		entry.Automatic, entry.Name, entry.Schedule = s.Automatic, s.Name, s.Schedule
 		*s = entry
-		if m.Position.Epoch > c.Shipping.Owner.Epoch { // this owner may not ship at all
+		if m.Position.Epoch > c.Shipping.Owner.Epoch { // the new owner might not ship its log at all
 			endChain(c)
 			cl.retireBases(c)
 		}
@@ -188,7 +193,7 @@ func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pa
 	return entry, err
 }
 
-// release has the newest snapshot, n, let go of the packs that it does not name.
+// release makes the newest snapshot, n, release the packs that are not in named.
 func release(packs []pack.Held, n pack.Number, named map[pack.ID]bool) (after []pack.Held) {
 	for _, h := range packs {
 		for id := range h.IDs() {

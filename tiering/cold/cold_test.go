@@ -25,7 +25,8 @@ import (
 
 const fileSize = 4 * block
 
-// fiveTimes is a volume of a hundred files with room for twenty, all in a snapshot.
+// oversizedVolume returns a volume with 100 files, a disk limit of 20 files, and a snapshot of all
+// files.
 func oversizedVolume(t *testing.T) *volume {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	for range 100 {
@@ -38,7 +39,8 @@ func oversizedVolume(t *testing.T) *volume {
 	return v
 }
 
-// misses reads files, with a round behind each, and counts those that came from the bucket.
+// misses reads the files, runs an eviction round after each, and returns the number of fetches from
+// the bucket.
 func (v *volume) misses(inodes []meta.Ino) int {
 	before := v.tier.Status().Fetches
 	for _, ino := range inodes {
@@ -83,7 +85,8 @@ func TestEvictionFreesTheDisk(t *testing.T) {
 	v.readAll()
 }
 
-// TestScan: reading everything once costs a working set nothing, and a new working set takes its place.
+// TestScan checks that reading all files once does not evict the working set, and that a new
+// working set replaces the old one.
 func TestScan(t *testing.T) {
 	v := oversizedVolume(t)
 	v.round()
@@ -111,8 +114,9 @@ func TestNoEvictionToMissingPack(t *testing.T) {
 	v.readAll()
 }
 
-// TestBucketAway: while a round, an upload and a reader hang on the bucket, local I/O goes on. Nothing leaves.
-// After an hour it is back, and so is everything.
+// TestBucketUnavailable checks that local I/O continues and nothing is evicted while an eviction
+// round, an upload and a reader hang on the bucket. When the bucket returns after an hour, all data
+// is readable.
 func TestBucketUnavailable(t *testing.T) {
 	v := oversizedVolume(t)
 	v.round()
@@ -154,7 +158,8 @@ func TestBucketUnavailable(t *testing.T) {
 	v.readAll()
 }
 
-// TestByItself: nobody asks for snapshots, and those that were made for eviction do not pile up.
+// TestBackgroundEviction checks that eviction takes its own snapshots, and that they do not
+// accumulate.
 func TestBackgroundEviction(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true)
 	v.runs = true
@@ -196,7 +201,8 @@ func TestRequestsOfColdReads(t *testing.T) {
 	require.NoError(t, v.client().Delete(t.Context(), 1, false))
 }
 
-// TestOriginHasOnlyOldBlocks: a replica that took in a peer's state lacks blocks that were written since.
+// TestOriginHasOnlyOldBlocks checks that a replica does not read outdated blocks from the origin
+// snapshot. After a state transfer, blocks written since that snapshot are also absent.
 func TestOriginHasOnlyOldBlocks(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	ino := v.create(fileSize)
@@ -236,7 +242,8 @@ func TestRepairsOnlyReplicaFromBucket(t *testing.T) {
 	require.Error(t, v.read(ino, block, block), "the snapshot has only an older version of the block")
 }
 
-// TestRestoreGoesOn: Ctrl-C after a few requests, again and again, and the restore comes to its end.
+// TestRestoreResumes checks that a restore completes even if it is repeatedly canceled after a few
+// requests.
 func TestRestoreResumes(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	v.packs = 4
@@ -263,7 +270,8 @@ func TestRestoreResumes(t *testing.T) {
 	c.start().readAll()
 }
 
-// TestAfterAnOlderRelease: a release that knows no marks writes over an evicted block, and leaves its mark.
+// TestAfterAnOlderRelease simulates a release that does not know eviction marks. It overwrites an
+// evicted block and leaves the stale mark, which must be ignored.
 func TestAfterAnOlderRelease(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", false).start()
 	ino := v.create(fileSize)
@@ -287,7 +295,7 @@ func TestAfterAnOlderRelease(t *testing.T) {
 	v.readAll()
 }
 
-// TestSmallDisk: a write that the disk has no room for waits until older content has left.
+// TestSmallDisk checks that a write to a full disk waits until older data has been evicted.
 func TestSmallDisk(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", false)
 	v.runs = true
@@ -300,8 +308,8 @@ func TestSmallDisk(t *testing.T) {
 	require.Positive(t, v.tier.Status().Evicted)
 }
 
-// TestRestoredLargerThanItsRoom: content goes on leaving when all of it was here once, and the volume has no
-// snapshot of its own yet.
+// TestRestoredVolumeLargerThanLimit checks that eviction continues after a lazy restore has
+// downloaded everything, even before the volume has a snapshot of its own.
 func TestRestoredVolumeLargerThanLimit(t *testing.T) {
 	c := oversizedVolume(t).clone(true)
 	c.limit.Store(20 * fileSize)

@@ -1,20 +1,24 @@
-// Package cold lets a replica work without all of its content on its disk. Two kinds of blocks are only in
-// the bucket:
+// Package cold lets a replica operate with only part of its data on disk. Cold blocks exist only in
+// the bucket, and are of two kinds:
 //
-//   - Absent ones, of a volume that was restored lazily. They are in its origin, a snapshot of another
-//     volume, which is pinned until the replica needs it no more.
-//   - Evicted ones. They keep their seals in the store, and are in the one snapshot of the volume itself that
-//     the replica has pinned.
+//   - Absent blocks belong to a lazily restored volume and have not been downloaded yet. They are
+//     in the origin, a snapshot of the source volume that stays pinned until the replica no longer
+//     needs it.
+//   - Evicted blocks were removed from the disk to free space. The store keeps their seals, and
+//     their data is in the one snapshot of the volume itself that the replica has pinned.
 //
-// Readers get both by Fetch. Each replica decides for itself what leaves, in rounds:
+// Readers get both kinds through Fetch. Each replica decides independently what to evict, in
+// rounds:
 //
-//  1. It reads the catalogue, and moves its pin to the newest snapshot if that has all it has evicted.
-//  2. It orders its chunks, the coldest first, and takes as many as it has too much.
-//  3. Of these it evicts the blocks that the index of a pack names with the seal that the store has, if the
-//     bucket says that the pack is there.
-//  4. After a checkpoint, the blocks go back to the disk.
-//  5. If cold blocks are in no snapshot yet, the owner stores an automatic one.
+//  1. Read the catalog, and move the pin to the newest snapshot if that contains all evicted
+//     blocks.
+//  2. Sort the chunks, coldest first, and select enough of them to get below the limit.
+//  3. Evict each selected block whose seal matches an entry in a pack index, after confirming that
+//     the pack exists.
+//  4. Take a checkpoint, and then free the blocks' disk space.
+//  5. If selected blocks are not in any snapshot yet, the owner uploads an automatic snapshot.
 //
-// What must always hold: every block that is evicted, or would be after a power cut, is in a snapshot that
-// this replica has pinned. No lock of the store is held over a request, so local I/O never waits for one.
+// The key invariant is that every block that is evicted, or would be after a power failure, is in a
+// snapshot that this replica has pinned. No store lock is held during a bucket request, so local
+// I/O never waits for the bucket.
 package cold

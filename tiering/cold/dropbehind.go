@@ -8,8 +8,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// runDropBehind lets go of chunks that were read ahead, and then read. On a disk that is at its limit they
-// would be the next to leave. This way they are never synced, and a scan waits for no round.
+// runDropBehind evicts prefetched chunks as soon as a sequential reader has passed them. On a disk
+// at its limit they would be evicted next anyway. Evicting them early means that they are never
+// synced, and that a scan does not wait for eviction rounds.
 func (t *Tier) runDropBehind(ctx context.Context) {
 	for {
 		select {
@@ -21,7 +22,7 @@ func (t *Tier) runDropBehind(ctx context.Context) {
 	}
 }
 
-// passedChunk is one whose blocks were all read.
+// passedChunk is a prefetched chunk whose blocks have all been read.
 type passedChunk struct {
 	chunkID
 	blob record.BlobID

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/tiering/cold"
 )
 
-// TestDropBehind: what a scan has passed leaves without a round. What is read again, or asks to, stays.
+// TestDropBehind checks that chunks are evicted behind a sequential reader without an eviction
+// round, except for chunks that are reread or belong to a file with the keep attribute.
 func TestDropBehind(t *testing.T) {
 	const size = 6 << 20
 	v := newWorld(t, 1).newVolume("source", true).start()
@@ -21,7 +22,7 @@ func TestDropBehind(t *testing.T) {
 	v.snapshot()
 	v.limit.Store(8 << 20)
 	require.EqualValues(t, 2*size, v.round().Evicted)
-	scan := func(ino meta.Ino) (mebibytes int64) { // that stay
+	scan := func(ino meta.Ino) (mebibytes int64) { // returns how much stays on disk
 		before := v.tier.Status().Resident
 		for at := 0; at < size; at += 128 << 10 {
 			require.NoError(t, v.read(ino, at, 128<<10))
@@ -36,7 +37,8 @@ func TestDropBehind(t *testing.T) {
 	require.EqualValues(t, 6, scan(kept))
 }
 
-// TestReaderIsOvertaken: who has missed what was read ahead meanwhile looks again; the second time it is damage.
+// TestReadAheadOvertakesReader checks that a reader is told to retry if read-ahead fetched a block
+// after the reader missed it. A second miss is treated as corruption.
 func TestReadAheadOvertakesReader(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	ino := v.create(2 << 20)
@@ -51,7 +53,8 @@ func TestReadAheadOvertakesReader(t *testing.T) {
 	}
 }
 
-// TestEvictAgain: only blocks leave that are unchanged, and whose marks a crash would not lose.
+// TestEvictAgain checks that EvictAgain drops only unchanged blocks whose eviction marks are
+// durable.
 func TestEvictAgain(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	ino := v.create(fileSize)

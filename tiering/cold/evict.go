@@ -12,19 +12,20 @@ import (
 )
 
 const (
-	// KeepAttribute is the extended attribute of files that are not evicted.
+	// KeepAttribute is the extended attribute that exempts a file from eviction.
 	KeepAttribute = "user.remora.keep"
-	// leastLimit bytes stay, however full the disk is.
+	// minLimit is the lowest limit, in bytes, that a shortage of disk space can impose.
 	minLimit = 16 << 20
 )
 
-// Result of a round.
+// Result is the outcome of an eviction round.
 type Result struct {
-	Evicted int64 // bytes
-	Unsent  bool  // cold content stays until a snapshot has it
+	Evicted int64 // bytes evicted
+	Unsent  bool  // some cold data could not be evicted because no snapshot has it yet
 }
 
-// limit is the configured one, or 85 % of what the disk has for this replica if that is less; 0: none.
+// limit returns the configured limit on resident bytes, capped at 85% of the disk space available
+// to this replica. 0 means no limit.
 func (t *Tier) limit(resident int64) int64 {
 	limit := t.cfg.Limit()
 	if limit == 0 {
@@ -33,7 +34,8 @@ func (t *Tier) limit(resident int64) int64 {
 	return min(limit, max(minLimit, (resident+t.cfg.Replica.DiskRoom())/100*85))
 }
 
-// excess is how many bytes are to leave now: above the limit, down to seven eighths of it.
+// excess returns the number of bytes to evict. Once the limit is exceeded, eviction continues down
+// to 7/8 of the limit.
 func (t *Tier) excess() int64 {
 	resident := t.Status().Resident
 	if limit := t.limit(resident); limit > 0 && resident > limit {
@@ -42,7 +44,7 @@ func (t *Tier) excess() int64 {
 	return 0
 }
 
-// Round takes the steps that the package's comment lists, but the last.
+// Round runs one eviction round: steps 1 to 4 of the package comment.
 func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 	t.rounding.Lock()
 	defer t.rounding.Unlock()
@@ -74,7 +76,8 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 	return res, err
 }
 
-// notice has reads noted while the volume has a limit. t.rounding is held.
+// updateTracking enables read tracking while the volume has a limit. The caller must hold
+// t.rounding.
 func (t *Tier) updateTracking() {
 	limited := t.cfg.Limit() > 0
 	if t.usage.enable(limited); limited {
@@ -86,18 +89,20 @@ type round struct {
 	Result
 	t       *Tier
 	s       *store.Store
-	from    *restore.Snapshot // pinned; nil: there is none
+	from    *restore.Snapshot // pinned snapshot to evict to, or nil
 	checked map[pack.ID]bool
 }
 
 func (r *round) evictColdest(ctx context.Context) (err error) {
 	t := r.t
-	if o := t.origin.Load(); r.from == nil && o != nil { // a volume comes back that no disk holds
+	// Without a snapshot of its own, a lazily restored volume evicts to its origin. This lets a
+	// volume that is larger than the disk be restored.
+	if o := t.origin.Load(); r.from == nil && o != nil {
 		if r.from, err = o.openPinned(ctx, r.s); err != nil {
 			return err
 		}
 	}
-	if !r.s.Complete() { // what was filled leaves only when its seals are durable
+	if !r.s.Complete() { // downloaded blocks can be evicted only once their seals are durable
 		if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
 			return err
 		}
@@ -108,7 +113,8 @@ func (r *round) evictColdest(ctx context.Context) (err error) {
 	}
 	excess, limit := t.excess(), t.limit(t.Status().Resident)
 	t.usage.enable(true)
-	// Warm content does not leave in the place of what waits for a snapshot, unless the disk is full.
+	// Do not evict warm data in place of cold data that is waiting for a snapshot, unless the disk
+	// is full.
 	full := t.cfg.Replica.DiskRoom() < limit/16
 	for _, c := range t.usage.order(resident, limit, time.Now()) {
 		if excess <= 0 {
@@ -128,7 +134,7 @@ func (r *round) evictColdest(ctx context.Context) (err error) {
 	return nil
 }
 
-// resident lists the chunks on the disk whose files do not ask to stay.
+// resident lists the chunks on disk, except those of files with KeepAttribute.
 func (r *round) resident(ctx context.Context) (all []store.Want, _ error) {
 	ino, keep := meta.Ino(0), false
 	err := lister(r.s.Resident).each(ctx, func(w store.Want) (err error) {
@@ -144,7 +150,7 @@ func (r *round) resident(ctx context.Context) (all []store.Want, _ error) {
 	return all, err
 }
 
-// evict lets go of the blocks of a chunk that the pinned snapshot has.
+// evict evicts the blocks of a chunk that the pinned snapshot contains, and returns their size.
 func (r *round) evict(ctx context.Context, w store.Want) (int64, error) {
 	if r.from == nil {
 		r.Unsent = true

@@ -5,10 +5,12 @@ import (
 	"time"
 )
 
-// Hurry has the filler yield to nobody, and readers wait for so long.
+// SetTimeout sets how long readers wait for the bucket, and stops background downloads from
+// yielding to readers.
 func (t *Tier) SetTimeout(timeout time.Duration) { t.timeout, t.yield = timeout, 0 }
 
-// ReadAhead fetches what is queued, and drops what was passed.
+// ReadAhead synchronously runs the queued prefetches and evicts the chunks that readers have
+// passed.
 func (t *Tier) ReadAhead(ctx context.Context) {
 	for len(t.ahead.queue) > 0 {
 		_ = t.prefetch(ctx, t.cfg.Replica.Store(), <-t.ahead.queue)

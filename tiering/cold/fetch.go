@@ -17,17 +17,19 @@ import (
 )
 
 const (
-	// Patience is how long a reader waits for the bucket.
+	// FetchTimeout is how long a reader waits for the bucket.
 	FetchTimeout = 30 * time.Second
-	// attempts are made at content that arrives damaged, or is not where it was.
+	// attempts is how often a fetch is tried when the data is corrupt or no longer in the expected
+	// snapshot.
 	attempts = 4
 )
 
-// errNotThere: the snapshots that were asked have other blocks in that place, or none.
+// errNotInBucket means that the snapshots that were searched have a different version of the
+// blocks, or none.
 var errNotInBucket = errors.New("no snapshot in this bucket contains the requested blocks")
 
-// Fetch brings blocks [first, first+n) of a chunk into the store, as far as they are only in the bucket;
-// false if none is. The caller holds the store.
+// Fetch downloads the cold blocks among blocks [first, first+n) of a chunk into the store. It
+// returns false if none of them is cold. The caller must hold the store (see Replica.Hold).
 func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) (bool, error) {
 	s, id := t.cfg.Replica.Store(), chunkID{ino, chunk}
 	h, err := s.Holding(ino, chunk)
@@ -43,20 +45,21 @@ func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n u
 	t.usage.touch(h.Blob)
 	if err = t.download(ctx, s, id, t.ahead.missed(id, first, n, t.cfg.Limit()), false); err != nil {
 		t.failures.Add(1)
-		t.ahead.unmark(h.Blob) // what a peer gives in its place must stay
+		t.ahead.unmark(h.Blob) // blocks that a peer supplies instead must not be dropped
 	}
 	t.usage.touch(h.Blob)
 	return true, err
 }
 
-// Heal brings blocks that are bad on the disk, if a snapshot has them. The caller holds the store.
+// Heal replaces blocks that are corrupt on disk, if a snapshot has them. The caller must hold the
+// store (see Replica.Hold).
 func (t *Tier) Heal(ctx context.Context, w store.Want) error {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	return t.download(ctx, t.cfg.Replica.Store(), chunkID{w.Ino, w.Chunk}, w.Blocks, true)
 }
 
-// cold is which blocks of a chunk are the bucket's to give.
+// cold returns the blocks of a chunk that must be fetched from the bucket.
 func (t *Tier) cold(h *store.Holding) meta.Bitmap {
 	if t.origin.Load() == nil {
 		return h.Evicted
@@ -64,7 +67,8 @@ func (t *Tier) cold(h *store.Holding) meta.Bitmap {
 	return h.Evicted.Or(h.Absent)
 }
 
-// bring fetches those of some blocks that are cold, or with heal all of them.
+// download fetches the given blocks of a chunk into the store. Unless heal is set, it skips blocks
+// that are not cold.
 func (t *Tier) download(ctx context.Context, s *store.Store, id chunkID, blocks meta.Bitmap, heal bool) error {
 	unlock, err := t.chunks.lock(ctx, id)
 	if err != nil {
@@ -86,18 +90,18 @@ func (t *Tier) download(ctx context.Context, s *store.Store, id chunkID, blocks 
 	}
 }
 
-// isLost tells that the bucket has answered, and not with the content.
+// isLost reports whether err means that the bucket is reachable but did not return the data.
 func isLost(err error) bool {
 	return restore.IsDamage(err) || errors.Is(err, errNotInBucket) || errors.Is(err, catalogue.ErrNoSnapshot)
 }
 
-// fetch is one attempt at blocks of a chunk.
+// fetch is one attempt to download blocks of a chunk.
 type fetch struct {
 	t    *Tier
 	s    *store.Store
 	h    *store.Holding
 	left meta.Bitmap
-	// instead, if it is set, gets the pieces in the place of the store.
+	// onPiece, if set, receives the located pieces, which are then not written to the store.
 	onPiece func(*restore.Snapshot, restore.Piece) error
 }
 
@@ -118,7 +122,8 @@ func (f *fetch) fromOrigin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// After a peer's state was installed here, blocks are absent that have changed since the snapshot.
+	// After a state transfer from a peer, blocks that changed since the origin snapshot are also
+	// absent, and must not be read from the origin.
 	at := meta.Change{Epoch: from.Position.Epoch, Seq: from.Position.Seq}
 	unchanged, err := f.s.Unchanged(f.h.Blob, f.h.Absent, at)
 	if err != nil {
@@ -127,7 +132,8 @@ func (f *fetch) fromOrigin(ctx context.Context) error {
 	return f.from(ctx, from, unchanged)
 }
 
-// fromOwn asks the snapshot that has served last; with anew, the pinned one and then the newest.
+// fromOwn reads evicted blocks from the most recently used snapshot of the volume. With refresh, it
+// rereads the catalog and tries the pinned snapshot and then the newest.
 func (f *fetch) fromOwn(ctx context.Context, refresh bool) error {
 	if f.left.Without(f.h.Absent).Count() == 0 {
 		return nil
@@ -152,7 +158,8 @@ func (f *fetch) fromOwn(ctx context.Context, refresh bool) error {
 	return err
 }
 
-// from reads the blocks that a snapshot has under their seals here, and absent ones that are unchanged.
+// from reads from a snapshot the blocks whose seals match the store's, and the absent blocks in
+// unchanged.
 func (f *fetch) from(ctx context.Context, from *restore.Snapshot, unchanged meta.Bitmap) error {
 	w := f.h.Want
 	w.Blocks = f.left
@@ -171,8 +178,8 @@ func (f *fetch) from(ctx context.Context, from *restore.Snapshot, unchanged meta
 }
 
 func (f *fetch) fill(c store.Content) error {
-	// Whatever was written to the blob meanwhile: a block that is still absent has not changed, and the store
-	// compares the seals of all others.
+	// Setting Last to the maximum is safe even if the blob was written in the meantime: a block
+	// that is still absent has not changed, and the store compares the seals of all other blocks.
 	c.Last = meta.Change{Epoch: math.MaxInt64}
 	c.Awaited = true
 	filled, err := f.s.FillSealed(c)
@@ -186,8 +193,8 @@ func (f *fetch) fill(c store.Content) error {
 	return err
 }
 
-// same is which blocks of a piece are of the writes that the store has. Checksums are of ciphertext, and can
-// be compared only with the volume's own snapshots.
+// same returns the blocks of a piece that come from the same writes as the store's blocks.
+// Checksums cover the ciphertext, so they can be compared only for the volume's own snapshots.
 func same(p *restore.Piece, h *store.Holding, checksums bool) (blocks meta.Bitmap) {
 	for i := range p.Names {
 		was, is := &p.Names[i], &h.Seals[p.Names[i].Block]
@@ -198,7 +205,7 @@ func same(p *restore.Piece, h *store.Holding, checksums bool) (blocks meta.Bitma
 	return blocks.And(p.Blocks).Without(h.Absent)
 }
 
-// snapshot opens one of the volume's own.
+// snapshot opens snapshot n of this volume.
 func (t *Tier) snapshot(ctx context.Context, n pack.Number) (*restore.Snapshot, error) {
 	last := t.reading.Load()
 	if last != nil && last.Number == n {
@@ -218,8 +225,8 @@ type chunkID struct {
 	chunk uint64
 }
 
-// chunkLocks keep a chunk from being fetched twice at once.
-type chunkLocks struct{ held sync.Map } // of channels that are closed at the end
+// chunkLocks prevents concurrent fetches of the same chunk.
+type chunkLocks struct{ held sync.Map } // chunkID to a channel that is closed on unlock
 
 func (l *chunkLocks) lock(ctx context.Context, id chunkID) (unlock func(), err error) {
 	for mine := make(chan struct{}); ; {

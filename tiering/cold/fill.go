@@ -12,25 +12,27 @@ import (
 )
 
 const (
-	fillRequests = 4 // are made at once
-	fillBatch    = 8 // chunks
+	fillRequests = 4 // concurrent requests
+	fillBatch    = 8 // chunks per batch
 	fillBytes    = fillBatch * record.ChunkSize
-	fillYield    = time.Second // between two batches while readers wait for the bucket
-	// maxUnsaved bytes are fetched between two checkpoints: their seals are in memory until then.
+	fillYield    = time.Second // pause between batches while readers are waiting for the bucket
+	// maxUnsaved is the number of bytes fetched between checkpoints. The seals of fetched blocks
+	// stay in memory until the next checkpoint.
 	maxUnsaved = 64 << 20
 )
 
 var errNoSpace = errors.New("not enough free disk space: free some space, or set evictAbove in the volume's class")
 
-// restoring tells whether the origin has content that was never here.
+// restoring reports whether a lazy restore still has blocks to download from the origin.
 func (t *Tier) restoring(s *store.Store) bool { return t.origin.Load() != nil && !s.Complete() }
 
-// recalling tells whether content is evicted, and none shall be.
+// recalling reports whether blocks are evicted although the volume no longer has a limit.
 func (t *Tier) recalling(s *store.Store) bool {
 	return s.Counts().EvictedBytes > 0 && t.cfg.Limit() == 0
 }
 
-// Fill goes once through what is to come here although nobody has asked for it.
+// Fill makes one background pass that downloads the absent blocks of a lazy restore, or the evicted
+// blocks of a volume that no longer has a limit.
 func (t *Tier) Fill(ctx context.Context) error {
 	return t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
 		if !t.restoring(s) && !t.recalling(s) {
@@ -62,7 +64,8 @@ func (t *Tier) restore(ctx context.Context, s *store.Store) error {
 	return t.countAbsent(ctx, s)
 }
 
-// countAbsent also makes the store complete, if it is.
+// countAbsent updates t.absent. As a side effect, the store marks itself complete if no blocks are
+// absent.
 func (t *Tier) countAbsent(ctx context.Context, s *store.Store) error {
 	filled := s.Counts().FilledBytes
 	p, err := s.Progress(ctx)
@@ -72,7 +75,8 @@ func (t *Tier) countAbsent(ctx context.Context, s *store.Store) error {
 
 type lister func(context.Context, store.Cursor, int) ([]store.Want, store.Cursor, error)
 
-// each visits all that is listed, without an iterator of the store open meanwhile.
+// each calls visit for every listed chunk. It lists in pages, so no store iterator is open during a
+// visit.
 func (list lister) each(ctx context.Context, visit func(store.Want) error) error {
 	for after := store.Cursor(nil); ; {
 		page, next, err := list(ctx, after, 1024)
@@ -85,7 +89,8 @@ func (list lister) each(ctx context.Context, visit func(store.Want) error) error
 	}
 }
 
-// fillAll goes on behind a chunk that fails: one damaged pack must not keep the others away.
+// fillAll downloads all listed chunks. It continues after a chunk fails, so that one corrupt pack
+// does not block the others.
 func (t *Tier) fillAll(ctx context.Context, s *store.Store, list lister) error {
 	var requests errgroup.Group
 	requests.SetLimit(fillRequests)

@@ -12,12 +12,12 @@ import (
 	"github.com/remora-storage/remora/tiering/cold"
 )
 
-// follower is a second replica, which applies the owner's log when it is told to.
+// follower is a second replica that applies the owner's log under the test's control.
 type follower struct {
 	of    *volume
 	fs    *faultfs.FS
 	at    store.Checkpoint
-	most  record.Index // that was ever applied
+	most  record.Index // highest index ever applied
 	store *store.Store
 	tier  *cold.Tier
 }
@@ -40,7 +40,8 @@ func (f *follower) config() store.Config {
 		Logger: quiet, MemTableBytes: 64 << 10, BlobCache: 2}
 }
 
-// start replays no more than it must, as a replica does that is left alone.
+// start opens the store and replays only the required records, like a replica that has no contact
+// with its peers.
 func (f *follower) start() {
 	cfg := f.config()
 	var err error
@@ -66,7 +67,7 @@ func (f *follower) powerCut() {
 	f.start()
 }
 
-// readAll fetches what is evicted, and compares all blocks with their seals.
+// readAll fetches all evicted blocks and verifies all blocks against their seals.
 func (f *follower) readAll() {
 	t := f.of.t
 	evicted, _, err := f.store.Evicted(t.Context(), nil, 1<<20)
@@ -76,7 +77,7 @@ func (f *follower) readAll() {
 		require.NoError(t, err)
 	}
 	require.Zero(t, f.store.Counts().EvictedBytes)
-	f.apply(f.most) // blocks of later records may have reached the disk before a power cut
+	f.apply(f.most) // blocks of later records may have reached the disk before a power failure
 	all, _, err := f.store.Resident(t.Context(), nil, 1<<20)
 	require.NoError(t, err)
 	for _, w := range all {

@@ -12,11 +12,12 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// Evicts tells whether content leaves the disk when that is full.
+// Evicts reports whether eviction is enabled for the volume.
 func (t *Tier) Evicts() bool { return t.cfg.Limit() > 0 }
 
-// InOrigin is which of some absent blocks the origin has. It makes no request: until the origin has been
-// reached, that is taken to have all. The caller holds the store.
+// InOrigin returns the subset of the absent blocks that the origin snapshot contains. It makes no
+// request: until the origin has been opened, it is assumed to contain all of them. The caller must
+// hold the store (see Replica.Hold).
 func (t *Tier) InOrigin(absent store.Want) (meta.Bitmap, error) {
 	o := t.origin.Load()
 	if o == nil {
@@ -33,9 +34,9 @@ func changeOf(s *restore.Snapshot) meta.Change {
 	return meta.Change{Epoch: s.Position.Epoch, Seq: s.Position.Seq}
 }
 
-// ReadFrozen returns blocks of a frozen state as far as the bucket has them, and stores nothing. The origin
-// and the pin stay while there are frozen states, so what was cold can be had even if it is overwritten by
-// now. The caller holds the store.
+// ReadFrozen returns the wanted blocks of a frozen state that the bucket has, without storing them.
+// The origin and the pin are kept while frozen states exist, so a block that was cold stays
+// available even after it is overwritten. The caller must hold the store (see Replica.Hold).
 func (t *Tier) ReadFrozen(ctx context.Context, st *store.FrozenState, w store.Want) (store.Content, error) {
 	h, err := st.Holding(w.Ino, w.Chunk)
 	if err != nil {
@@ -81,13 +82,13 @@ func (r *frozenRead) fromOrigin(ctx context.Context) error {
 	return r.from(ctx, from, unchanged)
 }
 
-// fromOwn asks the snapshot that has served last, then the pinned one, then the newest.
+// fromOwn tries the most recently used snapshot, then the pinned snapshot, and then the newest.
 func (r *frozenRead) fromOwn(ctx context.Context) error {
 	if r.left.Blocks.Without(r.h.Absent).Count() == 0 {
 		return nil
 	}
 	if last := r.t.reading.Load(); last != nil {
-		_ = r.from(ctx, last, meta.Bitmap{}) // it may be deleted
+		_ = r.from(ctx, last, meta.Bitmap{}) // that snapshot may have been deleted
 	}
 	if r.left.IsZero() {
 		return nil

@@ -24,10 +24,10 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-// TestFrozenSimulation has snapshots wait while their content is overwritten, evicted and fetched, with a bucket
-// that fails in all ways, deletes of whatever may be deleted, kills and power cuts. Half of the volumes are
-// lazy restores. Each snapshot that was taken reaches the bucket, and is the volume at its moment, on the disk
-// and there.
+// TestFrozenSimulation keeps snapshots queued while their data is overwritten, evicted and fetched.
+// It injects bucket faults, crashes and power failures, and deletes every snapshot that can be
+// deleted. Half of the volumes are lazy restores. Every snapshot must reach the bucket, and must
+// match the volume at its point in time both on disk and in the bucket.
 func TestFrozenSimulation(t *testing.T) {
 	var seen frozenTally
 	for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {
@@ -41,7 +41,7 @@ type frozenTally struct{ Taken, Refused, Stored, FailedUploads, ReadWaiting, Evi
 type frozenSim struct {
 	sim
 	queue   *snapshot.Queue
-	moments map[string]files // of snapshots that were not seen in the bucket yet
+	moments map[string]files // expected contents of snapshots not yet seen in the bucket
 	taken   int
 	count   *frozenTally
 }
@@ -142,7 +142,8 @@ func (s *frozenSim) cut() {
 	s.count.Cuts++
 }
 
-// verify reads the snapshots: with faults nothing is wrong, and without them nothing fails.
+// verify reads the snapshots twice. With faults, a read may fail but must not return wrong data.
+// Without faults, every read must succeed.
 func (s *frozenSim) verify() {
 	ctx := s.t.Context()
 	for _, faults := range []bool{true, false} {
@@ -169,7 +170,7 @@ func (s *frozenSim) verify() {
 	}
 }
 
-// compare fails the test if a wrong byte comes.
+// compare fails the test if the image returns wrong data.
 func (v *volume) compare(im cachefs.Image, want files) error {
 	fs := cachefs.ReadOnly(im, v.sealing)
 	for _, ino := range slices.Sorted(maps.Keys(want)) {
@@ -196,12 +197,12 @@ func (v *volume) requireSnapshot(q *snapshot.Queue, name string, want files) {
 	require.NoError(v.t, b.Read(v.t.Context(), entry, func(im cachefs.Image) error { return v.compare(im, want) }))
 }
 
-// TestSnapshotIsOfItsMoment: it has the last write before it, which nobody has synced, and none of those that
-// race with its readers and its upload.
+// TestSnapshotIsPointInTime checks that a snapshot contains the last unsynced write before it, and
+// none of the writes that race with its readers and its upload.
 func TestSnapshotIsPointInTime(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	q, ino := v.newQueue(), v.create(300*block)
-	// That write is as slow as can be: it is committed only for who waits for it.
+	// The last write is delayed as long as possible: it commits only when Freeze waits for it.
 	last := sync.OnceFunc(func() { require.NoError(t, v.write(ino, 0, v.bytes(block))) })
 	_, err := q.Freeze(t.Context(), snapshot.Request{Name: "then"},
 		snapshot.FreezeHooks{Sync: func(ctx context.Context) error { last(); return v.sync(ctx) }})
@@ -224,8 +225,8 @@ func TestSnapshotIsPointInTime(t *testing.T) {
 	v.requireSnapshot(q, "then", was)
 }
 
-// TestNothingWaitsForTheBucket: while each request of an upload hangs, the volume is written, synced, applied
-// and read, and another snapshot is taken.
+// TestNothingWaitsForTheBucket blocks each request of an upload, and checks that the volume can
+// still be written, synced, read and snapshotted.
 func TestNothingWaitsForTheBucket(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	q, ino := v.newQueue(), v.create(20*block)
@@ -259,8 +260,8 @@ func TestNothingWaitsForTheBucket(t *testing.T) {
 	v.requireSnapshot(q, "first", was)
 }
 
-// TestFrozenStatesGiveWay: above their share the scheduled one goes, and the other only when a write needs its
-// space.
+// TestFrozenStatesYieldDiskSpace checks that a scheduled snapshot is aborted when frozen states
+// exceed their share of the disk, and a manual snapshot only when a write needs the space.
 func TestFrozenStatesYieldDiskSpace(t *testing.T) {
 	const size = 4 << 20
 	v := newWorld(t, 1).newVolume("source", false).start()
@@ -292,7 +293,8 @@ func TestFrozenStatesYieldDiskSpace(t *testing.T) {
 	v.readAll()
 }
 
-// TestAutomaticSnapshotsTakeNoPlace: they neither pile up while the bucket is away, nor have another refused.
+// TestAutomaticSnapshotsYieldQueueSlots checks that automatic snapshots neither accumulate during a
+// bucket outage nor cause another snapshot to be rejected.
 func TestAutomaticSnapshotsYieldQueueSlots(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	q := v.newQueue()
@@ -309,7 +311,8 @@ func TestAutomaticSnapshotsYieldQueueSlots(t *testing.T) {
 	}
 }
 
-// TestLostContentBlocksNoQueue: a snapshot whose cold content the bucket has lost is given up, and the next is stored.
+// TestLostContentDoesNotBlockQueue checks that a snapshot is aborted if the bucket has lost its
+// cold data, and that the next snapshot is stored.
 func TestLostContentDoesNotBlockQueue(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	q, ino := v.newQueue(), v.create(20*block)

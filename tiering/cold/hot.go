@@ -7,10 +7,11 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// learnEvery is how often a replica without programs asks what is hot.
+// learnEvery is how often a replica without a local pod queries the owner for its hot chunks.
 const learnEvery = time.Minute
 
-// Hot lists the chunks on this disk that programs here read again and again. The caller holds the store.
+// Hot lists the chunks on disk that local applications read repeatedly. The caller must hold the
+// store (see Replica.Hold).
 func (t *Tier) Hot(ctx context.Context) (hot []store.Want, err error) {
 	if !t.usage.anyReread() {
 		return nil, nil
@@ -24,8 +25,8 @@ func (t *Tier) Hot(ctx context.Context) (hot []store.Want, err error) {
 	return hot, err
 }
 
-// LearnHot keeps on this disk what is hot at the owner, up to half the limit, and fetches what has left of
-// it: a pod that moves here is not cold.
+// LearnHot keeps the owner's hot chunks on this disk, up to half the limit, and fetches those that
+// were evicted. A pod that moves to this node then starts with a warm disk.
 func (t *Tier) LearnHot(ctx context.Context) error {
 	st := t.Status()
 	space := t.limit(st.Resident) / 2
@@ -39,7 +40,7 @@ func (t *Tier) LearnHot(ctx context.Context) error {
 			break
 		}
 	}
-	if len(hot) == 0 { // the pod may be on its way here
+	if len(hot) == 0 { // keep the previous list; the pod may be moving to this node
 		return nil
 	}
 	t.usage.setOwnerHot(hot)

@@ -9,7 +9,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// TestFollowerLearnsWhatIsHot: what the owner reads again comes back to another disk, and stays there.
+// TestFollowerLearnsWhatIsHot checks that chunks that the owner rereads are fetched to a follower's
+// disk and stay there.
 func TestFollowerLearnsWhatIsHot(t *testing.T) {
 	v := newWorld(t, 1).newVolume("source", true)
 	v.log = map[record.Index]store.Entry{}
@@ -17,7 +18,9 @@ func TestFollowerLearnsWhatIsHot(t *testing.T) {
 	f := &follower{of: v.start(), fs: v.newDisk()}
 	f.start()
 	defer f.store.Close()
-	hotThere := func() (blocks int) { // after twice the room was written
+	// hotThere writes twice the limit, and then counts the follower's resident blocks of the hot
+	// files.
+	hotThere := func() (blocks int) {
 		for range 20 {
 			v.create(fileSize)
 		}

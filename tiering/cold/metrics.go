@@ -18,17 +18,17 @@ var (
 		[]string{"volume"}, nil)
 )
 
-// Tiers are those of a process, by volume. It is a prometheus.Collector of the ones that run.
+// Tiers holds the running tiers of a process by volume name. It implements prometheus.Collector.
 type Tiers struct{ byVolume sync.Map }
 
-// Add notes a tier, and returns it.
+// Add registers t until its Run method returns, and returns t.
 func (ts *Tiers) Add(volume string, t *Tier) *Tier {
 	ts.byVolume.Store(volume, t)
 	t.ended = func() { ts.byVolume.CompareAndDelete(volume, t) }
 	return t
 }
 
-// Get returns that of a volume, or nil.
+// Get returns the tier of a volume, or nil.
 func (ts *Tiers) Get(volume string) *Tier {
 	found, _ := ts.byVolume.Load(volume)
 	t, _ := found.(*Tier)

@@ -19,12 +19,12 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// origin is the snapshot that the replica was restored from.
+// origin is the snapshot that the replica was lazily restored from.
 type origin struct {
 	pack.Origin
 	source    *catalogue.Client
 	snapshot  atomic.Pointer[restore.Snapshot]
-	confirmed bool // of its pin; guarded by Tier.rounding
+	confirmed bool // this process has confirmed the pin; guarded by Tier.rounding
 	leaving   bool // the pin was released on purpose; guarded by Tier.rounding
 }
 
@@ -53,7 +53,7 @@ func readOrigin(cfg *Config) (*origin, error) {
 
 var errNoOrigin = errors.New("the source volume was not found in this bucket; check the bucket URL")
 
-// open returns the snapshot, to be read into a store.
+// open returns the origin snapshot, prepared for reading into the store s.
 func (o *origin) open(ctx context.Context, s *store.Store) (*restore.Snapshot, error) {
 	if o.snapshot.Load() == nil {
 		m, err := o.source.Manifest(ctx, o.Number)
@@ -73,7 +73,8 @@ func (o *origin) open(ctx context.Context, s *store.Store) (*restore.Snapshot, e
 	return snapshot, nil
 }
 
-// openPinned is open for who is about to evict; nil if the pin is gone. Tier.rounding is held.
+// openPinned is like open, but first confirms the pin so that blocks can be evicted to the origin.
+// It returns nil if the pin is gone. The caller must hold Tier.rounding.
 func (o *origin) openPinned(ctx context.Context, s *store.Store) (*restore.Snapshot, error) {
 	c, err := o.source.Catalogue(ctx)
 	if err != nil {
@@ -84,7 +85,7 @@ func (o *origin) openPinned(ctx context.Context, s *store.Store) (*restore.Snaps
 	if i < 0 {
 		return nil, nil
 	}
-	if !o.confirmed { // after this write, no earlier Unpin can arrive late
+	if !o.confirmed { // after this write, no delayed earlier Unpin can take effect
 		if err := o.source.PinForever(ctx, o.Number, o.Pin, entry.Pins[i].For); err != nil {
 			return nil, err
 		}
@@ -93,7 +94,8 @@ func (o *origin) openPinned(ctx context.Context, s *store.Store) (*restore.Snaps
 	return o.open(ctx, s)
 }
 
-// leaveOrigin lets the snapshot go when nothing is only there. t.rounding is held.
+// leaveOrigin unpins the origin snapshot once no block depends on it. The caller must hold
+// t.rounding.
 func (t *Tier) leaveOrigin(ctx context.Context, s *store.Store) error {
 	o := t.origin.Load()
 	if o == nil || !s.Complete() || s.Counts().EvictedBytes > 0 && t.pinned == nil || len(s.Frozen()) > 0 {

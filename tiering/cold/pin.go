@@ -12,8 +12,8 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// repin moves the replica's pin as far as it may go, or takes it off. Afterwards t.pinned is where it is, or
-// nil. t.rounding is held.
+// repin moves the replica's pin to the newest suitable snapshot, or removes the pin if it is not
+// needed. Afterwards, t.pinned is the pinned snapshot or nil. The caller must hold t.rounding.
 func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 	confirmed := t.pinned
 	t.pinned = nil
@@ -25,7 +25,7 @@ func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 	}
 	move := catalogue.Move{Replica: t.cfg.ID, From: c.PinnedBy(t.cfg.ID), Members: t.cfg.Members}
 	var to *restore.Snapshot
-	// A frozen state may need blocks that were evicted, and are overwritten by now.
+	// A frozen state may need blocks that were evicted and have since been overwritten.
 	if evicting || s.Counts().EvictedBytes > 0 || move.From != 0 && len(s.Frozen()) > 0 {
 		if to, err = t.choose(ctx, s, c); err != nil {
 			return err
@@ -39,7 +39,8 @@ func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 	others := t.pinnedByOthers(c) // MovePin drops the pins of replicas that were removed
 	t.unpinned.Store(move.From == 0 && move.To == 0 && len(others) == 0 && s.Counts().EvictedBytes == 0)
 	if move.From != move.To || to != nil && (confirmed == nil || confirmed.Number != to.Number) || t.anyRemoved(ctx, others) {
-		// A power cut must not bring back a state that needs the older snapshot.
+		// Take a checkpoint first, so that a power failure cannot bring back a state that needs the
+		// older snapshot.
 		if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
 			return err
 		}
@@ -53,7 +54,8 @@ func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 	return nil
 }
 
-// choose returns the newest snapshot if that will do, else the pinned one; nil if there is none.
+// choose returns the snapshot to pin: the newest if it contains all evicted blocks, and otherwise
+// the currently pinned one. It returns nil if there is no suitable snapshot.
 func (t *Tier) choose(ctx context.Context, s *store.Store, c *pack.Catalogue) (*restore.Snapshot, error) {
 	if c.Newest() == nil {
 		return nil, nil
@@ -74,14 +76,17 @@ func (t *Tier) choose(ctx context.Context, s *store.Store, c *pack.Catalogue) (*
 	return nil, nil
 }
 
-// hasEvicted tells whether a snapshot that is newer than the pinned one has all that the store has evicted.
-// It has if the store went through its very state: an evicted block has not changed since before that. Of an
-// earlier owner's snapshot that is not known, because the end of its records may have been lost.
+// hasEvicted reports whether a snapshot that is newer than the pinned one contains all blocks that
+// the store has evicted. That is the case if the store has passed through the snapshot's exact
+// state, because an evicted block has not changed since before then. For a snapshot of an earlier
+// owner this is unknown, because that owner's last records may have been lost.
 func hasEvicted(newer *restore.Snapshot, s *store.Store) (bool, error) {
 	p, at := newer.Position, s.Position().Acceptance
 	owner, _, err := s.Get(meta.SaltKey(uint32(p.Incarnation)))
 	if err != nil || !bytes.HasSuffix(owner, p.Salt) {
-		return false, err // of another history, where the same names mean other blocks
+		// The snapshot is from a diverged history, where the same seal names identify different
+		// blocks.
+		return false, err
 	}
 	return s.Counts().EvictedBytes == 0 || at.Incarnation == p.Incarnation && at.Last >= p.Seq, nil
 }

@@ -12,25 +12,25 @@ import (
 )
 
 const (
-	aheadChunks = 8    // are fetched before a reader that goes through a file, side by side
-	maxMarks    = 1024 // chunks that were read ahead and not passed
+	aheadChunks = 8    // chunks prefetched concurrently ahead of a sequential reader
+	maxMarks    = 1024 // maximum number of prefetched chunks tracked until they are read
 )
 
-// readAhead finds readers that go through a file. A miss that begins where another one has ended opens a
-// window; a read of a chunk that was fetched ahead moves it on.
+// readAhead detects sequential readers. A miss that starts where an earlier miss ended opens a
+// prefetch window, and reading a prefetched chunk advances the window.
 type readAhead struct {
 	queue  chan chunkID
 	passed chan passedChunk
 
 	mu     sync.Mutex
-	ends   [32]position // of the last misses
+	ends   [32]position // end positions of recent misses
 	misses int
 	window uint64
 	marks  map[record.BlobID]*mark
-	last   passedChunk // stays until the next: its last block may be read in parts
+	last   passedChunk // kept until the next chunk is passed, as its last block may be read in pieces
 }
 
-// mark is a chunk that is read ahead.
+// mark tracks the reads of a prefetched chunk.
 type mark struct {
 	chunkID
 	unread  meta.Bitmap
@@ -40,17 +40,18 @@ type mark struct {
 
 type position struct {
 	ino   meta.Ino
-	block uint64 // of the file
+	block uint64 // block number within the file
 }
 
-// missed returns what to fetch for a reader: whole frames, since the bucket sends no less.
+// missed records a reader's miss and returns the blocks to fetch. It rounds to whole frames, which
+// are the smallest unit of download.
 func (r *readAhead) missed(id chunkID, first, n uint32, limit int64) meta.Bitmap {
 	end := (first + n + pack.FrameBlocks - 1) / pack.FrameBlocks * pack.FrameBlocks
 	first -= first % pack.FrameBlocks
 	start := id.chunk * record.ChunkBlocks
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.window = aheadChunks; limit > 0 { // it must not leave again before it is read
+	if r.window = aheadChunks; limit > 0 { // prefetched data must not be evicted before it is read
 		r.window = uint64(min(aheadChunks, protectedBytes(limit)/2/record.ChunkSize))
 	}
 	if slices.ContainsFunc(r.ends[:], func(p position) bool {
@@ -82,8 +83,8 @@ func (r *readAhead) mark(w store.Want) {
 	r.marks[w.Blob] = &mark{chunkID: chunkID{w.Ino, w.Chunk}, unread: w.Blocks}
 }
 
-// overtook tells, once, that blocks have come since a reader missed them. Else they would be taken for damaged,
-// and checked on the disk.
+// overtook reports, once per miss, whether read-ahead has fetched the blocks since a reader missed
+// them. Without this, the blocks would be suspected of corruption and checked on disk.
 func (r *readAhead) overtook(blob record.BlobID, blocks meta.Bitmap) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -122,7 +123,8 @@ func (r *readAhead) read(blob record.BlobID, blocks meta.Bitmap) {
 	r.last = passedChunk{m.chunkID, blob}
 }
 
-// runReadAhead fetches one chunk at a time. A reader that needs one that has failed meets the error itself.
+// runReadAhead prefetches one chunk at a time. It ignores errors, because a reader that needs the
+// chunk repeats the fetch.
 func (t *Tier) runReadAhead(ctx context.Context) {
 	for {
 		select {

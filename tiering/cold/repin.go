@@ -13,8 +13,8 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// findCovering returns the newest snapshot that has every evicted block, or nil. A replica needs it
-// after its pin was lost with the catalogue.
+// findCovering returns the newest snapshot that has every evicted block, or nil. A replica uses it
+// after its pin was lost with the catalog.
 func (t *Tier) findCovering(ctx context.Context, s *store.Store, c *pack.Catalogue) (*restore.Snapshot, error) {
 	for _, entry := range slices.Backward(c.Snapshots) {
 		if entry.Phase != pack.Stored {
@@ -31,7 +31,7 @@ func (t *Tier) findCovering(ctx context.Context, s *store.Store, c *pack.Catalog
 	return nil, nil
 }
 
-// checkCovered returns errNotThere unless a snapshot has the evicted blocks of a chunk.
+// checkCovered returns errNotInBucket unless the snapshot has the evicted blocks of a chunk.
 func checkCovered(ctx context.Context, s *store.Store, from *restore.Snapshot, w store.Want) error {
 	pieces, err := from.Locate(ctx, w)
 	if err != nil {
@@ -63,7 +63,7 @@ func (t *Tier) pinnedByOthers(c *pack.Catalogue) (replicas []string) {
 	return replicas
 }
 
-// anyRemoved reports whether one of some replicas is no longer a member of the volume.
+// anyRemoved reports whether any of the replicas is no longer a member of the volume.
 func (t *Tier) anyRemoved(ctx context.Context, replicas []string) bool {
 	if len(replicas) == 0 {
 		return false
@@ -73,7 +73,8 @@ func (t *Tier) anyRemoved(ctx context.Context, replicas []string) bool {
 		slices.ContainsFunc(replicas, func(id string) bool { return !slices.Contains(members, id) })
 }
 
-// repin puts the pin back after the catalogue of the origin was rebuilt. Tier.rounding is held.
+// repin restores the pin after the origin's catalog was rebuilt. The caller must hold
+// Tier.rounding.
 func (o *origin) repin(ctx context.Context, volume string) error {
 	c, err := o.source.Catalogue(ctx)
 	if errors.Is(err, catalogue.ErrNoSnapshot) {

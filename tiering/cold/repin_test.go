@@ -10,7 +10,7 @@ import (
 	"github.com/remora-storage/remora/tiering/catalogue"
 )
 
-// evicted is a volume whose content is only in snapshot 1.
+// evicted returns a volume whose data exists only in snapshot 1.
 func evicted(t *testing.T) *volume {
 	v := threePacks(t)
 	v.snapshot()
@@ -20,7 +20,8 @@ func evicted(t *testing.T) *volume {
 	return v
 }
 
-// repairCatalogue rebuilds the catalogue without a hold, so only pins that come back protect anything.
+// repairCatalogue rebuilds the catalog without temporary repair pins, so a snapshot is protected
+// only if its user pins it again.
 func (v *volume) repairCatalogue() {
 	_, err := bucketrepair.Run(v.t.Context(), bucketrepair.Config{Source: v.client(), Tenant: "tenant", Name: string(v.id)})
 	require.NoError(v.t, err)
@@ -37,7 +38,7 @@ func TestColdDataSurvivesALostCatalogue(t *testing.T) {
 	require.ErrorIs(t, err, catalogue.ErrNeedsRepair)
 
 	v.repairCatalogue()
-	v.limit.Store(1 << 30) // nothing more is evicted, so no new snapshot comes to its help
+	v.limit.Store(1 << 30) // stop evicting, so that no new snapshot hides a missing pin
 	v.round()
 	require.ErrorIs(t, v.client().Delete(t.Context(), 1, false), catalogue.ErrPinned)
 	v.readAll()
@@ -56,7 +57,8 @@ func TestLazyRestorePinsAgainAfterARepair(t *testing.T) {
 	c.readAll()
 }
 
-// TestWrongPrefixIsNoLoss: a bucket without any object of the volume, as opposed to a lost pack.
+// TestWrongPrefixIsNoLoss checks that Verify distinguishes a bucket without any object of the
+// volume from a lost pack.
 func TestWrongPrefixIsNoLoss(t *testing.T) {
 	for _, v := range []*volume{evicted(t), threePacks(t).clone(true)} {
 		require.NoError(t, v.Delete(t.Context(), "v/source/pack/1-0"))
@@ -71,7 +73,8 @@ func TestWrongPrefixIsNoLoss(t *testing.T) {
 	}
 }
 
-// TestPinOfRemovedReplicaIsDropped: by a replica that has no pin of its own to move.
+// TestPinOfRemovedReplicaIsDropped checks that a removed replica's pin is dropped even by a replica
+// that has no pin of its own to move.
 func TestPinOfRemovedReplicaIsDropped(t *testing.T) {
 	v := threePacks(t)
 	v.snapshot()

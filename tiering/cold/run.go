@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	checkEvery = 250 * time.Millisecond // at how much is on the disk, where there is a limit
-	retryEvery = 5 * time.Second        // after a failure, and where nothing could leave
-	repinEvery = time.Minute            // so that old snapshots can go
+	checkEvery = 250 * time.Millisecond // interval of disk usage checks for a volume with a limit
+	retryEvery = 5 * time.Second        // delay after a failure, or after a round that evicted nothing
+	repinEvery = time.Minute            // interval of pin updates, which let old snapshots be deleted
 	warnEvery  = time.Minute
 )
 
-// background is what Run shares with those who wait for it.
+// background is the state that Run shares with the goroutines that wait for it.
 type background struct {
 	wake           chan struct{}
-	ended          func()      // called by Run; may be nil
-	roundRequested atomic.Bool // for a round
+	ended          func() // called when Run returns; may be nil
+	roundRequested atomic.Bool
 	running        atomic.Bool
 	uploading      atomic.Bool
-	failing        atomic.Bool // the last round has
-	unsent         atomic.Bool // the last upload has failed
+	failing        atomic.Bool // the last round failed
+	unsent         atomic.Bool // the last upload failed
 
 	mu     sync.Mutex
-	next   *outcome // of the round that has not begun yet
+	next   *outcome // result of the next round to start
 	warned map[string]time.Time
 }
 
@@ -37,7 +37,8 @@ type outcome struct {
 	Result
 }
 
-// Wake has a round made soon: there is a new snapshot, or another limit.
+// Wake requests an eviction round soon. Call it after a new snapshot is stored or the limit
+// changes.
 func (t *Tier) Wake() {
 	t.roundRequested.Store(true)
 	t.signal()
@@ -50,7 +51,7 @@ func (t *Tier) signal() {
 	}
 }
 
-// Run reads ahead, fills and evicts until the context ends.
+// Run performs read-ahead, background downloads and eviction until ctx is canceled.
 func (t *Tier) Run(ctx context.Context) {
 	t.running.Store(true)
 	if t.ended != nil {
@@ -94,10 +95,11 @@ func (t *Tier) Run(ctx context.Context) {
 	}
 }
 
-// peerWatch finds that a replica with a smaller disk runs full. It can evict only what the owner uploads.
+// peerWatch detects that a replica with a smaller disk is running out of space. That replica can
+// evict only data that the owner has uploaded.
 type peerWatch struct {
-	most int64            // room since the last upload for it
-	at   store.Checkpoint // of that upload
+	most int64            // the peers' highest free space since the last upload for them
+	at   store.Checkpoint // store position of that upload
 }
 
 func (w *peerWatch) needSnapshot(t *Tier) bool {
@@ -117,7 +119,8 @@ func (w *peerWatch) needSnapshot(t *Tier) bool {
 	return true
 }
 
-// idle waits until it is time to look again, and saves what was fetched; false if the context has ended.
+// idle waits until the next check is due, and takes a checkpoint if much data was fetched. It
+// returns false if ctx is canceled.
 func (t *Tier) idle(ctx context.Context) bool {
 	t.rounding.Lock()
 	t.updateTracking()
@@ -132,7 +135,7 @@ func (t *Tier) idle(ctx context.Context) bool {
 	case <-time.After(pause):
 	}
 	if s := t.cfg.Replica.Store(); s != nil && s.Counts().UnsavedBytes >= maxUnsaved {
-		_ = t.cfg.Replica.Checkpoint(ctx) // a replica that fails says so itself
+		_ = t.cfg.Replica.Checkpoint(ctx) // the replica reports its own failures
 	}
 	return ctx.Err() == nil
 }
@@ -144,7 +147,9 @@ func (t *Tier) runRound(ctx context.Context) Result {
 	t.mu.Unlock()
 	defer close(o.done)
 	if t.cfg.Limit() == 0 && t.origin.Load() == nil {
-		_, _ = t.Round(ctx) // it looks for a pin that was left; such a volume needs no bucket
+		// The round only releases a leftover pin. Errors are ignored, because this volume does not
+		// depend on the bucket.
+		_, _ = t.Round(ctx)
 		return Result{}
 	}
 	err := t.cfg.Observe(ctx, "evict", func(ctx context.Context) (err error) {
@@ -164,11 +169,12 @@ func (t *Tier) upload(ctx context.Context) {
 		t.warn(ctx, "snapshot for eviction failed, keeping cold data on disk and retrying", err)
 		sleep(ctx, retryEvery)
 	} else if stored {
-		t.awaitRound(ctx) // one that has not seen this snapshot would ask for another
+		t.awaitRound(ctx) // a round that has not seen this snapshot would request another
 	}
 }
 
-// awaitRound returns the result of a round that begins after the call; zero if the context ends first.
+// awaitRound returns the result of a round that starts after the call, or the zero Result if ctx is
+// canceled first.
 func (t *Tier) awaitRound(ctx context.Context) Result {
 	t.mu.Lock()
 	o := t.next
@@ -182,7 +188,7 @@ func (t *Tier) awaitRound(ctx context.Context) Result {
 	}
 }
 
-// throttle keeps content from coming faster than it can leave.
+// throttle keeps downloads from outpacing eviction.
 func (t *Tier) throttle(ctx context.Context) {
 	resident := t.Status().Resident
 	limit := t.limit(resident)
@@ -196,17 +202,18 @@ func (t *Tier) throttle(ctx context.Context) {
 	}
 }
 
-// MakeRoom is for what a full disk would refuse. It waits until so many bytes fit; false if they will not.
+// MakeRoom runs eviction until the disk has the given number of bytes free. It is called for writes
+// that would otherwise fail with ENOSPC. It returns false if the space cannot be freed.
 func (t *Tier) MakeRoom(ctx context.Context, bytes int64) bool {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	for t.cfg.Limit() > 0 && t.running.Load() && !t.failing.Load() {
-		uploading := t.uploading.Load() // its packs take room for a while
+		uploading := t.uploading.Load() // an upload's temporary pack files use disk space
 		switch res := t.awaitRound(ctx); {
 		case t.cfg.Replica.DiskRoom() >= bytes:
 			return true
 		case ctx.Err() != nil:
-			t.failing.Store(true) // the next write need not wait again
+			t.failing.Store(true) // spare the next write the same wait
 		case res.Evicted > 0:
 		case !res.Unsent && !uploading || t.unsent.Load():
 			return false
@@ -217,7 +224,7 @@ func (t *Tier) MakeRoom(ctx context.Context, bytes int64) bool {
 	return false
 }
 
-// warn logs an error, but not the same message all the time.
+// warn logs an error, at most once per warnEvery for each message.
 func (t *Tier) warn(ctx context.Context, message string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -228,7 +235,7 @@ func (t *Tier) warn(ctx context.Context, message string, err error) {
 	t.cfg.Logger.Warn(message, "err", err)
 }
 
-// sleep waits for a while; false if the context has ended.
+// sleep waits for d. It returns false if ctx is canceled.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

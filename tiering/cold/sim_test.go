@@ -28,10 +28,11 @@ var (
 	firstSeed = flag.Uint64("seed", 1, "seed of the first simulation")
 )
 
-// TestSimulation takes a volume through its life with a bucket that fails in all ways: snapshots, eviction at
-// the owner and at a follower that lags, deletes of whatever may be deleted, a clock that is off, kills and
-// power cuts. Then the same with a volume that is restored from it, lazily or not. No read returns a wrong
-// byte; with a sound bucket none fails; and in the end nothing is left in the bucket.
+// TestSimulation runs a volume against a faulty bucket, with snapshots, eviction on the owner and
+// on a lagging follower, deletion of every unprotected snapshot, clock skew, crashes and power
+// failures. It then does the same with a volume restored from the first, lazily or not. No read may
+// return wrong data, no read may fail while the bucket is healthy, and all garbage must be
+// collected in the end.
 func TestSimulation(t *testing.T) {
 	var seen tally
 	for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {
@@ -46,7 +47,7 @@ type sim struct {
 	*volume
 	seen     *tally
 	follower *follower
-	volumes  []*volume // that have snapshots
+	volumes  []*volume // all volumes that have snapshots
 }
 
 func simulate(w *world, seen *tally) {
@@ -122,7 +123,8 @@ func (s *sim) live(steps int) {
 	s.readAll()
 }
 
-// change may fail only where it needs the rest of a block.
+// change modifies a random file. The change may fail only if it must fetch the rest of a partially
+// written block.
 func (s *sim) change() {
 	ino := s.inodes()[s.rng.IntN(len(s.files))]
 	at, n := s.rng.IntN(8)*block, (1+s.rng.IntN(5))*block
@@ -144,7 +146,7 @@ func (s *sim) change() {
 	}
 }
 
-// tiering does something that needs the bucket, and may fail.
+// tiering runs a random operation that needs the bucket and may fail.
 func (s *sim) tiering(ctx context.Context) {
 	s.settle()
 	switch n := s.rng.IntN(10); {
@@ -188,7 +190,7 @@ func (s *sim) follow() {
 	}
 }
 
-// deleteAll deletes the snapshots that nobody defends, and their objects.
+// deleteAll deletes all unpinned snapshots and their objects.
 func (s *sim) deleteAll() {
 	for _, v := range s.volumes {
 		client := v.client()
@@ -201,12 +203,12 @@ func (s *sim) deleteAll() {
 	}
 }
 
-// recall takes the limit off: all content comes back, and the pins go.
+// recall removes the limit and checks that all data returns to the disk, which releases the pins.
 func (s *sim) recall() {
 	t, ctx := s.t, s.t.Context()
 	s.round()
 	s.limit.Store(0)
-	for range 2 { // what is absent, then what is evicted
+	for range 2 { // first the absent blocks, then the evicted ones
 		require.NoError(t, s.tier.Fill(ctx))
 	}
 	s.round()

@@ -16,46 +16,50 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// Replica is this node's copy of a volume (replication.Group).
+// Replica is the local replica of a volume. replication.Group implements it.
 type Replica interface {
-	// Hold keeps Store as it is until release is called. The context ends when it is needed otherwise.
+	// Hold prevents the store from being closed or replaced until release is called. The returned
+	// context is canceled when the replica needs the store back.
 	Hold(ctx context.Context) (held context.Context, release func(), err error)
 	Store() *store.Store
-	// Checkpoint makes durable what the store had at the call.
+	// Checkpoint makes everything durable that the store contained at the time of the call.
 	Checkpoint(ctx context.Context) error
-	// DiskRoom is how many bytes its disk may still take.
+	// DiskRoom returns the free space of the replica's disk in bytes.
 	DiskRoom() int64
 }
 
-// Config of a Tier.
+// Config configures a Tier.
 type Config struct {
 	Replica   Replica
-	Name      string            // of the volume, as users type it
-	ID        string            // of the replica
-	Catalogue *catalogue.Client // of the volume, with the store's keys
+	Name      string            // volume name, as users type it
+	ID        string            // replica ID
+	Catalogue *catalogue.Client // the volume's catalog, with the store's keys
 	FS        disk.FS
-	Dir       string // of the replica
-	// Limit is how many bytes of content stay on the disk; 0: all, and what has left is brought back.
+	Dir       string // directory of the replica
+	// Limit returns the maximum number of data bytes to keep on disk. 0 disables eviction and
+	// brings evicted data back.
 	Limit func() int64
-	// Members are the IDs of the volume's replicas; see catalogue.Move.
+	// Members returns the IDs of the volume's replicas; see catalogue.Move.
 	Members func(context.Context) ([]string, error)
-	// PeersRoom is how many bytes the fullest disk of the other replicas may still take.
+	// PeersRoom returns the free space, in bytes, of the fullest disk among the other replicas.
 	PeersRoom func() int64
-	// PeersHot is what Hot returns at the owner; nil if that is here, or does not answer.
+	// PeersHot returns the result of Hot on the owner, or nil if the owner is local or does not
+	// respond.
 	PeersHot func(context.Context) []store.Want
-	// Upload stores an automatic snapshot; false if the volume's owner is not here.
+	// Upload takes and uploads an automatic snapshot. It returns false if the volume's owner is on
+	// another node.
 	Upload func(context.Context) (bool, error)
-	// Observe runs work as an operation: evict, fill, warm or readahead.
+	// Observe wraps the operations evict, fill, warm and readahead with tracing and metrics.
 	Observe func(ctx context.Context, operation string, work func(context.Context) error) error
 	Logger  *slog.Logger
 }
 
-// Tier is the part of a replica that is in the bucket. All methods may be called at once.
+// Tier manages the blocks of a replica that are only in the bucket. It is safe for concurrent use.
 type Tier struct {
 	cfg     Config
-	origin  atomic.Pointer[origin]           // nil: there is none, or not any more
-	reading atomic.Pointer[restore.Snapshot] // of the volume, where blocks are looked for first
-	watched atomic.Pointer[store.Store]      // that tells of its reads
+	origin  atomic.Pointer[origin]           // nil unless a lazy restore still needs its snapshot
+	reading atomic.Pointer[restore.Snapshot] // snapshot of this volume that fetches try first
+	watched atomic.Pointer[store.Store]      // store whose reads are being tracked
 	usage   usage
 	ahead   readAhead
 	chunks  chunkLocks
@@ -63,18 +67,19 @@ type Tier struct {
 	timeout, yield time.Duration
 
 	absent, fetches, failures atomic.Int64
-	downloaded                atomic.Int64 // bytes, since the last round
-	demanded                  atomic.Int64 // when a reader has waited last, in Unix nanoseconds
+	downloaded                atomic.Int64 // bytes downloaded since the last round
+	demanded                  atomic.Int64 // when a reader last waited for the bucket, in Unix nanoseconds
 
-	rounding sync.Mutex        // held over a round, with its requests
-	pinning  sync.Mutex        // held while it moves a pin by what is evicted
-	pinned   *restore.Snapshot // that this process is sure to have pinned
-	unpinned atomic.Bool       // the last round has found no pin, and made none
+	rounding sync.Mutex        // held for a whole round, including its requests
+	pinning  sync.Mutex        // keeps drop-behind from evicting while a pin is being moved
+	pinned   *restore.Snapshot // snapshot that this process has confirmed as pinned
+	unpinned atomic.Bool       // the last round neither found nor created a pin
 
 	background
 }
 
-// Open makes no request. Without Run, content comes on demand, and only Round evicts.
+// Open returns a Tier without contacting the bucket. Unless Run is called, data is fetched only on
+// demand and only Round evicts.
 func Open(cfg Config) (*Tier, error) {
 	t := &Tier{cfg: cfg, ahead: readAhead{queue: make(chan chunkID, 4*aheadChunks)}}
 	t.ahead.passed = make(chan passedChunk, 4*aheadChunks)
@@ -87,13 +92,14 @@ func Open(cfg Config) (*Tier, error) {
 	return t, err
 }
 
-// Status is where a replica's content is, in bytes, and how often readers have waited for the bucket.
+// Status reports how many bytes of a replica are resident, evicted and absent, and how many fetches
+// from the bucket were made and failed.
 type Status struct {
 	Resident, Evicted, Absent int64
 	Fetches, Failures         int64
 }
 
-// Status returns it.
+// Status returns the tier's current status.
 func (t *Tier) Status() Status {
 	st := Status{Fetches: t.fetches.Load(), Failures: t.failures.Load()}
 	if s := t.cfg.Replica.Store(); s != nil {
@@ -106,10 +112,10 @@ func (t *Tier) Status() Status {
 	return st
 }
 
-// errBusy: the replica has no store now.
+// errBusy means that the replica's store is temporarily unavailable.
 var errBusy = errors.New("the replica is closing or receiving a state transfer")
 
-// withStore calls work with a store that stays.
+// withStore calls work while holding the store, so that it is not closed or replaced.
 func (t *Tier) withStore(ctx context.Context, work func(context.Context, *store.Store) error) error {
 	ctx, release, err := t.cfg.Replica.Hold(ctx)
 	if err != nil {
@@ -119,7 +125,7 @@ func (t *Tier) withStore(ctx context.Context, work func(context.Context, *store.
 	return work(ctx, t.cfg.Replica.Store())
 }
 
-// watch has a store tell of its reads. Volumes that have all on their disks are spared that.
+// watch subscribes to the reads of a store. Volumes that are entirely on disk avoid this overhead.
 func (t *Tier) watch(s *store.Store) {
 	if s == nil || t.watched.Swap(s) == s {
 		return

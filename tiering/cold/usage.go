@@ -13,36 +13,38 @@ import (
 
 const (
 	maxRereads = 3
-	coolsIn    = time.Hour // without use, a chunk loses one of its rereads
+	coolsIn    = time.Hour // idle time after which a chunk's reread count is decremented
 )
 
-// newcomers is how many bytes of what was used last stay in any case, so that they can be used again.
+// protectedBytes returns how many of the most recently used bytes are exempt from eviction, which
+// gives them a chance to be reread.
 func protectedBytes(limit int64) int64 { return min(max(limit/10, 4<<20), limit/4) }
 
-// usage decides what is cold, after the ideas of S3-FIFO. What was read at most once leaves first, so a scan
-// pushes out only itself. A chunk that has left is remembered until as much has left as the disk holds, so
-// a new working set proves itself by coming back.
+// usage is the eviction policy, which is based on S3-FIFO. Chunks that were read at most once are
+// evicted first, so a scan displaces only its own data. An evicted chunk is remembered until a full
+// disk's worth of other data has been evicted, so a new working set is recognized when it is read
+// again.
 type usage struct {
 	mu       sync.Mutex
-	blobs    map[record.BlobID]*use // nil: nothing is evicted, and nothing is noted
-	clock    int64                  // counts uses
-	ordered  int64                  // the clock at the last order
-	kept     int                    // entries after it
-	left     int64                  // bytes that were evicted so far
-	ownerHot map[record.BlobID]bool // hot at the owner
+	blobs    map[record.BlobID]*use // nil while eviction and read tracking are disabled
+	clock    int64                  // logical clock, incremented on each use
+	ordered  int64                  // clock at the last call to order
+	kept     int                    // number of entries in blobs after the last call to order
+	left     int64                  // total bytes evicted so far
+	ownerHot map[record.BlobID]bool // blobs that are hot on the owner
 
-	cooled   int64 // the clock at the last cooling
-	warmLeft int64 // bytes with rereads that were evicted since
+	cooled   int64 // clock when reread counts were last decayed
+	warmLeft int64 // bytes of reread chunks evicted since then
 }
 
 type use struct {
-	read    meta.Bitmap // since the last reread
+	read    meta.Bitmap // blocks read since the last reread
 	rereads int
 	clock   int64
-	warm    time.Time   // when it was last seen to be in use, or has cooled
-	change  meta.Change // the blob's last
-	left    int64       // usage.left when it was last seen on the disk
-	forget  int64       // usage.left from which on a dropped one comes back as new; 0: it is none
+	warm    time.Time   // when the chunk was last used or decayed
+	change  meta.Change // last change of the blob
+	left    int64       // usage.left when the chunk was last seen on disk
+	forget  int64       // usage.left at which a dropped chunk's reads are forgotten; 0 if not dropped
 }
 
 func (u *usage) enable(on bool) {
@@ -100,7 +102,7 @@ func (u *usage) anyReread() bool {
 	return false
 }
 
-// tell replaces what is known to be hot at the owner.
+// setOwnerHot replaces the set of chunks that are hot on the owner.
 func (u *usage) setOwnerHot(hot []store.Want) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -110,15 +112,16 @@ func (u *usage) setOwnerHot(hot []store.Want) {
 	}
 }
 
-// usedSinceOrder tells that a blob is warmer than order has said.
+// usedSinceOrder reports whether a blob was used after the last call to order.
 func (u *usage) usedSinceOrder(id record.BlobID) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.blobs[id] != nil && u.blobs[id].clock > u.ordered
 }
 
-// evicted notes that bytes of a blob have left. When much has left that was read again, the disk is too
-// small for all that is warm: what was not used meanwhile cools.
+// evicted records that bytes of a blob were evicted. If much reread data has been evicted, the disk
+// is too small for the warm set, and the reread counts of chunks that were not used in the meantime
+// are decremented.
 func (u *usage) evicted(id record.BlobID, bytes, limit int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -137,7 +140,7 @@ func (u *usage) evicted(id record.BlobID, bytes, limit int64) {
 	u.warmLeft, u.cooled = 0, u.clock
 }
 
-// dropped is evicted between two orders.
+// dropped is like evicted, for drop-behind evictions between two rounds.
 func (u *usage) dropped(id record.BlobID, bytes, limit int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -147,7 +150,7 @@ func (u *usage) dropped(id record.BlobID, bytes, limit int64) {
 	}
 }
 
-// crowded tells that order should run, to forget files that were deleted.
+// needsPruning reports whether order should run to discard the entries of deleted files.
 func (u *usage) needsPruning() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -160,7 +163,7 @@ type candidate struct {
 	clock   int64
 }
 
-// order returns the chunks that may leave, the coldest first.
+// order returns the eviction candidates, coldest first.
 func (u *usage) order(resident []store.Want, limit int64, now time.Time) []candidate {
 	all := u.age(resident, limit, now)
 	slices.SortFunc(all, func(a, b candidate) int {
@@ -174,7 +177,8 @@ func (u *usage) order(resident []store.Want, limit int64, now time.Time) []candi
 	return all
 }
 
-// age takes in what has happened since the last order. Writes are not told; they show in the chunks' rows.
+// age updates the entries with the activity since the last call to order. Writes are not reported
+// to usage; they are detected from each chunk's last change.
 func (u *usage) age(resident []store.Want, limit int64, now time.Time) []candidate {
 	all, kept := make([]candidate, len(resident)), make(map[record.BlobID]*use, len(resident))
 	u.mu.Lock()

@@ -11,23 +11,23 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// Verdict is what Verify has found of the content that a replica has only in the bucket.
+// Verdict is the result of Verify for the blocks that a replica has only in the bucket.
 type Verdict struct {
 	Bytes  int64    `json:"bytes"`
-	Lost   []string `json:"lost"`             // paths of the files of which the bucket lacks something
-	Damage string   `json:"damage,omitempty"` // the first that was met
-	// Elsewhere is set if no snapshot in this bucket even lists some of the content. A wrong URL looks
-	// like that, so the files may be intact.
+	Lost   []string `json:"lost"`             // paths of files with blocks missing from the bucket
+	Damage string   `json:"damage,omitempty"` // first error encountered
+	// Elsewhere is set if some blocks are not listed in any snapshot in this bucket. A wrong bucket
+	// URL has that effect, so the files may be intact.
 	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
-// Verify looks for every cold block as a reader would, and stores none. Those in the volume's own snapshots
-// are downloaded only with read: restore.Verify does that, too. An error means that the bucket could not be
-// asked.
+// Verify locates every cold block as a reader would, without storing it. Blocks in the volume's own
+// snapshots are downloaded only if read is set, because restore.Verify also checks them. Lost
+// blocks are reported in the verdict; an error means that the check could not be completed.
 func (t *Tier) Verify(ctx context.Context, read bool) (v Verdict, err error) {
 	err = t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
 		var lost []meta.Ino
-		t.reading.Store(nil) // the catalogue may not have that snapshot any more
+		t.reading.Store(nil) // the cached snapshot may no longer be in the catalog
 		for _, list := range []lister{s.Evicted, s.Missing} {
 			err := list.each(ctx, func(w store.Want) error {
 				bytes, err := t.verify(ctx, s, w, read)

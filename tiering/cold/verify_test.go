@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-// threePacks is a volume whose files /0, /dir/moved and /2 get a pack each.
+// threePacks returns a volume whose files /0, /dir/moved and /2 are each uploaded to their own
+// pack.
 func threePacks(t *testing.T) *volume {
 	v := newWorld(t, 1).newVolume("source", true).start()
 	v.packs = 4
@@ -30,7 +31,8 @@ func (v *volume) verify(read bool) cold.Verdict {
 	return verdict
 }
 
-// TestLostFilesAreNamed: by Verify, also where no snapshot needs the pack any more, and by an upload.
+// TestLostFilesAreNamed checks that both Verify and a failed upload name the files with lost
+// blocks. Verify must do so even if no snapshot references the pack any more.
 func TestLostFilesAreNamed(t *testing.T) {
 	v := threePacks(t)
 	v.snapshot()
@@ -49,7 +51,8 @@ func TestLostFilesAreNamed(t *testing.T) {
 	require.Contains(t, v.verify(false).Lost, "/2")
 }
 
-// TestLostPackOfTheOrigin: Verify finds it, and the filler brings what is behind it.
+// TestLostPackOfTheOrigin checks that Verify detects a lost pack of the origin, and that Fill still
+// downloads the remaining packs.
 func TestLostPackOfTheOrigin(t *testing.T) {
 	c := threePacks(t).clone(true)
 	require.Empty(t, c.verify(false).Lost)

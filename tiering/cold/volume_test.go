@@ -31,27 +31,28 @@ import (
 
 const block = record.BlockSize
 
-// files are the content of a volume. A change replaces a file's slice, so copies of the map stay as they are.
+// files is the expected contents of a volume. A change replaces a file's slice, so copies of the
+// map are unaffected.
 type files map[meta.Ino][]byte
 
-// volume is the owner's replica with its file system, and what should be in it.
+// volume is the owner's replica, its file system, and the expected contents.
 type volume struct {
 	*world
 	id      pack.Volume
 	key     []byte
 	fs      *faultfs.FS
-	path    string // of the disk directory
+	path    string // path of the disk directory
 	replica diskdir.ID
 	epoch   record.Epoch
 	limit   atomic.Int64
-	peerHas atomic.Int64 // bytes of another replica's disk of 1 TiB
-	runs    bool         // the tier works by itself
-	packs   int          // blocks in each
-	queued  bool         // frozen states that a crash leaves are somebody's
+	peerHas atomic.Int64 // bytes used on another replica's 1 TiB disk
+	runs    bool         // whether the tier's background loop runs
+	packs   int          // blocks per pack
+	queued  bool         // whether a queue owns the frozen states that survive a crash
 	files   files
 
 	mu  sync.Mutex
-	log map[record.Index]store.Entry // for a follower; nil: there is none
+	log map[record.Index]store.Entry // records for the follower; nil without a follower
 
 	sealing *seal.Keys
 	disk    *replication.Disk
@@ -88,7 +89,7 @@ func (v *volume) openTier(id string, r cold.Replica, fs *faultfs.FS, keys *seal.
 	return t
 }
 
-// stepped is a tier that does nothing unasked.
+// stepped is a tier without a background loop.
 type stepped struct{ *cold.Tier }
 
 func (stepped) Run(context.Context) {}
@@ -165,7 +166,7 @@ func (v *volume) stop() {
 
 func (v *volume) sync(ctx context.Context) error { return v.vol.Sync(ctx, &cachefs.Caller{}) }
 
-// settle returns when the store has all that was written.
+// settle waits until the store has applied all writes.
 func (v *volume) settle() {
 	require.NoError(v.t, v.sync(v.t.Context()))
 	require.NoError(v.t, v.group.Still(v.t.Context(), func(*store.Store) error { return nil }))
@@ -217,7 +218,7 @@ func (v *volume) resize(ino meta.Ino, size int) {
 	v.files[ino] = b
 }
 
-// read fails the test if a wrong byte comes.
+// read reads a range of a file and fails the test if the data is wrong.
 func (v *volume) read(ino meta.Ino, at, n int) error {
 	want, got := v.files[ino], make([]byte, n)
 	want = want[min(at, len(want)):min(at+n, len(want))]
@@ -238,10 +239,10 @@ func (v *volume) readAll() {
 	}
 }
 
-// restoreFrom makes the replica of a new volume, as remora restore does.
+// restoreFrom creates the replica of a new volume, as `remora restore` does.
 func (v *volume) restoreFrom(ctx context.Context, of *volume, n pack.Number, lazy bool) error {
 	if dir, err := diskdir.Open(v.fs, "disks/disk-0", "tenant", 1<<20, rand.Reader); err == nil {
-		require.NoError(v.t, dir.Close()) // its journal is small
+		require.NoError(v.t, dir.Close()) // the directory was pre-created to get a small journal
 	}
 	s, err := restore.Find(ctx, of.client(), n)
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-// world is a bucket, a clock and chance.
+// world is the test environment: a bucket, a clock and a random source.
 type world struct {
 	*faulty.Endpoint
 	t      testing.TB
@@ -29,8 +29,8 @@ type world struct {
 	bucket *bucket.Bucket
 	skew   atomic.Int64
 	gets   atomic.Int64
-	got    atomic.Int64                                // bytes
-	before atomic.Pointer[func(context.Context) error] // each request
+	got    atomic.Int64                                // bytes downloaded
+	before atomic.Pointer[func(context.Context) error] // hook called before each PUT and GET
 }
 
 func newWorld(t testing.TB, seed uint64) *world {
@@ -89,8 +89,8 @@ func (w *world) newDisk() *faultfs.FS {
 	return fs
 }
 
-// cutDuring returns a disk as a kill or a power cut leaves it, at any sync or request of some work, or behind
-// it. From that moment on, nothing reaches the bucket.
+// cutDuring runs work and returns the disk image left by a crash or power failure at a random sync
+// or request, or just after work. No later request reaches the bucket.
 func (w *world) cutDuring(fs *faultfs.FS, work func()) *faultfs.FS {
 	cuts := []faultfs.Cut{faultfs.Killed, faultfs.LoseAll, faultfs.LoseAll, faultfs.SomeBlocks}
 	cut, rng := cuts[w.rng.IntN(len(cuts))], rand.New(rand.NewPCG(w.rng.Uint64(), 2))

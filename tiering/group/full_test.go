@@ -34,8 +34,8 @@ func TestDeleteGroupsFromFullBucket(t *testing.T) {
 	})
 }
 
-// TestDeleteReleasesPinsOfUnlistedGroup: its creator died after pinning a member. The error of
-// deleting the member advises deleting the group.
+// TestDeleteReleasesPinsOfUnlistedGroup covers a group whose creator crashed after pinning a
+// member. Deleting the member must advise deleting the group, which must then succeed.
 func TestDeleteReleasesPinsOfUnlistedGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ctx := newWorld(t), t.Context()

@@ -1,13 +1,17 @@
-// Package group takes snapshots of several volumes at one moment, for `remora dev` and for the controller.
+// Package group takes a snapshot group: snapshots of several volumes at one point in time. It is
+// used by `remora dev` and by the controller.
 //
-//  1. The hooks before run, each in all pods at once. If one fails, step 4 follows.
-//  2. Every volume holds new writes back. A hold ends by itself, so nobody depends on this process.
-//  3. When all hold, each fixes its state and goes on. One whose hold has ended refuses.
-//  4. The hooks after run, whatever has happened.
-//  5. The sidecars upload. When all snapshots and keys are in the bucket, the inventory lists the group.
+//  1. The before hooks run, each in all pods concurrently. If one fails, step 4 follows.
+//  2. Every volume blocks new writes, which is called a hold. Holds time out, so no application
+//     depends on this process staying alive.
+//  3. Once all volumes hold, each freezes its state and resumes writes. A volume whose hold has
+//     expired refuses to freeze.
+//  4. The after hooks run, whatever the outcome.
+//  5. The sidecars upload the snapshots. Once all snapshots and keys are in the bucket, the
+//     inventory lists the group.
 //
-// A write that is not in the group was answered after all volumes held, so nothing that follows from it is in
-// the group either. No clocks are compared for that.
+// A write that is not in the group was acknowledged after all volumes began to hold, so no write
+// that depends on it is in the group either. This guarantee does not rely on clocks.
 package group
 
 import (
@@ -31,7 +35,7 @@ import (
 	"github.com/remora-storage/remora/tiering/inventory"
 )
 
-// Pod is one with volumes.
+// Pod describes a pod that has Remora volumes.
 type Pod struct {
 	Name       string
 	Labels     map[string]string
@@ -39,38 +43,41 @@ type Pod struct {
 	Volumes    []Volume
 }
 
-// Volume is one of a Pod.
+// Volume describes one volume of a Pod.
 type Volume struct {
 	inventory.Volume
-	InPod       string // the pod's name for it
+	InPod       string // name of the volume in the pod's spec
 	RecoveryKey string
 }
 
-// Runtime reaches pods. Its methods are called at once, and return when their context ends.
+// Runtime provides access to pods. Its methods are called concurrently and must return when their
+// context is canceled.
 type Runtime interface {
-	// Ask makes a request of a pod's sidecar, and returns the status code and the body of the answer.
+	// Ask sends an HTTP request to a pod's sidecar and returns the status code and response body.
 	Ask(ctx context.Context, pod, method, path string) (int, []byte, error)
-	// Exec runs a command in a container, and fails unless it ends with status 0.
+	// Exec runs a command in a container, and fails unless the command exits with status 0.
 	Exec(ctx context.Context, pod, container string, command []string, output io.Writer) error
-	// Undisturbed fails if a container of the pod was started anew, and has forgotten what a hook did.
+	// Undisturbed fails if a container of the pod has restarted and therefore lost the effect of a
+	// hook.
 	Undisturbed(ctx context.Context, pod string) error
 }
 
-// Snapshot is a group on its way.
+// Snapshot is a snapshot group in progress.
 type Snapshot struct {
-	inventory.Group // the caller gives Name and Schedule
+	inventory.Group // the caller sets Name and Schedule
 
-	Pods      []Pod // as Select returns them
+	Pods      []Pod // the result of Select
 	Hooks     v1alpha1.Hooks
 	Runtime   Runtime
 	Inventory *inventory.Client
-	// Warn is told what does not end the snapshot: a hook after it that fails, a bucket that is away.
+	// Warn receives errors that do not fail the snapshot, such as a failed after hook or a bucket
+	// outage.
 	Warn func(error)
 
-	Held time.Duration // for how long writes have waited at most
+	Held time.Duration // upper bound on how long writes were blocked
 }
 
-// Select returns the pods that a spec means, each with the volumes that it means.
+// Select returns the pods that a spec selects, each with only its selected volumes.
 func Select(s v1alpha1.SnapshotSpec, pods []Pod) (chosen []Pod, _ error) {
 	selector, err := metav1.LabelSelectorAsSelector(cmp.Or(s.Selector, &metav1.LabelSelector{}))
 	if err != nil {
@@ -110,7 +117,7 @@ func list(names []string) string {
 	return strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", ")
 }
 
-// part is a volume's share of the work. Parts and Members have the same order.
+// part is one volume of the group. index is its position in Members.
 type part struct {
 	Volume
 	pod   string
@@ -126,7 +133,7 @@ func (s *Snapshot) parts() (all []part) {
 	return all
 }
 
-// each does something for all volumes at once, waits for all, and returns the first error.
+// each runs do for all volumes concurrently, waits for all of them, and returns the first error.
 func (s *Snapshot) each(do func(part) error) error {
 	var all errgroup.Group
 	for _, p := range s.parts() {
@@ -140,14 +147,15 @@ func (s *Snapshot) each(do func(part) error) error {
 	return all.Wait()
 }
 
-// answer has the fields of all that a sidecar says.
+// response is the union of the fields of all sidecar responses.
 type response struct {
 	Hold, Phase, Error string
 	Time               time.Time
-	unknown            bool // the sidecar is there, and has nothing of that name
+	unknown            bool // the sidecar responded with 404 Not Found
 }
 
-// ask makes a request about a volume. query are names and values in turn.
+// request sends a request about a volume to its sidecar. query is a list of alternating names and
+// values.
 func (s *Snapshot) request(ctx context.Context, p part, method, path string, query ...string) (a response, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*holdLimit)
 	defer cancel()

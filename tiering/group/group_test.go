@@ -34,20 +34,21 @@ import (
 
 var seeds = flag.Int("seeds", 20, "number of random histories for TestFaults")
 
-// world is three pods, a to c, with a volume each. Its sidecars store a snapshot when they are asked about it.
+// world simulates three pods, a to c, with one volume each. Its sidecars upload a snapshot when
+// they are queried for its status.
 type world struct {
 	t      *testing.T
 	end    *faulty.Endpoint
 	c      *inventory.Client
 	public string
-	file   []byte                  // of the private key
-	fails  func(step string) error // may take time, too
+	file   []byte                  // content of the private recovery key file
+	fails  func(step string) error // injects an error or a hang into a step
 
 	mu       sync.Mutex
 	steps    []string
 	held     map[string]time.Time
-	frozen   map[string]time.Time // by pod and name
-	moved    map[string]bool      // likewise: the pod has left that one behind
+	frozen   map[string]time.Time // keyed by pod and snapshot name
+	moved    map[string]bool      // snapshots left on the pod's previous node, keyed like frozen
 	warnings []error
 }
 
@@ -168,7 +169,8 @@ func (w *world) upload(ctx context.Context, pod, name string, at time.Time) erro
 	return err
 }
 
-// restorable are the groups that somebody with the bucket and the recovery key alone finds. All must be whole.
+// restorable returns the groups that can be found with only the bucket and the recovery key, and
+// checks that each is complete.
 func (w *world) restorable() (names []string) {
 	c := *w.c
 	c.Key = func(_ context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
@@ -232,8 +234,8 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-// TestFaults: whatever bucket, sidecars and hooks do, a group that is listed is whole, and the newest that were
-// called stored are listed.
+// TestFaults injects faults into the bucket, the sidecars and the hooks. Every listed group must be
+// complete, and the newest groups that were reported as stored must be listed.
 func TestFaults(t *testing.T) {
 	keep, err := schedule.Parse("@hourly", time.UTC, schedule.Keep{Last: 2})
 	require.NoError(t, err)
@@ -274,7 +276,8 @@ func TestFaults(t *testing.T) {
 	require.Greater(t, stored, failed)
 }
 
-// TestPodHasMoved: its old node may still upload a snapshot, until the new one has stored a later one.
+// TestPodHasMoved checks that a pod's previous node may still upload a snapshot, until the new node
+// has stored a later one.
 func TestPodHasMoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ctx := newWorld(t), t.Context()
@@ -300,7 +303,8 @@ func TestPodHasMoved(t *testing.T) {
 	})
 }
 
-// TestKeepSparesTheLastOfAVolume: after scaling down, until the volume is deleted.
+// TestPruneKeepsLastGroupOfVolume checks that, after a scale-down, the last group that contains a
+// volume is kept until the volume is deleted.
 func TestPruneKeepsLastGroupOfVolume(t *testing.T) {
 	keep, err := schedule.Parse("@hourly", time.UTC, schedule.Keep{Last: 1})
 	require.NoError(t, err)
@@ -326,7 +330,7 @@ func TestNames(t *testing.T) {
 		require.NoError(t, w.create(w.snapshot("monday", "ab")))
 		require.ErrorIs(t, w.create(w.snapshot("monday", "a")), inventory.ErrExists)
 
-		// With the bucket away, the name is found taken only afterwards.
+		// During a bucket outage, the name conflict is detected only after the snapshot was taken.
 		w.end.Fail(faulty.Faults{Passing: 1})
 		time.AfterFunc(time.Hour, func() { w.end.Fail(faulty.Faults{}) })
 		require.ErrorIs(t, w.create(w.snapshot("monday", "ab")), inventory.ErrExists)

@@ -24,8 +24,8 @@ func (s *Snapshot) runBefore(ctx context.Context) error {
 	return nil
 }
 
-// RunAfter runs all hooks after the moment, also when ctx has ended: they may have to unlock a database. Take
-// does it; whoever follows a process that died in Take does it again.
+// RunAfter runs all after hooks, even if ctx is canceled, because they may have to unlock a
+// database. Take calls it. A process that takes over after a crash in Take must call it again.
 func (s *Snapshot) RunAfter(ctx context.Context) (err error) {
 	for _, h := range s.Hooks.After {
 		err = errors.Join(err, s.runHook(context.WithoutCancel(ctx), "after", h))
@@ -54,7 +54,7 @@ func (s *Snapshot) runHook(ctx context.Context, when string, h v1alpha1.Hook) er
 	return all.Wait()
 }
 
-// tail keeps the end of what a hook prints.
+// tail is a writer that keeps the last 300 bytes of a hook's output.
 type tail struct {
 	mu   sync.Mutex
 	text []byte

@@ -13,19 +13,20 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// patience is for how long Store goes on with an error that need not pass, such as a pod that is gone.
+// retryTimeout is how long Store retries an error that may be permanent, such as a deleted pod.
 const retryTimeout = 5 * time.Minute
 
-// warnEvery is how soon another reason for waiting is told.
+// warnEvery is the minimum interval between warnings about why Store is waiting.
 const warnEvery = 30 * time.Second
 
-// Waiting begins the warnings that are over when Store returns.
+// Waiting is the prefix of warnings that no longer apply once Store returns.
 const Waiting = "waiting: "
 
 var errUploading = errors.New("the snapshot is uploading")
 
-// Store returns when the group that Take has fixed is in the bucket. It waits for a bucket that is away. Another
-// process can go on with it, given the Group; who gives it up calls Discard.
+// Store blocks until the group that Take froze is in the bucket, and waits out bucket outages.
+// Another process can continue the work from the same Group value. A caller that aborts must call
+// Discard.
 func (s *Snapshot) Store(ctx context.Context) error {
 	for _, p := range s.parts() {
 		err := s.retry(ctx, func() error { return s.locate(ctx, p) })
@@ -39,7 +40,8 @@ func (s *Snapshot) Store(ctx context.Context) error {
 	return s.retry(ctx, func() error { return s.Inventory.Add(ctx, s.Group) })
 }
 
-// locate believes the bucket that a member is stored, and its sidecar that it is not.
+// locate checks whether a member is stored and records its snapshot number. Only the bucket can
+// confirm that the member is stored, but the sidecar is trusted if it reports that it is not.
 func (s *Snapshot) locate(ctx context.Context, p part) error {
 	a, errRequest := s.request(ctx, p, http.MethodGet, "/snapshots/status", "name", s.Name)
 	switch {
@@ -58,7 +60,8 @@ func (s *Snapshot) locate(ctx context.Context, p part) error {
 		return fmt.Errorf("%s: %w", left, err)
 	case a.unknown && errors.Is(err, catalogue.ErrNoSnapshot):
 		return fmt.Errorf("%s; that node has %.0f min to upload it", left, retryTimeout.Minutes())
-	case errRequest != nil && errors.Is(err, catalogue.ErrNoSnapshot): // its next sidecar, or a keeper, may go on
+	// The pod's next sidecar, or a keeper, may still finish the upload.
+	case errRequest != nil && errors.Is(err, catalogue.ErrNoSnapshot):
 		return errRequest
 	}
 	return err

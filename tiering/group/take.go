@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	holdLimit   = 10 * time.Second // the longest that a write waits
+	holdLimit   = 10 * time.Second // maximum time that writes are blocked
 	cleanUpTime = 10 * time.Second
 )
 
-// Take fixes the moment, between the hooks. It works while the bucket is away. After an error there is no
-// group. The caller sees to it that no two run in one pod at once.
+// Take runs the hooks and freezes all volumes between them. It works during a bucket outage. After
+// an error, no group exists. The caller must ensure that only one Take runs in a pod at a time.
 func (s *Snapshot) Take(ctx context.Context) error {
 	if s.nameIsTaken(ctx) {
 		return inventory.ErrExists
@@ -48,7 +48,8 @@ func (s *Snapshot) Take(ctx context.Context) error {
 	return nil
 }
 
-// nameIsTaken spares the pods a snapshot that Store would refuse, if the bucket answers at once.
+// nameIsTaken reports whether the group's name is already in use, if the bucket responds quickly.
+// This avoids disturbing the pods for a snapshot that Store would reject.
 func (s *Snapshot) nameIsTaken(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -58,11 +59,11 @@ func (s *Snapshot) nameIsTaken(ctx context.Context) bool {
 
 func (s *Snapshot) freeze(ctx context.Context) (err error) {
 	holds, began := make([]response, len(s.Members)), time.Now()
-	if len(holds) > 1 { // one volume is of one moment by itself
+	if len(holds) > 1 { // a single volume is consistent without a hold
 		defer func() { s.Held = min(time.Since(began), holdLimit) }()
 		err = s.hold(ctx, holds)
 	}
-	ctx = context.WithoutCancel(ctx) // an answer that is not waited for would leave a snapshot behind
+	ctx = context.WithoutCancel(ctx) // an abandoned freeze request would leave an orphaned snapshot
 	if err == nil {
 		err = s.each(func(p part) error {
 			a, err := s.request(ctx, p, http.MethodPost, "/snapshots",
@@ -72,7 +73,7 @@ func (s *Snapshot) freeze(ctx context.Context) (err error) {
 		})
 	}
 	if err != nil {
-		_ = s.each(func(p part) (err error) { // else they run out
+		_ = s.each(func(p part) (err error) { // release the holds now instead of letting them expire
 			if hold := holds[p.index].Hold; hold != "" {
 				_, err = s.request(ctx, p, http.MethodDelete, "/snapshots/hold", "hold", hold)
 			}
@@ -83,7 +84,8 @@ func (s *Snapshot) freeze(ctx context.Context) (err error) {
 }
 
 func (s *Snapshot) hold(ctx context.Context, holds []response) error {
-	// A sidecar that is away shall not make the programs of the others wait.
+	// Check that all sidecars respond first, so that an unavailable sidecar does not block the
+	// writes of the other pods.
 	err := s.each(func(p part) error {
 		ctx, cancel := context.WithTimeout(ctx, holdLimit)
 		defer cancel()
@@ -101,7 +103,7 @@ func (s *Snapshot) hold(ctx context.Context, holds []response) error {
 	})
 }
 
-// Discard removes what the volumes have of a group that has failed. It works after ctx has ended, too.
+// Discard deletes the volumes' snapshots of a failed group. It also works after ctx is canceled.
 func (s *Snapshot) Discard(ctx context.Context) {
 	if !slices.ContainsFunc(s.Members, func(m inventory.Member) bool { return !m.Time.IsZero() }) {
 		return
@@ -109,7 +111,7 @@ func (s *Snapshot) Discard(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTime)
 	defer cancel()
 	volumes := make([]inventory.Volume, len(s.Members))
-	_ = s.each(func(p part) (err error) { // it fails for those that are stored
+	_ = s.each(func(p part) (err error) { // fails for members that are already stored
 		ctx, cancel := context.WithTimeout(ctx, cleanUpTime/2)
 		defer cancel()
 		if volumes[p.index] = p.Volume.Volume; !s.Members[p.index].Time.IsZero() {

@@ -14,9 +14,9 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// Find returns a snapshot of the volume of a name, which may have been several volumes' in turn. which is a
-// group's name, or a snapshot's name or number. In place of the name, the ID will do.
-// more are volumes that the inventory may not list.
+// Find looks up a snapshot by volume name or volume ID. Several volumes may have had the same name
+// over time. which is a group name, a snapshot name or a snapshot number. more lists additional
+// volumes that the inventory may not contain.
 func (c *Client) Find(ctx context.Context, name, which string, more ...Volume,
 ) (source *catalogue.Client, n pack.Number, _ error) {
 	inv, err := c.Read(ctx)
@@ -55,7 +55,8 @@ func (c *Client) Find(ctx context.Context, name, which string, more ...Volume,
 		len(choices), name, strings.Join(choices, ", or "))
 }
 
-// FindGroup is Find for a group's name alone. What a failed group has left never passes for a member.
+// FindGroup is like Find but accepts only a group name. It never returns a snapshot left behind by
+// a failed group.
 func (c *Client) FindGroup(ctx context.Context, name, group string) (*catalogue.Client, pack.Number, error) {
 	inv, err := c.Read(ctx)
 	if err != nil {
@@ -83,21 +84,22 @@ func (c *Client) findMember(ctx context.Context, inv *Inventory, g *Group, name 
 		strings.Join(names, ", "), name)
 }
 
-// Namesake is one of the volumes of a name. It has a stored snapshot.
+// Namesake is one of the volumes that have had a given name. It has at least one stored snapshot.
 type Namesake struct {
 	Source    *catalogue.Client
 	Catalogue *pack.Catalogue
 }
 
-// Namesakes are all of a name.
+// Namesakes is the set of volumes that have had a given name.
 type Namesakes struct {
 	Open []Namesake
-	// Locked tells of a further one whose key is not here, as after the recovery key was put away; nil: none.
+	// Locked, if not nil, is the error for another such volume whose key is unavailable, for
+	// example because the recovery key has been removed.
 	Locked error
 }
 
-// Namesakes returns at least one that is open; else why one is locked, or catalogue.ErrNoSnapshot. name and more
-// are as for Find.
+// Namesakes returns the volumes that have had the given name. If none can be opened, it returns the
+// reason why one is locked, or catalogue.ErrNoSnapshot. name and more are as for Find.
 func (c *Client) Namesakes(ctx context.Context, name string, more ...Volume) (Namesakes, error) {
 	inv, err := c.Read(ctx)
 	if err != nil {
@@ -122,7 +124,7 @@ func (c *Client) namesakes(ctx context.Context, inv *Inventory, name string, mor
 			continue
 		}
 		if v.KeyID != "" && c.isMissing(ctx, v.ID.Catalogue()) && c.isMissing(ctx, pack.PointerKeyOf(v.KeyID)) {
-			continue // it never had a snapshot, so its key is not missed
+			continue // the volume never had a snapshot, so its key is not needed
 		}
 		var n Namesake
 		if n.Source, err = c.Open(ctx, v); errors.As(err, new(noKeyError)) {
@@ -143,7 +145,7 @@ func (c *Client) namesakes(ctx context.Context, inv *Inventory, name string, mor
 	return all, nil
 }
 
-// lacks reports whether an object is known not to exist.
+// isMissing reports whether an object is known not to exist.
 func (c *Client) isMissing(ctx context.Context, key string) bool {
 	_, err := c.Bucket.Head(ctx, key)
 	return errors.Is(err, bucket.ErrNotFound)
@@ -157,7 +159,7 @@ func (inv *Inventory) noSnapshot(tenant, what string) error {
 		}
 	}
 	hint := "a snapshot can only be restored in its own namespace"
-	if g := inv.Group(what); g != nil && !g.Deleting { // it was taken for a volume's name
+	if g := inv.Group(what); g != nil && !g.Deleting { // the user gave a group name in place of a volume name
 		hint = "for the snapshot group of that name, specify @" + what
 	} else if len(names) > 0 {
 		hint = "its newest groups are " + strings.Join(names, ", ")

@@ -14,13 +14,15 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrExists: another group has the name.
+// ErrExists means that another snapshot group has the same name.
 var ErrExists = errors.New("a snapshot with this name already exists in the bucket; choose another name")
 
-// ErrOvertaken is a catalogue.ErrNoSnapshot that will stay one: a volume's snapshots are stored in their order.
+// ErrOvertaken is a permanent catalogue.ErrNoSnapshot: a later snapshot is already stored, and a
+// volume's snapshots are stored in chronological order.
 var ErrOvertaken = fmt.Errorf("%w, and a later snapshot is already stored", catalogue.ErrNoSnapshot)
 
-// Same tells whether two groups are one. Kubernetes keeps times in whole seconds.
+// Same reports whether g and other are the same group. It compares times in whole seconds, which is
+// the precision that Kubernetes stores.
 func (g *Group) Same(other *Group) bool {
 	return other != nil && g.Name == other.Name && slices.EqualFunc(g.Members, other.Members, func(a, b Member) bool {
 		return a.ID == b.ID && a.Time.Unix() == b.Time.Unix() && (a.Number == b.Number || a.Number*b.Number == 0)
@@ -37,7 +39,8 @@ func (c *Client) openMember(ctx context.Context, inv *Inventory, m Member) (*cat
 	return c.Open(ctx, *v)
 }
 
-// Add makes a group count whose members are registered and stored. It can be repeated.
+// Add pins the members of a group and lists the group in the inventory. The members must be
+// registered and stored. Add is idempotent.
 func (c *Client) Add(ctx context.Context, g Group) error {
 	inv, err := c.Read(ctx)
 	if err != nil {
@@ -63,9 +66,10 @@ func (c *Client) Add(ctx context.Context, g Group) error {
 	})
 }
 
-// Delete removes a group with its snapshots, or returns catalogue.ErrNoSnapshot. After another error it may
-// be Deleting: then it is not restored any more, and the next Delete or Prune goes on. In a bucket that
-// stays full, it frees the space and returns catalogue.ErrStillListed.
+// Delete removes a group and its snapshots, or returns catalogue.ErrNoSnapshot. After any other
+// error, the group may be marked as Deleting: it can no longer be restored, and the next Delete or
+// Prune continues. In a bucket that stays full, Delete frees the space and returns
+// catalogue.ErrStillListed.
 func (c *Client) Delete(ctx context.Context, name string) error {
 	var g *Group
 	var sources []*catalogue.Client
@@ -74,7 +78,7 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 			return inv.noSnapshot(c.Tenant, name)
 		}
 		opened := make([]*catalogue.Client, len(g.Members))
-		for i, m := range g.Members { // first: who lacks a key changes nothing
+		for i, m := range g.Members { // open all members first, so that a missing key changes nothing
 			if opened[i], err = c.openMember(ctx, inv, m); err != nil {
 				return fmt.Errorf("%s: volume %s: %w", name, m.Volume, err)
 			}
@@ -100,8 +104,8 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 	return err
 }
 
-// deleteMembers makes a second pass in a full bucket: a later member may free the space that the
-// catalogue of an earlier one needs.
+// deleteMembers deletes the snapshots of a group. In a full bucket it makes a second pass, because
+// deleting a later member may free the space needed to update an earlier member's catalog.
 func deleteMembers(ctx context.Context, sources []*catalogue.Client, g *Group) (pending error) {
 	for range 2 {
 		pending = nil
@@ -119,8 +123,8 @@ func deleteMembers(ctx context.Context, sources []*catalogue.Client, g *Group) (
 	return pending
 }
 
-// deleteUnlisted deletes the snapshots that an Add has pinned before it was interrupted. It returns
-// notFound if there are none.
+// deleteUnlisted deletes the snapshots that an interrupted Add has pinned. It returns notFound if
+// there are none.
 func (c *Client) deleteUnlisted(ctx context.Context, name string, notFound error) error {
 	inv, err := c.Read(ctx)
 	if err != nil {
@@ -134,7 +138,7 @@ func (c *Client) deleteUnlisted(ctx context.Context, name string, notFound error
 		if err == nil {
 			all, err = source.Catalogue(ctx)
 		}
-		if err != nil { // the volume may have nothing to do with the group, and its key may be elsewhere
+		if err != nil { // the volume may be unrelated to the group, and its key may be elsewhere
 			continue
 		}
 		for _, s := range all.Snapshots {
@@ -156,13 +160,15 @@ func deleteMember(ctx context.Context, source *catalogue.Client, g *Group, n pac
 	if err := source.DeleteMember(ctx, n, g.Name); err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
 		return err
 	}
-	// After the last snapshot of a volume that is gone, nobody would sweep again.
+	// Collect garbage immediately after the last snapshot, because nothing sweeps a deleted volume
+	// again.
 	left, err := source.Catalogue(ctx)
 	_, err = source.Sweep(ctx, catalogue.SweepOptions{Now: err == nil && len(left.Snapshots) == 0})
 	return err
 }
 
-// Locate gives a member its number, if the volume's catalogue has it stored; else catalogue.ErrNoSnapshot.
+// Locate sets the number and size of a member from the volume's catalog. It returns
+// catalogue.ErrNoSnapshot if the member is not stored.
 func (c *Client) Locate(ctx context.Context, v Volume, group string, m *Member) error {
 	source, err := c.Open(ctx, v)
 	if err != nil {
@@ -185,7 +191,7 @@ func (c *Client) Locate(ctx context.Context, v Volume, group string, m *Member) 
 	return catalogue.ErrNoSnapshot
 }
 
-// Discard deletes what is stored of a group that has failed. volumes are those of its members.
+// Discard deletes the stored snapshots of a failed group. volumes corresponds to g.Members.
 func (c *Client) Discard(ctx context.Context, g Group, volumes []Volume) error {
 	g.Members = slices.Clone(g.Members)
 	for i := range g.Members {
@@ -195,7 +201,8 @@ func (c *Client) Discard(ctx context.Context, g Group, volumes []Volume) error {
 		}
 	}
 	if !slices.ContainsFunc(g.Members, func(m Member) bool { return m.Number == 0 }) {
-		// An Add may have succeeded without an answer. After this write, it cannot arrive late either.
+		// An Add may have succeeded although its response was lost. This write also prevents a
+		// delayed Add from taking effect.
 		err := c.edit(ctx, func(inv *Inventory) error {
 			inv.Groups = slices.DeleteFunc(inv.Groups, func(other Group) bool { return g.Same(&other) })
 			inv.Nonce = rand.Text()
@@ -217,8 +224,9 @@ func (c *Client) Discard(ctx context.Context, g Group, volumes []Volume) error {
 	return nil
 }
 
-// Prune deletes the groups of a schedule that it does not keep. One that cannot go stops no other. The last
-// group with a volume that exists stays, too: a volume without a pod gets into no newer one.
+// Prune deletes the groups of a schedule that its retention policy does not keep, and continues
+// after errors. It also keeps the last group that contains each existing volume, because a volume
+// without a pod is not included in newer groups.
 func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, exists func(pack.Volume) bool,
 ) (deleted []string, failed error) {
 	inv, err := c.Read(ctx)

@@ -1,5 +1,6 @@
-// Package inventory leads from the names that people know to a tenant's snapshots when nothing but the bucket
-// is left: which volumes had a name, their wrapped keys, and which snapshots are of one moment (FORMAT.md).
+// Package inventory maps user-visible names to a tenant's snapshots, so that they can be restored
+// when only the bucket is left. The inventory records which volumes have had each name, their keys
+// wrapped with recovery keys, and which snapshots form a snapshot group (see FORMAT.md).
 package inventory
 
 import (
@@ -16,7 +17,7 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// Inventory is what a bucket has of a tenant.
+// Inventory lists the volumes and snapshot groups of a tenant in a bucket.
 type Inventory struct {
 	Version int      `json:"version"`
 	Nonce   string   `json:"nonce"`
@@ -24,15 +25,15 @@ type Inventory struct {
 	Groups  []Group  `json:"groups"`
 }
 
-// Volume is one that has snapshots, or may have.
+// Volume is the inventory entry of a volume that has, or may have, snapshots.
 type Volume struct {
 	Name         string      `json:"name"`
 	ID           pack.Volume `json:"id"`
-	KeyID        string      `json:"keyID,omitempty"` // empty: it is not sealed
+	KeyID        string      `json:"keyID,omitempty"` // empty if the volume is unencrypted
 	RecoveryKeys []string    `json:"recoveryKeys,omitempty"`
 }
 
-// Group is snapshots of one moment.
+// Group is a set of snapshots of several volumes at one point in time.
 type Group struct {
 	Name        string    `json:"name"`
 	Schedule    string    `json:"schedule,omitempty"`
@@ -42,10 +43,10 @@ type Group struct {
 	Members     []Member  `json:"members"`
 }
 
-// The consistencies of a Group.
+// The consistency levels of a Group.
 const (
-	Crash       = "Crash"       // as after a power cut of all its pods at once
-	Application = "Application" // that, and hooks have prepared it
+	Crash       = "Crash"       // as after a simultaneous power failure of all pods
+	Application = "Application" // crash-consistent, and hooks have quiesced the application
 )
 
 // Member is one volume's snapshot in a Group.
@@ -53,11 +54,11 @@ type Member struct {
 	Volume string      `json:"volume"`
 	ID     pack.Volume `json:"id"`
 	Time   time.Time   `json:"time"`
-	Number pack.Number `json:"number"` // 0: it is not stored yet
+	Number pack.Number `json:"number"` // 0 until the snapshot is stored
 	Bytes  int64       `json:"bytes"`
 }
 
-// Group finds one; nil if there is none.
+// Group returns the group with the given name, or nil.
 func (inv *Inventory) Group(name string) *Group {
 	if i := slices.IndexFunc(inv.Groups, func(g Group) bool { return g.Name == name }); i >= 0 {
 		return &inv.Groups[i]
@@ -65,7 +66,7 @@ func (inv *Inventory) Group(name string) *Group {
 	return nil
 }
 
-// Volume finds one; nil if there is none.
+// Volume returns the volume with the given ID, or nil.
 func (inv *Inventory) Volume(id pack.Volume) *Volume {
 	if i := slices.IndexFunc(inv.Volumes, func(v Volume) bool { return v.ID == id }); i >= 0 {
 		return &inv.Volumes[i]
@@ -73,11 +74,12 @@ func (inv *Inventory) Volume(id pack.Volume) *Volume {
 	return nil
 }
 
-// Client reads and changes the inventory of a tenant. Its methods may be called at once.
+// Client reads and updates the inventory of a tenant. It is safe for concurrent use.
 type Client struct {
 	Bucket *bucket.Bucket
 	Tenant string
-	// Key finds that of a sealed volume. wrapped is what the bucket has of it for recovery keys.
+	// Key returns the key of an encrypted volume. wrapped contains the copies of that key in the
+	// bucket, each wrapped with a recovery key.
 	Key func(ctx context.Context, v Volume, wrapped [][]byte) ([]byte, error)
 }
 
@@ -88,7 +90,7 @@ const (
 
 func (c *Client) object() string { return "inventory/" + c.Tenant }
 
-// Read returns an empty inventory where there is none.
+// Read returns the inventory, or an empty one if none exists.
 func (c *Client) Read(ctx context.Context) (*Inventory, error) {
 	inv, _, err := c.read(ctx)
 	return inv, err
@@ -107,7 +109,8 @@ func (c *Client) read(ctx context.Context) (*Inventory, bucket.ETag, error) {
 	return inv, info.ETag, decode(c.object(), b, inv)
 }
 
-// edit calls change again if somebody else has written meanwhile, and it may then find its own work done.
+// edit applies change to the inventory with a conditional write. If another writer got there first,
+// change is called again, and may find its own update already applied.
 func (c *Client) edit(ctx context.Context, change func(*Inventory) error) error {
 	const tries = 100
 	var refusal error
@@ -136,7 +139,7 @@ func (c *Client) edit(ctx context.Context, change func(*Inventory) error) error 
 }
 
 func encode(document any) []byte {
-	text, _ := json.Marshal(document) // of strings, numbers and times
+	text, _ := json.Marshal(document) // cannot fail for strings, numbers and times
 	return fmt.Appendf(text, "\n%08x", bucket.Sum(text))
 }
 

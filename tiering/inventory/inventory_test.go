@@ -51,7 +51,8 @@ func TestGoldenObjects(t *testing.T) {
 	require.ErrorIs(t, decode("", encode(Inventory{Version: 2}), inv), pack.ErrNewer)
 }
 
-// FuzzInventory: the controller reads what a tenant's sidecars can write.
+// FuzzInventory checks that arbitrary inventories are handled safely, because the controller reads
+// an object that a tenant's sidecars can write.
 func FuzzInventory(f *testing.F) {
 	text, _, _ := strings.Cut(goldenInventory, "\n")
 	f.Add([]byte(text))

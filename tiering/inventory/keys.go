@@ -15,12 +15,12 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// VolumeKey is the key of a volume, with its names.
+// VolumeKey is the encryption key of a volume, with the volume's namespace and name.
 type VolumeKey struct {
 	Version int    `json:"version"`
 	Tenant  string `json:"tenant"`
 	Volume  string `json:"volume"`
-	Key     []byte `json:"key"` // in the bucket, wrapped
+	Key     []byte `json:"key"` // wrapped with a recovery key when stored in the bucket
 }
 
 func keyObject(id pack.Volume, recoveryKeyID string) string {
@@ -35,7 +35,8 @@ func readKey(ctx context.Context, b *bucket.Bucket, object string) (k VolumeKey,
 	return k, err
 }
 
-// Register lists a volume, and stores its key for a recovery key, if one is given.
+// Register adds a volume to the inventory. If recoveryKey is not empty, it also stores the volume's
+// key wrapped with that recovery key.
 func (c *Client) Register(ctx context.Context, v Volume, recoveryKey string) (err error) {
 	wrappedFor := ""
 	if recoveryKey != "" && v.KeyID != "" {
@@ -76,12 +77,12 @@ func (c *Client) storeKey(ctx context.Context, v Volume, recoveryKey string) (id
 	return public.ID(), err
 }
 
-// noKey is an error of Client.Key.
+// noKeyError wraps an error from Client.Key.
 type noKeyError struct{ error }
 
 func (e noKeyError) Unwrap() error { return e.error }
 
-// Open returns the catalogue of a volume, with its key.
+// Open looks up a volume's key and returns a client for its catalog.
 func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) {
 	source := &catalogue.Client{Bucket: c.Bucket, Volume: v.ID}
 	if _, err := pack.ParseVolume(string(v.ID)); err != nil || v.KeyID == "" {
@@ -104,10 +105,10 @@ func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) 
 	return source, err
 }
 
-// KeysIn is a Client.Key that looks through the files *.key of a folder.
+// KeysIn returns a Client.Key function that searches the key files in dir.
 func KeysIn(dir string) func(context.Context, Volume, [][]byte) ([]byte, error) {
 	return func(_ context.Context, v Volume, _ [][]byte) ([]byte, error) {
-		files, _ := os.ReadDir(dir) // what cannot be read is not the key
+		files, _ := os.ReadDir(dir) // unreadable files and directories are treated as a missing key
 		for _, f := range files {
 			text, _ := os.ReadFile(filepath.Join(dir, f.Name()))
 			key, _ := seal.ParseKeyFile(text)
@@ -120,8 +121,8 @@ func KeysIn(dir string) func(context.Context, Volume, [][]byte) ([]byte, error) 
 	}
 }
 
-// Recover lists the bucket, and unwraps all keys that were stored for a recovery key. It needs no inventory.
-// With an error it returns those that it could read.
+// Recover lists the bucket and unwraps all volume keys that were wrapped with the given recovery
+// key. It does not need the inventory. On error, it still returns the keys that it could read.
 func Recover(ctx context.Context, b *bucket.Bucket, with recoverykey.Private) (map[pack.Volume]VolumeKey, error) {
 	keys, keyID := map[pack.Volume]VolumeKey{}, with.Public().ID()
 	var failed error

@@ -17,19 +17,19 @@ import (
 
 // Evidence is what the other objects of one volume imply about the inventory.
 type Evidence struct {
-	Volume    Volume // without RecoveryKeys
+	Volume    Volume // RecoveryKeys is ignored
 	Catalogue *pack.Catalogue
 	Objects   []string // keys below the volume's prefix; only those of wrapped keys matter
 	Required  bool     // the volume must be listed even if it has no group and no wrapped key
-	// RecoveryKey is the public key to wrap the volume's key for. It replaces the recovery keys
-	// whose wrapped key is lost. "": those are only reported.
+	// RecoveryKey is the public key with which to wrap the volume's key. It replaces the recovery
+	// keys whose wrapped key is lost. If it is empty, lost keys are only reported.
 	RecoveryKey string
 }
 
 // Fault is a problem that Repair has found.
 type Fault struct {
 	Object, Problem string
-	LostKey         bool // it remains: a wrapped key is lost, and there was no RecoveryKey
+	LostKey         bool // the fault remains: a wrapped key is lost, and no RecoveryKey was given
 }
 
 // Repair makes the inventory list a volume, its wrapped keys and its parts of group snapshots. It
@@ -140,8 +140,8 @@ func (c *Client) replaceKeys(ctx context.Context, e Evidence, intact, lost []str
 	return faults, id, err
 }
 
-// merge adds what the evidence implies, and describes what was lacking. intact and dropped are IDs
-// of recovery keys.
+// merge adds the entries that the evidence implies, and describes what was missing. intact and
+// dropped are IDs of recovery keys.
 func (inv *Inventory) merge(e Evidence, intact, dropped []string) (problems []string) {
 	grouped := false
 	for _, s := range e.Catalogue.Snapshots {
@@ -174,12 +174,12 @@ func (inv *Inventory) merge(e Evidence, intact, dropped []string) (problems []st
 	return problems
 }
 
-// sameMoment bounds how far apart the members of a group are, including the skew of node clocks. A
-// snapshot outside of it is left over from an earlier group of the same name.
+// maxMemberSkew bounds the time between the members of a group, including the skew of node clocks.
+// A snapshot outside this bound is left over from an earlier group with the same name.
 const maxMemberSkew = time.Minute
 
-// addMember reports whether it has added a snapshot to a group. Whether hooks ran is not known any
-// more, so a new group gets the weaker consistency.
+// addMember adds a snapshot to a group if it belongs there, and reports whether it did. It is no
+// longer known whether hooks ran, so a recreated group is marked as crash-consistent.
 func (inv *Inventory) addMember(name string, v Volume, s pack.Snapshot) bool {
 	if inv.Group(name) == nil {
 		inv.Groups = append(inv.Groups, Group{Name: name, Schedule: s.Schedule, Time: s.Time, Consistency: Crash})

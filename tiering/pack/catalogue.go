@@ -11,38 +11,43 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// Catalogue is what a bucket has of a volume: the one object that changes. Whoever writes it says which one it has read, and is refused if
-// that is not the newest. So numbers are given once, and of two uploads the later one counts.
+// Catalogue lists the snapshots and objects of a volume in a bucket. It is the volume's only
+// mutable object. Every update is a conditional write against the version that the writer read, so
+// snapshot numbers are never assigned twice, and the later of two concurrent uploads wins.
 type Catalogue struct {
-	Volume    string     `json:"volume"`    // namespace and name, for people
-	Numbers   Number     `json:"numbers"`   // of snapshots, the newest that was given
-	Owner     Owner      `json:"owner"`     // who has begun the newest upload
-	Snapshots []Snapshot `json:"snapshots"` // by their numbers; only the newest number can be uploading
+	Volume    string     `json:"volume"`    // namespace and name, for display
+	Numbers   Number     `json:"numbers"`   // highest snapshot number assigned so far
+	Owner     Owner      `json:"owner"`     // owner that began the newest upload
+	Snapshots []Snapshot `json:"snapshots"` // sorted by number; only the newest can be uploading
 	Packs     []Held     `json:"packs"`     // oldest first
 	Garbage   []Garbage  `json:"garbage,omitempty"`
 	Shipping  Shipping   `json:"shipping,omitzero"`
 }
 
-// Held is packs that snapshots need, or that an upload may put. A snapshot takes over packs only from the
-// one before it, so those that hold a pack follow each other.
+// Held is a range of packs that snapshots need, or that an upload has reserved. A snapshot inherits
+// packs only from its predecessor, so the snapshots that hold a pack are consecutive.
 type Held struct {
 	Range
-	Until Number `json:"until"` // the last snapshot that holds them
+	Until Number `json:"until"` // last snapshot that holds the packs
 }
 
-// By tells whether a snapshot of the catalogue holds the packs.
+// By reports whether snapshot n, if it is still in the catalog, holds the packs.
 func (h Held) By(n Number) bool { return h.Upload <= n && n <= h.Until }
 
-// Garbage is a manifest, packs or segments that nobody needs and nobody will.
+// Garbage is a manifest, a range of packs or a range of log segments that is unreferenced and will
+// never be referenced again.
 type Garbage struct {
-	Manifest Number    `json:"manifest,omitempty"`
-	Packs    Range     `json:"packs,omitzero"`
-	Segments Segments  `json:"segments,omitzero"`
-	Deleted  bool      `json:"deleted,omitempty"` // once; a PUT that was late may bring it back
-	Since    time.Time `json:"since"`             // when it was condemned, or deleted; UTC
+	Manifest Number   `json:"manifest,omitempty"`
+	Packs    Range    `json:"packs,omitzero"`
+	Segments Segments `json:"segments,omitzero"`
+	// Deleted is set after the first deletion. A delayed PUT may still recreate the objects.
+	Deleted bool `json:"deleted,omitempty"`
+	// Since is when the objects were marked as garbage, or first deleted, in UTC.
+	Since time.Time `json:"since"`
 }
 
-// Keys are those of its objects. A range can name more of them than fit into memory.
+// Keys yields the keys of the garbage objects. It is an iterator because a range can name more keys
+// than fit in memory.
 func (g Garbage) Keys(v Volume) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if g.Manifest != 0 && !yield(v.Manifest(g.Manifest)) {
@@ -64,46 +69,49 @@ func (g Garbage) Keys(v Volume) iter.Seq[string] {
 // Pin keeps a snapshot from being deleted.
 type Pin struct {
 	ID    string    `json:"id"`
-	For   string    `json:"for"` // the volume that is made of it, for people
+	For   string    `json:"for"` // volume that needs the snapshot, for display
 	Until time.Time `json:"until"`
-	// Replica has evicted content that the snapshot has; "": the pin is another volume's.
+	// Replica is the replica that has evicted blocks to the snapshot. It is empty if the pin
+	// belongs to something else, such as another volume.
 	Replica string `json:"replica,omitempty"`
 }
 
-// Forever is when a pin ends that does not run out.
+// Forever is the expiry time of a pin that never expires.
 var Forever = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Phase of a snapshot.
+// Phase is the upload state of a snapshot.
 type Phase string
 
-// Phases; the words reach the bucket.
+// The phases of a snapshot. These strings are stored in the bucket.
 const (
-	Uploading Phase = "uploading" // there is no manifest yet, or nobody may rely on it
+	Uploading Phase = "uploading" // the manifest is absent or not yet committed
 	Stored    Phase = "stored"
 )
 
-// Snapshot is an entry of the catalogue.
+// Snapshot is the catalog entry of one snapshot.
 type Snapshot struct {
 	Number Number    `json:"number"`
 	Phase  Phase     `json:"phase"`
 	Time   time.Time `json:"time"`
-	Bytes  int64     `json:"bytes"` // of content
-	Sent   int64     `json:"sent"`  // bytes that were uploaded for it
+	Bytes  int64     `json:"bytes"` // size of the snapshot's data
+	Sent   int64     `json:"sent"`  // bytes uploaded for this snapshot
 	Pins   []Pin     `json:"pins,omitempty"`
-	// Automatic: it was made so that content can leave a disk, and goes when it is neither pinned nor the newest.
+	// Automatic marks a snapshot that Remora took on its own, for example to allow eviction. Such a
+	// snapshot is deleted once it is neither pinned nor the newest.
 	Automatic bool `json:"automatic,omitempty"`
 
 	Name     string `json:"name,omitempty"`
-	Schedule string `json:"schedule,omitempty"` // that has made it, and decides how long it stays
+	Schedule string `json:"schedule,omitempty"` // schedule that created the snapshot and sets its retention
 	Log      Log    `json:"log,omitzero"`
 }
 
-// PinsAt are the pins that have not run out.
+// PinsAt returns the pins that have not expired at the given time.
 func (s *Snapshot) PinsAt(now time.Time) []Pin {
 	return slices.DeleteFunc(slices.Clone(s.Pins), func(p Pin) bool { return !now.Before(p.Until) })
 }
 
-// Seal makes the bytes of a catalogue that will be stored under the key object. They are never the same twice.
+// Seal encodes and encrypts the catalog for storage under the given object key. The output differs
+// on every call.
 func (c *Catalogue) Seal(object string, keys *seal.Keys, random io.Reader) ([]byte, error) {
 	if err := c.check(); err != nil {
 		return nil, fmt.Errorf("write %s: %w", object, err)
@@ -111,7 +119,7 @@ func (c *Catalogue) Seal(object string, keys *seal.Keys, random io.Reader) ([]by
 	return sealDocument(object, catalogueMagic, c, keys, random)
 }
 
-// OpenCatalogue reads what Seal made. Its bytes are void afterwards.
+// OpenCatalogue decrypts and decodes the output of Catalogue.Seal. It overwrites b.
 func OpenCatalogue(object string, b []byte, keys *seal.Keys) (*Catalogue, error) {
 	c := &Catalogue{}
 	if err := openDocument(object, catalogueMagic, b, keys, c); err != nil {
@@ -123,7 +131,8 @@ func OpenCatalogue(object string, b []byte, keys *seal.Keys) (*Catalogue, error)
 	return c, nil
 }
 
-// CatalogueKeyID is the ID of the key that OpenCatalogue needs; "" if it needs none, or would fail anyway.
+// CatalogueKeyID returns the ID of the key that OpenCatalogue needs for b. It returns "" if the
+// catalog needs no key or has an invalid header.
 func CatalogueKeyID(b []byte) string {
 	id, _ := checkHead("", catalogueMagic, b)
 	return id
@@ -157,7 +166,8 @@ func (c *Catalogue) check() error {
 	return c.checkLog()
 }
 
-// order is negative if a comes before b, and 0 if they overlap.
+// order compares two pack ranges. The result is negative if a comes before b, and 0 if they
+// overlap.
 func order(a, b Range) int {
 	switch {
 	case a.Upload != b.Upload:
@@ -170,7 +180,7 @@ func order(a, b Range) int {
 	return 0
 }
 
-// held is the first entry that has any of these packs; nil if there is none.
+// held returns the first entry of c.Packs that overlaps r, or nil.
 func (c *Catalogue) held(r Range) *Held {
 	if i, ok := slices.BinarySearchFunc(c.Packs, r, func(h Held, r Range) int { return order(h.Range, r) }); ok {
 		return &c.Packs[i]
@@ -178,13 +188,13 @@ func (c *Catalogue) held(r Range) *Held {
 	return nil
 }
 
-// Holds tells whether a pack stays as long as snapshot n does.
+// Holds reports whether the pack is retained for as long as snapshot n exists.
 func (c *Catalogue) Holds(n Number, id ID) bool {
 	h := c.held(Range{id.Upload, id.N, id.N + 1})
 	return h != nil && h.By(n)
 }
 
-// Find is the entry of a snapshot; nil if there is none.
+// Find returns the entry of snapshot n, or nil.
 func (c *Catalogue) Find(n Number) *Snapshot {
 	if i := slices.IndexFunc(c.Snapshots, func(s Snapshot) bool { return s.Number == n }); i >= 0 {
 		return &c.Snapshots[i]
@@ -192,7 +202,7 @@ func (c *Catalogue) Find(n Number) *Snapshot {
 	return nil
 }
 
-// Newest is the newest snapshot that is stored; nil if there is none.
+// Newest returns the newest snapshot whose upload is complete, or nil.
 func (c *Catalogue) Newest() *Snapshot {
 	for i := range slices.Backward(c.Snapshots) {
 		if c.Snapshots[i].Phase == Stored {
@@ -202,7 +212,7 @@ func (c *Catalogue) Newest() *Snapshot {
 	return nil
 }
 
-// PinnedBy is the snapshot that a replica has pinned; 0: none.
+// PinnedBy returns the number of the snapshot that the replica has pinned, or 0.
 func (c *Catalogue) PinnedBy(replica string) Number {
 	for _, s := range c.Snapshots {
 		if slices.ContainsFunc(s.Pins, func(p Pin) bool { return p.Replica == replica }) {

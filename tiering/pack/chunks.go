@@ -6,9 +6,10 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// Chunks bounds the parts of a pack, so that a reader need not look into every index. Zero: it is not known.
+// Chunks is the range of file chunks that a pack covers, which lets readers skip the indexes of
+// irrelevant packs. The zero value means that the range is unknown.
 type Chunks struct {
-	First [2]uint64 `json:"first"` // inode and chunk
+	First [2]uint64 `json:"first"` // inode number and chunk number
 	Last  [2]uint64 `json:"last"`
 }
 
@@ -22,7 +23,7 @@ func (c *Chunks) add(p *Part) {
 	}
 }
 
-// MayHave is false if the pack has no part of a chunk.
+// MayHave returns false if the pack definitely contains no blocks of the chunk.
 func (c *Chunks) MayHave(ino meta.Ino, chunk uint64) bool {
 	at := []uint64{uint64(ino), chunk}
 	return *c == Chunks{} || slices.Compare(c.First[:], at) <= 0 && slices.Compare(at, c.Last[:]) <= 0

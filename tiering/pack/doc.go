@@ -1,13 +1,25 @@
-// Package pack is what a volume looks like in a bucket, as bytes (FORMAT.md): packs with its content and metadata, a manifest for each
-// snapshot, and one catalogue. It makes no request and opens no file.
+// Package pack defines the format of a volume's objects in a bucket (see FORMAT.md). It only
+// encodes and decodes, and does no network or file I/O. The main terms are:
 //
-// A pack has blocks as programs wrote them, compressed and sealed again: the blocks on a disk are ciphertext, which does not compress. With
-// each block goes the name of its old seal and the checksum of its old ciphertext. The same plaintext, sealed under the same key and name,
-// is the same ciphertext, so what comes back is the old block to the bit, and the checksum proves it.
+//   - A pack is an immutable object with data blocks and metadata pages, followed by an index.
+//   - A frame is the unit of compression and encryption within an object.
+//   - A part is the set of blocks of one blob (the data of one file chunk) within a pack.
+//   - A page is a sorted run of metadata keys and values.
+//   - A manifest lists the packs and pages of one snapshot.
+//   - A segment is an object with consecutive records of the shipped log.
+//   - The catalog lists a volume's snapshots and the objects that they retain.
 //
-// No nonce is used twice: each object draws a salt, from which its key is derived, and numbers its frames. The additional data of a frame
-// name the object and what the frame is, so that a bucket that returns other bytes than were stored is found out, also where they are
-// another object's. A volume without a key gets a key that everybody knows: what is in the bucket then has checksums, and no secrets.
+// Blocks on disk are ciphertext, which does not compress. A pack therefore stores the plaintext
+// that the application wrote, compressed and then encrypted again. With each block it stores the
+// name of the block's seal (the identity of the write, which determines the nonce) and the checksum
+// of the original ciphertext. The same plaintext, key and name produce the same ciphertext, so a
+// restore reproduces the original block exactly, and the checksum proves it.
 //
-// Reading a pack takes memory for its index and one frame, writing one as much. What a decoder allocates is bounded before it is read.
+// No nonce is reused: each object has a random salt from which its key is derived, and numbers its
+// frames. The additional authenticated data of a frame contains the object key and the frame type.
+// This detects a bucket that returns wrong bytes, even the valid bytes of another object. An
+// unencrypted volume uses a well-known key, which provides integrity checks but no confidentiality.
+//
+// Reading or writing a pack needs memory for its index and one frame. Decoders check sizes against
+// limits before they allocate.
 package pack

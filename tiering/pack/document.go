@@ -8,10 +8,10 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// MaxDocument is the most bytes that a manifest or a catalogue has, in the bucket and in memory.
+// MaxDocument is the maximum size in bytes of a manifest or catalog, both stored and decoded.
 const MaxDocument = 64 << 20
 
-// sealDocument makes the bytes of an object that is one frame of JSON.
+// sealDocument encodes v as an object with a single encrypted frame of JSON.
 func sealDocument(object string, magic [4]byte, v any, keys *seal.Keys, random io.Reader) ([]byte, error) {
 	content, err := json.Marshal(v)
 	if err == nil && len(content) > MaxDocument/2 {
@@ -27,7 +27,7 @@ func sealDocument(object string, magic [4]byte, v any, keys *seal.Keys, random i
 	return s.seal(head, frameDocument, 0, content), nil
 }
 
-// openDocument reads what sealDocument made. Its bytes are void afterwards.
+// openDocument decodes the output of sealDocument into v. It overwrites b.
 func openDocument(object string, magic [4]byte, b []byte, keys *seal.Keys, v any) error {
 	s, err := openSealer(object, magic, keys, b)
 	if err != nil {

@@ -15,15 +15,15 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// FormatVersion is that of FORMAT.md.
+// FormatVersion is the version of the format that FORMAT.md describes.
 const FormatVersion = 1
 
-// HeadSize is how many bytes of an object come before its frames.
+// HeadSize is the size in bytes of the header that precedes an object's frames.
 const HeadSize = 48
 
 const (
 	tagSize   = 16
-	frameHead = 5 // of the plaintext: how the rest is encoded, and its length when it is decoded
+	frameHead = 5 // plaintext header of a frame: encoding and decoded length
 )
 
 // Magic numbers of the objects.
@@ -36,7 +36,7 @@ var (
 	segmentMagic   = [4]byte{'R', 'M', 'L', 'G'}
 )
 
-// What a frame is; the numbers reach the bucket.
+// The frame types. These values are part of the stored format.
 const (
 	frameBlocks   = 'b'
 	framePage     = 'p'
@@ -46,23 +46,24 @@ const (
 	frameRecords  = 'r'
 )
 
-// How the content of a frame is encoded; the numbers reach the bucket.
+// The encodings of a frame's content. These values are part of the stored format.
 const (
 	rawFrame  = 0
 	zstdFrame = 1
 )
 
-// sealer seals or opens the frames of one object.
+// sealer encrypts and decrypts the frames of one object.
 type sealer struct {
 	aead   cipher.AEAD
 	object string
 	plain  []byte
 }
 
-// Codecs are kept for the next frame: their tables cost more than a frame does. Their options are valid.
+// The zstd codecs are pooled because allocating their tables costs more than processing a frame.
+// Their options are valid, so the constructors cannot fail.
 var (
 	encoders = sync.Pool{New: func() any {
-		// A frame is small, and one processor is all that an upload may take.
+		// Frames are small, and an upload should use only one CPU.
 		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 			zstd.WithEncoderCRC(false), zstd.WithWindowSize(128<<10), zstd.WithLowerEncoderMem(true))
 		return e
@@ -73,13 +74,14 @@ var (
 	}}
 )
 
-// overrun is room behind its output that lets the decoder copy in whole words.
+// overrun is the spare capacity after the output that lets the zstd decoder copy whole words.
 const overrun = 64
 
-// wellKnown is what objects of volumes without a key are sealed with.
+// wellKnown returns the all-zero key that is used for the objects of unencrypted volumes.
 func wellKnown() (*seal.Keys, error) { return seal.New(make([]byte, seal.KeySize), "") }
 
-// newSealer draws the salt of an object and returns its head. The object is its key in the bucket.
+// newSealer generates a salt for a new object and returns the object's header and sealer. The
+// object argument is the key of the object in the bucket.
 func newSealer(object string, magic [4]byte, keys *seal.Keys, random io.Reader) (head []byte, s *sealer, err error) {
 	head = make([]byte, HeadSize)
 	copy(head, magic[:])
@@ -112,7 +114,7 @@ func sealerOf(object string, keys *seal.Keys, head []byte) (*sealer, error) {
 	return &sealer{aead: aead, object: object}, nil
 }
 
-// openSealer reads the head of an object.
+// openSealer validates the header of an existing object and returns its sealer.
 func openSealer(object string, magic [4]byte, keys *seal.Keys, head []byte) (*sealer, error) {
 	id, err := checkHead(object, magic, head)
 	if err != nil {
@@ -125,7 +127,8 @@ func openSealer(object string, magic [4]byte, keys *seal.Keys, head []byte) (*se
 	return sealerOf(object, keys, head)
 }
 
-// checkHead returns the ID of the key that an object was sealed with; "" if it was sealed with none.
+// checkHead validates an object header and returns the ID of the encryption key, or "" if the
+// volume is unencrypted.
 func checkHead(object string, magic [4]byte, head []byte) (key string, err error) {
 	if len(head) < HeadSize || [4]byte(head) != magic {
 		return "", fmt.Errorf("%w: %s has an invalid header %x", ErrDamaged, object, head[:min(len(head), 8)])
@@ -150,7 +153,7 @@ func keyName(id string) string {
 	return "key " + id
 }
 
-// additional data of a frame: what it is, and of which object.
+// data returns the additional authenticated data of a frame: its type and the object key.
 func (s *sealer) data(kind byte) []byte { return append([]byte{kind}, s.object...) }
 
 func frameNonce(n uint32) (b [12]byte) {
@@ -158,10 +161,12 @@ func frameNonce(n uint32) (b [12]byte) {
 	return b
 }
 
-// seal compresses content where that makes it smaller, and appends it to dst as frame n. It is not called twice for one n.
+// seal compresses content if that saves space, encrypts it as frame n and appends it to dst. It
+// must not be called twice with the same n, because n is the nonce.
 func (s *sealer) seal(dst []byte, kind byte, n uint32, content []byte) []byte {
 	head := binary.LittleEndian.AppendUint32([]byte{zstdFrame}, uint32(len(content)))
-	small := kind == frameSummary || kind == frameDocument && len(content) < 2<<10 // not worth the encoder's tables
+	// Small frames are not worth the memory of the encoder's tables.
+	small := kind == frameSummary || kind == frameDocument && len(content) < 2<<10
 	if !small {
 		e := encoders.Get().(*zstd.Encoder)
 		s.plain = e.EncodeAll(content, append(s.plain[:0], head...))
@@ -175,7 +180,8 @@ func (s *sealer) seal(dst []byte, kind byte, n uint32, content []byte) []byte {
 	return s.aead.Seal(slices.Grow(dst, len(s.plain)+tagSize), nonce[:], s.plain, s.data(kind))
 }
 
-// open appends to dst what was given to seal, if that is at most limit bytes. The frame is void afterwards.
+// open decrypts and decompresses frame n, and appends the content to dst. It fails if the content
+// exceeds limit bytes. It overwrites frame.
 func (s *sealer) open(dst []byte, kind byte, n uint32, frame []byte, limit int) ([]byte, error) {
 	nonce := frameNonce(n)
 	plain, err := s.aead.Open(frame[:0], nonce[:], frame, s.data(kind))
@@ -210,7 +216,7 @@ func (s *sealer) decode(dst, plain []byte, limit int) ([]byte, error) {
 		if err == nil && len(b) != size {
 			err = io.ErrUnexpectedEOF
 		}
-		return append(dst, b...), err // as a rule it is there already, and nothing is moved
+		return append(dst, b...), err // b usually aliases the end of dst, so nothing moves
 	}
 	return nil, errors.New("unknown frame encoding")
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What a decoder is given was sealed, so only a mistake of ours or a holder of the key gets past the tag. Each is tried without it.
+// FuzzDecodeIndex, like the other targets in this file, calls a decoder directly. In production the
+// input is authenticated first, so only a bug or a holder of the key can produce invalid input.
 
 func FuzzDecodeIndex(f *testing.F) {
 	w := &Writer{}

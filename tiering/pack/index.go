@@ -9,25 +9,26 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// Owner names a process that has written to a volume. Its salt is random, so two stores that both know an
-// owner have the same history up to its first record, and the name of a seal means the same block to both.
+// Owner identifies a process that has written to a volume. The salt is random, so two stores that
+// know the same owner share their history up to that owner's first record, and the name of a seal
+// identifies the same block in both.
 type Owner struct {
 	Epoch       record.Epoch       `json:"epoch"`
 	Incarnation record.Incarnation `json:"incarnation"`
 	Salt        []byte             `json:"salt"`
 }
 
-// Equal tells whether both are the same process.
+// Equal reports whether o and p identify the same process.
 func (o Owner) Equal(p Owner) bool {
 	return o.Epoch == p.Epoch && o.Incarnation == p.Incarnation && bytes.Equal(o.Salt, p.Salt)
 }
 
-// Index says what a pack has.
+// Index describes the contents of a pack.
 type Index struct {
-	Owner  Owner  // the newest that the store knew when the pack was complete
-	Parts  []Part // without Data, and with Names in place of Seals
-	Pages  []Page // with Hash and Place only
-	Blocks int    // of all parts
+	Owner  Owner  // newest owner known to the store when the pack was finished
+	Parts  []Part // Data and Seals are unset; use Part.Names
+	Pages  []Page // only Hash and Place are set
+	Blocks int    // total over all parts
 	Chunks Chunks
 
 	frames []frame
@@ -36,13 +37,14 @@ type Index struct {
 type frame struct {
 	offset int64
 	length int
-	first  int // of its blocks, counted through the pack
+	first  int // position of the frame's first block within the pack
 	blocks int
 }
 
 const indexHead = 4 + 4 + 8 + 4 + seal.SaltSize
 
-// IndexBytes is how many bytes of a pack's end Index needs. tail is at least the last 8.
+// IndexBytes returns how many trailing bytes of the pack Index needs. tail must contain at least
+// the last 8 bytes.
 func (r *Reader) IndexBytes(tail []byte, size int64) (int, error) {
 	if len(tail) < tailSize || [4]byte(tail[len(tail)-4:]) != packMagic {
 		return 0, fmt.Errorf("%w: %s has no valid pack trailer", ErrDamaged, r.seal.object)
@@ -54,7 +56,8 @@ func (r *Reader) IndexBytes(tail []byte, size int64) (int, error) {
 	return int(n) + tailSize, nil
 }
 
-// Index opens the index of a pack of size bytes, from the pack's end. Its bytes are void afterwards.
+// Index decrypts and decodes the index from the tail of a pack of the given size. It overwrites
+// tail.
 func (r *Reader) Index(tail []byte, size int64) (*Index, error) {
 	n, err := r.IndexBytes(tail, size)
 	if err == nil && n > len(tail) {
@@ -74,7 +77,8 @@ func (r *Reader) Index(tail []byte, size int64) (*Index, error) {
 	return index, nil
 }
 
-// decodeIndex checks that frames fill a pack up to an offset, and that the parts have their blocks.
+// decodeIndex parses a pack index. It checks that the frames end exactly at offset end, and that
+// frames and parts have the same number of blocks.
 func decodeIndex(b []byte, end int64) (*Index, error) {
 	corrupt := func(what string) error { return fmt.Errorf("%w: invalid pack index: %s", ErrDamaged, what) }
 	if len(b) < indexHead {

@@ -8,19 +8,19 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Segment is the key of a segment of the log. Each owner numbers its own.
+// Segment returns the object key of a log segment. Segments are numbered per owner epoch.
 func (v Volume) Segment(epoch record.Epoch, n uint32) string {
 	return fmt.Sprintf("v/%s/log/%d-%d", v, epoch, n)
 }
 
-// Segments names those of an epoch from First on and below End.
+// Segments is the range [First, End) of the log segments of one epoch.
 type Segments struct {
 	Epoch record.Epoch `json:"epoch"`
 	First uint32       `json:"first"`
 	End   uint32       `json:"end"`
 }
 
-// Without is what is left of s when others are taken away.
+// Without returns the subranges of s that none of others covers.
 func (s Segments) Without(others []Segments) []Segments {
 	if s.First >= s.End {
 		return nil
@@ -34,25 +34,27 @@ func (s Segments) Without(others []Segments) []Segments {
 	return []Segments{s}
 }
 
-// Log is the segments that follow a snapshot, which is their base. They are put one after the other.
+// Log is the range of segments that can be replayed on top of a snapshot, which is called their
+// base. Segments are uploaded sequentially.
 type Log struct {
 	Segments
-	Stored uint32    `json:"stored"` // those below it are known to be there
-	Since  time.Time `json:"since"`  // the first moment that can be restored
+	Stored uint32    `json:"stored"` // segments below this number are known to exist
+	Since  time.Time `json:"since"`  // earliest point in time that can be restored
 }
 
-// LogPin is the ID of the pin that keeps a base.
+// LogPin is the ID of the pin that retains a base snapshot of the shipped log.
 const LogPin = "log"
 
-// Shipping is the newest chain: segments of one owner between which no record is missing.
+// Shipping describes the newest chain. A chain is a sequence of log segments of one owner with no
+// missing records.
 type Shipping struct {
 	Owner Owner         `json:"owner"`
-	Chain uint32        `json:"chain"` // its first segment
-	Held  Segments      `json:"held"`  // that the owner may put, or that the next base may need
-	Keep  time.Duration `json:"keep"`  // a base for so long after the next one is there
+	Chain uint32        `json:"chain"` // first segment of the chain
+	Held  Segments      `json:"held"`  // segments reserved for the owner or needed by the next base
+	Keep  time.Duration `json:"keep"`  // retention of a base after the next base exists
 }
 
-// HeldSegments are all that are needed, or may be put. They may overlap.
+// HeldSegments returns all segment ranges that are needed or reserved. The ranges may overlap.
 func (c *Catalogue) HeldSegments() []Segments {
 	held := []Segments{c.Shipping.Held}
 	for _, s := range c.Bases() {
@@ -61,7 +63,7 @@ func (c *Catalogue) HeldSegments() []Segments {
 	return held
 }
 
-// Bases are the snapshots that have a log, the oldest first.
+// Bases returns the snapshots that have a shipped log, oldest first.
 func (c *Catalogue) Bases() (bases []*Snapshot) {
 	for i := range c.Snapshots {
 		if c.Snapshots[i].Log != (Log{}) {
@@ -71,7 +73,7 @@ func (c *Catalogue) Bases() (bases []*Snapshot) {
 	return bases
 }
 
-// Base is the snapshot whose log grows with the newest chain; nil if that has none.
+// Base returns the base snapshot of the newest chain, or nil if the chain has none.
 func (c *Catalogue) Base() *Snapshot {
 	for _, s := range c.Bases() {
 		if s.Log.Segments == c.Shipping.Held {

@@ -9,43 +9,47 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// Position of a volume's history: everything up to the record (Epoch, Seq) and nothing behind it.
+// Position is a point in a volume's history. It includes every record up to (Epoch, Seq) and no
+// later record.
 type Position struct {
-	Index record.Index `json:"index"` // in the volume's log
+	Index record.Index `json:"index"` // index in the volume's log
 	Owner
 	Seq record.Seq `json:"seq"`
 }
 
-// Manifest is a snapshot: what a volume was at one position, and where that is.
+// Manifest describes one snapshot: the position that it captures, and the packs and metadata pages
+// that store it.
 type Manifest struct {
 	Number   Number    `json:"number"`
 	Time     time.Time `json:"time"`
 	Position Position  `json:"position"`
 	Class    string    `json:"class"`
-	Size     int64     `json:"size"`   // of the volume, bytes; 0: not limited
-	Blocks   int64     `json:"blocks"` // with content
-	Pages    []Page    `json:"pages"`  // of the metadata, in order
-	// Packs with what the volume has, oldest first: of a block that is in several, the last is the snapshot's.
+	Size     int64     `json:"size"`   // volume size in bytes; 0 means unlimited
+	Blocks   int64     `json:"blocks"` // number of data blocks
+	Pages    []Page    `json:"pages"`  // metadata pages in key order
+	// Packs lists the packs of the snapshot, oldest first. If a block is in several packs, the last
+	// pack has the current version.
 	Packs []Info `json:"packs"`
 	// DeadBlocks is how many blocks of Packs were known to be dead when an upload last read their indexes.
 	DeadBlocks int64 `json:"deadBlocks,omitempty"`
 
-	// The remaining fields repeat the catalogue, so that it can be rebuilt. Older manifests lack them.
+	// The remaining fields duplicate the catalog entry so that the catalog can be rebuilt. Older
+	// manifests do not have them.
 	Volume    string `json:"volume,omitempty"`
 	Name      string `json:"name,omitempty"`
 	Schedule  string `json:"schedule,omitempty"`
 	Automatic bool   `json:"automatic,omitempty"`
 }
 
-// Page says where a page is.
+// Page locates a metadata page within a pack.
 type Page struct {
-	First []byte `json:"first"` // its first key
+	First []byte `json:"first"` // first key of the page
 	Hash  []byte `json:"hash"`
 	Pack  ID     `json:"pack"`
 	Place
 }
 
-// Seal makes the bytes of a manifest that will be stored under the key object.
+// Seal encodes and encrypts the manifest for storage under the given object key.
 func (m *Manifest) Seal(object string, keys *seal.Keys, random io.Reader) ([]byte, error) {
 	if err := m.check(); err != nil {
 		return nil, fmt.Errorf("write %s: %w", object, err)
@@ -53,7 +57,7 @@ func (m *Manifest) Seal(object string, keys *seal.Keys, random io.Reader) ([]byt
 	return sealDocument(object, manifestMagic, m, keys, random)
 }
 
-// OpenManifest reads what Seal made. Its bytes are void afterwards.
+// OpenManifest decrypts and decodes the output of Manifest.Seal. It overwrites b.
 func OpenManifest(object string, b []byte, keys *seal.Keys) (*Manifest, error) {
 	m := &Manifest{}
 	if err := openDocument(object, manifestMagic, b, keys, m); err != nil {
@@ -65,7 +69,7 @@ func OpenManifest(object string, b []byte, keys *seal.Keys) (*Manifest, error) {
 	return m, nil
 }
 
-// check finds a manifest that names what cannot be there.
+// check validates the manifest's sizes and references.
 func (m *Manifest) check() error {
 	if m.Number == 0 || m.Size < 0 || m.Blocks < 0 {
 		return fmt.Errorf("invalid manifest: snapshot number %d, volume size %d bytes, %d blocks",

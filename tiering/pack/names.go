@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// Volume names a volume in a bucket, and so the folder of all its objects: the UID of its Volume object. IDs are never used again.
+// Volume is the ID of a volume in a bucket: the UID of its Volume object. It is part of the key
+// prefix of all the volume's objects. IDs are never reused.
 type Volume string
 
-// ParseVolume checks that s can be a part of an object's key.
+// ParseVolume checks that s is safe to use in an object key.
 func ParseVolume(s string) (Volume, error) {
 	valid := s != "" && len(s) <= 128 && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") == ""
 	if !valid {
@@ -20,10 +21,10 @@ func ParseVolume(s string) (Volume, error) {
 	return Volume(s), nil
 }
 
-// Volumes is the folder that has the folders of all volumes.
+// Volumes is the key prefix under which all volumes are stored.
 const Volumes = "v"
 
-// VolumeOf is the volume that an object belongs to.
+// VolumeOf returns the volume that an object key belongs to.
 func VolumeOf(key string) (Volume, bool) {
 	parts := strings.SplitN(key, "/", 3)
 	if len(parts) < 3 || parts[0] != Volumes {
@@ -33,21 +34,21 @@ func VolumeOf(key string) (Volume, bool) {
 	return v, err == nil
 }
 
-// Catalogue is the key of the one object that changes.
+// Catalogue returns the object key of the volume's catalog.
 func (v Volume) Catalogue() string { return "v/" + string(v) + "/catalogue" }
 
-// Manifest is the key of a snapshot's manifest.
+// Manifest returns the object key of the manifest of snapshot n.
 func (v Volume) Manifest(n Number) string { return "v/" + string(v) + "/snapshot/" + n.String() }
 
-// Pack is the key of a pack.
+// Pack returns the object key of a pack.
 func (v Volume) Pack(id ID) string { return "v/" + string(v) + "/pack/" + id.String() }
 
-// Number of a snapshot of a volume, from 1 on; never given twice.
+// Number identifies a snapshot within a volume. Numbers start at 1 and are never reused.
 type Number uint64
 
 func (n Number) String() string { return strconv.FormatUint(uint64(n), 10) }
 
-// ParseNumber reads what String wrote.
+// ParseNumber is the inverse of Number.String.
 func ParseNumber(s string) (Number, error) {
 	n, err := parseDigits(s, 64)
 	if err != nil || n == 0 {
@@ -56,8 +57,9 @@ func ParseNumber(s string) (Number, error) {
 	return Number(n), nil
 }
 
-// ID names a pack: the snapshot whose upload made it, and which of its packs it is, from 0 on. Each upload
-// has names of its own, so what a dead one sends late is in nobody's way.
+// ID identifies a pack by the snapshot whose upload created it and a zero-based counter. Each
+// upload has its own IDs, so a delayed PUT from a crashed uploader cannot collide with a later
+// upload.
 type ID struct {
 	Upload Number
 	N      uint32
@@ -65,7 +67,7 @@ type ID struct {
 
 func (id ID) String() string { return fmt.Sprintf("%d-%d", id.Upload, id.N) }
 
-// ParseID reads what String wrote.
+// ParseID is the inverse of ID.String.
 func ParseID(s string) (ID, error) {
 	upload, n, ok := strings.Cut(s, "-")
 	u, err := parseDigits(upload, 64)
@@ -76,7 +78,7 @@ func ParseID(s string) (ID, error) {
 	return ID{Number(u), uint32(m)}, nil
 }
 
-// parseDigits refuses signs and leading zeros: a name has one form.
+// parseDigits rejects signs and leading zeros, so that each number has exactly one spelling.
 func parseDigits(s string, bits int) (uint64, error) {
 	n, err := strconv.ParseUint(s, 10, bits)
 	if err == nil && strconv.FormatUint(n, 10) != s {
@@ -85,23 +87,23 @@ func parseDigits(s string, bits int) (uint64, error) {
 	return n, err
 }
 
-// MarshalText is String, for JSON.
+// MarshalText implements encoding.TextMarshaler.
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
-// UnmarshalText is ParseID.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (id *ID) UnmarshalText(b []byte) (err error) {
 	*id, err = ParseID(string(b))
 	return err
 }
 
-// Range names the packs of an upload from First on and below End.
+// Range is the range [First, End) of the packs of one upload.
 type Range struct {
 	Upload Number `json:"upload"`
 	First  uint32 `json:"first"`
 	End    uint32 `json:"end"`
 }
 
-// IDs are the names, in order.
+// IDs yields the pack IDs of the range in order.
 func (r Range) IDs() iter.Seq[ID] {
 	return func(yield func(ID) bool) {
 		for n := r.First; n < r.End; n++ {

@@ -9,8 +9,8 @@ import (
 // Prefix is the common part of the keys of a volume's objects, without the final slash.
 func (v Volume) Prefix() string { return Volumes + "/" + string(v) }
 
-// Marker is the key of an object that shows that an unencrypted volume has had a catalogue. For an
-// encrypted volume, the pointer does that.
+// Marker returns the key of an object whose existence shows that an unencrypted volume has had a
+// catalog. For an encrypted volume, the Pointer object serves that purpose.
 func (v Volume) Marker() string { return PointerKeyOf("none-" + string(v)) }
 
 // ParseManifestKey is the inverse of Manifest.
@@ -30,7 +30,7 @@ func (v Volume) ParsePackKey(key string) (ID, bool) {
 // ParseSegmentKey is the inverse of Segment.
 func (v Volume) ParseSegmentKey(key string) (epoch record.Epoch, n uint32, ok bool) {
 	name, ok := strings.CutPrefix(key, v.Prefix()+"/log/")
-	id, err := ParseID(name) // the same syntax
+	id, err := ParseID(name) // segment names have the same syntax as pack IDs
 	return record.Epoch(id.Upload), id.N, ok && err == nil
 }
 
@@ -44,5 +44,5 @@ func KeyID(head []byte) string {
 	return id
 }
 
-// PointerKeyOf is PointerKey for the ID of a key.
+// PointerKeyOf is like PointerKey but takes the ID of the encryption key.
 func PointerKeyOf(keyID string) string { return "key/" + keyID }

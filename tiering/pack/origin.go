@@ -6,25 +6,26 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// OriginFile is in the directory of a replica while it needs the snapshot that it was restored from.
+// OriginFile is the name of a file in the directory of a lazily restored replica. The file exists
+// while the replica depends on its source snapshot.
 const OriginFile = "origin"
 
-// Origin is that snapshot, with all that it takes to read it.
+// Origin identifies the source snapshot of a lazy restore and has everything needed to read it.
 type Origin struct {
-	Bucket string `json:"bucket"` // its URL at the restore, for people
+	Bucket string `json:"bucket"` // bucket URL at restore time, for display
 	Volume Volume `json:"volume"`
 	Number Number `json:"number"`
-	Key    []byte `json:"key"` // of that volume; nil: it had none
+	Key    []byte `json:"key"` // key of the source volume; nil if unencrypted
 	Tenant string `json:"tenant"`
 	Pin    string `json:"pin"`
 }
 
-// Seal makes the bytes of the file, with the keys of the new volume.
+// Seal encodes the origin file and encrypts it with the keys of the new volume.
 func (o *Origin) Seal(keys *seal.Keys, random io.Reader) ([]byte, error) {
 	return sealDocument(OriginFile, originMagic, o, keys, random)
 }
 
-// OpenOrigin reads what Seal made. Its bytes are void afterwards.
+// OpenOrigin decrypts and decodes the output of Origin.Seal. It overwrites b.
 func OpenOrigin(b []byte, keys *seal.Keys) (o Origin, err error) {
 	if err = openDocument(OriginFile, originMagic, b, keys, &o); err == nil {
 		_, err = ParseVolume(string(o.Volume))

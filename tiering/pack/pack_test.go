@@ -32,7 +32,7 @@ func keys(t testing.TB, seed uint64) *seal.Keys {
 	return k
 }
 
-// part is blocks that compress, or do not.
+// part returns a part with random block positions whose data is either compressible or random.
 func part(rng *rand.Rand, blob record.BlobID, blocks int) *Part {
 	p := &Part{Ino: 7, Chunk: uint64(blob), Blob: blob, Last: meta.Change{Epoch: 3, Seq: 1 << 40}}
 	for _, b := range rng.Perm(record.ChunkBlocks)[:blocks] {
@@ -74,7 +74,8 @@ func write(t testing.TB, object string, k *seal.Keys, parts []*Part, pages ...[]
 	return out.Bytes(), info, places
 }
 
-// TestPack: what is put into a pack comes out of it, whether it is read or not, with a key and without one.
+// TestPack checks that parts and pages round-trip through a pack, with and without a key, and also
+// when the reader skips some parts.
 func TestPack(t *testing.T) {
 	object := volume.Pack(ID{4, 2})
 	for seed := range uint64(8) {
@@ -118,7 +119,7 @@ func TestPack(t *testing.T) {
 	}
 }
 
-// TestCompressed: blocks of several blobs share frames, and what compresses is small.
+// TestCompressed checks that blocks of several blobs share frames and are compressed.
 func TestCompressed(t *testing.T) {
 	var parts []*Part
 	for blob := range record.BlobID(64) {
@@ -130,7 +131,7 @@ func TestCompressed(t *testing.T) {
 	require.Less(t, len(whole), 64*record.BlockSize/20)
 }
 
-// TestFull: a pack that is full can be read again, however well its blocks compress.
+// TestFull checks that a full pack stays readable, however well its blocks compress.
 func TestFull(t *testing.T) {
 	for _, noise := range []bool{false, true} {
 		var out bytes.Buffer
@@ -160,7 +161,8 @@ func TestFull(t *testing.T) {
 	}
 }
 
-// TestRefused: bytes that were changed, cut, or are another object's never pass for what was written.
+// TestCorruptPackIsRejected checks that modified or truncated packs, and packs stored under another
+// name, fail to read.
 func TestCorruptPackIsRejected(t *testing.T) {
 	rng := rand.New(random(3))
 	k := keys(t, 1)
@@ -199,7 +201,7 @@ func TestCorruptPackIsRejected(t *testing.T) {
 	require.Error(t, w.Add(p))
 }
 
-// TestSalts: the same content twice is sealed under two keys.
+// TestSalts checks that identical content is encrypted with a different key each time.
 func TestSalts(t *testing.T) {
 	rng, k := random(4), keys(t, 1)
 	p := part(rand.New(random(1)), 1, 3)
@@ -221,7 +223,8 @@ func TestSalts(t *testing.T) {
 	require.Len(t, heads, 6)
 }
 
-// TestPages: pages have all keys in order, and a change leaves the others as they are.
+// TestPages checks that pages contain all keys in order, and that removing a key changes only
+// nearby pages.
 func TestPages(t *testing.T) {
 	type pair struct{ key, value []byte }
 	pairs := make([]pair, 40000)
@@ -314,7 +317,7 @@ func sampleCatalogue() *Catalogue {
 		Garbage: []Garbage{{Manifest: 2, Since: at}, {Packs: Range{2, 0, 5}, Deleted: true, Since: at}}}
 }
 
-// TestGolden: what this release wrote once is read by all later ones.
+// TestGolden checks that objects written by earlier releases remain readable.
 func TestGolden(t *testing.T) {
 	k := keys(t, 1)
 	parts := []*Part{part(rand.New(random(1)), 1, 2), part(rand.New(random(2)), 2, 1)}
@@ -374,7 +377,8 @@ func TestGolden(t *testing.T) {
 	require.Equal(t, origin, o)
 }
 
-// TestDocumentsRefused: a manifest is never written or read that names a pack it does not list.
+// TestInvalidDocumentsAreRejected checks that inconsistent manifests and catalogs are rejected,
+// such as a manifest with a page in an unlisted pack.
 func TestInvalidDocumentsAreRejected(t *testing.T) {
 	for name, spoil := range map[string]func(m *Manifest){
 		"no number":                       func(m *Manifest) { m.Number = 0 },
@@ -416,7 +420,8 @@ func TestInvalidDocumentsAreRejected(t *testing.T) {
 	require.ErrorIs(t, err, ErrDamaged, "a catalogue must not be accepted as a manifest")
 }
 
-// TestDecodeKeepsItsBuffer: a restore must not allocate for each frame.
+// TestDecodeKeepsItsBuffer checks that decode reuses its output buffer, so that a restore does not
+// allocate for each frame.
 func TestDecodeKeepsItsBuffer(t *testing.T) {
 	_, s, err := newSealer("x", packMagic, nil, random(1))
 	require.NoError(t, err)

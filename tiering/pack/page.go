@@ -8,25 +8,29 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Sizes of what a page has. A key and its value are those of store.Snapshot.
+// Size limits of metadata pages, in bytes. Keys and values come from store.Snapshot.
 const (
-	MaxPage   = 2 << 20
-	minPage   = 128 << 10 // else too many are too small to compress
-	minOfKind = 16 << 10  // behind so much, keys of another kind begin a page: a write changes no names
+	MaxPage = 2 << 20
+	minPage = 128 << 10 // smaller pages would compress poorly
+	// Once a page has minOfKind bytes, a different key type starts a new page, so that a data write
+	// does not change the pages with directory entries.
+	minOfKind = 16 << 10
 	goodPage  = 1 << 20
 	maxKey    = 4 << 10
 	maxValue  = 1 << 20
 	pairHead  = 8
 )
 
-// Pages cuts the metadata of a volume, keys in order with their values, into pages. Whether a page ends is said by the next key itself, so
-// that pages stay as they are where nothing has changed, also behind keys that came or went: they are in the bucket already.
+// Pages splits a volume's sorted metadata keys and values into pages. Page boundaries depend on the
+// keys themselves, not on offsets. Unchanged pages therefore stay identical even after earlier keys
+// were added or removed, and need not be uploaded again.
 type Pages struct {
 	page []byte
-	kind byte // the first byte of the last key
+	kind byte // first byte of the previous key
 }
 
-// Add takes the next key. If it begins a new page, the old one is returned; it is valid until the next call.
+// Add appends the next key and value. If the key starts a new page, Add returns the completed page,
+// which is valid until the next call.
 func (p *Pages) Add(key, value []byte) (full []byte, err error) {
 	if len(key) == 0 || len(key) > maxKey || len(value) > maxValue {
 		return nil, fmt.Errorf("metadata entry exceeds the size limits: key of %d bytes, value of %d bytes",
@@ -43,23 +47,23 @@ func (p *Pages) Add(key, value []byte) (full []byte, err error) {
 	return full, nil
 }
 
-// Last returns the last page; nil if there was no key since the one before.
+// Last returns the final page, or nil if no keys are pending.
 func (p *Pages) Last() []byte {
 	last := p.page
 	p.page = nil
 	return last
 }
 
-// HashSize of a page's hash, bytes.
+// HashSize is the size of a page hash in bytes.
 const HashSize = 16
 
-// HashPage names a page by its content.
+// HashPage returns the content hash that identifies a page.
 func HashPage(page []byte) []byte {
 	sum := sha256.Sum256(page)
 	return sum[:HashSize]
 }
 
-// NextPair returns the first key of a page with its value, and the page behind them.
+// NextPair returns the first key and value of a page, and the remainder of the page.
 func NextPair(page []byte) (key, value, rest []byte, err error) {
 	if len(page) < pairHead {
 		return nil, nil, nil, fmt.Errorf("%w: metadata page is truncated after %d bytes of an entry header",

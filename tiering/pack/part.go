@@ -8,21 +8,22 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Part is blocks of a blob.
+// Part is the set of blocks of one blob that a pack contains.
 type Part struct {
 	Ino    meta.Ino
 	Chunk  uint64
 	Blob   record.BlobID
-	Last   meta.Change // of the blob, when the blocks were read
+	Last   meta.Change // last change of the blob when the blocks were read
 	Blocks meta.Bitmap
-	// Seals of the blocks, in their order, as the volume had them. A pack keeps the name of the write and the checksum: Origin and Block are
-	// the blob and the block itself, and the tag comes back when the block is sealed again.
+	// Seals has the volume's seal of each block, in block order. A pack stores only the name of the
+	// write and the checksum. Origin and Block follow from the part, and the tag is recomputed when
+	// the block is encrypted again.
 	Seals []record.Seal
-	// Data is the blocks as programs wrote them. An index has none.
+	// Data is the plaintext of the blocks. It is nil for parts in an Index.
 	Data []byte
 
-	names []byte // an index has these in place of Seals, at a third of the memory
-	first int    // of its blocks, counted through the pack
+	names []byte // encoded seals of a part in an Index; a third of the size of Seals
+	first int    // position of the part's first block within the pack
 }
 
 const (
@@ -30,10 +31,10 @@ const (
 	nameSize   = 4 + 6 + 2 + 4
 )
 
-// Count is how many blocks the part has.
+// Count returns the number of blocks in the part.
 func (p *Part) Count() int { return p.Blocks.Count() }
 
-// check finds what would not come back.
+// check rejects a part that could not be decoded to the same value.
 func (p *Part) check() error {
 	n := p.Count()
 	if n == 0 || len(p.Seals) != n || len(p.Data) != n*record.BlockSize {
@@ -70,7 +71,7 @@ func (p *Part) append(b []byte) []byte {
 	return b
 }
 
-// decodePart reads what append wrote, and returns what is behind it.
+// decodePart is the inverse of Part.append. It also returns the remaining bytes.
 func decodePart(b []byte) (p Part, rest []byte, err error) {
 	if len(b) < partHeader {
 		return p, nil, fmt.Errorf("%w: part header in the pack index is truncated to %d bytes", ErrDamaged, len(b))
@@ -89,7 +90,7 @@ func decodePart(b []byte) (p Part, rest []byte, err error) {
 	return p, b[n*nameSize:], nil
 }
 
-// Names are the Seals of a part of an index.
+// Names decodes the seals of a part that came from an Index.
 func (p *Part) Names() []record.Seal {
 	le, b := binary.LittleEndian, p.names
 	seals := make([]record.Seal, 0, p.Count())
@@ -104,7 +105,7 @@ func (p *Part) Names() []record.Seal {
 	return seals
 }
 
-// SameWrite tells whether two seals of a block name the same write.
+// SameWrite reports whether two seals of a block identify the same write.
 func SameWrite(a, b *record.Seal) bool {
 	return a.Incarnation == b.Incarnation && a.Seq == b.Seq && a.N == b.N
 }

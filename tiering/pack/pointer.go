@@ -6,20 +6,21 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// Pointer leads whoever has a volume's key, and nothing else, to the volume.
+// Pointer maps an encryption key to its volume, so that the key alone is enough to find the
+// volume's snapshots.
 type Pointer struct {
 	Volume Volume `json:"volume"`
 }
 
-// PointerKey is the key of the pointer for a volume's key.
+// PointerKey returns the object key of the Pointer for an encryption key.
 func PointerKey(keys *seal.Keys) string { return PointerKeyOf(keys.ID()) }
 
-// Seal makes the bytes of a pointer. They are never the same twice.
+// Seal encodes and encrypts the pointer. The output differs on every call.
 func (p Pointer) Seal(keys *seal.Keys, random io.Reader) ([]byte, error) {
 	return sealDocument(PointerKey(keys), pointerMagic, p, keys, random)
 }
 
-// OpenPointer reads what Seal made. Its bytes are void afterwards.
+// OpenPointer decrypts and decodes the output of Pointer.Seal. It overwrites b.
 func OpenPointer(b []byte, keys *seal.Keys) (p Pointer, err error) {
 	if err = openDocument(PointerKey(keys), pointerMagic, b, keys, &p); err == nil {
 		_, err = ParseVolume(string(p.Volume))

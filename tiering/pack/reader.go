@@ -8,17 +8,17 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// MaxSize of a pack: it can be read into memory.
+// MaxSize is the upper bound on the size of a pack, which is small enough to read into memory.
 const MaxSize = Target + (FrameBlocks+record.ChunkBlocks)*record.BlockSize + MaxPage + maxIndex + 1<<20
 
-// Reader opens what is in one pack. It is not safe for concurrent use.
+// Reader decrypts and decodes the contents of one pack. It is not safe for concurrent use.
 type Reader struct {
 	seal   *sealer
-	opened int // frame whose content is in plain
+	opened int // number of the frame cached in plain, or -1
 	plain  []byte
 }
 
-// NewReader reads a pack that is stored under the key object, by its first bytes (Info.Head).
+// NewReader returns a reader for the pack with the given object key and header (Info.Head).
 func NewReader(object string, keys *seal.Keys, head []byte) (*Reader, error) {
 	s, err := openSealer(object, packMagic, keys, head)
 	if err != nil {
@@ -27,13 +27,14 @@ func NewReader(object string, keys *seal.Keys, head []byte) (*Reader, error) {
 	return &Reader{seal: s, opened: -1}, nil
 }
 
-// Page opens a page, by the bytes of its frame, which are void afterwards.
+// Page decrypts a metadata page from the bytes of its frame. It overwrites frame.
 func (r *Reader) Page(at Place, frame []byte) ([]byte, error) {
 	return r.seal.open(nil, framePage, at.Frame, frame, MaxPage)
 }
 
-// Parts visits what is in a pack, which is whole; its bytes are void afterwards. A part has no Data before read is called, and it and its
-// Data are valid only until visit returns. Frames of which nothing is read are not opened.
+// Parts calls visit for each part of a complete pack, and overwrites whole. A part's Data is set
+// only after visit calls read. The part and its Data are valid until visit returns. Frames that are
+// not read are not decrypted.
 func (r *Reader) Parts(whole []byte, visit func(p *Part, read func() error) error) error {
 	index, err := r.Index(whole, int64(len(whole)))
 	if err != nil {
@@ -55,17 +56,19 @@ func (r *Reader) Parts(whole []byte, visit func(p *Part, read func() error) erro
 	return nil
 }
 
-// Run is blocks that follow each other in a pack, and the bytes of the pack that have them.
+// Run is a sequence of consecutive blocks in a pack, and the byte range of the frames that contain
+// them.
 type Run struct {
 	Offset int64
 	Length int
 
 	frames        []frame
-	number        int // of the first of them
+	number        int // number of the first frame
 	first, blocks int
 }
 
-// Run finds n blocks of one of the index' parts, behind the first skip. n is at least 1.
+// Run locates n blocks of part p, after skipping the part's first skip blocks. p must belong to the
+// index, and n must be at least 1.
 func (x *Index) Run(p *Part, skip, n int) Run {
 	frameOf := func(block int) int {
 		return sort.Search(len(x.frames), func(i int) bool { return x.frames[i].first+x.frames[i].blocks > block })
@@ -76,14 +79,15 @@ func (x *Index) Run(p *Part, skip, n int) Run {
 	return Run{at, int(x.frames[to].offset-at) + x.frames[to].length, x.frames[from : to+1], from, first, n}
 }
 
-// Blocks appends a run to data. b are the pack's bytes from offset on; those of the run are void afterwards.
-// A frame that the next run shares is kept for it.
+// Blocks decrypts the blocks of a run and appends them to data. b contains the pack's bytes
+// starting at offset; the run's bytes in b are overwritten. A partially used frame is cached for
+// the next run.
 func (r *Reader) Blocks(data []byte, run Run, b []byte, offset int64) (_ []byte, err error) {
 	for i, f := range run.frames {
 		from, to := max(run.first-f.first, 0), min(run.first+run.blocks-f.first, f.blocks)
 		number, sealed := run.number+i, b[f.offset-offset:][:f.length]
 		switch {
-		case f.blocks == 0: // a page
+		case f.blocks == 0: // a metadata page has no blocks
 		case to-from == f.blocks:
 			if data, err = r.frame(data, number, sealed, f.blocks); err != nil {
 				return nil, err

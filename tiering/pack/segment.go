@@ -11,40 +11,43 @@ import (
 )
 
 const (
-	// SegmentHead is how many of a segment's first bytes have its Summary.
+	// SegmentHead is the number of leading bytes of a segment that contain its header and Summary.
 	SegmentHead = HeadSize + frameHead + summarySize + tagSize
-	// MaxSegment is the most bytes that a segment has.
+	// MaxSegment is the maximum size of a segment in bytes.
 	MaxSegment = segmentTarget + 2*maxRecordFrame
 
 	segmentTarget  = 4 << 20
-	segmentContent = 64 << 20 // of records end a segment, however well they compress
+	segmentContent = 64 << 20 // uncompressed bytes of records at which a segment is full
 	recordFrame    = 512 << 10
 	maxRecordFrame = recordFrame + 2*record.MaxSize
 	summarySize    = 8 + 8 + 8 + 4
 )
 
-// Summary says what a segment of the log has: the records of its epoch behind After, up to Last.
+// Summary describes a log segment, which contains the records of its epoch with sequence numbers in
+// (After, Last].
 type Summary struct {
 	After, Last record.Seq
-	// Until is a time that none of them is later than. What was committed before it is here, or further back.
+	// Until is an upper bound on the timestamps of the records. Every record committed before Until
+	// is in this segment or an earlier one.
 	Until time.Time
-	Size  int // of the object
+	Size  int // object size in bytes
 }
 
-// SegmentWriter makes one segment, in memory.
+// SegmentWriter builds one log segment in memory.
 type SegmentWriter struct {
 	summary Summary
 	keys    *seal.Keys
 	seal    *sealer
 	out     []byte
-	plain   []byte // of the next frame
+	plain   []byte // plaintext of the pending frame
 	frames  uint32
 	content int
 	ops     []record.BlockOp
 	seals   []record.Seal
 }
 
-// NewSegmentWriter begins a segment that will be stored under the key object, behind the record after.
+// NewSegmentWriter starts a segment with the given object key. Its first record must follow the
+// sequence number after.
 func NewSegmentWriter(object string, after record.Seq, keys *seal.Keys, random io.Reader,
 ) (*SegmentWriter, error) {
 	head, s, err := newSealer(object, segmentMagic, keys, random)
@@ -52,8 +55,8 @@ func NewSegmentWriter(object string, after record.Seq, keys *seal.Keys, random i
 		out: append(head, make([]byte, SegmentHead-HeadSize)...)}, err
 }
 
-// Add takes the next record as the volume's log has it, and opens a copy of its blocks. After an error the
-// segment is as before.
+// Add appends the next record of the volume's log. It decrypts a copy of the record's blocks and
+// does not modify r. On error, the segment is unchanged.
 func (w *SegmentWriter) Add(r *record.Record) error {
 	if r.Name.Seq != w.summary.Last+1 || r.EncodedSize() > maxRecordFrame-recordFrame {
 		return fmt.Errorf("record %v (%d bytes) is too large or does not follow record %d",
@@ -80,7 +83,8 @@ func (w *SegmentWriter) Add(r *record.Record) error {
 	return nil
 }
 
-// withoutTags leaves out what does not compress, and comes back when the blocks are sealed again.
+// withoutTags returns a copy of r without authentication tags. Tags do not compress, and are
+// recomputed when the blocks are encrypted again.
 func (w *SegmentWriter) withoutTags(r *record.Record) record.Record {
 	w.ops, w.seals = append(w.ops[:0], r.Ops...), w.seals[:0]
 	for i := range w.ops {
@@ -107,12 +111,12 @@ func (w *SegmentWriter) flush() {
 	w.content, w.plain = w.content+len(w.plain), w.plain[:0]
 }
 
-// Full tells that the next record belongs in another segment.
+// Full reports whether the next record should go into a new segment.
 func (w *SegmentWriter) Full() bool {
 	return len(w.out) >= segmentTarget || w.content >= segmentContent
 }
 
-// Close returns the segment. It is called once.
+// Close finishes the segment and returns its bytes and summary. It must be called only once.
 func (w *SegmentWriter) Close(until time.Time) ([]byte, Summary) {
 	w.flush()
 	s, le := w.summary, binary.LittleEndian
@@ -124,7 +128,8 @@ func (w *SegmentWriter) Close(until time.Time) ([]byte, Summary) {
 	return w.out, s
 }
 
-// OpenSummary reads the first SegmentHead bytes of a segment. They are void afterwards.
+// OpenSummary decodes the summary from the first SegmentHead bytes of a segment. It overwrites
+// head.
 func OpenSummary(object string, head []byte, keys *seal.Keys) (Summary, error) {
 	summary, _, err := openSegment(object, head, keys)
 	return summary, err
@@ -146,8 +151,8 @@ func openSegment(object string, b []byte, keys *seal.Keys) (Summary, *sealer, er
 		time.Unix(0, int64(le.Uint64(b[16:]))).UTC(), int(le.Uint32(b[24:]))}, s, nil
 }
 
-// ReadSegment visits the records of a whole segment, a frame at a time; its bytes are void afterwards. Their
-// blocks are as programs wrote them, and their seals have no tags. They are valid until visit returns.
+// ReadSegment calls visit with the records of each frame of a complete segment, and overwrites b.
+// The records have plaintext blocks and seals without tags, and are valid until visit returns.
 func ReadSegment(object string, b []byte, keys *seal.Keys, visit func([]*record.Record) error,
 ) (Summary, error) {
 	summary, s, err := openSegment(object, b, keys)
@@ -178,7 +183,7 @@ func ReadSegment(object string, b []byte, keys *seal.Keys, visit func([]*record.
 	return summary, nil
 }
 
-// cutField splits off bytes that have their length before them; nothing if they are not all there.
+// cutField splits a length-prefixed field off b. It returns nil, nil if b is too short.
 func cutField(b []byte) (field, rest []byte) {
 	if len(b) < 4 || int64(binary.LittleEndian.Uint32(b)) > int64(len(b)-4) {
 		return nil, nil

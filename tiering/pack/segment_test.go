@@ -14,7 +14,8 @@ import (
 
 var sampleTime = time.Unix(1_700_000_000, 5).UTC()
 
-// written is a record that writes a block, as the volume's log has it, and as a segment does.
+// written returns a record that writes one block, in two forms: encrypted as in the volume's log,
+// and decrypted as in a segment.
 func written(t testing.TB, seq record.Seq) (sealed, bare *record.Record) {
 	k := keys(t, 1)
 	require.NoError(t, k.Learn(6, owner.Salt))
@@ -94,7 +95,8 @@ func TestCorruptSegmentIsRejected(t *testing.T) {
 	}
 }
 
-// TestNoNonceTwice: the same plaintext never gives the same ciphertext, in one object or in two of one name.
+// TestNoNonceTwice checks that the same plaintext never produces the same ciphertext, either within
+// an object or in two objects with the same name.
 func TestNoNonceTwice(t *testing.T) {
 	salts, k, noise := random(1), keys(t, 1), make([]byte, 256)
 	_, _ = salts.Read(noise)

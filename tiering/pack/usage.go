@@ -5,8 +5,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// StoredBytes estimates how many bytes of the pack some blocks of one of its parts take. The blocks
-// of a frame are compressed together, so each counts for an equal share of its frame.
+// StoredBytes estimates how many bytes of the pack the given blocks of part p occupy. The blocks of
+// a frame are compressed together, so each block counts for an equal share of its frame.
 func (x *Index) StoredBytes(p *Part, blocks meta.Bitmap) (bytes int64) {
 	frames, position := x.Run(p, 0, p.Count()).frames, p.first
 	for b := range uint32(record.ChunkBlocks) {

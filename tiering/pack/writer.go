@@ -14,48 +14,52 @@ import (
 )
 
 const (
-	// FrameBlocks are in a frame at most: what is read and opened to get one block.
+	// FrameBlocks is the maximum number of blocks in a frame. Reading one block requires
+	// downloading and decrypting its whole frame.
 	FrameBlocks = 32
-	// Target is the size from which on a pack is full.
+	// Target is the size in bytes at which a pack is full.
 	Target = 16 << 20
-	// MaxBlocks of a pack bound its index, however well they compress.
+	// MaxBlocks is the maximum number of blocks in a pack. It bounds the index size even if the
+	// blocks compress very well.
 	MaxBlocks = 16 << 10
-	// MaxPages of a pack.
+	// MaxPages is the maximum number of metadata pages in a pack.
 	MaxPages = 4 << 10
-	// maxFrames: each frame of blocks has at least one.
+	// maxFrames is the maximum number of frames in a pack; each frame has a page or at least one
+	// block.
 	maxFrames = MaxBlocks + MaxPages
-	frameSize = 6 // of a frame in the index
+	frameSize = 6 // size of a frame entry in the index
 	maxIndex  = indexHead + maxFrames*frameSize + MaxPages*HashSize + MaxBlocks*(partHeader+nameSize)
 	tailSize  = 8
-	// indexFrame is the number of the frame with the index, wherever it is.
+	// indexFrame is the fixed frame number of the index.
 	indexFrame = math.MaxUint32
 )
 
-// Writer writes one pack, from start to end.
+// Writer writes one pack sequentially.
 type Writer struct {
 	out       io.Writer
 	head      []byte
 	seal      *sealer
 	size      int64
-	frames    []byte // of the index
+	frames    []byte // encoded frame entries of the index
 	count     uint32
-	parts     []byte // of the index
-	partCount int    // parts
+	parts     []byte // encoded part entries of the index
+	partCount int
 	blocks    int
 	chunks    Chunks
 	pages     int
-	plain     []byte // of the next frame of blocks
+	plain     []byte // plaintext of the pending frame of blocks
 	sealed    []byte
 	err       error
 }
 
-// NewWriter begins a pack that will be stored under the key object. What is drawn from random is never drawn again.
+// NewWriter starts a pack with the given object key. random supplies the salt and must never repeat
+// its output.
 func NewWriter(out io.Writer, object string, keys *seal.Keys, random io.Reader) (*Writer, error) {
 	head, s, err := newSealer(object, packMagic, keys, random)
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{out: out, head: bytes.Clone(head), seal: s} // some files change what is written to them
+	w := &Writer{out: out, head: bytes.Clone(head), seal: s} // some io.Writer implementations modify their input
 	return w, w.write(head)
 }
 
@@ -67,18 +71,19 @@ func (w *Writer) write(b []byte) error {
 	return w.err
 }
 
-// Full tells that the next part or page belongs in another pack.
+// Full reports whether the next part or page should go into a new pack.
 func (w *Writer) Full() bool {
 	return w.size+int64(len(w.plain)) >= Target || w.blocks+record.ChunkBlocks > MaxBlocks || w.pages == MaxPages
 }
 
-// Blocks is how many were added.
+// Blocks returns the number of blocks added so far.
 func (w *Writer) Blocks() int { return w.blocks }
 
-// Empty tells that there is nothing to store.
+// Empty reports whether the pack has no blocks and no pages.
 func (w *Writer) Empty() bool { return w.blocks+w.pages == 0 }
 
-// Add adds blocks of a blob. Later packs win over earlier ones, and inside a pack no block may come twice.
+// Add appends the blocks of a blob. A block must not be added to the same pack twice; across packs,
+// the later pack wins.
 func (w *Writer) Add(p *Part) error {
 	if err := p.check(); err != nil {
 		return err
@@ -89,7 +94,9 @@ func (w *Writer) Add(p *Part) error {
 	w.parts = p.append(w.parts)
 	w.partCount++
 	w.chunks.add(p)
-	if len(p.Seals) == record.ChunkBlocks { // reads of large files then need no frame of a neighbour
+	// A full chunk starts a new frame, so that reads of large files do not download a neighbor's
+	// frame.
+	if len(p.Seals) == record.ChunkBlocks {
 		if err := w.flush(); err != nil {
 			return err
 		}
@@ -113,7 +120,7 @@ func (w *Writer) Add(p *Part) error {
 	return w.err
 }
 
-// flush writes the blocks that wait for more.
+// flush writes the pending blocks as a frame.
 func (w *Writer) flush() error {
 	if len(w.plain) == 0 {
 		return w.err
@@ -123,7 +130,7 @@ func (w *Writer) flush() error {
 	return err
 }
 
-// frame writes a frame, and notes it in the index.
+// frame writes one frame and records it in the index.
 func (w *Writer) frame(kind byte, content []byte, blocks int) (Place, error) {
 	w.sealed = w.seal.seal(w.sealed[:0], kind, w.count, content)
 	at := Place{Frame: w.count, Offset: w.size, Length: len(w.sealed)}
@@ -136,14 +143,14 @@ func (w *Writer) frame(kind byte, content []byte, blocks int) (Place, error) {
 	return at, w.write(w.sealed)
 }
 
-// Place is where a frame is in its pack.
+// Place is the location of a frame within its pack.
 type Place struct {
 	Frame  uint32 `json:"frame"`
 	Offset int64  `json:"offset"`
 	Length int    `json:"length"`
 }
 
-// Page adds a page of metadata.
+// Page appends a metadata page and returns its location.
 func (w *Writer) Page(page []byte) (Place, error) {
 	if w.pages++; w.pages > MaxPages || len(page) > MaxPage {
 		return Place{}, fmt.Errorf("metadata page %d (%d bytes) exceeds the page count or page size limit of a pack",
@@ -155,7 +162,7 @@ func (w *Writer) Page(page []byte) (Place, error) {
 	return w.frame(framePage, page, 0)
 }
 
-// Close writes the index. The pack is whole then. owner is the newest that the store knows.
+// Close writes the index, which completes the pack. owner is the newest owner known to the store.
 func (w *Writer) Close(owner Owner) (Info, error) {
 	if len(owner.Salt) != seal.SaltSize {
 		return Info{}, fmt.Errorf("owner has an invalid salt length of %d bytes", len(owner.Salt))
@@ -175,11 +182,11 @@ func (w *Writer) Close(owner Owner) (Info, error) {
 	return Info{Size: w.size, Blocks: w.blocks, Head: w.head, Chunks: w.chunks}, err
 }
 
-// Info is what a manifest says of a pack.
+// Info is the manifest entry of a pack.
 type Info struct {
 	ID     ID     `json:"id"`
 	Size   int64  `json:"size"`
 	Blocks int    `json:"blocks"`
-	Head   []byte `json:"head"` // its first bytes: with them, a frame can be read alone
+	Head   []byte `json:"head"` // pack header, needed to decrypt individual frames
 	Chunks Chunks `json:"chunks,omitzero"`
 }

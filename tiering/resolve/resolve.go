@@ -1,6 +1,8 @@
-// Package resolve finds in a tenant's bucket what the annotation from names. It only reads.
+// Package resolve finds the snapshot or point in time in a tenant's bucket that a volume's "from"
+// setting refers to. It never writes to the bucket.
 //
-// A name may have been that of several volumes: one after the other, or side by side in two clusters.
+// Several volumes may have had the same name, either one after another or concurrently in two
+// clusters.
 package resolve
 
 import (
@@ -19,8 +21,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// From returns the state that the new volume of a name begins with. more are volumes that exist here; the
-// inventory may not list them.
+// From returns the initial state of the new volume with the given name. more lists the volumes that
+// exist locally, which the inventory may not contain.
 func From(ctx context.Context, c *inventory.Client, name string, from spec.From, more ...inventory.Volume,
 ) (*restore.Snapshot, error) {
 	if from.Snapshot != "" {
@@ -47,7 +49,9 @@ func From(ctx context.Context, c *inventory.Client, name string, from spec.From,
 	}
 	newest := slices.MaxFunc(histories, func(a, b history) int { return a.end().Compare(b.end()) })
 	existsHere := slices.ContainsFunc(more, func(v inventory.Volume) bool { return v.ID == newest.Source.Volume })
-	if volumes.Locked != nil && !existsHere { // that may have gone on elsewhere, after a drill here
+	// The locked volume may have continued in another cluster, for example after a recovery drill
+	// here.
+	if volumes.Locked != nil && !existsHere {
 		return nil, fmt.Errorf("of the volumes named %s whose keys are available, the newest ends at %s: specify "+
 			"that time or %s@latest. Another volume of that name may be newer: %w",
 			name, restore.FormatTime(newest.end()), newest.Source.Volume,
@@ -71,13 +75,14 @@ func stored(ctx context.Context, c *inventory.Client, name string, from spec.Fro
 	return restore.Find(ctx, source, n)
 }
 
-// history is what the bucket has of one volume.
+// history is the catalog of one volume and its restorable intervals.
 type history struct {
 	inventory.Namesake
 	windows []restore.Window
 }
 
-// end is the last that was heard of the volume. Its newest snapshot may be days older than its log.
+// end returns the time of the volume's newest state in the bucket. The newest snapshot may be days
+// older than the shipped log.
 func (h history) end() time.Time {
 	end := h.Catalogue.Newest().Time
 	for _, w := range h.windows {

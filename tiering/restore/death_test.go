@@ -21,13 +21,14 @@ import (
 
 var errDead = errors.New("the process is dead")
 
-// mortal is a bucket whose user dies at one of its requests: that one is made or not, and there are no answers from then on.
+// crashingEndpoint simulates a client that crashes at a chosen request. That request may or may not
+// be executed, and all requests fail from then on.
 type crashingEndpoint struct {
 	bucket.Endpoint
 	mu      sync.Mutex
-	left    int // requests; negative: it lives on
+	left    int // requests until the crash; negative means never
 	made    bool
-	at      string // the first request for this key is the last one; "": any
+	at      string // if set, the crash happens at the first request for this key
 	objects map[string]int64
 }
 
@@ -35,7 +36,8 @@ func newCrashingEndpoint() *crashingEndpoint {
 	return &crashingEndpoint{Endpoint: faulty.New(), left: -1, objects: map[string]int64{}}
 }
 
-// die has the user die at the request number n from now on, 0 being the next; made: the bucket does it all the same. Negative: never.
+// die schedules a crash after n more requests, or never if n is negative. If made is set, the
+// bucket still executes the fatal request.
 func (m *crashingEndpoint) die(n int, made bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,8 +93,9 @@ func (m *crashingEndpoint) Delete(ctx context.Context, key string) error {
 	return m.request(key, func() error { delete(m.objects, key); return m.Endpoint.Delete(ctx, key) })
 }
 
-// TestDeath: an uploader dies at each of its requests, one after the other. Never does a manifest name what is not there; the next upload
-// goes on from whatever the last one has left, and the rest is garbage; and every snapshot that counts is what the volume was.
+// TestUploaderCrashes crashes an upload at successively later requests. It checks that no manifest
+// references a missing object, that the next upload reuses or collects what the crashed one left,
+// and that every stored snapshot matches the volume.
 func TestUploaderCrashes(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
 		end := newCrashingEndpoint()
@@ -147,7 +150,8 @@ func (m *crashingEndpoint) packs() (keys []string) {
 	return keys
 }
 
-// check deletes all garbage, and returns the packs that snapshots name. They are there.
+// check collects all garbage, verifies that the packs of all stored snapshots exist, and returns
+// their keys.
 func (m *crashingEndpoint) check(t *testing.T, of *machine) map[string]bool {
 	_, err := of.source().Sweep(t.Context(), catalogue.SweepOptions{Now: true})
 	require.NoError(t, err)
@@ -171,7 +175,8 @@ func (m *crashingEndpoint) check(t *testing.T, of *machine) map[string]bool {
 	return used
 }
 
-// TestTwoUploads: of two processes that take each other for dead, one stores its snapshot, and is told so.
+// TestTwoUploads checks that, of two concurrent uploads that each assume the other has crashed,
+// only the later one commits and reports success.
 func TestTwoUploads(t *testing.T) {
 	rng := mrand.New(mrand.NewPCG(1, 52))
 	end := newCrashingEndpoint()
@@ -196,7 +201,8 @@ func TestTwoUploads(t *testing.T) {
 	require.NotEmpty(t, used)
 	require.NoError(t, errors.Join(first.Close(), second.Close()))
 
-	third := begin() // has stored its manifest when the fourth comes, and not said so in the catalogue
+	// The third upload stores its manifest but does not commit before the fourth begins.
+	third := begin()
 	end.dieAt(volume.Manifest(3))
 	_, err = third.Finish(t.Context())
 	require.ErrorIs(t, err, errDead)

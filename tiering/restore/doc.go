@@ -1,14 +1,18 @@
-// Package restore makes a volume of a snapshot in a bucket.
+// Package restore builds a volume's store from a snapshot in a bucket.
 //
-// To a store, a bucket is one more peer. Install gives it the metadata, as a peer's snapshot does; everything is absent then. Fill brings the
-// content, pack by pack. Locate and Read bring a few blocks, for package cold.
+// The store treats the bucket like another peer. Install loads the metadata, as a state transfer
+// does, after which all blocks are absent. Fill downloads the blocks pack by pack. Locate and Read
+// fetch individual blocks for package cold.
 //
-// Packs are read from the newest to the oldest, and a store takes only what it lacks: so it gets each block as it was at the snapshot. The
-// volume has a key of its own. Blocks are sealed with it under the names that they had, so that all replicas that are made of a snapshot are
-// the same. Before that each is sealed with the old key, and compared with the checksum that the old volume had: a block that differs is
-// never stored. Fill continues past unreadable packs and reports what is lost (DataLossError).
+// Packs are read from newest to oldest, and the store accepts only blocks that are still absent, so
+// it gets each block as of the snapshot. Each block is first encrypted with the source volume's key
+// and compared with the original checksum; a block that differs is never stored. It is then
+// encrypted with the new volume's key under its original seal name, so all replicas restored from
+// one snapshot are identical. Fill continues past unreadable packs and reports the loss as a
+// DataLossError.
 //
-// At and Latest find a moment in the shipped log. Install then applies its records, too, sealed likewise.
+// At and Latest select a point in time in the shipped log. Install then also replays the log's
+// records on top of their base snapshot, and re-encrypts them in the same way.
 //
-// Nothing is changed in the bucket. What breaks off can be called again.
+// This package never writes to the bucket. Interrupted operations can be retried.
 package restore

@@ -19,8 +19,9 @@ import (
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
-// TestFaults: a bucket fails in all ways that buckets fail in, while snapshots go there, come back and are deleted. Some do not, and say so; what does is what
-// the volume was. All that the catalogue has is right when the bucket is.
+// TestFaults uploads, restores and deletes snapshots while the bucket injects every kind of fault.
+// An operation may fail with an error, but a successful restore must match the volume. Once the
+// faults stop, every snapshot in the catalog must be intact.
 func TestFaults(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
 		end := faulty.New()
@@ -66,7 +67,8 @@ func TestFaults(t *testing.T) {
 	})
 }
 
-// requireSnapshot makes a volume of a snapshot. That must succeed, or may fail; what comes is right.
+// requireSnapshot restores a snapshot and compares it with the expected contents. The restore may
+// fail unless succeeds is set.
 func requireSnapshot(t *testing.T, rng *mrand.Rand, s *restore.Snapshot, were map[pack.Number]string, succeeds bool) {
 	fs := faultfs.New(mrand.New(mrand.NewPCG(rng.Uint64(), 1)))
 	require.NoError(t, fs.MkdirAll("disks", 0o755))

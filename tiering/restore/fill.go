@@ -17,14 +17,17 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// unsaved bytes are filled between two checkpoints: their seals are in memory until then.
+// unsaved is the number of bytes restored between checkpoints. The seals of restored blocks stay in
+// memory until the next checkpoint.
 const unsaved = 128 << 20
 
-// Fill brings all content that the store lacks, which Install has made and nobody has changed since. keys are the store's; save makes a
-// checkpoint. When it returns nil, everything is here and durable.
+// Fill downloads all absent blocks into a store that Install created and that has not been modified
+// since. keys are the store's keys, and save takes a checkpoint. When Fill returns nil, the store
+// is complete and durable.
 //
-// A missing or corrupt pack does not stop Fill. If content is absent in the end, Fill returns a
-// *DataLossError; everything else is then durable, and a later Fill retries only what is absent.
+// A missing or corrupt pack does not stop Fill. If blocks are still absent at the end, Fill returns
+// a *DataLossError. Everything else is then durable, and a later Fill retries only the absent
+// blocks.
 func (s *Snapshot) Fill(ctx context.Context, to *store.Store, keys *seal.Keys, save func() error) error {
 	s.SaltsFrom(to)
 	packs, err := s.needed(ctx, to)
@@ -33,7 +36,8 @@ func (s *Snapshot) Fill(ctx context.Context, to *store.Store, keys *seal.Keys, s
 	}
 	f := &filler{s: s, to: to, keys: keys, save: save, spare: make(chan []byte, queuedParts+2),
 		lost: unreadable{blocks: map[record.BlobID]meta.Bitmap{}}}
-	if err := errors.Join(f.takeAll(ctx, packs), save()); err != nil { // what is here serves the next Fill
+	// Save even after an error, so that the next Fill can resume.
+	if err := errors.Join(f.takeAll(ctx, packs), save()); err != nil {
 		return err
 	}
 	p, err := to.Progress(ctx)
@@ -56,7 +60,8 @@ type fetched struct {
 	err  error
 }
 
-// SaltsFrom has the keys of the source look for salts in a store that was made of the snapshot.
+// SaltsFrom makes the source volume's keys look up their salts in a store restored from the
+// snapshot.
 func (s *Snapshot) SaltsFrom(to *store.Store) {
 	s.source.Keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
 		b, _, err := to.Get(meta.SaltKey(uint32(i)))
@@ -67,7 +72,8 @@ func (s *Snapshot) SaltsFrom(to *store.Store) {
 	})
 }
 
-// needed are the packs to read, the newest first: all, unless an earlier Fill has taken in some.
+// needed returns the packs to download, newest first. It skips the packs that an earlier Fill
+// completed.
 func (s *Snapshot) needed(ctx context.Context, to *store.Store) (packs []pack.Info, err error) {
 	done := to.Counts().ResidentBytes > 0
 	for _, info := range slices.Backward(s.Packs) {
@@ -83,7 +89,7 @@ func (s *Snapshot) needed(ctx context.Context, to *store.Store) (packs []pack.In
 	return packs, nil
 }
 
-// taken tells whether a store lacks nothing of a pack.
+// alreadyFilled reports whether the store needs no more blocks from a pack.
 func (s *Snapshot) alreadyFilled(ctx context.Context, info pack.Info, to *store.Store) (bool, error) {
 	index, err := s.source.Index(ctx, info)
 	if isLoss(err) {
@@ -99,7 +105,8 @@ func (s *Snapshot) alreadyFilled(ctx context.Context, info pack.Info, to *store.
 	return true, nil
 }
 
-// fetch gets the first of some packs into the memory of b, while the one before is taken in.
+// fetch downloads packs[0] in the background, reusing the buffer b, while the caller processes the
+// previous pack.
 func (s *Snapshot) fetch(ctx context.Context, packs []pack.Info, b []byte) <-chan fetched {
 	c := make(chan fetched, 1)
 	if len(packs) == 0 {
@@ -115,7 +122,8 @@ func (s *Snapshot) fetch(ctx context.Context, packs []pack.Info, b []byte) <-cha
 	return c
 }
 
-// queuedParts are sealed and wait for the disk, so that neither stands still for the other's pauses.
+// queuedParts is the number of encrypted parts that may wait for the disk. The queue keeps decoding
+// and writing from stalling each other.
 const queuedParts = 16
 
 type filler struct {
@@ -123,7 +131,7 @@ type filler struct {
 	to    *store.Store
 	keys  *seal.Keys
 	save  func() error
-	spare chan []byte // memory of parts that are written
+	spare chan []byte // buffers of written parts, for reuse
 	lost  unreadable
 }
 
@@ -144,13 +152,13 @@ func (f *filler) takeAll(ctx context.Context, packs []pack.Info) error {
 // packAttempts is how often a pack is downloaded before it counts as missing or corrupt.
 const packAttempts = 3
 
-// packDamage is what one attempt could not read of a pack.
+// packDamage describes the unreadable portion of a pack in one attempt.
 type packDamage struct {
-	cause error        // nil: nothing
-	parts []*pack.Part // the corrupt ones; nil with a cause: the index is unreadable
+	cause error        // nil if the pack was fully readable
+	parts []*pack.Part // corrupt parts; nil with a cause means that the index is unreadable
 }
 
-// takeWithRetries takes what is readable of a pack, and records the rest in f.lost.
+// takeWithRetries stores the readable blocks of a pack and records the unreadable ones in f.lost.
 func (f *filler) takeWithRetries(ctx context.Context, info *pack.Info, got fetched) error {
 	for attempt := 1; ; attempt++ {
 		damage, err := packDamage{cause: got.err}, error(nil)
@@ -177,7 +185,8 @@ func (f *filler) takeWithRetries(ctx context.Context, info *pack.Info, got fetch
 	}
 }
 
-// take gives the store what it lacks of a pack, except for corrupt parts. The error is the store's.
+// take stores the needed blocks of a pack and skips corrupt parts. Problems with the pack are
+// returned in damage, and errors of the store in err.
 func (f *filler) take(info *pack.Info, whole []byte) (damage packDamage, err error) {
 	key := f.s.source.Volume.Pack(info.ID)
 	r, err := pack.NewReader(key, f.s.source.Keys, info.Head)
@@ -188,7 +197,7 @@ func (f *filler) take(info *pack.Info, whole []byte) (damage packDamage, err err
 	if err != nil {
 		return packDamage{cause: err}, nil
 	}
-	wants, err := f.wanted(index) // at once: the store answers nobody while it writes
+	wants, err := f.wanted(index) // query up front, because the store blocks queries while it writes
 	if err != nil {
 		return damage, err
 	}
@@ -214,7 +223,8 @@ func (f *filler) take(info *pack.Info, whole []byte) (damage packDamage, err err
 	return damage, errors.Join(err, writing.Wait())
 }
 
-// wanted is what the store lacks of each part; nothing if its file was gone at the snapshot.
+// wanted returns the blocks that the store needs from each part. It needs none from a file that was
+// deleted before the snapshot.
 func (f *filler) wanted(index *pack.Index) ([]store.Want, error) {
 	wants := make([]store.Want, len(index.Parts))
 	for i, p := range index.Parts {
@@ -244,7 +254,8 @@ func (f *filler) enqueue(queue chan<- store.Content, w store.Want, names []recor
 	return err
 }
 
-// writeAll empties the queue, also after an error. A checkpoint that is due comes first, while that fills.
+// writeAll writes the queued parts, and drains the queue even after an error. If a checkpoint is
+// due, it runs first, while the queue fills.
 func (f *filler) writeAll(from *pack.Info, queue <-chan store.Content) (err error) {
 	if f.to.Counts().UnsavedBytes >= unsaved {
 		err = f.save()

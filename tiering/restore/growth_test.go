@@ -97,8 +97,8 @@ func TestDiffGrowsLinearly(t *testing.T) {
 	})
 }
 
-// TestLocateSkipsPacksWithoutTheBlob: once its index was read, a pack whose range covers a file
-// costs that file nothing, even if the index is no longer cached.
+// TestLocateSkipsPacksWithoutTheBlob checks that, once a pack's index has been read, Locate skips
+// the pack for blobs that it does not contain, even after the index has left the cache.
 func TestLocateSkipsPacksWithoutTheBlob(t *testing.T) {
 	end := &metered{Endpoint: faulty.New()}
 	m := newMachine(t, mrand.New(mrand.NewPCG(14, 53)), end)

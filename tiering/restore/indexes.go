@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// indexMemory is what indexes may take: enough for 3 GiB of large files.
+	// indexMemory is the memory limit of the index cache, which is enough for 3 GiB of large files.
 	indexMemory = 16 << 20
-	// maxFiltered is the number of parts in all filters, at 4 bytes each.
+	// maxFiltered is the maximum total number of entries in all filters, at 4 bytes each.
 	maxFiltered = 4 << 20
-	// indexRequests are made at once.
+	// indexRequests is the number of concurrent index downloads.
 	indexRequests = 8
 )
 
-// indexes keeps those of the packs that were used last.
+// indexes is an LRU cache of pack indexes.
 type indexes struct {
 	mu     sync.Mutex
 	byPack map[pack.ID]*cachedIndex
@@ -43,15 +43,15 @@ func (x *indexes) mayHave(id pack.ID, blob record.BlobID) bool {
 }
 
 type cachedIndex struct {
-	loading chan struct{} // has an element while somebody reads it
+	loading chan struct{} // semaphore held while the index is being downloaded
 
-	// Set under indexes.mu.
+	// The remaining fields are written with indexes.mu held.
 	*pack.Index
 	parts       map[record.BlobID]*pack.Part
 	bytes, used int
 }
 
-// entry returns that of a pack, and whether it is loaded.
+// entry returns the cache entry of a pack, creating it if needed, and whether the index is loaded.
 func (x *indexes) entry(id pack.ID) (*cachedIndex, bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -92,7 +92,7 @@ func (x *indexes) keep(id pack.ID, e *cachedIndex, index *pack.Index) {
 	}
 }
 
-// index returns that of a pack. Of several who lack it at once, one asks the bucket.
+// index returns the index of a pack. Concurrent callers share one download.
 func (s *Snapshot) index(ctx context.Context, info *pack.Info) (*cachedIndex, error) {
 	e, loaded := s.indexes.entry(info.ID)
 	if loaded {
@@ -114,7 +114,8 @@ func (s *Snapshot) index(ctx context.Context, info *pack.Info) (*cachedIndex, er
 	return e, err
 }
 
-// preload reads indexes side by side. Who needs one that fails meets the error again.
+// preload downloads indexes concurrently. It ignores errors, because a caller that needs a failed
+// index retries the download.
 func (s *Snapshot) preload(ctx context.Context, packs []*pack.Info) {
 	var requests errgroup.Group
 	requests.SetLimit(indexRequests)
@@ -126,7 +127,8 @@ func (s *Snapshot) preload(ctx context.Context, packs []*pack.Info) {
 	_ = requests.Wait()
 }
 
-// Warm reads the indexes of the newest packs, as many as are kept. A read from these is one request.
+// Warm loads the indexes of the newest packs, as many as fit in the cache. A read from those packs
+// then takes a single request.
 func (s *Snapshot) Warm(ctx context.Context) {
 	var packs []*pack.Info
 	for i, bytes := len(s.Packs)-1, 0; i >= 0; i-- {

@@ -10,11 +10,12 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// readAhead of the pages is asked for at once, where they are beside each other.
+// readAhead is the maximum number of bytes of adjacent metadata pages to download in one request.
 const readAhead = 4 << 20
 
-// Install makes the metadata in the directory of a store that nobody has open; see store.Install. index is that of the new volume's log at
-// which the state stands; epochs go on from the snapshot's. The records up to a moment follow it.
+// Install writes the snapshot's metadata into the directory of a closed store; see store.Install.
+// index is the position of that state in the new volume's log, and epochs continue from the
+// snapshot's epoch. For a point-in-time restore, Install then replays the shipped log.
 func (s *Snapshot) Install(ctx context.Context, cfg store.Config, index record.Index) (store.Checkpoint, error) {
 	pages := &pages{ctx: ctx, s: s, readers: map[pack.ID]*pack.Reader{}}
 	err := store.Install(cfg, s.base(index), func() (key, value []byte, err error) {
@@ -29,36 +30,37 @@ func (s *Snapshot) Install(ctx context.Context, cfg store.Config, index record.I
 	return s.Checkpoint(index), err
 }
 
-// Checkpoint is where a store stands that was made of the snapshot at an index.
+// Checkpoint returns the position of a store after the snapshot was installed at the given log
+// index.
 func (s *Snapshot) Checkpoint(index record.Index) store.Checkpoint {
 	p := s.Position
 	at := record.Acceptance{Epoch: p.Epoch, Incarnation: p.Incarnation, Last: p.Seq}
 	return store.Checkpoint{Index: index + record.Index(s.Records), Acceptance: at}
 }
 
-// Advance moves the snapshot's position to that of a store that was made of it at an index, and
-// has applied more records since. Afterwards, the snapshot must not be installed again.
+// Advance moves the snapshot's position to that of a store that was installed at index and has
+// applied more records since. Afterwards, the snapshot must not be installed again.
 func (s *Snapshot) Advance(index record.Index, to store.Checkpoint) {
 	s.Records = record.Seq(to.Index - index)
 	s.Position.Owner = pack.Owner{Epoch: to.Acceptance.Epoch, Incarnation: to.Acceptance.Incarnation}
 	s.Position.Seq = to.Acceptance.Last
 }
 
-// base is Checkpoint before the log is replayed.
+// base is like Checkpoint, but returns the position before the shipped log is replayed.
 func (s *Snapshot) base(index record.Index) store.Checkpoint {
 	at := s.Checkpoint(index)
 	at.Index, at.Acceptance.Last = index, at.Acceptance.Last-s.Records
 	return at
 }
 
-// pages reads the keys of a snapshot, in order.
+// pages iterates over the metadata keys of a snapshot in order.
 type pages struct {
 	ctx     context.Context
 	s       *Snapshot
 	readers map[pack.ID]*pack.Reader
-	page    int    // the next
-	rest    []byte // of the page before it
-	ahead   []byte // frames from the next page on
+	page    int    // index of the next page
+	rest    []byte // unread remainder of the current page
+	ahead   []byte // downloaded frames, starting with the next page
 }
 
 func (p *pages) next() (key, value []byte, err error) {
@@ -74,7 +76,7 @@ func (p *pages) next() (key, value []byte, err error) {
 	return key, value, err
 }
 
-// read opens the next page.
+// read decrypts the next page, downloading it first if needed.
 func (p *pages) read() error {
 	page := &p.s.Pages[p.page]
 	object := p.s.source.Volume.Pack(page.Pack)
@@ -102,7 +104,8 @@ func (p *pages) read() error {
 	return err
 }
 
-// beside is how many bytes the next pages have that follow each other in one pack.
+// contiguousBytes returns the total size of the next pages that are adjacent in one pack, up to
+// readAhead.
 func (p *pages) contiguousBytes() int {
 	next := p.s.Pages[p.page:]
 	n := next[0].Length

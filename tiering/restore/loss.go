@@ -25,7 +25,7 @@ var ErrMetadataLost = errors.New("cannot read the snapshot's metadata")
 // Its message contains no file names, so it may be logged.
 type DataLossError struct {
 	Causes []error    // one for each missing or corrupt pack; never empty
-	Files  []LostFile // by inode number; empty if only deleted or truncated content is affected
+	Files  []LostFile // sorted by inode; empty if only deleted or truncated data is affected
 }
 
 // LostFile is a file whose content is not completely in the bucket.
@@ -39,13 +39,13 @@ type LostFile struct {
 type Link struct {
 	Dir  meta.Ino
 	Name string
-	Path string // from the volume's root
+	Path string // path from the volume's root
 }
 
 // Range is a range of bytes in a file.
 type Range struct{ Offset, Length uint64 }
 
-// String returns the first and the last byte.
+// String formats the range as the offsets of its first and last bytes.
 func (r Range) String() string { return fmt.Sprintf("%d-%d", r.Offset, r.Offset+r.Length-1) }
 
 func (e *DataLossError) Error() string {
@@ -89,20 +89,21 @@ func (e *DataLossError) WriteList(w io.Writer) error {
 	return nil
 }
 
-// isLoss reports whether an object is missing or corrupt. A response that was cut off is neither.
+// isLoss reports whether err means that an object is missing or corrupt. A truncated response is
+// neither.
 func isLoss(err error) bool { return IsDamage(err) && !errors.Is(err, bucket.ErrUnavailable) }
 
 // unreadable records what Fill could not read. Older packs may hold outdated versions of these
 // blocks, and those must never take their place.
 type unreadable struct {
 	causes  []error
-	blocks  map[record.BlobID]meta.Bitmap // of corrupt parts, in packs with a readable index
+	blocks  map[record.BlobID]meta.Bitmap // blocks of corrupt parts in packs with a readable index
 	unknown []*pack.Info                  // packs without a readable index
 }
 
-// current returns those of the wanted blocks of an older part that no unreadable pack supersedes.
-// If a pack without an index may cover the chunk, that is only certain when the chunk has not
-// changed between the upload of the part and the snapshot.
+// current returns the subset of an older part's wanted blocks that no unreadable pack supersedes.
+// If a pack with an unreadable index may cover the chunk, that is certain only for blocks that did
+// not change between the part's upload and the snapshot.
 func (u *unreadable) current(to *store.Store, p *pack.Part, wanted meta.Bitmap) (meta.Bitmap, error) {
 	wanted = wanted.Without(u.blocks[p.Blob])
 	if !slices.ContainsFunc(u.unknown, func(info *pack.Info) bool { return info.Chunks.MayHave(p.Ino, p.Chunk) }) {

@@ -59,7 +59,7 @@ func readFile(fs *cachefs.FS, name string) ([]byte, error) {
 	return data, err
 }
 
-// replace overwrites an object; nil deletes it.
+// replace overwrites an object, or deletes it if content is nil.
 func (m *machine) replace(key string, content []byte) {
 	require.NoError(m.t, m.bucket.Delete(m.t.Context(), key))
 	if content != nil {
@@ -119,7 +119,7 @@ func TestUnreadablePack(t *testing.T) {
 				m.requireSalvage(place, files, loss)
 				m.requireBrowsable(files, loss)
 				salvaged++
-			case err == nil: // the snapshot needs nothing of what is corrupt
+			case err == nil: // the snapshot does not need the corrupt bytes
 				place, _ = newPlace(t)
 				m.requireSalvage(place, files, &restore.DataLossError{})
 			default:
@@ -161,7 +161,8 @@ func indexOfLost(loss *restore.DataLossError, name string) int {
 	return slices.IndexFunc(loss.Files, func(f restore.LostFile) bool { return f.Links[0].Path == "/"+name })
 }
 
-// requireBrowsable reads the files as `bucket mount` does: exactly the affected ones fail.
+// requireBrowsable reads the files as `remora bucket mount` does, and checks that exactly the
+// affected files fail.
 func (m *machine) requireBrowsable(files map[string][]byte, loss *restore.DataLossError) {
 	source := m.source()
 	b := browse.New(browse.Config{Catalogue: source})
@@ -180,7 +181,8 @@ func (m *machine) requireBrowsable(files map[string][]byte, loss *restore.DataLo
 	}))
 }
 
-// TestRestoreResumesAfterPackIsPutBack: what the failed restore has staged does not spoil the next.
+// TestRestoreResumesAfterPackIsPutBack checks that the data staged by a failed restore does not
+// corrupt the next attempt.
 func TestRestoreResumesAfterPackIsPutBack(t *testing.T) {
 	end := faulty.New()
 	m := newMachine(t, mrand.New(mrand.NewPCG(12, 53)), end)
@@ -237,7 +239,8 @@ func TestSalvageUnusualFiles(t *testing.T) {
 	})
 }
 
-// TestSalvageBlockVolume: the disk file keeps its name, and no report is written beside it.
+// TestSalvageBlockVolume checks that salvaging a block volume neither renames the disk file nor
+// writes a loss report.
 func TestSalvageBlockVolume(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(16, 53)), faulty.New())
 	m.cfg.PackBlocks = 8

@@ -13,19 +13,21 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrNoMoment: the shipped log does not have the volume as it was then.
+// ErrTimeUnavailable means that the shipped log does not cover the requested point in time.
 var ErrTimeUnavailable = errors.New("the bucket cannot restore that point in time")
 
-// FormatTime is a moment as people can give it back, to the bit.
+// FormatTime formats a time with full precision, so that users can pass it back to select the same
+// point in time.
 func FormatTime(t time.Time) string { return t.Local().Format(time.RFC3339Nano) }
 
-// Window is a time of which every moment can be restored.
+// Window is an interval in which any point in time can be restored.
 type Window struct {
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until"`
 }
 
-// Windows are those of a catalogue, the oldest first. Damage is Verify's to find.
+// Windows returns the restorable intervals of a catalog, oldest first. It does not check for
+// corruption; Verify does.
 func Windows(ctx context.Context, source *catalogue.Client, c *pack.Catalogue) (all []Window, _ error) {
 	bases, from := c.Bases(), time.Time{}
 	for i, base := range bases {
@@ -50,8 +52,9 @@ func Windows(ctx context.Context, source *catalogue.Client, c *pack.Catalogue) (
 	return all, nil
 }
 
-// At returns the volume as it was at a moment: a base, and its log up to there. The result has the number of
-// the base, and the time and position of the moment. ErrNoMoment names the nearest ones.
+// At returns the state of the volume at time t: a base snapshot plus its shipped log up to t. The
+// result has the number of the base, and the time and position of the requested point. An
+// ErrTimeUnavailable names the nearest available times.
 func At(ctx context.Context, source *catalogue.Client, t time.Time) (*Snapshot, error) {
 	c, err := source.Catalogue(ctx)
 	if err != nil {
@@ -80,7 +83,8 @@ func At(ctx context.Context, source *catalogue.Client, t time.Time) (*Snapshot, 
 	return nil, TimeUnavailable(windows, t)
 }
 
-// NoMoment is the ErrNoMoment of a time that is in none of some windows, in any order.
+// TimeUnavailable returns the ErrTimeUnavailable for a time outside all windows, which may be in
+// any order.
 func TimeUnavailable(windows []Window, t time.Time) error {
 	var before, after time.Time
 	for _, w := range windows {
@@ -106,7 +110,8 @@ func TimeUnavailable(windows []Window, t time.Time) error {
 		ErrTimeUnavailable, FormatTime(before), FormatTime(after))
 }
 
-// Latest returns the newest state that the bucket has: the end of the log, or a snapshot that is as new.
+// Latest returns the newest state in the bucket: the end of the shipped log, or the newest snapshot
+// if that is at least as recent.
 func Latest(ctx context.Context, source *catalogue.Client) (*Snapshot, error) {
 	c, err := source.Catalogue(ctx)
 	if err != nil {
@@ -133,7 +138,8 @@ func Latest(ctx context.Context, source *catalogue.Client) (*Snapshot, error) {
 	return end, err
 }
 
-// moment ends in segment n, before the first record that is later than t.
+// snapshotAt returns the base snapshot plus the log up to segment n, ending before the first record
+// that is later than t.
 func (l segments) snapshotAt(ctx context.Context, base pack.Number, n uint32, t time.Time) (*Snapshot, error) {
 	m, err := l.source.Manifest(ctx, base)
 	if err != nil {

@@ -6,7 +6,8 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// Page reads one of the manifest's Pages, by one request: pairs for pack.NextPair.
+// Page downloads metadata page i of the manifest with one request. Decode the result with
+// pack.NextPair.
 func (s *Snapshot) Page(ctx context.Context, i int) ([]byte, error) {
 	page := &s.Pages[i]
 	p := &pages{ctx: ctx, s: s, readers: map[pack.ID]*pack.Reader{}, page: i, ahead: make([]byte, page.Length)}

@@ -13,23 +13,25 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// Piece is blocks of a chunk that a snapshot has in one pack.
+// Piece is the set of blocks of one chunk that a snapshot stores in one pack.
 type Piece struct {
 	Pack   *pack.Info
-	Blocks meta.Bitmap   // some may be taken off before Read
-	Names  []record.Seal // of all that the pack has of the chunk
+	Blocks meta.Bitmap   // blocks to read; the caller may clear some before Read
+	Names  []record.Seal // seals of all of the chunk's blocks in the pack
 
 	index *pack.Index
 	part  *pack.Part
 }
 
-// Locate finds the blocks of w as the snapshot has them. Those that it has not are in no piece.
+// Locate finds the packs that contain the snapshot's version of the wanted blocks. Blocks that the
+// snapshot does not have are in no piece.
 func (s *Snapshot) Locate(ctx context.Context, w store.Want) ([]Piece, error) {
 	return s.locate(ctx, w, false)
 }
 
-// LocateReadable is Locate for readers. It continues past a missing or corrupt pack if older packs
-// have the blocks as of w.Last, the chunk's last change: the unreadable pack has nothing newer then.
+// LocateReadable is like Locate, but continues past a missing or corrupt pack if older packs have
+// the blocks as of w.Last, the chunk's last change. In that case the unreadable pack cannot have a
+// newer version.
 func (s *Snapshot) LocateReadable(ctx context.Context, w store.Want) ([]Piece, error) {
 	return s.locate(ctx, w, true)
 }
@@ -68,7 +70,7 @@ func (s *Snapshot) locate(ctx context.Context, w store.Want, pastLoss bool) (pie
 	return pieces, nil
 }
 
-// Check asks the bucket whether a pack is still there.
+// Check verifies that a pack still exists in the bucket with the expected size.
 func (s *Snapshot) Check(ctx context.Context, p *pack.Info) error {
 	key := s.source.Volume.Pack(p.ID)
 	info, err := s.source.Bucket.Head(ctx, key)
@@ -78,11 +80,11 @@ func (s *Snapshot) Check(ctx context.Context, p *pack.Info) error {
 	return err
 }
 
-// buffers have room for a chunk, as a rule with all its frames.
+// buffers is a pool of buffers that usually fit all frames of one chunk.
 var buffers = sync.Pool{New: func() any { return new(make([]byte, 0, record.ChunkSize+record.BlockSize)) }}
 
-// Read gets a piece, which has a block or more, by one request, and gives it to take, sealed with keys. The
-// content has no Last, and is valid until take returns.
+// Read downloads a non-empty piece with one request, encrypts its blocks with keys, and passes them
+// to take. The content's Last field is unset, and the content is valid until take returns.
 func (s *Snapshot) Read(ctx context.Context, p Piece, keys *seal.Keys, take func(store.Content) error) error {
 	first, end := 0, len(p.Names)
 	for !p.Blocks.Has(p.Names[first].Block) {
@@ -106,7 +108,8 @@ func (s *Snapshot) Read(ctx context.Context, p Piece, keys *seal.Keys, take func
 	return take(c)
 }
 
-// open makes content in the place of its frames. So who waits for the bucket or the store has one buffer.
+// open decodes frames and writes the resulting content back into the same buffer, so that a reader
+// holds only one buffer while it waits for the bucket or the store.
 func (s *Snapshot) open(p Piece, run pack.Run, frames []byte, keys *seal.Keys) (c store.Content, err error) {
 	key := s.source.Volume.Pack(p.Pack.ID)
 	r, err := pack.NewReader(key, s.source.Keys, p.Pack.Head)

@@ -21,7 +21,7 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-// large writes a file of some MiB, which has blocks, and returns it.
+// large creates a file of the given size and returns its inode number.
 func (m *machine) large(name string, size int) meta.Ino {
 	a, err := m.Volume().Create(&cachefs.Caller{}, meta.Root, name, cachefs.Node{Mode: 0o100644})
 	require.NoError(m.t, err)
@@ -41,7 +41,7 @@ func (m *machine) still(work func(*store.Store) error) {
 	require.NoError(m.t, m.Group().Still(m.t.Context(), work))
 }
 
-// healing is a replica with a peer.
+// healing is a replica whose fetches from peers are simulated by a callback.
 type healing struct {
 	snapshot.Replica
 	fetch func(ino meta.Ino, chunk uint64, first, n uint32) error
@@ -51,7 +51,8 @@ func (h healing) Fetch(_ context.Context, ino meta.Ino, chunk uint64, first, n u
 	return h.fetch(ino, chunk, first, n)
 }
 
-// TestLacking: content that is damaged here is fetched before it is uploaded, and never goes into the bucket as it is.
+// TestCorruptBlocksAreRepairedBeforeUpload checks that a locally corrupt block is fetched from a
+// peer and never uploaded as it is.
 func TestCorruptBlocksAreRepairedBeforeUpload(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(3, 53)), faulty.New())
 	ino := m.large("file", 100_000)
@@ -89,7 +90,8 @@ func TestCorruptBlocksAreRepairedBeforeUpload(t *testing.T) {
 	require.Equal(t, 25, m.sent(s))
 }
 
-// TestNoSuchSnapshot: who asks for what is not there is told what is.
+// TestNoSuchSnapshot checks the errors for a missing snapshot, which must list the available ones,
+// for a wrong key, and for missing packs.
 func TestNoSuchSnapshot(t *testing.T) {
 	rng := mrand.New(mrand.NewPCG(4, 53))
 	m := newMachine(t, rng, faulty.New())

@@ -13,11 +13,12 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// replayRoom is free on the disk before records are applied, so that the replay does not fill it.
+// replayFreeBytes is the free space required before each batch of records, so that the replay does
+// not fill the disk.
 const replayFreeBytes = 32 << 20
 
-// replay applies the log to a store that has the metadata of its base, durably. The base's content comes
-// later, and only as far as the log has left it.
+// replay durably applies the shipped log to a store that has the base snapshot's metadata. The
+// base's blocks are downloaded later, except those that the log has overwritten or deleted.
 func (s *Snapshot) replay(ctx context.Context, cfg store.Config) (err error) {
 	to, err := store.Open(cfg)
 	if err != nil {
@@ -39,7 +40,7 @@ func (s *Snapshot) replay(ctx context.Context, cfg store.Config) (err error) {
 type replayer struct {
 	cfg     store.Config
 	to      *store.Store
-	unsaved int // bytes
+	unsaved int // bytes applied since the last checkpoint
 }
 
 func (r *replayer) apply(records []*record.Record) error {
@@ -57,7 +58,7 @@ func (r *replayer) apply(records []*record.Record) error {
 	return r.save()
 }
 
-// save also frees the room of what was deleted.
+// save takes a checkpoint and reclaims the space of deleted data.
 func (r *replayer) save() error {
 	at, err := r.to.Checkpoint()
 	if r.unsaved = 0; err != nil {
@@ -66,7 +67,8 @@ func (r *replayer) save() error {
 	return r.to.Reclaim(at.Index, false)
 }
 
-// records visits those from the base to the moment, each once and none left out, sealed with keys.
+// records calls visit with every record between the base snapshot and the target position, exactly
+// once and encrypted with keys.
 func (s *Snapshot) records(ctx context.Context, keys *seal.Keys, visit func([]*record.Record) error) error {
 	p := s.Position
 	if err := s.source.Keys.Learn(p.Incarnation, p.Salt); err != nil {
@@ -101,7 +103,8 @@ func (s *Snapshot) records(ctx context.Context, keys *seal.Keys, visit func([]*r
 	return nil
 }
 
-// resealRecord seals a record's blocks in place. Each has the checksum that the volume had.
+// resealRecord verifies the blocks of a record against their original checksums and encrypts them
+// in place.
 func (s *Snapshot) resealRecord(r *record.Record, keys *seal.Keys, scratch []byte) error {
 	for _, o := range r.Ops {
 		for i := range o.Seals {
@@ -115,7 +118,7 @@ func (s *Snapshot) resealRecord(r *record.Record, keys *seal.Keys, scratch []byt
 	return nil
 }
 
-// verify reads all of the log behind a base, and returns its moments.
+// verify reads the entire log of a base snapshot and returns the interval that it covers.
 func (l segments) verify(ctx context.Context, base pack.Number) (*Window, error) {
 	last, err := l.last(ctx)
 	if err != nil {

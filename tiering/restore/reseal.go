@@ -9,8 +9,8 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// reseal makes content, in dst, of those of some blocks that are wanted. Each has the checksum that the
-// volume had.
+// reseal verifies the wanted blocks against their original checksums, encrypts them with keys into
+// dst, and returns them as store content.
 func (s *Snapshot) reseal(dst []byte, w store.Want, names []record.Seal, data []byte, keys *seal.Keys,
 ) (store.Content, error) {
 	c := store.Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: w.Last, Blocks: w.Blocks,
@@ -28,7 +28,7 @@ func (s *Snapshot) reseal(dst []byte, w store.Want, names []record.Seal, data []
 	return c, nil
 }
 
-// resealBlock checks a block, seals it with keys into dst, and completes its seal.
+// resealBlock verifies a block, encrypts it with keys into dst, and completes its seal.
 func (s *Snapshot) resealBlock(name *record.Seal, dst, block []byte, keys *seal.Keys) error {
 	was := *name
 	if err := checkBlock(s.source.Keys, name, block, dst); err != nil || keys == s.source.Keys {
@@ -38,7 +38,8 @@ func (s *Snapshot) resealBlock(name *record.Seal, dst, block []byte, keys *seal.
 	return keys.Block(name, dst, block)
 }
 
-// checkBlock seals a block as the old volume did, into dst, and compares the checksums.
+// checkBlock encrypts a block into dst as the source volume did, and compares the result with the
+// original checksum.
 func checkBlock(keys *seal.Keys, name *record.Seal, block, dst []byte) error {
 	was := *name
 	err := keys.Block(name, dst, block)
@@ -48,7 +49,7 @@ func checkBlock(keys *seal.Keys, name *record.Seal, block, dst []byte) error {
 	return err
 }
 
-// saltOf reads the value of an incarnation's key.
+// saltOf extracts the salt from the value of an incarnation's meta.SaltKey entry.
 func saltOf(i record.Incarnation, value []byte) ([]byte, error) {
 	if len(value) != 8+seal.SaltSize {
 		return nil, fmt.Errorf("%w: missing salt for incarnation %d", pack.ErrDamaged, i)

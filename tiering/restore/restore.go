@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ByKey finds the volume that was sealed with a key.
+// ByKey returns the ID of the volume that was encrypted with the given keys.
 func ByKey(ctx context.Context, b *bucket.Bucket, keys *seal.Keys) (pack.Volume, error) {
 	content, _, err := b.GetAll(ctx, pack.PointerKey(keys), pack.MaxDocument)
 	if errors.Is(err, bucket.ErrNotFound) {
@@ -25,34 +25,34 @@ func ByKey(ctx context.Context, b *bucket.Bucket, keys *seal.Keys) (pack.Volume,
 	return p.Volume, err
 }
 
-// Snapshot is one that is stored, or a moment behind it (At).
+// Snapshot is a stored snapshot, or a later point in time in its shipped log (see At).
 type Snapshot struct {
 	*pack.Manifest
-	Records record.Seq // of the shipped log, from the stored snapshot to the Position
+	Records record.Seq // number of log records between the stored snapshot and Position
 
 	log     segments
 	source  *catalogue.Client
 	indexes *indexes
 }
 
-// New returns the snapshot of a manifest.
+// New returns the Snapshot for a manifest.
 func New(source *catalogue.Client, m *pack.Manifest) *Snapshot {
 	return &Snapshot{Manifest: m, source: source, indexes: &indexes{byPack: map[pack.ID]*cachedIndex{}}}
 }
 
-// Sibling returns another snapshot of the same volume. The two share what they know of packs.
+// Sibling returns another snapshot of the same volume that shares this snapshot's index cache.
 func (s *Snapshot) Sibling(m *pack.Manifest) *Snapshot {
 	return &Snapshot{Manifest: m, source: s.source, indexes: s.indexes}
 }
 
-// Source is the catalogue that has it.
+// Source returns the catalog client of the snapshot's volume.
 func (s *Snapshot) Source() *catalogue.Client { return s.source }
 
-// Volume is the one that it is a snapshot of.
+// Volume returns the ID of the snapshot's volume.
 func (s *Snapshot) Volume() pack.Volume { return s.source.Volume }
 
-// Find returns a snapshot, or catalogue.ErrNoSnapshot; 0 is the newest. The keys of the source must not be
-// a store's, too: they are taught the snapshot's salts.
+// Find returns snapshot n, or the newest snapshot if n is 0, or catalogue.ErrNoSnapshot.
+// source.Keys must not be shared with a store, because the snapshot's salts are loaded into them.
 func Find(ctx context.Context, source *catalogue.Client, n pack.Number) (*Snapshot, error) {
 	c, err := source.Catalogue(ctx)
 	if err != nil {

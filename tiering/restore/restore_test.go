@@ -56,7 +56,7 @@ func eachSeed(t *testing.T, test func(t *testing.T, rng *mrand.Rand)) {
 
 const volume = pack.Volume("uid")
 
-// machine is a volume with a random history, and a bucket.
+// machine is a test volume with a random history, and its bucket.
 type machine struct {
 	*replicationtest.History
 	t      testing.TB
@@ -94,7 +94,8 @@ func (m *machine) steps(n int) {
 	}
 }
 
-// create stores a snapshot, while the history goes on. It returns what the volume was. With an error, the entry has the number alone.
+// create uploads a snapshot while the volume keeps changing, and returns a description of the
+// volume's contents at the snapshot. On error, only the entry's number is set.
 func (m *machine) create(ctx context.Context, rng *mrand.Rand) (s pack.Snapshot, was string, err error) {
 	m.steps(rng.IntN(30))
 	f, was := m.Freeze("create"), m.Now()
@@ -114,7 +115,7 @@ func (m *machine) create(ctx context.Context, rng *mrand.Rand) (s pack.Snapshot,
 	return s, was, err
 }
 
-// clone is a store that was made of a snapshot.
+// clone is a store restored from a snapshot.
 type clone struct {
 	t     testing.TB
 	cfg   store.Config
@@ -139,7 +140,8 @@ func keysOf(t testing.TB, key []byte) *seal.Keys {
 	return k
 }
 
-// restoreTo makes a store with a key of its own, or with the volume's.
+// restoreTo restores snapshot n into a new store. was is the source volume's key, and is is the new
+// volume's key, which may be the same.
 func restoreTo(t testing.TB, rng *mrand.Rand, b *bucket.Bucket, was, is []byte, n pack.Number, index func(*restore.Snapshot) record.Index) *clone {
 	ctx := t.Context()
 	from := &catalogue.Client{Bucket: b, Volume: volume, Keys: keysOf(t, was)}
@@ -151,7 +153,7 @@ func restoreTo(t testing.TB, rng *mrand.Rand, b *bucket.Bucket, was, is []byte, 
 	return c
 }
 
-// install makes a store that has the metadata, and no content.
+// install creates a store with the snapshot's metadata and no data.
 func install(t testing.TB, rng *mrand.Rand, s *restore.Snapshot, is []byte,
 	index func(*restore.Snapshot) record.Index) *clone {
 	var err error
@@ -182,7 +184,7 @@ func (c *clone) digest() store.Digest {
 	return d
 }
 
-// log of a volume that is alone: everything is accepted at once.
+// log is an unreplicated cachefs.Log that applies every record immediately.
 type log struct {
 	mu      sync.Mutex
 	store   *store.Store
@@ -201,7 +203,7 @@ func (*log) Room(int64) error                     { return nil }
 
 func (*log) Wait(context.Context, record.Seq) (ref telemetry.SpanRef, err error) { return ref, nil }
 
-// own opens the file system of a clone, as the next owner of the volume does.
+// own opens the clone's file system as the volume's next owner.
 func (c *clone) own() *cachefs.FS {
 	last := c.store.Position().Acceptance
 	name := record.Name{Epoch: last.Epoch + 1, Incarnation: last.Incarnation + 1}
@@ -223,8 +225,8 @@ func at(i record.Index) func(*restore.Snapshot) record.Index {
 
 func original(s *restore.Snapshot) record.Index { return s.Position.Index }
 
-// TestSnapshots: each snapshot of a volume that goes on changing comes back as the volume was at its moment, with another key and without
-// one. Replicas that are made of it one by one are the same, and so is one with the old key as the old volume.
+// TestSnapshots checks that each snapshot of a changing volume restores to the state at its point
+// in time, with a new key or without a key, and that separate restores of a snapshot are identical.
 func TestSnapshots(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
 		m := newMachine(t, rng, faulty.New())
@@ -249,7 +251,7 @@ func TestSnapshots(t *testing.T) {
 			require.Equal(t, a.digest(), b.digest())
 			b.close()
 			a.close()
-			a.open() // what was filled is durable
+			a.open() // reopen to check that the restored data is durable
 			fs := a.own()
 			require.Equal(t, was, replicationtest.DescribeFS(t, fs), "snapshot %d", n)
 			fs.Close()
@@ -258,7 +260,8 @@ func TestSnapshots(t *testing.T) {
 	})
 }
 
-// TestSameKey: with the volume's key, a replica that is made of a snapshot is the volume's, to the bit.
+// TestSameKey checks that a replica restored with the original key is bit-identical to the source
+// volume.
 func TestSameKey(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
 		m := newMachine(t, rng, faulty.New())
@@ -278,7 +281,7 @@ func TestSameKey(t *testing.T) {
 	})
 }
 
-// openClone opens a volume that was founded with a snapshot.
+// openClone opens a replica that snapshot.CreateReplica created.
 func openClone(t testing.TB, p snapshot.Place, name string, id diskdir.ID) *clone {
 	dir, err := diskdir.Open(p.FS, p.FS.PathJoin(p.Disks, name), p.Tenant, snapshot.SegmentBytes, rand.Reader)
 	require.NoError(t, err)

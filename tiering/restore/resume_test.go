@@ -21,7 +21,7 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-// chunks makes a file with 8 blocks in each of n chunks.
+// chunks creates a file with 8 blocks in each of n chunks.
 func (m *machine) chunks(name string, n int) meta.Ino {
 	ino := m.large(name, 0)
 	for chunk := range n {
@@ -30,7 +30,7 @@ func (m *machine) chunks(name string, n int) meta.Ino {
 	return ino
 }
 
-// overwrite writes blocks that do not compress.
+// overwrite writes n incompressible blocks.
 func (m *machine) overwrite(ino meta.Ino, chunk, first, n int) {
 	data := make([]byte, n*record.BlockSize)
 	_, _ = m.noise.Read(data)
@@ -39,12 +39,13 @@ func (m *machine) overwrite(ino meta.Ino, chunk, first, n int) {
 	require.NoError(m.t, err)
 }
 
-// try stores a snapshot of a volume at rest.
+// try uploads a snapshot of the idle volume.
 func (m *machine) try() (pack.Snapshot, error) {
 	return snapshot.Create(m.t.Context(), m.cfg, m.Group(), func(context.Context) error { return m.Sync() })
 }
 
-// sends stores a snapshot that comes back to the bit, and returns how many blocks were sent for it.
+// uploadedBlocks uploads a snapshot, checks that it restores bit-identically, and returns the
+// number of blocks uploaded for it.
 func (m *machine) uploadedBlocks() (blocks int) {
 	s, err := m.try()
 	require.NoError(m.t, err)
@@ -71,7 +72,7 @@ func (m *machine) newest() *restore.Snapshot {
 	return s
 }
 
-// image is a copy of the disk with all that was written.
+// image returns a copy of the disk that includes all writes.
 func (m *machine) image() *faultfs.FS {
 	require.NoError(m.t, m.Sync())
 	return m.Wreck(faultfs.KeepAll)
@@ -84,7 +85,8 @@ func (m *machine) moveTo(fs *faultfs.FS) {
 	m.cfg.FS, m.cfg.Store = fs, m.Group().Store()
 }
 
-// TestOnlyChanges: changed blocks are sent, and no others, whoever has made the snapshot before.
+// TestOnlyChanges checks that only changed blocks are uploaded, even if another owner took the
+// previous snapshot.
 func TestOnlyChanges(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(6, 53)), faulty.New())
 	ino := m.chunks("file", 6)
@@ -103,7 +105,7 @@ func TestOnlyChanges(t *testing.T) {
 	require.Equal(t, 48, m.uploadedBlocks())
 }
 
-// filling is a replica whose store is a clone's.
+// filling is a replica that is backed by the store of a clone.
 type filling struct {
 	healing
 	*clone
@@ -117,15 +119,15 @@ func (f filling) Freeze(_ context.Context, fixed func() (store.Label, error)) (*
 	return f.store.Freeze(label)
 }
 
-// TestEmptyReplica: a replica that has no content yet fetches the chunks that have changed for an automatic
-// snapshot, and all for one that somebody has asked for.
+// TestEmptyReplica checks that a replica without data fetches only the changed chunks for an
+// automatic snapshot, and all chunks for a requested one.
 func TestEmptyReplica(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(6, 53)), faulty.New())
 	ino := m.chunks("file", 6)
 	m.uploadedBlocks()
 	m.moveTo(m.image())
 	m.overwrite(ino, 4, 2, 1)
-	other := m.cfg // the metadata get to the replica by way of another bucket
+	other := m.cfg // the replica gets its metadata through a second bucket
 	m.bucket = newBucket(faulty.New())
 	m.cfg.Bucket = m.bucket
 	m.uploadedBlocks()
@@ -155,8 +157,8 @@ func TestEmptyReplica(t *testing.T) {
 	require.Len(t, fetched, 6)
 }
 
-// TestLostRecords: the volume goes on from older disks, so the bucket has blocks that never were. Uploads
-// break off besides. Each snapshot is the volume to the bit.
+// TestLostRecords continues the volume from older disk images, so that the bucket has blocks from a
+// lost history, and also interrupts uploads. Each snapshot must match the volume exactly.
 func TestLostRecords(t *testing.T) {
 	longtest.Skip(t)
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
@@ -186,14 +188,14 @@ func TestLostRecords(t *testing.T) {
 	})
 }
 
-// TestResume: an upload dies at each of its requests. Together with the next, which may be another owner's,
-// it puts no block twice: what is lost is the pack that was on its way.
+// TestResume crashes an upload at each request in turn. The next upload, possibly by another owner,
+// must not store any block twice; only the pack in flight is lost.
 func TestResume(t *testing.T) {
 	longtest.Skip(t)
 	m := newMachine(t, mrand.New(mrand.NewPCG(7, 53)), faulty.New())
 	m.cfg.PackBlocks, m.cfg.Names = 8, 2
 	m.chunks("file", 5)
-	const packs = 5 + 1 // the last has the metadata
+	const packs = 5 + 1 // the last pack has the metadata
 	for n := 0; ; n++ {
 		end := newCrashingEndpoint()
 		m.bucket = newBucket(end)
@@ -212,7 +214,8 @@ func TestResume(t *testing.T) {
 	}
 }
 
-// TestDeadPacks: packs that are mostly overwritten are left behind, and the others are not sent again.
+// TestDeadPacks checks that mostly overwritten packs are dropped, and that other packs are not
+// uploaded again.
 func TestDeadPacks(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New())
 	m.cfg.PackBlocks = 8
@@ -226,7 +229,7 @@ func TestDeadPacks(t *testing.T) {
 	require.Less(t, len(m.newest().Packs), 8)
 }
 
-// TestMissingPack: a new owner sends again what the bucket has lost.
+// TestMissingPack checks that a new owner uploads the blocks of a lost pack again.
 func TestMissingPack(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(9, 53)), faulty.New())
 	m.cfg.PackBlocks = 8
@@ -237,7 +240,8 @@ func TestMissingPack(t *testing.T) {
 	require.Equal(t, 8, m.uploadedBlocks())
 }
 
-// TestAnotherOwner: neither a copy of the volume elsewhere nor a replaced owner changes the bucket.
+// TestAnotherOwner checks that neither a clone of the volume nor a replaced owner can modify the
+// bucket.
 func TestAnotherOwner(t *testing.T) {
 	end := faulty.New()
 	m := newMachine(t, mrand.New(mrand.NewPCG(10, 53)), end)
@@ -249,7 +253,7 @@ func TestAnotherOwner(t *testing.T) {
 	m.uploadedBlocks()
 	before := end.Object(volume.Catalogue())
 	m.cfg.Store = copied.store
-	for range 3 { // an older epoch, the same, a newer one
+	for range 3 { // with an older, an equal and a newer epoch
 		_, err := upload.Begin(t.Context(), m.cfg)
 		require.ErrorIs(t, err, upload.ErrNotOwner)
 		require.ErrorContains(t, err, "use a different prefix")

@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// segments reads the log behind one base.
+// segments reads the shipped log of one base snapshot.
 type segments struct {
 	source *catalogue.Client
 	pack.Log
@@ -20,7 +20,7 @@ type segments struct {
 
 func (l segments) key(n uint32) string { return l.source.Volume.Segment(l.Epoch, n) }
 
-// again repeats a read whose answer was damaged: the object may be sound.
+// retryCorrupt retries a read that returned corrupt data, because the stored object may be intact.
 func retryCorrupt(read func() error) error {
 	err := read()
 	for tries := 1; tries < 3 && IsDamage(err); tries++ {
@@ -29,7 +29,8 @@ func retryCorrupt(read func() error) error {
 	return err
 }
 
-// last finds the newest segment. It looks from the end, so that one that was lost does not pass for that.
+// last returns the number of the newest segment. It searches backward from the end of the
+// reservation, so that a lost segment is not mistaken for the end of the log.
 func (l segments) last(ctx context.Context) (uint32, error) {
 	for n := l.End - 1; n >= l.Stored; n-- {
 		if _, err := l.source.Bucket.Head(ctx, l.key(n)); !errors.Is(err, bucket.ErrNotFound) {
@@ -50,7 +51,8 @@ func (l segments) summary(ctx context.Context, n uint32) (s pack.Summary, err er
 	return s, err
 }
 
-// read visits the records of a segment; after damage, from the first one again.
+// read calls visit with the records of segment n. After a corrupt download, it starts again from
+// the segment's first record.
 func (l segments) read(ctx context.Context, n uint32, visit func([]*record.Record) error) error {
 	return retryCorrupt(func() error {
 		b, _, err := l.source.Bucket.GetAll(ctx, l.key(n), pack.MaxSegment)
@@ -61,7 +63,8 @@ func (l segments) read(ctx context.Context, n uint32, visit func([]*record.Recor
 	})
 }
 
-// reaching finds the first segment that reaches a moment, or one before it that is damaged; last+1: none.
+// firstReaching returns the first segment that extends to time t, or an earlier corrupt segment. It
+// returns last+1 if there is none.
 func (l segments) firstReaching(ctx context.Context, t time.Time, last uint32) (uint32, error) {
 	from, to := l.First, last+1
 	for from < to {
@@ -78,7 +81,7 @@ func (l segments) firstReaching(ctx context.Context, t time.Time, last uint32) (
 	return from, nil
 }
 
-// advise adds to the damage of a segment what can still be had.
+// withAdvice extends the error of a missing or corrupt segment with what can still be restored.
 func (l segments) withAdvice(ctx context.Context, n uint32, err error) error {
 	if !IsDamage(err) {
 		return err

@@ -22,7 +22,7 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// fileMix creates, overwrites and deletes files of some sizes.
+// fileMix is a workload that creates, overwrites and deletes files of several sizes.
 type fileMix struct {
 	*machine
 	rng   *mrand.Rand
@@ -31,7 +31,7 @@ type fileMix struct {
 	next  int
 }
 
-// sizeClass is count files of up to maxSize bytes for each round.
+// sizeClass describes count files per round, each of up to maxSize bytes.
 type sizeClass struct{ count, maxSize int }
 
 type mixFile struct {
@@ -91,7 +91,7 @@ func (x *fileMix) shrink() {
 	})
 }
 
-// liveBytes is the size of an otherwise empty bucket with one snapshot of the volume.
+// liveBytes returns the size of one snapshot of the volume in an otherwise empty bucket.
 func (m *machine) liveBytes() int64 {
 	end, saved := faulty.New(), m.cfg.Bucket
 	defer func() { m.cfg.Bucket = saved }()
@@ -101,8 +101,8 @@ func (m *machine) liveBytes() int64 {
 	return end.Size()
 }
 
-// TestBucketSizeIsBounded: after garbage collection, the bucket holds at most 2.5 times what the
-// retained snapshots would take if each were uploaded alone.
+// TestBucketSizeIsBounded checks that, after garbage collection, the bucket uses at most 2.5 times
+// the space that the retained snapshots would need if each were uploaded alone.
 func TestBucketSizeIsBounded(t *testing.T) {
 	longtest.Skip(t)
 	tiny, small, large := sizeClass{300, cachefs.InlineMax}, sizeClass{60, 24 << 10}, sizeClass{3, 1500 << 10}
@@ -136,7 +136,7 @@ func TestBucketSizeIsBounded(t *testing.T) {
 					worst = max(worst, float64(end.Size()-catalogueAndManifests)/float64(retained))
 					require.LessOrEqual(t, worst, 2.5, "round %d", round)
 					if round == 6 {
-						x.sent(s) // restores it
+						x.sent(s) // restores and verifies the snapshot
 					}
 				}
 				t.Logf("at most %.2f times the live data", worst)
@@ -145,7 +145,8 @@ func TestBucketSizeIsBounded(t *testing.T) {
 	}
 }
 
-// TestPackWithoutLiveDataIsDropped: however small a share of the volume it is.
+// TestPackWithoutLiveDataIsDropped checks that a fully overwritten pack is dropped, however small
+// its share of the volume.
 func TestPackWithoutLiveDataIsDropped(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New())
 	m.cfg.PackBlocks = 8
@@ -156,8 +157,8 @@ func TestPackWithoutLiveDataIsDropped(t *testing.T) {
 	require.Equal(t, pack.ID{Upload: 1, N: 1}, m.newest().Packs[0].ID)
 }
 
-// TestVerifyAgreesWithRestoreOnDeadPacks: a volume with many packs keeps a few without live data
-// for a while. Losing one of those fails neither a restore nor Verify.
+// TestVerifyAgreesWithRestoreOnDeadPacks covers a volume with many packs, which temporarily keeps a
+// few packs without live data. Losing such a pack must fail neither a restore nor Verify.
 func TestVerifyAgreesWithRestoreOnDeadPacks(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New())
 	m.cfg.PackBlocks = 8
@@ -175,11 +176,12 @@ func TestVerifyAgreesWithRestoreOnDeadPacks(t *testing.T) {
 	verdict := verdictWithout(pack.ID{Upload: 1})
 	require.Empty(t, verdict.Damage)
 	require.Len(t, verdict.Warnings, 1)
-	m.sent(s) // restores it
+	m.sent(s) // restores and verifies the snapshot
 	require.NotEmpty(t, verdictWithout(pack.ID{Upload: 2}).Damage)
 }
 
-// TestPackOfAnotherHistoryIsDropped: its owner is unknown to the disk that the volume continues from.
+// TestPackOfAnotherHistoryIsDropped checks that a pack is dropped if its owner is unknown to the
+// disk from which the volume continues.
 func TestPackOfAnotherHistoryIsDropped(t *testing.T) {
 	m := newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New())
 	ino := m.chunks("file", 2)
@@ -194,8 +196,8 @@ func TestPackOfAnotherHistoryIsDropped(t *testing.T) {
 	require.False(t, slices.ContainsFunc(m.newest().Packs, func(p pack.Info) bool { return p.ID.Upload == 2 && p.Blocks > 0 }))
 }
 
-// TestSparsePagesAreUploadedAgain: tiny files live in pages of metadata, and one live page must not
-// keep a pack of dead ones.
+// TestSparsePagesAreUploadedAgain checks that one live metadata page does not retain a pack of dead
+// pages. This matters because tiny files are stored in metadata pages.
 func TestSparsePagesAreUploadedAgain(t *testing.T) {
 	longtest.Skip(t)
 	x := &fileMix{machine: newMachine(t, mrand.New(mrand.NewPCG(8, 53)), faulty.New()),

@@ -16,18 +16,19 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// Verdict is what Verify has found of one snapshot.
+// Verdict is the result of Verify for one snapshot.
 type Verdict struct {
 	Number pack.Number `json:"number"`
-	Damage []string    `json:"damage"`        // empty: it is whole
-	Log    *Window     `json:"log,omitempty"` // of a base: the moments of the log behind it, if that is whole
-	// Warnings name missing packs that the manifest lists, but of which a restore needs nothing.
+	Damage []string    `json:"damage"`        // empty if the snapshot is intact
+	Log    *Window     `json:"log,omitempty"` // interval that the snapshot's log covers, if the log is intact
+	// Warnings lists missing packs that the manifest references but a restore does not need.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Verify reads snapshot n, or with 0 all, without a disk: every page and every block must be there, open,
-// and have the checksum that the volume had. A pack is read once, however many snapshots need it. An error
-// means that the bucket could not be asked.
+// Verify checks snapshot n, or all snapshots if n is 0, without using a disk. Every page and block
+// must exist, decrypt, and match its original checksum. Each pack is downloaded once, however many
+// snapshots use it. Corruption is reported in the verdicts; an error means that the check could not
+// be completed.
 func Verify(ctx context.Context, source *catalogue.Client, n pack.Number) ([]Verdict, error) {
 	c, err := source.Catalogue(ctx)
 	if err == nil {
@@ -66,10 +67,10 @@ func Verify(ctx context.Context, source *catalogue.Client, n pack.Number) ([]Ver
 	return verdicts, nil
 }
 
-// IsDamage tells whether an error means that an object is missing, or is not what was stored.
+// IsDamage reports whether err means that an object is missing or corrupt.
 func IsDamage(err error) bool {
 	kinds := []error{pack.ErrDamaged, pack.ErrWrongKey, bucket.ErrNotFound, bucket.ErrDamaged, io.ErrUnexpectedEOF}
-	return !errors.Is(err, bucket.ErrUnavailable) && // a response that was cut off says nothing about the object
+	return !errors.Is(err, bucket.ErrUnavailable) && // a truncated response says nothing about the object
 		slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }
 
@@ -84,10 +85,10 @@ type verifiedPack struct {
 	err error
 }
 
-// blocks are those of chunks.
+// blocks is a set of blocks, grouped by chunk.
 type blocks map[chunk]chunkBlocks
 
-// chunkBlocks are blocks of a chunk, as of a change.
+// chunkBlocks is a set of blocks of one chunk, and the chunk's last change.
 type chunkBlocks struct {
 	meta.Bitmap
 	last meta.Change
@@ -109,7 +110,7 @@ func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error, h
 	if err != nil {
 		return []error{err}, false
 	}
-	var missing []pack.Chunks // of newer packs
+	var missing []pack.Chunks // chunk ranges of the missing newer packs
 	for _, info := range slices.Backward(m.Packs) {
 		if !v.catalogue.Holds(n, info.ID) {
 			errs = append(errs, fmt.Errorf("%w: the catalogue does not retain pack %v", pack.ErrDamaged, info.ID))
@@ -136,8 +137,8 @@ func (v *verifier) snapshot(ctx context.Context, n pack.Number) (errs []error, h
 	return errs, len(errs) == len(missing) && len(needed) == 0
 }
 
-// remove takes out the blocks that a restore gets from a pack. If a newer pack that may cover a chunk
-// is missing, the restore trusts the older one only if the chunk has not changed since.
+// remove deletes from b the blocks that a restore would take from a pack. If a missing newer pack
+// may cover a chunk, a restore trusts the older pack only if the chunk has not changed since.
 func (b blocks) remove(has blocks, missing []pack.Chunks) {
 	for c, found := range has {
 		want, ok := b[c]
@@ -153,7 +154,8 @@ func (b blocks) remove(has blocks, missing []pack.Chunks) {
 	}
 }
 
-// metadata reads all pages, teaches the keys their salts, and returns the blocks that the volume had.
+// metadata reads all metadata pages, loads their salts into the keys, and returns the blocks that
+// the snapshot should contain.
 func (v *verifier) metadata(ctx context.Context, s *Snapshot) (blocks, error) {
 	pages := &pages{ctx: ctx, s: s, readers: map[pack.ID]*pack.Reader{}}
 	had, salts := blocks{}, map[string][]byte{}

@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// TestVerify: a flipped bit, a cut and the loss of any object are found, in the snapshots that need it.
+// TestVerify checks that a flipped bit, a truncation or the loss of any object is reported for
+// exactly the snapshots that need the object.
 func TestVerify(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
 		end := faulty.New()
@@ -53,7 +54,8 @@ func TestVerify(t *testing.T) {
 			}
 			good := end.Object(key)
 			flipped := bytes.Clone(good)
-			flipped[5+rng.IntN(len(good)-5)] ^= 1 << rng.IntN(8) // another version is not damage
+			// Skip the version byte, because a newer version is not corruption.
+			flipped[5+rng.IntN(len(good)-5)] ^= 1 << rng.IntN(8)
 			for _, bad := range [][]byte{flipped, good[:rng.IntN(len(good))], nil} {
 				require.Equal(t, needs[key], damagedWith(key, bad, key))
 			}

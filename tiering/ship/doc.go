@@ -1,15 +1,17 @@
-// Package ship puts the log of a volume into its bucket, so that any moment can be restored, and the loss of
-// all nodes costs seconds. It runs beside the owner.
+// Package ship uploads a volume's log to its bucket, so that any point in time can be restored and
+// losing all nodes loses only seconds of writes. It runs in the process of the volume's owner.
 //
-//  1. Take is told of the records that the store has applied, and queues them. It never waits: when the
-//     queue is full, records are dropped until it is empty.
-//  2. Cut ends a segment: the records since the last one, opened, compressed and sealed again.
-//  3. Send puts segments one after the other, under names that the catalogue has reserved. Segments between
-//     which no record is missing are a chain. One begins with each owner, and behind dropped records.
-//  4. A chain needs a base: an automatic snapshot at one of its records. Rebase looks for one, and pins it.
-//     Until then there is a gap. A chain that has grown long gets another base, so that a restore has little
-//     to replay, and old segments can go with the base before them.
+//  1. Take queues the records that the store has applied. It never blocks: when the queue is full,
+//     records are dropped until the queue has drained.
+//  2. Cut ends a segment, which contains the records since the previous segment, decrypted,
+//     compressed and encrypted again.
+//  3. Send uploads segments in order, under names reserved in the catalog. A chain is a sequence of
+//     segments with no missing records. A new chain starts with each owner and after dropped
+//     records.
+//  4. A chain needs a base: an automatic snapshot taken at one of its records. Rebase finds and
+//     pins a base. Until then the log has a gap. A long chain gets a new base, so that restores
+//     replay little and old segments can be deleted with the previous base.
 //
-// What must always hold: a base and its segments are a prefix of the volume's history. Nothing about shipping
-// is kept at the volume, and a process can die between any two requests.
+// The key invariant is that a base and its segments form a prefix of the volume's history. The
+// volume stores no shipping state, and the process may crash between any two requests.
 package ship

@@ -8,25 +8,25 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// heartbeat is the time between empty segments, which say that nothing was written.
+// heartbeat is the interval between empty segments, which record that nothing was written.
 const heartbeat = time.Minute
 
-// segment is one that is ready to be sent.
+// segment is an encoded segment that is ready for upload.
 type segment struct {
 	pack.Summary
 	chain, n uint32
-	content  int64 // bytes that its records have written
+	content  int64 // data bytes written by the segment's records
 	bytes    []byte
 }
 
-// encoder makes segments of records.
+// encoder turns records into segments.
 type encoder struct {
-	chain   uint32 // changed under Shipper.mu
+	chain   uint32 // written with Shipper.mu held
 	next    uint32
-	writer  *pack.SegmentWriter // nil: the next one has no record yet
+	writer  *pack.SegmentWriter // nil until the next segment has a record
 	content int64
 	last    record.Seq
-	until   time.Time // it never goes back, whatever the clock does
+	until   time.Time // segment timestamp; never decreases, even if the clock does
 }
 
 func (e *encoder) advanceTime(t time.Time) {
@@ -35,8 +35,8 @@ func (e *encoder) advanceTime(t time.Time) {
 	}
 }
 
-// Cut ends a segment that has all that is committed. If nothing was written, it does so only with force, at
-// the start of a chain, or for a heartbeat.
+// Cut ends the current segment so that it includes all committed records. If nothing was written,
+// Cut produces an empty segment only if force is set, at the start of a chain, or as a heartbeat.
 func (s *Shipper) Cut(ctx context.Context, force bool) error {
 	e, now := &s.encoder, s.cfg.Now().UTC()
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Every)
@@ -58,7 +58,8 @@ func (s *Shipper) Cut(ctx context.Context, force bool) error {
 	return s.endSegment()
 }
 
-// resume begins a chain when all of the last one is sent. Its names begin a reservation.
+// resume starts a new chain once the previous chain is fully uploaded. The new chain's segment
+// numbers start at a reservation boundary.
 func (s *Shipper) resume() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +79,7 @@ func (s *Shipper) noteCaughtUp(now time.Time) {
 	}
 }
 
-// encode compresses the records that wait; whole tells that none was dropped.
+// encode compresses the queued records. whole reports whether no records were dropped.
 func (s *Shipper) encode() (whole bool, err error) {
 	s.mu.Lock()
 	records, whole := s.records, !s.dropping

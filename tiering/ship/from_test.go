@@ -17,7 +17,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// TestVolumesOfOneName: a volume is replaced by another of its name, and beside that one a drill runs for a while.
+// TestVolumesWithSameName checks name resolution when a volume was replaced by another with the
+// same name, and a disaster recovery drill ran a third one in parallel.
 func TestVolumesWithSameName(t *testing.T) {
 	objects, volumes := faulty.New(), map[pack.Volume]*volume{}
 	var locked pack.Volume
@@ -70,7 +71,7 @@ func TestVolumesWithSameName(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 
-	// A volume whose key was put away hinders only where it may be the one that is meant.
+	// A volume whose key is unavailable causes an error only if it might be the intended volume.
 	locked = "old"
 	state, err := restored(spec.From{Time: inLiving.time})
 	require.NoError(t, err)

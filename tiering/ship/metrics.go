@@ -13,7 +13,8 @@ var (
 		"Number of gaps in the shipped log, excluding the gap at sidecar startup.", []string{"volume"}, nil)
 )
 
-// Collector is a prometheus.Collector of the shippers that it returns, by volume.
+// Collector is a function that returns the shippers by volume name. It implements
+// prometheus.Collector.
 type Collector func() map[string]*Shipper
 
 // Describe implements prometheus.Collector.

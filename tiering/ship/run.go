@@ -8,24 +8,24 @@ import (
 )
 
 const (
-	retryFirst = time.Second // after a failure, and between two snapshots
+	retryFirst = time.Second // initial retry delay, and minimum time between two snapshots
 	retryMax   = time.Minute
 )
 
-// What a problem is of.
+// Indexes into Shipper.problems.
 const (
 	segmentProblem = iota
 	snapshotProblem
 )
 
-// running is how the goroutines of Run ask each other.
+// running has the channels through which the goroutines of Run signal each other.
 type running struct {
 	*Shipper
 	cut, send chan struct{}
-	snapshot  chan struct{} // without room: a wish that comes during a snapshot is void
+	snapshot  chan struct{} // unbuffered, so that a request made during a snapshot is dropped
 }
 
-// Run ships until the context ends.
+// Run ships the log until ctx is canceled.
 func (s *Shipper) Run(ctx context.Context) {
 	r := running{s, make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{})}
 	signal(r.cut)
@@ -36,7 +36,7 @@ func (s *Shipper) Run(ctx context.Context) {
 	work.Wait()
 }
 
-// Flush ships all that is committed, while Run does not run.
+// Flush ships all committed records. It must not be called while Run is running.
 func (s *Shipper) Flush(ctx context.Context) error {
 	if err := errors.Join(s.Cut(ctx, true), s.Send(ctx)); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (r running) runSnapshots(ctx context.Context) {
 	}
 }
 
-// note keeps an outcome for Status, and logs the first failure of a row.
+// note records an outcome for Status, and logs the first of consecutive failures.
 func (r running) note(ctx context.Context, of int, err error) {
 	r.mu.Lock()
 	first := r.problems[of] == nil

@@ -13,24 +13,27 @@ import (
 )
 
 const (
-	// baseBytes are written behind a base before they ask for the next, or as many as that one has.
+	// baseBytes is the amount of data written after a base snapshot that triggers a new base. If
+	// the base is larger, its size is the threshold.
 	baseBytes = 4 << 30
-	// checkEvery is how soon it is noticed that a base was deleted by force.
+	// checkEvery is how often the catalog is checked for a force-deleted base snapshot.
 	checkEvery = time.Minute
 )
 
-// sender is what is known of the chain that is being sent.
+// sender is the state of the chain that is being uploaded.
 type sender struct {
 	chain    uint32
-	reserved uint32        // names below it may be put
-	base     pack.Snapshot // zero: there is none yet
-	content  int64         // bytes that were written behind it
+	reserved uint32        // segment numbers below this one are reserved
+	base     pack.Snapshot // zero until the chain has a base
+	content  int64         // data bytes written since the base
 	checked  time.Time
-	// candidates are the segments since a base is wanted, without their bytes; nil: none is.
+	// candidates lists the segments uploaded since a new base became necessary, without their
+	// bytes. It is nil if no new base is needed.
 	candidates []*segment
 }
 
-// Send puts the segments that wait at the call. After an error, the next call goes on.
+// Send uploads the segments that are queued at the time of the call. After an error, the next call
+// resumes.
 func (s *Shipper) Send(ctx context.Context) error {
 	s.mu.Lock()
 	waiting := slices.Clone(s.segments)
@@ -78,7 +81,8 @@ func (s *Shipper) sent(done *segment) {
 	}
 }
 
-// Rebase gives the chain a base if it wants one; snapshot tells that none will do, and one has to be made.
+// Rebase assigns a base snapshot to the chain if it needs one. It returns true if no existing
+// snapshot is suitable and the caller must take a new one.
 func (s *Shipper) Rebase(ctx context.Context) (snapshot bool, err error) {
 	d := &s.sender
 	if d.candidates == nil && (d.base.Number == 0 || s.cfg.Now().Sub(d.checked).Abs() < checkEvery) {
@@ -98,7 +102,8 @@ func (s *Shipper) Rebase(ctx context.Context) (snapshot bool, err error) {
 	return snapshot, err
 }
 
-// adopt looks at the newest automatic snapshot. Those that people have made stay theirs to delete.
+// adopt makes the newest automatic snapshot the base, if it is suitable. User snapshots are never
+// used, so that users can still delete them.
 func (s *Shipper) adopt(ctx context.Context, c *pack.Catalogue) (snapshot bool, _ error) {
 	d, entry := &s.sender, pack.Snapshot{}
 	for _, e := range c.Snapshots {
@@ -115,7 +120,7 @@ func (s *Shipper) adopt(ctx context.Context, c *pack.Catalogue) (snapshot bool, 
 	}
 	i := slices.IndexFunc(d.candidates, func(c *segment) bool { return c.Last >= m.Position.Seq })
 	if i < 0 {
-		return false, nil // its last record is still on its way
+		return false, nil // the snapshot's last record has not been uploaded yet
 	}
 	first, last := d.candidates[i], d.candidates[len(d.candidates)-1]
 	entry.Log = pack.Log{Segments: pack.Segments{Epoch: s.owner.Epoch, First: first.n}, Stored: last.n + 1,

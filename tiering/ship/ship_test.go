@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-// shipped writes and ships so many times, and returns the moment behind each.
+// shipped writes and ships the given number of times, and returns the point in time after each
+// write.
 func (v *volume) shipped(times int) (points []pointInTime) {
 	v.catchUp()
 	for range times {
@@ -25,7 +26,8 @@ func (v *volume) shipped(times int) (points []pointInTime) {
 	return points
 }
 
-// TestAnyMoment: each comes back, inside segments and across bases; of others, the nearest is named.
+// TestAnyPointInTime checks restores to times within segments and across base snapshots. For an
+// unavailable time, the error must name the nearest available one.
 func TestAnyPointInTime(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{Names: 2, BaseSegments: 3})
 	require.NoError(t, v.snapshot(t.Context()))
@@ -46,7 +48,8 @@ func TestAnyPointInTime(t *testing.T) {
 	require.ErrorContains(t, err, "the latest available time is "+restore.FormatTime(w.Until))
 }
 
-// TestGap: with the bucket away, writes go on and memory is bounded. A snapshot closes the gap.
+// TestGap checks that writes continue with bounded memory during a bucket outage, and that a
+// snapshot then closes the gap in the log.
 func TestGap(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{QueueBytes: 1 << 20})
 	v.catchUp()
@@ -63,7 +66,7 @@ func TestGap(t *testing.T) {
 		return map[string]*ship.Shipper{"data": v.shipper}
 	}))
 	atLeast := time.Since(queued.time)
-	metrics, err := registry.Gather() // gaps, lag, queued
+	metrics, err := registry.Gather() // in the order gaps, lag, queued
 	require.NoError(t, err)
 	require.EqualValues(t, 1, metrics[0].Metric[0].Counter.GetValue())
 	require.Greater(t, metrics[1].Metric[0].Gauge.GetValue(), atLeast.Seconds())
@@ -79,7 +82,8 @@ func TestGap(t *testing.T) {
 		restore.FormatTime(w[1].From))
 }
 
-// TestKeep: segments stay with their base, for as long as the class says or a restore needs them.
+// TestKeep checks that segments are retained with their base snapshot for the configured time, or
+// for as long as a restore needs them.
 func TestKeep(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{Names: 2, BaseSegments: 3, Keep: time.Hour})
 	points := v.shipped(6)
@@ -101,7 +105,7 @@ func TestKeep(t *testing.T) {
 	require.Nil(t, v.end.Object("v/uid/log/1-1"))
 	v.requireLatest(v.Now())
 
-	v.restart() // of an owner that does not ship
+	v.restart() // the new owner does not ship its log
 	for range 2 {
 		require.NoError(t, v.snapshot(t.Context()))
 		v.skew += 2 * time.Hour
@@ -109,7 +113,8 @@ func TestKeep(t *testing.T) {
 	require.Empty(t, v.windows())
 }
 
-// TestMissingSegment: it does not pass for the end of the log, and what is before it can be had.
+// TestMissingSegment checks that a lost segment is not mistaken for the end of the log, and that
+// earlier times can still be restored.
 func TestMissingSegment(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{})
 	points := v.shipped(4)
@@ -137,7 +142,8 @@ func TestReplacedOwner(t *testing.T) {
 	v.requireLatest(v.Now())
 }
 
-// TestIdle: nothing is put but a heartbeat, and a base that was deleted by force is replaced.
+// TestIdle checks that an idle volume uploads only heartbeats, and that a force-deleted base
+// snapshot is replaced.
 func TestIdle(t *testing.T) {
 	var ahead time.Duration
 	v := newVolume(t, 1, ship.Config{Now: func() time.Time { return time.Now().Add(ahead) }})
@@ -168,7 +174,8 @@ func TestBackgroundShipping(t *testing.T) {
 	}
 }
 
-// TestNoList: snapshots, the log, restores and garbage do without.
+// TestNoList checks that snapshots, log shipping, restores and garbage collection make no LIST
+// requests.
 func TestNoList(t *testing.T) {
 	v := newVolume(t, 1, ship.Config{})
 	v.requirePoint(v.shipped(2)[0])

@@ -14,52 +14,54 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-// Config of a Shipper.
+// Config configures a Shipper.
 type Config struct {
-	Catalogue *catalogue.Client // of the volume, with the store's keys
-	Name      string            // of the volume, for people
+	Catalogue *catalogue.Client // the volume's catalog, with the store's keys
+	Name      string            // volume name, for display
 	Store     upload.Source
-	Every     time.Duration // between segments, while something is written
-	Keep      time.Duration // how far back moments can be restored; 0: a day
-	// Settle returns nil when Take has been told of all that the group had committed at the call.
+	Every     time.Duration // interval between segments while the volume is being written
+	Keep      time.Duration // how far back point-in-time restores reach; 0 means one day
+	// Settle returns nil once Take has received every record that the replica group had committed
+	// at the time of the call.
 	Settle func(context.Context) error
-	// Snapshot stores an automatic one.
+	// Snapshot takes and uploads an automatic snapshot.
 	Snapshot func(context.Context) error
-	// Observe runs work as an operation: ship.
+	// Observe wraps the operation ship with tracing and metrics.
 	Observe func(ctx context.Context, operation string, work func(context.Context) error) error
-	Now     func() time.Time // the clock that records are stamped by
-	Rand    io.Reader        // salts
+	Now     func() time.Time // must be the clock that timestamps the records
+	Rand    io.Reader        // source of salts
 	Logger  *slog.Logger
 
-	QueueBytes   int64  // wait in memory at most; 0: 64 MiB
-	Names        uint32 // of segments that are reserved at a time; 0: 32
-	BaseSegments uint32 // behind a base ask for the next; 0: 720
+	QueueBytes   int64  // memory limit of the queue; 0 means 64 MiB
+	Names        uint32 // number of segment names to reserve at a time; 0 means 32
+	BaseSegments uint32 // number of segments after which a new base is needed; 0 means 720
 }
 
-// Shipper ships the records of one owner. Take and Status may be called at any time; Cut by one goroutine,
-// and Send and Rebase by one, which Run does.
+// Shipper ships the records of one owner. Take and Status may be called at any time. Cut must be
+// called from a single goroutine, and so must Send and Rebase; Run does this.
 type Shipper struct {
 	cfg     Config
 	owner   pack.Owner
 	encoder encoder
 	sender  sender
-	grown   chan struct{} // has an element when enough records wait to be compressed
+	grown   chan struct{} // signaled when enough records are queued for compression
 
 	mu       sync.Mutex
-	at       record.Acceptance // of the store
+	at       record.Acceptance // position of the store
 	records  []*record.Record
 	segments []*segment
-	queued   int64     // bytes of both
-	dropping bool      // the chain has ended, and the next has not begun
+	queued   int64     // total bytes of records and segments
+	dropping bool      // the chain has ended and the next one has not started
 	based    bool      // the chain has a base
-	since    time.Time // see Status
-	until    time.Time // likewise
-	caughtUp time.Time // when the bucket had everything last
+	since    time.Time // see Status.Since
+	until    time.Time // see Status.Until
+	caughtUp time.Time // when the bucket last had all records
 	gaps     int64
-	problems [2]error // of the last segment, and the last snapshot
+	problems [2]error // errors of the last segment upload and the last snapshot
 }
 
-// New ships what follows the store's position. Nothing is applied until Take is told of it.
+// New returns a Shipper for the records after the store's current position. The store must not
+// apply any record before Take is subscribed.
 func New(cfg Config) (*Shipper, error) {
 	cfg.Keep, cfg.QueueBytes = cmp.Or(cfg.Keep, 24*time.Hour), cmp.Or(cfg.QueueBytes, 64<<20)
 	cfg.Names, cfg.BaseSegments = cmp.Or(cfg.Names, 32), cmp.Or(cfg.BaseSegments, 720)
@@ -69,13 +71,15 @@ func New(cfg Config) (*Shipper, error) {
 		encoder: encoder{last: at.Last, until: cfg.Now().UTC()}}, err
 }
 
-// encodeAbove bytes in the queue are compressed before their segment is due.
+// encodeAbove is the queue size in bytes at which records are compressed before their segment is
+// due.
 const encodeAbove = 1 << 20
 
-// memory is about what a record takes of it.
+// memory estimates the memory that a queued record uses.
 func memory(r *record.Record) int64 { return int64(r.EncodedSize()) + 512 }
 
-// Take is told of committed records, in the order of the log. They never change.
+// Take queues committed records, which must arrive in log order and must not be modified
+// afterwards.
 func (s *Shipper) Take(records []*record.Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +98,7 @@ func (s *Shipper) Take(records []*record.Record) {
 	}
 }
 
-// drop ends the chain behind what is queued. s.mu is held.
+// drop ends the chain after the records that are already queued. The caller must hold s.mu.
 func (s *Shipper) drop() {
 	if !s.dropping {
 		s.dropping = true
@@ -115,18 +119,18 @@ func signal(c chan struct{}) {
 	}
 }
 
-// Status is how far a log is shipped.
+// Status describes the progress of log shipping.
 type Status struct {
-	Since  time.Time     // from when there is no gap up to Until
-	Until  time.Time     // the newest moment that can be restored; zero: none of this owner's
-	Lag    time.Duration // since the bucket had everything
-	Queued int64         // bytes
-	Gap    string        // why the moments of now will not be there; "": they will
-	Gaps   int64         // so far, without the one at the start
-	Err    error         // of what is being tried again
+	Since  time.Time     // start of the gap-free interval that ends at Until
+	Until  time.Time     // latest restorable time; zero if this owner has none yet
+	Lag    time.Duration // time since the bucket last had all records
+	Queued int64         // bytes waiting for upload
+	Gap    string        // why the current time will not be restorable; empty if it will be
+	Gaps   int64         // number of gaps so far, excluding the one at startup
+	Err    error         // error of the operation that is being retried
 }
 
-// Status returns it.
+// Status returns the shipper's current status.
 func (s *Shipper) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,9 +23,10 @@ var (
 
 type tally struct{ Owners, Gaps, Windows, Restored, Refused int }
 
-// TestSimulation ships a random history to a bucket that fails in all ways. Owners die before any PUT, or go
-// on when they are replaced; queues run over; whatever may be deleted is, by a clock that is off. A moment
-// comes back as it was, or not at all; what Status has promised is there; and in the end nothing is left.
+// TestSimulation ships a random history to a faulty bucket. Owners crash before any PUT or keep
+// running after they are replaced, queues overflow, and unprotected snapshots are deleted under
+// clock skew. A point-in-time restore must be exact or fail, every time that Status reported must
+// be restorable, and all garbage must be collected in the end.
 func TestSimulation(t *testing.T) {
 	var seen tally
 	for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {
@@ -51,7 +52,7 @@ type sim struct {
 	seen     *tally
 	replaced *ship.Shipper
 	promised time.Time
-	gaps     int64 // of earlier owners
+	gaps     int64 // gaps of earlier owners
 }
 
 func (s *sim) step() {
@@ -101,7 +102,7 @@ func (s *sim) ship() {
 func (s *sim) check() {
 	t := s.t
 	s.deleteAll(false)
-	if !s.promised.IsZero() { // all nodes are lost now
+	if !s.promised.IsZero() { // simulate the loss of all nodes
 		state, err := s.latest()
 		require.NoError(t, err)
 		since := s.points
@@ -141,7 +142,7 @@ func (s *sim) reaches(t time.Time) bool {
 	return len(windows) > 0 && !windows[len(windows)-1].Until.Before(t)
 }
 
-// deleteAll deletes what nobody defends, but the newest snapshot; with force, everything.
+// deleteAll deletes all unpinned snapshots except the newest or, with force, all snapshots.
 func (v *volume) deleteAll(force bool) {
 	client, ctx := v.client(), v.t.Context()
 	if c, err := client.Catalogue(ctx); err == nil {

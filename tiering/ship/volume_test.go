@@ -29,7 +29,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-// endpoint counts LISTs, and lets a process die before any PUT.
+// endpoint counts LIST requests, and can fail all PUTs after a given number to simulate a crash.
 type endpoint struct {
 	*faulty.Endpoint
 	lists, putsLeft atomic.Int64
@@ -49,13 +49,13 @@ func (e *endpoint) Put(ctx context.Context, key string, b bucket.Body, c bucket.
 
 const endless = 1 << 60
 
-// moment is what the volume was at a time.
+// pointInTime is the state of the volume at a given time.
 type pointInTime struct {
 	time  time.Time
 	state string
 }
 
-// volume has a random history, whose log is shipped when the test says so.
+// volume is a test volume with a random history. Its log is shipped under the test's control.
 type volume struct {
 	*replicationtest.History
 	t       *testing.T
@@ -63,7 +63,7 @@ type volume struct {
 	rng     *mrand.Rand
 	end     *endpoint
 	bucket  *bucket.Bucket
-	skew    time.Duration // of the clock by which things are kept
+	skew    time.Duration // offset of the clock that is used for retention
 	cfg     ship.Config
 	shipper *ship.Shipper
 	points  []pointInTime
@@ -97,7 +97,7 @@ func (v *volume) client() *catalogue.Client {
 		Now: func() time.Time { return time.Now().Add(v.skew) }}
 }
 
-// own gives the owner a shipper.
+// own creates a shipper for the current owner.
 func (v *volume) own() {
 	v.end.putsLeft.Store(endless)
 	c, g := &v.cfg, v.Group()
@@ -113,12 +113,14 @@ func (v *volume) own() {
 	})
 	require.NoError(v.t, g.Still(v.t.Context(), func(*store.Store) (err error) {
 		v.shipper, err = ship.New(*c)
-		g.OnApplied(v.shipper.Take) // the overlay then keeps everything, which does no harm
+		// This replaces the file system's callback, so the overlay keeps all records, which is
+		// harmless here.
+		g.OnApplied(v.shipper.Take)
 		return err
 	}))
 }
 
-// liveStore lets the shipper of an owner that was replaced go on, although its store is closed.
+// liveStore lets the shipper of a replaced owner keep running although its store is closed.
 type liveStore struct {
 	*store.Store
 	v *volume
@@ -149,10 +151,10 @@ func (v *volume) snapshot(ctx context.Context) error {
 	})
 }
 
-// catchUp ships everything to a sound bucket, with the snapshots that this takes.
+// catchUp ships all records to a healthy bucket, and takes snapshots as needed.
 func (v *volume) catchUp() {
 	for range 6 {
-		_ = v.shipper.Flush(v.t.Context()) // it may find that its chain has ended
+		_ = v.shipper.Flush(v.t.Context()) // may fail because the chain has ended
 		if snapshot, _ := v.shipper.Rebase(v.t.Context()); snapshot {
 			require.NoError(v.t, v.snapshot(v.t.Context()))
 		} else if st := v.shipper.Status(); st.Gap == "" && st.Queued == 0 {
@@ -162,7 +164,7 @@ func (v *volume) catchUp() {
 	v.t.Fatalf("the gap in the shipped log was not closed: %+v", v.shipper.Status())
 }
 
-// at restores a moment.
+// at restores the volume at time t and returns a description of its contents.
 func (v *volume) at(t time.Time) (string, error) {
 	return v.describe(restore.At(v.t.Context(), v.client(), t))
 }
@@ -191,7 +193,7 @@ func (v *volume) windows() []restore.Window {
 	return windows
 }
 
-// describe makes a volume with another key, and reads all of it.
+// describe restores a snapshot with a different key and returns a description of its contents.
 func (v *volume) describe(s *restore.Snapshot, err error) (string, error) {
 	t, ctx := v.t, v.t.Context()
 	cfg := store.Config{FS: replicationtest.NewDisk(t, 1), Dir: "node", Keys: v.keys(make([]byte, seal.KeySize)),
@@ -218,7 +220,7 @@ func (v *volume) describe(s *restore.Snapshot, err error) (string, error) {
 	return replicationtest.DescribeFS(t, fs), nil
 }
 
-// noLog leaves changes in the overlay.
+// noLog is a cachefs.Log that never applies records, so changes stay in the overlay.
 type noLog struct{}
 
 func (noLog) Append(*record.Record, telemetry.SpanRef) error { return nil }

@@ -8,8 +8,8 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-// Create stores one snapshot of a replica that has no Queue, in one attempt, and leaves nothing on its disk.
-// sync is that of a Moment.
+// Create takes and uploads one snapshot of a replica that has no Queue. It makes a single attempt
+// and leaves no frozen state on disk. See FreezeHooks.Sync for the sync argument.
 func Create(ctx context.Context, cfg upload.Config, replica Replica, sync func(context.Context) error,
 ) (entry pack.Snapshot, err error) {
 	q := NewQueue(Config{Replica: replica, Upload: cfg})

@@ -1,4 +1,6 @@
-// Package snapshot does for volumes what `remora snapshot` and `remora restore` promise: a Queue takes
-// snapshots of a replica that is in use, and uploads them; Found makes the first replica of a new volume from
-// one. Both can be ended at any moment, and go on from there.
+// Package snapshot implements `remora snapshot` and `remora restore` for a volume.
+//
+// A Queue snapshots a replica that is in use: it keeps a point-in-time view on the local disk,
+// called a frozen state, and uploads it in the background. CreateReplica restores a snapshot as the
+// first replica of a new volume. Both operations can be interrupted at any point and resume later.
 package snapshot

@@ -16,40 +16,43 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// Place is where the first replica of a volume goes.
+// Place describes where and how the first replica of a restored volume is created.
 type Place struct {
 	FS     disk.FS
-	Disks  string // directory of the tenant's disk directories on the node
+	Disks  string // parent of the tenant's disk directories on the node
 	Tenant string
 	Volume string // name of the Volume object
-	UID    string // of that
+	UID    string // UID of the Volume object
 	Group  diskdir.ID
-	Keys   *seal.Keys // of the new volume; nil: sealing is off
+	Keys   *seal.Keys // keys of the new volume; nil if it is unencrypted
 	Rand   io.Reader
 	Logger *slog.Logger
-	// Origin, if it is set, is where the replica finds its content later: Found brings the metadata alone.
+	// Origin, if set, makes the restore lazy: CreateReplica restores only the metadata, and the
+	// replica later fetches its data from this snapshot.
 	Origin *pack.Origin
 	// CacheBytes is the size of the metadata cache during the restore; 0 means the store's default.
 	CacheBytes int64
-	// AcceptDataLoss, if it is set, lets the restore complete although packs are missing or corrupt.
-	// It is called with what is lost, before the replica is created. If it is nil, such a restore
-	// fails with that error.
+	// AcceptDataLoss, if set, lets the restore complete although packs are missing or corrupt. It
+	// is called with a description of the loss before the replica is created. If it is nil, such a
+	// restore fails with the DataLossError.
 	AcceptDataLoss func(*restore.DataLossError)
 }
 
-// SegmentBytes of the journal of a new disk directory.
+// SegmentBytes is the journal segment size of a new disk directory.
 const SegmentBytes = 16 << 20
 
-// founded is the position in a new volume's log of what a snapshot had.
+// restoredIndex is the log index at which a new volume has the state of its snapshot.
 const restoredIndex record.Index = 1
 
-// unfinished is a file in a replica's directory while a store is moved there. Nobody was told of the replica yet.
+// unfinishedFile is a marker in a replica's directory while the staged store is being moved there.
+// Nothing refers to such a replica yet.
 const unfinishedFile = "restoring"
 
-// Found makes a replica of a snapshot, in a disk directory of its own, and names both. They are durable, and
-// nobody serves them: the caller makes the Volume object. After an error, the next Found
-// resumes from the staging directory, provided that the metadata was complete. The volume's epochs
-// must continue after s.Position, which Found may advance.
+// CreateReplica restores a snapshot into a disk directory of its own and returns the directory name
+// and the replica ID. The replica is durable but not served yet; the caller creates the Volume
+// object. After an error, the next call resumes from the staging directory, provided that the
+// metadata was complete. The volume's epochs must continue after s.Position, which CreateReplica
+// may advance.
 func CreateReplica(ctx context.Context, s *restore.Snapshot, p Place) (diskName string, id diskdir.ID, err error) {
 	lock, err := p.lockStaging()
 	if err != nil {
@@ -65,7 +68,7 @@ func CreateReplica(ctx context.Context, s *restore.Snapshot, p Place) (diskName 
 	return diskName, id, errors.Join(err, p.FS.RemoveAll(p.Staging()))
 }
 
-// settle makes a replica of what is staged.
+// placeReplica moves the staged store into a new replica.
 func (p *Place) placeReplica(s *restore.Snapshot) (diskName string, id diskdir.ID, err error) {
 	dir, diskName, err := p.openFreeDir()
 	if err != nil {
@@ -88,7 +91,8 @@ func (p *Place) placeReplica(s *restore.Snapshot) (diskName string, id diskdir.I
 	return diskName, id, nil
 }
 
-// free opens a disk directory without replicas that nobody serves. What a restore left that was killed is removed.
+// openFreeDir opens a disk directory that is not in use and has no replicas. It removes unfinished
+// replicas that a killed restore left behind.
 func (p *Place) openFreeDir() (*diskdir.Dir, string, error) {
 	for n := 0; ; n++ {
 		name := fmt.Sprintf("disk-%d", n)
@@ -100,7 +104,7 @@ func (p *Place) openFreeDir() (*diskdir.Dir, string, error) {
 			return nil, "", err
 		}
 		replicas := filepath.Join(dir.Path(), "replicas")
-		names, _ := p.FS.List(replicas) // there is none before the first replica
+		names, _ := p.FS.List(replicas) // the directory does not exist before the first replica
 		left := 0
 		for _, id := range names {
 			if _, err := p.FS.Stat(filepath.Join(replicas, id, unfinishedFile)); err != nil {
@@ -142,5 +146,5 @@ func (p *Place) move(s *restore.Snapshot, dir *diskdir.Dir, id diskdir.ID) (err 
 		}
 	}
 	return errors.Join(disk.SyncDir(p.FS, replica.Path()), disk.SyncDir(p.FS, p.Staging()),
-		replica.SaveCheckpoint(s.Checkpoint(restoredIndex), 0)) // there is no journal
+		replica.SaveCheckpoint(s.Checkpoint(restoredIndex), 0)) // the replica has no journal records yet
 }

@@ -12,14 +12,15 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// FoundIn is Found for a disk directory that the caller serves, and for a volume that has no member yet. What
-// is staged stays after any error, for the next call. fsType is that of a block volume, else "".
+// CreateReplicaIn is like CreateReplica, but uses a disk directory that the caller already serves.
+// The volume must not have a member yet. The staged data is kept after any error, for the next
+// call. fsType is the file system type of a block volume, and "" for other volumes.
 func CreateReplicaIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir, p Place, fsType string,
 ) (diskdir.ID, error) {
 	p.Disks = dir.Path()
 	earlier, err := dir.Replicas()
 	for _, r := range earlier {
-		if r.VolumeUID == p.UID { // its maker died before it became a member
+		if r.VolumeUID == p.UID { // an earlier restore crashed before this replica became a member
 			err = errors.Join(err, p.FS.RemoveAll(dir.ReplicaPath(r.Replica)))
 		}
 	}
@@ -39,7 +40,8 @@ func CreateReplicaIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir,
 	return id, p.FS.RemoveAll(p.Staging())
 }
 
-// checkMode refuses a snapshot that the pod could never mount, while another can still take its place.
+// checkMode rejects a snapshot whose volume mode or file system the pod could never mount. It runs
+// early, while the user can still choose another snapshot.
 func checkMode(staged *store.Store, fsType string) error {
 	value, _, err := staged.Get(meta.XattrKey(meta.Root, meta.XattrDisk))
 	if have := string(value); err == nil && have != fsType && have != meta.DiskUnformatted {

@@ -15,24 +15,25 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// Request says what snapshot is made. It is kept on the disk with the frozen state.
+// Request describes a snapshot to take. It is stored on disk with the frozen state.
 type Request struct {
-	Name      string `json:"-"`                   // "": the time in UTC
-	Schedule  string `json:"schedule,omitempty"`  // that has asked for it
-	Automatic bool   `json:"automatic,omitempty"` // see pack.Snapshot; it gets one attempt
-	Full      bool   `json:"full,omitempty"`      // it builds on nothing that the bucket has
+	Name      string `json:"-"`                   // empty means the current time in UTC
+	Schedule  string `json:"schedule,omitempty"`  // schedule that requested the snapshot
+	Automatic bool   `json:"automatic,omitempty"` // see pack.Snapshot; the upload is not retried
+	Full      bool   `json:"full,omitempty"`      // upload everything instead of only the changes
 	Keep      int    `json:"keep,omitempty"`      // see catalogue.Client.Prune
-	Class     string `json:"class,omitempty"`     // of the volume
-	Size      int64  `json:"size,omitempty"`      // of the volume, bytes
+	Class     string `json:"class,omitempty"`     // class of the volume
+	Size      int64  `json:"size,omitempty"`      // volume size in bytes
 }
 
-// ErrBadName: a snapshot cannot be called so.
+// ErrBadName means that a snapshot name is invalid.
 var ErrBadName = errors.New("must be at most 253 characters of a-z, 0-9, '.' and '-', must start with a letter " +
 	"or digit, and must not be a number or latest (example: before-upgrade)")
 
 var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{0,252}$`)
 
-// CheckName returns ErrBadName or nil. Digits alone are a snapshot's number, and latest is the newest state.
+// CheckName returns ErrBadName if name is invalid. All-digit names are reserved for snapshot
+// numbers, and "latest" is reserved for the newest state.
 func CheckName(name string) error {
 	if !validName.MatchString(name) || strings.Trim(name, "0123456789") == "" || name == "latest" {
 		return fmt.Errorf("name %q: %w", name, ErrBadName)
@@ -40,17 +41,18 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Moment is how the volume's owner takes part in Freeze.
+// FreezeHooks are the callbacks through which the volume's owner takes part in Queue.Freeze.
 type FreezeHooks struct {
-	// Sync returns when all that programs have been answered is committed.
+	// Sync returns once every write acknowledged to applications is committed.
 	Sync func(context.Context) error
-	// Fixed is called when nothing more can get into the snapshot, and must not wait for a write. With its
-	// error there is no snapshot. It may be nil.
+	// Fixed is called once no further write can enter the snapshot. It must not wait for a write.
+	// If it returns an error, no snapshot is taken. It may be nil.
 	Fixed func() error
 }
 
-// Freeze takes a snapshot with everything that was answered before the call. It is durable on this disk when
-// Freeze returns, and waits for its upload. The errors of store.CanFreeze and CheckName refuse it.
+// Freeze takes a snapshot that contains every write acknowledged before the call. When Freeze
+// returns, the snapshot is durable on the local disk and queued for upload. Freeze can fail with
+// the errors of store.CanFreeze and CheckName.
 func (q *Queue) Freeze(ctx context.Context, r Request, m FreezeHooks) (st Status, err error) {
 	if r.Name != "" {
 		if err := CheckName(r.Name); err != nil {
@@ -88,7 +90,8 @@ func (q *Queue) Freeze(ctx context.Context, r Request, m FreezeHooks) (st Status
 	return st, err
 }
 
-// nameAt is the time, with a count for further snapshots of the same second.
+// nameAt returns the default snapshot name: the time, plus a counter for additional snapshots in
+// the same second.
 func (q *Queue) nameAt(l store.Label) string {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -107,14 +110,16 @@ func (q *Queue) nameAt(l store.Label) string {
 	}
 }
 
-// Prepare does beforehand what may take long in Freeze, for who holds writes meanwhile.
+// Prepare does the slow work of Freeze in advance. It is for callers that block writes during
+// Freeze.
 func (q *Queue) Prepare(ctx context.Context) error {
 	return q.withStore(ctx, func(ctx context.Context, s *store.Store) error { return q.prepare(ctx, s, Request{}) })
 }
 
-// prepare fetches what only peers have: once that is overwritten, nobody has it.
+// prepare fetches the blocks that only peers have. Once the application overwrites such a block, no
+// replica would have the version that the snapshot needs.
 func (q *Queue) prepare(ctx context.Context, s *store.Store, r Request) error {
-	for _, f := range slices.Backward(s.Frozen()) { // an automatic one takes nobody's place
+	for _, f := range slices.Backward(s.Frozen()) { // automatic snapshots yield their slots to requested ones
 		if !r.Automatic && len(s.Frozen()) >= store.MaxFrozen && newJob(f).request.Automatic {
 			f.Drop()
 		}
@@ -122,7 +127,8 @@ func (q *Queue) prepare(ctx context.Context, s *store.Store, r Request) error {
 	if err := s.CanFreeze(r.Name); err != nil || s.Complete() {
 		return err
 	}
-	// An automatic one is to make room, maybe for that very content, and may fail: what is in the bucket stays.
+	// An automatic snapshot exists to free disk space, possibly for these very blocks, and is
+	// allowed to fail. It therefore does not fetch blocks that are already in the bucket.
 	var stored pack.Position
 	if r.Automatic {
 		if newest, err := restore.Find(ctx, q.Catalogue(), 0); err == nil {
@@ -150,9 +156,10 @@ func (q *Queue) prepare(ctx context.Context, s *store.Store, r Request) error {
 }
 
 const (
-	// maxUnsaved bytes are fetched between two checkpoints: their seals are in memory until then.
+	// maxUnsaved is the number of bytes fetched between checkpoints. The seals of fetched blocks
+	// stay in memory until the next checkpoint.
 	maxUnsaved = 64 << 20
-	// fetchTries bounds how often a chunk is asked for that changes, or comes in parts.
+	// fetchTries limits the requests for a chunk that keeps changing or arrives in pieces.
 	fetchTries = 100
 )
 
@@ -167,7 +174,7 @@ func (q *Queue) fill(ctx context.Context, s *store.Store, w store.Want) error {
 		if err := q.fetch(ctx, w); err != nil {
 			return err
 		}
-		// A peer that is ahead brings nothing until the store has caught up.
+		// Data from a peer that is ahead is not accepted until the local store has caught up.
 		if err := q.cfg.Replica.Still(ctx, func(*store.Store) error { return nil }); err != nil {
 			return err
 		}
@@ -182,7 +189,7 @@ func (q *Queue) fill(ctx context.Context, s *store.Store, w store.Want) error {
 	return fmt.Errorf("%d blocks of inode %d are still missing after repeated fetches", w.Blocks.Count(), w.Ino)
 }
 
-// fetch brings blocks into the live state.
+// fetch fetches the wanted blocks into the live store.
 func (q *Queue) fetch(ctx context.Context, w store.Want) error {
 	for first, n := range w.Blocks.Runs() {
 		if err := q.cfg.Replica.Fetch(ctx, w.Ino, w.Chunk, first, n); err != nil {

@@ -11,17 +11,19 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// errLost: neither this disk, nor the bucket, nor a peer has given blocks of a frozen state.
+// errLost means that blocks of a frozen state are not available from the local disk, the bucket or
+// any peer.
 var errLost = errors.New("not available on this disk, in the bucket or from any other replica")
 
-// image is a frozen state with all its content, for the time of one upload or request.
+// image is a frozen state that fetches missing blocks from the bucket or from peers. It is used for
+// one upload or request.
 type image struct {
 	*store.FrozenState
 	ctx context.Context
 	q   *Queue
 }
 
-// ExportTo returns all the blocks, or an error.
+// ExportTo returns all wanted blocks or an error.
 func (im image) ExportTo(w store.Want, old store.Content) (store.Content, error) {
 	c, err := im.FrozenState.ExportTo(w, old)
 	missing := func() bool {
@@ -39,7 +41,7 @@ func (im image) ExportTo(w store.Want, old store.Content) (store.Content, error)
 			return c, nil
 		}
 	}
-	errPeers := im.q.fetch(im.ctx, w) // it fills or heals what the live state still shares
+	errPeers := im.q.fetch(im.ctx, w) // backfills or repairs blocks that the live state still shares
 	more, err := im.FrozenState.ExportTo(w, store.Content{})
 	if c = c.With(more); err != nil || !missing() {
 		return c, err
@@ -50,7 +52,8 @@ func (im image) ExportTo(w store.Want, old store.Content) (store.Content, error)
 	return c, fmt.Errorf("%d blocks: %w", w.Blocks.Count(), errors.Join(errLost, errCold, errPeers))
 }
 
-// Read calls read with the snapshot of a moment; store.ErrDropped if that does not wait here, or stops to.
+// Read calls read with the queued snapshot that was taken at the given time. It returns
+// store.ErrDropped if that snapshot is not on the local disk, or is dropped during the read.
 func (q *Queue) Read(ctx context.Context, moment time.Time, read func(cachefs.Image) error) error {
 	return q.withStore(ctx, func(ctx context.Context, s *store.Store) error {
 		for _, f := range s.Frozen() {

@@ -18,10 +18,10 @@ var (
 		"Number of snapshots that were aborted or deleted before their upload completed.", []string{"volume"}, nil)
 )
 
-// Queues are those of a process, by volume. It is a prometheus.Collector.
+// Queues holds the snapshot queues of a process by volume name. It implements prometheus.Collector.
 type Queues struct{ byVolume sync.Map }
 
-// Add notes a queue, and returns what runs it and then forgets it.
+// Add registers a queue. The returned function runs the queue and unregisters it afterwards.
 func (qs *Queues) Add(volume string, q *Queue) (run func(context.Context)) {
 	qs.byVolume.Store(volume, q)
 	return func(ctx context.Context) {
@@ -30,7 +30,7 @@ func (qs *Queues) Add(volume string, q *Queue) (run func(context.Context)) {
 	}
 }
 
-// Get returns that of a volume, or nil.
+// Get returns the queue of a volume, or nil.
 func (qs *Queues) Get(volume string) *Queue {
 	found, _ := qs.byVolume.Load(volume)
 	q, _ := found.(*Queue)

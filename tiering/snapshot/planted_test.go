@@ -11,8 +11,9 @@ import (
 	"github.com/remora-storage/remora/internal/planted"
 )
 
-// TestPlantedBugs puts one bug at a time into frozen states, and the test beside it must find that. T1: a
-// snapshot is not of its moment. T4: local I/O waits for the bucket. `make planted` runs it.
+// TestPlantedBugs injects one bug at a time into the frozen state code and checks that the named
+// test fails. T1 bugs make a snapshot differ from the volume at its point in time. T4 bugs make
+// local I/O wait for the bucket. Run it with `make planted`.
 func TestPlantedBugs(t *testing.T) {
 	const store, pointInTime = "../../cachefs/store/", "../cold -run TestSnapshotIsPointInTime"
 	const sim = "../cold -run TestFrozenSimulation -seeds 1000"

@@ -17,9 +17,10 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-// Replica is the volume's log, with this node's replica of it (replication.Group).
+// Replica is the local replica of a volume, together with its log. replication.Group implements it.
 type Replica interface {
-	// Hold keeps the store as it is until release is called. The context ends when it is needed otherwise.
+	// Hold prevents the store from being closed or replaced until release is called. The returned
+	// context is canceled when the replica needs the store back.
 	Hold(ctx context.Context) (held context.Context, release func(), err error)
 	Store() *store.Store
 	Still(ctx context.Context, work func(*store.Store) error) error
@@ -30,7 +31,7 @@ type Replica interface {
 	GiveBack()
 }
 
-// Cold is the part of the replica that is in the bucket (cold.Tier).
+// Cold gives access to the replica's blocks that are only in the bucket. cold.Tier implements it.
 type Cold interface {
 	InOrigin(absent store.Want) (meta.Bitmap, error)
 	ReadFrozen(ctx context.Context, st *store.FrozenState, w store.Want) (store.Content, error)
@@ -38,77 +39,80 @@ type Cold interface {
 	Wake()
 }
 
-// Config of a Queue.
+// Config configures a Queue.
 type Config struct {
 	Replica Replica
-	Cold    Cold          // nil: there is no such part
-	Upload  upload.Config // without the store, and without what a Request says
-	// Observe runs work as an operation: freeze, create or clean. It may be nil.
+	Cold    Cold          // nil if the replica has no cold tier
+	Upload  upload.Config // template; the store and the Request fields are set per upload
+	// Observe wraps the operations freeze, create and clean with tracing and metrics. It may be
+	// nil.
 	Observe func(ctx context.Context, operation string, work func(context.Context) error) error
 }
 
-// Phases of a snapshot that is not stored.
+// The phases of a snapshot that is not in the bucket.
 const (
-	Waiting pack.Phase = "waiting" // frozen on this disk; its upload may be under way
-	Failed  pack.Phase = "failed"  // given up
+	Waiting pack.Phase = "waiting" // frozen on the local disk; the upload may be in progress
+	Failed  pack.Phase = "failed"  // aborted
 )
 
-// Status is where a snapshot is. It has a number once it is stored.
+// Status is the state of a snapshot. Number is set once the snapshot is stored.
 type Status struct {
 	pack.Snapshot
-	Deleted []pack.Number `json:"deleted,omitempty"` // older ones, by Request.Keep
-	Warning string        `json:"warning,omitempty"` // what went wrong after it was stored
-	Error   string        `json:"error,omitempty"`   // why it waits, or has failed
-	// Finished is when this process has stored it.
+	Deleted []pack.Number `json:"deleted,omitempty"` // older snapshots pruned because of Request.Keep
+	Warning string        `json:"warning,omitempty"` // error that occurred after the snapshot was stored
+	Error   string        `json:"error,omitempty"`   // why the snapshot is still waiting or has failed
+	// Finished is when this process completed the upload.
 	Finished time.Time `json:"-"`
 }
 
-// Queue takes the snapshots of one replica:
+// Queue takes and uploads the snapshots of one replica:
 //
-//  1. Freeze keeps the state of a moment on the disk. It does not need the bucket.
-//  2. Next uploads the oldest frozen state, so snapshots reach the bucket in the order of their moments.
-//  3. When the catalogue has it, the frozen state is dropped. After a death in between, name and time tell.
+//  1. Freeze keeps a point-in-time state on the local disk. It does not need the bucket.
+//  2. Next uploads the oldest frozen state, so snapshots reach the bucket in chronological order.
+//  3. Once the catalog lists the snapshot, the frozen state is dropped. After a crash between these
+//     two actions, the snapshot is recognized by its name and time.
 //
-// The store's frozen states are the queue, so whoever opens the replica next goes on. No lock of the store or
-// the log is held over a request. All methods may be called at once.
+// The store's frozen states are the persistent queue, so the next process that opens the replica
+// continues the uploads. No store or log lock is held during a bucket request. Queue is safe for
+// concurrent use.
 type Queue struct {
 	cfg       Config
-	wake      chan struct{} // for the uploads
-	alert     chan struct{} // for the guard of the disk
-	ended     chan struct{} // closed by Run
+	wake      chan struct{} // wakes the upload loop
+	alert     chan struct{} // wakes the disk space check
+	ended     chan struct{} // closed when Run returns
 	uploading sync.Mutex
 
 	mu       sync.Mutex
-	jobs     []*job        // the oldest first, with some that are done
-	changed  chan struct{} // closed, and replaced, when a job has
+	jobs     []*job        // oldest first, including some finished jobs
+	changed  chan struct{} // closed and replaced whenever a job changes
 	aborted  int
-	second   string // of the newest default name
+	second   string // timestamp of the newest default name
 	inSecond int
 }
 
-// job is a snapshot. Guarded by Queue.mu.
+// job tracks one snapshot. Its fields are guarded by Queue.mu.
 type job struct {
-	frozen       *store.Frozen // nil: it is done
+	frozen       *store.Frozen // nil once the job is finished
 	request      Request
 	status       Status
-	active       bool  // Next has it
-	err          error // of the last attempt at it, or at one before it
+	active       bool  // Next is uploading this job
+	err          error // last upload error of this job or of a job ahead of it
 	failures     int
-	lostAttempts int // attempts in a row that found content lost
+	lostAttempts int // consecutive attempts that found blocks missing or corrupt
 }
 
-// remembered jobs are kept for those who ask late.
+// maxJobs is the number of jobs kept in memory, so that clients can query recently finished ones.
 const maxJobs = 32
 
 func newJob(f *store.Frozen) *job {
 	j := &job{frozen: f}
-	_ = json.Unmarshal(f.Note, &j.request) // without a note, it is a plain snapshot
+	_ = json.Unmarshal(f.Note, &j.request) // a frozen state without a note gets the default Request
 	j.status.Snapshot = pack.Snapshot{Phase: Waiting, Name: f.Name, Time: f.Time, Schedule: j.request.Schedule,
 		Automatic: j.request.Automatic}
 	return j
 }
 
-// NewQueue returns one that uploads when Next or Run is called.
+// NewQueue returns a queue. Uploads happen only when Next or Run is called.
 func NewQueue(cfg Config) *Queue {
 	if cfg.Observe == nil {
 		cfg.Observe = func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }
@@ -121,7 +125,7 @@ func NewQueue(cfg Config) *Queue {
 	return q
 }
 
-// Catalogue is the volume's.
+// Catalogue returns a client for the volume's catalog.
 func (q *Queue) Catalogue() *catalogue.Client { return q.cfg.Upload.Catalogue() }
 
 func (q *Queue) withStore(ctx context.Context, work func(context.Context, *store.Store) error) error {
@@ -142,7 +146,7 @@ func (q *Queue) observe(ctx context.Context, operation string, work func(context
 
 var errReplaced = fmt.Errorf("%w: the replica's state was replaced by a state transfer from a peer", store.ErrDropped)
 
-// refresh makes the jobs say what the store has.
+// refresh reconciles the jobs with the store's frozen states.
 func (q *Queue) refresh(s *store.Store) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -175,13 +179,13 @@ func (j *job) fail(err error) {
 	j.failures++
 }
 
-// broadcast wakes who waits. q.mu is held.
+// broadcast wakes all goroutines in Wait. The caller must hold q.mu.
 func (q *Queue) broadcast() {
 	close(q.changed)
 	q.changed = make(chan struct{})
 }
 
-// find returns the newest job of a name, or nil. q.mu is held.
+// find returns the newest job with the given name, or nil. The caller must hold q.mu.
 func (q *Queue) find(name string) *job {
 	for _, j := range slices.Backward(q.jobs) {
 		if j.status.Name == name {
@@ -191,7 +195,7 @@ func (q *Queue) find(name string) *job {
 	return nil
 }
 
-// Recent returns the snapshots that wait, and the last ones that this process has finished, the oldest first.
+// Recent returns the queued snapshots and those that this process finished recently, oldest first.
 func (q *Queue) Recent() []Status {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -202,13 +206,13 @@ func (q *Queue) Recent() []Status {
 	return all
 }
 
-// Waiting returns those that wait.
+// Waiting returns the snapshots that are waiting for upload.
 func (q *Queue) Waiting() []Status {
 	return slices.DeleteFunc(q.Recent(), func(st Status) bool { return st.Phase != Waiting })
 }
 
-// Status returns that of the newest snapshot of a name, or catalogue.ErrNoSnapshot. Unless it waits or has
-// failed, the bucket is asked.
+// Status returns the status of the newest snapshot with the given name, or catalogue.ErrNoSnapshot.
+// It queries the bucket unless the snapshot is waiting or has failed.
 func (q *Queue) Status(ctx context.Context, name string) (Status, error) {
 	for _, st := range slices.Backward(q.Recent()) {
 		if st.Name == name && st.Phase == pack.Stored {
@@ -225,7 +229,7 @@ func (q *Queue) Status(ctx context.Context, name string) (Status, error) {
 	return Status{Snapshot: entry}, err
 }
 
-// Named returns the newest stored snapshot of a name, or catalogue.ErrNoSnapshot.
+// Named returns the newest stored snapshot with the given name, or catalogue.ErrNoSnapshot.
 func Named(c *pack.Catalogue, name string) (pack.Snapshot, error) {
 	for _, s := range slices.Backward(c.Snapshots) {
 		if s.Name == name && s.Phase == pack.Stored {
@@ -239,8 +243,8 @@ func Named(c *pack.Catalogue, name string) (pack.Snapshot, error) {
 
 var errClosing = errors.New("the replica is being closed")
 
-// Wait returns when a snapshot is stored, or with an error when it is given up or the next attempt fails. The
-// phase tells which.
+// Wait blocks until the named snapshot is stored. It returns an error if the snapshot is aborted or
+// the next upload attempt fails; the returned phase distinguishes the two cases.
 func (q *Queue) Wait(ctx context.Context, name string) (Status, error) {
 	q.mu.Lock()
 	j := q.find(name)
@@ -266,8 +270,8 @@ func (q *Queue) Wait(ctx context.Context, name string) (Status, error) {
 	return j.status, j.err
 }
 
-// Cancel gives up a snapshot that waits, or returns catalogue.ErrNoSnapshot. If the last request of its upload
-// is under way, it is stored all the same.
+// Cancel aborts a queued snapshot, or returns catalogue.ErrNoSnapshot. If the final request of the
+// upload is already in flight, the snapshot is stored anyway.
 func (q *Queue) Cancel(name string) error {
 	return q.withStore(context.Background(), func(_ context.Context, s *store.Store) error {
 		for _, f := range s.Frozen() {

@@ -15,14 +15,17 @@ const (
 	lastRetry  = 30 * time.Second
 	guardEvery = 250 * time.Millisecond
 
-	// SharePercent of a disk may be taken by a replica's frozen states before scheduled ones are given up.
+	// SharePercent is the percentage of the disk that a replica's frozen states may use before
+	// scheduled snapshots are aborted.
 	SharePercent = 20
-	// scarce bytes of room, or a hundredth of a small disk, are left when any is given up: other processes
-	// write there, too.
+	// minFreeBytes is the free space below which any queued snapshot may be aborted. On a small
+	// disk the threshold is 1% of the disk. The margin is needed because other processes also write
+	// to the disk.
 	minFreeBytes = 64 << 20
 )
 
-// Run uploads, and keeps frozen states from filling the disk, until the context ends.
+// Run uploads queued snapshots and keeps frozen states from filling the disk, until ctx is
+// canceled.
 func (q *Queue) Run(ctx context.Context) {
 	defer close(q.ended)
 	var guard sync.WaitGroup
@@ -43,7 +46,8 @@ func (q *Queue) Run(ctx context.Context) {
 	}
 }
 
-// pause waits for a signal, and while snapshots wait no longer than d; false if the context has ended.
+// pause waits for a signal, but no longer than d if snapshots are queued. It returns false if ctx
+// is canceled.
 func (q *Queue) pause(ctx context.Context, signal <-chan struct{}, d time.Duration) bool {
 	var due <-chan time.Time
 	if len(q.Waiting()) > 0 {
@@ -66,9 +70,11 @@ func (q *Queue) signal() {
 	}
 }
 
-// Guard gives up one frozen state if they take more than their share, or the disk is nearly full.
+// Guard aborts one frozen state if frozen states exceed SharePercent of the disk or the disk is
+// nearly full.
 func (q *Queue) Guard(ctx context.Context) {
-	_ = q.withStore(ctx, func(_ context.Context, s *store.Store) error { // a write that finds no room acts, too
+	// An error can be ignored, because a write that runs out of space also drops frozen states.
+	_ = q.withStore(ctx, func(_ context.Context, s *store.Store) error {
 		usage, err := q.cfg.Upload.FS.GetDiskUsage(s.Dir())
 		if err != nil {
 			return err
@@ -76,7 +82,7 @@ func (q *Queue) Guard(ctx context.Context) {
 		defer q.refresh(s)
 		percent, all := int64(usage.TotalBytes/100), s.Frozen()
 		scheduled := slices.IndexFunc(all, func(f *store.Frozen) bool { return f.Expendable && f.Bytes() > 0 })
-		freesSpace := q.cfg.Cold != nil && q.cfg.Cold.Evicts() // by this very upload
+		freesSpace := q.cfg.Cold != nil && q.cfg.Cold.Evicts() // completing this upload lets eviction free space
 		switch {
 		case scheduled >= 0 && s.FrozenBytes() > SharePercent*percent:
 			all[scheduled].GiveUp(fmt.Errorf("snapshots waiting for upload use more than %d %% of the disk",

@@ -21,7 +21,8 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// Names in a volume that was restored with data loss. If a name is taken, a number is appended.
+// File names used in a volume that was restored with data loss. If a name is taken, a number is
+// appended.
 const (
 	// DamagedSuffix is appended to every name of a file that has lost data, so that applications
 	// fail instead of reading zeros.

@@ -13,10 +13,11 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-// hopelessTries in a row must find content lost before a snapshot is given up for it.
+// maxLostAttempts is the number of consecutive upload attempts that must find blocks missing or
+// corrupt before the snapshot is aborted.
 const maxLostAttempts = 3
 
-// Next makes one attempt at the oldest snapshot that waits, if there is one.
+// Next makes one attempt to upload the oldest queued snapshot, if there is one.
 func (q *Queue) Next(ctx context.Context) error {
 	q.uploading.Lock()
 	defer q.uploading.Unlock()
@@ -54,7 +55,7 @@ func (q *Queue) take() *job {
 	return q.jobs[i]
 }
 
-// send uploads a frozen state, unless an earlier attempt has.
+// send uploads a frozen state, unless an earlier attempt already stored it.
 func (q *Queue) send(ctx context.Context, s *store.Store, f *store.Frozen, r Request,
 ) (entry pack.Snapshot, err error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -72,7 +73,9 @@ func (q *Queue) send(ctx context.Context, s *store.Store, f *store.Frozen, r Req
 	cfg := q.cfg.Upload
 	cfg.SnapshotName, cfg.Time, cfg.Schedule = f.Name, f.Time, r.Schedule
 	cfg.Full, cfg.Automatic, cfg.Class, cfg.Size = r.Full, r.Automatic, r.Class, r.Size
-	if !r.Automatic { // for such a one, writes wait for room, or the shipped log has a gap
+	// Automatic snapshots are never throttled: writes are waiting for free space, or the shipped
+	// log has a gap.
+	if !r.Automatic {
 		cfg.Throttle = (&throttle{store: s, batches: s.Batches(), resumed: time.Now()}).pause
 	}
 	err = f.Use(func(st *store.FrozenState) (err error) {
@@ -83,7 +86,7 @@ func (q *Queue) send(ctx context.Context, s *store.Store, f *store.Frozen, r Req
 	return entry, err
 }
 
-// sentBefore returns the state's entry in the catalogue, or a zero one.
+// sentBefore returns the catalog entry of a frozen state that is already stored, or the zero entry.
 func (q *Queue) sentBefore(ctx context.Context, f *store.Frozen) (none pack.Snapshot, _ error) {
 	c, err := q.Catalogue().Catalogue(ctx)
 	if errors.Is(err, catalogue.ErrNoSnapshot) {
@@ -94,7 +97,8 @@ func (q *Queue) sentBefore(ctx context.Context, f *store.Frozen) (none pack.Snap
 	if entry, err := Named(c, f.Name); err == nil && entry.Time.Equal(f.Time) {
 		return entry, nil
 	}
-	// Eviction counts on the order. Only a state that a failing disk has not let go can be out of it.
+	// Eviction relies on snapshots being in chronological order. A frozen state can be out of order
+	// only if a disk error prevented it from being dropped.
 	if newest := c.Newest(); newest != nil && newest.Time.After(f.Time) {
 		m, err := q.Catalogue().Manifest(ctx, newest.Number)
 		if err == nil && m.Position.Epoch == f.Change.Epoch && m.Position.Seq > f.Change.Seq {
@@ -105,7 +109,8 @@ func (q *Queue) sentBefore(ctx context.Context, f *store.Frozen) (none pack.Snap
 	return none, nil
 }
 
-// failed gives a snapshot up if another attempt cannot help. If the bucket is the cause, all that wait are told.
+// failed records a failed upload and aborts the snapshot if a retry cannot help. If the bucket
+// caused the failure, the error is also reported on all other queued snapshots.
 func (q *Queue) failed(j *job, err error) {
 	if j.lostAttempts++; !errors.Is(err, errLost) && !errors.Is(err, store.ErrDamaged) {
 		j.lostAttempts = 0
@@ -123,7 +128,9 @@ func (q *Queue) failed(j *job, err error) {
 		if other.frozen == nil || other.frozen.Err() != nil || other != j && !affectsAll {
 			continue
 		}
-		if other.fail(err); other.request.Automatic { // who needs it asks again, and gets a newer one
+		// Automatic snapshots are not retried. The requester takes a newer one if it still needs
+		// one.
+		if other.fail(err); other.request.Automatic {
 			other.frozen.Drop()
 			other.frozen, other.status.Phase = nil, Failed
 			q.cfg.Replica.GiveBack()
@@ -132,7 +139,7 @@ func (q *Queue) failed(j *job, err error) {
 	q.broadcast()
 }
 
-// stored cleans up after a snapshot, and tells who waits for it.
+// stored prunes old snapshots and garbage after a successful upload, and then wakes the waiters.
 func (q *Queue) stored(ctx context.Context, j *job, st Status) {
 	if q.cfg.Cold != nil && q.cfg.Cold.Evicts() {
 		q.cfg.Cold.Wake()

@@ -40,7 +40,8 @@ func keysOf(t testing.TB, key []byte) *seal.Keys {
 	return k
 }
 
-// source is a volume with a history, and a snapshot of it in a bucket.
+// source creates a volume with a random history and uploads a snapshot of it. It returns the
+// catalog client and a description of the volume's contents.
 func source(t *testing.T) (from *catalogue.Client, was string) {
 	h := replicationtest.NewMemHistory(t, mrand.New(mrand.NewPCG(5, 5)))
 	defer h.Stop()
@@ -61,7 +62,7 @@ func source(t *testing.T) (from *catalogue.Client, was string) {
 	return &catalogue.Client{Bucket: b, Volume: volume, Keys: keysOf(t, h.Key())}, h.Now()
 }
 
-// TestFound: a volume that was founded with a snapshot is served like any other, again and again.
+// TestCreateReplica checks that a restored replica can be served and reopened like any other.
 func TestCreateReplica(t *testing.T) {
 	from, was := source(t)
 	s, err := restore.Find(t.Context(), from, 1)
@@ -107,7 +108,8 @@ func TestCreateReplica(t *testing.T) {
 	}
 }
 
-// TestFoundBreaksOff: a restore that ends in the middle makes no replica, and one that is killed leaves nothing that the next does not remove.
+// TestCreateReplicaInterrupted checks that an interrupted restore creates no replica, and that the
+// next restore removes the leftovers of a killed one.
 func TestCreateReplicaInterrupted(t *testing.T) {
 	from, _ := source(t)
 	s, err := restore.Find(t.Context(), from, 1)

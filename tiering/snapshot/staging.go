@@ -15,12 +15,12 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// installedFile, in the staging directory, says of which snapshot the store there has all metadata, and under
-// which key.
+// installedFile is a marker in the staging directory. It records the snapshot whose metadata is
+// completely installed there, and the ID of the encryption key.
 const installedFile = "installed"
 
-// Staging is the directory where the store of the new volume grows. A restore that breaks off leaves it to
-// the next one; anybody may remove it.
+// Staging returns the directory in which the new volume's store is built. An interrupted restore
+// leaves the directory for the next attempt, but it is safe to remove.
 func (p *Place) Staging() string { return filepath.Join(p.Disks, "restoring-"+p.Volume) }
 
 func (p *Place) lockStaging() (io.Closer, error) {
@@ -40,8 +40,8 @@ func (p *Place) resumable() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// stage brings the store in the staging directory to the snapshot, durably. check may be nil; it
-// sees the metadata before any content is downloaded.
+// stage durably restores the snapshot into the staging directory. If check is not nil, it is called
+// with the metadata before any data is downloaded.
 func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*store.Store) error) (err error) {
 	to, err := p.openStaged(ctx, s)
 	if err != nil {
@@ -66,7 +66,7 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*stor
 		return err
 	}
 	missing := s.Blocks*record.BlockSize - to.Counts().ResidentBytes
-	if err := p.checkFreeWithJournal(missing+missing/64, "content"); err != nil { // with its seals
+	if err := p.checkFreeWithJournal(missing+missing/64, "content"); err != nil { // the extra 1/64 is for the seals
 		return err
 	}
 	err = s.Fill(ctx, to, p.Keys, save)
@@ -76,10 +76,10 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*stor
 	if err != nil {
 		return err
 	}
-	return save() // that it is complete
+	return save() // persists that the store is complete
 }
 
-// completeWithout gives up the lost content, and advances s to the store's new position.
+// completeWithout discards the lost ranges and advances s to the store's new position.
 func (p *Place) completeWithout(ctx context.Context, s *restore.Snapshot, to *store.Store, loss *restore.DataLossError,
 ) error {
 	// The store is about to differ from the snapshot, so no later restore may resume from it.
@@ -101,7 +101,8 @@ func (p *Place) completeWithout(ctx context.Context, s *restore.Snapshot, to *st
 	return nil
 }
 
-// openStaged opens what an earlier restore of the same snapshot has left, or begins anew.
+// openStaged opens the store left by an earlier restore of the same snapshot, or installs the
+// metadata from scratch.
 func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Store, error) {
 	dir := p.Staging()
 	cfg := store.Config{FS: p.FS, Dir: dir, Keys: p.Keys, Rand: p.Rand, Logger: p.Logger,
@@ -110,7 +111,7 @@ func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Sto
 	if p.read(filepath.Join(dir, installedFile)) != what {
 		needs := int64(0)
 		for _, page := range s.Pages {
-			needs += 2 * int64(page.Length) // Pebble compresses less, and writes files anew
+			needs += 2 * int64(page.Length) // Pebble compresses less, and rewrites files when it compacts
 		}
 		err := p.remove(dir, installedFile, "meta", "arena")
 		if err == nil {
@@ -133,10 +134,12 @@ func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Sto
 	return store.Open(cfg)
 }
 
-// openBytes must be free before a store is opened: Pebble panics if the disk is full then.
+// openBytes is the free space required to open a store. Pebble panics if the disk is full at that
+// point.
 const openBytes = 1 << 20
 
-// checkRoom also wants room for the journal, without which the volume would not mount.
+// checkFreeWithJournal is like checkFree but also requires space for the journal, without which the
+// volume would not mount.
 func (p *Place) checkFreeWithJournal(needs int64, what string) error {
 	return p.checkFree(needs+2*SegmentBytes, what)
 }
@@ -163,7 +166,7 @@ func (p *Place) explainFull(err error) error {
 	return noSpaceError("no space left on the disk of " + p.Disks)
 }
 
-// read returns a small file; "" if it cannot.
+// read returns the contents of a small file, or "" on any error.
 func (p *Place) read(path string) string {
 	f, err := p.FS.Open(path)
 	if err != nil {
@@ -176,7 +179,7 @@ func (p *Place) read(path string) string {
 	return string(b)
 }
 
-// write makes a durable file.
+// write creates a file and syncs it and its directory.
 func (p *Place) write(dir, name string, content []byte) error {
 	f, err := p.FS.Create(filepath.Join(dir, name), disk.Category)
 	if err != nil {
@@ -186,7 +189,7 @@ func (p *Place) write(dir, name string, content []byte) error {
 	return errors.Join(err, f.Sync(), f.Close(), disk.SyncDir(p.FS, dir))
 }
 
-// remove removes names durably, in their order.
+// remove durably removes the named entries of dir, in order.
 func (p *Place) remove(dir string, names ...string) error {
 	for _, name := range names {
 		if err := errors.Join(p.FS.RemoveAll(filepath.Join(dir, name)), disk.SyncDir(p.FS, dir)); err != nil {

@@ -9,26 +9,28 @@ import (
 const (
 	// busyFor is how long a volume counts as in use after a change.
 	busyFor = 2 * time.Second
-	// Shorter pauses are saved up. Work that took longer than maxPause has waited for the bucket.
+	// Pauses shorter than minPause are accumulated. Work that took longer than maxPause was waiting
+	// for the bucket, not using the disk.
 	minPause, maxPause = 2 * time.Millisecond, 10 * time.Millisecond
-	// urgentBytes of frozen states end the pauses: the longer an upload takes, the more there will be.
+	// urgentBytes is the size of frozen states at which throttling stops, because frozen states
+	// keep growing until the upload is done.
 	urgentBytes = 1 << 30
 )
 
-// throttle leaves half of the time to programs that write. An upload at full speed uses up the bandwidth of
-// the disk, and their syncs queue behind it.
+// throttle limits an upload to half of the time while applications are writing. An upload at full
+// speed would use up the disk bandwidth and delay their syncs.
 type throttle struct {
 	store interface {
 		Batches() int64
 		Frozen() []*store.Frozen
 		FrozenBytes() int64
 	}
-	batches int64 // of the store, when it was looked at last
+	batches int64 // the store's batch count at the last check
 	changed time.Time
 	resumed time.Time
 }
 
-// pause is upload.Config.Throttle.
+// pause implements upload.Config.Throttle.
 func (t *throttle) pause() {
 	worked := time.Since(t.resumed)
 	if worked < minPause {

@@ -11,7 +11,7 @@ import (
 )
 
 type writtenStore struct {
-	batches, last int64 // it changes at each look, up to the last
+	batches, last int64 // each call to Batches increments batches, up to last
 	waiting       int
 	bytes         int64
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrNotOwner: the volume's snapshots are made by somebody else.
+// ErrNotOwner means that a different owner of the volume uploads snapshots to this bucket.
 var ErrNotOwner = errors.New("another owner of the volume uploads to this bucket")
 
-// Begin takes the next number for a snapshot, and finds out what the bucket has already. An upload that was
-// not finished ends here, whoever runs it; its packs are used.
+// Begin allocates the next snapshot number and determines which data the bucket already has. It
+// supersedes any unfinished upload, even one of another process, and reuses that upload's packs.
 func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 	cfg.PackBlocks, cfg.Names = cmp.Or(cfg.PackBlocks, pack.MaxBlocks), cmp.Or(cfg.Names, 64)
 	u := &Upload{cfg: cfg, catalogue: cfg.Catalogue(), reserved: cfg.Names, pages: map[string]pack.Page{},
@@ -44,8 +44,9 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 	return u, err
 }
 
-// Admit refuses an owner that was replaced, and a copy of the volume that has gone its own way: their
-// snapshots would pass for the newest, and push the right ones out.
+// Admit rejects an owner that has been replaced, and a clone of the volume whose history has
+// diverged. Their snapshots would be treated as the newest and cause the correct snapshots to be
+// pruned.
 func Admit(s Source, owner, last pack.Owner) error {
 	known, err := OwnerOf(s, last.Incarnation)
 	if err == nil && (last.Epoch > owner.Epoch || known.Salt != nil && !known.Equal(last)) {
@@ -56,7 +57,8 @@ func Admit(s Source, owner, last pack.Owner) error {
 	return err
 }
 
-// point leads to the volume who has its key alone. It is there before the first snapshot counts.
+// writePointer stores the object that maps the encryption key to the volume, or the marker of an
+// unencrypted volume. It runs before the first snapshot is committed.
 func (u *Upload) writePointer(ctx context.Context) error {
 	if u.cfg.Keys == nil {
 		return u.catalogue.Mark(ctx)
@@ -65,14 +67,15 @@ func (u *Upload) writePointer(ctx context.Context) error {
 	if err == nil {
 		_, err = u.cfg.Bucket.PutNew(ctx, pack.PointerKey(u.cfg.Keys), bucket.Bytes(b))
 	}
-	if errors.Is(err, bucket.ErrExists) { // an earlier upload has made it
+	if errors.Is(err, bucket.ErrExists) { // an earlier upload created the pointer
 		err = nil
 	}
 	return err
 }
 
-// inherit takes over what the bucket has. If the same owner has made the newest snapshot, its position says
-// what is new. Behind another one, records may be lost that the snapshot has: then blocks are compared.
+// inherit determines which existing packs and pages the upload reuses. If the same owner took the
+// newest snapshot, that snapshot's position shows what has changed. After a change of owner, the
+// snapshot may contain records that the volume has since lost, so the blocks are compared instead.
 func (u *Upload) inherit(ctx context.Context, begun catalogue.Begun, owner pack.Owner) error {
 	base := &pack.Manifest{}
 	if begun.Base != 0 {
@@ -91,7 +94,7 @@ func (u *Upload) inherit(ctx context.Context, begun catalogue.Begun, owner pack.
 		return u.reconcile(ctx, begun.Inherited, base)
 	}
 	u.since = meta.Change{Epoch: base.Position.Epoch, Seq: base.Position.Seq}
-	if !later(u.since, applied(u.cfg.Store.Position())) { // else Finish returns ErrOvertaken
+	if !later(u.since, applied(u.cfg.Store.Position())) { // otherwise Finish returns ErrOvertaken
 		if due, err := u.usageCheckDue(base); err != nil {
 			return err
 		} else if due {

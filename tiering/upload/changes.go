@@ -14,12 +14,14 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// maxPart of the changes is listed at once: an iterator that is open for long keeps files that the store does not need.
+// maxPart is the maximum number of changed bytes that one scan lists. A long-lived iterator would
+// keep obsolete store files from being deleted.
 const maxPart = 64 << 20
 
 var errBatchFull = errors.New("batch is full")
 
-// changes lists blocks that the packs lack, from a key on, until they are maxPart bytes; next is where to go on, nil behind the last.
+// changes lists up to maxPart bytes of blocks that the packs do not contain, starting at the key
+// after. next is the key at which to continue, or nil at the end.
 func (u *Upload) changes(ctx context.Context, after []byte) (wants []store.Want, next []byte, err error) {
 	lower, upper := meta.ChunkRange()
 	if after != nil {
@@ -63,7 +65,8 @@ func (u *Upload) changes(ctx context.Context, after []byte) (wants []store.Want,
 	return wants, next, err
 }
 
-// changed is which of a blob's blocks were written after u.since. Those without a seal here are among them.
+// changed returns the subset of a blob's blocks that were written after u.since. Blocks that have
+// no seal in this store count as changed.
 func (u *Upload) changed(id record.BlobID, blocks meta.Bitmap) (changed meta.Bitmap, err error) {
 	if u.since == (meta.Change{}) {
 		return blocks, nil
@@ -81,7 +84,7 @@ func (u *Upload) changed(id record.BlobID, blocks meta.Bitmap) (changed meta.Bit
 		if absent := new(store.AbsentError); errors.As(err, &absent) {
 			changed.Set(absent.Block)
 			blocks.Clear(absent.Block)
-			continue // with what is left of the run
+			continue // retry the rest of the run
 		}
 		if err != nil {
 			return changed, err
@@ -100,12 +103,13 @@ func (u *Upload) changed(id record.BlobID, blocks meta.Bitmap) (changed meta.Bit
 	return changed, nil
 }
 
-// later tells whether change a comes after b.
+// later reports whether change a comes after change b.
 func later(a, b meta.Change) bool {
 	return a.Epoch > b.Epoch || a.Epoch == b.Epoch && a.Seq > b.Seq
 }
 
-// addAll puts blocks into packs. The disk reads a chunk while the one before is compressed.
+// addAll adds the wanted blocks to packs. It reads the next chunk from disk while it compresses the
+// current one.
 func (u *Upload) addAll(ctx context.Context, wants []store.Want) (err error) {
 	for i := 0; i <= len(wants) && err == nil; i++ {
 		var reading errgroup.Group
@@ -126,7 +130,7 @@ func (u *Upload) addAll(ctx context.Context, wants []store.Want) (err error) {
 	return err
 }
 
-// add puts content into a pack.
+// add decrypts the blocks of one chunk and appends them to the current pack.
 func (u *Upload) add(ctx context.Context, c *store.Content) (err error) {
 	for i := range c.Seals {
 		if err := u.cfg.Keys.OpenBlock(&c.Seals[i], c.Data[i*record.BlockSize:(i+1)*record.BlockSize]); err != nil {
@@ -148,7 +152,7 @@ func (u *Upload) add(ctx context.Context, c *store.Content) (err error) {
 	return u.sendPack(ctx)
 }
 
-// export reads all of some blocks.
+// export reads the wanted blocks from the store, and fails unless all of them are available.
 func (u *Upload) export(w store.Want, old store.Content) (store.Content, error) {
 	c, err := u.cfg.Store.ExportTo(w, old)
 	if err == nil && c.Blocks != w.Blocks {

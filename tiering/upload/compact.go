@@ -17,17 +17,18 @@ import (
 //     of dropped packs are uploaded again (compaction).
 //  3. The live metadata pages of a sparse pack are uploaded again (dropSparsePages).
 
-// usage is how many stored bytes are live, out of a total.
+// usage is the number of live bytes and total bytes in one or more packs.
 type usage struct{ live, total int64 }
 
-// sparse reports whether more than a third is dead.
+// sparse reports whether more than a third of the bytes are dead.
 func (u usage) sparse() bool { return 3*u.live < 2*u.total }
 
-// mostlyDead reports whether more than three quarters are dead.
+// mostlyDead reports whether more than three quarters of the bytes are dead.
 func (u usage) mostlyDead() bool { return 4*u.live < u.total }
 
-// uncheckedShare is the inverse of the share of a snapshot's bytes that may die before the indexes
-// are read again. It spreads the cost of reading them over the writes that make it necessary.
+// uncheckedShare sets how often pack indexes are read: after 1/uncheckedShare of a snapshot's bytes
+// have become dead. This amortizes the cost of reading the indexes over the writes that make it
+// necessary.
 const uncheckedShare = 16
 
 // usageCheckDue reports whether this upload should read the indexes of the packs of base. If one
@@ -50,8 +51,8 @@ func (u *Upload) usageCheckDue(base *pack.Manifest) (bool, error) {
 	return died > 0 && (len(base.Packs) <= indexRequests || died*record.BlockSize > bytes/uncheckedShare), err
 }
 
-// dropSparsePages forgets the pages in sparse packs, given all live pages, and reports whether it
-// found any.
+// dropSparsePages removes the pages in sparse packs from u.pages, so that they are uploaded again,
+// and reports whether it found any. live is the list of all live pages.
 func (u *Upload) dropSparsePages(live []pack.Page) bool {
 	bytes, count := map[pack.ID]int64{}, map[pack.ID]int{}
 	for _, p := range live {

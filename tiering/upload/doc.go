@@ -1,12 +1,15 @@
-// Package upload stores snapshots of a volume in a bucket, from a frozen state of one replica:
+// Package upload uploads a frozen state of one replica to a bucket as a snapshot. Package pack
+// defines the terms pack, page, manifest and catalog.
 //
-//  1. Begin takes a number in the catalogue, and finds out what the bucket has.
-//  2. Finish sends the blocks and the pages of metadata that it lacks, the manifest, and last the catalogue.
+//  1. Begin allocates a snapshot number in the catalog and determines what the bucket already has.
+//  2. Finish uploads the missing blocks and metadata pages, then the manifest, and finally commits
+//     the snapshot in the catalog.
 //
-// Of a block that is in several packs, the last one counts. What a block was before it became a hole may be in
-// a pack, too, but the metadata say that it is one.
+// If a block is in several packs, the last pack has the current version. A pack may also contain a
+// block that has since become a hole; the metadata takes precedence.
 //
-// A process can die between any two requests, and the volume does not note what was sent. The index of
-// a pack names the seals of its blocks, so the next Begin, on any replica, compares them with its own and
-// uses what fits. That also holds where the volume has lost records that the bucket has.
+// The process may crash between any two requests, and the volume keeps no record of what was
+// uploaded. Instead, each pack's index lists the seals of its blocks. The next Begin, on any
+// replica, compares those seals with its own and reuses the blocks that match. This also works if
+// the volume has lost records that the bucket contains.
 package upload

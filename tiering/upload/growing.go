@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// growing is a pack in a file without a name: it is gone with the process, and its length and checksum are known before it is sent.
+// pendingPack is a pack that is being written to an unlinked temporary file. The file disappears
+// with the process, and lets the upload compute the length and checksum before the PUT.
 type pendingPack struct {
 	*pack.Writer
 	id   pack.ID
@@ -45,7 +46,7 @@ func (u *Upload) newPack() (*pendingPack, error) {
 	return g, nil
 }
 
-// endPack completes the pack that grows, if there is one. It is the newest from then on.
+// endPack finishes the pending pack, if any, and appends it to u.packs.
 func (u *Upload) endPack() (*pendingPack, error) {
 	g := u.pack
 	if g == nil {
@@ -64,12 +65,13 @@ func (u *Upload) endPack() (*pendingPack, error) {
 	return g, nil
 }
 
-// sender sends one pack while the next one grows.
+// sender uploads one pack in the background while the next pack is being written.
 type sender struct {
-	done chan error // nil: nothing is on its way
+	done chan error // nil if no upload is in flight
 }
 
-// send waits for the pack before. It closes the file.
+// send waits for the previous pack's upload and then starts uploading g. It takes over g's file and
+// closes it.
 func (s *sender) send(ctx context.Context, u *Upload, g *pendingPack) error {
 	err := s.wait()
 	if err == nil && g.id.N >= u.reserved {

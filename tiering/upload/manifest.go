@@ -9,7 +9,8 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// manifest sends the pages that the bucket does not have, and says what the snapshot is.
+// manifest uploads the metadata pages that the bucket does not have yet, and returns the snapshot's
+// manifest.
 func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 	m, err := u.scanPages(ctx)
 	if err == nil && u.dropSparsePages(m.Pages) {
@@ -35,8 +36,8 @@ func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 	return m, nil
 }
 
-// scanPages cuts the metadata into pages, and adds the new ones to packs. The manifest that it
-// returns does not list any packs yet.
+// scanPages splits the metadata into pages and adds the new pages to packs. The returned manifest
+// does not list any packs yet.
 func (u *Upload) scanPages(ctx context.Context) (*pack.Manifest, error) {
 	rows, err := u.cfg.Store.Snapshot()
 	if err != nil {
@@ -77,7 +78,7 @@ func (u *Upload) scanPages(ctx context.Context) (*pack.Manifest, error) {
 	return m, err
 }
 
-// page adds a page to the manifest, and to a pack if it is new.
+// page adds a metadata page to the manifest, and also to a pack if the bucket does not have it yet.
 func (u *Upload) page(ctx context.Context, m *pack.Manifest, page []byte) error {
 	key, _, _, err := pack.NextPair(page)
 	if err != nil {

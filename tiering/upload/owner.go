@@ -9,7 +9,8 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// OwnerOf is who had an incarnation; the zero Owner if the source knows of none.
+// OwnerOf returns the owner with the given incarnation, or the zero Owner if the source does not
+// know the incarnation.
 func OwnerOf(s Source, i record.Incarnation) (pack.Owner, error) {
 	b, ok, err := s.Get(meta.SaltKey(uint32(i)))
 	if err != nil || !ok {
@@ -22,7 +23,7 @@ func OwnerOf(s Source, i record.Incarnation) (pack.Owner, error) {
 	return pack.Owner{Epoch: epoch, Incarnation: i, Salt: b[8:]}, nil
 }
 
-// owner is OwnerOf, remembered.
+// owner is OwnerOf with a cache.
 func (u *Upload) owner(i record.Incarnation) (_ pack.Owner, err error) {
 	if u.owners[i].Salt == nil {
 		u.owners[i], err = OwnerOf(u.cfg.Store, i)
@@ -30,7 +31,8 @@ func (u *Upload) owner(i record.Incarnation) (_ pack.Owner, err error) {
 	return u.owners[i], err
 }
 
-// writer is the owner of an incarnation that has written to the store.
+// writer is like owner for an incarnation that is known to have written to the store. An unknown
+// incarnation therefore means corruption.
 func (u *Upload) writer(i record.Incarnation) (pack.Owner, error) {
 	o, err := u.owner(i)
 	if err == nil && o.Salt == nil {

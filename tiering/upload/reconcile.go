@@ -16,16 +16,17 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// coverage is what packs have of a blob.
+// coverage describes which blocks of a blob the kept packs contain.
 type coverage struct {
-	any     meta.Bitmap // blocks that they have: a restore does not look for these in older packs
-	current meta.Bitmap // those of them that a restore gets as the store has them
+	any     meta.Bitmap // blocks in any version; a restore ignores older packs for these
+	current meta.Bitmap // subset of any whose newest version matches the store
 }
 
-// covered is the coverage of blobs. nil stands for a blob that is all current, as most are, to save memory.
+// covered maps blobs to their coverage. To save memory, a nil value means that all blocks of the
+// blob are current, which is the common case.
 type covered map[record.BlobID]*coverage
 
-// lacks is which of a blob's blocks have to be sent.
+// toUpload returns the subset of a blob's blocks that must be uploaded.
 func (c covered) toUpload(id record.BlobID, blocks meta.Bitmap) meta.Bitmap {
 	if of, ok := c[id]; of != nil {
 		return blocks.Without(of.current)
@@ -49,9 +50,9 @@ func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.M
 	return err
 }
 
-// keepLive reads the indexes of packs, the newest first as a restore does, and keeps the packs that
-// are not mostly dead, or with compact not sparse. The live blocks of the others are uploaded
-// again. It returns the usage of the packs that it has kept.
+// keepLive reads the indexes of packs, newest first as a restore does. It drops the packs that are
+// mostly dead and, if compact is set, also the sparse ones. The live blocks of dropped packs are
+// uploaded again. It returns the usage of the packs that it keeps.
 func (u *Upload) keepLive(ctx context.Context, packs []pack.Info, compact bool) (kept usage, _ error) {
 	u.covered, u.packs, u.pages = covered{}, nil, map[string]pack.Page{}
 	slices.Reverse(packs)
@@ -66,7 +67,8 @@ func (u *Upload) keepLive(ctx context.Context, packs []pack.Info, compact bool) 
 		if err != nil {
 			return kept, err
 		}
-		// compare finds no usage at all in a pack of another history, which a restore must never read.
+		// compare returns zero usage for a pack from a diverged history, which a restore must never
+		// read.
 		if info.Blocks = index.Blocks; info.Blocks > 0 && used.live == 0 || used.mostlyDead() || compact && used.sparse() {
 			continue
 		}
@@ -83,7 +85,8 @@ func (u *Upload) keepLive(ctx context.Context, packs []pack.Info, compact bool) 
 	return kept, nil
 }
 
-// indexRequests are made at once. The shipped log has a gap for as long as a new sidecar reads indexes.
+// indexRequests is the number of concurrent index downloads. Speed matters because the shipped log
+// has a gap while a new sidecar reads the indexes.
 const indexRequests = 16
 
 type readIndex struct {
@@ -91,7 +94,7 @@ type readIndex struct {
 	err   error
 }
 
-// indexes yields those of packs, in their order.
+// indexes downloads the indexes of packs and yields them in the order of packs.
 func (u *Upload) indexes(ctx context.Context, packs []pack.Info) iter.Seq2[pack.Info, readIndex] {
 	return func(yield func(pack.Info, readIndex) bool) {
 		for batch := range slices.Chunk(packs, indexRequests) {
@@ -110,7 +113,7 @@ func (u *Upload) indexes(ctx context.Context, packs []pack.Info) iter.Seq2[pack.
 	}
 }
 
-// find returns size and head of the packs that are there.
+// find returns the size and header of each named pack that exists in the bucket.
 func (u *Upload) find(ctx context.Context, names []pack.Range, base *pack.Manifest) ([]pack.Info, error) {
 	known := map[pack.ID]pack.Info{}
 	for _, p := range base.Packs {
@@ -124,7 +127,7 @@ func (u *Upload) find(ctx context.Context, names []pack.Range, base *pack.Manife
 				p = pack.Info{ID: id, Head: make([]byte, pack.HeadSize)}
 				_, object, err := u.cfg.Bucket.Get(ctx, u.cfg.Volume.Pack(id), p.Head, 0)
 				if errors.Is(err, bucket.ErrNotFound) || u.unusable(err) {
-					break // packs are put one after the other
+					break // packs are uploaded in order, so later ones do not exist
 				} else if err != nil {
 					return nil, err
 				}
@@ -136,7 +139,8 @@ func (u *Upload) find(ctx context.Context, names []pack.Range, base *pack.Manife
 	return packs, nil
 }
 
-// unusable tells, and logs, that an object is missing or damaged. The snapshot does without it.
+// unusable reports whether err means that an object is missing or corrupt, and logs it if so. The
+// upload then continues without the object.
 func (u *Upload) unusable(err error) bool {
 	if !slices.ContainsFunc([]error{bucket.ErrNotFound, bucket.ErrCorrupt, io.ErrUnexpectedEOF, pack.ErrDamaged,
 		pack.ErrWrongKey}, func(kind error) bool { return errors.Is(err, kind) }) {
@@ -147,10 +151,13 @@ func (u *Upload) unusable(err error) bool {
 	return true
 }
 
-// compare returns the coverage of a pack's blobs if the pack is kept, and the usage of its blocks.
+// compare returns the coverage that the pack's blobs will have if the pack is kept, and the usage
+// of the pack's blocks.
 func (u *Upload) compare(index *pack.Index) (with covered, used usage, err error) {
 	if known, err := u.owner(index.Owner.Incarnation); err != nil || !known.Equal(index.Owner) {
-		return nil, used, err // of another history, where the same names may mean other blocks
+		// The pack is from a diverged history, where the same seal names may identify different
+		// blocks.
+		return nil, used, err
 	}
 	with = covered{}
 	for i := range index.Parts {
@@ -182,7 +189,7 @@ func (u *Upload) compare(index *pack.Index) (with covered, used usage, err error
 	return with, used, nil
 }
 
-// row is what the store has in a part's place; zero: nothing.
+// row returns the store's metadata row for the part's chunk, or the zero value if there is none.
 func (u *Upload) row(p *pack.Part) (meta.Chunk, error) {
 	b, ok, err := u.cfg.Store.Get(meta.ChunkKey(p.Ino, p.Chunk))
 	if err != nil || !ok {
@@ -191,8 +198,9 @@ func (u *Upload) row(p *pack.Part) (meta.Chunk, error) {
 	return meta.DecodeChunk(b)
 }
 
-// unchanged is which of some blocks of a part have the same seals in the store. A replica that is still
-// being filled has no seals of what it lacks: that is sent again.
+// unchanged returns the subset of the given blocks whose seals in the part match those in the
+// store. A replica that is still being rebuilt has no seals for its missing blocks, so those blocks
+// are uploaded again.
 func (u *Upload) unchanged(p *pack.Part, of meta.Bitmap) (same meta.Bitmap, err error) {
 	for _, was := range p.Names() {
 		if !of.Has(was.Block) {

@@ -9,8 +9,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// Source is the state that is uploaded, and does not change. Its methods are those of a store.Store, and
-// may be called at once.
+// Source is the immutable state to upload. Its methods behave like those of store.Store and must be
+// safe for concurrent use.
 type Source interface {
 	Position() store.Checkpoint
 	Get(key []byte) ([]byte, bool, error)
@@ -20,10 +20,10 @@ type Source interface {
 	Snapshot() (*store.Snapshot, error)
 }
 
-// ErrLacking: blocks are not in the store, or are damaged there.
+// ErrMissingBlocks means that blocks to upload are missing from the store or corrupt.
 var ErrMissingBlocks = errors.New("this replica has missing or corrupt blocks")
 
-// fileError keeps the path out of its text, which may be logged.
+// fileError carries a file path but omits it from the error text, which may be logged.
 type fileError struct {
 	error
 	path string
@@ -35,7 +35,8 @@ func (u *Upload) missingBlocksError(ino meta.Ino, why error) error {
 	return &fileError{fmt.Errorf("%w in inode %d: %w", ErrMissingBlocks, ino, why), meta.Paths(u.cfg.Store.Scan, ino)[0]}
 }
 
-// Explain is the text of an upload's error for who has asked for the snapshot: with the name of the file.
+// Explain formats an upload error for the user who requested the snapshot. Unlike err.Error, it
+// includes the path of the affected file.
 func Explain(err error) string {
 	if e, ok := errors.AsType[*fileError](err); ok {
 		return fmt.Sprintf("%q in the volume cannot be read; to find out why, run remora bucket verify (cold "+

@@ -20,65 +20,67 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// ErrOvertaken: a snapshot is never older than one before it.
+// ErrOvertaken means that the bucket has a snapshot of a later state. Snapshots must be stored in
+// chronological order.
 var ErrOvertaken = errors.New("the bucket already has a snapshot of a later point in time")
 
-// Config of an upload.
+// Config configures an upload.
 type Config struct {
 	Bucket *bucket.Bucket
 	Volume pack.Volume
-	Name   string     // of the volume, for people
-	Keys   *seal.Keys // of the volume; nil: sealing is off
-	Class  string     // of the volume
-	Size   int64      // of the volume, bytes; 0: not limited
-	Full   bool       // everything is sent, whatever the bucket has
-	// Automatic: nobody has asked for it; it lets content leave the disk.
+	Name   string     // volume name, for display
+	Keys   *seal.Keys // volume keys; nil if the volume is unencrypted
+	Class  string     // class of the volume
+	Size   int64      // volume size in bytes; 0 means unlimited
+	Full   bool       // upload everything instead of only the changes
+	// Automatic marks a snapshot that no user requested, such as one that allows eviction.
 	Automatic bool
-	// SnapshotName and Schedule are kept in the catalogue; both may be empty.
+	// SnapshotName and Schedule are recorded in the catalog. Both may be empty.
 	SnapshotName, Schedule string
-	Time                   time.Time // of the snapshot's moment; zero: when it is stored
+	Time                   time.Time // point in time of the snapshot; zero means the upload time
 	Store                  Source
 	FS                     disk.FS
-	Dir                    string    // where packs grow, in files without names: at most 20 MiB
-	Rand                   io.Reader // salts
+	Dir                    string    // directory for unlinked temporary pack files of up to 20 MiB
+	Rand                   io.Reader // source of salts
 	Now                    func() time.Time
 	Logger                 *slog.Logger
-	Throttle               func() // is called after each chunk, and may wait a moment; nil: full speed
+	Throttle               func() // called after each chunk and may sleep; nil means full speed
 
-	PackBlocks int    // from which on a pack is full, however few bytes it has; 0: what the format allows
-	Names      uint32 // of packs that are reserved at a time; 0: 64
+	PackBlocks int    // block count at which a pack is full; 0 means the format's limit
+	Names      uint32 // number of pack names to reserve at a time; 0 means 64
 }
 
-// Catalogue is the volume's.
+// Catalogue returns a client for the volume's catalog.
 func (c *Config) Catalogue() *catalogue.Client {
 	return &catalogue.Client{Bucket: c.Bucket, Volume: c.Volume, Keys: c.Keys, Now: c.Now}
 }
 
-// Upload is one snapshot on its way. Its methods are called one at a time; after an error only Close.
+// Upload is a snapshot upload in progress. It is not safe for concurrent use. After an error, only
+// Close may be called.
 type Upload struct {
 	cfg       Config
 	number    pack.Number
 	base      pack.Number // the newest stored snapshot when the upload began
 	catalogue *catalogue.Client
 
-	deadBlocks int64 // see pack.Manifest
+	deadBlocks int64 // see pack.Manifest.DeadBlocks
 
-	since    meta.Change          // everything up to it is in packs, but for what covered lacks
-	covered  covered              // nil without reconcile
+	since    meta.Change          // packs have all changes up to here, except gaps in covered
+	covered  covered              // nil unless reconcile has run
 	packs    []pack.Info          // oldest first
-	pages    map[string]pack.Page // that the bucket has, by their hashes
-	next     uint32               // pack of this upload
-	reserved uint32               // packs below it may be put
-	pack     *pendingPack         // nil: none was begun
+	pages    map[string]pack.Page // pages that the bucket has, by hash
+	next     uint32               // number of this upload's next pack
+	reserved uint32               // pack numbers below this one are reserved
+	pack     *pendingPack         // pack being written, or nil
 	sender   sender
-	read     [2]store.Content // the last that were read, for their memory
+	read     [2]store.Content // reusable read buffers
 	owners   map[record.Incarnation]pack.Owner
 }
 
-// Run stores a snapshot of a source that does not change.
+// Run uploads a snapshot of cfg.Store, which must not change during the upload.
 func Run(ctx context.Context, cfg Config) (s pack.Snapshot, err error) {
 	defer func() {
-		if errors.Is(err, bucket.ErrNoRoom) { // the next attempt may fit once the garbage is gone
+		if errors.Is(err, bucket.ErrNoRoom) { // deleting garbage may free space for the next attempt
 			_, _ = cfg.Catalogue().Sweep(ctx, catalogue.SweepOptions{Now: true})
 		}
 	}()
@@ -95,10 +97,10 @@ func Run(ctx context.Context, cfg Config) (s pack.Snapshot, err error) {
 	return s, err
 }
 
-// Number of the snapshot.
+// Number returns the number of the snapshot.
 func (u *Upload) Number() pack.Number { return u.number }
 
-// content sends the blocks that the bucket lacks.
+// content uploads the blocks that the bucket does not have yet.
 func (u *Upload) content(ctx context.Context) error {
 	if at := applied(u.cfg.Store.Position()); later(u.since, at) {
 		return fmt.Errorf("%w: epoch/sequence is %d/%d in the bucket and %d/%d in this snapshot",
@@ -118,7 +120,7 @@ func (u *Upload) content(ctx context.Context) error {
 	}
 }
 
-// sendPack ends the pack that grows, if there is one, and sends it.
+// sendPack finishes the pending pack, if any, and starts uploading it.
 func (u *Upload) sendPack(ctx context.Context) error {
 	finished, err := u.endPack()
 	if err != nil || finished == nil {
@@ -127,7 +129,7 @@ func (u *Upload) sendPack(ctx context.Context) error {
 	return u.sender.send(ctx, u, finished)
 }
 
-// Finish stores the snapshot, and returns what the catalogue says of it.
+// Finish uploads and commits the snapshot, and returns its catalog entry.
 func (u *Upload) Finish(ctx context.Context) (pack.Snapshot, error) {
 	if err := u.content(ctx); err != nil {
 		return pack.Snapshot{}, err
@@ -154,7 +156,7 @@ func (u *Upload) Finish(ctx context.Context) (pack.Snapshot, error) {
 }
 
 // checkNewPacks fails if a pack that no stored snapshot protects has disappeared. In a full bucket,
-// an upload is aborted by deleting these packs, because the catalogue cannot be written.
+// an upload is aborted by deleting these packs, because the catalog cannot be written.
 func (u *Upload) checkNewPacks(ctx context.Context, m *pack.Manifest) error {
 	requests, ctx := errgroup.WithContext(ctx)
 	requests.SetLimit(indexRequests)
@@ -169,7 +171,7 @@ func (u *Upload) checkNewPacks(ctx context.Context, m *pack.Manifest) error {
 	return requests.Wait()
 }
 
-// Close gives back what the upload holds. What a snapshot that is not finished has in the bucket is used by the next one.
+// Close releases the upload's resources. The next upload reuses the packs of an unfinished one.
 func (u *Upload) Close() error {
 	err := u.sender.wait()
 	if u.pack != nil {
@@ -179,7 +181,7 @@ func (u *Upload) Close() error {
 	return err
 }
 
-// applied is the newest change up to a position.
+// applied returns the last change that a checkpoint includes.
 func applied(at store.Checkpoint) meta.Change {
 	return meta.Change{Epoch: at.Acceptance.Epoch, Seq: at.Acceptance.Last}
 }

@@ -1,4 +1,5 @@
-// Package buckettest checks that a bucket keeps the contract of bucket.Endpoint, and that package bucket can be relied on before it.
+// Package buckettest is the conformance suite for implementations of bucket.Endpoint. It also
+// checks the guarantees of bucket.Bucket on top of the endpoint.
 package buckettest
 
 import (
@@ -21,7 +22,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// Run makes objects below a name of its own in the bucket, and deletes them.
+// Run runs the full suite. It creates objects under a unique prefix and deletes them afterwards.
 func Run(t *testing.T, end bucket.Endpoint) {
 	s := newSuite(end)
 	for _, check := range append(s.guarantees(), []check{
@@ -33,8 +34,8 @@ func Run(t *testing.T, end bucket.Endpoint) {
 	}
 }
 
-// Promises checks what package bucket promises even if each request may fail and its answer be lost. It has no subtests, so that it can run
-// in a bubble of testing/synctest.
+// Promises checks the guarantees of bucket.Bucket, which must hold even if any request can fail or
+// lose its response. It uses no subtests, so that it can run in a testing/synctest bubble.
 func Promises(t *testing.T, end bucket.Endpoint) {
 	for _, check := range newSuite(end).guarantees() {
 		check.run(t)
@@ -69,10 +70,10 @@ func (s suite) guarantees() []check {
 	}
 }
 
-// key names an object that is gone after the test.
+// key returns the key of an object that is deleted when the test ends.
 func (s suite) key(t *testing.T, name string) string {
 	key := s.prefix + name
-	t.Cleanup(func() { // the test's own context is over
+	t.Cleanup(func() { // t.Context is already canceled during cleanup
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Minute)
 		defer cancel()
 		require.NoError(t, s.b.Delete(ctx, key))
@@ -254,11 +255,13 @@ func (s suite) noneLost(t *testing.T) {
 	require.ElementsMatch(t, want, strings.Fields(string(got)))
 }
 
-// add puts a word at the end of an object.
+// add appends a word to an object with a compare-and-swap loop.
 func (s suite) add(ctx context.Context, key, word string) error {
 	for {
 		old, info, err := s.b.GetAll(ctx, key, 1000)
-		if err != nil || slices.Contains(strings.Fields(string(old)), word) { // it was replaced, and somebody replaced that, before it was known
+		// The word is already present if an earlier Replace succeeded, its response was lost, and
+		// another writer then replaced the object.
+		if err != nil || slices.Contains(strings.Fields(string(old)), word) {
 			return err
 		}
 		if _, err = s.b.Replace(ctx, key, info.ETag, fmt.Appendf(old, " %s", word)); !errors.Is(err, bucket.ErrChanged) {

@@ -10,49 +10,61 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// Faults are the chances, from 0 to 1, that a request meets a fault of each kind.
+// Faults configures fault injection. Each float is the probability, from 0 to 1, that a request
+// hits that kind of fault.
 type Faults struct {
-	Seed uint64 // of all that is random; the same requests, one after another, meet the same faults
+	Seed uint64 // the same seed and request sequence produce the same faults
 
-	Passing float64 // the next try may succeed: 500, 503, 429, credentials that ran out, a connection that is refused, reset or stalled
-	Final   float64 // somebody has to do something: 403, 507
-	Lost    float64 // a Put or Delete is carried out, once or twice, and its answer lost, or that of the second time comes
-	Late    float64 // a Put is answered with an error, and carried out up to a hundred requests later
-	Content float64 // a Get returns a part, a flipped bit, another object's bytes, an older object or none; a Head has no checksum
+	// Passing injects transient errors: 500, 503, 429, expired credentials, and refused, reset or
+	// stalled connections.
+	Passing float64
+	// Final injects errors that need intervention: 403 and 507.
+	Final float64
+	// Lost executes a Put or Delete but loses the response. A Put may instead be executed twice and
+	// return the second response.
+	Lost float64
+	// Late fails a Put but executes it up to 100 requests later.
+	Late float64
+	// Content makes a Get return truncated data, a flipped bit, another object's bytes, an old
+	// version or not found, and makes a Head omit the checksum.
+	Content float64
 
-	Stall time.Duration // how long a request that stalls says nothing; 0 is 30 s
+	Stall time.Duration // how long a stalled request hangs; 0 means 30 s
 
-	Quota int64 // every Put fails with ErrNoRoom while the objects have this many bytes or more; 0: none
+	// Quota makes every Put fail with ErrNoRoom while the objects total at least this many bytes. 0
+	// means no quota.
+	Quota int64
 
-	NoIfNoneMatch, NoIfMatch bool // as with a server that does not know the condition
+	NoIfNoneMatch, NoIfMatch bool // ignore the condition, like a server that does not support it
 }
 
-// Fail makes requests fail from now on, and as in the zero Faults not any more.
+// Fail sets the faults for subsequent requests. The zero Faults disables fault injection.
 func (e *Endpoint) Fail(f Faults) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.faults, e.random = f, rand.New(rand.NewPCG(f.Seed, 0))
 }
 
-// Settle carries out every Put that is late.
+// Settle executes all delayed Puts.
 func (e *Endpoint) Settle() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, l := range e.late {
-		_, _ = e.put(l.key, l.content, l.sum, l.condition) // nobody waits for the answer
+		_, _ = e.put(l.key, l.content, l.sum, l.condition) // the caller already received an error
 	}
 	e.late = nil
 }
 
 type latePut struct {
-	after     int // requests
+	after     int // request count at which the Put is executed
 	key       string
 	content   []byte
 	sum       uint32
 	condition bucket.Condition
 }
 
-// request counts one, carries out what is late, and returns the error with which it fails before it does anything. It is called with mu.
+// request counts a request, executes the delayed Puts that are due, and returns the error to inject
+// before the request has any effect. The caller must hold e.mu.
 func (e *Endpoint) request() (wait time.Duration, err error) {
 	e.requests++
 	rest := e.late[:0]
@@ -83,7 +95,8 @@ func (e *Endpoint) happens(chance float64) bool { return chance > 0 && e.random.
 
 func (e *Endpoint) pick(errs ...error) error { return errs[e.random.IntN(len(errs))] }
 
-// begin lets a request fail before it does anything. Without an error, it returns with mu held.
+// begin starts a request and may fail it before it has any effect. On success, it returns with e.mu
+// held.
 func (e *Endpoint) begin(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -105,13 +118,13 @@ func (e *Endpoint) begin(ctx context.Context) error {
 	}
 }
 
-// spoil makes a Get return something else. o is what is there, if found.
+// corruptRead may replace the result of a Get with wrong data. o and found are the correct result.
 func (e *Endpoint) corruptRead(key string, o object, found bool) (object, bool) {
 	if !found || !e.happens(e.faults.Content) {
 		return o, found
 	}
 	switch e.random.IntN(5) {
-	case 0: // the rest is missing
+	case 0: // truncate the object
 		o.content = o.content[:e.random.IntN(len(o.content)+1)]
 	case 1:
 		if len(o.content) > 0 {

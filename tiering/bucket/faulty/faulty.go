@@ -1,4 +1,5 @@
-// Package faulty is a bucket in memory, for tests. It keeps the contract of bucket.Endpoint until Fail makes it break.
+// Package faulty provides an in-memory bucket for tests. It follows the bucket.Endpoint contract
+// until Fail enables fault injection.
 package faulty
 
 import (
@@ -17,9 +18,9 @@ import (
 type Endpoint struct {
 	mu       sync.Mutex
 	objects  map[string]object
-	past     map[string][]object // what was replaced
-	keys     []string            // of all time, in the order of their first Put
-	puts     int                 // of all time; names the content of an object
+	past     map[string][]object // replaced versions of each object
+	keys     []string            // every key ever created, in creation order
+	puts     int                 // number of successful Puts, used as the ETag
 	requests int
 	late     []latePut
 	faults   Faults
@@ -157,7 +158,7 @@ func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Obj
 	return objects, "", nil
 }
 
-// Corrupt flips a bit of a stored object and keeps its checksum, as a failing disk of the server does.
+// Corrupt flips a bit of a stored object but keeps its checksum, like a failing disk in the server.
 func (e *Endpoint) Corrupt(key string, offset int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -167,7 +168,7 @@ func (e *Endpoint) Corrupt(key string, offset int) {
 	e.objects[key] = o
 }
 
-// Size returns the bytes of all objects.
+// Size returns the total size of all objects in bytes.
 func (e *Endpoint) Size() int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -181,14 +182,15 @@ func (e *Endpoint) size() (bytes int64) {
 	return bytes
 }
 
-// Keys are the names of all objects that are there, in order.
+// Keys returns the sorted keys of all objects.
 func (e *Endpoint) Keys() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Sorted(maps.Keys(e.objects))
 }
 
-// Object is what is there under a key, whatever the faults; nil: nothing. It must not be changed.
+// Object returns the content of an object, bypassing fault injection, or nil if it does not exist.
+// The caller must not modify the result.
 func (e *Endpoint) Object(key string) []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()

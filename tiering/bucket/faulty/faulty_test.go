@@ -13,7 +13,8 @@ var seeds = flag.Uint64("seeds", 30, "number of random fault sequences to run")
 
 func TestConformance(t *testing.T) { buckettest.Run(t, faulty.New()) }
 
-// TestRequestsFail lets requests fail and answers get lost. What can be cured by trying again must not be noticed.
+// TestRequestsFail injects transient errors and lost responses, and checks that retries hide them
+// from the caller.
 func TestRequestsFail(t *testing.T) {
 	for seed := range *seeds {
 		synctest.Test(t, func(t *testing.T) {

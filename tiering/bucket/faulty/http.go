@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// ServeHTTP lets a client of S3 meet the faults: /BUCKET/KEY is an object, whatever the bucket's name. Signatures are not checked.
+// ServeHTTP exposes the endpoint and its faults to an S3 client. Objects are at /BUCKET/KEY for any
+// bucket name. Signatures are not checked.
 func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, key, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	switch r.Method {
@@ -80,7 +81,7 @@ func (e *Endpoint) serveGet(w http.ResponseWriter, r *http.Request, key string) 
 	w.Header().Set("Content-Length", strconv.FormatInt(last-first+1, 10))
 	w.WriteHeader(http.StatusPartialContent)
 	if _, errWrite := w.Write(p[:n]); err != nil || errWrite != nil {
-		panic(http.ErrAbortHandler) // the connection breaks in the middle of the answer
+		panic(http.ErrAbortHandler) // drop the connection in the middle of the response
 	}
 }
 
@@ -93,7 +94,7 @@ func (e *Endpoint) serveList(w http.ResponseWriter, r *http.Request) {
 	after := max(r.FormValue("continuation-token"), r.FormValue("start-after"))
 	objects, next, err := e.List(r.Context(), strings.TrimSuffix(r.FormValue("prefix"), "/"), after)
 	if respond(w, err) {
-		_ = xml.NewEncoder(w).Encode(ListBucketResult{objects, next != "", next}) // the client may have hung up
+		_ = xml.NewEncoder(w).Encode(ListBucketResult{objects, next != "", next}) // the client may have disconnected
 	}
 }
 
@@ -107,7 +108,7 @@ func describe(w http.ResponseWriter, info bucket.Info) {
 	}
 }
 
-// answer reports whether err is nil, and answers with it if not.
+// respond reports whether err is nil. Otherwise it writes the matching S3 error response.
 func respond(w http.ResponseWriter, err error) bool {
 	switch {
 	case err == nil:
@@ -137,5 +138,6 @@ func respond(w http.ResponseWriter, err error) bool {
 func refuse(w http.ResponseWriter, status int, code string) {
 	w.Header().Set("Content-Type", "application/xml")
 	w.WriteHeader(status)
-	_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%[1]s</Message></Error>", code) // who does not read it loses nothing
+	// The client may have disconnected.
+	_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%[1]s</Message></Error>", code)
 }

@@ -1,4 +1,4 @@
-// Package observed makes a span of every request to a bucket, and counts and times it.
+// Package observed adds tracing and metrics to bucket requests.
 package observed
 
 import (
@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// Endpoint implements bucket.Endpoint before another one.
+// Endpoint is a bucket.Endpoint that records a span and metrics for each request to another
+// endpoint.
 type Endpoint struct {
 	next     bucket.Endpoint
 	name     string
@@ -22,7 +23,8 @@ type Endpoint struct {
 	bytes    *prometheus.CounterVec
 }
 
-// New registers its metrics with the recorder, so there is one for each. name is the bucket's, for the spans.
+// New wraps next. It registers metrics with the recorder, so it may be called only once per
+// recorder. name is the bucket name to record in spans.
 func New(next bucket.Endpoint, name string, r *telemetry.Recorder) *Endpoint {
 	e := &Endpoint{next: next, name: name, spans: r, duration: newDuration(), bytes: newBytes()}
 	r.Registry().MustRegister(e.duration, e.bytes)
@@ -45,7 +47,8 @@ func newBytes() *prometheus.CounterVec {
 	}, []string{"operation"})
 }
 
-// Metrics are the collectors of this package. They have no values: docs/metrics.md is made from their descriptions.
+// Metrics returns empty instances of this package's collectors, from which docs/metrics.md is
+// generated.
 func Metrics() []prometheus.Collector {
 	return []prometheus.Collector{newDuration(), newBytes(), newOperationDuration()}
 }
@@ -100,7 +103,7 @@ func ordinary(err error) bool {
 	return errors.Is(err, bucket.ErrExists) || errors.Is(err, bucket.ErrChanged) || errors.Is(err, bucket.ErrNotFound)
 }
 
-// outcome is a label: one word for each kind of error.
+// outcome returns the metric label value for an error.
 func outcome(err error) string {
 	if err == nil {
 		return "ok"

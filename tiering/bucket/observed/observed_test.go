@@ -24,7 +24,7 @@ func TestConformance(t *testing.T) {
 	buckettest.Run(t, observed.New(faulty.New(), "volumes", r))
 }
 
-// TestRequests reads the spans and metrics of four requests.
+// TestRequests checks the spans and metrics of four requests.
 func TestRequests(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "spans")
 	r, err := telemetry.New(telemetry.Config{Service: "test", Endpoint: "file:" + file})

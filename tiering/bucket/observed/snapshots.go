@@ -9,13 +9,14 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Operations makes spans and metrics of work that takes many requests, such as a snapshot.
+// Operations records spans and metrics for work that takes many requests, such as a snapshot
+// upload.
 type Operations struct {
 	spans    *telemetry.Recorder
 	duration *prometheus.HistogramVec
 }
 
-// NewOperations registers its metric with the recorder, so there is one for each.
+// NewOperations registers a metric with the recorder, so it may be called only once per recorder.
 func NewOperations(r *telemetry.Recorder) *Operations {
 	o := &Operations{spans: r, duration: newOperationDuration()}
 	r.Registry().MustRegister(o.duration)
@@ -32,7 +33,8 @@ func newOperationDuration() *prometheus.HistogramVec {
 	}, []string{"volume", "operation", "outcome"})
 }
 
-// Do runs work in the span snapshot.OPERATION. The spans of its requests are below that.
+// Do runs work in a span named snapshot.OPERATION, which is the parent of the spans of its
+// requests.
 func (o *Operations) Do(ctx context.Context, volume, operation string, work func(context.Context) error) error {
 	span, start := o.spans.Call("snapshot."+operation, ""), time.Now()
 	span.Set("remora.volume", volume)

@@ -17,14 +17,14 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// Client implements bucket.Endpoint.
+// Client is a bucket.Endpoint that sends its requests through the node's keeper.
 type Client struct {
 	class      func(key string) string
 	httpClient *http.Client
 }
 
-// NewClient asks for the keeper's address and a certificate whenever it connects. class names the bucket of a
-// key.
+// NewClient returns a client that calls access for the keeper's address and a certificate on every
+// new connection. class returns the name of the class whose bucket stores a key.
 func NewClient(access func(context.Context) (identity.Access, error), class func(key string) string) *Client {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
@@ -92,14 +92,14 @@ func (c *Client) do(ctx context.Context, r request, body io.Reader, into []byte)
 	setHeader(req.Header, r)
 	res, err := c.httpClient.Do(req)
 	if err != nil {
-		return 0, a.Info, unavailable(errors.Unwrap(err)) // without the URL, which is nobody's address
+		return 0, a.Info, unavailable(errors.Unwrap(err)) // omit the URL, which is not a real address
 	}
 	defer res.Body.Close()
 	if err := json.Unmarshal([]byte(res.Header.Get(header)), &a); err != nil {
 		return 0, a.Info, unavailable(err)
 	}
 	n, err := io.ReadFull(res.Body, into[:min(int64(len(into)), max(res.ContentLength, 0))])
-	if err != nil { // not wrapped: io.ErrUnexpectedEOF would say that the object ends here
+	if err != nil { // do not wrap: io.ErrUnexpectedEOF would mean the end of the object
 		return n, a.Info, unavailable(errors.New("the response was truncated"))
 	}
 	if a.Error != "" {

@@ -1,8 +1,10 @@
-// Package relay carries requests to a bucket through a keeper, which has the credentials. The keeper puts
-// tenant/NAMESPACE/ before every key, from the caller's certificate, so no request can name another tenant's.
+// Package relay forwards bucket requests through a keeper, which has the bucket credentials. The
+// keeper prefixes every key with tenant/NAMESPACE/, taken from the caller's certificate, so no
+// request can reach another tenant's objects.
 //
-// It is HTTP over mutual TLS at the port of peers: POST /, with a request as JSON in the header Remora-Bucket,
-// and the answer likewise. Bodies are the content of objects.
+// The protocol is HTTP over mutual TLS on the peer port. Each request is a POST to /. Requests and
+// responses carry their parameters as JSON in the Remora-Bucket header, and object content in the
+// body.
 package relay
 
 import (
@@ -13,13 +15,15 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// Service is the name in the TLS hello, and in the keeper's certificate. No namespace has such a name.
+// Service is the TLS server name of the relay, and appears in the keeper's certificate. It is not a
+// valid namespace name.
 const Service = "bucket.remora.dev"
 
 const (
 	header   = "Remora-Bucket"
-	maxRange = 16 << 20 // of one get: the keeper has it in memory
-	// requestTime ends what the other side has forgotten. A bucket that stalls is given up much earlier.
+	maxRange = 16 << 20 // maximum size of one get, which the keeper buffers in memory
+	// requestTimeout ends requests that the other side has abandoned. A stalled bucket is detected
+	// much earlier.
 	requestTimeout = 15 * time.Minute
 )
 
@@ -35,11 +39,11 @@ type request struct {
 
 type response struct {
 	Info  bucket.Info `json:"info"`
-	Kind  string      `json:"kind,omitempty"` // of the error
+	Kind  string      `json:"kind,omitempty"` // error kind; see kinds
 	Error string      `json:"error,omitempty"`
 }
 
-// kinds are the errors that keep their meaning on the way.
+// kinds maps wire names to the sentinel errors that survive relaying.
 func kinds() map[string]error {
 	return map[string]error{
 		"not_found": bucket.ErrNotFound, "exists": bucket.ErrExists, "changed": bucket.ErrChanged,
@@ -50,11 +54,11 @@ func kinds() map[string]error {
 }
 
 func setHeader(h http.Header, message any) {
-	text, _ := json.Marshal(message) // of strings and numbers
+	text, _ := json.Marshal(message) // cannot fail for strings and numbers
 	h.Set(header, string(text))
 }
 
-// relayedError is what the keeper has said.
+// relayedError is an error that the keeper returned.
 type relayedError struct{ kind, text string }
 
 func (e relayedError) Error() string { return e.text }

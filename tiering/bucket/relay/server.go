@@ -20,28 +20,31 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// Server answers clients whose certificates TLS has verified.
+// Server is the keeper's side of the relay. The TLS layer must have verified the client
+// certificates.
 type Server struct {
 	// Open returns the bucket of a class.
 	Open func(ctx context.Context, class string) (bucket.Endpoint, error)
-	// Observe is told of each request: ok, other, or the kind of its error.
+	// Observe is called for each request with its outcome: "ok", "other" or an error kind.
 	Observe func(tenant, outcome string)
 
 	budgets sync.Map // *semaphore.Weighted, by tenant
 }
 
-// A tenant's requests wait for each other above this much memory, and never for another tenant's.
+// budget is the memory that one tenant's requests may use before they queue. Tenants never wait for
+// each other. Each request counts for at least minCost.
 const (
 	budget  = 2 * maxRange
 	minCost = budget / 64
 )
 
-// validKey has no part that begins with a dot, so it cannot lead out of a prefix.
+// validKey rejects path elements that start with a dot, so a key cannot escape the tenant's prefix.
 var validKey = regexp.MustCompile(`^\w[\w.-]*(/[\w-][\w.-]*)*$`)
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	deadline, control := time.Now().Add(requestTimeout), http.NewResponseController(w)
-	_, _ = control.SetReadDeadline(deadline), control.SetWriteDeadline(deadline) // fail for a closed connection
+	// Setting the deadlines fails only if the connection is already closed.
+	_, _ = control.SetReadDeadline(deadline), control.SetWriteDeadline(deadline)
 	var r request
 	id, err := identity.FromCertificate(req.TLS.PeerCertificates[0])
 	if err != nil || json.Unmarshal([]byte(req.Header.Get(header)), &r) != nil || !validKey.MatchString(r.Key) ||
@@ -61,7 +64,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 	defer memory.Release(cost)
 	info, content, err := s.forward(req.Context(), "tenant/"+id.Tenant+"/"+r.Key, r, req.Body)
-	_, _ = io.Copy(io.Discard, req.Body) // a client that still sends would miss the answer
+	_, _ = io.Copy(io.Discard, req.Body) // a client that is still sending would miss the response
 	s.respond(w, id.Tenant, info, content, err)
 }
 
@@ -102,10 +105,11 @@ func (s *Server) respond(w http.ResponseWriter, tenant string, info bucket.Info,
 	s.Observe(tenant, cmp.Or(a.Kind, "ok"))
 	setHeader(w.Header(), a)
 	w.Header().Set("Content-Length", strconv.Itoa(len(content)))
-	_, _ = w.Write(content) // the client may have hung up
+	_, _ = w.Write(content) // the client may have disconnected
 }
 
-// stream is the body of a put, which passes through. It can be read once; the client repeats the request.
+// stream adapts the streamed body of a put to io.ReaderAt. It can be read only once, so retries are
+// up to the client.
 type stream struct {
 	from io.Reader
 	at   atomic.Int64

@@ -15,28 +15,33 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// Config says which bucket, and how to get there. FromEnvironment fills it from the variables that AWS' own tools read.
+// Config identifies a bucket and how to connect to it. FromEnvironment builds a Config from the
+// standard AWS environment variables.
 type Config struct {
-	// URL is https://HOST[:PORT]/BUCKET[/PREFIX], or http://, or s3://BUCKET[/PREFIX] for Amazon's. Behind it there may be
-	//	?region=REGION        that requests are signed for; without it Amazon's is in the host's name, and others mostly take any
-	//	?lookup=dns           the server wants BUCKET.HOST, as Amazon's do by themselves
+	// URL is http(s)://HOST[:PORT]/BUCKET[/PREFIX], or s3://BUCKET[/PREFIX] for Amazon S3. It
+	// accepts these query parameters:
+	//
+	//   - region=REGION sets the signing region. By default, Amazon's region is taken from the host
+	//     name; most other servers accept any region.
+	//   - lookup=dns addresses the bucket as BUCKET.HOST, which is automatic for Amazon S3.
 	URL string
 
-	AccessKey, SecretKey, SessionToken string // without them, CredentialsFile is read
+	AccessKey, SecretKey, SessionToken string // if empty, CredentialsFile is used
 
-	CredentialsFile string // in the form of ~/.aws/credentials; read again when the credentials have run out
-	Profile         string // the section of that file; "" is default
+	CredentialsFile string // in the format of ~/.aws/credentials; reread when credentials expire
+	Profile         string // section of CredentialsFile; empty means "default"
 
-	CredentialsFix string // ends the errors about credentials; "" names the variables
+	CredentialsFix string // advice appended to credential errors; by default it names the AWS variables
 
-	CAFile string // PEM, of authorities to trust besides the system's
+	CAFile string // PEM file of CAs to trust in addition to the system's
 
-	Stall time.Duration // after which a connection on which no byte moves is given up; 0 is 30 s
+	Stall time.Duration // timeout for a connection that transfers no data; 0 means 30 s
 }
 
 const defaultRegion = "us-east-1"
 
-// FromEnvironment returns the Config for a URL with what the variables say that AWS' tools read, too.
+// FromEnvironment returns the Config for a URL, completed from the standard AWS environment
+// variables.
 func FromEnvironment(getenv func(string) string, bucketURL string) Config {
 	c := Config{
 		URL: bucketURL, AccessKey: getenv("AWS_ACCESS_KEY_ID"), SecretKey: getenv("AWS_SECRET_ACCESS_KEY"), SessionToken: getenv("AWS_SESSION_TOKEN"),
@@ -69,10 +74,10 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// place is a URL, taken apart.
+// location is a parsed bucket URL.
 type location struct {
 	secure         bool
-	host           string // with the port
+	host           string // includes the port
 	bucket, prefix string
 	region         string
 	lookup         minio.BucketLookupType
@@ -83,7 +88,8 @@ const forms = "use https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://B
 func parse(text string) (location, error) {
 	u, err := url.Parse(text)
 	if err != nil {
-		return location{}, errors.New("bucket: cannot parse the URL; " + forms) // without it: there may be a secret in it
+		// Omit the URL from the error, because it may contain a secret.
+		return location{}, errors.New("bucket: cannot parse the URL; " + forms)
 	}
 	p := location{host: u.Host, secure: u.Scheme != "http"}
 	bad := func(why string) (location, error) {
@@ -141,7 +147,7 @@ func (p location) String() string {
 
 func (p location) bad(why string) error { return fmt.Errorf("bucket %v: %s; %s", p, why, forms) }
 
-// provider gives the credentials, and gives them again when they have run out.
+// provider returns the credentials provider, which is queried again when the credentials expire.
 func (c Config) provider() credentials.Provider {
 	if c.AccessKey != "" || c.SecretKey != "" {
 		return &credentials.Static{Value: credentials.Value{

@@ -1,6 +1,8 @@
-// Package s3 makes single requests to an S3 bucket, with minio-go. What they mean together is package bucket's.
+// Package s3 implements bucket.Endpoint for S3 with minio-go. It makes single requests; retries are
+// handled by package bucket.
 //
-// An object is written by one PUT with its CRC32C in a header, and never in parts: of an upload in parts, minio-go loses the condition.
+// Each object is written with one PUT that carries its CRC32C in a header. Multipart uploads are
+// never used, because minio-go drops the write condition for them.
 package s3
 
 import (
@@ -29,7 +31,8 @@ type Endpoint struct {
 	creds    *credentials.Credentials
 }
 
-// New returns the bucket that the Config names. Nothing is sent; bucket.Check finds out whether it can be used.
+// New returns an endpoint for the configured bucket. It sends no request; use Bucket.Check to
+// verify that the bucket is usable.
 func New(cfg Config) (*Endpoint, error) {
 	cfg = cfg.withDefaults()
 	p, err := parse(cfg.URL)
@@ -43,8 +46,8 @@ func New(cfg Config) (*Endpoint, error) {
 	e := &Endpoint{cfg: cfg, location: p, creds: credentials.New(cfg.provider())}
 	client, err := minio.NewCore(p.host, &minio.Options{
 		Creds: e.creds, Secure: p.secure, Transport: proxyFilter{transport}, Region: p.region, BucketLookup: p.lookup,
-		MaxRetries:      1,    // package bucket tries again, and knows what it may
-		TrailingHeaders: true, // allows a checksum in the header, too
+		MaxRetries:      1,    // package bucket decides what is safe to retry
+		TrailingHeaders: true, // also required for a checksum in a regular header
 	})
 	if err != nil {
 		return nil, p.bad(err.Error())
@@ -54,14 +57,14 @@ func New(cfg Config) (*Endpoint, error) {
 	return e, nil
 }
 
-// String is the bucket's URL, as messages name it.
+// String returns the bucket's URL for use in messages.
 func (e *Endpoint) String() string { return e.location.String() }
 
 // Put implements bucket.Endpoint.
 func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c bucket.Condition) (bucket.ETag, error) {
 	opts := minio.PutObjectOptions{
 		UserMetadata:         map[string]string{checksumHeader: encodeSum(body.CRC32C)},
-		DisableContentSha256: true, // the checksum is signed
+		DisableContentSha256: true, // the signature already covers the CRC32C header
 	}
 	if c.Same == "" {
 		opts.SetMatchETagExcept("*")
@@ -73,7 +76,7 @@ func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c buck
 	if err != nil {
 		return "", e.explain(ctx, err, c)
 	}
-	if info.ETag == "" { // S3 returns one for every object that it has stored
+	if info.ETag == "" { // S3 returns an ETag for every stored object
 		return "", e.unreachable(&proxyError{"200 OK without an ETag"})
 	}
 	return bucket.ETag(info.ETag), nil
@@ -108,7 +111,7 @@ func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, 
 	info := describe(object)
 	if whole, ok := sizeOf(header.Get("Content-Range")); ok {
 		info.Size = whole
-	} else if offset > 0 { // a server that sends all of it, whatever it is asked for
+	} else if offset > 0 { // the server ignored the Range header and sent the whole object
 		if _, err := io.CopyN(io.Discard, body, offset); err != nil {
 			return 0, bucket.Info{}, e.explain(ctx, err, bucket.Condition{})
 		}
@@ -133,12 +136,12 @@ func (e *Endpoint) Head(ctx context.Context, key string) (bucket.Info, error) {
 func (e *Endpoint) Delete(ctx context.Context, key string) error {
 	err := e.client.RemoveObject(ctx, e.location.bucket, e.object(key), minio.RemoveObjectOptions{})
 	if err = e.explain(ctx, err, bucket.Condition{}); errors.Is(err, bucket.ErrNotFound) {
-		return nil // some servers say so
+		return nil // some servers return 404 for a missing object
 	}
 	return err
 }
 
-// List implements bucket.Lister. Its token is the last key so far.
+// List implements bucket.Lister. The token is the last key returned.
 func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Object, string, error) {
 	opts := minio.ListObjectsOptions{Prefix: e.object(folder) + "/", Recursive: true, StartAfter: token}
 	var objects []bucket.Object
@@ -146,7 +149,7 @@ func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Obj
 		if o.Err != nil {
 			err := e.explain(ctx, o.Err, bucket.Condition{})
 			if len(objects) > 0 && bucket.Temporary(err) {
-				return objects, token, nil // the next call goes on from here
+				return objects, token, nil // the next call continues from here
 			}
 			return nil, "", err
 		}
@@ -168,14 +171,14 @@ func encodeSum(sum uint32) string {
 
 func describe(o minio.ObjectInfo) bucket.Info {
 	info := bucket.Info{Size: o.Size, ETag: bucket.ETag(o.ETag)}
-	// Of an object that was written in parts, it can be a sum of sums: "4vGHrw==-2".
+	// A multipart object may have a composite checksum such as "4vGHrw==-2", which is ignored.
 	if sum, err := base64.StdEncoding.DecodeString(o.ChecksumCRC32C); err == nil && len(sum) == 4 {
 		info.CRC32C, info.Summed = binary.BigEndian.Uint32(sum), true
 	}
 	return info
 }
 
-// sizeOf is the size of the whole object in a Content-Range: "bytes 0-9/1234".
+// sizeOf parses the total object size from a Content-Range header such as "bytes 0-9/1234".
 func sizeOf(contentRange string) (int64, bool) {
 	_, whole, ok := strings.Cut(contentRange, "/")
 	size, err := strconv.ParseInt(whole, 10, 64)

@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// explain gives an error of minio-go its kind, and says what to do where somebody can do something. It returns nil for nil.
+// explain maps a minio-go error to a sentinel error of package bucket, and adds the fix if there is
+// one. It returns nil for nil.
 func (e *Endpoint) explain(ctx context.Context, err error, c bucket.Condition) error {
 	if err == nil {
 		return nil
@@ -33,7 +34,7 @@ func (e *Endpoint) explain(ctx context.Context, err error, c bucket.Condition) e
 	return e.unreachable(err)
 }
 
-// refusal is the error of a request that the server answered.
+// responseError translates an S3 error response.
 func (e *Endpoint) responseError(r minio.ErrorResponse, c bucket.Condition) error {
 	detail := r.Code
 	if r.Message != "" && r.Message != r.Code {
@@ -44,7 +45,8 @@ func (e *Endpoint) responseError(r minio.ErrorResponse, c bucket.Condition) erro
 		return fmt.Errorf("%w: create the bucket %s, or correct the URL", bucket.ErrNoBucket, e.location.bucket)
 	case "NoSuchKey", "NotFound":
 		return bucket.ErrNotFound
-	case "ExpiredToken", "TokenRefreshRequired", "ExpiredTokenException", "400 Bad Request": // the last is that of a HEAD, which has no words
+	// minio-go uses the code "400 Bad Request" for HEAD, whose response has no error body.
+	case "ExpiredToken", "TokenRefreshRequired", "ExpiredTokenException", "400 Bad Request":
 		e.creds.Expire()
 		return fmt.Errorf("%w (%s); %s", bucket.ErrExpired, detail, e.cfg.CredentialsFix)
 	case "SignatureDoesNotMatch":
@@ -84,7 +86,7 @@ func (e *Endpoint) responseError(r minio.ErrorResponse, c bucket.Condition) erro
 		return fmt.Errorf("%w (%s)", bucket.ErrSlowDown, detail)
 	case http.StatusInsufficientStorage:
 		return fmt.Errorf("%w (%s)", bucket.ErrNoRoom, detail)
-	case http.StatusConflict, http.StatusRequestTimeout: // another conditional request was under way
+	case http.StatusConflict, http.StatusRequestTimeout: // a concurrent conditional request was in progress
 		return fmt.Errorf("%w (%s)", bucket.ErrUnavailable, detail)
 	}
 	if r.StatusCode >= 500 {
@@ -93,7 +95,7 @@ func (e *Endpoint) responseError(r minio.ErrorResponse, c bucket.Condition) erro
 	return fmt.Errorf("bucket request failed with HTTP %d, %s", r.StatusCode, detail)
 }
 
-// unreachable is the error of a request that got no answer.
+// unreachable translates the error of a request that got no S3 response.
 func (e *Endpoint) unreachable(err error) error {
 	if proxy, ok := errors.AsType[*proxyError](err); ok {
 		return fmt.Errorf("%w: %w; if this persists, check that %v is the S3 endpoint, and check any proxy in "+

@@ -89,7 +89,8 @@ func TestRequestsOutlastAProxyOutage(t *testing.T) {
 	require.ErrorIs(t, err, bucket.ErrNotFound)
 }
 
-// TestCutOffResponseIsNotAShortObject: it would pass for a corrupt one.
+// TestCutOffResponseIsNotAShortObject checks that a truncated response is reported as an outage.
+// Otherwise the object would be mistaken for a corrupt one.
 func TestCutOffResponseIsNotAShortObject(t *testing.T) {
 	b := bucket.New(endpointFor(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))

@@ -22,7 +22,8 @@ import (
 
 var seeds = flag.Uint64("seeds", 1, "number of random fault sequences to run")
 
-// TestConformance runs on the bucket that BUCKET names, with the credentials of AWS' variables, or on one of its own.
+// TestConformance runs against the bucket in $BUCKET with the credentials from the AWS variables,
+// or against a local gateway if BUCKET is unset.
 func TestConformance(t *testing.T) {
 	cfg := s3.FromEnvironment(os.Getenv, os.Getenv("BUCKET"))
 	if cfg.URL == "" {
@@ -33,7 +34,7 @@ func TestConformance(t *testing.T) {
 	buckettest.Run(t, end)
 }
 
-// TestVersions is a bucket that keeps what is replaced and deleted.
+// TestVersions runs the conformance suite against a bucket with versioning enabled.
 func TestVersions(t *testing.T) {
 	cfg := serve(t, gateway.Config{Versions: t.TempDir()})
 	u, err := url.Parse(cfg.URL)
@@ -52,7 +53,7 @@ func TestVersions(t *testing.T) {
 	require.Positive(t, versions, "the bucket must have retained old versions")
 }
 
-// serve starts a bucket that ends with the test.
+// serve starts a local S3 gateway for the duration of the test.
 func serve(t *testing.T, cfg gateway.Config) s3.Config {
 	executable, err := binaries.Bucket(t.Context(), os.Stderr)
 	require.NoError(t, err)
@@ -63,7 +64,8 @@ func serve(t *testing.T, cfg gateway.Config) s3.Config {
 	return s3.Config{URL: g.URL, CredentialsFile: g.Credentials}
 }
 
-// TestRequestsFail lets the server answer with errors, break connections, say nothing, and lose answers.
+// TestRequestsFail runs against a server that returns errors, drops connections, stalls and loses
+// responses.
 func TestRequestsFail(t *testing.T) {
 	for seed := range *seeds {
 		t.Logf("seed %d", seed)

@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// newTransport makes connections that end when nothing moves on them. A slow one lives as long as bytes come or go.
+// newTransport returns a transport whose connections time out only when no data is transferred. A
+// slow connection stays open as long as it makes progress.
 func newTransport(cfg Config, p location) (*http.Transport, error) {
 	dialer := &net.Dialer{Timeout: min(cfg.Stall, 10*time.Second)}
 	t := &http.Transport{
@@ -23,7 +24,7 @@ func newTransport(cfg Config, p location) (*http.Transport, error) {
 		MaxIdleConnsPerHost: 16,
 		IdleConnTimeout:     cfg.Stall / 2,
 		TLSHandshakeTimeout: min(cfg.Stall, 10*time.Second),
-		DisableCompression:  true, // a pack is compressed, and its length is known
+		DisableCompression:  true, // packs are already compressed, and their length is known
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			c, err := dialer.DialContext(ctx, network, address)
 			if err != nil {
@@ -53,27 +54,32 @@ func newTransport(cfg Config, p location) (*http.Transport, error) {
 	return t, nil
 }
 
-// The other end of a connection without TLS speaks it; or may speak it, as the alert that says so is often lost.
+// These errors indicate a plain HTTP connection to a TLS server. errTLS is certain. errNoResponse
+// is only a hint, for the common case that the server's TLS alert is lost.
 var (
 	errTLS        = errors.New("the server requires TLS")
 	errNoResponse = errors.New("the server closed the connection without a response")
 )
 
-// moving is a connection that breaks when no byte has come or gone for a while. Each direction keeps the other alive: the answer to a long
-// PUT comes late.
+// idleTimeoutConn is a connection that fails when no data has been sent or received for a while.
+// Traffic in either direction extends the deadline, because the response to a long PUT arrives only
+// at the end.
 type idleTimeoutConn struct {
 	net.Conn
 	stall    time.Duration
-	plain    bool // without TLS
+	plain    bool // the connection does not use TLS
 	received atomic.Bool
-	why      atomic.Pointer[error] // errTLS or errSilent: whichever direction fails next says so, too, as one of the errors gets lost in net/http
+	// why is errTLS or errNoResponse once either has occurred. Both directions then report it,
+	// because net/http discards the error of one direction.
+	why atomic.Pointer[error]
 }
 
 // Read implements net.Conn.
 func (c *idleTimeoutConn) Read(p []byte) (int, error) {
 	c.extendDeadline()
 	n, err := c.Conn.Read(p)
-	if c.plain && !c.received.Load() && n >= 2 && p[0] == 0x15 && p[1] == 3 { // an alert, of any version of TLS (RFC 8446, 5.1)
+	// Detect an alert record of any TLS version (RFC 8446, 5.1).
+	if c.plain && !c.received.Load() && n >= 2 && p[0] == 0x15 && p[1] == 3 {
 		c.why.Store(&errTLS)
 		return 0, errTLS
 	}
@@ -91,7 +97,8 @@ func (c *idleTimeoutConn) Write(p []byte) (int, error) {
 	return n, c.explain(err)
 }
 
-// explain says of a connection without TLS that the other end went away before it said anything.
+// explain replaces err with a hint about TLS if the server closed a plain connection before sending
+// anything.
 func (c *idleTimeoutConn) explain(err error) error {
 	if err == nil || !c.plain || c.received.Load() {
 		return err
@@ -105,4 +112,6 @@ func (c *idleTimeoutConn) explain(err error) error {
 	return err
 }
 
-func (c *idleTimeoutConn) extendDeadline() { _ = c.SetDeadline(time.Now().Add(c.stall)) } // fails only for a closed connection, as what comes next
+// extendDeadline restarts the idle timeout. It fails only for a closed connection, which the next
+// read or write reports.
+func (c *idleTimeoutConn) extendDeadline() { _ = c.SetDeadline(time.Now().Add(c.stall)) }

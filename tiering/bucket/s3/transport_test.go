@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// TestSlowIsNotStalled: a connection lives while bytes come, and while they go, however slowly.
+// TestSlowIsNotStalled checks that a connection stays open while data moves in either direction,
+// however slowly.
 func TestSlowIsNotStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
@@ -27,7 +28,7 @@ func TestSlowIsNotStalled(t *testing.T) {
 			_, err := c.Read(one)
 			reply <- err
 		}()
-		for range 20 { // a long PUT, while the answer is waited for
+		for range 20 { // a long PUT, while a read waits for the response
 			time.Sleep(20 * time.Second)
 			go func() { _, _ = far.Read(make([]byte, 1)) }()
 			_, err := c.Write(one)

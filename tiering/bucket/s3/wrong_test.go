@@ -30,14 +30,14 @@ func check(t *testing.T, cfg s3.Config) error {
 	return bucket.New(end, bucket.Config{Patience: time.Second}).Check(t.Context())
 }
 
-// TestCheck reads the lines that people get when something about the bucket is wrong.
+// TestCheck checks the error messages for misconfigured buckets.
 func TestCheck(t *testing.T) {
 	cfg := serve(t, gateway.Config{})
 	require.NoError(t, check(t, cfg))
 
 	wrong := filepath.Join(t.TempDir(), "credentials")
 	write := func(text string) { require.NoError(t, os.WriteFile(wrong, []byte(text), 0o600)) }
-	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0) // has a port, and does not listen on it
+	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0) // bound to a port but not listening
 	require.NoError(t, err)
 	defer func() { _ = syscall.Close(socket) }()
 	require.NoError(t, syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
@@ -112,7 +112,7 @@ func TestCertificates(t *testing.T) {
 	require.ErrorContains(t, check(t, cfg), "contains no PEM certificate")
 }
 
-// TestRefusals gives the client answers that the gateway never gives.
+// TestErrorResponses checks error responses that the test gateway never sends.
 func TestErrorResponses(t *testing.T) {
 	for _, c := range []struct {
 		status int
@@ -143,7 +143,8 @@ func TestErrorResponses(t *testing.T) {
 	}
 }
 
-// TestWithoutList is a policy that makes Amazon's servers answer 403 where there is nothing.
+// TestWithoutList simulates a policy without ListBucket, under which Amazon S3 returns 403 for
+// missing objects.
 func TestWithoutList(t *testing.T) {
 	far := faulty.New()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -160,7 +161,8 @@ func TestWithoutList(t *testing.T) {
 	require.Empty(t, far.Keys())
 }
 
-// selfSigned returns files with the certificate of httptest, which is its own authority, and its key.
+// selfSigned writes httptest's self-signed certificate and its key to files, and returns their
+// paths.
 func selfSigned(t *testing.T) (certificate, key string) {
 	server := httptest.NewTLSServer(http.NotFoundHandler())
 	defer server.Close()
