@@ -24,7 +24,7 @@ type Reservation struct {
 	Admit     func(last pack.Owner) error // see Request.Admit
 	Chain     uint32                      // first segment of the chain; [Chain, Next) are stored
 	Next, End uint32                      // range of segment numbers to reserve
-	Keep      time.Duration               // see pack.Shipping
+	Keep      time.Duration               // retention of old bases; see pack.Shipping.Keep
 }
 
 // ReserveSegments reserves names so that an owner may upload more log segments. If the reservation

@@ -28,7 +28,7 @@ type Request struct {
 	Admit     func(last pack.Owner) error
 	Names     uint32 // number of pack names to reserve; at least 1
 	Full      bool   // do not inherit packs from earlier snapshots
-	Automatic bool   // see pack.Snapshot
+	Automatic bool   // not requested by a user; see pack.Snapshot.Automatic
 
 	SnapshotName, Schedule string
 	Time                   time.Time // zero means now

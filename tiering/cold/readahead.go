@@ -34,7 +34,7 @@ type readAhead struct {
 type mark struct {
 	chunkID
 	unread  meta.Bitmap
-	missed  meta.Bitmap // see overtook
+	missed  meta.Bitmap // blocks that overtook has already reported
 	reached bool
 }
 

@@ -48,7 +48,7 @@ func TestVolumesWithSameName(t *testing.T) {
 		return living.describe(resolve.From(t.Context(), tenant, "data", from))
 	}
 	for from, want := range map[spec.From]string{
-		{}:                                   last.state, // although the drill has the newest snapshot
+		{}:                                   last.state, // wins although the drill volume has a newer snapshot
 		{Volume: "old"}:                      old.Now(),
 		{Time: inOld.time}:                   inOld.state,
 		{Time: inLiving.time}:                inLiving.state,

@@ -21,7 +21,7 @@ type Request struct {
 	Schedule  string `json:"schedule,omitempty"`  // schedule that requested the snapshot
 	Automatic bool   `json:"automatic,omitempty"` // see pack.Snapshot; the upload is not retried
 	Full      bool   `json:"full,omitempty"`      // upload everything instead of only the changes
-	Keep      int    `json:"keep,omitempty"`      // see catalogue.Client.Prune
+	Keep      int    `json:"keep,omitempty"`      // snapshots to retain; see catalogue.Client.Prune
 	Class     string `json:"class,omitempty"`     // class of the volume
 	Size      int64  `json:"size,omitempty"`      // volume size in bytes
 }
