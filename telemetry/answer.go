@@ -37,7 +37,9 @@ func (s *netSink) httpAnswer(answer *http.Response, body []byte) (receipt, error
 	}
 	if answer.StatusCode/100 == 2 {
 		if strings.HasPrefix(http.DetectContentType(body), "text/html") { // as Jaeger's pages do, at any path
-			return receipt{}, &exportError{reason: "the answer is a web page", final: true, fix: s.askReceiver()}
+			return receipt{}, &exportError{
+				reason: "the endpoint returned an HTML page instead of an OTLP response", final: true, fix: s.askReceiver(),
+			}
 		}
 		if s.protocol == ProtocolJSON {
 			return receiptJSON(body), nil
@@ -50,7 +52,7 @@ func (s *netSink) httpAnswer(answer *http.Response, body []byte) (receipt, error
 		e.reason = strings.TrimSuffix(e.reason+": "+told.Message, ": ")
 	}
 	if answer.StatusCode == http.StatusBadRequest && !s.secure() && bytes.Contains(body, []byte("HTTPS")) { // Go's words, and those of nginx
-		e.fix = "the port speaks TLS: write " + s.as(s.protocol, true)
+		e.fix = "the port requires TLS: use " + s.as(s.protocol, true)
 	}
 	return receipt{}, e
 }
@@ -67,18 +69,18 @@ func (s *netSink) byStatus(answer *http.Response) *exportError {
 		e.fix = s.askReceiver()
 	default:
 		if to := answer.Header.Get("Location"); code/100 == 3 && to != "" {
-			e.fix = "the receiver moved: write " + strings.TrimSuffix(endpointForLog(to), "/v1/traces")
+			e.fix = "the receiver redirects to another URL: use " + strings.TrimSuffix(endpointForLog(to), "/v1/traces")
 		}
 	}
 	return e
 }
 
 func (s *netSink) askReceiver() string {
-	return "nothing takes spans at " + endpointForLog(s.address()) +
-		": write the endpoint of an OTLP receiver, mostly port 4318, for gRPC 4317"
+	return "no OTLP trace receiver at " + endpointForLog(s.address()) +
+		": use the endpoint of an OTLP receiver, usually port 4318 for HTTP or 4317 for gRPC"
 }
 
-const askHeaders = "set " + forAll + "HEADERS to what the receiver asks for, such as authorization=Bearer%20TOKEN"
+const askHeaders = "set " + forAll + "HEADERS to the receiver's credentials, such as authorization=Bearer%20TOKEN"
 
 // retryAfter reads seconds or a date (RFC 9110, 10.2.3); 0 is neither.
 func retryAfter(text string) time.Duration {
@@ -117,12 +119,13 @@ func (s *netSink) grpcAnswer(answer *http.Response, body []byte) (receipt, error
 	case "8":
 		e.final, e.after = !asked, wait
 		if e.final {
-			e.fix = "the receiver takes no message of this size, or nothing at all: raise its limits"
+			e.fix = "the request exceeds the receiver's message size or resource limits: raise the limits"
 		}
 	case "7", "16":
 		e.fix = askHeaders
 	case "12":
-		e.fix = "this gRPC server is no OTLP receiver for traces: correct the port, mostly 4317, or switch traces on there"
+		e.fix = "the gRPC server does not implement the OTLP trace service: " +
+			"correct the port (usually 4317), or enable traces in the receiver"
 	}
 	return receipt{}, e
 }

@@ -47,20 +47,20 @@ func TestWrongPort(t *testing.T) {
 	c, log := exportOne(t, telemetry.Config{Endpoint: "http://" + addr})
 	require.EqualValues(t, 1, c["remora_trace_spans_exported_total"], log)
 	require.Len(t, rc.spans, 1)
-	require.Contains(t, log, "the receiver speaks gRPC; spans go to it so endpoint=grpc://"+addr)
+	require.Contains(t, log, "switching to the protocol that the OTLP receiver serves protocol=gRPC endpoint=grpc://"+addr)
 
 	c, log = exportOne(t, telemetry.Config{Endpoint: "http://" + addr, Protocol: telemetry.ProtocolHTTP}) // chosen: nobody guesses
 	require.EqualValues(t, 1, c["shutdown"])
-	require.Contains(t, log, "the port speaks gRPC, not HTTP")
-	require.Contains(t, log, "write grpc://"+addr)
+	require.Contains(t, log, "the port serves gRPC, not HTTP")
+	require.Contains(t, log, "use grpc://"+addr)
 
 	plain, secure := newReceiver(t), quietTLS()
 	defer secure.Close()
 	for endpoint, told := range map[string]string{
-		"grpc://" + plain.Listener.Addr().String():  "write http://" + plain.Listener.Addr().String(),
-		"https://" + plain.Listener.Addr().String(): "does not speak TLS: write http://" + plain.Listener.Addr().String(),
-		"grpc://" + secure.Listener.Addr().String(): "write grpcs://" + secure.Listener.Addr().String(),
-		"http://" + secure.Listener.Addr().String(): "write https://" + secure.Listener.Addr().String(),
+		"grpc://" + plain.Listener.Addr().String():  "use http://" + plain.Listener.Addr().String(),
+		"https://" + plain.Listener.Addr().String(): "does not serve TLS: use http://" + plain.Listener.Addr().String(),
+		"grpc://" + secure.Listener.Addr().String(): "use grpcs://" + secure.Listener.Addr().String(),
+		"http://" + secure.Listener.Addr().String(): "use https://" + secure.Listener.Addr().String(),
 		secure.URL: "set OTEL_EXPORTER_OTLP_CERTIFICATE",
 	} {
 		c, log := exportOne(t, telemetry.Config{Endpoint: endpoint})
@@ -84,24 +84,24 @@ func TestVerdicts(t *testing.T) {
 		if code == codes.OK {
 			continue
 		}
-		_, addr := grpcReceiver(t, func() error { return status.Error(code, "told so") })
+		_, addr := grpcReceiver(t, func() error { return status.Error(code, "receiver error text") })
 		c, log := exportOne(t, telemetry.Config{Endpoint: "grpc://" + addr})
 		switch code {
 		case codes.Canceled, codes.DeadlineExceeded, codes.Aborted, codes.OutOfRange, codes.Unavailable, codes.DataLoss:
 			require.EqualValues(t, 1, c["shutdown"], "%s: %s", code, log)
-			require.Contains(t, log, "spans wait")
+			require.Contains(t, log, "span export failed, retrying")
 		default:
 			require.EqualValues(t, 1, c["rejected"], "%s: %s", code, log)
-			require.Contains(t, log, "refused; the spans are dropped")
+			require.Contains(t, log, "rejected by the receiver; spans dropped")
 		}
-		require.Contains(t, log, "told so")
+		require.Contains(t, log, "receiver error text")
 	}
 	for code, final := range map[int]bool{301: true, 400: true, 401: true, 404: true, 413: true, 429: false, 500: true, 501: true, 502: false, 503: false, 504: false} {
 		rc := newReceiver(t)
 		rc.answer(code)
 		c, log := exportOne(t, telemetry.Config{Endpoint: rc.URL})
 		require.EqualValues(t, 1, c[map[bool]string{true: "rejected", false: "shutdown"}[final]], "%d: %s", code, log)
-		require.Equal(t, !final, strings.Contains(log, "spans wait"), log)
+		require.Equal(t, !final, strings.Contains(log, "span export failed, retrying"), log)
 	}
 }
 
@@ -254,7 +254,7 @@ func TestPartialSuccess(t *testing.T) {
 		server.Close()
 		require.EqualValues(t, 3, requireBooks(t, r)["rejected"], protocol)
 		require.Contains(t, log.String(), `err="no way"`)
-		require.Equal(t, 1, strings.Count(log.String(), "refused in part; those spans are dropped and counted"), log.String())
+		require.Equal(t, 1, strings.Count(log.String(), "partially rejected by the receiver; rejected spans dropped"), log.String())
 	}
 }
 
@@ -265,14 +265,14 @@ func TestAWebPageTakesNoSpans(t *testing.T) {
 	defer server.Close()
 	counted, log := exportOne(t, telemetry.Config{Endpoint: server.URL})
 	require.Zero(t, counted["remora_trace_spans_exported_total"])
-	require.Contains(t, log, "the answer is a web page")
-	require.Contains(t, log, "mostly port 4318")
+	require.Contains(t, log, "returned an HTML page")
+	require.Contains(t, log, "usually port 4318")
 }
 
 func TestEndpointThatLooksWrong(t *testing.T) {
 	for endpoint, fix := range map[string]string{
-		"http://127.0.0.1":                 "write 127.0.0.1:4318",
-		"http://127.0.0.1:4318/v1/metrics": "write /v1/traces for /v1/metrics",
+		"http://127.0.0.1":                 "use 127.0.0.1:4318",
+		"http://127.0.0.1:4318/v1/metrics": "use /v1/traces instead of /v1/metrics",
 	} {
 		var log lockedBuffer
 		r, err := telemetry.New(telemetry.Config{

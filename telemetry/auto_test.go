@@ -17,19 +17,19 @@ func TestAuto(t *testing.T) {
 		g.read(end, took, errno)
 		return counters(t, g.r)[out] == before
 	}
-	require.True(t, kept(0, 0, 0), "the first of its second")
+	require.True(t, kept(0, 0, 0), "the first request of each second is kept")
 	require.False(t, kept(1, 4, 0))
 	require.True(t, kept(2, 5, 0), "slow")
 	require.True(t, kept(3, 0, syscall.EIO), "failed")
 	for end := int64(1000); end <= 100_000; end += 10 {
 		g.read(end, 12, 0)
 	}
-	require.False(t, kept(100_001, 80, 0), "12 ms are usual now")
+	require.False(t, kept(100_001, 80, 0), "the median is now 12 ms, so 80 ms is not an outlier")
 	require.True(t, kept(100_002, 110, 0))
 	for end := int64(101_000); end <= 162_000; end += 100 {
 		g.read(end, 0, 0)
 	}
-	require.True(t, kept(162_001, 5, 0), "and forgotten after a minute, although they are most of all requests")
+	require.True(t, kept(162_001, 5, 0), "the 12 ms requests no longer affect the median after a minute")
 }
 
 func TestAutoKeepsNoSpanWithoutItsParent(t *testing.T) {

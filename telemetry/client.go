@@ -52,7 +52,7 @@ func clientTLS(cfg Config) (*tls.Config, error) {
 		}
 		c.RootCAs = x509.NewCertPool()
 		if !c.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, &certificateError{"CERTIFICATE", errors.New("there is no certificate in PEM form in it")}
+			return nil, &certificateError{"CERTIFICATE", errors.New("no valid PEM certificate found")}
 		}
 	}
 	if cfg.ClientCertificate == "" {
@@ -100,7 +100,7 @@ func readPEM(variable, value string) ([]byte, error) {
 	}
 	first := bytes.Index(data, []byte("-----BEGIN "))
 	if first < 0 {
-		return nil, &certificateError{variable, fmt.Errorf("%s is no PEM file: it has no line that begins with -----BEGIN", value)}
+		return nil, &certificateError{variable, fmt.Errorf("%s is not a PEM file: no line starts with -----BEGIN", value)}
 	}
 	return bytes.ReplaceAll(data[first:], []byte("\r\n"), []byte("\n")), nil
 }
@@ -113,9 +113,9 @@ type strangerError struct {
 
 func (e *strangerError) Error() string {
 	if e.silent {
-		return "the receiver hung up without an answer"
+		return "the OTLP receiver closed the connection without a response"
 	}
-	return "the port speaks " + protocolName(e.protocol)
+	return "the port serves " + protocolName(e.protocol)
 }
 
 func protocolName(protocol string) string {
@@ -206,33 +206,35 @@ func (s *netSink) unreachable(err error) error {
 	e := &exportError{reason: err.Error(), err: err}
 	host, name := s.url.Hostname(), s.url.Host
 	if stranger, ok := errors.AsType[*strangerError](err); ok && stranger.silent {
-		e.fix = "see whether it is an OTLP receiver; if it wants TLS, write " + s.as(s.protocol, true)
+		e.fix = "check that the endpoint is an OTLP receiver; if it requires TLS, use " + s.as(s.protocol, true)
 		return e
 	} else if ok {
-		e.reason = fmt.Sprintf("%s: the port speaks %s, not %s", name, protocolName(stranger.protocol), protocolName(s.protocol))
-		e.fix = "write " + s.as(stranger.protocol, false)
+		e.reason = fmt.Sprintf("%s: the port serves %s, not %s",
+			name, protocolName(stranger.protocol), protocolName(s.protocol))
+		e.fix = "use " + s.as(stranger.protocol, false)
 		switch stranger.protocol {
 		case "":
-			e.reason, e.fix = name+": the port speaks TLS", "write "+s.as(s.protocol, true)
+			e.reason, e.fix = name+": the port requires TLS", "use "+s.as(s.protocol, true)
 		case ProtocolHTTP:
-			e.fix += ", or the receiver's port for gRPC, mostly 4317; for HTTP it is mostly http://" + host + ":4318"
+			e.fix += ", or the receiver's gRPC port (usually 4317); the usual HTTP endpoint is http://" + host + ":4318"
 		}
 		return e
 	}
 	if _, ok := errors.AsType[*certificateError](err); ok {
-		e.fix = "name a file in PEM form that the program can read"
+		e.fix = "set the variable to a PEM file that this process can read"
 	} else if _, ok := errors.AsType[tls.RecordHeaderError](err); ok || errors.Is(err, http.ErrSchemeMismatch) {
-		e.fix = "the port does not speak TLS: write " + s.as(s.protocol, false)
+		e.fix = "the port does not serve TLS: use " + s.as(s.protocol, false)
 	} else if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		e.fix = "the receiver's authority is not known here: set " + forAll + "CERTIFICATE to the file of its certificate (PEM)"
+		e.fix = "the receiver's CA is not trusted: set " + forAll + "CERTIFICATE to a PEM file with the CA certificate"
 	} else if _, ok := errors.AsType[x509.HostnameError](err); ok {
-		e.fix = "write a name that is in the receiver's certificate"
+		e.fix = "use a host name that is listed in the receiver's certificate"
 	} else if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
-		e.fix = "no such host: correct the name; in a cluster it is SERVICE.NAMESPACE.svc"
+		e.fix = "no such host: correct the host name; in a cluster, use SERVICE.NAMESPACE.svc"
 	} else if errors.Is(err, context.DeadlineExceeded) {
-		e.fix = fmt.Sprintf("no answer within %v: see whether the receiver is overloaded, or set %sTIMEOUT (ms)", s.cfg.Timeout, forAll)
+		e.fix = fmt.Sprintf("no response within %v: check whether the receiver is overloaded, or raise %sTIMEOUT (ms)",
+			s.cfg.Timeout, forAll)
 	} else if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
-		e.fix = "nothing answers there: start the receiver, or correct the port; HTTP is mostly 4318, gRPC 4317"
+		e.fix = "cannot connect: start the receiver, or correct the port (usually 4318 for HTTP, 4317 for gRPC)"
 	}
 	return e
 }

@@ -106,22 +106,25 @@ func (c Config) withDefaults() Config {
 
 func (c Config) validate() error {
 	if c.Service == "" {
-		return fmt.Errorf("telemetry: Service is empty; it names the program in every span, such as remora-sidecar")
+		return fmt.Errorf("telemetry: Service is empty; set it to the service.name of the spans, such as remora-sidecar")
 	}
 	if c.RingSize < 0 || c.BatchSize < 0 || c.FlushEvery < 0 || c.Timeout < 0 || c.RetryAfter < 0 || c.FileSize < 0 {
-		return fmt.Errorf("telemetry: a size or time of the configuration is negative; 0 is the default")
+		return fmt.Errorf("telemetry: a size or duration in the configuration is negative; use 0 for the default")
 	}
 	if c.Protocol != "" && !slices.Contains(protocols, c.Protocol) {
-		return fmt.Errorf("telemetry: OTLP protocol %q is unknown; write %s", c.Protocol, strings.Join(protocols, ", "))
+		return fmt.Errorf("telemetry: OTLP protocol %q is unknown; use one of %s",
+			c.Protocol, strings.Join(protocols, ", "))
 	}
 	if !slices.Contains([]string{"", CompressionNone, CompressionGzip}, c.Compression) {
-		return fmt.Errorf("telemetry: compression %q is unknown; write %s or %s", c.Compression, CompressionGzip, CompressionNone)
+		return fmt.Errorf("telemetry: compression %q is unknown; use %s or %s",
+			c.Compression, CompressionGzip, CompressionNone)
 	}
 	if (c.ClientCertificate == "") != (c.ClientKey == "") {
-		return fmt.Errorf("telemetry: a client certificate and its key belong together, and one of them is missing; set %sCLIENT_CERTIFICATE and %[1]sCLIENT_KEY, or neither", forAll)
+		return fmt.Errorf("telemetry: the OTLP client certificate or its key is missing; "+
+			"set both %sCLIENT_CERTIFICATE and %[1]sCLIENT_KEY, or neither", forAll)
 	}
 	if path, ok := strings.CutPrefix(c.Endpoint, "file:"); ok && path == "" {
-		return fmt.Errorf("telemetry: endpoint %q names no file; write file:PATH", c.Endpoint)
+		return fmt.Errorf("telemetry: endpoint %q has no file path; use file:PATH", c.Endpoint)
 	} else if ok || c.Endpoint == "" {
 		return nil
 	}

@@ -16,15 +16,15 @@ import (
 
 func TestBadConfig(t *testing.T) {
 	for message, cfg := range map[string]telemetry.Config{
-		"Service is empty":                 {},
-		`"udp" is unknown; write http/pro`: {Service: "s", Protocol: "udp"},
-		`"localhost:4318" has no known`:    {Service: "s", Endpoint: "localhost:4318"},
-		`"http://" names no host`:          {Service: "s", Endpoint: "http://"},
-		`"file:" names no file`:            {Service: "s", Endpoint: "file:"},
-		`contradicts protocol "http/json"`: {Service: "s", Endpoint: "grpc://h:1", Protocol: "http/json"},
-		"negative":                         {Service: "s", RingSize: -1},
-		"no such file or directory":        {Service: "s", Endpoint: "file:" + filepath.Join(t.TempDir(), "none", "f")},
-		"read random seed":                 {Service: "s", Rand: strings.NewReader("short")},
+		"Service is empty":                      {},
+		`"udp" is unknown; use one of http/pro`: {Service: "s", Protocol: "udp"},
+		`"localhost:4318" has no known`:         {Service: "s", Endpoint: "localhost:4318"},
+		`"http://" has no host`:                 {Service: "s", Endpoint: "http://"},
+		`"file:" has no file path`:              {Service: "s", Endpoint: "file:"},
+		`contradicts protocol "http/json"`:      {Service: "s", Endpoint: "grpc://h:1", Protocol: "http/json"},
+		"negative":                              {Service: "s", RingSize: -1},
+		"no such file or directory":             {Service: "s", Endpoint: "file:" + filepath.Join(t.TempDir(), "none", "f")},
+		"read random seed":                      {Service: "s", Rand: strings.NewReader("short")},
 	} {
 		_, err := telemetry.New(cfg)
 		require.ErrorContains(t, err, message)

@@ -60,7 +60,7 @@ func TestBusiestOfManyDirectories(t *testing.T) {
 	for dir := range uint64(20) {
 		g.request(telemetry.OpLookup, 10+dir, 0)
 	}
-	require.NotContains(t, g.scrape(""), `directory="5"`, "it was busy an hour ago")
+	require.NotContains(t, g.scrape(""), `directory="5"`, "a directory that was busy an hour ago has aged out")
 }
 
 func TestDirectoryLabels(t *testing.T) {

@@ -8,10 +8,10 @@ import (
 
 var (
 	directoryDuration = describe("remora_directory_request_duration_seconds",
-		"Time of the requests in one of the 20 busiest directories. op is read, write, fsync or other.",
+		"Latency of FUSE requests in each of the 20 busiest directories. op is read, write, fsync or other.",
 		"volume", "directory", "op")
 	directorySize = describe("remora_directory_request_size_bytes",
-		"Sizes of its reads and writes.", "volume", "directory", "op")
+		"Size of reads and writes in each of the 20 busiest directories.", "volume", "directory", "op")
 )
 
 // DirectoryActivity is the requests for a directory and its files, since it became one of the busy ones.

@@ -49,7 +49,7 @@ func ForChild(getenv func(string) string, endpoint string) (env []string, shown 
 	}
 	cfg, _ := FromEnvironment(lookIn(env)) // who reads them for good tells of what is wrong
 	if cfg.off {
-		return env, "nowhere, as OTEL_SDK_DISABLED or OTEL_TRACES_EXPORTER says"
+		return env, "nowhere (disabled by OTEL_SDK_DISABLED or OTEL_TRACES_EXPORTER)"
 	}
 	return env, endpointForLog(cfg.Endpoint)
 }
@@ -62,7 +62,8 @@ func ForPods(endpoint string, variables []string) ([]string, error) {
 	for _, v := range variables {
 		name, value, ok := strings.Cut(v, "=")
 		if !ok || !slices.Contains(Variables(), name) || strings.HasSuffix(name, "_ENDPOINT") {
-			errs = append(errs, fmt.Errorf("%s: is no variable for sidecars; write NAME=VALUE with one of %s", name, strings.Join(forPods(), ", ")))
+			errs = append(errs, fmt.Errorf("%s: not a supported sidecar variable; use NAME=VALUE with one of %s",
+				name, strings.Join(forPods(), ", ")))
 			continue
 		}
 		if isFile(name) {
@@ -155,7 +156,7 @@ func (e *environment) of(variable string) (value, name string) {
 }
 
 func (e *environment) ignore(name, value, allowed string) {
-	e.problems = append(e.problems, fmt.Errorf("%s=%q is ignored; write %s", name, value, allowed))
+	e.problems = append(e.problems, fmt.Errorf("%s=%q is ignored; use %s", name, value, allowed))
 }
 
 func (e *environment) isTrue(name, value string) bool {
@@ -192,9 +193,10 @@ func (e *environment) transport() {
 	switch {
 	case protocol == "":
 	case !slices.Contains(protocols, protocol):
-		e.ignore(name, protocol, strings.Join(protocols, ", "))
+		e.ignore(name, protocol, "one of "+strings.Join(protocols, ", "))
 	case protocol != ProtocolGRPC && isGRPC(c.Endpoint):
-		e.ignore(name, protocol, fmt.Sprintf("an endpoint with http:// or https:// for it, instead of %s", endpointForLog(c.Endpoint)))
+		e.ignore(name, protocol,
+			fmt.Sprintf("an http:// or https:// endpoint with this protocol, instead of %s", endpointForLog(c.Endpoint)))
 	default:
 		c.Protocol = protocol
 	}
@@ -202,7 +204,8 @@ func (e *environment) transport() {
 	c.Headers = e.pairs(name, headers)
 	for key, value := range c.Headers {
 		if !validHeader(key, value) { // without its value: that is a secret
-			e.problems = append(e.problems, fmt.Errorf("%s: header %q is ignored: its name or value has characters that HTTP does not allow; percent-encode the value once", name, key))
+			e.problems = append(e.problems, fmt.Errorf("%s: header %q is ignored: its name or value contains "+
+				"characters that HTTP does not allow; percent-encode the value once", name, key))
 			delete(c.Headers, key)
 		}
 	}
@@ -253,7 +256,8 @@ func (e *environment) pairs(name, text string) map[string]string {
 		key, value = strings.TrimSpace(key), strings.TrimSpace(value)
 		decoded, err := url.PathUnescape(value)
 		if !ok || key == "" || err != nil {
-			e.problems = append(e.problems, fmt.Errorf("%s: pair %d is ignored; write KEY=VALUE,KEY=VALUE, with values percent-encoded: a space is %%20, a comma %%2C, a percent sign %%25", name, n+1))
+			e.problems = append(e.problems, fmt.Errorf("%s: pair %d is ignored; use KEY=VALUE,KEY=VALUE with "+
+				"percent-encoded values: a space is %%20, a comma %%2C, a percent sign %%25", name, n+1))
 			continue
 		}
 		pairs[key] = decoded

@@ -43,13 +43,13 @@ func TestFromEnvironment(t *testing.T) {
 // TestBadVariables: what cannot be read is told and left out, and the rest holds. Secrets are not told.
 func TestBadVariables(t *testing.T) {
 	for variable, told := range map[string]string{
-		"OTEL_SDK_DISABLED=yes":           "write true or false",
-		"OTEL_TRACES_EXPORTER=zipkin":     "write otlp or none",
-		otlp + "PROTOCOL=http":            "write http/protobuf, http/json, grpc",
-		otlp + "TIMEOUT=10s":              "write milliseconds, such as 10000",
-		otlp + "TIMEOUT=-1":               "write milliseconds",
-		otlp + "COMPRESSION=zstd":         "write gzip or none",
-		otlp + "HEADERS=secret":           "pair 1 is ignored; write KEY=VALUE",
+		"OTEL_SDK_DISABLED=yes":           "use true or false",
+		"OTEL_TRACES_EXPORTER=zipkin":     "use otlp or none",
+		otlp + "PROTOCOL=http":            "use one of http/protobuf, http/json, grpc",
+		otlp + "TIMEOUT=10s":              "use milliseconds, such as 10000",
+		otlp + "TIMEOUT=-1":               "use milliseconds",
+		otlp + "COMPRESSION=zstd":         "use gzip or none",
+		otlp + "HEADERS=secret":           "pair 1 is ignored; use KEY=VALUE",
 		otlp + "HEADERS=a=1,b=secret%":    "pair 2 is ignored",
 		otlp + "HEADERS=b=secret%0Ax: y":  `header "b" is ignored`,
 		otlp + "HEADERS=b c=secret":       `header "b c" is ignored`,
@@ -57,7 +57,7 @@ func TestBadVariables(t *testing.T) {
 	} {
 		cfg, err := telemetry.FromList([]string{otlp + "ENDPOINT=http://h:1", "OTEL_SERVICE_NAME=s", variable})
 		require.ErrorContains(t, err, told, variable)
-		require.ErrorContains(t, err, variable[:strings.Index(variable, "=")], "which variable")
+		require.ErrorContains(t, err, variable[:strings.Index(variable, "=")], "the error names the variable")
 		require.NotContains(t, err.Error(), "secret")
 		require.Equal(t, "http://h:1", cfg.Endpoint, variable)
 		r, err := telemetry.New(cfg)
@@ -72,7 +72,7 @@ func TestBadVariables(t *testing.T) {
 	}
 	cfg, err := telemetry.FromList([]string{otlp + "ENDPOINT=grpc://h:4317", otlp + "PROTOCOL=http/protobuf"})
 	require.ErrorContains(t, err, "http://")
-	require.Equal(t, "grpc://h:4317", cfg.Endpoint, "what the endpoint says holds")
+	require.Equal(t, "grpc://h:4317", cfg.Endpoint, "the endpoint's scheme overrides the protocol variable")
 }
 
 // TestForChild: a process in another directory finds the same files, and an endpoint of a flag comes before all of the environment.
@@ -104,7 +104,7 @@ func TestForPods(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{otlp + "CERTIFICATE=-----BEGIN CERTIFICATE-----\n", otlp + "HEADERS=a=1"}, env)
 	_, err = telemetry.ForPods("nowhere", []string{"PATH=/", "x", otlp + "ENDPOINT=http://h", otlp + "TIMEOUT=soon", otlp + "CLIENT_KEY=/none"})
-	for _, told := range []string{"PATH: is no variable", "x: is no variable", otlp + "ENDPOINT: is no variable", "write milliseconds", "/none: no such file", `"nowhere" has no known scheme`} {
+	for _, told := range []string{"PATH: not a supported sidecar variable", "x: not a supported sidecar variable", otlp + "ENDPOINT: not a supported sidecar variable", "use milliseconds", "/none: no such file", `"nowhere" has no known scheme`} {
 		require.ErrorContains(t, err, told)
 	}
 	require.True(t, slices.Contains(telemetry.Variables(), otlp+"TRACES_HEADERS"))
@@ -126,5 +126,5 @@ func TestCertificateFiles(t *testing.T) {
 	}
 	require.NoError(t, os.WriteFile(file, []byte("0\x82\x01"), 0o600))
 	_, err := telemetry.ForPods("https://o:4318", []string{otlp + "CERTIFICATE=" + file})
-	require.ErrorContains(t, err, "is no PEM file")
+	require.ErrorContains(t, err, "is not a PEM file")
 }

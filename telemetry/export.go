@@ -52,7 +52,7 @@ func startExporter(cfg Config, r *Recorder) (*exporter, error) {
 		batch: batch{service: cfg.Service, version: cfg.Build["version"], resource: resourceAttrs(cfg), nodes: cfg.Nodes},
 	}
 	if t, err := cfg.target(); err == nil && t.advice != "" {
-		e.troubles.log.Warn("the endpoint for spans looks wrong", "fix", t.advice)
+		e.troubles.log.Warn("OTLP trace endpoint is probably misconfigured", "fix", t.advice)
 	}
 	go e.run(ctx)
 	return e, nil

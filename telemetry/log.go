@@ -26,7 +26,7 @@ func ParseLogFormat(text string) (LogFormat, error) {
 	case LogText, LogJSON:
 		return f, nil
 	}
-	return "", fmt.Errorf("log format %q is unknown; write text or json", text)
+	return "", fmt.Errorf("log format %q is unknown; use text or json", text)
 }
 
 // Logger writes to w the lines at or above level, each with one Write. Any format but LogJSON is LogText.

@@ -84,43 +84,50 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	requestDuration = describe("remora_fuse_request_duration_seconds",
-		"Time from reading a FUSE request to answering it.", "volume", "op")
+		"Time from reading a FUSE request to sending its response.", "volume", "op")
 	requestBytes = describe("remora_fuse_request_bytes_total",
 		"Bytes that successful read, write and copy_file_range requests transferred.", "volume", "op")
 	requestErrors = describe("remora_fuse_request_errors_total",
-		"FUSE requests answered with an errno, ordinary ones such as ENOENT of lookup included.", "volume", "op", "errno")
-	commitDuration = describe("remora_commit_duration_seconds", "Time of a group commit: until a majority of disks had what it carried. An fsync waits for one.", "volume")
-	commitRecords  = describe("remora_commit_records", "Changes (log records) that shared one group commit.", "volume")
-	commitBytes    = describe("remora_commit_bytes_total", "Bytes of log records that group commits made durable.", "volume")
-	commitErrors   = describe("remora_commit_errors_total", "Stays 0: a replica whose disk refuses to sync stops, and its process ends.", "volume")
+		"FUSE requests that returned an errno, including expected errors such as ENOENT from lookup.",
+		"volume", "op", "errno")
+	commitDuration = describe("remora_commit_duration_seconds",
+		"Duration of a group commit, until a quorum of replicas has synced its records. An fsync waits for a commit.",
+		"volume")
+	commitRecords = describe("remora_commit_records", "Number of log records in each group commit.", "volume")
+	commitBytes   = describe("remora_commit_bytes_total", "Bytes of log records that group commits made durable.", "volume")
+	commitErrors  = describe("remora_commit_errors_total",
+		"Failed group commits. Always 0, because a failed disk sync stops the replica and its process exits.", "volume")
 
 	requestWait = describe("remora_fuse_wait_seconds_total",
-		"Time of the requests, each counted whole under what it waited for longest.", "volume", "op", "waited_for")
-	requestsInFlight = describe("remora_fuse_requests_in_flight", "Requests read and not answered yet.", "volume")
-	oldestRequest    = describe("remora_fuse_oldest_request_seconds",
-		"Age of the oldest request in flight; 0: there is none.", "volume")
+		"Total FUSE request time. The whole duration of a request is attributed to the cause of its longest wait.",
+		"volume", "op", "waited_for")
+	requestsInFlight = describe("remora_fuse_requests_in_flight",
+		"FUSE requests that have been read but not yet completed.", "volume")
+	oldestRequest = describe("remora_fuse_oldest_request_seconds",
+		"Age of the oldest FUSE request in flight, or 0 if there is none.", "volume")
 	replicateDuration = describe("remora_replicate_duration_seconds",
-		"Time from sending changes to the peer on a node until it said that its disk had them.", "volume", "node")
+		"Time from sending log records to a peer until the peer acknowledged syncing them.", "volume", "node")
 	peerSync = describe("remora_replicate_peer_sync_seconds",
-		"Of that time, the sync of the peer's journal.", "volume", "node")
+		"Time that a peer spent syncing its journal before it acknowledged log records.", "volume", "node")
 	fetchDuration = describe("remora_fetch_duration_seconds",
-		"Time that a request waited for content from the peer on a node.", "volume", "node")
+		"Time that a FUSE request waited for missing blocks to be fetched from a peer.", "volume", "node")
 	fetchBytes = describe("remora_fetch_bytes_total",
-		"Content that requests lacked here, and got from the peer on a node.", "volume", "node")
+		"Bytes fetched from a peer because FUSE requests needed blocks that were missing locally.", "volume", "node")
 
 	cpuStall = describe("remora_cpu_stall_seconds_total",
-		"Time in which the sidecar got no processor. Measured only within 2 s after a request of 20 ms or more.")
+		"Time that the sidecar was starved of CPU. Measured only for 2 s after a request that took 20 ms or more.")
 
 	lastExport = describe("remora_trace_last_export_timestamp_seconds",
-		"When the receiver last accepted spans; 0: never.")
+		"Unix time at which the OTLP receiver last accepted spans, or 0 if it never has.")
 	spansCreated = describe("remora_trace_spans_created_total",
-		"Spans begun, children included: exported + sampled out + dropped + those in the queue.")
-	spansExported   = describe("remora_trace_spans_exported_total", "Spans that the receiver accepted.")
+		"Spans created, including child spans. Equals exported + sampled out + dropped + queued.")
+	spansExported   = describe("remora_trace_spans_exported_total", "Spans that the OTLP receiver accepted.")
 	spansSampledOut = describe("remora_trace_spans_sampled_out_total",
-		"Spans not kept because of the volume's sampling, or because there is no endpoint.")
+		"Spans discarded by the volume's sampling rule, or because no OTLP endpoint is configured.")
 	spansDropped = describe("remora_trace_spans_dropped_total",
-		"Spans lost: queue_full (the receiver is away or slow), rejected (by the receiver), shutdown, stages (more than 8 in a request).", "reason")
-	queuedRequests = describe("remora_trace_queue_requests", "Requests and commits that wait for export.")
+		"Spans dropped, by reason: queue_full (the receiver is unavailable or slow), rejected (by the receiver), "+
+			"shutdown, or stages (a request had more than 8 stages).", "reason")
+	queuedRequests = describe("remora_trace_queue_requests", "Requests and commits queued for span export.")
 )
 
 // collector turns the atomics of a Recorder into Prometheus metrics when they are asked for. Operations that were never

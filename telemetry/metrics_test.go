@@ -53,7 +53,7 @@ func TestMetrics(t *testing.T) {
 	} {
 		require.Contains(t, page.Body.String(), line+"\n")
 	}
-	require.NotContains(t, page.Body.String(), `op="mkdir"`, "operations that never came have no series")
+	require.NotContains(t, page.Body.String(), `op="mkdir"`, "operations that were never requested have no series")
 	closeNow(t, r)
 	requireBooks(t, r)
 }
@@ -134,7 +134,7 @@ func TestExemplars(t *testing.T) {
 	closeNow(t, g.r)
 	page, id := g.scrape("exemplars=true"), hexID(g.rc.byName(t, "fuse.read").TraceId)
 	require.Contains(t, page, `le="0.131072"} 2 # {trace_id="`+id+`"} 0.1 `)
-	require.Contains(t, page, `le="0.016384"} 1`+"\n", "no receiver has that trace")
+	require.Contains(t, page, `le="0.016384"} 1`+"\n", "a trace that was sampled out has no exemplar")
 	require.NotContains(t, g.scrape(""), "trace_id")
 	require.NotZero(t, counters(t, g.r)["remora_trace_last_export_timestamp_seconds"])
 }

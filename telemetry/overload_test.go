@@ -73,14 +73,14 @@ func TestOutage(t *testing.T) {
 	for range 30 {
 		v.Begin(telemetry.OpRead, 1, 1).End(0)
 	}
-	require.EqualValues(t, 20, counters(t, r)["queue_full"], "30 for a ring of 10")
-	require.Equal(t, 1, strings.Count(log.String(), "span export fails"), "one line an outage")
+	require.EqualValues(t, 20, counters(t, r)["queue_full"], "30 requests overflow a ring of 10 by 20")
+	require.Equal(t, 1, strings.Count(log.String(), "span export failed"), "an outage is logged once")
 
 	rc.answer(0)
 	closeNow(t, r)
 	require.EqualValues(t, 15, requireBooks(t, r)["remora_trace_spans_exported_total"])
-	require.Equal(t, 1, strings.Count(log.String(), "span export works again"), log.String())
-	require.Equal(t, 1, strings.Count(log.String(), "span export fails"))
+	require.Equal(t, 1, strings.Count(log.String(), "span export recovered"), log.String())
+	require.Equal(t, 1, strings.Count(log.String(), "span export failed"))
 }
 
 func TestCloseDoesNotWaitForADeadReceiver(t *testing.T) {

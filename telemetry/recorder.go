@@ -64,7 +64,10 @@ func New(cfg Config) (*Recorder, error) {
 		return nil, err
 	}
 	if cfg.Build != nil {
-		build := prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_build_info", Help: "1; the labels say which program this is.", ConstLabels: cfg.Build})
+		build := prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "remora_build_info", Help: "Always 1. The labels identify the version and build of the binary.",
+			ConstLabels: cfg.Build,
+		})
 		build.Set(1)
 		if err := r.registry.Register(build); err != nil {
 			return nil, err

@@ -43,7 +43,7 @@ func TestRingIsAQueue(t *testing.T) {
 			model = model[len(got):]
 		}
 		require.Equal(t, len(model), q.len())
-		require.Equal(t, highest, q.fresh, "slots ever touched: the longest queue that ever was")
+		require.Equal(t, highest, q.fresh, "the number of slots ever used equals the peak queue length")
 	}
 	q.close()
 	result, _, _ := q.put(&record{})

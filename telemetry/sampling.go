@@ -33,13 +33,13 @@ const samplingForms = `"auto", "every", "off", "slow:DURATION" like slow:10ms, o
 // ParseSampling reads what String writes: "auto", "every", "off", "slow:10ms", "ratio:0.01".
 func ParseSampling(text string) (Sampling, error) {
 	bad := func(why string) (Sampling, error) {
-		return Sampling{}, fmt.Errorf("sampling %q: %s; write %s", text, why, samplingForms)
+		return Sampling{}, fmt.Errorf("sampling %q: %s; use %s", text, why, samplingForms)
 	}
 	mode, arg, hasArg := strings.Cut(text, ":")
 	switch mode {
 	case "auto", "every", "off":
 		if hasArg {
-			return bad("takes no value")
+			return bad("this mode takes no value")
 		}
 		switch mode {
 		case "auto":
@@ -51,13 +51,13 @@ func ParseSampling(text string) (Sampling, error) {
 	case "slow":
 		d, err := time.ParseDuration(arg)
 		if err != nil || d <= 0 {
-			return bad("needs a duration above zero")
+			return bad("the duration must be positive")
 		}
 		return Sampling{Mode: SampleSlow, Slow: d}, nil
 	case "ratio":
 		f, err := strconv.ParseFloat(arg, 64)
 		if err != nil || !(f >= 0 && f <= 1) {
-			return bad("needs a number from 0 to 1")
+			return bad("the ratio must be a number from 0 to 1")
 		}
 		return Sampling{Mode: SampleRatio, Ratio: f}, nil
 	}

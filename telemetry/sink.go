@@ -77,7 +77,8 @@ func (s *netSink) send(ctx context.Context, payload []byte) (receipt, error) {
 		return r, err
 	}
 	s.protocol = other.protocol // the message is the same
-	s.log.Info("the receiver speaks "+protocolName(s.protocol)+"; spans go to it so", "endpoint", s.as(s.protocol, s.secure()))
+	s.log.Info("switching to the protocol that the OTLP receiver serves",
+		"protocol", protocolName(s.protocol), "endpoint", s.as(s.protocol, s.secure()))
 	return s.attempt(ctx, payload)
 }
 
@@ -128,7 +129,7 @@ func (s *netSink) post(ctx context.Context, payload []byte) (*http.Response, []b
 	defer answer.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
 	if err != nil {
-		return nil, nil, fmt.Errorf("read the answer: %w", err)
+		return nil, nil, fmt.Errorf("read OTLP response: %w", err)
 	}
 	return answer, body, nil
 }

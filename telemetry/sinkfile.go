@@ -19,7 +19,7 @@ type fileSink struct {
 func openFileSink(path string, limit int64) (*fileSink, error) {
 	s := &fileSink{path: path, limit: limit}
 	if err := s.open(); err != nil {
-		return nil, fmt.Errorf("telemetry: open file of spans: %w", err)
+		return nil, fmt.Errorf("telemetry: open span file: %w", err)
 	}
 	return s, nil
 }
@@ -43,12 +43,12 @@ func (s *fileSink) encode(dst []byte, b *batch) []byte { return appendJSON(dst, 
 func (s *fileSink) send(_ context.Context, payload []byte) (receipt, error) {
 	if s.size > 0 && s.size+int64(len(payload)) > s.limit {
 		if err := s.rotate(); err != nil {
-			return receipt{}, fmt.Errorf("rotate file of spans: %w", err)
+			return receipt{}, fmt.Errorf("rotate span file: %w", err)
 		}
 	}
 	if s.file == nil {
 		if err := s.open(); err != nil {
-			return receipt{}, fmt.Errorf("open file of spans: %w", err)
+			return receipt{}, fmt.Errorf("open span file: %w", err)
 		}
 	}
 	n, err := s.file.Write(payload)
@@ -56,7 +56,7 @@ func (s *fileSink) send(_ context.Context, payload []byte) (receipt, error) {
 		if n > 0 { // a full disk: take back the torn line. If that fails too, a reader finds one bad line.
 			_ = s.file.Truncate(s.size)
 		}
-		return receipt{}, fmt.Errorf("write file of spans: %w", err)
+		return receipt{}, fmt.Errorf("write span file: %w", err)
 	}
 	s.size += int64(n)
 	return receipt{}, nil

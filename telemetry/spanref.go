@@ -48,7 +48,7 @@ type idSource struct {
 func newIDSource(random io.Reader) (*idSource, error) {
 	var b [24]byte
 	if _, err := io.ReadFull(random, b[:]); err != nil {
-		return nil, fmt.Errorf("read random seed of span IDs: %w", err)
+		return nil, fmt.Errorf("read random seed for span IDs: %w", err)
 	}
 	s := &idSource{}
 	for i := range s.seed {

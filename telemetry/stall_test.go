@@ -39,13 +39,13 @@ func TestStalls(t *testing.T) {
 		require.Equal(t, "cpu", q.WaitedFor)
 		require.Equal(t, "cpu_stall", q.Children[1].Name)
 		require.Equal(t, 70*ms, q.Children[1].Duration)
-		require.Equal(t, "cpu", read(100*ms, 0).WaitedFor, "before the timer has run")
+		require.Equal(t, "cpu", read(100*ms, 0).WaitedFor, "a stall is detected even before the timer fires")
 		times = 50
 		require.Equal(t, "disk", read(10*ms, 5*ms).WaitedFor, "a slow disk on a busy node")
 
 		time.Sleep(3 * time.Second)
 		before := readings.Load()
 		time.Sleep(time.Hour)
-		require.Equal(t, before, readings.Load(), "the timer runs while nothing is slow")
+		require.Equal(t, before, readings.Load(), "the timer must stop while no request is slow")
 	})
 }

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-const endpointForms = `write http://HOST:4318, https://HOST:4318, grpc://HOST:4317, grpcs://HOST:4317, file:PATH, or nothing to switch export off`
+const endpointForms = "use http://HOST:4318, https://HOST:4318, grpc://HOST:4317, grpcs://HOST:4317 or file:PATH, " +
+	"or leave the endpoint empty to disable export"
 
 // CheckEndpoint says what is wrong with an endpoint, if something is.
 func CheckEndpoint(endpoint string) error {
@@ -52,7 +53,8 @@ func (c Config) target() (target, error) {
 	case "http", "https":
 	case "grpc", "grpcs":
 		if c.Protocol != "" && c.Protocol != ProtocolGRPC {
-			return t, fmt.Errorf("telemetry: endpoint %q contradicts protocol %q; leave the protocol empty or write %s", endpointForLog(c.Endpoint), c.Protocol, ProtocolGRPC)
+			return t, fmt.Errorf("telemetry: endpoint %q contradicts protocol %q; leave the protocol empty or use %s",
+				endpointForLog(c.Endpoint), c.Protocol, ProtocolGRPC)
 		}
 		t.protocol, t.certain = ProtocolGRPC, true
 		u.Scheme = map[string]string{"grpc": "http", "grpcs": "https"}[u.Scheme]
@@ -60,18 +62,19 @@ func (c Config) target() (target, error) {
 		return bad("has no known scheme")
 	}
 	if u.Hostname() == "" {
-		return bad("names no host")
+		return bad("has no host")
 	}
 	if t.protocol == "" {
 		t.protocol = ProtocolHTTP
 	}
 	for _, signal := range []string{"metrics", "logs"} {
 		if t.protocol != ProtocolGRPC && strings.HasSuffix(strings.TrimSuffix(u.Path, "/"), "/v1/"+signal) {
-			t.advice = "the path is that of " + signal + ": write /v1/traces for /v1/" + signal
+			t.advice = "the URL path is for " + signal + ": use /v1/traces instead of /v1/" + signal
 		}
 	}
 	if u.Port() == "" && !t.secure() {
-		t.advice = "it has no port, so port 80 is used: write " + u.Host + ":4318, for gRPC " + u.Host + ":4317"
+		t.advice = "the endpoint has no port, so port 80 is used: use " +
+			u.Host + ":4318 for HTTP or " + u.Host + ":4317 for gRPC"
 	}
 	switch {
 	case c.AsIs && u.Path == "":

@@ -67,5 +67,5 @@ func TestTraceparentOfAFile(t *testing.T) {
 	require.False(t, g.joins(0), "another file")
 	require.NoError(t, g.SetTraceparent(0, 1, appParent+"-01"))
 	require.True(t, g.joins(0))
-	require.False(t, g.joins(1), "a thread that the kernel names")
+	require.False(t, g.joins(1), "a request with a thread ID ignores the file's parent span")
 }

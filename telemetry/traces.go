@@ -83,13 +83,13 @@ func (r *Recorder) ServeTraces(w http.ResponseWriter, q *http.Request) {
 	lastText, slowestText := cmp.Or(q.FormValue("last"), "30s"), cmp.Or(q.FormValue("slowest"), "20")
 	last, err := time.ParseDuration(lastText)
 	if err != nil || last <= 0 || last > FlightWindow {
-		http.Error(w, fmt.Sprintf("last=%q: write a time above 0 and up to %v, such as 30s", lastText, FlightWindow),
+		http.Error(w, fmt.Sprintf("last=%q: must be a positive duration up to %v, such as 30s", lastText, FlightWindow),
 			http.StatusBadRequest)
 		return
 	}
 	n, err := strconv.Atoi(slowestText)
 	if err != nil || n <= 0 {
-		http.Error(w, fmt.Sprintf("slowest=%q: write a number above 0, such as 20", slowestText),
+		http.Error(w, fmt.Sprintf("slowest=%q: must be a positive integer, such as 20", slowestText),
 			http.StatusBadRequest)
 		return
 	}

@@ -25,9 +25,9 @@ func (t *troubles) fails(err error) {
 	if t.downAt.IsZero() {
 		t.downAt = time.Now()
 		if e, ok := errors.AsType[*exportError](err); ok && e.fix == "" {
-			e.fix = "see that the receiver runs and is not overloaded, or write the endpoint of another one"
+			e.fix = "check that the OTLP receiver is running and not overloaded, or use another endpoint"
 		}
-		t.log.Warn("span export fails; spans wait, and the oldest are dropped and counted when the queue is full", explain(err)...)
+		t.log.Warn("span export failed, retrying; the oldest spans are dropped if the queue fills", explain(err)...)
 	}
 }
 
@@ -35,7 +35,7 @@ func (t *troubles) fails(err error) {
 func (t *troubles) refused(err *exportError, spans uint64) {
 	t.downAt = time.Time{}
 	if t.first(err.reason) {
-		t.log.Warn("span export is refused; the spans are dropped and counted", append(explain(err), "spans", spans)...)
+		t.log.Warn("span export rejected by the receiver; spans dropped", append(explain(err), "spans", spans)...)
 	}
 }
 
@@ -43,7 +43,7 @@ func (t *troubles) refused(err *exportError, spans uint64) {
 func (t *troubles) over(r receipt) {
 	t.behind()
 	if !t.downAt.IsZero() {
-		t.log.Info("span export works again", "after", time.Since(t.downAt).Round(time.Millisecond),
+		t.log.Info("span export recovered", "after", time.Since(t.downAt).Round(time.Millisecond),
 			"dropped_total", t.count.dropped[dropQueueFull].Load()+t.count.dropped[dropRejected].Load())
 		t.downAt = time.Time{}
 	}
@@ -51,18 +51,19 @@ func (t *troubles) over(r receipt) {
 		return
 	}
 	if r.rejected > 0 {
-		t.log.Warn("span export is refused in part; those spans are dropped and counted", "err", r.message, "spans", r.rejected)
+		t.log.Warn("span export partially rejected by the receiver; rejected spans dropped",
+			"err", r.message, "spans", r.rejected)
 		return
 	}
-	t.log.Info("the receiver of spans has a message", "message", r.message)
+	t.log.Info("OTLP receiver accepted the spans with a warning", "message", r.message)
 }
 
 // behind tells of spans that were dropped although the receiver took all that it was sent.
 func (t *troubles) behind() {
 	dropped := t.count.dropped[dropQueueFull].Load()
 	if dropped > t.dropped && t.downAt.IsZero() && t.first("behind") {
-		t.log.Warn("span export is too slow; the oldest spans are dropped and counted",
-			"fix", `keep fewer, with the trace rule "auto", or give the receiver more resources`)
+		t.log.Warn("span export cannot keep up; oldest spans dropped",
+			"fix", `sample fewer spans with the trace rule "auto", or give the receiver more resources`)
 	}
 	t.dropped = dropped
 }

@@ -100,7 +100,7 @@ func TestWaitedFor(t *testing.T) {
 		name, cause, parts string
 		log                func(*rig)
 	}{
-		{"the sync before its own counts", "disk", "journal 60, journal 39", func(g *rig) {
+		{"time in the previous sync counts", "disk", "journal 60, journal 39", func(g *rig) {
 			g.sync(-10, 60)
 			g.commit(60, 6)
 			g.sync(60, 99)
@@ -108,10 +108,10 @@ func TestWaitedFor(t *testing.T) {
 		}},
 		{"both peers are faster than the disk", "disk", "replicate 2 one, replicate 3 two needed, journal 99",
 			func(g *rig) { g.commit(3, 7, ack(1, 0, 2, 0), ack(2, 0, 3, 0)); g.sync(0, 99) }},
-		{"a peer's disk", "peer_disk",
+		{"slow peer disk", "peer_disk",
 			"journal 2, replicate 99 one needed (queue 0, journal 90), replicate 100 two late",
 			func(g *rig) { g.sync(0, 2); g.commit(99, 7, ack(1, 0, 99, 90)) }},
-		{"the way to a peer, beside a slow disk", "peer",
+		{"slow network to a peer overlaps a slow local disk", "peer",
 			"journal 80, replicate 99 two needed (queue 0, journal 2), replicate 100 one late",
 			func(g *rig) { g.sync(0, 80); g.commit(99, 7, ack(2, 0, 99, 2)) }},
 		{"a peer that is one commit behind", "peer",
@@ -121,11 +121,11 @@ func TestWaitedFor(t *testing.T) {
 			func(g *rig) { g.leader(0, 1); g.sync(90, 92); g.commit(99, 7) }},
 		{"an election", "election", "election 70, journal 2",
 			func(g *rig) { g.leader(20, 0); g.leader(90, 1); g.sync(90, 92); g.commit(99, 7) }},
-		{"an election without an end", "election", "election 80", func(g *rig) { g.leader(20, 0) }},
+		{"an unfinished election", "election", "election 80", func(g *rig) { g.leader(20, 0) }},
 		{"woken late, after another commit", "cpu", "replicate 3 one needed, replicate 90 two",
 			func(g *rig) { g.commit(3, 7, ack(1, 0, 3, 0)); g.commit(95, 8, ack(2, 5, 95, 0)) }},
 		{"nothing to wait for", "cpu", "", func(g *rig) { g.commit(-5, 7); g.sync(0, 99) }},
-		{"more than there is room for", "peer",
+		{"more events than maxParts", "peer",
 			strings.Repeat("journal 0, ", 6) + "replicate 99 one needed, replicate 100 two late", func(g *rig) {
 				for i := range int64(500) {
 					g.Synced(ms(1)+i, ms(1)+i+1)

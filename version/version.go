@@ -105,7 +105,7 @@ func (i Info) String() string {
 	case i.Commit == Unknown:
 		return i.Version
 	case *i.Modified:
-		return i.Version + " (commit " + i.Commit + ", with changes that are in no commit)"
+		return i.Version + " (commit " + i.Commit + ", with uncommitted changes)"
 	}
 	return i.Version + " (commit " + i.Commit + ")"
 }

@@ -18,13 +18,13 @@ func TestRead(t *testing.T) {
 		release string
 		want    string
 	}{
-		{"go build in a checkout", debug.BuildInfo{Main: debug.Module{Version: "v1.2.3+dirty"}, Settings: vcs}, "0000", "", "v1.2.3+dirty (commit 3f2a, with changes that are in no commit)"},
+		{"go build in a checkout", debug.BuildInfo{Main: debug.Module{Version: "v1.2.3+dirty"}, Settings: vcs}, "0000", "", "v1.2.3+dirty (commit 3f2a, with uncommitted changes)"},
 		{"make build in a worktree", debug.BuildInfo{Main: debug.Module{Version: "(devel)"}}, "77aa", "", "dev (commit 77aa)"},
-		{"the same, with changes", debug.BuildInfo{}, "77aa-dirty", "", "dev (commit 77aa, with changes that are in no commit)"},
+		{"make build in a dirty worktree", debug.BuildInfo{}, "77aa-dirty", "", "dev (commit 77aa, with uncommitted changes)"},
 		{"go install of a release", debug.BuildInfo{Main: debug.Module{Version: "v1.2.3", Sum: "h1:x"}}, "", "", "v1.2.3"},
 		{"go install of a commit", debug.BuildInfo{Main: debug.Module{Version: "v0.0.0-20261121100000-0123456789ab", Sum: "h1:x"}}, "", "", "v0.0.0-20261121100000-0123456789ab (commit 0123456789ab)"},
 		{"make release", debug.BuildInfo{Main: debug.Module{Version: "(devel)"}}, "77aa", "v1.2.3", "v1.2.3 (commit 77aa)"},
-		{"the same, with changes", debug.BuildInfo{}, "77aa-dirty", "v1.2.3+dirty", "v1.2.3+dirty (commit 77aa, with changes that are in no commit)"},
+		{"make release in a dirty worktree", debug.BuildInfo{}, "77aa-dirty", "v1.2.3+dirty", "v1.2.3+dirty (commit 77aa, with uncommitted changes)"},
 		{"an archive of the sources", debug.BuildInfo{}, "", "", "dev (built without version control: commit unknown)"},
 	} {
 		require.Equal(t, c.want, read(&c.build, c.stamp, c.release).String(), c.how)
@@ -32,7 +32,7 @@ func TestRead(t *testing.T) {
 	text, err := json.Marshal(read(&debug.BuildInfo{}, "", ""))
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"version":"dev","commit":"unknown","go":"go`)
-	require.NotContains(t, string(text), "modified", "not known is not false")
+	require.NotContains(t, string(text), "modified", "an unknown state must be omitted, not reported as false")
 }
 
 // TestImage: only what was released has an image of its own.
