@@ -35,7 +35,7 @@ func (r *Recorder) ServeActivity(w http.ResponseWriter, _ *http.Request) {
 	for _, v := range r.allVolumes() {
 		all = append(all, v.activity())
 	}
-	answerJSON(w, all)
+	writeJSON(w, all)
 }
 
 func (v *VolumeRecorder) activity() Activity {
@@ -64,7 +64,7 @@ func (v *VolumeRecorder) activity() Activity {
 		}
 	}
 	for node, p := range v.peersByNode() {
-		a.Peers[node] = PeerActivity{p.replicate.buckets, p.sync.buckets, time.Duration(now - p.heard)}
+		a.Peers[node] = PeerActivity{p.replicate.buckets, p.sync.buckets, time.Duration(now - p.lastSeen)}
 	}
 	return a
 }

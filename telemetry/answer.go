@@ -28,17 +28,17 @@ func (e *exportError) Error() string { return e.reason }
 func (e *exportError) Unwrap() error { return e.err }
 
 // longestWait bounds what a receiver may ask for: nobody means more, and a date may be wrong.
-const longestWait = 10 * time.Minute
+const maxRetryAfter = 10 * time.Minute
 
 // httpAnswer reads an answer as OTLP/HTTP has it ("OTLP/HTTP Response" of its specification): four statuses are worth another attempt.
-func (s *netSink) httpAnswer(answer *http.Response, body []byte) (receipt, error) {
-	if answer.Header.Get("Grpc-Status") != "" || strings.HasPrefix(answer.Header.Get("Content-Type"), "application/grpc") {
-		return receipt{}, s.unreachable(&strangerError{protocol: ProtocolGRPC})
+func (s *netSink) parseHTTPResponse(response *http.Response, body []byte) (receipt, error) {
+	if response.Header.Get("Grpc-Status") != "" || strings.HasPrefix(response.Header.Get("Content-Type"), "application/grpc") {
+		return receipt{}, s.unreachable(&protocolMismatchError{protocol: ProtocolGRPC})
 	}
-	if answer.StatusCode/100 == 2 {
+	if response.StatusCode/100 == 2 {
 		if strings.HasPrefix(http.DetectContentType(body), "text/html") { // as Jaeger's pages do, at any path
 			return receipt{}, &exportError{
-				reason: "the endpoint returned an HTML page instead of an OTLP response", final: true, fix: s.askReceiver(),
+				reason: "the endpoint returned an HTML page instead of an OTLP response", final: true, fix: s.receiverHint(),
 			}
 		}
 		if s.protocol == ProtocolJSON {
@@ -46,41 +46,41 @@ func (s *netSink) httpAnswer(answer *http.Response, body []byte) (receipt, error
 		}
 		return receiptProto(body), nil
 	}
-	e := s.byStatus(answer)
-	var told status.Status
-	if strings.HasPrefix(answer.Header.Get("Content-Type"), "application/x-protobuf") && proto.Unmarshal(body, &told) == nil {
-		e.reason = strings.TrimSuffix(e.reason+": "+told.Message, ": ")
+	e := s.httpStatusError(response)
+	var rpcStatus status.Status
+	if strings.HasPrefix(response.Header.Get("Content-Type"), "application/x-protobuf") && proto.Unmarshal(body, &rpcStatus) == nil {
+		e.reason = strings.TrimSuffix(e.reason+": "+rpcStatus.Message, ": ")
 	}
-	if answer.StatusCode == http.StatusBadRequest && !s.secure() && bytes.Contains(body, []byte("HTTPS")) { // Go's words, and those of nginx
+	if response.StatusCode == http.StatusBadRequest && !s.secure() && bytes.Contains(body, []byte("HTTPS")) { // Go's words, and those of nginx
 		e.fix = "the port requires TLS: use " + s.as(s.protocol, true)
 	}
 	return receipt{}, e
 }
 
 // byStatus judges an HTTP status that is no success.
-func (s *netSink) byStatus(answer *http.Response) *exportError {
-	e := &exportError{reason: answer.Status, final: true}
-	switch code := answer.StatusCode; code {
+func (s *netSink) httpStatusError(response *http.Response) *exportError {
+	e := &exportError{reason: response.Status, final: true}
+	switch code := response.StatusCode; code {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		e.final, e.after = false, retryAfter(answer.Header.Get("Retry-After"))
+		e.final, e.after = false, retryAfter(response.Header.Get("Retry-After"))
 	case http.StatusUnauthorized, http.StatusForbidden:
-		e.fix = askHeaders
+		e.fix = headersHint
 	case http.StatusNotFound, http.StatusMethodNotAllowed:
-		e.fix = s.askReceiver()
+		e.fix = s.receiverHint()
 	default:
-		if to := answer.Header.Get("Location"); code/100 == 3 && to != "" {
+		if to := response.Header.Get("Location"); code/100 == 3 && to != "" {
 			e.fix = "the receiver redirects to another URL: use " + strings.TrimSuffix(endpointForLog(to), "/v1/traces")
 		}
 	}
 	return e
 }
 
-func (s *netSink) askReceiver() string {
+func (s *netSink) receiverHint() string {
 	return "no OTLP trace receiver at " + endpointForLog(s.address()) +
 		": use the endpoint of an OTLP receiver, usually port 4318 for HTTP or 4317 for gRPC"
 }
 
-const askHeaders = "set " + forAll + "HEADERS to the receiver's credentials, such as authorization=Bearer%20TOKEN"
+const headersHint = "set " + otlpPrefix + "HEADERS to the receiver's credentials, such as authorization=Bearer%20TOKEN"
 
 // retryAfter reads seconds or a date (RFC 9110, 10.2.3); 0 is neither.
 func retryAfter(text string) time.Duration {
@@ -95,19 +95,19 @@ func retryAfter(text string) time.Duration {
 }
 
 // grpcAnswer reads an answer as gRPC has it, and judges its status as OTLP's table does ("OTLP/gRPC Response", "Failures").
-func (s *netSink) grpcAnswer(answer *http.Response, body []byte) (receipt, error) {
-	trailer := answer.Trailer
+func (s *netSink) parseGRPCResponse(response *http.Response, body []byte) (receipt, error) {
+	trailer := response.Trailer
 	if trailer.Get("Grpc-Status") == "" {
-		trailer = answer.Header // an answer without a message has its status there
+		trailer = response.Header // an answer without a message has its status there
 	}
 	code := trailer.Get("Grpc-Status")
 	if code == "0" {
 		return receiptProto(body[min(grpcPrefix, len(body)):]), nil
 	}
 	if code == "" { // from something on the way, or from no gRPC server at all
-		e := s.byStatus(answer)
-		if e.final && e.fix != askHeaders && !strings.HasPrefix(answer.Header.Get("Content-Type"), "application/grpc") {
-			return receipt{}, s.unreachable(&strangerError{protocol: ProtocolHTTP})
+		e := s.httpStatusError(response)
+		if e.final && e.fix != headersHint && !strings.HasPrefix(response.Header.Get("Content-Type"), "application/grpc") {
+			return receipt{}, s.unreachable(&protocolMismatchError{protocol: ProtocolHTTP})
 		}
 		return receipt{}, e
 	}
@@ -122,7 +122,7 @@ func (s *netSink) grpcAnswer(answer *http.Response, body []byte) (receipt, error
 			e.fix = "the request exceeds the receiver's message size or resource limits: raise the limits"
 		}
 	case "7", "16":
-		e.fix = askHeaders
+		e.fix = headersHint
 	case "12":
 		e.fix = "the gRPC server does not implement the OTLP trace service: " +
 			"correct the port (usually 4317), or enable traces in the receiver"
@@ -143,11 +143,11 @@ func grpcStatusName(code string) string {
 // retryInfo finds the pause that a receiver asks for in the details of a gRPC status.
 func retryInfo(details string) (wait time.Duration, asked bool) {
 	raw, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(details, "="))
-	var told status.Status
-	if err != nil || proto.Unmarshal(raw, &told) != nil {
+	var rpcStatus status.Status
+	if err != nil || proto.Unmarshal(raw, &rpcStatus) != nil {
 		return 0, false
 	}
-	for _, detail := range told.Details {
+	for _, detail := range rpcStatus.Details {
 		var info errdetails.RetryInfo
 		if detail.MessageIs(&info) && detail.UnmarshalTo(&info) == nil {
 			return max(info.RetryDelay.AsDuration(), 0), true

@@ -38,7 +38,7 @@ func exportOne(t *testing.T, cfg telemetry.Config) (counted map[string]uint64, l
 	require.NoError(t, err)
 	r.Volume("v", telemetry.Sampling{}).Begin(telemetry.OpRead, 1, 1).End(0)
 	closeNow(t, r)
-	return requireBooks(t, r), b.String()
+	return requireSpanAccounting(t, r), b.String()
 }
 
 // TestWrongPort: who mixes up the two ports of a receiver gets the spans there, or reads what to write.
@@ -56,7 +56,7 @@ func TestWrongPort(t *testing.T) {
 
 	plain, secure := newReceiver(t), quietTLS()
 	defer secure.Close()
-	for endpoint, told := range map[string]string{
+	for endpoint, wantText := range map[string]string{
 		"grpc://" + plain.Listener.Addr().String():  "use http://" + plain.Listener.Addr().String(),
 		"https://" + plain.Listener.Addr().String(): "does not serve TLS: use http://" + plain.Listener.Addr().String(),
 		"grpc://" + secure.Listener.Addr().String(): "use grpcs://" + secure.Listener.Addr().String(),
@@ -65,7 +65,7 @@ func TestWrongPort(t *testing.T) {
 	} {
 		c, log := exportOne(t, telemetry.Config{Endpoint: endpoint})
 		require.EqualValues(t, 1, c["shutdown"]+c["rejected"], "%s: %s", endpoint, log)
-		require.Contains(t, log, told, endpoint)
+		require.Contains(t, log, wantText, endpoint)
 		require.Equal(t, 1, strings.Count(log, "\n"), "one line: %s", log)
 	}
 }
@@ -79,7 +79,7 @@ func quietTLS() *httptest.Server {
 }
 
 // TestVerdicts goes through the answers of OTLP's specification: which are final, and which are worth another attempt.
-func TestVerdicts(t *testing.T) {
+func TestRetryableResponses(t *testing.T) {
 	for code := range codes.Code(17) {
 		if code == codes.OK {
 			continue
@@ -98,7 +98,7 @@ func TestVerdicts(t *testing.T) {
 	}
 	for code, final := range map[int]bool{301: true, 400: true, 401: true, 404: true, 413: true, 429: false, 500: true, 501: true, 502: false, 503: false, 504: false} {
 		rc := newReceiver(t)
-		rc.answer(code)
+		rc.respond(code)
 		c, log := exportOne(t, telemetry.Config{Endpoint: rc.URL})
 		require.EqualValues(t, 1, c[map[bool]string{true: "rejected", false: "shutdown"}[final]], "%d: %s", code, log)
 		require.Equal(t, !final, strings.Contains(log, "span export failed, retrying"), log)
@@ -106,7 +106,7 @@ func TestVerdicts(t *testing.T) {
 }
 
 // TestAskedToWait: a receiver that names a time is asked again then, and not before; its RESOURCE_EXHAUSTED is no refusal.
-func TestAskedToWait(t *testing.T) {
+func TestRetryAfter(t *testing.T) {
 	exhausted, err := status.New(codes.ResourceExhausted, "busy").WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(50 * time.Millisecond)})
 	require.NoError(t, err)
 	var grpcAsked, httpAsked []time.Time
@@ -135,9 +135,9 @@ func TestAskedToWait(t *testing.T) {
 }
 
 // TestNewestStay: after an outage the receiver gets what happened last.
-func TestNewestStay(t *testing.T) {
+func TestOutageKeepsNewestSpans(t *testing.T) {
 	rc := newReceiver(t)
-	rc.answer(http.StatusServiceUnavailable)
+	rc.respond(http.StatusServiceUnavailable)
 	r, err := telemetry.New(telemetry.Config{Service: "s", Endpoint: rc.URL, RingSize: 10, BatchSize: 1, RetryAfter: time.Millisecond})
 	require.NoError(t, err)
 	v := r.Volume("v", telemetry.Sampling{})
@@ -147,14 +147,14 @@ func TestNewestStay(t *testing.T) {
 	for n := range uint64(100) {
 		v.Begin(telemetry.OpRead, 1+n, 1).End(0)
 	}
-	rc.answer(0)
+	rc.respond(0)
 	closeNow(t, r)
 	var kept []int64
 	for _, s := range rc.spans {
 		kept = append(kept, attrs(s)["remora.fuse.unique"].(int64))
 	}
 	require.Equal(t, []int64{0, 91, 92, 93, 94, 95, 96, 97, 98, 99, 100}, kept)
-	require.EqualValues(t, 91, requireBooks(t, r)["queue_full"])
+	require.EqualValues(t, 91, requireSpanAccounting(t, r)["queue_full"])
 }
 
 // TestHeadersAndCompression, over both protocols.
@@ -196,7 +196,7 @@ func TestHeadersAndCompression(t *testing.T) {
 
 // TestOwnAuthority: the receiver's certificate is of an authority of the user's own, and it asks for one of the client. Files that come
 // late are found.
-func TestOwnAuthority(t *testing.T) {
+func TestPrivateCAAndClientCertificate(t *testing.T) {
 	dir := t.TempDir()
 	certificate, key := selfSigned(t)
 	pool := x509.NewCertPool()
@@ -221,7 +221,7 @@ func TestOwnAuthority(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "tls.crt"), certificate, 0o600))
 	<-rc.got
 	closeNow(t, r)
-	require.EqualValues(t, 1, requireBooks(t, r)["remora_trace_spans_exported_total"], log.String())
+	require.EqualValues(t, 1, requireSpanAccounting(t, r)["remora_trace_spans_exported_total"], log.String())
 }
 
 // selfSigned is good for a server at 127.0.0.1 and for a client.
@@ -252,13 +252,13 @@ func TestPartialSuccess(t *testing.T) {
 		}
 		closeNow(t, r)
 		server.Close()
-		require.EqualValues(t, 3, requireBooks(t, r)["rejected"], protocol)
+		require.EqualValues(t, 3, requireSpanAccounting(t, r)["rejected"], protocol)
 		require.Contains(t, log.String(), `err="no way"`)
 		require.Equal(t, 1, strings.Count(log.String(), "partially rejected by the receiver; rejected spans dropped"), log.String())
 	}
 }
 
-func TestAWebPageTakesNoSpans(t *testing.T) {
+func TestHTMLResponseIsRejection(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write([]byte("<!doctype html>\n<title>Search</title>"))
 	}))

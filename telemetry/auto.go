@@ -18,7 +18,7 @@ type outliers struct {
 
 	mu           sync.Mutex
 	older, newer Buckets // the histogram as it was
-	turned       int64   // when newer was taken
+	rotatedAt    int64   // when newer was taken
 }
 
 // keep tells whether a request, which h has counted, is the first of its second or unusually slow.
@@ -33,8 +33,8 @@ func (o *outliers) keep(h *log2Histogram, now, took int64) bool {
 	if now-until >= 2*halfWindow { // it was idle: all that it knows is too old
 		o.newer = counts
 	}
-	if now-o.turned >= halfWindow {
-		o.older, o.newer, o.turned = o.newer, counts, now
+	if now-o.rotatedAt >= halfWindow {
+		o.older, o.newer, o.rotatedAt = o.newer, counts, now
 	}
 	o.threshold.Store(outlierFactor * int64(counts.Since(o.older).Quantile(0.5)))
 	return true

@@ -11,7 +11,7 @@ import (
 )
 
 // blackHole is a recorder whose file is /dev/null: spans are encoded, and go nowhere.
-func blackHole(tb testing.TB) *telemetry.Recorder {
+func discardRecorder(tb testing.TB) *telemetry.Recorder {
 	r, err := telemetry.New(telemetry.Config{Service: "bench", Endpoint: "file:/dev/null"})
 	require.NoError(tb, err)
 	tb.Cleanup(func() { require.NoError(tb, r.Close(context.Background())) })
@@ -44,7 +44,7 @@ func fsync(v *telemetry.VolumeRecorder, seq uint64) {
 }
 
 func BenchmarkFsync(b *testing.B) {
-	v := blackHole(b).Volume("data-db-0", telemetry.Sampling{Mode: telemetry.SampleOff})
+	v := discardRecorder(b).Volume("data-db-0", telemetry.Sampling{Mode: telemetry.SampleOff})
 	b.ReportAllocs()
 	for i := uint64(1); b.Loop(); i++ {
 		fsync(v, i)
@@ -73,7 +73,7 @@ func BenchmarkWrite(b *testing.B) {
 		b.Run(sampling, func(b *testing.B) {
 			s, err := telemetry.ParseSampling(sampling)
 			require.NoError(b, err)
-			v := blackHole(b).Volume("data-db-0", s)
+			v := discardRecorder(b).Volume("data-db-0", s)
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				write(v, uint64(i))
@@ -84,7 +84,7 @@ func BenchmarkWrite(b *testing.B) {
 
 // BenchmarkBeginEnd is the least that a request costs: no stages.
 func BenchmarkBeginEnd(b *testing.B) {
-	v := blackHole(b).Volume("data-db-0", telemetry.Sampling{})
+	v := discardRecorder(b).Volume("data-db-0", telemetry.Sampling{})
 	b.ReportAllocs()
 	for b.Loop() {
 		v.Begin(telemetry.OpGetattr, 1, 42).End(0)
@@ -98,7 +98,7 @@ func BenchmarkNow(b *testing.B) {
 }
 
 func BenchmarkWriteParallel(b *testing.B) {
-	v := blackHole(b).Volume("data-db-0", telemetry.Sampling{})
+	v := discardRecorder(b).Volume("data-db-0", telemetry.Sampling{})
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for i := uint64(0); pb.Next(); i++ {

@@ -39,11 +39,11 @@ func TestCall(t *testing.T) {
 		}
 	}
 	require.Equal(t, 5, roots)
-	books := requireBooks(t, r)
-	require.EqualValues(t, 6, books["remora_trace_spans_exported_total"])
-	require.EqualValues(t, 1, books["remora_trace_spans_sampled_out_total"])
+	counts := requireSpanAccounting(t, r)
+	require.EqualValues(t, 6, counts["remora_trace_spans_exported_total"])
+	require.EqualValues(t, 1, counts["remora_trace_spans_sampled_out_total"])
 	r.Call("late", "").End(false)
-	requireBooks(t, r)
+	requireSpanAccounting(t, r)
 	(*telemetry.Recorder)(nil).Call("none", "").End(false)
 }
 

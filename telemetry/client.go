@@ -22,7 +22,7 @@ import (
 
 // newClient speaks what the target's protocol needs, with the certificates as they are now. heard gets a stranger at the other end: net/http
 // does not always hand on the error of a connection.
-func newClient(cfg Config, t target, heard *atomic.Pointer[strangerError]) (*http.Client, error) {
+func newClient(cfg Config, t target, detected *atomic.Pointer[protocolMismatchError]) (*http.Client, error) {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: 90 * time.Second, Protocols: new(http.Protocols)}
 	transport.Protocols.SetHTTP2(true)
 	if t.protocol == ProtocolGRPC {
@@ -36,7 +36,7 @@ func newClient(cfg Config, t target, heard *atomic.Pointer[strangerError]) (*htt
 			return nil, err
 		}
 	} else {
-		transport.DialContext = listenFirst(t.protocol, heard)
+		transport.DialContext = sniffingDialer(t.protocol, detected)
 	}
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error {
 		return http.ErrUseLastResponse // a POST that is sent on often arrives as a GET, without the spans
@@ -80,7 +80,7 @@ type certificateError struct {
 	err      error
 }
 
-func (e *certificateError) Error() string { return forAll + e.variable + ": " + e.err.Error() }
+func (e *certificateError) Error() string { return otlpPrefix + e.variable + ": " + e.err.Error() }
 func (e *certificateError) Unwrap() error { return e.err }
 
 func isPEM(value string) bool { return strings.HasPrefix(strings.TrimSpace(value), "-----BEGIN ") }
@@ -106,12 +106,12 @@ func readPEM(variable, value string) ([]byte, error) {
 }
 
 // strangerError says that something else is spoken at the other end than what was sent.
-type strangerError struct {
+type protocolMismatchError struct {
 	protocol string // ProtocolHTTP, ProtocolGRPC; "" is TLS
 	silent   bool   // nothing is known of it: it hung up without a word
 }
 
-func (e *strangerError) Error() string {
+func (e *protocolMismatchError) Error() string {
 	if e.silent {
 		return "the OTLP receiver closed the connection without a response"
 	}
@@ -130,62 +130,62 @@ func protocolName(protocol string) string {
 
 // listenFirst dials connections without TLS on which the first bytes of the receiver are looked at: net/http would call those of another
 // protocol malformed, and say no more.
-func listenFirst(protocol string, heard *atomic.Pointer[strangerError]) func(ctx context.Context, network, address string) (net.Conn, error) {
+func sniffingDialer(protocol string, detected *atomic.Pointer[protocolMismatchError]) func(ctx context.Context, network, address string) (net.Conn, error) {
 	var d net.Dialer
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := d.DialContext(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
-		return &listened{Conn: c, grpc: protocol == ProtocolGRPC, first: make(chan struct{}), stranger: heard}, nil
+		return &sniffingConn{Conn: c, grpc: protocol == ProtocolGRPC, first: make(chan struct{}), mismatch: detected}, nil
 	}
 }
 
-type listened struct {
+type sniffingConn struct {
 	net.Conn
 	grpc     bool          // expected
 	first    chan struct{} // closed when the first Read has returned
-	heard    bool
-	stranger *atomic.Pointer[strangerError]
+	sniffed  bool
+	mismatch *atomic.Pointer[protocolMismatchError]
 }
 
 // hungUp tells whether the other end closed the connection before it had read everything. Reads get EPIPE, too, if it had closed its side before.
-func hungUp(err error) bool {
+func closedByPeer(err error) bool {
 	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // Read is called by one goroutine.
-func (c *listened) Read(p []byte) (int, error) {
+func (c *sniffingConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if c.heard {
+	if c.sniffed {
 		return n, err
 	}
 	defer close(c.first)
-	c.heard = true
-	if errors.Is(err, io.EOF) || hungUp(err) {
-		c.stranger.Store(&strangerError{silent: true})
+	c.sniffed = true
+	if errors.Is(err, io.EOF) || closedByPeer(err) {
+		c.mismatch.Store(&protocolMismatchError{silent: true})
 	}
 	if n == 0 {
 		return n, err
 	}
-	stranger := &strangerError{}
+	mismatch := &protocolMismatchError{}
 	switch first := p[:n]; {
 	case n >= 2 && first[0] == 0x15 && first[1] == 3: // an alert, of any version of TLS (RFC 8446, 5.1)
 	case isSettings(first) && !c.grpc:
-		stranger.protocol = ProtocolGRPC
+		mismatch.protocol = ProtocolGRPC
 	case n >= settingsHeader && !isSettings(first) && c.grpc: // a status, or the page of an error: servers differ in what they make of HTTP/2
-		stranger.protocol = ProtocolHTTP
+		mismatch.protocol = ProtocolHTTP
 	default:
 		return n, err
 	}
-	c.stranger.Store(stranger)
-	return 0, stranger
+	c.mismatch.Store(mismatch)
+	return 0, mismatch
 }
 
 // Write may find out first that the other end has hung up. What that said before is worth more than the error.
-func (c *listened) Write(p []byte) (int, error) {
+func (c *sniffingConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
-	if hungUp(err) {
+	if closedByPeer(err) {
 		select {
 		case <-c.first:
 		case <-time.After(time.Second):
@@ -205,14 +205,14 @@ func isSettings(b []byte) bool {
 func (s *netSink) unreachable(err error) error {
 	e := &exportError{reason: err.Error(), err: err}
 	host, name := s.url.Hostname(), s.url.Host
-	if stranger, ok := errors.AsType[*strangerError](err); ok && stranger.silent {
+	if mismatch, ok := errors.AsType[*protocolMismatchError](err); ok && mismatch.silent {
 		e.fix = "check that the endpoint is an OTLP receiver; if it requires TLS, use " + s.as(s.protocol, true)
 		return e
 	} else if ok {
 		e.reason = fmt.Sprintf("%s: the port serves %s, not %s",
-			name, protocolName(stranger.protocol), protocolName(s.protocol))
-		e.fix = "use " + s.as(stranger.protocol, false)
-		switch stranger.protocol {
+			name, protocolName(mismatch.protocol), protocolName(s.protocol))
+		e.fix = "use " + s.as(mismatch.protocol, false)
+		switch mismatch.protocol {
 		case "":
 			e.reason, e.fix = name+": the port requires TLS", "use "+s.as(s.protocol, true)
 		case ProtocolHTTP:
@@ -225,14 +225,14 @@ func (s *netSink) unreachable(err error) error {
 	} else if _, ok := errors.AsType[tls.RecordHeaderError](err); ok || errors.Is(err, http.ErrSchemeMismatch) {
 		e.fix = "the port does not serve TLS: use " + s.as(s.protocol, false)
 	} else if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		e.fix = "the receiver's CA is not trusted: set " + forAll + "CERTIFICATE to a PEM file with the CA certificate"
+		e.fix = "the receiver's CA is not trusted: set " + otlpPrefix + "CERTIFICATE to a PEM file with the CA certificate"
 	} else if _, ok := errors.AsType[x509.HostnameError](err); ok {
 		e.fix = "use a host name that is listed in the receiver's certificate"
 	} else if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
 		e.fix = "no such host: correct the host name; in a cluster, use SERVICE.NAMESPACE.svc"
 	} else if errors.Is(err, context.DeadlineExceeded) {
 		e.fix = fmt.Sprintf("no response within %v: check whether the receiver is overloaded, or raise %sTIMEOUT (ms)",
-			s.cfg.Timeout, forAll)
+			s.cfg.Timeout, otlpPrefix)
 	} else if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		e.fix = "cannot connect: start the receiver, or correct the port (usually 4318 for HTTP, 4317 for gRPC)"
 	}

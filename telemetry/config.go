@@ -121,7 +121,7 @@ func (c Config) validate() error {
 	}
 	if (c.ClientCertificate == "") != (c.ClientKey == "") {
 		return fmt.Errorf("telemetry: the OTLP client certificate or its key is missing; "+
-			"set both %sCLIENT_CERTIFICATE and %[1]sCLIENT_KEY, or neither", forAll)
+			"set both %sCLIENT_CERTIFICATE and %[1]sCLIENT_KEY, or neither", otlpPrefix)
 	}
 	if path, ok := strings.CutPrefix(c.Endpoint, "file:"); ok && path == "" {
 		return fmt.Errorf("telemetry: endpoint %q has no file path; use file:PATH", c.Endpoint)

@@ -72,7 +72,7 @@ func TestSamplingKeeps(t *testing.T) {
 			v.Begin(telemetry.OpLookup, uint64(i), 1).End(int32(errno))
 		}
 		closeNow(t, r)
-		requireBooks(t, r)
+		requireSpanAccounting(t, r)
 		var kept []string
 		for _, s := range rc.spans {
 			kept = append(kept, names[attrs(s)["remora.fuse.unique"].(int64)])

@@ -88,7 +88,7 @@ type hangingTree chan []telemetry.Entry
 
 func (t hangingTree) Entries(_, _ uint64) []telemetry.Entry { return <-t }
 
-func TestMetricsComeWhileTheTreeHangs(t *testing.T) {
+func TestScrapeSucceedsWhileTreeHangs(t *testing.T) {
 	g, hangs := newRig(t, "off"), make(hangingTree)
 	defer close(hangs)
 	g.SetTree(hangs, true)

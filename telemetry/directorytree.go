@@ -29,7 +29,7 @@ const (
 	nameEntries  = 200_000 // that it reads to find paths
 	searchWait   = 200 * time.Millisecond
 	searchEvery  = int64(time.Second) // at most
-	pathLasts    = int64(time.Minute) // then it is looked up again: it may have been renamed
+	pathTTL      = int64(time.Minute) // then it is looked up again: it may have been renamed
 	longestLabel = 256
 )
 
@@ -109,7 +109,7 @@ func (s *treeSearch) run(d *directories, busiest []directoryCounts, now int64) {
 
 func (s *treeSearch) findPaths(busiest []directoryCounts, now int64) {
 	paths, budget := maps.Clone(s.knownPaths()), nameEntries
-	maps.DeleteFunc(paths, func(_ uint64, p foundPath) bool { return now-p.at >= pathLasts })
+	maps.DeleteFunc(paths, func(_ uint64, p foundPath) bool { return now-p.at >= pathTTL })
 	for i := range busiest {
 		dir := busiest[i].inode
 		if _, known := paths[dir]; !known && dir != dirUnknown && budget > 0 {

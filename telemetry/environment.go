@@ -16,15 +16,15 @@ import (
 var exporterVariables = []string{"ENDPOINT", "PROTOCOL", "HEADERS", "TIMEOUT", "COMPRESSION", "INSECURE", "CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"}
 
 const (
-	forAll    = "OTEL_EXPORTER_OTLP_"
-	forTraces = "OTEL_EXPORTER_OTLP_TRACES_"
+	otlpPrefix       = "OTEL_EXPORTER_OTLP_"
+	otlpTracesPrefix = "OTEL_EXPORTER_OTLP_TRACES_"
 )
 
 // Variables are the names of the environment that FromEnvironment reads.
 func Variables() []string {
 	names := []string{"OTEL_SDK_DISABLED", "OTEL_TRACES_EXPORTER", "OTEL_SERVICE_NAME", "OTEL_RESOURCE_ATTRIBUTES"}
 	for _, v := range exporterVariables {
-		names = append(names, forAll+v, forTraces+v)
+		names = append(names, otlpPrefix+v, otlpTracesPrefix+v)
 	}
 	return names
 }
@@ -45,9 +45,9 @@ func ForChild(getenv func(string) string, endpoint string) (env []string, shown 
 		env = append(env, name+"="+value)
 	}
 	if endpoint != "" {
-		env = append(env, forAll+"ENDPOINT="+absoluteEndpoint(endpoint))
+		env = append(env, otlpPrefix+"ENDPOINT="+absoluteEndpoint(endpoint))
 	}
-	cfg, _ := FromEnvironment(lookIn(env)) // who reads them for good tells of what is wrong
+	cfg, _ := FromEnvironment(getenvFrom(env)) // who reads them for good tells of what is wrong
 	if cfg.off {
 		return env, "nowhere (disabled by OTEL_SDK_DISABLED or OTEL_TRACES_EXPORTER)"
 	}
@@ -67,7 +67,7 @@ func ForPods(endpoint string, variables []string) ([]string, error) {
 			continue
 		}
 		if isFile(name) {
-			pem, err := readPEM(strings.TrimPrefix(name, forAll), value)
+			pem, err := readPEM(strings.TrimPrefix(name, otlpPrefix), value)
 			if err != nil {
 				errs = append(errs, err)
 				continue
@@ -76,7 +76,7 @@ func ForPods(endpoint string, variables []string) ([]string, error) {
 		}
 		env = append(env, name+"="+value)
 	}
-	_, err := FromEnvironment(lookIn(append(slices.Clone(env), forAll+"ENDPOINT="+endpoint)))
+	_, err := FromEnvironment(getenvFrom(append(slices.Clone(env), otlpPrefix+"ENDPOINT="+endpoint)))
 	return env, errors.Join(append(errs, err)...)
 }
 
@@ -86,10 +86,10 @@ func forPods() []string {
 }
 
 // FromList is FromEnvironment of a list of NAME=VALUE.
-func FromList(env []string) (Config, error) { return FromEnvironment(lookIn(env)) }
+func FromList(env []string) (Config, error) { return FromEnvironment(getenvFrom(env)) }
 
 // lookIn is os.Getenv of another environment.
-func lookIn(env []string) func(string) string {
+func getenvFrom(env []string) func(string) string {
 	return func(name string) string {
 		for _, v := range slices.Backward(env) {
 			if value, ok := strings.CutPrefix(v, name+"="); ok {
@@ -147,12 +147,12 @@ func FromEnvironment(getenv func(string) string) (Config, error) {
 
 // of returns the value of an exporter's variable and the full name that it has here. An empty value is none.
 func (e *environment) of(variable string) (value, name string) {
-	for _, prefix := range []string{forTraces, forAll} {
+	for _, prefix := range []string{otlpTracesPrefix, otlpPrefix} {
 		if value := strings.TrimSpace(e.getenv(prefix + variable)); value != "" {
 			return value, prefix + variable
 		}
 	}
-	return "", forAll + variable
+	return "", otlpPrefix + variable
 }
 
 func (e *environment) ignore(name, value, allowed string) {
@@ -184,7 +184,7 @@ func (e *environment) endpoint() {
 	if e.cfg.off = e.isTrue(disabled, e.getenv(disabled)); e.cfg.off {
 		return
 	}
-	e.cfg.Endpoint, e.cfg.AsIs = endpoint, name == forTraces+"ENDPOINT"
+	e.cfg.Endpoint, e.cfg.AsIs = endpoint, name == otlpTracesPrefix+"ENDPOINT"
 }
 
 func (e *environment) transport() {

@@ -42,7 +42,7 @@ func TestFromEnvironment(t *testing.T) {
 
 // TestBadVariables: what cannot be read is told and left out, and the rest holds. Secrets are not told.
 func TestBadVariables(t *testing.T) {
-	for variable, told := range map[string]string{
+	for variable, wantText := range map[string]string{
 		"OTEL_SDK_DISABLED=yes":           "use true or false",
 		"OTEL_TRACES_EXPORTER=zipkin":     "use otlp or none",
 		otlp + "PROTOCOL=http":            "use one of http/protobuf, http/json, grpc",
@@ -56,7 +56,7 @@ func TestBadVariables(t *testing.T) {
 		"OTEL_RESOURCE_ATTRIBUTES=secret": "pair 1 is ignored",
 	} {
 		cfg, err := telemetry.FromList([]string{otlp + "ENDPOINT=http://h:1", "OTEL_SERVICE_NAME=s", variable})
-		require.ErrorContains(t, err, told, variable)
+		require.ErrorContains(t, err, wantText, variable)
 		require.ErrorContains(t, err, variable[:strings.Index(variable, "=")], "the error names the variable")
 		require.NotContains(t, err.Error(), "secret")
 		require.Equal(t, "http://h:1", cfg.Endpoint, variable)
@@ -64,9 +64,9 @@ func TestBadVariables(t *testing.T) {
 		require.NoError(t, err, variable)
 		closeNow(t, r)
 	}
-	for endpoint, told := range map[string]string{"h:4318": "no known scheme", "10.0.0.1:4317": "no known scheme", "http://u:secret@h:port": "invalid port", "https://": "no host"} {
+	for endpoint, wantText := range map[string]string{"h:4318": "no known scheme", "10.0.0.1:4317": "no known scheme", "http://u:secret@h:port": "invalid port", "https://": "no host"} {
 		cfg, err := telemetry.FromList([]string{otlp + "ENDPOINT=" + endpoint})
-		require.ErrorContains(t, err, told)
+		require.ErrorContains(t, err, wantText)
 		require.NotContains(t, err.Error(), "secret")
 		require.Empty(t, cfg.Endpoint)
 	}
@@ -104,8 +104,8 @@ func TestForPods(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{otlp + "CERTIFICATE=-----BEGIN CERTIFICATE-----\n", otlp + "HEADERS=a=1"}, env)
 	_, err = telemetry.ForPods("nowhere", []string{"PATH=/", "x", otlp + "ENDPOINT=http://h", otlp + "TIMEOUT=soon", otlp + "CLIENT_KEY=/none"})
-	for _, told := range []string{"PATH: not a supported sidecar variable", "x: not a supported sidecar variable", otlp + "ENDPOINT: not a supported sidecar variable", "use milliseconds", "/none: no such file", `"nowhere" has no known scheme`} {
-		require.ErrorContains(t, err, told)
+	for _, wantText := range []string{"PATH: not a supported sidecar variable", "x: not a supported sidecar variable", otlp + "ENDPOINT: not a supported sidecar variable", "use milliseconds", "/none: no such file", `"nowhere" has no known scheme`} {
+		require.ErrorContains(t, err, wantText)
 	}
 	require.True(t, slices.Contains(telemetry.Variables(), otlp+"TRACES_HEADERS"))
 }

@@ -32,11 +32,11 @@ type exporter struct {
 
 	stopOnce sync.Once
 
-	batch    batch
-	payload  []byte
-	troubles troubles
-	gaveUp   bool  // closing, and the receiver does not answer
-	closeErr error // valid after done
+	batch     batch
+	payload   []byte
+	exportLog exportLog
+	aborted   bool  // closing, and the receiver does not answer
+	closeErr  error // valid after done
 }
 
 func startExporter(cfg Config, r *Recorder) (*exporter, error) {
@@ -47,12 +47,12 @@ func startExporter(cfg Config, r *Recorder) (*exporter, error) {
 	// The life of this context is from here to close, which bounds it by the caller's.
 	ctx, cancel := context.WithCancel(context.Background())
 	e := &exporter{
-		r: r, cfg: cfg, sink: s, troubles: troubles{log: cfg.Logger.With("endpoint", endpointForLog(cfg.Endpoint)), count: &r.count},
+		r: r, cfg: cfg, sink: s, exportLog: exportLog{log: cfg.Logger.With("endpoint", endpointForLog(cfg.Endpoint)), count: &r.count},
 		wakeup: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}), abandon: cancel,
 		batch: batch{service: cfg.Service, version: cfg.Build["version"], resource: resourceAttrs(cfg), nodes: cfg.Nodes},
 	}
 	if t, err := cfg.target(); err == nil && t.advice != "" {
-		e.troubles.log.Warn("OTLP trace endpoint is probably misconfigured", "fix", t.advice)
+		e.exportLog.log.Warn("OTLP trace endpoint is probably misconfigured", "fix", t.advice)
 	}
 	go e.run(ctx)
 	return e, nil
@@ -114,9 +114,9 @@ func (e *exporter) run(ctx context.Context) {
 			e.exportOne(ctx)
 		}
 	}
-	for !e.gaveUp && e.exportOne(ctx) {
+	for !e.aborted && e.exportOne(ctx) {
 	}
-	e.dropRest()
+	e.dropQueued()
 	e.closeErr = e.sink.close()
 }
 
@@ -146,12 +146,12 @@ func (e *exporter) exportOne(ctx context.Context) bool {
 		if taken.rejected < b.spans {
 			e.r.exportedAt.Store(time.Now().Unix())
 		}
-		e.troubles.over(taken)
+		e.exportLog.logSuccess(taken)
 	case ok && refusal.final:
 		count.drop(dropRejected, b.spans)
-		e.troubles.refused(refusal, b.spans)
+		e.exportLog.logRejection(refusal, b.spans)
 	default:
-		e.gaveUp = true
+		e.aborted = true
 		count.drop(dropShutdown, b.spans)
 	}
 	return true
@@ -168,13 +168,13 @@ func (e *exporter) deliver(ctx context.Context) (receipt, error) {
 		if err == nil || known && failure.final {
 			return taken, err
 		}
-		e.troubles.fails(err)
+		e.exportLog.logFailure(err)
 		if last || ctx.Err() != nil {
 			return taken, err
 		}
 		wait := pause/2 + rand.N(pause/2+1)
 		if known && failure.after > 0 {
-			wait = min(failure.after, longestWait)
+			wait = min(failure.after, maxRetryAfter)
 		}
 		select {
 		case <-time.After(wait):
@@ -184,7 +184,7 @@ func (e *exporter) deliver(ctx context.Context) (receipt, error) {
 }
 
 // dropRest counts what is still queued as dropped.
-func (e *exporter) dropRest() {
+func (e *exporter) dropQueued() {
 	for {
 		b := &e.batch
 		b.records = e.r.ring.take(b.records[:0], e.cfg.BatchSize)

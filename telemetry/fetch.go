@@ -12,11 +12,11 @@ type fetchKey struct{}
 
 // fetching is what is learned during one IO.Fetch. Its context may outlive it, as that of a read-ahead does.
 type fetching struct {
-	mu     sync.Mutex
-	peer   uint64
-	bucket bool
-	room   int // for calls; 0 when the fetch is over
-	calls  []*Call
+	mu        sync.Mutex
+	peer      uint64
+	bucket    bool
+	callLimit int // for calls; 0 when the fetch is over
+	calls     []*Call
 }
 
 // Fetch runs fetch, which brings so many bytes that the request lacks on this node, as the child "fetch".
@@ -28,7 +28,7 @@ func (io *IO) Fetch(ctx context.Context, bytes int, fetch func(context.Context) 
 	}
 	rec, f := &io.rec, &fetching{}
 	if rec.stages < maxStages {
-		f.room = maxCalls - len(io.calls)
+		f.callLimit = maxCalls - len(io.calls)
 	}
 	start := io.v.r.now()
 	io.progress.fetch.Store(f)
@@ -36,7 +36,7 @@ func (io *IO) Fetch(ctx context.Context, bytes int, fetch func(context.Context) 
 	io.progress.fetch.Store(nil)
 	f.mu.Lock()
 	peer, bucket, calls := f.peer, f.bucket, f.calls
-	f.room = 0
+	f.callLimit = 0
 	f.mu.Unlock()
 	end := io.v.r.now()
 	if rec.stages < maxStages {
@@ -92,7 +92,7 @@ func (f *fetching) cause() string {
 func (f *fetching) adopt(c *Call) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.calls) >= f.room {
+	if len(f.calls) >= f.callLimit {
 		return false
 	}
 	f.calls = append(f.calls, c)

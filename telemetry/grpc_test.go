@@ -18,7 +18,7 @@ import (
 
 // grpcReceiver serves OTLP with the real gRPC library. The generated service is in a package that needs grpc-gateway,
 // so its one method is answered here.
-func grpcReceiver(t *testing.T, answer func() error) (*receiver, string) {
+func grpcReceiver(t *testing.T, respond func() error) (*receiver, string) {
 	rc := &receiver{}
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 		method, _ := grpc.MethodFromServerStream(stream)
@@ -26,7 +26,7 @@ func grpcReceiver(t *testing.T, answer func() error) (*receiver, string) {
 		if err := stream.RecvMsg(&data); err != nil {
 			return err
 		}
-		if err := answer(); err != nil {
+		if err := respond(); err != nil {
 			return err
 		}
 		payload, err := proto.Marshal(&data)
@@ -75,7 +75,7 @@ func TestGRPC(t *testing.T) {
 		closeNow(t, r)
 		require.Equal(t, "/opentelemetry.proto.collector.trace.v1.TraceService/Export", rc.paths[0])
 		requireTree(t, rc)
-		require.EqualValues(t, 6, requireBooks(t, r)["remora_trace_spans_exported_total"])
+		require.EqualValues(t, 6, requireSpanAccounting(t, r)["remora_trace_spans_exported_total"])
 	}
 }
 
@@ -85,5 +85,5 @@ func TestGRPCRefuses(t *testing.T) {
 	require.NoError(t, err)
 	r.Volume("v", telemetry.Sampling{}).Begin(telemetry.OpRead, 1, 1).End(0)
 	closeNow(t, r)
-	require.EqualValues(t, 1, requireBooks(t, r)["rejected"])
+	require.EqualValues(t, 1, requireSpanAccounting(t, r)["rejected"])
 }

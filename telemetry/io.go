@@ -87,7 +87,7 @@ func (io *IO) Stage(s Stage, start, end int64) {
 }
 
 // Began adds the child "queue" from the end of the newest stage, or the request's beginning, to now, if that is worth telling, and returns now.
-func (io *IO) Began() int64 { return io.stageUntilNow(StageQueue, queueWorthTelling) }
+func (io *IO) Began() int64 { return io.stageUntilNow(StageQueue, minQueueSpan) }
 
 // Throttled adds the child "throttle" likewise, after a wait for flow control.
 func (io *IO) Throttled() { io.stageUntilNow(StageThrottle, 0) }
@@ -111,7 +111,7 @@ func (io *IO) stageUntilNow(s Stage, atLeast int64) int64 {
 }
 
 // queueWorthTelling, in nanoseconds, is more than it takes to look into a request.
-const queueWorthTelling = 20_000
+const minQueueSpan = 20_000
 
 // Committed adds the child "commit": from start until now, the request waited for the records up to seq.
 // What the log did meanwhile goes below that child, and a link leads to the group commit.
@@ -170,8 +170,8 @@ func (io *IO) End(errno int32) {
 	took, failed := rec.end-rec.start, errno != 0 && !expected(rec.op, syscall.Errno(errno))
 	if io.waited || took >= shortestWait {
 		rec.cause = io.waitedFor()
-		if took >= stallsMatter && v.r.stalls != nil {
-			io.blameStalls(v.r.stalls)
+		if took >= stallCheckThreshold && v.r.stalls != nil {
+			io.attributeStalls(v.r.stalls)
 		}
 	}
 	if rec.end >= v.history.until.Load() {

@@ -55,7 +55,7 @@ func TestMetrics(t *testing.T) {
 	}
 	require.NotContains(t, page.Body.String(), `op="mkdir"`, "operations that were never requested have no series")
 	closeNow(t, r)
-	requireBooks(t, r)
+	requireSpanAccounting(t, r)
 }
 
 func TestNilRecordsNothing(t *testing.T) {
@@ -108,7 +108,7 @@ func TestMetricsOfWaits(t *testing.T) {
 	require.NotContains(t, page, `node=""`)
 }
 
-func TestAHangIsSeenBeforeItEnds(t *testing.T) {
+func TestHungRequestIsReportedInFlight(t *testing.T) {
 	g := newRig(t, "off")
 	expect := func(requests, oldest uint64) {
 		t.Helper()

@@ -15,26 +15,26 @@ const schemaURL = "https://opentelemetry.io/schemas/1.37.0"
 // appendProto appends the batch as an ExportTraceServiceRequest of OTLP 1 (opentelemetry-proto, trace/v1/trace.proto,
 // whose field numbers stand here). Written by hand because the generated types cost 5 us and 21 allocations a span.
 func appendProto(dst []byte, b *batch) []byte {
-	dst, resourceSpans := open(dst, 1)
-	dst, resource := open(dst, 1)
+	dst, resourceSpans := beginMessage(dst, 1)
+	dst, resource := beginMessage(dst, 1)
 	for i := range b.resource {
 		dst = appendAttr(dst, 1, &b.resource[i])
 	}
-	dst = shut(dst, resource)
-	dst, scopeSpans := open(dst, 2)
-	dst, sc := open(dst, 1)
+	dst = endMessage(dst, resource)
+	dst, scopeSpans := beginMessage(dst, 2)
+	dst, sc := beginMessage(dst, 1)
 	dst = appendText(dst, 1, scope)
 	if b.version != "" {
 		dst = appendText(dst, 2, b.version)
 	}
-	dst = shut(dst, sc)
+	dst = endMessage(dst, sc)
 	b.each(func(s *span) { dst = appendSpan(dst, s) })
-	dst = shut(appendText(dst, 3, schemaURL), scopeSpans)
-	return shut(appendText(dst, 3, schemaURL), resourceSpans)
+	dst = endMessage(appendText(dst, 3, schemaURL), scopeSpans)
+	return endMessage(appendText(dst, 3, schemaURL), resourceSpans)
 }
 
 func appendSpan(dst []byte, s *span) []byte {
-	dst, at := open(dst, 2)
+	dst, at := beginMessage(dst, 2)
 	dst = appendID(dst, 1, s.ref.traceHi, s.ref.traceLo)
 	dst = appendID(dst, 2, s.ref.span)
 	if s.parent != 0 {
@@ -49,21 +49,21 @@ func appendSpan(dst []byte, s *span) []byte {
 	}
 	for _, link := range s.links {
 		var l int
-		dst, l = open(dst, 13)
+		dst, l = beginMessage(dst, 13)
 		dst = appendID(dst, 1, link.traceHi, link.traceLo)
 		dst = appendID(dst, 2, link.span)
-		dst = shut(dst, l)
+		dst = endMessage(dst, l)
 	}
 	if s.lostLinks > 0 {
 		dst = appendVarint(dst, 14, uint64(s.lostLinks))
 	}
 	if s.failed {
 		var status int
-		dst, status = open(dst, 15)
+		dst, status = beginMessage(dst, 15)
 		dst = appendVarint(dst, 3, statusError)
-		dst = shut(dst, status)
+		dst = endMessage(dst, status)
 	}
-	return shut(dst, at)
+	return endMessage(dst, at)
 }
 
 const (
@@ -96,9 +96,9 @@ func appendAttr(dst []byte, field protowire.Number, a *attr) []byte {
 		}
 		return append(append(dst, bytesTag(1), byte(t)), a.text...)
 	}
-	dst, at := open(dst, field)
+	dst, at := beginMessage(dst, field)
 	dst = appendText(dst, 1, a.key)
-	dst, value := open(dst, 2)
+	dst, value := beginMessage(dst, 2)
 	switch a.typ {
 	case attrBool:
 		dst = appendVarint(dst, 2, uint64(a.num))
@@ -109,7 +109,7 @@ func appendAttr(dst []byte, field protowire.Number, a *attr) []byte {
 	default:
 		dst = appendText(dst, 1, a.text)
 	}
-	return shut(shut(dst, value), at)
+	return endMessage(endMessage(dst, value), at)
 }
 
 // tag is one byte: no field here has a number above 15.
@@ -118,12 +118,12 @@ func tag(field protowire.Number, typ protowire.Type) byte { return byte(field)<<
 func bytesTag(field protowire.Number) byte { return tag(field, protowire.BytesType) }
 
 // open begins a nested message; shut ends it, given what open returned.
-func open(dst []byte, field protowire.Number) ([]byte, int) {
+func beginMessage(dst []byte, field protowire.Number) ([]byte, int) {
 	return append(dst, bytesTag(field), 0), len(dst) + 2
 }
 
 // shut puts the length before the message, which moves up if the one byte that open has left is too little.
-func shut(dst []byte, at int) []byte {
+func endMessage(dst []byte, at int) []byte {
 	n := len(dst) - at
 	if n < 0x80 {
 		dst[at-1] = byte(n)

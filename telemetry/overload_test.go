@@ -17,7 +17,7 @@ import (
 
 // TestBooksUnderOverload floods a small ring from several goroutines, with every kind of sampling, and closes in the
 // middle of it.
-func TestBooksUnderOverload(t *testing.T) {
+func TestSpanAccountingUnderOverload(t *testing.T) {
 	rc := newReceiver(t)
 	r, err := telemetry.New(telemetry.Config{Service: "s", Endpoint: rc.URL, RingSize: 256, BatchSize: 64})
 	require.NoError(t, err)
@@ -45,7 +45,7 @@ func TestBooksUnderOverload(t *testing.T) {
 	closeNow(t, r)
 	workers.Wait()
 	write(r.Volume("every", telemetry.Sampling{}), 1)
-	c := requireBooks(t, r)
+	c := requireSpanAccounting(t, r)
 	require.EqualValues(t, 4*20000*(3+1)+3, c["remora_trace_spans_created_total"])
 	require.Len(t, rc.spans, int(c["remora_trace_spans_exported_total"]), "exported is what the receiver got")
 	require.NotZero(t, c["queue_full"])
@@ -55,7 +55,7 @@ func TestBooksUnderOverload(t *testing.T) {
 
 func TestOutage(t *testing.T) {
 	rc := newReceiver(t)
-	rc.answer(http.StatusServiceUnavailable)
+	rc.respond(http.StatusServiceUnavailable)
 	var log lockedBuffer
 	r, err := telemetry.New(telemetry.Config{
 		Service: "s", Endpoint: rc.URL, RingSize: 10, BatchSize: 5, FlushEvery: time.Hour,
@@ -76,16 +76,16 @@ func TestOutage(t *testing.T) {
 	require.EqualValues(t, 20, counters(t, r)["queue_full"], "30 requests overflow a ring of 10 by 20")
 	require.Equal(t, 1, strings.Count(log.String(), "span export failed"), "an outage is logged once")
 
-	rc.answer(0)
+	rc.respond(0)
 	closeNow(t, r)
-	require.EqualValues(t, 15, requireBooks(t, r)["remora_trace_spans_exported_total"])
+	require.EqualValues(t, 15, requireSpanAccounting(t, r)["remora_trace_spans_exported_total"])
 	require.Equal(t, 1, strings.Count(log.String(), "span export recovered"), log.String())
 	require.Equal(t, 1, strings.Count(log.String(), "span export failed"))
 }
 
 func TestCloseDoesNotWaitForADeadReceiver(t *testing.T) {
 	rc := newReceiver(t)
-	rc.answer(http.StatusTooManyRequests)
+	rc.respond(http.StatusTooManyRequests)
 	r, err := telemetry.New(telemetry.Config{Service: "s", Endpoint: rc.URL, BatchSize: 1, RetryAfter: time.Hour})
 	require.NoError(t, err)
 	v := r.Volume("v", telemetry.Sampling{})
@@ -93,7 +93,7 @@ func TestCloseDoesNotWaitForADeadReceiver(t *testing.T) {
 	<-rc.got
 	v.Begin(telemetry.OpRead, 1, 1).End(0)
 	closeNow(t, r)
-	require.EqualValues(t, 2, requireBooks(t, r)["shutdown"])
+	require.EqualValues(t, 2, requireSpanAccounting(t, r)["shutdown"])
 	closeNow(t, r)
 }
 
@@ -112,12 +112,12 @@ func TestCloseEndsAHangingExport(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	require.NoError(t, r.Close(ctx))
-	require.EqualValues(t, 1, requireBooks(t, r)["shutdown"])
+	require.EqualValues(t, 1, requireSpanAccounting(t, r)["shutdown"])
 }
 
 func TestRefusedAndPartlyRefused(t *testing.T) {
 	rc := newReceiver(t)
-	rc.answer(http.StatusBadRequest)
+	rc.respond(http.StatusBadRequest)
 	var log lockedBuffer
 	r, err := telemetry.New(telemetry.Config{Service: "s", Endpoint: rc.URL, BatchSize: 3, FlushEvery: time.Hour,
 		Logger: telemetry.Logger(&log, telemetry.LogText, nil)})
@@ -130,13 +130,13 @@ func TestRefusedAndPartlyRefused(t *testing.T) {
 		<-rc.got
 	}
 	three()
-	rc.answer(0)
+	rc.respond(0)
 	rc.mu.Lock()
 	rc.body = []byte{0x0a, 0x02, 0x08, 0x02} // partial_success{rejected_spans: 2}
 	rc.mu.Unlock()
 	three()
 	closeNow(t, r)
-	c := requireBooks(t, r)
+	c := requireSpanAccounting(t, r)
 	require.EqualValues(t, 5, c["rejected"])
 	require.EqualValues(t, 1, c["remora_trace_spans_exported_total"])
 	require.Contains(t, log.String(), "400 Bad Request")
@@ -155,7 +155,7 @@ func TestTooManyStagesAndLinks(t *testing.T) {
 	}
 	io.End(0)
 	closeNow(t, r)
-	c := requireBooks(t, r)
+	c := requireSpanAccounting(t, r)
 	require.EqualValues(t, 2, c["stages"])
 	require.EqualValues(t, 1+1+8, c["remora_trace_spans_exported_total"])
 	require.Len(t, rc.byName(t, "fuse.read").Links, 1)

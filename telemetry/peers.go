@@ -17,7 +17,7 @@ func (d *durations) observe(nanos int64) {
 // peerStats is what one peer has done for a volume.
 type peerStats struct {
 	id                     uint64
-	heard                  int64 // when last
+	lastSeen               int64 // when last
 	replicate, sync, fetch durations
 	fetched                uint64 // bytes
 }
@@ -29,36 +29,36 @@ type peerTable struct {
 }
 
 // heardFrom returns the entry of a peer. t.mu is held.
-func (t *peerTable) heardFrom(id uint64, now int64) *peerStats {
+func (t *peerTable) touch(id uint64, now int64) *peerStats {
 	oldest := &t.peers[0]
 	for i := range t.peers {
 		p := &t.peers[i]
 		if p.id == id {
-			p.heard = max(p.heard, now)
+			p.lastSeen = max(p.lastSeen, now)
 			return p
 		}
-		if p.heard < oldest.heard {
+		if p.lastSeen < oldest.lastSeen {
 			oldest = p
 		}
 	}
-	*oldest = peerStats{id: id, heard: now}
+	*oldest = peerStats{id: id, lastSeen: now}
 	return oldest
 }
 
-func (t *peerTable) answered(answer Part) {
+func (t *peerTable) acked(ack Part) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p := t.heardFrom(answer.Peer, answer.End)
-	p.replicate.observe(answer.End - answer.Start)
-	if answer.Synced > 0 {
-		p.sync.observe(answer.Synced)
+	p := t.touch(ack.Peer, ack.End)
+	p.replicate.observe(ack.End - ack.Start)
+	if ack.Synced > 0 {
+		p.sync.observe(ack.Synced)
 	}
 }
 
 func (t *peerTable) fetched(peer uint64, took interval, bytes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p := t.heardFrom(peer, took.end)
+	p := t.touch(peer, took.end)
 	p.fetch.observe(took.length())
 	p.fetched += uint64(bytes)
 }
@@ -70,7 +70,7 @@ func (v *VolumeRecorder) peersByNode() map[string]*peerStats {
 	v.peers.mu.Unlock()
 	nodes, byNode := v.r.nodes(v.name), map[string]*peerStats{}
 	for i, p := range all {
-		if node, ok := nodes[p.id]; ok && (byNode[node] == nil || byNode[node].heard < p.heard) {
+		if node, ok := nodes[p.id]; ok && (byNode[node] == nil || byNode[node].lastSeen < p.lastSeen) {
 			byNode[node] = &all[i]
 		}
 	}

@@ -38,7 +38,7 @@ func newReceiver(tb testing.TB) *receiver {
 	return rc
 }
 
-func (rc *receiver) answer(status int) {
+func (rc *receiver) respond(status int) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	rc.status = status
@@ -156,7 +156,7 @@ func counters(tb testing.TB, r *telemetry.Recorder) map[string]uint64 {
 }
 
 // requireBooks checks that a closed recorder accounts for every span.
-func requireBooks(tb testing.TB, r *telemetry.Recorder) map[string]uint64 {
+func requireSpanAccounting(tb testing.TB, r *telemetry.Recorder) map[string]uint64 {
 	tb.Helper()
 	c := counters(tb, r)
 	require.Equal(tb, c["remora_trace_spans_created_total"], c["remora_trace_spans_exported_total"]+

@@ -93,8 +93,8 @@ type ring struct {
 type putResult uint8
 
 const (
-	putDone putResult = iota
-	putOver           // done, in place of the oldest record
+	putDone    putResult = iota
+	putEvicted           // done, in place of the oldest record
 	putClosed
 )
 
@@ -124,7 +124,7 @@ func (q *ring) put(rec *record) (result putResult, queued int, old evicted) {
 		slot = uint32(q.fresh)
 		q.fresh++
 	default:
-		result = putOver
+		result = putEvicted
 		slot = q.queue[q.head]
 		oldest := &q.slots[slot]
 		old.spans = oldest.spans()

@@ -22,7 +22,7 @@ func TestRingIsAQueue(t *testing.T) {
 				next++
 				result, n, old := q.put(&record{unique: next, stages: uint8(next % 3)})
 				if len(model) == size {
-					require.Equal(t, putOver, result)
+					require.Equal(t, putEvicted, result)
 					require.Equal(t, evicted{spans: 1 + model[0]%3}, old)
 					model = model[1:]
 				} else {

@@ -41,7 +41,7 @@ type netSink struct {
 	zip    *gzip.Writer // nil: no compression
 	plain  []byte       // what is compressed
 
-	stranger atomic.Pointer[strangerError] // heard on a connection of this attempt
+	mismatch atomic.Pointer[protocolMismatchError] // heard on a connection of this attempt
 }
 
 const (
@@ -72,8 +72,8 @@ func (s *netSink) message(dst []byte, b *batch) []byte {
 
 func (s *netSink) send(ctx context.Context, payload []byte) (receipt, error) {
 	r, err := s.attempt(ctx, payload)
-	other, ok := errors.AsType[*strangerError](err)
-	if !ok || s.certain || other.protocol == "" || other.protocol == s.protocol {
+	other, ok := errors.AsType[*protocolMismatchError](err)
+	if !ok || s.explicit || other.protocol == "" || other.protocol == s.protocol {
 		return r, err
 	}
 	s.protocol = other.protocol // the message is the same
@@ -83,28 +83,28 @@ func (s *netSink) send(ctx context.Context, payload []byte) (receipt, error) {
 }
 
 // maxAnswer bounds what is read of a receiver's answer.
-const maxAnswer = 64 << 10
+const maxResponseSize = 64 << 10
 
 func (s *netSink) attempt(ctx context.Context, payload []byte) (receipt, error) {
-	s.stranger.Store(nil)
-	answer, body, err := s.post(ctx, payload)
+	s.mismatch.Store(nil)
+	resp, body, err := s.post(ctx, payload)
 	if err != nil {
 		_ = s.close()
-		if stranger := s.stranger.Load(); stranger != nil {
-			err = stranger
+		if mismatch := s.mismatch.Load(); mismatch != nil {
+			err = mismatch
 		}
 		return receipt{}, s.unreachable(err)
 	}
 	if s.protocol == ProtocolGRPC {
-		return s.grpcAnswer(answer, body)
+		return s.parseGRPCResponse(resp, body)
 	}
-	return s.httpAnswer(answer, body)
+	return s.parseHTTPResponse(resp, body)
 }
 
 func (s *netSink) post(ctx context.Context, payload []byte) (*http.Response, []byte, error) {
 	if s.client == nil {
 		var err error
-		if s.client, err = newClient(s.cfg, s.target, &s.stranger); err != nil {
+		if s.client, err = newClient(s.cfg, s.target, &s.mismatch); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -122,16 +122,16 @@ func (s *netSink) post(ctx context.Context, payload []byte) (*http.Response, []b
 		return nil, nil, err
 	}
 	s.setHeaders(request.Header)
-	answer, err := s.client.Do(request)
+	resp, err := s.client.Do(request)
 	if err != nil {
 		return nil, nil, err
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
+	defer resp.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err != nil {
 		return nil, nil, fmt.Errorf("read OTLP response: %w", err)
 	}
-	return answer, body, nil
+	return resp, body, nil
 }
 
 func (s *netSink) setHeaders(h http.Header) {

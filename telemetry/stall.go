@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	stallsMatter = int64(20 * time.Millisecond) // to a request that took so long
-	watchFor     = int64(2 * time.Second)       // after such a request
-	probeEvery   = 5 * time.Millisecond
-	leastStall   = int64(3 * time.Millisecond) // a timer is later than this only for lack of a processor
+	stallCheckThreshold = int64(20 * time.Millisecond) // to a request that took so long
+	watchFor            = int64(2 * time.Second)       // after such a request
+	probeEvery          = 5 * time.Millisecond
+	minStall            = int64(3 * time.Millisecond) // a timer is later than this only for lack of a processor
 )
 
 // stallWatch finds the times in which the process could not run: its timer is late then, whether the node is
@@ -52,7 +52,7 @@ func (w *stallWatch) during(request interval) (sum int64, longest [wakeups]inter
 	}
 	if w.until = request.end + watchFor; w.due == 0 {
 		w.arm(w.now())
-	} else if request.end-w.due >= leastStall { // the request got a processor before the timer
+	} else if request.end-w.due >= minStall { // the request got a processor before the timer
 		add(interval{w.due, request.end})
 	}
 	return sum, longest
@@ -71,7 +71,7 @@ func (w *stallWatch) probe() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := w.now()
-	if stall := (interval{w.due, now}); stall.length() >= leastStall {
+	if stall := (interval{w.due, now}); stall.length() >= minStall {
 		w.stalls[w.count%len(w.stalls)] = stall
 		w.count++
 		w.total += stall.length()
@@ -92,7 +92,7 @@ func (w *stallWatch) stalled() time.Duration {
 }
 
 // blameStalls gives a slow request the cause cpu if stalls held it up for most of its time.
-func (io *IO) blameStalls(w *stallWatch) {
+func (io *IO) attributeStalls(w *stallWatch) {
 	rec := &io.rec
 	sum, longest := w.during(interval{rec.start, rec.end})
 	rec.stalled = uint32(min(sum/1e6, math.MaxUint32))

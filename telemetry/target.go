@@ -19,7 +19,7 @@ func CheckEndpoint(endpoint string) error {
 type target struct {
 	url      *url.URL // http or https
 	protocol string   // a Protocol constant
-	certain  bool     // somebody chose the protocol; otherwise the receiver's answer may change it
+	explicit bool     // somebody chose the protocol; otherwise the receiver's answer may change it
 	advice   string   // what is allowed, but seldom meant
 }
 
@@ -30,7 +30,7 @@ func isGRPC(endpoint string) bool {
 }
 
 func (c Config) target() (target, error) {
-	t := target{protocol: c.Protocol, certain: c.Protocol != ""}
+	t := target{protocol: c.Protocol, explicit: c.Protocol != ""}
 	bad := func(why string) (target, error) {
 		return t, fmt.Errorf("telemetry: endpoint %q %s; %s", endpointForLog(c.Endpoint), why, endpointForms)
 	}
@@ -56,7 +56,7 @@ func (c Config) target() (target, error) {
 			return t, fmt.Errorf("telemetry: endpoint %q contradicts protocol %q; leave the protocol empty or use %s",
 				endpointForLog(c.Endpoint), c.Protocol, ProtocolGRPC)
 		}
-		t.protocol, t.certain = ProtocolGRPC, true
+		t.protocol, t.explicit = ProtocolGRPC, true
 		u.Scheme = map[string]string{"grpc": "http", "grpcs": "https"}[u.Scheme]
 	default:
 		return bad("has no known scheme")

@@ -16,7 +16,7 @@ type eventKind uint8
 
 const (
 	eventSync     eventKind = iota // of the journal on this node
-	eventAnswer                    // from sending to a peer until it said that it had synced
+	eventAck                       // from sending to a peer until it said that it had synced
 	eventElection                  // no leader was known
 	eventCommit
 )

@@ -12,7 +12,7 @@ import (
 const TraceparentXattr = "remora.traceparent"
 
 const (
-	parentLasts      = int64(10 * time.Second)
+	parentTTL        = int64(10 * time.Second)
 	maxParents       = 4096
 	sampledPerSecond = 100 // requests of a volume that are kept because their caller's trace is
 )
@@ -74,8 +74,8 @@ func (v *VolumeRecorder) SetTraceparent(thread uint32, inode uint64, traceparent
 	if p.byCaller == nil {
 		p.byCaller = map[caller]parent{}
 	}
-	p.byCaller[who] = parent{ref, sampled, now + parentLasts}
-	p.until.Store(now + parentLasts)
+	p.byCaller[who] = parent{ref, sampled, now + parentTTL}
+	p.until.Store(now + parentTTL)
 	return nil
 }
 

@@ -43,7 +43,7 @@ func TestTraceparentOfAThread(t *testing.T) {
 	require.True(t, g.joins(8))
 }
 
-func TestSampledCallerKeepsSoMany(t *testing.T) {
+func TestSampledCallerRateLimit(t *testing.T) {
 	for _, c := range []struct {
 		rule, flags string
 		kept        int

@@ -93,10 +93,10 @@ func (r *Recorder) ServeTraces(w http.ResponseWriter, q *http.Request) {
 			http.StatusBadRequest)
 		return
 	}
-	answerJSON(w, r.slowest(q.FormValue("volume"), last, n))
+	writeJSON(w, r.slowest(q.FormValue("volume"), last, n))
 }
 
-func answerJSON(w http.ResponseWriter, v any) {
+func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(v) // who asked is gone
 }

@@ -47,7 +47,7 @@ func TestTree(t *testing.T) {
 		closeNow(t, r)
 		require.Equal(t, []string{"POST /v1/traces application/x-protobuf"}, rc.paths)
 		requireTree(t, rc)
-		require.EqualValues(t, 6, requireBooks(t, r)["remora_trace_spans_exported_total"])
+		require.EqualValues(t, 6, requireSpanAccounting(t, r)["remora_trace_spans_exported_total"])
 	}
 }
 
@@ -124,7 +124,7 @@ func TestFileRotates(t *testing.T) {
 		v.Begin(telemetry.OpStatfs, 1, 1).End(0)
 	}
 	closeNow(t, r)
-	require.EqualValues(t, 50, requireBooks(t, r)["remora_trace_spans_exported_total"])
+	require.EqualValues(t, 50, requireSpanAccounting(t, r)["remora_trace_spans_exported_total"])
 	for _, p := range []string{path, path + ".1"} {
 		data, err := os.ReadFile(p)
 		require.NoError(t, err)

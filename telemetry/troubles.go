@@ -8,20 +8,20 @@ import (
 
 // troubles writes what keeps spans from their receiver: one line when an outage begins and one when it is over, and one for each reason
 // of a refusal. Who reads it must learn what is wrong and what to write.
-type troubles struct {
+type exportLog struct {
 	log   *slog.Logger
 	count *spanCounts
 
-	downAt  time.Time            // zero while exports are answered
-	told    map[string]time.Time // reasons of refusals
-	dropped uint64               // from a full queue, as of the last export that was taken
+	downAt   time.Time            // zero while exports are answered
+	loggedAt map[string]time.Time // reasons of refusals
+	dropped  uint64               // from a full queue, as of the last export that was taken
 }
 
 // sayAgain is when a refusal is told once more: not with every batch, and not in a year's old log only.
-const sayAgain = time.Hour
+const logRepeatInterval = time.Hour
 
 // fails tells of an export that will be tried again.
-func (t *troubles) fails(err error) {
+func (t *exportLog) logFailure(err error) {
 	if t.downAt.IsZero() {
 		t.downAt = time.Now()
 		if e, ok := errors.AsType[*exportError](err); ok && e.fix == "" {
@@ -32,22 +32,22 @@ func (t *troubles) fails(err error) {
 }
 
 // refused tells of spans that were dropped because the receiver will never take them.
-func (t *troubles) refused(err *exportError, spans uint64) {
+func (t *exportLog) logRejection(err *exportError, spans uint64) {
 	t.downAt = time.Time{}
-	if t.first(err.reason) {
+	if t.shouldLog(err.reason) {
 		t.log.Warn("span export rejected by the receiver; spans dropped", append(explain(err), "spans", spans)...)
 	}
 }
 
 // over tells of the end of an outage, and of what the receiver had to say.
-func (t *troubles) over(r receipt) {
-	t.behind()
+func (t *exportLog) logSuccess(r receipt) {
+	t.logOverflow()
 	if !t.downAt.IsZero() {
 		t.log.Info("span export recovered", "after", time.Since(t.downAt).Round(time.Millisecond),
 			"dropped_total", t.count.dropped[dropQueueFull].Load()+t.count.dropped[dropRejected].Load())
 		t.downAt = time.Time{}
 	}
-	if r == (receipt{}) || !t.first(r.message) {
+	if r == (receipt{}) || !t.shouldLog(r.message) {
 		return
 	}
 	if r.rejected > 0 {
@@ -59,9 +59,9 @@ func (t *troubles) over(r receipt) {
 }
 
 // behind tells of spans that were dropped although the receiver took all that it was sent.
-func (t *troubles) behind() {
+func (t *exportLog) logOverflow() {
 	dropped := t.count.dropped[dropQueueFull].Load()
-	if dropped > t.dropped && t.downAt.IsZero() && t.first("behind") {
+	if dropped > t.dropped && t.downAt.IsZero() && t.shouldLog("behind") {
 		t.log.Warn("span export cannot keep up; oldest spans dropped",
 			"fix", `sample fewer spans with the trace rule "auto", or give the receiver more resources`)
 	}
@@ -69,14 +69,14 @@ func (t *troubles) behind() {
 }
 
 // first is true of a reason that was not told lately. Reasons with numbers in them are bounded by forgetting all.
-func (t *troubles) first(reason string) bool {
-	if at, ok := t.told[reason]; ok && time.Since(at) < sayAgain {
+func (t *exportLog) shouldLog(reason string) bool {
+	if at, ok := t.loggedAt[reason]; ok && time.Since(at) < logRepeatInterval {
 		return false
 	}
-	if t.told == nil || len(t.told) >= 16 {
-		t.told = map[string]time.Time{}
+	if t.loggedAt == nil || len(t.loggedAt) >= 16 {
+		t.loggedAt = map[string]time.Time{}
 	}
-	t.told[reason] = time.Now()
+	t.loggedAt[reason] = time.Now()
 	return true
 }
 

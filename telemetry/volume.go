@@ -112,9 +112,9 @@ func (v *VolumeRecorder) Part(commit SpanRef, p Part) {
 	}
 	e := event{kind: eventSync, interval: interval{p.Start, p.End}}
 	if p.Peer != 0 {
-		e.kind, e.peer, e.waited, e.synced = eventAnswer, p.Peer, p.Waited, p.Synced
+		e.kind, e.peer, e.waited, e.synced = eventAck, p.Peer, p.Waited, p.Synced
 		v.timeline.add(e)
-		v.peers.answered(p)
+		v.peers.acked(p)
 	}
 	rec := e.record(commit, v.r.ids.next().span, e.interval)
 	rec.volume = v.index
@@ -156,7 +156,7 @@ func (r *Recorder) queue(rec *record) putResult {
 	case putClosed:
 		r.count.drop(dropShutdown, rec.spans())
 		return result
-	case putOver:
+	case putEvicted:
 		r.count.drop(dropQueueFull, old.spans)
 		if old.call != 0 {
 			r.forgetNote(old.call)

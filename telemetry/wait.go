@@ -85,7 +85,7 @@ func (w *wait) has(e *event) bool { return e.kind != eventCommit && e.within(w.i
 func (t *timeline) decidedBy(first uint64, in interval) (peer uint64) {
 	last := in.start
 	for n := first; n < t.count; n++ {
-		if e := t.at(n); (e.kind == eventSync || e.kind == eventAnswer) && e.end >= last && e.end <= in.end {
+		if e := t.at(n); (e.kind == eventSync || e.kind == eventAck) && e.end >= last && e.end <= in.end {
 			last, peer = e.end, e.peer
 		}
 	}
@@ -103,7 +103,7 @@ func (t *timeline) divide(w *wait, first uint64, before interval, peer uint64) {
 		switch e := t.at(n); {
 		case e.kind == eventElection:
 			spent[causeElection] += e.within(before).length()
-		case e.kind == eventAnswer && e.peer == peer && e.end > before.start && e.end <= before.end:
+		case e.kind == eventAck && e.peer == peer && e.end > before.start && e.end <= before.end:
 			unsent.end = min(unsent.end, max(e.start, before.start))
 			if queue, journal, known := e.atPeer(); known {
 				onDisk := interval{queue.start, journal.end}.within(uncounted)
@@ -148,14 +148,14 @@ func (t *timeline) copyParts(w *wait) {
 func (w *wait) addLate(voters []uint64) {
 	sent := w.end
 	for i := range w.parts[:w.count] {
-		if p := &w.parts[i]; p.kind == eventAnswer && (sent == w.end || sent < w.start) {
+		if p := &w.parts[i]; p.kind == eventAck && (sent == w.end || sent < w.start) {
 			sent = p.start
 		}
 	}
 	for _, id := range voters {
-		answered := func(p part) bool { return p.peer == id && (p.needed || p.start >= w.start || sent < w.start) }
-		if sent < w.end && !slices.ContainsFunc(w.parts[:w.count], answered) {
-			w.add(part{event: event{kind: eventAnswer, peer: id, interval: interval{sent, w.end}}, late: true})
+		acked := func(p part) bool { return p.peer == id && (p.needed || p.start >= w.start || sent < w.start) }
+		if sent < w.end && !slices.ContainsFunc(w.parts[:w.count], acked) {
+			w.add(part{event: event{kind: eventAck, peer: id, interval: interval{sent, w.end}}, late: true})
 		}
 	}
 }
@@ -170,16 +170,16 @@ func (w *wait) add(p part) {
 	w.leftOut++
 	var all [maxParts + 1]part
 	all[copy(all[:], w.parts[:])] = p
-	goes, shortest := maxParts, w.length()+1
+	evict, shortest := maxParts, w.length()+1
 	for i := range all {
 		d := all[i].within(w.interval).length()
 		for j := 0; j < len(all) && d < shortest; j++ {
 			if j != i && all[j].kind == all[i].kind && all[j].peer == all[i].peer {
-				goes, shortest = i, d
+				evict, shortest = i, d
 			}
 		}
 	}
-	copy(w.parts[goes:], all[goes+1:])
+	copy(w.parts[evict:], all[evict+1:])
 }
 
 // record makes the i-th part a child of the request's span "commit".

@@ -36,7 +36,7 @@ func newRig(t *testing.T, rule string) *rig {
 		Nodes:    func(string) map[uint64]string { return map[uint64]string{9: "own", 1: "one", 2: "two"} },
 	})
 	require.NoError(t, err)
-	t.Cleanup(func() { closeNow(t, g.r); requireBooks(t, g.r) })
+	t.Cleanup(func() { closeNow(t, g.r); requireSpanAccounting(t, g.r) })
 	g.VolumeRecorder = g.r.Volume("v", sampling)
 	g.leader(0, 9)
 	return g
@@ -143,7 +143,7 @@ func TestWaitedFor(t *testing.T) {
 	}
 }
 
-func TestOnlySoManyFastRequestsGetTheirParts(t *testing.T) {
+func TestPartsOfFastRequestsAreRateLimited(t *testing.T) {
 	g := newRig(t, "every")
 	for i := range int64(150) {
 		g.fsync(i, i+1, uint64(i+1), func(g *rig) { g.sync(i, i+1); g.commit(i+1, uint64(i+1)) })
