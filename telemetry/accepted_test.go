@@ -7,7 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestAcceptedIsAChildOfTheWrite: the write was answered long before it was durable, and its trace tells both.
+// TestAcceptedIsAChildOfTheWrite checks that a write that returned before it was durable gets a
+// "commit" child span covering the time until it became durable.
 func TestAcceptedIsAChildOfTheWrite(t *testing.T) {
 	b := &batch{volumes: []string{"v"}}
 	parent := SpanRef{1, 2, 3}
@@ -15,7 +16,8 @@ func TestAcceptedIsAChildOfTheWrite(t *testing.T) {
 	r, err := New(Config{Service: "test", Endpoint: "file:" + t.TempDir() + "/spans", FlushEvery: time.Hour})
 	require.NoError(t, err)
 	v := r.Volume("v", Sampling{})
-	v.Accepted(SpanRef{}, 10, 20, 1, 2, commit) // the owner's own record: no request asked for it
+	// A zero parent stands for an internal record that no request caused. It produces no span.
+	v.Accepted(SpanRef{}, 10, 20, 1, 2, commit)
 	v.Accepted(parent, 10, 20, 1, 2, commit)
 	b.records = r.ring.take(nil, 10)
 	require.Len(t, b.records, 1)

@@ -6,30 +6,31 @@ import (
 	"time"
 )
 
-// Activity is what a volume has done since its process began. `remora top` shows the difference of two.
+// Activity holds the cumulative I/O statistics of a volume since the process started. `remora top`
+// shows the difference between two samples.
 type Activity struct {
 	Volume    string                   `json:"volume"`
 	Uptime    time.Duration            `json:"uptimeNanos"`
 	InFlight  InFlight                 `json:"inFlight"`
 	Ops       map[string]Buckets       `json:"ops"`
-	Errors    map[string]uint64        `json:"errors"` // by errno, without the ordinary answers
+	Errors    map[string]uint64        `json:"errors"` // by errno, excluding expected errors
 	WaitedFor map[string]time.Duration `json:"waitedForNanos"`
-	Peers     map[string]PeerActivity  `json:"peers"` // by node
+	Peers     map[string]PeerActivity  `json:"peers"` // keyed by node name
 
-	Rule        string              `json:"rule"`         // which spans are kept
-	Stalled     time.Duration       `json:"stalledNanos"` // the process had no processor
-	Directories []DirectoryActivity `json:"directories"`  // the busiest first
-	History     []Buckets           `json:"history"`      // all requests by HistoryStep, the newest last
+	Rule        string              `json:"rule"`         // the sampling rule
+	Stalled     time.Duration       `json:"stalledNanos"` // time the process was starved of CPU
+	Directories []DirectoryActivity `json:"directories"`  // busiest directory first
+	History     []Buckets           `json:"history"`      // latencies per HistoryStep, newest last
 }
 
-// PeerActivity is the answers of one peer.
+// PeerActivity holds the acknowledgment latencies of one peer.
 type PeerActivity struct {
 	Replicate Buckets       `json:"replicate"`
 	Sync      Buckets       `json:"sync"`
-	Silent    time.Duration `json:"silentNanos"` // since its last answer
+	Silent    time.Duration `json:"silentNanos"` // time since the peer's last response
 }
 
-// ServeActivity answers GET /activity with that of each volume, as JSON.
+// ServeActivity handles GET /activity and returns the Activity of every volume as JSON.
 func (r *Recorder) ServeActivity(w http.ResponseWriter, _ *http.Request) {
 	all := []Activity{}
 	for _, v := range r.allVolumes() {
@@ -39,7 +40,8 @@ func (r *Recorder) ServeActivity(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (v *VolumeRecorder) activity() Activity {
-	directories := v.directoryActivity() // first: it may take a while
+	// Collect the directories before reading the clock, because the directory search can be slow.
+	directories := v.directoryActivity()
 	now := v.r.now()
 	a := Activity{
 		Volume: v.name, Uptime: time.Duration(now - v.began), InFlight: v.inFlight(), Ops: map[string]Buckets{},

@@ -15,28 +15,31 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// exportError is an export that failed.
+// exportError describes a failed span export.
 type exportError struct {
 	reason string
-	fix    string        // what to write or do, if that is known
-	final  bool          // the same payload will never be taken
-	after  time.Duration // the receiver said when to come back; 0: it did not
-	err    error         // its cause, or nil
+	fix    string        // advice for the operator, if any
+	final  bool          // retrying the same payload cannot succeed
+	after  time.Duration // retry delay requested by the receiver, or 0
+	err    error         // underlying error, or nil
 }
 
 func (e *exportError) Error() string { return e.reason }
 func (e *exportError) Unwrap() error { return e.err }
 
-// longestWait bounds what a receiver may ask for: nobody means more, and a date may be wrong.
+// maxRetryAfter caps the retry delay that a receiver can request. A longer delay is most likely a
+// mistake, such as a wrong date.
 const maxRetryAfter = 10 * time.Minute
 
-// httpAnswer reads an answer as OTLP/HTTP has it ("OTLP/HTTP Response" of its specification): four statuses are worth another attempt.
+// parseHTTPResponse interprets a response as described in "OTLP/HTTP Response" in the OTLP
+// specification. Only the statuses 429, 502, 503 and 504 are retryable.
 func (s *netSink) parseHTTPResponse(response *http.Response, body []byte) (receipt, error) {
 	if response.Header.Get("Grpc-Status") != "" || strings.HasPrefix(response.Header.Get("Content-Type"), "application/grpc") {
 		return receipt{}, s.unreachable(&protocolMismatchError{protocol: ProtocolGRPC})
 	}
 	if response.StatusCode/100 == 2 {
-		if strings.HasPrefix(http.DetectContentType(body), "text/html") { // as Jaeger's pages do, at any path
+		// Some servers, such as the Jaeger UI, return an HTML page with status 200 for any path.
+		if strings.HasPrefix(http.DetectContentType(body), "text/html") {
 			return receipt{}, &exportError{
 				reason: "the endpoint returned an HTML page instead of an OTLP response", final: true, fix: s.receiverHint(),
 			}
@@ -51,13 +54,14 @@ func (s *netSink) parseHTTPResponse(response *http.Response, body []byte) (recei
 	if strings.HasPrefix(response.Header.Get("Content-Type"), "application/x-protobuf") && proto.Unmarshal(body, &rpcStatus) == nil {
 		e.reason = strings.TrimSuffix(e.reason+": "+rpcStatus.Message, ": ")
 	}
-	if response.StatusCode == http.StatusBadRequest && !s.secure() && bytes.Contains(body, []byte("HTTPS")) { // Go's words, and those of nginx
+	// Both net/http and nginx mention "HTTPS" when they reject a plaintext request on a TLS port.
+	if response.StatusCode == http.StatusBadRequest && !s.secure() && bytes.Contains(body, []byte("HTTPS")) {
 		e.fix = "the port requires TLS: use " + s.as(s.protocol, true)
 	}
 	return receipt{}, e
 }
 
-// byStatus judges an HTTP status that is no success.
+// httpStatusError converts an unsuccessful HTTP status into an exportError.
 func (s *netSink) httpStatusError(response *http.Response) *exportError {
 	e := &exportError{reason: response.Status, final: true}
 	switch code := response.StatusCode; code {
@@ -82,7 +86,8 @@ func (s *netSink) receiverHint() string {
 
 const headersHint = "set " + otlpPrefix + "HEADERS to the receiver's credentials, such as authorization=Bearer%20TOKEN"
 
-// retryAfter reads seconds or a date (RFC 9110, 10.2.3); 0 is neither.
+// retryAfter parses a Retry-After header, which holds seconds or a date (RFC 9110, 10.2.3). It
+// returns 0 for any other text.
 func retryAfter(text string) time.Duration {
 	if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
 		return time.Duration(seconds) * time.Second
@@ -94,17 +99,21 @@ func retryAfter(text string) time.Duration {
 	return max(time.Until(at), 0)
 }
 
-// grpcAnswer reads an answer as gRPC has it, and judges its status as OTLP's table does ("OTLP/gRPC Response", "Failures").
+// parseGRPCResponse interprets a gRPC response and classifies its status as retryable or final,
+// following "OTLP/gRPC Response", "Failures" in the OTLP specification.
 func (s *netSink) parseGRPCResponse(response *http.Response, body []byte) (receipt, error) {
 	trailer := response.Trailer
 	if trailer.Get("Grpc-Status") == "" {
-		trailer = response.Header // an answer without a message has its status there
+		// A gRPC response without a message carries its status in the headers.
+		trailer = response.Header
 	}
 	code := trailer.Get("Grpc-Status")
 	if code == "0" {
 		return receiptProto(body[min(grpcPrefix, len(body)):]), nil
 	}
-	if code == "" { // from something on the way, or from no gRPC server at all
+	// A response without a gRPC status comes from a proxy or from a server that does not serve
+	// gRPC.
+	if code == "" {
 		e := s.httpStatusError(response)
 		if e.final && e.fix != headersHint && !strings.HasPrefix(response.Header.Get("Content-Type"), "application/grpc") {
 			return receipt{}, s.unreachable(&protocolMismatchError{protocol: ProtocolHTTP})
@@ -140,7 +149,7 @@ func grpcStatusName(code string) string {
 	return code
 }
 
-// retryInfo finds the pause that a receiver asks for in the details of a gRPC status.
+// retryInfo extracts the retry delay that the receiver requested from the details of a gRPC status.
 func retryInfo(details string) (wait time.Duration, asked bool) {
 	raw, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(details, "="))
 	var rpcStatus status.Status
@@ -156,13 +165,14 @@ func retryInfo(details string) (wait time.Duration, asked bool) {
 	return 0, false
 }
 
-// receipt is what a receiver says of an export that it took: OTLP's partial success.
+// receipt is the OTLP "partial success" information that a receiver returns for an accepted export.
 type receipt struct {
-	rejected uint64 // spans refused for good
-	message  string // why, or advice
+	rejected uint64 // number of spans permanently rejected
+	message  string // reason for the rejection, or a warning
 }
 
-// receiptProto reads an ExportTraceServiceResponse. What does not parse rejects nothing: the receiver has answered with success.
+// receiptProto parses an ExportTraceServiceResponse. A malformed body counts as no rejected spans,
+// because the response status indicated success.
 func receiptProto(response []byte) receipt {
 	partial := protoField(response, 1)
 	return receipt{rejected: rejectedSpans(response), message: strings.ToValidUTF8(string(protoField(partial, 2)), "?")}
@@ -171,7 +181,9 @@ func receiptProto(response []byte) receipt {
 func receiptJSON(response []byte) receipt {
 	var r struct {
 		PartialSuccess struct {
-			RejectedSpans json.RawMessage // a number in quotes, as protobuf's JSON has 64 bits, or without
+			// The count may be a quoted number, as protobuf JSON encodes 64-bit integers, or a bare
+			// number.
+			RejectedSpans json.RawMessage
 			ErrorMessage  string
 		}
 	}

@@ -29,7 +29,8 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// exportOne sends a span as cfg says and returns what was counted and logged. Close makes one attempt, and one more where that fails.
+// exportOne exports one span with cfg and returns the resulting counters and log output. Close
+// makes one export attempt and retries once if that attempt fails.
 func exportOne(t *testing.T, cfg telemetry.Config) (counted map[string]uint64, log string) {
 	t.Helper()
 	var b lockedBuffer
@@ -41,7 +42,8 @@ func exportOne(t *testing.T, cfg telemetry.Config) (counted map[string]uint64, l
 	return requireSpanAccounting(t, r), b.String()
 }
 
-// TestWrongPort: who mixes up the two ports of a receiver gets the spans there, or reads what to write.
+// TestWrongPort checks that an endpoint with the wrong port or scheme either still delivers the
+// spans or logs the correct endpoint.
 func TestWrongPort(t *testing.T) {
 	rc, addr := grpcReceiver(t, func() error { return nil })
 	c, log := exportOne(t, telemetry.Config{Endpoint: "http://" + addr})
@@ -49,7 +51,8 @@ func TestWrongPort(t *testing.T) {
 	require.Len(t, rc.spans, 1)
 	require.Contains(t, log, "switching to the protocol that the OTLP receiver serves protocol=gRPC endpoint=grpc://"+addr)
 
-	c, log = exportOne(t, telemetry.Config{Endpoint: "http://" + addr, Protocol: telemetry.ProtocolHTTP}) // chosen: nobody guesses
+	// An explicitly configured protocol is never switched automatically.
+	c, log = exportOne(t, telemetry.Config{Endpoint: "http://" + addr, Protocol: telemetry.ProtocolHTTP})
 	require.EqualValues(t, 1, c["shutdown"])
 	require.Contains(t, log, "the port serves gRPC, not HTTP")
 	require.Contains(t, log, "use grpc://"+addr)
@@ -70,7 +73,7 @@ func TestWrongPort(t *testing.T) {
 	}
 }
 
-// quietTLS is a server that does not write about clients that want something else.
+// quietTLS starts a TLS server that does not log failed handshakes.
 func quietTLS() *httptest.Server {
 	s := httptest.NewUnstartedServer(http.NotFoundHandler())
 	s.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
@@ -78,7 +81,8 @@ func quietTLS() *httptest.Server {
 	return s
 }
 
-// TestVerdicts goes through the answers of OTLP's specification: which are final, and which are worth another attempt.
+// TestRetryableResponses checks that gRPC and HTTP statuses are classified as final or retryable
+// according to the OTLP specification.
 func TestRetryableResponses(t *testing.T) {
 	for code := range codes.Code(17) {
 		if code == codes.OK {
@@ -105,7 +109,8 @@ func TestRetryableResponses(t *testing.T) {
 	}
 }
 
-// TestAskedToWait: a receiver that names a time is asked again then, and not before; its RESOURCE_EXHAUSTED is no refusal.
+// TestRetryAfter checks that the exporter waits for the retry delay that the receiver requests, and
+// that RESOURCE_EXHAUSTED with a retry delay is retried.
 func TestRetryAfter(t *testing.T) {
 	exhausted, err := status.New(codes.ResourceExhausted, "busy").WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(50 * time.Millisecond)})
 	require.NoError(t, err)
@@ -134,7 +139,7 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// TestNewestStay: after an outage the receiver gets what happened last.
+// TestOutageKeepsNewestSpans checks that the receiver gets the most recent spans after an outage.
 func TestOutageKeepsNewestSpans(t *testing.T) {
 	rc := newReceiver(t)
 	rc.respond(http.StatusServiceUnavailable)
@@ -142,7 +147,8 @@ func TestOutageKeepsNewestSpans(t *testing.T) {
 	require.NoError(t, err)
 	v := r.Volume("v", telemetry.Sampling{})
 	v.Begin(telemetry.OpRead, 0, 1).End(0)
-	<-rc.got // under way, and no longer in the ring
+	// Wait until the first span has left the ring buffer and is being exported.
+	<-rc.got
 	r.Call("old", "").End(false)
 	for n := range uint64(100) {
 		v.Begin(telemetry.OpRead, 1+n, 1).End(0)
@@ -157,7 +163,7 @@ func TestOutageKeepsNewestSpans(t *testing.T) {
 	require.EqualValues(t, 91, requireSpanAccounting(t, r)["queue_full"])
 }
 
-// TestHeadersAndCompression, over both protocols.
+// TestHeadersAndCompression checks custom headers and gzip compression over HTTP and gRPC.
 func TestHeadersAndCompression(t *testing.T) {
 	var got []string
 	var size int
@@ -194,8 +200,8 @@ func TestHeadersAndCompression(t *testing.T) {
 	require.Equal(t, []string{"gzip /at Bearer x", "gzip /at Bearer x", "gzip /opentelemetry.proto.collector.trace.v1.TraceService/Export Bearer x"}, got)
 }
 
-// TestOwnAuthority: the receiver's certificate is of an authority of the user's own, and it asks for one of the client. Files that come
-// late are found.
+// TestPrivateCAAndClientCertificate exports to a receiver that uses a private CA and requires a
+// client certificate. Certificate files that are created after startup must be picked up.
 func TestPrivateCAAndClientCertificate(t *testing.T) {
 	dir := t.TempDir()
 	certificate, key := selfSigned(t)
@@ -224,7 +230,8 @@ func TestPrivateCAAndClientCertificate(t *testing.T) {
 	require.EqualValues(t, 1, requireSpanAccounting(t, r)["remora_trace_spans_exported_total"], log.String())
 }
 
-// selfSigned is good for a server at 127.0.0.1 and for a client.
+// selfSigned returns a self-signed certificate that is valid both for a server at 127.0.0.1 and for
+// a client.
 func selfSigned(t *testing.T) (certificate, key []byte) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
@@ -238,7 +245,8 @@ func selfSigned(t *testing.T) (certificate, key []byte) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})
 }
 
-// TestPartialSuccess: what a receiver says of spans that it does not take is told once, in both encodings.
+// TestPartialSuccess checks that the receiver's reason for rejecting spans is logged once, with
+// both the protobuf and the JSON encoding.
 func TestPartialSuccess(t *testing.T) {
 	for protocol, body := range map[string]string{
 		telemetry.ProtocolHTTP: "\x0a\x0a\x08\x01\x12\x06no way", telemetry.ProtocolJSON: `{"partialSuccess":{"rejectedSpans":"1","errorMessage":"no way"}}`,
@@ -278,7 +286,8 @@ func TestEndpointThatLooksWrong(t *testing.T) {
 		r, err := telemetry.New(telemetry.Config{
 			Service: "s", Endpoint: endpoint, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		require.NoError(t, err)
-		closeNow(t, r) // without a span, nothing is sent
+		// No span was recorded, so Close does not connect to the endpoint.
+		closeNow(t, r)
 		require.Contains(t, log.String(), fix)
 	}
 }

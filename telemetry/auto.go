@@ -7,21 +7,24 @@ import (
 )
 
 const (
-	outlierFactor = 8                       // times the median
-	halfWindow    = int64(30 * time.Second) // the median is of the last one to two of these
+	// outlierFactor is the multiple of the median latency at which a request is an outlier.
+	outlierFactor = 8
+	// halfWindow sets the period of the median, which covers the last one to two halfWindows.
+	halfWindow = int64(30 * time.Second)
 )
 
-// outliers decides for the rule "auto" about the requests of one operation. It has no timer: the first request
-// of each second sets the threshold for that second.
+// outliers implements the sampling rule "auto" for one FUSE operation. It needs no timer, because
+// the first request of each second computes the latency threshold for that second.
 type outliers struct {
 	until, threshold atomic.Int64
 
 	mu           sync.Mutex
-	older, newer Buckets // the histogram as it was
-	rotatedAt    int64   // when newer was taken
+	older, newer Buckets // earlier states of the histogram
+	rotatedAt    int64   // when newer was captured
 }
 
-// keep tells whether a request, which h has counted, is the first of its second or unusually slow.
+// keep reports whether a request is the first of its second or is unusually slow. The request must
+// already be counted in h.
 func (o *outliers) keep(h *log2Histogram, now, took int64) bool {
 	until := o.until.Load()
 	if now < until || !o.until.CompareAndSwap(until, now+int64(time.Second)) {
@@ -30,7 +33,8 @@ func (o *outliers) keep(h *log2Histogram, now, took int64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	counts := h.buckets()
-	if now-until >= 2*halfWindow { // it was idle: all that it knows is too old
+	// The operation has been idle, so the saved histogram states are stale.
+	if now-until >= 2*halfWindow {
 		o.newer = counts
 	}
 	if now-o.rotatedAt >= halfWindow {

@@ -10,7 +10,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// blackHole is a recorder whose file is /dev/null: spans are encoded, and go nowhere.
+// discardRecorder returns a recorder that encodes spans and writes them to /dev/null.
 func discardRecorder(tb testing.TB) *telemetry.Recorder {
 	r, err := telemetry.New(telemetry.Config{Service: "bench", Endpoint: "file:/dev/null"})
 	require.NoError(tb, err)
@@ -18,7 +18,7 @@ func discardRecorder(tb testing.TB) *telemetry.Recorder {
 	return r
 }
 
-// write is the telemetry of one write request: everything that the I/O path does for it.
+// write makes all the telemetry calls that the I/O path makes for one write request.
 func write(v *telemetry.VolumeRecorder, seq uint64) {
 	io := v.Begin(telemetry.OpWrite, seq, 42)
 	io.SetRange(4096, 4096)
@@ -29,7 +29,8 @@ func write(v *telemetry.VolumeRecorder, seq uint64) {
 	io.End(0)
 }
 
-// fsync is the telemetry of one fsync on a volume of three copies, with its commit.
+// fsync makes the telemetry calls for one fsync and its group commit on a volume with three
+// replicas.
 func fsync(v *telemetry.VolumeRecorder, seq uint64) {
 	io := v.Begin(telemetry.OpFsync, seq, 42)
 	io.SetCaller(812)
@@ -51,13 +52,14 @@ func BenchmarkFsync(b *testing.B) {
 	}
 }
 
-// TestNoAllocations also runs with the race detector, where sync.Pool forgets at random: AllocsPerRun rounds down.
+// TestNoAllocations checks that recording a request does not allocate. It also passes under the
+// race detector, where sync.Pool drops items at random, because AllocsPerRun rounds down.
 func TestNoAllocations(t *testing.T) {
 	for _, sampling := range []string{"auto", "every", "slow:1s", "off"} {
 		s, err := telemetry.ParseSampling(sampling)
 		require.NoError(t, err)
 		r, err := telemetry.New(telemetry.Config{Service: "test", Endpoint: "file:/dev/null", BatchSize: 65536,
-			FlushEvery: 1 << 40}) // the exporter sleeps: its allocations are not the path's
+			FlushEvery: 1 << 40}) // keep the exporter idle so that its allocations are not counted
 		require.NoError(t, err)
 		v := r.Volume("data-db-0", s)
 		require.Zero(t, testing.AllocsPerRun(1000, func() { write(v, 7) }), sampling)
@@ -82,7 +84,7 @@ func BenchmarkWrite(b *testing.B) {
 	}
 }
 
-// BenchmarkBeginEnd is the least that a request costs: no stages.
+// BenchmarkBeginEnd measures the minimum cost of recording a request, without any stages.
 func BenchmarkBeginEnd(b *testing.B) {
 	v := discardRecorder(b).Volume("data-db-0", telemetry.Sampling{})
 	b.ReportAllocs()
@@ -107,7 +109,8 @@ func BenchmarkWriteParallel(b *testing.B) {
 	})
 }
 
-// BenchmarkExported is all that a write with fsync on three copies costs, encoding included, with -cpu 1.
+// BenchmarkExported measures the total telemetry cost of a write plus fsync with three replicas,
+// including encoding. Run it with -cpu 1.
 func BenchmarkExported(b *testing.B) {
 	r, err := telemetry.New(telemetry.Config{Service: "bench", Endpoint: "file:/dev/null"})
 	require.NoError(b, err)
@@ -116,7 +119,7 @@ func BenchmarkExported(b *testing.B) {
 	for i := uint64(1); b.Loop(); i++ {
 		write(v, i)
 		if fsync(v, i); i%32 == 0 {
-			runtime.Gosched() // to the exporter
+			runtime.Gosched() // let the exporter run
 		}
 	}
 	closeNow(b, r)

@@ -5,25 +5,26 @@ import (
 	"strconv"
 )
 
-// Call is the span of something that is no FUSE request, such as an admission or a request to a bucket. It belongs to one goroutine; all methods do nothing
-// on a nil *Call.
+// Call is the span of an operation other than a FUSE request, such as an admission review or a
+// bucket request. It is not safe for concurrent use. All methods are no-ops on a nil *Call.
 type Call struct {
 	r     *Recorder
 	rec   record
 	note  note
 	keep  bool
-	fetch *fetching // that it is made for, or nil
+	fetch *fetching // the fetch that made this call, or nil
 }
 
-// note is what a record has no room for.
+// note holds the variable-size data of a Call, which does not fit in a fixed-size record.
 type note struct {
 	name   string
 	attrs  []attr
-	client bool // a request to somebody, not from somebody
+	client bool // an outgoing request rather than an incoming one
 }
 
-// Call starts a span now. traceparent is the W3C header of its caller, whose decision to sample is followed; without one, or with
-// one that cannot be read, the span begins a trace and is kept. A nil *Recorder returns nil.
+// Call starts a span. traceparent is the caller's W3C traceparent header, and its sampling decision
+// is honored. If the header is empty or malformed, the span starts a new trace and is kept. A nil
+// *Recorder returns nil.
 func (r *Recorder) Call(name, traceparent string) *Call {
 	if r == nil {
 		return nil
@@ -39,7 +40,8 @@ func (r *Recorder) Call(name, traceparent string) *Call {
 
 type callKey struct{}
 
-// Context returns a context for what is done as part of c: the spans of Client are below it.
+// Context returns a context that carries c. Spans that Recorder.Client starts with this context
+// become children of c.
 func (c *Call) Context(ctx context.Context) context.Context {
 	if c == nil {
 		return ctx
@@ -47,8 +49,8 @@ func (c *Call) Context(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callKey{}, c)
 }
 
-// Client starts the span of a request that this process makes. It is part of the Call whose Context ctx is, or begins a trace. A nil
-// *Recorder returns nil.
+// Client starts the span of an outgoing request. The span is a child of the Call in ctx, or starts
+// a new trace if ctx has no Call. A nil *Recorder returns nil.
 func (r *Recorder) Client(ctx context.Context, name string) *Call {
 	c := r.Call(name, "")
 	if c == nil {
@@ -64,14 +66,14 @@ func (r *Recorder) Client(ctx context.Context, name string) *Call {
 	return c
 }
 
-// Set adds an attribute.
+// Set adds a string attribute to the span.
 func (c *Call) Set(key, text string) {
 	if c != nil {
 		c.note.attrs = append(c.note.attrs, attr{key: key, text: text})
 	}
 }
 
-// End ends the span; failed gives it the status of an error.
+// End ends the span. If failed is true, the span gets the error status.
 func (c *Call) End(failed bool) {
 	if c == nil {
 		return
@@ -105,7 +107,7 @@ func (r *Recorder) forgetNote(span uint64) {
 	delete(r.notes, span)
 }
 
-// takeNotes returns the notes of the calls among the records, which are forgotten.
+// takeNotes removes and returns the notes of all Call records in records.
 func (r *Recorder) takeNotes(records []record) map[uint64]*note {
 	var notes map[uint64]*note
 	for i := range records {
@@ -130,7 +132,8 @@ func (b *batch) expandCall(rec *record, s *span) {
 	s.attrs, s.foreignKeys = append(s.attrs, n.attrs...), true
 }
 
-// parseTraceparent reads the header of W3C Trace Context, version 00 or a later one that begins alike.
+// parseTraceparent parses a W3C Trace Context traceparent header of version 00, or of a later
+// version with the same leading fields.
 func parseTraceparent(h string) (parent SpanRef, sampled, ok bool) {
 	if len(h) < 55 || h[2] != '-' || h[35] != '-' || h[52] != '-' || h[:2] == "ff" || h[:2] == "00" && len(h) != 55 {
 		return parent, false, false

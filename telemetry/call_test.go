@@ -9,7 +9,8 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// TestCall says that a call is a span below its caller's, follows its decision to sample, and is in the books.
+// TestCall checks that a Call becomes a child of its caller's span, honors the caller's sampling
+// decision and is included in the span counters.
 func TestCall(t *testing.T) {
 	rc := newReceiver(t)
 	r, err := telemetry.New(telemetry.Config{Service: "remora-webhook", Endpoint: rc.URL, Now: clock()})

@@ -2,28 +2,30 @@ package telemetry
 
 import "time"
 
-// cause is what a request spent most of its time on: the attribute remora.waited_for.
+// cause is what a request spent most of its time on. It is exported as the span attribute
+// remora.waited_for.
 type cause uint8
 
 const (
-	causeCPU      cause = iota // none of the others: it ran, or waited for a processor
-	causeQueue                 // room in the log, or other changes
-	causeDisk                  // of this node
-	causePeerDisk              // of the peer whose answer made the majority
-	causePeer                  // the way to that peer and back, or its silence
-	causeElection              // no replica led the group
-	causeFetch                 // content that a peer had
-	causeBucket                // content that was in the bucket only
-	causeThrottle              // flow control, for a follower that lags
+	causeCPU      cause = iota // running or waiting for CPU; the default
+	causeQueue                 // waiting for log space or for other writes
+	causeDisk                  // waiting for the local disk
+	causePeerDisk              // waiting for the disk of the peer that completed the quorum
+	causePeer                  // network round trip to a peer, or an unresponsive peer
+	causeElection              // waiting for a leader election
+	causeFetch                 // fetching missing blocks from a peer
+	causeBucket                // fetching missing blocks from the bucket
+	causeThrottle              // flow control for a lagging follower
 	numCauses
 )
 
 var causeNames = [numCauses]string{"cpu", "queue", "disk", "peer_disk", "peer", "election", "fetch", "bucket", "throttle"}
 
-// breakdown is the critical path of a request: nanoseconds by cause.
+// breakdown divides the critical path of a request into nanoseconds per cause.
 type breakdown [numCauses]int64
 
-// largest gives the processor what is left of total, and returns the largest share.
+// largest attributes the unexplained remainder of total to the CPU and returns the cause with the
+// largest share.
 func (b *breakdown) largest(total int64) cause {
 	b[causeCPU] = total
 	for _, d := range b[causeCPU+1:] {
@@ -38,10 +40,11 @@ func (b *breakdown) largest(total int64) cause {
 	return most
 }
 
-// shortestWait is the time below which a request has not waited for a device, unless it asked for a sync.
+// shortestWait is the duration below which a request is assumed not to have waited for a device,
+// unless it waited for a sync.
 const shortestWait = int64(100 * time.Microsecond)
 
-// waitedFor names the cause of a request that has ended.
+// waitedFor returns the dominant cause of a completed request's latency.
 func (io *IO) waitedFor() cause {
 	rec := &io.rec
 	var b breakdown

@@ -20,8 +20,9 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// newClient speaks what the target's protocol needs, with the certificates as they are now. heard gets a stranger at the other end: net/http
-// does not always hand on the error of a connection.
+// newClient returns an HTTP client for the target's protocol, using the current contents of the
+// certificate files. A protocol mismatch is stored in detected, because net/http does not always
+// propagate connection errors.
 func newClient(cfg Config, t target, detected *atomic.Pointer[protocolMismatchError]) (*http.Client, error) {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: 90 * time.Second, Protocols: new(http.Protocols)}
 	transport.Protocols.SetHTTP2(true)
@@ -39,7 +40,8 @@ func newClient(cfg Config, t target, detected *atomic.Pointer[protocolMismatchEr
 		transport.DialContext = sniffingDialer(t.protocol, detected)
 	}
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error {
-		return http.ErrUseLastResponse // a POST that is sent on often arrives as a GET, without the spans
+		// Do not follow redirects: a redirected POST often becomes a GET and loses the spans.
+		return http.ErrUseLastResponse
 	}}, nil
 }
 
@@ -74,7 +76,8 @@ func clientTLS(cfg Config) (*tls.Config, error) {
 	return c, nil
 }
 
-// certificateError is a variable of the exporter whose file cannot be used now. It may be there later: a Secret comes when it comes.
+// certificateError reports that the PEM file named by an exporter variable is unusable. The error
+// is retryable, because a mounted Secret may appear later.
 type certificateError struct {
 	variable string
 	err      error
@@ -85,8 +88,9 @@ func (e *certificateError) Unwrap() error { return e.err }
 
 func isPEM(value string) bool { return strings.HasPrefix(strings.TrimSpace(value), "-----BEGIN ") }
 
-// readPEM returns PEM text from its first block on. A file may have words before it, as openssl writes them, and be in UTF-16 or begin with a byte
-// order mark, as Windows writes them.
+// readPEM returns value if it is PEM text. Otherwise it reads the file named by value, starting at
+// the first PEM block. The file may have leading text, as openssl writes, or use UTF-16 or a byte
+// order mark, as Windows tools do.
 func readPEM(variable, value string) ([]byte, error) {
 	if isPEM(value) {
 		return []byte(value), nil
@@ -105,10 +109,11 @@ func readPEM(variable, value string) ([]byte, error) {
 	return bytes.ReplaceAll(data[first:], []byte("\r\n"), []byte("\n")), nil
 }
 
-// strangerError says that something else is spoken at the other end than what was sent.
+// protocolMismatchError reports that the endpoint serves a different protocol than the one that the
+// exporter used.
 type protocolMismatchError struct {
-	protocol string // ProtocolHTTP, ProtocolGRPC; "" is TLS
-	silent   bool   // nothing is known of it: it hung up without a word
+	protocol string // ProtocolHTTP, ProtocolGRPC, or "" for TLS
+	silent   bool   // protocol unknown: the server closed without responding
 }
 
 func (e *protocolMismatchError) Error() string {
@@ -128,8 +133,9 @@ func protocolName(protocol string) string {
 	return "HTTP"
 }
 
-// listenFirst dials connections without TLS on which the first bytes of the receiver are looked at: net/http would call those of another
-// protocol malformed, and say no more.
+// sniffingDialer returns a dialer for plaintext connections that inspects the receiver's first
+// bytes to detect its protocol. net/http would only report a response in another protocol as
+// malformed.
 func sniffingDialer(protocol string, detected *atomic.Pointer[protocolMismatchError]) func(ctx context.Context, network, address string) (net.Conn, error) {
 	var d net.Dialer
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -143,18 +149,19 @@ func sniffingDialer(protocol string, detected *atomic.Pointer[protocolMismatchEr
 
 type sniffingConn struct {
 	net.Conn
-	grpc     bool          // expected
+	grpc     bool          // whether the receiver is expected to serve gRPC
 	first    chan struct{} // closed when the first Read has returned
 	sniffed  bool
 	mismatch *atomic.Pointer[protocolMismatchError]
 }
 
-// hungUp tells whether the other end closed the connection before it had read everything. Reads get EPIPE, too, if it had closed its side before.
+// closedByPeer reports whether the remote end closed the connection before reading all data. Reads
+// also return EPIPE if the remote end had already shut down its sending side.
 func closedByPeer(err error) bool {
 	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// Read is called by one goroutine.
+// Read checks the first bytes received for a protocol mismatch. It must not be called concurrently.
 func (c *sniffingConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.sniffed {
@@ -170,10 +177,11 @@ func (c *sniffingConn) Read(p []byte) (int, error) {
 	}
 	mismatch := &protocolMismatchError{}
 	switch first := p[:n]; {
-	case n >= 2 && first[0] == 0x15 && first[1] == 3: // an alert, of any version of TLS (RFC 8446, 5.1)
+	case n >= 2 && first[0] == 0x15 && first[1] == 3: // TLS alert, any version (RFC 8446, 5.1)
 	case isSettings(first) && !c.grpc:
 		mismatch.protocol = ProtocolGRPC
-	case n >= settingsHeader && !isSettings(first) && c.grpc: // a status, or the page of an error: servers differ in what they make of HTTP/2
+	// HTTP/1 servers respond to an HTTP/2 preface with either a status line or a bare error page.
+	case n >= settingsHeader && !isSettings(first) && c.grpc:
 		mismatch.protocol = ProtocolHTTP
 	default:
 		return n, err
@@ -182,7 +190,8 @@ func (c *sniffingConn) Read(p []byte) (int, error) {
 	return 0, mismatch
 }
 
-// Write may find out first that the other end has hung up. What that said before is worth more than the error.
+// Write may notice the closed connection before Read does. In that case it waits briefly for the
+// first Read, because the bytes that the server sent are more informative than the write error.
 func (c *sniffingConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
 	if closedByPeer(err) {
@@ -196,12 +205,14 @@ func (c *sniffingConn) Write(p []byte) (int, error) {
 
 const settingsHeader = 9
 
-// isSettings recognises the frame with which every HTTP/2 server begins (RFC 9113, 3.4 and 6.5): whole settings of 6 bytes, on stream 0.
+// isSettings recognizes the SETTINGS frame that every HTTP/2 server sends first (RFC 9113, 3.4 and
+// 6.5): a whole number of 6-byte settings on stream 0.
 func isSettings(b []byte) bool {
 	return len(b) >= settingsHeader && b[0] == 0 && (int(b[1])<<8|int(b[2]))%6 == 0 && b[3] == 4 && b[4]&^1 == 0 && string(b[5:9]) == "\x00\x00\x00\x00"
 }
 
-// unreachable explains an export that got no answer: it is tried again, whatever the cause.
+// unreachable adds troubleshooting advice to the error of an export that got no usable response.
+// The result is always retryable.
 func (s *netSink) unreachable(err error) error {
 	e := &exportError{reason: err.Error(), err: err}
 	host, name := s.url.Hostname(), s.url.Host

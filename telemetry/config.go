@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// The protocols of Config.Protocol, with the names of OTEL_EXPORTER_OTLP_PROTOCOL.
+// Values of Config.Protocol. They match the values of OTEL_EXPORTER_OTLP_PROTOCOL.
 const (
 	ProtocolHTTP = "http/protobuf"
 	ProtocolJSON = "http/json"
@@ -21,55 +21,86 @@ const (
 
 var protocols = []string{ProtocolHTTP, ProtocolJSON, ProtocolGRPC}
 
-// The values of Config.Compression, with the names of OTEL_EXPORTER_OTLP_COMPRESSION.
+// Values of Config.Compression. They match the values of OTEL_EXPORTER_OTLP_COMPRESSION.
 const (
 	CompressionNone = "none"
 	CompressionGzip = "gzip"
 )
 
-// Config is what a Recorder needs. Only Service is required. FromEnvironment reads what OpenTelemetry's variables say of it.
+// Config configures a Recorder. Only Service is required. FromEnvironment builds a Config from the
+// standard OpenTelemetry environment variables.
 type Config struct {
 	Service  string            // service.name of every span
-	Resource map[string]string // further resource attributes: k8s.pod.name, k8s.namespace.name
+	Resource map[string]string // extra resource attributes, such as k8s.pod.name
 
-	Build map[string]string // labels of remora_build_info; "version" also is every span's service.version
+	// Build holds the labels of remora_build_info. Its "version" entry is also the service.version
+	// of every span.
+	Build map[string]string
 
-	// Nodes tells on which node each replica of a volume is. The I/O path never calls it. nil: not known.
+	// Nodes maps the replica IDs of a volume to node names. It is never called on the I/O path. If
+	// Nodes is nil, node names are unknown.
 	Nodes func(volume string) map[uint64]string `json:"-"`
 
-	// WatchStalls tells a lack of processors from other causes, by a timer that runs while requests are slow.
+	// WatchStalls enables the detection of CPU starvation, using a timer that runs only while
+	// requests are slow.
 	WatchStalls bool
 
-	// Endpoint says where spans go:
-	//	""                     nowhere; the metrics count all the same
-	//	http://HOST:PORT       OTLP over HTTP, to /v1/traces below it; https:// too
-	//	grpc://HOST:PORT       OTLP over gRPC without TLS; grpcs:// with
-	//	HOST:PORT              with ProtocolGRPC: over TLS, unless Insecure
-	//	file:PATH              one OTLP JSON line a batch, appended to the file
+	// Endpoint is the destination of spans:
+	//
+	//	""                 no export; metrics are still collected
+	//	http://HOST:PORT   OTLP over HTTP, with /v1/traces appended; https:// adds TLS
+	//	grpc://HOST:PORT   OTLP over gRPC; grpcs:// adds TLS
+	//	HOST:PORT          with ProtocolGRPC only: gRPC over TLS, unless Insecure is set
+	//	file:PATH          appends one line of OTLP JSON per batch to the file
 	Endpoint string
-	AsIs     bool              // http:// and https://: Endpoint is the whole URL, nothing is added to it
-	Protocol string            // for http:// and https://: a Protocol constant; "" is http/protobuf, or gRPC where the receiver speaks only that
-	Headers  map[string]string // sent with each export, such as Authorization
-	FileSize int64             // file: bytes after which PATH becomes PATH.1; 0 is 64 MiB
+	// AsIs uses an http:// or https:// Endpoint as the complete URL, without appending a path.
+	AsIs bool
+	// Protocol is one of the Protocol constants and applies to http:// and https:// endpoints.
+	// Empty means http/protobuf, with a fallback to gRPC if the receiver serves only gRPC.
+	Protocol string
+	// Headers are sent with each export, for example Authorization.
+	Headers map[string]string
+	// FileSize is the size in bytes at which a file endpoint is rotated to PATH.1. Zero means 64
+	// MiB.
+	FileSize int64
 
-	Compression       string // a Compression constant; "" is none
-	Insecure          bool   // see Endpoint
-	Certificate       string // of the authorities to trust for https:// and grpcs://: a file, or its content (PEM); "" is the system's
-	ClientCertificate string // shown to the receiver, likewise
-	ClientKey         string // of ClientCertificate, likewise
+	// Compression is one of the Compression constants. Empty means none.
+	Compression string
+	// Insecure disables TLS for a gRPC Endpoint that has no scheme.
+	Insecure bool
+	// Certificate holds the CAs to trust for https:// and grpcs://, as a file path or as PEM text.
+	// Empty means the system CAs.
+	Certificate string
+	// ClientCertificate is presented to the receiver. It is a file path or PEM text.
+	ClientCertificate string
+	// ClientKey is the private key of ClientCertificate. It is a file path or PEM text.
+	ClientKey string
 
-	RingSize   int           // requests that wait for export at most, the newest; 0 is 32768 (a record has about 300 bytes)
-	BatchSize  int           // requests in one export at most; 0 is 512
-	FlushEvery time.Duration // a request waits no longer than this for its batch; 0 is 1 s
-	Timeout    time.Duration // of one export; 0 is 10 s
-	RetryAfter time.Duration // the first pause after a failed export, doubled up to 50 times this; 0 is 100 ms
+	// RingSize is the maximum number of requests queued for export, at about 300 bytes each. When
+	// the queue is full, the oldest request is dropped. Zero means 32768.
+	RingSize int
+	// BatchSize is the maximum number of requests in one export. Zero means 512.
+	BatchSize int
+	// FlushEvery is the longest time that a request waits for its batch to fill. Zero means 1 s.
+	FlushEvery time.Duration
+	// Timeout limits one export attempt. Zero means 10 s.
+	Timeout time.Duration
+	// RetryAfter is the initial backoff after a failed export. The backoff doubles up to 50 times
+	// this value. Zero means 100 ms.
+	RetryAfter time.Duration
 
-	off bool // the environment says that no spans are exported
+	off bool // span export is disabled by an environment variable
 
-	Logger   *slog.Logger         // nil discards
-	Now      func() int64         `json:"-"` // unix nanoseconds; nil is the function Now, corrected to the wall clock
-	Rand     io.Reader            // seeds the span IDs with 24 bytes; nil is crypto/rand
-	Registry *prometheus.Registry // nil makes one, with Go's and the process's own metrics in it
+	// Logger receives export problems. If it is nil, they are discarded.
+	Logger *slog.Logger
+	// Now returns Unix nanoseconds. If it is nil, the package's Now is used and exported times are
+	// corrected to the wall clock.
+	Now func() int64 `json:"-"`
+	// Rand supplies the 24-byte seed for span IDs. If it is nil, crypto/rand is used.
+	Rand io.Reader
+	// Registry receives the metrics. If it is nil, a new registry with the Go runtime and process
+	// collectors is created.
+	Registry *prometheus.Registry
 }
 
 func (c Config) withDefaults() Config {

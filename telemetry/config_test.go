@@ -43,7 +43,8 @@ func TestSampling(t *testing.T) {
 	}
 }
 
-// TestSamplingKeeps counts what each mode lets through of fast, slow, failed and ordinarily failed requests.
+// TestSamplingKeeps checks which requests each sampling mode keeps: fast ones, slow ones, failures
+// and expected errors.
 func TestSamplingKeeps(t *testing.T) {
 	for _, c := range []struct {
 		sampling string

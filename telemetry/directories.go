@@ -9,29 +9,33 @@ import (
 )
 
 const (
-	// BusiestDirectories is how many directories of a volume have metrics.
+	// BusiestDirectories is the number of directories per volume that get their own metrics.
 	BusiestDirectories = 20
 
 	sketchSize = 64
-	halfLife   = int64(time.Minute) // of a directory's weight
+	halfLife   = int64(time.Minute) // half-life of a directory's weight
 	placesSize = 1 << 14
 )
 
-// dirUnknown stands for the directory of a file that was not found yet, or has no name.
+// dirUnknown is the placeholder directory for a file that has not been located yet or is unlinked.
 const dirUnknown = math.MaxUint64
 
-// directories counts requests by directory, in fixed memory:
+// directories counts requests per directory in a fixed amount of memory:
 //
-//  1. A request names a directory, or a file. places has the directory in which the kernel last found a file.
-//     One that is not there, as after a restart of the sidecar, is searched for when somebody asks.
-//  2. The sketch is Space-Saving (Metwally, Agrawal, El Abbadi): a new directory takes the counter with the
-//     least weight, and inherits that weight. One with more than 1/sketchSize of the requests always stays.
+//  1. A request refers to a directory or a file. places caches the directory in which the kernel
+//     last looked up each file. A file that is not cached, for example after a sidecar restart, is
+//     searched for when the statistics are read.
+//  2. The counters form a Space-Saving sketch (Metwally, Agrawal, El Abbadi): a new directory takes
+//     over the counter with the lowest weight and inherits that weight. A directory that gets more
+//     than 1/sketchSize of the requests is never evicted.
 type directories struct {
-	mu      sync.Mutex
-	places  *[placesSize]place // by inode number; a newer file takes an older one's
-	stale   bool               // a place has become unknown or wrong since the last walk began
+	mu sync.Mutex
+	// places is indexed by inode number modulo its size. On a collision, the newer file wins.
+	places *[placesSize]place
+	// stale is set if an entry of places became unknown or wrong since the last tree walk began.
+	stale   bool
 	halveAt int64
-	last    int // the counter of the last request
+	last    int // index of the most recently used counter
 	inodes  [sketchSize]uint64
 	weights [sketchSize]uint64
 	counts  *[sketchSize]directoryCounts
@@ -39,17 +43,18 @@ type directories struct {
 
 type place struct{ file, dir uint64 }
 
-// directoryOps are the values of the label op. The first two have sizes.
+// directoryOps lists the values of the metric label "op". Only the first two have size histograms.
 var directoryOps = [...]string{"read", "write", "fsync", "other"}
 
 type directoryCounts struct {
 	inode     uint64
-	recent    uint64 // its own part of the weight
+	recent    uint64 // the directory's weight, excluding inherited weight
 	durations [len(directoryOps)]durations
 	sizes     [2]sizes
 }
 
-// sizes counts requests of up to 4 KiB, 16 KiB, 64 KiB, 256 KiB, and larger ones.
+// sizes is a histogram of request sizes with the upper bounds 4 KiB, 16 KiB, 64 KiB, 256 KiB and
+// infinity.
 type sizes struct {
 	buckets [5]uint64
 	sum     uint64
@@ -60,7 +65,8 @@ func (s *sizes) observe(bytes uint64) {
 	s.sum += bytes
 }
 
-// Found tells in which directory a file has a name. For a directory, both are itself.
+// Found records that a lookup found the inode file in the directory dir. For a directory, pass its
+// own inode as both arguments.
 func (v *VolumeRecorder) Found(file, dir uint64) {
 	if v != nil {
 		v.directories.mu.Lock()
@@ -69,7 +75,7 @@ func (v *VolumeRecorder) Found(file, dir uint64) {
 	}
 }
 
-// Moved tells that some file has gone to another directory.
+// Moved records that a file was moved to another directory, so cached file locations may be stale.
 func (v *VolumeRecorder) Moved() {
 	if v != nil {
 		v.directories.mu.Lock()
@@ -139,7 +145,7 @@ func (d *directories) age(now int64) {
 	d.halveAt = now + halfLife
 }
 
-// busiest returns the counts of the busiest directories, in that order.
+// busiest returns the counters of the busiest directories, busiest first.
 func (d *directories) busiest() []directoryCounts {
 	order := make([]int, 0, sketchSize)
 	d.mu.Lock()

@@ -11,7 +11,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// tree gives two entries at a time.
+// tree is a fake telemetry.Tree that returns at most two entries per call.
 type tree map[uint64][]telemetry.Entry
 
 func (t tree) Entries(dir, after uint64) []telemetry.Entry {
@@ -31,7 +31,8 @@ func (g *rig) request(op telemetry.Op, inode uint64, bytes int) {
 	io.End(0)
 }
 
-// exports waits for a text in the metrics, after requests: a scrape does not wait long for a search.
+// exports repeatedly calls requests and scrapes the metrics until they contain text. Retrying is
+// needed because a scrape waits only briefly for the directory search.
 func (g *rig) exports(t *testing.T, text string, requests func()) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -68,7 +69,7 @@ func TestDirectoryLabels(t *testing.T) {
 	files.add(1, "pg", 2, true)
 	files.add(2, strings.Repeat("x", 255), 3, true)
 	files.add(2, "wal\xff\x1b", 4, true)
-	files.add(2, "wal\xff\x1b", 5, true) // as it looks after a rename
+	files.add(2, "wal\xff\x1b", 5, true) // duplicate path, as seen just after a rename
 	files.add(4, "segment", 9, false)
 	for named, label := range map[bool]string{true: `/pg/wal\\xff\\x1b`, false: "4"} {
 		g := newRig(t, "off")

@@ -14,9 +14,10 @@ var (
 		"Size of reads and writes in each of the 20 busiest directories.", "volume", "directory", "op")
 )
 
-// DirectoryActivity is the requests for a directory and its files, since it became one of the busy ones.
+// DirectoryActivity summarizes the requests for a directory and its files since the directory
+// started being tracked as busy.
 type DirectoryActivity struct {
-	Directory    string        `json:"directory"` // its path, its inode number, or "unknown"
+	Directory    string        `json:"directory"` // path, inode number, or "unknown"
 	Inode        uint64        `json:"inode"`
 	Requests     Buckets       `json:"requests"`
 	Time         time.Duration `json:"timeNanos"`
@@ -55,7 +56,8 @@ func (v *VolumeRecorder) collectDirectories(ch chan<- prometheus.Metric) {
 	}
 }
 
-// coarseMetric has every second bound from 64 us to 1 s: each is a series for each directory.
+// coarseMetric exports only every second histogram bound from 64 us to 1 s, because each bound adds
+// one time series per directory.
 func (d *durations) coarseMetric(labels ...string) prometheus.Metric {
 	count, bounds := uint64(0), map[float64]uint64{}
 	for i, n := range d.buckets {

@@ -9,14 +9,15 @@ import (
 	"time"
 )
 
-// Tree reads the directories of a volume. The I/O path never calls it.
+// Tree reads the directories of a volume. It is never called on the I/O path.
 type Tree interface {
-	// Entries returns some entries behind a cookie, 0 for the first; "." and ".." are among them. It returns
-	// none at the end, and for a directory that cannot be read.
+	// Entries returns the next entries of dir, including "." and "..", that follow the cookie
+	// after. A cookie of 0 starts at the beginning. The result is empty at the end of the directory
+	// or if the directory cannot be read.
 	Entries(dir, after uint64) []Entry
 }
 
-// Entry is a name in a directory.
+// Entry is a directory entry.
 type Entry struct {
 	Name          string
 	Inode, Cookie uint64
@@ -25,33 +26,35 @@ type Entry struct {
 
 const (
 	rootInode    = 1
-	walkEntries  = 10_000  // that one search reads to find files
-	nameEntries  = 200_000 // that it reads to find paths
+	walkEntries  = 10_000  // entries that one search may read to locate files
+	nameEntries  = 200_000 // entries that one search may read to resolve paths
 	searchWait   = 200 * time.Millisecond
-	searchEvery  = int64(time.Second) // at most
-	pathTTL      = int64(time.Minute) // then it is looked up again: it may have been renamed
+	searchEvery  = int64(time.Second) // minimum interval between searches
+	pathTTL      = int64(time.Minute) // cached paths expire to pick up renames
 	longestLabel = 256
 )
 
-// treeSearch finds what the requests do not say: the directories of files, and the paths of directories.
+// treeSearch looks up information that FUSE requests do not carry: the parent directories of files
+// and the paths of directories.
 type treeSearch struct {
-	paths atomic.Pointer[map[uint64]foundPath] // never changed once stored
+	paths atomic.Pointer[map[uint64]foundPath] // a stored map is never modified
 
-	mu    sync.Mutex // held during a search, above directories.mu
+	mu    sync.Mutex // held during a search; acquired before directories.mu
 	tree  Tree
 	named bool
-	next  int64      // when another search may begin
-	walk  []position // what the walk has still to read; empty: none is under way
+	next  int64      // earliest start time of the next search
+	walk  []position // positions left to read; empty if no walk is in progress
 }
 
 type position struct{ dir, after uint64 }
 
 type foundPath struct {
-	label string // empty: there is none
+	label string // empty if the path is unknown or too long
 	at    int64
 }
 
-// SetTree tells where the volume's directories are read, and whether metrics may have their names.
+// SetTree sets the source of the volume's directory entries. If named is true, metric labels may
+// contain directory paths.
 func (v *VolumeRecorder) SetTree(tree Tree, named bool) {
 	if v != nil {
 		v.search.mu.Lock()
@@ -60,7 +63,8 @@ func (v *VolumeRecorder) SetTree(tree Tree, named bool) {
 	}
 }
 
-// busiestDirectories returns their counts and labels. It does not wait long for the tree: the volume may hang.
+// busiestDirectories returns the counters and metric labels of the busiest directories. It waits at
+// most searchWait for the tree search, because the volume may be hung.
 func (v *VolumeRecorder) busiestDirectories() (counts []directoryCounts, labels []string) {
 	counts = v.directories.busiest()
 	if s := &v.search; s.mu.TryLock() {
@@ -81,7 +85,8 @@ func (v *VolumeRecorder) busiestDirectories() (counts []directoryCounts, labels 
 		label := paths[inode].label
 		if inode == dirUnknown {
 			label = "unknown"
-		} else if taken[label] { // two have one path for a while after a rename
+			// After a rename, two directories can temporarily have the same cached path.
+		} else if taken[label] {
 			label = strconv.FormatUint(inode, 10)
 		}
 		labels, taken[label] = append(labels, label), true
@@ -119,7 +124,8 @@ func (s *treeSearch) findPaths(busiest []directoryCounts, now int64) {
 	s.paths.Store(&paths)
 }
 
-// pathOf is printable UTF-8, with Go's escapes for all else; empty if it is too long or was not found.
+// pathOf returns the path of dir as printable UTF-8, with Go escapes for other bytes. The result is
+// empty if the path is too long or was not found.
 func (s *treeSearch) pathOf(dir uint64, budget *int) (path string) {
 	for dir != rootInode {
 		parent := s.find(dir, budget, func(e Entry) bool { return e.Name == ".." }).Inode
@@ -148,7 +154,8 @@ func (s *treeSearch) find(dir uint64, budget *int, is func(Entry) bool) Entry {
 	return Entry{}
 }
 
-// findFiles walks a part of the tree, and corrects the places of the files that it meets.
+// findFiles continues the tree walk for a bounded number of entries and updates the cached
+// directory of each file that it visits.
 func (s *treeSearch) findFiles(d *directories) {
 	if len(s.walk) == 0 {
 		if !d.takeStale() {

@@ -1,31 +1,48 @@
-// Package telemetry records what Remora does: a span for every FUSE request and every group commit, metrics, and logs.
-// Files are named by inode only, never by their names; directories in metrics only where SetTree allows it.
-// docs/tracing.md has every attribute, docs/metrics.md every metric.
+// Package telemetry provides Remora's traces, metrics and logs. Every FUSE request and every group
+// commit produces a span. Files are identified only by inode number, never by name. Directory paths
+// appear in metrics only if SetTree allows them. See docs/tracing.md for the span attributes and
+// docs/metrics.md for the metrics.
 //
-// # The path of a span
+// # Terms
 //
-//  1. session calls VolumeRecorder.Begin when it has read a request: an IO from a pool, IDs from a counter, the time.
-//  2. The request's way through cachefs and the log adds stages, the log record's name, and links, all into the IO.
-//     One that waited for a commit copies from the volume's timeline what the log did meanwhile (wait.go).
-//  3. End takes the time, counts the request in the metrics (atomics, whatever the sampling), and only now decides
-//     whether the span is kept: the result and the duration are known. The slowest of each second also go
-//     to the flight recorder, kept or not.
-//  4. A kept record is copied into the ring, a bounded queue. If the ring is full, the oldest is dropped and counted.
-//     Up to here nothing allocates, blocks on I/O, or makes a system call; it takes about 0.15 us, half of it three readings of the clock.
-//  5. The exporter's goroutine takes batches from the ring, turns every record into a root span and one child per
-//     stage, encodes them as OTLP by hand, and sends them. A receiver that is away is tried again with growing pauses,
-//     while the ring fills, and then keeps the newest.
+//   - A stage is a phase of a request, such as the journal write. It is exported as a child span.
+//   - A group commit makes a batch of log records durable on a quorum of replicas.
+//   - A part is one activity that a commit waited for: a local journal sync, the round trip to a
+//     peer, or a leader election.
+//   - A record, in this package, is the fixed-size form of a span and its stages before encoding.
+//   - The ring is the bounded queue of records between the I/O path and the exporter.
+//   - The flight recorder keeps the slowest recent requests in memory, regardless of sampling.
+//   - The receiver is the OTLP server that spans are exported to.
+//
+// # The life of a span
+//
+//  1. Package session calls VolumeRecorder.Begin after reading a request. Begin takes an IO from a
+//     pool, generates IDs from a counter and reads the clock.
+//  2. As the request passes through cachefs and the log, stages, links and the ID of the log record
+//     are added to the IO. A request that waited for a commit copies the overlapping events from
+//     the volume's timeline (see wait.go).
+//  3. End reads the clock and updates the atomic metric counters, regardless of sampling. Only
+//     then, with the result and the duration known, does it decide whether to keep the span. The
+//     slowest requests of each second also go to the flight recorder, even if they are sampled out.
+//  4. A kept record is copied into the ring. If the ring is full, the oldest record is dropped and
+//     counted. Nothing up to this point allocates, blocks on I/O or makes a system call. These
+//     steps take about 0.15 us, half of which is spent on three clock reads.
+//  5. The exporter goroutine takes batches from the ring, expands each record into a root span with
+//     one child per stage, encodes the spans with a custom OTLP encoder and sends them. If the
+//     receiver is unavailable, the exporter retries with backoff while the ring keeps the newest
+//     records.
 //
 // # Invariants
 //
-//   - created = exported + sampled out + dropped + in the ring or in the batch under way, in spans, children
-//     included. After Close the last two are empty.
-//   - The I/O path waits for nothing but mutexes that are held for the copy of a few records.
-//   - A request and its stages travel in one batch. The parts of its wait follow it in the ring, so a full
-//     ring drops the request before them.
+//   - Spans created = exported + sampled out + dropped + queued in the ring + in the current batch,
+//     including child spans. After Close, the last two terms are zero.
+//   - The I/O path blocks only on mutexes that are held while a few records are copied.
+//   - A request and its stages are exported in the same batch. The parts of its commit wait follow
+//     it in the ring, so a full ring drops the request before its parts.
 //
-// What is no FUSE request (an admission) is a Call: a span by name, with attributes, below the span of its caller. There are few of
-// them, so their names and attributes wait in a map beside the ring.
+// An operation other than a FUSE request, such as an admission review, is recorded as a Call: a
+// named span with arbitrary attributes under the caller's span. Calls are rare, so their names and
+// attributes are kept in a map outside the ring.
 //
-// Lock order: treeSearch.mu, then directories.mu. All others are leaves.
+// Lock order: treeSearch.mu before directories.mu. All other mutexes are leaf locks.
 package telemetry

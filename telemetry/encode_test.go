@@ -48,7 +48,8 @@ func randomBatch(rnd *rand.Rand) *batch {
 	return b
 }
 
-// TestEncodersAgree reads both encodings with the generated types, which must find the same, and no field unknown.
+// TestEncodersAgree decodes the protobuf and JSON encodings with the generated OTLP types. Both
+// must yield the same message, without unknown fields.
 func TestEncodersAgree(t *testing.T) {
 	for seed := range uint64(200) {
 		b := randomBatch(rand.New(rand.NewPCG(seed, 0)))
@@ -73,7 +74,8 @@ func TestEncodersAgree(t *testing.T) {
 	}
 }
 
-// toProtoJSON turns the hexadecimal IDs of OTLP JSON into the base64 of protojson; the rest is the same.
+// toProtoJSON converts the hexadecimal IDs of OTLP JSON to the base64 that protojson expects. The
+// two formats are otherwise compatible.
 func toProtoJSON(t *testing.T, line []byte) []byte {
 	var tree any
 	decoder := json.NewDecoder(bytes.NewReader(line))

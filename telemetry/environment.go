@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// exporterVariables are OpenTelemetry's names after OTEL_EXPORTER_OTLP_, and after OTEL_EXPORTER_OTLP_TRACES_, which come first.
+// exporterVariables lists the suffixes of the OpenTelemetry exporter variables. Each can follow
+// OTEL_EXPORTER_OTLP_ or OTEL_EXPORTER_OTLP_TRACES_, and the latter takes precedence.
 var exporterVariables = []string{"ENDPOINT", "PROTOCOL", "HEADERS", "TIMEOUT", "COMPRESSION", "INSECURE", "CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"}
 
 const (
@@ -20,7 +21,7 @@ const (
 	otlpTracesPrefix = "OTEL_EXPORTER_OTLP_TRACES_"
 )
 
-// Variables are the names of the environment that FromEnvironment reads.
+// Variables returns the names of the environment variables that FromEnvironment reads.
 func Variables() []string {
 	names := []string{"OTEL_SDK_DISABLED", "OTEL_TRACES_EXPORTER", "OTEL_SERVICE_NAME", "OTEL_RESOURCE_ATTRIBUTES"}
 	for _, v := range exporterVariables {
@@ -29,8 +30,10 @@ func Variables() []string {
 	return names
 }
 
-// ForChild are the variables of Variables that are set, as NAME=VALUE, for a process that works in another directory: paths are absolute.
-// A non-empty endpoint comes in place of all that say where spans go. shown is where that is, for people; "" if nothing says it.
+// ForChild returns the OpenTelemetry variables that are set, as NAME=VALUE, for a child process.
+// File paths are made absolute, because the child runs in another directory. A non-empty endpoint
+// overrides all variables that select the destination of spans. shown is the resulting destination
+// for display, or "" if none is configured.
 func ForChild(getenv func(string) string, endpoint string) (env []string, shown string) {
 	for _, name := range Variables() {
 		value := getenv(name)
@@ -47,15 +50,17 @@ func ForChild(getenv func(string) string, endpoint string) (env []string, shown 
 	if endpoint != "" {
 		env = append(env, otlpPrefix+"ENDPOINT="+absoluteEndpoint(endpoint))
 	}
-	cfg, _ := FromEnvironment(getenvFrom(env)) // who reads them for good tells of what is wrong
+	// Ignore errors here. The child process reports them when it reads the variables.
+	cfg, _ := FromEnvironment(getenvFrom(env))
 	if cfg.off {
 		return env, "nowhere (disabled by OTEL_SDK_DISABLED or OTEL_TRACES_EXPORTER)"
 	}
 	return env, endpointForLog(cfg.Endpoint)
 }
 
-// ForPods checks variables that an administrator gives to every sidecar, NAME=VALUE. Those that name a file become its content: the
-// file is here, not there. The error says every problem.
+// ForPods validates the NAME=VALUE variables that an administrator sets for all sidecars. File
+// paths are replaced by the file contents, because the files do not exist in the pods. The error
+// lists every problem.
 func ForPods(endpoint string, variables []string) ([]string, error) {
 	var env []string
 	var errs []error
@@ -80,15 +85,16 @@ func ForPods(endpoint string, variables []string) ([]string, error) {
 	return env, errors.Join(append(errs, err)...)
 }
 
-// forPods are the variables that ForPods takes: where spans go is a setting of its own.
+// forPods returns the variable names that ForPods accepts. Endpoints are excluded because the
+// endpoint is a separate setting.
 func forPods() []string {
 	return slices.DeleteFunc(Variables(), func(name string) bool { return strings.HasSuffix(name, "_ENDPOINT") })
 }
 
-// FromList is FromEnvironment of a list of NAME=VALUE.
+// FromList is like FromEnvironment but reads a list of NAME=VALUE strings.
 func FromList(env []string) (Config, error) { return FromEnvironment(getenvFrom(env)) }
 
-// lookIn is os.Getenv of another environment.
+// getenvFrom returns a function like os.Getenv that looks up names in env.
 func getenvFrom(env []string) func(string) string {
 	return func(name string) string {
 		for _, v := range slices.Backward(env) {
@@ -100,7 +106,7 @@ func getenvFrom(env []string) func(string) string {
 	}
 }
 
-// isFile is true of the variables that name a file.
+// isFile reports whether the named variable holds a file path.
 func isFile(name string) bool {
 	return strings.HasSuffix(name, "CERTIFICATE") || strings.HasSuffix(name, "_KEY")
 }
@@ -119,16 +125,18 @@ func absolute(path string) string {
 	return path
 }
 
-// environment is what FromEnvironment has learnt.
+// environment accumulates the configuration and errors while FromEnvironment parses variables.
 type environment struct {
 	getenv   func(string) string
 	cfg      Config
 	problems []error
 }
 
-// FromEnvironment reads the variables by which OpenTelemetry configures exporters (its specification, "OpenTelemetry Protocol Exporter" and
-// "Environment Variable Specification"). As that asks, what cannot be read is left out: the Config is good whatever the error says, one
-// line a variable. Service is empty unless the environment names one.
+// FromEnvironment builds a Config from the OpenTelemetry exporter variables (see "OpenTelemetry
+// Protocol Exporter" and "Environment Variable Specification" in the OpenTelemetry specification).
+// As the specification requires, invalid values are ignored. The Config is therefore usable even if
+// the error, which has one line per variable, is not nil. Service is empty unless the environment
+// sets it.
 func FromEnvironment(getenv func(string) string) (Config, error) {
 	e := &environment{getenv: getenv}
 	e.cfg.Service, e.cfg.Resource = e.resource()
@@ -145,7 +153,8 @@ func FromEnvironment(getenv func(string) string) (Config, error) {
 	return e.cfg, errors.Join(e.problems...)
 }
 
-// of returns the value of an exporter's variable and the full name that it has here. An empty value is none.
+// of returns the value of an exporter variable and the full name under which it was found. An empty
+// value counts as unset.
 func (e *environment) of(variable string) (value, name string) {
 	for _, prefix := range []string{otlpTracesPrefix, otlpPrefix} {
 		if value := strings.TrimSpace(e.getenv(prefix + variable)); value != "" {
@@ -203,7 +212,8 @@ func (e *environment) transport() {
 	headers, name := e.of("HEADERS")
 	c.Headers = e.pairs(name, headers)
 	for key, value := range c.Headers {
-		if !validHeader(key, value) { // without its value: that is a secret
+		// The header value may be a secret, so the error omits it.
+		if !validHeader(key, value) {
 			e.problems = append(e.problems, fmt.Errorf("%s: header %q is ignored: its name or value contains "+
 				"characters that HTTP does not allow; percent-encode the value once", name, key))
 			delete(c.Headers, key)
@@ -214,7 +224,7 @@ func (e *environment) transport() {
 		switch {
 		case err != nil || ms < 0:
 			e.ignore(name, text, "milliseconds, such as 10000")
-		case ms == 0: // without end
+		case ms == 0: // 0 means no timeout
 			c.Timeout = math.MaxInt32 * time.Millisecond
 		default:
 			c.Timeout = time.Duration(ms) * time.Millisecond
@@ -233,7 +243,7 @@ func (e *environment) transport() {
 	c.ClientKey, _ = e.of("CLIENT_KEY")
 }
 
-// resource is the service's name, and what else the environment says of it.
+// resource returns the service name and the other resource attributes from the environment.
 func (e *environment) resource() (service string, attributes map[string]string) {
 	const name = "OTEL_RESOURCE_ATTRIBUTES"
 	attributes = e.pairs(name, e.getenv(name))
@@ -245,7 +255,8 @@ func (e *environment) resource() (service string, attributes map[string]string) 
 	return service, attributes
 }
 
-// pairs reads key=value,key=value with percent-encoded values. Values may be secrets: no error shows one.
+// pairs parses key=value,key=value with percent-encoded values. Errors never include the values,
+// which may be secrets.
 func (e *environment) pairs(name, text string) map[string]string {
 	pairs := map[string]string{}
 	for n, pair := range strings.Split(text, ",") {
@@ -265,7 +276,8 @@ func (e *environment) pairs(name, text string) map[string]string {
 	return pairs
 }
 
-// validHeader keeps out what net/http would refuse with each request.
+// validHeader reports whether net/http accepts the header. An invalid header would make every
+// export fail.
 func validHeader(name, value string) bool {
 	bad := func(c rune) bool { return c <= ' ' || c >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, c) }
 	control := func(c rune) bool { return c < ' ' && c != '\t' || c == 0x7f }

@@ -40,7 +40,8 @@ func TestFromEnvironment(t *testing.T) {
 	require.Greater(t, cfg.Timeout, 24*time.Hour, "0 is no limit")
 }
 
-// TestBadVariables: what cannot be read is told and left out, and the rest holds. Secrets are not told.
+// TestBadVariables checks that an invalid variable is reported and ignored while the other
+// variables still apply, and that errors do not reveal secrets.
 func TestBadVariables(t *testing.T) {
 	for variable, wantText := range map[string]string{
 		"OTEL_SDK_DISABLED=yes":           "use true or false",
@@ -75,7 +76,8 @@ func TestBadVariables(t *testing.T) {
 	require.Equal(t, "grpc://h:4317", cfg.Endpoint, "the endpoint's scheme overrides the protocol variable")
 }
 
-// TestForChild: a process in another directory finds the same files, and an endpoint of a flag comes before all of the environment.
+// TestForChild checks that file paths are made absolute for the child process and that an explicit
+// endpoint overrides the environment.
 func TestForChild(t *testing.T) {
 	t.Chdir(t.TempDir())
 	here, err := os.Getwd()
@@ -110,7 +112,8 @@ func TestForPods(t *testing.T) {
 	require.True(t, slices.Contains(telemetry.Variables(), otlp+"TRACES_HEADERS"))
 }
 
-// TestCertificateFiles says that certificates are read as people have them: with openssl's words before, from PowerShell, from an editor of Windows.
+// TestCertificateFiles checks that certificate files are accepted with leading openssl text, a byte
+// order mark, UTF-16 encoding or CRLF line endings.
 func TestCertificateFiles(t *testing.T) {
 	const block = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n"
 	wide := []byte("\xff\xfe")

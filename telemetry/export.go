@@ -10,24 +10,25 @@ import (
 	"time"
 )
 
-// sink is where encoded batches go. Used by one goroutine.
+// sink encodes batches of spans and delivers them to an endpoint. It is used by a single goroutine.
 type sink interface {
 	encode(dst []byte, b *batch) []byte
-	// send delivers a payload that encode made. An *exportError says whether the same payload may be taken later, and when; any other
-	// error, that it may.
+	// send delivers a payload produced by encode. An *exportError specifies whether and when the
+	// payload may be retried. Any other error is retryable.
 	send(ctx context.Context, payload []byte) (receipt, error)
 	close() error
 }
 
-// exporter takes records from the ring, in batches, to the sink. One goroutine, one export at a time: while an export
-// fails it is retried and the ring fills; then the oldest of it is dropped and counted there, for the newest.
+// exporter moves batches of records from the ring to the sink. It runs one export at a time on a
+// single goroutine. While a failed export is being retried the ring fills up, and the ring then
+// drops and counts its oldest records.
 type exporter struct {
 	r       *Recorder
 	cfg     Config
 	sink    sink
 	wakeup  chan struct{} // capacity 1
-	stop    chan struct{} // closed by close: export what is there, then end
-	done    chan struct{} // closed when the goroutine has ended
+	stop    chan struct{} // closed to request a final flush and exit
+	done    chan struct{} // closed when the goroutine has exited
 	abandon context.CancelFunc
 
 	stopOnce sync.Once
@@ -35,8 +36,8 @@ type exporter struct {
 	batch     batch
 	payload   []byte
 	exportLog exportLog
-	aborted   bool  // closing, and the receiver does not answer
-	closeErr  error // valid after done
+	aborted   bool  // an export failed during shutdown
+	closeErr  error // valid once done is closed
 }
 
 func startExporter(cfg Config, r *Recorder) (*exporter, error) {
@@ -44,7 +45,8 @@ func startExporter(cfg Config, r *Recorder) (*exporter, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The life of this context is from here to close, which bounds it by the caller's.
+	// This context lives until close, which cancels it at the latest when the context passed to
+	// close is done.
 	ctx, cancel := context.WithCancel(context.Background())
 	e := &exporter{
 		r: r, cfg: cfg, sink: s, exportLog: exportLog{log: cfg.Logger.With("endpoint", endpointForLog(cfg.Endpoint)), count: &r.count},
@@ -70,7 +72,7 @@ func resourceAttrs(cfg Config) []attr {
 	return slices.Insert(attrs, 0, attr{key: "service.name", text: cfg.Service})
 }
 
-// wake asks for an export. It never blocks.
+// wake requests an export. It never blocks.
 func (e *exporter) wake() {
 	select {
 	case e.wakeup <- struct{}{}:
@@ -78,7 +80,8 @@ func (e *exporter) wake() {
 	}
 }
 
-// close ends the goroutine and waits for it. When ctx is done it ends the export under way.
+// close stops the exporter goroutine and waits for it to exit. If ctx is done first, the export in
+// progress is canceled.
 func (e *exporter) close(ctx context.Context) error {
 	e.stopOnce.Do(func() { close(e.stop) })
 	select {
@@ -109,7 +112,9 @@ func (e *exporter) run(ctx context.Context) {
 		case <-tick.C:
 		case <-e.stop:
 		}
-		e.exportOne(ctx) // what is there now, and then only whole batches: small ones cost the most
+		// Export whatever is queued now, and then only full batches, because small batches cost
+		// more per span.
+		e.exportOne(ctx)
 		for e.r.ring.len() >= e.cfg.BatchSize && !e.stopping() {
 			e.exportOne(ctx)
 		}
@@ -157,7 +162,8 @@ func (e *exporter) exportOne(ctx context.Context) bool {
 	return true
 }
 
-// deliver sends the payload until it is taken or refused, or until the recorder closes: then it tries once more.
+// deliver sends the payload, retrying until the receiver accepts or permanently rejects it. Once
+// the recorder is closing, deliver makes only one more attempt.
 func (e *exporter) deliver(ctx context.Context) (receipt, error) {
 	for pause := e.cfg.RetryAfter; ; pause = min(2*pause, 50*e.cfg.RetryAfter) {
 		last := e.stopping()
@@ -183,7 +189,7 @@ func (e *exporter) deliver(ctx context.Context) (receipt, error) {
 	}
 }
 
-// dropRest counts what is still queued as dropped.
+// dropQueued empties the ring and counts its spans as dropped.
 func (e *exporter) dropQueued() {
 	for {
 		b := &e.batch
@@ -197,7 +203,8 @@ func (e *exporter) dropQueued() {
 	}
 }
 
-// wallSkew is what the wall clock has moved against Now since the process started, if that is worth a correction.
+// wallSkew returns how far the wall clock has drifted from Now since the process started. Drift
+// below 1 ms is reported as 0.
 func wallSkew() int64 {
 	skew := time.Now().UnixNano() - Now()
 	if time.Duration(skew).Abs() < time.Millisecond {

@@ -5,23 +5,26 @@ import (
 	"sync"
 )
 
-// maxCalls is how many requests to a bucket stand below one FUSE request. Others are traces of their own.
+// maxCalls is the maximum number of bucket requests that are attached to one FUSE request. Further
+// bucket requests start their own traces.
 const maxCalls = 16
 
 type fetchKey struct{}
 
-// fetching is what is learned during one IO.Fetch. Its context may outlive it, as that of a read-ahead does.
+// fetching collects information during one IO.Fetch. The context that carries it can outlive the
+// fetch, for example in a read-ahead.
 type fetching struct {
 	mu        sync.Mutex
 	peer      uint64
 	bucket    bool
-	callLimit int // for calls; 0 when the fetch is over
+	callLimit int // maximum length of calls; 0 once the fetch has ended
 	calls     []*Call
 }
 
-// Fetch runs fetch, which brings so many bytes that the request lacks on this node, as the child "fetch".
-// Spans of Recorder.Client with its context go below that child, and make it a wait for the bucket.
-// Unlike the other methods of IO it allocates, as the request to a peer does.
+// Fetch runs fetch and records it as the child span "fetch". bytes is the amount of data that the
+// request needs and that is missing on this node. Recorder.Client spans started with the context
+// passed to fetch become children of that span and mark it as a wait for the bucket. Unlike the
+// other methods of IO, Fetch allocates, as the remote request does anyway.
 func (io *IO) Fetch(ctx context.Context, bytes int, fetch func(context.Context) error) error {
 	if io == nil {
 		return fetch(ctx)
@@ -57,7 +60,8 @@ func (io *IO) Fetch(ctx context.Context, bytes int, fetch func(context.Context) 
 	return err
 }
 
-// FetchedFrom tells the IO.Fetch that made ctx, before it returns, which replica had the content.
+// FetchedFrom records which replica supplied the data for the IO.Fetch that created ctx. It must be
+// called before that Fetch returns.
 func FetchedFrom(ctx context.Context, replica uint64) {
 	if f, ok := ctx.Value(fetchKey{}).(*fetching); ok {
 		f.mu.Lock()
@@ -66,7 +70,8 @@ func FetchedFrom(ctx context.Context, replica uint64) {
 	}
 }
 
-// FetchedFromBucket tells it that it waits for the bucket, even if somebody else has made the request.
+// FetchedFromBucket marks the IO.Fetch that created ctx as waiting for the bucket, even if another
+// goroutine issued the bucket request.
 func FetchedFromBucket(ctx context.Context) {
 	if f, ok := ctx.Value(fetchKey{}).(*fetching); ok {
 		f.mu.Lock()
@@ -75,7 +80,7 @@ func FetchedFromBucket(ctx context.Context) {
 	}
 }
 
-// cause is what the fetch waits for; empty if there is none.
+// cause returns the name of the cause that the fetch is waiting for, or "" if f is nil.
 func (f *fetching) cause() string {
 	if f == nil {
 		return ""
@@ -88,7 +93,8 @@ func (f *fetching) cause() string {
 	return causeNames[causeFetch]
 }
 
-// adopt takes a call that has ended, to be kept or not with the request; false if there is no room.
+// adopt attaches a completed call to the fetch, so that the call shares the request's sampling
+// decision. It returns false if callLimit has been reached.
 func (f *fetching) adopt(c *Call) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

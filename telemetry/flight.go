@@ -6,20 +6,24 @@ import (
 	"time"
 )
 
-// The flight recorder of a volume has the FlightPerSecond slowest requests of each second of the last
-// FlightWindow, whatever the volume's rule, and also where spans go nowhere.
+// The flight recorder of a volume keeps the FlightPerSecond slowest requests of each second for the
+// last FlightWindow. It does so regardless of the sampling rule, and even if span export is
+// disabled.
 const (
 	FlightWindow    = time.Minute
 	FlightPerSecond = 5
 )
 
-// flightRecorder costs a request that is not among the slowest two loads and no lock.
+// flightRecorder keeps the slowest recent requests of a volume. A request that is not among the
+// slowest costs two atomic loads and no lock.
 type flightRecorder struct {
-	until atomic.Int64 // the end of the newest second
-	floor atomic.Int64 // the lowest rank in it, once it is full
+	until atomic.Int64 // end of the newest one-second slot
+	floor atomic.Int64 // lowest rank in the newest slot, once that slot is full
 
-	mu      sync.Mutex
-	seconds []flightSecond // circular; apart, so that it is not scanned for pointers
+	mu sync.Mutex
+	// seconds is a circular buffer. It is allocated separately so that the garbage collector does
+	// not scan it for pointers.
+	seconds []flightSecond
 }
 
 type flightSecond struct {
@@ -30,12 +34,13 @@ type flightSecond struct {
 
 type flightEntry struct {
 	rank int64
-	kept bool // it was given to the exporter
+	kept bool // the request was queued for export
 	rec  record
 	wait wait
 }
 
-// rank is a request's time. A failure counts as slow: it stays, and a flood of them hides nothing slower.
+// rank orders requests in the flight recorder by duration. A failed request ranks at least as
+// slowFloor, so failures are retained but a flood of them cannot displace slower requests.
 func rank(took int64, failed bool) int64 {
 	if failed {
 		return max(took, slowFloor)
@@ -86,7 +91,8 @@ func (s *flightSecond) lowest() *flightEntry {
 	return lowest
 }
 
-// since appends the requests that ended at that time or later. It lets writers in after each second.
+// since appends to dst the requests that ended at or after from. It releases the lock after each
+// one-second slot so that writers are not blocked for long.
 func (f *flightRecorder) since(dst []flightEntry, from int64) []flightEntry {
 	for i := range f.seconds {
 		f.mu.Lock()

@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// read is a request that ends at a time, and has its length in milliseconds as its number.
+// read records a read request that ends at end and lasts took milliseconds. The duration doubles as
+// the request's FUSE ID.
 func (g *rig) read(end, took int64, errno syscall.Errno) {
 	io := g.at(end-took).Begin(telemetry.OpRead, uint64(took), 1)
 	g.at(end)
@@ -38,7 +39,7 @@ func TestFlightRecorder(t *testing.T) {
 	g.read(20_500, 0, syscall.EIO)
 	require.Equal(t, []int64{100, 99, 98, 97, 96, 0, 2}, slowest(time.Minute, 7))
 	require.Equal(t, []int64{0, 2, 2, 2, 2}, slowest(time.Second, 20))
-	g.read(62_000, 3, 0) // in the place of the first second
+	g.read(62_000, 3, 0) // reuses the circular buffer slot of the oldest requests
 	require.Equal(t, []int64{0, 3, 2}, slowest(time.Minute, 3))
 	g.at(200_000)
 	require.Empty(t, slowest(time.Minute, 3))

@@ -16,8 +16,8 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// grpcReceiver serves OTLP with the real gRPC library. The generated service is in a package that needs grpc-gateway,
-// so its one method is answered here.
+// grpcReceiver starts an OTLP receiver built on the real gRPC library. It implements the Export
+// method directly, because the generated service would add a dependency on grpc-gateway.
 func grpcReceiver(t *testing.T, respond func() error) (*receiver, string) {
 	rc := &receiver{}
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
@@ -69,7 +69,8 @@ func TestGRPC(t *testing.T) {
 			Now: now, BatchSize: 3, FlushEvery: time.Hour, RetryAfter: time.Millisecond})
 		require.NoError(t, err)
 		writeAndSync(r, now)
-		for range 2 { // retried while open; a closing recorder would give up
+		// Wait for the retry before calling Close, because a closing recorder stops retrying.
+		for range 2 {
 			<-called
 		}
 		closeNow(t, r)

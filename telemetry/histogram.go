@@ -8,29 +8,31 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// numBuckets bounds, each twice the one before: from 1 to 2^24 units, and one bucket above. With a unit of a microsecond
-// that is up to 16.8 s.
+// numBuckets is the number of histogram bounds: the powers of two from 1 to 2^24 units, which is
+// 16.8 s for microseconds. One extra bucket counts larger values.
 const numBuckets = 25
 
-// log2Histogram counts values in buckets whose bounds are powers of two. It costs two atomic additions a value;
-// client_golang's Observe searches its bounds and costs several times that.
+// log2Histogram counts values in buckets whose bounds are powers of two. It costs two atomic
+// additions per value. Observe in client_golang searches the bounds and is several times slower.
 type log2Histogram struct {
 	sum    atomic.Uint64
 	bucket [numBuckets + 1]atomic.Uint64
 }
 
-// observe counts a value of so many units; sum is the same value in a finer unit, if there is one.
+// observe counts one value. units selects the bucket, and sum is the same value in the possibly
+// finer unit of the histogram's sum.
 func (h *log2Histogram) observe(units, sum uint64) {
 	h.bucket[bucketOf(units)].Add(1)
 	h.sum.Add(sum)
 }
 
-// bucketOf: 2 -> 1, 3 and 4 -> 2. Bounds are inclusive, as Prometheus has them.
+// bucketOf returns the bucket index of a value: 2 maps to 1, and 3 and 4 map to 2. Upper bounds are
+// inclusive, as in Prometheus.
 func bucketOf(units uint64) int { return min(bits.Len64(max(units, 1)-1), numBuckets) }
 
 func bucketOfNanos(n uint64) int { return bucketOf((n + 999) / 1000) }
 
-// histogram is a metric with the bounds multiplied by unit.
+// histogram converts b to a Prometheus histogram whose bounds are multiplied by unit.
 func histogram(d *prometheus.Desc, b Buckets, unit, sum float64, labels ...string) prometheus.Metric {
 	var count uint64
 	bounds := make(map[float64]uint64, numBuckets)
@@ -43,7 +45,7 @@ func histogram(d *prometheus.Desc, b Buckets, unit, sum float64, labels ...strin
 
 func seconds(nanos uint64) float64 { return float64(nanos) * 1e-9 }
 
-// observeNanos counts a duration in microseconds, rounded up. A clock that went back counts as zero.
+// observeNanos counts a duration, rounded up to microseconds. A negative duration counts as zero.
 func (h *log2Histogram) observeNanos(d int64) {
 	n := uint64(max(d, 0))
 	h.observe((n+999)/1000, n)
@@ -56,10 +58,11 @@ func (h *log2Histogram) buckets() (b Buckets) {
 	return b
 }
 
-// Buckets counts durations: the i-th those above 2^(i-1) and up to 2^i microseconds, the last all longer ones.
+// Buckets is a latency histogram. Bucket i counts durations above 2^(i-1) and up to 2^i
+// microseconds, and the last bucket counts all longer durations.
 type Buckets [numBuckets + 1]uint64
 
-// Count is the number of all durations.
+// Count returns the total number of observations.
 func (b Buckets) Count() (n uint64) {
 	for _, count := range b {
 		n += count
@@ -67,7 +70,8 @@ func (b Buckets) Count() (n uint64) {
 	return n
 }
 
-// Since is what was counted after an earlier state; all of b if counting has begun again meanwhile.
+// Since returns the observations added since the earlier state. It returns all of b if the counters
+// were reset in between.
 func (b Buckets) Since(earlier Buckets) (added Buckets) {
 	for i := range b {
 		if b[i] < earlier[i] {
@@ -78,7 +82,8 @@ func (b Buckets) Since(earlier Buckets) (added Buckets) {
 	return added
 }
 
-// Quantile estimates as Prometheus does, by a line through its bucket; 0 if nothing was counted.
+// Quantile estimates the q-quantile by linear interpolation within a bucket, as Prometheus does. It
+// returns 0 for an empty histogram.
 func (b Buckets) Quantile(q float64) time.Duration {
 	rank := q * float64(b.Count())
 	for i, count := range b {

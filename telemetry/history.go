@@ -6,23 +6,25 @@ import (
 	"time"
 )
 
-// A volume remembers the durations of its requests for HistorySteps of HistoryStep each.
+// Each volume keeps request latency histograms for the last HistorySteps intervals of length
+// HistoryStep.
 const (
 	HistoryStep  = 5 * time.Second
 	HistorySteps = 60
 )
 
-// history has no timer: the first request of a step closes the one before, from the histograms of the metrics.
+// history holds the recent latency histograms of a volume. It needs no timer: the first request of
+// a step computes the previous step from the cumulative metrics.
 type history struct {
-	until atomic.Int64 // the end of the open step
+	until atomic.Int64 // end of the current step
 
 	mu     sync.Mutex
-	open   int64                 // its number
-	before Buckets               // all requests before it
-	steps  [HistorySteps]Buckets // circular
+	open   int64                 // number of the current step
+	before Buckets               // all requests before the current step
+	steps  [HistorySteps]Buckets // circular buffer
 }
 
-// advanceHistory brings the open step up to date, and opens that of now.
+// advanceHistory updates the current step and then advances to the step that contains now.
 func (v *VolumeRecorder) advanceHistory(now int64) {
 	h := &v.history
 	h.mu.Lock()
@@ -43,7 +45,7 @@ func (v *VolumeRecorder) advanceHistory(now int64) {
 	h.until.Store((h.open + 1) * int64(HistoryStep))
 }
 
-// recentSteps are all steps, the open one last.
+// recentSteps returns the histograms of all steps, with the current step last.
 func (v *VolumeRecorder) recentSteps() []Buckets {
 	v.advanceHistory(v.r.now())
 	h := &v.history

@@ -8,20 +8,21 @@ import (
 	"weak"
 )
 
-// ioPool has the IOs of a volume. It knows all of them, so that a request that hangs is seen before it ends,
-// and no request has to put itself on a list for that. The pointers are weak because a sync.Pool drops
-// what is idle.
+// ioPool is the pool of a volume's IOs. It tracks every IO that it has allocated, so hung requests
+// can be reported without each request adding itself to a list. The pointers are weak so that idle
+// IOs dropped by the sync.Pool can be collected.
 type ioPool struct {
 	sync.Pool
 	mu  sync.Mutex
 	all []weak.Pointer[IO]
 }
 
-// progress is what other goroutines may read of an IO.
+// progress holds the fields of an IO that other goroutines may read.
 type progress struct {
-	began  atomic.Int64 // the start, with the Op in its lowest byte; 0: the IO is idle
+	// began is the start time with the Op in its lowest byte, or 0 if the IO is idle.
+	began  atomic.Int64
 	caller atomic.Uint32
-	fetch  atomic.Pointer[fetching] // that is under way
+	fetch  atomic.Pointer[fetching] // the fetch in progress, or nil
 }
 
 func (v *VolumeRecorder) newIO() any {
@@ -35,14 +36,16 @@ func (v *VolumeRecorder) newIO() any {
 	return io
 }
 
-// InFlight is the requests of a volume that were read and are not answered yet.
+// InFlight summarizes the requests of a volume that have been read but not yet completed.
 type InFlight struct {
 	Requests  int           `json:"requests"`
 	Oldest    time.Duration `json:"oldestNanos"`
 	OldestOp  string        `json:"oldestOp,omitempty"`
 	OldestPID uint32        `json:"oldestPid,omitempty"`
 
-	OldestWaitsFor string `json:"oldestWaitsFor,omitempty"` // fetch or bucket; other causes are known at its end
+	// OldestWaitsFor is "fetch", "bucket" or empty. Other causes are known only when a request
+	// ends.
+	OldestWaitsFor string `json:"oldestWaitsFor,omitempty"`
 }
 
 func (v *VolumeRecorder) inFlight() (f InFlight) {

@@ -5,19 +5,21 @@ import (
 	"syscall"
 )
 
-// IO is one FUSE request on its way. It belongs to one goroutine at a time, and to nobody after End: it is used again.
-// All methods do nothing on a nil *IO. None allocates, blocks, or calls the system.
+// IO records one FUSE request in progress. It is used by one goroutine at a time and is recycled by
+// End. All methods are no-ops on a nil *IO. Except for Fetch, no method allocates, blocks on I/O or
+// makes a system call.
 type IO struct {
 	v        *VolumeRecorder
 	progress progress
-	sampled  bool    // its caller's trace is
-	waited   bool    // wait is set
-	calls    []*Call // to a bucket, for its fetches
+	sampled  bool    // the caller's trace is sampled
+	waited   bool    // the wait field is valid
+	calls    []*Call // bucket requests made by the request's fetches
 	rec      record
 	wait     wait
 }
 
-// Begin starts a request's span now. unique is the request's number on its FUSE connection, inode its node ID.
+// Begin starts the span of a request. unique is the request's ID on its FUSE connection, and inode
+// is its FUSE node ID.
 func (v *VolumeRecorder) Begin(op Op, unique, inode uint64) *IO {
 	if v == nil {
 		return nil
@@ -37,8 +39,9 @@ func (v *VolumeRecorder) Begin(op Op, unique, inode uint64) *IO {
 	return io
 }
 
-// SetCaller names the thread that made the request; 0: the kernel does not say. It comes before Ref:
-// the request joins the trace of that thread, if there is one.
+// SetCaller records the thread that made the request, or 0 if the kernel did not report one. If the
+// thread has set a traceparent, the request joins that trace, so SetCaller must be called before
+// Ref.
 func (io *IO) SetCaller(thread uint32) {
 	if io == nil {
 		return
@@ -47,13 +50,14 @@ func (io *IO) SetCaller(thread uint32) {
 	if p := &io.v.parents; io.rec.start < p.until.Load() {
 		io.sampled = p.adopt(&io.rec)
 	}
-	if io.progress.caller.Load() != thread { // a load costs less than a store
+	if io.progress.caller.Load() != thread { // an atomic load is cheaper than a store
 		io.progress.caller.Store(thread)
 	}
 }
 
-// SetRange says which bytes of the file the request is about. After a short read, call it again with what was really
-// transferred: remora_fuse_request_bytes_total counts the length of the last call.
+// SetRange records the byte range of the request. After a short read, call it again with the range
+// actually transferred, because remora_fuse_request_bytes_total counts the length from the last
+// call.
 func (io *IO) SetRange(offset int64, length int) {
 	if io == nil {
 		return
@@ -61,7 +65,8 @@ func (io *IO) SetRange(offset int64, length int) {
 	io.rec.offset, io.rec.length, io.rec.ranged = offset, int64(length), true
 }
 
-// SetInode says which inode the request turned out to be about, where Begin could not know: lookup, create.
+// SetInode records the inode of a request for which it was unknown at Begin, such as lookup or
+// create.
 func (io *IO) SetInode(inode uint64) {
 	if io == nil {
 		return
@@ -69,8 +74,8 @@ func (io *IO) SetInode(inode uint64) {
 	io.rec.inode = inode
 }
 
-// Stage adds a child span from start to end, both of the clock Now. A request has at most 8; the ninth is counted as
-// dropped, reason "stages".
+// Stage adds a child span from start to end, which are values of Now. A request has at most 8
+// stages. Further stages are counted as dropped with the reason "stages".
 func (io *IO) Stage(s Stage, start, end int64) {
 	if io == nil {
 		return
@@ -86,13 +91,17 @@ func (io *IO) Stage(s Stage, start, end int64) {
 	rec.stages++
 }
 
-// Began adds the child "queue" from the end of the newest stage, or the request's beginning, to now, if that is worth telling, and returns now.
+// Began marks the point at which processing starts and returns the current time. It adds a "queue"
+// span from the end of the last stage, or from the start of the request, unless that time is
+// negligible.
 func (io *IO) Began() int64 { return io.stageUntilNow(StageQueue, minQueueSpan) }
 
-// Throttled adds the child "throttle" likewise, after a wait for flow control.
+// Throttled adds a "throttle" span from the end of the last stage until now. Call it after waiting
+// for flow control.
 func (io *IO) Throttled() { io.stageUntilNow(StageThrottle, 0) }
 
-// ReadDisk adds the child "disk" likewise, after a read from this node's store.
+// ReadDisk adds a "disk" span from the end of the last stage until now, unless that time is
+// negligible. Call it after reading from the local store.
 func (io *IO) ReadDisk() { io.stageUntilNow(StageDisk, shortestWait) }
 
 func (io *IO) stageUntilNow(s Stage, atLeast int64) int64 {
@@ -110,11 +119,13 @@ func (io *IO) stageUntilNow(s Stage, atLeast int64) int64 {
 	return now
 }
 
-// queueWorthTelling, in nanoseconds, is more than it takes to look into a request.
+// minQueueSpan is the shortest wait, in nanoseconds, that produces a "queue" span. It exceeds the
+// time needed to decode a request.
 const minQueueSpan = 20_000
 
-// Committed adds the child "commit": from start until now, the request waited for the records up to seq.
-// What the log did meanwhile goes below that child, and a link leads to the group commit.
+// Committed adds a "commit" span for the time from start until now, during which the request waited
+// for the records up to seq. The log's activity in that time becomes children of the span, and the
+// request is linked to the group commit.
 func (io *IO) Committed(start int64, seq uint64, commit SpanRef) {
 	if io == nil {
 		return
@@ -127,8 +138,8 @@ func (io *IO) Committed(start int64, seq uint64, commit SpanRef) {
 	io.v.timeline.explain(w, seq)
 }
 
-// Link says that another span did work for this request, such as the group commit that served an fsync. One is kept;
-// OTLP's dropped_links_count tells of more.
+// Link links the request to another span that did work for it, such as the group commit that served
+// an fsync. Only the first link is kept. Further links are counted in OTLP's dropped_links_count.
 func (io *IO) Link(ref SpanRef) {
 	if io == nil || ref.IsZero() {
 		return
@@ -142,7 +153,7 @@ func (io *IO) Link(ref SpanRef) {
 	rec.links++
 }
 
-// Record names the log record that the request made.
+// Record sets the epoch and sequence number of the log record that the request created.
 func (io *IO) Record(epoch, seq uint64) {
 	if io == nil {
 		return
@@ -150,7 +161,7 @@ func (io *IO) Record(epoch, seq uint64) {
 	io.rec.epoch, io.rec.seq = epoch, seq
 }
 
-// Ref names the request's span while it is open.
+// Ref returns a reference to the request's span. It must be called before End.
 func (io *IO) Ref() SpanRef {
 	if io == nil {
 		return SpanRef{}
@@ -158,8 +169,8 @@ func (io *IO) Ref() SpanRef {
 	return io.rec.ref
 }
 
-// End ends the span with the errno of the answer (0 or positive), counts the request, and decides whether the span is
-// kept. The IO must not be used again.
+// End ends the span with the errno of the response (0 or positive), updates the metrics and decides
+// whether to keep the span. The IO must not be used afterwards.
 func (io *IO) End(errno int32) {
 	if io == nil {
 		return
@@ -200,7 +211,7 @@ func (io *IO) End(errno int32) {
 	v.pool.Put(io)
 }
 
-// keep has a rule decide about a request that has ended.
+// keep applies the sampling rule to a completed request.
 func (io *IO) keep(rule *Sampling, took int64, failed bool) bool {
 	rec := &io.rec
 	if io.sampled = io.sampled && io.v.parents.sampled.take(rec.end, sampledPerSecond); io.sampled {
@@ -216,11 +227,13 @@ func (io *IO) keep(rule *Sampling, took int64, failed bool) bool {
 	return keep
 }
 
-// fastWithParts is how many fast requests a second get a copy of their parts where every request is kept. Copies
-// for all would double the spans of a busy database, and the link of the others leads to the same parts.
+// fastWithParts limits how many fast requests per second get their own copy of the commit's parts
+// under SampleEvery. Copying the parts for every request would double the span count of a busy
+// database, and the other requests link to the group commit, which has the same parts.
 const fastWithParts = 10
 
-// queueWithParts gives the exporter a request, and what it waited for.
+// queueWithParts queues a request for export, followed by the parts of its commit wait. Unless
+// always is true, the parts are rate-limited by fastWithParts.
 func (io *IO) queueWithParts(always bool) {
 	v, rec, w := io.v, &io.rec, &io.wait
 	var parts uint8

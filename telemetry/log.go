@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// LogFormat is the form of log lines: LogText or LogJSON.
+// LogFormat is the format of log lines: LogText or LogJSON.
 type LogFormat string
 
 const (
@@ -20,7 +20,7 @@ const (
 	LogJSON LogFormat = "json" // slog's JSON: time, level, msg, attributes
 )
 
-// ParseLogFormat reads "text" or "json".
+// ParseLogFormat parses "text" or "json".
 func ParseLogFormat(text string) (LogFormat, error) {
 	switch f := LogFormat(text); f {
 	case LogText, LogJSON:
@@ -29,7 +29,8 @@ func ParseLogFormat(text string) (LogFormat, error) {
 	return "", fmt.Errorf("log format %q is unknown; use text or json", text)
 }
 
-// Logger writes to w the lines at or above level, each with one Write. Any format but LogJSON is LogText.
+// Logger returns a logger that writes records at or above level to w, with one Write per line. Any
+// format other than LogJSON is treated as LogText.
 func Logger(w io.Writer, format LogFormat, level slog.Leveler) *slog.Logger {
 	if format == LogJSON {
 		return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level}))
@@ -37,14 +38,15 @@ func Logger(w io.Writer, format LogFormat, level slog.Leveler) *slog.Logger {
 	return slog.New(newTextHandler(w, level))
 }
 
-// textHandler writes "time LEVEL message key=value ...". slog.TextHandler writes the attributes; it is given a record
-// without time and with a message that names no message, and both are left out again.
+// textHandler writes lines of the form "time LEVEL message key=value ...". It delegates the
+// attributes to slog.TextHandler, passing a record with a zero time and a placeholder message so
+// that the built-in fields are omitted.
 type textHandler struct {
 	out   *textOut
 	attrs slog.Handler
 }
 
-// textOut is shared by a handler and all that With and WithGroup derive from it.
+// textOut is the output shared by a handler and all handlers derived from it by With and WithGroup.
 type textOut struct {
 	mu   sync.Mutex // guards line and w
 	line bytes.Buffer
@@ -83,7 +85,7 @@ func (h *textHandler) Handle(ctx context.Context, r slog.Record) error {
 	line := &h.out.line
 	line.Reset()
 	message := r.Message
-	if strings.ContainsAny(message, "\n\r") { // one record, one line
+	if strings.ContainsAny(message, "\n\r") { // keep each record on one line
 		message = strconv.Quote(message)
 	}
 	fmt.Fprintf(line, "%s %-5s %s ", r.Time.UTC().Format("2006-01-02T15:04:05.000Z"), r.Level, message)

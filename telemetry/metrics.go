@@ -12,15 +12,15 @@ type dropReason uint8
 
 const (
 	dropStages    dropReason = iota // a request had more than maxStages stages
-	dropQueueFull                   // the exporter fell behind: the oldest of the queue
-	dropRejected                    // the receiver refused the spans
-	dropShutdown                    // Close could not wait longer, or the request ended after it
+	dropQueueFull                   // the queue overflowed and evicted its oldest record
+	dropRejected                    // the receiver rejected the spans
+	dropShutdown                    // not exported by Close, or the request ended after Close
 	numDropReasons
 )
 
 var dropReasonNames = [numDropReasons]string{"stages", "queue_full", "rejected", "shutdown"}
 
-// spanCounts keeps the books: kept = exported + the sum of dropped + what is in the ring.
+// spanCounts accounts for every span. Invariant: kept = exported + dropped + awaiting export.
 type spanCounts struct {
 	kept, sampledOut, exported atomic.Uint64
 	dropped                    [numDropReasons]atomic.Uint64
@@ -30,11 +30,12 @@ func (c *spanCounts) drop(why dropReason, spans uint64) { c.dropped[why].Add(spa
 
 // opMetrics counts the requests of one operation on one volume.
 type opMetrics struct {
-	duration log2Histogram            // without its sum, which is that of waited
+	duration log2Histogram            // its sum field is unused; add up waited instead
 	waited   [numCauses]atomic.Uint64 // nanoseconds
 	outliers outliers
 	bytes    atomic.Uint64
-	errors   atomic.Pointer[[maxErrno]atomic.Uint64] // by errno, made with the first error; [0] is an unknown one
+	// errors is indexed by errno and allocated on the first error. Index 0 counts unknown errnos.
+	errors atomic.Pointer[[maxErrno]atomic.Uint64]
 }
 
 func (m *opMetrics) observe(rec *record) {
@@ -64,7 +65,7 @@ func (m *opMetrics) countError(errno int32) {
 type commitMetrics struct {
 	duration, records log2Histogram
 	outliers          outliers
-	kept              atomic.Uint64 // under SampleAuto: span ID of the newest that was kept
+	kept              atomic.Uint64 // span ID of the last commit kept by SampleAuto
 	bytes, errors     atomic.Uint64
 }
 
@@ -130,11 +131,11 @@ var (
 	queuedRequests = describe("remora_trace_queue_requests", "Requests and commits queued for span export.")
 )
 
-// collector turns the atomics of a Recorder into Prometheus metrics when they are asked for. Operations that were never
-// requested have no series.
+// collector converts the atomic counters of a Recorder into Prometheus metrics at scrape time.
+// Operations that were never requested have no series.
 type collector struct{ r *Recorder }
 
-// Describe sends every description.
+// Describe implements prometheus.Collector.
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{requestDuration, requestBytes, requestErrors, commitDuration, commitRecords,
 		commitBytes, commitErrors, spansCreated, spansExported, spansSampledOut, spansDropped, queuedRequests, lastExport,
@@ -144,7 +145,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect sends a snapshot of every metric.
+// Collect implements prometheus.Collector.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	for _, v := range c.r.allVolumes() {
 		v.collect(ch)
@@ -198,7 +199,8 @@ func (m *opMetrics) collect(ch chan<- prometheus.Metric, volume string, op Op, e
 	}
 	var sum uint64
 	for c, cause := range causeNames {
-		// Also at 0: rate() does not see the first value of a series, and a cause may come once.
+		// Export zero values too for data transfers and fsync. rate() ignores the first sample of a
+		// series, so a cause that occurs only once would otherwise be invisible.
 		n := m.waited[c].Load()
 		if sum += n; n > 0 || op.moves() || op == OpFsync {
 			ch <- prometheus.MustNewConstMetric(requestWait, prometheus.CounterValue, seconds(n), volume, name, cause)
@@ -221,7 +223,8 @@ func (m *opMetrics) collect(ch chan<- prometheus.Metric, volume string, op Op, e
 	}
 }
 
-// exemplars are the requests of the flight recorder that were kept: they cost the I/O path nothing more.
+// exemplars returns the flight recorder's requests that were kept for export, as Prometheus
+// exemplars. Reusing the flight recorder adds no cost to the I/O path.
 func (v *VolumeRecorder) exemplars() map[Op][]prometheus.Exemplar {
 	byOp, skew := map[Op][]prometheus.Exemplar{}, v.r.skew()
 	for _, e := range v.flight.since(nil, v.r.now()-int64(FlightWindow)) {

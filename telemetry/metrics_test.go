@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// TestMetrics has no endpoint: the metrics count all the same.
+// TestMetrics checks that metrics are collected even if no span endpoint is configured.
 func TestMetrics(t *testing.T) {
 	now := int64(0)
 	r, err := telemetry.New(telemetry.Config{Service: "s", Now: func() int64 { now += 3000; return now },
@@ -76,7 +76,7 @@ func TestNilRecordsNothing(t *testing.T) {
 	closeNow(t, r)
 }
 
-// scrape asks as Prometheus does.
+// scrape fetches the metrics page with the Accept header that Prometheus sends.
 func (g *rig) scrape(query string) string {
 	page, q := httptest.NewRecorder(), httptest.NewRequest("GET", "/metrics?"+query, nil)
 	q.Header.Set("Accept", "application/openmetrics-text;version=1.0.0,text/plain;q=0.5")
@@ -86,7 +86,7 @@ func (g *rig) scrape(query string) string {
 
 func TestMetricsOfWaits(t *testing.T) {
 	g := newRig(t, "off")
-	for gone := range uint64(20) { // replicas that have been replaced
+	for gone := range uint64(20) { // peers that are no longer members
 		g.commit(-1, 6, ack(100+gone, -2, -1, 0))
 	}
 	g.coldRead(t, 70)

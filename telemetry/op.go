@@ -6,13 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Op is a FUSE operation that Remora serves. Its String is the value of the attribute and label "op"; the span is
-// named "fuse." and that. The numbers are internal: they reach no disk and no wire.
+// Op is a FUSE operation that Remora serves. Its String value is used for the "op" attribute and
+// label, and, prefixed with "fuse.", as the span name. The numeric values are never stored or sent.
 type Op uint8
 
-// The operations, in the order of their numbers in linux/fuse.h as far as that has one.
+// The operations, mostly in the order of their opcodes in linux/fuse.h.
 const (
-	OpOther Op = iota // an operation without a name here
+	OpOther Op = iota // any operation not listed here
 	OpLookup
 	OpForget
 	OpGetattr
@@ -81,7 +81,7 @@ var opSpanNames = func() (names [numOps]string) {
 	return names
 }()
 
-// String is the operation's name in spans and metrics: "write", "copy_file_range".
+// String returns the operation's name in spans and metrics, such as "write" or "copy_file_range".
 func (o Op) String() string { return opNames[o.valid()] }
 
 func (o Op) valid() Op {
@@ -91,12 +91,13 @@ func (o Op) valid() Op {
 	return o
 }
 
-// moves reports whether a successful request of this kind transfers as many bytes as its range is long.
+// moves reports whether a successful request of this kind transfers the bytes in its range.
 func (o Op) moves() bool { return o == OpRead || o == OpWrite || o == OpCopyFileRange }
 
-// expected reports whether errno is an ordinary answer to the operation: a file that is not there, an attribute that
-// is not set, the end of the data. Such an answer is counted under its errno, but its span has no error status and
-// slow mode does not keep it. ENOSYS and EOPNOTSUPP are how a FUSE server tells the kernel not to ask again.
+// expected reports whether errno is a normal result of the operation, such as a missing file, an
+// unset attribute or the end of the data. Such a result is counted under its errno, but its span
+// has no error status and sampling does not treat it as a failure. ENOSYS and EOPNOTSUPP are how a
+// FUSE server reports an unsupported operation to the kernel.
 func expected(op Op, errno syscall.Errno) bool {
 	switch errno {
 	case 0, syscall.ENOSYS, syscall.EOPNOTSUPP:
@@ -105,7 +106,7 @@ func expected(op Op, errno syscall.Errno) bool {
 		return op == OpLookup
 	case syscall.ENODATA:
 		return op == OpGetxattr || op == OpRemovexattr
-	case syscall.ERANGE: // the caller's buffer is short; it asks again
+	case syscall.ERANGE: // the caller retries with a larger buffer
 		return op == OpGetxattr || op == OpListxattr
 	case syscall.EACCES:
 		return op == OpAccess
@@ -122,7 +123,8 @@ func expected(op Op, errno syscall.Errno) bool {
 // maxErrno is above the largest errno of Linux (133, EHWPOISON).
 const maxErrno = 134
 
-// errnoNames holds "EIO" and so on; where Linux has no such errno, and at 0, semconv's "_OTHER".
+// errnoNames maps errnos to names such as "EIO". Index 0 and unassigned errnos map to "_OTHER", as
+// in the OpenTelemetry semantic conventions.
 var errnoNames = func() (names [maxErrno]string) {
 	for i := range names {
 		names[i] = "_OTHER"
@@ -140,20 +142,21 @@ func errnoName(errno int32) string {
 	return errnoNames[errno]
 }
 
-// Stage is a part of a request that becomes a child span named by its String.
+// Stage is a phase of a request. It is exported as a child span whose name is the Stage's String
+// value.
 type Stage uint8
 
-// The stages.
+// The stages of a request.
 const (
 	StageOther    Stage = iota
-	StageQueue          // waited before it could begin: for room, or for other changes
-	StageOverlay        // the record was made
-	StageJournal        // its payload was written to the journal, unsynced; of a replica's answer: the sync of its journal
-	StageCommit         // waited for acceptance: the group commit that the request links to
-	StageFetch          // fetched content that is not on this node
-	StageDisk           // read content from the store on this node
-	StageStall          // the longest time in which the process got no processor
-	StageThrottle       // was held back by flow control, for a follower that lags
+	StageQueue          // waiting for log space or for other writes before starting
+	StageOverlay        // building the log record
+	StageJournal        // unsynced journal write; under a peer's span, that peer's journal sync
+	StageCommit         // waiting for the group commit to accept the record
+	StageFetch          // fetching blocks that are missing on this node
+	StageDisk           // reading data from the local store
+	StageStall          // the longest period of CPU starvation
+	StageThrottle       // delayed by flow control for a lagging follower
 	numStages
 )
 
@@ -162,7 +165,7 @@ var stageNames = [numStages]string{
 	StageDisk: "disk", StageStall: "cpu_stall", StageThrottle: "throttle",
 }
 
-// String is the name of the child span: "journal".
+// String returns the name of the child span, such as "journal".
 func (s Stage) String() string {
 	if s >= numStages {
 		s = StageOther

@@ -9,11 +9,12 @@ import (
 // scope is the instrumentation scope of all spans.
 const scope = "github.com/remora-storage/remora/telemetry"
 
-// schemaURL names the version of the semantic conventions that attributes follow.
+// schemaURL identifies the version of the semantic conventions that the attributes follow.
 const schemaURL = "https://opentelemetry.io/schemas/1.37.0"
 
-// appendProto appends the batch as an ExportTraceServiceRequest of OTLP 1 (opentelemetry-proto, trace/v1/trace.proto,
-// whose field numbers stand here). Written by hand because the generated types cost 5 us and 21 allocations a span.
+// appendProto appends the batch as an OTLP v1 ExportTraceServiceRequest. The field numbers come
+// from trace/v1/trace.proto in opentelemetry-proto. The generated types are not used because they
+// cost 5 us and 21 allocations per span.
 func appendProto(dst []byte, b *batch) []byte {
 	dst, resourceSpans := beginMessage(dst, 1)
 	dst, resource := beginMessage(dst, 1)
@@ -84,7 +85,8 @@ func (s *span) kind() int {
 }
 
 func appendAttr(dst []byte, field protowire.Number, a *attr) []byte {
-	// Nearly all are so short that each of their lengths is one byte, and known beforehand.
+	// Fast path: nearly all attributes are short enough that each length fits in one byte and can
+	// be computed up front.
 	if k, t := len(a.key), len(a.text); k+t < 100 && a.typ <= attrInt {
 		value := 2 + t
 		if a.typ == attrInt {
@@ -112,17 +114,18 @@ func appendAttr(dst []byte, field protowire.Number, a *attr) []byte {
 	return endMessage(endMessage(dst, value), at)
 }
 
-// tag is one byte: no field here has a number above 15.
+// tag encodes a protobuf field tag. One byte suffices because no field number used here exceeds 15.
 func tag(field protowire.Number, typ protowire.Type) byte { return byte(field)<<3 | byte(typ) }
 
 func bytesTag(field protowire.Number) byte { return tag(field, protowire.BytesType) }
 
-// open begins a nested message; shut ends it, given what open returned.
+// beginMessage starts a nested message and returns the offset to pass to endMessage.
 func beginMessage(dst []byte, field protowire.Number) ([]byte, int) {
 	return append(dst, bytesTag(field), 0), len(dst) + 2
 }
 
-// shut puts the length before the message, which moves up if the one byte that open has left is too little.
+// endMessage writes the length prefix of the nested message that starts at offset at. It shifts the
+// message if the length needs more than the one byte that beginMessage reserved.
 func endMessage(dst []byte, at int) []byte {
 	n := len(dst) - at
 	if n < 0x80 {
@@ -157,8 +160,8 @@ func appendID(dst []byte, field protowire.Number, words ...uint64) []byte {
 	return dst
 }
 
-// rejectedSpans reads partial_success.rejected_spans of an ExportTraceServiceResponse. What does not parse rejects
-// nothing: the receiver has answered with success.
+// rejectedSpans extracts partial_success.rejected_spans from an ExportTraceServiceResponse. A
+// malformed body yields 0, because the response status indicated success.
 func rejectedSpans(response []byte) uint64 {
 	partial := protoField(response, 1)
 	n, size := protowire.ConsumeVarint(protoField(partial, 1))
@@ -168,7 +171,8 @@ func rejectedSpans(response []byte) uint64 {
 	return n
 }
 
-// protoField returns the content of the first field of that number: of a nested message its bytes, else the raw value.
+// protoField returns the first field with the given number: the payload of a length-delimited
+// field, or the raw encoded value of any other field.
 func protoField(message []byte, want protowire.Number) []byte {
 	for len(message) > 0 {
 		number, typ, n := protowire.ConsumeTag(message)

@@ -7,8 +7,9 @@ import (
 	"strconv"
 )
 
-// appendJSON appends the batch as one line of OTLP's JSON (opentelemetry.io/docs/specs/otlp, "JSON Protobuf Encoding"):
-// like protojson, but trace and span IDs are hexadecimal and enums are numbers; 64-bit integers are strings as there.
+// appendJSON appends the batch as one line of OTLP JSON (opentelemetry.io/docs/specs/otlp, "JSON
+// Protobuf Encoding"). The format matches protojson, including 64-bit integers as strings, except
+// that trace and span IDs are hexadecimal and enums are numbers.
 func appendJSON(dst []byte, b *batch) []byte {
 	dst = append(dst, `{"resourceSpans":[{"resource":{"attributes":[`...)
 	dst = appendAttrsJSON(dst, b.resource, false)
@@ -29,10 +30,11 @@ func appendJSON(dst []byte, b *batch) []byte {
 	return append(dst, end+end+"]}\n"...)
 }
 
-// timeText writes times. Those of a batch differ mostly in their last eight digits of nineteen.
+// timeText formats nanosecond timestamps and caches their leading digits. The timestamps in a batch
+// usually differ only in the last 8 of their 19 digits.
 type timeText struct {
 	high   int64
-	digits []byte // of high
+	digits []byte // decimal digits of high
 }
 
 func (t *timeText) append(dst []byte, nanos int64) []byte {
@@ -96,7 +98,8 @@ func appendRefJSON(dst []byte, ref SpanRef) []byte {
 	return append(appendHex(dst, ref.span), '"')
 }
 
-// hexPairs are the two digits of each byte. IDs are much of a span, and encoding/hex makes one digit at a time.
+// hexPairs maps each byte to its two hexadecimal digits. IDs are a large part of a span, and
+// encoding/hex is slower because it produces one digit at a time.
 var hexPairs = func() (pairs [256]uint16) {
 	for b := range pairs {
 		pairs[b] = binary.BigEndian.Uint16(hex.AppendEncode(nil, []byte{byte(b)}))
@@ -112,7 +115,8 @@ func appendHex(dst []byte, word uint64) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, digits(word>>32)), digits(word))
 }
 
-// appendAttrsJSON does not look for what must be escaped in keys that are this package's constants.
+// appendAttrsJSON appends attrs as JSON objects. If ownKeys is true, the keys are constants of this
+// package and are not checked for characters that need escaping.
 func appendAttrsJSON(dst []byte, attrs []attr, ownKeys bool) []byte {
 	for i := range attrs {
 		a := &attrs[i]
@@ -139,7 +143,7 @@ func appendAttrsJSON(dst []byte, attrs []attr, ownKeys bool) []byte {
 	return dst
 }
 
-// escaped are the bytes that do not stand for themselves in a string of JSON.
+// escaped marks the bytes that cannot be copied verbatim into a JSON string.
 var escaped = func() (is [256]bool) {
 	for c := range is {
 		is[c] = c < ' ' || c > '~' || c == '"' || c == '\\'
@@ -150,7 +154,7 @@ var escaped = func() (is [256]bool) {
 func appendStringJSON(dst []byte, text string) []byte {
 	for i := range len(text) {
 		if escaped[text[i]] {
-			quoted, _ := json.Marshal(text) // a string always marshals
+			quoted, _ := json.Marshal(text) // marshaling a string cannot fail
 			return append(dst, quoted...)
 		}
 	}

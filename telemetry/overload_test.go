@@ -15,13 +15,13 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// TestBooksUnderOverload floods a small ring from several goroutines, with every kind of sampling, and closes in the
-// middle of it.
+// TestSpanAccountingUnderOverload floods a small ring from goroutines with different sampling rules
+// and closes the recorder midway. Every span must be accounted for.
 func TestSpanAccountingUnderOverload(t *testing.T) {
 	rc := newReceiver(t)
 	r, err := telemetry.New(telemetry.Config{Service: "s", Endpoint: rc.URL, RingSize: 256, BatchSize: 64})
 	require.NoError(t, err)
-	rc.mu.Lock() // the receiver answers nothing at first
+	rc.mu.Lock() // block the receiver so that the ring overflows
 	var workers sync.WaitGroup
 	half := make(chan struct{}, 4)
 	for _, sampling := range []string{"every", "slow:1us", "ratio:0.5", "off"} {
@@ -67,7 +67,8 @@ func TestOutage(t *testing.T) {
 	for range 5 {
 		v.Begin(telemetry.OpRead, 1, 1).End(0)
 	}
-	for range 4 { // the first batch is out of the ring and tried again and again
+	// Wait until the first batch has left the ring and has been retried several times.
+	for range 4 {
 		<-rc.got
 	}
 	for range 30 {

@@ -2,7 +2,7 @@ package telemetry
 
 import "sync"
 
-// durations is a histogram for who holds a lock anyway.
+// durations is a non-atomic latency histogram for callers that already hold a lock.
 type durations struct {
 	buckets Buckets
 	sum     uint64 // nanoseconds
@@ -14,21 +14,23 @@ func (d *durations) observe(nanos int64) {
 	d.sum += n
 }
 
-// peerStats is what one peer has done for a volume.
+// peerStats holds the replication and fetch statistics of one peer of a volume.
 type peerStats struct {
 	id                     uint64
-	lastSeen               int64 // when last
+	lastSeen               int64 // time of the peer's last response
 	replicate, sync, fetch durations
 	fetched                uint64 // bytes
 }
 
-// peerTable has room for the peers of five copies and their replacements. Who was silent longest makes room.
+// peerTable holds statistics for up to 8 peers, enough for a volume with five replicas plus
+// replacements. A new peer evicts the peer with the oldest last response.
 type peerTable struct {
 	mu    sync.Mutex
 	peers [8]peerStats
 }
 
-// heardFrom returns the entry of a peer. t.mu is held.
+// touch returns the entry of a peer, creating it if needed, and updates its lastSeen time. t.mu
+// must be held.
 func (t *peerTable) touch(id uint64, now int64) *peerStats {
 	oldest := &t.peers[0]
 	for i := range t.peers {
@@ -63,7 +65,8 @@ func (t *peerTable) fetched(peer uint64, took interval, bytes int) {
 	p.fetched += uint64(bytes)
 }
 
-// peersByNode are the peers that are still members; of two on one node, that which was heard last.
+// peersByNode returns the statistics of the peers that are still members, by node name. If two
+// peers share a node, the one that responded last is returned.
 func (v *VolumeRecorder) peersByNode() map[string]*peerStats {
 	v.peers.mu.Lock()
 	all := v.peers.peers

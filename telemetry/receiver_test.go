@@ -19,14 +19,15 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// receiver is an OTLP receiver: what ExportTraceServiceRequest is on the wire, TracesData is too.
+// receiver is a fake OTLP/HTTP receiver. It decodes requests as TracesData, which has the same wire
+// format as ExportTraceServiceRequest.
 type receiver struct {
 	*httptest.Server
-	got chan struct{} // one token a request, accepted or not
+	got chan struct{} // signaled once per request, whether accepted or not
 
 	mu     sync.Mutex
-	status int    // answered instead of 200
-	body   []byte // answered with 200
+	status int    // if nonzero, returned instead of 200
+	body   []byte // body of successful responses
 	spans  []*trace.Span
 	paths  []string
 }
@@ -64,7 +65,7 @@ func (rc *receiver) export(w http.ResponseWriter, q *http.Request) {
 func (rc *receiver) add(payload []byte) {
 	var data trace.TracesData
 	if err := proto.Unmarshal(payload, &data); err != nil {
-		panic(err) // httptest prints it, and the test misses its spans
+		panic(err) // httptest logs the panic, and the test fails on the missing spans
 	}
 	for _, resource := range data.ResourceSpans {
 		for _, scope := range resource.ScopeSpans {
@@ -73,7 +74,7 @@ func (rc *receiver) add(payload []byte) {
 	}
 }
 
-// byName returns the only span of that name.
+// byName returns the span with the given name and requires that there is exactly one.
 func (rc *receiver) byName(tb testing.TB, name string) *trace.Span {
 	tb.Helper()
 	rc.mu.Lock()
@@ -89,7 +90,7 @@ func (rc *receiver) byName(tb testing.TB, name string) *trace.Span {
 	return found
 }
 
-// attrs are a span's attributes: text as string, numbers as int64.
+// attrs returns the attributes of a span as a map of Go values.
 func attrs(s *trace.Span) map[string]any {
 	m := map[string]any{}
 	for _, a := range s.Attributes {
@@ -107,7 +108,7 @@ func attrs(s *trace.Span) map[string]any {
 	return m
 }
 
-// seed makes every span ID of a test the same in each run.
+// seed returns a fixed random seed, so that span IDs are the same in every run.
 func seed() io.Reader {
 	var b []byte
 	for i := range uint64(3) {
@@ -116,7 +117,7 @@ func seed() io.Reader {
 	return bytes.NewReader(b)
 }
 
-// clock is a Config.Now that moves by a microsecond a call.
+// clock returns a Config.Now function that advances by one microsecond per call.
 func clock() func() int64 {
 	var mu sync.Mutex
 	now := int64(1_700_000_000_000_000_000)
@@ -135,7 +136,8 @@ func closeNow(tb testing.TB, r *telemetry.Recorder) {
 	require.NoError(tb, r.Close(context.Background()))
 }
 
-// counters are the sums of the counters and gauges in the registry, by name; dropped spans also by reason.
+// counters returns the sum of each counter and gauge in the registry, by metric name. Dropped spans
+// are also listed under their reason.
 func counters(tb testing.TB, r *telemetry.Recorder) map[string]uint64 {
 	tb.Helper()
 	families, err := r.Registry().Gather()
@@ -155,7 +157,8 @@ func counters(tb testing.TB, r *telemetry.Recorder) map[string]uint64 {
 	return sums
 }
 
-// requireBooks checks that a closed recorder accounts for every span.
+// requireSpanAccounting checks that a closed recorder accounts for every span, and returns its
+// counters.
 func requireSpanAccounting(tb testing.TB, r *telemetry.Recorder) map[string]uint64 {
 	tb.Helper()
 	c := counters(tb, r)

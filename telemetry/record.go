@@ -16,50 +16,51 @@ type recordKind uint8
 const (
 	kindRequest recordKind = iota
 	kindCommit
-	kindPart // of a group commit, or of a request's wait for one
+	kindPart // a part of a group commit or of a request's commit wait
 	kindElection
 	kindAccepted
-	kindCall // its name and attributes are in Recorder.notes, by span ID
+	kindCall // name and attributes are in Recorder.notes, keyed by span ID
 )
 
-// record is all that is kept of a request or a group commit until it is encoded. It holds no pointers, so the garbage
-// collector never looks into the ring.
+// record holds a request, group commit or other span until it is encoded. It contains no pointers,
+// so the garbage collector never scans the ring.
 type record struct {
 	ref        SpanRef
-	parent     uint64 // span ID, or 0
-	start, end int64  // by the recorder's clock, nanoseconds
-	inode      uint64 // commit: 0
-	unique     uint64 // commit: the first seq
+	parent     uint64 // parent span ID, or 0
+	start, end int64  // nanoseconds on the recorder's clock
+	inode      uint64 // 0 for a commit
+	unique     uint64 // FUSE request ID; for a commit, the first sequence number
 	epoch      uint64
-	seq        uint64  // commit: the last seq
-	offset     int64   // commit: bytes
-	length     int64   // commit: records
-	peer       uint64  // of a part, or of a request's last fetch
-	fetched    uint32  // bytes of that fetch
-	stalled    uint32  // milliseconds of a slow request in which the process could not run
+	seq        uint64  // for a commit, the last sequence number
+	offset     int64   // for a commit, the number of bytes
+	length     int64   // for a commit, the number of log records
+	peer       uint64  // replica ID of a part's peer, or of a request's last fetch
+	fetched    uint32  // size of the last fetch in bytes
+	stalled    uint32  // milliseconds of CPU starvation during a slow request
 	caller     uint32  // thread ID, or 0
-	weight     float32 // for how many requests it stands; 0: itself
+	weight     float32 // number of requests that this sample represents; 0 means 1
 	volume     uint32  // index in Recorder.volumes
-	errno      int32   // commit: -1 is an error that is no errno
+	errno      int32   // for a commit, -1 means an error without an errno
 
 	kind         recordKind
 	op           Op
-	ranged       bool // offset and length are set
+	ranged       bool // the offset and length fields are valid
 	cause        cause
-	leftOut      uint8 // parts of its wait that are not below it
-	ofRequest    bool  // a part of a wait: needed and late are set
+	leftOut      uint8 // number of commit wait parts that are not exported
+	ofRequest    bool  // part of a request's wait; needed and late are valid
 	needed, late bool
-	fromBucket   uint8 // a bit for each stage: that fetch waited for the bucket
+	fromBucket   uint8 // one bit per stage, set if that fetch waited for the bucket
 	stages       uint8
 	links        uint8
 	lostLinks    uint8
 	stageName    [maxStages]Stage
 
 	link      [maxLinks]SpanRef
-	stageTime [maxStages]interval // the last field: see copyFrom
+	stageTime [maxStages]interval // must be the last field; see copyFrom
 }
 
-// copyFrom leaves out the stages that are not used: the ring's memory is seldom in the processor's cache.
+// copyFrom copies a record without its unused stages. Copying less matters because the ring is
+// rarely in the CPU cache.
 func (r *record) copyFrom(from *record) {
 	type bytes = [unsafe.Sizeof(record{})]byte
 	used := unsafe.Offsetof(r.stageTime) + uintptr(from.stages)*unsafe.Sizeof(interval{})
@@ -74,17 +75,17 @@ func (r *record) addStage(s Stage, i interval) {
 	r.stages++
 }
 
-// ring is the bounded queue between the I/O path and the exporter. When it is full the oldest record makes room: who looks after an outage
-// asks what happens now.
+// ring is the bounded queue between the I/O path and the exporter. When it is full, the oldest
+// record is evicted, because recent spans are the most useful after an outage.
 //
-// A slot that was given back last is used first: the memory that is ever touched is the longest queue that ever was,
-// not the bound, and the hot slots stay in the processor's cache.
+// The most recently freed slot is reused first. Resident memory is therefore proportional to the
+// peak queue length rather than the capacity, and hot slots stay in the CPU cache.
 type ring struct {
 	mu     sync.Mutex
-	slots  []record // untouched, thus not resident, above fresh
-	fresh  int      // slots[fresh:] were never used
-	free   []uint32 // used slots that are free, last in first out
-	queue  []uint32 // circular: slots in order of arrival
+	slots  []record // slots[fresh:] are untouched and so not resident in memory
+	fresh  int      // number of slots that have ever been used
+	free   []uint32 // stack of previously used slots that are free
+	queue  []uint32 // circular buffer of slot indexes in arrival order
 	head   int
 	length int
 	closed bool
@@ -94,7 +95,7 @@ type putResult uint8
 
 const (
 	putDone    putResult = iota
-	putEvicted           // done, in place of the oldest record
+	putEvicted           // queued by evicting the oldest record
 	putClosed
 )
 
@@ -102,13 +103,14 @@ func newRing(size int) *ring {
 	return &ring{slots: make([]record, size), free: make([]uint32, 0, size), queue: make([]uint32, size)}
 }
 
-// evicted is what must be known of a record that made room.
+// evicted describes a record that was dropped from a full ring.
 type evicted struct {
 	spans uint64
-	call  uint64 // its span ID, if it was a call's
+	call  uint64 // span ID if the record was a Call, otherwise 0
 }
 
-// put copies rec in and returns the length of the queue after it.
+// put copies rec into the ring. It returns the outcome, the new queue length and the evicted
+// record, if any.
 func (q *ring) put(rec *record) (result putResult, queued int, old evicted) {
 	q.mu.Lock()
 	if q.closed {
@@ -145,7 +147,7 @@ func (q *ring) put(rec *record) (result putResult, queued int, old evicted) {
 	return result, queued, old
 }
 
-// pop forgets the head of the queue.
+// pop removes the head of the queue.
 func (q *ring) pop() {
 	if q.head++; q.head == len(q.queue) {
 		q.head = 0
@@ -153,7 +155,8 @@ func (q *ring) pop() {
 	q.length--
 }
 
-// take appends up to max of the oldest records to dst. It lets writers in between every few records.
+// take moves up to max of the oldest records to dst. It releases the lock every few records so that
+// writers are not blocked for long.
 func (q *ring) take(dst []record, max int) []record {
 	const run = 8
 	for max > 0 {
@@ -175,7 +178,7 @@ func (q *ring) take(dst []record, max int) []record {
 	return dst
 }
 
-// close refuses every later put; what is queued can still be taken.
+// close makes all later calls to put fail. Queued records can still be taken.
 func (q *ring) close() {
 	q.mu.Lock()
 	q.closed = true

@@ -13,29 +13,30 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Recorder owns the ring, the exporter and the metrics of a process. Safe for concurrent use.
+// Recorder owns the ring, the exporter and the metrics of a process. It is safe for concurrent use.
 type Recorder struct {
 	now        func() int64
-	skew       func() int64 // to be added to now for the wall clock
+	skew       func() int64 // offset from now to the wall clock
 	nodes      func(volume string) map[uint64]string
 	ids        *idSource
-	ring       *ring       // nil without an endpoint
-	batch      int         // a queue this long wakes the exporter
-	exporter   *exporter   // nil without an endpoint
-	stalls     *stallWatch // nil without Config.WatchStalls
+	ring       *ring       // nil if there is no endpoint
+	batch      int         // queue length that wakes the exporter
+	exporter   *exporter   // nil if there is no endpoint
+	stalls     *stallWatch // nil unless Config.WatchStalls is set
 	count      spanCounts
-	exportedAt atomic.Int64 // unix seconds
+	exportedAt atomic.Int64 // last successful export, in Unix seconds
 	registry   *prometheus.Registry
 
 	notesMu sync.Mutex
-	notes   map[uint64]*note // of calls that wait for export
+	notes   map[uint64]*note // data of queued Calls, by span ID
 
 	mu      sync.Mutex
-	volumes []*VolumeRecorder // only grows; record.volume is an index
+	volumes []*VolumeRecorder // append-only; indexed by record.volume
 }
 
-// New starts a recorder; with an endpoint it has one goroutine, which Close ends. An exporter that cannot be reached
-// is no error here: it may come later. A file that cannot be opened is.
+// New creates a recorder. If an endpoint is configured, New starts the exporter goroutine, which
+// Close stops. An unreachable receiver is not an error, because it may come up later, but a span
+// file that cannot be opened is.
 func New(cfg Config) (*Recorder, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -83,9 +84,10 @@ func New(cfg Config) (*Recorder, error) {
 	return r, nil
 }
 
-// Close exports what is queued and ends the exporter. What cannot be exported before ctx is done, or after one more
-// failed attempt, is counted as dropped, reason "shutdown". Requests may still end afterwards; their spans are dropped
-// and counted too. A second Close does nothing.
+// Close exports the queued spans and stops the exporter. Spans that are still queued when ctx is
+// done, or after a final failed attempt, are counted as dropped with the reason "shutdown".
+// Requests may still end after Close, and their spans are dropped and counted in the same way.
+// Close is idempotent.
 func (r *Recorder) Close(ctx context.Context) error {
 	if r == nil || r.exporter == nil {
 		return nil
@@ -94,11 +96,12 @@ func (r *Recorder) Close(ctx context.Context) error {
 	return r.exporter.close(ctx)
 }
 
-// Registry is where other packages add their metrics.
+// Registry returns the Prometheus registry in which other packages register their metrics.
 func (r *Recorder) Registry() *prometheus.Registry { return r.registry }
 
-// Handler serves the metrics in the form of Prometheus. With ?exemplars=true it also offers OpenMetrics, which
-// has them. Not by default: OpenMetrics writes le="4" as le="4.0", which is another series to Prometheus 2.
+// Handler serves the metrics in the Prometheus format. With ?exemplars=true it also offers
+// OpenMetrics, which carries exemplars. OpenMetrics is not the default because it writes le="4" as
+// le="4.0", which Prometheus 2 treats as a different series.
 func (r *Recorder) Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		opts := promhttp.HandlerOpts{EnableOpenMetrics: q.URL.Query().Get("exemplars") == "true"}
@@ -112,7 +115,8 @@ func (r *Recorder) allVolumes() []*VolumeRecorder {
 	return slices.Clone(r.volumes)
 }
 
-// volumeNames appends to names those of the volumes that it lacks, in the order of record.volume.
+// volumeNames extends names with the volumes that were added since it was built. The result is
+// indexed by record.volume.
 func (r *Recorder) volumeNames(names []string) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -122,13 +126,14 @@ func (r *Recorder) volumeNames(names []string) []string {
 	return names
 }
 
-// processStart anchors Now: its wall clock is read once, its monotonic clock ever after.
+// processStart is the reference point of Now. The wall clock is read only once, at startup, and the
+// monotonic clock is used afterwards.
 var (
 	processStart     = time.Now()
 	processStartUnix = processStart.UnixNano()
 )
 
-// Now is the clock of spans: nanoseconds since 1970, as the wall clock was when the process started, and monotonic
-// since. It costs half of time.Now, and durations stay right when the wall clock is set; spans get the wall clock's
-// present value when they are encoded.
+// Now returns the span clock in Unix nanoseconds: the wall clock at process start plus the
+// monotonic time since. It costs half as much as time.Now, and durations stay correct when the wall
+// clock is adjusted. Span times are corrected to the current wall clock when they are encoded.
 func Now() int64 { return processStartUnix + int64(time.Since(processStart)) }

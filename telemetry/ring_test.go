@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestRingIsAQueue compares with a slice whose head goes at the bound.
+// TestRingIsAQueue compares the ring with a model: a slice that drops its first element when it
+// reaches the capacity.
 func TestRingIsAQueue(t *testing.T) {
 	const size, seed = 100, 1
 	rnd := rand.New(rand.NewPCG(seed, seed))
@@ -78,8 +79,9 @@ func TestHistogramBuckets(t *testing.T) {
 	}
 }
 
-// BenchmarkQueued is a write with two stages whose record always finds room: what sampling "every" costs the I/O path
-// while the exporter keeps up. The exporter itself is BenchmarkEncode.
+// BenchmarkQueued measures a write with two stages when the ring is never full. This is the cost of
+// the sampling rule "every" on the I/O path while the exporter keeps up. BenchmarkEncode measures
+// the exporter.
 func BenchmarkQueued(b *testing.B) {
 	const size = 1 << 14
 	r, err := New(Config{Service: "bench", Endpoint: "file:/dev/null", RingSize: size, FlushEvery: time.Hour})

@@ -9,28 +9,35 @@ import (
 	"time"
 )
 
-// SamplingMode says which requests of a volume become spans. The decision falls at the end of a request, so it can
-// look at the result.
+// SamplingMode selects which requests of a volume are exported as spans. The decision is made when
+// a request ends, so it can depend on the result.
 type SamplingMode uint8
 
 const (
-	SampleEvery SamplingMode = iota // every request
-	SampleSlow                      // requests that took at least Slow, and unexpected errors
-	SampleRatio                     // a share of all requests, chosen by trace ID, and unexpected errors
-	SampleOff                       // none; the metrics still count every request
-	SampleAuto                      // unusually slow requests, one of each operation a second, and unexpected errors
+	// SampleEvery keeps every request.
+	SampleEvery SamplingMode = iota
+	// SampleSlow keeps requests that took at least Sampling.Slow, and unexpected errors.
+	SampleSlow
+	// SampleRatio keeps a fraction of requests, chosen by trace ID, and unexpected errors.
+	SampleRatio
+	// SampleOff keeps no requests. Metrics still count every request.
+	SampleOff
+	// SampleAuto keeps unusually slow requests, one request per operation per second, and
+	// unexpected errors.
+	SampleAuto
 )
 
-// Sampling is the rule of one volume. The zero value keeps every request.
+// Sampling is the sampling rule of one volume. The zero value keeps every request.
 type Sampling struct {
 	Mode  SamplingMode
-	Slow  time.Duration // SampleSlow: the shortest request that is kept
-	Ratio float64       // SampleRatio: 0 to 1
+	Slow  time.Duration // for SampleSlow, the minimum duration of a kept request
+	Ratio float64       // for SampleRatio, the fraction to keep, from 0 to 1
 }
 
 const samplingForms = `"auto", "every", "off", "slow:DURATION" like slow:10ms, or "ratio:SHARE" like ratio:0.01`
 
-// ParseSampling reads what String writes: "auto", "every", "off", "slow:10ms", "ratio:0.01".
+// ParseSampling parses the format of Sampling.String: "auto", "every", "off", "slow:10ms" or
+// "ratio:0.01".
 func ParseSampling(text string) (Sampling, error) {
 	bad := func(why string) (Sampling, error) {
 		return Sampling{}, fmt.Errorf("sampling %q: %s; use %s", text, why, samplingForms)
@@ -64,7 +71,7 @@ func ParseSampling(text string) (Sampling, error) {
 	return bad("unknown mode")
 }
 
-// String is the form that ParseSampling reads.
+// String returns the rule in the format that ParseSampling accepts.
 func (s Sampling) String() string {
 	switch s.Mode {
 	case SampleSlow:
@@ -79,8 +86,8 @@ func (s Sampling) String() string {
 	return "every"
 }
 
-// keep decides about a span of the given trace, in the middle of the I/O path. SampleAuto keeps
-// more than this: see outliers.
+// keep reports whether to keep a span of the given trace. It runs on the I/O path. For SampleAuto
+// it covers only failures, and type outliers selects the other spans.
 func (s *Sampling) keep(traceLo uint64, duration int64, failed bool) bool {
 	switch s.Mode {
 	case SampleEvery:
@@ -90,16 +97,18 @@ func (s *Sampling) keep(traceLo uint64, duration int64, failed bool) bool {
 	case SampleSlow:
 		return failed || duration >= int64(s.Slow)
 	case SampleRatio:
-		// The top 53 bits of a uniform number are a uniform float, so the comparison is exact for 0 and 1.
+		// The top 53 bits of a uniform random number convert to float64 exactly, so ratio 0 matches
+		// no trace and ratio 1 matches all.
 		return failed || float64(traceLo>>11) < s.Ratio*math.Exp2(53)
 	}
 	return false
 }
 
-// slowFloor is the time below which no request counts as slow, unless a rule says so.
+// slowFloor is the minimum duration of a slow request, unless the sampling rule sets its own
+// threshold.
 const slowFloor = int64(5 * time.Millisecond)
 
-// quota allows something about so many times a second.
+// quota is an approximate per-second rate limiter.
 type quota struct{ until, used atomic.Int64 }
 
 func (q *quota) take(now, limit int64) bool {

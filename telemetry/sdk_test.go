@@ -10,8 +10,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 )
 
-// BenchmarkWriteWithSDK makes the three spans of BenchmarkWrite with OpenTelemetry's SDK. It neither encodes
-// them nor counts metrics.
+// BenchmarkWriteWithSDK creates the three spans of BenchmarkWrite with the OpenTelemetry SDK, for
+// comparison. It neither encodes the spans nor updates metrics.
 func BenchmarkWriteWithSDK(b *testing.B) {
 	provider := sdk.NewTracerProvider(sdk.WithBatcher(tracetest.NewNoopExporter()))
 	defer func() { require.NoError(b, provider.Shutdown(context.Background())) }()

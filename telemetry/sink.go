@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 )
 
-// openSink chooses by the endpoint. cfg is valid.
+// openSink returns the file or network sink for cfg.Endpoint. cfg must be valid.
 func openSink(cfg Config) (sink, error) {
 	if path, ok := strings.CutPrefix(cfg.Endpoint, "file:"); ok {
 		return openFileSink(path, cfg.FileSize)
@@ -26,30 +26,34 @@ func openSink(cfg Config) (sink, error) {
 	}
 	s := &netSink{target: t, cfg: cfg, log: cfg.Logger}
 	if cfg.Compression == CompressionGzip {
-		s.zip, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // fails for an unknown level only
+		s.zip, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // fails only for an invalid level
 	}
 	return s, nil
 }
 
-// netSink is OTLP over HTTP and over gRPC: one POST a batch. One unary call of gRPC is an HTTP/2 POST of five bytes and the message
-// (grpc/doc/PROTOCOL-HTTP2.md), so that a sidecar needs no gRPC library in its memory for it.
+// netSink exports OTLP over HTTP or gRPC, with one POST per batch. A unary gRPC call is just an
+// HTTP/2 POST of a five-byte prefix and the message (grpc/doc/PROTOCOL-HTTP2.md), so the sidecar
+// avoids the memory cost of a gRPC library.
 type netSink struct {
 	target
-	cfg    Config
-	log    *slog.Logger
-	client *http.Client // nil until the next export: certificates are read again after each failure
-	zip    *gzip.Writer // nil: no compression
-	plain  []byte       // what is compressed
+	cfg Config
+	log *slog.Logger
+	// client is created on demand and discarded after a connection failure, so that certificates
+	// are reloaded.
+	client *http.Client
+	zip    *gzip.Writer // nil if compression is off
+	plain  []byte       // buffer for the uncompressed message
 
-	mismatch atomic.Pointer[protocolMismatchError] // heard on a connection of this attempt
+	mismatch atomic.Pointer[protocolMismatchError] // detected during the current attempt
 }
 
 const (
 	grpcContentType = "application/grpc+proto"
-	grpcPrefix      = 5 // compressed or not (1, 0), then the length in four bytes
+	grpcPrefix      = 5 // compression flag byte, then a four-byte length
 )
 
-// encode puts gRPC's prefix before every message; send leaves it out where HTTP is spoken.
+// encode always reserves space for the gRPC prefix before the message. The prefix is omitted when
+// the payload is sent over plain HTTP.
 func (s *netSink) encode(dst []byte, b *batch) []byte {
 	dst = append(dst, make([]byte, grpcPrefix)...)
 	if s.zip == nil {
@@ -58,7 +62,7 @@ func (s *netSink) encode(dst []byte, b *batch) []byte {
 	s.plain = s.message(s.plain[:0], b)
 	out := bytes.NewBuffer(dst)
 	s.zip.Reset(out)
-	_, _ = s.zip.Write(s.plain) // a buffer takes everything
+	_, _ = s.zip.Write(s.plain) // writing to a bytes.Buffer cannot fail
 	_ = s.zip.Close()
 	return out.Bytes()
 }
@@ -76,13 +80,13 @@ func (s *netSink) send(ctx context.Context, payload []byte) (receipt, error) {
 	if !ok || s.explicit || other.protocol == "" || other.protocol == s.protocol {
 		return r, err
 	}
-	s.protocol = other.protocol // the message is the same
+	s.protocol = other.protocol // both protocols carry the same protobuf message
 	s.log.Info("switching to the protocol that the OTLP receiver serves",
 		"protocol", protocolName(s.protocol), "endpoint", s.as(s.protocol, s.secure()))
 	return s.attempt(ctx, payload)
 }
 
-// maxAnswer bounds what is read of a receiver's answer.
+// maxResponseSize limits how many bytes of a receiver's response are read.
 const maxResponseSize = 64 << 10
 
 func (s *netSink) attempt(ctx context.Context, payload []byte) (receipt, error) {

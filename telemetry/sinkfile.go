@@ -6,9 +6,10 @@ import (
 	"os"
 )
 
-// fileSink appends OTLP JSON lines to a file, each with one write. When the file has limit bytes it becomes PATH.1, in
-// place of an older one, so that both together stay below twice the limit and one batch. The file belongs to one
-// process at a time. It goes past the disk seam: nothing that Remora promises depends on it.
+// fileSink appends OTLP JSON lines to a file, with one write per line. When the file would exceed
+// limit bytes, it is renamed to PATH.1, replacing the previous one, so both files together stay
+// below twice the limit plus one batch. Only one process may use the file at a time. fileSink
+// bypasses package disk, because no durability guarantee depends on the file.
 type fileSink struct {
 	path  string
 	limit int64
@@ -53,7 +54,9 @@ func (s *fileSink) send(_ context.Context, payload []byte) (receipt, error) {
 	}
 	n, err := s.file.Write(payload)
 	if err != nil {
-		if n > 0 { // a full disk: take back the torn line. If that fails too, a reader finds one bad line.
+		// Remove the partial line that a full disk leaves. If truncating also fails, readers see
+		// one malformed line.
+		if n > 0 {
 			_ = s.file.Truncate(s.size)
 		}
 		return receipt{}, fmt.Errorf("write span file: %w", err)
@@ -67,7 +70,7 @@ func (s *fileSink) rotate() error {
 		return err
 	}
 	s.size = 0
-	// Only a file of our making is moved: the path may name a device or a pipe.
+	// Rename only regular files, because the path may refer to a device or a pipe.
 	info, err := os.Lstat(s.path)
 	if err != nil || !info.Mode().IsRegular() {
 		return err

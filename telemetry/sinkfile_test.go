@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestRotateMovesOnlyFiles: a path that names a device is written to, and never renamed.
+// TestRotateMovesOnlyFiles checks that a path that refers to a device is written to but never
+// renamed.
 func TestRotateMovesOnlyFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "spans")
 	require.NoError(t, os.Symlink("/dev/null", path))

@@ -7,23 +7,24 @@ import (
 	"syscall"
 )
 
-// span is one OTLP span before it has a form: the place that decides names and attributes. Both encoders read it.
+// span is the encoding-independent form of one OTLP span, with its name and attributes resolved.
+// Both the protobuf and the JSON encoder consume it.
 type span struct {
 	ref        SpanRef
-	parent     uint64 // span ID in the same trace, or 0
+	parent     uint64 // parent span ID in the same trace, or 0
 	name       string
-	server     bool // kind SERVER
-	client     bool // kind CLIENT; without both it is INTERNAL
+	server     bool // span kind SERVER
+	client     bool // span kind CLIENT; if neither is set, the kind is INTERNAL
 	start, end int64
-	failed     bool // status ERROR
+	failed     bool // span status ERROR
 	attrs      []attr
 	links      []SpanRef
 	lostLinks  uint8
 
-	foreignKeys bool // another package has named its attributes
+	foreignKeys bool // attribute keys come from another package and may need escaping
 }
 
-// attr is an attribute: text, or a number of some type.
+// attr is a span attribute with a string, integer, boolean or floating-point value.
 type attr struct {
 	key  string
 	text string
@@ -37,7 +38,7 @@ const (
 	attrText attrType = iota
 	attrInt
 	attrBool  // num is 0 or 1
-	attrFloat // num has the bits of a float64
+	attrFloat // num holds the bits of a float64
 )
 
 func (a attr) String() string {
@@ -52,22 +53,23 @@ func (a attr) String() string {
 	return a.text
 }
 
-// batch is what one export carries.
+// batch holds the data of one export.
 type batch struct {
 	service  string
-	version  string // of the scope; may be empty
+	version  string // instrumentation scope version; may be empty
 	resource []attr // sorted by key, service.name first
 	records  []record
-	volumes  []string                              // by record.volume
+	volumes  []string                              // volume names, indexed by record.volume
 	nodes    func(volume string) map[uint64]string // Config.Nodes
-	peers    []peerNames                           // those that the batch has named so far
+	peers    []peerNames                           // cache of the peer names used in this batch
 	notes    map[uint64]*note
-	skew     int64 // added to every time: what the wall clock has moved against Now
+	skew     int64 // wall clock correction added to every timestamp
 	spans    uint64
-	inode    attr // the last one, as a number and as text
+	inode    attr // cache of the most recently formatted inode number
 }
 
-// each calls f with every span of the batch, parents before children. The span is used again after f returns.
+// each calls f for every span of the batch, parents before children. The span is reused after f
+// returns.
 func (b *batch) each(f func(*span)) {
 	var s span
 	b.peers = b.peers[:0]
@@ -94,10 +96,12 @@ func (b *batch) each(f func(*span)) {
 	}
 }
 
-// maxWaiters is how many links a slow group commit has to the requests that waited for it.
+// maxWaiters is the maximum number of links from a slow group commit to the requests that waited
+// for it.
 const maxWaiters = 8
 
-// linkWaiters finds them among the records that are exported with the commit: they end just after it.
+// linkWaiters links a group commit to the requests that waited for it. Those requests end just
+// after the commit, so it searches the later records of the same batch.
 func (s *span) linkWaiters(later []record) {
 	for i := range later {
 		if rec := &later[i]; rec.kind != kindRequest || rec.links == 0 || rec.link[0] != s.ref {
@@ -111,7 +115,7 @@ func (s *span) linkWaiters(later []record) {
 	}
 }
 
-// expand makes the span of the request, commit or acceptance itself.
+// expand fills s with the top-level span of rec, without its stages.
 func (b *batch) expand(rec *record, s *span) {
 	*s = span{ref: rec.ref, parent: rec.parent, start: rec.start + b.skew, end: rec.end + b.skew, attrs: s.attrs[:0]}
 	if rec.kind == kindCall {
@@ -161,7 +165,7 @@ func (b *batch) expandRequest(rec *record, s *span) {
 		s.addInt("remora.caller.pid", int64(rec.caller))
 	}
 	if rec.inode != 0 {
-		s.addText("file.inode", b.inodeText(rec.inode)) // text in the semantic conventions
+		s.addText("file.inode", b.inodeText(rec.inode)) // a string in the semantic conventions
 	}
 	if rec.ranged {
 		s.addInt("remora.io.offset", rec.offset)
@@ -210,7 +214,7 @@ func (b *batch) describeStage(rec *record, n int, s *span) {
 	}
 }
 
-// peerNames are made once for each batch.
+// peerNames caches the formatted replica ID and node name of a peer for one batch.
 type peerNames struct {
 	volume   uint32
 	peer     uint64

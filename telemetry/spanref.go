@@ -7,39 +7,40 @@ import (
 	"sync/atomic"
 )
 
-// SpanRef names a span: its trace and itself. The zero value names none.
+// SpanRef identifies a span by its trace ID and span ID. The zero value refers to no span.
 type SpanRef struct {
 	traceHi, traceLo, span uint64
 }
 
-// IsZero reports whether the reference names no span.
+// IsZero reports whether s refers to no span.
 func (s SpanRef) IsZero() bool { return s == SpanRef{} }
 
-// TraceID is the 16 bytes of OTLP.
+// TraceID returns the 16-byte OTLP trace ID.
 func (s SpanRef) TraceID() (id [16]byte) {
 	binary.BigEndian.PutUint64(id[:8], s.traceHi)
 	binary.BigEndian.PutUint64(id[8:], s.traceLo)
 	return id
 }
 
-// SpanID is the 8 bytes of OTLP.
+// SpanID returns the 8-byte OTLP span ID.
 func (s SpanRef) SpanID() (id [8]byte) {
 	binary.BigEndian.PutUint64(id[:], s.span)
 	return id
 }
 
-// String is the W3C traceparent of the span, version 00, not flagged as sampled: whether the span is kept is decided
-// when it ends.
+// String returns the span's W3C traceparent, version 00. The sampled flag is not set, because
+// sampling is decided only when the span ends.
 func (s SpanRef) String() string {
 	return fmt.Sprintf("00-%016x%016x-%016x-00", s.traceHi, s.traceLo, s.span)
 }
 
-// child is the span ID of the i-th stage of a request. It is derived, so a request costs three random numbers however
-// many children it has.
+// child returns the span ID of the i-th stage of a request. The ID is derived from the parent's, so
+// a request needs only three random numbers regardless of its number of children.
 func (s SpanRef) child(i int) uint64 { return nonZero(mix64(s.span + uint64(i+1)*golden)) }
 
-// idSource makes trace and span IDs: splitmix64 of a shared counter, from random starting points. One atomic
-// addition and no lock a request; within a recorder no ID repeats, as mix64 is a bijection.
+// idSource generates trace and span IDs by applying splitmix64 to a shared counter with random
+// offsets. Each request costs one atomic addition and no lock. IDs do not repeat within a recorder,
+// because mix64 is a bijection.
 type idSource struct {
 	seed    [3]uint64
 	counter atomic.Uint64
@@ -75,7 +76,7 @@ func mix64(z uint64) uint64 {
 	return z ^ z>>31
 }
 
-func nonZero(id uint64) uint64 { // OTLP refuses an ID of zeros
+func nonZero(id uint64) uint64 { // OTLP does not allow all-zero IDs
 	if id == 0 {
 		return 1
 	}

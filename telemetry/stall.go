@@ -7,34 +7,37 @@ import (
 )
 
 const (
-	stallCheckThreshold = int64(20 * time.Millisecond) // to a request that took so long
-	watchFor            = int64(2 * time.Second)       // after such a request
-	probeEvery          = 5 * time.Millisecond
-	minStall            = int64(3 * time.Millisecond) // a timer is later than this only for lack of a processor
+	// stallCheckThreshold is the request duration from which CPU stalls are checked.
+	stallCheckThreshold = int64(20 * time.Millisecond)
+	// watchFor is how long the stall timer keeps running after a slow request.
+	watchFor   = int64(2 * time.Second)
+	probeEvery = 5 * time.Millisecond
+	// minStall is the timer delay that is taken as evidence of CPU starvation.
+	minStall = int64(3 * time.Millisecond)
 )
 
-// stallWatch finds the times in which the process could not run: its timer is late then, whether the node is
-// busy, the container has used up its limit, or it is frozen. Without that, such a time would be blamed on
-// the disk or peer that a request was waiting for. The timer runs only while requests are slow
-// (docs/decisions/0035).
+// stallWatch detects stalls: periods in which the process could not run because the node was busy
+// or the container was throttled or frozen. A stall shows up as a timer that fires late. Without
+// stall detection, that time would be attributed to the disk or peer that a request was waiting
+// for. The timer runs only while requests are slow (docs/decisions/0035).
 type stallWatch struct {
 	now func() int64
 
 	mu     sync.Mutex
 	timer  *time.Timer
-	due    int64         // of the timer; 0: it does not run
-	until  int64         // when it stops
-	stalls [256]interval // circular
+	due    int64         // when the timer should fire; 0 if it is stopped
+	until  int64         // when the timer stops rearming
+	stalls [256]interval // circular buffer
 	count  int
 	total  int64
 }
 
-// wakeups is about how often a request needs a processor. More stalls than that cannot have held it up: it was
-// waiting for something else during the others.
+// wakeups is roughly how many times a request needs to be scheduled on a CPU. At most that many
+// stalls can have delayed a request, which was waiting for something else during any others.
 const wakeups = 3
 
-// during returns how much of a request's time was a stall, and the longest ones in order. It keeps the watch
-// going.
+// during returns the total stall time within a request and the longest stalls, longest first. It
+// also starts the timer or extends its run time.
 func (w *stallWatch) during(request interval) (sum int64, longest [wakeups]interval) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -52,7 +55,8 @@ func (w *stallWatch) during(request interval) (sum int64, longest [wakeups]inter
 	}
 	if w.until = request.end + watchFor; w.due == 0 {
 		w.arm(w.now())
-	} else if request.end-w.due >= minStall { // the request got a processor before the timer
+		// A stall has just ended, and the request was scheduled before the overdue timer.
+	} else if request.end-w.due >= minStall {
 		add(interval{w.due, request.end})
 	}
 	return sum, longest
@@ -81,7 +85,7 @@ func (w *stallWatch) probe() {
 	}
 }
 
-// stalled is the time of all stalls that were seen.
+// stalled returns the total duration of all detected stalls.
 func (w *stallWatch) stalled() time.Duration {
 	if w == nil {
 		return 0
@@ -91,7 +95,8 @@ func (w *stallWatch) stalled() time.Duration {
 	return time.Duration(w.total)
 }
 
-// blameStalls gives a slow request the cause cpu if stalls held it up for most of its time.
+// attributeStalls sets the cause of a slow request to CPU if stalls delayed it for most of its
+// duration.
 func (io *IO) attributeStalls(w *stallWatch) {
 	rec := &io.rec
 	sum, longest := w.during(interval{rec.start, rec.end})

@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// TestStalls: a stall is time that passes for the recorder's clock and not for timers.
+// TestStalls checks CPU stall detection. A stall is simulated by advancing the recorder's clock
+// without advancing timers.
 func TestStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lost, readings atomic.Int64

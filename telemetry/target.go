@@ -10,17 +10,17 @@ import (
 const endpointForms = "use http://HOST:4318, https://HOST:4318, grpc://HOST:4317, grpcs://HOST:4317 or file:PATH, " +
 	"or leave the endpoint empty to disable export"
 
-// CheckEndpoint says what is wrong with an endpoint, if something is.
+// CheckEndpoint returns an error if endpoint is not a valid Config.Endpoint.
 func CheckEndpoint(endpoint string) error {
 	return Config{Service: "any", Endpoint: endpoint}.validate()
 }
 
-// target is an endpoint that is no file: where to connect, and what is spoken there.
+// target is a parsed network endpoint: the URL to connect to and the protocol to use.
 type target struct {
-	url      *url.URL // http or https
-	protocol string   // a Protocol constant
-	explicit bool     // somebody chose the protocol; otherwise the receiver's answer may change it
-	advice   string   // what is allowed, but seldom meant
+	url      *url.URL // the scheme is http or https
+	protocol string   // one of the Protocol constants
+	explicit bool     // the protocol was configured, so it is never switched automatically
+	advice   string   // warning about a valid but suspicious endpoint
 }
 
 const grpcMethod = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
@@ -43,7 +43,8 @@ func (c Config) target() (target, error) {
 		if !strings.Contains(endpoint, "://") {
 			return bad("has no known scheme")
 		}
-		if e, ok := errors.AsType[*url.Error](err); ok { // without the URL: there may be a password in it
+		// Strip the URL from the error, because it may contain a password.
+		if e, ok := errors.AsType[*url.Error](err); ok {
 			err = e.Err
 		}
 		return bad("is not a URL (" + err.Error() + ")")
@@ -85,7 +86,7 @@ func (c Config) target() (target, error) {
 	return t, nil
 }
 
-// address is where one export is posted.
+// address returns the URL that exports are posted to.
 func (t target) address() string {
 	if t.protocol == ProtocolGRPC {
 		return (&url.URL{Scheme: t.url.Scheme, User: t.url.User, Host: t.url.Host, Path: grpcMethod}).String()
@@ -93,7 +94,7 @@ func (t target) address() string {
 	return t.url.String()
 }
 
-// as is how a person writes the endpoint for another protocol, or with TLS or without.
+// as formats the endpoint as a user would configure it for the given protocol and TLS setting.
 func (t target) as(protocol string, secure bool) string {
 	scheme := map[bool]string{true: "https", false: "http"}[secure]
 	if protocol == ProtocolGRPC {
@@ -104,7 +105,7 @@ func (t target) as(protocol string, secure bool) string {
 
 func (t target) secure() bool { return t.url.Scheme == "https" }
 
-// endpointForLog leaves out a password in the URL.
+// endpointForLog returns the endpoint with any password redacted.
 func endpointForLog(endpoint string) string {
 	if u, err := url.Parse(endpoint); err == nil && u.User != nil {
 		return u.Redacted()

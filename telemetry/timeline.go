@@ -2,10 +2,10 @@ package telemetry
 
 import "sync"
 
-// interval is a stretch of the clock Now.
+// interval is a time range on the clock of Now.
 type interval struct{ start, end int64 }
 
-// within cuts the interval to another. What lies outside gets the length 0.
+// within clips i to o. An interval outside o gets length 0.
 func (i interval) within(o interval) interval {
 	return interval{min(max(i.start, o.start), o.end), max(min(i.end, o.end), o.start)}
 }
@@ -15,23 +15,24 @@ func (i interval) length() int64 { return max(i.end-i.start, 0) }
 type eventKind uint8
 
 const (
-	eventSync     eventKind = iota // of the journal on this node
-	eventAck                       // from sending to a peer until it said that it had synced
-	eventElection                  // no leader was known
+	eventSync     eventKind = iota // a sync of the local journal
+	eventAck                       // from sending records to a peer until it acknowledged syncing them
+	eventElection                  // a period without a known leader
 	eventCommit
 )
 
-// event is something that the volume's log did, or waited for.
+// event is an action or wait of the volume's replicated log.
 type event struct {
 	interval
 	kind           eventKind
-	peer           uint64 // of an answer
-	waited, synced int64  // of an answer, as in Part
-	lastSeq        uint64 // of a commit
+	peer           uint64 // for eventAck, the peer's replica ID
+	waited, synced int64  // for eventAck; see Part.Waited and Part.Synced
+	lastSeq        uint64 // for eventCommit, the last sequence number covered
 }
 
-// atPeer is when the records of an answer waited for the peer's sync, and that sync. They are put in the
-// middle: nobody knows how much of the rest was the way there, and how much the way back.
+// atPeer estimates when the acknowledged records were queued at the peer and when the peer synced
+// them. Both intervals are centered in the round trip, because the split of network time between
+// the two directions is unknown.
 func (e *event) atPeer() (queue, journal interval, known bool) {
 	rest := e.length() - e.waited - e.synced
 	queue.start = e.start + rest/2
@@ -39,18 +40,21 @@ func (e *event) atPeer() (queue, journal interval, known bool) {
 	return queue, interval{queue.end, queue.end + e.synced}, e.synced > 0 && rest >= 0
 }
 
-// timelineEvents need only last from a commit until its waiters have woken: each copies what concerns it.
+// timelineEvents is the capacity of a timeline. Events only need to be retained until the waiters
+// of a commit have woken up, because each waiter copies the events that it needs.
 const timelineEvents = 128
 
-// timeline has the newest events of a volume's log. A request that waited finds its parts there by their
-// times, since one wait often spans two commits: the one under way, and its own.
+// timeline holds the most recent events of a volume's log. A request that waited for a commit
+// selects its parts by time, because one wait often spans two commits: the one already in progress
+// and the request's own.
 type timeline struct {
-	mu         sync.Mutex
-	events     [timelineEvents]event // circular; a commit stands before all that ended after it
+	mu sync.Mutex
+	// events is a circular buffer. A commit precedes all events that ended after it.
+	events     [timelineEvents]event
 	count      uint64
-	voters     []uint64 // but for this replica
-	follows    bool     // another replica leads, and gets the answers
-	leaderless int64    // since when no leader is known; 0: one is
+	voters     []uint64 // voting members, excluding this replica
+	follows    bool     // another replica is the leader and receives the acknowledgments
+	leaderless int64    // when the leader became unknown, or 0 if there is a leader
 }
 
 func (t *timeline) at(n uint64) *event { return &t.events[n%timelineEvents] }
@@ -66,14 +70,16 @@ func (t *timeline) addLocked(e event) {
 	t.count++
 }
 
-// Synced records a sync of this node's journal as soon as it is over, before the commit that follows from it.
+// Synced records a sync of the local journal. Call it as soon as the sync completes, before
+// recording the resulting commit.
 func (v *VolumeRecorder) Synced(start, end int64) {
 	if v != nil {
 		v.timeline.add(event{kind: eventSync, interval: interval{start, end}})
 	}
 }
 
-// SetGroup is told when the leader or the voters of the volume's group change. leader 0: none is known.
+// SetGroup must be called when the leader or the voters of the volume's replica group change. A
+// leader of 0 means that no leader is known.
 func (v *VolumeRecorder) SetGroup(self, leader uint64, voters []uint64) {
 	if v == nil {
 		return

@@ -8,18 +8,19 @@ import (
 	"time"
 )
 
-// TraceparentXattr is the extended attribute by which a thread names the span that it works for.
+// TraceparentXattr is the extended attribute that an application thread sets to make its I/O part
+// of one of its own spans.
 const TraceparentXattr = "remora.traceparent"
 
 const (
 	parentTTL        = int64(10 * time.Second)
 	maxParents       = 4096
-	sampledPerSecond = 100 // requests of a volume that are kept because their caller's trace is
+	sampledPerSecond = 100 // limit per volume on requests kept because the caller's trace is sampled
 )
 
-// parents are the spans of an application, by the thread that works for each. They are in memory only.
+// parents maps application threads to their current parent spans. It is not persisted.
 type parents struct {
-	until   atomic.Int64 // when the newest ends: after that, no request takes the lock
+	until   atomic.Int64 // expiry of the newest parent; later requests skip the lock
 	sampled quota
 
 	mu       sync.Mutex
@@ -27,8 +28,9 @@ type parents struct {
 	sweeps   quota
 }
 
-// caller is a thread. The kernel names none from outside the PID namespace in which the mount was made, as in
-// a cluster: there it is whoever uses a file.
+// caller identifies an application thread. The kernel does not report threads outside the PID
+// namespace in which the mount was created, which is the case in a cluster. The caller is then
+// identified by the inode that it accesses.
 type caller struct {
 	thread uint32
 	inode  uint64
@@ -47,9 +49,10 @@ type parent struct {
 	until   int64
 }
 
-// SetTraceparent makes the thread's requests of the next 10 s children of the span that a W3C traceparent
-// names; an empty one ends that. For thread 0 they are the requests for the inode. It returns EINVAL for a
-// malformed one, and EBUSY where too many have one. After an error the thread has no parent.
+// SetTraceparent makes the thread's requests during the next 10 s children of the span in a W3C
+// traceparent. An empty traceparent clears the parent. For thread 0, the parent applies to all
+// requests for the inode. SetTraceparent returns EINVAL for a malformed traceparent and EBUSY if
+// too many callers have a parent. After an error, the thread has no parent.
 func (v *VolumeRecorder) SetTraceparent(thread uint32, inode uint64, traceparent string) error {
 	if v == nil {
 		return syscall.EOPNOTSUPP
@@ -79,7 +82,8 @@ func (v *VolumeRecorder) SetTraceparent(thread uint32, inode uint64, traceparent
 	return nil
 }
 
-// adopt moves a request into the trace of its thread, if that has one, and tells whether it is sampled.
+// adopt moves a request into its caller's trace, if the caller has set one, and reports whether
+// that trace is sampled.
 func (p *parents) adopt(rec *record) (sampled bool) {
 	p.mu.Lock()
 	found, ok := p.byCaller[callerOf(rec.caller, rec.inode)]
@@ -91,7 +95,8 @@ func (p *parents) adopt(rec *record) (sampled bool) {
 	return found.sampled
 }
 
-// LeaveTrace takes a request out of its caller's trace: the one that names the next span is no part of the last.
+// LeaveTrace removes a request from its caller's trace. It is used for the request that sets a new
+// traceparent, which does not belong to the previous span.
 func (io *IO) LeaveTrace() {
 	if io != nil {
 		io.rec.ref, io.rec.parent, io.sampled = io.v.r.ids.next(), 0, false

@@ -15,7 +15,7 @@ const (
 	appParent = "00-" + appTrace + "-" + appSpan
 )
 
-// joins tells whether a request of the thread is in the application's trace.
+// joins reports whether a request from the thread becomes part of the application's trace.
 func (g *rig) joins(thread uint32) bool {
 	io := g.Begin(telemetry.OpRead, 1, 1)
 	defer io.End(0)

@@ -10,18 +10,19 @@ import (
 	"time"
 )
 
-// Request is a request of the flight recorder, as GET /traces has it.
+// Request is a request from the flight recorder, in the form that GET /traces returns.
 type Request struct {
 	Volume    string `json:"volume"`
 	TraceID   string `json:"traceId"`
 	SpanID    string `json:"spanId"`
 	WaitedFor string `json:"waitedFor"`
 	Failed    bool   `json:"failed"`
-	Kept      bool   `json:"kept"` // for export: a receiver of spans should know the trace ID
+	Kept      bool   `json:"kept"` // queued for export, so the tracing backend should have it
 	Span
 }
 
-// Span is a span with those below it. Names and attributes are those of OTLP; every value is text.
+// Span is a span and its descendants. Names and attributes are the same as in the OTLP export, but
+// all attribute values are strings.
 type Span struct {
 	Name       string            `json:"name"`
 	Start      time.Time         `json:"start"`
@@ -30,10 +31,11 @@ type Span struct {
 	Children   []*Span           `json:"children,omitempty"`
 }
 
-// Slowest returns up to n requests of the flight recorders that ended within last, the slowest first.
+// Slowest returns up to n requests from the flight recorders that ended within the past duration
+// last, slowest first.
 func (r *Recorder) Slowest(last time.Duration, n int) []Request { return r.slowest("", last, n) }
 
-// slowest is of one volume, or of all for "".
+// slowest is like Slowest but is restricted to one volume, unless volume is empty.
 func (r *Recorder) slowest(volume string, last time.Duration, n int) []Request {
 	var entries []flightEntry
 	for _, v := range r.allVolumes() {
@@ -52,7 +54,7 @@ func (r *Recorder) slowest(volume string, last time.Duration, n int) []Request {
 	return requests
 }
 
-// request makes a tree of the spans that an export of the entry would have.
+// request builds the span tree that exporting the entry would produce.
 func (e *flightEntry) request(b *batch) Request {
 	rec := &e.rec
 	b.records = append(b.records[:0], *rec)
@@ -78,7 +80,8 @@ func (e *flightEntry) request(b *batch) Request {
 	}
 }
 
-// ServeTraces answers GET /traces?last=30s&slowest=20[&volume=NAME] with Slowest, as JSON.
+// ServeTraces handles GET /traces?last=30s&slowest=20[&volume=NAME] and returns the slowest
+// requests as JSON.
 func (r *Recorder) ServeTraces(w http.ResponseWriter, q *http.Request) {
 	lastText, slowestText := cmp.Or(q.FormValue("last"), "30s"), cmp.Or(q.FormValue("slowest"), "20")
 	last, err := time.ParseDuration(lastText)
@@ -98,5 +101,5 @@ func (r *Recorder) ServeTraces(w http.ResponseWriter, q *http.Request) {
 
 func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // who asked is gone
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }

@@ -18,7 +18,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata")
 
-// writeAndSync is what a 4 KiB write and its fsync record, each time a microsecond after the one before.
+// writeAndSync records a 4 KiB write and its fsync, with timestamps one microsecond apart.
 func writeAndSync(r *telemetry.Recorder, now func() int64) {
 	v := r.Volume("data-db-0", telemetry.Sampling{})
 	w := v.Begin(telemetry.OpWrite, 10, 42)

@@ -6,21 +6,23 @@ import (
 	"time"
 )
 
-// troubles writes what keeps spans from their receiver: one line when an outage begins and one when it is over, and one for each reason
-// of a refusal. Who reads it must learn what is wrong and what to write.
+// exportLog logs span export problems without flooding the log: one line when an outage begins, one
+// when it ends, and one per distinct rejection reason. Each line should state what is wrong and how
+// to fix it.
 type exportLog struct {
 	log   *slog.Logger
 	count *spanCounts
 
-	downAt   time.Time            // zero while exports are answered
-	loggedAt map[string]time.Time // reasons of refusals
-	dropped  uint64               // from a full queue, as of the last export that was taken
+	downAt   time.Time            // start of the current outage, or zero
+	loggedAt map[string]time.Time // when each reason was last logged
+	dropped  uint64               // queue_full drop count at the last accepted export
 }
 
-// sayAgain is when a refusal is told once more: not with every batch, and not in a year's old log only.
+// logRepeatInterval is how often a persistent problem is logged again, so that it appears in recent
+// logs without being logged for every batch.
 const logRepeatInterval = time.Hour
 
-// fails tells of an export that will be tried again.
+// logFailure logs a retryable export failure if it is the first of an outage.
 func (t *exportLog) logFailure(err error) {
 	if t.downAt.IsZero() {
 		t.downAt = time.Now()
@@ -31,7 +33,7 @@ func (t *exportLog) logFailure(err error) {
 	}
 }
 
-// refused tells of spans that were dropped because the receiver will never take them.
+// logRejection logs that spans were dropped because the receiver rejected them permanently.
 func (t *exportLog) logRejection(err *exportError, spans uint64) {
 	t.downAt = time.Time{}
 	if t.shouldLog(err.reason) {
@@ -39,7 +41,8 @@ func (t *exportLog) logRejection(err *exportError, spans uint64) {
 	}
 }
 
-// over tells of the end of an outage, and of what the receiver had to say.
+// logSuccess is called after an accepted export. It logs the end of an outage and any partial
+// rejection or warning from the receiver.
 func (t *exportLog) logSuccess(r receipt) {
 	t.logOverflow()
 	if !t.downAt.IsZero() {
@@ -58,7 +61,7 @@ func (t *exportLog) logSuccess(r receipt) {
 	t.log.Info("OTLP receiver accepted the spans with a warning", "message", r.message)
 }
 
-// behind tells of spans that were dropped although the receiver took all that it was sent.
+// logOverflow logs that the queue overflowed even though the receiver accepted every export.
 func (t *exportLog) logOverflow() {
 	dropped := t.count.dropped[dropQueueFull].Load()
 	if dropped > t.dropped && t.downAt.IsZero() && t.shouldLog("behind") {
@@ -68,7 +71,8 @@ func (t *exportLog) logOverflow() {
 	t.dropped = dropped
 }
 
-// first is true of a reason that was not told lately. Reasons with numbers in them are bounded by forgetting all.
+// shouldLog reports whether reason has not been logged recently, and marks it as logged. Reasons
+// can contain varying numbers, so the map is cleared when it grows too large.
 func (t *exportLog) shouldLog(reason string) bool {
 	if at, ok := t.loggedAt[reason]; ok && time.Since(at) < logRepeatInterval {
 		return false
@@ -80,7 +84,8 @@ func (t *exportLog) shouldLog(reason string) bool {
 	return true
 }
 
-// explain puts what to do before the cause, which may be long.
+// explain returns the log attributes for err. The fix comes first, because the error text may be
+// long.
 func explain(err error) []any {
 	var args []any
 	if e, ok := errors.AsType[*exportError](err); ok && e.fix != "" {

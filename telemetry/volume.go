@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// VolumeRecorder records the requests and commits of one volume. A nil *VolumeRecorder records nothing. Safe for
-// concurrent use.
+// VolumeRecorder records the requests and commits of one volume. It is safe for concurrent use. A
+// nil *VolumeRecorder records nothing.
 type VolumeRecorder struct {
 	r         *Recorder
 	name      string
@@ -22,15 +22,15 @@ type VolumeRecorder struct {
 	peers     peerTable
 	flight    flightRecorder
 	timeline  timeline
-	withParts quota // see fastWithParts
+	withParts quota // enforces fastWithParts
 
 	history     history
 	directories directories
 	search      treeSearch
 }
 
-// Volume returns the recorder of the volume, made on the first call; later calls only change its sampling. A nil
-// *Recorder returns nil.
+// Volume returns the recorder of the named volume, creating it on the first call. Later calls only
+// update its sampling rule. A nil *Recorder returns nil.
 func (r *Recorder) Volume(name string, sampling Sampling) *VolumeRecorder {
 	if r == nil {
 		return nil
@@ -52,7 +52,7 @@ func (r *Recorder) Volume(name string, sampling Sampling) *VolumeRecorder {
 	return v
 }
 
-// SetSampling changes which spans are kept, from the next End on.
+// SetSampling changes the sampling rule for all requests that end afterwards.
 func (v *VolumeRecorder) SetSampling(s Sampling) {
 	if v == nil {
 		return
@@ -60,11 +60,12 @@ func (v *VolumeRecorder) SetSampling(s Sampling) {
 	v.sampling.Store(&s)
 }
 
-// Sampling is the rule in force.
+// Sampling returns the current sampling rule.
 func (v *VolumeRecorder) Sampling() Sampling { return *v.sampling.Load() }
 
-// Commit records a group commit that is over: from start to end of the clock Now, it made records firstSeq to lastSeq
-// durable. Requests that waited for it link to the span it returns. A zero SpanRef comes from a nil *VolumeRecorder.
+// Commit records a completed group commit that made the log records firstSeq to lastSeq durable.
+// start and end are values of Now. Requests that waited for the commit link to the returned span. A
+// nil *VolumeRecorder returns a zero SpanRef.
 func (v *VolumeRecorder) Commit(start, end int64, records int, bytes int64, firstSeq, lastSeq uint64, err error) SpanRef {
 	if v == nil {
 		return SpanRef{}
@@ -79,8 +80,9 @@ func (v *VolumeRecorder) Commit(start, end int64, records int, bytes int64, firs
 	return rec.ref
 }
 
-// Accepted adds the child "commit" to a request that was answered before its record was durable: from start, when the record was in
-// the journal, to end, when it was accepted, with a link to the group commit that did it. It does nothing for a zero parent.
+// Accepted adds a "commit" child span to a request that returned before its log record was durable.
+// The span runs from start, when the record was written to the journal, to end, when the record was
+// accepted, and links to the group commit. Accepted does nothing if parent is zero.
 func (v *VolumeRecorder) Accepted(parent SpanRef, start, end int64, epoch, seq uint64, commit SpanRef) {
 	if v == nil || parent.IsZero() {
 		return
@@ -95,17 +97,20 @@ func (v *VolumeRecorder) Accepted(parent SpanRef, start, end int64, epoch, seq u
 	v.submit(&rec, false)
 }
 
-// Part is a piece of the time that a group commit took: the sync of the journal here (Peer 0), or from sending to a peer to its answer that it
-// has synced its own. Start and End are of the clock Now.
+// Part is one activity within a group commit. If Peer is 0, it is the sync of the local journal.
+// Otherwise it is the time from sending records to the peer until the peer acknowledged syncing
+// them. Start and End are values of Now.
 type Part struct {
 	Peer       uint64
 	Start, End int64
-	// Of this, the records waited at the peer for its sync, and the sync took so long, in nanoseconds. Synced 0: not known.
+	// Waited is how long the records were queued at the peer before its sync, and Synced is the
+	// duration of that sync, both in nanoseconds. If Synced is 0, the times are unknown.
 	Waited, Synced int64
 }
 
-// Part adds a child to a group commit, with what the peer did as its children. An answer must be told before
-// the requests go on that waited for it. It does nothing for a zero commit.
+// Part adds a child span to a group commit, with the peer's queue and sync times as grandchildren.
+// A peer's acknowledgment must be recorded before the requests that waited for it are woken. Part
+// does nothing if commit is zero.
 func (v *VolumeRecorder) Part(commit SpanRef, p Part) {
 	if v == nil || commit.IsZero() {
 		return
@@ -121,8 +126,9 @@ func (v *VolumeRecorder) Part(commit SpanRef, p Part) {
 	v.submit(&rec, false)
 }
 
-// submit has the volume's rule decide about a record that is no request. Under SampleAuto a part
-// follows its group commit, and no late child of a write is kept: its parent hardly ever is.
+// submit applies the volume's sampling rule to a record other than a request. Under SampleAuto, a
+// part is kept if its group commit was kept. Spans from Accepted are never kept in that mode,
+// because their parent write almost never is.
 func (v *VolumeRecorder) submit(rec *record, failed bool) {
 	rule, took, m := v.sampling.Load(), rec.end-rec.start, &v.commits
 	keep := rule.keep(rec.ref.traceLo, took, failed)
@@ -139,7 +145,7 @@ func (v *VolumeRecorder) submit(rec *record, failed bool) {
 	v.r.submit(rec, keep)
 }
 
-// submit queues a record's spans, or counts them as not kept.
+// submit queues a record for export, or counts its spans as sampled out.
 func (r *Recorder) submit(rec *record, keep bool) {
 	if keep && r.ring != nil {
 		r.queue(rec)
@@ -148,7 +154,7 @@ func (r *Recorder) submit(rec *record, keep bool) {
 	}
 }
 
-// queue gives a record to the exporter.
+// queue adds a record to the ring and wakes the exporter when a batch is full.
 func (r *Recorder) queue(rec *record) putResult {
 	r.count.kept.Add(rec.spans())
 	result, queued, old := r.ring.put(rec)

@@ -2,39 +2,44 @@ package telemetry
 
 import "slices"
 
-// maxParts is room for this node's disk, four peers and an election, and for two of them twice.
+// maxParts is the maximum number of parts per wait. It allows for the local disk, four peers, an
+// election and two repeats.
 const maxParts = 8
 
-// wait is the time that a request waited for a commit, and what filled it.
+// wait is the period during which a request waited for a commit, with the log events of that
+// period.
 type wait struct {
 	interval
-	stage   uint8 // which of the request's it is
-	count   uint8 // of parts
-	leftOut uint8 // parts for which there was no room
+	stage   uint8 // index of the request's "commit" stage
+	count   uint8 // number of entries used in parts
+	leftOut uint8 // number of parts omitted
 	spent   breakdown
 
-	// Of a fast wait, few get their parts. Until then they are left out, and these say where they are.
+	// Few fast waits are exported with their parts, so copying the parts is deferred. While
+	// deferred is true, the parts count as omitted and the next three fields locate them in the
+	// timeline.
 	deferred bool
-	first    uint64   // event
-	before   interval // its commit
-	peer     uint64   // that was needed
+	first    uint64   // index of the first relevant timeline event
+	before   interval // from the start of the wait to its commit
+	peer     uint64   // the peer that completed the quorum, or 0
 
 	parts [maxParts]part
 }
 
-// part is an event as one request saw it.
+// part is a timeline event as it relates to one request.
 type part struct {
 	event
-	needed bool // this peer's answer made the majority
-	late   bool // the peer had not answered when the wait was over
+	needed bool // this peer's acknowledgment completed the quorum
+	late   bool // the peer had not acknowledged when the wait ended
 }
 
-// explain fills in a wait for the record seq, which has just ended:
+// explain attributes the time of a just-completed wait for the log record seq:
 //
-//  1. Its commit is the first one that covers seq. The sync or answer that ended last before that commit
-//     made the majority, and the time up to the commit goes to its disk or its peer.
-//  2. Syncs between the commit and the end of the wait count, too: a waiter syncs the journal itself, and
-//     stays in that call even if two peers are faster.
+//  1. The wait's commit is the first one that covers seq. The last sync or acknowledgment before
+//     that commit completed the quorum, so the time up to the commit is attributed to that disk or
+//     peer.
+//  2. Local syncs between the commit and the end of the wait also count, because a waiter syncs the
+//     journal itself and stays blocked in that sync even if two peers finish first.
 func (t *timeline) explain(w *wait, seq uint64) {
 	w.count, w.leftOut, w.spent, w.deferred = 0, 0, breakdown{}, false
 	t.mu.Lock()
@@ -52,7 +57,7 @@ func (t *timeline) explain(w *wait, seq uint64) {
 			break
 		}
 	}
-	if committed < w.start { // there was nothing to wait for
+	if committed < w.start { // the record was committed before the wait began
 		return
 	}
 	w.first, w.before = first, interval{w.start, committed}
@@ -69,7 +74,7 @@ func (t *timeline) explain(w *wait, seq uint64) {
 	}
 }
 
-// complete gives a fast wait its parts, unless newer events have taken their place.
+// complete copies the deferred parts of a fast wait, unless newer events have overwritten them.
 func (t *timeline) complete(w *wait) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -81,7 +86,8 @@ func (t *timeline) complete(w *wait) {
 
 func (w *wait) has(e *event) bool { return e.kind != eventCommit && e.within(w.interval).length() > 0 }
 
-// decidedBy is the peer whose answer was the last thing to end in an interval; 0 if it was no answer.
+// decidedBy returns the peer whose acknowledgment was the last sync or acknowledgment to end within
+// the interval. It returns 0 if a local sync ended last or there was no such event.
 func (t *timeline) decidedBy(first uint64, in interval) (peer uint64) {
 	last := in.start
 	for n := first; n < t.count; n++ {
@@ -92,13 +98,16 @@ func (t *timeline) decidedBy(first uint64, in interval) (peer uint64) {
 	return peer
 }
 
-// divide gives each cause its share of a wait. before is the wait up to its commit.
+// divide splits the duration of a wait among the causes. before is the portion of the wait that
+// precedes its commit.
 func (t *timeline) divide(w *wait, first uint64, before interval, peer uint64) {
 	spent := &w.spent
 	if t.leaderless != 0 {
 		spent[causeElection] = interval{t.leaderless, w.end}.within(before).length()
 	}
-	unsent, uncounted := before, before // a sync beside the needed peer's work holds nobody up
+	// A local sync that overlaps the work of the quorum-completing peer does not delay the request,
+	// so only the time before sending counts for the local disk.
+	unsent, uncounted := before, before
 	for n := first; n < t.count; n++ {
 		switch e := t.at(n); {
 		case e.kind == eventElection:
@@ -119,7 +128,7 @@ func (t *timeline) divide(w *wait, first uint64, before interval, peer uint64) {
 	spent[causeDisk] += t.syncing(first, interval{before.end, w.end})
 }
 
-// syncing is for how much of an interval this node's journal was being synced.
+// syncing returns how much of the interval was spent syncing the local journal.
 func (t *timeline) syncing(first uint64, in interval) (sum int64) {
 	for n := first; n < t.count; n++ {
 		if e := t.at(n); e.kind == eventSync {
@@ -129,7 +138,7 @@ func (t *timeline) syncing(first uint64, in interval) (sum int64) {
 	return sum
 }
 
-// copyParts gives a wait the events of its time.
+// copyParts copies the events that overlap the wait into its parts.
 func (t *timeline) copyParts(w *wait) {
 	for n := w.first; n < t.count; n++ {
 		if e := t.at(n); w.has(e) {
@@ -143,8 +152,8 @@ func (t *timeline) copyParts(w *wait) {
 	w.addLate(t.voters)
 }
 
-// addLate adds a part for each voter that has not answered what another one has. If something was sent during
-// the wait, answers to older messages do not count.
+// addLate adds a part marked late for each voter that has not acknowledged records that another
+// voter has. If records were sent during the wait, acknowledgments of older messages do not count.
 func (w *wait) addLate(voters []uint64) {
 	sent := w.end
 	for i := range w.parts[:w.count] {
@@ -160,7 +169,8 @@ func (w *wait) addLate(voters []uint64) {
 	}
 }
 
-// add takes a part. When there is no room, the shortest one goes that is not the only one of its source.
+// add appends a part. If the wait is full, add evicts the shortest part whose source (the local
+// disk, a peer or elections) has at least one other part.
 func (w *wait) add(p part) {
 	if w.count < maxParts {
 		w.parts[w.count] = p
@@ -182,7 +192,7 @@ func (w *wait) add(p part) {
 	copy(w.parts[evict:], all[evict+1:])
 }
 
-// record makes the i-th part a child of the request's span "commit".
+// record converts the i-th part into a child of the request's "commit" span.
 func (w *wait) record(request *record, i int) record {
 	p, commit := &w.parts[i], request.ref
 	commit.span = request.ref.child(int(w.stage))
@@ -191,7 +201,7 @@ func (w *wait) record(request *record, i int) record {
 	return rec
 }
 
-// record is the event as a span below parent, cut to an interval.
+// record converts the event into a child span of parent, clipped to the given interval.
 func (e *event) record(parent SpanRef, id uint64, to interval) record {
 	cut := e.within(to)
 	rec := record{

@@ -16,7 +16,8 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// rig is a volume whose replica 9 leads the peers 1 and 2, with a clock that the test sets, in milliseconds.
+// rig is a test volume in which replica 9 is the leader and replicas 1 and 2 are followers. The
+// test sets its clock in milliseconds.
 type rig struct {
 	*telemetry.VolumeRecorder
 	r   *telemetry.Recorder
@@ -59,7 +60,8 @@ func ack(peer uint64, from, to, onDisk int64) telemetry.Part {
 	return telemetry.Part{Peer: peer, Start: ms(from), End: ms(to), Synced: onDisk * 1e6}
 }
 
-// fsync waits for the record seq while the log does something.
+// fsync records an fsync that waits for the log record seq. The function log adds the events that
+// occur during the wait.
 func (g *rig) fsync(from, to int64, seq uint64, log func(*rig)) {
 	io := g.at(from).Begin(telemetry.OpFsync, 1, 42)
 	log(g)
@@ -68,7 +70,8 @@ func (g *rig) fsync(from, to int64, seq uint64, log func(*rig)) {
 	io.End(0)
 }
 
-// below is the tree under a span as text, with milliseconds. Each child must lie within its parent.
+// below formats the span tree under parent, with durations in milliseconds. It requires each child
+// to lie within its parent's time range.
 func (g *rig) below(t *testing.T, parent *trace.Span) string {
 	var children []string
 	for _, s := range g.rc.spans {
@@ -94,7 +97,9 @@ func (g *rig) below(t *testing.T, parent *trace.Span) string {
 	return strings.Join(children, ", ")
 }
 
-// TestWaitedFor: an fsync waits from 0 to 100 ms for record 7. The rule would keep none of its parts.
+// TestWaitedFor checks the cause and child spans of an fsync that waits from 0 to 100 ms for record
+// 7. The parts must be exported with the fsync, although the sampling rule would not keep them
+// individually.
 func TestWaitedFor(t *testing.T) {
 	for _, c := range []struct {
 		name, cause, parts string
@@ -161,11 +166,12 @@ func TestPartsOfFastRequestsAreRateLimited(t *testing.T) {
 	require.Equal(t, map[string]int{"journal 1+0": 10, "+1": 140, "journal 10+0": 1, "journal 2+0": 1}, got)
 }
 
-// coldRead fetches 8 KiB from peer 2 until fetched, and reads the disk until 100.
+// coldRead records a read that fetches 8 KiB from peer 2 until the time fetched and then reads the
+// local disk until 100 ms.
 func (g *rig) coldRead(t *testing.T, fetched int64) {
 	io := g.at(0).Begin(telemetry.OpRead, 1, 42)
 	io.SetCaller(812)
-	io.ReadDisk() // too short to tell
+	io.ReadDisk() // too short to produce a span
 	require.NoError(t, io.Fetch(t.Context(), 8192, func(ctx context.Context) error {
 		g.at(fetched)
 		telemetry.FetchedFrom(ctx, 2)
@@ -191,7 +197,8 @@ func TestColdRead(t *testing.T) {
 func TestReadFromBucket(t *testing.T) {
 	g := newRig(t, "slow:50ms")
 	var ahead *telemetry.Call
-	for _, took := range []int64{10, 90} { // the first is not kept, nor is its request to the bucket
+	// The first read is sampled out, together with its bucket request.
+	for _, took := range []int64{10, 90} {
 		io := g.at(0).Begin(telemetry.OpRead, 1, 42)
 		require.NoError(t, io.Fetch(t.Context(), 8192, func(ctx context.Context) error {
 			ahead = g.r.Client(ctx, "ahead")

@@ -1,4 +1,5 @@
-// Package version says which program this is: its version and commit, as the build stamped them, and what it was built with.
+// Package version reports the version, commit and toolchain of the running binary, as recorded at
+// build time.
 package version
 
 import (
@@ -10,27 +11,29 @@ import (
 	"strings"
 )
 
-// stamp is what `git describe --always --dirty` said, where make built the program; set by the linker. The stamps of go build come first,
-// but there are none in a linked worktree, or with -buildvcs=false.
+// stamp is the output of `git describe --always --dirty`, which make sets through the linker. The
+// VCS information from go build takes precedence, but it is missing in a linked worktree or with
+// -buildvcs=false.
 var stamp string
 
-// release is the version that `make release` was told, set by the linker: v1.2.3, and +dirty behind it where the tree had changes.
+// release is the version passed to `make release`, such as v1.2.3, with the suffix +dirty if the
+// tree had uncommitted changes. It is set through the linker.
 var release string
 
-// Unknown stands where the build knew nothing.
+// Unknown is the placeholder for information that the build did not record.
 const Unknown = "unknown"
 
-// Info is a program's origin.
+// Info describes how a binary was built.
 type Info struct {
-	Version  string `json:"version"`            // v1.2.3, a pseudo-version of Go modules, or dev
-	Commit   string `json:"commit"`             // Unknown: built without version control
-	Time     string `json:"time,omitempty"`     // of the commit, RFC 3339
-	Modified *bool  `json:"modified,omitempty"` // the tree had changes that are in no commit; nil: not known
-	Go       string `json:"go"`                 // version of Go
-	Platform string `json:"platform"`           // linux/amd64
+	Version  string `json:"version"`            // v1.2.3, a Go pseudo-version, or "dev"
+	Commit   string `json:"commit"`             // Unknown if built without version control
+	Time     string `json:"time,omitempty"`     // commit time in RFC 3339 format
+	Modified *bool  `json:"modified,omitempty"` // uncommitted changes; nil if unknown
+	Go       string `json:"go"`                 // Go version
+	Platform string `json:"platform"`           // for example linux/amd64
 }
 
-// Read returns the running program's.
+// Read returns the build information of the running binary.
 func Read() Info {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -58,7 +61,8 @@ func read(build *debug.BuildInfo, stamp, release string) Info {
 	if i.Commit != Unknown {
 		return i
 	}
-	if commit, ok := ofModule(build.Main); ok { // go install ...@VERSION: of a module that nobody can have changed
+	// The binary was built by go install ...@VERSION, so its source is unmodified.
+	if commit, ok := ofModule(build.Main); ok {
 		modified := false
 		i.Commit, i.Modified = cmp.Or(commit, Unknown), &modified
 	} else if stamp != "" {
@@ -68,7 +72,8 @@ func read(build *debug.BuildInfo, stamp, release string) Info {
 	return i
 }
 
-// ofModule tells whether the program was built from a published module, and the commit if that is in its version: v0.0.0-TIME-COMMIT.
+// ofModule reports whether the binary was built from a published module. It also returns the commit
+// if the module has a pseudo-version such as v0.0.0-TIME-COMMIT.
 func ofModule(m debug.Module) (commit string, published bool) {
 	if m.Sum == "" {
 		return "", false
@@ -81,13 +86,15 @@ func ofModule(m debug.Module) (commit string, published bool) {
 	return commit, true
 }
 
-// published are versions that have an image; pseudo are those that Go makes up for commits between them.
+// published matches release versions, which have a container image. pseudo matches the
+// pseudo-versions that Go generates for untagged commits.
 var (
 	published = regexp.MustCompile(`^v(\d+\.\d+\.\d+(?:-[0-9A-Za-z.-]+)?)(\+dirty)?$`)
 	pseudo    = regexp.MustCompile(`[-.]\d{14}-[0-9a-f]{12}(\+dirty)?$`)
 )
 
-// Image is the image of this version, where image is that of another: NAME:1.2.3, or NAME:1.2.3_dirty. A program that is no release has the other's.
+// Image returns image with its tag replaced by this version: NAME:1.2.3 or NAME:1.2.3_dirty. If
+// this binary is not a release, image is returned unchanged.
 func (i Info) Image(image string) string {
 	m := published.FindStringSubmatch(i.Version)
 	if m == nil || pseudo.MatchString(i.Version) {
@@ -97,7 +104,7 @@ func (i Info) Image(image string) string {
 	return name + ":" + m[1] + strings.Replace(m[2], "+", "_", 1)
 }
 
-// String is one line: version, commit and state of the tree.
+// String returns one line with the version, the commit and whether there were uncommitted changes.
 func (i Info) String() string {
 	switch {
 	case i.Commit == Unknown && i.Modified == nil:
@@ -110,7 +117,7 @@ func (i Info) String() string {
 	return i.Version + " (commit " + i.Commit + ")"
 }
 
-// Labels are those of the metric remora_build_info.
+// Labels returns the labels of the metric remora_build_info.
 func (i Info) Labels() map[string]string {
 	modified := Unknown
 	if i.Modified != nil {

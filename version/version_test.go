@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestRead goes through the ways in which a program is built.
+// TestRead checks the reported version for each way of building a binary.
 func TestRead(t *testing.T) {
 	vcs := []debug.BuildSetting{{Key: "vcs.revision", Value: "3f2a"}, {Key: "vcs.time", Value: "2026-11-21T10:00:00Z"}, {Key: "vcs.modified", Value: "true"}}
 	for _, c := range []struct {
@@ -35,7 +35,7 @@ func TestRead(t *testing.T) {
 	require.NotContains(t, string(text), "modified", "an unknown state must be omitted, not reported as false")
 }
 
-// TestImage: only what was released has an image of its own.
+// TestImage checks that only release versions get their own image tag.
 func TestImage(t *testing.T) {
 	for version, want := range map[string]string{
 		"v1.2.3": "remora:1.2.3", "v1.2.3-rc.1": "remora:1.2.3-rc.1", "v1.2.3+dirty": "remora:1.2.3_dirty",
