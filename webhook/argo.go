@@ -13,7 +13,7 @@ func isArgoRollout(o object) bool { return group(o.apiVersion) == "argoproj.io" 
 
 // argoRollout refuses the strategies of an Argo Rollout that run old and new pods side by side.
 func argoRollout(o object) *spec.Problem {
-	const overlap = "a new pod would start before the old one has gone, and a volume has one owner"
+	const overlap = "a new pod would start before the old pod has stopped, but only one pod can own a volume"
 	const allowed = "a canary with maxSurge: 0 and no trafficRouting"
 	strategy := get(o.node, "spec", "strategy")
 	has := func(path ...string) bool {
@@ -30,7 +30,7 @@ func argoRollout(o object) *spec.Problem {
 	case surge != "0" && surge != "0%":
 		return &spec.Problem{Key: "spec.strategy.canary.maxSurge", Value: surge, HasValue: surge != "",
 			What: "is not 0: " + overlap, Allowed: "0",
-			Fix: "write maxSurge: 0 and maxUnavailable: 1 below spec.strategy.canary"}
+			Fix: "set maxSurge: 0 and maxUnavailable: 1 in spec.strategy.canary"}
 	}
 	return nil
 }

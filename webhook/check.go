@@ -46,8 +46,9 @@ func (c *checker) bad(key, value, what, allowed, fix string) {
 func (c *checker) copies() {
 	for _, v := range c.spec.Volumes {
 		if why := oneCopyOnly(c.mode, c.pod); v.Replicas > 1 && why != "" {
-			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class, fmt.Sprintf("keeps %d copies, which a pod with %s cannot have", v.Replicas, why),
-				"a class whose spec.replicas is 1", "write "+spec.Quote(spec.DefaultClass)+", or do without "+why)
+			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class,
+				fmt.Sprintf("has %d replicas, but a pod with %s supports only one", v.Replicas, why),
+				"a class whose spec.replicas is 1", "use "+spec.Quote(spec.DefaultClass)+", or stop using "+why)
 		}
 	}
 }
@@ -59,7 +60,8 @@ func (c *checker) status(annotations map[string]string) {
 		return
 	}
 	refuse := func(what string) {
-		c.bad(spec.KeyStatus, text, what, "what the injector wrote", "remove the annotation, the init container remora and the volumes remora-..., and inject again")
+		c.bad(spec.KeyStatus, text, what, "the value that the injector wrote",
+			"remove the annotation, the remora init container and the remora-... volumes, then inject again")
 	}
 	err := json.Unmarshal([]byte(text), &c.old)
 	if noSidecar := len(c.old.Containers) == 0 && c.old.Mode == Node; err != nil || !noSidecar && !slices.Equal(c.old.Containers, []string{ContainerName}) {
@@ -68,11 +70,11 @@ func (c *checker) status(annotations map[string]string) {
 		return
 	}
 	if len(c.old.Containers) > 0 && !slices.ContainsFunc(c.pod.InitContainers, func(k corev1.Container) bool { return k.Name == ContainerName }) {
-		refuse("tells of a sidecar that is not there")
+		refuse("lists a sidecar that the pod does not have")
 	}
 	for _, name := range c.old.Added {
 		if i := indexVolume(c.pod.Volumes, name); i >= 0 && !spec.Reserved(name) && !isEmptyDir(c.pod.Volumes[i]) && !c.wasOurs(c.pod.Volumes[i]) {
-			refuse("claims the volume " + spec.Quote(name) + ", which is not the injector's")
+			refuse("lists the volume " + spec.Quote(name) + ", which the injector did not add")
 		}
 	}
 }
@@ -89,7 +91,8 @@ func (c *checker) reserved() {
 		}
 		for _, m := range k.VolumeMounts {
 			if spec.Reserved(m.Name) {
-				c.bad(strings.TrimSuffix(mountKey(list, k, m), ".mountPath"), m.Name, "is a volume reserved for the sidecar", "volumes of the pod's own", "remove the mount")
+				c.bad(strings.TrimSuffix(mountKey(list, k, m), ".mountPath"), m.Name, "is a volume reserved for the sidecar",
+					"the pod's own volumes", "remove the mount")
 			}
 		}
 	})
@@ -103,8 +106,9 @@ func (c *checker) reserved() {
 }
 
 func (c *checker) inline(v corev1.Volume) {
-	c.bad("spec.volumes["+v.Name+"].csi.driver", Driver, "is the driver of volumes that the injector makes", "emptyDir, or no volume of that name",
-		fmt.Sprintf("remove the volume, and name it in the annotation %s", spec.KeyVolumes))
+	c.bad("spec.volumes["+v.Name+"].csi.driver", Driver, "is a CSI driver reserved for injected volumes",
+		"emptyDir, or no volume of that name",
+		fmt.Sprintf("remove the volume, and list its name in the annotation %s", spec.KeyVolumes))
 }
 
 // wasOurs says whether v is a volume that an earlier injection gave the pod.
@@ -123,27 +127,30 @@ func (c *checker) volumes(claims []string) {
 		if i := indexVolume(c.pod.Volumes, v.Name); slices.Contains(claims, v.Name) { // whatever else has the name: the StatefulSet's controller puts the claim there
 			c.taken("spec."+claimTemplates, v, spec.SourceClaim)
 		} else if i >= 0 && ofNode(c.pod.Volumes[i]) != "" {
-			c.bad("spec.volumes", v.Name, "is a Remora volume, and "+ofNode(c.pod.Volumes[i])+" of the node has its name, which only the node can give", "folders that hold a program's data",
-				fmt.Sprintf("take %q out of %s", v.Name, spec.KeyVolumes))
+			c.bad("spec.volumes", v.Name,
+				"is listed as a Remora volume, but it is a hostPath for "+ofNode(c.pod.Volumes[i])+
+					", which only the node can provide",
+				"directories that hold application data",
+				fmt.Sprintf("remove %q from %s", v.Name, spec.KeyVolumes))
 		} else if i < 0 && v.Replaces != "" {
 			c.problems = append(c.problems, nothingToReplace(v.Name, v.Replaces, claims))
 		} else if i >= 0 && readOnlySource(c.pod.Volumes[i]) {
-			c.bad("spec.volumes", v.Name, "is readOnly: the pod reads what others put there, and a Remora "+
+			c.bad("spec.volumes", v.Name, "is readOnly, so the pod reads data written by others, but a Remora "+
 				"volume would be empty", "volumes that the pod writes",
-				fmt.Sprintf("take %q out of %s, or remove readOnly", v.Name, spec.KeyVolumes))
+				fmt.Sprintf("remove %q from %s, or remove readOnly", v.Name, spec.KeyVolumes))
 		} else if i >= 0 && !isEmptyDir(c.pod.Volumes[i]) && !isInline(c.pod.Volumes[i]) && !c.wasOurs(c.pod.Volumes[i]) {
 			c.taken("spec.volumes", v, sourceOf(c.pod.Volumes[i]))
 		}
 		if mounted := c.mounted(); !slices.Contains(mounted, v.Name) {
-			fix := fmt.Sprintf("add {name: %s, mountPath: /PATH} to the volumeMounts of a container, or take it out of the list", v.Name)
+			fix := fmt.Sprintf("add {name: %s, mountPath: /PATH} to the volumeMounts of a container, or remove the volume from the list", v.Name)
 			if near := spec.Nearest(v.Name, mounted); near != "" {
-				fix = "write " + spec.Quote(near) + ", or " + fix
+				fix = "use " + spec.Quote(near) + ", or " + fix
 			}
 			allowed := "volumes that a container mounts"
 			if len(mounted) > 0 {
 				allowed += ": " + strings.Join(mounted, ", ")
 			}
-			c.bad(spec.KeyVolumes, v.Name, "is mounted by no container", allowed, fix)
+			c.bad(spec.KeyVolumes, v.Name, "is not mounted by any container", allowed, fix)
 		}
 	}
 }
@@ -171,7 +178,8 @@ func isEmptyDir(v corev1.Volume) bool {
 func (c *checker) engines() {
 	for _, v := range c.spec.Volumes {
 		if v.Engine == v1alpha1.EngineLocal && c.mode != Node {
-			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class, "has the engine local, which needs the node plugin", "classes of the engine replicated",
+			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class,
+				"uses the local engine, which requires the node plugin", "classes with the replicated engine",
 				"choose another class, or inject with --mode=node")
 		}
 	}
@@ -190,7 +198,8 @@ func (c *checker) mounts() {
 			first, twice := byPath[clean]
 			_, firstOurs := c.spec.Find(first.Name)
 			if twice && (ours || firstOurs) {
-				c.bad(mountKey(list, k, m), m.MountPath, fmt.Sprintf("is the mount path of volume %q already", first.Name), "a mount path once in a container", "choose another mountPath for one of the two")
+				c.bad(mountKey(list, k, m), m.MountPath, fmt.Sprintf("is already the mount path of volume %q", first.Name),
+					"unique mount paths within a container", "change the mountPath of one of the two volumes")
 			}
 			if !twice {
 				byPath[clean] = m
@@ -224,15 +233,16 @@ func (c *checker) mountPath(key, p string) {
 	case p == "":
 		c.bad(key, p, "is empty", pathAllowed, other)
 	case clean == "/":
-		c.bad(key, p, "would hide the whole container", pathAllowed, other)
+		c.bad(key, p, "would hide the container's root file system", pathAllowed, other)
 	case clean == "/etc":
-		c.bad(key, p, "would hide the container's names, users and certificates", pathAllowed, `mount the folder below it that the program writes to, for example "/etc/NAME"`)
+		c.bad(key, p, "would hide the container's DNS settings, users and certificates", pathAllowed,
+			`mount only the subdirectory that the application writes to, for example "/etc/NAME"`)
 	case slices.Contains([]string{"/etc/hosts", "/etc/hostname", "/etc/resolv.conf"}, clean):
 		c.bad(key, p, "is a file that Kubernetes writes", pathAllowed, other)
 	case slices.ContainsFunc([]string{"/proc", "/sys", "/dev", "/run/secrets", "/var/run/secrets"}, func(dir string) bool { return below(clean, dir) }):
-		c.bad(key, p, "is in a directory of the system", pathAllowed, other)
+		c.bad(key, p, "is in a system directory", pathAllowed, other)
 	case slices.Contains(strings.Split(p, "/"), ".."):
-		c.bad(key, p, "has .. in it", pathAllowed, "write "+spec.Quote(clean))
+		c.bad(key, p, `contains ".."`, pathAllowed, "use "+spec.Quote(clean))
 	}
 }
 
@@ -246,10 +256,12 @@ func (c *checker) propagation(key string, m corev1.VolumeMount) {
 	}
 	key = strings.TrimSuffix(key, ".mountPath")
 	if p := m.MountPropagation; p != nil && *p != corev1.MountPropagationHostToContainer {
-		c.bad(key+".mountPropagation", string(*p), "would keep the volume from the container", string(corev1.MountPropagationHostToContainer), "remove mountPropagation")
+		c.bad(key+".mountPropagation", string(*p), "would prevent the container from seeing the volume",
+			string(corev1.MountPropagationHostToContainer), "remove mountPropagation")
 	}
 	if r := m.RecursiveReadOnly; r != nil && *r != corev1.RecursiveReadOnlyDisabled {
-		c.bad(key+".recursiveReadOnly", string(*r), "does not go together with a mount that the sidecar makes", string(corev1.RecursiveReadOnlyDisabled), "remove recursiveReadOnly")
+		c.bad(key+".recursiveReadOnly", string(*r), "cannot be combined with a mount that the sidecar creates",
+			string(corev1.RecursiveReadOnlyDisabled), "remove recursiveReadOnly")
 	}
 }
 
@@ -259,7 +271,7 @@ func (c *checker) platform() {
 		c.bad("spec.os.name", string(os.Name), "cannot run the sidecar", string(corev1.Linux), "remove the annotations, or run the pod on Linux")
 	}
 	if c.mode == Privileged && spec.UserNamespace(c.pod) {
-		c.bad("spec.hostUsers", "false", "forbids the mounts of a privileged sidecar", "true",
+		c.bad("spec.hostUsers", "false", "prevents a privileged sidecar from mounting volumes", "true",
 			"remove hostUsers, or use the node plugin (--mode=node)")
 	}
 	if c.mode == Dev || len(c.spec.Served()) == 0 || c.pod.HostNetwork {
@@ -268,7 +280,8 @@ func (c *checker) platform() {
 	eachContainer(c.pod, func(list string, k *container) {
 		for _, p := range k.Ports {
 			if p.ContainerPort == Port && p.Protocol != corev1.ProtocolUDP && p.Protocol != corev1.ProtocolSCTP && !c.isSidecar(list, k) {
-				c.bad(fmt.Sprintf("spec.%s[%s].ports.containerPort", list, k.Name), strconv.Itoa(Port), "is the sidecar's port in every pod", "another port", "choose another port for the container")
+				c.bad(fmt.Sprintf("spec.%s[%s].ports.containerPort", list, k.Name), strconv.Itoa(Port),
+					"is reserved for the sidecar", "another port", "choose another port for the container")
 			}
 		}
 	})

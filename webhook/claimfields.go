@@ -86,7 +86,7 @@ func (c *claimCheck) annotation(attr string) string {
 
 // keepClaim is the advice for leaving the claim to Kubernetes.
 func (c *claimCheck) keepClaim() string {
-	return fmt.Sprintf("to keep the claim, take %q out of %s and remove its annotations", c.volume.Name, spec.KeyVolumes)
+	return fmt.Sprintf("to keep the claim, remove %q from %s and delete its annotations", c.volume.Name, spec.KeyVolumes)
 }
 
 // refuse reports a field of the claim. A claim that exists is immutable and may hold data, so the
@@ -114,7 +114,7 @@ func (c *claimCheck) retention() {
 		c.report(false, "spec."+field+".whenDeleted", when,
 			fmt.Sprintf("would not delete volume %q, because class %s retains its volumes", c.volume.Name, c.volume.Class),
 			"Retain, or Delete with a class that has reclaim: Delete",
-			"write Retain, or set "+c.annotation(spec.AttrClass)+" to such a class")
+			"use Retain, or set "+c.annotation(spec.AttrClass)+" to such a class")
 	case when != "Delete" && deletes:
 		c.report(true, "spec."+field+".whenDeleted", "Retain",
 			fmt.Sprintf("does not keep volume %q, because class %s has reclaim: Delete", c.volume.Name, c.volume.Class), "",
@@ -123,7 +123,7 @@ func (c *claimCheck) retention() {
 	if when := text(c.node, "spec", field, "whenScaled"); when == "Delete" {
 		c.report(false, "spec."+field+".whenScaled", when,
 			fmt.Sprintf("would not delete volume %q: after scaling down and up, a pod finds its old files", c.volume.Name),
-			"Retain", "write Retain; or, "+c.keepClaim())
+			"Retain", "use Retain; or, "+c.keepClaim())
 	}
 }
 
@@ -162,7 +162,7 @@ func (c *claimCheck) jobPods(claim string) {
 		}
 	}
 	if c.object.kind == "CronJob" {
-		single("parallelism", "write 1")
+		single("parallelism", "use 1")
 	}
 	if text(job, "completionMode") == "Indexed" {
 		single("completions", "remove completionMode: Indexed")
@@ -209,12 +209,12 @@ func (c *claimCheck) access(s *corev1.PersistentVolumeClaimSpec) {
 	for _, mode := range s.AccessModes {
 		if mode != corev1.ReadWriteOnce && mode != corev1.ReadWriteOncePod {
 			c.refuse("spec.accessModes", string(mode), "is not supported: a Remora volume serves one pod at a time",
-				"ReadWriteOnce, ReadWriteOncePod", "write ReadWriteOnce")
+				"ReadWriteOnce, ReadWriteOncePod", "use ReadWriteOnce")
 		}
 	}
 	if mode := s.VolumeMode; mode != nil && *mode != corev1.PersistentVolumeFilesystem {
 		c.refuse("spec.volumeMode", string(*mode), "is not supported: a pod mounts a Remora volume as a file system",
-			"Filesystem", "write Filesystem")
+			"Filesystem", "use Filesystem")
 	}
 }
 

@@ -28,7 +28,7 @@ var (
 func ParseClass(data []byte) (spec.Class, []spec.Problem) {
 	root, err := fromJSON(data)
 	if err != nil {
-		return spec.Class{}, []spec.Problem{{Key: "manifest", What: "is not JSON: " + err.Error(), Allowed: "a VolumeClass", Fix: "write it anew"}}
+		return spec.Class{}, []spec.Problem{{Key: "manifest", What: "is not JSON: " + err.Error(), Allowed: "a VolumeClass", Fix: "correct the JSON syntax"}}
 	}
 	return readClass(root)
 }
@@ -45,9 +45,9 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 	r.fields("spec.sidecar.", sidecar, sidecarFields)
 	snapshots := r.mapping("spec.snapshots", s)
 	r.fields("spec.snapshots.", snapshots, snapshotFields)
-	keep := r.integer("spec.snapshots.keep", snapshots, "1 or more", "write for example 7")
+	keep := r.integer("spec.snapshots.keep", snapshots, "1 or more", "use, for example, 7")
 	v := v1alpha1.VolumeClassSpec{
-		Replicas:    r.integer("spec.replicas", s, "1, 3, 5", "write 1"),
+		Replicas:    r.integer("spec.replicas", s, "1, 3, 5", "use 1"),
 		Witness:     r.flag("spec.witness", s),
 		Durability:  v1alpha1.Durability(r.text("spec.durability", s)),
 		Sealing:     v1alpha1.Sealing(r.text("spec.sealing", s)),
@@ -118,7 +118,7 @@ func (r *classReader) fields(prefix string, n *yaml.Node, known []string) {
 		}
 		fix := "remove it"
 		if near := spec.Nearest(key, known); near != "" {
-			fix = "write " + prefix + near
+			fix = "use " + prefix + near
 		}
 		r.bad(prefix+key, n.Content[i+1], "is an unknown field", strings.Join(known, ", "), fix)
 	}
@@ -161,7 +161,7 @@ func (r *classReader) flag(key string, n *yaml.Node) *bool {
 		return nil
 	}
 	if v.ShortTag() != "!!bool" {
-		r.bad(key, v, "is neither true nor false", "true, false", "write true, or leave it out")
+		r.bad(key, v, "is neither true nor false", "true, false", "use true, or omit the field")
 		return nil
 	}
 	yes := v.Value == "true"
@@ -176,7 +176,7 @@ func (r *classReader) scalar(key string, v *yaml.Node) string {
 		return ""
 	}
 	if v.Kind != yaml.ScalarNode {
-		r.bad(key, v, "is not a string", "a string", "write one value")
+		r.bad(key, v, "is not a string", "a string", "use a single value")
 		return ""
 	}
 	return v.Value
@@ -189,7 +189,7 @@ func (r *classReader) texts(key string, n *yaml.Node) []string {
 	}
 	list := []string{}
 	if v.Kind != yaml.SequenceNode {
-		r.bad(key, v, "is not a list", "a list of strings", fmt.Sprintf("write [%s]", v.Value))
+		r.bad(key, v, "is not a list", "a list of strings", fmt.Sprintf("use [%s]", v.Value))
 		return list
 	}
 	for _, e := range v.Content {

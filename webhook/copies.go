@@ -26,7 +26,7 @@ func UnnamedClass(m Mode, pod *corev1.PodSpec, hasDefault bool) string {
 func oneCopyOnly(m Mode, pod *corev1.PodSpec) string {
 	switch m {
 	case Privileged:
-		return "mode privileged"
+		return "privileged mode"
 	case Node:
 		return spec.OneCopyOnly(pod)
 	}

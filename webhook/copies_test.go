@@ -45,7 +45,7 @@ func TestPodsWithOneCopyOnly(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 1, out.Workloads[0].Spec.Volumes[0].Replicas)
 		_, err = inject("d.remora.dev/class: replicated")
-		require.ErrorContains(t, err, `write "default", or do without `+setting)
+		require.ErrorContains(t, err, `use "default", or stop using `+setting)
 	}
 }
 
@@ -55,8 +55,8 @@ func TestClusterPolicyOfAClass(t *testing.T) {
 		return problems
 	}
 	require.Empty(t, parse(`"reclaim": "Delete", "keepFor": "1h30m", "failover": "never", "nodeSelector": {"a.io/b": "c"}`))
-	for fields, want := range map[string]string{`"reclaim": "delete"`: `write "Delete"`, `"keepFor": "7d"`: "168h",
-		`"failover": "off"`: "auto, never", `"nodeSelector": {"a.io/b": "c d"}`: "is not a label"} {
+	for fields, want := range map[string]string{`"reclaim": "delete"`: `use "Delete"`, `"keepFor": "7d"`: "168h",
+		`"failover": "off"`: "auto, never", `"nodeSelector": {"a.io/b": "c d"}`: "is not a valid label"} {
 		require.Contains(t, fmt.Sprint(parse(fields)), want)
 	}
 }

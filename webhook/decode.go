@@ -21,7 +21,7 @@ func decode(data []byte) ([]byte, error) {
 			return nil, err
 		}
 		if bytes.ContainsRune(text, utf8.RuneError) {
-			return nil, errors.New("begins as UTF-16 or UTF-32, and has something in it that is no character")
+			return nil, errors.New("starts as UTF-16 or UTF-32 but contains an invalid character")
 		}
 	}
 	if bytes.IndexByte(text, '\n') < 0 {

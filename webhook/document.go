@@ -87,7 +87,8 @@ func parse(data []byte, skipped int) (n *yaml.Node, err error) {
 		return nil, notYAML(err, data, skipped)
 	}
 	if err := d.Decode(&second); err == nil {
-		return nil, fmt.Errorf("is not one YAML document: another begins at line %d without a line of its own for ---", second.Line+skipped)
+		return nil, fmt.Errorf("is not one YAML document: another begins at line %d, but its --- is not on a separate line",
+			second.Line+skipped)
 	} else if !errors.Is(err, io.EOF) {
 		return nil, notYAML(err, data, skipped)
 	}
@@ -113,17 +114,17 @@ func hint(data []byte, skipped int) string {
 		what := ""
 		switch {
 		case bytes.ContainsRune(l, '\u00a0'):
-			what = "has a no-break space, U+00A0: write a blank"
+			what = "has a no-break space, U+00A0: use a regular space"
 		case bytes.IndexByte(l[:len(l)-len(text)], '\t') >= 0:
-			what = "is indented with a tab: write blanks"
+			what = "is indented with a tab: use spaces"
 		case bytes.HasPrefix(text, []byte("```")):
-			what = "is of Markdown: leave it out"
+			what = "is a Markdown code fence: remove it"
 		case bytes.HasPrefix(text, []byte("//")):
 			what = "begins with //: comments begin with #"
 		case bytes.IndexByte(l, '\x1b') >= 0:
-			what = "has the colours of a terminal: write the file without them"
+			what = "contains terminal color codes: save the file without them"
 		case template.Match(l):
-			what = "is of a template: render it first, for example with helm template"
+			what = "contains template syntax: render it first, for example with helm template"
 		default:
 			continue
 		}
@@ -145,7 +146,8 @@ func notUTF8(body []byte, line int) error {
 		}
 		valid += n
 	}
-	return fmt.Errorf("is not UTF-8 text: line %d has the byte %#x, as files in a code page of Windows have (save the file as UTF-8)", line+bytes.Count(body[:valid], []byte("\n")), body[valid])
+	return fmt.Errorf("is not UTF-8 text: line %d has the byte %#x, which suggests a Windows code page "+
+		"(save the file as UTF-8)", line+bytes.Count(body[:valid], []byte("\n")), body[valid])
 }
 
 var grammar = regexp.MustCompile(`did not find expected (<|key|node content|'-'|',')`)
@@ -177,7 +179,7 @@ func (d *document) encode() ([]byte, error) {
 			return out, nil
 		}
 	}
-	return nil, errors.New("cannot be written back as YAML without a change of meaning")
+	return nil, errors.New("cannot be written back as YAML without changing its meaning")
 }
 
 func (d *document) encodeYAML() ([]byte, error) {

@@ -60,8 +60,9 @@ func evictionWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) (all []stri
 	}
 	for _, w := range stay() {
 		if value, there := t.Annotations[w.key]; there && value != w.value {
-			all = append(all, spec.Problem{Key: w.key, Value: value, HasValue: true, What: "lets an autoscaler delete the pod's node, and with it the only copy of " + strings.Join(only, ", "),
-				Fix: "remove the annotation, and Remora writes " + spec.Quote(w.value)}.String())
+			all = append(all, spec.Problem{Key: w.key, Value: value, HasValue: true,
+				What: "lets an autoscaler delete the pod's node, which holds the only replica of " + strings.Join(only, ", "),
+				Fix:  "remove the annotation so that Remora sets it to " + spec.Quote(w.value)}.String())
 		}
 	}
 	return all
@@ -74,7 +75,7 @@ func oneCopyWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
 	if len(onlyCopies(s, m)) == 0 || !slices.ContainsFunc(stay(), func(w word) bool { return slices.Contains(added, w.key) }) {
 		return nil
 	}
-	return []string{"the only copy of " + strings.Join(onlyCopies(s, m), ", ") + " is on the pod's node: " +
+	return []string{"the only replica of " + strings.Join(onlyCopies(s, m), ", ") + " is on the pod's node: " +
 		"autoscalers are asked to keep that node, but an upgrade that replaces nodes deletes the data " +
 		"(docs/webhook.md)"}
 }

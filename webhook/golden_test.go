@@ -74,7 +74,7 @@ func check(t *testing.T, dir string, want map[string]string) {
 			require.NoError(t, os.Remove(filepath.Join(dir, e.Name())))
 			continue
 		}
-		require.Fail(t, "stale golden", "%s/%s: no longer made; run with -update", dir, e.Name())
+		require.Fail(t, "stale golden", "%s/%s: no longer generated; run with -update", dir, e.Name())
 	}
 	for name, text := range want {
 		path := filepath.Join(dir, name)
@@ -83,7 +83,7 @@ func check(t *testing.T, dir string, want map[string]string) {
 			continue
 		}
 		golden, err := os.ReadFile(path)
-		require.NoError(t, err, "run with -update to make it")
+		require.NoError(t, err, "run with -update to generate the golden file")
 		require.Equal(t, string(golden), text)
 	}
 }

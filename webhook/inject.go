@@ -176,7 +176,7 @@ func (in *injector) read(f File) (docs []*document) {
 			err = notUTF8(s.body, s.line)
 		}
 		if err != nil {
-			in.bad(f, d, "", spec.Problem{Key: "manifest", What: err.Error(), Allowed: allowed + ", each document a mapping with apiVersion and kind", Fix: "correct the document, or leave it out of the input"})
+			in.bad(f, d, "", spec.Problem{Key: "manifest", What: err.Error(), Allowed: allowed + ", each document a mapping with apiVersion and kind", Fix: "correct the document, or remove it from the input"})
 			d.root = nil
 		}
 		docs = append(docs, d)
@@ -197,8 +197,8 @@ func (in *injector) readClasses(files []File, docs [][]*document) {
 					continue
 				}
 				if o.apiVersion != v1alpha1.APIVersion {
-					in.bad(f, d, o.name(), spec.Problem{Key: "apiVersion", Value: o.apiVersion, HasValue: true, What: "is not a version of this release",
-						Allowed: v1alpha1.APIVersion, Fix: "write " + v1alpha1.APIVersion})
+					in.bad(f, d, o.name(), spec.Problem{Key: "apiVersion", Value: o.apiVersion, HasValue: true, What: "is not supported in this release",
+						Allowed: v1alpha1.APIVersion, Fix: "use " + v1alpha1.APIVersion})
 					continue
 				}
 				c, problems := readClass(o.node)
@@ -207,7 +207,7 @@ func (in *injector) readClasses(files []File, docs [][]*document) {
 				}
 				if where, ok := defined[c.Name]; ok {
 					problems = append(problems, spec.Problem{Key: "metadata.name", Value: c.Name, HasValue: true, What: "is defined twice, first in " + where,
-						Allowed: "one VolumeClass of a name", Fix: "remove one of the two"})
+						Allowed: "one VolumeClass per name", Fix: "remove one of the two"})
 				}
 				defined[c.Name] = fmt.Sprintf("%s, document %d", f.Name, d.number)
 				in.bad(f, d, o.name(), problems...)
@@ -225,7 +225,8 @@ func duplicateProblem(d *document, key *yaml.Node) spec.Problem {
 	if key.Line > 0 {
 		where = fmt.Sprintf(" (again in line %d)", key.Line+d.skipped())
 	}
-	return spec.Problem{Key: key.Value, What: "is there twice in one mapping" + where, Allowed: "a key once", Fix: "remove one of the two"}
+	return spec.Problem{Key: key.Value, What: "appears twice in one mapping" + where,
+		Allowed: "unique keys", Fix: "remove one of the two"}
 }
 
 // file returns the file with its pods injected.
@@ -240,7 +241,8 @@ func (in *injector) file(f File, docs []*document) []byte {
 		changed = true
 		text, err := d.encode()
 		if err != nil {
-			in.bad(f, d, objects(d.root)[0].name(), spec.Problem{Key: "manifest", What: err.Error(), Fix: "write the document in a plainer way, or inject it in the cluster"})
+			in.bad(f, d, objects(d.root)[0].name(), spec.Problem{Key: "manifest", What: err.Error(),
+				Fix: "simplify the document's YAML, or let the cluster's webhook inject it"})
 		}
 		out.Write(text)
 	}
@@ -266,10 +268,12 @@ func (in *injector) document(f File, d *document) (changed bool) {
 		}
 		var problems []spec.Problem
 		if o.apiVersion != k.apiVersion {
-			problems = append(problems, spec.Problem{Key: "apiVersion", Value: o.apiVersion, HasValue: true, What: "is not one that Remora injects", Allowed: k.apiVersion, Fix: "write " + k.apiVersion})
+			problems = append(problems, spec.Problem{Key: "apiVersion", Value: o.apiVersion, HasValue: true,
+				What: "is not supported for injection", Allowed: k.apiVersion, Fix: "use " + k.apiVersion})
 		}
 		if d.err != nil {
-			problems = append(problems, spec.Problem{Key: "manifest", What: d.err.Error(), Allowed: "aliases of values above them", Fix: "write the values out"})
+			problems = append(problems, spec.Problem{Key: "manifest", What: d.err.Error(),
+				Allowed: "aliases that refer to earlier values", Fix: "replace the aliases with their values"})
 		} else if twice := duplicate(o.node); twice != nil {
 			problems = append(problems, duplicateProblem(d, twice))
 		}

@@ -33,7 +33,7 @@ func TestExampleWorkload(t *testing.T) {
 	require.Equal(t, "me/remora:1", c.Image)
 	require.Equal(t, corev1.ContainerRestartPolicyAlways, *c.RestartPolicy)
 	require.Contains(t, c.Env, corev1.EnvVar{Name: "OTEL_EXPORTER_OTLP_ENDPOINT", Value: "http://otel:4318"})
-	require.Contains(t, c.Env, corev1.EnvVar{Name: "OTEL_EXPORTER_OTLP_HEADERS", Value: "a=b,c=$$(POD_NAME)"}, "as kubelet needs it to leave it alone")
+	require.Contains(t, c.Env, corev1.EnvVar{Name: "OTEL_EXPORTER_OTLP_HEADERS", Value: "a=b,c=$$(POD_NAME)"}, "$ is escaped so that the kubelet does not expand it")
 	require.Equal(t, "postgres", w.Template.Spec.Containers[0].Name)
 }
 
@@ -83,9 +83,9 @@ func TestClassesCountForAllFiles(t *testing.T) {
 	var list Errors
 	require.True(t, errors.As(err, &list))
 	require.Len(t, list, 3)
-	require.True(t, strings.HasPrefix(list[0].Error(), `class.yaml: document 1 (line 3): VolumeClass/small: spec.replicas: "2": is even, and survives no more losses than one copy less;`), list[0])
+	require.True(t, strings.HasPrefix(list[0].Error(), `class.yaml: document 1 (line 3): VolumeClass/small: spec.replicas: "2": is even, so it tolerates no more failures than one replica fewer;`), list[0])
 	require.True(t, strings.HasPrefix(list[1].Error(), `broken.yaml: document 1 (line 1): manifest: is not YAML: line 1:`), list[1])
-	require.True(t, strings.HasPrefix(list[2].Error(), `utf16.yaml: document 1 (line 1): manifest: begins as UTF-16 or UTF-32, and has something in it that is no character;`), list[2])
+	require.True(t, strings.HasPrefix(list[2].Error(), `utf16.yaml: document 1 (line 1): manifest: starts as UTF-16 or UTF-32 but contains an invalid character;`), list[2])
 }
 
 func TestJoin(t *testing.T) {
@@ -126,7 +126,7 @@ func FuzzInject(f *testing.F) {
 		for _, s := range split(data) {
 			whole = append(whole, s.bytes(s.body)...)
 		}
-		require.True(t, bytes.Equal(data, whole), "the segments are not the file")
+		require.True(t, bytes.Equal(data, whole), "the concatenated segments differ from the file")
 		for _, m := range modes() {
 			out, err := Inject([]File{{"in", data}}, Options{Mode: m})
 			if err != nil {
@@ -136,10 +136,10 @@ func FuzzInject(f *testing.F) {
 				continue
 			}
 			again, err := Inject(out.Files, Options{Mode: m})
-			require.NoError(t, err, "what came out does not go in")
+			require.NoError(t, err, "the output of Inject must be valid input")
 			require.Equal(t, string(out.Files[0].Data), string(again.Files[0].Data))
 			if len(out.Workloads) == 0 && !bytes.Contains(data, []byte(spec.KeyStatus)) {
-				require.True(t, bytes.Equal(data, out.Files[0].Data), "nothing was injected, and something changed")
+				require.True(t, bytes.Equal(data, out.Files[0].Data), "the file changed although nothing was injected")
 			}
 		}
 	})
@@ -173,13 +173,13 @@ func TestReadingYAML(t *testing.T) {
 	const pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: p, annotations: {remora.dev/volumes: d, d.remora.dev/size: 1Gi}}\n"
 	for in, want := range map[string]string{
 		"\n" + pod + "x: &a\n- *a\n":       `in: document 1 (line 2): Pod/p: manifest: line 6: alias "a" is inside its own anchor;`,
-		pod + "x: {<<: [1]}\n":             `in: document 1 (line 1): Pod/p: manifest: a merge key (<<) merges something else than mappings;`,
+		pod + "x: {<<: [1]}\n":             `in: document 1 (line 1): Pod/p: manifest: a merge key (<<) refers to a value that is not a mapping;`,
 		"a: 1\n---\nb: \x00\n":             `in: document 2 (line 3): manifest: is not YAML: control characters are not allowed;`,
 		"a: 1\n\n--- \nb: \xff\n":          `in: document 2 (line 4): manifest: is not UTF-8 text: line 4 has the byte 0xff`,
 		"a: 1\r--- 2\r\n":                  `in: document 1 (line 1): manifest: is not one YAML document: another begins at line 2`,
 		"# c\n\nb: |\n  x\n y: [\n\n":      `in: document 1 (line 3): manifest: is not YAML: line 5:`,
-		"a: 1\n---\nb:\n  c: 1\n \td: 2\n": `in: document 2 (line 3): manifest: is not YAML: line 4: found a tab character that violates indentation (line 5 is indented with a tab: write blanks);`,
-		"a: 1\n\u00a0b:\u00a02\nc: 3\n":    `in: document 1 (line 1): manifest: is not YAML: line 2: could not find expected ':' (line 2 has a no-break space, U+00A0: write a blank);`,
+		"a: 1\n---\nb:\n  c: 1\n \td: 2\n": `in: document 2 (line 3): manifest: is not YAML: line 4: found a tab character that violates indentation (line 5 is indented with a tab: use spaces);`,
+		"a: 1\n\u00a0b:\u00a02\nc: 3\n":    `in: document 1 (line 1): manifest: is not YAML: line 2: could not find expected ':' (line 2 has a no-break space, U+00A0: use a regular space);`,
 		"{\"a\": 1}\n{\"b\": }\n":          `in: document 1 (line 1): manifest: is not YAML: line 2:`,
 	} {
 		_, err := Inject([]File{{"in", []byte(in)}}, Options{Mode: Privileged})

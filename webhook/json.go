@@ -22,7 +22,7 @@ func fromJSON(data []byte) (*yaml.Node, error) {
 		return nil, err
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("more than one value")
+		return nil, errors.New("unexpected data after the JSON value")
 	}
 	return n, nil
 }
@@ -36,7 +36,7 @@ func jsonValue(d *json.Decoder, depth int) (*yaml.Node, error) {
 		return nil, err
 	}
 	if depth > maxDepth {
-		return nil, errors.New("nested too deeply")
+		return nil, errors.New("JSON is nested too deeply")
 	}
 	switch t := token.(type) {
 	case json.Delim:
@@ -104,7 +104,7 @@ func writeJSON(b *bytes.Buffer, n *yaml.Node) error {
 	case yaml.ScalarNode:
 		return writeScalar(b, n)
 	}
-	return fmt.Errorf("line %d: has no form in JSON", n.Line)
+	return fmt.Errorf("line %d: cannot be represented in JSON", n.Line)
 }
 
 // writeList writes the children between the brackets; step is 2 where they are keys and values.
@@ -145,7 +145,7 @@ func writeScalar(b *bytes.Buffer, n *yaml.Node) error {
 		return err
 	}
 	if f, ok := value.(float64); ok && (math.IsNaN(f) || math.IsInf(f, 0)) {
-		return fmt.Errorf("line %d: %s has no form in JSON", n.Line, n.Value)
+		return fmt.Errorf("line %d: %s cannot be represented in JSON", n.Line, n.Value)
 	}
 	text, err := json.Marshal(value)
 	b.Write(text)

@@ -77,13 +77,14 @@ func misspelt(o object) *spec.Problem {
 	known := []string{v1alpha1.KindVolumeClass, v1alpha1.KindVolume, v1alpha1.KindSnapshot, v1alpha1.KindSnapshotSchedule}
 	switch {
 	case (o.kind == v1alpha1.KindVolumeClass || o.kind == v1alpha1.KindSnapshotSchedule) && !strings.Contains(o.apiVersion, "/"):
-		return &spec.Problem{Key: "apiVersion", Value: o.apiVersion, HasValue: true, What: "has no " + o.kind, Allowed: v1alpha1.APIVersion, Fix: "write " + v1alpha1.APIVersion}
+		return &spec.Problem{Key: "apiVersion", Value: o.apiVersion, HasValue: true,
+			What: "does not define the kind " + o.kind, Allowed: v1alpha1.APIVersion, Fix: "use " + v1alpha1.APIVersion}
 	case group(o.apiVersion) != v1alpha1.Group || slices.Contains(known, strings.TrimSuffix(o.kind, "List")):
 		return nil
 	}
 	p := &spec.Problem{Key: "kind", Value: o.kind, HasValue: true, What: "is not a kind of " + o.apiVersion, Allowed: strings.Join(known, ", "), Fix: "correct the kind"}
 	if near := spec.Nearest(o.kind, known); near != "" {
-		p.Fix = "write " + near
+		p.Fix = "use " + near
 	}
 	return p
 }
@@ -101,18 +102,21 @@ func missed(o object) (problem, note *spec.Problem) {
 			names = append(names, name)
 		}
 		slices.Sort(names)
-		p := &spec.Problem{Key: "kind", Value: o.kind, HasValue: o.kind != "", What: "is not a kind of Kubernetes with pods", Allowed: strings.Join(names, ", "), Fix: "correct the kind"}
+		p := &spec.Problem{Key: "kind", Value: o.kind, HasValue: o.kind != "",
+			What: "is not a Kubernetes workload kind", Allowed: strings.Join(names, ", "), Fix: "correct the kind"}
 		if near := spec.Nearest(o.kind, names); near != "" {
-			p.Fix = "write " + near
+			p.Fix = "use " + near
 		}
 		if o.kind == "" {
 			p.What = "is missing"
 		}
 		return p, nil
 	}
-	return nil, &spec.Problem{Key: strings.Join(path, "."), What: "asks for volumes, and there is no pod template: the object passes as it is",
-		Allowed: "annotations of a pod, or of a template of pods in spec.template",
-		Fix:     "nothing, if a controller copies the annotations to its pods and the cluster's webhook injects them; else annotate the pods"}
+	return nil, &spec.Problem{Key: strings.Join(path, "."),
+		What:    "requests volumes, but the object has no pod template and is left unchanged",
+		Allowed: "annotations on a pod, or on a pod template in spec.template",
+		Fix: "none if a controller copies the annotations to its pods and the cluster's webhook injects them; " +
+			"otherwise annotate the pods"}
 }
 
 // asking returns the path of the first annotations that ask for volumes, nil if none do. Labels and the like do not.

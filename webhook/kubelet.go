@@ -16,7 +16,7 @@ const kubeletVolume = "remora-kubelet"
 // CheckKubeletDir rejects an invalid Config.KubeletDir.
 func CheckKubeletDir(dir string) error {
 	if dir != "" && (!path.IsAbs(dir) || path.Clean(dir) != dir) {
-		return fmt.Errorf("--kubelet-dir %q; allowed: an absolute path without . or .. or a trailing /, "+
+		return fmt.Errorf("invalid --kubelet-dir %q; allowed: an absolute path without . or .. or a trailing /, "+
 			"such as /var/lib/kubelet", dir)
 	}
 	return nil

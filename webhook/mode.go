@@ -29,7 +29,7 @@ func ParseMode(s string) (Mode, error) {
 	case Node, Privileged, Dev:
 		return m, nil
 	}
-	return "", fmt.Errorf("mode %q; allowed: %s", s, strings.Join(Modes(), ", "))
+	return "", fmt.Errorf("unknown mode %q; allowed: %s", s, strings.Join(Modes(), ", "))
 }
 
 // DefaultImage is the sidecar's image where Config names none.

@@ -159,7 +159,7 @@ type expander struct {
 
 func (e *expander) copy(n *yaml.Node) (*yaml.Node, error) {
 	if e.nodes++; e.nodes > maxNodes {
-		return nil, fmt.Errorf("its aliases stand for more than %d values", maxNodes)
+		return nil, fmt.Errorf("YAML aliases expand to more than %d values", maxNodes)
 	}
 	if n.Kind == yaml.AliasNode {
 		target := n.Alias
@@ -219,7 +219,7 @@ func merge(c, m *yaml.Node) error {
 	if m.Kind == yaml.SequenceNode {
 		for _, each := range m.Content {
 			if each.Kind != yaml.MappingNode {
-				return errors.New("a merge key (<<) merges something else than mappings")
+				return errors.New("a merge key (<<) refers to a value that is not a mapping")
 			}
 			if err := merge(c, each); err != nil {
 				return err
@@ -228,7 +228,7 @@ func merge(c, m *yaml.Node) error {
 		return nil
 	}
 	if m.Kind != yaml.MappingNode {
-		return errors.New("a merge key (<<) merges something else than mappings")
+		return errors.New("a merge key (<<) refers to a value that is not a mapping")
 	}
 	for i := 0; i+1 < len(m.Content); i += 2 {
 		if keyIndex(c, m.Content[i].Value) < 0 {

@@ -40,11 +40,11 @@ func TestPin(t *testing.T) {
 			require.Equal(t, c.two, p.Affinity, name+", to two nodes")
 		}
 		pin(&p, nil, []string{"n1", "n2"})
-		require.Equal(t, c.before, p.Affinity, name+", not any more")
+		require.Equal(t, c.before, p.Affinity, name+", unpinned")
 	}
 	placed := corev1.PodSpec{NodeName: "n9"}
 	pin(&placed, []string{"n1"}, nil)
-	require.Nil(t, placed.Affinity, "a pod that names its node is not scheduled")
+	require.Nil(t, placed.Affinity, "a pod with nodeName bypasses the scheduler, so it gets no affinity")
 	// A term without anything matches no node; with a pin it would match one.
 	empty := corev1.PodSpec{Affinity: with(corev1.NodeSelectorTerm{}, term(nil, zone))}
 	pin(&empty, []string{"n1"}, nil)

@@ -60,7 +60,8 @@ func privileged(c *corev1.Container, pod *corev1.PodSpec) {
 // CheckRoot refuses what cannot be a Config.Root.
 func CheckRoot(root string) error {
 	if root != "" && (!path.IsAbs(root) || path.Clean(root) != root || root == "/") {
-		return fmt.Errorf("--root %q; allowed: an absolute path without . or .. or a / at its end, such as %s", root, DefaultRoot)
+		return fmt.Errorf("invalid --root %q; allowed: an absolute path without . or .. or a trailing /, such as %s",
+			root, DefaultRoot)
 	}
 	return nil
 }
@@ -191,13 +192,17 @@ func Permit(m Mode, namespace string, labels map[string]string) []spec.Problem {
 	var problems []spec.Problem
 	if value := labels[LabelPrivileged]; value != PrivilegedAllowed {
 		problems = append(problems, spec.Problem{Key: "namespace " + namespace + ": label " + LabelPrivileged, Value: value, HasValue: true,
-			What: "does not allow the privileged sidecar that this cluster's injector gives (--mode=privileged)", Allowed: PrivilegedAllowed,
-			Fix: "ask the administrator, who may run: kubectl label namespace " + namespace + " " + LabelPrivileged + "=" + PrivilegedAllowed})
+			What:    "does not allow the privileged sidecar that this cluster's injector adds (--mode=privileged)",
+			Allowed: PrivilegedAllowed,
+			Fix:     "ask the administrator to run: kubectl label namespace " + namespace + " " + LabelPrivileged + "=" + PrivilegedAllowed})
 	}
 	if level := labels[podSecurity]; level != "" && level != "privileged" {
 		problems = append(problems, spec.Problem{Key: "namespace " + namespace + ": label " + podSecurity, Value: level, HasValue: true,
-			What: "is a Pod Security level that refuses privileged containers and hostPath volumes, and the sidecar of this cluster needs both", Allowed: "privileged, or no level",
-			Fix: "use another namespace for pods with volumes of Remora, or have the node plugin installed (--mode=node), whose sidecars pass restricted"})
+			What: "is a Pod Security level that refuses privileged containers and hostPath volumes, " +
+				"but this cluster's sidecar needs both",
+			Allowed: "privileged, or no level",
+			Fix: "use another namespace for pods with Remora volumes, or install the node plugin (--mode=node), " +
+				"whose sidecars meet the restricted level"})
 	}
 	return problems
 }

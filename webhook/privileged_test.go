@@ -75,5 +75,5 @@ func TestVerifyPrivileged(t *testing.T) {
 	upgraded.Spec.InitContainers[0].Image = "remora:2"
 	problems = VerifyUpdate(made, upgraded, Config{AllowedImages: []string{"remora:2"}})
 	require.Len(t, problems, 1)
-	require.Contains(t, problems[0].String(), "would end the mounts of a running pod")
+	require.Contains(t, problems[0].String(), "would break the mounts of a running pod")
 }

@@ -53,13 +53,16 @@ func (c *checker) taken(key string, v spec.Volume, source string) {
 	annotation := v.Name + "." + spec.Domain + "/" + spec.AttrReplaces
 	switch {
 	case source == "":
-		c.bad(key, v.Name, "is a Remora volume, and a volume of another type has its name", "an emptyDir of that name, which is replaced, or none",
-			fmt.Sprintf("remove the volume, or take %q out of %s", v.Name, spec.KeyVolumes))
+		c.bad(key, v.Name, "is listed as a Remora volume, but the pod has a volume of another type with this name",
+			"an emptyDir with this name, which is replaced, or no volume with this name",
+			fmt.Sprintf("delete the volume, or remove %q from %s", v.Name, spec.KeyVolumes))
 	case v.Replaces == "":
-		c.bad(key, v.Name, "is a Remora volume, and a volume of type "+source+" has its name", "an emptyDir, or an annotation that Remora's volume takes its place",
-			fmt.Sprintf("write the annotation %s: %s; the volume begins empty, and what the %s holds stays there (docs/claims.md says how to take it along)", annotation, source, source))
+		c.bad(key, v.Name, "is listed as a Remora volume, but the pod has a "+source+" volume with this name",
+			"an emptyDir, or an annotation that lets Remora replace the volume",
+			fmt.Sprintf("add the annotation %s: %s; the Remora volume starts empty and the data in the %s is not touched "+
+				"(docs/claims.md shows how to copy it)", annotation, source, source))
 	case v.Replaces != source:
-		c.bad(annotation, v.Replaces, "is not what the pod has: its volume is of type "+source, source, "write "+spec.Quote(source))
+		c.bad(annotation, v.Replaces, "does not match the pod's volume, which is of type "+source, source, "use "+spec.Quote(source))
 	}
 }
 
@@ -72,7 +75,7 @@ func nothingToReplace(volume, source string, templates []string) spec.Problem {
 	}
 	return spec.Problem{Key: volume + "." + spec.Domain + "/" + spec.AttrReplaces, Value: source, HasValue: true,
 		What: "has nothing to replace: there is no " + source + " named " + spec.Quote(volume), Allowed: allowed,
-		Fix: "give the Remora volume the name of what it replaces, or remove the annotation"}
+		Fix: "give the Remora volume the name of the volume that it replaces, or remove the annotation"}
 }
 
 // readOnlySource says whether the pod may only read a claim or an NFS share: others fill it.
@@ -175,9 +178,9 @@ func (w *work) whereSizesAre(pod *yaml.Node, problems []spec.Problem) {
 		if namespace := text(w.node, "metadata", "namespace"); namespace != "" {
 			claim += " -n " + namespace
 		}
-		problems[i].Fix += "; kubectl get pvc " + claim + " says how large the claim is"
+		problems[i].Fix += "; kubectl get pvc " + claim + " shows the claim's size"
 		if w.options.SizeOfClaim != nil {
-			problems[i].Fix += ", which is not there yet: make it first, and the volume has its size"
+			problems[i].Fix += ", but the claim does not exist yet: create it first, and the volume inherits its size"
 		}
 	}
 }
@@ -227,8 +230,11 @@ func (w *work) shared(t corev1.PodTemplateSpec, s spec.Spec, pods int) {
 		if claim := t.Spec.Volumes[i].PersistentVolumeClaim; claim != nil {
 			if other := w.sharedWith(claim.ClaimName); other != "" {
 				w.problems = append(w.problems, spec.Problem{Key: v.Name + "." + spec.Domain + "/" + spec.AttrReplaces, Value: v.Replaces, HasValue: true,
-					What:    fmt.Sprintf("would part this pod from %s, which mounts the claim %q, too, and would see nothing of what is written here", other, claim.ClaimName),
-					Allowed: "a claim that one workload mounts", Fix: "put the containers of both in one pod, or leave the claim as it is and take " + spec.Quote(v.Name) + " out of " + spec.KeyVolumes})
+					What: fmt.Sprintf("would separate this pod from %s, which also mounts the claim %q "+
+						"and would not see the data that this pod writes", other, claim.ClaimName),
+					Allowed: "a claim that only one workload mounts",
+					Fix: "run the containers of both workloads in one pod, or keep the claim and remove " +
+						spec.Quote(v.Name) + " from " + spec.KeyVolumes})
 				continue
 			}
 		}
@@ -236,8 +242,9 @@ func (w *work) shared(t corev1.PodTemplateSpec, s spec.Spec, pods int) {
 			continue
 		}
 		w.problems = append(w.problems, spec.Problem{Key: v.Name + "." + spec.Domain + "/" + spec.AttrReplaces, Value: v.Replaces, HasValue: true,
-			What:    "would give each pod a volume of its own, and now all pods of the workload share this one",
-			Allowed: "a workload of one pod", Fix: "run one pod; or, if each pod shall have data of its own, take the volume out of spec.volumes"})
+			What:    "would give each pod a separate volume, but the workload's pods currently share this volume",
+			Allowed: "a workload with one pod",
+			Fix:     "run one pod; or, if each pod should have its own data, remove the volume from spec.volumes"})
 	}
 }
 
@@ -264,8 +271,11 @@ func stays(name, set, namespace string) spec.Problem {
 	if namespace != "" {
 		namespace = " -n " + namespace
 	}
-	return spec.Problem{Key: "spec." + claimTemplates, Value: name, HasValue: true, What: "cannot be taken from a StatefulSet that exists, whose pods must have the claim", Allowed: "a StatefulSet that is made anew",
-		Fix: "kubectl delete statefulset " + set + namespace + " --cascade=orphan, which leaves its pods and claims, and apply it again; the volumes begin empty (docs/claims.md says how to take the data along)"}
+	return spec.Problem{Key: "spec." + claimTemplates, Value: name, HasValue: true,
+		What:    "cannot be removed from an existing StatefulSet, whose pods require the claim",
+		Allowed: "a newly created StatefulSet",
+		Fix: "kubectl delete statefulset " + set + namespace + " --cascade=orphan, which keeps its pods and claims, " +
+			"then apply it again; the volumes start empty (docs/claims.md shows how to copy the data)"}
 }
 
 // templates takes the volumeClaimTemplates out of the workload in whose place Remora volumes come, and puts back those of an earlier injection in
@@ -297,7 +307,8 @@ func (w *work) templates(s spec.Spec, old status) (gone []json.RawMessage) {
 		}
 		raw, err := toJSON(claim)
 		if err != nil {
-			w.problems = append(w.problems, spec.Problem{Key: "spec." + claimTemplates, Value: v.Name, HasValue: true, What: err.Error(), Fix: "write the template in a plainer way"})
+			w.problems = append(w.problems, spec.Problem{Key: "spec." + claimTemplates, Value: v.Name, HasValue: true, What: err.Error(),
+				Fix: "simplify the template's YAML"})
 		}
 		gone, w.changed = append(gone, raw), true
 	}

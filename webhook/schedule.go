@@ -30,15 +30,15 @@ func (in *injector) readSnapshots(f File, d *document, o object) {
 	var problems []spec.Problem
 	switch fields := r.mapping("spec", o.node); {
 	case o.apiVersion != v1alpha1.APIVersion:
-		r.bad("apiVersion", stringNode(o.apiVersion), "is not a version of this release", v1alpha1.APIVersion,
-			"write "+v1alpha1.APIVersion)
+		r.bad("apiVersion", stringNode(o.apiVersion), "is not supported in this release", v1alpha1.APIVersion,
+			"use "+v1alpha1.APIVersion)
 	case !isSchedule && in.options.Mode == Dev:
-		r.bad("kind", stringNode(o.kind), "is for a cluster", v1alpha1.KindSnapshotSchedule,
-			"leave it out, and run remora snapshot group create")
+		r.bad("kind", stringNode(o.kind), "is not supported in dev mode", v1alpha1.KindSnapshotSchedule,
+			"remove the object, and run remora snapshot group create")
 	case !isSchedule:
 		problems = spec.CheckSnapshot(r.snapshot(fields))
 	case slices.ContainsFunc(in.result.Schedules, same):
-		r.bad("metadata.name", stringNode(s.Name), "is defined twice", "one schedule of a name", "rename one")
+		r.bad("metadata.name", stringNode(s.Name), "is defined twice", "one schedule per name", "rename one of them")
 	default:
 		s.Spec = r.schedule(fields)
 		_, problems = spec.NewSchedule(&s)
@@ -70,15 +70,15 @@ func (r *classReader) schedule(n *yaml.Node) v1alpha1.SnapshotScheduleSpec {
 	rules := []string{"last", "hourly", "daily", "weekly", "monthly"}
 	keep := value("spec.keep", n)
 	if keep != nil && keep.Kind != yaml.MappingNode {
-		r.bad("spec.keep", keep, "does not say which snapshots stay", strings.Join(rules, ", "), spec.KeepExample)
+		r.bad("spec.keep", keep, "is not a mapping of retention rules", strings.Join(rules, ", "), spec.KeepExample)
 	}
 	if years := get(keep, "yearly"); years != nil { // the nearest word would be hourly
-		r.bad("spec.keep.yearly", years, "is an unknown field", strings.Join(rules, ", "), "write monthly, with 12 for a year")
+		r.bad("spec.keep.yearly", years, "is an unknown field", strings.Join(rules, ", "), "use monthly, with 12 per year")
 	} else {
 		r.fields("spec.keep.", keep, rules)
 	}
 	count := func(field string) *v1alpha1.Count {
-		return (*v1alpha1.Count)(r.integer("spec.keep."+field, keep, "from 1 to 1000", "write for example 7"))
+		return (*v1alpha1.Count)(r.integer("spec.keep."+field, keep, "from 1 to 1000", "use, for example, 7"))
 	}
 	return v1alpha1.SnapshotScheduleSpec{
 		SnapshotSpec: r.snapshot(n, "schedule", "timeZone", "suspend", "keep"),
@@ -114,7 +114,7 @@ func (r *classReader) snapshot(n *yaml.Node, more ...string) v1alpha1.SnapshotSp
 func (r *classReader) hooks(key string, n *yaml.Node) (all []v1alpha1.Hook) {
 	r.each(key, n, []string{"command", "container", "timeout"}, func(at string, h *yaml.Node) {
 		if c := value("command", h); c != nil && c.Kind == yaml.ScalarNode {
-			r.bad(at+"command", c, "is not a list", "a list of words", "write [sh, -c, "+spec.Quote(c.Value)+"]")
+			r.bad(at+"command", c, "is not a list", "a list of strings", "use [sh, -c, "+spec.Quote(c.Value)+"]")
 			return
 		}
 		all = append(all, v1alpha1.Hook{Command: r.texts(at+"command", h), Container: r.text(at+"container", h),
@@ -132,7 +132,7 @@ func (r *classReader) each(key string, n *yaml.Node, fields []string, read func(
 	other := func(e *yaml.Node) bool { return e.Kind != yaml.MappingNode }
 	if list.Kind != yaml.SequenceNode || slices.ContainsFunc(list.Content, other) {
 		r.bad(key, list, "is not a list of mappings", "items with "+strings.Join(fields, ", "),
-			"begin each with - "+fields[0]+":")
+			"start each item with - "+fields[0]+":")
 		return
 	}
 	for i, e := range list.Content {
@@ -147,8 +147,8 @@ func checkFrom(s spec.Spec, m Mode) (ps []spec.Problem) {
 	for _, v := range s.Volumes {
 		if v.Bucket.From != "" && (m == Privileged || m == Node && v.Bucket.Class == "") {
 			ps = append(ps, spec.Problem{Key: v.Name + "." + spec.Domain + "/" + spec.AttrFrom, Value: v.Bucket.From,
-				HasValue: true, What: "has no bucket to come from", Allowed: "a class with spec.bucket, in node mode",
-				Fix: "name the class that the snapshot was made with"})
+				HasValue: true, What: "has no bucket to restore from", Allowed: "a class with spec.bucket, in node mode",
+				Fix: "use the class that the snapshot was taken with"})
 		}
 	}
 	return ps
@@ -165,6 +165,6 @@ func fromWarnings(s spec.Spec) []string {
 	if len(latest) < 2 {
 		return nil
 	}
-	return []string{"with @latest, the volumes " + strings.Join(latest, ", ") + " come back as of different moments; " +
-		"fix: if they belong together, give all the same time or snapshot (docs/recovery.md)"}
+	return []string{"with @latest, the volumes " + strings.Join(latest, ", ") + " may be restored to different " +
+		"points in time; fix: if they must be consistent, give all of them the same time or snapshot (docs/recovery.md)"}
 }

@@ -58,35 +58,35 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 	require.Equal(t, spec.BucketUse{Class: "backed", RecoveryKey: public.String(), From: "data-db-0@1"},
 		spec.BucketUsesOf(&corev1.Pod{Spec: result.Workloads[0].Template.Spec})["data"])
 	sidecar := result.Workloads[0].Template.Spec.InitContainers[0]
-	require.Nil(t, sidecar.Lifecycle, "the hook would end a restore after 5 minutes")
+	require.Nil(t, sidecar.Lifecycle, "the postStart hook would abort a restore after 5 minutes")
 	require.Greater(t, sidecar.StartupProbe.FailureThreshold, int32(10_000))
 
 	for _, c := range [][3]string{
 		{"0 3 * * *", "0 3 30 2 *", "names a day that never comes"},
-		{"{daily: 7}", "0", `spec.keep: "0": does not say which snapshots stay`},
+		{"{daily: 7}", "0", `spec.keep: "0": is not a mapping of retention rules`},
 		{"{daily: 7}", "{}", "would keep no snapshot"},
 		{"daily: 7", "daily: 0", `spec.keep.daily: "0": is out of range`},
-		{"daily: 7", "dayly: 7", "write spec.keep.daily"},
-		{"daily: 7", "yearly: 3", "write monthly"},
+		{"daily: 7", "dayly: 7", "use spec.keep.daily"},
+		{"daily: 7", "yearly: 3", "use monthly"},
 		{"Berlin", "Bonn", "is not a time zone"},
 		{"matchLabels: {app: db}", "app: db", "spec.selector.app"},
 		{"In,", "Is,", "is not a selector"},
 		{"  selector:", "  #", "is missing, and so is spec.volumes"},
-		{"[psql, -c, CHECKPOINT]", "psql -c CHECKPOINT", `write [sh, -c, "psql -c CHECKPOINT"]`},
+		{"[psql, -c, CHECKPOINT]", "psql -c CHECKPOINT", `use [sh, -c, "psql -c CHECKPOINT"]`},
 		{"before: [", "before: [psql, ", "is not a list of mappings"},
-		{"2m", "120", "is no time limit"},
+		{"2m", "120", "is not a valid timeout"},
 		{"s3://volumes", "volumes", "has no scheme"},
-		{"s3://volumes", "https://host", "names no bucket"},
-		{"s3://", "s3://user:" + private + "@", "has credentials"},
+		{"s3://volumes", "https://host", "is not a valid bucket URL"},
+		{"s3://", "s3://user:" + private + "@", "contains credentials"},
 		{"secret: credentials,", "", "spec.bucket.secret: is missing"},
-		{", recoveryKey: PUBLIC", "", "would be lost with the cluster"},
+		{", recoveryKey: PUBLIC", "", "could not be decrypted if the cluster is lost"},
 		{"PUBLIC", private, "is the private key"},
 		{"PUBLIC", "PUBLIC0", "is mistyped"},
-		{"data-db-0@1", "bank/data-db-0@1", "in its own namespace only"},
-		{"@1", "@0", "names no snapshot"},
-		{"data-db-0@1", "@1", "names no volume"},
-		{"data-db-0@1", "", "names no snapshot"},
-		{"  bucket:", "  #", "has no bucket to come from"},
+		{"data-db-0@1", "bank/data-db-0@1", "only in its own namespace"},
+		{"@1", "@0", "is not a valid snapshot reference"},
+		{"data-db-0@1", "@1", "has no volume name"},
+		{"data-db-0@1", "", "is not a valid snapshot reference"},
+		{"  bucket:", "  #", "has no bucket to restore from"},
 		{"  bucket:", "  witness: true\n  bucket:", "a class without a witness"},
 	} {
 		_, err := inject(c[0], c[1])

@@ -28,7 +28,8 @@ func Verify(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config) []spec.Pr
 
 type verifier struct{ checker }
 
-const otherWebhook = "exclude the pod, or init containers called remora, from the other mutating webhook (kubectl get mutatingwebhookconfigurations lists them)"
+const otherWebhook = "exclude the pod, or init containers named remora, from the other mutating webhook " +
+	"(kubectl get mutatingwebhookconfigurations lists them)"
 
 func (v *verifier) changed(key, value, what, allowed string) {
 	v.bad(key, value, what+" after the injection", allowed, otherWebhook)
@@ -39,13 +40,14 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 	const key = "spec.initContainers[" + ContainerName + "]"
 	i := slices.IndexFunc(v.pod.InitContainers, func(c corev1.Container) bool { return c.Name == ContainerName })
 	if i < 0 {
-		v.bad("spec.initContainers", ContainerName, "is missing: the pod was not injected, or another webhook took the sidecar away", "the sidecar that the injector makes",
-			"look whether the MutatingWebhookConfiguration of Remora is there, and at the other mutating webhooks")
+		v.bad("spec.initContainers", ContainerName,
+			"is missing: the pod was not injected, or another webhook removed the sidecar", "the injected sidecar",
+			"check that Remora's MutatingWebhookConfiguration exists, and check the other mutating webhooks")
 		return
 	}
 	have := v.pod.InitContainers[i]
 	if p := have.RestartPolicy; p == nil || *p != corev1.ContainerRestartPolicyAlways {
-		v.changed(key+".restartPolicy", restartPolicy(have), "was taken away", string(corev1.ContainerRestartPolicyAlways))
+		v.changed(key+".restartPolicy", restartPolicy(have), "was removed", string(corev1.ContainerRestartPolicyAlways))
 	}
 	if !cfg.Allows(have.Image) {
 		v.changed(key+".image", have.Image, "was changed", want.Image)
@@ -70,7 +72,8 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 	}
 	for _, h := range have.Env { // where spans go is for the administrator to decide, not for whoever makes another webhook add to containers
 		if strings.HasPrefix(h.Name, "OTEL_EXPORTER_") && !slices.ContainsFunc(want.Env, func(e corev1.EnvVar) bool { return h.Name == e.Name }) {
-			v.changed(key+".env", h.Name, "was added", "what the injector wrote: the administrator sets it with --otlp-endpoint and --otlp-variable")
+			v.changed(key+".env", h.Name, "was added",
+				"only injected variables, which the administrator sets with --otlp-endpoint and --otlp-variable")
 		}
 	}
 	for _, w := range want.VolumeMounts {
@@ -163,7 +166,9 @@ func (v *verifier) order() {
 		}
 		for _, m := range c.VolumeMounts {
 			if _, ours := v.spec.Find(m.Name); ours {
-				v.bad("spec.initContainers["+c.Name+"]", m.Name, "is mounted by an init container that stands before the sidecar, and would wait for it for ever", "remora before the containers that use its volumes", otherWebhook)
+				v.bad("spec.initContainers["+c.Name+"]", m.Name,
+					"is mounted by an init container that runs before the sidecar and would wait for the volume forever",
+					"the remora container before the containers that use its volumes", otherWebhook)
 			}
 		}
 	}
@@ -182,7 +187,7 @@ func (v *verifier) podVolumes(cfg Config) {
 		i := indexVolume(v.pod.Volumes, w.Name)
 		switch {
 		case i < 0:
-			v.changed("spec.volumes", w.Name, "was taken away", "as the injector wrote it")
+			v.changed("spec.volumes", w.Name, "was removed", "as the injector wrote it")
 		case w.EmptyDir != nil && isEmptyDir(v.pod.Volumes[i]):
 		case !reflect.DeepEqual(v.pod.Volumes[i], w):
 			v.changed("spec.volumes", w.Name, "was changed", "as the injector wrote it")
@@ -200,11 +205,13 @@ func VerifyPlain(t corev1.PodTemplateSpec, m Mode) []spec.Problem {
 	}
 	for _, k := range t.Spec.InitContainers {
 		if k.Name == ContainerName {
-			c.bad("spec.initContainers", k.Name, "is the injector's container, and the pod asks for no volume", "containers of other names", "rename the container, or opt in")
+			c.bad("spec.initContainers", k.Name, "is reserved for the injected sidecar, but the pod requests no Remora volume",
+				"other container names", "rename the container, or request a Remora volume")
 		}
 	}
 	if text, ok := t.Annotations[spec.KeyStatus]; ok {
-		c.bad(spec.KeyStatus, text, "is there, and the pod asks for no volume", "what the injector wrote", "remove the annotation")
+		c.bad(spec.KeyStatus, text, "is set, but the pod requests no Remora volume",
+			"the value that the injector wrote", "remove the annotation")
 	}
 	return c.problems
 }
@@ -225,17 +232,21 @@ func VerifyUpdate(old, now corev1.PodTemplateSpec, cfg Config) []spec.Problem {
 		return nil
 	}
 	if after := image(now.Spec); after != before && readStatus(now.Annotations).Mode == Privileged {
-		c.bad("spec.initContainers["+ContainerName+"].image", after, "would end the mounts of a running pod: in privileged mode they do not outlive their container", before, "change it in the webhook (--image), and restart the workload")
+		c.bad("spec.initContainers["+ContainerName+"].image", after,
+			"would break the mounts of a running pod, because in privileged mode they do not survive a sidecar restart",
+			before, "change the image in the webhook (--image), and restart the workload")
 	} else if after != before && !cfg.Allows(after) {
-		c.bad("spec.initContainers["+ContainerName+"].image", after, "is not an image that this cluster's sidecars may have", cfg.image(), "ask the administrator, who allows images with --allow-image")
+		c.bad("spec.initContainers["+ContainerName+"].image", after, "is not an allowed sidecar image in this cluster",
+			cfg.image(), "ask the administrator to allow the image with --allow-image")
 	}
 	if was, is := old.Annotations[spec.KeyStatus], now.Annotations[spec.KeyStatus]; was != is {
-		c.bad(spec.KeyStatus, is, "is the injector's, and a running pod's does not change", was, "leave it as it is")
+		c.bad(spec.KeyStatus, is, "is set by the injector and cannot change on a running pod", was, "revert the change")
 	}
 	for _, e := range now.Spec.EphemeralContainers {
 		for _, m := range e.VolumeMounts {
 			if spec.Reserved(m.Name) {
-				c.bad("spec.ephemeralContainers["+e.Name+"].volumeMounts", m.Name, "is a volume reserved for the sidecar", "volumes of the pod's own", "remove the mount")
+				c.bad("spec.ephemeralContainers["+e.Name+"].volumeMounts", m.Name, "is a volume reserved for the sidecar",
+					"the pod's own volumes", "remove the mount")
 			}
 		}
 	}

@@ -95,8 +95,9 @@ func (w *work) run() {
 	w.result.Workloads = append(w.result.Workloads, done)
 	if w.kind.foreign && w.object.kind != "Rollout" {
 		w.notes = append(w.notes, spec.Problem{Key: "kind", Value: w.object.kind, HasValue: true,
-			What: "is injected at spec.template, and how it exchanges its pods is not known: a new pod waits until the one before it has gone",
-			Fix:  "let it remove the old pod first, where it has a setting for that"})
+			What: "is injected at spec.template, but its rollout strategy is unknown; " +
+				"a new pod waits until the old pod has stopped",
+			Fix: "if possible, configure the workload to stop the old pod before starting a new one"})
 	}
 }
 
@@ -129,7 +130,8 @@ func (w *work) misplaced() {
 			if key := n.Content[i].Value; spec.Ours(key) && (get(pod, key) == nil || text(pod, key) != n.Content[i+1].Value) {
 				right := strings.Join(w.kind.template, ".") + ".metadata.annotations"
 				w.problems = append(w.problems, spec.Problem{Key: strings.Join(path, ".") + "[" + key + "]", Value: n.Content[i+1].Value, HasValue: true,
-					What: "is at the workload, where it does nothing", Allowed: "annotations of Remora in " + right, Fix: "move it to " + right})
+					What: "is set on the workload, where it has no effect", Allowed: "Remora annotations in " + right,
+					Fix: "move it to " + right})
 			}
 		}
 	}
@@ -145,8 +147,8 @@ func (w *work) annotations(n *yaml.Node) (all map[string]string, unquoted []spec
 		key, v := n.Content[i].Value, n.Content[i+1]
 		all[key] = v.Value
 		if spec.Ours(key) && (v.Kind != yaml.ScalarNode || v.ShortTag() != "!!str" || v.Style == 0 && readsOtherwise(v.Value)) {
-			unquoted = append(unquoted, spec.Problem{Key: key, Value: v.Value, HasValue: v.Kind == yaml.ScalarNode, What: "is not a string to Kubernetes",
-				Allowed: "a string", Fix: "write it in quotes: " + spec.Quote(v.Value)})
+			unquoted = append(unquoted, spec.Problem{Key: key, Value: v.Value, HasValue: v.Kind == yaml.ScalarNode, What: "is not parsed as a string by Kubernetes",
+				Allowed: "a string", Fix: "quote the value: " + spec.Quote(v.Value)})
 		}
 	}
 	return all, unquoted
@@ -160,7 +162,7 @@ func (w *work) template(node *yaml.Node, annotations map[string]string) (t corev
 		err = kjson.Unmarshal(data, &t)
 	}
 	if err != nil {
-		w.problems = append(w.problems, spec.Problem{Key: where, What: "is not that of a pod: " + strings.TrimPrefix(err.Error(), "json: "),
+		w.problems = append(w.problems, spec.Problem{Key: where, What: "is not a valid pod spec: " + strings.TrimPrefix(err.Error(), "json: "),
 			Allowed: "the fields of a PodSpec", Fix: "correct the field"})
 		return t, false
 	}
@@ -191,13 +193,14 @@ func (w *work) workload(t corev1.PodTemplateSpec, s spec.Spec) Workload {
 		out.Namespace = corev1.NamespaceDefault
 	}
 	if len(validation.IsDNS1123Label(out.Namespace)) > 0 {
-		bad("metadata.namespace", out.Namespace, "is not a DNS label", "lower-case letters, digits and -", "correct the name")
+		bad("metadata.namespace", out.Namespace, "is not a DNS label", "lowercase letters, digits and -", "correct the name")
 	}
 	if prefix := text(w.node, "metadata", "generateName"); out.Name == "" && prefix != "" {
 		out.Name = strings.TrimRight(prefix, "-.")
 	}
 	if len(validation.IsDNS1123Subdomain(out.Name)) > 0 {
-		bad("metadata.name", out.Name, "is not a name", "a DNS subdomain: lower-case letters, digits, - and .", "correct the name")
+		bad("metadata.name", out.Name, "is not a valid name",
+			"a DNS subdomain: lowercase letters, digits, - and .", "correct the name")
 	}
 	count := func(to *int, otherwise int, path ...string) {
 		n, problem := integer(w.node, otherwise, path...)

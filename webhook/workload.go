@@ -83,7 +83,7 @@ func integer(n *yaml.Node, otherwise int, path ...string) (int, *spec.Problem) {
 	i, err := strconv.ParseInt(v.Value, 10, 32)
 	if err != nil || i < 0 || v.Kind != yaml.ScalarNode || v.ShortTag() != "!!int" {
 		return otherwise, &spec.Problem{Key: strings.Join(path, "."), Value: v.Value, HasValue: v.Kind == yaml.ScalarNode,
-			What: "is not a number of pods", Allowed: "a whole number from 0", Fix: "write for example 1"}
+			What: "is not a valid pod count", Allowed: "a non-negative integer", Fix: "use, for example, 1"}
 	}
 	return int(i), nil
 }
@@ -96,8 +96,11 @@ func rollout(o object) (add *yaml.Node, p *spec.Problem) {
 	case isArgoRollout(o):
 		return nil, argoRollout(o)
 	case group == "serving.knative.dev":
-		return nil, &spec.Problem{Key: "kind", Value: o.kind, HasValue: true, What: "is of Knative, whose next revision starts before this one has gone, and would begin with empty volumes",
-			Allowed: "StatefulSet, Deployment and others that exchange their pods one by one", Fix: "run what needs the volume as one of these"}
+		return nil, &spec.Problem{Key: "kind", Value: o.kind, HasValue: true,
+			What: "is a Knative kind, which starts a new revision before the old one has stopped, " +
+				"so the new revision would get empty volumes",
+			Allowed: "StatefulSet, Deployment and other workloads that replace their pods one at a time",
+			Fix:     "run the containers that need the volume in one of these workloads"}
 	case !own(o.apiVersion):
 		return nil, nil
 	}
@@ -123,11 +126,11 @@ func rollout(o object) (add *yaml.Node, p *spec.Problem) {
 		return nil, nil
 	}
 	key := "spec." + field + ".rollingUpdate.maxSurge"
-	fix := "write maxSurge: 0"
+	fix := "set maxSurge: 0"
 	if o.kind == "Deployment" {
-		fix = "write maxSurge: 0 (and maxUnavailable: 1), or spec.strategy.type: Recreate"
+		fix = "set maxSurge: 0 (and maxUnavailable: 1), or spec.strategy.type: Recreate"
 	}
-	what := "lets a new pod start before the old one has gone, and a volume has one owner"
+	what := "lets a new pod start before the old pod has stopped, but only one pod can own a volume"
 	if surge == "" {
 		what = "is missing, and the default 25% " + what
 	}

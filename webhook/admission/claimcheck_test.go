@@ -70,11 +70,11 @@ func TestOneClaimHasOneUser(t *testing.T) {
 	require.ErrorContains(t, try(claimDeployment(ns, "web", "one")), taken)
 	require.NoError(t, try(claimDeployment(ns, "web", "two")))
 	require.NoError(t, try(claimDeployment(k.namespace(t), "web", "one")))
-	require.NoError(t, try(annotated(ns, "main", nil)), "the advice for a separate volume")
+	require.NoError(t, try(annotated(ns, "main", nil)), "following the advice for a separate volume succeeds")
 
 	k.servedVolume(t, ns, "web-0", "Deployment/web", one)
 	web := claimDeployment(ns, "web", "one")
-	require.NoError(t, k.client.Create(t.Context(), web), "it has its Volume from an earlier release")
+	require.NoError(t, k.client.Create(t.Context(), web), "a workload whose Volume already exists is accepted")
 
 	web.Spec.Template.Spec.Volumes = naming("two")
 	require.ErrorContains(t, k.client.Update(t.Context(), web.DeepCopy()), "--overwrite remora.dev/replaces-claim=two")

@@ -154,11 +154,12 @@ func explain(problems []spec.Problem, bad map[string][]spec.Problem) []spec.Prob
 	for _, p := range problems {
 		why := bad[p.Value]
 		if !strings.HasSuffix(p.Key, "/"+spec.AttrClass) || len(why) == 0 {
-			p.Fix = strings.Replace(p.Fix, "or add its VolumeClass to the input", "or ask the administrator for it", 1)
+			p.Fix = strings.Replace(p.Fix, "or add its VolumeClass to the input", "or ask the administrator to create it", 1)
 			all = append(all, p)
 			continue
 		}
-		p.What, p.Fix = "is a class that cannot be used: VolumeClass/"+p.Value+": "+why[0].String(), "ask the administrator to correct the VolumeClass"
+		p.What, p.Fix = "is an invalid class: VolumeClass/"+p.Value+": "+why[0].String(),
+			"ask the administrator to correct the VolumeClass"
 		all = append(all, p)
 	}
 	return all

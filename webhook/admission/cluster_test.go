@@ -151,7 +151,7 @@ func (k *k8s) established(ctx context.Context, all *runtime.Scheme) (client.Clie
 		last = err
 		pause(ctx)
 	}
-	return nil, fmt.Errorf("the kinds of Remora are not served: %w", last)
+	return nil, fmt.Errorf("the API server does not serve the Remora CRDs: %w", last)
 }
 
 func pause(ctx context.Context) {
@@ -181,7 +181,7 @@ func (k *k8s) answering(ctx context.Context) error {
 		last = k.client.Create(ctx, pod, client.DryRunAll)
 		pod.Annotations = map[string]string{"remora.dev/inject": "false"}
 		pod.Spec.InitContainers = []corev1.Container{{Name: "remora", Image: "x"}}
-		if refusal := k.client.Create(ctx, pod, client.DryRunAll); last == nil && refusal != nil && strings.Contains(refusal.Error(), "is the injector's container") {
+		if refusal := k.client.Create(ctx, pod, client.DryRunAll); last == nil && refusal != nil && strings.Contains(refusal.Error(), "is reserved for the injected sidecar") {
 			return nil
 		} else if last == nil {
 			last = fmt.Errorf("not validated: %w", refusal)
@@ -379,7 +379,7 @@ func eventually(t testing.TB, f func() error) {
 			return
 		}
 		if ctx.Err() != nil {
-			require.NoError(t, err, "still after %v", patience)
+			require.NoError(t, err, "condition not met after %v", patience)
 		}
 		pause(ctx)
 	}

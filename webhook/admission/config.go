@@ -66,16 +66,16 @@ type SelfSigned struct {
 func (c Config) validate() error {
 	switch {
 	case c.Kubernetes == nil:
-		return errors.New("webhook: no API server to talk to")
+		return errors.New("webhook: no API server is configured")
 	case c.TLSDir == "" && c.SelfSigned.Namespace == "":
-		return errors.New("webhook: no certificate; write --tls-dir=DIR (with tls.crt and tls.key), or --self-signed")
+		return errors.New("webhook: no certificate; pass --tls-dir=DIR (with tls.crt and tls.key), or --self-signed")
 	case c.TLSDir != "" && c.SelfSigned.Namespace != "":
-		return errors.New("webhook: --tls-dir and --self-signed exclude each other; leave one out")
+		return errors.New("webhook: --tls-dir and --self-signed are mutually exclusive; remove one of them")
 	case c.Mode == webhook.Dev:
-		return fmt.Errorf("webhook: mode %s is for machines without Kubernetes; write --mode=%s", c.Mode, webhook.Node)
+		return fmt.Errorf("webhook: mode %s is for machines without Kubernetes; pass --mode=%s", c.Mode, webhook.Node)
 	}
 	if !slices.Contains([]string{"", UserAuto, UserFixed, UserPlatform}, c.User) {
-		return fmt.Errorf("webhook: --sidecar-user %q; allowed: %s, %s, %s", c.User, UserAuto, UserFixed, UserPlatform)
+		return fmt.Errorf("webhook: invalid --sidecar-user %q; allowed: %s, %s, %s", c.User, UserAuto, UserFixed, UserPlatform)
 	}
 	if err := errors.Join(webhook.CheckRoot(c.Inject.Root), webhook.CheckKubeletDir(c.Inject.KubeletDir)); err != nil {
 		return fmt.Errorf("webhook: %w", err)

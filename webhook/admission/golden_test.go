@@ -152,7 +152,7 @@ func (h goldenServer) complaints(t *testing.T, in []map[string]any, golden strin
 				want = append(want, strings.TrimSpace(text))
 			}
 		}
-		if !allStrings(o) || strings.Contains(strings.Join(want, "\n"), "is there twice in one mapping") {
+		if !allStrings(o) || strings.Contains(strings.Join(want, "\n"), "appears twice in one mapping") {
 			continue // the API server refuses such an object before it asks
 		}
 		text, err := json.Marshal(o)

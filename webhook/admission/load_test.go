@@ -28,7 +28,7 @@ import (
 
 var (
 	load = flag.Duration("load", time.Minute, "measure admissions for this long (make admission)")
-	rate = flag.Int("rate", 50, "of -load: pods a second, each of them mutated and validated")
+	rate = flag.Int("rate", 50, "pods per second during -load; each pod is mutated and validated")
 )
 
 // TestLoad measures what an admission costs: `remora webhook` in a process of its own, asked as the API server asks it, over one
@@ -83,10 +83,10 @@ func TestLoad(t *testing.T) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	require.NoError(t, err)
 	t.Log(strings.Join(regexp.MustCompile(`(?m)^(VmRSS|VmHWM|RssAnon).*$`).FindAllString(string(status), -1), " "))
-	t.Logf("processor time: %.2f ms for a pod", float64(ticks(t, pid)-before)*10/float64(n))
+	t.Logf("CPU time: %.2f ms per pod", float64(ticks(t, pid)-before)*10/float64(n))
 	average, err := os.ReadFile("/proc/loadavg")
 	require.NoError(t, err)
-	t.Logf("load of the machine: %s", average)
+	t.Logf("load average: %s", average)
 }
 
 // ticks is the processor time of a process, in hundredths of a second.

@@ -34,10 +34,10 @@ func classWarnings(class spec.Class) (all []string) {
 			"fix: add spec.bucket (docs/cluster-snapshots.md)")
 	}
 	if class.KeepSnapshots > 0 {
-		all = append(all, "spec.snapshots.keep: deletes nothing in a cluster; fix: use keep of a SnapshotSchedule")
+		all = append(all, "spec.snapshots.keep: has no effect in a cluster; fix: set keep in a SnapshotSchedule")
 	}
 	if class.EvictAbove > 0 {
-		all = append(all, "spec.evictAbove: in a cluster all content stays on the disks; fix: remove it")
+		all = append(all, "spec.evictAbove: has no effect in a cluster, where all data stays on disk; fix: remove it")
 	}
 	return all
 }

@@ -21,7 +21,7 @@ func TestValidateObject(t *testing.T) {
 		{"VolumeClass", bucket + `"}, "ship": "0s"`, `spec.ship: "0s": is out of range`},
 		{"VolumeClass", bucket + `0"}`, "is mistyped"},
 		{"VolumeClass", strings.Replace(bucket, "http://", "", 1) + `"}`, "has no scheme"},
-		{"SnapshotSchedule", `"selector": {}, "schedule": "@daily", "keep": 0`, "does not say which snapshots stay"},
+		{"SnapshotSchedule", `"selector": {}, "schedule": "@daily", "keep": 0`, "is not a mapping of retention rules"},
 		{"SnapshotSchedule", schedule + `"@daily"`, ""},
 		{"SnapshotSchedule", schedule + `"0 0 30 2 *"`, "names a day that never comes"},
 	} {

@@ -40,7 +40,10 @@ func newObserver(r *telemetry.Recorder) *observer {
 
 func newDuration() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "remora_admission_duration_seconds", Help: "Time of an admission: injected, accepted (a template is right), completed (a template got its volumes), unchanged, refused (somebody must correct the manifest), failed (the webhook could not tell).",
+		Name: "remora_admission_duration_seconds",
+		Help: "Duration of admission requests. outcome is injected, accepted (the object is valid), " +
+			"completed (volumes were added to a pod template), unchanged, " +
+			"refused (the manifest must be corrected) or failed (the webhook hit an error).",
 		Buckets: []float64{.0002, .0005, .001, .002, .005, .01, .02, .05, .1, .5, 1, 5},
 	}, []string{"path", "outcome"})
 }

@@ -97,21 +97,21 @@ func TestOtherWebhooks(t *testing.T) {
 		again   admissionregistrationv1.ReinvocationPolicyType
 		refusal string
 	}{
-		"takes restartPolicy away": {func(p *corev1.Pod) { sidecar(p).RestartPolicy = nil }, once, ""},
-		"takes it away again":      {func(p *corev1.Pod) { sidecar(p).RestartPolicy = nil }, insists, "restartPolicy"},
-		"another image":            {func(p *corev1.Pod) { sidecar(p).Image = "mirror.example/" + image }, insists, `.image: "mirror.example/remora:test": was changed after the injection`},
-		"more rights": {func(p *corev1.Pod) {
+		"removes restartPolicy once":       {func(p *corev1.Pod) { sidecar(p).RestartPolicy = nil }, once, ""},
+		"removes restartPolicy repeatedly": {func(p *corev1.Pod) { sidecar(p).RestartPolicy = nil }, insists, "restartPolicy"},
+		"changes the image":                {func(p *corev1.Pod) { sidecar(p).Image = "mirror.example/" + image }, insists, `.image: "mirror.example/remora:test": was changed after the injection`},
+		"changes the user": {func(p *corev1.Pod) {
 			if sc := sidecar(p).SecurityContext; sc != nil {
 				sc.RunAsUser = new(int64(1000))
 			}
 		}, insists, `securityContext: "runAsUser": was changed after the injection`},
-		"removes it": {func(p *corev1.Pod) {
+		"removes the sidecar": {func(p *corev1.Pod) {
 			if len(p.Spec.InitContainers) > 0 {
 				p.Spec.InitContainers = nil
 			}
 		}, insists, "sidecar"},
-		"comes first": {first(corev1.Container{Name: "mesh", RestartPolicy: new(corev1.ContainerRestartPolicyAlways)}), insists, ""},
-		"comes first, and waits": {func(p *corev1.Pod) {
+		"prepends an init container": {first(corev1.Container{Name: "mesh", RestartPolicy: new(corev1.ContainerRestartPolicyAlways)}), insists, ""},
+		"prepends an init container that mounts the volume": {func(p *corev1.Pod) {
 			if p.Annotations["remora.dev/status"] != "" {
 				first(corev1.Container{Name: "seed", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}})(p)
 			}
@@ -120,7 +120,7 @@ func TestOtherWebhooks(t *testing.T) {
 					p.Spec.InitContainers[0], p.Spec.InitContainers[i] = p.Spec.InitContainers[i], p.Spec.InitContainers[0]
 				}
 			}
-		}, insists, `spec.initContainers[seed]: "data": is mounted by an init container that stands before the sidecar`},
+		}, insists, `spec.initContainers[seed]: "data": is mounted by an init container that runs before the sidecar`},
 		"mounts the sidecar's volume": {func(p *corev1.Pod) {
 			if p.Annotations["remora.dev/status"] == "" || len(p.Spec.Containers[0].VolumeMounts) > 1 {
 				return
@@ -174,7 +174,7 @@ func TestWithoutWebhook(t *testing.T) {
 	no := annotated(ns, "no", nil)
 	no.Labels = map[string]string{"remora.dev/inject": "false"}
 	no.Spec.Volumes = []corev1.Volume{{Name: "data"}}
-	require.NoError(t, k.client.Create(t.Context(), no), "who says no does not wait for the webhook")
+	require.NoError(t, k.client.Create(t.Context(), no), "an opted-out pod does not depend on the webhook")
 	byAnnotation := annotated(ns, "no-too", nil)
 	byAnnotation.Annotations["remora.dev/inject"] = "false"
 	byAnnotation.Spec.Volumes = []corev1.Volume{{Name: "data"}}
@@ -195,7 +195,7 @@ func TestWithoutWebhook(t *testing.T) {
 	early.Spec.Template.Spec.Volumes = nil
 	require.ErrorContains(t, k.client.Create(t.Context(), early), `failed calling webhook "workloads.remora.dev"`)
 	early.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data"}}
-	require.NoError(t, k.client.Create(t.Context(), early), "its pods wait")
+	require.NoError(t, k.client.Create(t.Context(), early), "the workload is accepted; only its pods need the webhook")
 
 	// No webhook takes the pod any more, as if somebody had deleted the configuration.
 	require.NoError(t, k.client.Get(t.Context(), client.ObjectKey{Name: "remora"}, c))

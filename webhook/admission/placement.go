@@ -67,8 +67,9 @@ func (p *placement) nodes(ctx context.Context, pod *corev1.Pod, s spec.Spec) (no
 		}
 		both := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return !slices.Contains(on, n) })
 		if len(both) == 0 {
-			return nil, []spec.Problem{{Key: spec.KeyVolumes, Value: v.Name, HasValue: true, What: "is on node " + list(on) + ", and " + first + " is on node " + list(nodes) + ": no node has both",
-				Allowed: "volumes on one node", Fix: "use the volumes in pods of their own, or remove one of them from the list"}}, nil
+			return nil, []spec.Problem{{Key: spec.KeyVolumes, Value: v.Name, HasValue: true,
+				What:    "is on node " + list(on) + ", but " + first + " is on node " + list(nodes) + ": no node has both",
+				Allowed: "volumes on one node", Fix: "use the volumes in separate pods, or remove one of them from the list"}}, nil
 		}
 		nodes = both
 	}

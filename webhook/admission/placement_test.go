@@ -104,7 +104,7 @@ func TestPodsOfExistingVolumes(t *testing.T) {
 	eventually(t, func() error {
 		p := annotated(ns, "two", map[string]string{"remora.dev/volumes": "a,b", "a.remora.dev/size": "1Gi", "b.remora.dev/size": "1Gi"})
 		p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "a", MountPath: "/a"}, {Name: "b", MountPath: "/b"}}
-		return wantError(k.client.Create(t.Context(), p, client.DryRunAll), `remora.dev/volumes: "b": is on node n2, and a is on node n1: no node has both`)
+		return wantError(k.client.Create(t.Context(), p, client.DryRunAll), `remora.dev/volumes: "b": is on node n2, but a is on node n1: no node has both`)
 	})
 }
 

@@ -70,7 +70,7 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 	}
 	switch {
 	case err != nil || lookup != nil || asked.err != nil:
-		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up what the pod asks for: %w", cmp.Or(err, lookup, asked.err))), failed
+		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the pod's classes, volumes and claims: %w", cmp.Or(err, lookup, asked.err))), failed
 	case len(problems) > 0:
 		return refuse(problems), refused
 	case string(now) == string(req.Object.Raw):
@@ -123,7 +123,8 @@ func (h *pods) validate(ctx context.Context, req admission.Request) (admission.R
 func idle(old, now map[string]string) (warnings []string) {
 	for _, key := range slices.Sorted(maps.Keys(now)) {
 		if was, there := old[key]; spec.Ours(key) && key != spec.KeyStatus && (!there || was != now[key]) {
-			warnings = append(warnings, key+": does nothing in a pod that is there already; fix: change the workload's template, or make the pod anew")
+			warnings = append(warnings, key+": has no effect on an existing pod; "+
+				"fix: change the workload's template, or recreate the pod")
 		}
 	}
 	return warnings
@@ -171,8 +172,9 @@ func passing(pod *corev1.Pod) []string {
 	if len(pod.OwnerReferences) > 0 || !spec.Generated(pod) {
 		return nil
 	}
-	return []string{spec.Problem{Key: "metadata.generateName", Value: pod.GenerateName, HasValue: true, What: "gives each pod a new name, and so new volumes: none finds those of the one before it",
-		Fix: "write metadata.name, or make the pod by a StatefulSet, Deployment or Job"}.String()}
+	return []string{spec.Problem{Key: "metadata.generateName", Value: pod.GenerateName, HasValue: true,
+		What: "gives each pod a new name, so each pod gets empty volumes instead of its predecessor's volumes",
+		Fix:  "set metadata.name, or create the pod through a StatefulSet, Deployment or Job"}.String()}
 }
 
 // skipped says why a pod that mentions Remora is left alone; empty for one that does not.

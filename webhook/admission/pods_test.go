@@ -43,7 +43,7 @@ func TestPodAsInjectedByHand(t *testing.T) {
 
 	again := &corev1.Pod{}
 	again.Namespace, again.Name, again.Annotations, again.Spec = ns, "db-1", pod.Annotations, *pod.Spec.DeepCopy()
-	require.NoError(t, k.client.Create(t.Context(), again), "a pod that is injected already")
+	require.NoError(t, k.client.Create(t.Context(), again), "an already injected pod is accepted")
 	require.Equal(t, pod.Spec, again.Spec)
 }
 
@@ -156,7 +156,7 @@ func TestPrivilegedMode(t *testing.T) {
 	strict := k.namespace(t, "remora.dev/revision", "canary", "remora.dev/privileged", "allowed")
 	require.ErrorContains(t, k.client.Create(t.Context(), annotated(strict, "p", nil)), "is a Pod Security level that refuses privileged containers")
 	for _, key := range []string{"remora.dev/mode", "remora.dev/privileged"} {
-		require.ErrorContains(t, k.client.Create(t.Context(), annotated(k.namespace(t), "p", map[string]string{key: "privileged"})), key, "a pod that asks")
+		require.ErrorContains(t, k.client.Create(t.Context(), annotated(k.namespace(t), "p", map[string]string{key: "privileged"})), key, "a pod cannot request privileged mode itself")
 	}
 
 	ns := k.namespace(t, "remora.dev/revision", "canary", "remora.dev/privileged", "allowed", "pod-security.kubernetes.io/enforce", "privileged")
@@ -179,7 +179,7 @@ func TestPrivilegedMode(t *testing.T) {
 
 	other := pod.DeepCopy()
 	other.Spec.InitContainers[0].Image = image + "-next"
-	require.ErrorContains(t, k.client.Update(t.Context(), other), "would end the mounts of a running pod")
+	require.ErrorContains(t, k.client.Update(t.Context(), other), "would break the mounts of a running pod")
 }
 
 // TestDryRun says that a dry run shows the injection and leaves nothing behind.
@@ -309,20 +309,20 @@ func TestRefused(t *testing.T) {
 	}{
 		"annotations": {func(p *corev1.Pod) {
 			p.Annotations["remora.dev/image"], p.Annotations["data.remora.dev/size"], p.Annotations["data.remora.dev/hostPath"] = "evil", "20GiB", "/etc"
-		}, []string{"3 problems", `remora.dev/image: "evil": is for the administrator`, `data.remora.dev/size: "20GiB"`, `data.remora.dev/hostPath: "/etc": is for the administrator`}},
-		"another case":         {func(p *corev1.Pod) { p.Annotations = map[string]string{"Remora.dev/volumes": "data"} }, []string{"fix: write remora.dev/volumes"}},
-		"class":                {func(p *corev1.Pod) { p.Annotations["data.remora.dev/class"] = "gold" }, []string{`"gold": is not a known class; allowed: default, `}},
-		"volume of the driver": {func(p *corev1.Pod) { p.Spec.Volumes = append(p.Spec.Volumes, ours("disks")) }, []string{"is the driver of volumes that the injector makes"}},
-		"the same without annotations": {func(p *corev1.Pod) {
+		}, []string{"3 problems", `remora.dev/image: "evil": is an administrator setting`, `data.remora.dev/size: "20GiB"`, `data.remora.dev/hostPath: "/etc": is an administrator setting`}},
+		"annotation key with wrong capitalization": {func(p *corev1.Pod) { p.Annotations = map[string]string{"Remora.dev/volumes": "data"} }, []string{"fix: use remora.dev/volumes"}},
+		"class":                          {func(p *corev1.Pod) { p.Annotations["data.remora.dev/class"] = "gold" }, []string{`"gold": is not a known class; allowed: default, `}},
+		"user-defined Remora CSI volume": {func(p *corev1.Pod) { p.Spec.Volumes = append(p.Spec.Volumes, ours("disks")) }, []string{"is a CSI driver reserved for injected volumes"}},
+		"user-defined Remora CSI volume without annotations": {func(p *corev1.Pod) {
 			p.Annotations, p.Spec.Volumes = nil, []corev1.Volume{ours("disks"), {Name: "data"}}
 		},
-			[]string{"is the driver of volumes that the injector makes"}},
-		"the same with a no": {func(p *corev1.Pod) {
+			[]string{"is a CSI driver reserved for injected volumes"}},
+		"user-defined Remora CSI volume in an opted-out pod": {func(p *corev1.Pod) {
 			p.Annotations["remora.dev/inject"], p.Labels = "false", map[string]string{"remora.dev/inject": "false"}
 			p.Spec.Volumes, p.Spec.InitContainers = []corev1.Volume{ours("mount"), {Name: "data"}}, []corev1.Container{sidecar}
-		}, []string{"is the driver of volumes that the injector makes", "is the injector's container"}},
-		"sidecar of one's own": {func(p *corev1.Pod) { p.Spec.InitContainers = []corev1.Container{sidecar} }, []string{"is a container name reserved for the injector"}},
-		"the sidecar's volume": {func(p *corev1.Pod) {
+		}, []string{"is a CSI driver reserved for injected volumes", "is reserved for the injected sidecar"}},
+		"user-defined sidecar": {func(p *corev1.Pod) { p.Spec.InitContainers = []corev1.Container{sidecar} }, []string{"is a container name reserved for the injector"}},
+		"application mounts the sidecar's volume": {func(p *corev1.Pod) {
 			p.Spec.Containers[0].VolumeMounts = append(p.Spec.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "remora-disks", MountPath: "/disks"})
 		}, []string{"is a volume reserved for the sidecar"}},
 	} {
@@ -349,7 +349,7 @@ func TestRunningPod(t *testing.T) {
 		return k.client.Patch(t.Context(), pod.DeepCopy(), client.RawPatch("application/strategic-merge-patch+json",
 			fmt.Appendf(nil, `{"spec":{"initContainers":[{"name":"remora","image":%q}]}}`, image)))
 	}
-	require.ErrorContains(t, setImage("evil:1"), `"evil:1": is not an image that this cluster's sidecars may have; allowed: remora:test; fix: ask the administrator`)
+	require.ErrorContains(t, setImage("evil:1"), `"evil:1": is not an allowed sidecar image in this cluster; allowed: remora:test; fix: ask the administrator`)
 	require.NoError(t, setImage("remora:v2"))
 	require.NoError(t, setImage(image))
 	label := client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"a":"b"}}}`))
@@ -357,11 +357,11 @@ func TestRunningPod(t *testing.T) {
 	k.warned.take()
 	size := client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"annotations":{"data.remora.dev/size":"9Gi","a":"b"}}}`))
 	require.NoError(t, k.client.Patch(t.Context(), pod.DeepCopy(), size))
-	require.Equal(t, "data.remora.dev/size: does nothing in a pod that is there already; fix: change the workload's template, or make the pod anew", strings.TrimSpace(k.warned.take()))
+	require.Equal(t, "data.remora.dev/size: has no effect on an existing pod; fix: change the workload's template, or recreate the pod", strings.TrimSpace(k.warned.take()))
 	require.NoError(t, k.client.Patch(t.Context(), pod.DeepCopy(), label))
-	require.Empty(t, k.warned.take(), "said once")
+	require.Empty(t, k.warned.take(), "the warning is not repeated on later updates")
 	status := client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"annotations":{"remora.dev/status":null}}}`))
-	require.ErrorContains(t, k.client.Patch(t.Context(), pod.DeepCopy(), status), "a running pod's does not change")
+	require.ErrorContains(t, k.client.Patch(t.Context(), pod.DeepCopy(), status), "cannot change on a running pod")
 
 	debug := func(volume string) error {
 		now := &corev1.Pod{}
@@ -385,7 +385,7 @@ func TestLargeRequest(t *testing.T) {
 	r := h.ask(t, PathMutatePods, "Pod", text)
 	require.True(t, r.Allowed)
 	require.NotEmpty(t, r.Patch)
-	require.Less(t, len(r.Patch), 10_000, "the patch holds what is new, not the whole pod")
+	require.Less(t, len(r.Patch), 10_000, "the patch contains only the changes, not the whole pod")
 	text = bytes.Replace(text, []byte("xxxx"), bytes.Repeat([]byte("x"), 5<<20), 1)
 	r = h.ask(t, PathMutatePods, "Pod", text)
 	require.False(t, r.Allowed)

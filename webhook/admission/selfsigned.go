@@ -47,7 +47,7 @@ func (s *selfSigned) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, err
 	if c := s.current.Load(); c != nil {
 		return c, nil
 	}
-	return nil, errors.New("there is no certificate yet")
+	return nil, errors.New("the webhook certificate has not been loaded yet")
 }
 
 // run looks at the Secret and the configurations until ctx is done, again soon after a failure: the configurations may be applied
@@ -62,7 +62,7 @@ func (s *selfSigned) run(ctx context.Context) {
 		if err := s.look(ctx); err != nil && ctx.Err() == nil {
 			wait = min(every, soon)
 			if !apierrors.IsConflict(err) {
-				s.log.Warn("the self-signed certificate could not be looked after; the last one stays", "err", err)
+				s.log.Warn("cannot reconcile the self-signed certificate; keeping the current certificate", "err", err)
 			}
 		}
 		select {

@@ -140,11 +140,11 @@ func (s *server) serve(ctx context.Context, group *errgroup.Group) error {
 		return err
 	}
 	if err := s.fill(ctx); err != nil {
-		return fmt.Errorf("webhook: read classes and volumes: %w (are the CustomResourceDefinitions of Remora installed?)", err)
+		return fmt.Errorf("webhook: read classes and volumes: %w (are the Remora CRDs installed?)", err)
 	}
 	var err error
 	if s.cfg.Inject.PlatformUser, err = platformUser(ctx, s.owners, s.cfg.User); err != nil {
-		return fmt.Errorf("webhook: look whether this is OpenShift: %w", err)
+		return fmt.Errorf("webhook: detect OpenShift: %w", err)
 	}
 	certificate, err := s.certificate(ctx, group)
 	if err != nil {
@@ -190,7 +190,7 @@ func (s *server) fill(ctx context.Context) error {
 		}
 	}
 	if !s.cluster.GetCache().WaitForCacheSync(ctx) {
-		return errors.New("the cache was not filled")
+		return errors.New("the informer cache did not sync")
 	}
 	return nil
 }

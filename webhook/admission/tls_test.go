@@ -116,7 +116,7 @@ func TestSelfSigned(t *testing.T) {
 		}
 		ca = m.Webhooks[0].ClientConfig.CABundle
 		if len(ca) == 0 || string(m.Webhooks[1].ClientConfig.CABundle) != string(ca) || string(v.Webhooks[0].ClientConfig.CABundle) != string(ca) {
-			return nil, fmt.Errorf("the authority is not in all webhooks")
+			return nil, fmt.Errorf("the CA bundle is not set in all webhooks")
 		}
 		return ca, nil
 	}
@@ -130,7 +130,7 @@ func TestSelfSigned(t *testing.T) {
 		}
 		b, err := serial(t, addresses[1], name, ca, clock)
 		if err == nil && (a != b || a == first) {
-			err = fmt.Errorf("served are %s and %s, the first was %s", a, b, first)
+			err = fmt.Errorf("the servers present certificates %s and %s; the previous one was %s", a, b, first)
 		}
 		if err == nil {
 			first = a
@@ -149,7 +149,7 @@ func TestSelfSigned(t *testing.T) {
 	eventually(t, served)
 	again, err := authority()
 	require.NoError(t, err)
-	require.Equal(t, string(ca), string(again), "the authority stays")
+	require.Equal(t, string(ca), string(again), "renewal must keep the CA")
 	secret := &corev1.Secret{}
 	require.NoError(t, k.client.Get(t.Context(), client.ObjectKey{Namespace: ns, Name: "tls"}, secret))
 	require.Equal(t, corev1.SecretTypeTLS, secret.Type)
@@ -247,7 +247,7 @@ func TestHealth(t *testing.T) {
 	cancel()
 	ready(http.StatusServiceUnavailable)
 	_, err = serial(t, l.Addr().String(), "127.0.0.1", k.server.CA, nil)
-	require.NoError(t, err, "it still serves")
+	require.NoError(t, err, "the webhook keeps serving while it drains")
 	close(drained)
 	require.NoError(t, <-ended)
 }
@@ -258,8 +258,8 @@ func TestConfig(t *testing.T) {
 	for want, cfg := range map[string]Config{
 		"no API server":                      {TLSDir: "x"},
 		"no certificate":                     {Kubernetes: k.config, Mode: "node"},
-		"leave one out":                      {Kubernetes: k.config, TLSDir: "x", SelfSigned: SelfSigned{Namespace: "x"}},
-		"write --mode=node":                  {Kubernetes: k.config, TLSDir: "x", Mode: "dev"},
+		"mutually exclusive":                 {Kubernetes: k.config, TLSDir: "x", SelfSigned: SelfSigned{Namespace: "x"}},
+		"pass --mode=node":                   {Kubernetes: k.config, TLSDir: "x", Mode: "dev"},
 		"allowed: an absolute path":          {Kubernetes: k.config, TLSDir: "x", Mode: "privileged", Inject: webhook.Config{Root: "/a/../b"}},
 		"tls.crt: no such file or directory": {Kubernetes: k.config, TLSDir: t.TempDir(), Mode: "node", Listen: "127.0.0.1:0"},
 	} {

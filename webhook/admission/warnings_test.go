@@ -66,7 +66,7 @@ func TestWarnings(t *testing.T) {
 	pod.Annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "true"
 	pod.Annotations["karpenter.sh/do-not-disrupt"] = "true"
 	pod.Annotations["data.remora.dev/class"] = "default"
-	const want = `cluster-autoscaler.kubernetes.io/safe-to-evict: "true": lets an autoscaler delete the pod's node, and with it the only copy of data; fix: remove the annotation, and Remora writes "false"`
+	const want = `cluster-autoscaler.kubernetes.io/safe-to-evict: "true": lets an autoscaler delete the pod's node, which holds the only replica of data; fix: remove the annotation so that Remora sets it to "false"`
 	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: "db"}, Spec: appsv1.StatefulSetSpec{Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: pod.Annotations}, Spec: pod.Spec}}}
 	require.Equal(t, []string{want}, h.ask(t, PathValidateWorkloads, "StatefulSet", typed(t, "apps/v1", "StatefulSet", set)).Warnings)
 	require.Equal(t, []string{want}, h.injected(t, pod).Warnings)
@@ -75,10 +75,10 @@ func TestWarnings(t *testing.T) {
 		return h.ask(t, PathValidateWorkloads, "StatefulSet", typed(t, "apps/v1", "StatefulSet", set)).Warnings
 	}
 	pod.Annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "false"
-	require.Empty(t, ofSet(), "the author has written both")
+	require.Empty(t, ofSet(), "no warning if the author set both annotations")
 	delete(pod.Annotations, "cluster-autoscaler.kubernetes.io/safe-to-evict")
 	require.Len(t, ofSet(), 1)
-	require.Contains(t, ofSet()[0], "the only copy of data is on the pod's node")
+	require.Contains(t, ofSet()[0], "the only replica of data is on the pod's node")
 	require.Empty(t, h.injected(t, pod).Warnings)
 	pod.GenerateName, pod.Name = "p-", "p-x7k2p"
 	require.Len(t, h.injected(t, pod).Warnings, 1)

@@ -41,7 +41,7 @@ func (h *workloads) mutate(ctx context.Context, req admission.Request) (admissio
 	now, problems, err := webhook.Complete(req.Object.Raw, req.OldObject.Raw, asked.size(ctx))
 	switch {
 	case asked.err != nil:
-		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up how large a claim is: %w", asked.err)), failed
+		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the claim's size: %w", asked.err)), failed
 	case err != nil:
 		return admission.Errored(http.StatusBadRequest, err), failed
 	case len(problems) > 0:
@@ -88,7 +88,7 @@ func (h *workloads) validate(ctx context.Context, req admission.Request) (admiss
 	}
 	switch {
 	case err != nil || asked.err != nil:
-		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up what the workload asks for: %w", cmp.Or(err, asked.err))), failed
+		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the workload's classes, volumes and claims: %w", cmp.Or(err, asked.err))), failed
 	case len(problems) > 0:
 		return refuse(problems), refused
 	case len(result.Workloads) > 0:

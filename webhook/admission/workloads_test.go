@@ -42,7 +42,7 @@ func TestWorkloads(t *testing.T) {
 	set := &appsv1.StatefulSet{}
 	require.NoError(t, yaml.Unmarshal(data, set))
 	set.Namespace = ns
-	require.NoError(t, k.client.Create(t.Context(), set), "the example, as it is")
+	require.NoError(t, k.client.Create(t.Context(), set), "the unmodified example is accepted")
 	require.Equal(t, "data", set.Spec.Template.Spec.Volumes[0].Name)
 	require.NotNil(t, set.Spec.Template.Spec.Volumes[0].EmptyDir)
 
@@ -50,16 +50,16 @@ func TestWorkloads(t *testing.T) {
 	require.NoError(t, k.client.Create(t.Context(), d))
 	surge := deployment(ns, "surge")
 	surge.Spec.Strategy = appsv1.DeploymentStrategy{}
-	require.ErrorContains(t, k.client.Create(t.Context(), surge), `spec.strategy.rollingUpdate.maxSurge: "25%": lets a new pod start before the old one has gone, and a volume has one owner; allowed: 0; fix: write maxSurge: 0`)
+	require.ErrorContains(t, k.client.Create(t.Context(), surge), `spec.strategy.rollingUpdate.maxSurge: "25%": lets a new pod start before the old pod has stopped, but only one pod can own a volume; allowed: 0; fix: set maxSurge: 0`)
 	wrong := deployment(ns, "wrong")
 	wrong.Annotations = map[string]string{"remora.dev/volumes": "other"}
 	wrong.Spec.Template.Annotations["data.remora.dev/size"] = "20GiB"
 	err = k.client.Create(t.Context(), wrong)
 	require.ErrorContains(t, err, `2 problems`)
-	require.ErrorContains(t, err, `is at the workload, where it does nothing`)
+	require.ErrorContains(t, err, `is set on the workload, where it has no effect`)
 	require.ErrorContains(t, err, `data.remora.dev/size: "20GiB"`)
 	claim := withClaim(ns, "claim")
-	require.ErrorContains(t, k.client.Create(t.Context(), claim), "write the annotation data.remora.dev/replaces: claim")
+	require.ErrorContains(t, k.client.Create(t.Context(), claim), "add the annotation data.remora.dev/replaces: claim")
 
 	job := &batchv1.Job{Spec: batchv1.JobSpec{Template: template()}}
 	job.Namespace, job.Name = ns, "job"
@@ -116,10 +116,10 @@ func TestReplacedClaims(t *testing.T) {
 	wiki := deployment(ns, "wiki")
 	wiki.Spec.Template.Annotations = replaces
 	wiki.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "wiki"}}}}
-	require.ErrorContains(t, k.client.Create(t.Context(), wiki.DeepCopy()), "kubectl get pvc wiki -n "+ns+" says how large the claim is, which is not there yet: make it first")
+	require.ErrorContains(t, k.client.Create(t.Context(), wiki.DeepCopy()), "kubectl get pvc wiki -n "+ns+" shows the claim's size, but the claim does not exist yet: create it first")
 	alone := annotated(ns, "alone", replaces)
 	alone.Spec = wiki.Spec.Template.Spec
-	require.ErrorContains(t, k.client.Create(t.Context(), alone.DeepCopy()), "which is not there yet")
+	require.ErrorContains(t, k.client.Create(t.Context(), alone.DeepCopy()), "the claim does not exist yet")
 	claim := withClaim(ns, "").Spec.VolumeClaimTemplates[0]
 	claim.Namespace, claim.Name = ns, "wiki"
 	require.NoError(t, k.client.Create(t.Context(), &claim))
@@ -179,7 +179,7 @@ func TestOldWorkload(t *testing.T) {
 		return wantError(merge(fmt.Sprintf(`{"spec":{"minReadySeconds":%d}}`, seconds)), "maxSurge")
 	})
 	require.NoError(t, merge(`{"metadata":{"annotations":{"deployment.kubernetes.io/revision":"2"},"finalizers":["example.com/f"]}}`))
-	require.ErrorContains(t, merge(`{"metadata":{"annotations":{"remora.dev/volumes":"x"}}}`), "is at the workload")
+	require.ErrorContains(t, merge(`{"metadata":{"annotations":{"remora.dev/volumes":"x"}}}`), "is set on the workload")
 	require.NoError(t, k.client.Delete(t.Context(), d.DeepCopy()))
 	require.NoError(t, merge(`{"metadata":{"finalizers":null}}`))
 }
@@ -200,13 +200,13 @@ func TestClasses(t *testing.T) {
 	}
 	class("tiny", map[string]any{"defaultSize": "64Mi", "sidecar": map[string]any{"resources": map[string]any{"limits": map[string]any{"memory": "96Mi", "cpu": int64(1)}}}})
 	p := pod("tiny")
-	require.NoError(t, k.client.Create(t.Context(), p), "at once, whether the webhook has heard of it or not")
+	require.NoError(t, k.client.Create(t.Context(), p), "a new class is usable even before the webhook's cache has it")
 	require.Contains(t, p.Spec.InitContainers[0].Args, "--volume=name=data,size=67108864,class=tiny,replicas=1,sealing=on,trace=every")
 	require.Equal(t, "96Mi", p.Spec.InitContainers[0].Resources.Limits.Memory().String())
 	halfway := newClass()
 	halfway.SetName("halfway")
 	halfway.Object["spec"] = map[string]any{"ship": int64(5)}
-	require.ErrorContains(t, k.client.Create(t.Context(), halfway), "fix: ", "the webhook is asked before the schema")
+	require.ErrorContains(t, k.client.Create(t.Context(), halfway), "fix: ", "the webhook runs before schema validation")
 	broken := newClass()
 	broken.SetName("broken")
 	broken.Object["spec"] = map[string]any{"minSize": "2Gi", "maxSize": "1Gi"}
@@ -215,8 +215,8 @@ func TestClasses(t *testing.T) {
 	require.NoError(t, k.client.Create(t.Context(), broken))
 	t.Cleanup(func() { _ = k.client.Delete(background(), broken) })
 	broken.SetLabels(nil)
-	require.NoError(t, k.client.Update(t.Context(), broken), "its spec stays")
-	require.ErrorContains(t, k.client.Create(t.Context(), pod("broken")), `"broken": is a class that cannot be used: VolumeClass/broken: spec.minSize: "2Gi": is above spec.maxSize "1Gi"`)
+	require.NoError(t, k.client.Update(t.Context(), broken), "an update that does not change the spec is accepted")
+	require.ErrorContains(t, k.client.Create(t.Context(), pod("broken")), `"broken": is an invalid class: VolumeClass/broken: spec.minSize: "2Gi": is above spec.maxSize "1Gi"`)
 	class("witnessing", map[string]any{"replicas": int64(2), "witness": true, "defaultSize": "1Gi"})
 	p = pod("witnessing")
 	require.NoError(t, k.client.Create(t.Context(), p))

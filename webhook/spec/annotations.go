@@ -65,7 +65,8 @@ func (p *parser) bad(key, what, allowed, fix string) {
 }
 
 const (
-	namesAllowed = "volume names separated by commas, each a DNS label (at most 63 lower-case letters, digits and -) and there once"
+	namesAllowed = "a comma-separated list of unique volume names, " +
+		"each a DNS label (at most 63 lowercase letters, digits and -)"
 	// reservedPrefix is what the injector's own volumes are called by.
 	reserved       = "remora"
 	reservedPrefix = reserved + "-"
@@ -80,7 +81,7 @@ func (p *parser) volumeNames() {
 		return
 	}
 	if strings.TrimSpace(list) == "" {
-		p.bad(KeyVolumes, "names no volume", namesAllowed, `write for example "data", or remove the annotation`)
+		p.bad(KeyVolumes, "lists no volumes", namesAllowed, `use, for example, "data", or remove the annotation`)
 		return
 	}
 	for _, item := range strings.Split(list, ",") {
@@ -88,13 +89,13 @@ func (p *parser) volumeNames() {
 		p.listed = append(p.listed, name)
 		switch {
 		case name == "":
-			p.bad(KeyVolumes, "has an empty name in it", namesAllowed, "remove the comma too many")
+			p.bad(KeyVolumes, "contains an empty name", namesAllowed, "remove the extra comma")
 		case len(validation.IsDNS1123Label(name)) > 0:
 			p.bad(KeyVolumes, Quote(name)+" is not a DNS label", namesAllowed, labelFix(name))
 		case Reserved(name):
 			p.bad(KeyVolumes, Quote(name)+" is reserved for the injector", `a name other than "remora" and "remora-..."`, "rename the volume")
 		case slices.Contains(p.names, name):
-			p.bad(KeyVolumes, Quote(name)+" is there twice", namesAllowed, "remove one of the two")
+			p.bad(KeyVolumes, Quote(name)+" is listed twice", namesAllowed, "remove the duplicate")
 		default:
 			p.names = append(p.names, name)
 		}
@@ -105,7 +106,7 @@ func (p *parser) volumeNames() {
 func labelFix(name string) string {
 	if several := strings.FieldsFunc(name, func(r rune) bool { return strings.ContainsRune(" \t\n;|+", r) }); len(several) > 1 &&
 		!slices.ContainsFunc(several, func(one string) bool { return len(validation.IsDNS1123Label(one)) > 0 }) {
-		return "write commas between names: " + Quote(strings.Join(several, ","))
+		return "separate the names with commas: " + Quote(strings.Join(several, ","))
 	}
 	guess := strings.Trim(strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
@@ -119,7 +120,7 @@ func labelFix(name string) string {
 	if guess == "" || Reserved(guess) {
 		guess = "data"
 	}
-	return "write " + Quote(guess) + ", and name the pod's volume so"
+	return "use " + Quote(guess) + ", and rename the pod's volume to match"
 }
 
 func podKeys() []string { return []string{KeyVolumes, KeyInject} }
@@ -144,9 +145,10 @@ func (p *parser) keys() {
 		}
 		if key == KeyInject {
 			if value != "true" {
-				p.bad(key, "is neither true nor false", `"true", "false"`, `write "false" to opt the pod out`)
+				p.bad(key, "is neither true nor false", `"true", "false"`, `use "false" to opt the pod out`)
 			} else if !listed {
-				p.bad(KeyVolumes, "is missing, and nothing would be injected", namesAllowed, `add the annotation, for example "data"`)
+				p.bad(KeyVolumes, "is missing, so nothing would be injected", namesAllowed,
+					`add the annotation, for example "data"`)
 			}
 			continue
 		}
@@ -157,14 +159,15 @@ func (p *parser) keys() {
 			p.unknownKey(key)
 		case slices.Contains(p.listed, name):
 		default:
-			p.bad(key, "is for volume "+Quote(name)+", which "+KeyVolumes+" does not list", "a volume of the list: "+or(p.names, "the list is empty"), unlistedFix(name, p.names))
+			p.bad(key, "is for volume "+Quote(name)+", which "+KeyVolumes+" does not list",
+				"one of the listed volumes: "+or(p.names, "the list is empty"), unlistedFix(name, p.names))
 		}
 	}
 }
 
 func unlistedFix(name string, names []string) string {
 	if n := Nearest(name, names); n != "" {
-		return fmt.Sprintf("write %q for %q, or add %q to %s", n, name, name, KeyVolumes)
+		return fmt.Sprintf("use %q instead of %q, or add %q to %s", n, name, name, KeyVolumes)
 	}
 	return fmt.Sprintf("add %q to %s, or remove the annotation", name, KeyVolumes)
 }
@@ -189,15 +192,16 @@ func (p *parser) unknownKey(key string) {
 	}
 	_, attr, _ := strings.Cut(key, "/")
 	if slices.Contains(administrators(), strings.ToLower(attr)) {
-		p.bad(key, "is for the administrator to decide, not for a pod", strings.Join(append(podKeys(), "VOLUME."+Domain+"/ and one of "+strings.Join(volumeAttrs(), ", ")), ", "),
-			"remove the annotation, or ask for a VolumeClass that decides it")
+		p.bad(key, "is an administrator setting that a pod cannot override",
+			strings.Join(append(podKeys(), "VOLUME."+Domain+"/ followed by one of "+strings.Join(volumeAttrs(), ", ")), ", "),
+			"remove the annotation, or ask the administrator for a VolumeClass with this setting")
 		return
 	}
 	fix := "remove the annotation"
 	if n := Nearest(key, known); n != "" {
-		fix = "write " + n
+		fix = "use " + n
 	}
-	allowed := append(podKeys(), "VOLUME."+Domain+"/ and one of "+strings.Join(volumeAttrs(), ", "))
+	allowed := append(podKeys(), "VOLUME."+Domain+"/ followed by one of "+strings.Join(volumeAttrs(), ", "))
 	p.bad(key, "is an unknown annotation", strings.Join(allowed, ", "), fix)
 }
 
@@ -239,7 +243,8 @@ func (p *parser) replaces(key string) string {
 	text, ok := p.annotations[key]
 	sources := []string{SourceClaim, SourceHostPath, SourceNFS}
 	if ok && !slices.Contains(sources, text) {
-		p.bad(key, "is nothing that a Remora volume takes the place of", strings.Join(sources, ", "), didYouMean(text, sources, fmt.Sprintf("write %q", SourceClaim)))
+		p.bad(key, "is not a volume type that Remora can replace", strings.Join(sources, ", "),
+			didYouMean(text, sources, fmt.Sprintf("use %q", SourceClaim)))
 	}
 	return text
 }
@@ -260,7 +265,7 @@ func (p *parser) size(key string, class Class, classKnown bool) int64 {
 	}
 	if n < class.MinSize || n > class.MaxSize {
 		nearest := min(max(n, class.MinSize), class.MaxSize)
-		p.bad(key, "is outside the bounds of class "+Quote(class.Name), class.sizes(), fmt.Sprintf("write %q", formatSize(nearest)))
+		p.bad(key, "is outside the bounds of class "+Quote(class.Name), class.sizes(), fmt.Sprintf("use %q", formatSize(nearest)))
 	}
 	return n
 }
@@ -271,15 +276,16 @@ func (p *parser) trace(key string, class Class) Trace {
 		return class.Trace
 	}
 	if class.Engine == v1alpha1.EngineLocal {
-		p.bad(key, "means nothing in class "+Quote(class.Name)+", whose engine local has no traces", "no trace setting", "remove the annotation, or choose another class")
+		p.bad(key, "is not supported by class "+Quote(class.Name)+", because the local engine has no tracing",
+			"no trace setting", "remove the annotation, or choose another class")
 		return class.Trace
 	}
 	t, err := ParseTrace(text)
 	switch {
 	case err != nil:
-		p.bad(key, "is not a trace setting", class.allowed(), traceFix(text, fmt.Sprintf("write %q", class.Trace)))
+		p.bad(key, "is not a valid trace setting", class.allowed(), traceFix(text, fmt.Sprintf("use %q", class.Trace)))
 	case !class.allows(t):
-		p.bad(key, "is not allowed by class "+Quote(class.Name), class.allowed(), fmt.Sprintf("write %q", class.Trace))
+		p.bad(key, "is not allowed by class "+Quote(class.Name), class.allowed(), fmt.Sprintf("use %q", class.Trace))
 	}
 	return t
 }
@@ -292,7 +298,7 @@ func (p *parser) only(key, value string, later ...string) {
 	}
 	what := "is unknown"
 	if slices.ContainsFunc(later, func(s string) bool { return strings.EqualFold(s, text) }) {
-		what = "is not offered by this release"
+		what = "is not supported in this release"
 	}
-	p.bad(key, what, fmt.Sprintf("%q", value), fmt.Sprintf("write %q, or remove the annotation", value))
+	p.bad(key, what, fmt.Sprintf("%q", value), fmt.Sprintf("use %q, or remove the annotation", value))
 }

@@ -38,15 +38,15 @@ func (p *parser) mode(v *Volume) {
 	case hasMode && !slices.Contains(modes, mode):
 		p.bad(modeKey, "is unknown", strings.Join(modes, ", "), didYouMean(mode, modes, "remove the annotation"))
 	case Mode(mode) != ModeBlock && hasFS:
-		p.bad(fsKey, "means nothing in mode filesystem", "a file system in mode block",
+		p.bad(fsKey, "has no effect in filesystem mode", "this annotation only in block mode",
 			"add "+modeKey+": block, or remove the annotation")
 	case Mode(mode) != ModeBlock:
 	case v.Engine == v1alpha1.EngineLocal:
-		p.bad(modeKey, "is not offered by class "+Quote(v.Class)+", whose engine local is a directory of the node",
+		p.bad(modeKey, "is not supported by class "+Quote(v.Class)+", because the local engine uses a node directory",
 			string(ModeFilesystem), "remove the annotation, or choose another class")
 	case !slices.Contains(fileSystems(), fs):
-		p.bad(fsKey, "is not a file system of block volumes", strings.Join(fileSystems(), ", "),
-			didYouMean(fs, fileSystems(), `write "ext4", or remove the annotation`))
+		p.bad(fsKey, "is not a supported file system for block volumes", strings.Join(fileSystems(), ", "),
+			didYouMean(fs, fileSystems(), `use "ext4", or remove the annotation`))
 	default:
 		v.Mode, v.FSType = ModeBlock, fs
 		p.diskSize(v)
@@ -59,8 +59,8 @@ func (p *parser) diskSize(v *Volume) {
 		least = minXFS
 	}
 	if nearest := min(max(v.Size, least), maxDisk); v.Size != 0 && v.Size != nearest {
-		p.bad(volumeKey(v.Name, AttrSize), "is not a size of a block volume with "+v.FSType,
-			formatSize(least)+" to "+formatSize(maxDisk), fmt.Sprintf("write %q", formatSize(nearest)))
+		p.bad(volumeKey(v.Name, AttrSize), "is out of range for a block volume with "+v.FSType,
+			formatSize(least)+" to "+formatSize(maxDisk), fmt.Sprintf("use %q", formatSize(nearest)))
 	}
 }
 
@@ -71,17 +71,17 @@ func (v Volume) CheckMode(object, fsType string) error {
 		return nil
 	}
 	p := Problem{Key: volumeKey(v.Name, AttrMode), Value: string(v.Mode), HasValue: true}
-	has := "a disk with " + fsType
+	has := "a block volume with " + fsType
 	switch {
 	case fsType == "":
-		has, p.Allowed = "files", string(ModeFilesystem)
+		has, p.Allowed = "a filesystem volume", string(ModeFilesystem)
 	case v.FSType == "":
 		p.Allowed = string(ModeBlock)
 	default:
 		p.Key, p.Value, p.Allowed = volumeKey(v.Name, AttrFS), v.FSType, fsType
 	}
-	p.What = fmt.Sprintf("the Volume %s has %s, and is never converted", object, has)
-	p.Fix = fmt.Sprintf("write %q; to change over, give the pod a second volume of the new kind and copy with "+
+	p.What = fmt.Sprintf("Volume %s is %s and cannot be converted", object, has)
+	p.Fix = fmt.Sprintf("use %q; to migrate, add a second volume of the new type to the pod and copy with "+
 		"`cp -a /old/. /new/` (docs/block.md)", p.Allowed)
 	return p
 }

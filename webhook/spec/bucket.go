@@ -51,7 +51,7 @@ func FormatBucketUses(volumes []Volume) string {
 func ParseBucketUses(text string, volumes []Volume) error {
 	var uses map[string]BucketUse
 	if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &uses); err != nil {
-		return fmt.Errorf("%s: %w; leave it to the injector", BucketVariable, err)
+		return fmt.Errorf("%s: %w; only the injector should set this variable", BucketVariable, err)
 	}
 	for i := range volumes {
 		volumes[i].Bucket = uses[volumes[i].Name]
@@ -80,31 +80,32 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 		ps = append(ps, Problem{Key: "spec.bucket" + field, What: what, Allowed: allowed, Fix: fix})
 	}
 	if c.Engine == v1alpha1.EngineLocal {
-		bad("", "is there, and the engine local has no bucket", "no bucket", "remove it")
+		bad("", "is set, but the local engine does not support buckets", "no bucket", "remove it")
 	}
 	const forms = "https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET"
 	switch u, err := url.Parse(b.URL); {
 	case b.URL == "" && b.Secret == "": // enough for dev mode
 	case b.URL != "" && !strings.Contains(b.URL, "://"):
-		bad(".url", "has no scheme", forms, "put https:// or http:// before it")
+		bad(".url", "has no scheme", forms, "prefix the URL with https:// or http://")
 	case err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "s3"}, u.Scheme) ||
 		u.Scheme != "s3" && strings.Trim(u.Path, "/") == "":
-		bad(".url", "names no bucket", forms, "write one of these")
+		bad(".url", "is not a valid bucket URL", forms, "use one of the allowed forms")
 	case u.User != nil:
-		bad(".url", "has credentials, and everybody may read a class", forms, "put them into the Secret")
+		bad(".url", "contains credentials, but all users can read a VolumeClass", forms, "move them to the Secret")
 	case len(validation.IsDNS1123Subdomain(b.Secret)) > 0:
-		bad(".secret", "is missing, or not a name", "the name of a Secret in Remora's namespace",
-			"make one with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+		bad(".secret", "is missing or is not a valid name", "the name of a Secret in Remora's namespace",
+			"create a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
 	const public = "the public key that `remora key new` prints"
 	switch _, err := recoverykey.ParsePublic(b.RecoveryKey); {
 	case b.RecoveryKey == "" && c.Sealing == v1alpha1.SealingOff:
 	case b.RecoveryKey == "":
-		bad(".recoveryKey", "is missing, so the snapshots would be lost with the cluster", public, "add it")
+		bad(".recoveryKey", "is missing, so the snapshots could not be decrypted if the cluster is lost", public,
+			"add the public key")
 	case recoverykey.IsPrivate(b.RecoveryKey):
-		bad(".recoveryKey", "is the private key, and everybody may read a class", public, "make a new key")
+		bad(".recoveryKey", "is the private key, but all users can read a VolumeClass", public, "generate a new key")
 	case err != nil:
-		bad(".recoveryKey", err.Error(), public, "copy it from the first line of the key's file")
+		bad(".recoveryKey", err.Error(), public, "copy it from the first line of the key file")
 	}
 	return ps
 }
@@ -119,16 +120,16 @@ func (p *parser) bucket(v *Volume, class Class) {
 	switch _, err := ParseFrom(text); {
 	case !given:
 	case err != nil:
-		p.bad(key, err.Error(), fromForms, `write for example "data-db-0@1" or "@2026-03-01T14:05:00Z"`)
+		p.bad(key, err.Error(), fromForms, `use, for example, "data-db-0@1" or "@2026-03-01T14:05:00Z"`)
 	case class.Witness || class.Engine == v1alpha1.EngineLocal:
-		p.bad(key, "does not go with class "+Quote(class.Name), "a class without a witness, of the engine replicated",
-			"choose another class")
+		p.bad(key, "is not supported by class "+Quote(class.Name),
+			"a class without a witness that uses the replicated engine", "choose another class")
 	}
 	key = volumeKey(v.Name, AttrAcceptDataLoss)
 	switch accept, set := p.annotations[key]; {
 	case !set || accept == "false":
 	case accept != "true":
-		p.bad(key, "is not a boolean", `"true" or "false"`, `write "true", with the quotes`)
+		p.bad(key, "is not a boolean", `"true" or "false"`, `use "true", with the quotes`)
 	case !given:
 		p.bad(key, "has no effect without "+volumeKey(v.Name, AttrFrom), "both annotations, or neither", "remove it")
 	default:

@@ -80,16 +80,16 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	c := Class{Name: name, Replicas: 1, Reclaim: s.Reclaim}
 	var ps []Problem
 	if why := validation.IsDNS1123Subdomain(name); len(why) > 0 {
-		ps = append(ps, Problem{Key: "metadata.name", Value: name, HasValue: true, What: "is not a name",
-			Allowed: "a DNS subdomain: lower-case letters, digits, - and .", Fix: `write for example "replicated"`})
+		ps = append(ps, Problem{Key: "metadata.name", Value: name, HasValue: true, What: "is not a valid name",
+			Allowed: "a DNS subdomain: lowercase letters, digits, - and .", Fix: `use, for example, "replicated"`})
 	}
 	c.Witness = s.Witness != nil && *s.Witness
 	switch {
 	case c.Witness && s.Replicas == nil:
 		c.Replicas = 2
 	case c.Witness && *s.Replicas != 2:
-		ps = append(ps, Problem{Key: "spec.replicas", Value: strconv.Itoa(*s.Replicas), HasValue: true, What: "does not go with a witness", Allowed: "2",
-			Fix: "write 2, or leave spec.witness out"})
+		ps = append(ps, Problem{Key: "spec.replicas", Value: strconv.Itoa(*s.Replicas), HasValue: true,
+			What: "cannot be combined with a witness", Allowed: "2", Fix: "use 2, or omit spec.witness"})
 	case c.Witness:
 		c.Replicas = 2
 	case s.Replicas != nil:
@@ -115,11 +115,11 @@ func (c *Class) setKeep(keep *int) []Problem {
 	case keep == nil:
 		return nil
 	case c.Engine == v1alpha1.EngineLocal:
-		return []Problem{{Key: "spec.snapshots", What: "is there, and the engine local has no snapshots",
+		return []Problem{{Key: "spec.snapshots", What: "is set, but the local engine does not support snapshots",
 			Allowed: "no snapshots", Fix: "remove it"}}
 	case *keep < 1:
 		return []Problem{{Key: "spec.snapshots.keep", Value: strconv.Itoa(*keep), HasValue: true,
-			What: "would keep no snapshot", Allowed: "1 or more", Fix: "leave it out to keep all"}}
+			What: "would keep no snapshot", Allowed: "1 or more", Fix: "omit the field to keep all snapshots"}}
 	}
 	c.KeepSnapshots = *keep
 	return nil
@@ -130,14 +130,14 @@ func (c *Class) setEvictAbove(text string) []Problem {
 		return nil
 	}
 	p := Problem{Key: "spec.evictAbove", Value: text, HasValue: true, Allowed: "a size of 16Mi or more",
-		Fix: `write for example "10Gi", or leave it out to keep all on the disk`}
+		Fix: `use, for example, "10Gi", or omit the field to keep all data on disk`}
 	switch n, bad := ParseSize(text); {
 	case c.Engine == v1alpha1.EngineLocal:
-		p.What, p.Allowed, p.Fix = "is there, and the engine local has no bucket", "no evictAbove", "remove it"
+		p.What, p.Allowed, p.Fix = "is set, but the local engine does not support buckets", "no evictAbove", "remove it"
 	case bad != nil:
 		p.What = bad.What
 	case n < 16<<20:
-		p.What = "leaves programs too little to work with"
+		p.What = "is too small to hold an application's working set"
 	default:
 		c.EvictAbove = n
 		return nil
@@ -152,11 +152,11 @@ func checkReplicas(n int) []Problem {
 	case n == 1 || n == 3 || n == 5:
 		return nil
 	case n < 1:
-		p.What, p.Fix = "is less than one copy", "write 1"
+		p.What, p.Fix = "is less than one replica", "use 1"
 	case n > 5:
-		p.What, p.Fix = "is more copies than a group may have", "write 5"
+		p.What, p.Fix = "exceeds the maximum number of replicas", "use 5"
 	default:
-		p.What, p.Fix = "is even, and survives no more losses than one copy less", fmt.Sprintf("write %d", n+1)
+		p.What, p.Fix = "is even, so it tolerates no more failures than one replica fewer", fmt.Sprintf("use %d", n+1)
 	}
 	return []Problem{p}
 }
@@ -164,12 +164,12 @@ func checkReplicas(n int) []Problem {
 // checkChoices refuses what this release would not do: a class that promises more than the sidecar keeps is a lie.
 func checkChoices(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 	check := func(key, value, now, later string) {
-		p := Problem{Key: key, Value: value, HasValue: true, Allowed: fmt.Sprintf("%q", now), Fix: fmt.Sprintf("write %q, or leave it out", now)}
+		p := Problem{Key: key, Value: value, HasValue: true, Allowed: fmt.Sprintf("%q", now), Fix: fmt.Sprintf("use %q, or omit the field", now)}
 		switch value {
 		case "", now:
 			return
 		case later:
-			p.What = "comes with a later release"
+			p.What = "is not supported in this release"
 		default:
 			p.What = "is unknown"
 		}
@@ -187,7 +187,7 @@ func (c *Class) setSealing(s v1alpha1.Sealing) []Problem {
 	case v1alpha1.SealingOn, v1alpha1.SealingOff:
 		c.Sealing = s
 	default:
-		return []Problem{{Key: "spec.sealing", Value: string(s), HasValue: true, What: "is unknown", Allowed: `"on", "off"`, Fix: `write "on", or leave it out`}}
+		return []Problem{{Key: "spec.sealing", Value: string(s), HasValue: true, What: "is unknown", Allowed: `"on", "off"`, Fix: `use "on", or omit the field`}}
 	}
 	return nil
 }
@@ -203,16 +203,19 @@ func (c *Class) setEngine(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 		return nil
 	case v1alpha1.EngineLocal:
 	default:
-		return []Problem{{Key: "spec.engine", Value: string(s.Engine), HasValue: true, What: "is unknown", Allowed: `"replicated", "local"`, Fix: `write "replicated", or leave it out`}}
+		return []Problem{{Key: "spec.engine", Value: string(s.Engine), HasValue: true, What: "is unknown", Allowed: `"replicated", "local"`, Fix: `use "replicated", or omit the field`}}
 	}
 	if s.Sealing == v1alpha1.SealingOn {
-		ps = append(ps, Problem{Key: "spec.sealing", Value: string(s.Sealing), HasValue: true, What: "is not what the engine local does", Allowed: `"off"`, Fix: `write "off", or leave it out`})
+		ps = append(ps, Problem{Key: "spec.sealing", Value: string(s.Sealing), HasValue: true,
+			What: "is not supported by the local engine", Allowed: `"off"`, Fix: `use "off", or omit the field`})
 	}
 	if s.Trace.Default != "" || s.Trace.Allowed != nil || s.Trace.DirectoryNames {
-		ps = append(ps, Problem{Key: "spec.trace", What: "is there, and the engine local has no traces", Allowed: "no trace", Fix: "remove it"})
+		ps = append(ps, Problem{Key: "spec.trace", What: "is set, but the local engine has no tracing",
+			Allowed: "no trace", Fix: "remove it"})
 	}
 	if s.Sidecar.Resources != nil {
-		ps = append(ps, Problem{Key: "spec.sidecar.resources", What: "is there, and the engine local has no sidecar", Allowed: "no sidecar", Fix: "remove it"})
+		ps = append(ps, Problem{Key: "spec.sidecar.resources", What: "is set, but the local engine has no sidecar",
+			Allowed: "no sidecar", Fix: "remove it"})
 	}
 	c.Sealing = v1alpha1.SealingOff
 	return ps
@@ -274,8 +277,8 @@ func (c *Class) setTrace(t v1alpha1.TracePolicy) (ps []Problem) {
 	}
 	parsed, err := ParseTrace(t.Default)
 	if err != nil {
-		return append(ps, Problem{Key: "spec.trace.default", Value: t.Default, HasValue: true, What: "is not a trace setting",
-			Allowed: traceAllowed, Fix: traceFix(t.Default, `write "every"`)})
+		return append(ps, Problem{Key: "spec.trace.default", Value: t.Default, HasValue: true, What: "is not a valid trace setting",
+			Allowed: traceAllowed, Fix: traceFix(t.Default, `use "every"`)})
 	}
 	c.Trace = parsed
 	return ps
@@ -304,7 +307,7 @@ func (c *Class) allowed() string {
 
 func didYouMean(s string, candidates []string, otherwise string) string {
 	if n := Nearest(s, candidates); n != "" {
-		return fmt.Sprintf("write %q", n)
+		return fmt.Sprintf("use %q", n)
 	}
 	return otherwise
 }

@@ -19,8 +19,8 @@ func TestWitnessedClass(t *testing.T) {
 	require.Empty(t, problems)
 	_, problems = NewClass("w", v1alpha1.VolumeClassSpec{Replicas: &three, Witness: &yes})
 	require.Len(t, problems, 1)
-	require.Contains(t, problems[0].What, "does not go with a witness")
+	require.Contains(t, problems[0].What, "cannot be combined with a witness")
 	_, problems = NewClass("w", v1alpha1.VolumeClassSpec{Replicas: &two, Witness: &no})
-	require.Len(t, problems, 1, "two copies alone survive no more than one")
+	require.Len(t, problems, 1, "two replicas without a witness tolerate no more failures than one replica")
 	require.Equal(t, 2, BuiltIn()[WitnessedClass].Replicas)
 }

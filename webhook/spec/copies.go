@@ -30,19 +30,19 @@ func checkClusterPolicy(p v1alpha1.ClusterPolicy) (ps []Problem) {
 	oneOf := func(key, value string, allowed ...string) {
 		if value != "" && !slices.Contains(allowed, value) {
 			ps = append(ps, Problem{Key: key, Value: value, HasValue: true, What: "is unknown",
-				Allowed: strings.Join(allowed, ", "), Fix: didYouMean(value, allowed, "leave it out")})
+				Allowed: strings.Join(allowed, ", "), Fix: didYouMean(value, allowed, "omit the field")})
 		}
 	}
 	oneOf("spec.reclaim", string(p.Reclaim), string(v1alpha1.ReclaimRetain), string(v1alpha1.ReclaimDelete))
 	oneOf("spec.failover", string(p.Failover), string(v1alpha1.FailoverAuto), string(v1alpha1.FailoverNever))
 	if !keepFor.MatchString(p.KeepFor) {
-		ps = append(ps, Problem{Key: "spec.keepFor", Value: p.KeepFor, HasValue: true, What: "is not a time",
-			Allowed: "hours, minutes and seconds", Fix: "write for example 168h for a week"})
+		ps = append(ps, Problem{Key: "spec.keepFor", Value: p.KeepFor, HasValue: true, What: "is not a valid duration",
+			Allowed: "hours, minutes and seconds", Fix: "use, for example, 168h for a week"})
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.NodeSelector)) {
 		if value := p.NodeSelector[key]; len(validation.IsQualifiedName(key))+len(validation.IsValidLabelValue(value)) > 0 {
-			ps = append(ps, Problem{Key: "spec.nodeSelector." + key, Value: value, HasValue: true, What: "is not a label",
-				Allowed: "labels of nodes", Fix: "take one from kubectl get nodes --show-labels"})
+			ps = append(ps, Problem{Key: "spec.nodeSelector." + key, Value: value, HasValue: true, What: "is not a valid label",
+				Allowed: "node labels", Fix: "choose a label from kubectl get nodes --show-labels"})
 		}
 	}
 	return ps

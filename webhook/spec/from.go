@@ -22,7 +22,7 @@ type From struct {
 }
 
 const fromForms = "VOLUME@N, VOLUME@NAME, VOLUME@TIME or VOLUME@latest; " +
-	"the last three also without VOLUME, for each pod's own"
+	"in the last three forms, omit VOLUME to restore each pod's own volume"
 
 // ParseFrom reads the value of AttrFrom.
 func ParseFrom(text string) (From, error) {
@@ -31,9 +31,9 @@ func ParseFrom(text string) (From, error) {
 	numbered := err == nil && n > 0 && strconv.FormatUint(n, 10) == which
 	switch {
 	case strings.Contains(name, "/"):
-		return From{}, errors.New("names a namespace, and a snapshot is restored in its own namespace only")
+		return From{}, errors.New("includes a namespace, but a snapshot can be restored only in its own namespace")
 	case name == "" && numbered:
-		return From{}, errors.New("names no volume, and each counts its own snapshots")
+		return From{}, errors.New("has no volume name, but snapshot numbers are specific to a volume")
 	case (name != "" || !hasAt) && len(validation.IsDNS1123Subdomain(name)) > 0:
 	case !hasAt || which == Latest:
 		return From{Volume: name}, nil
@@ -43,14 +43,14 @@ func ParseFrom(text string) (From, error) {
 		t, err := parseZonedTime(which)
 		return From{Volume: name, Time: t}, err
 	}
-	return From{}, errors.New("names no snapshot")
+	return From{}, errors.New("is not a valid snapshot reference")
 }
 
 // parseZonedTime takes only what means the same on every node, whenever a pod starts.
 func parseZonedTime(text string) (time.Time, error) {
 	t, err := timestamp.Parse(text, nil)
 	if errors.Is(err, timestamp.ErrSyntax) || errors.Is(err, timestamp.ErrNoZone) {
-		err = errors.New("has no time with date, seconds and zone, as 2026-03-01T14:05:00Z is")
+		err = errors.New("needs a timestamp with date, seconds and zone, such as 2026-03-01T14:05:00Z")
 	}
 	return t.UTC(), err
 }

@@ -35,7 +35,7 @@ func TestParseFrom(t *testing.T) {
 	}
 	for _, text := range []string{"@", "db@", "DB@latest", "2026-03-01T14:05:00Z"} {
 		_, err := ParseFrom(text)
-		require.ErrorContains(t, err, "names no snapshot", text)
+		require.ErrorContains(t, err, "is not a valid snapshot reference", text)
 	}
 	_, err := ParseFrom("@2026-03-01 14:05:00 CST")
 	require.ErrorIs(t, err, timestamp.ErrAmbiguous)

@@ -25,7 +25,7 @@ type Reader interface {
 type Owners struct{ API Reader }
 
 // ErrOwnerGone: what made the pod does not exist (any more).
-var ErrOwnerGone = errors.New("which made the pod, does not exist (any more)")
+var ErrOwnerGone = errors.New("the pod's owner does not exist")
 
 // owner is a controller: group/version, kind and name.
 type owner struct{ apiVersion, kind, name string }
@@ -73,7 +73,9 @@ func (o Owners) Slot(ctx context.Context, pod *corev1.Pod, volumes []string) (Sl
 	named := Slot{Workload: pod.Name, Name: pod.Name}
 	if revision := pod.Labels["serving.knative.dev/revision"]; revision != "" {
 		return Slot{}, Problem{Key: "metadata.labels[serving.knative.dev/revision]", Value: revision, HasValue: true,
-			What: "is of a Knative Service, whose next revision starts before this one has gone, and would begin with empty volumes", Allowed: pods, Fix: outOf}
+			What: "belongs to a Knative Service, which starts a new revision before the old one has stopped, " +
+				"so the new revision would get empty volumes",
+			Allowed: pods, Fix: outOf}
 	}
 	by, ok, err := madeBy(pod)
 	if !ok || err != nil {
@@ -104,14 +106,17 @@ func (o Owners) Slot(ctx context.Context, pod *corev1.Pod, volumes []string) (Sl
 		return Slot{}, err
 	} else if !known {
 		return Slot{}, Problem{Key: "metadata.ownerReferences", Value: by.String(), HasValue: true,
-			What: "gives each pod a new name, and has no scale that tells how many it runs: a pod would not find the volumes of the one before it, and begin with empty ones", Allowed: pods, Fix: outOf}
+			What: "gives each pod a new name and has no scale subresource, " +
+				"so a replacement pod would get empty volumes instead of its predecessor's volumes",
+			Allowed: pods, Fix: outOf}
 	}
 	return Slot{Workload: by.name, counted: by}, nil
 }
 
 const (
-	pods  = "pods of StatefulSets, Deployments, ReplicaSets, DaemonSets, Jobs and CronJobs, of controllers with a scale, and pods whose names stay"
-	outOf = `run it as one of these; or opt the pod out with the annotation ` + KeyInject + `: "false"`
+	pods = "pods of StatefulSets, Deployments, ReplicaSets, DaemonSets, Jobs and CronJobs, " +
+		"pods of controllers with a scale subresource, and pods with stable names"
+	outOf = `use one of these workload types, or opt the pod out with the annotation ` + KeyInject + `: "false"`
 )
 
 // madeBy returns who makes the pod anew; ok is false if nobody does.
@@ -129,8 +134,10 @@ func madeBy(pod *corev1.Pod) (by owner, ok bool, err error) {
 			names[i] = r.Kind + "/" + r.Name
 		}
 		return owner{}, false, Problem{Key: "metadata.ownerReferences", Value: strings.Join(names, ", "), HasValue: true,
-			What: "are several owners, none of which is the controller, of a pod whose name is made anew each time: nobody can tell whose volumes it takes", Allowed: "one owner with controller: true",
-			Fix: "set controller: true at the owner that makes the pods, or give them names that stay"}
+			What: "lists several owners but no controller, and the pod's name is generated, " +
+				"so Remora cannot determine which workload's volumes the pod should use",
+			Allowed: "one owner with controller: true",
+			Fix:     "set controller: true on the owner that creates the pods, or give the pods stable names"}
 	}
 	return owner{refs[0].APIVersion, refs[0].Kind, refs[0].Name}, true, nil // as some operators leave it
 }
@@ -213,8 +220,11 @@ func baseOf(workload, set string, volumes, objects []string) (string, error) {
 	}
 	slices.Sort(examples)
 	return "", Problem{Key: "metadata.ownerReferences", Value: set, HasValue: true,
-		What:    "is a new revision of " + workload + ", and several earlier ones left volumes (" + strings.Join(examples, ", ") + "): which have the data that its pods shall find is not for Remora to guess",
-		Allowed: "volumes of one revision", Fix: "delete the Volume objects of the others, and their content with them: kubectl delete volumes.remora.dev NAME"}
+		What: "is a new revision of " + workload + ", but several earlier revisions left volumes (" +
+			strings.Join(examples, ", ") + "), and Remora cannot determine which of them the pods should use",
+		Allowed: "volumes of one revision",
+		Fix: "delete the Volumes of the other revisions, which also deletes their data: " +
+			"kubectl delete volumes.remora.dev NAME"}
 }
 
 // Replicas is how many pods with numbered slots the workload runs at a time. During a rollout there may be more: they wait for a slot.
@@ -256,7 +266,7 @@ func count(n *int) int {
 func (o Owners) get(ctx context.Context, namespace string, by owner, into *object) error {
 	found, err := o.API.Read(ctx, by.root()+"/namespaces/"+namespace+"/"+strings.ToLower(by.kind)+"s/"+by.name, into)
 	if err == nil && !found {
-		err = fmt.Errorf("%s %s/%s, %w", by.kind, namespace, by.name, ErrOwnerGone)
+		err = fmt.Errorf("get %s %s/%s: %w", by.kind, namespace, by.name, ErrOwnerGone)
 	}
 	return err
 }
@@ -279,7 +289,7 @@ func (o Owners) scale(ctx context.Context, namespace string, by owner) (n int, k
 	var scale object
 	found, err := o.API.Read(ctx, by.root()+"/namespaces/"+namespace+"/"+plural+"/"+by.name+"/scale", &scale)
 	if err == nil && !found {
-		err = fmt.Errorf("%s %s/%s, %w", by.kind, namespace, by.name, ErrOwnerGone)
+		err = fmt.Errorf("get %s %s/%s: %w", by.kind, namespace, by.name, ErrOwnerGone)
 	}
 	return count(scale.Spec.Replicas), true, err
 }

@@ -25,8 +25,8 @@ func (v Volume) CheckShrink(object string, size, requested int64) error {
 		return nil
 	}
 	return Problem{Key: volumeKey(v.Name, AttrSize), Value: formatSize(v.Size), HasValue: true,
-		What:    fmt.Sprintf("is less than the Volume %s has, and a volume cannot shrink", object),
-		Allowed: formatSize(least) + " or more", Fix: "write " + Quote(formatSize(least))}
+		What:    fmt.Sprintf("is less than the size of Volume %s, and a volume cannot shrink", object),
+		Allowed: formatSize(least) + " or more", Fix: "use " + Quote(formatSize(least))}
 }
 
 // CheckGrowth returns a Problem if a Volume cannot have the size in its spec, given its class.

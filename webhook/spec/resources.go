@@ -26,9 +26,9 @@ func (c *Class) setResources(r *v1alpha1.SidecarResources) (ps []Problem) {
 			case name != string(corev1.ResourceCPU) && name != string(corev1.ResourceMemory):
 				bad("is not a resource that the sidecar uses", "cpu, memory", "remove it")
 			case err != nil:
-				bad("is not a quantity", "a Kubernetes quantity", `write for example "64Mi"`)
+				bad("is not a quantity", "a Kubernetes quantity", `use, for example, "64Mi"`)
 			case q.Sign() <= 0:
-				bad("is not above 0", "a quantity above 0", `write for example "64Mi"`)
+				bad("is not positive", "a positive quantity", `use, for example, "64Mi"`)
 			default:
 				list[corev1.ResourceName(name)] = q
 			}

@@ -15,11 +15,11 @@ func (c *Class) setShip(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 		case p.Value == "":
 			return 0
 		case c.Engine == v1alpha1.EngineLocal:
-			p.What, p.Allowed, p.Fix = "is there, and the engine local has no bucket", "no shipping", "remove it"
+			p.What, p.Allowed, p.Fix = "is set, but the local engine does not support buckets", "no shipping", "remove it"
 		case s.Ship == "":
-			p.What, p.Fix = "means nothing without spec.ship", `add ship: "5s", or remove it`
+			p.What, p.Fix = "has no effect without spec.ship", `add ship: "5s", or remove it`
 		case err != nil:
-			p.What = "is not a time in h, m or s"
+			p.What = "is not a duration in h, m or s"
 		case d < least || d > most:
 			p.What = "is out of range"
 		default:
@@ -30,16 +30,16 @@ func (c *Class) setShip(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 		return 0
 	}
 	c.Ship = read(Problem{Key: "spec.ship", Value: s.Ship, Allowed: "from 1s to 1h",
-		Fix: `write for example "5s", or leave it out`}, time.Second, time.Hour)
+		Fix: `use, for example, "5s", or omit the field`}, time.Second, time.Hour)
 	c.ShipKeep = read(Problem{Key: "spec.shipKeep", Value: s.ShipKeep, Allowed: "from 1m to 720h",
-		Fix: `write for example "48h", or leave it out for 24h`}, time.Minute, 720*time.Hour)
+		Fix: `use, for example, "48h", or omit the field for 24h`}, time.Minute, 720*time.Hour)
 	return ps
 }
 
 func positiveDuration(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(text)
 	if err == nil && d <= 0 {
-		err = fmt.Errorf("time %s is not above 0", text)
+		err = fmt.Errorf("duration %s is not positive", text)
 	}
 	return d, err
 }

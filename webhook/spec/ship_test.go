@@ -13,7 +13,7 @@ import (
 
 func TestShip(t *testing.T) {
 	for times, why := range map[[2]string]string{
-		{"0s"}: "out of range", {"5"}: "not a time", {"2h"}: "out of range", {"", "1h"}: "without spec.ship",
+		{"0s"}: "out of range", {"5"}: "not a duration", {"2h"}: "out of range", {"", "1h"}: "without spec.ship",
 		{"5s", "1s"}: "from 1m",
 	} {
 		_, problems := spec.NewClass("c", v1alpha1.VolumeClassSpec{Ship: times[0], ShipKeep: times[1]})

@@ -14,8 +14,9 @@ const (
 )
 
 const (
-	sizeAllowed = "whole bytes from 1Mi to 1Ei as a Kubernetes quantity: a number and k, M, G, T, P, E or Ki, Mi, Gi, Ti, Pi, Ei"
-	sizeExample = `write for example "20Gi"`
+	sizeAllowed = "a whole number of bytes from 1Mi to 1Ei as a Kubernetes quantity, " +
+		"with the suffix k, M, G, T, P, E or Ki, Mi, Gi, Ti, Pi, Ei"
+	sizeExample = `use, for example, "20Gi"`
 )
 
 // quantityForm is Kubernetes' quantity with the exponent held to two digits: ParseQuantity works with numbers of any size, and a
@@ -42,9 +43,9 @@ func ParseSize(s string) (int64, *Problem) {
 	case q.CmpInt64(MinSize) < 0 && !isWhole(q):
 		return bad("is a fraction of a byte", sizeExample)
 	case q.CmpInt64(MinSize) < 0:
-		return bad("is too small", `write "1Mi" or more`)
+		return bad("is too small", `use "1Mi" or more`)
 	case q.CmpInt64(MaxSize) > 0:
-		return bad("is too large", `write "1Ei" or less`)
+		return bad("is too large", `use "1Ei" or less`)
 	case !isWhole(q):
 		return bad("is not a whole number of bytes", sizeExample)
 	}
@@ -59,7 +60,7 @@ func isWhole(q resource.Quantity) bool {
 
 func positiveFix(s string) string {
 	if n, bad := ParseSize(strings.TrimPrefix(s, "-")); bad == nil && n > 0 {
-		return "write " + Quote(strings.TrimPrefix(s, "-"))
+		return "use " + Quote(strings.TrimPrefix(s, "-"))
 	}
 	return sizeExample
 }
@@ -88,7 +89,7 @@ func sizeFix(s string) string {
 	if _, bad := ParseSize(m[1] + suffix); bad != nil {
 		return sizeExample
 	}
-	return "write " + Quote(m[1]+suffix)
+	return "use " + Quote(m[1]+suffix)
 }
 
 // formatSize is the shortest exact quantity of n bytes, for messages.

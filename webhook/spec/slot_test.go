@@ -16,8 +16,8 @@ type server map[string]string
 
 func (s server) Read(_ context.Context, path string, into any) (bool, error) {
 	text, ok := s[path]
-	if text == "away" {
-		return false, errors.New("away")
+	if text == "unavailable" {
+		return false, errors.New("unavailable")
 	}
 	if !ok {
 		return false, nil
@@ -52,7 +52,7 @@ func cluster() server {
 		"/apis/batch/v1" + inShop + "jobs/nightly-123":                       `{"metadata":` + by("batch/v1", "CronJob", "nightly") + `}`,
 		"/apis/kubevirt.io/v1":                                               `{"resources":[{"name":"virtualmachineinstances","kind":"VirtualMachineInstance"}]}`,
 		"/apis/remora.dev/v1alpha1" + inShop + "volumes":                     `{}`,
-		"/apis/apps/v1" + inShop + "replicasets/away":                        "away",
+		"/apis/apps/v1" + inShop + "replicasets/unavailable":                 "unavailable",
 	}
 }
 
@@ -131,8 +131,8 @@ func TestNoSlot(t *testing.T) {
 	for want, pod := range map[string]*corev1.Pod{
 		`metadata.ownerReferences: "VirtualMachineInstance/vm": gives each pod a new name`: made("virt-launcher-vm-x7k2p", "virt-launcher-vm-", "kubevirt.io/v1", "VirtualMachineInstance", "vm"),
 		`metadata.ownerReferences: "Runner/r": gives each pod a new name`:                  made("", "r-", "ci.example/v1", "Runner", "r"),
-		`metadata.ownerReferences: "A/a, B/b": are several owners`:                         made("", "x-", "", "", "", two),
-		`"hello-00002": is of a Knative Service`: made("", "hello-00002-deployment-", "apps/v1", "ReplicaSet", "hello-00002-deployment-5d4f", func(p *corev1.Pod) {
+		`metadata.ownerReferences: "A/a, B/b": lists several owners`:                       made("", "x-", "", "", "", two),
+		`"hello-00002": belongs to a Knative Service`: made("", "hello-00002-deployment-", "apps/v1", "ReplicaSet", "hello-00002-deployment-5d4f", func(p *corev1.Pod) {
 			p.Labels = map[string]string{"serving.knative.dev/revision": "hello-00002", "pod-template-hash": "5d4f"}
 		}),
 	} {
@@ -145,8 +145,8 @@ func TestNoSlot(t *testing.T) {
 	}
 	_, err := Owners{cluster()}.Slot(t.Context(), made("", "gone-", "apps/v1", "ReplicaSet", "gone"), nil)
 	require.ErrorIs(t, err, ErrOwnerGone)
-	_, err = Owners{cluster()}.Slot(t.Context(), made("", "away-", "apps/v1", "ReplicaSet", "away"), nil)
-	require.EqualError(t, err, "away")
+	_, err = Owners{cluster()}.Slot(t.Context(), made("", "unavailable-", "apps/v1", "ReplicaSet", "unavailable"), nil)
+	require.EqualError(t, err, "unavailable")
 }
 
 // TestVolumesOfARevision: Volumes that are named by a revision of a workload stay its pods', also of the next revision, and never is one of several guessed.
@@ -165,7 +165,7 @@ func TestVolumesOfARevision(t *testing.T) {
 		have, err := baseOf("web", "web-bbbbbb", []string{"data"}, c.objects)
 		require.Equal(t, c.want, have, c.objects)
 		if c.want == "" {
-			require.ErrorContains(t, err, "several earlier ones left volumes (data-web-7b9c5d8f4-0, data-web-cccccc-0)")
+			require.ErrorContains(t, err, "several earlier revisions left volumes (data-web-7b9c5d8f4-0, data-web-cccccc-0)")
 			continue
 		}
 		require.NoError(t, err)

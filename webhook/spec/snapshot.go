@@ -20,15 +20,15 @@ func CheckSnapshotName(name string) []Problem {
 	if len(validation.IsDNS1123Subdomain(name)) == 0 && strings.Trim(name, "0123456789") != "" && name != Latest {
 		return nil
 	}
-	return []Problem{{Key: "name", Value: name, HasValue: true, What: "cannot be a snapshot's",
-		Allowed: "lower-case letters, digits, - and ., but not digits alone, nor latest",
-		Fix:     `write for example "before-upgrade"`}}
+	return []Problem{{Key: "name", Value: name, HasValue: true, What: "is not a valid snapshot name",
+		Allowed: "lowercase letters, digits, - and ., except names with only digits and the name latest",
+		Fix:     `use, for example, "before-upgrade"`}}
 }
 
 // CheckSnapshot checks which volumes a snapshot is of, and its hooks.
 func CheckSnapshot(s v1alpha1.SnapshotSpec) (ps []Problem) {
-	selector := Problem{Key: "spec.selector", Allowed: "a selector of pods, or volumes, or both",
-		Fix: "write for example selector: {matchLabels: {app: db}}"}
+	selector := Problem{Key: "spec.selector", Allowed: "a pod selector, spec.volumes, or both",
+		Fix: "use, for example, selector: {matchLabels: {app: db}}"}
 	if _, err := metav1.LabelSelectorAsSelector(s.Selector); err != nil {
 		selector.What = "is not a selector: " + oneLine(err.Error())
 		ps = append(ps, selector)
@@ -38,8 +38,8 @@ func CheckSnapshot(s v1alpha1.SnapshotSpec) (ps []Problem) {
 	}
 	for _, name := range s.Volumes {
 		if len(validation.IsDNS1123Subdomain(name)) > 0 {
-			ps = append(ps, Problem{Key: "spec.volumes", Value: name, HasValue: true, What: "is not a volume's name",
-				Allowed: "volumes of the same namespace", Fix: `write for example "data-db-0"`})
+			ps = append(ps, Problem{Key: "spec.volumes", Value: name, HasValue: true, What: "is not a valid volume name",
+				Allowed: "volumes of the same namespace", Fix: `use, for example, "data-db-0"`})
 		}
 	}
 	return slices.Concat(ps, checkHooks("before", s.Hooks.Before), checkHooks("after", s.Hooks.After))
@@ -49,12 +49,12 @@ func checkHooks(when string, hooks []v1alpha1.Hook) (ps []Problem) {
 	for i, h := range hooks {
 		key := fmt.Sprintf("spec.hooks.%s[%d]", when, i)
 		if len(h.Command) == 0 || h.Command[0] == "" {
-			ps = append(ps, Problem{Key: key + ".command", What: "names no program", Allowed: "a list of words",
-				Fix: "write for example [psql, -c, CHECKPOINT]"})
+			ps = append(ps, Problem{Key: key + ".command", What: "is empty", Allowed: "a command and its arguments",
+				Fix: "use, for example, [psql, -c, CHECKPOINT]"})
 		}
 		if d := HookTimeout(h); d < time.Second || d > time.Hour {
-			ps = append(ps, Problem{Key: key + ".timeout", Value: h.Timeout, HasValue: true, What: "is no time limit",
-				Allowed: "from 1s to 1h", Fix: `write for example "2m", or leave it out for 30s`})
+			ps = append(ps, Problem{Key: key + ".timeout", Value: h.Timeout, HasValue: true, What: "is not a valid timeout",
+				Allowed: "from 1s to 1h", Fix: `use, for example, "2m", or omit the field for 30s`})
 		}
 	}
 	return ps
@@ -67,7 +67,7 @@ func HookTimeout(h v1alpha1.Hook) time.Duration {
 }
 
 // KeepExample is the fix for a keep that is wrong.
-const KeepExample = "write for example keep: {hourly: 24, daily: 7, weekly: 4}"
+const KeepExample = "use, for example, keep: {hourly: 24, daily: 7, weekly: 4}"
 
 // NewSchedule checks a SnapshotSchedule. Where there are problems, it is not to be used.
 func NewSchedule(o *v1alpha1.SnapshotSchedule) (*schedule.Schedule, []Problem) {
@@ -77,15 +77,15 @@ func NewSchedule(o *v1alpha1.SnapshotSchedule) (*schedule.Schedule, []Problem) {
 		ps = append(ps, Problem{Key: key, Value: value, HasValue: value != "", What: what, Allowed: allowed, Fix: fix})
 	}
 	if len(validation.IsDNS1123Label(o.Name)) > 0 {
-		bad("metadata.name", o.Name, "is not a DNS label", "at most 63 lower-case letters, digits and -",
-			`write for example "nightly"`)
+		bad("metadata.name", o.Name, "is not a DNS label", "at most 63 lowercase letters, digits and -",
+			`use, for example, "nightly"`)
 	}
 	count := func(field string, n *v1alpha1.Count) int {
 		if n == nil {
 			return 0
 		}
 		if *n < 1 || *n > 1000 {
-			bad("spec.keep."+field, fmt.Sprint(*n), "is out of range", "from 1 to 1000", "correct it, or leave it out")
+			bad("spec.keep."+field, fmt.Sprint(*n), "is out of range", "from 1 to 1000", "correct it, or omit the field")
 		}
 		return int(*n)
 	}
@@ -99,12 +99,12 @@ func NewSchedule(o *v1alpha1.SnapshotSchedule) (*schedule.Schedule, []Problem) {
 	if err != nil || zone == time.Local {
 		zone = time.UTC
 		bad("spec.timeZone", s.TimeZone, "is not a time zone", "a name of the tz database",
-			`write for example "Europe/Berlin", or leave it out for UTC`)
+			`use, for example, "Europe/Berlin", or omit the field for UTC`)
 	}
 	parsed, err := schedule.Parse(s.Schedule, zone, keep)
 	if err != nil {
 		bad("spec.schedule", s.Schedule, err.Error(),
-			"minute, hour, day, month and weekday; @hourly, @daily, @weekly; @every 10m", `write for example "0 3 * * *"`)
+			"minute, hour, day, month and weekday; @hourly, @daily, @weekly; @every 10m", `use, for example, "0 3 * * *"`)
 	}
 	return parsed, ps
 }

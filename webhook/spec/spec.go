@@ -164,7 +164,7 @@ func ParseVolumeFlag(s string) (Volume, error) {
 	for _, field := range strings.Split(s, ",") {
 		key, value, ok := strings.Cut(field, "=")
 		if !ok || seen[key] {
-			return Volume{}, fmt.Errorf("--volume %q: %q is not KEY=VALUE with a key of its own", s, field)
+			return Volume{}, fmt.Errorf("--volume %q: %q is not KEY=VALUE or repeats a key", s, field)
 		}
 		seen[key] = true
 		if err := v.setFlag(key, value); err != nil {
@@ -194,7 +194,7 @@ func (v *Volume) setFlag(key, value string) (err error) {
 	case "class":
 		v.Class = value
 		if len(validation.IsDNS1123Subdomain(value)) > 0 {
-			err = fmt.Errorf("class %q is not the name of a class", value)
+			err = fmt.Errorf("class %q is not a valid class name", value)
 		}
 	case "replicas":
 		v.Replicas, err = strconv.Atoi(value)

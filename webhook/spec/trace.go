@@ -21,7 +21,7 @@ const (
 
 const (
 	traceAllowed = `auto, every, off, ` + slowForms + `, or ` + ratioForm
-	slowForms    = `slow (from 10ms on), slow:TIME such as slow:250ms`
+	slowForms    = `slow (10ms or longer), slow:TIME such as slow:250ms`
 	ratioForm    = `ratio:R with R above 0 and at most 1`
 )
 
@@ -57,7 +57,7 @@ func ParseTrace(s string) (Trace, error) {
 			return Trace{Kind: TraceSlow, Slow: d}, nil
 		}
 	}
-	return Trace{}, fmt.Errorf("trace %s; allowed: %s", Quote(s), traceAllowed)
+	return Trace{}, fmt.Errorf("invalid trace setting %s; allowed: %s", Quote(s), traceAllowed)
 }
 
 // isDecimal keeps out the spellings of ParseFloat that nobody means, such as 0x1p-4 and 1_0.
@@ -66,7 +66,7 @@ func isDecimal(s string) bool { return strings.Trim(s, "0123456789.e-") == "" }
 // traceFix is what to write instead of s; otherwise where s is like nothing.
 func traceFix(s, otherwise string) string {
 	if strings.HasPrefix(s, string(TraceSlow)+":") {
-		return `write a time with its unit, such as "slow:10ms"`
+		return `use a duration with a unit, such as "slow:10ms"`
 	}
 	return didYouMean(s, traceKinds()[:4], otherwise)
 }

@@ -44,7 +44,7 @@ func FormatTracePolicies(volumes []Volume) string {
 func ParseTracePolicies(text string, volumes []Volume) error {
 	var policies map[string]*TracePolicy
 	if err := json.Unmarshal([]byte(text), &policies); err != nil && text != "" {
-		return fmt.Errorf("%s: %w; leave it to the injector", TracePolicyVariable, err)
+		return fmt.Errorf("%s: %w; only the injector should set this variable", TracePolicyVariable, err)
 	}
 	for i := range volumes {
 		volumes[i].TracePolicy = policies[volumes[i].Name]
