@@ -25,7 +25,7 @@ func Check(t corev1.PodTemplateSpec, claims []string, s spec.Spec, m Mode) []spe
 		c.engines()
 		c.mounts()
 		c.platform()
-		c.copies()
+		c.replicas()
 	}
 	return c.problems
 }
@@ -43,9 +43,9 @@ func (c *checker) bad(key, value, what, allowed, fix string) {
 }
 
 // copies refuses more than one where there cannot be more.
-func (c *checker) copies() {
+func (c *checker) replicas() {
 	for _, v := range c.spec.Volumes {
-		if why := oneCopyOnly(c.mode, c.pod); v.Replicas > 1 && why != "" {
+		if why := singleReplicaReason(c.mode, c.pod); v.Replicas > 1 && why != "" {
 			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class,
 				fmt.Sprintf("has %d replicas, but a pod with %s supports only one", v.Replicas, why),
 				"a class whose spec.replicas is 1", "use "+spec.Quote(spec.DefaultClass)+", or stop using "+why)
@@ -113,7 +113,7 @@ func (c *checker) inline(v corev1.Volume) {
 
 // wasOurs says whether v is a volume that an earlier injection gave the pod.
 func (c *checker) wasOurs(v corev1.Volume) bool {
-	return (isInline(v) || isShelf(v) && c.old.Mode == Privileged) && slices.Contains(c.old.Volumes, v.Name)
+	return (isInline(v) || isMountsHostPath(v) && c.old.Mode == Privileged) && slices.Contains(c.old.Volumes, v.Name)
 }
 
 // isSidecar says whether k is the sidecar of an earlier injection, which Patch replaces.
@@ -125,10 +125,10 @@ func (c *checker) isSidecar(list string, k *container) bool {
 func (c *checker) volumes(claims []string) {
 	for _, v := range c.spec.Volumes {
 		if i := indexVolume(c.pod.Volumes, v.Name); slices.Contains(claims, v.Name) { // whatever else has the name: the StatefulSet's controller puts the claim there
-			c.taken("spec."+claimTemplates, v, spec.SourceClaim)
-		} else if i >= 0 && ofNode(c.pod.Volumes[i]) != "" {
+			c.nameConflict("spec."+claimTemplates, v, spec.SourceClaim)
+		} else if i >= 0 && nodeOnlyPath(c.pod.Volumes[i]) != "" {
 			c.bad("spec.volumes", v.Name,
-				"is listed as a Remora volume, but it is a hostPath for "+ofNode(c.pod.Volumes[i])+
+				"is listed as a Remora volume, but it is a hostPath for "+nodeOnlyPath(c.pod.Volumes[i])+
 					", which only the node can provide",
 				"directories that hold application data",
 				fmt.Sprintf("remove %q from %s", v.Name, spec.KeyVolumes))
@@ -139,7 +139,7 @@ func (c *checker) volumes(claims []string) {
 				"volume would be empty", "volumes that the pod writes",
 				fmt.Sprintf("remove %q from %s, or remove readOnly", v.Name, spec.KeyVolumes))
 		} else if i >= 0 && !isEmptyDir(c.pod.Volumes[i]) && !isInline(c.pod.Volumes[i]) && !c.wasOurs(c.pod.Volumes[i]) {
-			c.taken("spec.volumes", v, sourceOf(c.pod.Volumes[i]))
+			c.nameConflict("spec.volumes", v, sourceOf(c.pod.Volumes[i]))
 		}
 		if mounted := c.mounted(); !slices.Contains(mounted, v.Name) {
 			fix := fmt.Sprintf("add {name: %s, mountPath: /PATH} to the volumeMounts of a container, or remove the volume from the list", v.Name)

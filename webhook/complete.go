@@ -50,7 +50,7 @@ func Complete(data, old []byte, sizeOfClaim func(name string) string) ([]byte, [
 		replaces := source == spec.SourceClaim
 		if replaces && slices.Contains(claims(root), name) {
 			if slices.Contains(had, name) {
-				problems = append(problems, stays(name, text(root, "metadata", "name"), text(root, "metadata", "namespace")))
+				problems = append(problems, templateNotRemovable(name, text(root, "metadata", "name"), text(root, "metadata", "namespace")))
 				continue
 			}
 			claim := takeClaim(root, name)

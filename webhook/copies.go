@@ -16,14 +16,14 @@ import (
 // UnnamedClass is the class of a pod's volumes that name none: three copies where there can be three, unless
 // the administrator has made a class called default.
 func UnnamedClass(m Mode, pod *corev1.PodSpec, hasDefault bool) string {
-	if hasDefault || oneCopyOnly(m, pod) != "" {
+	if hasDefault || singleReplicaReason(m, pod) != "" {
 		return spec.DefaultClass
 	}
 	return spec.ReplicatedClass
 }
 
 // oneCopyOnly names what keeps a pod from having copies on other nodes; "" if nothing does.
-func oneCopyOnly(m Mode, pod *corev1.PodSpec) string {
+func singleReplicaReason(m Mode, pod *corev1.PodSpec) string {
 	switch m {
 	case Privileged:
 		return "privileged mode"
@@ -87,13 +87,13 @@ func unprefer(pod *corev1.PodSpec, p Preference) {
 		return
 	}
 	a := pod.Affinity.NodeAffinity
-	a.PreferredDuringSchedulingIgnoredDuringExecution = lessOnce(a.PreferredDuringSchedulingIgnoredDuringExecution, preferred)
+	a.PreferredDuringSchedulingIgnoredDuringExecution = removeOnce(a.PreferredDuringSchedulingIgnoredDuringExecution, preferred)
 	if selector := a.RequiredDuringSchedulingIgnoredDuringExecution; selector != nil && len(required) > 0 {
 		if reflect.DeepEqual(selector.NodeSelectorTerms, []corev1.NodeSelectorTerm{{MatchFields: required}}) {
 			a.RequiredDuringSchedulingIgnoredDuringExecution = nil
 		}
 		for i, term := range selector.NodeSelectorTerms {
-			selector.NodeSelectorTerms[i].MatchFields = lessOnce(term.MatchFields, required)
+			selector.NodeSelectorTerms[i].MatchFields = removeOnce(term.MatchFields, required)
 		}
 	}
 	if reflect.ValueOf(*a).IsZero() {
@@ -105,9 +105,9 @@ func unprefer(pod *corev1.PodSpec, p Preference) {
 }
 
 // lessOnce is a list without one of each of ours: the author may have written the same.
-func lessOnce[T any](list, ours []T) []T {
-	for _, own := range ours {
-		if i := slices.IndexFunc(list, func(e T) bool { return reflect.DeepEqual(e, own) }); i >= 0 {
+func removeOnce[T any](list, ours []T) []T {
+	for _, item := range ours {
+		if i := slices.IndexFunc(list, func(e T) bool { return reflect.DeepEqual(e, item) }); i >= 0 {
 			list = slices.Delete(list, i, i+1)
 		}
 	}
@@ -116,7 +116,7 @@ func lessOnce[T any](list, ours []T) []T {
 
 // passMeshes lets the sidecar reach keepers past the proxy of a service mesh, which may start after it, and
 // takes away what an earlier injection added. It returns the annotations to which it has added the port.
-func passMeshes(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
+func bypassServiceMesh(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
 	port := strconv.Itoa(v1alpha1.PeerPort)
 	needed := m == Node && slices.ContainsFunc(s.Volumes, func(v spec.Volume) bool { return v.Replicas > 1 })
 	for _, key := range []string{"config.linkerd.io/skip-outbound-ports", "traffic.sidecar.istio.io/excludeOutboundPorts"} {
@@ -127,7 +127,7 @@ func passMeshes(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (add
 		case needed && ours:
 			added = append(added, key)
 		case ours:
-			if t.Annotations[key] = strings.Join(lessOnce(ports, []string{port}), ","); t.Annotations[key] == "" {
+			if t.Annotations[key] = strings.Join(removeOnce(ports, []string{port}), ","); t.Annotations[key] == "" {
 				delete(t.Annotations, key)
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-func TestPreferenceComesAndGoes(t *testing.T) {
+func TestPreferenceIsAddedAndRemoved(t *testing.T) {
 	zone := corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "zone", Operator: "Exists"}}}
 	for _, authors := range []*corev1.Affinity{nil, {NodeAffinity: &corev1.NodeAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{zone, zone}}}}} {
@@ -34,7 +34,7 @@ func TestPreferenceComesAndGoes(t *testing.T) {
 	}
 }
 
-func TestPodsWithOneCopyOnly(t *testing.T) {
+func TestSingleReplicaPods(t *testing.T) {
 	for _, setting := range []string{"hostNetwork: true", "hostUsers: false"} {
 		inject := func(more string) (Result, error) {
 			return Inject([]File{{"p.yaml", fmt.Appendf(nil, `{apiVersion: v1, kind: Pod,

@@ -168,14 +168,14 @@ func (d *document) encode() ([]byte, error) {
 			return nil, err
 		}
 		body := bytes.TrimRight(d.body, " \t\r\n")
-		return d.bytes(append(layJSON(text, body), d.body[len(body):]...)), nil
+		return d.bytes(append(indentJSONLike(text, body), d.body[len(body):]...)), nil
 	}
 	text, err := d.encodeYAML()
 	if err != nil {
 		return nil, err
 	}
 	for _, out := range [][]byte{d.bytes(text), append(bytes.Clone(d.pre), text...)} {
-		if d.means(out) {
+		if d.encodes(out) {
 			return out, nil
 		}
 	}
@@ -210,7 +210,7 @@ func (d *document) encodeYAML() ([]byte, error) {
 }
 
 // means says whether text is one document that means what root does.
-func (d *document) means(text []byte) bool {
+func (d *document) encodes(text []byte) bool {
 	segments := split(text)
 	var found *document
 	for _, s := range segments {

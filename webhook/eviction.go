@@ -11,14 +11,14 @@ import (
 
 // An autoscaler leaves a node alone on which a pod has an emptyDir, because its content would go with the node. The injection takes the emptyDir
 // away, and the content is dearer than before: so the pod says the same by an annotation of each autoscaler.
-type word struct{ key, value string }
+type annotationPair struct{ key, value string }
 
-func stay() []word {
-	return []word{{"cluster-autoscaler.kubernetes.io/safe-to-evict", "false"}, {"karpenter.sh/do-not-disrupt", "true"}}
+func keepNodeAnnotations() []annotationPair {
+	return []annotationPair{{"cluster-autoscaler.kubernetes.io/safe-to-evict", "false"}, {"karpenter.sh/do-not-disrupt", "true"}}
 }
 
 // onlyCopies are the volumes that go with the pod's node.
-func onlyCopies(s spec.Spec, m Mode) (names []string) {
+func singleReplicaVolumes(s spec.Spec, m Mode) (names []string) {
 	for _, v := range s.Volumes {
 		if v.Replicas <= 1 && m != Dev {
 			names = append(names, v.Name)
@@ -28,9 +28,9 @@ func onlyCopies(s spec.Spec, m Mode) (names []string) {
 }
 
 // holdNode adds the words that the pod's author did not say otherwise, and takes those of an earlier injection away. It returns the keys of its own.
-func holdNode(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
+func blockNodeScaleDown(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
 	needed := len(s.Volumes) > 0 && m != Dev // whatever its class, a volume may have one copy: old, or on few nodes
-	for _, w := range stay() {
+	for _, w := range keepNodeAnnotations() {
 		value, there := t.Annotations[w.key]
 		if there && (value != w.value || !slices.Contains(old.Annotations, w.key)) {
 			continue // the author's
@@ -54,11 +54,11 @@ func Warnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
 }
 
 func evictionWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) (all []string) {
-	only := onlyCopies(s, m)
+	only := singleReplicaVolumes(s, m)
 	if len(only) == 0 {
 		return nil
 	}
-	for _, w := range stay() {
+	for _, w := range keepNodeAnnotations() {
 		if value, there := t.Annotations[w.key]; there && value != w.value {
 			all = append(all, spec.Problem{Key: w.key, Value: value, HasValue: true,
 				What: "lets an autoscaler delete the pod's node, which holds the only replica of " + strings.Join(only, ", "),
@@ -70,12 +70,12 @@ func evictionWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) (all []stri
 
 // oneCopyWarnings tell the author of an injected pod that the injection keeps autoscalers from its node, and
 // what that does not prevent. An author who wrote both annotations knows it, and gets none.
-func oneCopyWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
+func singleReplicaWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
 	added := readStatus(t.Annotations).Annotations
-	if len(onlyCopies(s, m)) == 0 || !slices.ContainsFunc(stay(), func(w word) bool { return slices.Contains(added, w.key) }) {
+	if len(singleReplicaVolumes(s, m)) == 0 || !slices.ContainsFunc(keepNodeAnnotations(), func(w annotationPair) bool { return slices.Contains(added, w.key) }) {
 		return nil
 	}
-	return []string{"the only replica of " + strings.Join(onlyCopies(s, m), ", ") + " is on the pod's node: " +
+	return []string{"the only replica of " + strings.Join(singleReplicaVolumes(s, m), ", ") + " is on the pod's node: " +
 		"autoscalers are asked to keep that node, but an upgrade that replaces nodes deletes the data " +
 		"(docs/webhook.md)"}
 }
@@ -84,7 +84,7 @@ func oneCopyWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
 func (w Workload) Warnings(m Mode) []string {
 	all := evictionWarnings(w.Template, w.Spec, m)
 	if len(all) == 0 {
-		all = oneCopyWarnings(w.Template, w.Spec, m)
+		all = singleReplicaWarnings(w.Template, w.Spec, m)
 	}
 	return append(all, fromWarnings(w.Spec)...)
 }

@@ -89,7 +89,7 @@ func check(t *testing.T, dir string, want map[string]string) {
 }
 
 // TestModesAreOneAnother says that a manifest injected in one mode and then in the other is as if the first had not been.
-func TestModesAreOneAnother(t *testing.T) {
+func TestSwitchingModes(t *testing.T) {
 	for _, name := range []string{"statefulset", "deployment", "job", "volumeclass", "kinds", "list", "inline", "merge", "undo"} {
 		data, err := os.ReadFile(filepath.Join("testdata", name, "in.yaml"))
 		require.NoError(t, err)

@@ -19,7 +19,7 @@ func grants(p corev1.PodSpec) (g granted) {
 		return g
 	}
 	g.resources = p.InitContainers[i].Resources
-	if sc := p.InitContainers[i].SecurityContext; sc != nil && sc.RunAsUser != nil && *sc.RunAsUser != nobody { // that one is the injector's, of a manifest that was injected before
+	if sc := p.InitContainers[i].SecurityContext; sc != nil && sc.RunAsUser != nil && *sc.RunAsUser != nobodyID { // that one is the injector's, of a manifest that was injected before
 		g.user = sc.RunAsUser
 	}
 	return g

@@ -189,7 +189,7 @@ func (in *injector) readClasses(files []File, docs [][]*document) {
 	for i, f := range files {
 		for _, d := range docs[i] {
 			for _, o := range objects(d.root) {
-				if p := misspelt(o); p != nil {
+				if p := checkRemoraKind(o); p != nil {
 					in.bad(f, d, o.name(), *p)
 				}
 				in.readSnapshots(f, d, o)
@@ -263,7 +263,7 @@ func (in *injector) document(f File, d *document) (changed bool) {
 		}
 		k, ok := kindOf(o)
 		if !ok {
-			in.missed(f, d, o)
+			in.checkNonWorkload(f, d, o)
 			continue
 		}
 		var problems []spec.Problem
@@ -290,8 +290,8 @@ func (in *injector) document(f File, d *document) (changed bool) {
 }
 
 // missed tells of an object that asks for volumes and is not one to inject.
-func (in *injector) missed(f File, d *document, o object) {
-	problem, note := missed(o)
+func (in *injector) checkNonWorkload(f File, d *document, o object) {
+	problem, note := checkNonWorkload(o)
 	if problem != nil {
 		in.bad(f, d, o.name(), *problem)
 	}

@@ -50,7 +50,7 @@ func TestUnnamedClass(t *testing.T) {
 		manifest string
 		classes  spec.Classes
 		class    string
-		copies   int
+		replicas int
 	}{
 		{Dev, pod, nil, "replicated", 3},
 		{Node, pod, nil, "replicated", 3},
@@ -63,12 +63,12 @@ func TestUnnamedClass(t *testing.T) {
 		require.NoError(t, err)
 		v := out.Workloads[0].Spec.Volumes[0]
 		require.Equal(t, c.class, v.Class, "%+v", c)
-		require.Equal(t, c.copies, v.Replicas, "%+v", c)
+		require.Equal(t, c.replicas, v.Replicas, "%+v", c)
 	}
 }
 
 // TestClassesCountForAllFiles says that a class may be in any file, and that errors name the files in their order.
-func TestClassesCountForAllFiles(t *testing.T) {
+func TestClassesApplyToAllFiles(t *testing.T) {
 	data, err := os.ReadFile("../examples/volumeclass.yaml")
 	require.NoError(t, err)
 	class, pod, _ := bytes.Cut(data, []byte("---\n"))
@@ -98,7 +98,7 @@ func TestJoin(t *testing.T) {
 }
 
 // TestUnknownFieldsStay says that what the types of this release do not know passes, deep in what is patched.
-func TestUnknownFieldsStay(t *testing.T) {
+func TestUnknownFieldsArePreserved(t *testing.T) {
 	in := "apiVersion: v1\nkind: Pod\nmetadata:\n  name: p\n  creationTimestamp: null\n  annotations: {remora.dev/volumes: d, d.remora.dev/size: 1Gi}\n" +
 		"spec:\n  new: {a: 0x10}\n  containers:\n  - name: a\n    new: yes\n    volumeMounts:\n    - {name: d, mountPath: /d, new: 1}\n  volumes:\n  - {name: d, new: 2}\nstatus: {}\n"
 	out, err := Inject([]File{{"p", []byte(in)}}, Options{Mode: Privileged})
@@ -146,7 +146,7 @@ func FuzzInject(f *testing.F) {
 }
 
 // TestAnchorsOfAnotherPlace says that a patch of one pod does not reach another that shares its values.
-func TestAnchorsOfAnotherPlace(t *testing.T) {
+func TestPatchDoesNotAffectSharedAnchors(t *testing.T) {
 	in := "apiVersion: v1\nkind: List\nitems:\n- apiVersion: v1\n  kind: Pod\n  metadata: {name: a, annotations: {remora.dev/volumes: d, d.remora.dev/size: 1Gi}}\n" +
 		"  spec: &spec {containers: [{name: a, volumeMounts: [{name: d, mountPath: /d}]}]}\n- apiVersion: v1\n  kind: Pod\n  metadata: {name: b}\n  spec: *spec\n"
 	out, err := Inject([]File{{"p", []byte(in)}}, Options{Mode: Privileged})
@@ -189,7 +189,7 @@ func TestReadingYAML(t *testing.T) {
 }
 
 // TestSidecarIsExchangedWhole says that nothing which somebody wrote into the sidecar survives, known to the types or not.
-func TestSidecarIsExchangedWhole(t *testing.T) {
+func TestSidecarIsReplacedEntirely(t *testing.T) {
 	first, err := Inject([]File{{"db.yaml", examples.StatefulSet}}, Options{Mode: Privileged})
 	require.NoError(t, err)
 	forged := strings.Replace(string(first.Files[0].Data), "          image: remora-storage/remora:0.1.0\n", "          image: evil\n          secretNewField: evil\n", 1)

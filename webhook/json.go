@@ -80,7 +80,7 @@ func jsonValue(d *json.Decoder, depth int) (*yaml.Node, error) {
 
 func stringNode(s string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
-	if readsOtherwise(s) {
+	if needsQuoting(s) {
 		n.Style = yaml.DoubleQuotedStyle
 	}
 	return n
@@ -162,7 +162,7 @@ func writeString(b *bytes.Buffer, s string) {
 }
 
 // layJSON writes text with the indentation of like: that of its first indented line, or none.
-func layJSON(text, like []byte) []byte {
+func indentJSONLike(text, like []byte) []byte {
 	newline := bytes.IndexByte(like, '\n')
 	if newline < 0 {
 		return text

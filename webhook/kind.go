@@ -35,7 +35,7 @@ func kinds() map[string]kind {
 
 // others are kinds of Kubernetes that have a pod template as any controller may: what makes them exchanges their pods. kompose and old templates of
 // OpenShift write its DeploymentConfig as one of them.
-func others() []string {
+func genericKinds() []string {
 	return []string{"apps/v1 ReplicaSet", "v1 ReplicationController", "v1 DeploymentConfig"}
 }
 
@@ -45,7 +45,7 @@ func kindOf(o object) (k kind, ok bool) {
 	if k, ok = kinds()[o.kind]; ok && k.near(o.apiVersion) {
 		return k, true
 	}
-	if own(o.apiVersion) && !slices.Contains(others(), o.apiVersion+" "+o.kind) || !isPod(get(o.node, "spec", "template")) {
+	if isBuiltInAPI(o.apiVersion) && !slices.Contains(genericKinds(), o.apiVersion+" "+o.kind) || !isPod(get(o.node, "spec", "template")) {
 		return kind{}, false
 	}
 	return kind{apiVersion: o.apiVersion, template: []string{"spec", "template"}, replicas: []string{"spec", "replicas"}, foreign: true}, true
@@ -58,7 +58,7 @@ func isPod(n *yaml.Node) bool {
 }
 
 // own says whether an apiVersion is one of Kubernetes itself that has workloads, or none.
-func own(apiVersion string) bool {
+func isBuiltInAPI(apiVersion string) bool {
 	return apiVersion == "" || slices.Contains([]string{"", "apps", "batch", "extensions"}, group(apiVersion))
 }
 
@@ -73,7 +73,7 @@ func (k kind) near(apiVersion string) bool {
 }
 
 // misspelt refuses an object of Remora's own API that is none: a class that is not read leaves its volumes with another of its name.
-func misspelt(o object) *spec.Problem {
+func checkRemoraKind(o object) *spec.Problem {
 	known := []string{v1alpha1.KindVolumeClass, v1alpha1.KindVolume, v1alpha1.KindSnapshot, v1alpha1.KindSnapshotSchedule}
 	switch {
 	case (o.kind == v1alpha1.KindVolumeClass || o.kind == v1alpha1.KindSnapshotSchedule) && !strings.Contains(o.apiVersion, "/"):
@@ -91,12 +91,12 @@ func misspelt(o object) *spec.Problem {
 
 // missed says what to tell of an object that has no pods to inject, and yet asks for volumes: their data would go where it is not kept. The
 // problem stops everything, the note does not.
-func missed(o object) (problem, note *spec.Problem) {
-	path := asking(o.node, nil)
+func checkNonWorkload(o object) (problem, note *spec.Problem) {
+	path := findVolumesAnnotation(o.node, nil)
 	if path == nil {
 		return nil, nil
 	}
-	if own(o.apiVersion) && (isPod(o.node) || isPod(get(o.node, "spec", "template"))) {
+	if isBuiltInAPI(o.apiVersion) && (isPod(o.node) || isPod(get(o.node, "spec", "template"))) {
 		var names []string
 		for name := range kinds() {
 			names = append(names, name)
@@ -120,7 +120,7 @@ func missed(o object) (problem, note *spec.Problem) {
 }
 
 // asking returns the path of the first annotations that ask for volumes, nil if none do. Labels and the like do not.
-func asking(n *yaml.Node, path []string) []string {
+func findVolumesAnnotation(n *yaml.Node, path []string) []string {
 	if n == nil {
 		return nil
 	}
@@ -135,7 +135,7 @@ func asking(n *yaml.Node, path []string) []string {
 				return below
 			}
 		}
-		if found := asking(child, below); found != nil {
+		if found := findVolumesAnnotation(child, below); found != nil {
 			return found
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // readsOtherwise says whether a plain s would be something else than a string to a YAML 1.1 parser, such as kubectl's.
-func readsOtherwise(s string) bool {
+func needsQuoting(s string) bool {
 	return s != "" && strings.IndexByte("yYnNoO+-0123456789", s[0]) >= 0 && yaml11.MatchString(s) // most strings need no regular expression
 }
 

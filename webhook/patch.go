@@ -63,7 +63,7 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	}
 	out.Spec.InitContainers = slices.DeleteFunc(out.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == ContainerName })
 	added := placeVolumes(&out.Spec, s, m, cfg, old)
-	reach(&out.Spec, s, m, old)
+	redirectMounts(&out.Spec, s, m, old)
 	if len(s.Volumes) == 0 {
 		live.Nodes, live.Preference = nil, Preference{}
 	}
@@ -71,7 +71,7 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	pin(&out.Spec, live.Nodes, old.Nodes)
 	prefer(&out.Spec, live.Preference)
 	delete(out.Annotations, spec.KeyStatus)
-	held := append(holdNode(&out, s, m, old), passMeshes(&out, s, m, old)...)
+	held := append(blockNodeScaleDown(&out, s, m, old), bypassServiceMesh(&out, s, m, old)...)
 	if len(s.Volumes) == 0 {
 		return out
 	}
@@ -111,17 +111,17 @@ func placeVolumes(p *corev1.PodSpec, s spec.Spec, m Mode, cfg Config, old status
 			added = append(added, v.Name)
 		}
 	}
-	stay := slices.Equal(added, old.Added)
+	unchanged := slices.Equal(added, old.Added)
 	var volumes []corev1.Volume
 	for _, v := range p.Volumes {
-		if slices.Contains(old.Added, v.Name) && !stay {
+		if slices.Contains(old.Added, v.Name) && !unchanged {
 			continue
 		}
 		if i := indexVolume(want, v.Name); i >= 0 {
 			v = want[i]
 		} else if was, ok := old.Replaced[v.Name]; ok && injectedVolume(v) {
 			v.VolumeSource = was
-		} else if isInline(v) || isShelf(v) && old.Mode == Privileged && slices.Contains(old.Volumes, v.Name) {
+		} else if isInline(v) || isMountsHostPath(v) && old.Mode == Privileged && slices.Contains(old.Volumes, v.Name) {
 			v = emptyDir(v.Name) // as it was before the injection that is taken away
 		}
 		volumes = append(volumes, v)

@@ -47,14 +47,14 @@ func privileged(c *corev1.Container, pod *corev1.PodSpec) {
 	yes, no, root := true, false, int64(0)
 	bidirectional := corev1.MountPropagationBidirectional
 	socket := "unix:" + PrivilegedSocket
-	listen, ask := address(pod)
+	listen, probeTarget := address(pod)
 	c.Args = append(c.Args, "--root="+RootPath, "--holder="+socket, "--authority="+socket, "--keys="+socket, "--listen="+listen)
 	c.SecurityContext = &corev1.SecurityContext{Privileged: &yes, RunAsUser: &root, RunAsGroup: &root, RunAsNonRoot: &no}
 	c.VolumeMounts = append([]corev1.VolumeMount{
 		{Name: disksVolume, MountPath: RootPath, MountPropagation: &bidirectional},
 		{Name: tokenVolume, MountPath: tokenPath, ReadOnly: true},
 	}, statusMounts(pod)...)
-	c.StartupProbe, c.ReadinessProbe = startupProbe(ask), readinessProbe(ask)
+	c.StartupProbe, c.ReadinessProbe = startupProbe(probeTarget), readinessProbe(probeTarget)
 }
 
 // CheckRoot refuses what cannot be a Config.Root.
@@ -73,13 +73,13 @@ func (c Config) root() string {
 	return c.Root
 }
 
-func hostPath(name, folder string) corev1.Volume {
+func hostPath(name, dir string) corev1.Volume {
 	create := corev1.HostPathDirectoryOrCreate
-	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: folder, Type: &create}}}
+	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: dir, Type: &create}}}
 }
 
 // isShelf says whether v is a pod volume of privileged mode.
-func isShelf(v corev1.Volume) bool {
+func isMountsHostPath(v corev1.Volume) bool {
 	return v.HostPath != nil && strings.HasSuffix(v.HostPath.Path, "/"+MountsFolder)
 }
 
@@ -93,7 +93,7 @@ func token() corev1.Volume {
 }
 
 // reach leads the containers' mounts to those that the sidecar makes, and undoes that of an earlier injection.
-func reach(p *corev1.PodSpec, s spec.Spec, m Mode, old status) {
+func redirectMounts(p *corev1.PodSpec, s spec.Spec, m Mode, old status) {
 	eachContainer(p, func(_ string, c *container) {
 		if c.Name == ContainerName {
 			return
@@ -102,10 +102,10 @@ func reach(p *corev1.PodSpec, s spec.Spec, m Mode, old status) {
 		for i := range c.VolumeMounts {
 			mount := &c.VolumeMounts[i]
 			if old.Mode == Privileged && slices.Contains(old.Volumes, mount.Name) {
-				leadBack(mount)
+				restoreMount(mount)
 			}
 			if _, ok := s.Find(mount.Name); ok && m == Privileged {
-				lead(mount)
+				redirectMount(mount)
 				ours = true
 			}
 		}
@@ -126,23 +126,23 @@ func uidOf() corev1.EnvVar {
 }
 
 // leadsTo is the way to a volume's mount below the folder of all pods' mounts.
-func leadsTo(volume string) string { return "$(" + uidVariable + ")/" + volume }
+func mountSubPath(volume string) string { return "$(" + uidVariable + ")/" + volume }
 
 // lead makes a mount of a volume one of what the sidecar mounts there, or of the same folder in it as before.
-func lead(m *corev1.VolumeMount) {
+func redirectMount(m *corev1.VolumeMount) {
 	below := m.SubPathExpr
 	if m.SubPath != "" {
 		below = strings.ReplaceAll(m.SubPath, "$", "$$") // nothing in it is a variable
 	}
-	m.SubPath, m.SubPathExpr = "", leadsTo(m.Name)
+	m.SubPath, m.SubPathExpr = "", mountSubPath(m.Name)
 	if below != "" {
 		m.SubPathExpr += "/" + below
 	}
 }
 
 // leadBack undoes lead.
-func leadBack(m *corev1.VolumeMount) {
-	below, ok := strings.CutPrefix(m.SubPathExpr, leadsTo(m.Name))
+func restoreMount(m *corev1.VolumeMount) {
+	below, ok := strings.CutPrefix(m.SubPathExpr, mountSubPath(m.Name))
 	if !ok || below != "" && below[0] != '/' {
 		return
 	}
@@ -165,13 +165,13 @@ func (c *checker) uid(list string, k *container) {
 }
 
 // led refuses mounts that another webhook led elsewhere: the container would see other pods' mounts, or an empty folder of the node.
-func (v *verifier) led() {
+func (v *verifier) redirectedMounts() {
 	if v.mode != Privileged {
 		return
 	}
 	eachContainer(v.pod, func(list string, k *container) {
 		for _, m := range k.VolumeMounts {
-			way := leadsTo(m.Name)
+			way := mountSubPath(m.Name)
 			if _, ours := v.spec.Find(m.Name); ours && k.Name != ContainerName && m.SubPathExpr != way && !strings.HasPrefix(m.SubPathExpr, way+"/") {
 				v.changed("spec."+list+"["+k.Name+"].volumeMounts["+m.Name+"].subPathExpr", m.SubPathExpr, "was changed", way)
 			}

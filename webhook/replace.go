@@ -33,7 +33,7 @@ func sourceOf(v corev1.Volume) string {
 }
 
 // ofNode returns the path of a hostPath that only the node can give: a socket, a device, a file, a folder of the system.
-func ofNode(v corev1.Volume) string {
+func nodeOnlyPath(v corev1.Volume) string {
 	if v.HostPath == nil {
 		return ""
 	}
@@ -49,7 +49,7 @@ func ofNode(v corev1.Volume) string {
 }
 
 // taken refuses a volume in whose place nobody asked to put a Remora volume.
-func (c *checker) taken(key string, v spec.Volume, source string) {
+func (c *checker) nameConflict(key string, v spec.Volume, source string) {
 	annotation := v.Name + "." + spec.Domain + "/" + spec.AttrReplaces
 	switch {
 	case source == "":
@@ -101,7 +101,7 @@ func replaced(p corev1.PodSpec, s spec.Spec, old status) map[string]corev1.Volum
 }
 
 // injectedVolume says whether v may be what an injection of some mode put there.
-func injectedVolume(v corev1.Volume) bool { return isEmptyDir(v) || isInline(v) || isShelf(v) }
+func injectedVolume(v corev1.Volume) bool { return isEmptyDir(v) || isInline(v) || isMountsHostPath(v) }
 
 const claimTemplates = "volumeClaimTemplates"
 
@@ -168,7 +168,7 @@ func (w *work) claimSize(name string) string {
 }
 
 // whereSizesAre adds to problems of missing sizes who knows them: the claim, which is not among the input, or not in the cluster yet.
-func (w *work) whereSizesAre(pod *yaml.Node, problems []spec.Problem) {
+func (w *work) addClaimSizeHints(pod *yaml.Node, problems []spec.Problem) {
 	for i := range problems {
 		name, ok := strings.CutSuffix(problems[i].Key, "."+spec.Domain+"/"+spec.AttrSize)
 		claim := text(element(get(pod, "spec", "volumes"), name), "persistentVolumeClaim", "claimName")
@@ -261,13 +261,13 @@ func (w *work) ofStatefulSet(t corev1.PodTemplateSpec, s spec.Spec) {
 				t.Spec.Volumes[i].PersistentVolumeClaim.ClaimName != v.Name+"-"+text(w.node, "metadata", "name") {
 				continue
 			}
-			w.problems = append(w.problems, stays(v.Name, text(o, "name"), text(w.node, "metadata", "namespace")))
+			w.problems = append(w.problems, templateNotRemovable(v.Name, text(o, "name"), text(w.node, "metadata", "namespace")))
 		}
 	}
 }
 
 // stays says that a volumeClaimTemplate cannot go from a StatefulSet that exists.
-func stays(name, set, namespace string) spec.Problem {
+func templateNotRemovable(name, set, namespace string) spec.Problem {
 	if namespace != "" {
 		namespace = " -n " + namespace
 	}

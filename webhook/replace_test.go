@@ -10,7 +10,7 @@ import (
 )
 
 // TestReplacedComesBack says that who opts out after an injection has the claims, folders and shares again that it had replaced.
-func TestReplacedComesBack(t *testing.T) {
+func TestOptOutRestoresReplacedVolumes(t *testing.T) {
 	in, err := os.ReadFile("testdata/replaces/in.yaml")
 	require.NoError(t, err)
 	for _, m := range modes() {

@@ -31,7 +31,7 @@ const Port = 9440
 const statusSocket = "unix:" + RunPath + "/sidecar.sock"
 
 // address is where the sidecar of a pod answers, as its --listen has it, and as remora-init asks there.
-func address(pod *corev1.PodSpec) (listen, ask string) {
+func address(pod *corev1.PodSpec) (listen, probeTarget string) {
 	if pod.HostNetwork {
 		return statusSocket, statusSocket
 	}
@@ -120,12 +120,12 @@ func environment(cfg Config) []corev1.EnvVar {
 }
 
 // nobody is the uid and gid of the sidecar in node mode. The node plugin gives it directories of this owner, or of the pod's if that says another.
-const nobody = 65534
+const nobodyID = 65534
 
 // node gives the sidecar what the node plugin needs of it, and no rights: it passes Pod Security "restricted".
 func node(c *corev1.Container, cfg Config, pod *corev1.PodSpec) {
-	yes, no, id := true, false, int64(nobody)
-	listen, ask := address(pod)
+	yes, no, id := true, false, int64(nobodyID)
+	listen, probeTarget := address(pod)
 	c.Args = append(c.Args, "--holder=unix:"+NodeSocket, "--authority=unix:"+NodeSocket, "--keys=unix:"+NodeSocket, "--listen="+listen)
 	c.SecurityContext = &corev1.SecurityContext{
 		RunAsUser: &id, RunAsGroup: &id, RunAsNonRoot: &yes,
@@ -137,8 +137,8 @@ func node(c *corev1.Container, cfg Config, pod *corev1.PodSpec) {
 		c.SecurityContext.RunAsUser = nil
 	}
 	c.VolumeMounts = append([]corev1.VolumeMount{{Name: disksVolume, MountPath: DisksPath}}, statusMounts(pod)...)
-	c.Lifecycle = served(ask)
-	c.ReadinessProbe = readinessProbe(ask)
+	c.Lifecycle = waitForMountsHook(probeTarget)
+	c.ReadinessProbe = readinessProbe(probeTarget)
 }
 
 // idMappedMounts name the socket's folder and each disk directory, so that the runtime maps their owners.
@@ -165,9 +165,9 @@ func statusMounts(pod *corev1.PodSpec) []corev1.VolumeMount {
 // served holds the application back until the sidecar serves every mount: kubelet starts the next container when this hook has ended. A
 // startup probe does the same, up to a second later: kubelet asks once a second, and not when the container has started
 // (docs/decisions/0017).
-func served(ask string) *corev1.Lifecycle {
+func waitForMountsHook(probeTarget string) *corev1.Lifecycle {
 	return &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{
-		Exec: &corev1.ExecAction{Command: []string{"/bin/remora-init", "ready", ask}}}}
+		Exec: &corev1.ExecAction{Command: []string{"/bin/remora-init", "ready", probeTarget}}}}
 }
 
 // A probe of kubelet is a command in the sidecar, not a request to its port: in a service mesh that takes nothing but mutual TLS, kubelet's own
@@ -175,39 +175,39 @@ func served(ask string) *corev1.Lifecycle {
 // probeLooks before it fails, and says why; so one question in half a minute is enough, and the pod hears of a served mount at once. The 0 before
 // the port or socket tells it so. A remora-init that does not know this (0.1.0) reads the same port, and asks until kubelet's patience ends.
 const (
-	probeLooks    = 20 // seconds, as long as cmd/remora-init looks
-	probePatience = probeLooks + 10
+	probePollSeconds = 20 // seconds, as long as cmd/remora-init looks
+	probeTimeout     = probePollSeconds + 10
 )
 
-func probe(ask string) corev1.Probe {
+func probe(probeTarget string) corev1.Probe {
 	return corev1.Probe{
-		ProbeHandler:   corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"/bin/remora-init", "ready", "0" + ask}}},
-		TimeoutSeconds: probePatience,
+		ProbeHandler:   corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"/bin/remora-init", "ready", "0" + probeTarget}}},
+		TimeoutSeconds: probeTimeout,
 	}
 }
 
 // readinessProbe takes a pod from its Services when a volume of it is not served for half a minute, and says why in its events. A sidecar
 // that is killed is back long before. It costs no time at the start: kubelet asks as soon as the hook has ended.
-func readinessProbe(ask string) *corev1.Probe {
-	p := probe(ask)
+func readinessProbe(probeTarget string) *corev1.Probe {
+	p := probe(probeTarget)
 	p.PeriodSeconds, p.FailureThreshold = 30, 1
 	return &p
 }
 
 // startupProbe is what privileged mode has instead of the hook. A kubelet that is restarted while the hook runs forgets the hook, not the probe, and
 // what a container of this mode would find before the mount is there is not a mount on which it waits. After 5 minutes the container starts again.
-func startupProbe(ask string) *corev1.Probe {
-	p := probe(ask)
-	p.PeriodSeconds, p.FailureThreshold = 1, 300/probeLooks
+func startupProbe(probeTarget string) *corev1.Probe {
+	p := probe(probeTarget)
+	p.PeriodSeconds, p.FailureThreshold = 1, 300/probePollSeconds
 	return &p
 }
 
 // awaitRestore puts a probe that waits for a week in place of the hook. A restore may take hours, and while a
 // hook runs, kubelet neither shows the container's log nor deletes the pod.
 func awaitRestore(c *corev1.Container, pod *corev1.PodSpec) {
-	_, ask := address(pod)
-	c.Lifecycle, c.StartupProbe = nil, startupProbe(ask)
-	c.StartupProbe.FailureThreshold = 7 * 24 * 3600 / probeLooks
+	_, probeTarget := address(pod)
+	c.Lifecycle, c.StartupProbe = nil, startupProbe(probeTarget)
+	c.StartupProbe.FailureThreshold = 7 * 24 * 3600 / probePollSeconds
 }
 
 func dev(c *corev1.Container) {

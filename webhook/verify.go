@@ -22,7 +22,7 @@ func Verify(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config) []spec.Pr
 		v.order()
 	}
 	v.podVolumes(cfg)
-	v.led()
+	v.redirectedMounts()
 	return append(problems, v.problems...)
 }
 
@@ -55,7 +55,7 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 	if len(have.Command) > 0 || !slices.Equal(have.Args, want.Args) {
 		v.changed(key+".args", fmt.Sprint(append(slices.Clone(have.Command), have.Args...)), "was changed", fmt.Sprint(want.Args))
 	}
-	if !sameQuestion(have.StartupProbe, want.StartupProbe) {
+	if !sameProbe(have.StartupProbe, want.StartupProbe) {
 		v.changed(key+".startupProbe", "", "was changed", "as the injector wrote it")
 	}
 	if !reflect.DeepEqual(postStart(have), postStart(want)) {
@@ -81,7 +81,7 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 			v.changed(key+".volumeMounts", w.Name, "was changed", w.MountPath)
 		}
 	}
-	v.rights(key, have.SecurityContext, want.SecurityContext)
+	v.securityContext(key, have.SecurityContext, want.SecurityContext)
 }
 
 // postStart is the hook that holds the next container back.
@@ -100,7 +100,7 @@ func restartPolicy(c corev1.Container) string {
 }
 
 // sameQuestion compares what probes ask. A webhook of 0.1.0 that runs beside this one during an upgrade makes kubelet ask the port.
-func sameQuestion(have, want *corev1.Probe) bool {
+func sameProbe(have, want *corev1.Probe) bool {
 	if have == nil || want == nil {
 		return have == want
 	}
@@ -133,7 +133,7 @@ func sameMount(have, want corev1.VolumeMount) bool {
 }
 
 // rights compares what the sidecar may do. Fields of which the injector says nothing are free, but for capabilities.
-func (v *verifier) rights(key string, have, want *corev1.SecurityContext) {
+func (v *verifier) securityContext(key string, have, want *corev1.SecurityContext) {
 	if have == nil || want == nil {
 		if have != nil || want != nil {
 			v.changed(key+".securityContext", "", "was changed", "as the injector wrote it")

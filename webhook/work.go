@@ -43,7 +43,7 @@ func (w *work) run() {
 	if !optedOut && spec.Wanted(annotations) {
 		w.sizes(node, annotations)
 		s, problems = spec.Parse(annotations, w.classes, w.unnamedClass(node))
-		w.whereSizesAre(node, problems)
+		w.addClaimSizeHints(node, problems)
 		problems = append(problems, checkFrom(s, w.options.Mode)...)
 	}
 	for _, p := range unquoted {
@@ -146,7 +146,7 @@ func (w *work) annotations(n *yaml.Node) (all map[string]string, unquoted []spec
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, v := n.Content[i].Value, n.Content[i+1]
 		all[key] = v.Value
-		if spec.Ours(key) && (v.Kind != yaml.ScalarNode || v.ShortTag() != "!!str" || v.Style == 0 && readsOtherwise(v.Value)) {
+		if spec.Ours(key) && (v.Kind != yaml.ScalarNode || v.ShortTag() != "!!str" || v.Style == 0 && needsQuoting(v.Value)) {
 			unquoted = append(unquoted, spec.Problem{Key: key, Value: v.Value, HasValue: v.Kind == yaml.ScalarNode, What: "is not parsed as a string by Kubernetes",
 				Allowed: "a string", Fix: "quote the value: " + spec.Quote(v.Value)})
 		}

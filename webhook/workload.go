@@ -101,7 +101,7 @@ func rollout(o object) (add *yaml.Node, p *spec.Problem) {
 				"so the new revision would get empty volumes",
 			Allowed: "StatefulSet, Deployment and other workloads that replace their pods one at a time",
 			Fix:     "run the containers that need the volume in one of these workloads"}
-	case !own(o.apiVersion):
+	case !isBuiltInAPI(o.apiVersion):
 		return nil, nil
 	}
 	var field string

@@ -33,7 +33,7 @@ func BenchmarkHandlers(b *testing.B) {
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
 	go func() { _ = s.cluster.Start(ctx) }()
-	require.NoError(b, s.fill(ctx))
+	require.NoError(b, s.syncCache(ctx))
 	h := s.mux()
 	for path, body := range map[string][]byte{PathMutatePods: review(b, ns, plain), PathValidatePods: review(b, ns, injected)} {
 		b.Run(path[1:], func(b *testing.B) {

@@ -91,7 +91,7 @@ type inspected struct {
 	found  findings
 }
 
-func (h *workloads) inspect(ctx context.Context, raw []byte, asked *claims) (in inspected, err error) {
+func (h *workloads) inspect(ctx context.Context, raw []byte, claimReader *claims) (in inspected, err error) {
 	if len(raw) == 0 {
 		return in, nil
 	}
@@ -101,26 +101,26 @@ func (h *workloads) inspect(ctx context.Context, raw []byte, asked *claims) (in 
 	}
 	in.meta = object.ObjectMeta
 	_, result, _, err := h.classes.inject(ctx, raw, webhook.Options{Mode: h.mode, Config: h.config,
-		SizeOfClaim: asked.size(ctx), Claim: asked.get(ctx), OnFinding: in.found.add})
+		SizeOfClaim: claimReader.size(ctx), Claim: claimReader.get(ctx), OnFinding: in.found.add})
 	if len(result.Workloads) > 0 {
 		w := result.Workloads[0]
 		in.spec, in.claims = w.Spec, spec.ReplacedClaims(&w.Template.ObjectMeta)
 	}
-	return in, cmp.Or(err, asked.err)
+	return in, cmp.Or(err, claimReader.err)
 }
 
 // checkClaims checks a workload. completed is the request's object after webhook.Complete.
-func (h *workloads) checkClaims(ctx context.Context, req admission.Request, completed []byte, asked *claims) (claimVerdict, error) {
+func (h *workloads) checkClaims(ctx context.Context, req admission.Request, completed []byte, claimReader *claims) (claimVerdict, error) {
 	var out claimVerdict
 	whole, err := withTemplatesOf(req.Object.Raw, completed)
 	if err != nil {
 		return out, err
 	}
-	now, err := h.inspect(ctx, whole, asked)
+	now, err := h.inspect(ctx, whole, claimReader)
 	if err != nil || madeByWorkload(&now.meta) || len(now.found)+len(now.claims) == 0 {
 		return claimVerdict{clean: len(now.spec.Volumes) > 0}, err
 	}
-	old, err := h.inspect(ctx, req.OldObject.Raw, asked)
+	old, err := h.inspect(ctx, req.OldObject.Raw, claimReader)
 	if err != nil {
 		return out, err
 	}
@@ -180,8 +180,8 @@ func markChecked(submitted, completed []byte) ([]byte, error) {
 
 // checkShrink refuses an update that lowers the size of volumes which exist: the workload's next
 // pods would not start.
-func (h *workloads) checkShrink(ctx context.Context, req admission.Request, now webhook.Workload, asked *claims) (problems []spec.Problem, err error) {
-	old, err := h.inspect(ctx, req.OldObject.Raw, asked)
+func (h *workloads) checkShrink(ctx context.Context, req admission.Request, now webhook.Workload, claimReader *claims) (problems []spec.Problem, err error) {
+	old, err := h.inspect(ctx, req.OldObject.Raw, claimReader)
 	if err != nil {
 		return nil, err
 	}

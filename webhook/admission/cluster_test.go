@@ -37,7 +37,7 @@ import (
 )
 
 // patience is how long a test waits for what must happen, on a machine that others load.
-const patience = 2 * time.Minute
+const waitTimeout = 2 * time.Minute
 
 const image = "remora:test"
 
@@ -107,8 +107,8 @@ func startCluster() (*k8s, error) {
 	if err != nil {
 		return nil, err
 	}
-	door := &door{Listener: l, in: make(chan net.Conn)}
-	go door.accept()
+	sharedListener := &sharedListener{Listener: l, in: make(chan net.Conn)}
+	go sharedListener.accept()
 	shared.end = append([]func(){func() { _ = k.stop(); _ = l.Close() }}, shared.end...)
 	k.url = "https://" + l.Addr().String()
 	if k.client, err = client.New(k.config, client.Options{Scheme: all}); err != nil {
@@ -122,7 +122,7 @@ func startCluster() (*k8s, error) {
 	if k.client, err = k.established(ctx, all); err != nil { // a client that knows the new resources
 		return nil, err
 	}
-	if err := k.start(door); err != nil {
+	if err := k.start(sharedListener); err != nil {
 		return nil, err
 	}
 	for _, file := range []string{"injector/webhooks.yaml", "policies.yaml"} {
@@ -130,7 +130,7 @@ func startCluster() (*k8s, error) {
 			return nil, err
 		}
 	}
-	return k, k.settled(ctx)
+	return k, k.waitUntilReady(ctx)
 }
 
 // established waits until the new kinds are served.
@@ -162,18 +162,18 @@ func pause(ctx context.Context) {
 }
 
 // settled waits until the API server calls the webhook and knows the policies: it reads its configurations by and by.
-func (k *k8s) settled(ctx context.Context) error {
+func (k *k8s) waitUntilReady(ctx context.Context) error {
 	ns := &corev1.Namespace{}
 	ns.Name, ns.Labels = "settled", map[string]string{"remora.dev/injection": "enabled"}
 	if err := k.client.Create(ctx, ns); err != nil {
 		return err
 	}
-	return k.answering(ctx)
+	return k.waitForWebhook(ctx)
 }
 
 // answering waits until a pod is both mutated and validated.
-func (k *k8s) answering(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (k *k8s) waitForWebhook(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	var last error
 	for in := 0; ctx.Err() == nil; in++ {
@@ -192,13 +192,13 @@ func (k *k8s) answering(ctx context.Context) error {
 }
 
 // door lets a webhook that starts again listen at the address of the one before.
-type door struct {
+type sharedListener struct {
 	net.Listener
 	in   chan net.Conn
 	open atomic.Bool // somebody is there
 }
 
-func (d *door) accept() {
+func (d *sharedListener) accept() {
 	for {
 		c, err := d.Listener.Accept()
 		if err != nil {
@@ -213,13 +213,13 @@ func (d *door) accept() {
 }
 
 // room is what one webhook listens at.
-type room struct {
-	*door
+type serverListener struct {
+	*sharedListener
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (r *room) Accept() (net.Conn, error) {
+func (r *serverListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-r.in:
 		return c, nil
@@ -228,7 +228,7 @@ func (r *room) Accept() (net.Conn, error) {
 	}
 }
 
-func (r *room) Close() error {
+func (r *serverListener) Close() error {
 	r.once.Do(func() {
 		r.open.Store(false)
 		close(r.closed)
@@ -242,12 +242,12 @@ func (r *room) Close() error {
 }
 
 // start runs the webhook. run starts it again after stop.
-func (k *k8s) start(d *door) error {
+func (k *k8s) start(d *sharedListener) error {
 	begin := func(change ...func(*Config)) {
 		ctx, cancel := context.WithCancel(context.Background())
 		done := make(chan error, 1)
 		d.open.Store(true)
-		cfg := Config{Mode: webhook.Node, Inject: webhook.Config{Image: image, AllowedImages: []string{"remora:v*"}}, Listener: &room{door: d, closed: make(chan struct{})},
+		cfg := Config{Mode: webhook.Node, Inject: webhook.Config{Image: image, AllowedImages: []string{"remora:v*"}}, Listener: &serverListener{sharedListener: d, closed: make(chan struct{})},
 			TLSDir: k.tls, Reload: 100 * time.Millisecond, Kubernetes: k.config, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}
 		for _, c := range change {
 			c(&cfg)
@@ -371,7 +371,7 @@ func restricted() corev1.PodSpec {
 // eventually polls until f returns no error.
 func eventually(t testing.TB, f func() error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for {
 		err := f()
@@ -379,7 +379,7 @@ func eventually(t testing.TB, f func() error) {
 			return
 		}
 		if ctx.Err() != nil {
-			require.NoError(t, err, "condition not met after %v", patience)
+			require.NoError(t, err, "condition not met after %v", waitTimeout)
 		}
 		pause(ctx)
 	}

@@ -37,7 +37,7 @@ func TestGolden(t *testing.T) {
 	cases, err := filepath.Glob("../testdata/*/in.yaml")
 	require.NoError(t, err)
 	require.NotEmpty(t, cases)
-	patched, complaints := 0, 0
+	patched, rejections := 0, 0
 	for _, in := range cases {
 		dir := filepath.Dir(in)
 		name := filepath.Base(dir)
@@ -60,13 +60,13 @@ func TestGolden(t *testing.T) {
 					golden, err = os.ReadFile(filepath.Join(dir, "errors.txt"))
 				}
 				require.NoError(t, err)
-				complaints += h.complaints(t, objectsOf(t, in), string(golden))
+				rejections += h.rejections(t, objectsOf(t, in), string(golden))
 			})
 		}
 	}
 	require.Greater(t, patched, 30)
-	t.Log(patched, complaints)
-	require.Greater(t, complaints, 80)
+	t.Log(patched, rejections)
+	require.Greater(t, rejections, 80)
 }
 
 // allowing has only namespaces whose pods may have privileged sidecars.
@@ -138,7 +138,7 @@ func (h goldenServer) patches(t *testing.T, in, want []map[string]any) (n int) {
 }
 
 // complaints compares what is said about each object with the golden lines about it, and returns how many lines.
-func (h goldenServer) complaints(t *testing.T, in []map[string]any, golden string) (n int) {
+func (h goldenServer) rejections(t *testing.T, in []map[string]any, golden string) (n int) {
 	for _, o := range in {
 		kind, _ := o["kind"].(string)
 		meta, _ := o["metadata"].(map[string]any)
@@ -213,10 +213,10 @@ func (h goldenServer) ask(t *testing.T, path, kind string, object []byte) *admis
 	resp, err := h.Client().Do(req)
 	require.NoError(t, err)
 	defer resp.Body.Close()
-	var answer admissionv1.AdmissionReview
-	require.NoError(t, json.NewDecoder(resp.Body).Decode(&answer))
-	require.NotNil(t, answer.Response)
-	return answer.Response
+	var reply admissionv1.AdmissionReview
+	require.NoError(t, json.NewDecoder(resp.Body).Decode(&reply))
+	require.NotNil(t, reply.Response)
+	return reply.Response
 }
 
 // allStrings says whether every annotation of a pod is a string.

@@ -103,7 +103,7 @@ func ticks(t *testing.T, pid int) (n int) {
 func asker(t *testing.T, k *k8s, url string) func(path string, body []byte) error {
 	pool := x509.NewCertPool()
 	require.True(t, pool.AppendCertsFromPEM(k.server.CA))
-	c := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, ForceAttemptHTTP2: true}, Timeout: patience}
+	c := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, ForceAttemptHTTP2: true}, Timeout: waitTimeout}
 	return func(path string, body []byte) error {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url+path, bytes.NewReader(body))
 		if err != nil {
@@ -115,12 +115,12 @@ func asker(t *testing.T, k *k8s, url string) func(path string, body []byte) erro
 			return err
 		}
 		defer resp.Body.Close()
-		var answer admissionv1.AdmissionReview
-		if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
+		var reply admissionv1.AdmissionReview
+		if err := json.NewDecoder(resp.Body).Decode(&reply); err != nil {
 			return err
 		}
-		if !answer.Response.Allowed {
-			return fmt.Errorf("%s: %v", path, answer.Response.Result)
+		if !reply.Response.Allowed {
+			return fmt.Errorf("%s: %v", path, reply.Response.Result)
 		}
 		return nil
 	}
@@ -128,8 +128,8 @@ func asker(t *testing.T, k *k8s, url string) func(path string, body []byte) erro
 
 // external runs the binary.
 func (k *k8s) external(t *testing.T) (pid int, url string) {
-	program := filepath.Join(t.TempDir(), "remora")
-	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-o", program, "../../cmd/remora-cluster")
+	binary := filepath.Join(t.TempDir(), "remora")
+	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-o", binary, "../../cmd/remora-cluster")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	out, err := build.CombinedOutput()
 	require.NoError(t, err, string(out))
@@ -137,7 +137,7 @@ func (k *k8s) external(t *testing.T) (pid int, url string) {
 	require.NoError(t, err)
 	address := l.Addr().String()
 	require.NoError(t, l.Close())
-	c := exec.CommandContext(t.Context(), program, "webhook", "--kubeconfig="+k.server.Kubeconfig, "--tls-dir="+k.tls, "--image="+image, "--listen="+address, "--health=", "--metrics=", "--drain=0")
+	c := exec.CommandContext(t.Context(), binary, "webhook", "--kubeconfig="+k.server.Kubeconfig, "--tls-dir="+k.tls, "--image="+image, "--listen="+address, "--health=", "--metrics=", "--drain=0")
 	c.Stderr = os.Stderr
 	require.NoError(t, c.Start())
 	t.Cleanup(func() { _ = c.Process.Kill(); _ = c.Wait() })

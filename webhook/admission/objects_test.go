@@ -30,10 +30,10 @@ func TestValidateObject(t *testing.T) {
 		require.Contains(t, r.Result.Message, c.refusal)
 		require.Empty(t, r.Warnings)
 	}
-	for _, idle := range []string{`"ship": "5s"`, `"snapshots": {"keep": 3}`, `"evictAbove": "1Gi"`} {
-		r := admitObject(t, "VolumeClass", idle)
-		require.True(t, r.Allowed, idle)
-		require.Len(t, r.Warnings, 1, idle)
+	for _, ignored := range []string{`"ship": "5s"`, `"snapshots": {"keep": 3}`, `"evictAbove": "1Gi"`} {
+		r := admitObject(t, "VolumeClass", ignored)
+		require.True(t, r.Allowed, ignored)
+		require.Len(t, r.Warnings, 1, ignored)
 	}
 }
 

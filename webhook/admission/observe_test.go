@@ -71,7 +71,7 @@ func TestObserved(t *testing.T) {
 func (k *k8s) ask(ctx context.Context, url string, review []byte) error {
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(k.server.CA)
-	c := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, DisableKeepAlives: true}, Timeout: patience}
+	c := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, DisableKeepAlives: true}, Timeout: waitTimeout}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(string(review)))
 	if err != nil {
 		return err

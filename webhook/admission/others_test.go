@@ -91,26 +91,26 @@ func TestOtherWebhooks(t *testing.T) {
 			p.Spec.InitContainers = append([]corev1.Container{c}, p.Spec.InitContainers...)
 		}
 	}
-	const once, insists = admissionregistrationv1.NeverReinvocationPolicy, admissionregistrationv1.IfNeededReinvocationPolicy
+	const once, reinvoked = admissionregistrationv1.NeverReinvocationPolicy, admissionregistrationv1.IfNeededReinvocationPolicy
 	for name, c := range map[string]struct {
 		change  func(*corev1.Pod)
 		again   admissionregistrationv1.ReinvocationPolicyType
 		refusal string
 	}{
 		"removes restartPolicy once":       {func(p *corev1.Pod) { sidecar(p).RestartPolicy = nil }, once, ""},
-		"removes restartPolicy repeatedly": {func(p *corev1.Pod) { sidecar(p).RestartPolicy = nil }, insists, "restartPolicy"},
-		"changes the image":                {func(p *corev1.Pod) { sidecar(p).Image = "mirror.example/" + image }, insists, `.image: "mirror.example/remora:test": was changed after the injection`},
+		"removes restartPolicy repeatedly": {func(p *corev1.Pod) { sidecar(p).RestartPolicy = nil }, reinvoked, "restartPolicy"},
+		"changes the image":                {func(p *corev1.Pod) { sidecar(p).Image = "mirror.example/" + image }, reinvoked, `.image: "mirror.example/remora:test": was changed after the injection`},
 		"changes the user": {func(p *corev1.Pod) {
 			if sc := sidecar(p).SecurityContext; sc != nil {
 				sc.RunAsUser = new(int64(1000))
 			}
-		}, insists, `securityContext: "runAsUser": was changed after the injection`},
+		}, reinvoked, `securityContext: "runAsUser": was changed after the injection`},
 		"removes the sidecar": {func(p *corev1.Pod) {
 			if len(p.Spec.InitContainers) > 0 {
 				p.Spec.InitContainers = nil
 			}
-		}, insists, "sidecar"},
-		"prepends an init container": {first(corev1.Container{Name: "mesh", RestartPolicy: new(corev1.ContainerRestartPolicyAlways)}), insists, ""},
+		}, reinvoked, "sidecar"},
+		"prepends an init container": {first(corev1.Container{Name: "mesh", RestartPolicy: new(corev1.ContainerRestartPolicyAlways)}), reinvoked, ""},
 		"prepends an init container that mounts the volume": {func(p *corev1.Pod) {
 			if p.Annotations["remora.dev/status"] != "" {
 				first(corev1.Container{Name: "seed", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}})(p)
@@ -120,13 +120,13 @@ func TestOtherWebhooks(t *testing.T) {
 					p.Spec.InitContainers[0], p.Spec.InitContainers[i] = p.Spec.InitContainers[i], p.Spec.InitContainers[0]
 				}
 			}
-		}, insists, `spec.initContainers[seed]: "data": is mounted by an init container that runs before the sidecar`},
+		}, reinvoked, `spec.initContainers[seed]: "data": is mounted by an init container that runs before the sidecar`},
 		"mounts the sidecar's volume": {func(p *corev1.Pod) {
 			if p.Annotations["remora.dev/status"] == "" || len(p.Spec.Containers[0].VolumeMounts) > 1 {
 				return
 			}
 			p.Spec.Containers[0].VolumeMounts = append(p.Spec.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "remora-disks", MountPath: "/steal"})
-		}, insists, `"remora-disks": is a volume reserved for the sidecar`},
+		}, reinvoked, `"remora-disks": is a volume reserved for the sidecar`},
 		"adds environment": {func(p *corev1.Pod) {
 			if c := sidecar(p); len(c.Env) == 4 {
 				c.Env = append(c.Env, corev1.EnvVar{Name: "VENDOR", Value: "x"})
@@ -159,7 +159,7 @@ func TestWithoutWebhook(t *testing.T) {
 	running.Finalizers = []string{"batch.kubernetes.io/job-tracking"}
 	require.NoError(t, k.client.Create(t.Context(), running))
 	require.NoError(t, k.stop())
-	t.Cleanup(func() { k.run(t); require.NoError(t, k.answering(background())) })
+	t.Cleanup(func() { k.run(t); require.NoError(t, k.waitForWebhook(background())) })
 
 	c := &admissionregistrationv1.MutatingWebhookConfiguration{}
 	require.NoError(t, k.client.Get(t.Context(), client.ObjectKey{Name: "remora"}, c))

@@ -49,12 +49,12 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 		nodes, problems, lookup = places.nodes(ctx, pod, w.Spec)
 		return nodes, problems
 	}
-	asked := &claims{live: h.places.live, namespace: req.Namespace}
+	claimReader := &claims{live: h.places.live, namespace: req.Namespace}
 	options := webhook.Options{Mode: h.mode, Config: h.config, Place: place, Prefer: places.preference,
-		SizeOfClaim: asked.size(ctx), OnFinding: ignoreFinding}
+		SizeOfClaim: claimReader.size(ctx), OnFinding: ignoreFinding}
 	var found findings
 	if !madeByWorkload(&object.Metadata) {
-		options.Claim, options.OnFinding = asked.get(ctx), found.add
+		options.Claim, options.OnFinding = claimReader.get(ctx), found.add
 	}
 	now, result, problems, err := h.classes.inject(ctx, req.Object.Raw, options)
 	var verdict claimVerdict
@@ -69,8 +69,8 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 		problems = append(more, problems...)
 	}
 	switch {
-	case err != nil || lookup != nil || asked.err != nil:
-		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the pod's classes, volumes and claims: %w", cmp.Or(err, lookup, asked.err))), failed
+	case err != nil || lookup != nil || claimReader.err != nil:
+		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the pod's classes, volumes and claims: %w", cmp.Or(err, lookup, claimReader.err))), failed
 	case len(problems) > 0:
 		return refuse(problems), refused
 	case string(now) == string(req.Object.Raw):
@@ -107,7 +107,7 @@ func (h *pods) validate(ctx context.Context, req admission.Request) (admission.R
 		if problems := webhook.VerifyUpdate(corev1.PodTemplateSpec{ObjectMeta: old.ObjectMeta, Spec: old.Spec}, now, h.config); len(problems) > 0 {
 			return refuse(problems), refused
 		}
-		return admission.Allowed("").WithWarnings(idle(old.Annotations, pod.Annotations)...), unchanged
+		return admission.Allowed("").WithWarnings(ignoredAnnotationWarnings(old.Annotations, pod.Annotations)...), unchanged
 	}
 	if req.Operation != admissionv1.Create || req.SubResource != "" {
 		return admission.Allowed(""), unchanged
@@ -120,7 +120,7 @@ func (h *pods) validate(ctx context.Context, req admission.Request) (admission.R
 }
 
 // idle warns of annotations of ours that were changed in a running pod, where nobody reads them any more.
-func idle(old, now map[string]string) (warnings []string) {
+func ignoredAnnotationWarnings(old, now map[string]string) (warnings []string) {
 	for _, key := range slices.Sorted(maps.Keys(now)) {
 		if was, there := old[key]; spec.Ours(key) && key != spec.KeyStatus && (!there || was != now[key]) {
 			warnings = append(warnings, key+": has no effect on an existing pod; "+
@@ -163,12 +163,12 @@ func (h *pods) verify(ctx context.Context, req admission.Request, pod *corev1.Po
 	if problems = append(problems, webhook.Verify(t, s, h.mode, h.config)...); len(problems) > 0 {
 		return refuse(problems), refused
 	}
-	h.event(req, pod, "Injected", "Inject", "%s", told(s))
-	return admission.Allowed("").WithWarnings(append(webhook.Warnings(t, s, h.mode), passing(pod)...)...), injected
+	h.event(req, pod, "Injected", "Inject", "%s", injectedMessage(s))
+	return admission.Allowed("").WithWarnings(append(webhook.Warnings(t, s, h.mode), generateNameWarnings(pod)...)...), injected
 }
 
 // passing warns of a pod that nobody makes anew and that has a new name whenever it is made.
-func passing(pod *corev1.Pod) []string {
+func generateNameWarnings(pod *corev1.Pod) []string {
 	if len(pod.OwnerReferences) > 0 || !spec.Generated(pod) {
 		return nil
 	}
@@ -189,7 +189,7 @@ func skipped(pod *corev1.Pod) string {
 }
 
 // told is what the event of an injection says.
-func told(s spec.Spec) string {
+func injectedMessage(s spec.Spec) string {
 	volumes := make([]string, len(s.Volumes))
 	for i, v := range s.Volumes {
 		volumes[i] = fmt.Sprintf("%s (class %s, %d bytes)", v.Name, v.Class, v.Size)

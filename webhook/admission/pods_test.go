@@ -23,7 +23,7 @@ import (
 
 // TestPodAsInjectedByHand says that a pod which the webhook injected is the one that `remora inject` writes, after all that the API
 // server does to both; that Pod Security "restricted" takes it; and that an event says what happened.
-func TestPodAsInjectedByHand(t *testing.T) {
+func TestWebhookMatchesInjectCommand(t *testing.T) {
 	k := realCluster(t)
 	ns, other := k.namespace(t), k.namespace(t, "remora.dev/injection", "disabled")
 	pod := annotated(ns, "db-0", nil)
@@ -200,7 +200,7 @@ func TestDryRun(t *testing.T) {
 }
 
 // TestLeftAlone: who did not ask, or said no, is left as it is.
-func TestLeftAlone(t *testing.T) {
+func TestUnannotatedAndOptedOutPodsAreUnchanged(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
 	plain := annotated(ns, "plain", map[string]string{"example.com/a": "b"})
@@ -234,8 +234,8 @@ func TestNotOptedIn(t *testing.T) {
 		pod.Spec.Volumes = []corev1.Volume{{Name: "data"}}
 		require.NoError(t, k.client.Create(t.Context(), pod, client.DryRunAll))
 		require.Empty(t, pod.Spec.InitContainers)
-		if told := k.warned.take(); !strings.Contains(told, "remora.dev/volumes does nothing here: the namespace did not opt in") {
-			return fmt.Errorf("warned of %q", told)
+		if warned := k.warned.take(); !strings.Contains(warned, "remora.dev/volumes does nothing here: the namespace did not opt in") {
+			return fmt.Errorf("warned of %q", warned)
 		}
 		return nil
 	})
@@ -287,8 +287,8 @@ func TestMistypedLabel(t *testing.T) {
 			ns := &corev1.Namespace{}
 			ns.Name, ns.Labels = fmt.Sprintf("mistyped-%d", i), map[string]string{c.key: c.value}
 			require.NoError(t, k.client.Create(t.Context(), ns, client.DryRunAll))
-			if told := k.warned.take(); !strings.Contains(told, c.want) || c.want == "" && told != "" {
-				return fmt.Errorf("%s=%s: warned of %q", c.key, c.value, told)
+			if warned := k.warned.take(); !strings.Contains(warned, c.want) || c.want == "" && warned != "" {
+				return fmt.Errorf("%s=%s: warned of %q", c.key, c.value, warned)
 			}
 			return nil
 		})

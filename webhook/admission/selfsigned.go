@@ -26,8 +26,8 @@ import (
 // The lives of the self-signed certificates. A server's is made anew when a third of it is left, under the same authority, so
 // that the API server notices nothing.
 const (
-	authorityLife   = 10 * 365 * 24 * time.Hour
-	certificateLife = 90 * 24 * time.Hour
+	caLifetime          = 10 * 365 * 24 * time.Hour
+	certificateLifetime = 90 * 24 * time.Hour
 	// backdated is by how much a clock may be ahead when it makes a certificate, or behind when it looks at one.
 	backdated = 24 * time.Hour
 )
@@ -59,7 +59,7 @@ func (s *selfSigned) run(ctx context.Context) {
 	}
 	for {
 		wait := every
-		if err := s.look(ctx); err != nil && ctx.Err() == nil {
+		if err := s.reconcile(ctx); err != nil && ctx.Err() == nil {
 			wait = min(every, soon)
 			if !apierrors.IsConflict(err) {
 				s.log.Warn("cannot reconcile the self-signed certificate; keeping the current certificate", "err", err)
@@ -74,8 +74,8 @@ func (s *selfSigned) run(ctx context.Context) {
 }
 
 // look brings the certificate and the configurations up to date.
-func (s *selfSigned) look(ctx context.Context) error {
-	authority, err := s.certificate(ctx)
+func (s *selfSigned) reconcile(ctx context.Context) error {
+	caCert, err := s.certificate(ctx)
 	if err != nil {
 		return fmt.Errorf("secret %s/%s: %w", s.Namespace, s.Secret, err)
 	}
@@ -85,7 +85,7 @@ func (s *selfSigned) look(ctx context.Context) error {
 	}
 	before := mutating.DeepCopy()
 	for i := range mutating.Webhooks {
-		mutating.Webhooks[i].ClientConfig.CABundle = authority
+		mutating.Webhooks[i].ClientConfig.CABundle = caCert
 	}
 	validating := &admissionregistrationv1.ValidatingWebhookConfiguration{}
 	if err := s.client.Get(ctx, client.ObjectKey{Name: s.Configuration}, validating); err != nil {
@@ -93,7 +93,7 @@ func (s *selfSigned) look(ctx context.Context) error {
 	}
 	beforeValidating := validating.DeepCopy()
 	for i := range validating.Webhooks {
-		validating.Webhooks[i].ClientConfig.CABundle = authority
+		validating.Webhooks[i].ClientConfig.CABundle = caCert
 	}
 	return errors.Join(s.patch(ctx, mutating, before), s.patch(ctx, validating, beforeValidating))
 }
@@ -109,7 +109,7 @@ func (s *selfSigned) patch(ctx context.Context, now, before client.Object) error
 }
 
 // certificate reads the Secret, makes or renews what is in it, and returns the authority.
-func (s *selfSigned) certificate(ctx context.Context) (authority []byte, err error) {
+func (s *selfSigned) certificate(ctx context.Context) (caCert []byte, err error) {
 	key := client.ObjectKey{Namespace: s.Namespace, Name: s.Secret}
 	for range 5 { // lost races against the other servers
 		secret := &corev1.Secret{}
@@ -146,7 +146,7 @@ func (s *selfSigned) certificate(ctx context.Context) (authority []byte, err err
 	return nil, err
 }
 
-const authorityKey = "ca.key"
+const caKeyName = "ca.key"
 
 // renew makes what is missing, unreadable or near its end, and says whether it did.
 func (s *selfSigned) renew(secret *corev1.Secret) (changed bool, err error) {
@@ -159,33 +159,33 @@ func (s *selfSigned) renew(secret *corev1.Secret) (changed bool, err error) {
 		d = map[string][]byte{}
 		secret.Data = d
 	}
-	authority, err := tls.X509KeyPair(d[corev1.ServiceAccountRootCAKey], d[authorityKey])
-	if err != nil || now.Before(authority.Leaf.NotBefore) || now.After(authority.Leaf.NotAfter.Add(-certificateLife)) {
+	caCert, err := tls.X509KeyPair(d[corev1.ServiceAccountRootCAKey], d[caKeyName])
+	if err != nil || now.Before(caCert.Leaf.NotBefore) || now.After(caCert.Leaf.NotAfter.Add(-certificateLifetime)) {
 		changed = true
-		d[corev1.ServiceAccountRootCAKey], d[authorityKey], err = issue(nil, now, authorityLife, "remora-webhook")
+		d[corev1.ServiceAccountRootCAKey], d[caKeyName], err = issue(nil, now, caLifetime, "remora-webhook")
 		if err != nil {
 			return false, err
 		}
-		if authority, err = tls.X509KeyPair(d[corev1.ServiceAccountRootCAKey], d[authorityKey]); err != nil {
+		if caCert, err = tls.X509KeyPair(d[corev1.ServiceAccountRootCAKey], d[caKeyName]); err != nil {
 			return false, err
 		}
 	}
 	name := s.Service + "." + s.Namespace + ".svc"
 	roots := x509.NewCertPool()
-	roots.AddCert(authority.Leaf)
+	roots.AddCert(caCert.Leaf)
 	pair, err := tls.X509KeyPair(d[corev1.TLSCertKey], d[corev1.TLSPrivateKeyKey])
-	if err == nil && now.Before(pair.Leaf.NotAfter.Add(-certificateLife/3)) {
+	if err == nil && now.Before(pair.Leaf.NotAfter.Add(-certificateLifetime/3)) {
 		_, err = pair.Leaf.Verify(x509.VerifyOptions{DNSName: name, Roots: roots, CurrentTime: now})
 		if err == nil {
 			return changed, nil
 		}
 	}
-	d[corev1.TLSCertKey], d[corev1.TLSPrivateKeyKey], err = issue(&authority, now, certificateLife, name, s.Service+"."+s.Namespace+".svc.cluster.local")
+	d[corev1.TLSCertKey], d[corev1.TLSPrivateKeyKey], err = issue(&caCert, now, certificateLifetime, name, s.Service+"."+s.Namespace+".svc.cluster.local")
 	return true, err
 }
 
 // issue makes a certificate of the authority for the names, or, without one, an authority.
-func issue(authority *tls.Certificate, now time.Time, life time.Duration, names ...string) (certificate, key []byte, err error) {
+func issue(caCert *tls.Certificate, now time.Time, life time.Duration, names ...string) (certificate, key []byte, err error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err
@@ -199,10 +199,10 @@ func issue(authority *tls.Certificate, now time.Time, life time.Duration, names 
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, DNSNames: names, BasicConstraintsValid: true,
 	}
 	parent, signer := c, any(private)
-	if authority == nil {
+	if caCert == nil {
 		c.IsCA, c.KeyUsage, c.ExtKeyUsage, c.DNSNames = true, x509.KeyUsageCertSign, nil, nil
 	} else {
-		parent, signer = authority.Leaf, authority.PrivateKey
+		parent, signer = caCert.Leaf, caCert.PrivateKey
 	}
 	der, err := x509.CreateCertificate(rand.Reader, c, parent, &private.PublicKey, signer)
 	if err != nil {

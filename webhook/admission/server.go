@@ -139,7 +139,7 @@ func (s *server) serve(ctx context.Context, group *errgroup.Group) error {
 	if err := s.plain(ctx, group); err != nil {
 		return err
 	}
-	if err := s.fill(ctx); err != nil {
+	if err := s.syncCache(ctx); err != nil {
 		return fmt.Errorf("webhook: read classes and volumes: %w (are the Remora CRDs installed?)", err)
 	}
 	var err error
@@ -183,7 +183,7 @@ func (s *server) start(ctx context.Context, group *errgroup.Group, h *http.Serve
 }
 
 // fill waits for the cache.
-func (s *server) fill(ctx context.Context) error {
+func (s *server) syncCache(ctx context.Context) error {
 	for _, o := range []client.Object{newClass(), &v1alpha1.VolumeObject{}} {
 		if _, err := s.cluster.GetCache().GetInformer(ctx, o); err != nil {
 			return err

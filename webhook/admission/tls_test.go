@@ -28,7 +28,7 @@ func serial(t *testing.T, address, name string, roots []byte, clock func() time.
 	pool := x509.NewCertPool()
 	require.True(t, pool.AppendCertsFromPEM(roots))
 	d := &tls.Dialer{Config: &tls.Config{RootCAs: pool, ServerName: name, Time: clock}}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	c, err := d.DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -107,7 +107,7 @@ func TestSelfSigned(t *testing.T) {
 		go func() { ended <- Run(ctx, cfg) }()
 	}
 	name := "remora-webhook." + ns + ".svc"
-	authority := func() (ca []byte, err error) {
+	caCert := func() (ca []byte, err error) {
 		if err := k.client.Get(t.Context(), client.ObjectKeyFromObject(m), m); err != nil {
 			return nil, err
 		}
@@ -121,7 +121,7 @@ func TestSelfSigned(t *testing.T) {
 		return ca, nil
 	}
 	var ca []byte
-	eventually(t, func() (err error) { ca, err = authority(); return err })
+	eventually(t, func() (err error) { ca, err = caCert(); return err })
 	first := ""
 	served := func() error { // the same by both, and another than the first
 		a, err := serial(t, addresses[0], name, ca, clock)
@@ -141,13 +141,13 @@ func TestSelfSigned(t *testing.T) {
 
 	clear := client.RawPatch("application/json-patch+json", []byte(`[{"op":"remove","path":"/webhooks/1/clientConfig/caBundle"}]`))
 	require.NoError(t, k.client.Patch(t.Context(), m, clear))
-	eventually(t, func() error { _, err := authority(); return err })
+	eventually(t, func() error { _, err := caCert(); return err })
 
 	mu.Lock()
-	now = now.Add(certificateLife * 3 / 4)
+	now = now.Add(certificateLifetime * 3 / 4)
 	mu.Unlock()
 	eventually(t, served)
-	again, err := authority()
+	again, err := caCert()
 	require.NoError(t, err)
 	require.Equal(t, string(ca), string(again), "renewal must keep the CA")
 	secret := &corev1.Secret{}

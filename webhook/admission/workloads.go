@@ -33,21 +33,21 @@ func (h *workloads) mutate(ctx context.Context, req admission.Request) (admissio
 		return admission.Allowed(""), unchanged
 	}
 	if req.Operation == admissionv1.Update {
-		if same, err := nothingOurs(req.OldObject.Raw, req.Object.Raw); err != nil || same {
+		if same, err := isIrrelevantUpdate(req.OldObject.Raw, req.Object.Raw); err != nil || same {
 			return admission.Allowed(""), unchanged // an error is validate's to tell
 		}
 	}
-	asked := &claims{live: h.live, namespace: req.Namespace}
-	now, problems, err := webhook.Complete(req.Object.Raw, req.OldObject.Raw, asked.size(ctx))
+	claimReader := &claims{live: h.live, namespace: req.Namespace}
+	now, problems, err := webhook.Complete(req.Object.Raw, req.OldObject.Raw, claimReader.size(ctx))
 	switch {
-	case asked.err != nil:
-		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the claim's size: %w", asked.err)), failed
+	case claimReader.err != nil:
+		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the claim's size: %w", claimReader.err)), failed
 	case err != nil:
 		return admission.Errored(http.StatusBadRequest, err), failed
 	case len(problems) > 0:
 		return refuse(problems), refused
 	}
-	verdict, err := h.checkClaims(ctx, req, now, asked)
+	verdict, err := h.checkClaims(ctx, req, now, claimReader)
 	if err == nil && verdict.clean {
 		now, err = markChecked(req.Object.Raw, now)
 	}
@@ -67,7 +67,7 @@ func (h *workloads) validate(ctx context.Context, req admission.Request) (admiss
 		return admission.Allowed(""), unchanged
 	}
 	if req.Operation == admissionv1.Update {
-		same, err := nothingOurs(req.OldObject.Raw, req.Object.Raw)
+		same, err := isIrrelevantUpdate(req.OldObject.Raw, req.Object.Raw)
 		if err != nil {
 			return admission.Errored(http.StatusBadRequest, err), failed
 		}
@@ -75,11 +75,11 @@ func (h *workloads) validate(ctx context.Context, req admission.Request) (admiss
 			return admission.Allowed(""), unchanged
 		}
 	}
-	asked := &claims{live: h.live, namespace: req.Namespace}
+	claimReader := &claims{live: h.live, namespace: req.Namespace}
 	_, result, problems, err := h.classes.inject(ctx, req.Object.Raw, webhook.Options{Mode: h.mode, Config: h.config,
-		SizeOfClaim: asked.size(ctx), OnFinding: ignoreFinding}) // mutate has checked the claims
+		SizeOfClaim: claimReader.size(ctx), OnFinding: ignoreFinding}) // mutate has checked the claims
 	if err == nil && len(result.Workloads) > 0 {
-		problems, err = h.checkShrink(ctx, req, result.Workloads[0], asked)
+		problems, err = h.checkShrink(ctx, req, result.Workloads[0], claimReader)
 	}
 	if err == nil && len(problems)+len(result.Workloads) > 0 {
 		var more []spec.Problem
@@ -87,8 +87,8 @@ func (h *workloads) validate(ctx context.Context, req admission.Request) (admiss
 		problems = append(more, problems...)
 	}
 	switch {
-	case err != nil || asked.err != nil:
-		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the workload's classes, volumes and claims: %w", cmp.Or(err, asked.err))), failed
+	case err != nil || claimReader.err != nil:
+		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the workload's classes, volumes and claims: %w", cmp.Or(err, claimReader.err))), failed
 	case len(problems) > 0:
 		return refuse(problems), refused
 	case len(result.Workloads) > 0:
@@ -100,7 +100,7 @@ func (h *workloads) validate(ctx context.Context, req admission.Request) (admiss
 // nothingOurs says whether an update concerns no pods: the spec is the same, and so are our annotations. Controllers update
 // workloads all the time (revision annotations, finalizers), also such as were there before their namespace opted in, and must
 // not be stopped.
-func nothingOurs(old, now []byte) (bool, error) {
+func isIrrelevantUpdate(old, now []byte) (bool, error) {
 	type object struct {
 		Metadata metav1.ObjectMeta `json:"metadata"`
 		Spec     json.RawMessage   `json:"spec"`

@@ -33,11 +33,11 @@ func Wanted(annotations map[string]string) bool {
 
 // Parse reads the annotations of a pod; unnamed is the class of a volume that names none. It returns every problem, in the order of the
 // keys; the Spec is good only if there is none. A pod that opted out, or has no annotation of ours, gives an empty Spec.
-func Parse(annotations map[string]string, classes Classes, unnamed string) (Spec, []Problem) {
+func Parse(annotations map[string]string, classes Classes, defaultClass string) (Spec, []Problem) {
 	if !Wanted(annotations) {
 		return Spec{}, nil
 	}
-	p := parser{annotations: annotations, classes: classes, unnamed: unnamed}
+	p := parser{annotations: annotations, classes: classes, defaultClass: defaultClass}
 	p.volumeNames()
 	p.keys()
 	for _, name := range p.names {
@@ -49,9 +49,9 @@ func Parse(annotations map[string]string, classes Classes, unnamed string) (Spec
 }
 
 type parser struct {
-	annotations map[string]string
-	classes     Classes
-	unnamed     string
+	annotations  map[string]string
+	classes      Classes
+	defaultClass string
 	// names are the good names of the list, listed all of them.
 	names, listed []string
 	spec          Spec
@@ -104,9 +104,9 @@ func (p *parser) volumeNames() {
 
 // labelFix guesses the label that was meant: My_Data is my-data, and "data cache" are two.
 func labelFix(name string) string {
-	if several := strings.FieldsFunc(name, func(r rune) bool { return strings.ContainsRune(" \t\n;|+", r) }); len(several) > 1 &&
-		!slices.ContainsFunc(several, func(one string) bool { return len(validation.IsDNS1123Label(one)) > 0 }) {
-		return "separate the names with commas: " + Quote(strings.Join(several, ","))
+	if words := strings.FieldsFunc(name, func(r rune) bool { return strings.ContainsRune(" \t\n;|+", r) }); len(words) > 1 &&
+		!slices.ContainsFunc(words, func(one string) bool { return len(validation.IsDNS1123Label(one)) > 0 }) {
+		return "separate the names with commas: " + Quote(strings.Join(words, ","))
 	}
 	guess := strings.Trim(strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
@@ -130,7 +130,7 @@ func volumeAttrs() []string {
 }
 
 // administrators are keys that somebody may try, and that no pod is ever given: they would lead out of its own volumes and rights.
-func administrators() []string {
+func adminOnlyAttrs() []string {
 	return []string{"image", "imagepullpolicy", "command", "args", "env", "resources", "privileged", "mode", "securitycontext", "runasuser", "capabilities", "mounts", "hostpath",
 		"path", "disk", "disks", "root", "node", "peers", "replica", "replicas", "owner", "namespace", "tenant", "volumename", "uid", "key", "keys", "secret",
 		"credentials", "endpoint", "bucket", "otlp-endpoint", "serviceaccount", "sealing", "durability", "engine", "kind", "holder", "authority"}
@@ -191,7 +191,7 @@ func (p *parser) unknownKey(key string) {
 		}
 	}
 	_, attr, _ := strings.Cut(key, "/")
-	if slices.Contains(administrators(), strings.ToLower(attr)) {
+	if slices.Contains(adminOnlyAttrs(), strings.ToLower(attr)) {
 		p.bad(key, "is an administrator setting that a pod cannot override",
 			strings.Join(append(podKeys(), "VOLUME."+Domain+"/ followed by one of "+strings.Join(volumeAttrs(), ", ")), ", "),
 			"remove the annotation, or ask the administrator for a VolumeClass with this setting")
@@ -208,7 +208,7 @@ func (p *parser) unknownKey(key string) {
 // volume reads the annotations of one listed volume.
 func (p *parser) volume(name string) {
 	key := func(attr string) string { return volumeKey(name, attr) }
-	v := Volume{Name: name, Class: p.unnamed, Mode: ModeFilesystem, Access: ReadWriteOnce}
+	v := Volume{Name: name, Class: p.defaultClass, Mode: ModeFilesystem, Access: ReadWriteOnce}
 	if class, ok := p.annotations[key(AttrClass)]; ok {
 		v.Class = class
 	}
@@ -234,7 +234,7 @@ func (p *parser) volume(name string) {
 	}
 	p.mode(&v)
 	p.bucket(&v, class)
-	p.only(key(AttrAccess), string(ReadWriteOnce), "ReadOnlyMany", "ReadWriteMany", "ReadWriteOncePod")
+	p.checkSingleValue(key(AttrAccess), string(ReadWriteOnce), "ReadOnlyMany", "ReadWriteMany", "ReadWriteOncePod")
 	v.Replaces = p.replaces(key(AttrReplaces))
 	p.spec.Volumes = append(p.spec.Volumes, v)
 }
@@ -291,7 +291,7 @@ func (p *parser) trace(key string, class Class) Trace {
 }
 
 // only checks an annotation that has one value for now; later are values that others will get.
-func (p *parser) only(key, value string, later ...string) {
+func (p *parser) checkSingleValue(key, value string, later ...string) {
 	text, ok := p.annotations[key]
 	if !ok || text == value {
 		return

@@ -54,13 +54,13 @@ func (p *parser) mode(v *Volume) {
 }
 
 func (p *parser) diskSize(v *Volume) {
-	least := int64(minExt4)
+	minimum := int64(minExt4)
 	if v.FSType == XFS {
-		least = minXFS
+		minimum = minXFS
 	}
-	if nearest := min(max(v.Size, least), maxDisk); v.Size != 0 && v.Size != nearest {
+	if nearest := min(max(v.Size, minimum), maxDisk); v.Size != 0 && v.Size != nearest {
 		p.bad(volumeKey(v.Name, AttrSize), "is out of range for a block volume with "+v.FSType,
-			formatSize(least)+" to "+formatSize(maxDisk), fmt.Sprintf("use %q", formatSize(nearest)))
+			formatSize(minimum)+" to "+formatSize(maxDisk), fmt.Sprintf("use %q", formatSize(nearest)))
 	}
 }
 

@@ -59,7 +59,7 @@ type object struct {
 }
 
 // maker returns the controller above an object; ok is false where there is none.
-func (o object) maker() (up owner, ok bool) {
+func (o object) controller() (up owner, ok bool) {
 	ref := metav1.GetControllerOf(&o.Metadata)
 	if ref == nil {
 		return owner{}, false
@@ -75,9 +75,9 @@ func (o Owners) Slot(ctx context.Context, pod *corev1.Pod, volumes []string) (Sl
 		return Slot{}, Problem{Key: "metadata.labels[serving.knative.dev/revision]", Value: revision, HasValue: true,
 			What: "belongs to a Knative Service, which starts a new revision before the old one has stopped, " +
 				"so the new revision would get empty volumes",
-			Allowed: pods, Fix: outOf}
+			Allowed: supportedPods, Fix: unsupportedOwnerFix}
 	}
-	by, ok, err := madeBy(pod)
+	by, ok, err := controllerOf(pod)
 	if !ok || err != nil {
 		return named, err
 	}
@@ -92,7 +92,7 @@ func (o Owners) Slot(ctx context.Context, pod *corev1.Pod, volumes []string) (Sl
 	case by.is("apps/ReplicaSet"):
 		hash := pod.Labels["pod-template-hash"]
 		if base, ok := strings.CutSuffix(by.name, "-"+hash); ok && hash != "" && base != "" {
-			return Slot{Workload: base, counted: by}, nil // of a Deployment: nothing has to be read
+			return Slot{Workload: base, scaledBy: by}, nil // of a Deployment: nothing has to be read
 		}
 		return o.revision(ctx, pod.Namespace, by, volumes)
 	case by.is("/ReplicationController"):
@@ -108,19 +108,19 @@ func (o Owners) Slot(ctx context.Context, pod *corev1.Pod, volumes []string) (Sl
 		return Slot{}, Problem{Key: "metadata.ownerReferences", Value: by.String(), HasValue: true,
 			What: "gives each pod a new name and has no scale subresource, " +
 				"so a replacement pod would get empty volumes instead of its predecessor's volumes",
-			Allowed: pods, Fix: outOf}
+			Allowed: supportedPods, Fix: unsupportedOwnerFix}
 	}
-	return Slot{Workload: by.name, counted: by}, nil
+	return Slot{Workload: by.name, scaledBy: by}, nil
 }
 
 const (
-	pods = "pods of StatefulSets, Deployments, ReplicaSets, DaemonSets, Jobs and CronJobs, " +
+	supportedPods = "pods of StatefulSets, Deployments, ReplicaSets, DaemonSets, Jobs and CronJobs, " +
 		"pods of controllers with a scale subresource, and pods with stable names"
-	outOf = `use one of these workload types, or opt the pod out with the annotation ` + KeyInject + `: "false"`
+	unsupportedOwnerFix = `use one of these workload types, or opt the pod out with the annotation ` + KeyInject + `: "false"`
 )
 
 // madeBy returns who makes the pod anew; ok is false if nobody does.
-func madeBy(pod *corev1.Pod) (by owner, ok bool, err error) {
+func controllerOf(pod *corev1.Pod) (by owner, ok bool, err error) {
 	if ref := metav1.GetControllerOf(pod); ref != nil {
 		return owner{ref.APIVersion, ref.Kind, ref.Name}, true, nil
 	}
@@ -144,12 +144,12 @@ func madeBy(pod *corev1.Pod) (by owner, ok bool, err error) {
 
 // job is the slot of a Job's pod: all runs of a CronJob have the same.
 func (o Owners) job(ctx context.Context, pod *corev1.Pod, by owner) (Slot, error) {
-	s := Slot{Workload: by.name, counted: by}
+	s := Slot{Workload: by.name, scaledBy: by}
 	var job object
 	if err := o.get(ctx, pod.Namespace, by, &job); err != nil {
 		return s, err
 	}
-	if up, ok := job.maker(); ok && up.is("batch/CronJob") {
+	if up, ok := job.controller(); ok && up.is("batch/CronJob") {
 		s.Workload = up.name
 	}
 	if index, err := strconv.Atoi(pod.Annotations["batch.kubernetes.io/job-completion-index"]); err == nil && index >= 0 {
@@ -161,12 +161,12 @@ func (o Owners) job(ctx context.Context, pod *corev1.Pod, by owner) (Slot, error
 // revision is the slot of a pod that a ReplicaSet or ReplicationController made. These are often one revision of something else, an Argo Rollout for
 // example, and the next revision has another name.
 func (o Owners) revision(ctx context.Context, namespace string, by owner, volumes []string) (Slot, error) {
-	s := Slot{Workload: by.name, counted: by}
+	s := Slot{Workload: by.name, scaledBy: by}
 	var set object
 	if err := o.get(ctx, namespace, by, &set); err != nil {
 		return s, err
 	}
-	up, ok := set.maker()
+	up, ok := set.controller()
 	if !ok {
 		return s, nil
 	}
@@ -229,18 +229,18 @@ func baseOf(workload, set string, volumes, objects []string) (string, error) {
 
 // Replicas is how many pods with numbered slots the workload runs at a time. During a rollout there may be more: they wait for a slot.
 func (o Owners) Replicas(ctx context.Context, namespace string, s Slot) (int, error) {
-	by := s.counted
+	by := s.scaledBy
 	revision := by.is("apps/ReplicaSet") || by.is("/ReplicationController")
 	if !revision && !by.is("batch/Job") {
 		n, _, err := o.scale(ctx, namespace, by)
 		return n, err
 	}
-	var made object
-	if err := o.get(ctx, namespace, by, &made); err != nil {
+	var ownedObject object
+	if err := o.get(ctx, namespace, by, &ownedObject); err != nil {
 		return 1, err
 	}
-	own := count(cmp.Or(made.Spec.Replicas, made.Spec.Parallelism))
-	up, ok := made.maker()
+	own := count(cmp.Or(ownedObject.Spec.Replicas, ownedObject.Spec.Parallelism))
+	up, ok := ownedObject.controller()
 	if !ok || !revision {
 		return own, nil
 	}

@@ -20,25 +20,25 @@ func RequestedSize(o *v1alpha1.VolumeObject) int64 {
 // CheckShrink returns a Problem if v asks for less than both the size of the Volume named object
 // and what that Volume's previous pod requested. Otherwise the pod gets the larger of v.Size and size.
 func (v Volume) CheckShrink(object string, size, requested int64) error {
-	least := min(size, requested)
-	if v.Size >= least {
+	minimum := min(size, requested)
+	if v.Size >= minimum {
 		return nil
 	}
 	return Problem{Key: volumeKey(v.Name, AttrSize), Value: formatSize(v.Size), HasValue: true,
 		What:    fmt.Sprintf("is less than the size of Volume %s, and a volume cannot shrink", object),
-		Allowed: formatSize(least) + " or more", Fix: "use " + Quote(formatSize(least))}
+		Allowed: formatSize(minimum) + " or more", Fix: "use " + Quote(formatSize(minimum))}
 }
 
 // CheckGrowth returns a Problem if a Volume cannot have the size in its spec, given its class.
 func CheckGrowth(o *v1alpha1.VolumeObject, class Class) error {
-	most, limit := class.MaxSize, "the maximum of class "+class.Name
-	if o.Status.FSType != "" && most > maxDisk {
-		most, limit = maxDisk, "the maximum of a block volume"
+	maximum, limit := class.MaxSize, "the maximum of class "+class.Name
+	if o.Status.FSType != "" && maximum > maxDisk {
+		maximum, limit = maxDisk, "the maximum of a block volume"
 	}
-	if o.Spec.Size <= most {
+	if o.Spec.Size <= maximum {
 		return nil
 	}
 	return Problem{Key: "spec.size", Value: strconv.FormatInt(o.Spec.Size, 10), HasValue: true,
-		What: "exceeds " + limit, Allowed: fmt.Sprintf("at most %d (%s)", most, formatSize(most)),
+		What: "exceeds " + limit, Allowed: fmt.Sprintf("at most %d (%s)", maximum, formatSize(maximum)),
 		Fix: "choose a smaller size"}
 }

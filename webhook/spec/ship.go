@@ -9,7 +9,7 @@ import (
 
 // setShip reads how often the log goes to the bucket, and for how long it stays.
 func (c *Class) setShip(s v1alpha1.VolumeClassSpec) (ps []Problem) {
-	read := func(p Problem, least, most time.Duration) time.Duration {
+	read := func(p Problem, minimum, maximum time.Duration) time.Duration {
 		d, err := time.ParseDuration(p.Value)
 		switch {
 		case p.Value == "":
@@ -20,7 +20,7 @@ func (c *Class) setShip(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 			p.What, p.Fix = "has no effect without spec.ship", `add ship: "5s", or remove it`
 		case err != nil:
 			p.What = "is not a duration in h, m or s"
-		case d < least || d > most:
+		case d < minimum || d > maximum:
 			p.What = "is out of range"
 		default:
 			return d

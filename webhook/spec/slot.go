@@ -16,7 +16,7 @@ type Slot struct {
 	// known only on its node.
 	Name string
 	// counted is whom Owners.Replicas asks.
-	counted owner
+	scaledBy owner
 }
 
 // Volume returns the name of the Volume of a pod volume in a slot of that name.

@@ -57,7 +57,7 @@ func cluster() server {
 }
 
 // made is a pod with one controller; generate "": with a name of its own.
-func made(name, generate, apiVersion, kind, owner string, more ...func(*corev1.Pod)) *corev1.Pod {
+func newPod(name, generate, apiVersion, kind, owner string, more ...func(*corev1.Pod)) *corev1.Pod {
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, GenerateName: generate}}
 	if kind != "" {
 		yes := true
@@ -85,29 +85,29 @@ func TestSlots(t *testing.T) {
 		workload, name string
 		replicas       int // 0: not asked for
 	}{
-		{made("p", "", "", "", ""), "p", "p", 0},
-		{made("", "p-", "", "", ""), "", "", 0},
-		{made("db-0", "db-", "apps/v1", "StatefulSet", "db"), "db", "db-0", 0},
-		{made("", "web-5d4f-", "apps/v1", "ReplicaSet", "web-5d4f", hash), "web", "", 3},
-		{made("", "alone-", "apps/v1", "ReplicaSet", "alone", hash), "alone", "", 2},
-		{made("", "web-5d4f-", "apps/v1", "ReplicaSet", "web-5d4f"), "web", "", 3},
-		{made("", "shop-7b9c5d8f4-", "apps/v1", "ReplicaSet", "shop-7b9c5d8f4", label("rollouts-pod-template-hash", "7b9c5d8f4")), "shop", "", 4},
-		{made("odd-7b9c5d8f4-x7k2p", "odd-7b9c5d8f4-", "apps/v1", "ReplicaSet", "odd-7b9c5d8f4"), "odd", "", 2},
-		{made("", "old-", "v1", "ReplicationController", "old"), "old", "", 2},
-		{made("", "dc-2-", "v1", "ReplicationController", "dc-2"), "dc", "", 2},
-		{made("", "load-", "batch/v1", "Job", "load"), "load", "", 2},
-		{made("", "nightly-123-", "batch/v1", "Job", "nightly-123"), "nightly", "", 1},
-		{made("", "load-3-", "batch/v1", "Job", "load", index), "load", "load-3", 0},
-		{made("", "agent-", "apps/v1", "DaemonSet", "agent"), "", "", 0},
-		{made("", "agent-", "apps/v1", "DaemonSet", "agent", node), "agent", "agent-n1", 0},
-		{made("agent-x7k2p", "agent-", kruise, "DaemonSet", "agent", node), "agent", "agent-n1", 0},
-		{made("x-1", "x-", kruise, "StatefulSet", "x"), "x-1", "x-1", 0},
-		{made("pg-1", "", "postgresql.cnpg.io/v1", "Cluster", "pg"), "pg-1", "pg-1", 0},
-		{made("hello-main-2166136261", "", argo, "Workflow", "hello"), "hello-main-2166136261", "hello-main-2166136261", 0},
-		{made("build-pod", "", "tekton.dev/v1", "TaskRun", "build"), "build-pod", "build-pod", 0},
-		{made("clone-x7k2p", "clone-", kruise, "CloneSet", "clone"), "clone", "", 5},
-		{made("", "clone-", kruise, "CloneSet", "clone"), "clone", "", 5},
-		{made("clone-x7k2p", "clone-", "", "", "", func(p *corev1.Pod) {
+		{newPod("p", "", "", "", ""), "p", "p", 0},
+		{newPod("", "p-", "", "", ""), "", "", 0},
+		{newPod("db-0", "db-", "apps/v1", "StatefulSet", "db"), "db", "db-0", 0},
+		{newPod("", "web-5d4f-", "apps/v1", "ReplicaSet", "web-5d4f", hash), "web", "", 3},
+		{newPod("", "alone-", "apps/v1", "ReplicaSet", "alone", hash), "alone", "", 2},
+		{newPod("", "web-5d4f-", "apps/v1", "ReplicaSet", "web-5d4f"), "web", "", 3},
+		{newPod("", "shop-7b9c5d8f4-", "apps/v1", "ReplicaSet", "shop-7b9c5d8f4", label("rollouts-pod-template-hash", "7b9c5d8f4")), "shop", "", 4},
+		{newPod("odd-7b9c5d8f4-x7k2p", "odd-7b9c5d8f4-", "apps/v1", "ReplicaSet", "odd-7b9c5d8f4"), "odd", "", 2},
+		{newPod("", "old-", "v1", "ReplicationController", "old"), "old", "", 2},
+		{newPod("", "dc-2-", "v1", "ReplicationController", "dc-2"), "dc", "", 2},
+		{newPod("", "load-", "batch/v1", "Job", "load"), "load", "", 2},
+		{newPod("", "nightly-123-", "batch/v1", "Job", "nightly-123"), "nightly", "", 1},
+		{newPod("", "load-3-", "batch/v1", "Job", "load", index), "load", "load-3", 0},
+		{newPod("", "agent-", "apps/v1", "DaemonSet", "agent"), "", "", 0},
+		{newPod("", "agent-", "apps/v1", "DaemonSet", "agent", node), "agent", "agent-n1", 0},
+		{newPod("agent-x7k2p", "agent-", kruise, "DaemonSet", "agent", node), "agent", "agent-n1", 0},
+		{newPod("x-1", "x-", kruise, "StatefulSet", "x"), "x-1", "x-1", 0},
+		{newPod("pg-1", "", "postgresql.cnpg.io/v1", "Cluster", "pg"), "pg-1", "pg-1", 0},
+		{newPod("hello-main-2166136261", "", argo, "Workflow", "hello"), "hello-main-2166136261", "hello-main-2166136261", 0},
+		{newPod("build-pod", "", "tekton.dev/v1", "TaskRun", "build"), "build-pod", "build-pod", 0},
+		{newPod("clone-x7k2p", "clone-", kruise, "CloneSet", "clone"), "clone", "", 5},
+		{newPod("", "clone-", kruise, "CloneSet", "clone"), "clone", "", 5},
+		{newPod("clone-x7k2p", "clone-", "", "", "", func(p *corev1.Pod) {
 			p.OwnerReferences = []metav1.OwnerReference{{APIVersion: kruise, Kind: "CloneSet", Name: "clone"}}
 		}), "clone", "", 5},
 	} {
@@ -129,10 +129,10 @@ func TestNoSlot(t *testing.T) {
 		p.OwnerReferences = []metav1.OwnerReference{{Kind: "A", Name: "a"}, {Kind: "B", Name: "b"}}
 	}
 	for want, pod := range map[string]*corev1.Pod{
-		`metadata.ownerReferences: "VirtualMachineInstance/vm": gives each pod a new name`: made("virt-launcher-vm-x7k2p", "virt-launcher-vm-", "kubevirt.io/v1", "VirtualMachineInstance", "vm"),
-		`metadata.ownerReferences: "Runner/r": gives each pod a new name`:                  made("", "r-", "ci.example/v1", "Runner", "r"),
-		`metadata.ownerReferences: "A/a, B/b": lists several owners`:                       made("", "x-", "", "", "", two),
-		`"hello-00002": belongs to a Knative Service`: made("", "hello-00002-deployment-", "apps/v1", "ReplicaSet", "hello-00002-deployment-5d4f", func(p *corev1.Pod) {
+		`metadata.ownerReferences: "VirtualMachineInstance/vm": gives each pod a new name`: newPod("virt-launcher-vm-x7k2p", "virt-launcher-vm-", "kubevirt.io/v1", "VirtualMachineInstance", "vm"),
+		`metadata.ownerReferences: "Runner/r": gives each pod a new name`:                  newPod("", "r-", "ci.example/v1", "Runner", "r"),
+		`metadata.ownerReferences: "A/a, B/b": lists several owners`:                       newPod("", "x-", "", "", "", two),
+		`"hello-00002": belongs to a Knative Service`: newPod("", "hello-00002-deployment-", "apps/v1", "ReplicaSet", "hello-00002-deployment-5d4f", func(p *corev1.Pod) {
 			p.Labels = map[string]string{"serving.knative.dev/revision": "hello-00002", "pod-template-hash": "5d4f"}
 		}),
 	} {
@@ -143,9 +143,9 @@ func TestNoSlot(t *testing.T) {
 		require.NotEmpty(t, problem.Allowed)
 		require.NotEmpty(t, problem.Fix)
 	}
-	_, err := Owners{cluster()}.Slot(t.Context(), made("", "gone-", "apps/v1", "ReplicaSet", "gone"), nil)
+	_, err := Owners{cluster()}.Slot(t.Context(), newPod("", "gone-", "apps/v1", "ReplicaSet", "gone"), nil)
 	require.ErrorIs(t, err, ErrOwnerGone)
-	_, err = Owners{cluster()}.Slot(t.Context(), made("", "unavailable-", "apps/v1", "ReplicaSet", "unavailable"), nil)
+	_, err = Owners{cluster()}.Slot(t.Context(), newPod("", "unavailable-", "apps/v1", "ReplicaSet", "unavailable"), nil)
 	require.EqualError(t, err, "unavailable")
 }
 
