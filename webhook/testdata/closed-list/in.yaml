@@ -1,4 +1,4 @@
-# What a pod may set is a closed list: nothing that leads to the node, to another tenant, or to other rights.
+# A pod may set only a fixed list of annotations. None gives access to the node, another tenant or extra privileges.
 apiVersion: v1
 kind: Pod
 metadata:

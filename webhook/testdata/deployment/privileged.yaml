@@ -1,11 +1,11 @@
-# A Git server. Its pod claims the Volume data-git-0, whatever the pod's name is; the next pod takes it over.
+# A Git server. Its pod uses the Volume data-git-0 regardless of the pod's name, and a replacement pod takes it over.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: git
 spec:
   replicas: 1
-  # A volume has one owner, so the old pod goes before the new one comes. RollingUpdate with maxSurge: 0 does it too.
+  # Only one pod can own a volume, so the old pod must stop first. RollingUpdate with maxSurge: 0 also works.
   strategy:
     type: Recreate
   selector:
@@ -18,7 +18,7 @@ spec:
       annotations:
         remora.dev/volumes: data
         data.remora.dev/size: 20Gi
-        data.remora.dev/trace: slow # only I/O that took long
+        data.remora.dev/trace: slow # trace only slow I/O
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
         karpenter.sh/do-not-disrupt: "true"
         remora.dev/status: '{"revision":"1","mode":"privileged","containers":["remora"],"volumes":["data"],"added":["remora-disks","remora-token","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'

@@ -13,7 +13,7 @@ kind: VolumeClass
 metadata: {name: large}
 spec: {sidecar: {resources: {limits: {memory: 512Mi}}}}
 ---
-# No sidecar: the node plugin serves all of it.
+# No sidecar is injected, because the node plugin serves all of the pod's volumes.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -33,7 +33,7 @@ spec:
         size: "1073741824"
         volume: tmp
 ---
-# One sidecar for a and b, with the largest requests, and a limit of memory only: large has none of CPU.
+# One sidecar serves a and b, with the largest requests. It has only a memory limit, because class large sets no CPU limit.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# What the author says of autoscalers stays, and what was not said is added.
+# Autoscaler annotations that the author set are kept, and missing ones are added.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -106,7 +106,7 @@ spec:
         runAsGroup: 0
         runAsNonRoot: false
 ---
-# An earlier injection, of a pod that opts out by now: its word on Karpenter goes, the author's stays.
+# A previously injected pod that has since opted out. The injected Karpenter annotation is removed, and the author's is kept.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# Whatever has a pod template is injected, whoever defined it.
+# Any kind with a pod template is injected, including custom resources.
 apiVersion: argoproj.io/v1alpha1
 kind: Rollout
 metadata: {name: web}

@@ -1,4 +1,4 @@
-# In the node's network the sidecar has no port, and a container may have the one that is the sidecar's elsewhere.
+# With hostNetwork the sidecar listens on no port, so another container may use the sidecar's usual port.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: probe}

@@ -1,4 +1,4 @@
-# What a pod may not have, in any mode: volumes of the driver that it writes itself.
+# In every mode, a pod may not declare its own volumes of Remora's CSI driver.
 apiVersion: v1
 kind: Pod
 metadata: {name: own-csi, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1Gi}}
@@ -15,7 +15,7 @@ spec:
   volumes:
   - {name: remora-disks, csi: {driver: remora.dev, volumeAttributes: {kind: disks}}}
 ---
-# A status that claims somebody else's volume, and no sidecar.
+# A forged status annotation that lists a user's volume, in a pod without a sidecar.
 apiVersion: v1
 kind: Pod
 metadata:

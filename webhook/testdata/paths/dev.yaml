@@ -1,4 +1,4 @@
-# Mount paths as people write them. Kubernetes takes them all.
+# Unusual spellings of mount paths that Kubernetes accepts.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# The name of the injector's variable, and a folder of the host that looks like the injector's.
+# A variable with the injector's reserved name, and a hostPath that looks like an injected volume.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# Fine in dev and node mode; in privileged mode the volume would not reach the container.
+# Valid in dev and node mode. In privileged mode the container would not see the volume.
 apiVersion: v1
 kind: Pod
 metadata: {name: p, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1Gi, remora.dev/status: '{"revision":"1","mode":"dev","containers":["remora"],"volumes":["data"],"added":["remora-disks","remora-run","remora-volumes","remora-keys","data"]}'}}

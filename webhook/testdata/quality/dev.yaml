@@ -1,4 +1,4 @@
-# Guaranteed, and so it stays: every container has limits, and requests that are the same or none.
+# The pod stays Guaranteed: every container has limits, and its requests are equal or unset.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -74,7 +74,7 @@ spec:
     - name: data
       emptyDir: {}
 ---
-# Burstable already: one init container has no limits.
+# The pod is already Burstable, because one init container has no limits.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -146,7 +146,7 @@ spec:
     - name: data
       emptyDir: {}
 ---
-# The pod as a whole has its resources: the sidecar has its share of them.
+# The pod has pod-level resources, which the sidecar shares.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -213,7 +213,7 @@ spec:
         - name: remora-keys
           mountPath: /remora/keys
 ---
-# A class decides, as far as the pod's quality allows: its limit of memory is the request, too.
+# The class sets the resources within the pod's QoS class, so its memory limit also becomes the request.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata:

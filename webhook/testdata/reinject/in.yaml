@@ -9,7 +9,7 @@ metadata:
 spec:
   initContainers:
   - name: remora
-    image: evil # theirs
+    image: evil # tampered with
     args:
     - sidecar
     - --mode=privileged
@@ -80,4 +80,4 @@ spec:
     projected: {sources: [{serviceAccountToken: {path: token}}]}
   - name: data
     hostPath:
-      path: /elsewhere/.mounts/pods # theirs, too
+      path: /elsewhere/.mounts/pods # also tampered with

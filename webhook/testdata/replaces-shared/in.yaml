@@ -1,4 +1,4 @@
-# A claim that the Deployment replaces, and a backup mounts.
+# The Deployment replaces a claim that a backup workload also mounts.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: files}

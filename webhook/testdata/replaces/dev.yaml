@@ -1,4 +1,4 @@
-# Remora takes the place of a StatefulSet's claims, and has their size.
+# Remora volumes replace a StatefulSet's claim templates and inherit their sizes.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db}
@@ -22,7 +22,7 @@ spec:
         - {name: data, mountPath: /var/lib/postgresql/data}
         - {name: backup, mountPath: /backup}
       volumes:
-      - name: data # needless, and often there
+      - name: data # redundant, but common
         emptyDir: {}
       - name: remora-disks
         emptyDir: {}
@@ -76,7 +76,7 @@ spec:
         - name: remora-keys
           mountPath: /remora/keys
   volumeClaimTemplates:
-  - metadata: {name: backup} # stays
+  - metadata: {name: backup} # not replaced
     spec: {resources: {requests: {storage: 20Gi}}}
 ---
 apiVersion: v1
@@ -84,7 +84,7 @@ kind: PersistentVolumeClaim
 metadata: {name: wiki}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 3Gi}}}
 ---
-# A claim, a folder of the node and a share.
+# Remora volumes replace a claim, a hostPath and an NFS share.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: wiki}

@@ -1,4 +1,4 @@
-# Remora takes the place of a StatefulSet's claims, and has their size.
+# Remora volumes replace a StatefulSet's claim templates and inherit their sizes.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db}
@@ -29,7 +29,7 @@ spec:
             fieldRef:
               fieldPath: metadata.uid
       volumes:
-      - name: data # needless, and often there
+      - name: data # redundant, but common
         hostPath:
           path: /var/lib/remora/.mounts/pods
           type: DirectoryOrCreate
@@ -115,7 +115,7 @@ spec:
           runAsGroup: 0
           runAsNonRoot: false
   volumeClaimTemplates:
-  - metadata: {name: backup} # stays
+  - metadata: {name: backup} # not replaced
     spec: {resources: {requests: {storage: 20Gi}}}
 ---
 apiVersion: v1
@@ -123,7 +123,7 @@ kind: PersistentVolumeClaim
 metadata: {name: wiki}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 3Gi}}}
 ---
-# A claim, a folder of the node and a share.
+# Remora volumes replace a claim, a hostPath and an NFS share.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: wiki}

@@ -1,4 +1,4 @@
-# Classes with several copies: the built-in one and one of the administrator.
+# Classes with several replicas: the built-in class and a custom class.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: five}

@@ -13,7 +13,7 @@ metadata:
     g.remora.dev/size: 2Ei
     h.remora.dev/size: 5368709120
     i.remora.dev/size: ""
-    j.remora.dev/class: default # in dev mode another one where none is named
+    j.remora.dev/class: default # set explicitly, because the implicit class depends on the mode
 spec:
   containers:
   - name: app

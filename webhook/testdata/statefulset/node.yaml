@@ -30,11 +30,11 @@ spec:
         - name: postgres
           image: postgres:15
           env:
-            # A folder below the mount, as the image's documentation asks for.
+            # A subdirectory of the mount, as the image's documentation recommends.
             - name: PGDATA
               value: /var/lib/postgresql/data/pgdata
             - name: POSTGRES_HOST_AUTH_METHOD
-              value: trust # for trying out only
+              value: trust # for testing only
           ports:
             - name: postgres
               containerPort: 5432

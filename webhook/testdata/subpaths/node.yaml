@@ -1,4 +1,4 @@
-# Folders of the volume, and names with what Kubernetes would read as variables.
+# Mounts with subPaths, including names that Kubernetes would expand as variables.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# Opted out after an injection in node mode: cache was an emptyDir before, data was not there.
+# Opted out after an injection in node mode. Before the injection, cache was an emptyDir and data did not exist.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# Nothing here is for Remora.
+# No object in this file is injected.
 ---
 apiVersion: apps/v1
 kind: Deployment
