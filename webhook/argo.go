@@ -11,7 +11,7 @@ import (
 
 func isArgoRollout(o object) bool { return group(o.apiVersion) == "argoproj.io" && o.kind == "Rollout" }
 
-// argoRollout refuses the strategies of an Argo Rollout that run old and new pods side by side.
+// argoRollout rejects Argo Rollout strategies that run old and new pods at the same time.
 func argoRollout(o object) *spec.Problem {
 	const overlap = "a new pod would start before the old pod has stopped, but only one pod can own a volume"
 	const allowed = "a canary with maxSurge: 0 and no trafficRouting"
@@ -35,7 +35,8 @@ func argoRollout(o object) *spec.Problem {
 	return nil
 }
 
-// checkWorkloadRefs does the same for Rollouts that take their pods from a workload that was injected.
+// checkWorkloadRefs applies argoRollout to Rollouts whose workloadRef points to an injected
+// workload.
 func (in *injector) checkWorkloadRefs(f File, docs []*document) {
 	for _, d := range docs {
 		for _, o := range objects(d.root) {

@@ -14,8 +14,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Check holds a Spec against the pod that asks for it. claims are the names of the volumeClaimTemplates of its workload. The
-// keys of the problems are field paths in the pod.
+// Check validates a Spec against the pod template that requested it. claims are the names of the
+// workload's volumeClaimTemplates. The keys of the problems are field paths in the pod.
 func Check(t corev1.PodTemplateSpec, claims []string, s spec.Spec, m Mode) []spec.Problem {
 	c := checker{pod: &t.Spec, spec: s, mode: m}
 	c.status(t.Annotations)
@@ -42,7 +42,7 @@ func (c *checker) bad(key, value, what, allowed, fix string) {
 	c.problems = append(c.problems, spec.Problem{Key: key, Value: value, HasValue: true, What: what, Allowed: allowed, Fix: fix})
 }
 
-// copies refuses more than one where there cannot be more.
+// replicas rejects classes with several replicas if the pod supports only one.
 func (c *checker) replicas() {
 	for _, v := range c.spec.Volumes {
 		if why := singleReplicaReason(c.mode, c.pod); v.Replicas > 1 && why != "" {
@@ -53,7 +53,7 @@ func (c *checker) replicas() {
 	}
 }
 
-// status refuses a status that this pod's injection cannot have left.
+// status rejects a status annotation that an injection of this pod cannot have produced.
 func (c *checker) status(annotations map[string]string) {
 	text, ok := annotations[spec.KeyStatus]
 	if !ok {
@@ -79,7 +79,8 @@ func (c *checker) status(annotations map[string]string) {
 	}
 }
 
-// reserved refuses names that are the injector's and did not come from it.
+// reserved rejects containers and volumes that use reserved names but were not added by the
+// injector.
 func (c *checker) reserved() {
 	const allowed = `names other than "remora" and "remora-..."`
 	eachContainer(c.pod, func(list string, k *container) {
@@ -111,20 +112,23 @@ func (c *checker) inline(v corev1.Volume) {
 		fmt.Sprintf("remove the volume, and list its name in the annotation %s", spec.KeyVolumes))
 }
 
-// wasOurs says whether v is a volume that an earlier injection gave the pod.
+// wasOurs reports whether v was added to the pod by an earlier injection.
 func (c *checker) wasOurs(v corev1.Volume) bool {
 	return (isInline(v) || isMountsHostPath(v) && c.old.Mode == Privileged) && slices.Contains(c.old.Volumes, v.Name)
 }
 
-// isSidecar says whether k is the sidecar of an earlier injection, which Patch replaces.
+// isSidecar reports whether k is the sidecar from an earlier injection, which Patch replaces.
 func (c *checker) isSidecar(list string, k *container) bool {
 	return len(c.old.Containers) > 0 && list == "initContainers" && k.Name == ContainerName
 }
 
-// volumes refuses Remora volumes whose name stands for something else already.
+// volumes rejects Remora volumes that no container mounts or whose names conflict with other
+// volumes.
 func (c *checker) volumes(claims []string) {
 	for _, v := range c.spec.Volumes {
-		if i := indexVolume(c.pod.Volumes, v.Name); slices.Contains(claims, v.Name) { // whatever else has the name: the StatefulSet's controller puts the claim there
+		// A claim template takes precedence, because the StatefulSet controller overrides any pod
+		// volume with the same name.
+		if i := indexVolume(c.pod.Volumes, v.Name); slices.Contains(claims, v.Name) {
 			c.nameConflict("spec."+claimTemplates, v, spec.SourceClaim)
 		} else if i >= 0 && nodeOnlyPath(c.pod.Volumes[i]) != "" {
 			c.bad("spec.volumes", v.Name,
@@ -155,7 +159,7 @@ func (c *checker) volumes(claims []string) {
 	}
 }
 
-// mounted are the names of the volumes that containers mount.
+// mounted returns the names of the volumes that containers other than the sidecar mount.
 func (c *checker) mounted() (names []string) {
 	eachContainer(c.pod, func(list string, k *container) {
 		for _, m := range k.VolumeMounts {
@@ -167,14 +171,14 @@ func (c *checker) mounted() (names []string) {
 	return names
 }
 
-// isEmptyDir says whether v is an emptyDir, also by default: a volume that names no source is one.
+// isEmptyDir reports whether v is an emptyDir. A volume without a source defaults to one.
 func isEmptyDir(v corev1.Volume) bool {
 	other := v.VolumeSource
 	other.EmptyDir = nil
 	return other == corev1.VolumeSource{}
 }
 
-// engines refuses volumes that this mode cannot give.
+// engines rejects volumes whose engine is not available in this mode.
 func (c *checker) engines() {
 	for _, v := range c.spec.Volumes {
 		if v.Engine == v1alpha1.EngineLocal && c.mode != Node {
@@ -224,8 +228,8 @@ func mountKey(list string, k *container, m corev1.VolumeMount) string {
 
 const pathAllowed = "a path without .., not /, /etc, /etc/hosts, /etc/hostname or /etc/resolv.conf, and not at or below /proc, /sys, /dev, /run/secrets, /var/run/secrets"
 
-// mountPath refuses paths that hide what every container needs, and spellings that hide the path. Kubernetes takes a slash at the end, two in
-// a row, and none at the beginning; so do we.
+// mountPath rejects paths that hide files that every container needs, and paths that contain "..".
+// Like Kubernetes, it accepts a trailing slash, repeated slashes and a missing leading slash.
 func (c *checker) mountPath(key, p string) {
 	const other = `choose another path, for example "/data"`
 	clean := path.Clean("/" + p)
@@ -246,10 +250,11 @@ func (c *checker) mountPath(key, p string) {
 	}
 }
 
-// below says whether a clean path is dir, or in it.
+// below reports whether the clean path equals dir or is inside it.
 func below(clean, dir string) bool { return clean == dir || strings.HasPrefix(clean, dir+"/") }
 
-// propagation refuses settings that would keep the sidecar's mount from the container: they would be overwritten in silence.
+// propagation rejects mount settings that would hide the sidecar's mount from the container in
+// privileged mode. Rejecting them avoids overriding them silently.
 func (c *checker) propagation(key string, m corev1.VolumeMount) {
 	if c.mode != Privileged {
 		return
@@ -265,7 +270,7 @@ func (c *checker) propagation(key string, m corev1.VolumeMount) {
 	}
 }
 
-// platform refuses pods in which the sidecar cannot run.
+// platform rejects pods in which the sidecar cannot run.
 func (c *checker) platform() {
 	if os := c.pod.OS; os != nil && os.Name != corev1.Linux {
 		c.bad("spec.os.name", string(os.Name), "cannot run the sidecar", string(corev1.Linux), "remove the annotations, or run the pod on Linux")

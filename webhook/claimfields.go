@@ -22,7 +22,7 @@ type Finding struct {
 	spec.Problem
 	// Volume is the name of the pod volume.
 	Volume string
-	// Warning means that the setting is no reason to refuse the workload.
+	// Warning means that the setting is not a reason to reject the workload.
 	Warning bool
 	// Template means that the setting is in a volumeClaimTemplate, which the injection removes.
 	Template bool
@@ -33,7 +33,7 @@ type claimCheck struct {
 	*work
 	volume     spec.Volume
 	classNamed bool   // the pod has a class annotation for the volume
-	path       string // of the claim, for messages
+	path       string // field path of the claim, for messages
 	template   bool   // the claim is a volumeClaimTemplate
 }
 
@@ -41,7 +41,7 @@ type claimCheck struct {
 // are not checked again: they are only in the status annotation, which users do not edit.
 func (w *work) checkClaims(t corev1.PodTemplateSpec, s spec.Spec) {
 	old := readStatus(t.Annotations)
-	users := map[string]string{} // pod volume by claim
+	users := map[string]string{} // maps claim names to pod volume names
 	for _, v := range s.Volumes {
 		if v.Replaces != spec.SourceClaim {
 			continue
@@ -84,7 +84,7 @@ func (c *claimCheck) annotation(attr string) string {
 	return c.volume.Name + "." + spec.Domain + "/" + attr
 }
 
-// keepClaim is the advice for leaving the claim to Kubernetes.
+// keepClaim returns the advice for using the claim instead of a Remora volume.
 func (c *claimCheck) keepClaim() string {
 	return fmt.Sprintf("to keep the claim, remove %q from %s and delete its annotations", c.volume.Name, spec.KeyVolumes)
 }
@@ -127,7 +127,8 @@ func (c *claimCheck) retention() {
 	}
 }
 
-// named checks a claim that is an object of its own. users has the pod's volumes by claim so far.
+// named checks a standalone PersistentVolumeClaim. users maps the claims seen so far to the pod
+// volumes that use them.
 func (c *claimCheck) named(name string, users map[string]string) {
 	if first, twice := users[name]; twice {
 		c.report(false, "spec.volumes["+c.volume.Name+"].persistentVolumeClaim.claimName", name,
@@ -169,7 +170,8 @@ func (c *claimCheck) jobPods(claim string) {
 	}
 }
 
-// document checks a claim of the input. A field that this release does not know cannot be honored.
+// document checks a claim from the input manifests. Unknown fields are rejected because they cannot
+// be honored.
 func (c *claimCheck) document(node *yaml.Node) {
 	var claim corev1.PersistentVolumeClaim
 	for _, part := range []struct {
@@ -237,7 +239,9 @@ func (c *claimCheck) content(claim *corev1.PersistentVolumeClaim) {
 	}
 	const what = "would not be copied: the Remora volume would start empty"
 	allowed := "a Remora snapshot in the annotation " + c.annotation(spec.AttrFrom)
-	if from := s.DataSource; from != nil && from.Kind+from.Name != "" { // the API server mirrors it in dataSourceRef
+	// Report only one of the two fields, because the API server mirrors dataSource in
+	// dataSourceRef.
+	if from := s.DataSource; from != nil && from.Kind+from.Name != "" {
 		c.refuse("spec.dataSource", from.Kind+"/"+from.Name, what, allowed, remove)
 	} else if from := s.DataSourceRef; from != nil && from.Kind+from.Name != "" {
 		c.refuse("spec.dataSourceRef", from.Kind+"/"+from.Name, what, allowed, remove)

@@ -16,8 +16,9 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// TestEveryClaimFieldIsDocumented fails when k8s.io/api gains a field that nobody has decided on.
-// Honor or refuse the field in claimfields.go, and add it to the table.
+// TestEveryClaimFieldIsDocumented fails when k8s.io/api gains a claim-related field that
+// docs/claims.md does not list. Honor or reject the new field in claimfields.go, and add it to the
+// table.
 func TestEveryClaimFieldIsDocumented(t *testing.T) {
 	page, err := os.ReadFile("../docs/claims.md")
 	require.NoError(t, err)

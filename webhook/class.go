@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// The fields of a VolumeClass. Another one is refused: a setting that is ignored in silence is worse than none.
+// The known fields of a VolumeClass. Unknown fields are rejected so that no setting is ignored
+// silently.
 var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
@@ -24,7 +25,7 @@ var (
 	traceFields    = []string{"default", "allowed", "directoryNames"}
 )
 
-// ParseClass reads a VolumeClass as JSON. Where there are problems, the class is not to be used.
+// ParseClass parses a VolumeClass from JSON. The class must not be used if there are problems.
 func ParseClass(data []byte) (spec.Class, []spec.Problem) {
 	root, err := fromJSON(data)
 	if err != nil {
@@ -33,7 +34,7 @@ func ParseClass(data []byte) (spec.Class, []spec.Problem) {
 	return readClass(root)
 }
 
-// readClass reads a VolumeClass document.
+// readClass parses and validates a VolumeClass document.
 func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 	r := classReader{}
 	r.fields("", root, classFields)
@@ -124,7 +125,8 @@ func (r *classReader) fields(prefix string, n *yaml.Node, known []string) {
 	}
 }
 
-// value returns the field of a dotted key, nil if it is absent or null.
+// value returns the field of n named by the last element of a dotted key, or nil if the field is
+// absent or null.
 func value(key string, n *yaml.Node) *yaml.Node {
 	v := get(n, key[strings.LastIndexByte(key, '.')+1:])
 	if v != nil && v.ShortTag() == "!!null" {
@@ -168,7 +170,8 @@ func (r *classReader) flag(key string, n *yaml.Node) *bool {
 	return &yes
 }
 
-// text reads a string. A bare on or 5 is taken as it is written: to YAML 1.2 the one is a string, and the other is a size.
+// text reads a string field. Unquoted values such as on or 5 are taken literally, because YAML 1.2
+// treats on as a string and 5 is a valid size.
 func (r *classReader) text(key string, n *yaml.Node) string { return r.scalar(key, value(key, n)) }
 
 func (r *classReader) scalar(key string, v *yaml.Node) string {

@@ -10,11 +10,18 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Complete gives the template of a workload, as JSON, an emptyDir for each of its Remora volumes that a container mounts and that is
-// not there. The API server refuses a template whose mounts name no volume, although its pods would get one. A volumeClaimTemplate in whose
-// place a Remora volume comes goes, and the volume has its size; old is the workload before an update, from which none can go. In the place of a
-// claim that is an object of its own, the volume has the size that sizeOfClaim tells (Options.SizeOfClaim), or the one before the update
-// if that is larger. Everything else, and whatever is wrong with the workload, stays as it is.
+// Complete prepares the pod template of a workload, given as JSON, so that the API server accepts
+// it:
+//
+//  1. It adds an emptyDir for each Remora volume that a container mounts but the template does not
+//     declare. The API server rejects such a template, even though its pods would get the volume.
+//  2. It removes each volumeClaimTemplate that a Remora volume replaces, and gives the volume the
+//     template's size. old is the workload before an update. Templates that old has cannot be
+//     removed.
+//  3. A volume that replaces a standalone claim gets the size from sizeOfClaim (see
+//     Options.SizeOfClaim), or its size before the update if that is larger.
+//
+// Everything else is left unchanged, including other mistakes in the workload.
 func Complete(data, old []byte, sizeOfClaim func(name string) string) ([]byte, []spec.Problem, error) {
 	root, err := fromJSON(data)
 	if err != nil {
@@ -54,7 +61,9 @@ func Complete(data, old []byte, sizeOfClaim func(name string) string) ([]byte, [
 				continue
 			}
 			claim := takeClaim(root, name)
-			if list := get(pod, "volumes"); element(list, name) != nil { // the controller would have put the claim in its place
+			// Drop the pod volume too, because the StatefulSet controller would have overridden it
+			// with the claim.
+			if list := get(pod, "volumes"); element(list, name) != nil {
 				list.Content = slices.DeleteFunc(list.Content, func(e *yaml.Node) bool { return text(e, "name") == name })
 			}
 			if (annotation(size) == "" || derived(root, before, k, size)) && requested(claim) != "" {
@@ -96,7 +105,7 @@ func Complete(data, old []byte, sizeOfClaim func(name string) string) ([]byte, [
 func derived(now, before *yaml.Node, k kind, key string) bool {
 	path := slices.Concat(k.template, []string{"metadata", "annotations", key})
 	managers := get(now, "metadata", "managedFields")
-	immutable := text(now, "kind") == "Job" // its pod template
+	immutable := text(now, "kind") == "Job" // a Job's pod template cannot change
 	if immutable || managers == nil || len(managers.Content) == 0 || text(now, path...) != text(before, path...) {
 		return false
 	}
@@ -116,7 +125,7 @@ func larger(a, b string) string {
 	return a
 }
 
-// element returns the element of a list that has the name, or nil.
+// element returns the list element with the given name, or nil.
 func element(list *yaml.Node, name string) *yaml.Node {
 	if list == nil || list.Kind != yaml.SequenceNode {
 		return nil
@@ -129,7 +138,7 @@ func element(list *yaml.Node, name string) *yaml.Node {
 	return nil
 }
 
-// mounts says whether a container of a pod mounts the volume.
+// mounts reports whether any container of the pod mounts the named volume.
 func mounts(pod *yaml.Node, name string) bool {
 	for _, key := range []string{"initContainers", "containers"} {
 		list := get(pod, key)

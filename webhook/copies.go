@@ -13,8 +13,9 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// UnnamedClass is the class of a pod's volumes that name none: three copies where there can be three, unless
-// the administrator has made a class called default.
+// UnnamedClass returns the class for volumes without a class annotation. It is the three-replica
+// class, unless the pod supports only one replica or the administrator has defined a class named
+// "default".
 func UnnamedClass(m Mode, pod *corev1.PodSpec, hasDefault bool) string {
 	if hasDefault || singleReplicaReason(m, pod) != "" {
 		return spec.DefaultClass
@@ -22,7 +23,8 @@ func UnnamedClass(m Mode, pod *corev1.PodSpec, hasDefault bool) string {
 	return spec.ReplicatedClass
 }
 
-// oneCopyOnly names what keeps a pod from having copies on other nodes; "" if nothing does.
+// singleReplicaReason returns the setting that prevents a pod from having replicas on other nodes,
+// or "" if there is none.
 func singleReplicaReason(m Mode, pod *corev1.PodSpec) string {
 	switch m {
 	case Privileged:
@@ -33,16 +35,16 @@ func singleReplicaReason(m Mode, pod *corev1.PodSpec) string {
 	return ""
 }
 
-// Preference is where a pod had better run whose volumes have copies on several nodes.
+// Preference holds scheduling hints for a pod whose volumes have replicas on several nodes.
 type Preference struct {
-	Preferred []string `json:"preferred,omitempty"` // nodes with a copy: nothing has to be fetched there
-	Avoided   []string `json:"avoided,omitempty"`   // nodes that could not give the volumes
+	Preferred []string `json:"preferred,omitempty"` // nodes that already hold a replica
+	Avoided   []string `json:"avoided,omitempty"`   // nodes that failed to provide the volumes
 }
 
-// VolumesOf are the names of an injected pod's volumes, by its annotations.
+// VolumesOf returns the names of an injected pod's Remora volumes, from its status annotation.
 func VolumesOf(annotations map[string]string) []string { return readStatus(annotations).Volumes }
 
-// AvoidedBy are the nodes that an injected pod was kept from, by its annotations.
+// AvoidedBy returns the nodes that the injector excluded for a pod, from its status annotation.
 func AvoidedBy(annotations map[string]string) []string { return readStatus(annotations).Avoided }
 
 func (p Preference) terms() (preferred []corev1.PreferredSchedulingTerm, required []corev1.NodeSelectorRequirement) {
@@ -58,7 +60,7 @@ func (p Preference) terms() (preferred []corev1.PreferredSchedulingTerm, require
 	return preferred, required
 }
 
-// prefer adds a preference to what a pod's author asked for.
+// prefer adds p to the node affinity that the pod's author specified.
 func prefer(pod *corev1.PodSpec, p Preference) {
 	preferred, required := p.terms()
 	if len(preferred)+len(required) == 0 {
@@ -70,7 +72,7 @@ func prefer(pod *corev1.PodSpec, p Preference) {
 	a.PreferredDuringSchedulingIgnoredDuringExecution = append(a.PreferredDuringSchedulingIgnoredDuringExecution, preferred...)
 	if selector := a.RequiredDuringSchedulingIgnoredDuringExecution; selector != nil {
 		for i, term := range selector.NodeSelectorTerms {
-			if !isEmptyTerm(term) { // which matches nothing
+			if !isEmptyTerm(term) { // an empty term matches no node and must stay empty
 				selector.NodeSelectorTerms[i].MatchFields = append(term.MatchFields, required...)
 			}
 		}
@@ -80,7 +82,7 @@ func prefer(pod *corev1.PodSpec, p Preference) {
 	}
 }
 
-// unprefer takes that away again.
+// unprefer removes the node affinity that prefer added for p.
 func unprefer(pod *corev1.PodSpec, p Preference) {
 	preferred, required := p.terms()
 	if len(preferred)+len(required) == 0 || pod.Affinity == nil || pod.Affinity.NodeAffinity == nil {
@@ -104,7 +106,8 @@ func unprefer(pod *corev1.PodSpec, p Preference) {
 	}
 }
 
-// lessOnce is a list without one of each of ours: the author may have written the same.
+// removeOnce removes one occurrence of each element of ours from list. Further occurrences are
+// kept, because the pod's author may have written the same entry.
 func removeOnce[T any](list, ours []T) []T {
 	for _, item := range ours {
 		if i := slices.IndexFunc(list, func(e T) bool { return reflect.DeepEqual(e, item) }); i >= 0 {
@@ -114,8 +117,9 @@ func removeOnce[T any](list, ours []T) []T {
 	return append([]T(nil), list...)
 }
 
-// passMeshes lets the sidecar reach keepers past the proxy of a service mesh, which may start after it, and
-// takes away what an earlier injection added. It returns the annotations to which it has added the port.
+// bypassServiceMesh excludes the peer port from service mesh proxies, so that the sidecar can reach
+// keepers before the proxy has started. It removes exclusions from an earlier injection that are no
+// longer needed, and returns the keys of the annotations that contain an injected port.
 func bypassServiceMesh(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
 	port := strconv.Itoa(v1alpha1.PeerPort)
 	needed := m == Node && slices.ContainsFunc(s.Volumes, func(v spec.Volume) bool { return v.Replicas > 1 })

@@ -10,9 +10,10 @@ import (
 	"golang.org/x/text/encoding/unicode/utf32"
 )
 
-// decode returns a file in UTF-8, whichever of YAML's encodings it has. The others show in the first bytes: a byte order mark, as
-// PowerShell's > writes it, or a first character among zeros, which no text in UTF-8 has (YAML 1.2.2, section 5.2). Lines may end with a CR
-// alone, where all do.
+// decode converts a file from any encoding that YAML allows to UTF-8. UTF-16 and UTF-32 are
+// detected from the first bytes: either a byte order mark, as PowerShell's > writes, or zero bytes
+// around the first character (YAML 1.2.2, section 5.2). If the file contains no LF, each CR is
+// treated as a line ending.
 func decode(data []byte) ([]byte, error) {
 	text := data
 	if coding := encodingOf(data); coding != nil {
@@ -30,7 +31,7 @@ func decode(data []byte) ([]byte, error) {
 	return text, nil
 }
 
-// encodingOf returns nil for UTF-8, and for what is none of them.
+// encodingOf detects UTF-16 and UTF-32. It returns nil for UTF-8 and for unrecognized data.
 func encodingOf(data []byte) encoding.Encoding {
 	first := make([]byte, 4)
 	copy(first, data)

@@ -11,7 +11,8 @@ import (
 	"golang.org/x/text/encoding/unicode/utf32"
 )
 
-// TestEncodings says that a manifest means the same in every encoding of YAML, marked or not: PowerShell's > writes UTF-16 with a mark.
+// TestEncodings checks that a manifest gives the same result in every YAML encoding, with or
+// without a byte order mark. For example, PowerShell's > writes UTF-16 with a mark.
 func TestEncodings(t *testing.T) {
 	in, err := os.ReadFile("testdata/statefulset/in.yaml")
 	require.NoError(t, err)
@@ -44,7 +45,8 @@ func TestEncodings(t *testing.T) {
 	require.Equal(t, "a: ü\n---\n"+string(want.Files[0].Data), string(Join(out.Files)))
 }
 
-// TestCodePage says that a file in a code page of Windows is refused with the line that shows it.
+// TestCodePage checks that a file in a Windows code page is rejected with the number of the
+// offending line.
 func TestCodePage(t *testing.T) {
 	_, err := Inject([]File{{"in", []byte("a: b\n---\n# fine\na: b\nb: Gr\xf6\xdfe\n")}}, Options{Mode: Node})
 	require.ErrorContains(t, err, "document 2 (line 4)")

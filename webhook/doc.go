@@ -1,11 +1,15 @@
-// Package webhook gives an annotated pod its sidecar. It is made of pure functions:
+// Package webhook injects the Remora sidecar into annotated pods. It consists of pure functions and
+// does no I/O. Package admission serves it as a Kubernetes admission webhook, and `remora inject`
+// applies it to files. "The injector" refers to this code in either role.
 //
-//  1. spec.Parse reads the pod's annotations into a Spec.
-//  2. Check holds the Spec against the pod: mount paths, names, volumes that are already there.
-//  3. Patch adds the sidecar, its volumes and the status annotation, or brings an earlier injection up to date.
-//  4. Inject does this to whole manifests: it finds the documents, patches the pods in them, and leaves everything else
-//     untouched, byte for byte.
+//  1. spec.Parse parses the pod's annotations into a Spec.
+//  2. Check validates the Spec against the pod: mount paths, names and existing volumes.
+//  3. Patch adds the sidecar, its volumes and the status annotation, or updates an earlier
+//     injection.
+//  4. Inject applies these steps to whole manifests. It splits them into documents, patches the pod
+//     templates, and preserves everything else byte for byte.
 //
-// Promises: injecting twice changes nothing; all problems of all documents are reported at once; where there is one, nothing is
-// written. An application's containers do not change, but for subPathExpr and a variable in privileged mode. The package does no I/O.
+// Injection is idempotent. All problems in all documents are reported at once, and no output is
+// produced if there are any. Application containers are not changed, except for subPathExpr and one
+// environment variable in privileged mode.
 package webhook

@@ -14,17 +14,19 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// document is a segment that has been read.
+// document is a parsed segment of a manifest file.
 type document struct {
 	segment
-	// root is the object, without aliases; nil if the document is empty.
+	// root is the parsed object with aliases expanded, or nil if the document is empty.
 	root *yaml.Node
 	json bool
-	// err says why root is not to be used; it matters only if the document is one that would be injected.
+	// err is set if the aliases in root could not be expanded. It is reported only if the document
+	// needs injection.
 	err error
 }
 
-// read parses a segment. Its error is a sentence for a person, with lines of the file.
+// read parses a segment. Errors are meant for users, and their line numbers refer to the whole
+// file.
 func read(s segment) (*document, error) {
 	d := &document{segment: s}
 	if len(s.body) == 0 {
@@ -48,7 +50,8 @@ func read(s segment) (*document, error) {
 	return d, nil
 }
 
-// isObject refuses what YAML takes for a document although nobody means one: "hello" is a string, and so is most prose.
+// isObject rejects documents that are valid YAML but not objects. For example, most prose parses as
+// a YAML string.
 func (d *document) isObject() error {
 	switch n := d.root; {
 	case n.Kind == yaml.MappingNode, n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null":
@@ -60,7 +63,8 @@ func (d *document) isObject() error {
 	}
 }
 
-// source is what the parser gets: directives, and the content. YAML reads CRLF as LF, but the parser takes the CR into comments.
+// source returns the parser input: the directives followed by the body. CRLF is converted to LF,
+// because the parser would otherwise include the CR in comments.
 func (c *segment) source() []byte {
 	return append(c.sourcePrefix(), bytes.ReplaceAll(c.body, []byte("\r\n"), []byte("\n"))...)
 }
@@ -72,12 +76,13 @@ func (c *segment) sourcePrefix() []byte {
 	return append(bytes.Clone(c.directives), "---\n"...)
 }
 
-// skipped is what to add to a line of source to have that of the file.
+// skipped returns the offset that converts a line number in source to a line number in the file.
 func (c *segment) skipped() int { return c.line - 1 - bytes.Count(c.sourcePrefix(), []byte("\n")) }
 
 var lineNumber = regexp.MustCompile(`line (\d+)`)
 
-// parse reads one YAML document; skipped is the number of lines of the file before it. It returns nil for an empty one.
+// parse parses one YAML document, or returns nil if it is empty. skipped is the number of lines
+// that precede it in the file.
 func parse(data []byte, skipped int) (n *yaml.Node, err error) {
 	d := yaml.NewDecoder(bytes.NewReader(data))
 	var first, second yaml.Node
@@ -95,8 +100,9 @@ func parse(data []byte, skipped int) (n *yaml.Node, err error) {
 	return first.Content[0], nil
 }
 
-// notYAML tells of a parser's error with the line in the file. The parser has no typed errors, and counts from 0 in those of its
-// grammar (not of its scanner), which may also be about the line after the last.
+// notYAML converts a parser error into a message with the line number in the file. The parser has
+// no typed errors. Its grammar errors, unlike its scanner errors, count lines from 0 and may refer
+// to the line after the last.
 func notYAML(err error, data []byte, skipped int) error {
 	before := skipped
 	last := skipped + bytes.Count(bytes.TrimRight(data, "\n"), []byte("\n")) + 1
@@ -106,8 +112,9 @@ func notYAML(err error, data []byte, skipped int) error {
 	return errors.New("is not YAML: " + moveLines(strings.TrimPrefix(err.Error(), "yaml: "), skipped, last) + hint(data, before))
 }
 
-// hint names the first line with what is no YAML although it looks right, or comes along from where the text was: a tab in the indentation, a no-break
-// space of a web page, the fence of a Markdown file, a template that nobody rendered.
+// hint describes the first line with a common mistake that is hard to see or comes from pasting: a
+// tab in the indentation, a no-break space from a web page, a Markdown code fence or an unrendered
+// template.
 func hint(data []byte, skipped int) string {
 	for i, l := range bytes.Split(data, []byte("\n")) {
 		text := bytes.TrimLeft(l, " \t")
@@ -133,10 +140,11 @@ func hint(data []byte, skipped int) string {
 	return ""
 }
 
-// template matches {{ where a key, an element or a value begins: in quotes, or within a text, it is YAML.
+// template matches {{ at the start of a key, list element or value. Inside quotes or other text, {{
+// is valid YAML.
 var template = regexp.MustCompile(`^\s*(- +)*([\w./-]+: +)?\{\{`)
 
-// notUTF8 names the first line that is not UTF-8.
+// notUTF8 returns an error that identifies the first line that is not valid UTF-8.
 func notUTF8(body []byte, line int) error {
 	valid := 0
 	for valid < len(body) {
@@ -152,7 +160,7 @@ func notUTF8(body []byte, line int) error {
 
 var grammar = regexp.MustCompile(`did not find expected (<|key|node content|'-'|',')`)
 
-// moveLines adds skipped to the line numbers of a message, up to last.
+// moveLines adds skipped to the line numbers in a message, capping them at last.
 func moveLines(message string, skipped, last int) string {
 	return lineNumber.ReplaceAllStringFunc(message, func(m string) string {
 		n, _ := strconv.Atoi(m[len("line "):])
@@ -160,7 +168,8 @@ func moveLines(message string, skipped, last int) string {
 	})
 }
 
-// encode writes the changed document back. What it returns means exactly what root does: it is read again to be sure.
+// encode serializes the modified document. YAML output is parsed again to verify that it is
+// equivalent to root.
 func (d *document) encode() ([]byte, error) {
 	if d.json {
 		text, err := toJSON(d.root)
@@ -209,7 +218,7 @@ func (d *document) encodeYAML() ([]byte, error) {
 	return text, nil
 }
 
-// means says whether text is one document that means what root does.
+// encodes reports whether text is a single document that is equivalent to root.
 func (d *document) encodes(text []byte) bool {
 	segments := split(text)
 	var found *document
@@ -226,7 +235,8 @@ func (d *document) encodes(text []byte) bool {
 	return found != nil && found.root != nil && same(found.root, d.root)
 }
 
-// layout finds how a document is laid out: the columns of one level, and whether the dashes of a list stand below their key.
+// layout detects a document's style: the indentation width, and whether list dashes are aligned
+// with their parent key.
 func layout(root *yaml.Node) (indent int, compact bool) {
 	indents := map[int]int{}
 	lists := 0
@@ -261,7 +271,7 @@ func layout(root *yaml.Node) (indent int, compact bool) {
 	return indent, lists > 0
 }
 
-// duplicate returns the first key that stands twice in a mapping, or nil.
+// duplicate returns the first key that appears twice in a mapping, or nil.
 func duplicate(n *yaml.Node) *yaml.Node {
 	seen := map[string]bool{}
 	for i, child := range n.Content {

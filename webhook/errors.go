@@ -7,18 +7,20 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Error is one thing to change in one document.
+// Error is one problem in one document of the input.
 type Error struct {
-	// File is the name that the caller gave; Document counts from 1; Line is where the document's content begins.
+	// File is the name that the caller supplied. Document counts from 1. Line is the line on which
+	// the document's content begins.
 	File     string
 	Document int
 	Line     int
-	// Object is KIND/NAME, with the place in a List before it; empty where the document is no object.
+	// Object is KIND/NAME, prefixed with the position for an item of a List. It is empty if the
+	// document is not an object.
 	Object  string
 	Problem spec.Problem
 }
 
-// Error is one line: where, and what to change.
+// Error returns the location and the problem on one line.
 func (e Error) Error() string {
 	where := fmt.Sprintf("%s: document %d (line %d): ", e.File, e.Document, e.Line)
 	if e.Object != "" {
@@ -27,10 +29,10 @@ func (e Error) Error() string {
 	return where + e.Problem.String()
 }
 
-// Errors are all the problems of an input, in its order.
+// Errors lists all problems of an input, in input order.
 type Errors []Error
 
-// Error has one line for each problem.
+// Error returns one line per problem.
 func (es Errors) Error() string {
 	lines := make([]string, len(es))
 	for i, e := range es {

@@ -9,15 +9,17 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// An autoscaler leaves a node alone on which a pod has an emptyDir, because its content would go with the node. The injection takes the emptyDir
-// away, and the content is dearer than before: so the pod says the same by an annotation of each autoscaler.
+// annotationPair is an annotation that asks an autoscaler not to remove the pod's node. Autoscalers
+// do not remove a node on which a pod has an emptyDir, because the data would be lost. Injection
+// replaces the emptyDir with a volume whose data matters even more, so it restores that protection
+// with one annotation per autoscaler.
 type annotationPair struct{ key, value string }
 
 func keepNodeAnnotations() []annotationPair {
 	return []annotationPair{{"cluster-autoscaler.kubernetes.io/safe-to-evict", "false"}, {"karpenter.sh/do-not-disrupt", "true"}}
 }
 
-// onlyCopies are the volumes that go with the pod's node.
+// singleReplicaVolumes returns the names of the volumes that would be lost with the pod's node.
 func singleReplicaVolumes(s spec.Spec, m Mode) (names []string) {
 	for _, v := range s.Volumes {
 		if v.Replicas <= 1 && m != Dev {
@@ -27,13 +29,17 @@ func singleReplicaVolumes(s spec.Spec, m Mode) (names []string) {
 	return names
 }
 
-// holdNode adds the words that the pod's author did not say otherwise, and takes those of an earlier injection away. It returns the keys of its own.
+// blockNodeScaleDown adds the autoscaler annotations that the pod's author has not set, and removes
+// previously injected ones that are no longer needed. It returns the keys of the annotations that
+// the injector now owns.
 func blockNodeScaleDown(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
-	needed := len(s.Volumes) > 0 && m != Dev // whatever its class, a volume may have one copy: old, or on few nodes
+	// A volume of any class may have only one replica, for example if it was created earlier or the
+	// cluster has few nodes.
+	needed := len(s.Volumes) > 0 && m != Dev
 	for _, w := range keepNodeAnnotations() {
 		value, there := t.Annotations[w.key]
 		if there && (value != w.value || !slices.Contains(old.Annotations, w.key)) {
-			continue // the author's
+			continue // set by the pod's author
 		}
 		if !needed {
 			delete(t.Annotations, w.key)
@@ -48,7 +54,8 @@ func blockNodeScaleDown(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old stat
 	return added
 }
 
-// Warnings are what the author of a pod should hear of and is not refused for.
+// Warnings returns the issues that should be reported to a pod's author but do not cause a
+// rejection.
 func Warnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
 	return append(evictionWarnings(t, s, m), fromWarnings(s)...)
 }
@@ -68,8 +75,9 @@ func evictionWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) (all []stri
 	return all
 }
 
-// oneCopyWarnings tell the author of an injected pod that the injection keeps autoscalers from its node, and
-// what that does not prevent. An author who wrote both annotations knows it, and gets none.
+// singleReplicaWarnings warns that the injected autoscaler annotations do not protect a
+// single-replica volume from node replacement. An author who set both annotations is assumed to
+// know this and gets no warning.
 func singleReplicaWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []string {
 	added := readStatus(t.Annotations).Annotations
 	if len(singleReplicaVolumes(s, m)) == 0 || !slices.ContainsFunc(keepNodeAnnotations(), func(w annotationPair) bool { return slices.Contains(added, w.key) }) {
@@ -80,7 +88,7 @@ func singleReplicaWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []stri
 		"(docs/webhook.md)"}
 }
 
-// Warnings are those for the author of a workload.
+// Warnings returns the warnings for the author of the workload.
 func (w Workload) Warnings(m Mode) []string {
 	all := evictionWarnings(w.Template, w.Spec, m)
 	if len(all) == 0 {

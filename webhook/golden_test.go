@@ -12,8 +12,10 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files; read the diff before you commit it")
 
-// TestGolden injects testdata/CASE/in.yaml in every mode. The result is MODE.yaml, or the problems: errors.txt, which are those
-// of all modes, or MODE.errors.txt; notes.txt has the notes. A golden file that no case makes fails.
+// TestGolden injects testdata/CASE/in.yaml in every mode and compares the output with MODE.yaml.
+// Expected problems are in errors.txt if they are the same for all modes, and otherwise in
+// MODE.errors.txt. Expected notes are in notes.txt. A golden file that no case produces fails the
+// test.
 func TestGolden(t *testing.T) {
 	cases, err := filepath.Glob("testdata/*/in.yaml")
 	require.NoError(t, err)
@@ -30,7 +32,7 @@ func TestGolden(t *testing.T) {
 
 func modes() []Mode { return []Mode{Node, Privileged, Dev} }
 
-// goldens returns the files that a case has to have.
+// goldens returns the expected contents of a case's golden files, by file name.
 func goldens(t *testing.T, in []byte) map[string]string {
 	files, problems := map[string]string{}, map[Mode]string{}
 	for _, m := range modes() {
@@ -88,7 +90,8 @@ func check(t *testing.T, dir string, want map[string]string) {
 	}
 }
 
-// TestModesAreOneAnother says that a manifest injected in one mode and then in the other is as if the first had not been.
+// TestSwitchingModes checks that injecting a manifest in one mode and then in another gives the
+// same result as injecting it only in the second mode.
 func TestSwitchingModes(t *testing.T) {
 	for _, name := range []string{"statefulset", "deployment", "job", "volumeclass", "kinds", "list", "inline", "merge", "undo"} {
 		data, err := os.ReadFile(filepath.Join("testdata", name, "in.yaml"))

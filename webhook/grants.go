@@ -6,26 +6,30 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// granted is what the API server gives every container of a pod after the first injection: a second one must not take it away.
+// granted holds the defaults that the API server applies to a pod's containers after the first
+// injection. A reinjection must preserve them.
 type granted struct {
 	resources corev1.ResourceRequirements
 	user      *int64
 }
 
-// grants reads it from the sidecar of an earlier injection. Whoever writes a pod may write these, for a sidecar as for any container.
+// grants reads those defaults from a previously injected sidecar. They need no validation, because
+// a pod's author may set the same fields on any container.
 func grants(p corev1.PodSpec) (g granted) {
 	i := slices.IndexFunc(p.InitContainers, func(c corev1.Container) bool { return c.Name == ContainerName })
 	if i < 0 {
 		return g
 	}
 	g.resources = p.InitContainers[i].Resources
-	if sc := p.InitContainers[i].SecurityContext; sc != nil && sc.RunAsUser != nil && *sc.RunAsUser != nobodyID { // that one is the injector's, of a manifest that was injected before
+	// nobodyID was set by an earlier injection, not by the cluster, so it is not preserved.
+	if sc := p.InitContainers[i].SecurityContext; sc != nil && sc.RunAsUser != nil && *sc.RunAsUser != nobodyID {
 		g.user = sc.RunAsUser
 	}
 	return g
 }
 
-// keep gives the new sidecar what it had and what the injector says nothing of: a LimitRange's defaults, a namespace's user.
+// keep copies the settings that the injector leaves unset to the new sidecar, such as LimitRange
+// defaults and the namespace's user ID.
 func (g granted) keep(c *corev1.Container) {
 	if sc := c.SecurityContext; sc != nil && sc.RunAsUser == nil {
 		sc.RunAsUser = g.user

@@ -15,51 +15,56 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// MaxFile bounds a file, in bytes. Kubernetes takes objects of 1.5 MiB.
+// MaxFile is the maximum size of an input file in bytes. For comparison, Kubernetes limits an
+// object to 1.5 MiB.
 const MaxFile = 64 << 20
 
-// File is one manifest: YAML or JSON, any number of documents.
+// File is one manifest in YAML or JSON, with any number of documents.
 type File struct {
-	// Name stands in errors.
+	// Name identifies the file in errors.
 	Name string
 	Data []byte
 }
 
-// Options say how to inject.
+// Options configures Inject.
 type Options struct {
-	// Mode has no default.
+	// Mode is required.
 	Mode   Mode
 	Config Config
-	// Classes are known besides the built-in ones and those of the files, which replace them.
+	// Classes adds to or overrides the built-in classes. VolumeClasses in the files override both.
 	Classes spec.Classes
-	// Place says on which nodes alone a Pod may run, because its volumes are there; no nodes: anywhere. Nil: anywhere.
+	// Place returns the nodes to which a Pod is restricted because its volumes are there. If Place
+	// is nil or returns no nodes, the pod may run anywhere.
 	Place func(Workload) (nodes []string, problems []spec.Problem)
-	// Prefer says where a Pod had better run; it is asked after Place. Nil: anywhere.
+	// Prefer returns scheduling hints for a Pod. It is called after Place and may be nil.
 	Prefer func() Preference
-	// SizeOfClaim says what a PersistentVolumeClaim of the object's namespace asks for that is not in the files; empty if there is none. Nil: nobody knows.
+	// SizeOfClaim returns the requested size of a PersistentVolumeClaim that is in the object's
+	// namespace but not in the files, or "" if the claim does not exist. It may be nil.
 	SizeOfClaim func(name string) string
-	// Claim returns a PersistentVolumeClaim of the object's namespace that is not in the files, or nil
-	// if there is none. Nil: only the claims in the files are checked.
+	// Claim returns a PersistentVolumeClaim that is in the object's namespace but not in the files,
+	// or nil if the claim does not exist. If Claim is nil, only the claims in the files are
+	// checked.
 	Claim func(name string) *corev1.PersistentVolumeClaim
-	// OnFinding receives the Findings, for a caller that decides which of them refuse an object. Nil:
-	// warnings become Notes, and the others become errors.
+	// OnFinding receives the Findings, so that the caller can decide which of them reject an
+	// object. If OnFinding is nil, warnings become Notes and other Findings become errors.
 	OnFinding func(Finding)
 }
 
-// Result is what Inject made.
+// Result is the output of Inject.
 type Result struct {
-	// Files are the input's, with their pods injected.
+	// Files are the input files with their pods injected.
 	Files []File
-	// Workloads are those that have a Remora volume, in the order of the input.
+	// Workloads are the objects that have a Remora volume, in input order.
 	Workloads []Workload
 	// Schedules are the SnapshotSchedules of the input.
 	Schedules []v1alpha1.SnapshotSchedule
-	// Notes are no problems, and yet somebody should know.
+	// Notes are informational messages that do not prevent injection.
 	Notes Errors
 }
 
-// Inject patches the pods of the files. VolumeClasses of any file count for all of them. The error is of type Errors and has
-// every problem of every document; then there is no Result. Data of the files is not changed, and may be shared with the Result.
+// Inject patches the pods in the files. A VolumeClass in any file applies to all files. The error
+// has type Errors and lists every problem in every document, and the Result is then empty. The
+// input data is not modified, but the Result may share memory with it.
 func Inject(files []File, o Options) (Result, error) {
 	in := injector{options: o, classes: spec.BuiltIn(), result: Result{Files: slices.Clone(files)}, claimObjects: map[string]*yaml.Node{}, usersOfClaim: map[string][]object{}}
 	_, in.hasDefault = o.Classes[spec.DefaultClass]
@@ -92,7 +97,8 @@ func fileIndex(files []File, name string) int {
 	return slices.IndexFunc(files, func(f File) bool { return f.Name == name })
 }
 
-// Join puts the files of a Result together as one stream, in UTF-8. One file stays as it is, byte for byte.
+// Join concatenates the files of a Result into one UTF-8 stream. A single file is returned byte for
+// byte.
 func Join(files []File) []byte {
 	if len(files) == 1 {
 		return files[0].Data
@@ -101,7 +107,7 @@ func Join(files []File) []byte {
 	for _, f := range files {
 		data, err := decode(f.Data)
 		if err != nil {
-			data = f.Data // Inject has refused it
+			data = f.Data // Inject has already reported the error
 		}
 		if len(out) > 0 {
 			data = bytes.TrimPrefix(data, byteOrderMark)
@@ -115,7 +121,7 @@ func Join(files []File) []byte {
 	return out
 }
 
-// separator returns what must stand between another document and data.
+// separator returns the document separator, if any, that is needed before data.
 func separator(data []byte) string {
 	for _, l := range bytes.SplitAfter(data, []byte("\n")) {
 		switch {
@@ -134,10 +140,11 @@ func separator(data []byte) string {
 type injector struct {
 	options    Options
 	classes    spec.Classes
-	hasDefault bool // the administrator has made a class of that name
-	// claimObjects has the PersistentVolumeClaims of the input, by namespace/name.
+	hasDefault bool // the administrator has defined a class named "default"
+	// claimObjects holds the PersistentVolumeClaims of the input, keyed by namespace/name.
 	claimObjects map[string]*yaml.Node
-	// usersOfClaim has the objects of the input whose pods mount a PersistentVolumeClaim, by namespace/name.
+	// usersOfClaim holds the input objects whose pods mount each PersistentVolumeClaim, keyed by
+	// the claim's namespace/name.
 	usersOfClaim map[string][]object
 	result       Result
 	errors       Errors
@@ -155,7 +162,7 @@ func (in *injector) note(f File, d *document, object string, ps ...spec.Problem)
 	}
 }
 
-// read returns the documents of a file that can be read.
+// read splits a file into documents and parses them, recording any errors.
 func (in *injector) read(f File) (docs []*document) {
 	whole := func(what, allowed, fix string) {
 		in.bad(f, &document{segment: segment{number: 1}}, "", spec.Problem{Key: "manifest", What: what, Allowed: allowed, Fix: fix})
@@ -212,7 +219,7 @@ func (in *injector) readClasses(files []File, docs [][]*document) {
 				defined[c.Name] = fmt.Sprintf("%s, document %d", f.Name, d.number)
 				in.bad(f, d, o.name(), problems...)
 				in.classes[c.Name] = c
-				if c.Name == spec.DefaultClass { // the administrator's word
+				if c.Name == spec.DefaultClass {
 					in.hasDefault = true
 				}
 			}
@@ -247,12 +254,12 @@ func (in *injector) file(f File, docs []*document) []byte {
 		out.Write(text)
 	}
 	if !changed {
-		return f.Data // in its own encoding
+		return f.Data // preserve the original encoding
 	}
 	return out.Bytes()
 }
 
-// document injects the objects of a document, and says whether any changed.
+// document injects the objects in a document and reports whether any of them changed.
 func (in *injector) document(f File, d *document) (changed bool) {
 	if d.root == nil {
 		return false
@@ -289,7 +296,8 @@ func (in *injector) document(f File, d *document) (changed bool) {
 	return changed
 }
 
-// missed tells of an object that asks for volumes and is not one to inject.
+// checkNonWorkload records the problem or note for an object that requests volumes but cannot be
+// injected.
 func (in *injector) checkNonWorkload(f File, d *document, o object) {
 	problem, note := checkNonWorkload(o)
 	if problem != nil {
@@ -300,7 +308,7 @@ func (in *injector) checkNonWorkload(f File, d *document, o object) {
 	}
 }
 
-// mentions says whether any key below n is one of Remora's annotations.
+// mentions reports whether any key under n is a Remora annotation.
 func mentions(n *yaml.Node) bool {
 	for i, child := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 0 {

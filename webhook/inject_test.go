@@ -37,8 +37,9 @@ func TestExampleWorkload(t *testing.T) {
 	require.Equal(t, "postgres", w.Template.Spec.Containers[0].Name)
 }
 
-// TestUnnamedClass says which class a volume gets that names none: three copies in dev mode, one where there are no more yet, and always what
-// the administrator calls the default.
+// TestUnnamedClass checks the class of a volume without a class annotation: three replicas in dev
+// and node mode, one replica in privileged mode, and the administrator's "default" class whenever
+// one exists.
 func TestUnnamedClass(t *testing.T) {
 	pod := `{apiVersion: v1, kind: Pod, metadata: {name: p, annotations: {remora.dev/volumes: d, d.remora.dev/size: 1Gi}},
   spec: {containers: [{name: a, volumeMounts: [{name: d, mountPath: /d}]}]}}`
@@ -67,7 +68,8 @@ func TestUnnamedClass(t *testing.T) {
 	}
 }
 
-// TestClassesCountForAllFiles says that a class may be in any file, and that errors name the files in their order.
+// TestClassesApplyToAllFiles checks that a class may be defined in any file, and that errors are
+// reported in file order.
 func TestClassesApplyToAllFiles(t *testing.T) {
 	data, err := os.ReadFile("../examples/volumeclass.yaml")
 	require.NoError(t, err)
@@ -97,7 +99,8 @@ func TestJoin(t *testing.T) {
 	require.Equal(t, "\ufeffc: 3\n", string(Join(files[3:4])))
 }
 
-// TestUnknownFieldsStay says that what the types of this release do not know passes, deep in what is patched.
+// TestUnknownFieldsArePreserved checks that fields unknown to this release survive injection, even
+// inside patched objects.
 func TestUnknownFieldsArePreserved(t *testing.T) {
 	in := "apiVersion: v1\nkind: Pod\nmetadata:\n  name: p\n  creationTimestamp: null\n  annotations: {remora.dev/volumes: d, d.remora.dev/size: 1Gi}\n" +
 		"spec:\n  new: {a: 0x10}\n  containers:\n  - name: a\n    new: yes\n    volumeMounts:\n    - {name: d, mountPath: /d, new: 1}\n  volumes:\n  - {name: d, new: 2}\nstatus: {}\n"
@@ -145,7 +148,8 @@ func FuzzInject(f *testing.F) {
 	})
 }
 
-// TestAnchorsOfAnotherPlace says that a patch of one pod does not reach another that shares its values.
+// TestPatchDoesNotAffectSharedAnchors checks that patching one pod does not change another pod that
+// shares its spec through a YAML anchor.
 func TestPatchDoesNotAffectSharedAnchors(t *testing.T) {
 	in := "apiVersion: v1\nkind: List\nitems:\n- apiVersion: v1\n  kind: Pod\n  metadata: {name: a, annotations: {remora.dev/volumes: d, d.remora.dev/size: 1Gi}}\n" +
 		"  spec: &spec {containers: [{name: a, volumeMounts: [{name: d, mountPath: /d}]}]}\n- apiVersion: v1\n  kind: Pod\n  metadata: {name: b}\n  spec: *spec\n"
@@ -162,7 +166,7 @@ func TestPatchDoesNotAffectSharedAnchors(t *testing.T) {
 func TestReadingYAML(t *testing.T) {
 	pass := []string{
 		"%TAG !e! tag:example.com,2000:\n---\na: !e!x 1\n...\n%YAML 1.1\n---\nb: 2\n", // directives belong to the next document
-		"a: &a [*a]\n", // harmless where nothing is injected
+		"a: &a [*a]\n", // a recursive alias is ignored if nothing is injected
 		"a: 1\n...\n# c\nb: 2\n", "\ufeff# only a comment", "", "\n\n---\n---\n", "~\n", "a: 1\r\n---\r\nb: 2",
 	}
 	for _, in := range pass {
@@ -188,7 +192,8 @@ func TestReadingYAML(t *testing.T) {
 	}
 }
 
-// TestSidecarIsExchangedWhole says that nothing which somebody wrote into the sidecar survives, known to the types or not.
+// TestSidecarIsReplacedEntirely checks that reinjection discards all manual edits to the sidecar,
+// including unknown fields.
 func TestSidecarIsReplacedEntirely(t *testing.T) {
 	first, err := Inject([]File{{"db.yaml", examples.StatefulSet}}, Options{Mode: Privileged})
 	require.NoError(t, err)

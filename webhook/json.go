@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// fromJSON reads one JSON value into a node tree: keys in their order, numbers as they are written. YAML's parser would not do:
-// it does not know JSON's surrogate escapes.
+// fromJSON parses one JSON value into a YAML node tree, preserving key order and number formatting.
+// The YAML parser cannot be used because it does not support JSON's surrogate pair escapes.
 func fromJSON(data []byte) (*yaml.Node, error) {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()
@@ -27,7 +27,7 @@ func fromJSON(data []byte) (*yaml.Node, error) {
 	return n, nil
 }
 
-// maxDepth bounds the nesting of a document; Kubernetes' own limit is the same.
+// maxDepth limits the nesting depth of a document. It matches the limit in Kubernetes.
 const maxDepth = 10_000
 
 func jsonValue(d *json.Decoder, depth int) (*yaml.Node, error) {
@@ -86,7 +86,7 @@ func stringNode(s string) *yaml.Node {
 	return n
 }
 
-// toJSON writes a node tree without aliases as JSON.
+// toJSON encodes an alias-free node tree as JSON.
 func toJSON(n *yaml.Node) ([]byte, error) {
 	var b bytes.Buffer
 	if err := writeJSON(&b, n); err != nil {
@@ -107,7 +107,8 @@ func writeJSON(b *bytes.Buffer, n *yaml.Node) error {
 	return fmt.Errorf("line %d: cannot be represented in JSON", n.Line)
 }
 
-// writeList writes the children between the brackets; step is 2 where they are keys and values.
+// writeList writes the children of n between the brackets. step is 2 for a mapping, whose children
+// alternate between keys and values.
 func writeList(b *bytes.Buffer, n *yaml.Node, brackets string, step int) error {
 	b.WriteByte(brackets[0])
 	for i := 0; i < len(n.Content); i += step {
@@ -156,12 +157,13 @@ func writeString(b *bytes.Buffer, s string) {
 	e := json.NewEncoder(b)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(s); err != nil {
-		panic(err) // a string and a buffer
+		panic(err) // encoding a string into a buffer cannot fail
 	}
-	b.Truncate(b.Len() - 1) // the newline of Encode
+	b.Truncate(b.Len() - 1) // drop the newline that Encode appends
 }
 
-// layJSON writes text with the indentation of like: that of its first indented line, or none.
+// indentJSONLike indents text in the style of like, using the indentation of its second line. If
+// like is a single line, text is returned unchanged.
 func indentJSONLike(text, like []byte) []byte {
 	newline := bytes.IndexByte(like, '\n')
 	if newline < 0 {
@@ -171,7 +173,7 @@ func indentJSONLike(text, like []byte) []byte {
 	indent := rest[:len(rest)-len(bytes.TrimLeft(rest, " \t"))]
 	var b bytes.Buffer
 	if err := json.Indent(&b, text, "", string(indent)); err != nil {
-		panic(err) // text is what writeJSON wrote
+		panic(err) // text comes from writeJSON, so it is valid
 	}
 	return b.Bytes()
 }

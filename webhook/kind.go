@@ -10,14 +10,15 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// kind is a kind of object that has pods in it.
+// kind describes a Kubernetes kind that contains a pod template.
 type kind struct {
 	apiVersion string
-	// template is the path of the pod template; empty for a Pod, which is one.
+	// template is the field path of the pod template. It is empty for a Pod, which is its own
+	// template.
 	template []string
-	// replicas is the path of the number of pods; empty for 1.
+	// replicas is the field path of the pod count. If it is empty, the count is 1.
 	replicas []string
-	// foreign says that how its pods are exchanged is not known here.
+	// foreign is set for kinds whose rollout strategy is unknown to Remora.
 	foreign bool
 }
 
@@ -33,14 +34,16 @@ func kinds() map[string]kind {
 	}
 }
 
-// others are kinds of Kubernetes that have a pod template as any controller may: what makes them exchanges their pods. kompose and old templates of
-// OpenShift write its DeploymentConfig as one of them.
+// genericKinds lists built-in kinds that are handled like custom resources with a pod template,
+// because a higher-level controller replaces their pods. DeploymentConfig is included because
+// kompose and old OpenShift templates write it with apiVersion v1.
 func genericKinds() []string {
 	return []string{"apps/v1 ReplicaSet", "v1 ReplicationController", "v1 DeploymentConfig"}
 }
 
-// kindOf returns where an object has its pods. Besides the kinds above these are all with a pod template in spec.template, whoever defined
-// them: an Argo Rollout, a CloneSet, a DeploymentConfig. ok is false where none is found.
+// kindOf returns the location of an object's pod template. Besides the known kinds, it accepts any
+// custom resource with a pod template in spec.template, such as an Argo Rollout, a CloneSet or a
+// DeploymentConfig. ok is false if no template is found.
 func kindOf(o object) (k kind, ok bool) {
 	if k, ok = kinds()[o.kind]; ok && k.near(o.apiVersion) {
 		return k, true
@@ -51,13 +54,14 @@ func kindOf(o object) (k kind, ok bool) {
 	return kind{apiVersion: o.apiVersion, template: []string{"spec", "template"}, replicas: []string{"spec", "replicas"}, foreign: true}, true
 }
 
-// isPod says whether n is a pod or a template of one.
+// isPod reports whether n is a pod or a pod template.
 func isPod(n *yaml.Node) bool {
 	containers := get(n, "spec", "containers")
 	return containers != nil && containers.Kind == yaml.SequenceNode
 }
 
-// own says whether an apiVersion is one of Kubernetes itself that has workloads, or none.
+// isBuiltInAPI reports whether apiVersion is empty or belongs to a built-in Kubernetes group with
+// workloads.
 func isBuiltInAPI(apiVersion string) bool {
 	return apiVersion == "" || slices.Contains([]string{"", "apps", "batch", "extensions"}, group(apiVersion))
 }
@@ -67,12 +71,14 @@ func group(apiVersion string) string {
 	return strings.TrimPrefix(g, "/")
 }
 
-// near says whether an apiVersion is of the kind's group, or of none: a Job of another group is another thing.
+// near reports whether apiVersion is empty or belongs to the kind's group. A Job from another API
+// group, for example, is an unrelated type.
 func (k kind) near(apiVersion string) bool {
 	return apiVersion == "" || group(apiVersion) == group(k.apiVersion) || group(apiVersion) == "extensions"
 }
 
-// misspelt refuses an object of Remora's own API that is none: a class that is not read leaves its volumes with another of its name.
+// checkRemoraKind rejects Remora objects with a misspelled kind or apiVersion. If such a
+// VolumeClass were skipped, its volumes could silently get another class with the same name.
 func checkRemoraKind(o object) *spec.Problem {
 	known := []string{v1alpha1.KindVolumeClass, v1alpha1.KindVolume, v1alpha1.KindSnapshot, v1alpha1.KindSnapshotSchedule}
 	switch {
@@ -89,8 +95,9 @@ func checkRemoraKind(o object) *spec.Problem {
 	return p
 }
 
-// missed says what to tell of an object that has no pods to inject, and yet asks for volumes: their data would go where it is not kept. The
-// problem stops everything, the note does not.
+// checkNonWorkload checks an object that has no pod template to inject. If it still requests
+// volumes, its data might silently end up on ephemeral storage. A problem aborts the injection,
+// whereas a note does not.
 func checkNonWorkload(o object) (problem, note *spec.Problem) {
 	path := findVolumesAnnotation(o.node, nil)
 	if path == nil {
@@ -119,7 +126,8 @@ func checkNonWorkload(o object) (problem, note *spec.Problem) {
 			"otherwise annotate the pods"}
 }
 
-// asking returns the path of the first annotations that ask for volumes, nil if none do. Labels and the like do not.
+// findVolumesAnnotation returns the path of the first annotations map that requests Remora volumes,
+// or nil. Labels and other maps are ignored.
 func findVolumesAnnotation(n *yaml.Node, path []string) []string {
 	if n == nil {
 		return nil

@@ -33,7 +33,7 @@ func (c Config) kubeletVolumes() []corev1.Volume {
 	return []corev1.Volume{volume}
 }
 
-// kubeletMounts returns the sidecar's mounts of kubeletVolumes.
+// kubeletMounts returns the sidecar's mounts for the volumes from kubeletVolumes.
 func (c Config) kubeletMounts() []corev1.VolumeMount {
 	if c.KubeletDir == "" {
 		return nil

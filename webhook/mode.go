@@ -9,21 +9,24 @@ import (
 // Mode is how a pod's volumes are mounted.
 type Mode string
 
-// The modes.
+// The injection modes.
 const (
-	// Node: the node plugin (CSI driver remora.dev) mounts, keeps the descriptors and hands out disk directories; the sidecar
-	// has no privileges, and the other containers do not change.
+	// Node is the mode in which the node plugin (CSI driver remora.dev) creates the mounts, holds
+	// the FUSE descriptors and assigns disk directories. The sidecar is unprivileged, and the other
+	// containers are unchanged.
 	Node Mode = "node"
-	// Privileged: for clusters without the node plugin. The sidecar's container is privileged and does the plugin's work for its own pod.
+	// Privileged is the mode for clusters without the node plugin. The sidecar container is
+	// privileged and does the plugin's work for its own pod.
 	Privileged Mode = "privileged"
-	// Dev: `remora dev` mounts; the sidecar is a process and the manifest never sees a cluster.
+	// Dev is the mode in which `remora dev` creates the mounts. The sidecar is a local process, and
+	// the manifest is never applied to a cluster.
 	Dev Mode = "dev"
 )
 
-// Modes lists the modes by name.
+// Modes returns the names of all modes.
 func Modes() []string { return []string{string(Node), string(Privileged), string(Dev)} }
 
-// ParseMode reads the name of a mode.
+// ParseMode parses the name of a mode.
 func ParseMode(s string) (Mode, error) {
 	switch m := Mode(s); m {
 	case Node, Privileged, Dev:
@@ -32,31 +35,36 @@ func ParseMode(s string) (Mode, error) {
 	return "", fmt.Errorf("unknown mode %q; allowed: %s", s, strings.Join(Modes(), ", "))
 }
 
-// DefaultImage is the sidecar's image where Config names none.
+// DefaultImage is the sidecar image if Config.Image is empty.
 const DefaultImage = "remora-storage/remora:0.1.0"
 
-// Config is what the administrator decides about every sidecar.
+// Config holds the administrator's settings for all sidecars.
 type Config struct {
-	// Image of the sidecar. Empty means DefaultImage.
+	// Image is the sidecar image. Empty means DefaultImage.
 	Image string
-	// OTLPEndpoint is where sidecars send traces, a URL. Empty means that they send none.
+	// OTLPEndpoint is the URL to which sidecars export traces. Empty disables the export.
 	OTLPEndpoint string
-	// OTLPVariables are OpenTelemetry's variables for sidecars, NAME=VALUE: headers, a protocol. Who may read a pod reads them.
+	// OTLPVariables are OpenTelemetry environment variables for sidecars, as NAME=VALUE, such as
+	// headers or a protocol. Anyone who can read a pod can read them.
 	OTLPVariables []string
-	// Revision is the name of an injector beside the default one, a canary's for example; the status annotation carries it.
+	// Revision names a non-default injector, such as a canary. It is recorded in the status
+	// annotation.
 	Revision string
-	// Root is the nodes' folder of disk directories in privileged mode. Empty means DefaultRoot.
+	// Root is the host directory that contains the disk directories in privileged mode. Empty means
+	// DefaultRoot.
 	Root string
 	// KubeletDir is the kubelet's root directory in privileged mode. Sidecars then mount its pods
 	// directory, so that containers can restart after a volume was remounted. Empty means that they do not.
 	KubeletDir string
-	// PlatformUser leaves it to the cluster as which user sidecars run, in node mode: OpenShift gives each namespace users of its own, and refuses others.
+	// PlatformUser lets the cluster choose the sidecar's user ID in node mode. OpenShift assigns
+	// each namespace a range of user IDs and rejects all others.
 	PlatformUser bool
-	// AllowedImages are images besides Image that a sidecar may be changed to while its pod runs: names, or prefixes before a *.
+	// AllowedImages lists the images, besides Image, to which the sidecar of a running pod may be
+	// changed. An entry that ends in * matches by prefix.
 	AllowedImages []string
 }
 
-// Allows says whether a sidecar may have that image.
+// Allows reports whether a sidecar may use the image.
 func (c Config) Allows(image string) bool {
 	if image == c.image() {
 		return true

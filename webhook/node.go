@@ -12,14 +12,16 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// readsOtherwise says whether a plain s would be something else than a string to a YAML 1.1 parser, such as kubectl's.
+// needsQuoting reports whether a YAML 1.1 parser, such as kubectl's, would read the unquoted string
+// s as a boolean or a base-60 number.
 func needsQuoting(s string) bool {
-	return s != "" && strings.IndexByte("yYnNoO+-0123456789", s[0]) >= 0 && yaml11.MatchString(s) // most strings need no regular expression
+	// The check of the first byte avoids the regular expression for most strings.
+	return s != "" && strings.IndexByte("yYnNoO+-0123456789", s[0]) >= 0 && yaml11.MatchString(s)
 }
 
 var yaml11 = regexp.MustCompile(`^(?i:y|n|yes|no|on|off|[-+]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?)$`)
 
-// get returns the value of a key of a mapping, or nil.
+// get follows a path of keys through nested mappings and returns the value, or nil.
 func get(n *yaml.Node, path ...string) *yaml.Node {
 	for _, key := range path {
 		if n == nil || n.Kind != yaml.MappingNode {
@@ -51,7 +53,7 @@ func keyIndex(n *yaml.Node, key string) int {
 	return -1
 }
 
-// set gives a key of a mapping a value, at the end if it is new.
+// set sets the value of a key in a mapping. A new key is appended at the end.
 func set(n *yaml.Node, key string, value *yaml.Node) {
 	if i := keyIndex(n, key); i >= 0 {
 		n.Content[i+1] = value
@@ -69,7 +71,7 @@ func remove(n *yaml.Node, key string) {
 	}
 }
 
-// same says whether two trees without aliases mean the same, keys in the same order.
+// same reports whether two alias-free trees have the same content, with keys in the same order.
 func same(a, b *yaml.Node) bool {
 	if a.Kind != b.Kind || len(a.Content) != len(b.Content) || a.ShortTag() != b.ShortTag() || a.Value != b.Value {
 		return false
@@ -82,8 +84,9 @@ func same(a, b *yaml.Node) bool {
 	return true
 }
 
-// apply makes the difference between before and after in doc, and nothing else: comments, the order of keys and what the types
-// do not know stay. before is what the types read in doc; lists of both have the same elements in the same order.
+// apply edits doc with the difference between before and after. Comments, key order and unknown
+// fields are preserved. before must be doc as decoded into the Go types, so that the lists in both
+// have the same elements in the same order.
 func apply(doc, before, after *yaml.Node) {
 	for i := 0; i+1 < len(before.Content); i += 2 {
 		if key := before.Content[i].Value; get(after, key) == nil {
@@ -105,7 +108,8 @@ func apply(doc, before, after *yaml.Node) {
 	}
 }
 
-// applyList keeps the elements that after still has, found by name, or by place where the list is as long as it was.
+// applyList is apply for lists. Elements are matched by name or, if they have no unique names and
+// the length is unchanged, by position.
 func applyList(doc, before, after *yaml.Node) {
 	where := map[string]int{}
 	named := true
@@ -131,7 +135,7 @@ func applyList(doc, before, after *yaml.Node) {
 			elements = append(elements, doc.Content[was])
 			continue
 		}
-		// The injector's own elements are exchanged whole, with whatever somebody put into them.
+		// Elements with reserved names are replaced entirely, which discards manual edits.
 		if was < 0 || spec.Reserved(text(now, "name")) || now.Kind != yaml.MappingNode || doc.Content[was].Kind != yaml.MappingNode {
 			elements = append(elements, now)
 			continue
@@ -142,11 +146,11 @@ func applyList(doc, before, after *yaml.Node) {
 	doc.Content = elements
 }
 
-// maxNodes bounds what aliases may expand to.
+// maxNodes limits the number of nodes that aliases may expand to.
 const maxNodes = 1_000_000
 
-// expand returns a copy of the tree in which every alias and merge key is replaced by what it stands for, so that a change of one
-// place does not change another.
+// expand returns a deep copy of the tree with all aliases and merge keys resolved, so that editing
+// one location cannot affect another.
 func expand(n *yaml.Node) (*yaml.Node, error) {
 	e := expander{open: map[*yaml.Node]bool{}}
 	return e.copy(n)
@@ -214,7 +218,8 @@ func (e *expander) mapping(c, n *yaml.Node) error {
 	return nil
 }
 
-// merge adds the keys of m, a mapping or a list of them, that c has not: keys of its own come first, then earlier mappings.
+// merge adds to c the keys of m that c does not have yet. m is a mapping or a list of mappings, of
+// which earlier ones take precedence.
 func merge(c, m *yaml.Node) error {
 	if m.Kind == yaml.SequenceNode {
 		for _, each := range m.Content {

@@ -9,51 +9,59 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Revision is raised when the injection changes; the status annotation carries it.
+// Revision is the version of the injection format, which is recorded in the status annotation. It
+// is incremented when the injection changes.
 const Revision = "1"
 
-// status is the value of remora.dev/status: what the injector did, so that the next one can bring it up to date or undo it.
+// status is the value of the remora.dev/status annotation. It records the injector's changes so
+// that a later injection can update or undo them.
 type status struct {
 	Revision string `json:"revision"`
 	Mode     Mode   `json:"mode"`
-	// Containers are the containers added; none where the node plugin serves all volumes by itself.
+	// Containers lists the added containers. It is empty if the node plugin serves all volumes
+	// itself.
 	Containers []string `json:"containers"`
-	// Volumes are the Remora volumes.
+	// Volumes lists the Remora volumes.
 	Volumes []string `json:"volumes"`
-	// Added are the pod volumes that were not there before, the sidecar's own among them.
+	// Added lists the pod volumes that the injector added, including the sidecar's own volumes.
 	Added []string `json:"added"`
-	// Replaced are the pod volumes in whose place Remora volumes came; Claims the workload's volumeClaimTemplates.
+	// Replaced holds the original sources of replaced pod volumes, and Claims holds the removed
+	// volumeClaimTemplates.
 	Replaced map[string]corev1.VolumeSource `json:"replaced,omitempty"`
 	Claims   []json.RawMessage              `json:"claims,omitempty"`
-	// Nodes are those to which the pod was pinned.
+	// Nodes lists the nodes to which the pod was pinned.
 	Nodes []string `json:"nodes,omitempty"`
 	Preference
-	// Annotations are the keys of those that were added, beside the status.
+	// Annotations lists the keys of the injected annotations, other than the status itself.
 	Annotations []string `json:"annotations,omitempty"`
 	// Injector is Config.Revision.
 	Injector string `json:"injector,omitempty"`
 }
 
-// readStatus returns the zero status if there is none, or one that cannot be read: Check has refused those.
+// readStatus parses the status annotation. It returns the zero status if the annotation is missing
+// or malformed. Check rejects malformed ones.
 func readStatus(annotations map[string]string) (s status) {
 	_ = json.Unmarshal([]byte(annotations[spec.KeyStatus]), &s)
 	return s
 }
 
-// Live is what an injector knows of a pod that is not in its template.
+// Live holds the injector's inputs that are not part of the pod template.
 type Live struct {
-	// Nodes are those on which alone the pod may run, because its volumes are there. None: anywhere.
+	// Nodes restricts the pod to the nodes that hold its volumes. If it is empty, the pod may run
+	// anywhere.
 	Nodes []string
 	Preference
-	// Keep says that the pod went through admission already: the sidecar keeps what the API server gave it there.
+	// Keep is set if the pod is going through admission. A previously injected sidecar then keeps
+	// the defaults that the API server applied to it.
 	Keep bool
-	// Claims are the volumeClaimTemplates that went from the pod's workload, for who takes the injection away.
+	// Claims holds the volumeClaimTemplates removed from the pod's workload, so that undoing the
+	// injection can restore them.
 	Claims []json.RawMessage
 }
 
-// Patch returns the pod template with what s asks for, and takes away what an earlier injection added and s no longer asks for:
-// with an empty Spec it undoes the injection. The template must have passed Check; it is not changed. Patch is a pure function,
-// and Patch of its own result is the same.
+// Patch returns a copy of the pod template with the sidecar and volumes that s requests. It removes
+// anything from an earlier injection that s no longer needs, so an empty Spec undoes the injection.
+// The template must have passed Check. Patch is pure and idempotent.
 func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live) corev1.PodTemplateSpec {
 	out := *t.DeepCopy()
 	old := readStatus(t.Annotations)
@@ -90,14 +98,15 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	}
 	text, err := json.Marshal(now)
 	if err != nil {
-		panic(err) // strings only
+		panic(err) // marshaling the status cannot fail
 	}
 	out.Annotations[spec.KeyStatus] = string(text)
 	return out
 }
 
-// placeVolumes makes the pod's volumes those of the injection. It returns the names of those that no pod author wrote: they stand
-// at the end, or stay where they are if they are the same as before.
+// placeVolumes updates the pod's volumes for the injection. It returns the names of the volumes
+// that the pod's author did not declare. Those are appended at the end, or keep their positions if
+// they are the same as in the previous injection.
 func placeVolumes(p *corev1.PodSpec, s spec.Spec, m Mode, cfg Config, old status) (added []string) {
 	var want []corev1.Volume
 	if len(s.Served()) > 0 {
@@ -122,7 +131,7 @@ func placeVolumes(p *corev1.PodSpec, s spec.Spec, m Mode, cfg Config, old status
 		} else if was, ok := old.Replaced[v.Name]; ok && injectedVolume(v) {
 			v.VolumeSource = was
 		} else if isInline(v) || isMountsHostPath(v) && old.Mode == Privileged && slices.Contains(old.Volumes, v.Name) {
-			v = emptyDir(v.Name) // as it was before the injection that is taken away
+			v = emptyDir(v.Name) // restore the volume from before the injection
 		}
 		volumes = append(volumes, v)
 	}
@@ -139,10 +148,11 @@ func indexVolume(volumes []corev1.Volume, name string) int {
 	return slices.IndexFunc(volumes, func(v corev1.Volume) bool { return v.Name == name })
 }
 
-// container is what all kinds of containers have in common.
+// container holds the fields that all kinds of containers have in common.
 type container = corev1.EphemeralContainerCommon
 
-// eachContainer visits the containers of a pod with the name of their list. Changes of a container's fields stay.
+// eachContainer calls visit for each container of a pod, with the name of its list. visit may
+// modify the container.
 func eachContainer(p *corev1.PodSpec, visit func(list string, c *container)) {
 	for i := range p.InitContainers {
 		visit("initContainers", (*container)(&p.InitContainers[i]))

@@ -7,8 +7,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// pin lets a pod run on one of the nodes only, beside what its author asked for, and takes an earlier pin away. No nodes: anywhere.
-// Terms of a node selector are alternatives, so each of the author's is there once for every node.
+// pin restricts a pod to the given nodes, in addition to its author's node affinity, after removing
+// an earlier pin to the nodes in old. If nodes is empty, the pod is not restricted. Node selector
+// terms are ORed, so each of the author's terms is repeated once per node.
 func pin(p *corev1.PodSpec, nodes, old []string) {
 	unpin(p, old)
 	if len(nodes) == 0 || p.NodeName != "" {
@@ -25,9 +26,10 @@ func pin(p *corev1.PodSpec, nodes, old []string) {
 		required = &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{}}}
 		p.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution = required
 	} else if slices.ContainsFunc(required.NodeSelectorTerms, func(t corev1.NodeSelectorTerm) bool { return !isEmptyTerm(t) }) {
-		required.NodeSelectorTerms = slices.DeleteFunc(required.NodeSelectorTerms, isEmptyTerm) // one that the author wrote matches nothing
+		// Drop the author's empty terms. They match no node, but would match one after pinning.
+		required.NodeSelectorTerms = slices.DeleteFunc(required.NodeSelectorTerms, isEmptyTerm)
 	} else {
-		return // no node will do
+		return // the author's selector matches no node
 	}
 	var terms []corev1.NodeSelectorTerm
 	for _, t := range required.NodeSelectorTerms {
@@ -40,7 +42,8 @@ func pin(p *corev1.PodSpec, nodes, old []string) {
 	required.NodeSelectorTerms = terms
 }
 
-// onNode is the one field that a term may match, with one value.
+// onNode returns a requirement that matches one node by name. Kubernetes allows only this field,
+// with a single value, in matchFields.
 func onNode(name string) corev1.NodeSelectorRequirement {
 	return corev1.NodeSelectorRequirement{Key: "metadata.name", Operator: corev1.NodeSelectorOpIn, Values: []string{name}}
 }

@@ -7,7 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestPin pins pods with and without affinities of their own, again to the same and to other nodes, and takes the pin away.
+// TestPin pins pods with and without their own node affinity, pins them again to the same and to
+// other nodes, and then unpins them.
 func TestPin(t *testing.T) {
 	zone := corev1.NodeSelectorRequirement{Key: "zone", Operator: corev1.NodeSelectorOpIn, Values: []string{"a"}}
 	disk := corev1.NodeSelectorRequirement{Key: "disk", Operator: corev1.NodeSelectorOpExists}
@@ -45,7 +46,8 @@ func TestPin(t *testing.T) {
 	placed := corev1.PodSpec{NodeName: "n9"}
 	pin(&placed, []string{"n1"}, nil)
 	require.Nil(t, placed.Affinity, "a pod with nodeName bypasses the scheduler, so it gets no affinity")
-	// A term without anything matches no node; with a pin it would match one.
+	// An empty term matches no node. It must be dropped, because adding the pin would make it
+	// match.
 	empty := corev1.PodSpec{Affinity: with(corev1.NodeSelectorTerm{}, term(nil, zone))}
 	pin(&empty, []string{"n1"}, nil)
 	require.Equal(t, with(term([]string{"n1"}, zone)), empty.Affinity)

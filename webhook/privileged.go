@@ -11,38 +11,46 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Privileged mode, for clusters in which the node plugin may not be installed: the sidecar's container does the plugin's work for its own pod
-// (`remora hold`, docs/privileged.md). Mounts are made below <root>/.mounts/pods/<pod UID>/ of the node, a hostPath, which kubelet never
-// looks into and never empties, and from there they are bound into the pod's other containers (docs/decisions/0022).
+// Privileged mode is for clusters in which the node plugin cannot be installed. The sidecar
+// container does the plugin's work for its own pod (`remora hold`, docs/privileged.md). It mounts
+// volumes under the hostPath <root>/.mounts/pods/<pod UID>/, which the kubelet never inspects or
+// cleans up. From there, the mounts are bound into the pod's other containers
+// (docs/decisions/0022).
 
-// DefaultRoot is the node's folder of disk directories where Config names none.
+// DefaultRoot is the host directory that contains the disk directories if Config.Root is empty.
 const DefaultRoot = "/var/lib/remora"
 
-// RootPath is where the sidecar of privileged mode sees Config.Root.
+// RootPath is where Config.Root is mounted in a privileged sidecar.
 const RootPath = "/remora/root"
 
-// PrivilegedSocket is where the sidecar of privileged mode finds who holds its mounts.
+// PrivilegedSocket is the socket through which a privileged sidecar reaches the holder of its
+// mounts.
 const PrivilegedSocket = NodeSocket
 
-// MountsFolder is the folder below Config.Root in which the mounts of pods of privileged mode are. No namespace has such a name.
+// MountsFolder is the directory under Config.Root that contains the pods' mounts in privileged
+// mode. Its name cannot collide with a namespace name.
 const MountsFolder = ".mounts/pods"
 
-// LabelPrivileged is the label by which an administrator lets a namespace's pods have privileged sidecars; its value is PrivilegedAllowed.
+// An administrator allows privileged sidecars in a namespace by setting the label LabelPrivileged
+// to PrivilegedAllowed.
 const (
 	LabelPrivileged   = spec.Domain + "/privileged"
 	PrivilegedAllowed = "allowed"
 )
 
-// uidVariable gives a container its pod's UID, which is part of the path of its mounts.
+// uidVariable is the environment variable with the pod's UID, which is part of the subPathExpr of
+// the container's mounts.
 const uidVariable = "REMORA_POD_UID"
 
 const (
 	tokenVolume = "remora-token"
 	tokenPath   = "/var/run/secrets/kubernetes.io/serviceaccount"
-	tokenTime   = 3607 // seconds; kubelet renews it before
+	tokenTime   = 3607 // token lifetime in seconds; the kubelet renews it earlier
 )
 
-// privileged lets the sidecar mount. It must be root whatever the pod's security context says; what serves the volumes gives that up.
+// privileged configures the sidecar for privileged mode. The container must run as root to mount,
+// regardless of the pod's security context. The process that serves the volumes drops those
+// privileges.
 func privileged(c *corev1.Container, pod *corev1.PodSpec) {
 	yes, no, root := true, false, int64(0)
 	bidirectional := corev1.MountPropagationBidirectional
@@ -57,7 +65,7 @@ func privileged(c *corev1.Container, pod *corev1.PodSpec) {
 	c.StartupProbe, c.ReadinessProbe = startupProbe(probeTarget), readinessProbe(probeTarget)
 }
 
-// CheckRoot refuses what cannot be a Config.Root.
+// CheckRoot rejects an invalid Config.Root.
 func CheckRoot(root string) error {
 	if root != "" && (!path.IsAbs(root) || path.Clean(root) != root || root == "/") {
 		return fmt.Errorf("invalid --root %q; allowed: an absolute path without . or .. or a trailing /, such as %s",
@@ -78,12 +86,14 @@ func hostPath(name, dir string) corev1.Volume {
 	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: dir, Type: &create}}}
 }
 
-// isShelf says whether v is a pod volume of privileged mode.
+// isMountsHostPath reports whether v is the hostPath that represents a Remora volume in privileged
+// mode.
 func isMountsHostPath(v corev1.Volume) bool {
 	return v.HostPath != nil && strings.HasSuffix(v.HostPath.Path, "/"+MountsFolder)
 }
 
-// token is the sidecar's way to the API server: what pods have by default, also where the pod's author wants none for the others.
+// token returns the service account token volume with which the sidecar reaches the API server. It
+// matches the default token volume, and is added even if the pod disables automounting.
 func token() corev1.Volume {
 	seconds, mode := int64(tokenTime), int32(0o644)
 	return corev1.Volume{Name: tokenVolume, VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{DefaultMode: &mode, Sources: []corev1.VolumeProjection{
@@ -92,7 +102,8 @@ func token() corev1.Volume {
 	}}}}
 }
 
-// reach leads the containers' mounts to those that the sidecar makes, and undoes that of an earlier injection.
+// redirectMounts points the containers' volume mounts at the sidecar's mounts in privileged mode,
+// and undoes the redirection of an earlier injection.
 func redirectMounts(p *corev1.PodSpec, s spec.Spec, m Mode, old status) {
 	eachContainer(p, func(_ string, c *container) {
 		if c.Name == ContainerName {
@@ -125,14 +136,16 @@ func uidOf() corev1.EnvVar {
 	return corev1.EnvVar{Name: uidVariable, ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.uid"}}}
 }
 
-// leadsTo is the way to a volume's mount below the folder of all pods' mounts.
+// mountSubPath returns the subPathExpr of a volume's mount, relative to MountsFolder.
 func mountSubPath(volume string) string { return "$(" + uidVariable + ")/" + volume }
 
-// lead makes a mount of a volume one of what the sidecar mounts there, or of the same folder in it as before.
+// redirectMount points a volume mount at the sidecar's mount of that volume, preserving any
+// subPath.
 func redirectMount(m *corev1.VolumeMount) {
 	below := m.SubPathExpr
 	if m.SubPath != "" {
-		below = strings.ReplaceAll(m.SubPath, "$", "$$") // nothing in it is a variable
+		// Escape $, because a subPath is literal but a subPathExpr expands variables.
+		below = strings.ReplaceAll(m.SubPath, "$", "$$")
 	}
 	m.SubPath, m.SubPathExpr = "", mountSubPath(m.Name)
 	if below != "" {
@@ -140,7 +153,7 @@ func redirectMount(m *corev1.VolumeMount) {
 	}
 }
 
-// leadBack undoes lead.
+// restoreMount undoes redirectMount.
 func restoreMount(m *corev1.VolumeMount) {
 	below, ok := strings.CutPrefix(m.SubPathExpr, mountSubPath(m.Name))
 	if !ok || below != "" && below[0] != '/' {
@@ -152,7 +165,8 @@ func restoreMount(m *corev1.VolumeMount) {
 	}
 }
 
-// uid refuses a variable of the injector's name that says something else.
+// uid rejects a user-defined environment variable that has the name uidVariable but a different
+// source.
 func (c *checker) uid(list string, k *container) {
 	if c.mode != Privileged {
 		return
@@ -164,7 +178,8 @@ func (c *checker) uid(list string, k *container) {
 	}
 }
 
-// led refuses mounts that another webhook led elsewhere: the container would see other pods' mounts, or an empty folder of the node.
+// redirectedMounts rejects mounts whose subPathExpr another webhook has changed. The container
+// would see other pods' mounts or an empty host directory.
 func (v *verifier) redirectedMounts() {
 	if v.mode != Privileged {
 		return
@@ -183,8 +198,9 @@ func (v *verifier) redirectedMounts() {
 // podSecurity is the label by which a namespace enforces a Pod Security level.
 const podSecurity = "pod-security.kubernetes.io/enforce"
 
-// Permit says why pods of a namespace with these labels may not have the sidecar of a mode: a privileged one is the administrator's to allow, for
-// a namespace as a whole. No annotation of a pod does it.
+// Permit returns the reasons why pods in a namespace with these labels may not have a sidecar of
+// mode m. Only an administrator can allow privileged sidecars, and only for a whole namespace. No
+// pod annotation can.
 func Permit(m Mode, namespace string, labels map[string]string) []spec.Problem {
 	if m != Privileged {
 		return nil

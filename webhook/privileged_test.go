@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// TestPermit: a namespace must be allowed by its administrator, and must not enforce what would refuse the pod later.
+// TestPermit checks that privileged mode requires the administrator's namespace label and a Pod
+// Security level that admits the pod.
 func TestPermit(t *testing.T) {
 	require.Empty(t, Permit(Node, "n", nil))
 	require.Empty(t, Permit(Privileged, "n", map[string]string{LabelPrivileged: "allowed"}))
@@ -38,7 +39,8 @@ func TestCheckRoot(t *testing.T) {
 	}
 }
 
-// TestVerifyPrivileged: what other webhooks may not do to a pod of privileged mode, and what nobody may do to a running one.
+// TestVerifyPrivileged checks which changes by other webhooks are rejected in privileged mode, and
+// that the sidecar image of a running pod cannot change.
 func TestVerifyPrivileged(t *testing.T) {
 	data, err := os.ReadFile(filepath.Join("testdata", "subpaths", "privileged.yaml"))
 	require.NoError(t, err)

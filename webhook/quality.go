@@ -7,11 +7,14 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// resources are those of the classes; where none says anything, enough to start with. They leave the pod in its class of quality (QoS): where it would be
-// Guaranteed without the sidecar, the sidecar's limits are its requests, and enough for a busy one.
+// resources returns the sidecar's resources from the classes, or small default requests if no class
+// sets any. It preserves the pod's QoS class: if the pod would be Guaranteed without the sidecar,
+// the sidecar gets equal requests and limits that suffice under load.
 func resources(s spec.Spec, p *corev1.PodSpec) corev1.ResourceRequirements {
 	if p.Resources != nil && len(p.Resources.Requests)+len(p.Resources.Limits) > 0 {
-		return corev1.ResourceRequirements{} // the pod's author has said what all of it may use, and its containers may ask for no more
+		// The sidecar shares the pod-level resources, which the containers' requests must not
+		// exceed.
+		return corev1.ResourceRequirements{}
 	}
 	r := s.Resources()
 	if r.Requests == nil && r.Limits == nil {
@@ -33,7 +36,8 @@ func resources(s spec.Spec, p *corev1.PodSpec) corev1.ResourceRequirements {
 	return corev1.ResourceRequirements{Requests: same, Limits: same.DeepCopy()}
 }
 
-// busySidecar is what one needs under load, also while shipped logs wait in its memory for the bucket.
+// busySidecar returns the resources that a sidecar needs under load, including memory for log data
+// that waits to be shipped to the bucket.
 func busySidecar(s spec.Spec) corev1.ResourceList {
 	memory := resource.MustParse("256Mi")
 	for _, v := range s.Served() {
@@ -44,8 +48,8 @@ func busySidecar(s spec.Spec) corev1.ResourceList {
 	return corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m"), corev1.ResourceMemory: memory}
 }
 
-// guaranteed says whether a pod has limits for processor and memory in every container but the sidecar, and requests that are the same. A limit without a
-// request is both.
+// guaranteed reports whether every container except the sidecar has CPU and memory limits that
+// equal its requests. A missing request defaults to the limit.
 func guaranteed(p *corev1.PodSpec) bool {
 	all := true
 	eachContainer(p, func(list string, c *container) {

@@ -13,13 +13,16 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// A Remora volume may take the place of a claim, a hostPath or an NFS share where an annotation says so. Nothing that these hold is touched, and the
-// status annotation remembers them for whoever takes the injection away.
+// With the "replaces" annotation, a Remora volume can replace a claim, a hostPath or an NFS share.
+// The data in the replaced volume is not touched, and the status annotation records the original
+// source so that the injection can be undone.
 //
-// The volumeClaimTemplate of a StatefulSet has to go from the StatefulSet itself: its controller wants the claim in every pod, and stops at the first
-// without. In a StatefulSet that exists the template cannot change.
+// A replaced volumeClaimTemplate must be removed from the StatefulSet itself, because the
+// StatefulSet controller requires the claim in every pod and stalls at the first pod without it.
+// The templates of an existing StatefulSet are immutable.
 
-// sourceOf returns the source of a pod volume as AttrReplaces has it, empty for one that Remora does not replace.
+// sourceOf returns the AttrReplaces value for the type of a pod volume, or "" if Remora cannot
+// replace that type.
 func sourceOf(v corev1.Volume) string {
 	switch {
 	case v.PersistentVolumeClaim != nil, v.Ephemeral != nil:
@@ -32,7 +35,8 @@ func sourceOf(v corev1.Volume) string {
 	return ""
 }
 
-// ofNode returns the path of a hostPath that only the node can give: a socket, a device, a file, a folder of the system.
+// nodeOnlyPath returns the path of a hostPath volume that only the node can provide, such as a
+// socket, device, file or system directory. Otherwise it returns "".
 func nodeOnlyPath(v corev1.Volume) string {
 	if v.HostPath == nil {
 		return ""
@@ -48,7 +52,8 @@ func nodeOnlyPath(v corev1.Volume) string {
 	return ""
 }
 
-// taken refuses a volume in whose place nobody asked to put a Remora volume.
+// nameConflict rejects a Remora volume that has the name of an existing volume, unless the
+// "replaces" annotation matches that volume's type.
 func (c *checker) nameConflict(key string, v spec.Volume, source string) {
 	annotation := v.Name + "." + spec.Domain + "/" + spec.AttrReplaces
 	switch {
@@ -66,8 +71,8 @@ func (c *checker) nameConflict(key string, v spec.Volume, source string) {
 	}
 }
 
-// nothingToReplace refuses an annotation that names what the workload does not have: perhaps the claim has
-// another name, and holds the data.
+// nothingToReplace returns the Problem of a "replaces" annotation without a matching volume. The
+// claim that holds the data may have a different name.
 func nothingToReplace(volume, source string, templates []string) spec.Problem {
 	allowed := "a volume or volumeClaimTemplate of that name"
 	if len(templates) > 0 {
@@ -78,12 +83,14 @@ func nothingToReplace(volume, source string, templates []string) spec.Problem {
 		Fix: "give the Remora volume the name of the volume that it replaces, or remove the annotation"}
 }
 
-// readOnlySource says whether the pod may only read a claim or an NFS share: others fill it.
+// readOnlySource reports whether v is a read-only claim or NFS share, whose data is written by
+// others.
 func readOnlySource(v corev1.Volume) bool {
 	return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ReadOnly || v.NFS != nil && v.NFS.ReadOnly
 }
 
-// replaced returns the sources in whose place the injection puts volumes, or an earlier one did.
+// replaced returns the original sources of the volumes that this injection or an earlier one
+// replaces.
 func replaced(p corev1.PodSpec, s spec.Spec, old status) map[string]corev1.VolumeSource {
 	all := map[string]corev1.VolumeSource{}
 	for _, v := range s.Volumes {
@@ -100,12 +107,12 @@ func replaced(p corev1.PodSpec, s spec.Spec, old status) map[string]corev1.Volum
 	return all
 }
 
-// injectedVolume says whether v may be what an injection of some mode put there.
+// injectedVolume reports whether v could have been produced by an injection in any mode.
 func injectedVolume(v corev1.Volume) bool { return isEmptyDir(v) || isInline(v) || isMountsHostPath(v) }
 
 const claimTemplates = "volumeClaimTemplates"
 
-// claims are the names of a StatefulSet's volumeClaimTemplates.
+// claims returns the names of a StatefulSet's volumeClaimTemplates.
 func claims(workload *yaml.Node) (names []string) {
 	if list := get(workload, "spec", claimTemplates); list != nil && list.Kind == yaml.SequenceNode {
 		for _, claim := range list.Content {
@@ -115,7 +122,8 @@ func claims(workload *yaml.Node) (names []string) {
 	return names
 }
 
-// takeClaim takes a volumeClaimTemplate out of a workload, and returns it; nil if it is not there.
+// takeClaim removes the named volumeClaimTemplate from a workload and returns it, or returns nil if
+// there is no such template.
 func takeClaim(workload *yaml.Node, name string) *yaml.Node {
 	i := slices.Index(claims(workload), name)
 	if i < 0 {
@@ -129,13 +137,14 @@ func takeClaim(workload *yaml.Node, name string) *yaml.Node {
 	return claim
 }
 
-// requested is the size that a claim, or the template of one, asks for.
+// requested returns the storage request of a claim or claim template.
 func requested(claim *yaml.Node) string {
 	return text(claim, "spec", "resources", "requests", "storage")
 }
 
-// sizes gives volumes that stand where a claim is its size, where nobody wrote another: also where the claim is not replaced yet, so that nobody is
-// asked for a size that is there.
+// sizes defaults each volume's size annotation to the size of the claim with the same volume name.
+// It does so even without a "replaces" annotation, so that the user is not also told that the size
+// is missing.
 func (w *work) sizes(pod *yaml.Node, annotations map[string]string) {
 	for _, name := range strings.Split(annotations[spec.KeyVolumes], ",") {
 		name = strings.TrimSpace(name)
@@ -158,7 +167,8 @@ func (w *work) sizes(pod *yaml.Node, annotations map[string]string) {
 	}
 }
 
-// claimSize is what a PersistentVolumeClaim of the workload's namespace asks for, empty if it is not known.
+// claimSize returns the storage request of a PersistentVolumeClaim in the workload's namespace, or
+// "" if it is unknown.
 func (w *work) claimSize(name string) string {
 	size := requested(w.claimObjects[text(w.node, "metadata", "namespace")+"/"+name])
 	if size != "" || name == "" || w.options.SizeOfClaim == nil {
@@ -167,7 +177,8 @@ func (w *work) claimSize(name string) string {
 	return w.options.SizeOfClaim(name)
 }
 
-// whereSizesAre adds to problems of missing sizes who knows them: the claim, which is not among the input, or not in the cluster yet.
+// addClaimSizeHints extends the fix of each missing-size problem with a pointer to the claim, which
+// is not in the input or not in the cluster yet.
 func (w *work) addClaimSizeHints(pod *yaml.Node, problems []spec.Problem) {
 	for i := range problems {
 		name, ok := strings.CutSuffix(problems[i].Key, "."+spec.Domain+"/"+spec.AttrSize)
@@ -185,7 +196,7 @@ func (w *work) addClaimSizeHints(pod *yaml.Node, problems []spec.Problem) {
 	}
 }
 
-// readClaims remembers the claims in the input, and whose pods mount them.
+// readClaims indexes the claims in the input and the objects whose pods mount them.
 func (in *injector) readClaims(docs []*document) {
 	for _, d := range docs {
 		for _, o := range objects(d.root) {
@@ -207,7 +218,8 @@ func (in *injector) readClaims(docs []*document) {
 	}
 }
 
-// sharedWith returns what else in the input mounts the claim, empty if nothing does.
+// sharedWith returns the name of another input object that mounts the claim, or "" if there is
+// none.
 func (w *work) sharedWith(claim string) string {
 	for _, o := range w.usersOfClaim[text(w.node, "metadata", "namespace")+"/"+claim] {
 		if o.node != w.node {
@@ -217,7 +229,8 @@ func (w *work) sharedWith(claim string) string {
 	return ""
 }
 
-// shared refuses to put volumes of their own in the place of one that several pods share.
+// shared rejects the replacement of a volume that several pods share, because each pod would get a
+// separate Remora volume.
 func (w *work) shared(t corev1.PodTemplateSpec, s spec.Spec, pods int) {
 	for _, v := range s.Volumes {
 		i := indexVolume(t.Spec.Volumes, v.Name)
@@ -225,7 +238,9 @@ func (w *work) shared(t corev1.PodTemplateSpec, s spec.Spec, pods int) {
 			continue
 		}
 		if slices.Contains(claims(w.node), v.Name) {
-			continue // many write the volume, too: the StatefulSet's controller puts the claim of the template in its place
+			// Many manifests also list the template as a pod volume. The StatefulSet controller
+			// overrides it with a per-pod claim, so it is not shared.
+			continue
 		}
 		if claim := t.Spec.Volumes[i].PersistentVolumeClaim; claim != nil {
 			if other := w.sharedWith(claim.ClaimName); other != "" {
@@ -248,7 +263,8 @@ func (w *work) shared(t corev1.PodTemplateSpec, s spec.Spec, pods int) {
 	}
 }
 
-// ofStatefulSet refuses to take the claim of a StatefulSet's volumeClaimTemplate from a pod alone.
+// ofStatefulSet rejects replacing a claim in an individual pod if the claim comes from a
+// StatefulSet's volumeClaimTemplate.
 func (w *work) ofStatefulSet(t corev1.PodTemplateSpec, s spec.Spec) {
 	owners := get(w.node, "metadata", "ownerReferences")
 	if owners == nil || w.object.kind != "Pod" {
@@ -266,7 +282,8 @@ func (w *work) ofStatefulSet(t corev1.PodTemplateSpec, s spec.Spec) {
 	}
 }
 
-// stays says that a volumeClaimTemplate cannot go from a StatefulSet that exists.
+// templateNotRemovable returns the Problem of replacing a volumeClaimTemplate in an existing
+// StatefulSet.
 func templateNotRemovable(name, set, namespace string) spec.Problem {
 	if namespace != "" {
 		namespace = " -n " + namespace
@@ -278,17 +295,18 @@ func templateNotRemovable(name, set, namespace string) spec.Problem {
 			"then apply it again; the volumes start empty (docs/claims.md shows how to copy the data)"}
 }
 
-// templates takes the volumeClaimTemplates out of the workload in whose place Remora volumes come, and puts back those of an earlier injection in
-// whose place there is none any more. It returns what the status must remember.
+// templates removes the volumeClaimTemplates that Remora volumes replace, and restores previously
+// removed templates that are no longer replaced. It returns the removed templates for the status
+// annotation.
 func (w *work) templates(s spec.Spec, old status) (gone []json.RawMessage) {
 	if w.object.kind == "Pod" {
-		return old.Claims // spec.ReplacedClaims reads them
+		return old.Claims // spec.ReplacedClaims needs them
 	}
 	for _, raw := range old.Claims {
 		claim, err := fromJSON(raw)
 		name := text(claim, "metadata", "name")
 		switch _, ours := s.Find(name); {
-		case err != nil || slices.Contains(claims(w.node), name): // the author wrote it again
+		case err != nil || slices.Contains(claims(w.node), name): // malformed, or the author has added it back
 		case ours:
 			gone = append(gone, raw)
 		default:

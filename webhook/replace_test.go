@@ -9,7 +9,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// TestReplacedComesBack says that who opts out after an injection has the claims, folders and shares again that it had replaced.
+// TestOptOutRestoresReplacedVolumes checks that opting out after an injection restores the replaced
+// claims, hostPaths and NFS shares.
 func TestOptOutRestoresReplacedVolumes(t *testing.T) {
 	in, err := os.ReadFile("testdata/replaces/in.yaml")
 	require.NoError(t, err)
@@ -40,7 +41,8 @@ func TestOptOutRestoresReplacedVolumes(t *testing.T) {
 	}
 }
 
-// TestClaimsOfAStatefulSet says that a volumeClaimTemplate goes when the StatefulSet is made, stays away when it is applied again, and cannot go later.
+// TestClaimsOfAStatefulSet checks that a volumeClaimTemplate is removed when the StatefulSet is
+// created or reapplied, but cannot be removed from a StatefulSet that already has it.
 func TestClaimsOfAStatefulSet(t *testing.T) {
 	const with = `{"kind":"StatefulSet","metadata":{"name":"db"},"spec":{"template":{"metadata":{"annotations":{"remora.dev/volumes":"data","data.remora.dev/replaces":"claim"}},` +
 		`"spec":{"containers":[{"volumeMounts":[{"name":"data"}]}],"volumes":[{"name":"data","persistentVolumeClaim":{"claimName":"data"}}]}},"volumeClaimTemplates":[{"metadata":{"name":"data"},"spec":{"resources":{"requests":{"storage":"3Gi"}}}}]}}`
@@ -67,8 +69,9 @@ func TestClaimsOfAStatefulSet(t *testing.T) {
 	require.Contains(t, problems[0].Allowed, "the templates are pgdata")
 }
 
-// TestSizeOfAClaim says that a volume in the place of a claim that is an object of its own has the claim's size, and keeps it when the workload is
-// applied again after the claim has gone; and that a size that somebody wrote is not asked for.
+// TestSizeOfAClaim checks that a volume that replaces a standalone claim inherits its size, and
+// keeps that size when the workload is reapplied after the claim was deleted. With an explicit
+// size, the claim is not looked up.
 func TestSizeOfAClaim(t *testing.T) {
 	deployment := func(more string) []byte {
 		return []byte(`{"kind":"Deployment","metadata":{"name":"wiki"},"spec":{"template":{"metadata":{"annotations":{"remora.dev/volumes":"data","data.remora.dev/replaces":"claim"` + more + `}},` +
@@ -99,7 +102,8 @@ func TestSizeOfAClaim(t *testing.T) {
 	require.Len(t, asked, 3)
 }
 
-// TestClaimsExample says that the example which takes the data along leaves the claims alone.
+// TestClaimsExample checks that injecting the data migration example leaves its claim templates
+// unchanged.
 func TestClaimsExample(t *testing.T) {
 	in, err := os.ReadFile("../examples/claims.yaml")
 	require.NoError(t, err)

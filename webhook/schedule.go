@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// readSnapshots checks a Snapshot or a SnapshotSchedule, and adds the second to the result.
+// readSnapshots validates a Snapshot or SnapshotSchedule. Schedules are also added to the result.
 func (in *injector) readSnapshots(f File, d *document, o object) {
 	isSchedule := o.kind == v1alpha1.KindSnapshotSchedule
 	if !isSchedule && o.kind != v1alpha1.KindSnapshot || group(o.apiVersion) != v1alpha1.Group {
@@ -44,13 +44,15 @@ func (in *injector) readSnapshots(f File, d *document, o object) {
 		_, problems = spec.NewSchedule(&s)
 		in.result.Schedules = append(in.result.Schedules, s)
 	}
-	if len(r.problems) > 0 { // what could not be read would be called missing, too
+	// Report only the parse errors, because validation would report the same fields as missing.
+	if len(r.problems) > 0 {
 		problems = r.problems
 	}
 	in.bad(f, d, o.name(), problems...)
 }
 
-// CheckSchedule returns the problems of a SnapshotSchedule as the API server has it, before its schema is checked.
+// CheckSchedule validates a SnapshotSchedule in the JSON form that the API server sends before
+// schema validation.
 func CheckSchedule(data []byte) []spec.Problem {
 	root, err := fromJSON(data)
 	if err != nil {
@@ -72,7 +74,8 @@ func (r *classReader) schedule(n *yaml.Node) v1alpha1.SnapshotScheduleSpec {
 	if keep != nil && keep.Kind != yaml.MappingNode {
 		r.bad("spec.keep", keep, "is not a mapping of retention rules", strings.Join(rules, ", "), spec.KeepExample)
 	}
-	if years := get(keep, "yearly"); years != nil { // the nearest word would be hourly
+	// Handle yearly separately, because the spelling suggestion would be hourly.
+	if years := get(keep, "yearly"); years != nil {
 		r.bad("spec.keep.yearly", years, "is an unknown field", strings.Join(rules, ", "), "use monthly, with 12 per year")
 	} else {
 		r.fields("spec.keep.", keep, rules)
@@ -123,7 +126,7 @@ func (r *classReader) hooks(key string, n *yaml.Node) (all []v1alpha1.Hook) {
 	return all
 }
 
-// each reads a list of mappings that have these fields.
+// each calls read for each item in a list of mappings, and rejects keys that are not in fields.
 func (r *classReader) each(key string, n *yaml.Node, fields []string, read func(prefix string, n *yaml.Node)) {
 	list := value(key, n)
 	if list == nil {
@@ -142,7 +145,7 @@ func (r *classReader) each(key string, n *yaml.Node, fields []string, read func(
 	}
 }
 
-// checkFrom refuses a restore where there is no bucket to restore from.
+// checkFrom rejects a restore if there is no bucket to restore from.
 func checkFrom(s spec.Spec, m Mode) (ps []spec.Problem) {
 	for _, v := range s.Volumes {
 		if v.Bucket.From != "" && (m == Privileged || m == Node && v.Bucket.Class == "") {
@@ -154,7 +157,9 @@ func checkFrom(s spec.Spec, m Mode) (ps []spec.Problem) {
 	return ps
 }
 
-// fromWarnings tell of volumes that would not fit together, as a database and its write-ahead log must.
+// fromWarnings warns if several volumes are restored from @latest, because they may be inconsistent
+// with each other. That would break, for example, a database with a separate write-ahead log
+// volume.
 func fromWarnings(s spec.Spec) []string {
 	var latest []string
 	for _, v := range s.Volumes {

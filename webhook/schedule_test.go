@@ -95,7 +95,8 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 	}
 }
 
-// TestMemoryForShippedLogs: a bucket that is away must not get the sidecar of a Guaranteed pod killed.
+// TestMemoryForShippedLogs checks that the sidecar of a Guaranteed pod gets extra memory for log
+// shipping, so that a bucket outage does not get it OOM-killed.
 func TestMemoryForShippedLogs(t *testing.T) {
 	const manifest = `
 apiVersion: remora.dev/v1alpha1

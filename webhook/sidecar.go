@@ -13,10 +13,11 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// ContainerName is the sidecar's name in every pod. It and volumes called "remora-..." are reserved.
+// ContainerName is the name of the sidecar in every pod. This name and names that start with
+// "remora-" are reserved.
 const ContainerName = "remora"
 
-// The paths in the sidecar's container. `remora dev` maps them to folders of its own.
+// Paths inside the sidecar container. `remora dev` maps them to its own directories.
 const (
 	DisksPath   = "/remora/disks"
 	RunPath     = "/remora/run"
@@ -24,13 +25,15 @@ const (
 	KeysPath    = "/remora/keys"
 )
 
-// Port is where the sidecar answers /readyz, /status and /metrics in node and privileged mode. In a pod that has the node's network it would be the
-// node's port, open to everybody and for one pod alone: there the sidecar answers at statusSocket, which only its own container sees.
+// Port is where the sidecar serves /readyz, /status and /metrics in node and privileged mode. With
+// hostNetwork, the port would be exposed on the node and usable by only one pod, so the sidecar
+// listens on statusSocket instead, which only its own container can reach.
 const Port = 9440
 
 const statusSocket = "unix:" + RunPath + "/sidecar.sock"
 
-// address is where the sidecar of a pod answers, as its --listen has it, and as remora-init asks there.
+// address returns the sidecar's status address in two forms: the value of its --listen flag, and
+// the argument with which remora-init probes it.
 func address(pod *corev1.PodSpec) (listen, probeTarget string) {
 	if pod.HostNetwork {
 		return statusSocket, statusSocket
@@ -38,7 +41,8 @@ func address(pod *corev1.PodSpec) (listen, probeTarget string) {
 	return ":" + strconv.Itoa(Port), strconv.Itoa(Port)
 }
 
-// NodeSocket is where the node plugin serves a pod in node mode: mounts, Volume objects and keys of this pod alone.
+// NodeSocket is the per-pod socket of the node plugin in node mode. It provides only that pod's
+// mounts, Volume objects and keys.
 const NodeSocket = DisksPath + "/run/node.sock"
 
 const (
@@ -48,8 +52,8 @@ const (
 	keysVolume    = "remora-keys"
 )
 
-// sidecar makes the native sidecar: an init container that is restarted always, starts before the application and stops
-// after it.
+// sidecar returns the native sidecar: an init container with restartPolicy Always, which starts
+// before the application and stops after it.
 func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Container {
 	always := corev1.ContainerRestartPolicyAlways
 	c := corev1.Container{
@@ -70,7 +74,8 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 		c.Env = append(c.Env, corev1.EnvVar{Name: spec.BucketVariable, Value: uses})
 	}
 	if sc := pod.SecurityContext; m != Dev && sc != nil && sc.FSGroup != nil {
-		// kubelet does not do it: it would have to change owners through a mount that nobody serves yet.
+		// The sidecar applies fsGroup itself. The kubelet cannot, because it would have to change
+		// ownership through a mount that is not being served yet.
 		if *sc.FSGroup > 0 {
 			c.Args = append(c.Args, fmt.Sprintf("--fs-group=%d", *sc.FSGroup))
 		}
@@ -114,15 +119,18 @@ func environment(cfg Config) []corev1.EnvVar {
 	}
 	for _, v := range cfg.OTLPVariables {
 		name, value, _ := strings.Cut(v, "=")
-		env = append(env, corev1.EnvVar{Name: name, Value: strings.ReplaceAll(value, "$", "$$")}) // kubelet would expand $(NAME)
+		// Escape $ so that the kubelet does not expand $(NAME).
+		env = append(env, corev1.EnvVar{Name: name, Value: strings.ReplaceAll(value, "$", "$$")})
 	}
 	return env
 }
 
-// nobody is the uid and gid of the sidecar in node mode. The node plugin gives it directories of this owner, or of the pod's if that says another.
+// nobodyID is the UID and GID of the sidecar in node mode. The node plugin makes this user the
+// owner of the sidecar's directories, unless the pod specifies a different user.
 const nobodyID = 65534
 
-// node gives the sidecar what the node plugin needs of it, and no rights: it passes Pod Security "restricted".
+// node configures the sidecar for node mode. The container has no privileges and meets the
+// "restricted" Pod Security level.
 func node(c *corev1.Container, cfg Config, pod *corev1.PodSpec) {
 	yes, no, id := true, false, int64(nobodyID)
 	listen, probeTarget := address(pod)
@@ -141,20 +149,23 @@ func node(c *corev1.Container, cfg Config, pod *corev1.PodSpec) {
 	c.ReadinessProbe = readinessProbe(probeTarget)
 }
 
-// idMappedMounts name the socket's folder and each disk directory, so that the runtime maps their owners.
+// idMappedMounts returns separate mounts for the socket directory and each disk directory, so that
+// the container runtime ID-maps them.
 func idMappedMounts(s spec.Spec) []corev1.VolumeMount {
 	mount := func(name string) corev1.VolumeMount {
 		return corev1.VolumeMount{Name: disksVolume, MountPath: path.Join(DisksPath, name), SubPath: name}
 	}
 	mounts := []corev1.VolumeMount{mount(path.Base(path.Dir(NodeSocket)))}
-	mounts[0].ReadOnly = true // as the plugin mounts it: in a user namespace the runtime cannot change that
+	// The plugin mounts the socket directory read-only, and the runtime cannot change that in a
+	// user namespace.
+	mounts[0].ReadOnly = true
 	for _, v := range s.Served() {
 		mounts = append(mounts, mount(spec.DiskSubPath(v.Name)))
 	}
 	return mounts
 }
 
-// statusMounts are where the sidecar makes statusSocket, if it does.
+// statusMounts returns the mount for statusSocket if the pod uses hostNetwork.
 func statusMounts(pod *corev1.PodSpec) []corev1.VolumeMount {
 	if !pod.HostNetwork {
 		return nil
@@ -162,20 +173,25 @@ func statusMounts(pod *corev1.PodSpec) []corev1.VolumeMount {
 	return []corev1.VolumeMount{{Name: runVolume, MountPath: RunPath}}
 }
 
-// served holds the application back until the sidecar serves every mount: kubelet starts the next container when this hook has ended. A
-// startup probe does the same, up to a second later: kubelet asks once a second, and not when the container has started
-// (docs/decisions/0017).
+// waitForMountsHook returns a postStart hook that delays the application until the sidecar serves
+// every mount. The kubelet starts the next container only after the hook has finished. A startup
+// probe would have the same effect but add up to a second, because the kubelet probes once per
+// second and not immediately at container start (docs/decisions/0017).
 func waitForMountsHook(probeTarget string) *corev1.Lifecycle {
 	return &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{
 		Exec: &corev1.ExecAction{Command: []string{"/bin/remora-init", "ready", probeTarget}}}}
 }
 
-// A probe of kubelet is a command in the sidecar, not a request to its port: in a service mesh that takes nothing but mutual TLS, kubelet's own
-// requests never arrive, and what a mesh makes of them instead would be lost whenever the sidecar is injected again. The command asks for
-// probeLooks before it fails, and says why; so one question in half a minute is enough, and the pod hears of a served mount at once. The 0 before
-// the port or socket tells it so. A remora-init that does not know this (0.1.0) reads the same port, and asks until kubelet's patience ends.
+// The probes execute a command in the sidecar instead of sending HTTP requests. A service mesh with
+// strict mutual TLS blocks the kubelet's requests, and the mesh's probe rewriting would be lost on
+// every reinjection.
+//
+// The command polls for probePollSeconds and prints the reason if it fails. One probe every 30
+// seconds is therefore enough, and the pod becomes ready as soon as its mounts are served. A
+// leading 0 before the port or socket selects this behavior. The remora-init of 0.1.0 parses the
+// same port and polls until the kubelet's timeout.
 const (
-	probePollSeconds = 20 // seconds, as long as cmd/remora-init looks
+	probePollSeconds = 20 // must match the polling time in cmd/remora-init
 	probeTimeout     = probePollSeconds + 10
 )
 
@@ -186,24 +202,29 @@ func probe(probeTarget string) corev1.Probe {
 	}
 }
 
-// readinessProbe takes a pod from its Services when a volume of it is not served for half a minute, and says why in its events. A sidecar
-// that is killed is back long before. It costs no time at the start: kubelet asks as soon as the hook has ended.
+// readinessProbe removes a pod from its Services when one of its volumes has not been served for
+// about 30 seconds, and the reason appears in the pod's events. A killed sidecar restarts well
+// within that time. The probe does not delay startup, because the kubelet runs it as soon as the
+// hook finishes.
 func readinessProbe(probeTarget string) *corev1.Probe {
 	p := probe(probeTarget)
 	p.PeriodSeconds, p.FailureThreshold = 30, 1
 	return &p
 }
 
-// startupProbe is what privileged mode has instead of the hook. A kubelet that is restarted while the hook runs forgets the hook, not the probe, and
-// what a container of this mode would find before the mount is there is not a mount on which it waits. After 5 minutes the container starts again.
+// startupProbe replaces the postStart hook in privileged mode. A kubelet that restarts during the
+// hook forgets the hook but not the probe. In this mode, a container that started too early would
+// see a plain directory instead of blocking on the mount. After 5 minutes of failures, the sidecar
+// is restarted.
 func startupProbe(probeTarget string) *corev1.Probe {
 	p := probe(probeTarget)
 	p.PeriodSeconds, p.FailureThreshold = 1, 300/probePollSeconds
 	return &p
 }
 
-// awaitRestore puts a probe that waits for a week in place of the hook. A restore may take hours, and while a
-// hook runs, kubelet neither shows the container's log nor deletes the pod.
+// awaitRestore replaces the postStart hook with a startup probe that waits up to a week. A restore
+// can take hours, and while a hook runs, the kubelet neither serves the container's logs nor
+// deletes the pod.
 func awaitRestore(c *corev1.Container, pod *corev1.PodSpec) {
 	_, probeTarget := address(pod)
 	c.Lifecycle, c.StartupProbe = nil, startupProbe(probeTarget)
@@ -221,23 +242,24 @@ func dev(c *corev1.Container) {
 	}
 }
 
-// Driver is the CSI driver of the node plugin. Volumes of it are the injector's alone.
+// Driver is the name of the node plugin's CSI driver. Only the injector may add volumes that use
+// it.
 const Driver = "remora.dev"
 
-// The attributes of a volume of Driver: what the node plugin is asked for. They are requests, not rights: whose volumes and
-// directories a pod gets is decided by who it is.
+// Volume attributes that tell the node plugin what to provide. They grant no access: the pod's
+// identity determines which volumes and directories it gets.
 const (
 	AttributeKind   = "kind"   // KindMount, KindLocal or KindDisks
-	AttributeVolume = "volume" // of KindMount and KindLocal: the pod volume's name
-	AttributeClass  = "class"  // of KindLocal
-	AttributeSize   = "size"   // of KindLocal: bytes
+	AttributeVolume = "volume" // for KindMount and KindLocal, the pod volume's name
+	AttributeClass  = "class"  // for KindLocal, the class name
+	AttributeSize   = "size"   // for KindLocal, the size in bytes
 
 	KindMount = "mount" // a file system that the sidecar serves
-	KindLocal = "local" // a directory of the node's disk, without a sidecar
+	KindLocal = "local" // a directory on the node's disk, without a sidecar
 	KindDisks = "disks" // the disk directories and the socket of the pod's sidecar
 )
 
-// ownVolumes are the pod volumes that the sidecar needs for itself.
+// ownVolumes returns the pod volumes that the sidecar itself needs.
 func ownVolumes(m Mode, cfg Config, pod *corev1.PodSpec) []corev1.Volume {
 	var volumes []corev1.Volume
 	switch m {
@@ -254,7 +276,7 @@ func ownVolumes(m Mode, cfg Config, pod *corev1.PodSpec) []corev1.Volume {
 	return volumes
 }
 
-// podVolume is what a Remora volume is in the pod.
+// podVolume returns the pod volume that represents a Remora volume in the given mode.
 func podVolume(m Mode, cfg Config, v spec.Volume) corev1.Volume {
 	switch {
 	case m == Privileged:
@@ -272,7 +294,7 @@ func inline(name string, attributes map[string]string) corev1.Volume {
 	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{CSI: &corev1.CSIVolumeSource{Driver: Driver, VolumeAttributes: attributes}}}
 }
 
-// isInline says whether v is a volume of the node plugin.
+// isInline reports whether v is an inline CSI volume of the node plugin.
 func isInline(v corev1.Volume) bool { return v.CSI != nil && v.CSI.Driver == Driver }
 
 func emptyDir(name string) corev1.Volume {

@@ -6,21 +6,25 @@ import (
 	"regexp"
 )
 
-// segment is one document of a file with what stands around it. The segments of a file, put together, are the file.
+// segment is one document of a file together with the text around it. Concatenating the segments
+// reproduces the file exactly.
 type segment struct {
-	// pre is what stands before the content and passes as it is: byte order mark, blank lines, comments, directives, the
-	// separator. trail is what stands after it: blank lines, comments at the margin, "..." and what follows.
+	// pre is the text before the content: byte order mark, blank lines, comments, directives and
+	// the separator. trail is the text after it: blank lines, unindented comments, "..." and what
+	// follows. Both are passed through unchanged.
 	pre, body, trail []byte
-	// inline says that the content begins on the line of the separator, which is then part of body.
+	// inline is set if the content starts on the separator's line, which is then part of body.
 	inline bool
 	// directives are the lines of pre that begin with %.
 	directives []byte
-	// number counts the documents of the file from 1; line is that of body's first byte, from 1.
+	// number is the document's position in the file, and line is the line on which body starts.
+	// Both count from 1.
 	number, line int
 }
 
-// split cuts a file at its document markers. In YAML a line that begins with "---" or "..." and a blank is always a marker:
-// block scalars of a mapping are indented, and quoted ones must not hold such a line. So lines are enough to know.
+// split cuts a file at its document markers. Scanning lines is sufficient, because in YAML a line
+// that starts with "---" or "..." followed by whitespace is always a marker. Block scalars in a
+// mapping are indented, and quoted scalars may not contain such a line.
 func split(data []byte) []segment {
 	s := splitter{}
 	for len(data) > 0 {
@@ -40,7 +44,7 @@ type splitter struct {
 	current  segment
 	// before is the number of lines before the current one.
 	before, documents int
-	// marked: the current segment has its "---"; ended: it has its "...".
+	// marked is set once the current segment has its "---", and ended once it has its "...".
 	marked, ended bool
 }
 
@@ -78,7 +82,7 @@ func (s *splitter) line(l []byte) {
 	s.before++
 }
 
-// separator begins a document, which may have content on the same line.
+// separator handles a "---" line, which may have content after the marker.
 func (s *splitter) separator(l, text []byte) {
 	c := &s.current
 	if isBlankOrComment(text[len("---"):]) {
@@ -133,7 +137,8 @@ func (s *splitter) flush() {
 
 var keepsBlankLines = regexp.MustCompile(`[|>][0-9]?\+`)
 
-// keepBlankLines takes the blank lines after the content into it where a block scalar that keeps them (|+) may be the last.
+// keepBlankLines moves trailing blank lines into the body if the body may end in a block scalar
+// that preserves them (|+).
 func (c *segment) keepBlankLines() {
 	if !keepsBlankLines.Match(c.body) {
 		return
@@ -143,7 +148,7 @@ func (c *segment) keepBlankLines() {
 	c.body, c.trail = append(c.body, c.trail[:blank]...), c.trail[blank:]
 }
 
-// splitJSON cuts a stream of JSON objects, which need no separator, at the objects.
+// splitJSON splits a stream of JSON objects, which need no separators, into one segment per object.
 func splitJSON(c segment) (parts []segment) {
 	if c.inline || len(c.body) == 0 || c.body[0] != '{' && bytes.TrimLeft(c.body, " \t")[0] != '{' {
 		return nil
@@ -171,7 +176,8 @@ func splitJSON(c segment) (parts []segment) {
 	return parts
 }
 
-// isMarker says whether a line is the marker: the marker, then a blank or the line's end.
+// isMarker reports whether the line starts with marker, followed by whitespace or the end of the
+// line.
 func isMarker(l []byte, marker string) bool {
 	rest, ok := bytes.CutPrefix(l, []byte(marker))
 	return ok && (len(rest) == 0 || bytes.IndexByte([]byte(" \t\r\n"), rest[0]) >= 0)
@@ -182,7 +188,7 @@ func isBlankOrComment(l []byte) bool {
 	return len(l) == 0 || l[0] == '#'
 }
 
-// bytes puts the segment together again, with another body.
+// bytes reassembles the segment with the given body.
 func (c *segment) bytes(body []byte) []byte {
 	return bytes.Join([][]byte{c.pre, body, c.trail}, nil)
 }

@@ -11,9 +11,10 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Verify looks at a pod at the end of its admission, when no webhook can change it any more, and says what is not as the injector
-// made it: other webhooks take restartPolicy away, change containers that are not theirs, or put theirs first. What the API server
-// and a service mesh may add to a sidecar (environment, mounts, limits) is no problem.
+// Verify checks a pod at the end of admission, when no webhook can change it anymore, and reports
+// differences from what the injector produces. Other webhooks may remove restartPolicy, modify the
+// sidecar or insert their containers before it. Environment variables, mounts and limits that the
+// API server or a service mesh adds to the sidecar are allowed.
 func Verify(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config) []spec.Problem {
 	problems := Check(t, nil, s, m)
 	v := verifier{checker: checker{pod: &t.Spec, spec: s, mode: m}}
@@ -35,7 +36,7 @@ func (v *verifier) changed(key, value, what, allowed string) {
 	v.bad(key, value, what+" after the injection", allowed, otherWebhook)
 }
 
-// sidecar compares the container with the one that the injector makes.
+// sidecar compares the pod's sidecar with the container that the injector produces.
 func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 	const key = "spec.initContainers[" + ContainerName + "]"
 	i := slices.IndexFunc(v.pod.InitContainers, func(c corev1.Container) bool { return c.Name == ContainerName })
@@ -62,7 +63,8 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 		v.changed(key+".lifecycle.postStart", "", "was changed", "as the injector wrote it")
 	}
 	for _, e := range want.Env {
-		// An older webhook, beside this one in an upgrade, does not set these.
+		// An older webhook that runs alongside this one during an upgrade does not set these
+		// variables.
 		if e.Name == spec.TracePolicyVariable || e.Name == spec.FSGroupPolicyVariable {
 			continue
 		}
@@ -70,7 +72,9 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 			v.changed(key+".env", e.Name, "was changed", "as the injector wrote it")
 		}
 	}
-	for _, h := range have.Env { // where spans go is for the administrator to decide, not for whoever makes another webhook add to containers
+	// Only the administrator may choose where spans are exported, so exporter variables added by
+	// another webhook are rejected.
+	for _, h := range have.Env {
 		if strings.HasPrefix(h.Name, "OTEL_EXPORTER_") && !slices.ContainsFunc(want.Env, func(e corev1.EnvVar) bool { return h.Name == e.Name }) {
 			v.changed(key+".env", h.Name, "was added",
 				"only injected variables, which the administrator sets with --otlp-endpoint and --otlp-variable")
@@ -84,7 +88,7 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 	v.securityContext(key, have.SecurityContext, want.SecurityContext)
 }
 
-// postStart is the hook that holds the next container back.
+// postStart returns the container's postStart hook, which delays the next container, or nil.
 func postStart(c corev1.Container) *corev1.LifecycleHandler {
 	if c.Lifecycle == nil {
 		return nil
@@ -99,7 +103,8 @@ func restartPolicy(c corev1.Container) string {
 	return string(*c.RestartPolicy)
 }
 
-// sameQuestion compares what probes ask. A webhook of 0.1.0 that runs beside this one during an upgrade makes kubelet ask the port.
+// sameProbe reports whether two probes perform the same check. It also accepts the HTTP probe that
+// a 0.1.0 webhook injects while it runs alongside this one during an upgrade.
 func sameProbe(have, want *corev1.Probe) bool {
 	if have == nil || want == nil {
 		return have == want
@@ -110,7 +115,8 @@ func sameProbe(have, want *corev1.Probe) bool {
 	return reflect.DeepEqual(have.Exec, want.Exec)
 }
 
-// sameSource compares what a variable is set to; the API server adds the version of a field reference.
+// sameSource reports whether two environment variables have the same value or field reference. It
+// ignores the apiVersion that the API server adds to a field reference.
 func sameSource(a, b corev1.EnvVar) bool {
 	field := func(e corev1.EnvVar) string {
 		if e.ValueFrom == nil || e.ValueFrom.FieldRef == nil {
@@ -132,7 +138,8 @@ func sameMount(have, want corev1.VolumeMount) bool {
 		have.ReadOnly == want.ReadOnly && propagation(have) == propagation(want)
 }
 
-// rights compares what the sidecar may do. Fields of which the injector says nothing are free, but for capabilities.
+// securityContext compares the sidecar's security context with the injected one. Fields that the
+// injector does not set may have any value, except that no capabilities may be added.
 func (v *verifier) securityContext(key string, have, want *corev1.SecurityContext) {
 	if have == nil || want == nil {
 		if have != nil || want != nil {
@@ -158,7 +165,8 @@ func (v *verifier) securityContext(key string, have, want *corev1.SecurityContex
 	}
 }
 
-// order refuses an init container that would wait for a volume before the sidecar serves it.
+// order rejects an init container that mounts a Remora volume but runs before the sidecar, because
+// it would block forever.
 func (v *verifier) order() {
 	for _, c := range v.pod.InitContainers {
 		if c.Name == ContainerName {
@@ -174,7 +182,7 @@ func (v *verifier) order() {
 	}
 }
 
-// podVolumes compares the pod's volumes with those of the injection.
+// podVolumes compares the pod's volumes with those that the injector produces.
 func (v *verifier) podVolumes(cfg Config) {
 	var want []corev1.Volume
 	if len(v.spec.Served()) > 0 {
@@ -195,7 +203,8 @@ func (v *verifier) podVolumes(cfg Config) {
 	}
 }
 
-// VerifyPlain looks at a pod that asks Remora for nothing, or opted out: it may not have what only the injector gives.
+// VerifyPlain checks a pod that requests no Remora volumes or has opted out. Such a pod must not
+// contain the sidecar, CSI volumes or status annotation that only the injector may add.
 func VerifyPlain(t corev1.PodTemplateSpec, m Mode) []spec.Problem {
 	c := checker{pod: &t.Spec, mode: m}
 	for _, v := range t.Spec.Volumes {
@@ -216,8 +225,9 @@ func VerifyPlain(t corev1.PodTemplateSpec, m Mode) []spec.Problem {
 	return c.problems
 }
 
-// VerifyUpdate looks at a change of a running pod: its sidecar's image may become one that the administrator allows, and ephemeral
-// containers may use the pod's volumes, but not the sidecar's own.
+// VerifyUpdate checks an update of a running pod. The sidecar image may change only to an image
+// that the administrator allows. Ephemeral containers may mount the pod's volumes, but not the
+// sidecar's own volumes.
 func VerifyUpdate(old, now corev1.PodTemplateSpec, cfg Config) []spec.Problem {
 	c := checker{pod: &now.Spec}
 	image := func(p corev1.PodSpec) string {

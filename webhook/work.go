@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// work is the injection of one object.
+// work holds the state for injecting one object.
 type work struct {
 	*injector
 	object
@@ -24,7 +24,7 @@ type work struct {
 	changed  bool
 }
 
-// run goes through the steps of the package's comment.
+// run parses, checks and patches the object, as outlined in the package comment.
 func (w *work) run() {
 	w.misplaced()
 	node := get(w.node, w.kind.template...)
@@ -35,7 +35,9 @@ func (w *work) run() {
 	_, injected := annotations[spec.KeyStatus]
 	optedOut := text(node, "metadata", "labels", spec.KeyInject) == "false"
 	if (!spec.Wanted(annotations) || optedOut) && !injected {
-		w.problems = append(w.problems, unquoted...) // a bare false opts nobody out: Kubernetes refuses the pod
+		// An unquoted false is not a valid opt-out, because Kubernetes rejects non-string
+		// annotations.
+		w.problems = append(w.problems, unquoted...)
 		return
 	}
 	written := maps.Clone(annotations)
@@ -48,7 +50,9 @@ func (w *work) run() {
 	}
 	for _, p := range unquoted {
 		if !slices.ContainsFunc(problems, func(other spec.Problem) bool { return other.Key == p.Key }) {
-			problems = append(problems, p) // otherwise quotes alone would not do
+			// Suggest quoting only if the value has no other problem, because quoting alone would
+			// not fix it.
+			problems = append(problems, p)
 		}
 	}
 	w.problems = append(w.problems, problems...)
@@ -101,7 +105,8 @@ func (w *work) run() {
 	}
 }
 
-// unnamedClass reads no more of a template than it needs: what is wrong with the rest is said later.
+// unnamedClass returns the class for volumes without a class annotation. It decodes only the two
+// pod fields that it needs, because errors in the rest of the template are reported later.
 func (w *work) unnamedClass(template *yaml.Node) string {
 	var pod corev1.PodSpec
 	if s := get(template, "spec"); s != nil && s.Kind == yaml.MappingNode {
@@ -113,7 +118,8 @@ func (w *work) unnamedClass(template *yaml.Node) string {
 	return UnnamedClass(w.options.Mode, &pod, w.hasDefault)
 }
 
-// misplaced refuses annotations at the workload: they would do nothing there, and nobody would notice.
+// misplaced rejects Remora annotations that are on the workload instead of its pod template, where
+// they would be ignored silently.
 func (w *work) misplaced() {
 	metas := [][]string{{"metadata", "annotations"}}
 	switch w.object.kind {
@@ -126,7 +132,8 @@ func (w *work) misplaced() {
 	for _, path := range metas {
 		n := get(w.node, path...)
 		for i := 0; n != nil && n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
-			// Kustomize and Helm charts write common annotations at both places.
+			// Allow an identical annotation in both places, because Kustomize and Helm charts write
+			// common annotations to both.
 			if key := n.Content[i].Value; spec.Ours(key) && (get(pod, key) == nil || text(pod, key) != n.Content[i+1].Value) {
 				right := strings.Join(w.kind.template, ".") + ".metadata.annotations"
 				w.problems = append(w.problems, spec.Problem{Key: strings.Join(path, ".") + "[" + key + "]", Value: n.Content[i+1].Value, HasValue: true,
@@ -137,7 +144,8 @@ func (w *work) misplaced() {
 	}
 }
 
-// annotations reads the annotations. Kubernetes takes strings only: a bare 5 or false among ours is a problem.
+// annotations decodes the annotations. It reports Remora annotations with unquoted values such as 5
+// or false, because Kubernetes accepts only strings.
 func (w *work) annotations(n *yaml.Node) (all map[string]string, unquoted []spec.Problem) {
 	if n == nil || n.Kind != yaml.MappingNode {
 		return nil, nil
@@ -154,7 +162,7 @@ func (w *work) annotations(n *yaml.Node) (all map[string]string, unquoted []spec
 	return all, unquoted
 }
 
-// template reads the pod template.
+// template decodes the pod template.
 func (w *work) template(node *yaml.Node, annotations map[string]string) (t corev1.PodTemplateSpec, ok bool) {
 	where := strings.Join(append(slices.Clone(w.kind.template), "spec"), ".")
 	data, err := toJSON(&yaml.Node{Kind: yaml.MappingNode, Content: pick(node, "spec")})
@@ -183,7 +191,7 @@ func pick(n *yaml.Node, key string) []*yaml.Node {
 	return nil
 }
 
-// workload reads what stands around the template.
+// workload decodes and validates the fields around the template: namespace, name and pod count.
 func (w *work) workload(t corev1.PodTemplateSpec, s spec.Spec) Workload {
 	out := Workload{Kind: w.object.kind, Namespace: text(w.node, "metadata", "namespace"), Name: text(w.node, "metadata", "name"), Replicas: 1, Template: t, Spec: s}
 	bad := func(key, value, what, allowed, fix string) {
@@ -217,7 +225,7 @@ func (w *work) workload(t corev1.PodTemplateSpec, s spec.Spec) Workload {
 	return out
 }
 
-// write brings the document's template from before to after.
+// write applies the difference between before and after to the template in the document.
 func (w *work) write(node *yaml.Node, before, after corev1.PodTemplateSpec) {
 	b, a := tree(before), tree(after)
 	if same(b, a) {
@@ -225,7 +233,8 @@ func (w *work) write(node *yaml.Node, before, after corev1.PodTemplateSpec) {
 	}
 	w.changed = true
 	if before.Annotations[spec.KeyStatus] != after.Annotations[spec.KeyStatus] {
-		// What the injection adds comes in one order, whatever an earlier one added.
+		// Remove previously injected annotations first, so that their order does not depend on
+		// earlier injections.
 		for _, key := range append(readStatus(before.Annotations).Annotations, spec.KeyStatus) {
 			remove(get(node, "metadata", "annotations"), key)
 			remove(get(b, "metadata", "annotations"), key)
@@ -234,7 +243,8 @@ func (w *work) write(node *yaml.Node, before, after corev1.PodTemplateSpec) {
 	apply(node, b, a)
 }
 
-// tree is the part of a template that an injection may change, keys in the order of the types.
+// tree converts the parts of a template that injection may change into a node tree, with keys in
+// struct field order.
 func tree(t corev1.PodTemplateSpec) *yaml.Node {
 	type meta struct {
 		Annotations map[string]string `json:"annotations,omitempty"`
@@ -244,11 +254,11 @@ func tree(t corev1.PodTemplateSpec) *yaml.Node {
 		Spec     corev1.PodSpec `json:"spec"`
 	}{meta{t.Annotations}, t.Spec})
 	if err != nil {
-		panic(err) // the types of Kubernetes
+		panic(err) // marshaling Kubernetes types cannot fail
 	}
 	n, err := fromJSON(data)
 	if err != nil {
-		panic(err) // what Marshal wrote
+		panic(err) // the output of Marshal is valid JSON
 	}
 	return n
 }

@@ -10,34 +10,37 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Workload is an injected workload, for who plays the kubelet.
+// Workload is an injected workload. It has what a caller such as `remora dev` needs to run the
+// pods.
 type Workload struct {
 	// Namespace is never empty.
 	Namespace string
-	// Kind is Pod, Deployment, StatefulSet, DaemonSet, Job or CronJob, or that of any other object with a pod template.
+	// Kind is Pod, Deployment, StatefulSet, DaemonSet, Job, CronJob or any other kind with a pod
+	// template.
 	Kind string
-	// Name is the object's. For a generated name it is the prefix without its last dash.
+	// Name is the object's name, or its generateName without the trailing dash.
 	Name string
-	// Replicas is the number of pods: replicas, a Job's parallelism, otherwise 1. It may be 0.
+	// Replicas is the number of pods: spec.replicas, a Job's parallelism, or otherwise 1. It may be
+	// 0.
 	Replicas int
-	// FirstOrdinal is the number of a StatefulSet's first pod.
+	// FirstOrdinal is the ordinal of a StatefulSet's first pod.
 	FirstOrdinal int
-	// Template is the pod after injection: annotations, labels, spec.
+	// Template holds the pod's annotations, labels and spec after injection.
 	Template corev1.PodTemplateSpec
-	// Spec is what its annotations asked for. It has at least one volume.
+	// Spec is parsed from the template's annotations. It has at least one volume.
 	Spec spec.Spec
 }
 
 // object is one object of a document: the document itself, or an item of a List.
 type object struct {
 	node *yaml.Node
-	// kind and apiVersion are the node's own, or what its List says of its items.
+	// kind and apiVersion come from the object itself, or from the enclosing typed List.
 	kind, apiVersion string
-	// place is empty, or "items[2] " and so on.
+	// place is the position within a List, such as "items[2] ", or empty.
 	place string
 }
 
-// objects returns the objects of a document, those of Lists in Lists too.
+// objects returns the objects of a document, flattening nested Lists.
 func objects(root *yaml.Node) []object {
 	return appendObjects(nil, object{node: root, kind: text(root, "kind"), apiVersion: text(root, "apiVersion")})
 }
@@ -58,7 +61,7 @@ func appendObjects(list []object, o object) []object {
 	return list
 }
 
-// name is how messages call the object.
+// name returns the object's name for messages, as KIND/NAME.
 func (o object) name() string {
 	name := text(o.node, "metadata", "name")
 	if name == "" {
@@ -74,7 +77,7 @@ func (o object) name() string {
 	return o.place + kind + "/" + strings.TrimSpace(strings.Trim(strconv.Quote(name), `"`))
 }
 
-// integer reads a whole number that is at least 0.
+// integer reads a non-negative integer at path, or returns otherwise if the field is absent.
 func integer(n *yaml.Node, otherwise int, path ...string) (int, *spec.Problem) {
 	v := get(n, path...)
 	if v == nil || v.ShortTag() == "!!null" {
@@ -88,9 +91,9 @@ func integer(n *yaml.Node, otherwise int, path ...string) (int, *spec.Problem) {
 	return int(i), nil
 }
 
-// rollout refuses rollouts in which a new pod starts before the one that it replaces has gone: a volume has one owner, so the
-// new pod would wait for the old one, and the old one for the new. It returns the strategy to add where a Deployment names none,
-// since Kubernetes' default is such a rollout.
+// rollout rejects strategies that start a new pod before the old pod has stopped. Only one pod can
+// own a volume, so the two pods would wait for each other. For a Deployment without a strategy,
+// rollout returns the strategy to add, because the Kubernetes default starts the new pod first.
 func rollout(o object) (add *yaml.Node, p *spec.Problem) {
 	switch group := group(o.apiVersion); {
 	case isArgoRollout(o):
@@ -140,7 +143,7 @@ func rollout(o object) (add *yaml.Node, p *spec.Problem) {
 func oneByOne() *yaml.Node {
 	n, err := fromJSON([]byte(`{"type":"RollingUpdate","rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}`))
 	if err != nil {
-		panic(err) // a constant
+		panic(err) // the constant is valid JSON
 	}
 	return n
 }

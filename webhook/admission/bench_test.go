@@ -17,8 +17,8 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// BenchmarkHandlers is the processor time of an admission without connection and TLS: what the API server sends, answered by the handlers with the
-// cache of a cluster of 200 Volumes behind them.
+// BenchmarkHandlers measures the CPU time of an admission request in the handlers, without
+// networking or TLS. The cache holds 200 Volumes.
 func BenchmarkHandlers(b *testing.B) {
 	k := realCluster(b)
 	ns := k.namespace(b)

@@ -36,7 +36,7 @@ const labelClaimsChecked = spec.Domain + "/claims-checked"
 type claimVerdict struct {
 	problems []spec.Problem
 	warnings []string
-	clean    bool // nothing was found that would refuse a new workload
+	clean    bool // no finding would reject a new workload
 }
 
 // madeByWorkload reports whether a pod or Job was created from a workload that the webhook checks.
@@ -50,7 +50,7 @@ func madeByWorkload(meta *metav1.ObjectMeta) bool {
 
 func replacesClaim(v spec.Volume) bool { return v.Replaces == spec.SourceClaim }
 
-// checkClaims checks a pod that has been injected as w.
+// checkClaims checks the replaced claims of a pod. w is the result of injecting the pod.
 func (h *pods) checkClaims(ctx context.Context, meta metav1.ObjectMeta, w webhook.Workload, found findings) (claimVerdict, error) {
 	var out claimVerdict
 	if !slices.ContainsFunc(w.Spec.Volumes, replacesClaim) {
@@ -65,7 +65,7 @@ func (h *pods) checkClaims(ctx context.Context, meta metav1.ObjectMeta, w webhoo
 	var err error
 	in.slot, err = h.places.owners.Slot(ctx, &corev1.Pod{ObjectMeta: meta, Spec: w.Template.Spec}, names)
 	if errors.Is(err, spec.ErrOwnerGone) || errors.As(err, new(spec.Problem)) {
-		return out, nil // the node plugin refuses the pod
+		return out, nil // the node plugin will reject the pod
 	} else if err != nil {
 		return out, err
 	}
@@ -83,11 +83,12 @@ func (h *pods) checkClaims(ctx context.Context, meta metav1.ObjectMeta, w webhoo
 	return out, nil
 }
 
-// inspected is what a workload asks for. It is empty if the workload has other problems.
+// inspected holds the volumes and claims that a workload requests. It is empty if the workload has
+// other problems.
 type inspected struct {
 	meta   metav1.ObjectMeta
 	spec   spec.Spec
-	claims map[string]string // by pod volume
+	claims map[string]string // claim names, keyed by pod volume
 	found  findings
 }
 
@@ -109,7 +110,8 @@ func (h *workloads) inspect(ctx context.Context, raw []byte, claimReader *claims
 	return in, cmp.Or(err, claimReader.err)
 }
 
-// checkClaims checks a workload. completed is the request's object after webhook.Complete.
+// checkClaims checks the replaced claims of a workload. completed is the request's object after
+// webhook.Complete.
 func (h *workloads) checkClaims(ctx context.Context, req admission.Request, completed []byte, claimReader *claims) (claimVerdict, error) {
 	var out claimVerdict
 	whole, err := withTemplatesOf(req.Object.Raw, completed)

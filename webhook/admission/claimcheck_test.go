@@ -64,7 +64,7 @@ func TestOneClaimHasOneUser(t *testing.T) {
 	ns := k.namespace(t)
 	try := func(o client.Object) error { return k.client.Create(t.Context(), o, client.DryRunAll) }
 	one := map[string]string{spec.AnnotationReplacesClaim: "one"}
-	k.servedVolume(t, ns, "init-0", "Job/init", one) // the Job itself is gone
+	k.servedVolume(t, ns, "init-0", "Job/init", one) // the Job itself has been deleted
 	const taken = `claim "one" is already replaced by Volume data-init-0 of Job/init`
 	require.ErrorContains(t, try(claimPod(ns, "main", "one")), taken)
 	require.ErrorContains(t, try(claimDeployment(ns, "web", "one")), taken)
@@ -83,7 +83,7 @@ func TestOneClaimHasOneUser(t *testing.T) {
 	require.NoError(t, k.merge(t, o, `{"metadata":{"annotations":{"remora.dev/replaces-claim":"two"}}}`))
 	eventually(t, func() error { return k.client.Update(t.Context(), web.DeepCopy()) })
 
-	// The claims of a StatefulSet's template, in both orders.
+	// Claims from a StatefulSet's template conflict with other users, whichever comes first.
 	k.servedVolume(t, ns, "db-0", "StatefulSet/db", nil)
 	require.ErrorContains(t, try(claimPod(ns, "backup", "data-db-0")), "Volume data-db-0 of StatefulSet/db")
 	k.servedVolume(t, ns, "seed", "Pod/seed", map[string]string{spec.AnnotationReplacesClaim: "data-db-1"})
@@ -115,13 +115,14 @@ func TestClaimFieldsAtCreationAndUpdate(t *testing.T) {
 	require.ErrorContains(t, k.client.Update(t.Context(), manifest("new", corev1.ReadWriteMany)), refusal)
 	require.ErrorContains(t, k.merge(t, set, `{"spec":{"persistentVolumeClaimRetentionPolicy":{"whenScaled":"Delete"}}}`), "whenScaled")
 
-	// What an earlier release stored: no template, no label, and a policy that it ignored.
+	// Simulate a StatefulSet stored by an earlier release: it has no template, no label, and a
+	// retention policy that the release ignored.
 	stored := manifest("old", "")
 	stored.Spec.VolumeClaimTemplates, stored.Spec.Template.Annotations = nil, replacing("3Gi")
 	stored.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data"}}
 	policy := &appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy{WhenScaled: "Delete"}
 	stored.Spec.PersistentVolumeClaimRetentionPolicy = policy
-	stored.Labels = map[string]string{"remora.dev/revision": "other"} // hides it from this webhook
+	stored.Labels = map[string]string{"remora.dev/revision": "other"} // bypasses this webhook
 	require.NoError(t, k.client.Create(t.Context(), stored))
 	require.NoError(t, k.merge(t, stored, `{"metadata":{"labels":null}}`))
 	k.warned.take()

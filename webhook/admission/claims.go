@@ -82,7 +82,8 @@ func (all findings) split(tolerated func(webhook.Finding) bool) (problems []spec
 	return problems, warnings
 }
 
-// inventory is the Volumes of a namespace as one pod or workload sees them. It must not be modified.
+// inventory holds the Volumes of a namespace and the slot of one pod or workload. The Volumes are
+// shared with the cache and must not be modified.
 type inventory struct {
 	volumes []v1alpha1.VolumeObject
 	slot    spec.Slot
@@ -95,7 +96,7 @@ func listVolumes(ctx context.Context, cached client.Reader, namespace string) ([
 	return all.Items, err
 }
 
-// own returns the existing Volumes that a pod volume may get.
+// own returns the existing Volumes that could be assigned to the named pod volume.
 func (in inventory) own(volume string) (own []*v1alpha1.VolumeObject) {
 	for i := range in.volumes {
 		o := &in.volumes[i]

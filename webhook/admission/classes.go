@@ -18,12 +18,13 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// classes are the VolumeClasses of the cluster. They are read as they were written, not as a type: an unknown field is a problem.
+// classes provides the cluster's VolumeClasses. They are read as unstructured objects so that
+// unknown fields can be reported.
 type classes struct {
 	cached, live client.Reader
 
 	mu     sync.Mutex
-	parsed map[types.UID]parsedClass // what was read of a version of an object
+	parsed map[types.UID]parsedClass // parse results, cached per resourceVersion
 }
 
 type parsedClass struct {
@@ -39,7 +40,7 @@ func newClass() *unstructured.Unstructured {
 	return u
 }
 
-// all returns the good classes, and the problems of the others by name.
+// all returns the valid classes, and the problems of the invalid classes by name.
 func (c *classes) all(ctx context.Context) (spec.Classes, map[string][]spec.Problem, error) {
 	list := &unstructured.UnstructuredList{}
 	list.SetAPIVersion(v1alpha1.APIVersion)
@@ -59,7 +60,7 @@ func (c *classes) all(ctx context.Context) (spec.Classes, map[string][]spec.Prob
 	return good, bad, nil
 }
 
-// read parses an object once a version.
+// read parses a VolumeClass, caching the result for each resourceVersion.
 func (c *classes) read(u *unstructured.Unstructured) (spec.Class, []spec.Problem) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,8 +81,9 @@ func (c *classes) read(u *unstructured.Unstructured) (spec.Class, []spec.Problem
 	return p.class, p.problems
 }
 
-// inject runs webhook.Inject with the cluster's classes. A class that is not known may have been applied together with the pod
-// that names it, so it is looked up once more; one that cannot be used says why.
+// inject runs webhook.Inject with the cluster's classes. An unknown class may have been applied
+// together with the pod, so it is looked up again without the cache. For an invalid class, the
+// problem explains what is wrong with it.
 func (c *classes) inject(ctx context.Context, raw []byte, o webhook.Options) ([]byte, webhook.Result, []spec.Problem, error) {
 	good, bad, err := c.all(ctx)
 	if err != nil {
@@ -107,7 +109,8 @@ func (c *classes) inject(ctx context.Context, raw []byte, o webhook.Options) ([]
 	}
 }
 
-// unknown asks the API server itself for the classes that the problems call unknown, and says whether it found any.
+// unknown fetches the classes that the problems report as unknown directly from the API server, and
+// reports whether it found any.
 func (c *classes) unknown(ctx context.Context, problems []spec.Problem, good spec.Classes, bad map[string][]spec.Problem) (found bool, err error) {
 	for _, p := range problems {
 		_, isGood := good[p.Value]
@@ -130,8 +133,10 @@ func (c *classes) unknown(ctx context.Context, problems []spec.Problem, good spe
 	return found, nil
 }
 
-// lostBackups finds volumes that got a built-in class because the bucket of their own is wrong: they would run,
-// and nothing be stored. With other mistakes such pods start, as in 0.1.0. explain completes the problems.
+// lostBackups finds volumes that fell back to a built-in class because the VolumeClass with that
+// name has invalid bucket or log shipping settings. Such pods would run without any backups. With
+// other errors in the class, the pods still start, as in 0.1.0. The caller must pass the result to
+// explain, which fills in the messages.
 func lostBackups(annotations map[string]string, s spec.Spec, bad map[string][]spec.Problem) (ps []spec.Problem) {
 	ofBucket := func(p spec.Problem) bool {
 		return strings.HasPrefix(p.Key, "spec.bucket") || strings.HasPrefix(p.Key, "spec.ship")
@@ -148,7 +153,8 @@ func lostBackups(annotations map[string]string, s spec.Spec, bad map[string][]sp
 	return ps
 }
 
-// explain adds what is wrong with the classes that the problems call unknown although they are there.
+// explain rewrites "unknown class" problems for classes that exist but are invalid, so that they
+// include the class's first error.
 func explain(problems []spec.Problem, bad map[string][]spec.Problem) []spec.Problem {
 	var all []spec.Problem
 	for _, p := range problems {

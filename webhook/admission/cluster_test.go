@@ -36,12 +36,14 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// patience is how long a test waits for what must happen, on a machine that others load.
+// waitTimeout is how long a test waits for an expected condition. It is generous because the
+// machine may be under load.
 const waitTimeout = 2 * time.Minute
 
 const image = "remora:test"
 
-// k8s is a real API server with the manifests of manifests/base that concern admission, and the webhook in this process.
+// k8s is a real API server with the admission-related manifests from manifests/base, plus the
+// webhook running in this process.
 type k8s struct {
 	server *apiserver.Server
 	config *rest.Config
@@ -49,11 +51,11 @@ type k8s struct {
 	warned *warnings
 	tls    string // directory of the webhook's certificate
 	url    string
-	stop   func() error // ends the webhook
+	stop   func() error // stops the webhook
 	run    func(t testing.TB, change ...func(*Config))
 }
 
-// shared is started by the first test that needs it, and stopped by TestMain.
+// shared is the test cluster. The first test that needs it starts it, and TestMain stops it.
 var shared struct {
 	once sync.Once
 	k    *k8s
@@ -70,7 +72,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// realCluster returns the API server that all tests share: each works in namespaces of its own.
+// realCluster returns the API server that all tests share. Each test uses its own namespaces.
 func realCluster(t testing.TB) *k8s {
 	t.Helper()
 	shared.once.Do(func() { shared.k, shared.err = startCluster() })
@@ -103,7 +105,9 @@ func startCluster() (*k8s, error) {
 	if err := errors.Join(os.MkdirAll(k.tls, 0o700), k.newCertificate()); err != nil {
 		return nil, err
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0") // for good: the port must stay ours while no webhook runs
+	// The listener stays open throughout, so that the port remains reserved while the webhook is
+	// stopped.
+	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +123,8 @@ func startCluster() (*k8s, error) {
 			return nil, err
 		}
 	}
-	if k.client, err = k.established(ctx, all); err != nil { // a client that knows the new resources
+	// Switch to a client that has discovered the new CRDs.
+	if k.client, err = k.established(ctx, all); err != nil {
 		return nil, err
 	}
 	if err := k.start(sharedListener); err != nil {
@@ -133,7 +138,7 @@ func startCluster() (*k8s, error) {
 	return k, k.waitUntilReady(ctx)
 }
 
-// established waits until the new kinds are served.
+// established waits until the API server serves the Remora CRDs, and returns a new client.
 func (k *k8s) established(ctx context.Context, all *runtime.Scheme) (client.Client, error) {
 	var last error
 	for ctx.Err() == nil {
@@ -161,7 +166,8 @@ func pause(ctx context.Context) {
 	}
 }
 
-// settled waits until the API server calls the webhook and knows the policies: it reads its configurations by and by.
+// waitUntilReady waits until the API server calls the webhook. The API server loads new webhook
+// configurations and policies asynchronously.
 func (k *k8s) waitUntilReady(ctx context.Context) error {
 	ns := &corev1.Namespace{}
 	ns.Name, ns.Labels = "settled", map[string]string{"remora.dev/injection": "enabled"}
@@ -171,7 +177,7 @@ func (k *k8s) waitUntilReady(ctx context.Context) error {
 	return k.waitForWebhook(ctx)
 }
 
-// answering waits until a pod is both mutated and validated.
+// waitForWebhook waits until a pod is both mutated and validated.
 func (k *k8s) waitForWebhook(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
@@ -191,11 +197,11 @@ func (k *k8s) waitForWebhook(ctx context.Context) error {
 	return fmt.Errorf("the webhook is not called: %w", last)
 }
 
-// door lets a webhook that starts again listen at the address of the one before.
+// sharedListener lets a restarted webhook listen on the same address as its predecessor.
 type sharedListener struct {
 	net.Listener
 	in   chan net.Conn
-	open atomic.Bool // somebody is there
+	open atomic.Bool // a webhook is accepting connections
 }
 
 func (d *sharedListener) accept() {
@@ -212,7 +218,8 @@ func (d *sharedListener) accept() {
 	}
 }
 
-// room is what one webhook listens at.
+// serverListener is one webhook instance's view of a sharedListener. Closing it leaves the port
+// open.
 type serverListener struct {
 	*sharedListener
 	closed chan struct{}
@@ -233,7 +240,7 @@ func (r *serverListener) Close() error {
 		r.open.Store(false)
 		close(r.closed)
 		select {
-		case c := <-r.in: // one that came too late
+		case c := <-r.in: // a connection accepted during shutdown
 			_ = c.Close()
 		default:
 		}
@@ -241,7 +248,7 @@ func (r *serverListener) Close() error {
 	return nil
 }
 
-// start runs the webhook. run starts it again after stop.
+// start starts the webhook and sets k.run, which restarts it.
 func (k *k8s) start(d *sharedListener) error {
 	begin := func(change ...func(*Config)) {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -263,7 +270,8 @@ func (k *k8s) start(d *sharedListener) error {
 	return nil
 }
 
-// newCertificate puts a new certificate where the webhook looks for it, as kubelet does it with a Secret: by a rename.
+// newCertificate installs a new certificate in the webhook's TLS directory by renaming a symlink,
+// as the kubelet does for a Secret.
 func (k *k8s) newCertificate() error {
 	cert, key, err := k.server.Certificate("127.0.0.1")
 	if err != nil {
@@ -288,7 +296,7 @@ func (k *k8s) newCertificate() error {
 	return err
 }
 
-// apply creates the objects of a file of manifests/base.
+// apply creates the objects from a file in manifests/base.
 func (k *k8s) apply(ctx context.Context, file string, change func(*unstructured.Unstructured) error) error {
 	data, err := os.ReadFile(filepath.Join("../../manifests/base", file))
 	if err != nil {
@@ -313,7 +321,8 @@ func (k *k8s) apply(ctx context.Context, file string, change func(*unstructured.
 	}
 }
 
-// local lets a configuration call the webhook in this process, not the Service.
+// local rewrites a webhook configuration to call the webhook in this process instead of the
+// Service.
 func (k *k8s) local(u *unstructured.Unstructured) error {
 	if !strings.HasSuffix(u.GetKind(), "WebhookConfiguration") {
 		return nil
@@ -337,7 +346,7 @@ func (k *k8s) local(u *unstructured.Unstructured) error {
 	return unstructured.SetNestedSlice(u.Object, hooks, "webhooks")
 }
 
-// namespace makes a namespace for a test, opted in unless labels say otherwise.
+// namespace creates a namespace for a test. It opts in to injection unless labels override that.
 func (k *k8s) namespace(t testing.TB, labels ...string) string {
 	ns := &corev1.Namespace{}
 	ns.GenerateName, ns.Labels = "test-", map[string]string{"remora.dev/injection": "enabled", "pod-security.kubernetes.io/enforce": "restricted"}
@@ -348,7 +357,8 @@ func (k *k8s) namespace(t testing.TB, labels ...string) string {
 	return ns.Name
 }
 
-// annotated is a pod of restricted Pod Security with a volume data; annotations nil: of 1Gi.
+// annotated returns a pod that meets the restricted Pod Security level and mounts a volume named
+// data. If annotations is nil, the pod requests a 1Gi Remora volume.
 func annotated(namespace, name string, annotations map[string]string) *corev1.Pod {
 	if annotations == nil {
 		annotations = map[string]string{"remora.dev/volumes": "data", "data.remora.dev/size": "1Gi"}
@@ -385,7 +395,7 @@ func eventually(t testing.TB, f func() error) {
 	}
 }
 
-// event waits for an event of the reason about the pod, and returns its text.
+// event waits for an event about the pod with the given reason, and returns its message.
 func (k *k8s) event(t testing.TB, pod *corev1.Pod, reason string) (text string) {
 	t.Helper()
 	eventually(t, func() error {
@@ -404,20 +414,20 @@ func (k *k8s) event(t testing.TB, pod *corev1.Pod, reason string) (text string) 
 	return text
 }
 
-// warnings are what the API server warns of.
+// warnings collects the warnings that the API server returns.
 type warnings struct {
 	mu  sync.Mutex
 	all []string
 }
 
-// HandleWarningHeader is client-go's.
+// HandleWarningHeader implements rest.WarningHandler.
 func (w *warnings) HandleWarningHeader(_ int, _, text string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.all = append(w.all, text)
 }
 
-// take returns what was warned of since the last call.
+// take returns and clears the collected warnings.
 func (w *warnings) take() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -427,7 +437,7 @@ func (w *warnings) take() string {
 
 type ctx = context.Context
 
-// background is the context of clean-ups, which come after the test's own.
+// background returns the context for cleanups, which run after the test's context is canceled.
 func background() context.Context { return context.Background() }
 
 func inNamespace(name string) *metav1.LabelSelector {
@@ -436,7 +446,7 @@ func inNamespace(name string) *metav1.LabelSelector {
 
 var errNotCalled = errors.New("the other webhook was not called")
 
-// wantError is no error if err says text.
+// wantError returns nil if err contains text, and an error otherwise.
 func wantError(err error, text string) error {
 	if err == nil || !strings.Contains(err.Error(), text) {
 		return fmt.Errorf("%w, not %q", errors.Join(errors.New("got"), err), text)
@@ -444,7 +454,7 @@ func wantError(err error, text string) error {
 	return nil
 }
 
-// second runs another webhook in this process, and returns its URL.
+// second starts another webhook in this process and returns its URL.
 func (k *k8s) second(t *testing.T, change func(*Config)) (url string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

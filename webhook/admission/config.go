@@ -14,52 +14,61 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// Config is what the server needs.
+// Config configures the admission server.
 type Config struct {
-	// Mode and Inject are what `remora inject` takes.
+	// Mode and Inject have the same meaning as for `remora inject`.
 	Mode   webhook.Mode
 	Inject webhook.Config
-	// User says as whom sidecars run; empty is UserAuto. It decides Inject.PlatformUser.
+	// User selects the user that sidecars run as, and determines Inject.PlatformUser. Empty means
+	// UserAuto.
 	User string
 
 	// Listen is the address of the admission server. Listener is used instead if it is not nil.
 	Listen   string
 	Listener net.Listener
-	// Health and Metrics are addresses of plain HTTP: /healthz and /readyz, /metrics. Empty: not served. They may be the same.
+	// Health and Metrics are the plain HTTP addresses for /healthz and /readyz, and for /metrics.
+	// They may be the same. An empty address disables the endpoints.
 	Health, Metrics string
-	// Drain is how long requests are still served after the end was asked for: the API server hears late that an endpoint has gone.
+	// Drain is how long the server keeps serving after shutdown is requested, because the API
+	// server notices the removal of an endpoint only after a delay.
 	Drain time.Duration
 
-	// TLSDir holds tls.crt and tls.key, which are read again when they change. Empty: SelfSigned.
+	// TLSDir contains tls.crt and tls.key, which are reloaded when they change. If it is empty,
+	// SelfSigned is used.
 	TLSDir string
-	// Reload is how often TLSDir is looked at where the file system does not tell of changes. 0 is 5 s.
+	// Reload is the interval for polling TLSDir in case the file system does not report changes.
+	// Zero means 5 s.
 	Reload time.Duration
-	// SelfSigned keeps a certificate of the server's own in Namespace, and its authority in the webhook configurations.
+	// SelfSigned makes the server manage its own certificate and publish its CA in the webhook
+	// configurations.
 	SelfSigned SelfSigned
 
-	// Kubernetes is how to reach the API server.
+	// Kubernetes is the client configuration for the API server.
 	Kubernetes *rest.Config
-	// Telemetry is where spans go; what else it needs is filled.
+	// Telemetry configures span export. Run sets its Logger and a default Service.
 	Telemetry telemetry.Config
 	Logger    *slog.Logger
 }
 
 // The values of Config.User.
 const (
-	UserAuto     = "auto"     // as UserPlatform on OpenShift, as UserFixed elsewhere
-	UserFixed    = "fixed"    // 65534
-	UserPlatform = "platform" // whoever the cluster gives them
+	UserAuto     = "auto"     // UserPlatform on OpenShift, otherwise UserFixed
+	UserFixed    = "fixed"    // UID 65534
+	UserPlatform = "platform" // the UID that the cluster assigns
 )
 
-// SelfSigned is the certificate of a server without cert-manager. It is on if Namespace is not empty.
+// SelfSigned configures a self-signed serving certificate, for clusters without cert-manager. It is
+// enabled if Namespace is not empty.
 type SelfSigned struct {
-	// Namespace and Service make the name that the API server dials; Namespace also holds the Secret.
+	// Namespace and Service form the DNS name that the API server connects to. Secret names the
+	// Secret in Namespace that stores the certificate.
 	Namespace, Service, Secret string
-	// Configuration is the name of the two webhook configurations that get the authority.
+	// Configuration is the name of the mutating and the validating webhook configuration, which
+	// receive the CA bundle.
 	Configuration string
-	// Every is how often all this is looked at. 0 is 30 s.
+	// Every is the interval for reconciling the Secret and the configurations. Zero means 30 s.
 	Every time.Duration
-	// Now is the clock of expiry; nil is time.Now.
+	// Now is the clock for certificate validity. If it is nil, time.Now is used.
 	Now func() time.Time
 }
 

@@ -31,8 +31,9 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// TestGolden takes the cases of webhook/testdata through the admission of pods and workloads: what `remora inject` makes of a
-// document, and what it says about it, the webhook makes and says too. A template is sent as the pod that it stands for.
+// TestGolden runs the cases in webhook/testdata through pod and workload admission. The webhook
+// must produce the same objects and errors as `remora inject`. A pod template is sent as the pod
+// that it describes.
 func TestGolden(t *testing.T) {
 	cases, err := filepath.Glob("../testdata/*/in.yaml")
 	require.NoError(t, err)
@@ -42,10 +43,15 @@ func TestGolden(t *testing.T) {
 		dir := filepath.Dir(in)
 		name := filepath.Base(dir)
 		if name == "not-yaml" || name == "crlf" || name == "list" || name == "classes-bad" {
-			continue // about text, which the API server has read before, and about classes, which TestClasses has
+			// These cases cover file parsing, which the API server does itself, and invalid
+			// classes, which TestClasses covers.
+			continue
 		}
 		if name == "replaces" || name == "replaces-shared" {
-			continue // a StatefulSet is without these claims before its pods come, and other claims and who mounts them are not in the input: TestReplacedClaims
+			// These cases need several objects at once, but admission sees one at a time, and a
+			// StatefulSet loses its claim templates before its pods are created. TestReplacedClaims
+			// covers them.
+			continue
 		}
 		for _, mode := range []webhook.Mode{webhook.Node, webhook.Privileged} {
 			t.Run(name+"/"+string(mode), func(t *testing.T) {
@@ -69,7 +75,7 @@ func TestGolden(t *testing.T) {
 	require.Greater(t, rejections, 80)
 }
 
-// allowing has only namespaces whose pods may have privileged sidecars.
+// allowing is a fake client.Reader in which every namespace allows privileged sidecars.
 type allowing struct{ client.Reader }
 
 func (allowing) Get(_ context.Context, key client.ObjectKey, o client.Object, _ ...client.GetOption) error {
@@ -103,7 +109,8 @@ func newGoldenServer(t *testing.T, mode webhook.Mode, objects []map[string]any, 
 	return s
 }
 
-// patches compares every pod and template of in with that of want, and returns how many.
+// patches injects every pod and template of in, compares each with its counterpart in want, and
+// returns the number compared.
 func (h goldenServer) patches(t *testing.T, in, want []map[string]any) (n int) {
 	require.Equal(t, len(in), len(want))
 	for i := range in {
@@ -137,7 +144,8 @@ func (h goldenServer) patches(t *testing.T, in, want []map[string]any) (n int) {
 	return n
 }
 
-// complaints compares what is said about each object with the golden lines about it, and returns how many lines.
+// rejections compares the webhook's errors for each object with the golden lines for that object,
+// and returns the number of lines compared.
 func (h goldenServer) rejections(t *testing.T, in []map[string]any, golden string) (n int) {
 	for _, o := range in {
 		kind, _ := o["kind"].(string)
@@ -153,7 +161,7 @@ func (h goldenServer) rejections(t *testing.T, in []map[string]any, golden strin
 			}
 		}
 		if !allStrings(o) || strings.Contains(strings.Join(want, "\n"), "appears twice in one mapping") {
-			continue // the API server refuses such an object before it asks
+			continue // the API server rejects such an object before calling the webhook
 		}
 		text, err := json.Marshal(o)
 		require.NoError(t, err)
@@ -175,7 +183,7 @@ func (h goldenServer) rejections(t *testing.T, in []map[string]any, golden strin
 	return n
 }
 
-// mutated is the pod after the first webhook.
+// mutated returns the pod after the mutating webhook has patched it.
 func (h goldenServer) mutated(t *testing.T, pod *corev1.Pod) *corev1.Pod {
 	text := typed(t, "v1", "Pod", pod)
 	r := h.ask(t, PathMutatePods, "Pod", text)
@@ -191,7 +199,8 @@ func (h goldenServer) mutated(t *testing.T, pod *corev1.Pod) *corev1.Pod {
 	return now
 }
 
-// injected takes a pod through both webhooks, and returns what the second says.
+// injected runs a pod through the mutating and the validating webhook, and returns the validating
+// webhook's response.
 func (h goldenServer) injected(t *testing.T, pod *corev1.Pod) *admissionv1.AdmissionResponse {
 	r := h.ask(t, PathValidatePods, "Pod", typed(t, "v1", "Pod", h.mutated(t, pod)))
 	require.True(t, r.Allowed, "%v", r.Result)
@@ -219,7 +228,7 @@ func (h goldenServer) ask(t *testing.T, path, kind string, object []byte) *admis
 	return reply.Response
 }
 
-// allStrings says whether every annotation of a pod is a string.
+// allStrings reports whether every annotation of a pod is a string.
 func allStrings(o map[string]any) bool {
 	pod, _ := podOf(o)
 	meta, _ := pod["metadata"].(map[string]any)
@@ -232,7 +241,8 @@ func allStrings(o map[string]any) bool {
 	return true
 }
 
-// podOf returns the pod of an object, or one made of its template; nil for other kinds.
+// podOf returns the object if it is a Pod, a pod built from its template if it is a workload, and
+// otherwise nil.
 func podOf(o map[string]any) (pod map[string]any, path string) {
 	kind, _ := o["kind"].(string)
 	var at []string
@@ -263,7 +273,7 @@ func isKind(kind string) bool {
 	return false
 }
 
-// objectsOf reads the objects of a file, those in Lists too, as JSON would have them.
+// objectsOf reads the objects of a file as decoded JSON, flattening Lists.
 func objectsOf(t *testing.T, path string) (all []map[string]any) {
 	data, err := os.ReadFile(path)
 	require.NoError(t, err)
@@ -273,7 +283,7 @@ func objectsOf(t *testing.T, path string) (all []map[string]any) {
 		if err := d.Decode(&value); errors.Is(err, io.EOF) {
 			return all
 		} else if err != nil {
-			return all // the rest is about text
+			return all // the rest of the file tests YAML syntax errors
 		}
 		text, err := json.Marshal(value)
 		require.NoError(t, err)
@@ -302,7 +312,7 @@ func appendObjects(all []map[string]any, o map[string]any) []map[string]any {
 	return all
 }
 
-// integers makes whole numbers what unstructured objects want them to be.
+// integers converts whole numbers to int64, as unstructured objects require.
 func integers(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
@@ -321,7 +331,7 @@ func integers(v any) any {
 	return v
 }
 
-// objectReader is a cluster that has these objects and no others.
+// objectReader is a fake client.Reader that contains only these objects.
 type objectReader []unstructured.Unstructured
 
 func (r objectReader) Get(_ context.Context, key client.ObjectKey, o client.Object, _ ...client.GetOption) error {

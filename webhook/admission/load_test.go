@@ -31,12 +31,13 @@ var (
 	rate = flag.Int("rate", 50, "pods per second during -load; each pod is mutated and validated")
 )
 
-// TestLoad measures what an admission costs: `remora webhook` in a process of its own, asked as the API server asks it, over one
-// connection. It asserts nothing about times; docs/webhook.md has the figures.
+// TestLoad measures the cost of admission. It runs `remora webhook` as a separate process and sends
+// requests over one connection, as the API server does. It makes no assertions about timing. The
+// results are in docs/webhook.md.
 func TestLoad(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
-	for i := range 200 { // Volumes in the cache
+	for i := range 200 { // populate the cache with Volumes
 		k.volume(t, ns, fmt.Sprintf("data-db-%d", i), "n1", nil)
 	}
 	plain, injected := annotated(ns, "db-7", nil), annotated(ns, "db-7", nil)
@@ -46,7 +47,7 @@ func TestLoad(t *testing.T) {
 	ask := asker(t, k, url)
 	mutate, validate := review(t, ns, plain), review(t, ns, injected)
 	eventually(t, func() error { return ask(PathMutatePods, mutate) })
-	for range 200 { // code and connection are warm
+	for range 200 { // warm up the process and the connection
 		require.NoError(t, ask(PathMutatePods, mutate))
 		require.NoError(t, ask(PathValidatePods, validate))
 	}
@@ -89,7 +90,7 @@ func TestLoad(t *testing.T) {
 	t.Logf("load average: %s", average)
 }
 
-// ticks is the processor time of a process, in hundredths of a second.
+// ticks returns the CPU time of a process in hundredths of a second.
 func ticks(t *testing.T, pid int) (n int) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	require.NoError(t, err)
@@ -99,7 +100,7 @@ func ticks(t *testing.T, pid int) (n int) {
 	return user + system
 }
 
-// asker returns a function that sends a review and wants it allowed.
+// asker returns a function that sends an AdmissionReview and returns an error unless it is allowed.
 func asker(t *testing.T, k *k8s, url string) func(path string, body []byte) error {
 	pool := x509.NewCertPool()
 	require.True(t, pool.AppendCertsFromPEM(k.server.CA))
@@ -126,7 +127,7 @@ func asker(t *testing.T, k *k8s, url string) func(path string, body []byte) erro
 	}
 }
 
-// external runs the binary.
+// external builds the webhook binary and starts it as a separate process.
 func (k *k8s) external(t *testing.T) (pid int, url string) {
 	binary := filepath.Join(t.TempDir(), "remora")
 	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-o", binary, "../../cmd/remora-cluster")

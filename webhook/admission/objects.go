@@ -10,12 +10,15 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// validateObject refuses a VolumeClass or SnapshotSchedule that cannot be used, before it replaces one that can.
+// validateObject rejects an invalid VolumeClass or SnapshotSchedule before it can overwrite a valid
+// one.
 func validateObject(_ context.Context, req admission.Request) (admission.Response, outcome) {
 	var problems []spec.Problem
 	var class spec.Class
 	switch {
-	case req.Name == "": // generateName has not been applied yet; the schema and the controller say what is wrong
+	// generateName has not been applied yet, so validation is left to the schema and the
+	// controller.
+	case req.Name == "":
 	case req.Kind.Kind == v1alpha1.KindVolumeClass:
 		class, problems = webhook.ParseClass(req.Object.Raw)
 	case req.Kind.Kind == v1alpha1.KindSnapshotSchedule:
@@ -27,7 +30,7 @@ func validateObject(_ context.Context, req admission.Request) (admission.Respons
 	return admission.Allowed("").WithWarnings(classWarnings(class)...), accepted
 }
 
-// classWarnings tell of fields that do nothing.
+// classWarnings returns warnings for VolumeClass fields that have no effect.
 func classWarnings(class spec.Class) (all []string) {
 	if class.Ship > 0 && class.Bucket.URL == "" {
 		all = append(all, "spec.ship: nothing is shipped, because the class has no bucket; "+

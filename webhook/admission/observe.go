@@ -11,22 +11,22 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// outcome is how a request ended; it is the label "outcome" of the metrics.
+// outcome is the result of an admission request. It is the value of the metric label "outcome".
 type outcome string
 
 const (
-	injected  outcome = "injected"  // a pod has its sidecar: it was added, or is verified to be there
-	accepted  outcome = "accepted"  // the template of a workload that asks for volumes is right
-	completed outcome = "completed" // the template of a workload got volumes that its containers mount
-	unchanged outcome = "unchanged" // nothing was to be done
-	refused   outcome = "refused"   // a person has to change something
-	failed    outcome = "failed"    // we could not tell
+	injected  outcome = "injected"  // the sidecar was added to a pod, or verified
+	accepted  outcome = "accepted"  // the workload or other object is valid
+	completed outcome = "completed" // missing volumes were added to a pod template
+	unchanged outcome = "unchanged" // no change was needed
+	refused   outcome = "refused"   // the user must correct the object
+	failed    outcome = "failed"    // the webhook could not process the request
 )
 
-// handle is a handler that says how it ended.
+// handle is an admission handler that also returns its outcome.
 type handle func(context.Context, admission.Request) (admission.Response, outcome)
 
-// observer counts, times and traces admissions.
+// observer records metrics and spans for admission requests.
 type observer struct {
 	spans    *telemetry.Recorder
 	duration *prometheus.HistogramVec
@@ -48,12 +48,14 @@ func newDuration() *prometheus.HistogramVec {
 	}, []string{"path", "outcome"})
 }
 
-// Metrics is the collector that Run registers beside telemetry's own. It has no values: docs/metrics.md is made from its description.
+// Metrics returns an empty instance of the collector that Run registers in addition to the
+// telemetry metrics. docs/metrics.md is generated from its description.
 func Metrics() prometheus.Collector { return newDuration() }
 
 type traceparentKey struct{}
 
-// webhook makes an HTTP handler of h. The span is named after the path; the pod's name is on it, its content is not.
+// webhook wraps h in an HTTP handler that records a metric and a span. The span includes the
+// object's name but not its content.
 func (o *observer) webhook(name, path string, h handle) http.Handler {
 	return &admission.Webhook{
 		Handler: admission.HandlerFunc(func(ctx context.Context, req admission.Request) admission.Response {
@@ -61,7 +63,9 @@ func (o *observer) webhook(name, path string, h handle) http.Handler {
 			span := o.spans.Call(name, parent)
 			start := time.Now()
 			how := failed
-			defer func() { // also when h panics, which the library answers
+			// The deferred call also runs if h panics, in which case controller-runtime sends the
+			// response.
+			defer func() {
 				o.duration.WithLabelValues(path, string(how)).Observe(time.Since(start).Seconds())
 				span.Set("remora.admission.outcome", string(how))
 				span.Set("k8s.namespace.name", req.Namespace)

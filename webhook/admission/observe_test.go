@@ -23,8 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// TestObserved: an admission is in the histogram by path and outcome, and is a span below the caller's, with the pod's name and without its
-// content.
+// TestObserved checks that an admission is counted in the histogram by path and outcome, and
+// produces a child span of the caller's span with the pod's name but not its content.
 func TestObserved(t *testing.T) {
 	k := realCluster(t)
 	plain, err := net.Listen("tcp", "127.0.0.1:0")
@@ -67,7 +67,7 @@ func TestObserved(t *testing.T) {
 	})
 }
 
-// ask sends a review as the API server does, within a trace of its own.
+// ask sends an AdmissionReview as the API server does, with a traceparent header.
 func (k *k8s) ask(ctx context.Context, url string, review []byte) error {
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(k.server.CA)
@@ -89,7 +89,7 @@ func (k *k8s) ask(ctx context.Context, url string, review []byte) error {
 	return nil
 }
 
-// review is what the API server sends about a new pod.
+// review returns the AdmissionReview that the API server sends for a new pod.
 func review(t testing.TB, ns string, pod *corev1.Pod) []byte {
 	pod.APIVersion, pod.Kind = "v1", "Pod"
 	raw, err := json.Marshal(pod)

@@ -14,8 +14,9 @@ import (
 	ctrladmission "sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 )
 
-// vendor is a mutating webhook of somebody else, which does change to every pod of a namespace. "zz" in the name lets it come after
-// ours; again says whether it is called again when others change the pod.
+// vendor registers a third-party mutating webhook that applies change to every pod in a namespace.
+// Its name starts with "zz" so that it runs after Remora's webhook. again is its reinvocation
+// policy.
 func vendor(t *testing.T, k *k8s, ns string, again admissionregistrationv1.ReinvocationPolicyType, change func(*corev1.Pod)) {
 	cert, key, err := k.server.Certificate("127.0.0.1")
 	require.NoError(t, err)
@@ -49,7 +50,7 @@ func vendor(t *testing.T, k *k8s, ns string, again admissionregistrationv1.Reinv
 	c.Webhooks[0].NamespaceSelector = inNamespace(ns)
 	require.NoError(t, k.client.Create(t.Context(), c))
 	t.Cleanup(func() { _ = k.client.Delete(background(), c) })
-	// It is called when a pod without any annotation is changed by it.
+	// Wait until the API server calls the new webhook, using a pod without Remora annotations.
 	eventually(t, func() error {
 		probe := annotated(ns, "probe", map[string]string{"vendor": "probe"})
 		probe.Spec.Volumes = []corev1.Volume{{Name: "data"}}
@@ -63,7 +64,8 @@ func vendor(t *testing.T, k *k8s, ns string, again admissionregistrationv1.Reinv
 	})
 }
 
-// TestOtherWebhooks: what other webhooks do to an injected pod is repaired where they come once, and refused where they insist.
+// TestOtherWebhooks checks that another webhook's changes to an injected pod are repaired if that
+// webhook runs once, and rejected if it reapplies them on reinvocation.
 func TestOtherWebhooks(t *testing.T) {
 	k := realCluster(t)
 	here := func(p *corev1.Pod) {
@@ -115,7 +117,7 @@ func TestOtherWebhooks(t *testing.T) {
 			if p.Annotations["remora.dev/status"] != "" {
 				first(corev1.Container{Name: "seed", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}})(p)
 			}
-			for i, c := range p.Spec.InitContainers { // and moves itself to the front again
+			for i, c := range p.Spec.InitContainers { // move the init container back to the front
 				if c.Name == "seed" {
 					p.Spec.InitContainers[0], p.Spec.InitContainers[i] = p.Spec.InitContainers[i], p.Spec.InitContainers[0]
 				}
@@ -150,8 +152,9 @@ func TestOtherWebhooks(t *testing.T) {
 	}
 }
 
-// TestWithoutWebhook: while nobody answers, a pod that asks for volumes is refused, and no other is; without the configuration the
-// API server's own policy refuses it.
+// TestWithoutWebhook checks that only pods that request volumes are rejected while the webhook is
+// down. If the webhook configuration is missing too, the API server's admission policy rejects such
+// pods.
 func TestWithoutWebhook(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -183,7 +186,9 @@ func TestWithoutWebhook(t *testing.T) {
 	plain.Spec.Volumes = []corev1.Volume{{Name: "data"}}
 	require.NoError(t, k.client.Create(t.Context(), plain))
 
-	// A controller goes on with the pods that run; what the webhook guards waits for it. So does a workload that would be refused without a reason.
+	// Controllers can still update the metadata of running pods, but changes that the webhook
+	// validates are blocked. A workload with undeclared volumes is also blocked, because the API
+	// server would otherwise reject it with a misleading error.
 	patch := func(text string) error {
 		return k.client.Patch(t.Context(), running.DeepCopy(), client.RawPatch("application/strategic-merge-patch+json", []byte(text)))
 	}
@@ -197,7 +202,7 @@ func TestWithoutWebhook(t *testing.T) {
 	early.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data"}}
 	require.NoError(t, k.client.Create(t.Context(), early), "the workload is accepted; only its pods need the webhook")
 
-	// No webhook takes the pod any more, as if somebody had deleted the configuration.
+	// Make the webhooks match no pod, as if their configurations had been deleted.
 	require.NoError(t, k.client.Get(t.Context(), client.ObjectKey{Name: "remora"}, c))
 	c.Webhooks[0].NamespaceSelector = inNamespace("nowhere")
 	require.NoError(t, k.client.Update(t.Context(), c))

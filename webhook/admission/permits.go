@@ -11,8 +11,9 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// permits asks whether a namespace's pods may have what the mode gives. Privileged mode alone asks, and always the API server itself: a label
-// that was taken away counts at once.
+// permits checks whether a namespace allows sidecars of the configured mode. Only privileged mode
+// needs a check. It bypasses the cache, so that removing the namespace label takes effect
+// immediately.
 type permits struct {
 	mode webhook.Mode
 	live client.Reader

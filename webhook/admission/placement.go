@@ -20,18 +20,20 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// placement finds the nodes on which alone a pod can have its volumes: those with an only copy. It only reads. Where it
-// guesses wrong because two pods came at once, the node plugin lets the second wait and says so; no pod ever gets an empty volume
-// in place of its own.
+// placement finds the nodes to which a pod is restricted because they hold the only replica of one
+// of its volumes. It never writes. If it chooses wrongly because two pods arrive at once, the node
+// plugin makes the second pod wait and reports why. A pod never gets an empty volume instead of its
+// own.
 type placement struct {
-	volumes client.Reader // Volume objects, cached
-	live    client.Reader // everything else, and rarely
+	volumes client.Reader // cached reader for Volume objects
+	live    client.Reader // uncached reader for other objects, which are rarely needed
 	owners  spec.Owners
 
-	found []*v1alpha1.VolumeObject // that the pod may get, by the last call of nodes
+	found []*v1alpha1.VolumeObject // candidate Volumes from the last call of nodes
 }
 
-// nodes returns where the pod may run; none: anywhere. The pod's namespace must be set.
+// nodes returns the nodes on which the pod may run, or none if it may run anywhere. The pod's
+// namespace must be set.
 func (p *placement) nodes(ctx context.Context, pod *corev1.Pod, s spec.Spec) (nodes []string, problems []spec.Problem, err error) {
 	if p.found = nil; pod.Spec.NodeName != "" {
 		return nil, nil, nil
@@ -50,7 +52,7 @@ func (p *placement) nodes(ctx context.Context, pod *corev1.Pod, s spec.Spec) (no
 	case err != nil:
 		return nil, nil, err
 	}
-	first := "" // the volume that decided first
+	first := "" // the first volume that restricted the nodes
 	for _, v := range s.Volumes {
 		on, err := p.volume(ctx, pod, slot, v)
 		if err != nil {
@@ -86,7 +88,7 @@ func list(names []string) (text string) {
 	return text
 }
 
-// volume returns the nodes for one pod volume.
+// volume returns the nodes to which one pod volume restricts the pod.
 func (p *placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot, want spec.Volume) ([]string, error) {
 	if slot.Name != "" {
 		v := &v1alpha1.VolumeObject{}
@@ -119,8 +121,9 @@ func (p *placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot,
 	return p.choose(ctx, pod.Namespace, slots, want.Engine, replicas)
 }
 
-// choose returns the nodes of the slots whose owner has gone; if there is none, none as long as the pod may make
-// a new slot, otherwise those of all slots, one of which will be free.
+// choose returns the nodes of the slots whose previous pod is gone. If no slot is free and the pod
+// may create a new slot, it returns no nodes. Otherwise it returns the nodes of all slots, one of
+// which will become free.
 func (p *placement) choose(ctx context.Context, namespace string, slots map[int]*v1alpha1.VolumeObject, engine v1alpha1.Engine, replicas int) (nodes []string, err error) {
 	var free []*v1alpha1.VolumeObject
 	for _, v := range slots {
@@ -143,7 +146,8 @@ func (p *placement) choose(ctx context.Context, namespace string, slots map[int]
 	return nodes, nil
 }
 
-// gone says whether the pod that owned a volume is no more, or on its way out.
+// gone reports whether the pod that owned a volume has been deleted, is terminating or has
+// finished.
 func (p *placement) gone(ctx context.Context, namespace string, v *v1alpha1.VolumeObject) (bool, error) {
 	if v.Status.OwnerPod == "" {
 		return true, nil
@@ -158,8 +162,9 @@ func (p *placement) gone(ctx context.Context, namespace string, v *v1alpha1.Volu
 	return owner.UID != types.UID(v.Status.OwnerUID) || owner.DeletionTimestamp != nil || ended, nil
 }
 
-// nodesOf is the node with a volume's only copy. One that has no replica yet may still be made elsewhere; a local
-// one has no other sign of its data than the node that was chosen.
+// nodesOf returns the node that holds a volume's only replica, if any. A volume without a replica
+// can still be created on any node. For the local engine, the assigned node is the only record of
+// where the data is.
 func nodesOf(v *v1alpha1.VolumeObject, engine v1alpha1.Engine) []string {
 	node := volume.Bound(new(v.Volume()))
 	if engine == v1alpha1.EngineLocal {
@@ -168,7 +173,8 @@ func nodesOf(v *v1alpha1.VolumeObject, engine v1alpha1.Engine) []string {
 	return strings.Fields(node)
 }
 
-// preference is where the pod had better run; nowhere if an only copy decides.
+// preference returns the scheduling hints for the pod. There are none if a single-replica volume
+// already pins the pod.
 func (p *placement) preference() webhook.Preference {
 	preferred, avoided := sets.New[string](), sets.New[string]()
 	for _, v := range p.found {

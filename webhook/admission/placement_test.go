@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// volume makes a Volume object with a replica on the node; owner may be nil.
+// volume creates a Volume object with a replica on the node. owner may be nil.
 func (k *k8s) volume(t testing.TB, ns, name, node string, owner *corev1.Pod) *v1alpha1.VolumeObject {
 	v := &v1alpha1.VolumeObject{Spec: v1alpha1.VolumeObjectSpec{Class: "default", Size: 1 << 30}}
 	v.Namespace, v.Name = ns, name
@@ -28,12 +28,12 @@ func (k *k8s) volume(t testing.TB, ns, name, node string, owner *corev1.Pod) *v1
 	return v
 }
 
-// owned makes an object of a controller the owner of what it makes.
+// owned returns owner references that name by as the controller.
 func owned(by client.Object, apiVersion, kind string) []metav1.OwnerReference {
 	return []metav1.OwnerReference{{APIVersion: apiVersion, Kind: kind, Name: by.GetName(), UID: by.GetUID(), Controller: new(true)}}
 }
 
-// nodes returns to which nodes a pod was pinned.
+// nodes returns the nodes to which a pod is pinned.
 func nodes(p *corev1.Pod) (names []string) {
 	a := p.Spec.Affinity
 	if a == nil || a.NodeAffinity == nil || a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
@@ -47,7 +47,8 @@ func nodes(p *corev1.Pod) (names []string) {
 	return names
 }
 
-// pinned creates a pod, dry, until it is pinned to these nodes: the webhook hears of Volumes by a watch.
+// pinned repeats a dry-run pod creation until the pod is pinned to the given nodes. Retrying is
+// needed because the webhook learns about Volumes through a watch.
 func (k *k8s) pinned(t *testing.T, make func() *corev1.Pod, want ...string) {
 	t.Helper()
 	eventually(t, func() error {
@@ -62,7 +63,8 @@ func (k *k8s) pinned(t *testing.T, make func() *corev1.Pod, want ...string) {
 	})
 }
 
-// TestPodsOfExistingVolumes: a pod that has a Volume already can run only where the replica is.
+// TestPodsOfExistingVolumes checks that a pod with an existing Volume is pinned to the node of its
+// only replica.
 func TestPodsOfExistingVolumes(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -77,17 +79,17 @@ func TestPodsOfExistingVolumes(t *testing.T) {
 		}
 	}
 	k.volume(t, ns, "data-db-0", "n2", nil)
-	k.volume(t, k.namespace(t), "data-db-1", "n3", nil) // of another tenant
+	k.volume(t, k.namespace(t), "data-db-1", "n3", nil) // a Volume in another namespace must be ignored
 	k.pinned(t, pod("db-0"), "n2")
 	k.pinned(t, pod("db-1"))
 
-	// A volume that was never served may still be made elsewhere.
+	// A volume that has never been served can still be created on another node.
 	fresh := k.volume(t, ns, "data-db-2", "n1", nil)
 	fresh.Status.Members = nil
 	require.NoError(t, k.client.Update(t.Context(), fresh))
 	k.pinned(t, pod("db-2"))
 
-	// Bare pods, beside what their author asks for, and not at all where the author names the node.
+	// Bare pods are pinned in addition to their own node affinity, but not if they set nodeName.
 	k.volume(t, ns, "data-bare", "n1", nil)
 	k.pinned(t, func() *corev1.Pod {
 		p := annotated(ns, "bare", nil)
@@ -98,7 +100,7 @@ func TestPodsOfExistingVolumes(t *testing.T) {
 	}, "n1", "n1")
 	k.pinned(t, func() *corev1.Pod { p := annotated(ns, "bare", nil); p.Spec.NodeName = "n3"; return p })
 
-	// Two volumes that no node has both of.
+	// A pod whose two volumes are on different nodes is rejected.
 	k.volume(t, ns, "a-two", "n1", nil)
 	k.volume(t, ns, "b-two", "n2", nil)
 	eventually(t, func() error {
@@ -108,8 +110,8 @@ func TestPodsOfExistingVolumes(t *testing.T) {
 	})
 }
 
-// TestPodsOfADeployment: a new pod goes where the volume of a pod that is gone is, or anywhere while the Deployment has more slots
-// than volumes.
+// TestPodsOfADeployment checks that a new pod is pinned to the volume of a pod that is gone, and is
+// not pinned while the Deployment has more slots than volumes.
 func TestPodsOfADeployment(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -131,20 +133,20 @@ func TestPodsOfADeployment(t *testing.T) {
 	require.NoError(t, k.client.Create(t.Context(), first))
 	require.Empty(t, nodes(first))
 	v0 := k.volume(t, ns, "data-web-0", "n1", first)
-	v9 := k.volume(t, ns, "data-web-9", "n3", nil) // from when there were ten
+	v9 := k.volume(t, ns, "data-web-9", "n3", nil) // left over from when the Deployment had ten replicas
 	_ = v9
-	k.pinned(t, pod) // web-1 may be made anywhere
+	k.pinned(t, pod) // web-1 can be created on any node
 	second := pod()
 	require.NoError(t, k.client.Create(t.Context(), second))
 	k.volume(t, ns, "data-web-1", "n2", second)
-	k.pinned(t, pod, "n1", "n2") // whichever goes first
+	k.pinned(t, pod, "n1", "n2") // the pod takes whichever slot becomes free first
 	v0.Status.OwnerUID = "somebody-before"
 	require.NoError(t, k.client.Update(t.Context(), v0))
 	k.pinned(t, pod, "n1")
 	require.NoError(t, k.client.Delete(t.Context(), second, client.GracePeriodSeconds(0)))
 	k.pinned(t, pod, "n1", "n2")
 
-	// A Job of a CronJob takes the slots of the CronJob.
+	// A Job created by a CronJob uses the CronJob's slots.
 	cron := &batchv1.CronJob{Spec: batchv1.CronJobSpec{Schedule: "* * * * *", JobTemplate: batchv1.JobTemplateSpec{Spec: batchv1.JobSpec{Template: template()}}}}
 	cron.Namespace, cron.Name = ns, "nightly"
 	cron.Spec.JobTemplate.Spec.Template.Spec.RestartPolicy = corev1.RestartPolicyNever
@@ -161,8 +163,9 @@ func TestPodsOfADeployment(t *testing.T) {
 	}, "n3")
 }
 
-// TestPodsOfARollout: pods of ReplicaSets that something else than a Deployment makes, such as an Argo Rollout, find the volumes of the revision
-// before; pods of a controller that cannot tell how many it runs are refused.
+// TestPodsOfARollout checks that pods of a ReplicaSet owned by a custom resource, such as an Argo
+// Rollout, find the volumes of the previous revision. Pods of a controller without a scale
+// subresource are rejected.
 func TestPodsOfARollout(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -187,7 +190,7 @@ func TestPodsOfARollout(t *testing.T) {
 	busy := annotated(ns, "busy", nil)
 	require.NoError(t, k.client.Create(t.Context(), busy))
 	k.volume(t, ns, "data-shop-0", "n1", busy)
-	k.pinned(t, pod) // one of two
+	k.pinned(t, pod) // only one of the two slots exists, so the pod is not pinned
 	k.volume(t, ns, "data-shop-1", "n2", nil)
 	k.pinned(t, pod, "n2")
 

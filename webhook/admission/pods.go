@@ -79,7 +79,7 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 	return admission.PatchResponseFromRaw(req.Object.Raw, now).WithWarnings(verdict.warnings...), injected
 }
 
-// refuse answers with all the problems.
+// refuse returns a denial that lists all the problems.
 func refuse(problems []spec.Problem) admission.Response {
 	lines := make([]string, len(problems))
 	for i, p := range problems {
@@ -92,7 +92,7 @@ func refuse(problems []spec.Problem) admission.Response {
 	return admission.Denied(text)
 }
 
-// validate looks at a pod that no webhook will change any more.
+// validate checks a pod after all mutating webhooks have run.
 func (h *pods) validate(ctx context.Context, req admission.Request) (admission.Response, outcome) {
 	pod := &corev1.Pod{}
 	if err := json.Unmarshal(req.Object.Raw, pod); err != nil {
@@ -119,7 +119,8 @@ func (h *pods) validate(ctx context.Context, req admission.Request) (admission.R
 	return h.verify(ctx, req, pod, now, good, bad)
 }
 
-// idle warns of annotations of ours that were changed in a running pod, where nobody reads them any more.
+// ignoredAnnotationWarnings warns about Remora annotations that were changed on an existing pod,
+// where they have no effect.
 func ignoredAnnotationWarnings(old, now map[string]string) (warnings []string) {
 	for _, key := range slices.Sorted(maps.Keys(now)) {
 		if was, there := old[key]; spec.Ours(key) && key != spec.KeyStatus && (!there || was != now[key]) {
@@ -130,7 +131,7 @@ func ignoredAnnotationWarnings(old, now map[string]string) (warnings []string) {
 	return warnings
 }
 
-// verify compares a new pod with what its annotations ask for.
+// verify checks that a new pod matches what its annotations request.
 func (h *pods) verify(ctx context.Context, req admission.Request, pod *corev1.Pod, t corev1.PodTemplateSpec, good spec.Classes, bad map[string][]spec.Problem) (admission.Response, outcome) {
 	if !spec.Wanted(pod.Annotations) || pod.Labels[spec.KeyInject] == "false" {
 		if problems := webhook.VerifyPlain(t, h.mode); len(problems) > 0 {
@@ -167,7 +168,8 @@ func (h *pods) verify(ctx context.Context, req admission.Request, pod *corev1.Po
 	return admission.Allowed("").WithWarnings(append(webhook.Warnings(t, s, h.mode), generateNameWarnings(pod)...)...), injected
 }
 
-// passing warns of a pod that nobody makes anew and that has a new name whenever it is made.
+// generateNameWarnings warns about a pod that has a generated name and no owner, because no later
+// pod can find its volumes.
 func generateNameWarnings(pod *corev1.Pod) []string {
 	if len(pod.OwnerReferences) > 0 || !spec.Generated(pod) {
 		return nil
@@ -177,7 +179,7 @@ func generateNameWarnings(pod *corev1.Pod) []string {
 		Fix:  "set metadata.name, or create the pod through a StatefulSet, Deployment or Job"}.String()}
 }
 
-// skipped says why a pod that mentions Remora is left alone; empty for one that does not.
+// skipped returns how a pod opted out of injection, or "" if it did not.
 func skipped(pod *corev1.Pod) string {
 	switch {
 	case pod.Labels[spec.KeyInject] == "false":
@@ -188,7 +190,7 @@ func skipped(pod *corev1.Pod) string {
 	return ""
 }
 
-// told is what the event of an injection says.
+// injectedMessage returns the message of the Injected event.
 func injectedMessage(s spec.Spec) string {
 	volumes := make([]string, len(s.Volumes))
 	for i, v := range s.Volumes {
@@ -197,7 +199,8 @@ func injectedMessage(s spec.Spec) string {
 	return fmt.Sprintf("injected with %s", strings.Join(volumes, ", "))
 }
 
-// event tells of a pod, but not on a dry run. The pod has its UID by now: the API server gives it before it validates.
+// event records an event for a pod, except on a dry run. The pod already has its UID, because the
+// API server assigns it before validation.
 func (h *pods) event(req admission.Request, pod *corev1.Pod, reason, action, format string, args ...any) {
 	if h.events == nil || req.DryRun != nil && *req.DryRun {
 		return

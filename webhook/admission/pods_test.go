@@ -21,8 +21,9 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// TestPodAsInjectedByHand says that a pod which the webhook injected is the one that `remora inject` writes, after all that the API
-// server does to both; that Pod Security "restricted" takes it; and that an event says what happened.
+// TestWebhookMatchesInjectCommand checks that the webhook and `remora inject` produce the same pod
+// after API server defaulting, that the pod meets the "restricted" Pod Security level, and that an
+// event is recorded.
 func TestWebhookMatchesInjectCommand(t *testing.T) {
 	k := realCluster(t)
 	ns, other := k.namespace(t), k.namespace(t, "remora.dev/injection", "disabled")
@@ -47,12 +48,12 @@ func TestWebhookMatchesInjectCommand(t *testing.T) {
 	require.Equal(t, pod.Spec, again.Spec)
 }
 
-// TestLimits: what a LimitRange gives every container the sidecar gets too, and a second injection does not take it away. Where that makes a pod
-// Guaranteed the sidecar has limits that keep it so.
+// TestLimits checks that LimitRange defaults apply to the sidecar and survive reinjection. If the
+// defaults make the pod Guaranteed, the sidecar's resources preserve that QoS class.
 func TestLimits(t *testing.T) {
 	k := realCluster(t)
 	for name, c := range map[string]struct {
-		requests             corev1.ResourceList // of who has none; nil: the limits
+		requests             corev1.ResourceList // default requests; nil means the default limits
 		request, memory, cpu string              // the sidecar's request and limits
 	}{
 		"burstable":  {corev1.ResourceList{"memory": resource.MustParse("32Mi")}, "64Mi", "512Mi", "1"},
@@ -64,7 +65,7 @@ func TestLimits(t *testing.T) {
 				Default: corev1.ResourceList{"memory": resource.MustParse("512Mi"), "cpu": resource.MustParse("1")}}}}}
 			limits.Namespace, limits.Name = ns, "limits"
 			require.NoError(t, k.client.Create(t.Context(), limits))
-			eventually(t, func() error { // the API server hears of it after a while
+			eventually(t, func() error { // the API server applies a new LimitRange after a delay
 				pod := annotated(ns, "p", nil)
 				if err := k.client.Create(t.Context(), pod, client.DryRunAll); err != nil {
 					return err
@@ -80,7 +81,8 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// TestCanary: a second webhook takes what carries its revision's label, pod or namespace, and the first leaves that alone.
+// TestCanary checks that a second webhook handles the pods and namespaces labeled with its
+// revision, and that the default webhook skips them.
 func TestCanary(t *testing.T) {
 	k := realCluster(t)
 	canary := k.second(t, func(c *Config) { c.Inject.Revision, c.Inject.Image = "canary", "remora:canary" })
@@ -106,7 +108,7 @@ func TestCanary(t *testing.T) {
 	}
 }
 
-// configureCanary sends the pods of revision canary to the webhook at url, until the test is over.
+// configureCanary routes pods of revision canary to the webhook at url until the test ends.
 func (k *k8s) configureCanary(t *testing.T, url string) {
 	revision := func(expressions ...metav1.LabelSelectorRequirement) *metav1.LabelSelector {
 		return &metav1.LabelSelector{MatchExpressions: expressions}
@@ -142,8 +144,9 @@ func (k *k8s) configureCanary(t *testing.T, url string) {
 	}))
 }
 
-// TestPrivilegedMode: a privileged sidecar is the administrator's to allow, for a namespace; what the webhook writes then is what `remora inject`
-// writes; and the API server and Pod Security take it.
+// TestPrivilegedMode checks that privileged sidecars require the administrator's namespace label,
+// that the webhook produces the same pod as `remora inject`, and that the API server and Pod
+// Security accept that pod.
 func TestPrivilegedMode(t *testing.T) {
 	k := realCluster(t)
 	k.configureCanary(t, k.second(t, func(c *Config) {
@@ -161,7 +164,8 @@ func TestPrivilegedMode(t *testing.T) {
 
 	ns := k.namespace(t, "remora.dev/revision", "canary", "remora.dev/privileged", "allowed", "pod-security.kubernetes.io/enforce", "privileged")
 	pod, plain := annotated(ns, "p", nil), annotated(ns, "p", nil)
-	pod.Spec.ServiceAccountName, plain.Spec.ServiceAccountName = "default", "default" // as every pod has it in a cluster
+	// In a real cluster, every pod has a service account.
+	pod.Spec.ServiceAccountName, plain.Spec.ServiceAccountName = "default", "default"
 	text, err := json.Marshal(plain)
 	require.NoError(t, err)
 	require.NoError(t, k.client.Create(t.Context(), pod))
@@ -182,7 +186,7 @@ func TestPrivilegedMode(t *testing.T) {
 	require.ErrorContains(t, k.client.Update(t.Context(), other), "would break the mounts of a running pod")
 }
 
-// TestDryRun says that a dry run shows the injection and leaves nothing behind.
+// TestDryRun checks that a dry run returns the injected pod and records no event.
 func TestDryRun(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -191,7 +195,7 @@ func TestDryRun(t *testing.T) {
 	require.Equal(t, "remora", pod.Spec.InitContainers[0].Name)
 	real := annotated(ns, "real", nil)
 	require.NoError(t, k.client.Create(t.Context(), real))
-	k.event(t, real, "Injected") // events go out in their order
+	k.event(t, real, "Injected") // events are sent in order, so any dry-run event would exist by now
 	list := &eventsv1.EventList{}
 	require.NoError(t, k.client.List(t.Context(), list, client.InNamespace(ns)))
 	for _, e := range list.Items {
@@ -199,7 +203,8 @@ func TestDryRun(t *testing.T) {
 	}
 }
 
-// TestLeftAlone: who did not ask, or said no, is left as it is.
+// TestUnannotatedAndOptedOutPodsAreUnchanged checks that pods that request no volumes or opt out
+// are not injected.
 func TestUnannotatedAndOptedOutPodsAreUnchanged(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -224,11 +229,12 @@ func TestUnannotatedAndOptedOutPodsAreUnchanged(t *testing.T) {
 	}
 }
 
-// TestNotOptedIn: in a namespace without the label nothing happens, and who applies annotations there is told.
+// TestNotOptedIn checks that an annotated pod in a namespace without the injection label is not
+// injected, and that the user gets a warning.
 func TestNotOptedIn(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t, "remora.dev/injection", "disabled")
-	eventually(t, func() error { // the API server knows its policies after a while
+	eventually(t, func() error { // the API server loads its policies after a delay
 		k.warned.take()
 		pod := annotated(ns, "p", nil)
 		pod.Spec.Volumes = []corev1.Volume{{Name: "data"}}
@@ -241,7 +247,8 @@ func TestNotOptedIn(t *testing.T) {
 	})
 }
 
-// TestSystemNamespaces: whatever somebody labels, pods of Kubernetes and of Remora itself do not wait for Remora.
+// TestSystemNamespaces checks that pods in the Kubernetes and Remora system namespaces never depend
+// on the webhook, even if the namespace is labeled for injection.
 func TestSystemNamespaces(t *testing.T) {
 	k := realCluster(t)
 	for _, name := range []string{"kube-system", "kube-public", "kube-node-lease", "remora-system"} {
@@ -258,7 +265,8 @@ func TestSystemNamespaces(t *testing.T) {
 		require.NoError(t, k.client.Create(t.Context(), pod, client.DryRunAll))
 		require.Empty(t, pod.Spec.InitContainers, name)
 	}
-	eventually(t, func() error { // by now the API server would know of a label
+	// Once a newer namespace's label works, the API server has also seen the labels above.
+	eventually(t, func() error {
 		pod := annotated(k.namespace(t), "p", nil)
 		if err := k.client.Create(t.Context(), pod, client.DryRunAll); err != nil || len(pod.Spec.InitContainers) == 0 {
 			return fmt.Errorf("not injected: %w", err)
@@ -271,8 +279,9 @@ func TestSystemNamespaces(t *testing.T) {
 	require.Empty(t, pod.Spec.InitContainers)
 }
 
-// TestMistypedLabel: a namespace whose label opts in to nothing is told so when the label is written. Its pods could not be told: the API server
-// refuses a pod that mounts a volume it does not declare before any policy sees it.
+// TestMistypedLabel checks that a mistyped namespace label produces a warning when it is set. The
+// warning cannot be given on the pods, because the API server rejects a pod that mounts an
+// undeclared volume before any policy runs.
 func TestMistypedLabel(t *testing.T) {
 	k := realCluster(t)
 	for i, c := range []struct{ key, value, want string }{
@@ -282,7 +291,7 @@ func TestMistypedLabel(t *testing.T) {
 		{"remora.dev/injection", "enabled", ""},
 		{"remora.dev/injection", "disabled", ""},
 	} {
-		eventually(t, func() error { // the API server knows its policies after a while
+		eventually(t, func() error { // the API server loads its policies after a delay
 			k.warned.take()
 			ns := &corev1.Namespace{}
 			ns.Name, ns.Labels = fmt.Sprintf("mistyped-%d", i), map[string]string{c.key: c.value}
@@ -295,7 +304,8 @@ func TestMistypedLabel(t *testing.T) {
 	}
 }
 
-// TestRefused: wrong annotations, and what a pod must not bring itself, are refused with every reason.
+// TestRefused checks that invalid annotations and user-defined sidecars or CSI volumes are
+// rejected, with all reasons listed.
 func TestRefused(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -339,8 +349,8 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// TestRunningPod: of a running pod the sidecar's image may change to what the administrator allows, and ephemeral containers get no
-// more than other containers.
+// TestRunningPod checks that the sidecar image of a running pod can change only to an allowed
+// image, and that ephemeral containers cannot mount the sidecar's volumes.
 func TestRunningPod(t *testing.T) {
 	k := realCluster(t)
 	pod := annotated(k.namespace(t), "p", nil)
@@ -374,7 +384,8 @@ func TestRunningPod(t *testing.T) {
 	require.NoError(t, debug("data"))
 }
 
-// TestLargeRequest: two objects of the largest size pass, more is refused and not read.
+// TestLargeRequest checks that a request large enough for two maximum-size objects is accepted, and
+// that a larger request is rejected without being read.
 func TestLargeRequest(t *testing.T) {
 	h := newGoldenServer(t, webhook.Node, nil)
 	pod := annotated("default", "p", nil)

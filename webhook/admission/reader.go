@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// reader is the API server as spec.Owners asks it: by path, whatever the kind.
+// reader gives spec.Owners access to objects of any kind by API server path.
 type reader struct{ rest.Interface }
 
 func newReader(k cluster.Cluster) (reader, error) {
@@ -23,7 +23,7 @@ func newReader(k cluster.Cluster) (reader, error) {
 	return reader{c}, err
 }
 
-// Read is of spec.Reader.
+// Read implements spec.Reader.
 func (r reader) Read(ctx context.Context, path string, into any) (found bool, err error) {
 	data, err := r.Get().AbsPath(path).Do(ctx).Raw()
 	if apierrors.IsNotFound(err) {
@@ -34,7 +34,9 @@ func (r reader) Read(ctx context.Context, path string, into any) (found bool, er
 	return true, json.Unmarshal(data, into)
 }
 
-// platformUser says whether the cluster gives sidecars their user. OpenShift does, and refuses any other: it has this group.
+// platformUser reports whether the cluster should assign the sidecar's user ID. Unless user
+// decides, it detects OpenShift by its security API group. OpenShift assigns user IDs and rejects
+// all others.
 func platformUser(ctx context.Context, api spec.Reader, user string) (bool, error) {
 	if user == UserFixed || user == UserPlatform {
 		return user == UserPlatform, nil

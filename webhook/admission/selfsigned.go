@@ -23,17 +23,19 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// The lives of the self-signed certificates. A server's is made anew when a third of it is left, under the same authority, so
-// that the API server notices nothing.
+// Lifetimes of the self-signed certificates. The serving certificate is renewed when a third of its
+// lifetime remains. The CA stays the same, so the API server is not affected.
 const (
 	caLifetime          = 10 * 365 * 24 * time.Hour
 	certificateLifetime = 90 * 24 * time.Hour
-	// backdated is by how much a clock may be ahead when it makes a certificate, or behind when it looks at one.
+	// backdated is how far NotBefore is set in the past, to tolerate clock skew between the issuer
+	// and verifiers.
 	backdated = 24 * time.Hour
 )
 
-// selfSigned keeps an authority and a certificate in a Secret that all servers share, and the authority in the webhook
-// configurations. Whoever comes first makes them; the others take what is there.
+// selfSigned maintains a CA and a serving certificate in a Secret that all webhook servers share,
+// and publishes the CA in the webhook configurations. The first server to start creates them, and
+// the others reuse them.
 type selfSigned struct {
 	SelfSigned
 	client client.Client // uncached
@@ -42,7 +44,7 @@ type selfSigned struct {
 	current atomic.Pointer[tls.Certificate]
 }
 
-// GetCertificate is tls.Config's.
+// GetCertificate implements the callback of the same name in tls.Config.
 func (s *selfSigned) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if c := s.current.Load(); c != nil {
 		return c, nil
@@ -50,8 +52,9 @@ func (s *selfSigned) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, err
 	return nil, errors.New("the webhook certificate has not been loaded yet")
 }
 
-// run looks at the Secret and the configurations until ctx is done, again soon after a failure: the configurations may be applied
-// after the Deployment, and another server may have been faster.
+// run reconciles the Secret and the configurations periodically until ctx is done. It retries
+// quickly after a failure, because the configurations may be applied after the Deployment, or
+// another server may have won a race.
 func (s *selfSigned) run(ctx context.Context) {
 	every, soon := s.Every, time.Second
 	if every == 0 {
@@ -73,7 +76,7 @@ func (s *selfSigned) run(ctx context.Context) {
 	}
 }
 
-// look brings the certificate and the configurations up to date.
+// reconcile brings the certificate and the webhook configurations up to date.
 func (s *selfSigned) reconcile(ctx context.Context) error {
 	caCert, err := s.certificate(ctx)
 	if err != nil {
@@ -98,7 +101,8 @@ func (s *selfSigned) reconcile(ctx context.Context) error {
 	return errors.Join(s.patch(ctx, mutating, before), s.patch(ctx, validating, beforeValidating))
 }
 
-// patch writes what differs, if anything does and nobody was faster.
+// patch updates a webhook configuration if its CA bundle has changed. It fails with a conflict if
+// another writer got there first.
 func (s *selfSigned) patch(ctx context.Context, now, before client.Object) error {
 	p := client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{})
 	data, err := p.Data(now)
@@ -108,10 +112,11 @@ func (s *selfSigned) patch(ctx context.Context, now, before client.Object) error
 	return s.client.Patch(ctx, now, p)
 }
 
-// certificate reads the Secret, makes or renews what is in it, and returns the authority.
+// certificate loads the certificate from the Secret, creating or renewing it as needed, and returns
+// the CA certificate.
 func (s *selfSigned) certificate(ctx context.Context) (caCert []byte, err error) {
 	key := client.ObjectKey{Namespace: s.Namespace, Name: s.Secret}
-	for range 5 { // lost races against the other servers
+	for range 5 { // retry after conflicts with other servers
 		secret := &corev1.Secret{}
 		err = s.client.Get(ctx, key, secret)
 		absent := apierrors.IsNotFound(err)
@@ -148,7 +153,8 @@ func (s *selfSigned) certificate(ctx context.Context) (caCert []byte, err error)
 
 const caKeyName = "ca.key"
 
-// renew makes what is missing, unreadable or near its end, and says whether it did.
+// renew regenerates the CA or the serving certificate if it is missing, invalid or close to expiry.
+// It reports whether the Secret changed.
 func (s *selfSigned) renew(secret *corev1.Secret) (changed bool, err error) {
 	now := time.Now()
 	if s.Now != nil {
@@ -184,7 +190,8 @@ func (s *selfSigned) renew(secret *corev1.Secret) (changed bool, err error) {
 	return true, err
 }
 
-// issue makes a certificate of the authority for the names, or, without one, an authority.
+// issue creates a certificate for names, signed by caCert. If caCert is nil, it creates a
+// self-signed CA.
 func issue(caCert *tls.Certificate, now time.Time, life time.Duration, names ...string) (certificate, key []byte, err error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

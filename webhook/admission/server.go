@@ -30,7 +30,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// The paths of the admission server, as they stand in the webhook configurations.
+// URL paths of the admission server. They must match the webhook configurations.
 const (
 	PathMutatePods        = "/mutate-pods"
 	PathValidatePods      = "/validate-pods"
@@ -39,7 +39,7 @@ const (
 	PathValidateObjects   = "/validate-objects"
 )
 
-// Run serves admissions until ctx is done, and then as long as Config.Drain.
+// Run serves admission requests until ctx is done, and then for another Config.Drain.
 func Run(ctx context.Context, cfg Config) error {
 	s, err := newServer(cfg)
 	if err != nil {
@@ -68,7 +68,8 @@ func newServer(cfg Config) (*server, error) {
 	return &server{cfg: cfg, spans: spans, cluster: k, owners: owners, after: time.After, listen: net.Listen}, nil
 }
 
-// newCluster is the way to the API server: a cache of classes and volumes, and a client for what is asked for rarely.
+// newCluster creates the API server clients: a cache for classes and Volumes, and a direct client
+// for rare lookups.
 func newCluster(cfg Config) (cluster.Cluster, error) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{corev1.AddToScheme, appsv1.AddToScheme, batchv1.AddToScheme, admissionregistrationv1.AddToScheme, v1alpha1.AddToScheme} {
@@ -77,7 +78,8 @@ func newCluster(cfg Config) (cluster.Cluster, error) {
 		}
 	}
 	kubernetes := rest.CopyConfig(cfg.Kubernetes)
-	kubernetes.QPS = -1 // a pod that waits for our own limit would be the API server's timeout
+	// Disable client-side rate limiting, which could make admission requests time out.
+	kubernetes.QPS = -1
 	return cluster.New(kubernetes, func(o *cluster.Options) {
 		o.Scheme = scheme
 		o.Logger = logr.FromSlogHandler(cfg.Logger.Handler())
@@ -85,7 +87,7 @@ func newCluster(cfg Config) (cluster.Cluster, error) {
 	})
 }
 
-// server is a running Run.
+// server holds the state of one call of Run.
 type server struct {
 	cfg      Config
 	spans    *telemetry.Recorder
@@ -93,14 +95,14 @@ type server struct {
 	owners   spec.Reader
 	draining atomic.Bool
 	serving  atomic.Bool
-	// after is time.After, but for tests.
+	// after is time.After. Tests replace it.
 	after func(time.Duration) <-chan time.Time
-	// listen is net.Listen, but for tests.
+	// listen is net.Listen. Tests replace it.
 	listen func(network, address string) (net.Listener, error)
 }
 
 func (s *server) run(ctx context.Context) error {
-	// Everything outlives ctx by the time of the drain.
+	// The inner context outlives ctx by the drain period.
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	group, inner := errgroup.WithContext(inner)
@@ -134,7 +136,8 @@ func (s *server) run(ctx context.Context) error {
 	return errors.Join(err, s.spans.Close(flush))
 }
 
-// serve starts the listeners. Health answers from the start; admissions are served when the cache is filled.
+// serve starts the listeners. Health endpoints are served immediately, and admission requests once
+// the cache has synced.
 func (s *server) serve(ctx context.Context, group *errgroup.Group) error {
 	if err := s.plain(ctx, group); err != nil {
 		return err
@@ -166,7 +169,7 @@ func (s *server) serve(ctx context.Context, group *errgroup.Group) error {
 	return nil
 }
 
-// start runs a server until ctx is done; requests under way are answered.
+// start runs an HTTP server until ctx is done, and then shuts it down gracefully.
 func (s *server) start(ctx context.Context, group *errgroup.Group, h *http.Server, serve func() error) {
 	group.Go(func() error {
 		if err := serve(); !errors.Is(err, http.ErrServerClosed) {
@@ -182,7 +185,7 @@ func (s *server) start(ctx context.Context, group *errgroup.Group, h *http.Serve
 	})
 }
 
-// fill waits for the cache.
+// syncCache starts the informers for classes and Volumes and waits for them to sync.
 func (s *server) syncCache(ctx context.Context) error {
 	for _, o := range []client.Object{newClass(), &v1alpha1.VolumeObject{}} {
 		if _, err := s.cluster.GetCache().GetInformer(ctx, o); err != nil {
@@ -195,7 +198,7 @@ func (s *server) syncCache(ctx context.Context) error {
 	return nil
 }
 
-// certificate returns where the current certificate comes from.
+// certificate starts the configured certificate source and returns its GetCertificate callback.
 func (s *server) certificate(ctx context.Context, group *errgroup.Group) (func(*tls.ClientHelloInfo) (*tls.Certificate, error), error) {
 	if s.cfg.TLSDir != "" {
 		w, err := certwatcher.New(filepath.Join(s.cfg.TLSDir, corev1.TLSCertKey), filepath.Join(s.cfg.TLSDir, corev1.TLSPrivateKeyKey))
@@ -222,7 +225,8 @@ func (s *server) certificate(ctx context.Context, group *errgroup.Group) (func(*
 	return own.GetCertificate, nil
 }
 
-// mux is the admission server. Its paths take bodies of 7 MiB at most, which is two of the largest objects.
+// mux returns the admission handlers. They accept bodies of up to 7 MiB, enough for the old and new
+// version of a maximum-size object.
 func (s *server) mux() http.Handler {
 	c := &classes{cached: s.cluster.GetCache(), live: s.cluster.GetAPIReader()}
 	may := permits{mode: s.cfg.Mode, live: s.cluster.GetAPIReader()}
@@ -241,7 +245,7 @@ func handlers(o *observer, p *pods, w *workloads) http.Handler {
 	return mux
 }
 
-// plain serves health and metrics.
+// plain starts the plain HTTP servers for health and metrics.
 func (s *server) plain(ctx context.Context, group *errgroup.Group) error {
 	muxes := map[string]*http.ServeMux{}
 	at := func(address string) *http.ServeMux {
@@ -268,7 +272,8 @@ func (s *server) plain(ctx context.Context, group *errgroup.Group) error {
 	return nil
 }
 
-// readyz is true from the first admission that could be served until the end was asked for.
+// readyz reports ready from when the server can handle admission requests until shutdown is
+// requested.
 func (s *server) readyz(w http.ResponseWriter, _ *http.Request) {
 	switch {
 	case s.draining.Load():

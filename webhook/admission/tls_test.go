@@ -23,7 +23,7 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// serial is that of the certificate which the address serves.
+// serial returns the serial number of the certificate served at address.
 func serial(t *testing.T, address, name string, roots []byte, clock func() time.Time) (string, error) {
 	pool := x509.NewCertPool()
 	require.True(t, pool.AppendCertsFromPEM(roots))
@@ -38,7 +38,8 @@ func serial(t *testing.T, address, name string, roots []byte, clock func() time.
 	return c.(*tls.Conn).ConnectionState().PeerCertificates[0].SerialNumber.String(), nil
 }
 
-// TestCertificateRotation exchanges the certificate while pods are created: the new one is served, and no pod is refused.
+// TestCertificateRotation replaces the certificate while pods are being created. The new
+// certificate must be served, and no pod may be rejected.
 func TestCertificateRotation(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -78,8 +79,9 @@ func TestCertificateRotation(t *testing.T) {
 	require.Empty(t, failures)
 }
 
-// TestSelfSigned runs two webhooks with a certificate of their own: both serve the same one, for the name that the API server dials,
-// and its authority is in the configurations, also after somebody took it out. Near its end the certificate is renewed, the authority stays.
+// TestSelfSigned runs two webhooks with a self-signed certificate. Both must serve the same
+// certificate for the Service's DNS name, and the CA bundle must be restored if it is removed from
+// a configuration. Near expiry, the certificate must be renewed under the same CA.
 func TestSelfSigned(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -123,7 +125,9 @@ func TestSelfSigned(t *testing.T) {
 	var ca []byte
 	eventually(t, func() (err error) { ca, err = caCert(); return err })
 	first := ""
-	served := func() error { // the same by both, and another than the first
+	// served checks that both servers present the same certificate and that it differs from the
+	// previous one.
+	served := func() error {
 		a, err := serial(t, addresses[0], name, ca, clock)
 		if err != nil {
 			return err
@@ -158,14 +162,15 @@ func TestSelfSigned(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-// TestClockSkew: servers whose clocks differ take each other's certificate, which the API server's clock takes, too. Where they differ by more than
-// certificates are backdated by, they agree after a round, and stay with it.
+// TestClockSkew checks that servers with different clocks accept each other's certificate, and that
+// the certificate is valid by the API server's clock. If the skew exceeds the backdating period,
+// the servers converge after one round.
 func TestClockSkew(t *testing.T) {
 	now := time.Now()
 	hour := time.Hour
 	for _, c := range []struct {
-		ahead   []time.Duration // of the API server's clock, in the order in which servers look at the Secret
-		changes int             // of the Secret
+		ahead   []time.Duration // each server's offset from the API server's clock, in reconcile order
+		changes int             // expected number of Secret updates
 	}{
 		{[]time.Duration{0, 0}, 1},
 		{[]time.Duration{2 * hour, 0, -2 * hour}, 1},
@@ -194,7 +199,8 @@ func TestClockSkew(t *testing.T) {
 	}
 }
 
-// TestHealth: ready when admissions are served, not ready any more when the end was asked for, and serving until then.
+// TestHealth checks that the server is ready once it serves admission requests, becomes unready
+// when shutdown is requested, and keeps serving while it drains.
 func TestHealth(t *testing.T) {
 	k := realCluster(t)
 	plain, err := net.Listen("tcp", "127.0.0.1:0")
@@ -252,7 +258,7 @@ func TestHealth(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-// TestConfig: what cannot work is said before anything starts.
+// TestConfig checks that an invalid configuration is reported at startup.
 func TestConfig(t *testing.T) {
 	k := realCluster(t)
 	for want, cfg := range map[string]Config{

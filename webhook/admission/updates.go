@@ -65,7 +65,8 @@ func (h updates) validate(ctx context.Context, req admission.Request) (admission
 	return response.WithWarnings(r.warnings...), result
 }
 
-// mismatch returns the field of a class that keeps pods of that class from opening a Volume, or "".
+// mismatch returns the field of a class that would prevent pods of that class from opening a
+// Volume, or "".
 func mismatch(class spec.Class, o *v1alpha1.VolumeObject) string {
 	local := strings.HasPrefix(o.Status.AssignedDisk, "local-")
 	switch {

@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// typed is an object as the API server sends it.
+// typed returns an object as JSON with apiVersion and kind set, as the API server sends it.
 func typed(t *testing.T, apiVersion, kind string, object any) []byte {
 	text, err := json.Marshal(object)
 	require.NoError(t, err)
@@ -25,8 +25,9 @@ func typed(t *testing.T, apiVersion, kind string, object any) []byte {
 	return text
 }
 
-// TestPlatformUser: on OpenShift the sidecar's user is the platform's. It gives one between the injections, and the second keeps it; one that was written
-// before, by an injection for another cluster, goes.
+// TestPlatformUser checks that on OpenShift the platform chooses the sidecar's user. A user ID
+// assigned between two injections is kept, but the fixed ID from an injection for another cluster
+// is removed.
 func TestPlatformUser(t *testing.T) {
 	for _, c := range []struct {
 		served map[string]bool
@@ -53,13 +54,13 @@ func TestPlatformUser(t *testing.T) {
 
 var openShift = map[string]bool{"/apis/security.openshift.io": true}
 
-// served are the paths at which the API server has something.
+// served is a fake spec.Reader that lists the API server paths that exist.
 type served map[string]bool
 
 func (s served) Read(_ context.Context, path string, _ any) (bool, error) { return s[path], nil }
 
-// TestWarnings: who lets an autoscaler delete the only copy hears of it, for a pod and for a workload; and so does who makes pods that never find
-// their volumes again.
+// TestWarnings checks the warnings for a pod or workload that lets an autoscaler delete its only
+// replica, and for a pod whose generated name prevents it from finding its volumes again.
 func TestWarnings(t *testing.T) {
 	h := newGoldenServer(t, webhook.Node, nil)
 	pod := annotated("default", "p", nil)

@@ -18,23 +18,25 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// workloads handles the admission of what makes pods: it is checked as `remora inject` would.
+// workloads handles the admission of objects that create pods. It applies the same checks as
+// `remora inject`.
 type workloads struct {
 	mode    webhook.Mode
 	config  webhook.Config
 	classes *classes
 	permits permits
-	live    client.Reader // claims
+	live    client.Reader // uncached reader for PersistentVolumeClaims
 }
 
-// mutate gives templates the volumes that the API server misses in them, and takes claims out in whose place volumes come.
+// mutate adds the undeclared volumes that the API server requires in a pod template, and removes
+// the claim templates that Remora volumes replace.
 func (h *workloads) mutate(ctx context.Context, req admission.Request) (admission.Response, outcome) {
 	if req.SubResource != "" || req.Operation != admissionv1.Create && req.Operation != admissionv1.Update {
 		return admission.Allowed(""), unchanged
 	}
 	if req.Operation == admissionv1.Update {
 		if same, err := isIrrelevantUpdate(req.OldObject.Raw, req.Object.Raw); err != nil || same {
-			return admission.Allowed(""), unchanged // an error is validate's to tell
+			return admission.Allowed(""), unchanged // validate reports the error
 		}
 	}
 	claimReader := &claims{live: h.live, namespace: req.Namespace}
@@ -97,9 +99,10 @@ func (h *workloads) validate(ctx context.Context, req admission.Request) (admiss
 	return admission.Allowed(""), unchanged
 }
 
-// nothingOurs says whether an update concerns no pods: the spec is the same, and so are our annotations. Controllers update
-// workloads all the time (revision annotations, finalizers), also such as were there before their namespace opted in, and must
-// not be stopped.
+// isIrrelevantUpdate reports whether an update leaves the spec and the Remora annotations
+// unchanged, or the workload is being deleted. Such updates must not be blocked, because
+// controllers constantly update revision annotations and finalizers, even on invalid workloads that
+// predate their namespace's opt-in.
 func isIrrelevantUpdate(old, now []byte) (bool, error) {
 	type object struct {
 		Metadata metav1.ObjectMeta `json:"metadata"`

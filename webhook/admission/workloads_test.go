@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// template is that of annotated, with the labels of a workload.
+// template returns the pod from annotated as a pod template with workload labels.
 func template() corev1.PodTemplateSpec {
 	pod := annotated("", "", nil)
 	return corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": "x"}, Annotations: pod.Annotations}, Spec: pod.Spec}
@@ -33,7 +33,8 @@ func deployment(ns, name string) *appsv1.Deployment {
 	return d
 }
 
-// TestWorkloads: who applies a workload hears at once what is wrong, and needs no volumes section.
+// TestWorkloads checks that errors in a workload are reported when it is applied, and that its
+// template does not need to declare the Remora volumes.
 func TestWorkloads(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -77,7 +78,7 @@ func TestWorkloads(t *testing.T) {
 	require.ErrorContains(t, k.client.Create(t.Context(), none), `"none": is not a known class`)
 }
 
-// withClaim is a StatefulSet whose volume data is a claim.
+// withClaim returns a StatefulSet with a volumeClaimTemplate named data.
 func withClaim(ns, name string) *appsv1.StatefulSet {
 	s := &appsv1.StatefulSet{Spec: appsv1.StatefulSetSpec{Selector: selector(), Template: template(), VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"},
 		Spec: corev1.PersistentVolumeClaimSpec{AccessModes: []corev1.PersistentVolumeAccessMode{"ReadWriteOnce"}, Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{"storage": resource.MustParse("3Gi")}}}}}}}
@@ -85,9 +86,10 @@ func withClaim(ns, name string) *appsv1.StatefulSet {
 	return s
 }
 
-// TestReplacedClaims: a StatefulSet loses the claims in whose place Remora volumes come when it is made, and its pods' volumes have their size; applied
-// again it is the same. From one that exists they cannot go. So has a volume in the place of a claim
-// that is an object of its own, if that is there before the workload.
+// TestReplacedClaims checks that replaced claim templates are removed when a StatefulSet is created
+// or reapplied, that the volumes inherit their sizes, and that templates cannot be removed from an
+// existing StatefulSet. A volume that replaces a standalone claim inherits its size if the claim
+// exists before the workload.
 func TestReplacedClaims(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -134,21 +136,23 @@ func TestReplacedClaims(t *testing.T) {
 	require.Contains(t, pod.Annotations["remora.dev/status"], `"replaced":{"data":{"persistentVolumeClaim":{"claimName":"wiki"}}}`)
 }
 
-// TestExamples applies the examples as they are.
+// TestExamples applies the example manifests unmodified.
 func TestExamples(t *testing.T) {
 	k := realCluster(t)
 	files, err := filepath.Glob("../../examples/*.yaml")
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, len(files), 4)
 	for _, file := range files {
-		ns := k.namespace(t, "pod-security.kubernetes.io/enforce", "baseline") // some have the same names
+		// Use one namespace per file, because some examples share object names.
+		ns := k.namespace(t, "pod-security.kubernetes.io/enforce", "baseline")
 		for _, o := range objectsOf(t, file) {
 			u := &unstructured.Unstructured{Object: o}
 			if u.GetKind() != "VolumeClass" {
 				u.SetNamespace(ns)
 			}
 			err := k.client.Create(t.Context(), u)
-			if copies := map[string]string{"replicated.yaml": "3", "witnessed.yaml": "2"}[filepath.Base(file)]; copies != "" && err != nil { // for remora dev, as they say
+			// These examples are intended for `remora dev`.
+			if copies := map[string]string{"replicated.yaml": "3", "witnessed.yaml": "2"}[filepath.Base(file)]; copies != "" && err != nil {
 				require.ErrorContains(t, err, "keeps "+copies+" copies, which mode node cannot do in this release")
 				continue
 			}
@@ -158,8 +162,8 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// TestOldWorkload: one that is wrong and was there before its namespace opted in is not in the way of controllers that write its
-// metadata; who changes its pods hears.
+// TestOldWorkload checks that controllers can still update the metadata of an invalid workload that
+// predates its namespace's opt-in. Changes that affect its pods are rejected.
 func TestOldWorkload(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t, "remora.dev/injection", "disabled")
@@ -172,7 +176,7 @@ func TestOldWorkload(t *testing.T) {
 	merge := func(text string) error {
 		return k.client.Patch(t.Context(), d.DeepCopy(), client.RawPatch("application/merge-patch+json", []byte(text)))
 	}
-	// The API server may not have heard of the label yet, so first until it has.
+	// Retry until the API server has seen the namespace label.
 	seconds := 0
 	eventually(t, func() error {
 		seconds++
@@ -184,7 +188,8 @@ func TestOldWorkload(t *testing.T) {
 	require.NoError(t, merge(`{"metadata":{"finalizers":null}}`))
 }
 
-// TestClasses: a class counts from the moment that it is there, and one that cannot be used says why.
+// TestClasses checks that a class is usable as soon as it is created, and that an invalid class
+// produces an explanatory error.
 func TestClasses(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
@@ -211,7 +216,8 @@ func TestClasses(t *testing.T) {
 	broken.SetName("broken")
 	broken.Object["spec"] = map[string]any{"minSize": "2Gi", "maxSize": "1Gi"}
 	require.ErrorContains(t, k.client.Create(t.Context(), broken), `spec.minSize: "2Gi": is above spec.maxSize`)
-	broken.SetLabels(map[string]string{"remora.dev/revision": "other"}) // it passes, as while the webhook is away
+	// The label bypasses validation, as if the webhook were unavailable.
+	broken.SetLabels(map[string]string{"remora.dev/revision": "other"})
 	require.NoError(t, k.client.Create(t.Context(), broken))
 	t.Cleanup(func() { _ = k.client.Delete(background(), broken) })
 	broken.SetLabels(nil)

@@ -11,14 +11,15 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// Ours says whether an annotation's key is in Remora's domain, whatever its case: Kubernetes takes Remora.dev/Volumes too, and
-// such a key must not be ignored in silence.
+// Ours reports whether an annotation key is in Remora's domain, ignoring case. Kubernetes also
+// accepts keys such as Remora.dev/Volumes, which must be reported instead of silently ignored.
 func Ours(key string) bool {
 	prefix, _, _ := strings.Cut(strings.ToLower(key), "/")
 	return prefix == Domain || strings.HasSuffix(prefix, "."+Domain)
 }
 
-// Wanted says whether the annotations ask for anything: one of ours is there, other than the injector's own.
+// Wanted reports whether the annotations request injection: the pod has not opted out and has at
+// least one Remora annotation other than the injector's status.
 func Wanted(annotations map[string]string) bool {
 	if annotations[KeyInject] == "false" {
 		return false
@@ -31,8 +32,9 @@ func Wanted(annotations map[string]string) bool {
 	return false
 }
 
-// Parse reads the annotations of a pod; unnamed is the class of a volume that names none. It returns every problem, in the order of the
-// keys; the Spec is good only if there is none. A pod that opted out, or has no annotation of ours, gives an empty Spec.
+// Parse parses the annotations of a pod. defaultClass is the class of volumes without a class
+// annotation. Parse returns all problems, sorted by key, and the Spec is valid only if there are
+// none. A pod that opted out or has no Remora annotations yields an empty Spec.
 func Parse(annotations map[string]string, classes Classes, defaultClass string) (Spec, []Problem) {
 	if !Wanted(annotations) {
 		return Spec{}, nil
@@ -52,7 +54,7 @@ type parser struct {
 	annotations  map[string]string
 	classes      Classes
 	defaultClass string
-	// names are the good names of the list, listed all of them.
+	// names holds the valid volume names in KeyVolumes. listed also includes the invalid ones.
 	names, listed []string
 	spec          Spec
 	resources     []corev1.ResourceRequirements
@@ -67,12 +69,12 @@ func (p *parser) bad(key, what, allowed, fix string) {
 const (
 	namesAllowed = "a comma-separated list of unique volume names, " +
 		"each a DNS label (at most 63 lowercase letters, digits and -)"
-	// reservedPrefix is what the injector's own volumes are called by.
+	// reserved and reservedPrefix cover the names of the injected container and volumes.
 	reserved       = "remora"
 	reservedPrefix = reserved + "-"
 )
 
-// Reserved says whether a container or volume of a pod may have that name only if the injector made it.
+// Reserved reports whether a container or volume name is reserved for the injector.
 func Reserved(name string) bool { return name == reserved || strings.HasPrefix(name, reservedPrefix) }
 
 func (p *parser) volumeNames() {
@@ -102,7 +104,7 @@ func (p *parser) volumeNames() {
 	}
 }
 
-// labelFix guesses the label that was meant: My_Data is my-data, and "data cache" are two.
+// labelFix suggests a valid DNS label: My_Data becomes my-data, and "data cache" becomes two names.
 func labelFix(name string) string {
 	if words := strings.FieldsFunc(name, func(r rune) bool { return strings.ContainsRune(" \t\n;|+", r) }); len(words) > 1 &&
 		!slices.ContainsFunc(words, func(one string) bool { return len(validation.IsDNS1123Label(one)) > 0 }) {
@@ -129,14 +131,15 @@ func volumeAttrs() []string {
 	return []string{AttrSize, AttrClass, AttrMode, AttrFS, AttrAccess, AttrTrace, AttrReplaces, AttrFrom, AttrAcceptDataLoss}
 }
 
-// administrators are keys that somebody may try, and that no pod is ever given: they would lead out of its own volumes and rights.
+// adminOnlyAttrs lists annotation names that users might try but that a pod may never set, because
+// they would give access beyond the pod's own volumes and privileges.
 func adminOnlyAttrs() []string {
 	return []string{"image", "imagepullpolicy", "command", "args", "env", "resources", "privileged", "mode", "securitycontext", "runasuser", "capabilities", "mounts", "hostpath",
 		"path", "disk", "disks", "root", "node", "peers", "replica", "replicas", "owner", "namespace", "tenant", "volumename", "uid", "key", "keys", "secret",
 		"credentials", "endpoint", "bucket", "otlp-endpoint", "serviceaccount", "sealing", "durability", "engine", "kind", "holder", "authority"}
 }
 
-// keys refuses every key of ours that means nothing.
+// keys reports every Remora annotation that is unknown or refers to an unlisted volume.
 func (p *parser) keys() {
 	_, listed := p.annotations[KeyVolumes]
 	for key, value := range p.annotations {
@@ -205,7 +208,7 @@ func (p *parser) unknownKey(key string) {
 	p.bad(key, "is an unknown annotation", strings.Join(allowed, ", "), fix)
 }
 
-// volume reads the annotations of one listed volume.
+// volume parses the annotations of one listed volume.
 func (p *parser) volume(name string) {
 	key := func(attr string) string { return volumeKey(name, attr) }
 	v := Volume{Name: name, Class: p.defaultClass, Mode: ModeFilesystem, Access: ReadWriteOnce}
@@ -290,7 +293,8 @@ func (p *parser) trace(key string, class Class) Trace {
 	return t
 }
 
-// only checks an annotation that has one value for now; later are values that others will get.
+// checkSingleValue checks an annotation that currently has only one valid value. later lists values
+// that are recognized but not supported yet.
 func (p *parser) checkSingleValue(key, value string, later ...string) {
 	text, ok := p.annotations[key]
 	if !ok || text == value {

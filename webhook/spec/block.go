@@ -8,7 +8,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// The file systems of a block volume: the values of AttrFS.
+// File systems for block volumes. These are the values of AttrFS.
 const (
 	Ext4 = "ext4"
 	XFS  = "xfs"
@@ -16,7 +16,8 @@ const (
 
 func fileSystems() []string { return []string{Ext4, XFS} }
 
-// Sizes of a block volume: what mkfs takes with a journal, and the largest file of a volume.
+// Size limits of a block volume. The minimums are what mkfs needs for a journaled file system. The
+// maximum is the largest file that a Remora volume can hold.
 const (
 	minExt4 = 16 << 20
 	minXFS  = 300 << 20
@@ -25,7 +26,8 @@ const (
 
 func volumeKey(name, attr string) string { return name + "." + Domain + "/" + attr }
 
-// mode reads the mode and the file system of a volume whose class and size are known.
+// mode parses the mode and file system annotations of a volume whose class and size are already
+// set.
 func (p *parser) mode(v *Volume) {
 	modeKey, fsKey := volumeKey(v.Name, AttrMode), volumeKey(v.Name, AttrFS)
 	modes := []string{string(ModeFilesystem), string(ModeBlock)}
@@ -64,8 +66,9 @@ func (p *parser) diskSize(v *Volume) {
 	}
 }
 
-// CheckMode returns a Problem unless v asks for what the Volume object, which has data, is: a disk with the file
-// system fsType, or files if that is empty.
+// CheckMode returns a Problem if the mode or file system that v requests differs from that of the
+// existing Volume named object. fsType is that Volume's file system in block mode, or empty in
+// filesystem mode.
 func (v Volume) CheckMode(object, fsType string) error {
 	if v.FSType == fsType {
 		return nil

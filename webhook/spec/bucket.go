@@ -15,24 +15,26 @@ import (
 	"github.com/remora-storage/remora/internal/recoverykey"
 )
 
-// BucketVariable tells a sidecar the BucketUse of its volumes, as JSON by volume. Like TracePolicyVariable
-// it is not in --volume, which older node plugins read.
+// BucketVariable is the environment variable that passes each volume's BucketUse to the sidecar, as
+// a JSON object keyed by volume name. Like TracePolicyVariable, it is separate from --volume
+// because older node plugins parse that flag.
 const BucketVariable = "REMORA_BUCKET_USE"
 
 // AttrAcceptDataLoss is the volume annotation that lets the restore of AttrFrom complete although
 // objects in the bucket are missing or corrupt. Its value is "true" or "false".
 const AttrAcceptDataLoss = "accept-data-loss"
 
-// BucketUse is what a sidecar must know of a volume's bucket. The URL and the credentials are not among it.
+// BucketUse holds the bucket settings that a sidecar needs for a volume. It contains neither the
+// URL nor the credentials.
 type BucketUse struct {
-	Class       string `json:"class,omitempty"` // the volume's, if that has a bucket in a cluster
+	Class       string `json:"class,omitempty"` // the volume's class, if the class has a bucket URL
 	RecoveryKey string `json:"recoveryKey,omitempty"`
 	From        string `json:"from,omitempty"` // the value of AttrFrom
 	// AcceptDataLoss is the value of AttrAcceptDataLoss.
 	AcceptDataLoss bool `json:"acceptDataLoss,omitempty"`
 }
 
-// FormatBucketUses is the value of BucketVariable; empty if no volume has a use.
+// FormatBucketUses returns the value of BucketVariable, or "" if no volume has bucket settings.
 func FormatBucketUses(volumes []Volume) string {
 	uses := map[string]BucketUse{}
 	for _, v := range volumes {
@@ -43,11 +45,11 @@ func FormatBucketUses(volumes []Volume) string {
 	if len(uses) == 0 {
 		return ""
 	}
-	text, _ := json.Marshal(uses) // strings always marshal
+	text, _ := json.Marshal(uses) // marshaling these types cannot fail
 	return string(text)
 }
 
-// ParseBucketUses gives volumes what FormatBucketUses wrote.
+// ParseBucketUses parses the output of FormatBucketUses and sets the Bucket field of each volume.
 func ParseBucketUses(text string, volumes []Volume) error {
 	var uses map[string]BucketUse
 	if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &uses); err != nil {
@@ -59,12 +61,13 @@ func ParseBucketUses(text string, volumes []Volume) error {
 	return nil
 }
 
-// BucketUsesOf reads those of an injected pod, by volume.
+// BucketUsesOf returns the bucket settings of an injected pod, keyed by volume name.
 func BucketUsesOf(pod *corev1.Pod) (uses map[string]BucketUse) {
 	for _, c := range pod.Spec.InitContainers {
 		for _, e := range c.Env {
 			if c.Name == reserved && e.Name == BucketVariable {
-				_ = json.Unmarshal([]byte(e.Value), &uses) // its sidecar does not start, and says why
+				// A malformed value is reported by the sidecar, which then fails to start.
+				_ = json.Unmarshal([]byte(e.Value), &uses)
 			}
 		}
 	}
@@ -76,7 +79,8 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 	if b == (v1alpha1.BucketSpec{}) {
 		return nil
 	}
-	bad := func(field, what, allowed, fix string) { // without the value, which may be a secret by mistake
+	// Problems omit the value, which may contain a secret by mistake.
+	bad := func(field, what, allowed, fix string) {
 		ps = append(ps, Problem{Key: "spec.bucket" + field, What: what, Allowed: allowed, Fix: fix})
 	}
 	if c.Engine == v1alpha1.EngineLocal {
@@ -84,7 +88,7 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 	}
 	const forms = "https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET"
 	switch u, err := url.Parse(b.URL); {
-	case b.URL == "" && b.Secret == "": // enough for dev mode
+	case b.URL == "" && b.Secret == "": // dev mode needs neither a URL nor a Secret
 	case b.URL != "" && !strings.Contains(b.URL, "://"):
 		bad(".url", "has no scheme", forms, "prefix the URL with https:// or http://")
 	case err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "s3"}, u.Scheme) ||

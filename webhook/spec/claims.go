@@ -59,7 +59,8 @@ func ReplacesClaim(o *v1alpha1.VolumeObject, claim string) bool {
 	return o.Name == claim && strings.HasPrefix(o.Status.Workload, "StatefulSet/")
 }
 
-// SharedClaim is the Problem of a pod volume whose claim is already replaced by the Volume other.
+// SharedClaim returns the Problem of a pod volume whose claim is already replaced by the Volume
+// other.
 func SharedClaim(volume, claim string, other *v1alpha1.VolumeObject) Problem {
 	user := other.Status.Workload
 	if user == "" {
@@ -73,7 +74,7 @@ func SharedClaim(volume, claim string, other *v1alpha1.VolumeObject) Problem {
 			"containers; for a separate volume, " + DropClaim(volume)}
 }
 
-// DropClaim is the advice for getting a Remora volume that does not replace a claim.
+// DropClaim returns the advice for getting a Remora volume that does not replace a claim.
 func DropClaim(volume string) string {
 	return fmt.Sprintf("remove the claim from the pod's volumes, remove the annotation %s, and set %s",
 		volumeKey(volume, AttrReplaces), volumeKey(volume, AttrSize))

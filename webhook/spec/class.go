@@ -13,50 +13,56 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// The built-in classes. A VolumeClass of the same name replaces one.
+// Names of the built-in classes. A VolumeClass with the same name overrides a built-in class.
 const (
-	// DefaultClass keeps one copy. It is the class of a volume that names none where there cannot be three.
+	// DefaultClass has one replica. A volume without a class annotation uses it if the pod cannot
+	// have three replicas, or if the administrator has defined a VolumeClass with this name.
 	DefaultClass = "default"
-	// ReplicatedClass keeps three copies, on three nodes. Elsewhere it is the class of a volume that names none.
+	// ReplicatedClass has three replicas on three nodes. A volume without a class annotation uses
+	// it unless DefaultClass applies.
 	ReplicatedClass = "replicated"
-	// WitnessedClass keeps two copies, and a witness on a third node.
+	// WitnessedClass has two replicas and a witness, which votes but stores no data, on a third
+	// node.
 	WitnessedClass = "witnessed"
 )
 
-// Class is a checked VolumeClass.
+// Class is a validated VolumeClass.
 type Class struct {
 	Name     string
 	Replicas int
 	Witness  bool
 	Sealing  v1alpha1.Sealing
 	Engine   v1alpha1.Engine
-	// Resources of the sidecar; empty if the class says nothing.
+	// Resources are the sidecar's requests and limits. They are empty if the class sets none.
 	Resources corev1.ResourceRequirements
-	// DefaultSize is in bytes; zero means that the pod must give a size.
+	// DefaultSize is in bytes. Zero means that the pod must specify a size.
 	DefaultSize int64
-	// MinSize and MaxSize are in bytes, within the bounds of every volume.
+	// MinSize and MaxSize are in bytes and lie within the package constants of the same names.
 	MinSize, MaxSize int64
-	// Trace is used where the pod says nothing; Allowed are the kinds that it may say.
+	// Trace is the default trace setting. Allowed lists the kinds that a pod may choose instead.
 	Trace   Trace
 	Allowed []TraceKind
-	// TracePolicy is for the sidecar.
+	// TracePolicy is passed to the sidecar, which enforces it at run time.
 	TracePolicy *TracePolicy
-	// KeepSnapshots is how many snapshots of a volume stay; zero means all.
+	// KeepSnapshots is the number of snapshots retained per volume. Zero means all.
 	KeepSnapshots int
-	// EvictAbove is how many bytes of content each copy keeps on its disk; zero means all.
+	// EvictAbove is the number of bytes of data that each replica keeps on its disk. Zero means no
+	// limit.
 	EvictAbove int64
-	// Ship is how often the log goes to the bucket, zero for never. ShipKeep is for how long, zero for a day.
+	// Ship is the interval at which the log is uploaded to the bucket, and zero disables log
+	// shipping. ShipKeep is the retention of the shipped log, and zero means one day.
 	Ship, ShipKeep time.Duration
-	// Bucket is where snapshots go.
+	// Bucket is the object store for snapshots.
 	Bucket v1alpha1.BucketSpec
-	// Reclaim is what becomes of a volume whose workload is gone; empty means Retain.
+	// Reclaim is the policy for a volume whose workload has been deleted. Empty means Retain.
 	Reclaim v1alpha1.Reclaim
 }
 
-// Classes are the known classes by name.
+// Classes maps class names to classes.
 type Classes map[string]Class
 
-// BuiltIn returns the classes that need no VolumeClass: one copy, three, or two and a witness; any size, any trace.
+// BuiltIn returns the classes that exist without a VolumeClass: one replica, three replicas, and
+// two replicas with a witness. All of them allow any size and any trace setting.
 func BuiltIn() Classes {
 	one, two, three, witness := 1, 2, 3, true
 	single, _ := NewClass(DefaultClass, v1alpha1.VolumeClassSpec{Replicas: &one})
@@ -65,7 +71,7 @@ func BuiltIn() Classes {
 	return Classes{DefaultClass: single, ReplicatedClass: replicated, WitnessedClass: witnessed}
 }
 
-// Names returns the names in order.
+// Names returns the sorted class names.
 func (c Classes) Names() []string {
 	names := make([]string, 0, len(c))
 	for name := range c {
@@ -75,7 +81,8 @@ func (c Classes) Names() []string {
 	return names
 }
 
-// NewClass checks a VolumeClass. The keys of its problems are field paths such as "spec.minSize".
+// NewClass validates a VolumeClass. The keys of the problems are field paths such as
+// "spec.minSize".
 func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	c := Class{Name: name, Replicas: 1, Reclaim: s.Reclaim}
 	var ps []Problem
@@ -145,7 +152,8 @@ func (c *Class) setEvictAbove(text string) []Problem {
 	return []Problem{p}
 }
 
-// checkReplicas takes odd numbers: an even one survives no more losses than the odd one below it.
+// checkReplicas accepts 1, 3 or 5 replicas. An even number tolerates no more failures than the odd
+// number below it.
 func checkReplicas(n int) []Problem {
 	p := Problem{Key: "spec.replicas", Value: strconv.Itoa(n), HasValue: true, Allowed: "1, 3, 5"}
 	switch {
@@ -161,7 +169,8 @@ func checkReplicas(n int) []Problem {
 	return []Problem{p}
 }
 
-// checkChoices refuses what this release would not do: a class that promises more than the sidecar keeps is a lie.
+// checkChoices rejects settings that this release does not implement, so that a class never
+// promises a guarantee that the sidecar does not provide.
 func checkChoices(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 	check := func(key, value, now, later string) {
 		p := Problem{Key: key, Value: value, HasValue: true, Allowed: fmt.Sprintf("%q", now), Fix: fmt.Sprintf("use %q, or omit the field", now)}
@@ -179,7 +188,7 @@ func checkChoices(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 	return ps
 }
 
-// setSealing: volumes are sealed unless their class says otherwise.
+// setSealing sets whether volumes are encrypted. Encryption is on unless the class turns it off.
 func (c *Class) setSealing(s v1alpha1.Sealing) []Problem {
 	switch s {
 	case "":
@@ -192,7 +201,7 @@ func (c *Class) setSealing(s v1alpha1.Sealing) []Problem {
 	return nil
 }
 
-// setEngine: a class of the engine local promises nothing that only a sidecar does.
+// setEngine sets the engine. For the local engine, it rejects settings that require a sidecar.
 func (c *Class) setEngine(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 	c.Engine = s.Engine
 	switch s.Engine {
@@ -251,7 +260,7 @@ func (c *Class) setSizes(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 	return ps
 }
 
-// sizes tells the bounds for a message.
+// sizes formats the size bounds of the class for a message.
 func (c *Class) sizes() string {
 	return "from " + formatSize(c.MinSize) + " to " + formatSize(c.MaxSize)
 }
@@ -284,10 +293,11 @@ func (c *Class) setTrace(t v1alpha1.TracePolicy) (ps []Problem) {
 	return ps
 }
 
-// allows says whether a pod may choose t: what the class lists, and always its default.
+// allows reports whether a pod may choose the trace setting t. The class's default is always
+// allowed.
 func (c *Class) allows(t Trace) bool { return t == c.Trace || slices.Contains(c.Allowed, t.Kind) }
 
-// allowed lists for a message what allows accepts.
+// allowed formats the trace settings that the class allows for a message.
 func (c *Class) allowed() string {
 	texts := []string{c.Trace.String()}
 	for _, k := range c.Allowed {

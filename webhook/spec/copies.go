@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// OneCopyOnly names the setting of a pod with which its volumes have one copy; "" if it has none.
+// OneCopyOnly returns the pod setting that limits the pod's volumes to one replica, or "" if there
+// is none.
 func OneCopyOnly(p *corev1.PodSpec) string {
 	switch {
 	case p.HostNetwork:
@@ -25,7 +26,7 @@ func OneCopyOnly(p *corev1.PodSpec) string {
 
 var keepFor = regexp.MustCompile(`^([0-9]{1,5}[hms])*$`)
 
-// checkClusterPolicy checks what the controller reads of a class.
+// checkClusterPolicy validates the VolumeClass fields that the controller uses.
 func checkClusterPolicy(p v1alpha1.ClusterPolicy) (ps []Problem) {
 	oneOf := func(key, value string, allowed ...string) {
 		if value != "" && !slices.Contains(allowed, value) {

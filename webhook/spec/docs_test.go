@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// TestClassDocumented: docs/annotations.md has every field of a VolumeClass, and no other.
+// TestClassDocumented checks that docs/annotations.md lists exactly the fields of a VolumeClass.
 func TestClassDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/annotations.md")
 	require.NoError(t, err)
@@ -37,7 +37,7 @@ func TestClassDocumented(t *testing.T) {
 	require.ElementsMatch(t, fields, documented)
 }
 
-// TestDocumented: docs/annotations.md has every annotation, and no other.
+// TestDocumented checks that docs/annotations.md lists exactly the supported annotations.
 func TestDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/annotations.md")
 	require.NoError(t, err)

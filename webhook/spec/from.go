@@ -11,20 +11,21 @@ import (
 	"github.com/remora-storage/remora/internal/timestamp"
 )
 
-// Latest stands behind an @ for the newest state in the bucket. No snapshot has this name.
+// Latest, after an @, selects the newest state in the bucket. It is not a valid snapshot name.
 const Latest = "latest"
 
-// From is what a new volume begins with. Without Snapshot and Time, it is the newest state.
+// From identifies the state that a new volume is restored from. If neither Snapshot nor Time is
+// set, it refers to the newest state in the bucket.
 type From struct {
-	Volume   string    // empty: the one that has the new volume's name
-	Snapshot string    // a number or a name
-	Time     time.Time // a moment of the shipped log
+	Volume   string    // source volume; empty means the new volume's own name
+	Snapshot string    // snapshot number or name
+	Time     time.Time // point in time within the shipped log
 }
 
 const fromForms = "VOLUME@N, VOLUME@NAME, VOLUME@TIME or VOLUME@latest; " +
 	"in the last three forms, omit VOLUME to restore each pod's own volume"
 
-// ParseFrom reads the value of AttrFrom.
+// ParseFrom parses the value of AttrFrom.
 func ParseFrom(text string) (From, error) {
 	name, which, hasAt := strings.Cut(strings.TrimSpace(text), "@")
 	n, err := strconv.ParseUint(which, 10, 64)
@@ -46,7 +47,8 @@ func ParseFrom(text string) (From, error) {
 	return From{}, errors.New("is not a valid snapshot reference")
 }
 
-// parseZonedTime takes only what means the same on every node, whenever a pod starts.
+// parseZonedTime accepts only absolute timestamps with a time zone, so that the result depends
+// neither on the node nor on when the pod starts.
 func parseZonedTime(text string) (time.Time, error) {
 	t, err := timestamp.Parse(text, nil)
 	if errors.Is(err, timestamp.ErrSyntax) || errors.Is(err, timestamp.ErrNoZone) {

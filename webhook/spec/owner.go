@@ -15,24 +15,27 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// Reader reads what is at a path of the API server, as JSON. found is false where nothing is.
+// Reader decodes the JSON at a path of the API server into a value. found is false if the path does
+// not exist.
 type Reader interface {
 	Read(ctx context.Context, path string, into any) (found bool, err error)
 }
 
-// Owners finds out whose volumes a pod takes. A pod that is made in the place of another must find the other's, so its slot comes from the
-// topmost of its owners that stays while its pods, and what makes them, come and go.
+// Owners determines a pod's Slot, and therefore its volumes, from the pod's owner references. A
+// replacement pod must find its predecessor's volumes, so the slot is derived from the topmost
+// owner, which outlives the pods and intermediate owners such as ReplicaSets.
 type Owners struct{ API Reader }
 
-// ErrOwnerGone: what made the pod does not exist (any more).
+// ErrOwnerGone indicates that the controller that created the pod does not exist or no longer
+// exists.
 var ErrOwnerGone = errors.New("the pod's owner does not exist")
 
-// owner is a controller: group/version, kind and name.
+// owner identifies a controller object by API version, kind and name.
 type owner struct{ apiVersion, kind, name string }
 
 func (o owner) String() string { return o.kind + "/" + o.name }
 
-// is compares the kind with its group, whatever the version.
+// is reports whether the owner has the given "group/Kind", in any version.
 func (o owner) is(kind string) bool {
 	group, _, grouped := strings.Cut(o.apiVersion, "/")
 	if !grouped {
@@ -41,7 +44,7 @@ func (o owner) is(kind string) bool {
 	return group+"/"+o.kind == kind
 }
 
-// root is where the API server serves objects of the version.
+// root returns the API server path prefix for the owner's API version.
 func (o owner) root() string {
 	if strings.Contains(o.apiVersion, "/") {
 		return "/apis/" + o.apiVersion
@@ -49,7 +52,7 @@ func (o owner) root() string {
 	return "/api/" + o.apiVersion
 }
 
-// object is what is read of a controller.
+// object holds the fields that are read from a controller object.
 type object struct {
 	Metadata metav1.ObjectMeta `json:"metadata"`
 	Spec     struct {
@@ -58,7 +61,7 @@ type object struct {
 	} `json:"spec"`
 }
 
-// maker returns the controller above an object; ok is false where there is none.
+// controller returns the object's own controller. ok is false if it has none.
 func (o object) controller() (up owner, ok bool) {
 	ref := metav1.GetControllerOf(&o.Metadata)
 	if ref == nil {
@@ -67,8 +70,8 @@ func (o object) controller() (up owner, ok bool) {
 	return owner{ref.APIVersion, ref.Kind, ref.Name}, true
 }
 
-// Slot returns the slot of a pod in its namespace, whose volumes these are. The error is a Problem where pods of this kind cannot be told apart, ErrOwnerGone,
-// or the Reader's.
+// Slot returns the slot of a pod that has the given volumes. The error is a Problem if pods of this
+// kind have no stable identity. Otherwise it is ErrOwnerGone or an error from the Reader.
 func (o Owners) Slot(ctx context.Context, pod *corev1.Pod, volumes []string) (Slot, error) {
 	named := Slot{Workload: pod.Name, Name: pod.Name}
 	if revision := pod.Labels["serving.knative.dev/revision"]; revision != "" {
@@ -92,7 +95,9 @@ func (o Owners) Slot(ctx context.Context, pod *corev1.Pod, volumes []string) (Sl
 	case by.is("apps/ReplicaSet"):
 		hash := pod.Labels["pod-template-hash"]
 		if base, ok := strings.CutSuffix(by.name, "-"+hash); ok && hash != "" && base != "" {
-			return Slot{Workload: base, scaledBy: by}, nil // of a Deployment: nothing has to be read
+			// The ReplicaSet belongs to a Deployment, whose name can be derived without an API
+			// request.
+			return Slot{Workload: base, scaledBy: by}, nil
 		}
 		return o.revision(ctx, pod.Namespace, by, volumes)
 	case by.is("/ReplicationController"):
@@ -100,7 +105,7 @@ func (o Owners) Slot(ctx context.Context, pod *corev1.Pod, volumes []string) (Sl
 	case by.is("batch/Job"):
 		return o.job(ctx, pod, by)
 	case !Generated(pod):
-		return named, nil // an operator that gives its pods names of their own
+		return named, nil // an operator that gives its pods stable names
 	}
 	if _, known, err := o.scale(ctx, pod.Namespace, by); err != nil {
 		return Slot{}, err
@@ -119,7 +124,7 @@ const (
 	unsupportedOwnerFix = `use one of these workload types, or opt the pod out with the annotation ` + KeyInject + `: "false"`
 )
 
-// madeBy returns who makes the pod anew; ok is false if nobody does.
+// controllerOf returns the owner that recreates the pod. ok is false if there is none.
 func controllerOf(pod *corev1.Pod) (by owner, ok bool, err error) {
 	if ref := metav1.GetControllerOf(pod); ref != nil {
 		return owner{ref.APIVersion, ref.Kind, ref.Name}, true, nil
@@ -139,10 +144,11 @@ func controllerOf(pod *corev1.Pod) (by owner, ok bool, err error) {
 			Allowed: "one owner with controller: true",
 			Fix:     "set controller: true on the owner that creates the pods, or give the pods stable names"}
 	}
-	return owner{refs[0].APIVersion, refs[0].Kind, refs[0].Name}, true, nil // as some operators leave it
+	// Some operators do not mark their only owner reference as the controller.
+	return owner{refs[0].APIVersion, refs[0].Kind, refs[0].Name}, true, nil
 }
 
-// job is the slot of a Job's pod: all runs of a CronJob have the same.
+// job returns the slot of a Job's pod. All runs of a CronJob share the same slots.
 func (o Owners) job(ctx context.Context, pod *corev1.Pod, by owner) (Slot, error) {
 	s := Slot{Workload: by.name, scaledBy: by}
 	var job object
@@ -158,8 +164,9 @@ func (o Owners) job(ctx context.Context, pod *corev1.Pod, by owner) (Slot, error
 	return s, nil
 }
 
-// revision is the slot of a pod that a ReplicaSet or ReplicationController made. These are often one revision of something else, an Argo Rollout for
-// example, and the next revision has another name.
+// revision returns the slot of a pod created by a ReplicaSet or ReplicationController. Such an
+// owner is often one revision of another workload, such as an Argo Rollout, and the next revision
+// has a different name.
 func (o Owners) revision(ctx context.Context, namespace string, by owner, volumes []string) (Slot, error) {
 	s := Slot{Workload: by.name, scaledBy: by}
 	var set object
@@ -189,8 +196,9 @@ func (o Owners) revision(ctx context.Context, namespace string, by owner, volume
 	return s, err
 }
 
-// baseOf returns with what the slots of a workload's pods begin, whose present revision is set. Remora 0.1.0 named Volumes by the revision: the
-// pods go on with those, and new revisions too, as long as it is clear with which.
+// baseOf returns the slot name prefix for a workload whose current revision is set. Remora 0.1.0
+// named Volumes after the revision. Pods of the current and later revisions keep using such
+// Volumes, as long as the choice is unambiguous.
 func baseOf(workload, set string, volumes, objects []string) (string, error) {
 	var found, examples []string
 	for _, object := range objects {
@@ -227,7 +235,8 @@ func baseOf(workload, set string, volumes, objects []string) (string, error) {
 			"kubectl delete volumes.remora.dev NAME"}
 }
 
-// Replicas is how many pods with numbered slots the workload runs at a time. During a rollout there may be more: they wait for a slot.
+// Replicas returns the desired number of pods with numbered slots in the workload. Extra pods
+// during a rollout wait for a free slot.
 func (o Owners) Replicas(ctx context.Context, namespace string, s Slot) (int, error) {
 	by := s.scaledBy
 	revision := by.is("apps/ReplicaSet") || by.is("/ReplicationController")
@@ -252,7 +261,9 @@ func (o Owners) Replicas(ctx context.Context, namespace string, s Slot) (int, er
 	if n, known, err := o.scale(ctx, namespace, up); err != nil || known {
 		return n, err
 	}
-	return own, nil // never more than there are, so never a new volume while one is free
+	// The revision's own count never exceeds the workload's, so no new volume is created while an
+	// existing one is free.
+	return own, nil
 }
 
 func count(n *int) int {
@@ -262,7 +273,7 @@ func count(n *int) int {
 	return *n
 }
 
-// get reads a controller of Kubernetes' own.
+// get reads a controller object of a built-in Kubernetes kind.
 func (o Owners) get(ctx context.Context, namespace string, by owner, into *object) error {
 	found, err := o.API.Read(ctx, by.root()+"/namespaces/"+namespace+"/"+strings.ToLower(by.kind)+"s/"+by.name, into)
 	if err == nil && !found {
@@ -271,7 +282,8 @@ func (o Owners) get(ctx context.Context, namespace string, by owner, into *objec
 	return err
 }
 
-// scale asks any controller how many pods it shall run, by its scale subresource: to read that of all kinds is a right that tells nothing else.
+// scale reads the desired pod count of any controller from its scale subresource. Permission to
+// read that subresource for all kinds reveals nothing else about the objects.
 func (o Owners) scale(ctx context.Context, namespace string, by owner) (n int, known bool, err error) {
 	var served metav1.APIResourceList
 	if _, err := o.API.Read(ctx, by.root(), &served); err != nil {

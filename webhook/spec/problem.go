@@ -7,21 +7,21 @@ import (
 	"unicode/utf8"
 )
 
-// Problem is one thing that a person has to change. It prints as one line.
+// Problem is a validation error that a user must fix. It prints as one line.
 type Problem struct {
-	// Key is the annotation or field, as the person wrote it.
+	// Key is the annotation or field, spelled as the user wrote it.
 	Key string
-	// Value is what it is set to; HasValue tells an empty value from a missing one.
+	// Value is the offending value. HasValue distinguishes an empty value from a missing one.
 	Value    string
 	HasValue bool
-	// What is wrong, what is allowed, and what to write instead.
+	// What describes the problem, Allowed lists the valid values, and Fix says how to correct it.
 	What, Allowed, Fix string
 }
 
-// Error makes a Problem an error.
+// Error implements the error interface.
 func (p Problem) Error() string { return p.String() }
 
-// String is the line that a person reads: key, value, what is wrong, what is allowed, the fix.
+// String formats the problem as "KEY: VALUE: WHAT; allowed: ALLOWED; fix: FIX".
 func (p Problem) String() string {
 	var b strings.Builder
 	b.WriteString(oneLine(p.Key))
@@ -38,7 +38,7 @@ func (p Problem) String() string {
 	return b.String()
 }
 
-// Quote quotes a value for a message: on one line, and cut where it is long.
+// Quote quotes a value for a message. The result is a single line, and long values are truncated.
 func Quote(s string) string {
 	const limit = 120
 	if len(s) <= limit {
@@ -51,7 +51,7 @@ func Quote(s string) string {
 	return strconv.Quote(s[:cut]) + fmt.Sprintf("... (%d bytes)", len(s))
 }
 
-// oneLine keeps a key readable, and a message on one line whatever the key holds.
+// oneLine returns s unchanged if it is safe to print on one line, and quoted otherwise.
 func oneLine(s string) string {
 	quoted := Quote(s)
 	if plain := quoted[1 : len(quoted)-1]; plain == s {
@@ -60,7 +60,7 @@ func oneLine(s string) string {
 	return quoted
 }
 
-// Nearest returns the candidate that s was most likely meant to be, or "" if none is near.
+// Nearest returns the candidate that s is most likely a misspelling of, or "" if none is close.
 func Nearest(s string, candidates []string) string {
 	if len(s) > 256 {
 		return ""
@@ -74,7 +74,8 @@ func Nearest(s string, candidates []string) string {
 	return best
 }
 
-// distance is Levenshtein's: the least number of bytes inserted, removed or replaced.
+// distance returns the Levenshtein distance: the minimum number of bytes to insert, remove or
+// replace.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -10,7 +10,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// setResources reads what the class gives the sidecar. A limit without a request is a request as well, as in any container.
+// setResources parses the sidecar resources of the class. As for any container, a limit without a
+// request also sets the request.
 func (c *Class) setResources(r *v1alpha1.SidecarResources) (ps []Problem) {
 	if r == nil {
 		return nil
@@ -51,7 +52,8 @@ func (c *Class) setResources(r *v1alpha1.SidecarResources) (ps []Problem) {
 	return ps
 }
 
-// largest joins the resources of the classes in a pod: its sidecar has one process for all of them.
+// largest merges the sidecar resources of all classes in a pod, because one sidecar serves all of
+// the pod's volumes. It takes the largest values, and keeps a limit only if every class sets it.
 func largest(of []corev1.ResourceRequirements) corev1.ResourceRequirements {
 	var all corev1.ResourceRequirements
 	raise := func(to *corev1.ResourceList, from corev1.ResourceList) {

@@ -7,7 +7,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// setShip reads how often the log goes to the bucket, and for how long it stays.
+// setShip parses the log shipping interval and the retention of the shipped log.
 func (c *Class) setShip(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 	read := func(p Problem, minimum, maximum time.Duration) time.Duration {
 		d, err := time.ParseDuration(p.Value)

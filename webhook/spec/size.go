@@ -7,7 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// The bounds of every volume, whatever its class allows. One chunk of a file is 1 MiB: less would be no volume.
+// MinSize and MaxSize bound the size of every volume, regardless of its class. The minimum equals
+// the size of one file chunk, 1 MiB.
 const (
 	MinSize = 1 << 20
 	MaxSize = 1 << 60
@@ -19,11 +20,12 @@ const (
 	sizeExample = `use, for example, "20Gi"`
 )
 
-// quantityForm is Kubernetes' quantity with the exponent held to two digits: ParseQuantity works with numbers of any size, and a
-// value like 1e2000000000 would keep it busy for ever.
+// quantityForm matches a Kubernetes quantity whose exponent has at most two digits. ParseQuantity
+// uses arbitrary precision, so a value such as 1e2000000000 would effectively hang it.
 var quantityForm = regexp.MustCompile(`^[+-]?[0-9]{1,40}(\.[0-9]{0,40})?([numkMGTPE]|[KMGTPE]i|[eE][+-]?[0-9]{1,2})?$`)
 
-// ParseSize reads a size in bytes. The problem of a bad one names what is allowed and the fix; its Key is left to the caller.
+// ParseSize parses a size in bytes. For an invalid size, it returns a Problem whose Key the caller
+// must set.
 func ParseSize(s string) (int64, *Problem) {
 	bad := func(what, fix string) (int64, *Problem) {
 		return 0, &Problem{Value: s, HasValue: true, What: what, Allowed: sizeAllowed, Fix: fix}
@@ -52,7 +54,7 @@ func ParseSize(s string) (int64, *Problem) {
 	return q.Value(), nil
 }
 
-// isWhole says whether q has no fraction of a byte. Value rounds up.
+// isWhole reports whether q is a whole number of bytes. Quantity.Value alone would round up.
 func isWhole(q resource.Quantity) bool {
 	whole := resource.NewQuantity(q.Value(), q.Format)
 	return q.Cmp(*whole) == 0
@@ -67,7 +69,7 @@ func positiveFix(s string) string {
 
 var looseSize = regexp.MustCompile(`^\s*\+?([0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([A-Za-z]*)\s*$`)
 
-// sizeFix guesses what was meant: 20GiB and "20 gi" are 20Gi, 20GB is 20G.
+// sizeFix suggests the intended size: 20GiB and "20 gi" become 20Gi, and 20GB becomes 20G.
 func sizeFix(s string) string {
 	m := looseSize.FindStringSubmatch(s)
 	if m == nil {
@@ -92,5 +94,5 @@ func sizeFix(s string) string {
 	return "use " + Quote(m[1]+suffix)
 }
 
-// formatSize is the shortest exact quantity of n bytes, for messages.
+// formatSize formats n bytes as the shortest exact Kubernetes quantity.
 func formatSize(n int64) string { return resource.NewQuantity(n, resource.BinarySI).String() }

@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// server has what the API server answers, by path.
+// server is a fake API server that maps paths to JSON responses.
 type server map[string]string
 
 func (s server) Read(_ context.Context, path string, into any) (bool, error) {
@@ -31,7 +31,7 @@ func by(apiVersion, kind, name string) string {
 
 const inShop = "/namespaces/shop/"
 
-// cluster is one of each kind of workload.
+// cluster returns a fake API server with one workload of each kind.
 func cluster() server {
 	return server{
 		"/apis/apps/v1" + inShop + "replicasets/web-5d4f":                    `{"metadata":` + by("apps/v1", "Deployment", "web") + `,"spec":{"replicas":1}}`,
@@ -56,7 +56,8 @@ func cluster() server {
 	}
 }
 
-// made is a pod with one controller; generate "": with a name of its own.
+// newPod returns a pod with the given controller. An empty generate means that the pod has a fixed
+// name.
 func newPod(name, generate, apiVersion, kind, owner string, more ...func(*corev1.Pod)) *corev1.Pod {
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, GenerateName: generate}}
 	if kind != "" {
@@ -69,7 +70,8 @@ func newPod(name, generate, apiVersion, kind, owner string, more ...func(*corev1
 	return p
 }
 
-// TestSlots: a pod has the slot of the pod that it replaces, whatever made the two; when its name is still to be made as much as afterwards.
+// TestSlots checks that a pod gets the same slot as the pod that it replaces, for every kind of
+// controller, both before and after its name is generated.
 func TestSlots(t *testing.T) {
 	label := func(key, value string) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Labels = map[string]string{key: value} }
@@ -83,7 +85,7 @@ func TestSlots(t *testing.T) {
 	for _, c := range []struct {
 		pod            *corev1.Pod
 		workload, name string
-		replicas       int // 0: not asked for
+		replicas       int // expected pod count; 0 skips the check
 	}{
 		{newPod("p", "", "", "", ""), "p", "p", 0},
 		{newPod("", "p-", "", "", ""), "", "", 0},
@@ -123,7 +125,8 @@ func TestSlots(t *testing.T) {
 	}
 }
 
-// TestNoSlot: a pod whose predecessor nobody can name is refused with the way out, and one whose owner cannot be read waits.
+// TestNoSlot checks that a pod without a stable identity is rejected with a suggested fix, and that
+// a failure to read the owner is returned as an error.
 func TestNoSlot(t *testing.T) {
 	two := func(p *corev1.Pod) {
 		p.OwnerReferences = []metav1.OwnerReference{{Kind: "A", Name: "a"}, {Kind: "B", Name: "b"}}
@@ -149,7 +152,8 @@ func TestNoSlot(t *testing.T) {
 	require.EqualError(t, err, "unavailable")
 }
 
-// TestVolumesOfARevision: Volumes that are named by a revision of a workload stay its pods', also of the next revision, and never is one of several guessed.
+// TestVolumesOfARevision checks that Volumes named after a workload revision are reused by later
+// revisions, and that an ambiguous choice is an error.
 func TestVolumesOfARevision(t *testing.T) {
 	for _, c := range []struct {
 		objects []string
@@ -158,7 +162,7 @@ func TestVolumesOfARevision(t *testing.T) {
 		{nil, "web"},
 		{[]string{"data-web-0", "data-web-7b9c5d8f4-0"}, "web"},
 		{[]string{"data-web-7b9c5d8f4-0", "data-web-7b9c5d8f4-1", "logs-web-666666-0"}, "web-7b9c5d8f4"},
-		{[]string{"data-web-7b9c5d8f4-0", "data-web-bbbbbb-0"}, "web-bbbbbb"}, // the present one's
+		{[]string{"data-web-7b9c5d8f4-0", "data-web-bbbbbb-0"}, "web-bbbbbb"}, // the current revision wins
 		{[]string{"data-web-static-0", "data-web-db-0", "data-webb-0", "data-web-bbbbbb", "data-other-0"}, "web"},
 		{[]string{"data-web-7b9c5d8f4-0", "data-web-cccccc-0"}, ""},
 	} {

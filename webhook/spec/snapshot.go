@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/internal/schedule"
 )
 
-// CheckSnapshotName refuses what cannot follow the @ of a snapshot.
+// CheckSnapshotName rejects names that are not valid after the @ of a snapshot reference.
 func CheckSnapshotName(name string) []Problem {
 	if len(validation.IsDNS1123Subdomain(name)) == 0 && strings.Trim(name, "0123456789") != "" && name != Latest {
 		return nil
@@ -25,7 +25,7 @@ func CheckSnapshotName(name string) []Problem {
 		Fix:     `use, for example, "before-upgrade"`}}
 }
 
-// CheckSnapshot checks which volumes a snapshot is of, and its hooks.
+// CheckSnapshot validates the volume selection and the hooks of a snapshot.
 func CheckSnapshot(s v1alpha1.SnapshotSpec) (ps []Problem) {
 	selector := Problem{Key: "spec.selector", Allowed: "a pod selector, spec.volumes, or both",
 		Fix: "use, for example, selector: {matchLabels: {app: db}}"}
@@ -60,16 +60,16 @@ func checkHooks(when string, hooks []v1alpha1.Hook) (ps []Problem) {
 	return ps
 }
 
-// HookTimeout is how long a hook may take; 0 if that cannot be read.
+// HookTimeout returns the timeout of a hook, or 0 if the timeout is malformed.
 func HookTimeout(h v1alpha1.Hook) time.Duration {
 	d, _ := time.ParseDuration(cmp.Or(h.Timeout, "30s"))
 	return d
 }
 
-// KeepExample is the fix for a keep that is wrong.
+// KeepExample is the suggested fix for an invalid spec.keep.
 const KeepExample = "use, for example, keep: {hourly: 24, daily: 7, weekly: 4}"
 
-// NewSchedule checks a SnapshotSchedule. Where there are problems, it is not to be used.
+// NewSchedule validates a SnapshotSchedule. The schedule must not be used if there are problems.
 func NewSchedule(o *v1alpha1.SnapshotSchedule) (*schedule.Schedule, []Problem) {
 	s := o.Spec
 	ps := CheckSnapshot(s.SnapshotSpec)
@@ -109,7 +109,7 @@ func NewSchedule(o *v1alpha1.SnapshotSchedule) (*schedule.Schedule, []Problem) {
 	return parsed, ps
 }
 
-// Join makes one error of problems; nil of none.
+// Join combines problems into one error. It returns nil if there are no problems.
 func Join(problems []Problem) (err error) {
 	for _, p := range problems {
 		err = errors.Join(err, p)

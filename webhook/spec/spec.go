@@ -1,7 +1,12 @@
-// Package spec reads what a pod's annotations ask of Remora into a typed Spec. It is the leaf that the webhook, `remora dev`,
-// the sidecar and the command line share: it promises that every value is checked, that nothing is ignored in silence, and that
-// all problems of a pod are reported at once. It knows annotations and classes; what a pod's containers do with the volumes is
-// the webhook's to check.
+// Package spec parses a pod's Remora annotations into a typed Spec. It is shared by the webhook,
+// `remora dev`, the sidecar and the command line. It validates every value, never ignores a setting
+// silently, and reports all problems of a pod at once. It covers annotations and classes. Package
+// webhook checks how the pod's containers use the volumes.
+//
+// A pod volume is an entry in the pod's spec.volumes, and a Volume is the API object that holds its
+// state. A class is a validated VolumeClass. A slot is the stable identity by which a replacement
+// pod finds its predecessor's Volumes. The injector is the code that adds the sidecar to a pod, in
+// the admission webhook or in `remora inject`.
 package spec
 
 import (
@@ -17,20 +22,21 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// Domain is the prefix of every annotation of Remora: "remora.dev/KEY" for the pod, "VOLUME.remora.dev/KEY" for a volume.
+// Domain is the prefix of all Remora annotations: "remora.dev/KEY" for a pod and
+// "VOLUME.remora.dev/KEY" for a volume.
 const Domain = "remora.dev"
 
-// The annotations of a pod.
+// Annotations that apply to the whole pod.
 const (
 	// KeyVolumes lists the pod's volumes that Remora provides, separated by commas.
 	KeyVolumes = Domain + "/volumes"
-	// KeyInject opts a pod out with "false".
+	// KeyInject opts a pod out of injection when it is set to "false".
 	KeyInject = Domain + "/inject"
-	// KeyStatus is written by the injector: what it did.
+	// KeyStatus is written by the injector and records the changes that it made.
 	KeyStatus = Domain + "/status"
 )
 
-// The annotations of a volume, after "VOLUME.remora.dev/".
+// Annotations that apply to one volume. Each name follows the prefix "VOLUME.remora.dev/".
 const (
 	AttrSize     = "size"
 	AttrClass    = "class"
@@ -42,31 +48,33 @@ const (
 	AttrFrom     = "from"
 )
 
-// What a Remora volume may take the place of: the values of AttrReplaces.
+// Volume types that a Remora volume can replace. These are the values of AttrReplaces.
 const (
 	SourceClaim    = "claim" // a persistentVolumeClaim of the pod, or a volumeClaimTemplate of its workload
 	SourceHostPath = "hostPath"
 	SourceNFS      = "nfs"
 )
 
-// Spec is what one pod asks for.
+// Spec describes the Remora volumes that one pod requests.
 type Spec struct {
 	// Volumes are in the order of remora.dev/volumes; names are unique.
 	Volumes []Volume
-	// resources of the sidecar, as the classes of the volumes have them.
+	// resources are the sidecar's resources, merged from the classes of the volumes.
 	resources corev1.ResourceRequirements
 }
 
-// Served returns the volumes that the sidecar serves: all but those of the engine local.
+// Served returns the volumes that the sidecar serves, which are all except those of the local
+// engine.
 func (s Spec) Served() []Volume {
 	return slices.DeleteFunc(slices.Clone(s.Volumes), func(v Volume) bool { return v.Engine == v1alpha1.EngineLocal })
 }
 
-// Resources are those of the sidecar: of the classes of the volumes that it serves, the largest requests, and the largest limits
-// of what all of them limit. They are empty if no class says anything.
+// Resources returns the sidecar's resources: the largest requests among the classes of the served
+// volumes, and the largest limit for each resource that all of those classes limit. The result is
+// empty if no class sets resources.
 func (s Spec) Resources() corev1.ResourceRequirements { return *s.resources.DeepCopy() }
 
-// Find returns the volume of that name.
+// Find returns the volume with the given name.
 func (s Spec) Find(name string) (Volume, bool) {
 	for _, v := range s.Volumes {
 		if v.Name == name {
@@ -80,55 +88,61 @@ func (s Spec) Find(name string) (Volume, bool) {
 type Volume struct {
 	// Name is the pod volume's name, a DNS label.
 	Name string
-	// Size in bytes, from MinSize to MaxSize.
+	// Size is in bytes, from MinSize to MaxSize.
 	Size int64
-	// Class is the name of the VolumeClass whose settings these are.
+	// Class is the name of the VolumeClass that supplied these settings.
 	Class string
-	// Replicas is the number of synchronous copies, at least 1.
+	// Replicas is the number of synchronous replicas, at least 1.
 	Replicas int
-	// Witness adds a voter without content. The Volume object has it; it is not in Flag.
+	// Witness adds a voter that stores no data. It is recorded in the Volume object, not in Flag.
 	Witness bool
-	// KeepSnapshots is how many snapshots stay, zero for all. It comes with each request, and is not in Flag.
+	// KeepSnapshots is the number of snapshots retained, or zero for all. It is sent with each
+	// snapshot request and is not in Flag.
 	KeepSnapshots int
-	// EvictAbove is how many bytes of content each copy keeps on its disk. Zero is all, and is not in Flag.
+	// EvictAbove is the number of bytes of data that each replica keeps on its disk. Zero means no
+	// limit and is omitted from Flag.
 	EvictAbove int64
-	// Ship is how often the log goes to the bucket, zero for never. ShipKeep is for how long, zero for a day.
+	// Ship is the interval at which the log is uploaded to the bucket, and zero disables log
+	// shipping. ShipKeep is the retention of the shipped log, and zero means one day.
 	Ship, ShipKeep time.Duration
-	// Bucket is not in Flag: see BucketVariable.
+	// Bucket is passed to the sidecar in BucketVariable, not in Flag.
 	Bucket BucketUse
-	// MaxSize is the class's, zero if it has none of its own. It is not in Flag.
+	// MaxSize is the maximum size of the class, or zero if the class sets none. It is not in Flag.
 	MaxSize int64
-	// Sealing says whether what leaves the sidecar's memory is encrypted and authenticated, or checksummed only.
+	// Sealing selects whether data that leaves the sidecar's memory is encrypted and authenticated,
+	// or only checksummed.
 	Sealing v1alpha1.Sealing
-	// Engine is what serves the volume.
+	// Engine selects the implementation that serves the volume.
 	Engine v1alpha1.Engine
 	Mode   Mode
-	// FSType is the file system on the disk in ModeBlock, and empty otherwise.
+	// FSType is the file system on the block device in ModeBlock, and is empty otherwise.
 	FSType string
 	Access Access
 	Trace  Trace
-	// TracePolicy is the class's. It is not in Flag: see TracePolicyVariable.
+	// TracePolicy comes from the class. It is passed to the sidecar in TracePolicyVariable, not in
+	// Flag.
 	TracePolicy *TracePolicy
-	// Replaces is the source of the volume in whose place this one comes, empty for none.
+	// Replaces is the type of the pod volume that this volume replaces, or empty.
 	Replaces string
 }
 
-// Mode is how a volume is offered to the pod.
+// Mode is how a volume is presented to the pod.
 type Mode string
 
-// The modes.
+// The volume modes.
 const (
-	ModeFilesystem Mode = "filesystem" // the sidecar serves files
-	ModeBlock      Mode = "block"      // it serves a disk, on which the kernel has ext4 or XFS
+	ModeFilesystem Mode = "filesystem" // the sidecar serves a FUSE file system
+	ModeBlock      Mode = "block"      // the sidecar serves a block device with ext4 or XFS
 )
 
-// Access is who may mount a volume.
+// Access is the access mode of a volume.
 type Access string
 
-// ReadWriteOnce is one pod at a time, the only access for now.
+// ReadWriteOnce allows one pod at a time. It is currently the only access mode.
 const ReadWriteOnce Access = "ReadWriteOnce"
 
-// Voters is how many nodes the volume needs: one for each copy, and one for the witness.
+// Voters returns the number of nodes that the volume needs: one per replica, plus one for a
+// witness.
 func (v Volume) Voters() int {
 	if v.Witness {
 		return v.Replicas + 1
@@ -137,9 +151,9 @@ func (v Volume) Voters() int {
 }
 
 // Flag returns the volume as the value of the sidecar's --volume flag, for example
-// "name=data,size=2147483648,class=default,replicas=1,sealing=on,trace=every". Engine and Access have one value each
-// for a sidecar, and Replaces means nothing to it: they are not in it. A block volume has "fs=ext4" or "fs=xfs", too.
-// ParseVolumeFlag reads it back.
+// "name=data,size=2147483648,class=default,replicas=1,sealing=on,trace=every". A block volume adds
+// "fs=ext4" or "fs=xfs". Engine and Access are omitted because a sidecar supports only one value of
+// each, and Replaces because the sidecar does not need it. ParseVolumeFlag is the inverse.
 func (v Volume) Flag() string {
 	flag := fmt.Sprintf("name=%s,size=%d,class=%s,replicas=%d,sealing=%s,trace=%s", v.Name, v.Size, v.Class, v.Replicas, v.Sealing, v.Trace)
 	if v.Mode == ModeBlock {
@@ -157,7 +171,8 @@ func (v Volume) Flag() string {
 	return flag
 }
 
-// ParseVolumeFlag reads what Flag wrote. Every key but fs must be there, once; the order is free.
+// ParseVolumeFlag parses the output of Flag. Keys may appear in any order, but only once. The keys
+// name, size, class, replicas, sealing and trace are required.
 func ParseVolumeFlag(s string) (Volume, error) {
 	v := Volume{Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce}
 	seen := map[string]bool{}

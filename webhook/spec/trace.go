@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// TraceKind is how the I/Os that are traced are chosen.
+// TraceKind is the sampling strategy that selects which I/O requests are traced.
 type TraceKind string
 
-// The kinds of traces.
+// The sampling strategies.
 const (
 	TraceAuto  TraceKind = "auto"
 	TraceEvery TraceKind = "every"
@@ -25,23 +25,25 @@ const (
 	ratioForm    = `ratio:R with R above 0 and at most 1`
 )
 
-// SlowByDefault is what "slow" means without a time.
+// SlowByDefault is the latency threshold of "slow" without an explicit duration.
 const SlowByDefault = 10 * time.Millisecond
 
 func traceKinds() []string {
 	return []string{string(TraceAuto), string(TraceEvery), string(TraceSlow), string(TraceOff), string(TraceRatio)}
 }
 
-// Trace is which I/Os of a volume are traced. Parse and String round-trip; the zero Trace is not valid.
+// Trace selects which I/O requests of a volume are traced. ParseTrace and String round-trip. The
+// zero Trace is invalid.
 type Trace struct {
 	Kind TraceKind
-	// Ratio is the share of I/Os, above 0 and at most 1, for TraceRatio; otherwise 0.
+	// Ratio is the fraction of requests traced for TraceRatio, above 0 and at most 1. It is 0 for
+	// other kinds.
 	Ratio float64
-	// Slow is the least time of an I/O that is kept, for TraceSlow; 0 is SlowByDefault.
+	// Slow is the minimum duration of a traced request for TraceSlow. Zero means SlowByDefault.
 	Slow time.Duration
 }
 
-// ParseTrace reads "auto", "every", "slow", "slow:TIME", "off" or "ratio:R".
+// ParseTrace parses "auto", "every", "slow", "slow:TIME", "off" or "ratio:R".
 func ParseTrace(s string) (Trace, error) {
 	switch kind := TraceKind(s); kind {
 	case TraceAuto, TraceEvery, TraceSlow, TraceOff:
@@ -60,10 +62,11 @@ func ParseTrace(s string) (Trace, error) {
 	return Trace{}, fmt.Errorf("invalid trace setting %s; allowed: %s", Quote(s), traceAllowed)
 }
 
-// isDecimal keeps out the spellings of ParseFloat that nobody means, such as 0x1p-4 and 1_0.
+// isDecimal rejects unusual number formats that ParseFloat accepts, such as 0x1p-4 and 1_0.
 func isDecimal(s string) bool { return strings.Trim(s, "0123456789.e-") == "" }
 
-// traceFix is what to write instead of s; otherwise where s is like nothing.
+// traceFix suggests a replacement for the invalid trace setting s. It returns otherwise if no valid
+// setting is similar.
 func traceFix(s, otherwise string) string {
 	if strings.HasPrefix(s, string(TraceSlow)+":") {
 		return `use a duration with a unit, such as "slow:10ms"`
@@ -71,7 +74,7 @@ func traceFix(s, otherwise string) string {
 	return didYouMean(s, traceKinds()[:4], otherwise)
 }
 
-// String is what ParseTrace reads.
+// String returns the setting in the format that ParseTrace accepts.
 func (t Trace) String() string {
 	switch {
 	case t.Kind == TraceRatio:

@@ -7,14 +7,16 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// TracePolicyVariable tells a sidecar the trace policies of its volumes, as JSON by volume. It is not in the
-// flag --volume because older sidecars and node plugins refuse a key there that they do not know.
+// TracePolicyVariable is the environment variable that passes each volume's trace policy to the
+// sidecar, as a JSON object keyed by volume name. It is separate from --volume because older
+// sidecars and node plugins reject unknown keys in that flag.
 const TracePolicyVariable = "REMORA_TRACE_POLICY"
 
-// TracePolicy is what a sidecar must know of v1alpha1.TracePolicy. nil allows every rule and no names.
+// TracePolicy is the sidecar's form of v1alpha1.TracePolicy. A nil policy allows every trace
+// setting and forbids directory names in metrics.
 type TracePolicy struct {
 	Default        string   `json:"default,omitempty"`
-	Allowed        []string `json:"allowed"` // null is not []
+	Allowed        []string `json:"allowed"` // null allows all kinds, whereas [] allows none
 	DirectoryNames bool     `json:"directoryNames,omitempty"`
 }
 
@@ -25,7 +27,7 @@ func tracePolicyOf(t v1alpha1.TracePolicy) *TracePolicy {
 	return (*TracePolicy)(&t)
 }
 
-// FormatTracePolicies is the value of TracePolicyVariable; empty if no volume has a policy.
+// FormatTracePolicies returns the value of TracePolicyVariable, or "" if no volume has a policy.
 func FormatTracePolicies(volumes []Volume) string {
 	policies := map[string]*TracePolicy{}
 	for _, v := range volumes {
@@ -36,11 +38,12 @@ func FormatTracePolicies(volumes []Volume) string {
 	if len(policies) == 0 {
 		return ""
 	}
-	text, _ := json.Marshal(policies) // strings always marshal
+	text, _ := json.Marshal(policies) // marshaling these types cannot fail
 	return string(text)
 }
 
-// ParseTracePolicies gives volumes the policies that FormatTracePolicies wrote.
+// ParseTracePolicies parses the output of FormatTracePolicies and sets the TracePolicy field of
+// each volume.
 func ParseTracePolicies(text string, volumes []Volume) error {
 	var policies map[string]*TracePolicy
 	if err := json.Unmarshal([]byte(text), &policies); err != nil && text != "" {
@@ -52,17 +55,17 @@ func ParseTracePolicies(text string, volumes []Volume) error {
 	return nil
 }
 
-// DirectoryNames tells whether the volume's metrics may have the paths of directories.
+// DirectoryNames reports whether the volume's metrics may include directory paths.
 func (v Volume) DirectoryNames() bool { return v.TracePolicy != nil && v.TracePolicy.DirectoryNames }
 
-// AllowedTrace reads a rule that the volume's class allows.
+// AllowedTrace parses a trace setting and returns an error if the volume's class does not allow it.
 func (v Volume) AllowedTrace(text string) (Trace, error) {
 	t, err := ParseTrace(text)
 	if err != nil || v.TracePolicy == nil {
 		return t, err
 	}
 	var class Class
-	class.setTrace(v1alpha1.TracePolicy(*v.TracePolicy)) // the injector has checked it
+	class.setTrace(v1alpha1.TracePolicy(*v.TracePolicy)) // already validated by the injector
 	if !class.allows(t) {
 		return t, fmt.Errorf("trace %s is not allowed by class %s; allowed: %s", Quote(text), Quote(v.Class), class.allowed())
 	}
