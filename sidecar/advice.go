@@ -6,7 +6,14 @@ import (
 	"slices"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/internal/failure"
+	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
+
+// MajorityLostError reports that a volume has permanently lost quorum, so an operator must act.
+type MajorityLostError = failure.MajorityLostError
 
 // withCommand adds to an error the command that does what it advises, where this sidecar's mode has one.
 func (c *Config) withCommand(err error) error {
@@ -18,8 +25,25 @@ func (c *Config) withCommand(err error) error {
 	case c.Mode != ModeDev:
 	case errors.As(err, &lost) && slices.ContainsFunc(lost.Volume.Members, survives):
 		return fmt.Errorf("%w: `remora dev accept-loss %s --accept-data-loss`", err, lost.Volume.Name)
-	case errors.Is(err, errOnlyOnce):
+	case errors.Is(err, failure.ErrRestartRequired):
 		return fmt.Errorf("%w: `remora dev restart-pod %s`", err, c.Pod)
 	}
 	return err
+}
+
+// advise says what to do about a replica that is not served as it is.
+func (v *volume) advise(err error) error {
+	var damaged *journal.DamageError
+	var mismatch *journal.MismatchError
+	var foreign *diskdir.NotOursError
+	if !errors.Is(err, store.ErrDamaged) && !errors.As(err, &damaged) && !errors.As(err, &mismatch) && !errors.As(err, &foreign) {
+		return err
+	}
+	dir := v.s.cfg.Disks
+	for _, m := range v.claim.Object().Members {
+		if m.Node == v.s.cfg.Node {
+			dir = v.s.cfg.diskPath(m.Disk)
+		}
+	}
+	return fmt.Errorf("%w; nothing that the volume needs was changed; keep a copy of %s, run `remora check %s`, and see docs/check.md", err, dir, dir)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/internal/failure"
 )
 
 // Nobody in a cluster is told to run `remora dev`, and nobody to go on with a copy that is not there.
@@ -13,11 +14,11 @@ func TestCommandsFitTheMode(t *testing.T) {
 	dev, cluster := &Config{Mode: ModeDev, Pod: "db-0"}, &Config{Mode: ModeNode}
 	gone, left := v1alpha1.Member{Role: v1alpha1.RoleVoter, Lost: true}, v1alpha1.Member{Role: v1alpha1.RoleVoter}
 	lost := func(members ...v1alpha1.Member) error {
-		return &MajorityLostError{v1alpha1.Volume{Name: "data-db-0", Members: members}}
+		return &MajorityLostError{Volume: v1alpha1.Volume{Name: "data-db-0", Members: members}}
 	}
 	for err, command := range map[error]string{
-		lost(gone, gone, left): "remora dev accept-loss data-db-0",
-		errOnlyOnce:            "remora dev restart-pod db-0",
+		lost(gone, gone, left):     "remora dev accept-loss data-db-0 --accept-data-loss",
+		failure.ErrRestartRequired: "remora dev restart-pod db-0",
 	} {
 		require.ErrorContains(t, dev.withCommand(err), command)
 		require.ErrorIs(t, dev.withCommand(err), err)

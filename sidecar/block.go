@@ -1,7 +1,6 @@
 package sidecar
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,11 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
 )
@@ -38,9 +35,9 @@ func (v *volume) openDevice(ctx context.Context) error {
 	switch {
 	case err != nil:
 	case have != "" && have != meta.DiskUnformatted:
-		err = v.spec.CheckMode(v.object.Name, have)
-	case v.object.FSType != "":
-		err = &block.Error{Reason: block.Damaged, Message: "the Volume says that " + v.object.FSType +
+		err = v.spec.CheckMode(v.claim.Name(), have)
+	case v.claim.Object().FSType != "":
+		err = &block.Error{Reason: block.Damaged, Message: "the Volume says that " + v.claim.Object().FSType +
 			" was made, and this replica has none; it is not formatted again: keep the Volume, run `remora check` " +
 			"on each replica (docs/check.md), and restore a snapshot under a new name if none has the file system"}
 	}
@@ -52,7 +49,7 @@ func (v *volume) openDevice(ctx context.Context) error {
 	}
 	device, err := v.fs.OpenDevice(ctx)
 	if errors.Is(err, cachefs.ErrHasFiles) {
-		return v.spec.CheckMode(v.object.Name, "")
+		return v.spec.CheckMode(v.claim.Name(), "")
 	}
 	v.device.Store(device)
 	return err
@@ -69,10 +66,10 @@ func (v *volume) bringUpDisk(ctx context.Context) error {
 	case ctx.Err() != nil:
 	case block.Is(err, block.Damaged): // its file stays served, for the repair
 		v.setState(status.Damaged)
-		v.s.cfg.Logger.Error("volume is not mounted", "volume", v.object.Name, "state", status.Damaged, "err", err)
+		v.s.cfg.Logger.Error("volume is not mounted", "volume", v.claim.Name(), "state", status.Damaged, "err", err)
 	default:
 		v.setState(status.Failed)
-		return fmt.Errorf("volume %s: %w", v.object.Name, err)
+		return fmt.Errorf("volume %s: %w", v.claim.Name(), err)
 	}
 	return nil
 }
@@ -90,12 +87,12 @@ func unlessUnreadable(err error, failures uint64) error {
 // mountDisk tries until it is mounted or found damaged: a node may get what it lacks, and programs of an earlier
 // sidecar are served meanwhile.
 func (v *volume) mountDisk(ctx context.Context) error {
-	log := v.s.cfg.Logger.With("volume", v.object.Name, "fs", v.spec.FSType)
+	log := v.s.cfg.Logger.With("volume", v.claim.Name(), "fs", v.spec.FSType)
 	for {
 		err := v.formatOnce(ctx)
 		if err == nil {
 			before := v.device.Load().Failures()
-			err = v.askHolder(ctx, block.Mount)
+			err = v.RunDiskOp(ctx, block.Mount)
 			err = unlessUnreadable(err, v.device.Load().Failures()-before)
 		}
 		switch {
@@ -127,37 +124,26 @@ func (v *volume) mountDisk(ctx context.Context) error {
 func (v *volume) formatOnce(ctx context.Context) error {
 	have, err := v.fs.DiskType()
 	if err == nil && have == meta.DiskUnformatted {
-		if err = v.askHolder(ctx, block.Format); err == nil {
+		if err = v.RunDiskOp(ctx, block.Format); err == nil {
 			err = v.fs.SetDiskType(ctx, v.spec.FSType)
 		}
 	}
-	if err != nil || v.object.FSType != "" {
+	if err != nil {
 		return err
 	}
-	_, err = authority.Modify(ctx, v.s.auth, v.object.Name, func(o *v1alpha1.Volume) error {
-		o.FSType = cmp.Or(o.FSType, v.spec.FSType)
-		return nil
-	})
-	if err == nil { // this field alone: others are being read without the lock
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		v.object.FSType = v.spec.FSType
-	}
-	return err
+	return v.claim.MarkFormatted(ctx)
 }
 
 // askHolder has an operation done on the disk; by a node plugin that is away, when it is back.
-func (v *volume) askHolder(ctx context.Context, op block.Op) (err error) {
-	v.mu.Lock()
-	name := v.object.Name
-	r := block.Request{Op: op, FSType: v.spec.FSType, Size: v.object.Size}
-	v.mu.Unlock()
+func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
+	o := v.claim.Object()
+	r := block.Request{Op: op, FSType: v.spec.FSType, Size: o.Size}
 	if op == block.Mount {
 		rule := v.pendingFSGroup()
 		r.FSGroup, r.FSGroupPolicy = rule.GID, rule.Policy
 	}
 	r.Dirty = block.DirtyLimit(os.DirFS("/")) / int64(len(v.s.volumes))
-	end := v.s.blocks.begin(name, op)
+	end := v.s.blocks.begin(o.Name, op)
 	defer func() { end(err) }()
 	for {
 		err := v.client.Disk(ctx, v.s.socket(v.s.cfg.Holder), r)
@@ -203,11 +189,22 @@ func (s *sidecar) unmountDisks(ctx context.Context) {
 			continue
 		}
 		all.Go(func() {
-			if err := v.askHolder(ctx, block.Unmount); err != nil && !block.Is(err, block.Busy) {
+			if err := v.RunDiskOp(ctx, block.Unmount); err != nil && !block.Is(err, block.Busy) {
 				s.cfg.Logger.Error("if the pod ends now, what programs have not synced is lost",
 					"volume", v.status().Volume, "err", err)
 			}
 		})
 	}
 	all.Wait()
+}
+
+// HasDevice implements backup.Mount.
+func (v *volume) HasDevice() bool { return v.device.Load() != nil }
+
+func (v *volume) blockStatus() *status.Block {
+	d := v.device.Load()
+	if d == nil {
+		return nil
+	}
+	return &status.Block{FSType: v.spec.FSType, Discarded: d.Discarded()}
 }

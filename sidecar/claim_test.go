@@ -46,16 +46,14 @@ func (p *place) config() Config {
 
 // start opens the volume as a sidecar does before it serves the mount; end gives it back.
 func (p *place) start() (v *volume, end func(), err error) {
-	cfg := p.config()
-	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: filepath.Join(p.dir, "volumes")}}
-	s.startHost(p.t)
-	v = newVolume(s, cfg.Volumes[0])
+	s := startSidecar(p.t, p.config())
+	v = s.volumes[0]
 	v.client = &holder.Client{}
 	err = v.openReplica(p.t.Context())
 	return v, func() {
 		v.close()
-		require.NoError(p.t, s.host.close())
-		require.NoError(p.t, s.disks.close())
+		require.NoError(p.t, s.host.Close())
+		require.NoError(p.t, s.disks.Close())
 	}, err
 }
 
@@ -68,7 +66,7 @@ func (p *place) refused(want string) {
 func (p *place) served() *volume {
 	v, end, err := p.start()
 	require.NoError(p.t, err)
-	require.NoError(p.t, v.becomeReady(p.t.Context()))
+	require.NoError(p.t, v.claim.MarkReady(p.t.Context()))
 	end()
 	return v
 }
@@ -77,11 +75,11 @@ func TestEveryStartTakesTheNextEpochOfTheSameReplica(t *testing.T) {
 	p := newPlace(t)
 	first := p.served()
 	second := p.served()
-	require.EqualValues(t, 1, first.object.Epoch)
-	require.EqualValues(t, 2, second.object.Epoch)
-	require.EqualValues(t, 2, second.object.Incarnation)
-	require.Equal(t, first.object.Members, second.object.Members)
-	require.Equal(t, v1alpha1.VolumeReady, second.object.Phase)
+	require.EqualValues(t, 1, first.claim.Object().Epoch)
+	require.EqualValues(t, 2, second.claim.Object().Epoch)
+	require.EqualValues(t, 2, second.claim.Object().Incarnation)
+	require.Equal(t, first.claim.Object().Members, second.claim.Object().Members)
+	require.Equal(t, v1alpha1.VolumeReady, second.claim.Object().Phase)
 }
 
 // TestAnEmptyDiskDoesNotBootstrap: a volume that exists is never made again, also where its disk is empty.
@@ -106,7 +104,7 @@ func TestAVolumeGrowsAndDoesNotShrink(t *testing.T) {
 	p := newPlace(t)
 	p.served()
 	p.size = 2 << 30
-	require.EqualValues(t, 2<<30, p.served().object.Size)
+	require.EqualValues(t, 2<<30, p.served().claim.Object().Size)
 	p.size = 1 << 30
 	p.refused("a volume cannot shrink")
 	p.size = 2 << 30
@@ -115,7 +113,7 @@ func TestAVolumeGrowsAndDoesNotShrink(t *testing.T) {
 
 func TestARaisedVolumeSizeOutranksTheAnnotation(t *testing.T) {
 	p := newPlace(t)
-	o := p.served().object
+	o := p.served().claim.Object()
 	_, err := authority.Modify(t.Context(), authority.Files{Dir: filepath.Join(p.dir, "volumes")}, o.Name,
 		func(o *v1alpha1.Volume) error { o.Size = 3 << 30; return nil })
 	require.NoError(t, err)
@@ -152,7 +150,7 @@ func TestTheKeyIsTheVolumes(t *testing.T) {
 func TestAReplicaOfAnotherVolumeOrDisk(t *testing.T) {
 	p := newPlace(t)
 	v := p.served()
-	member := v.object.Members[0]
+	member := v.claim.Object().Members[0]
 	replica := filepath.Join(p.dir, "disks", member.Disk, "replicas", member.Replica, "superblock")
 	b, err := os.ReadFile(replica)
 	require.NoError(t, err)
@@ -160,7 +158,7 @@ func TestAReplicaOfAnotherVolumeOrDisk(t *testing.T) {
 	// The superblock of another pod's replica, under this one's name.
 	other := *p
 	other.pod = "db-1"
-	o := other.served().object.Members[0]
+	o := other.served().claim.Object().Members[0]
 	require.NotEqual(t, member.Disk, o.Disk, "a directory with somebody else's replica is not shared")
 	foreign, err := os.ReadFile(filepath.Join(p.dir, "disks", o.Disk, "replicas", o.Replica, "superblock"))
 	require.NoError(t, err)
@@ -178,14 +176,15 @@ func TestAReplicaOfAnotherVolumeOrDisk(t *testing.T) {
 }
 
 // startHost gives a sidecar its disks and its host.
-func (s *sidecar) startHost(t *testing.T) {
-	s.disks = &disks{cfg: &s.cfg}
-	s.host = newHost(&s.cfg, s.auth, s.disks, openGroup)
-	s.host.start(t.Context())
+func startSidecar(t *testing.T, cfg Config) *sidecar {
+	s, err := newSidecar(cfg)
+	require.NoError(t, err)
+	s.host.Start(t.Context())
 	t.Cleanup(func() {
-		s.host.stop()
-		s.host.work.Wait()
+		s.host.Stop()
+		require.NoError(t, s.closeTrace())
 	})
+	return s
 }
 
 // closeReplica closes a volume and its replica, while the sidecar goes on.
@@ -193,5 +192,5 @@ func (v *volume) closeReplica() error {
 	if v.close(); v.hosted == nil {
 		return nil
 	}
-	return v.hosted.close()
+	return v.hosted.Close()
 }

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -156,3 +157,17 @@ func (c *Config) volumeName(v spec.Volume) string {
 
 // diskPath is the path of a disk directory by its name.
 func (c *Config) diskPath(name string) string { return filepath.Join(c.Disks, name) }
+
+// relayed tells whether the buckets are reached through the node's keeper.
+func (c *Config) relayed() bool {
+	hasBucket := func(v spec.Volume) bool { return v.Bucket.Class != "" }
+	return c.Mode == ModeNode && (c.Keeper || slices.ContainsFunc(c.Volumes, hasBucket))
+}
+
+// owns reports whether the named Volume belongs to this pod.
+func (c *Config) owns(volume string) bool {
+	return slices.ContainsFunc(c.Volumes, func(v spec.Volume) bool { return c.volumeName(v) == volume })
+}
+
+// keyDir returns the directory of the key files in dev mode.
+func (c *Config) keyDir() string { return strings.TrimPrefix(c.Keys, "file:") }

@@ -29,7 +29,7 @@ func (v *volume) pendingFSGroup() fsgroup.Rule {
 	if rule == (fsgroup.Rule{}) {
 		return rule
 	}
-	f, err := v.s.cfg.fs.Open(filepath.Join(v.hosted.path, fsGroupFile))
+	f, err := v.s.cfg.fs.Open(filepath.Join(v.hosted.Path(), fsGroupFile))
 	if err != nil {
 		return rule
 	}
@@ -46,14 +46,14 @@ func (v *volume) markFSGroupApplied() {
 	if v.pendingFSGroup() == (fsgroup.Rule{}) {
 		return
 	}
-	f, err := v.s.cfg.fs.Create(filepath.Join(v.hosted.path, fsGroupFile), disk.Category)
+	f, err := v.s.cfg.fs.Create(filepath.Join(v.hosted.Path(), fsGroupFile), disk.Category)
 	if err == nil {
 		_, err = f.Write([]byte(v.s.cfg.PodUID + "\n"))
 		err = errors.Join(err, f.Close())
 	}
 	if err != nil {
 		v.s.cfg.Logger.Warn("cannot record that fsGroup was applied; a remount will apply it again",
-			"volume", v.object.Name, "err", err)
+			"volume", v.claim.Name(), "err", err)
 	}
 }
 
@@ -69,7 +69,7 @@ func (v *volume) applyFSGroup(ctx context.Context) error {
 		return err
 	}
 	if w.rule.NeedsWalk(root.GID, root.Mode) {
-		log, start := v.s.cfg.Logger.With("volume", v.object.Name, "fsGroup", w.rule.GID), time.Now()
+		log, start := v.s.cfg.Logger.With("volume", v.claim.Name(), "fsGroup", w.rule.GID), time.Now()
 		log.Info("applying fsGroup", "policy", string(w.rule.Policy), "inodes", v.fs.Statfs().Files)
 		if err = w.visit(ctx, root); err == nil && w.changed > 0 {
 			err = v.fs.Sync(ctx, &cachefs.Caller{})

@@ -34,7 +34,7 @@ func newGroupFixture(t *testing.T, files int) groupFixture {
 	p := newPlace(t)
 	s, data, _ := p.pair()
 	require.NoError(t, p.open(data))
-	t.Cleanup(func() { require.NoError(t, errors.Join(data.closeReplica(), s.disks.close())) })
+	t.Cleanup(func() { require.NoError(t, errors.Join(data.closeReplica(), s.disks.Close())) })
 	f := groupFixture{data, t, map[string]meta.Ino{"": meta.Root}}
 	create := func(dir, name string, n cachefs.Node) {
 		a, err := data.fs.Create(&cachefs.Caller{}, f.inodes[dir], name, n)
@@ -108,7 +108,7 @@ func TestFSGroupIsAppliedOncePerPod(t *testing.T) {
 	f.chmod("dir", 0o700)
 	require.Zero(t, f.start("a", 1000, fsgroup.Always), "the volume was remounted in the same pod")
 	f.client.State = holder.Ready
-	require.NoError(t, os.Remove(filepath.Join(f.hosted.path, fsGroupFile)))
+	require.NoError(t, os.Remove(filepath.Join(f.hosted.Path(), fsGroupFile)))
 	require.Zero(t, f.start("a", 1000, fsgroup.Always), "the sidecar took over a mount that is in use")
 }
 

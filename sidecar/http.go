@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/remora-storage/remora/sidecar/internal/backup"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
 )
@@ -35,10 +36,10 @@ func (s *sidecar) listen() (stop func(), err error) {
 	mux.Handle("GET /metrics", s.trace.Handler())
 	s.observe(mux)
 	if l.Addr().Network() == "unix" { // for this user alone
-		mux.HandleFunc("GET /verify", s.verify)
+		mux.HandleFunc("GET /verify", s.reporter.ServeVerify)
 		mux.HandleFunc("GET /verify-cold", s.ofVolume((*volume).verifyCold))
-		mux.HandleFunc("POST /leave", s.host.serveLeave)
-		mux.HandleFunc("DELETE /leave", s.host.serveLeave)
+		mux.HandleFunc("POST /leave", s.host.ServeLeave)
+		mux.HandleFunc("DELETE /leave", s.host.ServeLeave)
 		s.serveSnapshots(mux)
 		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 		mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
@@ -57,6 +58,21 @@ func (s *sidecar) listen() (stop func(), err error) {
 		}
 		<-done
 	}, nil
+}
+
+// serveSnapshots answers, each with ?volume=NAME:
+//
+//	POST   /snapshots         [name, schedule, hold, full=true, keep, wait=false]: snapshot.Status
+//	GET    /snapshots/status  those that wait; with name [wait=true]: that one
+//	DELETE /snapshots         name: gives up one that waits
+//	POST   /snapshots/hold    limit: {"hold": ID}
+//	DELETE /snapshots/hold    hold
+func (s *sidecar) serveSnapshots(mux *http.ServeMux) {
+	mux.HandleFunc("POST /snapshots", s.backup.Handler(backup.Call.Create))
+	mux.HandleFunc("GET /snapshots/status", s.backup.Handler(backup.Call.Get))
+	mux.HandleFunc("DELETE /snapshots", s.backup.Handler(backup.Call.Cancel))
+	mux.HandleFunc("POST /snapshots/hold", s.backup.Handler(backup.Call.Hold))
+	mux.HandleFunc("DELETE /snapshots/hold", s.backup.Handler(backup.Call.Release))
 }
 
 // kubelet asks once a second and gives an answer a second. A pod whose sidecar is ready 0.3 s after the question would lose the other 0.7:
@@ -86,7 +102,7 @@ func (s *sidecar) readyz(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	if err := s.host.settled(); err != nil {
+	if err := s.reporter.Ready(); err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
@@ -105,12 +121,12 @@ func (s *sidecar) mounted() bool {
 func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 	pid := os.Getpid()
 	p := status.Pod{Name: s.cfg.Pod, Node: s.cfg.Node, PID: &pid, Volumes: []status.Volume{}, Hosted: []status.Hosted{}}
-	p.Hosted = s.host.report()
+	p.Hosted = s.reporter.Hosted()
 	if lacks := s.lacks.Load(); lacks != nil {
 		p.Lacks = *lacks
 	}
 	for _, v := range s.volumes {
-		p.Volumes = append(p.Volumes, v.withBucket(r.Context(), v.status()))
+		p.Volumes = append(p.Volumes, v.backup.WithBucketStatus(r.Context(), v.status()))
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(p) // who asked is gone
@@ -119,13 +135,14 @@ func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 func (v *volume) status() status.Volume {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	st := status.Volume{Name: v.spec.Name, Volume: v.object.Name, State: v.state, Epoch: v.object.Epoch,
-		Size: uint64(v.object.Size), Replicas: []status.Replica{}, Block: v.blockStatus()}
+	object := v.claim.Object()
+	st := status.Volume{Name: v.spec.Name, Volume: object.Name, State: v.state, Epoch: object.Epoch,
+		Size: uint64(object.Size), Replicas: []status.Replica{}, Block: v.blockStatus()}
 	replicaState := status.Offline
 	if v.ready {
 		log := v.group.Status()
 		st.AppliedIndex, st.CommittedIndex = uint64(log.Applied), uint64(log.Committed)
-		st.Used, st.InBucket = v.fs.Used(), v.s.inBucket(v.object.Name)
+		st.Used, st.InBucket = v.fs.Used(), v.s.backup.InBucket(object.Name)
 		replicaState = status.InSync
 		if log.Err != nil {
 			st.State, replicaState = status.Failed, status.Offline
@@ -134,14 +151,14 @@ func (v *volume) status() status.Volume {
 	if v.state == status.Damaged {
 		replicaState = status.Damaged
 	}
-	if o, _ := v.s.host.object(v.object.Name); o.Several() || v.object.Several() {
+	if o, _ := v.s.host.Object(object.Name); o.Several() || object.Several() {
 		if o.MajorityLost() {
 			st.State = status.MajorityLost
 		}
-		st.Replicas = v.s.host.replicas(v.object.Name)
+		st.Replicas = v.s.reporter.Members(object.Name)
 		return st
 	}
-	for _, m := range v.object.Members {
+	for _, m := range object.Members {
 		st.Replicas = append(st.Replicas, status.Replica{ID: m.Replica, Pod: v.s.cfg.Pod, Node: m.Node, Role: m.Role, State: replicaState, MatchIndex: st.CommittedIndex})
 	}
 	return st

@@ -1,17 +1,15 @@
 package sidecar
 
 import (
-	"context"
+	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"time"
 
 	"github.com/remora-storage/remora/sidecar/status"
-	"github.com/remora-storage/remora/tiering/catalogue"
-	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // observe answers what the commands top, trace and ui ask.
@@ -75,30 +73,15 @@ func (v *volume) setTraceRule(r *http.Request) (any, error) {
 	return v.traceRule(r)
 }
 
-// listLimit is how long a page waits for the bucket.
-const listLimit = 2 * time.Second
+func samplingOf(t spec.Trace) (telemetry.Sampling, error) {
+	if t.Kind == spec.TraceSlow {
+		t.Slow = cmp.Or(t.Slow, spec.SlowByDefault)
+	}
+	return telemetry.ParseSampling(t.String())
+}
 
 func (v *volume) listSnapshots(r *http.Request) (any, error) {
-	if v.s.snapshots.bucket == nil {
-		return nil, errors.New("the pod has no bucket")
-	}
-	v.mu.Lock()
-	id, err := pack.ParseVolume(v.object.UID)
-	v.mu.Unlock()
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), listLimit)
-	defer cancel()
-	client := catalogue.Client{Bucket: v.s.snapshots.bucket, Volume: id, Keys: v.keys, Now: v.s.cfg.now}
-	c, err := client.Catalogue(ctx)
-	if errors.Is(err, catalogue.ErrNoSnapshot) {
-		return []pack.Snapshot{}, nil
-	} else if err != nil {
-		return nil, err
-	}
-	for i := range c.Snapshots {
-		c.Snapshots[i].Pins = c.Snapshots[i].PinsAt(v.s.cfg.now())
-	}
-	return c.Snapshots, nil
+	return v.backup.ListSnapshots(r.Context(), v.keys)
 }
+
+func (v *volume) verifyCold(r *http.Request) (any, error) { return v.backup.VerifyCold(r) }

@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/internal/failure"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
 )
@@ -28,9 +28,8 @@ import (
 func (p *place) serve(now func() time.Time) (v *volume, end func(), err error) {
 	cfg := p.config()
 	cfg.now = now
-	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: filepath.Join(p.dir, "volumes")}}
-	s.startHost(p.t)
-	v = newVolume(s, cfg.Volumes[0])
+	s := startSidecar(p.t, cfg)
+	v = s.volumes[0]
 	v.client = &holder.Client{SessionID: 7, State: holder.Fresh}
 	err = v.openReplica(p.t.Context())
 	return v, func() {
@@ -38,7 +37,7 @@ func (p *place) serve(now func() time.Time) (v *volume, end func(), err error) {
 		if err == nil {
 			require.NoError(p.t, closed)
 		}
-		require.NoError(p.t, s.disks.close())
+		require.NoError(p.t, s.disks.Close())
 	}, err
 }
 
@@ -91,7 +90,7 @@ func (p *place) fill() (img image, replica string) {
 	_, err = v.group.Recover(p.t.Context()) // nothing: it waits until all is applied, since files are copied one after another
 	require.NoError(p.t, err)
 	img = takeImage(p.t, filepath.Join(p.dir, "disks"))
-	m := v.object.Members[0]
+	m := v.claim.Object().Members[0]
 	end()
 	return img, filepath.Join(m.Disk, "replicas", m.Replica)
 }
@@ -270,7 +269,7 @@ func TestRefused(t *testing.T) {
 		err = v.advise(err)
 		end()
 		require.Error(t, err, c.what)
-		require.Equal(t, c.state, stateOf(err), "%s: %v", c.what, err)
+		require.Equal(t, c.state, failure.State(err), "%s: %v", c.what, err)
 		for _, say := range c.says {
 			require.ErrorContains(t, err, say, c.what)
 		}
@@ -355,8 +354,8 @@ func TestClockSetBack(t *testing.T) {
 		require.Equal(t, meta.TimeOf(now), a.Mtime)
 		at := v.group.Status()
 		require.Greater(t, uint64(at.Committed), applied)
-		require.Greater(t, int64(v.object.Epoch), epoch)
-		applied, epoch = uint64(at.Committed), int64(v.object.Epoch)
+		require.Greater(t, int64(v.claim.Object().Epoch), epoch)
+		applied, epoch = uint64(at.Committed), int64(v.claim.Object().Epoch)
 		if round%2 == 0 { // the process dies: the next one starts from here
 			_, err = v.group.Recover(t.Context()) // nothing: it waits until all is applied
 			require.NoError(t, err)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
@@ -22,9 +21,8 @@ func (p *place) pair() (s *sidecar, data, logs *volume) {
 	other := cfg.Volumes[0]
 	other.Name = "logs"
 	cfg.Volumes = append(cfg.Volumes, other)
-	s = &sidecar{cfg: cfg, auth: authority.Files{Dir: filepath.Join(p.dir, "volumes")}}
-	s.startHost(p.t)
-	return s, newVolume(s, cfg.Volumes[0]), newVolume(s, cfg.Volumes[1])
+	s = startSidecar(p.t, cfg)
+	return s, s.volumes[0], s.volumes[1]
 }
 
 func (p *place) open(v *volume) error {
@@ -45,7 +43,7 @@ func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
 		p.put(logs, "b", 100_000, i)
 	}
 	require.NoError(t, logs.closeReplica())
-	require.NoError(t, s.disks.close())
+	require.NoError(t, s.disks.Close())
 
 	s, data, logs = p.pair() // and one that is not open yet
 	require.NoError(t, p.open(logs))
@@ -57,7 +55,7 @@ func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
 	require.NoError(t, p.open(data))
 	require.NoError(t, p.get(data, "a", 9000, 1))
 	require.NoError(t, data.closeReplica())
-	require.NoError(t, s.disks.close())
+	require.NoError(t, s.disks.Close())
 }
 
 func TestAnIdleVolumeLetsTheJournalGo(t *testing.T) {
@@ -75,10 +73,10 @@ func TestAnIdleVolumeLetsTheJournalGo(t *testing.T) {
 		p.put(logs, "b", 100_000, byte(i))
 		_, err = os.Stat(segments[0])
 	}
-	require.NoError(t, errors.Join(data.closeReplica(), logs.closeReplica(), s.disks.close()))
+	require.NoError(t, errors.Join(data.closeReplica(), logs.closeReplica(), s.disks.Close()))
 
 	s, data, _ = p.pair()
 	require.NoError(t, p.open(data))
 	require.NoError(t, p.get(data, "a", 9000, 1))
-	require.NoError(t, errors.Join(data.closeReplica(), s.disks.close()))
+	require.NoError(t, errors.Join(data.closeReplica(), s.disks.Close()))
 }

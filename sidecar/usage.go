@@ -6,9 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/sidecar/internal/clock"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
@@ -47,9 +46,7 @@ func (v *volume) usage() health.Usage {
 	if v.spec.FSType != "" {
 		return v.s.diskUsage.get(v)
 	}
-	v.mu.Lock()
-	fs := v.fs
-	v.mu.Unlock()
+	fs := v.FS()
 	if fs == nil {
 		return health.Usage{}
 	}
@@ -66,7 +63,7 @@ func (v *volume) measureDisk(ctx context.Context) {
 		return
 	}
 	var measuredAt uint64 // log position
-	for wait := time.Second; pause(ctx, wait) == nil; {
+	for wait := time.Second; clock.Sleep(ctx, wait) == nil; {
 		st := v.status()
 		if st.State != status.Mounted || st.CommittedIndex == measuredAt {
 			continue
@@ -82,41 +79,5 @@ func (v *volume) measureDisk(ctx context.Context) {
 		}
 		measuredAt = st.CommittedIndex
 		v.s.diskUsage.set(v, health.Usage(usage))
-	}
-}
-
-func describeUsage(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc("remora_volume_filesystem_"+name, help, []string{"volume"}, nil)
-}
-
-var (
-	usageBytes      = describeUsage("size_bytes", "Used plus available bytes of the volume's file system, in both modes.")
-	usageUsedBytes  = describeUsage("used_bytes", "Bytes in use, as df shows them to the application.")
-	usageInodes     = describeUsage("inodes", "Maximum number of files and directories.")
-	usageUsedInodes = describeUsage("used_inodes", "Number of files and directories.")
-)
-
-// usageMetrics is a prometheus.Collector of the usage of the pod's volumes.
-type usageMetrics struct{ s *sidecar }
-
-// Describe sends every description.
-func (usageMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{usageBytes, usageUsedBytes, usageInodes, usageUsedInodes} {
-		ch <- d
-	}
-}
-
-// Collect sends the usage of the volumes for which it is known.
-func (m usageMetrics) Collect(ch chan<- prometheus.Metric) {
-	for _, v := range m.s.volumes {
-		u, st := v.usage(), v.status()
-		if u.Bytes == 0 || st.State != status.Mounted {
-			continue
-		}
-		for d, n := range map[*prometheus.Desc]uint64{
-			usageBytes: u.Bytes, usageUsedBytes: u.UsedBytes, usageInodes: u.Inodes, usageUsedInodes: u.UsedInodes,
-		} {
-			ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), st.Volume)
-		}
 	}
 }

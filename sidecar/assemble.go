@@ -1,0 +1,170 @@
+package sidecar
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/internal/backup"
+	"github.com/remora-storage/remora/sidecar/internal/claim"
+	"github.com/remora-storage/remora/sidecar/internal/clusterview"
+	"github.com/remora-storage/remora/sidecar/internal/disks"
+	"github.com/remora-storage/remora/sidecar/internal/host"
+	"github.com/remora-storage/remora/sidecar/internal/restorer"
+	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/tiering/ship"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// sidecar is a running one.
+type sidecar struct {
+	cfg      Config
+	auth     host.Objects
+	cluster  *clusterview.Cache // nil in dev mode
+	trace    *telemetry.Recorder
+	disks    *disks.Set
+	host     *host.Host
+	reporter *host.Reporter
+	backup   *backup.Service
+	volumes  []*volume
+	lacks    atomic.Pointer[[]string] // what the node cannot do, as the node plugin says
+
+	blocks    *blockMetrics
+	diskUsage diskUsage
+	flusher   bool // see block.BecomeFlusher
+}
+
+// newSidecar creates the parts of a sidecar and connects them. It opens no disk and no mount. The
+// caller must call closeTrace.
+func newSidecar(cfg Config) (_ *sidecar, err error) {
+	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: strings.TrimPrefix(cfg.Authority, "file:")}}
+	if cfg.held() {
+		s.cluster = clusterview.New(s.plugin())
+		s.auth = s.cluster
+	}
+	cfg.Telemetry.Nodes = func(volume string) map[uint64]string { return s.reporter.NodesOf(volume) }
+	if s.trace, err = newRecorder(cfg); err != nil {
+		return nil, err
+	}
+	registry, syncs := s.trace.Registry(), disks.NewSyncHistogram()
+	s.disks = disks.New(disks.Config{Root: cfg.Disks, Tenant: cfg.Namespace, SegmentBytes: cfg.SegmentBytes,
+		Owns: s.cfg.owns, Syncs: syncs, FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger})
+	s.host = host.New(s.hostConfig())
+	s.reporter = s.host.Reporter()
+	if cfg.relayed() {
+		s.disableUnsupported()
+	}
+	s.backup = backup.New(s.backupConfig())
+	for _, v := range s.cfg.Volumes {
+		s.volumes = append(s.volumes, s.newVolume(v))
+	}
+	s.blocks = newBlockMetrics(s)
+	if err := errors.Join(registry.Register(s.disks), registry.Register(s.reporter)); err != nil {
+		return nil, errors.Join(err, s.closeTrace())
+	}
+	registry.MustRegister(syncs, space{s}, ship.Collector(s.backup.Shippers), s.blocks, usageMetrics{s})
+	return s, nil
+}
+
+func (s *sidecar) hostConfig() host.Config {
+	cfg := &s.cfg
+	return host.Config{
+		Tenant: cfg.Namespace, Node: cfg.Node, Pod: cfg.Pod, Keeper: cfg.Keeper, Owns: cfg.owns,
+		Objects: s.auth, Cluster: s.cluster, Disks: s.disks, KeyDir: cfg.keyDir(),
+		Networked: cfg.Identity != "" || cfg.Mode == ModeNode, Identity: cfg.Identity, Listener: cfg.Peers,
+		RebuildRate: cfg.RebuildRate, WitnessBytes: cfg.WitnessBytes,
+		Attach: func(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Replica, keys *seal.Keys) {
+			s.backup.Attach(g, o, r, keys) // s.backup is created after the host
+		},
+		Advise: cfg.withCommand, Registry: s.trace.Registry(), FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger,
+	}
+}
+
+func (s *sidecar) backupConfig() backup.Config {
+	cfg := &s.cfg
+	return backup.Config{
+		Tenant: cfg.Namespace, InCluster: cfg.held(), KeyDir: cfg.keyDir(),
+		Bucket: cfg.Bucket, Relay: s.pluginIf(cfg.relayed()), Cluster: s.cluster, Objects: s.auth, Host: s.host,
+		Trace: s.trace, FS: cfg.fs, Rand: cfg.rand, Now: cfg.now, Logger: cfg.Logger,
+	}
+}
+
+func (s *sidecar) newVolume(requested spec.Volume) *volume {
+	cfg := &s.cfg
+	v := &volume{s: s, spec: requested, state: status.Pending}
+	v.claim = claim.New(claim.Config{
+		Spec: requested, Name: cfg.volumeName(requested), Tenant: cfg.Namespace, Node: cfg.Node,
+		Objects: s.auth, Plugin: s.pluginIf(cfg.held()), KeyDir: cfg.keyDir(), Rand: cfg.rand, Logger: cfg.Logger,
+	})
+	v.backup = s.backup.Add(v.claim, v)
+	v.restorer = restorer.New(&restorer.Config{
+		Tenant: cfg.Namespace, Node: cfg.Node, Disks: cfg.Disks, InCluster: cfg.held(),
+		Objects: s.auth, Events: s.pluginIf(cfg.relayed()), DiskForNew: s.host.DiskForNew, Advise: cfg.withCommand,
+		FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger,
+	}, v.claim, v.backup, v.setState)
+	return v
+}
+
+// pluginIf returns the client of the node plugin if use is true, and nil otherwise.
+func (s *sidecar) pluginIf(use bool) *authority.Node {
+	if !use {
+		return nil
+	}
+	return new(s.plugin())
+}
+
+// relayBucket leads through the keeper. Cold data and a log without a bucket stay on the disk.
+func (s *sidecar) disableUnsupported() {
+	s.cfg.Volumes = slices.Clone(s.cfg.Volumes)
+	for i := range s.cfg.Volumes {
+		v := &s.cfg.Volumes[i]
+		if v.EvictAbove > 0 {
+			s.cfg.Logger.Warn("the class has evictAbove, and in a cluster all content stays on the disk", "volume", v.Name)
+			v.EvictAbove = 0
+		}
+		if v.Ship > 0 && v.Bucket.Class == "" {
+			s.cfg.Logger.Warn("the class has ship and no bucket, so the log is not shipped", "volume", v.Name)
+			v.Ship = 0
+		}
+	}
+}
+
+// newRecorder starts the recorder of spans and metrics. A place for spans that cannot be used is no reason to keep a pod from its data.
+func newRecorder(cfg Config) (*telemetry.Recorder, error) {
+	t := cfg.Telemetry
+	t.Service, t.Logger = cmp.Or(t.Service, "remora-sidecar"), cfg.Logger
+	t.Resource = maps.Clone(t.Resource)
+	if t.Resource == nil {
+		t.Resource = map[string]string{}
+	}
+	t.Resource["service.instance.id"] = cmp.Or(t.Resource["service.instance.id"], cfg.PodUID, cfg.Pod)
+	maps.Copy(t.Resource, map[string]string{
+		"k8s.pod.name": cfg.Pod, "k8s.namespace.name": cfg.Namespace, "k8s.node.name": cfg.Node, "k8s.pod.uid": cfg.PodUID})
+	r, err := telemetry.New(t)
+	if err != nil && t.Endpoint != "" {
+		cfg.Logger.Error("no spans are exported; the volumes are served all the same", "err", err)
+		t.Endpoint = ""
+		r, err = telemetry.New(t)
+	}
+	return r, err
+}
+
+// drainTime bounds the last flush of spans.
+const drainTime = 2 * time.Second
+
+func (s *sidecar) closeTrace() error {
+	ctx, cancel := context.WithTimeout(context.Background(), drainTime)
+	defer cancel()
+	return s.trace.Close(ctx)
+}

@@ -1,0 +1,189 @@
+// Package backup connects a sidecar's replicas to an S3 bucket. It wires up the packages under
+// tiering/, which implement these features:
+//
+//   - A snapshot is a backup of a volume at one point in time. It starts as a frozen state on the
+//     node's disk, and a queue uploads it.
+//   - A write hold pauses writes, so that the snapshots of several volumes are consistent.
+//   - Log shipping uploads the volume's records continuously, for point-in-time restores.
+//   - Tiering evicts cold data from the disk and reads it back from the bucket on demand.
+//   - The inventory lists the tenant's volumes and their wrapped keys in the bucket.
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/internal/claim"
+	"github.com/remora-storage/remora/sidecar/internal/clusterview"
+	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/observed"
+	"github.com/remora-storage/remora/tiering/bucket/relay"
+	"github.com/remora-storage/remora/tiering/bucket/s3"
+	"github.com/remora-storage/remora/tiering/cold"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/snapshot"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// Config configures a Service.
+type Config struct {
+	Tenant    string // namespace of the pod
+	InCluster bool   // false in dev mode
+	KeyDir    string // directory of the key files in dev mode
+
+	// Bucket is the bucket to connect to directly. It is ignored if Relay is set.
+	Bucket s3.Config
+	// Relay is the node plugin, if buckets are reached through the node's keeper. Otherwise it is nil.
+	Relay *authority.Node
+	// Cluster is the node plugin's view. It is required if Relay is set.
+	Cluster *clusterview.Cache
+
+	Objects authority.GetUpdater // the Volume store
+	Host    Host
+
+	Trace  *telemetry.Recorder
+	FS     disk.FS
+	Rand   io.Reader
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// Host is the cache of Volume objects that the replicas in this process use. See package host.
+type Host interface {
+	// Object returns the latest known state of a Volume without doing I/O.
+	Object(volume string) (v1alpha1.Volume, bool)
+	// Modify changes a Volume as authority.Modify does, and updates the cache.
+	Modify(ctx context.Context, volume string, change func(*v1alpha1.Volume) error) (v1alpha1.Volume, error)
+}
+
+// Service connects the replicas in one process to the bucket.
+type Service struct {
+	cfg         Config
+	bucket      *bucket.Bucket // nil if unavailable is set
+	observed    *observed.Operations
+	unavailable error // why there is no bucket
+	tiers       cold.Tiers
+	queues      snapshot.Queues
+	volumes     []*Volume // the pod's own volumes
+}
+
+// New returns a Service and registers its metrics. New does not fail if the bucket is missing or
+// misconfigured, because the pod must still get its data; see Volume.Unavailable.
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg}
+	s.openBucket()
+	return s
+}
+
+// openBucket opens the bucket that is configured. One that cannot be used is no reason to keep a pod from its data.
+func (s *Service) openBucket() {
+	if s.cfg.Relay != nil {
+		s.useBucket(relay.NewClient(s.cfg.Relay.RelayAccess, s.classOf), "keeper")
+		return
+	}
+	if s.cfg.Bucket.URL == "" {
+		s.unavailable = errors.New("there is no bucket: start remora dev with --bucket URL, or by make dev")
+		if s.cfg.InCluster {
+			s.unavailable = errors.New("there is no bucket: it needs node mode, and a class with spec.bucket")
+		}
+		return
+	}
+	end, err := s3.New(s.cfg.Bucket)
+	if err != nil {
+		s.unavailable = fmt.Errorf("--bucket: %w", err)
+		s.cfg.Logger.Error("there are no snapshots; the volumes are served all the same", "err", s.unavailable)
+		return
+	}
+	s.useBucket(end, end.String())
+}
+
+func (s *Service) useBucket(end bucket.Endpoint, name string) {
+	s.cfg.Trace.Registry().MustRegister(&s.tiers, &s.queues)
+	s.observed = observed.NewOperations(s.cfg.Trace)
+	s.bucket = bucket.New(observed.New(end, name, s.cfg.Trace), bucket.Config{})
+}
+
+// classOf names the bucket of an object: that of the volume whose ID, or key's ID, is in its name.
+func (s *Service) classOf(key string) string {
+	id, _ := pack.VolumeOf(key)
+	has := func(o v1alpha1.Volume) bool { return o.UID != "" && string(id) == o.UID || key == "key/"+o.KeyID }
+	for _, v := range s.volumes {
+		if has(v.claim.Object()) {
+			return v.spec.Bucket.Class
+		}
+	}
+	for _, o := range s.cfg.Cluster.View().Volumes { // a keeper uploads what a pod has left
+		if has(o.Volume) {
+			return o.Class
+		}
+	}
+	return ""
+}
+
+// mountedAs is the pod's volume of an object's name; nil if it has none.
+func (s *Service) mountedAs(name string) *Volume {
+	for _, v := range s.volumes {
+		if v.claim.Name() == name {
+			return v
+		}
+	}
+	return nil
+}
+
+// end releases all holds: the volumes are about to be closed.
+func (s *Service) ReleaseHolds() {
+	for _, v := range s.volumes {
+		if h := v.held.Load(); h != nil {
+			h.release()
+		}
+	}
+}
+
+// Mount is the data path of one of the pod's volumes. Its methods must be safe for concurrent use.
+type Mount interface {
+	// FS returns the volume's file system, or nil until the volume is open.
+	FS() *cachefs.FS
+	// HasDevice reports whether the volume is a block volume whose device is open.
+	HasDevice() bool
+	// RunDiskOp has the holder run an operation, such as a freeze, on the device's file system.
+	RunDiskOp(ctx context.Context, op block.Op) error
+}
+
+// Volume is the backup state of one of the pod's own volumes.
+type Volume struct {
+	s     *Service
+	spec  spec.Volume
+	claim *claim.Claim
+	mount Mount
+
+	shipped atomic.Pointer[shippedLog] // nil unless the log is being shipped
+	held    atomic.Pointer[writeHold]  // nil unless writes are paused for a snapshot
+}
+
+// Add registers one of the pod's own volumes. All calls to Add must precede any other use of the
+// Service.
+func (s *Service) Add(c *claim.Claim, m Mount) *Volume {
+	v := &Volume{s: s, spec: c.Spec(), claim: c, mount: m}
+	s.volumes = append(s.volumes, v)
+	return v
+}
+
+// Unavailable returns why no bucket is configured, or nil if there is one.
+func (v *Volume) Unavailable() error { return v.s.unavailable }
+
+// Observe runs work as a named bucket operation of the volume, with a span and metrics. It requires
+// a bucket.
+func (v *Volume) Observe(ctx context.Context, operation string, work func(context.Context) error) error {
+	return v.s.observed.Do(ctx, v.claim.Name(), operation, work)
+}

@@ -1,0 +1,28 @@
+package backup
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestHoldEndsByItself: writes go on at the limit, and a snapshot that comes later is refused.
+func TestHoldEndsByItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, resumed := time.Now(), make(chan time.Duration, 1)
+		resume := func() { resumed <- time.Since(start) }
+		h := newWriteHold(time.Second)
+		go h.run(resume)
+		require.NoError(t, h.end())
+		require.Zero(t, <-resumed)
+		require.ErrorIs(t, h.end(), errHoldEnded, "a hold serves one snapshot")
+
+		h = newWriteHold(time.Second)
+		go h.run(resume)
+		require.Equal(t, time.Second, <-resumed)
+		require.ErrorIs(t, h.end(), errHoldEnded)
+		h.release()
+	})
+}

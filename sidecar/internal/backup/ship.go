@@ -1,0 +1,126 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/ship"
+	"github.com/remora-storage/remora/tiering/snapshot"
+)
+
+// lastSegmentTime is how long a sidecar that ends waits for the bucket. Programs wait with it in an upgrade.
+const lastSegmentTime = 2 * time.Second
+
+// shippedLog is the log of a volume whose class has ship. Other volumes have nothing in its place.
+type shippedLog struct {
+	*replication.Group
+	shipper *ship.Shipper
+	stop    context.CancelFunc // nil: it does not run
+	running sync.WaitGroup
+}
+
+// OnApplied tells the shipper, too.
+func (l *shippedLog) OnApplied(applied func([]*record.Record)) {
+	l.Group.OnApplied(func(records []*record.Record) {
+		applied(records)
+		l.shipper.Take(records)
+	})
+}
+
+// logToWrite is the volume's log for its file system, when the epoch has begun.
+func (v *Volume) WrapLog(g *replication.Group, keys *seal.Keys) (cachefs.Log, error) {
+	if v.spec.Ship == 0 {
+		return g, nil
+	}
+	o, s := v.claim.Object(), v.s
+	logger := s.cfg.Logger.With("volume", o.Name)
+	id, err := pack.ParseVolume(o.UID)
+	if err = errors.Join(err, s.unavailable); err != nil {
+		logger.Warn("the class has ship, and the log is not shipped", "err", err)
+		return g, nil
+	}
+	shipper, err := ship.New(ship.Config{
+		Catalogue: &catalogue.Client{Bucket: s.bucket, Volume: id, Keys: keys, Now: s.cfg.Now},
+		Name:      o.Namespace + "/" + o.Name, Store: g.Store(), Every: v.spec.Ship, Keep: v.spec.ShipKeep,
+		Now: s.cfg.Now, Rand: s.cfg.Rand, Logger: logger, Settle: g.Settle,
+		Snapshot: func(ctx context.Context) error {
+			_, err := v.snapshot(ctx, snapshot.Request{Automatic: true})
+			return err
+		},
+		Observe: func(ctx context.Context, operation string, work func(context.Context) error) error {
+			return s.observed.Do(ctx, o.Name, operation, work)
+		},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("ship the log: %w", err)
+	}
+	v.shipped.Store(&shippedLog{Group: g, shipper: shipper})
+	return v.shipped.Load(), nil
+}
+
+// startShipping runs until stopShipping, also behind the end of the context.
+func (v *Volume) StartShipping(ctx context.Context) {
+	if l := v.shipped.Load(); l != nil {
+		ctx, l.stop = context.WithCancel(context.WithoutCancel(ctx))
+		l.running.Go(func() { l.shipper.Run(ctx) })
+	}
+}
+
+// stopShipping sends the last segment.
+func (v *Volume) StopShipping() {
+	l := v.shipped.Load()
+	if l == nil || l.stop == nil {
+		return
+	}
+	l.stop()
+	l.running.Wait()
+	ctx, cancel := context.WithTimeout(context.Background(), lastSegmentTime)
+	defer cancel()
+	syncing, synced := context.WithTimeout(ctx, lastSegmentTime/2)
+	go func() { // without a majority, it ends when the group is closed
+		defer synced()
+		_ = v.mount.FS().Sync(syncing, &cachefs.Caller{})
+	}()
+	<-syncing.Done()
+	if err := l.shipper.Flush(ctx); err != nil {
+		v.s.cfg.Logger.Warn("the end of the log is not shipped", "volume", v.claim.Name(), "err", err)
+	}
+}
+
+// shipStatus is nil unless the volume's class has ship.
+func (v *Volume) ShipStatus() *status.Log {
+	l := v.shipped.Load()
+	if l == nil {
+		if refused := v.s.unavailable; v.spec.Ship > 0 && refused != nil {
+			return &status.Log{Gap: refused.Error()}
+		}
+		return nil
+	}
+	st := l.shipper.Status()
+	log := &status.Log{Since: st.Since, Until: st.Until, Queued: uint64(st.Queued), Gap: st.Gap, Gaps: uint64(st.Gaps)}
+	if st.Err != nil {
+		log.Error = st.Err.Error()
+	}
+	return log
+}
+
+// Shippers returns the active log shippers, by volume name.
+func (s *Service) Shippers() map[string]*ship.Shipper {
+	all := map[string]*ship.Shipper{}
+	for _, v := range s.volumes {
+		if l := v.shipped.Load(); l != nil {
+			all[v.claim.Name()] = l.shipper
+		}
+	}
+	return all
+}

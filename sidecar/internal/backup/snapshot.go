@@ -1,0 +1,137 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/session"
+	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/snapshot"
+	"github.com/remora-storage/remora/tiering/upload"
+)
+
+var errNotMounted = errors.New("is not mounted yet: try again")
+
+// attachQueue has a replica upload its frozen states, whether or not its pod is still here.
+func (s *Service) attachQueue(g *replication.Group, o *v1alpha1.Volume, dir string, keys *seal.Keys,
+	t snapshot.Cold,
+) {
+	name := o.Name
+	g.Attach(s.queues.Add(name, snapshot.NewQueue(snapshot.Config{
+		Replica: g, Cold: t,
+		Upload: upload.Config{Bucket: s.bucket, Volume: pack.Volume(o.UID), Name: o.Namespace + "/" + name,
+			Keys: keys, FS: s.cfg.FS, Dir: dir, Rand: s.cfg.Rand, Now: s.cfg.Now,
+			Logger: s.cfg.Logger.With("volume", name)},
+		Observe: func(ctx context.Context, operation string, work func(context.Context) error) error {
+			return s.observed.Do(ctx, name, operation, work)
+		},
+	})))
+}
+
+// snapshotQueue is that of the volume's replica, once the volume is open.
+func (v *Volume) snapshotQueue() (*snapshot.Queue, error) {
+	name, ready := v.claim.Name(), v.mount.FS() != nil
+	if err := v.s.unavailable; err != nil {
+		return nil, err
+	}
+	if q := v.s.queues.Get(name); ready && q != nil {
+		return q, nil
+	}
+	return nil, fmt.Errorf("volume %s %w", name, errNotMounted)
+}
+
+// freeze takes a snapshot, and leaves its upload to the queue. h may be nil; it is released as soon as the
+// moment is fixed, and if it has run out before, there is no snapshot (errHoldEnded).
+func (v *Volume) freeze(ctx context.Context, r snapshot.Request, h *writeHold) (snapshot.Status, error) {
+	q, err := v.snapshotQueue()
+	if err == nil && h == nil && !r.Automatic && v.freezesDisk() {
+		h, err = v.holdWrites(ctx, maxHold)
+	}
+	if err != nil {
+		return snapshot.Status{}, err
+	}
+	o := v.claim.Object()
+	r.Class, r.Size = o.Class, o.Size
+	m := snapshot.Moment{Sync: func(ctx context.Context) error { return v.mount.FS().Sync(ctx, &cachefs.Caller{}) }}
+	if h != nil {
+		defer h.release()
+		m.Fixed = h.end
+	}
+	return q.Freeze(ctx, r, m)
+}
+
+// snapshot is freeze, and waits for the upload.
+func (v *Volume) snapshot(ctx context.Context, r snapshot.Request) (st snapshot.Status, err error) {
+	q, err := v.snapshotQueue()
+	if err == nil {
+		st, err = v.freeze(ctx, r, nil)
+	}
+	if err != nil {
+		return st, err
+	}
+	return q.Wait(ctx, st.Name)
+}
+
+// snapshotForEviction is cold.Config.Upload. A snapshot that waits already does as well as an automatic one.
+func (v *Volume) snapshotForEviction(ctx context.Context) (bool, error) {
+	q, err := v.snapshotQueue()
+	if err != nil {
+		return false, nil
+	}
+	if waiting := q.Waiting(); len(waiting) > 0 {
+		_, err = q.Wait(ctx, waiting[0].Name)
+	} else {
+		_, err = v.snapshot(ctx, snapshot.Request{Automatic: true})
+	}
+	if errors.Is(err, store.ErrDropped) { // the bucket has not failed: the next round asks again
+		err = nil
+	}
+	return true, err
+}
+
+// snapshotView is what .snapshots shows; nil without a bucket, and for a block volume, whose pod sees another
+// file system.
+func (v *Volume) SnapshotView() session.Snapshots {
+	q, err := v.snapshotQueue()
+	if err != nil || v.spec.FSType != "" {
+		return nil
+	}
+	return browse.NewFS(browse.New(browse.Config{Catalogue: q.Catalogue(), Queue: q}),
+		v.s.cfg.Logger.With("volume", v.claim.Name()))
+}
+
+// listLimit is how long a page waits for the bucket.
+const listLimit = 2 * time.Second
+
+// ListSnapshots returns the snapshots in the volume's catalog, which it decrypts with keys.
+func (v *Volume) ListSnapshots(ctx context.Context, keys *seal.Keys) (any, error) {
+	if v.s.bucket == nil {
+		return nil, errors.New("the pod has no bucket")
+	}
+	id, err := pack.ParseVolume(v.claim.Object().UID)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, listLimit)
+	defer cancel()
+	client := catalogue.Client{Bucket: v.s.bucket, Volume: id, Keys: keys, Now: v.s.cfg.Now}
+	c, err := client.Catalogue(ctx)
+	if errors.Is(err, catalogue.ErrNoSnapshot) {
+		return []pack.Snapshot{}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	for i := range c.Snapshots {
+		c.Snapshots[i].Pins = c.Snapshots[i].PinsAt(v.s.cfg.Now())
+	}
+	return c.Snapshots, nil
+}

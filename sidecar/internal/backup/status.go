@@ -1,0 +1,43 @@
+package backup
+
+import (
+	"context"
+
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// withBucket adds the shipped log and an outage to a volume's status. It asks the bucket only for a volume
+// that needs it all the time, or to see the end of an outage.
+func (v *Volume) WithBucketStatus(ctx context.Context, st status.Volume) status.Volume {
+	id, err := pack.ParseVolume(v.claim.Object().UID)
+	st.Log = v.ShipStatus()
+	b := v.s.bucket
+	if b == nil || err != nil {
+		return st
+	}
+	if q, err := v.snapshotQueue(); err == nil {
+		if waiting := q.Waiting(); len(waiting) > 0 {
+			st.SnapshotError = waiting[0].Error
+		}
+	}
+	if v.spec.EvictAbove > 0 || st.Log != nil || st.InBucket > 0 || b.Outage().Err != nil {
+		b.Probe(ctx, id.Catalogue())
+	}
+	if o := b.Outage(); o.Err != nil {
+		st.BucketOutage = &status.Outage{Since: o.Since, Error: o.Err.Error()}
+	}
+	return st
+}
+
+// LogHealth returns the state of log shipping for a health report, or nil if the volume's class does
+// not ship the log.
+func (v *Volume) LogHealth() *health.Log {
+	l := v.ShipStatus()
+	if l == nil {
+		return nil
+	}
+	return &health.Log{Since: max(l.Since.Unix()+1, 0), Until: max(l.Until.Unix(), 0),
+		Gap: l.Gap != "", Failing: l.Error != "" || v.s.unavailable != nil}
+}

@@ -1,0 +1,175 @@
+// Package claim binds a volume in the pod's spec to its Volume object and its encryption key. It
+// creates both for a new volume, and rejects a spec that an existing volume cannot satisfy.
+package claim
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// Config configures a Claim.
+type Config struct {
+	Spec   spec.Volume // the volume as the pod requests it
+	Name   string      // name of the Volume object; see SetName
+	Tenant string      // namespace of the pod
+	Node   string      // node that runs the pod
+
+	Objects authority.GetUpdater // the Volume store
+	Plugin  *authority.Node      // source of encryption keys; nil in dev mode
+	KeyDir  string               // directory of the key files in dev mode
+
+	Rand   io.Reader
+	Logger *slog.Logger
+}
+
+// Claim holds the Volume object of one of the pod's volumes, as last read or written through the
+// Claim. Its methods are safe for concurrent use.
+type Claim struct {
+	cfg Config
+
+	mu     sync.Mutex
+	object v1alpha1.Volume
+}
+
+// New returns a Claim whose object has only the fields that the pod's spec determines. Prepare reads
+// the rest.
+func New(cfg Config) *Claim {
+	return &Claim{cfg: cfg, object: v1alpha1.Volume{
+		Namespace: cfg.Tenant, Name: cfg.Name, Class: cfg.Spec.Class, Size: cfg.Spec.Size}}
+}
+
+// Spec returns the volume as the pod requests it.
+func (c *Claim) Spec() spec.Volume { return c.cfg.Spec }
+
+// Object returns the cached Volume object. The caller must not modify its slices.
+func (c *Claim) Object() v1alpha1.Volume {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.object
+}
+
+// Set replaces the cached Volume object.
+func (c *Claim) Set(o v1alpha1.Volume) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.object = o
+}
+
+// Name returns the name of the Volume object.
+func (c *Claim) Name() string { return c.Object().Name }
+
+// SetName binds the Claim to the Volume that the node plugin has chosen. Call it before Prepare.
+func (c *Claim) SetName(name string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.object.Name = name
+}
+
+// prepare reads the Volume object, and refuses what no start can cure.
+func (c *Claim) Prepare(ctx context.Context) error {
+	if err := c.ensureObject(ctx); err != nil {
+		return err
+	}
+	c.checkCopies()
+	return c.checkSize()
+}
+
+// ensureObject reads the Volume object, or makes it.
+func (c *Claim) ensureObject(ctx context.Context) error {
+	have, err := c.cfg.Objects.Get(ctx, c.Name())
+	if err == nil {
+		c.Set(have)
+		return nil
+	}
+	if !errors.Is(err, authority.ErrNotFound) {
+		return err
+	}
+	uid := make([]byte, 16)
+	if _, err := c.cfg.Rand.Read(uid); err != nil {
+		return fmt.Errorf("draw a volume UID: %w", err)
+	}
+	group, err := diskdir.NewID(c.cfg.Rand)
+	if err != nil {
+		return err
+	}
+	o := c.Object()
+	o.UID, o.Group = hex.EncodeToString(uid), group.String()
+	if c.cfg.Spec.Replicas > 1 && c.cfg.Spec.Bucket.From == "" {
+		o.Replicas, o.OwnerNode = c.cfg.Spec.Replicas, c.cfg.Node
+	}
+	if o, err = c.cfg.Objects.Update(ctx, o); err != nil {
+		return err
+	}
+	c.Set(o)
+	return nil
+}
+
+// checkCopies tells of a class that asks for another number of copies than the volume has: a class decides that once, when a volume is made.
+func (c *Claim) checkCopies() {
+	o := c.Object()
+	if have := o.Copies(); have != max(c.cfg.Spec.Replicas, 1) {
+		c.cfg.Logger.Info("the volume keeps the number of copies that it was made with", "volume", c.Name(), "copies", have,
+			"class", c.cfg.Spec.Class, "classCopies", c.cfg.Spec.Replicas)
+	}
+}
+
+// checkSize refuses a size annotation that was lowered. A Volume that is larger than the annotation
+// for another reason keeps its size. In a cluster the node plugin has made this check.
+func (c *Claim) checkSize() error {
+	files, ok := c.cfg.Objects.(authority.Files)
+	if !ok {
+		return nil
+	}
+	if err := c.cfg.Spec.CheckShrink(c.Name(), c.Object().Size, files.RequestedSize(c.Object())); err != nil {
+		return err
+	}
+	if err := files.SetRequestedSize(c.Name(), c.cfg.Spec.Size); err != nil {
+		c.cfg.Logger.Warn("cannot record the requested size", "volume", c.Name(), "err", err)
+	}
+	return nil
+}
+
+// modify changes the object as it is now, whatever others have changed meanwhile.
+func (c *Claim) Modify(ctx context.Context, change func(*v1alpha1.Volume)) error {
+	o, err := authority.Modify(ctx, c.cfg.Objects, c.Name(), func(o *v1alpha1.Volume) error { change(o); return nil })
+	if err == nil {
+		c.Set(o)
+	}
+	return err
+}
+
+// becomeReady says that the volume has its file system. Nothing was answered before.
+func (c *Claim) MarkReady(ctx context.Context) error {
+	if c.Object().Phase == v1alpha1.VolumeReady {
+		return nil
+	}
+	return c.Modify(ctx, func(o *v1alpha1.Volume) { o.Phase = v1alpha1.VolumeReady })
+}
+
+// MarkFormatted records in the Volume object that a block volume has its file system.
+func (c *Claim) MarkFormatted(ctx context.Context) error {
+	if c.Object().FSType != "" {
+		return nil
+	}
+	_, err := authority.Modify(ctx, c.cfg.Objects, c.Name(), func(o *v1alpha1.Volume) error {
+		o.FSType = cmp.Or(o.FSType, c.cfg.Spec.FSType)
+		return nil
+	})
+	if err == nil { // the other cached fields keep the values that the volume was opened with
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.object.FSType = c.cfg.Spec.FSType
+	}
+	return err
+}

@@ -1,0 +1,110 @@
+// Package clusterview caches the view that the node plugin sends to a sidecar or keeper in a cluster.
+// A view lists the volumes that the process must serve, the addresses of the keepers on other nodes
+// and the certificate of the process.
+package clusterview
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/identity"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/internal/clock"
+	"github.com/remora-storage/remora/sidecar/replication/transport"
+)
+
+// cluster is the Volume objects, the peers and the certificate of a process, as the node plugin says them.
+// While the plugin is away, what it said last holds.
+type Cache struct {
+	authority.Node
+	Credentials identity.Handed
+	view        atomic.Pointer[authority.View]
+	watched     atomic.Bool   // the plugin has shown a view
+	viewed      chan struct{} // gets an element with each
+}
+
+// New returns a Cache with an empty view. Call Watch to keep the view current.
+func New(plugin authority.Node) *Cache {
+	c := &Cache{Node: plugin, viewed: make(chan struct{}, 1)}
+	c.view.Store(&authority.View{})
+	return c
+}
+
+// View returns the latest view. The caller must not modify it.
+func (c *Cache) View() *authority.View { return c.view.Load() }
+
+// HasView reports whether the node plugin has sent at least one view.
+func (c *Cache) HasView() bool { return c.watched.Load() }
+
+// Updates returns a channel that is signaled after each new view. It supports one receiver.
+func (c *Cache) Updates() <-chan struct{} { return c.viewed }
+
+// List returns the volumes that this process is to serve.
+func (c *Cache) List(context.Context) (all []v1alpha1.Volume, _ error) {
+	for _, v := range c.view.Load().Volumes {
+		all = append(all, v.Clone())
+	}
+	return all, nil
+}
+
+// assigned is what the view has of a volume; nothing where it is not this process's to serve.
+func (c *Cache) Assigned(volume string) authority.Assigned {
+	for _, v := range c.view.Load().Volumes {
+		if v.Name == volume {
+			return v
+		}
+	}
+	return authority.Assigned{}
+}
+
+// askAgain is after how long a plugin is asked again that shows no views: it may have been upgraded.
+const askAgain = 10 * time.Second
+
+// Watch implements watcher.
+func (c *Cache) Watch(ctx context.Context, changed func()) error {
+	for changed(); ctx.Err() == nil; {
+		view, err := c.Node.Watch(ctx, c.view.Load().Version)
+		if err == nil {
+			err = c.Credentials.Set(view.Certificate, view.Roots)
+		}
+		if err != nil {
+			_ = clock.Sleep(ctx, askAgain) // the loop looks at ctx
+			continue
+		}
+		c.view.Store(&view)
+		c.watched.Store(true)
+		select {
+		case c.viewed <- struct{}{}:
+		default:
+		}
+		changed()
+	}
+	return nil
+}
+
+// route is where a member is served: by the volume's pod while that keeps in touch, else by its node's
+// keeper.
+func (c *Cache) Route(net *transport.Transport, o *v1alpha1.Volume, m *v1alpha1.Member) string {
+	if m.Node == o.OwnerNode {
+		if addr := net.Caller(m.Node, o.OwnerPod, o.Name); addr != "" {
+			return addr
+		}
+	}
+	return c.view.Load().Keepers[m.Node]
+}
+
+// vouched tells why a peer in a cluster may not speak as a member. A node vouches for its own replicas only.
+// A pod that is the owner no more is not heard: it might lead the group, and the new owner cannot reach it.
+func AuthorizePeer(p identity.Identity, o *v1alpha1.Volume, m *v1alpha1.Member) error {
+	switch {
+	case p.Node != m.Node:
+		return fmt.Errorf("replica %s of volume %s is on node %s, not on %q", m.Replica, o.Name, m.Node, p.Node)
+	case !p.Keeper && (p.Node != o.OwnerNode || p.Pod != o.OwnerPod):
+		return fmt.Errorf("volume %s belongs to pod %s on node %s, not to %s on %s",
+			o.Name, o.OwnerPod, o.OwnerNode, p.Pod, p.Node)
+	}
+	return nil
+}

@@ -1,0 +1,286 @@
+// Package disks opens and tracks the disk directories that one process serves. A disk directory
+// holds one journal and the replicas that share it. A file lock ensures that only one process has a
+// directory open at a time.
+package disks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/sidecar/internal/failure"
+	"github.com/remora-storage/remora/sidecar/replication"
+)
+
+// Config configures a Set.
+type Config struct {
+	Root         string // directory that contains the tenant's disk directories
+	Tenant       string // namespace that owns the disk directories
+	SegmentBytes int64  // segment size of a new journal
+
+	// Owns reports whether the named Volume belongs to this pod.
+	Owns func(volume string) bool
+	// Syncs records the duration of journal syncs. It may be nil. See NewSyncHistogram.
+	Syncs *prometheus.HistogramVec
+
+	FS     disk.FS
+	Rand   io.Reader
+	Logger *slog.Logger
+}
+
+// takeOverTime is how long a sidecar waits for the lock of a predecessor that is just dying.
+const takeOverTime = 5 * time.Second
+
+// disks are the disk directories that this sidecar serves.
+type Set struct {
+	cfg Config
+
+	opening sync.Mutex // held while a directory is opened: our own lock on it must not look like another's
+	mu      sync.Mutex
+	open    []*Directory
+	broken  map[string]error // directories that are damaged, and why; they are not opened again
+	keep    int64            // bytes that the node needs free on their disk, to evict no pod
+}
+
+// New returns a Set with no open directories.
+func New(cfg Config) *Set { return &Set{cfg: cfg} }
+
+func (d *Set) path(name string) string { return filepath.Join(d.cfg.Root, name) }
+
+// Directory is an open disk directory.
+type Directory struct {
+	Name string            // base name, such as disk-0
+	Dir  *diskdir.Dir      // superblock and replica directories
+	Disk *replication.Disk // journal and commit loop
+}
+
+// served returns the open directory of that name; nil if it is not open here.
+func (d *Set) Lookup(name string) *Directory {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, o := range d.open {
+		if o.Name == name {
+			return o
+		}
+	}
+	return nil
+}
+
+func (d *Set) List() []*Directory {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.open)
+}
+
+// commit makes durable what was delivered to groups in them.
+func (d *Set) Commit() {
+	for _, o := range d.List() {
+		if o.Disk != nil {
+			o.Disk.Commit()
+		}
+	}
+}
+
+// first returns a directory that is open; nil if none is.
+func (d *Set) first() *Directory {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.open) == 0 {
+		return nil
+	}
+	return d.open[0]
+}
+
+// damaged is why a directory cannot be used any more; nil if that is not known.
+func (d *Set) Corruption(name string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.broken[name]
+}
+
+// note remembers damage: to read the journal again would find it again.
+func (d *Set) note(name string, err error) error {
+	if failure.Corrupt(err) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if d.broken == nil {
+			d.broken = map[string]error{}
+		}
+		d.broken[name] = err
+	}
+	return err
+}
+
+// get opens the disk directory of that name, or returns it if it is open.
+func (d *Set) Open(ctx context.Context, name string) (*Directory, error) {
+	if o := d.Lookup(name); o != nil {
+		return o, nil
+	}
+	if _, err := d.cfg.FS.Stat(filepath.Join(d.path(name), "superblock")); err != nil {
+		return nil, fmt.Errorf("disk directory %s is not here: %w", d.path(name), err)
+	}
+	return d.openWait(ctx, name)
+}
+
+// assigned opens the disk directory that the node plugin chose for a new replica, or returns it if it is open.
+func (d *Set) OpenAssigned(ctx context.Context, name string) (*Directory, error) {
+	if o := d.Lookup(name); o != nil {
+		return o, nil
+	}
+	return d.openWait(ctx, name)
+}
+
+// take opens the disk directory of that name, and makes it if it is not there. diskdir.ErrInUse: another process serves it.
+func (d *Set) TryOpen(name string) error {
+	_, err := d.tryOpen(name)
+	return err
+}
+
+// forNew returns a disk directory for a new replica: one that is open, or one that is free and holds nobody's replicas, or a new one.
+func (d *Set) ForNewReplica(ctx context.Context) (*Directory, error) {
+	d.opening.Lock()
+	defer d.opening.Unlock()
+	if o := d.first(); o != nil {
+		return o, nil
+	}
+	for n := 0; ; n++ {
+		name := fmt.Sprintf("disk-%d", n)
+		if d.Corruption(name) != nil {
+			continue
+		}
+		o, err := d.openOnce(name)
+		if errors.Is(err, diskdir.ErrInUse) || failure.Corrupt(d.note(name, err)) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		infos, err := o.Dir.Replicas()
+		if err != nil {
+			return nil, errors.Join(err, o.Dir.Close())
+		}
+		mine := true
+		for _, info := range infos {
+			mine = mine && d.cfg.Owns(info.Volume)
+		}
+		if mine {
+			if o, err = d.start(o); failure.Corrupt(d.note(name, err)) {
+				continue
+			}
+			return o, err
+		}
+		if err := o.Dir.Close(); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (d *Set) openOnce(name string) (*Directory, error) {
+	dir, err := diskdir.Open(d.cfg.FS, d.path(name), d.cfg.Tenant, d.cfg.SegmentBytes, d.cfg.Rand)
+	if err != nil {
+		return nil, err
+	}
+	return &Directory{Name: name, Dir: dir}, nil
+}
+
+// openWait opens a directory that holds one of our replicas; a predecessor may be just dying.
+func (d *Set) openWait(ctx context.Context, name string) (*Directory, error) {
+	deadline := time.Now().Add(takeOverTime)
+	for first := true; ; first = false {
+		o, err := d.tryOpen(name)
+		if err == nil {
+			return o, nil
+		}
+		if !errors.Is(err, diskdir.ErrInUse) || time.Now().After(deadline) {
+			return nil, err
+		}
+		if first {
+			d.cfg.Logger.Info("waiting for a disk directory: who has it may be just ending", "disk", name, "limit", takeOverTime, "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+}
+
+func (d *Set) tryOpen(name string) (*Directory, error) {
+	d.opening.Lock()
+	defer d.opening.Unlock()
+	if o := d.Lookup(name); o != nil {
+		return o, nil
+	}
+	if err := d.Corruption(name); err != nil {
+		return nil, err
+	}
+	o, err := d.openOnce(name)
+	if err == nil {
+		o, err = d.start(o)
+	}
+	return o, d.note(name, err)
+}
+
+// start reads the journal.
+func (d *Set) start(o *Directory) (*Directory, error) {
+	err := o.Dir.CheckJournal()
+	if err != nil {
+		return nil, errors.Join(err, o.Dir.Close())
+	}
+	cfg := replication.Config{FS: d.cfg.FS, Rand: d.cfg.Rand, Logger: d.cfg.Logger, OnSync: d.synced(o.Name)}
+	o.Disk, err = replication.OpenDisk(cfg, o.Dir)
+	if err != nil {
+		return nil, errors.Join(err, o.Dir.Close())
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	o.Disk.KeepFree(d.keep)
+	d.open = append(d.open, o)
+	return o, nil
+}
+
+// keepFree says what all directories must leave free of the node's disk.
+func (d *Set) KeepFree(bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.keep = bytes
+	for _, o := range d.open {
+		o.Disk.KeepFree(bytes)
+	}
+}
+
+func (d *Set) Close() error {
+	var errs []error
+	for _, o := range d.open {
+		errs = append(errs, o.Disk.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// release closes one directory, whose groups are closed.
+func (d *Set) Release(o *Directory) error {
+	d.opening.Lock()
+	defer d.opening.Unlock()
+	d.mu.Lock()
+	d.open = slices.DeleteFunc(d.open, func(other *Directory) bool { return other == o })
+	d.mu.Unlock()
+	return o.Disk.Close()
+}
+
+// forgetDamage is for directories whose names may come to be those of new ones.
+func (d *Set) ForgetCorruption(gone func(name string) bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.broken, func(name string, _ error) bool { return gone(name) })
+}

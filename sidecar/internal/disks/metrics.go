@@ -1,0 +1,45 @@
+package disks
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+var (
+	diskRoom = prometheus.NewDesc("remora_disk_room_bytes", "What volumes may still take of the disk before programs get ENOSPC.", []string{"disk"}, nil)
+	diskKept = prometheus.NewDesc("remora_disk_kept_free_bytes", "What volumes leave free of the disk: a reserve, and what the node needs free to evict no pod.", []string{"disk"}, nil)
+)
+
+// Describe and Collect make disks a prometheus.Collector.
+func (*Set) Describe(ch chan<- *prometheus.Desc) { ch <- diskRoom; ch <- diskKept }
+
+// Collect sends what the open disk directories have left.
+func (d *Set) Collect(ch chan<- prometheus.Metric) {
+	for _, o := range d.List() {
+		if o.Disk == nil {
+			continue
+		}
+		if room, kept, known := o.Disk.Room(); known {
+			ch <- prometheus.MustNewConstMetric(diskRoom, prometheus.GaugeValue, float64(room), o.Name)
+			ch <- prometheus.MustNewConstMetric(diskKept, prometheus.GaugeValue, float64(kept), o.Name)
+		}
+	}
+}
+
+// NewSyncHistogram has the bounds of telemetry's histograms, so that their quantiles can be compared.
+func NewSyncHistogram() *prometheus.HistogramVec {
+	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name: "remora_journal_sync_duration_seconds", Buckets: prometheus.ExponentialBuckets(16e-6, 2, 21),
+		Help: "Time of a sync of the journal in a disk directory, with the content that it refers to.",
+	}, []string{"disk"})
+}
+
+// synced returns who counts the syncs of a disk directory; nil where there are no metrics.
+func (d *Set) synced(name string) func(time.Duration) {
+	if d.cfg.Syncs == nil {
+		return nil
+	}
+	h := d.cfg.Syncs.WithLabelValues(name)
+	return func(took time.Duration) { h.Observe(took.Seconds()) }
+}

@@ -1,0 +1,44 @@
+package disks
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+)
+
+// CreateReplica makes an empty replica of a volume, durably.
+func (d *Directory) CreateReplica(o *v1alpha1.Volume, witness bool, rand io.Reader) (*diskdir.Replica, error) {
+	id, err := diskdir.NewID(rand)
+	if err != nil {
+		return nil, err
+	}
+	group, err := diskdir.ParseID(o.Group)
+	if err != nil {
+		return nil, fmt.Errorf("volume object: %w", err)
+	}
+	return d.Dir.CreateReplica(diskdir.ReplicaInfo{
+		Replica: id, Group: group, VolumeUID: o.UID, Volume: o.Name, Witness: witness})
+}
+
+// OpenReplica opens a member of a volume, and refuses a replica that is something else than the object says.
+func (d *Directory) OpenReplica(o *v1alpha1.Volume, id diskdir.ID, witness bool) (*diskdir.Replica, error) {
+	replica, err := d.Dir.OpenReplica(id)
+	if err != nil {
+		return nil, fmt.Errorf(
+			"the volume exists and its replica cannot be opened: %w; an empty disk never takes its place", err)
+	}
+	switch info := replica.Info(); {
+	case info.VolumeUID != o.UID || info.Group.String() != o.Group:
+		err = fmt.Errorf("replica %s belongs to volume %s (%s), not to %s (%s)",
+			id, info.Volume, info.VolumeUID, o.Name, o.UID)
+	case info.Witness != witness:
+		err = fmt.Errorf("replica %s: its superblock (witness: %v) and the Volume object (witness: %v) "+
+			"do not agree", id, info.Witness, witness)
+	default:
+		return replica, nil
+	}
+	return nil, errors.Join(err, replica.Close())
+}

@@ -1,0 +1,75 @@
+// Package failure classifies the errors that keep a replica or a volume from being served. The
+// class decides whether the sidecar retries, replaces the replica or waits for an operator.
+package failure
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/sidecar/status"
+)
+
+// State tells damage from other failures.
+func State(err error) string {
+	var damage *journal.DamageError
+	var foreign *diskdir.NotOursError
+	var lost *MajorityLostError
+	switch {
+	case errors.As(err, &lost):
+		return status.MajorityLost
+	case block.Is(err, block.Damaged):
+		return status.Damaged
+	case errors.Is(err, local.ErrReplace):
+		return status.Failed // the next start mends it
+	case errors.Is(err, store.ErrDamaged) || errors.As(err, &damage) || errors.As(err, &foreign):
+		return status.Damaged
+	}
+	return status.Failed
+}
+
+// damaged tells that what is on the disk is not what was written: another start finds the same, and so does another version.
+func Corrupt(err error) bool {
+	var foreign *diskdir.NotOursError
+	return State(err) == status.Damaged && !(errors.As(err, &foreign) && foreign.Sound)
+}
+
+// ErrRestartRequired: a replica's journal is read once by a process.
+var ErrRestartRequired = errors.New("start this process again when that is mended")
+
+// MajorityLostError: too many disks are gone for the volume ever to decide anything again by itself.
+type MajorityLostError struct{ Volume v1alpha1.Volume }
+
+func (e *MajorityLostError) Error() string {
+	var lost, left, others []string
+	for _, m := range e.Volume.Members {
+		if !m.Votes() {
+			continue
+		}
+		if name := m.Replica + " on " + m.Node; m.Witness {
+			others = append(others, m.Node)
+		} else if m.Lost {
+			lost = append(lost, name)
+		} else {
+			left = append(left, name)
+		}
+	}
+	if len(left) == 0 {
+		return fmt.Sprintf("every disk with a copy is lost (%s): nothing is left of the volume; restore it from elsewhere under another name", strings.Join(lost, ", "))
+	}
+	if len(others) > 0 {
+		return fmt.Sprintf("the volume has lost the majority of its two copies and its witness (lost copies: %s; witness: on %s), and one copy alone cannot tell whether "+
+			"it has everything that was acknowledged; it is not served. Bring a lost disk back, or go on with what %s has and lose what it lacks",
+			cmp.Or(strings.Join(lost, ", "), "none"), strings.Join(others, ", "), strings.Join(left, " or "))
+	}
+	return fmt.Sprintf("%d of %d disks are lost (%s), and one disk alone cannot tell whether it has everything that was acknowledged; it is not served. "+
+		"Bring a lost disk back, or go on with what %s has and lose what it lacks",
+		len(lost), len(lost)+len(left), strings.Join(lost, ", "), strings.Join(left, " or "))
+}

@@ -1,0 +1,22 @@
+package failure
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+)
+
+// TestWhatIsNoDamage: another version's, or another tenant's, is not to be replaced.
+func TestWhatIsNoDamage(t *testing.T) {
+	require.False(t, Corrupt(&diskdir.NotOursError{Sound: true}))
+	require.True(t, Corrupt(&diskdir.NotOursError{}))
+	require.False(t, Corrupt(&journal.MismatchError{}))
+	require.False(t, Corrupt(fmt.Errorf("%w: %w", local.ErrReplace, store.ErrDamaged)))
+	require.False(t, Corrupt(nil))
+}

@@ -1,0 +1,91 @@
+package host
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/internal/disks"
+)
+
+// follow does in a cluster what the view asks beside serving members: a keeper gives directories back, and a
+// pod's sidecar stays within reach of the keepers.
+func (h *Host) follow() {
+	if h.cfg.Cluster == nil || !h.cfg.Cluster.HasView() {
+		return
+	}
+	view := h.cfg.Cluster.View()
+	if h.cfg.Keeper {
+		gone := func(disk string) bool {
+			return !slices.ContainsFunc(view.Volumes, func(v authority.Assigned) bool { return v.Disk == disk })
+		}
+		h.cfg.Disks.ForgetCorruption(gone)
+		for _, d := range h.cfg.Disks.List() {
+			if gone(d.Name) {
+				h.release(d)
+			}
+		}
+	}
+	if len(view.Keepers) > 0 {
+		_, err := h.peers.open(h.ctx)
+		h.errs.report("network", err)
+	}
+	if net := h.peers.transport(); net != nil && !h.cfg.Keeper {
+		unknown := func(addr string) bool { return addr == "" }
+		net.KeepInTouch(slices.DeleteFunc(slices.Collect(maps.Values(view.Keepers)), unknown))
+	}
+	for _, r := range h.replicas.list() {
+		h.followReplica(r)
+	}
+}
+
+func (h *Host) followReplica(r *Replica) {
+	o, _ := h.volumes.get(r.volume)
+	assigned := h.cfg.Cluster.Assigned(r.volume)
+	switch {
+	case o.Survivor == r.id.String() && !r.survivor:
+		h.reopen(r, fmt.Errorf("the loss of the other copies of volume %s was accepted", r.volume))
+	case h.cfg.Owns(r.volume) && o.Several() && assigned.Name == "":
+		h.end(fmt.Errorf("volume %s belongs to another pod by now", r.volume))
+	case h.cfg.Owns(r.volume) && o.Several() && o.Member(r.id.String()) == nil:
+		h.end(fmt.Errorf("replica %s of volume %s is no member any more; a new one takes its place", r.id, r.volume))
+	default:
+		h.verifyOnce(r, assigned.Verify)
+	}
+}
+
+// reopen has a replica opened anew. Its journal is read once, so that takes the whole directory; and of a
+// pod's sidecar, whose file systems are open on it, another process.
+func (h *Host) reopen(r *Replica, why error) {
+	if h.cfg.Cluster == nil || !h.cfg.Keeper {
+		h.end(why)
+		return
+	}
+	h.cfg.Logger.Warn("a disk directory is opened anew", "disk", r.disk.Name, "err", why)
+	h.release(r.disk)
+	h.look()
+}
+
+// release closes a disk directory with its replicas, which hand leadership on.
+func (h *Host) release(d *disks.Directory) {
+	var closing errgroup.Group
+	in := slices.DeleteFunc(slices.AppendSeq(h.replicas.list(), maps.Values(h.parked)), func(r *Replica) bool { return r.disk != d })
+	for _, r := range in {
+		closing.Go(r.Close)
+	}
+	err := closing.Wait()
+	h.givenUpClosing.Wait()
+	for _, r := range in {
+		h.replicas.remove(r.id)
+		delete(h.parked, r.id)
+	}
+	if err := errors.Join(err, h.cfg.Disks.Release(d)); err != nil {
+		h.cfg.Logger.Error("a disk directory did not close well; its next server replays the journal",
+			"disk", d.Name, "err", err)
+	}
+	h.cfg.Logger.Info("gave a disk directory back", "disk", d.Name)
+}

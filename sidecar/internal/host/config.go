@@ -1,0 +1,100 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/internal/clusterview"
+	"github.com/remora-storage/remora/sidecar/internal/disks"
+	"github.com/remora-storage/remora/sidecar/replication"
+)
+
+// Config configures a Host.
+type Config struct {
+	Tenant string // namespace whose volumes are served
+	Node   string // node that runs this process
+	Pod    string // pod that runs this process
+	Keeper bool   // the process serves only replicas of other pods' volumes
+
+	// Owns reports whether the named Volume belongs to this pod.
+	Owns func(volume string) bool
+
+	Objects Objects            // the Volume store
+	Cluster *clusterview.Cache // the node plugin's view; nil in dev mode
+	Disks   *disks.Set         // the caller closes the Set after the Host
+	KeyDir  string             // directory of the key files in dev mode
+
+	Networked bool         // the process has a certificate and can connect to peers
+	Identity  string       // file:DIR of the certificate in dev mode
+	Listener  net.Listener // incoming peer connections of a keeper in a cluster; otherwise nil
+
+	RebuildRate  v1alpha1.Rate // for volumes that set no rate; empty means the default
+	WitnessBytes int64         // records that a witness retains for an unavailable replica; 0 means the default
+
+	// Attach is called with each data replica that has been opened, before the replica is used.
+	// Witnesses and parked replicas are skipped.
+	Attach func(*replication.Group, *v1alpha1.Volume, *diskdir.Replica, *seal.Keys)
+	// Advise adds the command that fixes an error to its message, before the error is shown.
+	Advise func(error) error
+
+	Registry prometheus.Registerer // receives the metrics of the transport
+	FS       disk.FS
+	Rand     io.Reader
+	Logger   *slog.Logger
+}
+
+// objects are the Volume objects of the tenant.
+type Objects interface {
+	authority.GetUpdater
+	List(ctx context.Context) ([]v1alpha1.Volume, error)
+}
+
+// watcher is an authority that tells of changes.
+type watcher interface {
+	Watch(ctx context.Context, changed func()) error
+}
+
+// concerns tells whether a volume of several copies wants anything of this node.
+func (c *Config) concerns(o *v1alpha1.Volume) bool {
+	here := func(m v1alpha1.Member) bool { return m.Node == c.Node }
+	return o.Several() && (slices.Contains(o.Nodes, c.Node) || slices.ContainsFunc(o.Members, here))
+}
+
+// witnessHere tells whether it is the volume's witness that is wanted on this node.
+func (c *Config) witnessHere(o *v1alpha1.Volume) bool { return o.Witness == c.Node }
+
+// hostDisk is the disk directory in which replicas of other pods' volumes are kept: the one that the
+// node plugin names, or in dev mode the first that is not damaged.
+func (c *Config) hostDisk(o *v1alpha1.Volume) string {
+	if c.Cluster != nil && c.Keeper {
+		return c.Cluster.Assigned(o.Name).Disk
+	}
+	if c.Cluster != nil {
+		return o.AssignedDisk
+	}
+	for n := 0; ; n++ {
+		if name := fmt.Sprintf("disk-%d", n); c.Disks.Corruption(name) == nil {
+			return name
+		}
+	}
+}
+
+// rebuildRate returns the Volume's setting, or else that of this process.
+func (c *Config) rebuildRate(volume string) v1alpha1.Rate {
+	if c.Cluster == nil {
+		return c.RebuildRate
+	}
+	return cmp.Or(c.Cluster.Assigned(volume).RebuildRate, c.RebuildRate)
+}

@@ -1,0 +1,71 @@
+package host
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/remora-storage/remora/cachefs/diskdir"
+)
+
+// errorLog logs an error only when it differs from the previous error for the same subject, so that
+// the reconcile loop does not repeat itself.
+type errorLog struct {
+	cfg *Config
+
+	mu   sync.Mutex
+	last map[string]string // text of the latest error, by subject; empty after a success
+}
+
+// say logs what is wrong with a volume, once.
+func (l *errorLog) report(volume string, err error) {
+	text := ""
+	if err != nil {
+		text = err.Error()
+	}
+	l.mu.Lock()
+	before := l.last[volume]
+	l.last[volume] = text
+	l.mu.Unlock()
+	switch {
+	case text == before:
+	case text == "":
+		l.cfg.Logger.Info("the trouble with a replica here is over", "volume", volume)
+	default:
+		l.cfg.Logger.Error("a replica that belongs here is not served", "volume", volume,
+			"err", l.cfg.Advise(err))
+	}
+}
+
+// sayInUse logs that a disk directory is left to another process, and to which, once for each.
+func (l *errorLog) reportInUse(disk string, err error) {
+	text := ""
+	if errors.Is(err, diskdir.ErrInUse) {
+		text = err.Error()
+	}
+	l.mu.Lock()
+	before := l.last["in use "+disk]
+	l.last["in use "+disk] = text
+	l.mu.Unlock()
+	if text != before && text != "" {
+		l.cfg.Logger.Info("a disk directory here is left to the process that serves it, until that ends", "disk", disk, "err", err)
+	}
+}
+
+// forget drops the state of subjects that no longer exist.
+func (l *errorLog) forget(subjects []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, subject := range subjects {
+		delete(l.last, subject)
+	}
+}
+
+// failing reports whether the latest attempt for any subject has failed.
+func (l *errorLog) failing() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return cmp.Or(slices.Collect(maps.Values(l.last))...) != ""
+}

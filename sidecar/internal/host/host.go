@@ -1,0 +1,165 @@
+// Package host serves the replicas that the tenant's Volume objects place on this node, both for the
+// pod's own volumes and for the volumes of other pods.
+//
+// A member is a replica as the Volume object lists it. A replica group is the Raft group of a
+// volume's members. The owner is the sidecar of the pod that has the volume mounted. A keeper is a
+// process without volumes of its own, which only serves replicas. A survivor is the one member that
+// continues after an operator has accepted the loss of quorum.
+package host
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/sidecar/internal/disks"
+	"github.com/remora-storage/remora/telemetry"
+)
+
+// host serves the replicas of the tenant's volumes that belong on this node: those of the pod's own volumes, and those of other pods.
+// It looks at the Volume objects again and again, and makes true what they say:
+//
+//  1. poll reads the objects. The pod's own volumes do not wait for that (joinOwn).
+//  2. join makes the replica that an object wants here, durable before the object names it (it is empty, and only the phase
+//     Bootstrapping, which the last of a volume's first members sets, lets it begin a log).
+//  3. serve opens each member of this node whose disk directory is ours, and says in the object who serves it and where.
+//  4. drop closes what is no longer a member.
+//  5. mend (hostmend.go) sees to what has stopped, or is damaged.
+//
+// A disk directory has one server. In a cluster the node plugin names it (hostcluster.go). In dev mode
+// a pod's sidecar takes disk-0 unless that is another pod's; a keeper takes all that are free. A volume
+// whose pod runs here is left to that pod's sidecar until a replica of it is in a directory of ours.
+type Host struct {
+	cfg *Config
+
+	// Each of these parts has its own lock. The lock order is joiner.mu, replicas.mu, then any one of
+	// the others.
+	volumes  *volumeCache
+	replicas *replicaSet
+	joiner   *joiner
+	opener   *opener
+	peers    *peers
+	permit   *shutdownPermit
+	givenUp  *giveUpLimiter
+	errs     *errorLog
+
+	ctx            context.Context // parent of all work that the Host starts
+	stop           context.CancelFunc
+	work           sync.WaitGroup
+	givenUpClosing sync.WaitGroup // replicas that were marked lost and are still closing
+	kick           chan struct{}  // triggers a reconciliation
+	ended          chan error     // see Fatal
+
+	// Only the reconcile loop uses these fields.
+	parked map[diskdir.ID]*Replica
+	forgot time.Time // when forget last ran
+}
+
+// New returns a Host that serves nothing until Start is called.
+func New(cfg Config) *Host {
+	h := &Host{
+		cfg:      &cfg,
+		volumes:  newVolumeCache(&cfg),
+		replicas: &replicaSet{byID: map[diskdir.ID]*Replica{}},
+		givenUp:  &giveUpLimiter{byVolume: map[string]givenUp{}},
+		errs:     &errorLog{cfg: &cfg, last: map[string]string{}},
+		kick:     make(chan struct{}, 1),
+		ended:    make(chan error, 1),
+		parked:   map[diskdir.ID]*Replica{},
+	}
+	h.joiner = &joiner{cfg: h.cfg, volumes: h.volumes}
+	h.peers = &peers{cfg: h.cfg, volumes: h.volumes, replicas: h.replicas, errs: h.errs, look: h.look}
+	h.peers.listen = h.peers.openTransport
+	h.permit = &shutdownPermit{volumes: h.volumes, replicas: h.replicas, peers: h.peers}
+	h.peers.permit = h.permit
+	h.opener = &opener{cfg: h.cfg, volumes: h.volumes, peers: h.peers, look: h.look}
+	h.opener.open = h.opener.openGroup
+	return h
+}
+
+// start begins to look; close ends it.
+func (h *Host) Start(ctx context.Context) {
+	h.ctx, h.stop = context.WithCancel(context.WithoutCancel(ctx)) // its groups outlive the mounts, which need them to end well
+	h.work.Go(h.run)
+}
+
+// close gives all replicas back.
+func (h *Host) Close() error {
+	if h.stop == nil {
+		return nil
+	}
+	h.Stop()
+	h.givenUpClosing.Wait()
+	all := slices.AppendSeq(h.replicas.list(), maps.Values(h.parked))
+	net := h.peers.current()
+	errs := make([]error, len(all))
+	var closing sync.WaitGroup
+	for n, r := range all {
+		closing.Go(func() { errs[n] = r.Close() })
+	}
+	closing.Wait()
+	if net != nil {
+		errs = append(errs, net.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// look has the objects looked at soon.
+func (h *Host) look() {
+	select {
+	case h.kick <- struct{}{}:
+	default:
+	}
+}
+
+// end has the process end, for the first reason of any.
+func (h *Host) end(why error) {
+	select {
+	case h.ended <- why:
+	default:
+	}
+}
+
+// Fatal returns a channel that receives an error when the process must exit to recover.
+func (h *Host) Fatal() <-chan error { return h.ended }
+
+// Object returns the latest known state of a Volume that has several replicas or belongs to this pod.
+func (h *Host) Object(volume string) (v1alpha1.Volume, bool) { return h.volumes.get(volume) }
+
+// Modify applies change to a Volume as authority.Modify does, and caches the result.
+func (h *Host) Modify(ctx context.Context, volume string, change func(*v1alpha1.Volume) error,
+) (v1alpha1.Volume, error) {
+	return h.volumes.modify(ctx, volume, change)
+}
+
+// DiskForNew opens the disk directory in which a new replica of the volume belongs.
+func (h *Host) DiskForNew(ctx context.Context, o *v1alpha1.Volume) (*disks.Directory, error) {
+	return h.joiner.diskForNew(ctx, o)
+}
+
+// AddOwner announces that the pod begins to open one of its own volumes, whose spans go to trace.
+// The Host does not open the volume's replica before this call.
+func (h *Host) AddOwner(volume string, trace *telemetry.VolumeRecorder) {
+	h.opener.traces.Store(volume, trace)
+}
+
+// ServeLeave requests (POST) or returns (DELETE) a shutdown permit.
+func (h *Host) ServeLeave(w http.ResponseWriter, r *http.Request) { h.permit.serveLeave(w, r) }
+
+// Reporter returns the read-only view of the Host that status, readiness and metrics use.
+func (h *Host) Reporter() *Reporter {
+	return &Reporter{cfg: h.cfg, volumes: h.volumes, replicas: h.replicas, peers: h.peers, givenUp: h.givenUp}
+}
+
+// Stop ends the reconcile loop and waits for background work, but leaves the replicas open. It
+// requires a previous call to Start.
+func (h *Host) Stop() {
+	h.stop()
+	h.work.Wait()
+}

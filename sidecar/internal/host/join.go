@@ -1,0 +1,242 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/internal/clock"
+	"github.com/remora-storage/remora/sidecar/internal/disks"
+	"github.com/remora-storage/remora/sidecar/internal/failure"
+	transition "github.com/remora-storage/remora/volume"
+)
+
+// joiner creates empty replicas and adds them to their Volume objects.
+type joiner struct {
+	cfg     *Config
+	volumes *volumeCache
+
+	// mu is held from the creation of a replica until the Volume object lists the replica.
+	mu sync.Mutex
+	// unjoined holds the IDs of empty replicas for which the update of the Volume object failed. The
+	// next attempt reuses them.
+	unjoined sync.Map
+}
+
+// join makes an empty replica in a disk directory of ours and adds it to the object as a member. also is done in the same change. If the
+// object does not want it any more by then, the replica goes again: it is empty, and nobody knows it.
+func (j *joiner) join(ctx context.Context, volume string, also func(*v1alpha1.Volume) error) (v1alpha1.Volume, error) {
+	j.mu.Lock() // the volume itself and the host's look both join
+	defer j.mu.Unlock()
+	o, err := j.cfg.Objects.Get(ctx, volume)
+	if err != nil {
+		return o, err
+	}
+	disk, err := j.diskForNew(ctx, &o)
+	if err != nil {
+		return o, err
+	}
+	witness := j.cfg.witnessHere(&o)
+	may := func(o *v1alpha1.Volume) error {
+		if also != nil {
+			if err := also(o); err != nil {
+				return err
+			}
+		}
+		if err := j.mayJoin(o, disk.Name); err != nil {
+			return err
+		}
+		if j.cfg.witnessHere(o) != witness {
+			return authority.ErrUnchanged // what was made is not what is wanted any more
+		}
+		return nil
+	}
+	if now := o.Clone(); errors.Is(may(&now), authority.ErrUnchanged) {
+		return o, nil
+	}
+	id, err := j.newReplica(disk, &o, witness)
+	if err != nil {
+		return o, err
+	}
+	member := v1alpha1.Member{Replica: id.String(), Node: j.cfg.Node, Disk: disk.Name}
+	if o.Several() && j.cfg.Cluster == nil {
+		member.Pod = j.cfg.Pod
+	}
+	was := o.Phase
+	o, err = j.volumes.modify(ctx, volume, func(o *v1alpha1.Volume) error {
+		if err := may(o); err != nil {
+			return err
+		}
+		transition.Join(o, member)
+		return nil
+	})
+	if err != nil {
+		j.unjoined.Store(id, true)
+	}
+	if err == nil && was != v1alpha1.VolumePending && o.Member(id.String()) == nil { // while Pending, the next one takes it
+		if err := disk.Dir.RemoveUnused(id, disks.SessionFile); err != nil {
+			j.cfg.Logger.Warn("an empty replica that is not wanted any more stays where it is", "volume", volume, "replica", id.String(), "err", err)
+		}
+	}
+	return o, err
+}
+
+// newReplica makes an empty replica, durable; one of the same volume that a crash left behind before the object knew it is taken instead.
+func (j *joiner) newReplica(disk *disks.Directory, o *v1alpha1.Volume, witness bool) (diskdir.ID, error) {
+	infos, err := disk.Dir.Replicas()
+	if err != nil {
+		return 0, err
+	}
+	for _, info := range infos {
+		_, empty := j.unjoined.Load(info.Replica)
+		empty = empty || o.Phase == v1alpha1.VolumePending && o.Several()
+		if empty && info.VolumeUID == o.UID && info.Group.String() == o.Group && o.Member(info.Replica.String()) == nil && info.Witness == witness {
+			return info.Replica, nil
+		}
+	}
+	r, err := disk.CreateReplica(o, witness, j.cfg.Rand)
+	if err != nil {
+		return 0, err
+	}
+	if err := disks.WriteSession(j.cfg.FS, r.Path(), "0"); err != nil {
+		return 0, errors.Join(fmt.Errorf("make replica: %w", err), r.Close())
+	}
+	return r.Info().Replica, r.Close()
+}
+
+// mayJoin looks again, at the object that is about to be changed.
+func (j *joiner) mayJoin(o *v1alpha1.Volume, disk string) error {
+	if !transition.WantedOn(o, j.cfg.Node) || o.Survivor != "" {
+		return authority.ErrUnchanged
+	}
+	for i := range o.Members {
+		m := &o.Members[i]
+		if m.Node != j.cfg.Node || m.Lost || m.Witness != j.cfg.witnessHere(o) {
+			continue
+		}
+		if m.Disk == disk || !j.cfg.Owns(o.Name) {
+			return authority.ErrUnchanged // it is there already
+		}
+		if m.Votes() { // in a directory that another sidecar serves: the pod's own takes its place
+			m.Role = v1alpha1.RoleLeaving
+		}
+	}
+	return nil
+}
+
+// diskForNew opens the directory for a new replica.
+func (j *joiner) diskForNew(ctx context.Context, o *v1alpha1.Volume) (*disks.Directory, error) {
+	if j.cfg.Cluster == nil {
+		return j.cfg.Disks.ForNewReplica(ctx)
+	}
+	name := j.cfg.hostDisk(o)
+	if name == "" {
+		return nil, errors.New("the node plugin gives it no disk directory")
+	}
+	return j.cfg.Disks.OpenAssigned(ctx, name)
+}
+
+// joinOwn makes the replica of the pod's own volume here, if there is none that this process can serve, and
+// returns it when the volume's first members are all there and it is open. keyID goes into a new volume's
+// object.
+func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, error) {
+	first, err := h.cfg.Objects.Get(ctx, volume)
+	if err != nil {
+		return nil, err
+	}
+	if first.Several() && !h.cfg.Networked {
+		return nil, fmt.Errorf("the volume has %d copies, which this sidecar cannot keep: "+
+			"it has no certificate (--identity)", first.Copies())
+	}
+	h.volumes.put(first)
+	for said := false; ; said = true {
+		_ = h.volumes.refresh(ctx) // poll says what cannot be read
+		o, _ := h.volumes.get(volume)
+		own, err := h.ensureOwn(ctx, &o, keyID)
+		if err != nil {
+			return nil, err
+		}
+		if own == nil || o.Phase == v1alpha1.VolumePending {
+			if !said {
+				h.cfg.Logger.Info("waiting for the volume's first replicas", "volume", volume, "nodes", o.Nodes)
+			}
+			if err := clock.Sleep(ctx, pollEvery/8); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		id, err := diskdir.ParseID(own.Replica)
+		if err != nil {
+			return nil, fmt.Errorf("volume object: %w", err)
+		}
+		r := h.begin(&o, id, own.Disk)
+		h.look()
+		done, err := r.opened(ctx, pollEvery)
+		if done || err != nil && (!failure.Corrupt(err) || h.mend(ctx, &o, r, err) != nil) {
+			return r, err
+		}
+	}
+}
+
+// ensureOwn returns the member of the pod's own volume that this process serves, made now if one is wanted
+// here; nil if there is none yet. An empty disk never makes a volume anew.
+func (h *Host) ensureOwn(ctx context.Context, o *v1alpha1.Volume, keyID string) (*v1alpha1.Member, error) {
+	if o.MajorityLost() {
+		return nil, &failure.MajorityLostError{Volume: *o}
+	}
+	if node := transition.Bound(o); !o.Several() && node != "" && node != h.cfg.Node {
+		return nil, fmt.Errorf("its only replica %s is on node %s, and this is %s: run the pod there",
+			o.Members[0].Replica, node, h.cfg.Node)
+	}
+	own, err := h.ownHere(ctx, o)
+	if own != nil || err != nil || !transition.WantedOn(o, h.cfg.Node) {
+		return own, err
+	}
+	if *o, err = h.joiner.join(ctx, o.Name, func(o *v1alpha1.Volume) error { return decideKey(o, keyID) }); err != nil {
+		return nil, err
+	}
+	return h.ownHere(ctx, o)
+}
+
+// decideKey names the key of a new volume, before the volume can begin.
+func decideKey(o *v1alpha1.Volume, keyID string) error {
+	switch {
+	case o.Phase == v1alpha1.VolumePending:
+		o.KeyID = keyID
+	case o.KeyID != keyID:
+		return fmt.Errorf("the volume is sealed with key %q, and this process has %q", o.KeyID, keyID)
+	}
+	return nil
+}
+
+// ownHere returns the member of the pod's own volume in a disk directory that this process serves, and takes
+// the directory if need be. In dev mode, one of several that another sidecar serves does not count.
+func (h *Host) ownHere(ctx context.Context, o *v1alpha1.Volume) (*v1alpha1.Member, error) {
+	if o.Several() {
+		h.claimDisks(o)
+	}
+	for _, m := range slices.Backward(o.Members) {
+		if m.Node != h.cfg.Node || m.Lost || m.Witness {
+			continue
+		}
+		_, err := h.cfg.Disks.Open(ctx, m.Disk)
+		if err == nil {
+			return &m, nil
+		}
+		if failure.Corrupt(err) {
+			if gone, giveErr := h.giveUp(ctx, o, m.Replica, err); gone || giveErr != nil {
+				return nil, giveErr
+			}
+		}
+		if !errors.Is(err, diskdir.ErrInUse) || !o.Several() || h.cfg.Cluster != nil {
+			return nil, fmt.Errorf("the volume exists and its replica %s cannot be opened: %w; "+
+				"an empty disk never takes its place", m.Replica, err)
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,56 @@
+package host
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// A directory may hold replicas that its server is not to serve: of a volume that was deleted and may come
+// back, that the pod has no more, or that has left this node. Each would keep the journal, which all share,
+// from getting shorter. So those that have left are forgotten, and the others are parked: open without peers
+// or a clock, to make checkpoints.
+
+// park does that for a view.
+func (h *Host) park(view *authority.View) {
+	for id, r := range h.parked {
+		if !slices.ContainsFunc(view.Parked, func(v authority.Assigned) bool { return v.Member(id.String()) != nil }) {
+			h.errs.report("parked "+id.String(), r.Close())
+			delete(h.parked, id)
+		}
+	}
+	for _, v := range view.Parked {
+		for _, m := range v.Members {
+			id, err := diskdir.ParseID(m.Replica)
+			if d := h.cfg.Disks.Lookup(m.Disk); err == nil && d != nil && h.parked[id] == nil && !h.replicas.has(id) {
+				h.parkOne(&v.Volume, &Replica{volume: v.Name, id: id, witness: m.Witness, disk: d, done: make(chan struct{})})
+			}
+		}
+	}
+}
+
+func (h *Host) parkOne(o *v1alpha1.Volume, r *Replica) {
+	close(r.done)
+	group, err := h.opener.openParked(h.ctx, o, r)
+	switch {
+	case err == nil:
+		r.group, h.parked[r.id] = &peerGroup{Group: group}, r
+	case errors.Is(err, replication.ErrOpenedBefore) && h.cfg.Keeper:
+		h.reopen(r, err)
+	default:
+		h.parked[r.id] = r
+		h.cfg.Logger.Error("a replica that nobody uses cannot be opened, and the journal is kept for it",
+			"replica", r.id.String(), "disk", r.disk.Name, "err", err)
+	}
+}
+
+// hasLeft tells whether the node plugin says of a replica that it is never opened again.
+func (h *Host) hasLeft(info diskdir.ReplicaInfo) bool {
+	return h.cfg.Cluster != nil && h.parked[info.Replica] == nil &&
+		slices.Contains(h.cfg.Cluster.View().Left, health.ReplicaKey(info.VolumeUID, info.Replica.String()))
+}

@@ -1,0 +1,323 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/sidecar/authority"
+)
+
+const (
+	// pollEvery is how often the objects are looked at while there is something to do here, and
+	// restingPollEvery while there is not.
+	pollEvery        = 200 * time.Millisecond
+	restingPollEvery = 10 * time.Second
+)
+
+// run looks at the objects until the host is closed.
+func (h *Host) run() {
+	var watching atomic.Bool
+	if w, ok := h.cfg.Objects.(watcher); ok {
+		h.work.Go(func() {
+			err := w.Watch(h.ctx, func() {
+				watching.Store(true)
+				h.look()
+			})
+			if err != nil {
+				h.cfg.Logger.Info("the Volume objects cannot be watched, and are polled", "err", err)
+			}
+		})
+	}
+	seen := map[string]uint64{}
+	for h.ctx.Err() == nil {
+		h.poll(h.ctx)
+		pause := pollEvery
+		if changed := h.wakeChanged(seen); !changed && watching.Load() && h.hasNothingToDo() {
+			pause = restingPollEvery
+		}
+		select {
+		case <-h.ctx.Done():
+		case <-time.After(pause):
+		case <-h.kick:
+		}
+	}
+}
+
+func (h *Host) poll(ctx context.Context) {
+	err := h.volumes.refresh(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+	h.errs.report("", err)
+	h.follow()
+	h.errs.forget(h.volumes.prune())
+	all := h.volumes.list()
+	if err == nil {
+		h.volumes.reconciled.Store(true)
+	}
+	for i := range all {
+		if o := &all[i]; h.cfg.concerns(o) {
+			h.errs.report(o.Name, h.tend(ctx, o))
+		}
+	}
+	h.drop()
+	if h.cfg.Cluster != nil {
+		h.park(h.cfg.Cluster.View())
+	}
+	if err == nil && time.Since(h.forgot) > forgetEvery {
+		h.forget()
+		h.forgot = time.Now()
+	}
+}
+
+// tendPatience is how long one volume may wait for the API server, and the others for that one.
+const tendPatience = 3 * time.Second
+
+// tend does for one volume what its object asks of this node.
+func (h *Host) tend(ctx context.Context, o *v1alpha1.Volume) error {
+	ctx, cancel := context.WithTimeout(ctx, tendPatience)
+	defer cancel()
+	h.claimDisks(o)
+	if h.wanted(o) {
+		joined, err := h.joiner.join(ctx, o.Name, nil)
+		if err != nil {
+			return err
+		}
+		*o = joined
+	}
+	if o.Phase == v1alpha1.VolumePending || h.cfg.Owns(o.Name) && !h.opener.hasOwner(o.Name) {
+		return nil
+	}
+	var errs []error
+	for _, m := range slices.Clone(o.Members) { // what is called here may change the object
+		if m.Node != h.cfg.Node || m.Lost {
+			continue
+		}
+		if h.cfg.Disks.Lookup(m.Disk) != nil {
+			errs = append(errs, h.serve(ctx, o, &m))
+		} else {
+			errs = append(errs, h.mendDisk(ctx, o, &m))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// claimDisks opens the disk directories that this process shall serve for the object's sake: those of its members here, and the first
+// one for a replica to come. What another process serves stays its own.
+func (h *Host) claimDisks(o *v1alpha1.Volume) {
+	names := []string{h.cfg.hostDisk(o)}
+	for i := range o.Members {
+		if m := &o.Members[i]; m.Node == h.cfg.Node && !m.Lost && !slices.Contains(names, m.Disk) && (h.cfg.Owns(o.Name) || h.cfg.Keeper) && h.cfg.Cluster == nil {
+			names = append(names, m.Disk)
+		}
+	}
+	for _, name := range names {
+		if name == "" || h.cfg.Disks.Lookup(name) != nil || !h.volumes.free(name) {
+			continue
+		}
+		err := h.cfg.Disks.TryOpen(name)
+		h.errs.reportInUse(name, err)
+		if errors.Is(err, diskdir.ErrInUse) {
+			err = nil // another sidecar of this node has it
+		}
+		h.errs.report("disk directory "+name, err)
+	}
+}
+
+// wanted tells whether a replica is to be made here by us.
+func (h *Host) wanted(o *v1alpha1.Volume) bool {
+	if !slices.Contains(o.Nodes, h.cfg.Node) || o.Survivor != "" || o.MajorityLost() {
+		return false
+	}
+	for i := range o.Members {
+		if m := &o.Members[i]; m.Node == h.cfg.Node && !m.Lost && m.Witness == h.cfg.witnessHere(o) {
+			return false
+		}
+	}
+	if h.cfg.Owns(o.Name) {
+		return o.Phase != v1alpha1.VolumePending // before, the volume itself joins, with its key
+	}
+	// In a cluster a keeper is shown no volume while its pod is here.
+	leftToPod := o.OwnerNode == h.cfg.Node && (h.cfg.Cluster == nil || o.Phase == v1alpha1.VolumePending)
+	return !leftToPod && h.cfg.Disks.Lookup(h.cfg.hostDisk(o)) != nil
+}
+
+// serve opens a member, if it is not open, and says in the object that it is served here.
+func (h *Host) serve(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Member) error {
+	id, err := diskdir.ParseID(m.Replica)
+	if err != nil {
+		return fmt.Errorf("volume object: %w", err)
+	}
+	net, err := h.peers.open(h.ctx)
+	if err != nil {
+		return err
+	}
+	if h.cfg.Cluster == nil && (m.Pod != h.cfg.Pod || m.Address != net.Addr()) {
+		changed, err := h.register(ctx, o.Name, m.Replica, net.Addr())
+		if err != nil {
+			return err
+		}
+		*o = changed
+	}
+	r := h.begin(o, id, m.Disk)
+	st := r.status()
+	if o.Survivor == m.Replica && st.WentAlone {
+		_, err := h.volumes.modify(ctx, o.Name, func(o *v1alpha1.Volume) error {
+			if o.Survivor != id.String() {
+				return authority.ErrUnchanged
+			}
+			o.Survivor = ""
+			return nil
+		})
+		return errors.Join(st.Err, err)
+	}
+	if now := m.Filled && !st.Unfilled || st.Filled; m.Role == v1alpha1.RoleLearner && now != m.Filled && o.Phase == v1alpha1.VolumeReady {
+		_, err := h.volumes.modify(ctx, o.Name, func(o *v1alpha1.Volume) error {
+			m := o.Member(id.String())
+			if m == nil || m.Role != v1alpha1.RoleLearner || m.Filled == now {
+				return authority.ErrUnchanged
+			}
+			m.Filled = now
+			return nil
+		})
+		return errors.Join(st.Err, err)
+	}
+	if st.Err != nil {
+		return h.mend(ctx, o, r, st.Err)
+	}
+	return nil
+}
+
+// register names this process as the one that serves a member.
+func (h *Host) register(ctx context.Context, volume, replica, address string) (v1alpha1.Volume, error) {
+	return h.volumes.modify(ctx, volume, func(o *v1alpha1.Volume) error {
+		m := o.Member(replica)
+		if m == nil {
+			return authority.ErrUnchanged
+		}
+		m.Pod, m.Address = h.cfg.Pod, address
+		return nil
+	})
+}
+
+// begin returns the hosted replica, and starts to open it if that was not done, or failed a while ago.
+func (h *Host) begin(o *v1alpha1.Volume, id diskdir.ID, disk string) *Replica {
+	h.replicas.mu.Lock()
+	defer h.replicas.mu.Unlock()
+	if r := h.replicas.byID[id]; r != nil && !r.again() {
+		return r
+	}
+	what := opening{object: o.Clone(), disk: h.cfg.Disks.Lookup(disk)}
+	r := &Replica{volume: o.Name, id: id, path: what.disk.Dir.ReplicaPath(id), done: make(chan struct{})}
+	if m := what.object.Member(id.String()); m != nil {
+		r.witness = m.Witness
+	}
+	r.disk, r.survivor = what.disk, o.Survivor == id.String()
+	h.joiner.unjoined.Delete(id)
+	h.replicas.byID[id] = r
+	h.work.Go(func() {
+		defer close(r.done)
+		var group hostedGroup
+		var keys *seal.Keys
+		var err error
+		if !r.witness { // it has none, and needs none
+			keys, err = h.opener.keys(h.ctx, &what.object)
+		}
+		if what.keys = keys; err == nil {
+			group, err = h.opener.openReplica(h.ctx, r, what)
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.group, r.keys, r.err, r.failed = group, keys, err, time.Now()
+	})
+	return r
+}
+
+// drop closes replicas whose members are gone. Their directories stay: nothing that was data is deleted by a guess.
+func (h *Host) drop() {
+	h.replicas.mu.Lock()
+	var gone []*Replica
+	for id, r := range h.replicas.byID {
+		if o, _ := h.volumes.get(r.volume); o.Member(id.String()) == nil && !h.cfg.Owns(r.volume) {
+			gone = append(gone, r)
+			delete(h.replicas.byID, id)
+		}
+	}
+	h.replicas.mu.Unlock()
+	for _, r := range gone {
+		h.cfg.Logger.Info("a replica here is no longer a member; its directory stays", "volume", r.volume, "replica", r.id.String())
+		if err := r.Close(); err != nil {
+			h.cfg.Logger.Error("close a replica", "volume", r.volume, "replica", r.id.String(), "err", err)
+		}
+	}
+}
+
+// forgetEvery is how often the disks are looked through for replicas that are no members any more.
+const forgetEvery = 5 * time.Second
+
+// forget lets the journals of the disks that are served here go on without replicas that are no members any more.
+func (h *Host) forget() {
+	h.joiner.mu.Lock() // one that is just being made is no member yet
+	defer h.joiner.mu.Unlock()
+	for _, d := range h.cfg.Disks.List() {
+		infos, err := d.Dir.Replicas()
+		if err != nil {
+			continue
+		}
+		for _, info := range infos {
+			o, known := h.volumes.get(info.Volume)
+			_, unjoined := h.joiner.unjoined.Load(info.Replica)
+			left := known && !unjoined && o.Several() && o.UID == info.VolumeUID && o.Phase == v1alpha1.VolumeReady && o.Member(info.Replica.String()) == nil
+			if (left || h.hasLeft(info)) && !h.replicas.has(info.Replica) {
+				if err := d.Disk.Forget(info); err != nil {
+					h.cfg.Logger.Warn("a replica that is no member any more is not marked so; it is tried again",
+						"volume", info.Volume, "replica", info.Replica.String(), "err", err)
+				}
+			}
+		}
+	}
+}
+
+// wakeChanged wakes the groups whose objects have another generation than was seen, and tells whether there
+// are any.
+func (h *Host) wakeChanged(seen map[string]uint64) (changed bool) {
+	for _, r := range h.replicas.list() {
+		o, _ := h.volumes.get(r.volume)
+		if g, ok := r.open().(*peerGroup); ok && seen[r.id.String()] != o.Generation {
+			seen[r.id.String()], changed = o.Generation, true
+			g.Wake()
+		}
+	}
+	return changed
+}
+
+// hasNothingToDo tells that only a changed object, or a replica that fails, can bring work: every volume that
+// concerns this node has its voters there, and they are served by this process.
+func (h *Host) hasNothingToDo() bool {
+	return !h.errs.failing() && !slices.ContainsFunc(h.volumes.list(), func(o v1alpha1.Volume) bool {
+		return h.cfg.concerns(&o) && !h.servesVoters(&o)
+	})
+}
+
+func (h *Host) servesVoters(o *v1alpha1.Volume) (some bool) {
+	for _, m := range o.Members {
+		if m.Role != v1alpha1.RoleVoter || m.Lost {
+			return false
+		}
+		if m.Node != h.cfg.Node {
+			continue
+		}
+		if id, err := diskdir.ParseID(m.Replica); err != nil || h.replicas.peerGroup(uint64(id)) == nil {
+			return false
+		}
+		some = true
+	}
+	return some && o.Phase == v1alpha1.VolumeReady && o.Survivor == ""
+}

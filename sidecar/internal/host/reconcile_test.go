@@ -1,0 +1,31 @@
+package host
+
+import (
+	"io"
+	"log/slog"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	transition "github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/volumetest"
+)
+
+// TestTheHostRests: it looks seldom only while nothing but a changed object can bring work.
+func TestTheHostRests(t *testing.T) {
+	o := volumetest.Ready("db-0", "n1", "n2", "n3").Volume()
+	h := New(Config{Node: "n2", Advise: noAdvice, Logger: slog.New(slog.DiscardHandler)})
+	h.volumes.put(o)
+	require.False(t, h.hasNothingToDo(), "its replica is not open")
+	id, err := diskdir.ParseID(o.Members[1].Replica)
+	require.NoError(t, err)
+	h.replicas.byID[id] = &Replica{group: &peerGroup{}}
+	require.True(t, h.hasNothingToDo())
+	h.errs.report(o.Name, io.EOF)
+	require.False(t, h.hasNothingToDo(), "something is to be tried again")
+	h.errs.report(o.Name, nil)
+	transition.Replace(&o, "n3", "n4", false)
+	h.volumes.put(o)
+	require.False(t, h.hasNothingToDo(), "members change")
+}

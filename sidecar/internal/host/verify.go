@@ -1,0 +1,99 @@
+package host
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// verifyTries is how often a comparison is begun while a copy gives no digest: it may just be changing hands, or catching up.
+const verifyTries = 4
+
+// verifyOnce compares the copies of a group that is led here, once for each request.
+func (h *Host) verifyOnce(r *Replica, request string) {
+	g, open := r.open().(*peerGroup)
+	if request == "" || request == r.verifying || !open || !g.Status().Group.Leads {
+		return
+	}
+	r.verifying = request
+	h.work.Go(func() {
+		scrub := strings.HasPrefix(request, "scrub")
+		found, err := g.Verify(h.ctx, scrub)
+		silent := func() (some bool) {
+			for _, d := range found.Replicas {
+				some = some || d.Err != ""
+			}
+			return some
+		}
+		for try := 1; try < verifyTries && err == nil && silent(); try++ {
+			time.Sleep(time.Second)
+			found, err = g.Verify(h.ctx, scrub)
+		}
+		verdict := &health.Verdict{Request: request, Index: uint64(found.Index), Same: found.Same}
+		if err != nil {
+			h.cfg.Logger.Warn("the copies cannot be compared", "volume", r.volume, "err", err)
+			verdict.Problems = []string{fmt.Sprintf("replica %s could not begin: see the log of its server", r.id)}
+		}
+		for _, d := range found.Replicas {
+			problem := ""
+			if d.Scrubbed != nil {
+				verdict.Healed += d.Scrubbed.Healed
+			}
+			switch {
+			case d.Err != "":
+				problem = "gave no digest"
+				h.cfg.Logger.Warn("a copy gave no digest", "volume", r.volume, "replica", d.Replica, "err", d.Err)
+			case d.Scrubbed != nil && d.Scrubbed.Bad > d.Scrubbed.Healed:
+				problem = fmt.Sprintf("has %d bad blocks that no peer could give", d.Scrubbed.Bad-d.Scrubbed.Healed)
+			case !found.Same:
+				problem = fmt.Sprintf("has digest %.8s", d.Digest)
+			default:
+				continue
+			}
+			verdict.Problems = append(verdict.Problems, "replica "+d.Replica+" "+problem)
+		}
+		r.verdict.Store(verdict)
+	})
+}
+
+// verify compares the replicas of a volume of which one is served here: /verify?volume=NAME, with scrub=1 also every block with its seal.
+func (rep *Reporter) ServeVerify(w http.ResponseWriter, r *http.Request) {
+	answer := func(code int, v any) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(code)
+		_ = json.NewEncoder(w).Encode(v) // the client may have hung up
+	}
+	failed := func(code int, why string) { answer(code, map[string]string{"error": why}) }
+	name := r.URL.Query().Get("volume")
+	g := rep.hostedGroup(name)
+	if g == nil {
+		failed(http.StatusNotFound, "no replica of volume "+name+" with peers is served here")
+		return
+	}
+	v, err := g.Verify(r.Context(), r.URL.Query().Get("scrub") == "1")
+	if err != nil {
+		failed(http.StatusInternalServerError, err.Error())
+		return
+	}
+	answer(http.StatusOK, v)
+}
+
+// hostedGroup is the group of a volume with several replicas of which one is open here, or nil.
+func (rep *Reporter) hostedGroup(volume string) *peerGroup {
+	for _, r := range rep.withPeers() {
+		if r.volume != volume {
+			continue
+		}
+		r.mu.Lock()
+		g, ok := r.group.(*peerGroup)
+		r.mu.Unlock()
+		if ok {
+			return g
+		}
+	}
+	return nil
+}

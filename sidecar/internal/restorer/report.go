@@ -1,0 +1,91 @@
+package restorer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/tiering/restore"
+	"github.com/remora-storage/remora/tiering/snapshot"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// tellRestore makes an event, in a cluster.
+func (v *Volume) tellRestore(ctx context.Context, o authority.Outcome) {
+	if v.cfg.Events != nil {
+		_ = v.cfg.Events.Restored(ctx, v.claim.Name(), o) // the log has it, too
+	}
+}
+
+func (v *Volume) restoreFailed(ctx context.Context, why error) error {
+	loss, _ := errors.AsType[*restore.DataLossError](why)
+	err := fmt.Errorf("%s: %w%s", v.annotation(), why, v.restoreAdvice(why, loss))
+	outcome := authority.Outcome{Failed: true, Message: err.Error()}
+	if loss != nil {
+		outcome.Message += lostFilesForEvent(loss)
+	}
+	v.tellRestore(ctx, outcome)
+	return err
+}
+
+// restoreAdvice returns how a user can get past a failed restore, or "".
+func (v *Volume) restoreAdvice(err error, loss *restore.DataLossError) string {
+	switch {
+	case loss != nil:
+		return fmt.Sprintf("; put the objects back into the bucket, or name another snapshot; to restore "+
+			`everything else, set %s.%s/%s: "true"`, v.spec.Name, spec.Domain, spec.AttrAcceptDataLoss)
+	case errors.Is(err, restore.ErrMetadataLost):
+		return "; put the object back into the bucket, or name another snapshot"
+	case disk.IsNoSpace(err):
+		return fmt.Sprintf("; the restore resumes when node %s has enough free disk space", v.cfg.Node)
+	}
+	return ""
+}
+
+// reportDataLoss reports what the annotation accept-data-loss has given up.
+func (v *Volume) reportDataLoss(ctx context.Context, loss *restore.DataLossError) {
+	v.cfg.Logger.Warn("volume is restored with data loss", "volume", v.claim.Name(), "err", loss)
+	details := fmt.Sprintf("the files were renamed to NAME%s and are listed in /%s",
+		snapshot.DamagedSuffix, snapshot.LossReport)
+	if v.spec.FSType != "" {
+		details = "the file system on this block volume may be corrupt"
+	}
+	v.tellRestore(ctx, authority.Outcome{DataLoss: true, Message: fmt.Sprintf(
+		"restored without %s, which read as zeros; %s%s", loss.Summary(), details, lostFilesForEvent(loss))})
+}
+
+// lostFilesForEvent lists the first affected files. File names go into events only, never into logs.
+func lostFilesForEvent(loss *restore.DataLossError) string {
+	const maxBytes = 400 // an event's message is limited to 1 KiB
+	var list strings.Builder
+	_ = loss.WriteList(&list) // a Builder does not fail
+	text := strings.ReplaceAll(strings.TrimSpace(list.String()), "\n", "; ")
+	if len(text) > maxBytes {
+		text = strings.ToValidUTF8(text[:maxBytes], "") + "..."
+	}
+	return "; affected: " + text
+}
+
+func (v *Volume) whySkipped() string {
+	has := "its own content"
+	if v.claim.Object().RestoredFrom != "" {
+		has = fmt.Sprintf("what came from %q", v.claim.Object().RestoredFrom)
+	}
+	return fmt.Sprintf("%s counts for a new volume only, and %s keeps %s; to restore it, %s; else take the "+
+		"annotation off", v.annotation(), v.claim.Name(), has, v.howToBeginAnew())
+}
+
+func (v *Volume) howToBeginAnew() string {
+	if v.cfg.InCluster {
+		return "delete the workload and its Volumes first"
+	}
+	return "take another --dir, or another name for the workload"
+}
+
+// annotation is from, as the pod has it.
+func (v *Volume) annotation() string {
+	return fmt.Sprintf("%s.%s/%s %q", v.spec.Name, spec.Domain, spec.AttrFrom, v.spec.Bucket.From)
+}

@@ -1,0 +1,258 @@
+// Package restorer fills a pod's new volumes from the snapshots that their "from" annotations name.
+// A restore runs before the volume is opened, resumes after an interruption and never overwrites a
+// volume that already has content.
+package restorer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/internal/backup"
+	"github.com/remora-storage/remora/sidecar/internal/claim"
+	"github.com/remora-storage/remora/sidecar/internal/disks"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/resolve"
+	"github.com/remora-storage/remora/tiering/restore"
+	"github.com/remora-storage/remora/tiering/snapshot"
+	transition "github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// Config holds the settings that all volumes of a pod share.
+type Config struct {
+	Tenant    string // namespace of the pod
+	Node      string // node that runs the pod
+	Disks     string // directory that contains the tenant's disk directories
+	InCluster bool   // false in dev mode
+
+	Objects authority.GetUpdater // the Volume store
+	Events  *authority.Node      // turns the outcome of a restore into a Kubernetes event; may be nil
+
+	// DiskForNew opens the disk directory in which a new replica of the volume belongs.
+	DiskForNew func(context.Context, *v1alpha1.Volume) (*disks.Directory, error)
+	// Advise adds the command that fixes an error to its message.
+	Advise func(error) error
+
+	FS     disk.FS
+	Rand   io.Reader
+	Logger *slog.Logger
+}
+
+// Volume restores one of the pod's volumes.
+type Volume struct {
+	cfg      *Config
+	spec     spec.Volume
+	claim    *claim.Claim
+	backup   *backup.Volume
+	setState func(string)
+}
+
+// New returns the restorer of a claimed volume. It reports progress by calling setState with the
+// states of package status.
+func New(cfg *Config, c *claim.Claim, b *backup.Volume, setState func(string)) *Volume {
+	return &Volume{cfg: cfg, spec: c.Spec(), claim: c, backup: b, setState: setState}
+}
+
+// restoreVolumes keeps the volumes of a pod from beginning at different moments. They are restored one after the
+// other, and each only once: so none is, unless all can be, and not beside one that from has come too late for, or
+// that has gone on from the same moment. None is opened before all are restored, so one that is not Ready is still
+// as it came.
+func RestoreAll(ctx context.Context, volumes []*Volume) error {
+	var pending, skipped, used []*Volume
+	for _, v := range volumes {
+		switch o, err := v.cfg.Objects.Get(ctx, v.claim.Name()); {
+		case v.spec.Bucket.From == "": // if Get has failed, RestoreOnce checks again
+			if err := v.checkNoRestoreBegun(ctx, o); err != nil {
+				return fmt.Errorf("volume %s: %w", v.claim.Name(), err)
+			}
+		case errors.Is(err, authority.ErrNotFound) || err == nil && o.Phase == v1alpha1.VolumePending:
+			pending = append(pending, v)
+		case err != nil:
+			return fmt.Errorf("volume %s: %w", v.claim.Name(), err)
+		case o.RestoredFrom != v.spec.Bucket.From:
+			v.claim.Set(o)
+			skipped = append(skipped, v)
+		case o.Phase == v1alpha1.VolumeReady:
+			used = append(used, v)
+		}
+	}
+	for _, v := range pending {
+		if why := v.whyNotBeside(skipped, used); why != "" {
+			return fmt.Errorf("volume %s: %w", v.claim.Name(),
+				v.restoreFailed(ctx, fmt.Errorf("it would not fit another volume of the pod: %s", why)))
+		}
+	}
+	for _, v := range skipped {
+		v.cfg.Logger.Warn("volume is not restored", "volume", v.claim.Name(), "why", v.whySkipped())
+		v.tellRestore(ctx, authority.Outcome{Skipped: true, Message: v.whySkipped()})
+	}
+	later := pending[min(1, len(pending)):] // restore does both steps for the first one
+	for _, v := range later {
+		if _, err := v.findSource(ctx); err != nil {
+			return fmt.Errorf("volume %s: %w", v.claim.Name(), v.restoreFailed(ctx, err))
+		}
+	}
+	for _, v := range later {
+		if err := v.recordRestore(ctx); err != nil {
+			return fmt.Errorf("volume %s: %w", v.claim.Name(), v.cfg.Advise(err))
+		}
+	}
+	for _, v := range pending {
+		if err := v.restoreNew(ctx); err != nil {
+			v.setState(status.Failed)
+			return fmt.Errorf("volume %s: %w", v.claim.Name(), v.cfg.Advise(err))
+		}
+	}
+	return nil
+}
+
+// whyNotBeside tells which volume that exists keeps v from being restored, if one does.
+func (v *Volume) whyNotBeside(skipped, used []*Volume) string {
+	if len(skipped) > 0 {
+		return skipped[0].whySkipped()
+	}
+	for _, other := range used {
+		if sameMoment(v.spec.Bucket.From, other.spec.Bucket.From) {
+			return fmt.Sprintf("%s has been in use since it came from there; to restore both, %s; to restore this "+
+				"one alone, take %s off", other.claim.Name(), v.howToBeginAnew(), other.annotation())
+		}
+	}
+	return ""
+}
+
+// sameMoment tells whether two values of from differ in no more than the volume.
+func sameMoment(a, b string) bool {
+	x, errX := spec.ParseFrom(a)
+	y, errY := spec.ParseFrom(b)
+	return errX == nil && errY == nil && x.Snapshot == y.Snapshot && x.Time.Equal(y.Time)
+}
+
+// restoreNew makes the volume's object and key, and restores it.
+func (v *Volume) restoreNew(ctx context.Context) error {
+	if err := v.claim.Prepare(ctx); err != nil {
+		return err
+	}
+	keys, err := v.claim.OpenKeys(ctx)
+	if err != nil {
+		return err
+	}
+	return v.RestoreOnce(ctx, keys)
+}
+
+// RestoreOnce gives a new volume the content that its annotation from names. The volume is Pending until the
+// replica is whole and durable, so a restore that breaks off goes on, and one that has ended is never repeated.
+func (v *Volume) RestoreOnce(ctx context.Context, keys *seal.Keys) error {
+	if v.claim.Object().Phase != v1alpha1.VolumePending {
+		return nil
+	}
+	if v.spec.Bucket.From == "" {
+		if v.claim.Object().RestoredFrom == "" {
+			v.removeStaged()
+		}
+		return v.checkNoRestoreBegun(ctx, v.claim.Object())
+	}
+	v.setState(status.Restoring)
+	defer v.setState(status.Recovering)
+	var s *restore.Snapshot
+	err := v.backup.Unavailable()
+	if err == nil {
+		err = v.backup.Observe(ctx, "restore", func(ctx context.Context) (err error) {
+			s, err = v.restore(ctx, keys)
+			return err
+		})
+	}
+	if err != nil {
+		return v.restoreFailed(ctx, err)
+	}
+	v.cfg.Logger.Info("volume is restored", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "of", s.Time)
+	v.tellRestore(ctx, authority.Outcome{
+		Message: fmt.Sprintf("restored from %s, of %s", v.spec.Bucket.From, s.Time.UTC().Format(time.RFC3339))})
+	return nil
+}
+
+func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapshot, error) {
+	if o := v.claim.Object(); o.Several() {
+		return nil, errors.New("the volume was begun as an empty one, and never mounted: delete the Volume and the pod")
+	}
+	s, err := v.findSource(ctx)
+	if err != nil {
+		return nil, err
+	} else if (s.Source().Keys == nil) != (keys == nil) {
+		return nil, fmt.Errorf("class %s says sealing %q, and the snapshot has the other: take a class like %s",
+			v.spec.Class, v.spec.Sealing, s.Class)
+	}
+	if err := v.recordRestore(ctx); err != nil {
+		return nil, err
+	}
+	if release, err := s.Source().Hold(ctx, s.Number, v.claim.Name()); err == nil {
+		defer release()
+	} else { // a bucket that is full must still give the data back
+		v.cfg.Logger.Warn("the snapshot is not pinned; do not delete it meanwhile", "err", err)
+	}
+	v.cfg.Logger.Info("restoring", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks)
+	return s, v.found(ctx, s, keys)
+}
+
+func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
+	from, err := spec.ParseFrom(v.spec.Bucket.From)
+	if err = cmp.Or(v.backup.Unavailable(), err); err != nil {
+		return nil, err
+	}
+	var known []inventory.Volume
+	if from.Volume != "" {
+		if o, err := v.cfg.Objects.Get(ctx, from.Volume); err == nil {
+			known = append(known, backup.InventoryEntry(o))
+		}
+	}
+	s, err := resolve.From(ctx, v.backup.Inventory(), v.claim.Name(), from, known...)
+	if err == nil && s.Size > v.spec.Size {
+		return nil, fmt.Errorf("the snapshot is of a larger volume: set %s.%s/size to at least %dMi",
+			v.spec.Name, spec.Domain, (s.Size+1<<20-1)>>20)
+	}
+	return s, err
+}
+
+// found makes the volume's first replica, and then its member.
+func (v *Volume) found(ctx context.Context, s *restore.Snapshot, keys *seal.Keys) error {
+	cfg, o := v.cfg, v.claim.Object()
+	groupID, err := diskdir.ParseID(o.Group)
+	if err != nil {
+		return err
+	}
+	d, err := v.cfg.DiskForNew(ctx, &o)
+	if err != nil {
+		return err
+	}
+	place := snapshot.Place{FS: cfg.FS, Tenant: cfg.Tenant, Volume: o.Name, UID: o.UID, Group: groupID,
+		Keys: keys, Rand: cfg.Rand, Logger: cfg.Logger}
+	if v.spec.Bucket.AcceptDataLoss {
+		place.AcceptDataLoss = func(loss *restore.DataLossError) { v.reportDataLoss(ctx, loss) }
+	}
+	id, err := snapshot.FoundIn(ctx, s, d.Dir, place, v.spec.FSType)
+	// The epochs go on behind the snapshot's, in steps that the node plugin permits.
+	for err == nil && (v.claim.Object().Epoch < uint64(s.Position.Epoch) ||
+		v.claim.Object().Incarnation < uint32(s.Position.Incarnation)) {
+		step := min(max(uint64(s.Position.Epoch), transition.Grant), 1<<16)
+		err = v.claim.Modify(ctx, func(o *v1alpha1.Volume) { transition.AdvanceEpoch(o, step) })
+	}
+	if err != nil {
+		return err
+	}
+	return v.claim.Modify(ctx, func(o *v1alpha1.Volume) {
+		if o.Phase == v1alpha1.VolumePending { // else this change was made, and its answer lost
+			o.KeyID, o.RestoredFrom = keys.ID(), v.spec.Bucket.From
+			transition.Join(o, v1alpha1.Member{Replica: id.String(), Node: cfg.Node, Disk: d.Name})
+		}
+	})
+}
