@@ -36,7 +36,8 @@ func (v *volume) advise(err error) error {
 	var damaged *journal.DamageError
 	var mismatch *journal.MismatchError
 	var foreign *diskdir.NotOursError
-	if !errors.Is(err, store.ErrDamaged) && !errors.As(err, &damaged) && !errors.As(err, &mismatch) && !errors.As(err, &foreign) {
+	if !errors.Is(err, store.ErrDamaged) && !errors.As(err, &damaged) &&
+		!errors.As(err, &mismatch) && !errors.As(err, &foreign) {
 		return err
 	}
 	dir := v.s.cfg.Disks
@@ -45,5 +46,6 @@ func (v *volume) advise(err error) error {
 			dir = v.s.cfg.diskPath(m.Disk)
 		}
 	}
-	return fmt.Errorf("%w; nothing that the volume needs was changed; keep a copy of %s, run `remora check %s`, and see docs/check.md", err, dir, dir)
+	return fmt.Errorf("%w; the volume's data was not modified; back up %s, run `remora check %s`, "+
+		"and see docs/check.md", err, dir, dir)
 }

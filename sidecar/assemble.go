@@ -130,11 +130,11 @@ func (s *sidecar) disableUnsupported() {
 	for i := range s.cfg.Volumes {
 		v := &s.cfg.Volumes[i]
 		if v.EvictAbove > 0 {
-			s.cfg.Logger.Warn("the class has evictAbove, and in a cluster all content stays on the disk", "volume", v.Name)
+			s.cfg.Logger.Warn("ignoring evictAbove of the class: tiering is not supported in a cluster", "volume", v.Name)
 			v.EvictAbove = 0
 		}
 		if v.Ship > 0 && v.Bucket.Class == "" {
-			s.cfg.Logger.Warn("the class has ship and no bucket, so the log is not shipped", "volume", v.Name)
+			s.cfg.Logger.Warn("log shipping is disabled: the class sets ship but has no bucket", "volume", v.Name)
 			v.Ship = 0
 		}
 	}
@@ -153,7 +153,7 @@ func newRecorder(cfg Config) (*telemetry.Recorder, error) {
 		"k8s.pod.name": cfg.Pod, "k8s.namespace.name": cfg.Namespace, "k8s.node.name": cfg.Node, "k8s.pod.uid": cfg.PodUID})
 	r, err := telemetry.New(t)
 	if err != nil && t.Endpoint != "" {
-		cfg.Logger.Error("no spans are exported; the volumes are served all the same", "err", err)
+		cfg.Logger.Error("cannot set up the span exporter; continuing without exporting traces", "err", err)
 		t.Endpoint = ""
 		r, err = telemetry.New(t)
 	}

@@ -37,9 +37,10 @@ func (v *volume) openDevice(ctx context.Context) error {
 	case have != "" && have != meta.DiskUnformatted:
 		err = v.spec.CheckMode(v.claim.Name(), have)
 	case v.claim.Object().FSType != "":
-		err = &block.Error{Reason: block.Damaged, Message: "the Volume says that " + v.claim.Object().FSType +
-			" was made, and this replica has none; it is not formatted again: keep the Volume, run `remora check` " +
-			"on each replica (docs/check.md), and restore a snapshot under a new name if none has the file system"}
+		err = &block.Error{Reason: block.Damaged, Message: "the Volume is recorded as formatted with " +
+			v.claim.Object().FSType + ", but this replica has no file system; refusing to format it again: " +
+			"keep the Volume, run `remora check` on each replica (docs/check.md), " +
+			"and restore a snapshot under a new name if no replica has the file system"}
 	}
 	if err != nil {
 		return err
@@ -80,8 +81,9 @@ func unlessUnreadable(err error, failures uint64) error {
 	if failures == 0 || !block.Is(err, block.Damaged) {
 		return err
 	}
-	return &block.Error{Reason: block.Failed, Message: fmt.Sprintf("%d requests to the disk failed while it was "+
-		"checked; do not repair it; fix: bring back the bucket, the copies or the space that this log names", failures)}
+	return &block.Error{Reason: block.Failed, Message: fmt.Sprintf("%d I/O requests failed during the file "+
+		"system check; do not repair the file system; fix: resolve the bucket, replica or disk space problem "+
+		"that the sidecar's log reports", failures)}
 }
 
 // mountDisk tries until it is mounted or found damaged: a node may get what it lacks, and programs of an earlier
@@ -97,11 +99,11 @@ func (v *volume) mountDisk(ctx context.Context) error {
 		}
 		switch {
 		case block.Is(err, block.NotGrown), block.Is(err, block.NoDirtyLimit):
-			log.Warn("the disk is mounted, but not as it should be", "err", err)
+			log.Warn("block volume mounted, but growing its file system or limiting its dirty pages failed", "err", err)
 			v.markFSGroupApplied()
 			return nil
 		case err == nil:
-			log.Info("the disk is mounted", "ioFlusher", v.s.flusher)
+			log.Info("block volume mounted", "ioFlusher", v.s.flusher)
 			v.markFSGroupApplied()
 			return nil
 		case v.group.Status().Err != nil: // what a checker says then is not about the disk
@@ -110,7 +112,7 @@ func (v *volume) mountDisk(ctx context.Context) error {
 			return err
 		}
 		v.setState(status.Failed)
-		log.Error("the disk is not mounted", "err", err, "retry", mountPause)
+		log.Error("cannot mount block volume, retrying", "err", err, "retry", mountPause)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -150,7 +152,7 @@ func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 		if err == nil {
 			return nil
 		}
-		err = fmt.Errorf("%s the disk: %w", op, err)
+		err = fmt.Errorf("%s block volume: %w", op, err)
 		if errors.As(err, new(*block.Error)) || errors.As(err, new(*holder.RefusedError)) || !v.s.cfg.held() {
 			return err
 		}
@@ -190,7 +192,7 @@ func (s *sidecar) unmountDisks(ctx context.Context) {
 		}
 		all.Go(func() {
 			if err := v.RunDiskOp(ctx, block.Unmount); err != nil && !block.Is(err, block.Busy) {
-				s.cfg.Logger.Error("if the pod ends now, what programs have not synced is lost",
+				s.cfg.Logger.Error("cannot unmount block volume; unsynced writes are lost if the pod stops now",
 					"volume", v.status().Volume, "err", err)
 			}
 		})

@@ -87,7 +87,7 @@ func TestAnEmptyDiskDoesNotBootstrap(t *testing.T) {
 	p := newPlace(t)
 	p.served()
 	require.NoError(t, os.Rename(filepath.Join(p.dir, "disks"), filepath.Join(p.dir, "elsewhere")))
-	p.refused("an empty disk never takes its place")
+	p.refused("refusing to replace it with an empty one")
 	require.NoError(t, os.RemoveAll(filepath.Join(p.dir, "disks")))
 	require.NoError(t, os.Rename(filepath.Join(p.dir, "elsewhere"), filepath.Join(p.dir, "disks")))
 	p.served()
@@ -97,7 +97,7 @@ func TestTheReplicaIsOnOneNode(t *testing.T) {
 	p := newPlace(t)
 	p.served()
 	p.node = "node-1"
-	p.refused("is on node node-0, and this is node-1")
+	p.refused("is on node node-0, but the pod is on node-1")
 }
 
 func TestAVolumeGrowsAndDoesNotShrink(t *testing.T) {
@@ -131,7 +131,7 @@ func TestTheKeyIsTheVolumes(t *testing.T) {
 	right, err := os.ReadFile(key)
 	require.NoError(t, err)
 	for want, content := range map[string]string{
-		"put the right key back":     strings.Repeat("ab", 32),
+		"restore the correct key":    strings.Repeat("ab", 32),
 		"want 64 hexadecimal digits": "too short",
 	} {
 		require.NoError(t, os.WriteFile(key, []byte(content), 0o600))
@@ -139,10 +139,10 @@ func TestTheKeyIsTheVolumes(t *testing.T) {
 	}
 	require.NoError(t, os.Remove(key))
 	p.refused("no such file")
-	require.NoFileExists(t, key, "a volume that has a key never gets another")
+	require.NoFileExists(t, key, "a missing key must not be regenerated")
 	require.NoError(t, os.WriteFile(key, right, 0o600))
 	p.seal = v1alpha1.SealingOff
-	p.refused("sealing is fixed when a volume is made")
+	p.refused("encryption cannot be changed after a volume is created")
 	p.seal = v1alpha1.SealingOn
 	p.served()
 }
@@ -159,7 +159,7 @@ func TestAReplicaOfAnotherVolumeOrDisk(t *testing.T) {
 	other := *p
 	other.pod = "db-1"
 	o := other.served().claim.Object().Members[0]
-	require.NotEqual(t, member.Disk, o.Disk, "a directory with somebody else's replica is not shared")
+	require.NotEqual(t, member.Disk, o.Disk, "a disk directory with another pod's replica is not shared")
 	foreign, err := os.ReadFile(filepath.Join(p.dir, "disks", o.Disk, "replicas", o.Replica, "superblock"))
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(replica, foreign, 0o600))

@@ -78,22 +78,24 @@ func (c Config) withDefaults() (Config, error) {
 	var errs []error
 	need := func(flag, value, what string) {
 		if value == "" {
-			errs = append(errs, fmt.Errorf("%s is missing: %s; the injector sets it (`remora inject`)", flag, what))
+			errs = append(errs, fmt.Errorf("%s (%s) is missing; it is normally set by `remora inject`", flag, what))
 		}
 	}
 	need("POD_NAME", c.Pod, "the pod's name")
 	need("POD_NAMESPACE", c.Namespace, "the pod's namespace")
 	need("NODE_NAME", c.Node, "the node's name")
-	need("--disks", c.Disks, "directory of the tenant's disks")
+	need("--disks", c.Disks, "the parent of the tenant's disk directories")
 	switch {
 	case c.Keeper && len(c.Volumes) > 0:
-		errs = append(errs, errors.New("--keeper and --volume: a keeper has no volumes of its own; leave one of the two out"))
+		errs = append(errs, errors.New("--keeper and --volume are mutually exclusive: a keeper mounts no volumes"))
 	case c.Keeper && c.Mode != ModeDev && c.Peers == nil:
-		errs = append(errs, fmt.Errorf("--keeper with --mode %q; allowed: dev (in a cluster `remora keeper` starts keepers)", c.Mode))
+		errs = append(errs, fmt.Errorf("--keeper with --mode %q; allowed: dev "+
+			"(in a cluster, use `remora keeper` instead)", c.Mode))
 	case c.Keeper && c.Mode == ModeDev && c.Identity == "":
-		errs = append(errs, errors.New("--keeper needs --identity=file:DIR: without a certificate it cannot talk to other sidecars"))
+		errs = append(errs, errors.New("--keeper requires --identity=file:DIR: "+
+			"a keeper needs a certificate to connect to other sidecars"))
 	case !c.Keeper && len(c.Volumes) == 0:
-		errs = append(errs, errors.New("--volume is missing: at least one is needed"))
+		errs = append(errs, errors.New("--volume is missing: at least one volume is required"))
 	}
 	where := "file:DIR"
 	switch c.Mode {
@@ -116,7 +118,8 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	for _, v := range c.Volumes {
 		if v.Replicas > 1 && c.Identity == "" && c.Mode != ModeNode {
-			errs = append(errs, fmt.Errorf("--volume %s: replicas=%d needs --identity=file:DIR, and --mode dev, or --mode node; without: 1", v.Name, v.Replicas))
+			errs = append(errs, fmt.Errorf("--volume %s: replicas=%d requires --mode node, "+
+				"or --mode dev with --identity=file:DIR; otherwise use replicas=1", v.Name, v.Replicas))
 		}
 	}
 	if c.SegmentBytes == 0 {
@@ -138,7 +141,7 @@ func writable(dir string) error {
 		return nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("--disks %s: cannot be made: %w", dir, err)
+		return fmt.Errorf("--disks %s: cannot create the directory: %w", dir, err)
 	}
 	f, err := os.CreateTemp(dir, ".writable-*")
 	if err != nil {

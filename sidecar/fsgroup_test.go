@@ -86,7 +86,7 @@ func TestFSGroupReachesEveryInodeOnce(t *testing.T) {
 		require.Equal(t, "0:1000 "+want, f.stat(name), name)
 	}
 	require.Zero(t, f.start("c", 1000, fsgroup.Always), "nothing is left to change")
-	require.Equal(t, len(f.inodes), f.start("d", 0, fsgroup.Always), "0 is a group, too")
+	require.Equal(t, len(f.inodes), f.start("d", 0, fsgroup.Always), "GID 0 is a valid fsGroup")
 }
 
 func TestFSGroupPolicies(t *testing.T) {

@@ -20,8 +20,9 @@ func Metrics() []prometheus.Collector {
 
 var (
 	volumeSize = prometheus.NewDesc("remora_volume_size_bytes",
-		"Content that the volume may have before programs get ENOSPC.", []string{"volume"}, nil)
-	volumeUsed = prometheus.NewDesc("remora_volume_used_bytes", "Content that it has.", []string{"volume"}, nil)
+		"Capacity of the volume. Writes beyond this size fail with ENOSPC.", []string{"volume"}, nil)
+	volumeUsed = prometheus.NewDesc("remora_volume_used_bytes",
+		"Bytes of data stored in the volume.", []string{"volume"}, nil)
 )
 
 // space is a prometheus.Collector of how full the pod's own volumes are.
@@ -45,7 +46,8 @@ func describeUsage(name, help string) *prometheus.Desc {
 }
 
 var (
-	usageBytes      = describeUsage("size_bytes", "Used plus available bytes of the volume's file system, in both modes.")
+	usageBytes = describeUsage("size_bytes",
+		"Used plus available bytes of the volume's file system, for both filesystem and block volumes.")
 	usageUsedBytes  = describeUsage("used_bytes", "Bytes in use, as df shows them to the application.")
 	usageInodes     = describeUsage("inodes", "Maximum number of files and directories.")
 	usageUsedInodes = describeUsage("used_inodes", "Number of files and directories.")
@@ -87,12 +89,13 @@ type blockMetrics struct {
 func newBlockMetrics(s *sidecar) *blockMetrics {
 	return &blockMetrics{s: s,
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name:    "remora_volume_block_operation_duration_seconds",
-			Help:    "Time to format, mount, freeze, thaw or unmount a block volume; outcome is ok or the reason.",
+			Name: "remora_volume_block_operation_duration_seconds",
+			Help: "Time to format, mount, freeze, thaw or unmount a block volume; " +
+				"outcome is ok or the failure reason.",
 			Buckets: []float64{.01, .1, 1, 10, 60, 600},
 		}, []string{"volume", "operation", "outcome"}),
 		discarded: prometheus.NewDesc("remora_volume_discarded_bytes_total",
-			"Content of a block volume that trims have given back to the nodes' disks.", []string{"volume"}, nil),
+			"Bytes of a block volume that discards (TRIM) have freed on the nodes' disks.", []string{"volume"}, nil),
 	}
 }
 

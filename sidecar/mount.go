@@ -20,8 +20,9 @@ func (v *volume) attach(ctx context.Context) (*holder.Client, error) {
 	if err != nil || c.State != holder.Ready || session.CanTakeOver(c.Reply, c.Requests) {
 		return c, err
 	}
-	v.s.cfg.Logger.Error("the kernel cannot send again what an earlier sidecar had read (no FUSE_NOTIFY_RESEND, Linux 6.9), and the holder has not kept it: mounting anew; "+
-		"programs that have files open there get ENOTCONN and must be restarted", "volume", v.claim.Name())
+	v.s.cfg.Logger.Error("cannot take over the previous sidecar's pending requests: the kernel lacks "+
+		"FUSE_NOTIFY_RESEND (Linux 6.9) and the holder did not record them; remounting, "+
+		"so applications with open files get ENOTCONN and must be restarted", "volume", v.claim.Name())
 	if err := errors.Join(c.Lost(), c.Close()); err != nil {
 		return nil, err
 	}
@@ -54,8 +55,9 @@ func (v *volume) abandon(ctx context.Context) error {
 	if err != nil || lost == 0 && !elsewhere || v.client.State == holder.Fresh {
 		return err
 	}
-	v.s.cfg.Logger.Error("what was answered here before it was on a majority of disks is lost (another owner had taken over, or the replica that had it was given up): "+
-		"mounting anew; programs that have files open there get ENOTCONN and must be restarted", "volume", v.claim.Name(), "records", lost)
+	v.s.cfg.Logger.Error("unsynced writes were lost before they reached a quorum (another owner took over, "+
+		"or their replica was marked lost); remounting, so applications with open files get ENOTCONN "+
+		"and must be restarted", "volume", v.claim.Name(), "records", lost)
 	if err := errors.Join(v.client.Lost(), v.client.Close()); err != nil {
 		return err
 	}
@@ -98,7 +100,7 @@ func (v *volume) mount(context.Context) error {
 }
 
 // errHolderGone: whoever made the mount is gone; another may be about to make it anew.
-var errHolderGone = errors.New("the holder of the mount is gone")
+var errHolderGone = errors.New("lost the connection to the process that holds the FUSE mount")
 
 // wait returns nil when ctx ends or the mount has ended, an error when something broke.
 func (v *volume) wait(ctx context.Context) error {
@@ -127,7 +129,7 @@ func (v *volume) keep(ctx context.Context) error {
 			return v.session.Wait(ctx)
 		case <-v.client.Done():
 		}
-		v.s.cfg.Logger.Info("the node plugin is away; serving on", "volume", v.claim.Name())
+		v.s.cfg.Logger.Info("node plugin is unavailable; the volume stays in service", "volume", v.claim.Name())
 		if err := v.offer(ctx, path); err != nil {
 			return err
 		}
@@ -141,7 +143,7 @@ func (v *volume) offer(ctx context.Context, path string) error {
 		var refused *holder.RefusedError
 		switch {
 		case err == nil:
-			v.s.cfg.Logger.Info("the node plugin is back and holds the mount again", "volume", v.claim.Name())
+			v.s.cfg.Logger.Info("reconnected to the node plugin, which holds the mount again", "volume", v.claim.Name())
 			v.s.askNode(ctx)
 			return nil
 		case errors.As(err, &refused):
@@ -199,12 +201,12 @@ func (v *volume) answerAll() bool {
 			led = time.Now()
 		}
 		if time.Since(start) > answerTime || time.Since(led) > leaderlessTime {
-			v.s.cfg.Logger.Warn("requests are left to the next process: they cannot be answered now", "volume", v.claim.Name(), "leader", leader, "waited", time.Since(start))
+			v.s.cfg.Logger.Warn("cannot complete pending file system requests; leaving them to the next sidecar", "volume", v.claim.Name(), "leader", leader, "waited", time.Since(start))
 			return false
 		}
 		if !said && time.Since(start) > leaderlessTime/4 {
 			said = true
-			v.s.cfg.Logger.Info("ending: waiting until the requests that were read are answered", "volume", v.claim.Name(), "leader", leader, "limit", answerTime)
+			v.s.cfg.Logger.Info("shutting down: waiting for pending file system requests to complete", "volume", v.claim.Name(), "leader", leader, "limit", answerTime)
 		}
 	}
 }

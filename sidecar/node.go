@@ -30,12 +30,12 @@ func (s *sidecar) learnNames(ctx context.Context) error {
 	}
 	pod, err := s.plugin().Pod(ctx)
 	if err != nil {
-		return fmt.Errorf("ask the node plugin for the pod's volumes: %w", err)
+		return fmt.Errorf("get the pod's volumes from the node plugin: %w", err)
 	}
 	for _, v := range s.volumes {
 		name, ok := pod.Names[v.spec.Name]
 		if !ok {
-			return fmt.Errorf("the node plugin knows no volume %q of this pod", v.spec.Name)
+			return fmt.Errorf("the node plugin has no volume %q for this pod", v.spec.Name)
 		}
 		v.claim.SetName(name)
 	}

@@ -26,7 +26,7 @@ func (s *sidecar) observe(mux *http.ServeMux) {
 func private(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if to, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok && !to.IP.IsLoopback() {
-			http.Error(w, "this is not answered on the pod network; use kubectl remora or kubectl port-forward",
+			http.Error(w, "this endpoint is not served on the pod network; use kubectl remora or kubectl port-forward",
 				http.StatusForbidden)
 			return
 		}
@@ -39,7 +39,7 @@ func (s *sidecar) ofVolume(answer func(*volume, *http.Request) (any, error)) htt
 	return func(w http.ResponseWriter, r *http.Request) {
 		var result any
 		name := r.FormValue("volume")
-		err := fmt.Errorf("volume %q is not mounted here", name)
+		err := fmt.Errorf("volume %q is not mounted in this pod", name)
 		for _, v := range s.volumes {
 			if st := v.status(); st.Volume == name && st.State == status.Mounted {
 				result, err = answer(v, r)
@@ -69,7 +69,7 @@ func (v *volume) setTraceRule(r *http.Request) (any, error) {
 		return nil, err
 	}
 	v.trace.SetSampling(sampling)
-	v.s.cfg.Logger.Info("the trace rule is changed", "volume", r.FormValue("volume"), "rule", sampling.String())
+	v.s.cfg.Logger.Info("trace sampling rule changed", "volume", r.FormValue("volume"), "rule", sampling.String())
 	return v.traceRule(r)
 }
 

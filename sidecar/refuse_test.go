@@ -231,36 +231,36 @@ func TestRefused(t *testing.T) {
 		state string
 		says  []string
 	}{
-		{"journal: a bit of an acknowledged record", flip(segment, 300_000), status.Damaged, []string{filepath.Base(segment), "does not verify", "synced up to", fix}},
-		{"journal: a segment is cut", cut(segment, 100_000), status.Damaged, []string{filepath.Base(segment), fix}},
+		{"journal: a flipped bit in an acknowledged record", flip(segment, 300_000), status.Damaged, []string{filepath.Base(segment), "does not verify", "synced up to", fix}},
+		{"journal: a segment is truncated", cut(segment, 100_000), status.Damaged, []string{filepath.Base(segment), fix}},
 		{"journal: a segment is empty", cut(segment, 0), status.Damaged, []string{filepath.Base(segment), fix}},
 		{"journal: a segment is missing", remove(segment), status.Damaged, []string{"journal", fix}},
-		{"journal: all of it is missing", remove("disk-0/journal"), status.Damaged, []string{"needs the journal from", fix}},
+		{"journal: the directory is missing", remove("disk-0/journal"), status.Damaged, []string{"needs the journal from", fix}},
 		{"journal: a segment of another volume", take(segment, other.find(t, "disk-0/journal/*.seg")), status.Failed,
 			[]string{filepath.Base(segment), "disk ID is", "another disk directory", fix}},
-		{"disk: the superblock is damaged", flip("disk-0/superblock", 100, 4196), status.Damaged, []string{path("disk-0/superblock"), "damaged", fix}},
-		{"disk: the superblock is cut", cut("disk-0/superblock", 100), status.Damaged, []string{path("disk-0/superblock"), "no superblock", fix}},
-		{"disk: the superblock is missing", remove("disk-0/superblock"), status.Failed, []string{path("disk-0"), "an empty disk never takes its place"}},
+		{"disk: the superblock is corrupt", flip("disk-0/superblock", 100, 4196), status.Damaged, []string{path("disk-0/superblock"), "damaged", fix}},
+		{"disk: the superblock is truncated", cut("disk-0/superblock", 100), status.Damaged, []string{path("disk-0/superblock"), "no superblock", fix}},
+		{"disk: the superblock is missing", remove("disk-0/superblock"), status.Failed, []string{path("disk-0"), "refusing to replace it with an empty one"}},
 		{"disk: the superblock of another volume", take("disk-0/superblock", "disk-0/superblock"), status.Failed, []string{"disk ID is", fix}},
 		{"disk: a newer version", newer("disk-0/superblock"), status.Damaged, []string{"version 2", "use the version that wrote it, or a newer one"}},
-		{"replica: the superblock is damaged", flip(super, 100, 4196), status.Damaged, []string{path(super), "damaged", fix}},
+		{"replica: the superblock is corrupt", flip(super, 100, 4196), status.Damaged, []string{path(super), "damaged", fix}},
 		{"replica: the superblock is missing", remove(super), status.Damaged, []string{path(replica), "has no superblock", fix}},
 		{"replica: the superblock of another volume", take(super, otherReplica+"/superblock"), status.Damaged, []string{"is a copy of replica", fix}},
 		{"replica: a newer version", newer(super), status.Damaged, []string{"version 2", "use the version that wrote it, or a newer one"}},
-		{"replica: all of it is missing", remove(replica), status.Damaged, []string{path(replica), "has no superblock", fix}},
-		{"metadata: the list of files is damaged", flip(manifest, 30), status.Damaged, []string{filepath.Base(manifest), fix}},
-		{"metadata: the list of files is empty", cut(manifest, 0), status.Damaged, []string{filepath.Base(manifest), fix}},
-		{"metadata: the list of files is missing", remove(manifest), status.Damaged, []string{filepath.Base(manifest), fix}},
-		{"metadata: a table is damaged", flip(sst, 300), status.Damaged, []string{"sealed file is damaged", fix}},
-		{"metadata: a table is cut", cut(sst, 300), status.Damaged, []string{filepath.Base(sst), fix}},
+		{"replica: the directory is missing", remove(replica), status.Damaged, []string{path(replica), "has no superblock", fix}},
+		{"metadata: the MANIFEST is corrupt", flip(manifest, 30), status.Damaged, []string{filepath.Base(manifest), fix}},
+		{"metadata: the MANIFEST is empty", cut(manifest, 0), status.Damaged, []string{filepath.Base(manifest), fix}},
+		{"metadata: the MANIFEST is missing", remove(manifest), status.Damaged, []string{filepath.Base(manifest), fix}},
+		{"metadata: a table is corrupt", flip(sst, 300), status.Damaged, []string{"sealed file is damaged", fix}},
+		{"metadata: a table is truncated", cut(sst, 300), status.Damaged, []string{filepath.Base(sst), fix}},
 		{"metadata: a table is missing", remove(sst), status.Damaged, []string{"000004", fix}},
 		{"metadata: a table of another volume", take(sst, other.find(t, otherReplica+"/meta/*.sst")), status.Damaged, []string{"metadata", fix}},
-		{"metadata: all of it is missing", remove(replica + "/meta"), status.Damaged, []string{path(replica), "does not exist", fix}},
+		{"metadata: the directory is missing", remove(replica + "/meta"), status.Damaged, []string{path(replica), "does not exist", fix}},
 		{"metadata: a newer version", func() {
 			require.NoError(t, os.Rename(path(in("meta/marker.format-version.*")), path(replica+"/meta/marker.format-version.000999.999")))
 		}, status.Failed, []string{path(replica), "version 999", "use the version of remora that wrote it, or a newer one"}},
-		{"arena: it is missing", remove(replica + "/arena"), status.Damaged, []string{path(replica + "/arena"), "is missing", fix}},
-		{"arena: it is cut", cut(replica+"/arena", 4096), status.Damaged, []string{path(replica + "/arena"), "was cut", fix}},
+		{"arena: the file is missing", remove(replica + "/arena"), status.Damaged, []string{path(replica + "/arena"), "is missing", fix}},
+		{"arena: the file is truncated", cut(replica+"/arena", 4096), status.Damaged, []string{path(replica + "/arena"), "was cut", fix}},
 	} {
 		img.put(t, dir)
 		c.do()
@@ -276,7 +276,7 @@ func TestRefused(t *testing.T) {
 		damaged.kept(t, takeImage(t, dir))
 		img.mend(t, dir, damaged)
 		v, end, err = p.serve(time.Now)
-		require.NoError(t, err, "%s, and back", c.what)
+		require.NoError(t, err, "%s, after the repair", c.what)
 		if strings.HasPrefix(c.what, "arena") {
 			// The journal has been read without the content that it keeps there, and took its last batch for torn.
 			require.NoError(t, p.get(v, "old", oldSize, 1))
@@ -310,7 +310,7 @@ func TestForeignArena(t *testing.T) {
 	v, end, err := p.serve(time.Now)
 	require.NoError(t, err)
 	require.ErrorIs(t, p.get(v, "old", oldSize, 1), store.ErrDamaged)
-	require.NoError(t, p.get(v, "new", newSize, 4), "what is in the journal is written again")
+	require.NoError(t, p.get(v, "new", newSize, 4), "data in the journal is replayed into the arena")
 	end()
 }
 

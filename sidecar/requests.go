@@ -42,7 +42,7 @@ func (s *sidecar) respond(ctx context.Context, with http.Handler, r authority.Re
 		err = s.plugin().Respond(ctx, authority.Response(*w))
 	}
 	if err != nil {
-		s.cfg.Logger.Warn("a request of the controller is not answered", "err", err)
+		s.cfg.Logger.Warn("cannot respond to a snapshot request from the controller", "err", err)
 	}
 }
 

@@ -69,7 +69,7 @@ func TestAnIdleVolumeLetsTheJournalGo(t *testing.T) {
 	segments, err := filepath.Glob(filepath.Join(p.dir, "disks", "disk-0", "journal", "*.seg"))
 	require.NoError(t, err)
 	for i := 0; err == nil; i++ {
-		require.Less(t, i, 3000, "300 MB of journal are kept")
+		require.Less(t, i, 3000, "the first journal segment is not freed after 300 MB of writes")
 		p.put(logs, "b", 100_000, byte(i))
 		_, err = os.Stat(segments[0])
 	}

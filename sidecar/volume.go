@@ -128,7 +128,7 @@ func (v *volume) openReplica(ctx context.Context) error {
 	}
 	group := r.Group()
 	if group == nil {
-		return fmt.Errorf("replica %s cannot be written by an owner", r.ID())
+		return fmt.Errorf("replica %s is not open for writing", r.ID())
 	}
 	v.mu.Lock()
 	v.hosted, v.keys, v.group = r, r.Keys(), group
@@ -140,20 +140,20 @@ func (v *volume) openReplica(ctx context.Context) error {
 func (v *volume) own(ctx context.Context) error {
 	n, err := v.group.Recover(ctx)
 	if err != nil {
-		return fmt.Errorf("recover what was answered: %w", err)
+		return fmt.Errorf("recover the previous sidecar's acknowledged writes: %w", err)
 	}
 	if err := v.abandon(ctx); err != nil {
 		return err
 	}
 	if err := v.takeEpoch(ctx); err != nil {
-		return fmt.Errorf("take the next epoch: %w", err)
+		return fmt.Errorf("acquire the next ownership epoch: %w", err)
 	}
 	owner, err := v.ownerRecord()
 	if err != nil {
 		return err
 	}
 	if err := v.group.BeginEpoch(ctx, owner); err != nil {
-		return fmt.Errorf("open epoch %d: %w", owner.Name.Epoch, err)
+		return fmt.Errorf("begin ownership epoch %d: %w", owner.Name.Epoch, err)
 	}
 	if err := v.backup.CheckTier(ctx, v.group.Store()); err != nil {
 		return err
@@ -174,9 +174,10 @@ func (v *volume) own(ctx context.Context) error {
 	v.fs, v.ready = fs, true
 	v.mu.Unlock()
 	if err := v.noteSession(); err != nil {
-		return fmt.Errorf("note the session: %w", err)
+		return fmt.Errorf("record the FUSE session ID: %w", err)
 	}
-	v.s.cfg.Logger.Info("volume is open", "volume", v.claim.Name(), "epoch", owner.Name.Epoch, "recovered", n, "index", v.group.Status().Applied)
+	v.s.cfg.Logger.Info("volume is open", "volume", v.claim.Name(), "epoch", owner.Name.Epoch,
+		"recovered", n, "index", v.group.Status().Applied)
 	return v.claim.MarkReady(ctx)
 }
 
@@ -201,7 +202,7 @@ func (v *volume) ownerRecord() (*record.Record, error) {
 	value := make([]byte, 8+seal.SaltSize)
 	meta.PutEpoch(value, record.Epoch(o.Epoch))
 	if _, err := v.s.cfg.rand.Read(value[8:]); err != nil {
-		return nil, fmt.Errorf("draw a salt: %w", err)
+		return nil, fmt.Errorf("generate an encryption salt: %w", err)
 	}
 	return &record.Record{
 		Header: record.Header{Kind: record.Owner, Time: v.s.cfg.now().UnixNano(),

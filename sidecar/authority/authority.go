@@ -19,7 +19,7 @@ import (
 )
 
 // ErrConflict: the object has changed since it was read. Read it again.
-var ErrConflict = errors.New("volume object has changed meanwhile")
+var ErrConflict = errors.New("the Volume object was modified concurrently")
 
 // ErrNotFound: there is no such volume.
 var ErrNotFound = errors.New("no such volume")

@@ -17,7 +17,7 @@ func TestCompareAndSwap(t *testing.T) {
 	v, err := f.Update(t.Context(), v1alpha1.Volume{Name: "data-db-0", UID: "u"})
 	require.NoError(t, err)
 	_, err = f.Update(t.Context(), v1alpha1.Volume{Name: "data-db-0", UID: "another"})
-	require.ErrorIs(t, err, ErrConflict, "a volume is made once")
+	require.ErrorIs(t, err, ErrConflict, "a volume cannot be created twice")
 	got, err := f.Get(t.Context(), "data-db-0")
 	require.NoError(t, err)
 	require.Equal(t, v, got)

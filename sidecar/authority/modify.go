@@ -17,7 +17,7 @@ type GetUpdater interface {
 }
 
 // ErrUnchanged is what a change given to Modify returns when there is nothing to do.
-var ErrUnchanged = errors.New("the volume object is as it shall be")
+var ErrUnchanged = errors.New("the Volume object needs no change")
 
 // manyConflicts are more than any number of writers can cause one another.
 const manyConflicts = 100
@@ -52,7 +52,7 @@ func Modify(ctx context.Context, a GetUpdater, name string, change func(*v1alpha
 func New(namespace, name string) (v1alpha1.Volume, error) {
 	var b [24]byte
 	if _, err := rand.Read(b[:]); err != nil {
-		return v1alpha1.Volume{}, fmt.Errorf("draw a volume UID: %w", err)
+		return v1alpha1.Volume{}, fmt.Errorf("generate a volume UID: %w", err)
 	}
 	b[16] |= 1 // a group's ID is not 0
 	return v1alpha1.Volume{Namespace: namespace, Name: name, UID: hex.EncodeToString(b[:16]), Group: hex.EncodeToString(b[16:])}, nil

@@ -54,7 +54,7 @@ func TestList(t *testing.T) {
 	f := Files{Dir: filepath.Join(t.TempDir(), "volumes")}
 	all, err := f.List(t.Context())
 	require.NoError(t, err)
-	require.Empty(t, all, "the directory is not there yet")
+	require.Empty(t, all, "the directory does not exist yet")
 	require.NoError(t, os.Mkdir(f.Dir, 0o700))
 	for _, name := range []string{"b", "a"} {
 		_, err := f.Update(t.Context(), v1alpha1.Volume{Name: name})

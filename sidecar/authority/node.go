@@ -90,13 +90,13 @@ func Answer(ctx context.Context, d Desk, op string, line []byte) (any, error) {
 	var err error
 	groups, grouped := d.(GroupDesk)
 	if !grouped && (op == opWatch || op == opReport) {
-		return nil, fmt.Errorf("op %q: no copies are kept here", op)
+		return nil, fmt.Errorf("op %q: replicated volumes are not supported on this socket", op)
 	}
 	switch op {
 	case opRelay, opBucket, opSourceKey, opRestored, opRespond:
 		buckets, ok := d.(BucketDesk)
 		if !ok {
-			return nil, fmt.Errorf("op %q: a bucket needs node mode and keepers", op)
+			return nil, fmt.Errorf("op %q: buckets require node mode and the keeper DaemonSet", op)
 		}
 		a, err = answerBucket(ctx, buckets, r)
 	case opWatch:
@@ -112,7 +112,7 @@ func Answer(ctx context.Context, d Desk, op string, line []byte) (any, error) {
 		a.Object = &v
 	case opUpdate:
 		if r.Object == nil {
-			return nil, errors.New("update: object is missing")
+			return nil, errors.New("the update request contains no Volume object")
 		}
 		v, err = d.Update(ctx, *r.Object)
 		a.Object = &v
@@ -180,7 +180,7 @@ func (n Node) Key(ctx context.Context, name string) ([]byte, error) {
 func (n Node) object(ctx context.Context, r deskRequest) (v1alpha1.Volume, error) {
 	a, err := n.ask(ctx, r)
 	if err == nil && a.Object == nil {
-		err = errors.New("the node plugin answered without an object")
+		err = errors.New("the node plugin's response contains no Volume object")
 	}
 	if err != nil {
 		return v1alpha1.Volume{}, err

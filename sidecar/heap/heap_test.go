@@ -50,8 +50,8 @@ func TestKeep(t *testing.T) {
 		return percentNow() > Rest
 	}, time.Minute, time.Millisecond)
 	seldom := collections(512 << 20)
-	require.Less(t, seldom, often/2, "collections of 512 MiB that nobody keeps; %d at rest", often)
-	require.Eventually(t, func() bool { return percentNow() == Rest }, time.Minute, 50*time.Millisecond, "at rest again")
+	require.Less(t, seldom, often/2, "GC cycles for 512 MiB of garbage; %d with the idle setting", often)
+	require.Eventually(t, func() bool { return percentNow() == Rest }, time.Minute, 50*time.Millisecond, "the idle setting is not restored")
 	stop()
 	require.Equal(t, Rest, percentNow())
 }

@@ -28,7 +28,7 @@ func (s *Service) Handler(serve func(Call) (any, error)) http.HandlerFunc {
 	}
 }
 
-var errNotHere = errors.New("is not mounted here")
+var errNotHere = errors.New("is not mounted in this pod")
 
 func snapshotErrorCode(err error) int {
 	for code, kinds := range map[int][]error{
@@ -69,7 +69,7 @@ func (c Call) Create() (_ any, err error) {
 	r := snapshot.Request{Name: c.FormValue("name"), Schedule: c.FormValue("schedule"),
 		Full: c.FormValue("full") == "true"}
 	if r.Keep, err = strconv.Atoi(cmp.Or(c.FormValue("keep"), "0")); err != nil {
-		return nil, fmt.Errorf("keep: want a number: %w", err)
+		return nil, fmt.Errorf("parameter keep must be a number: %w", err)
 	}
 	st, err := c.take(r)
 	if err != nil || c.FormValue("wait") == "false" {
@@ -95,7 +95,7 @@ func (c Call) wait(name string) (any, error) {
 		err = errors.New(st.Error) // with the name of a file
 	}
 	if err != nil && st.Phase == snapshot.Waiting {
-		err = fmt.Errorf("%s is taken and waits on the node's disk; its upload is tried again: %w", name, err)
+		err = fmt.Errorf("%s is taken and stored on the node's disk, but its upload failed and will be retried: %w", name, err)
 	}
 	return st, err
 }

@@ -93,16 +93,16 @@ func (s *Service) openBucket() {
 		return
 	}
 	if s.cfg.Bucket.URL == "" {
-		s.unavailable = errors.New("there is no bucket: start remora dev with --bucket URL, or by make dev")
+		s.unavailable = errors.New("no bucket is configured: start remora dev with --bucket URL, or use make dev")
 		if s.cfg.InCluster {
-			s.unavailable = errors.New("there is no bucket: it needs node mode, and a class with spec.bucket")
+			s.unavailable = errors.New("no bucket is configured: use node mode and a class with spec.bucket")
 		}
 		return
 	}
 	end, err := s3.New(s.cfg.Bucket)
 	if err != nil {
 		s.unavailable = fmt.Errorf("--bucket: %w", err)
-		s.cfg.Logger.Error("there are no snapshots; the volumes are served all the same", "err", s.unavailable)
+		s.cfg.Logger.Error("invalid bucket configuration; serving volumes with snapshots disabled", "err", s.unavailable)
 		return
 	}
 	s.useBucket(end, end.String())

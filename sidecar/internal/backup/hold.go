@@ -15,10 +15,10 @@ import (
 const maxHold = 30 * time.Second
 
 var (
-	errBadLimit  = fmt.Errorf("want a time above 0 and up to %v, for example 5s", maxHold)
-	errHeld      = errors.New("its writes are held for another snapshot: try again")
-	errHoldEnded = errors.New("writes went on before the snapshot was taken, so there is none: " +
-		"try again, with a higher limit")
+	errBadLimit  = fmt.Errorf("must be a duration above 0 and at most %v, for example 5s", maxHold)
+	errHeld      = errors.New("writes are already paused for another snapshot; retry later")
+	errHoldEnded = errors.New("no snapshot was taken because the write hold had already ended; " +
+		"retry with a higher limit")
 )
 
 // writeHold keeps new writes to a volume waiting. If several volumes are held before the first is frozen,
@@ -84,7 +84,7 @@ func (v *Volume) thaw(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if err := v.mount.RunDiskOp(ctx, block.Thaw); err != nil {
-		v.s.cfg.Logger.Warn("the thaw after a snapshot failed", "volume", v.claim.Name(), "err", err)
+		v.s.cfg.Logger.Warn("cannot thaw the file system after a snapshot", "volume", v.claim.Name(), "err", err)
 	}
 }
 

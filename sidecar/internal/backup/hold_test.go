@@ -17,7 +17,7 @@ func TestHoldEndsByItself(t *testing.T) {
 		go h.run(resume)
 		require.NoError(t, h.end())
 		require.Zero(t, <-resumed)
-		require.ErrorIs(t, h.end(), errHoldEnded, "a hold serves one snapshot")
+		require.ErrorIs(t, h.end(), errHoldEnded, "a hold can be used for only one snapshot")
 
 		h = newWriteHold(time.Second)
 		go h.run(resume)

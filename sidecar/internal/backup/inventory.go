@@ -50,6 +50,6 @@ func (v *Volume) Register(ctx context.Context) {
 		if err == nil || clock.Sleep(ctx, wait) != nil {
 			return
 		}
-		v.s.cfg.Logger.Warn("the recovery key does not open this volume yet; trying again", "volume", own.Name, "err", err)
+		v.s.cfg.Logger.Warn("cannot register the volume in the bucket for use with the recovery key, retrying", "volume", own.Name, "err", err)
 	}
 }

@@ -46,7 +46,7 @@ func (v *Volume) WrapLog(g *replication.Group, keys *seal.Keys) (cachefs.Log, er
 	logger := s.cfg.Logger.With("volume", o.Name)
 	id, err := pack.ParseVolume(o.UID)
 	if err = errors.Join(err, s.unavailable); err != nil {
-		logger.Warn("the class has ship, and the log is not shipped", "err", err)
+		logger.Warn("log shipping is disabled although the class sets ship", "err", err)
 		return g, nil
 	}
 	shipper, err := ship.New(ship.Config{
@@ -62,7 +62,7 @@ func (v *Volume) WrapLog(g *replication.Group, keys *seal.Keys) (cachefs.Log, er
 		},
 	})
 	if err != nil {
-		return nil, fmt.Errorf("ship the log: %w", err)
+		return nil, fmt.Errorf("set up log shipping: %w", err)
 	}
 	v.shipped.Store(&shippedLog{Group: g, shipper: shipper})
 	return v.shipped.Load(), nil
@@ -93,7 +93,7 @@ func (v *Volume) StopShipping() {
 	}()
 	<-syncing.Done()
 	if err := l.shipper.Flush(ctx); err != nil {
-		v.s.cfg.Logger.Warn("the end of the log is not shipped", "volume", v.claim.Name(), "err", err)
+		v.s.cfg.Logger.Warn("cannot upload the last log segment before shutdown", "volume", v.claim.Name(), "err", err)
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-var errNotMounted = errors.New("is not mounted yet: try again")
+var errNotMounted = errors.New("is not mounted yet; retry later")
 
 // attachQueue has a replica upload its frozen states, whether or not its pod is still here.
 func (s *Service) attachQueue(g *replication.Group, o *v1alpha1.Volume, dir string, keys *seal.Keys,
@@ -115,7 +115,7 @@ const listLimit = 2 * time.Second
 // ListSnapshots returns the snapshots in the volume's catalog, which it decrypts with keys.
 func (v *Volume) ListSnapshots(ctx context.Context, keys *seal.Keys) (any, error) {
 	if v.s.bucket == nil {
-		return nil, errors.New("the pod has no bucket")
+		return nil, errors.New("no bucket is configured for this pod")
 	}
 	id, err := pack.ParseVolume(v.claim.Object().UID)
 	if err != nil {

@@ -68,7 +68,7 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 		},
 	})
 	if err != nil {
-		logger.Error("what the volume has not fetched of its snapshot cannot be read: restore it again", "err", err)
+		logger.Error("cannot read the data that a lazy restore has not downloaded yet; restore the volume again", "err", err)
 	}
 	s.attachQueue(g, o, r.Path(), keys, t)
 	g.AttachTier(s.tiers.Add(name, t))
@@ -92,10 +92,10 @@ func (v *Volume) CheckTier(ctx context.Context, s *store.Store) error {
 	}
 	_, err := v.s.cfg.FS.Stat(filepath.Join(s.Dir(), pack.OriginFile))
 	if s.Counts().EvictedBytes > 0 || err == nil && !s.Complete() {
-		return fmt.Errorf("a part of its content is only in a bucket, and %w", refused)
+		return fmt.Errorf("some of the volume's data exists only in a bucket, but %w", refused)
 	}
 	if v.spec.EvictAbove > 0 {
-		v.s.cfg.Logger.Warn("the class has evictAbove, and all content stays on the disk",
+		v.s.cfg.Logger.Warn("ignoring evictAbove of the class: no bucket is available, so all data stays on disk",
 			"volume", v.claim.Name(), "err", refused)
 	}
 	return nil

@@ -97,7 +97,7 @@ func (c *Claim) ensureObject(ctx context.Context) error {
 	}
 	uid := make([]byte, 16)
 	if _, err := c.cfg.Rand.Read(uid); err != nil {
-		return fmt.Errorf("draw a volume UID: %w", err)
+		return fmt.Errorf("generate a volume UID: %w", err)
 	}
 	group, err := diskdir.NewID(c.cfg.Rand)
 	if err != nil {
@@ -119,8 +119,8 @@ func (c *Claim) ensureObject(ctx context.Context) error {
 func (c *Claim) checkCopies() {
 	o := c.Object()
 	if have := o.Copies(); have != max(c.cfg.Spec.Replicas, 1) {
-		c.cfg.Logger.Info("the volume keeps the number of copies that it was made with", "volume", c.Name(), "copies", have,
-			"class", c.cfg.Spec.Class, "classCopies", c.cfg.Spec.Replicas)
+		c.cfg.Logger.Info("replica count differs from the class; the class applies only to new volumes",
+			"volume", c.Name(), "copies", have, "class", c.cfg.Spec.Class, "classCopies", c.cfg.Spec.Replicas)
 	}
 }
 

@@ -18,7 +18,8 @@ func (c *Claim) OpenKeys(ctx context.Context) (*seal.Keys, error) {
 	wantSealed := c.cfg.Spec.Sealing == v1alpha1.SealingOn
 	isNew := o.Phase == v1alpha1.VolumePending
 	if sealed := o.KeyID != ""; !isNew && sealed != wantSealed {
-		return nil, fmt.Errorf("class %s says sealing %q, and the volume was made with the other: sealing is fixed when a volume is made",
+		return nil, fmt.Errorf("class %s sets sealing %q, but the volume was created with the opposite "+
+			"setting; encryption cannot be changed after a volume is created",
 			c.cfg.Spec.Class, c.cfg.Spec.Sealing)
 	}
 	if !wantSealed {
@@ -26,14 +27,15 @@ func (c *Claim) OpenKeys(ctx context.Context) (*seal.Keys, error) {
 	}
 	key, where, err := c.findKey(ctx, isNew)
 	if err != nil {
-		return nil, fmt.Errorf("key of the volume: %w", err)
+		return nil, fmt.Errorf("get the volume's encryption key: %w", err)
 	}
 	keys, err := seal.New(key, c.cfg.Tenant)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", where, err)
 	}
 	if !isNew && keys.ID() != o.KeyID {
-		return nil, fmt.Errorf("%s has key %s, and the volume is sealed with key %s: put the right key back; nothing was changed",
+		return nil, fmt.Errorf("%s contains key %s, but the volume is encrypted with key %s; "+
+			"restore the correct key; no data was modified",
 			where, keys.ID(), o.KeyID)
 	}
 	return keys, nil
@@ -43,7 +45,7 @@ func (c *Claim) OpenKeys(ctx context.Context) (*seal.Keys, error) {
 func (c *Claim) findKey(ctx context.Context, isNew bool) (key []byte, where string, err error) {
 	if c.cfg.Plugin != nil {
 		key, err = c.cfg.Plugin.Key(ctx, c.Name())
-		return key, "the volume's Secret, or the node's folder of keys", err
+		return key, "the volume's Secret or the node's key directory", err
 	}
 	where = keyfile.Path(c.cfg.KeyDir, c.Name())
 	key, err = keyfile.Read(where)

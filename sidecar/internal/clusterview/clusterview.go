@@ -103,7 +103,7 @@ func AuthorizePeer(p identity.Identity, o *v1alpha1.Volume, m *v1alpha1.Member) 
 	case p.Node != m.Node:
 		return fmt.Errorf("replica %s of volume %s is on node %s, not on %q", m.Replica, o.Name, m.Node, p.Node)
 	case !p.Keeper && (p.Node != o.OwnerNode || p.Pod != o.OwnerPod):
-		return fmt.Errorf("volume %s belongs to pod %s on node %s, not to %s on %s",
+		return fmt.Errorf("volume %s belongs to pod %s on node %s, not to pod %s on node %s",
 			o.Name, o.OwnerPod, o.OwnerNode, p.Pod, p.Node)
 	}
 	return nil

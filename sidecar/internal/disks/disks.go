@@ -128,7 +128,7 @@ func (d *Set) Open(ctx context.Context, name string) (*Directory, error) {
 		return o, nil
 	}
 	if _, err := d.cfg.FS.Stat(filepath.Join(d.path(name), "superblock")); err != nil {
-		return nil, fmt.Errorf("disk directory %s is not here: %w", d.path(name), err)
+		return nil, fmt.Errorf("cannot find disk directory %s on this node: %w", d.path(name), err)
 	}
 	return d.openWait(ctx, name)
 }
@@ -206,7 +206,7 @@ func (d *Set) openWait(ctx context.Context, name string) (*Directory, error) {
 			return nil, err
 		}
 		if first {
-			d.cfg.Logger.Info("waiting for a disk directory: who has it may be just ending", "disk", name, "limit", takeOverTime, "err", err)
+			d.cfg.Logger.Info("waiting for another process to unlock the disk directory", "disk", name, "limit", takeOverTime, "err", err)
 		}
 		select {
 		case <-ctx.Done():

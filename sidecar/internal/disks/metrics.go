@@ -7,8 +7,10 @@ import (
 )
 
 var (
-	diskRoom = prometheus.NewDesc("remora_disk_room_bytes", "What volumes may still take of the disk before programs get ENOSPC.", []string{"disk"}, nil)
-	diskKept = prometheus.NewDesc("remora_disk_kept_free_bytes", "What volumes leave free of the disk: a reserve, and what the node needs free to evict no pod.", []string{"disk"}, nil)
+	diskRoom = prometheus.NewDesc("remora_disk_room_bytes",
+		"Free disk space that volumes can still use before writes fail with ENOSPC.", []string{"disk"}, nil)
+	diskKept = prometheus.NewDesc("remora_disk_kept_free_bytes",
+		"Disk space that volumes leave unused: a reserve plus the node's pod eviction threshold.", []string{"disk"}, nil)
 )
 
 // Describe and Collect make disks a prometheus.Collector.
@@ -31,7 +33,7 @@ func (d *Set) Collect(ch chan<- prometheus.Metric) {
 func NewSyncHistogram() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "remora_journal_sync_duration_seconds", Buckets: prometheus.ExponentialBuckets(16e-6, 2, 21),
-		Help: "Time of a sync of the journal in a disk directory, with the content that it refers to.",
+		Help: "Latency of syncing a disk directory's journal, including the data that the journal refers to.",
 	}, []string{"disk"})
 }
 

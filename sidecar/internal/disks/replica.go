@@ -17,7 +17,7 @@ func (d *Directory) CreateReplica(o *v1alpha1.Volume, witness bool, rand io.Read
 	}
 	group, err := diskdir.ParseID(o.Group)
 	if err != nil {
-		return nil, fmt.Errorf("volume object: %w", err)
+		return nil, fmt.Errorf("invalid replica group ID in the Volume object: %w", err)
 	}
 	return d.Dir.CreateReplica(diskdir.ReplicaInfo{
 		Replica: id, Group: group, VolumeUID: o.UID, Volume: o.Name, Witness: witness})
@@ -28,15 +28,15 @@ func (d *Directory) OpenReplica(o *v1alpha1.Volume, id diskdir.ID, witness bool)
 	replica, err := d.Dir.OpenReplica(id)
 	if err != nil {
 		return nil, fmt.Errorf(
-			"the volume exists and its replica cannot be opened: %w; an empty disk never takes its place", err)
+			"cannot open the replica of an existing volume: %w; refusing to replace it with an empty one", err)
 	}
 	switch info := replica.Info(); {
 	case info.VolumeUID != o.UID || info.Group.String() != o.Group:
 		err = fmt.Errorf("replica %s belongs to volume %s (%s), not to %s (%s)",
 			id, info.Volume, info.VolumeUID, o.Name, o.UID)
 	case info.Witness != witness:
-		err = fmt.Errorf("replica %s: its superblock (witness: %v) and the Volume object (witness: %v) "+
-			"do not agree", id, info.Witness, witness)
+		err = fmt.Errorf("replica %s: the superblock (witness: %v) does not match "+
+			"the Volume object (witness: %v)", id, info.Witness, witness)
 	default:
 		return replica, nil
 	}

@@ -42,7 +42,7 @@ func Corrupt(err error) bool {
 }
 
 // ErrRestartRequired: a replica's journal is read once by a process.
-var ErrRestartRequired = errors.New("start this process again when that is mended")
+var ErrRestartRequired = errors.New("fix the cause, then restart this process")
 
 // MajorityLostError: too many disks are gone for the volume ever to decide anything again by itself.
 type MajorityLostError struct{ Volume v1alpha1.Volume }
@@ -62,14 +62,17 @@ func (e *MajorityLostError) Error() string {
 		}
 	}
 	if len(left) == 0 {
-		return fmt.Sprintf("every disk with a copy is lost (%s): nothing is left of the volume; restore it from elsewhere under another name", strings.Join(lost, ", "))
+		return fmt.Sprintf("all replicas are lost (%s) and the volume has no data left; "+
+			"restore it from a backup under another name", strings.Join(lost, ", "))
 	}
 	if len(others) > 0 {
-		return fmt.Sprintf("the volume has lost the majority of its two copies and its witness (lost copies: %s; witness: on %s), and one copy alone cannot tell whether "+
-			"it has everything that was acknowledged; it is not served. Bring a lost disk back, or go on with what %s has and lose what it lacks",
+		return fmt.Sprintf("quorum lost: fewer than two of the volume's two replicas and its witness remain "+
+			"(lost replicas: %s; witness: on %s). The volume is not served, because the remaining replica may "+
+			"lack acknowledged writes. Bring a lost disk back, or accept the data loss and continue with replica %s",
 			cmp.Or(strings.Join(lost, ", "), "none"), strings.Join(others, ", "), strings.Join(left, " or "))
 	}
-	return fmt.Sprintf("%d of %d disks are lost (%s), and one disk alone cannot tell whether it has everything that was acknowledged; it is not served. "+
-		"Bring a lost disk back, or go on with what %s has and lose what it lacks",
+	return fmt.Sprintf("quorum lost: %d of %d disks are lost (%s). The volume is not served, because a "+
+		"remaining replica may lack acknowledged writes. Bring a lost disk back, or accept the data loss and "+
+		"continue with replica %s",
 		len(lost), len(lost)+len(left), strings.Join(lost, ", "), strings.Join(left, " or "))
 }

@@ -48,11 +48,11 @@ func (h *Host) followReplica(r *Replica) {
 	assigned := h.cfg.Cluster.Assigned(r.volume)
 	switch {
 	case o.Survivor == r.id.String() && !r.survivor:
-		h.reopen(r, fmt.Errorf("the loss of the other copies of volume %s was accepted", r.volume))
+		h.reopen(r, fmt.Errorf("volume %s continues with only this replica after accept-loss", r.volume))
 	case h.cfg.Owns(r.volume) && o.Several() && assigned.Name == "":
-		h.end(fmt.Errorf("volume %s belongs to another pod by now", r.volume))
+		h.end(fmt.Errorf("another pod has taken over volume %s", r.volume))
 	case h.cfg.Owns(r.volume) && o.Several() && o.Member(r.id.String()) == nil:
-		h.end(fmt.Errorf("replica %s of volume %s is no member any more; a new one takes its place", r.id, r.volume))
+		h.end(fmt.Errorf("replica %s was removed from volume %s and will be replaced by a new replica", r.id, r.volume))
 	default:
 		h.verifyOnce(r, assigned.Verify)
 	}
@@ -65,7 +65,7 @@ func (h *Host) reopen(r *Replica, why error) {
 		h.end(why)
 		return
 	}
-	h.cfg.Logger.Warn("a disk directory is opened anew", "disk", r.disk.Name, "err", why)
+	h.cfg.Logger.Warn("reopening disk directory", "disk", r.disk.Name, "err", why)
 	h.release(r.disk)
 	h.look()
 }
@@ -84,8 +84,8 @@ func (h *Host) release(d *disks.Directory) {
 		delete(h.parked, r.id)
 	}
 	if err := errors.Join(err, h.cfg.Disks.Release(d)); err != nil {
-		h.cfg.Logger.Error("a disk directory did not close well; its next server replays the journal",
+		h.cfg.Logger.Error("cannot close disk directory cleanly; the next process to open it replays the journal",
 			"disk", d.Name, "err", err)
 	}
-	h.cfg.Logger.Info("gave a disk directory back", "disk", d.Name)
+	h.cfg.Logger.Info("closed and unlocked disk directory", "disk", d.Name)
 }

@@ -32,9 +32,9 @@ func (l *errorLog) report(volume string, err error) {
 	switch {
 	case text == before:
 	case text == "":
-		l.cfg.Logger.Info("the trouble with a replica here is over", "volume", volume)
+		l.cfg.Logger.Info("replica recovered", "volume", volume)
 	default:
-		l.cfg.Logger.Error("a replica that belongs here is not served", "volume", volume,
+		l.cfg.Logger.Error("cannot serve a replica that is assigned to this node", "volume", volume,
 			"err", l.cfg.Advise(err))
 	}
 }
@@ -50,7 +50,7 @@ func (l *errorLog) reportInUse(disk string, err error) {
 	l.last["in use "+disk] = text
 	l.mu.Unlock()
 	if text != before && text != "" {
-		l.cfg.Logger.Info("a disk directory here is left to the process that serves it, until that ends", "disk", disk, "err", err)
+		l.cfg.Logger.Info("disk directory is in use by another process; skipping it until that process exits", "disk", disk, "err", err)
 	}
 }
 

@@ -80,7 +80,7 @@ func (d *tenant) await(what string, ok func() bool, hosts ...*Host) {
 			return
 		}
 	}
-	d.t.Fatalf("no %s: %+v", what, d.hosts(hosts))
+	d.t.Fatalf("timed out waiting for %s: %+v", what, d.hosts(hosts))
 }
 
 func (d *tenant) hosts(hosts []*Host) (all []any) {
@@ -168,10 +168,10 @@ func TestADirectoryOfAnother(t *testing.T) {
 		second.poll(second.ctx)
 	}
 	require.Empty(t, second.Reporter().Hosted())
-	require.Equal(t, 1, strings.Count(said.String(), "a disk directory here is left to the process that serves it"), said.String())
+	require.Equal(t, 1, strings.Count(said.String(), "disk directory is in use by another process"), said.String())
 	require.Contains(t, said.String(), filepath.Join(d.dir, "b", "disk-0"))
 	d.end(b)
-	d.await("replica at the second", func() bool { return len(second.Reporter().Hosted()) == 1 }, owner, second, c)
+	d.await("the second keeper to serve the replica", func() bool { return len(second.Reporter().Hosted()) == 1 }, owner, second, c)
 }
 
 func roles(o v1alpha1.Volume) map[string]string {
@@ -199,7 +199,7 @@ func TestTheFirstMembersBeginTogether(t *testing.T) {
 	b, c := d.process("b", "keeper-b"), d.process("c", "keeper-c")
 	d.await("two members", func() bool { return len(d.object("data-db-0").Members) == 2 }, b, c)
 	b.poll(b.ctx)
-	require.Equal(t, v1alpha1.VolumePending, d.object("data-db-0").Phase, "the owner's is missing")
+	require.Equal(t, v1alpha1.VolumePending, d.object("data-db-0").Phase, "the owner's replica has not joined")
 	require.Empty(t, b.Reporter().Hosted())
 
 	owner := d.process("a", "db-0", "data")
@@ -273,7 +273,7 @@ func TestAReplicaThatIsNotWantedGoesAgain(t *testing.T) {
 	require.Len(t, replicas("b"), 1)
 	_, err := b.joiner.join(t.Context(), "data-db-0", nil)
 	require.NoError(t, err)
-	require.Len(t, replicas("b"), 1, "who has one makes none")
+	require.Len(t, replicas("b"), 1, "a node that has a replica creates no second one")
 
 	d.lose("data-db-0", "c", "d")
 	e := d.process("d", "keeper-d")
@@ -284,7 +284,7 @@ func TestAReplicaThatIsNotWantedGoesAgain(t *testing.T) {
 	}}
 	_, err = e.joiner.join(t.Context(), "data-db-0", nil)
 	require.NoError(t, err)
-	require.Equal(t, 1, made, "it was there when the object was to hear of it")
+	require.Equal(t, 1, made, "the replica existed before the Volume object was updated")
 	require.Empty(t, replicas("d"))
 	d.change("data-db-0", func(o *v1alpha1.Volume) { o.Nodes = []string{"a", "b", "d"} })
 	o, err := e.joiner.join(t.Context(), "data-db-0", nil)
@@ -310,7 +310,7 @@ func (d *tenant) joined(h *Host, volume string, others ...*Host) error {
 	d.t.Helper()
 	done := make(chan error, 1)
 	go func() { _, err := h.JoinOwn(d.t.Context(), volume, d.key()); done <- err }()
-	d.await("end of joining", func() bool { return len(done) == 1 }, append(others, h)...)
+	d.await("JoinOwn to return", func() bool { return len(done) == 1 }, append(others, h)...)
 	return <-done
 }
 
@@ -352,7 +352,7 @@ func TestALostNodeIsReplaced(t *testing.T) {
 	r.mu.Lock()
 	r.filled = true
 	r.mu.Unlock()
-	d.await("word that it is filled", func() bool { o = d.object("data-db-0"); return o.Members[memberOn(o, "d")].Filled }, moved)
+	d.await("the learner to be marked as rebuilt", func() bool { o = d.object("data-db-0"); return o.Members[memberOn(o, "d")].Filled }, moved)
 
 	// The leader tells of its log: first that the learner is in, then the exchange. What is older changes nothing.
 	require.NoError(t, b.volumes.recordMembers(t.Context(), "data-db-0", 10, ids(o, "a", "b", "c"), ids(o, "d")))
@@ -378,7 +378,7 @@ func TestAReplicaThatIsNoMemberIsClosed(t *testing.T) {
 		}
 	})
 	d.await("no replica on c", func() bool { return len(c.Reporter().Hosted()) == 0 }, c)
-	require.DirExists(t, filepath.Join(d.dir, "c", "disk-0", "replicas", id), "nothing is deleted by a guess")
+	require.DirExists(t, filepath.Join(d.dir, "c", "disk-0", "replicas", id), "the directory of a removed replica is kept")
 }
 
 // TestTwoPodsOnANode: each has a disk directory of its own.
@@ -392,12 +392,12 @@ func TestTwoPodsOnANode(t *testing.T) {
 	b, c := d.process("x", "none"), d.process("y", "none")
 	done := make(chan error, 1)
 	go func() { _, err := second.JoinOwn(t.Context(), "data-web-0", d.key()); done <- err }()
-	d.await("its member", func() bool { return len(d.object("data-web-0").Members) == 1 }, second, b, c)
+	d.await("the second pod's member", func() bool { return len(d.object("data-web-0").Members) == 1 }, second, b, c)
 	require.Equal(t, "disk-1", d.object("data-web-0").Members[0].Disk)
 	d.change("data-web-0", func(o *v1alpha1.Volume) { // enough: nobody else is there to join
 		o.Members[0].Lost, o.Members[0].Role = true, v1alpha1.RoleVoter
 	})
-	d.await("end of joining", func() bool { return len(done) == 1 }, second)
+	d.await("JoinOwn to return", func() bool { return len(done) == 1 }, second)
 	var lost *failure.MajorityLostError
 	require.ErrorAs(t, <-done, &lost)
 }
@@ -416,7 +416,7 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 	require.False(t, lost.Volume.Members[memberOn(lost.Volume, "c")].Lost, "the error names a survivor for accept-loss")
 	e.poll(e.ctx)
 	o := d.object("data-db-0")
-	require.Len(t, o.Members, 3, "no new replica is made while nobody can decide")
+	require.Len(t, o.Members, 3, "no replica is created without quorum")
 
 	// Somebody accepts the loss: c goes on alone, and hears of nobody else until its log says so.
 	survivor := o.Members[memberOn(o, "c")]
@@ -430,7 +430,7 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 	require.Len(t, c.volumes.members("data-db-0"), 1)
 	require.NoError(t, c.volumes.recordMembers(t.Context(), "data-db-0", 100, ids(o, "c"), nil))
 	c.poll(c.ctx)
-	require.Equal(t, survivor.Replica, d.object("data-db-0").Survivor, "its checkpoint does not know it yet")
+	require.Equal(t, survivor.Replica, d.object("data-db-0").Survivor, "the survivor's checkpoint lacks the new membership")
 	for _, r := range c.replicas.list() {
 		if g, ok := r.open().(*pretended); ok {
 			g.mu.Lock()
@@ -448,7 +448,7 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 func TestWhoMaySpeak(t *testing.T) {
 	d := newTenant(t)
 	_, b, c := d.three()
-	d.await("the keepers' names", func() bool {
+	d.await("the keepers to register", func() bool {
 		return podOn(d.object("data-db-0"), "b") == "keeper-b" && podOn(d.object("data-db-0"), "c") == "keeper-c"
 	}, b, c)
 	o := d.object("data-db-0")
@@ -458,7 +458,7 @@ func TestWhoMaySpeak(t *testing.T) {
 	good := identity.Identity{Tenant: "default", Pod: "keeper-b", Volumes: []string{"data-db-0"}}
 	require.NoError(t, c.peers.Authorize(good, uint64(group), from, to))
 	for want, p := range map[string]identity.Identity{
-		"has no business":                {Tenant: "other", Pod: "keeper-b", Volumes: good.Volumes},
+		"is not authorized":              {Tenant: "other", Pod: "keeper-b", Volumes: good.Volumes},
 		"is served by \"keeper-b\"":      {Tenant: "default", Pod: "keeper-x", Volumes: good.Volumes},
 		"does not name volume data-db-0": {Tenant: "default", Pod: "keeper-b", Volumes: []string{"data-db-1"}},
 	} {
@@ -466,7 +466,7 @@ func TestWhoMaySpeak(t *testing.T) {
 	}
 	require.ErrorContains(t, c.peers.Authorize(good, uint64(group), 1, to), "is not a member")
 	require.ErrorContains(t, c.peers.Authorize(good, uint64(group), from, 1), "is not a member")
-	require.ErrorContains(t, c.peers.Authorize(good, 1, from, to), "is of no volume")
+	require.ErrorContains(t, c.peers.Authorize(good, 1, from, to), "does not belong to any volume")
 
 	// The object has changed, and c has not looked yet: it looks before it refuses.
 	d.change("data-db-0", func(o *v1alpha1.Volume) { o.Members[memberOn(*o, "b")].Pod = "keeper-x" })
@@ -474,7 +474,7 @@ func TestWhoMaySpeak(t *testing.T) {
 	require.ErrorContains(t, c.peers.Authorize(good, uint64(group), from, to), "is served by \"keeper-x\"")
 	d.change("data-db-0", func(o *v1alpha1.Volume) { o.Members[memberOn(*o, "b")].Lost = true })
 	require.NoError(t, c.volumes.refresh(t.Context()))
-	require.ErrorContains(t, c.peers.Authorize(identity.Identity{Tenant: "default", Pod: "keeper-x", Volumes: good.Volumes}, uint64(group), from, to), "given up as lost")
+	require.ErrorContains(t, c.peers.Authorize(identity.Identity{Tenant: "default", Pod: "keeper-x", Volumes: good.Volumes}, uint64(group), from, to), "is marked as lost")
 }
 
 // TestACopyOfAnotherVolumesReplica: a replica directory is what its superblock says, whatever it is called.
@@ -492,7 +492,7 @@ func TestACopyOfAnotherVolumesReplica(t *testing.T) {
 	require.NoError(t, os.RemoveAll(filepath.Join(replicas, id)))
 	require.NoError(t, os.CopyFS(filepath.Join(replicas, id), os.DirFS(filepath.Join(replicas, d.object("data-db-1").Members[0].Replica))))
 	other = d.process("b", "keeper-b")
-	d.await("a refusal", func() bool { r := other.Reporter().Hosted(); return len(r) == 1 && r[0].Error != "" }, other)
+	d.await("the replica to be rejected", func() bool { r := other.Reporter().Hosted(); return len(r) == 1 && r[0].Error != "" }, other)
 	require.Contains(t, other.Reporter().Hosted()[0].Error, "a replica cannot be copied")
 	require.Equal(t, "Damaged", other.Reporter().Hosted()[0].State)
 }

@@ -80,7 +80,7 @@ func (j *joiner) join(ctx context.Context, volume string, also func(*v1alpha1.Vo
 	}
 	if err == nil && was != v1alpha1.VolumePending && o.Member(id.String()) == nil { // while Pending, the next one takes it
 		if err := disk.Dir.RemoveUnused(id, disks.SessionFile); err != nil {
-			j.cfg.Logger.Warn("an empty replica that is not wanted any more stays where it is", "volume", volume, "replica", id.String(), "err", err)
+			j.cfg.Logger.Warn("cannot remove an empty replica that is no longer needed", "volume", volume, "replica", id.String(), "err", err)
 		}
 	}
 	return o, err
@@ -104,7 +104,7 @@ func (j *joiner) newReplica(disk *disks.Directory, o *v1alpha1.Volume, witness b
 		return 0, err
 	}
 	if err := disks.WriteSession(j.cfg.FS, r.Path(), "0"); err != nil {
-		return 0, errors.Join(fmt.Errorf("make replica: %w", err), r.Close())
+		return 0, errors.Join(fmt.Errorf("create replica: %w", err), r.Close())
 	}
 	return r.Info().Replica, r.Close()
 }
@@ -136,7 +136,7 @@ func (j *joiner) diskForNew(ctx context.Context, o *v1alpha1.Volume) (*disks.Dir
 	}
 	name := j.cfg.hostDisk(o)
 	if name == "" {
-		return nil, errors.New("the node plugin gives it no disk directory")
+		return nil, errors.New("the node plugin has not assigned a disk directory to the volume")
 	}
 	return j.cfg.Disks.OpenAssigned(ctx, name)
 }
@@ -150,8 +150,8 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 		return nil, err
 	}
 	if first.Several() && !h.cfg.Networked {
-		return nil, fmt.Errorf("the volume has %d copies, which this sidecar cannot keep: "+
-			"it has no certificate (--identity)", first.Copies())
+		return nil, fmt.Errorf("the volume has %d replicas, but this sidecar has no certificate "+
+			"to connect to peers (--identity)", first.Copies())
 	}
 	h.volumes.put(first)
 	for said := false; ; said = true {
@@ -163,7 +163,7 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 		}
 		if own == nil || o.Phase == v1alpha1.VolumePending {
 			if !said {
-				h.cfg.Logger.Info("waiting for the volume's first replicas", "volume", volume, "nodes", o.Nodes)
+				h.cfg.Logger.Info("waiting for the volume's initial replicas to be created", "volume", volume, "nodes", o.Nodes)
 			}
 			if err := clock.Sleep(ctx, pollEvery/8); err != nil {
 				return nil, err
@@ -172,7 +172,7 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 		}
 		id, err := diskdir.ParseID(own.Replica)
 		if err != nil {
-			return nil, fmt.Errorf("volume object: %w", err)
+			return nil, fmt.Errorf("invalid replica ID in the Volume object: %w", err)
 		}
 		r := h.begin(&o, id, own.Disk)
 		h.look()
@@ -190,7 +190,8 @@ func (h *Host) ensureOwn(ctx context.Context, o *v1alpha1.Volume, keyID string) 
 		return nil, &failure.MajorityLostError{Volume: *o}
 	}
 	if node := transition.Bound(o); !o.Several() && node != "" && node != h.cfg.Node {
-		return nil, fmt.Errorf("its only replica %s is on node %s, and this is %s: run the pod there",
+		return nil, fmt.Errorf("the volume's only replica %s is on node %s, but the pod is on %s; "+
+			"run the pod on the replica's node",
 			o.Members[0].Replica, node, h.cfg.Node)
 	}
 	own, err := h.ownHere(ctx, o)
@@ -209,7 +210,7 @@ func decideKey(o *v1alpha1.Volume, keyID string) error {
 	case o.Phase == v1alpha1.VolumePending:
 		o.KeyID = keyID
 	case o.KeyID != keyID:
-		return fmt.Errorf("the volume is sealed with key %q, and this process has %q", o.KeyID, keyID)
+		return fmt.Errorf("the volume is encrypted with key %q, but this process has key %q", o.KeyID, keyID)
 	}
 	return nil
 }
@@ -234,8 +235,8 @@ func (h *Host) ownHere(ctx context.Context, o *v1alpha1.Volume) (*v1alpha1.Membe
 			}
 		}
 		if !errors.Is(err, diskdir.ErrInUse) || !o.Several() || h.cfg.Cluster != nil {
-			return nil, fmt.Errorf("the volume exists and its replica %s cannot be opened: %w; "+
-				"an empty disk never takes its place", m.Replica, err)
+			return nil, fmt.Errorf("cannot open replica %s of an existing volume: %w; "+
+				"refusing to replace it with an empty one", m.Replica, err)
 		}
 	}
 	return nil, nil

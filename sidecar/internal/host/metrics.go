@@ -11,28 +11,45 @@ func describeReplica(name, help string) *prometheus.Desc {
 }
 
 var (
-	replicaBad      = describeReplica("bad_blocks_total", "Blocks whose content did not fit its checksum, found by reads, scrubs and peers; each counted once.")
-	replicaHealed   = describeReplica("healed_blocks_total", "Bad blocks that were written again with content from a peer.")
-	replicaUnhealed = describeReplica("unhealed_blocks", "Bad blocks that are not healed.")
-	replicaScrubbed = describeReplica("scrubbed_bytes_total", "Content that scrubs read and compared with its checksums.")
-	replicaFilled   = describeReplica("filled_bytes_total", "Content that was absent and came from a peer.")
-	replicaReplaced = describeReplica("replaced", "1 where a peer's metadata replaced that of the replica since it was opened: it was damaged, or too far behind.")
-	replicasGivenUp = prometheus.NewDesc("remora_replicas_given_up_total", "Replicas that were given up here because their journal or superblock was damaged.",
+	replicaBad = describeReplica("bad_blocks_total",
+		"Blocks with a checksum mismatch, found by reads, scrubs and peers. Each block is counted once.")
+	replicaHealed = describeReplica("healed_blocks_total",
+		"Corrupt blocks that were repaired with data from a peer.")
+	replicaUnhealed = describeReplica("unhealed_blocks",
+		"Corrupt blocks that have not been repaired.")
+	replicaScrubbed = describeReplica("scrubbed_bytes_total",
+		"Bytes that scrubs have read and verified against their checksums.")
+	replicaFilled = describeReplica("filled_bytes_total",
+		"Bytes of missing blocks that the replica has fetched from peers.")
+	replicaReplaced = describeReplica("replaced",
+		"1 if a state transfer has replaced the replica's corrupt or outdated metadata since it was opened, else 0.")
+	replicasGivenUp = prometheus.NewDesc("remora_replicas_given_up_total",
+		"Replicas that this process marked as lost because their journal or superblock was corrupt.",
 		[]string{"volume"}, nil)
-	replicaKept     = describeReplica("kept_bytes", "Log records that a witness keeps for copies that may still need them.")
-	volumeCopies    = prometheus.NewDesc("remora_volume_copies", "Copies of the volume whose disks are not lost, as the Volume object says.", []string{"volume"}, nil)
-	replicaRoom     = describeReplica("room_bytes", "What volumes may still take of the replica's disk. Applications get ENOSPC when nothing is left on the pod's disk, or on a majority of the replicas' disks.")
-	replicaInSync   = describeReplica("in_sync", "1 where `remora status` says InSync, else 0.")
-	replicaBehind   = describeReplica("behind_records", "Changes (log records) that the copies have agreed on and this one has not applied yet.")
-	replicaLeads    = describeReplica("leads", "1 where the replica leads: of all replicas of a volume, one does.")
-	replicaRetained = describeReplica("retained_log_bytes", "Disk space of the log that a leader retains for followers that are unavailable or lag.")
-	replicaAbsent   = describeReplica("absent_bytes", "Content that is still to come from a peer.")
+	replicaKept = describeReplica("kept_bytes",
+		"Bytes of log records that a witness retains for replicas that may still need them.")
+	volumeCopies = prometheus.NewDesc("remora_volume_copies",
+		"Replicas of the volume that the Volume object does not mark as lost.", []string{"volume"}, nil)
+	replicaRoom = describeReplica("room_bytes",
+		"Free space that volumes can still use on the replica's disk. Applications get ENOSPC when the pod's "+
+			"disk is full, or when a majority of the replicas' disks are full.")
+	replicaInSync = describeReplica("in_sync",
+		"1 if `remora status` shows the replica as InSync, else 0.")
+	replicaBehind = describeReplica("behind_records",
+		"Committed log records that the replica has not applied yet.")
+	replicaLeads = describeReplica("leads",
+		"1 if the replica is the Raft leader of its volume, else 0.")
+	replicaRetained = describeReplica("retained_log_bytes",
+		"Disk space of the log that a leader retains for followers that are unavailable or lag.")
+	replicaAbsent = describeReplica("absent_bytes",
+		"Bytes of missing blocks that the replica still has to fetch from peers.")
 )
 
 // Describe sends every description.
 func (*Reporter) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		replicaBad, replicaHealed, replicaUnhealed, replicaScrubbed, replicaFilled, replicaAbsent, replicaRoom, replicaReplaced, replicasGivenUp, replicaKept, volumeCopies,
+		replicaBad, replicaHealed, replicaUnhealed, replicaScrubbed, replicaFilled, replicaAbsent, replicaRoom,
+		replicaReplaced, replicasGivenUp, replicaKept, volumeCopies,
 		replicaInSync, replicaBehind, replicaLeads, replicaRetained,
 	} {
 		ch <- d

@@ -64,5 +64,5 @@ func TestMetricsOfReplicas(t *testing.T) {
 	d.await("a change of members", func() bool { o, _ := owner.Object("data-db-0"); return len(o.Members) == 1 }, owner)
 	list := owner.Reporter().Members("data-db-0")
 	require.Len(t, list, 3)
-	require.Equal(t, status.Missing, list[2].State, "its loss was accepted, and another one is still to be made")
+	require.Equal(t, status.Missing, list[2].State, "a lost replica that has no replacement yet")
 }

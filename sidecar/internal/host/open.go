@@ -73,12 +73,13 @@ func (op *opener) openGroup(ctx context.Context, r *Replica, what opening) (host
 			}
 			id, err := diskdir.ParseID(m.Replica)
 			if err != nil {
-				return nil, errors.Join(fmt.Errorf("volume object: %w", err), what.replica.Close())
+				return nil, errors.Join(fmt.Errorf("invalid replica ID in the Volume object: %w", err), what.replica.Close())
 			}
 			peers.Founders = append(peers.Founders, uint64(id))
 		}
 	}
-	g, err := what.disk.Disk.OpenGroup(replication.GroupConfig{Replica: what.replica, Keys: what.keys, Trace: op.traceOf(r.volume), Logger: op.cfg.Logger.With("volume", r.volume), Peers: peers})
+	g, err := what.disk.Disk.OpenGroup(replication.GroupConfig{Replica: what.replica, Keys: what.keys,
+		Trace: op.traceOf(r.volume), Logger: op.cfg.Logger.With("volume", r.volume), Peers: peers})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%w; %w", err, failure.ErrRestartRequired), what.replica.Close())
 	}
@@ -114,14 +115,15 @@ func (op *opener) keys(ctx context.Context, o *v1alpha1.Volume) (*seal.Keys, err
 	}
 	key, path, err := op.readKey(ctx, o.Name)
 	if err != nil {
-		return nil, fmt.Errorf("key of the volume: %w", err)
+		return nil, fmt.Errorf("get the volume's encryption key: %w", err)
 	}
 	keys, err := seal.New(key, op.cfg.Tenant)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if keys.ID() != o.KeyID {
-		return nil, fmt.Errorf("%s has key %s, and the volume is sealed with key %s: put the right key file back; nothing was changed", path, keys.ID(), o.KeyID)
+		return nil, fmt.Errorf("%s contains key %s, but the volume is encrypted with key %s; "+
+			"restore the correct key; no data was modified", path, keys.ID(), o.KeyID)
 	}
 	return keys, nil
 }
@@ -182,7 +184,7 @@ func (op *opener) peersOf(ctx context.Context, volume string, replica *diskdir.R
 				return
 			}
 			if err := op.volumes.recordMembers(ctx, volume, index, voters, learners); err != nil && ctx.Err() == nil {
-				op.cfg.Logger.Warn("the Volume object does not know the group's members yet; it is told again", "volume", volume, "err", err)
+				op.cfg.Logger.Warn("cannot record the Raft membership in the Volume object, retrying", "volume", volume, "err", err)
 			}
 		},
 	}

@@ -44,7 +44,7 @@ func (h *Host) parkOne(o *v1alpha1.Volume, r *Replica) {
 		h.reopen(r, err)
 	default:
 		h.parked[r.id] = r
-		h.cfg.Logger.Error("a replica that nobody uses cannot be opened, and the journal is kept for it",
+		h.cfg.Logger.Error("cannot open an unused replica to checkpoint it; the shared journal cannot be truncated",
 			"replica", r.id.String(), "disk", r.disk.Name, "err", err)
 	}
 }

@@ -46,7 +46,7 @@ func (p *peers) open(ctx context.Context) (network, error) {
 		return p.net, nil
 	}
 	if !p.cfg.Networked {
-		return nil, errors.New("this sidecar has no certificate (--identity) and cannot talk to the volume's other replicas")
+		return nil, errors.New("cannot connect to the volume's other replicas: no certificate (--identity)")
 	}
 	var err error
 	p.ctx = ctx
@@ -87,9 +87,10 @@ func (p *peers) newTransport(ctx context.Context) (*transport.Transport, error) 
 	}
 	self := files.Identity()
 	if self.Tenant != p.cfg.Tenant || self.Pod != p.cfg.Pod {
-		return nil, fmt.Errorf("--identity %s is the certificate of %s, and this is %s/%s", p.cfg.Identity, self, p.cfg.Tenant, p.cfg.Pod)
+		return nil, fmt.Errorf("--identity %s is the certificate of %s, but this pod is %s/%s", p.cfg.Identity, self, p.cfg.Tenant, p.cfg.Pod)
 	}
-	return transport.Open(ctx, transport.Config{Listen: "127.0.0.1:0", TLS: files.TLS, Self: self, Handler: p, Lost: p.lost, Logger: p.cfg.Logger})
+	return transport.Open(ctx, transport.Config{Listen: "127.0.0.1:0", TLS: files.TLS, Self: self,
+		Handler: p, Lost: p.lost, Logger: p.cfg.Logger})
 }
 
 // transport is what carries frames; nil while none was needed.
@@ -165,7 +166,7 @@ func (p *peers) Drained() { p.cfg.Disks.Commit() }
 func (p *peers) Bulk(ctx context.Context, _ transport.Identity, r transport.Request, w io.Writer) error {
 	g := p.replicas.peerGroup(r.To)
 	if g == nil {
-		return errors.New("the replica is not open here")
+		return errors.New("the requested replica is not open in this process")
 	}
 	if r.Kind == leaveKind {
 		return p.permit.stays(g.Member())
@@ -182,7 +183,7 @@ func (p *peers) Allows(peer transport.Identity, group, from, to uint64) bool {
 // the volume, and the peer is who serves that member. An object that says otherwise is read again first, since it may have changed.
 func (p *peers) Authorize(peer identity.Identity, group, from, to uint64) error {
 	if peer.Tenant != p.cfg.Tenant {
-		return fmt.Errorf("tenant %q has no business with tenant %q", peer.Tenant, p.cfg.Tenant)
+		return fmt.Errorf("tenant %q is not authorized to access tenant %q", peer.Tenant, p.cfg.Tenant)
 	}
 	err := p.allowed(peer, diskdir.ID(group), diskdir.ID(from), diskdir.ID(to))
 	if err == nil || p.cfg.Cluster != nil { // which is told of every change
@@ -204,7 +205,7 @@ func (p *peers) Authorize(peer identity.Identity, group, from, to uint64) error 
 func (p *peers) allowed(peer identity.Identity, group, from, to diskdir.ID) error {
 	name, ok := p.volumes.volumeOf(group)
 	if !ok {
-		return fmt.Errorf("group %s is of no volume of tenant %s", group, p.cfg.Tenant)
+		return fmt.Errorf("replica group %s does not belong to any volume of tenant %s", group, p.cfg.Tenant)
 	}
 	if !peer.Keeper && !peer.Has(name) {
 		return fmt.Errorf("the certificate of %s/%s does not name volume %s", peer.Tenant, peer.Pod, name)
@@ -214,7 +215,7 @@ func (p *peers) allowed(peer identity.Identity, group, from, to diskdir.ID) erro
 	case !known:
 		return fmt.Errorf("replica %s is not a member of volume %s", from, name)
 	case m.Lost:
-		return fmt.Errorf("replica %s of volume %s was given up as lost", from, name)
+		return fmt.Errorf("replica %s of volume %s is marked as lost", from, name)
 	case p.cfg.Cluster != nil:
 		if err := clusterview.AuthorizePeer(peer, &o, &m); err != nil {
 			return err

@@ -52,7 +52,7 @@ func (p *shutdownPermit) askLeave(ask func(r *Replica, voter diskdir.ID) error) 
 			}
 			if err != nil {
 				p.leaving.Store(false)
-				return fmt.Errorf("volume %s needs its copy here: the one on %s: %w", r.volume, m.Node, err)
+				return fmt.Errorf("volume %s needs this node for quorum: cannot rely on the replica on %s: %w", r.volume, m.Node, err)
 			}
 		}
 	}
@@ -62,13 +62,13 @@ func (p *shutdownPermit) askLeave(ask func(r *Replica, voter diskdir.ID) error) 
 // stays is the answer of a voter that is asked.
 func (p *shutdownPermit) stays(st memberStatus) error {
 	if p.leaving.Load() {
-		return errors.New("its keeper is leaving, too")
+		return errors.New("the replica's keeper is also shutting down")
 	}
 	if st.Excluded {
-		return errors.New("its disk is full")
+		return errors.New("the replica's disk is full")
 	}
 	if state := stateOfReplica(st); state != status.InSync {
-		return fmt.Errorf("it is %s", state)
+		return fmt.Errorf("the replica is %s", state)
 	}
 	return nil
 }

@@ -24,14 +24,14 @@ func TestOneIsGivenLeaveAtATime(t *testing.T) {
 	ask := func(_ *Replica, voter diskdir.ID) error { return hosts[voter].permit.stays(states[voter]) }
 	first, second := hosts[ids[1]], hosts[ids[2]]
 	require.NoError(t, first.permit.askLeave(func(r *Replica, voter diskdir.ID) error {
-		require.Error(t, second.permit.askLeave(ask), "two are given leave at once")
+		require.Error(t, second.permit.askLeave(ask), "two keepers hold a shutdown permit at once")
 		return ask(r, voter)
 	}))
-	require.Error(t, second.permit.askLeave(ask), "two are given leave at once")
+	require.Error(t, second.permit.askLeave(ask), "two keepers hold a shutdown permit at once")
 
 	first.permit.leaving.Store(false) // its successor
 	states[ids[1]] = memberStatus{Filled: true}
-	require.ErrorContains(t, second.permit.askLeave(ask), "the one on n2: it is Syncing")
+	require.ErrorContains(t, second.permit.askLeave(ask), "the replica on n2: the replica is Syncing")
 	states[ids[1]] = states[ids[0]]
 	require.NoError(t, second.permit.askLeave(ask))
 }

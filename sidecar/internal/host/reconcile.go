@@ -31,7 +31,7 @@ func (h *Host) run() {
 				h.look()
 			})
 			if err != nil {
-				h.cfg.Logger.Info("the Volume objects cannot be watched, and are polled", "err", err)
+				h.cfg.Logger.Info("cannot watch Volume objects; polling instead", "err", err)
 			}
 		})
 	}
@@ -153,7 +153,7 @@ func (h *Host) wanted(o *v1alpha1.Volume) bool {
 func (h *Host) serve(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Member) error {
 	id, err := diskdir.ParseID(m.Replica)
 	if err != nil {
-		return fmt.Errorf("volume object: %w", err)
+		return fmt.Errorf("invalid replica ID in the Volume object: %w", err)
 	}
 	net, err := h.peers.open(h.ctx)
 	if err != nil {
@@ -252,9 +252,9 @@ func (h *Host) drop() {
 	}
 	h.replicas.mu.Unlock()
 	for _, r := range gone {
-		h.cfg.Logger.Info("a replica here is no longer a member; its directory stays", "volume", r.volume, "replica", r.id.String())
+		h.cfg.Logger.Info("closing a replica that was removed from its volume; its directory is kept", "volume", r.volume, "replica", r.id.String())
 		if err := r.Close(); err != nil {
-			h.cfg.Logger.Error("close a replica", "volume", r.volume, "replica", r.id.String(), "err", err)
+			h.cfg.Logger.Error("cannot close replica", "volume", r.volume, "replica", r.id.String(), "err", err)
 		}
 	}
 }
@@ -277,7 +277,7 @@ func (h *Host) forget() {
 			left := known && !unjoined && o.Several() && o.UID == info.VolumeUID && o.Phase == v1alpha1.VolumeReady && o.Member(info.Replica.String()) == nil
 			if (left || h.hasLeft(info)) && !h.replicas.has(info.Replica) {
 				if err := d.Disk.Forget(info); err != nil {
-					h.cfg.Logger.Warn("a replica that is no member any more is not marked so; it is tried again",
+					h.cfg.Logger.Warn("cannot mark a removed replica as no longer needing the journal, retrying",
 						"volume", info.Volume, "replica", info.Replica.String(), "err", err)
 				}
 			}

@@ -17,15 +17,15 @@ func TestTheHostRests(t *testing.T) {
 	o := volumetest.Ready("db-0", "n1", "n2", "n3").Volume()
 	h := New(Config{Node: "n2", Advise: noAdvice, Logger: slog.New(slog.DiscardHandler)})
 	h.volumes.put(o)
-	require.False(t, h.hasNothingToDo(), "its replica is not open")
+	require.False(t, h.hasNothingToDo(), "the local replica is not open")
 	id, err := diskdir.ParseID(o.Members[1].Replica)
 	require.NoError(t, err)
 	h.replicas.byID[id] = &Replica{group: &peerGroup{}}
 	require.True(t, h.hasNothingToDo())
 	h.errs.report(o.Name, io.EOF)
-	require.False(t, h.hasNothingToDo(), "something is to be tried again")
+	require.False(t, h.hasNothingToDo(), "a failure must be retried")
 	h.errs.report(o.Name, nil)
 	transition.Replace(&o, "n3", "n4", false)
 	h.volumes.put(o)
-	require.False(t, h.hasNothingToDo(), "members change")
+	require.False(t, h.hasNothingToDo(), "the membership is changing")
 }

@@ -81,11 +81,11 @@ func (h *Host) mend(ctx context.Context, o *v1alpha1.Volume, r *Replica, why err
 		h.replicas.remove(r.id)
 		h.givenUpClosing.Go(func() {
 			if err := r.Close(); err != nil {
-				h.cfg.Logger.Warn("a replica that was given up did not close well", "volume", r.volume, "replica", r.id.String(), "err", err)
+				h.cfg.Logger.Warn("cannot cleanly close a replica that was marked as lost", "volume", r.volume, "replica", r.id.String(), "err", err)
 			}
 		})
 		if h.cfg.Owns(o.Name) && r.open() != nil { // the file system is open on it
-			h.end(fmt.Errorf("the volume's replica here was given up, and a new one takes its place: %w", why))
+			h.end(fmt.Errorf("the volume's local replica was marked as lost and will be replaced: %w", why))
 		}
 		return nil
 	}
@@ -127,7 +127,8 @@ func (h *Host) giveUp(ctx context.Context, o *v1alpha1.Volume, replica string, w
 		return false, nil
 	}
 	h.givenUp.record(o.Name)
-	h.cfg.Logger.Error("a replica here is damaged and has no vote any more; it is given up, and a new one is filled by the others; its directory stays",
+	h.cfg.Logger.Error("marked a corrupt replica as lost; a new replica will be rebuilt from its peers, "+
+		"and the old directory is kept",
 		"volume", o.Name, "replica", replica, "err", why)
 	return true, nil
 }
@@ -148,6 +149,6 @@ func (h *Host) endSoon(r *Replica, why error) {
 	since := r.stopped
 	r.mu.Unlock()
 	if time.Since(since) >= limit {
-		h.reopen(r, fmt.Errorf("replica %s of volume %s has stopped; another process opens it: %w", r.id, r.volume, why))
+		h.reopen(r, fmt.Errorf("replica %s of volume %s has stopped and must be reopened: %w", r.id, r.volume, why))
 	}
 }

@@ -35,7 +35,7 @@ func TestADamagedReplicaIsGivenUp(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.three()
 	d.ready()
-	d.await("three that are served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
+	d.await("all replicas to be served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
 	old := d.object("data-db-0").Members
 	d.stop(b, &journal.DamageError{File: "x.seg"})
 	d.await("another replica", func() bool { return len(d.object("data-db-0").Members) == 4 }, owner, b, c)
@@ -53,7 +53,7 @@ func TestDamageWithoutAMajority(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.three()
 	d.ready()
-	d.await("three that are served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
+	d.await("all replicas to be served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
 	d.change("data-db-0", func(o *v1alpha1.Volume) {
 		for i := range o.Members {
 			if o.Members[i].Node == "c" {
@@ -75,7 +75,7 @@ func TestADamagedDiskDirectory(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.three()
 	d.ready()
-	d.await("three that are served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
+	d.await("all replicas to be served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
 	d.end(b)
 	super := filepath.Join(d.dir, "b", "disk-0", "superblock")
 	require.NoError(t, os.WriteFile(super, make([]byte, 8192), 0o600))
@@ -91,12 +91,12 @@ func TestAStoppedReplicaEndsItsProcess(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.three()
 	d.ready()
-	d.await("three that are served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
-	d.stop(owner, errors.New("the disk is given up"))
-	d.await("the end of the owner's process", func() bool { return len(owner.ended) == 1 }, owner)
+	d.await("all replicas to be served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
+	d.stop(owner, errors.New("the disk has failed"))
+	d.await("the owner's fatal error", func() bool { return len(owner.ended) == 1 }, owner)
 	d.stop(b, fmt.Errorf("%w: %w", local.ErrReplace, store.ErrDamaged))
 	b.poll(b.ctx)
-	require.Empty(t, b.ended, "a keeper waits a little")
+	require.Empty(t, b.ended, "a keeper does not exit immediately")
 	b.hostedNow("data-db-0").stopped = time.Now().Add(-time.Hour)
 	b.poll(b.ctx)
 	require.Len(t, b.ended, 1)

@@ -25,7 +25,7 @@ type Reporter struct {
 // settled tells what readiness waits for: every voter here that can catch up has done so.
 func (rep *Reporter) Ready() error {
 	if rep.cfg.Networked && !rep.volumes.reconciled.Load() {
-		return errors.New("the Volume objects are not read yet")
+		return errors.New("the Volume objects have not been loaded yet")
 	}
 	for _, r := range rep.withPeers() {
 		o, _ := rep.volumes.get(r.volume)

@@ -35,8 +35,9 @@ func (h *Host) verifyOnce(r *Replica, request string) {
 		}
 		verdict := &health.Verdict{Request: request, Index: uint64(found.Index), Same: found.Same}
 		if err != nil {
-			h.cfg.Logger.Warn("the copies cannot be compared", "volume", r.volume, "err", err)
-			verdict.Problems = []string{fmt.Sprintf("replica %s could not begin: see the log of its server", r.id)}
+			h.cfg.Logger.Warn("cannot verify the volume's replicas", "volume", r.volume, "err", err)
+			verdict.Problems = []string{
+				fmt.Sprintf("replica %s could not start the verification; see the log of its sidecar or keeper", r.id)}
 		}
 		for _, d := range found.Replicas {
 			problem := ""
@@ -45,10 +46,10 @@ func (h *Host) verifyOnce(r *Replica, request string) {
 			}
 			switch {
 			case d.Err != "":
-				problem = "gave no digest"
-				h.cfg.Logger.Warn("a copy gave no digest", "volume", r.volume, "replica", d.Replica, "err", d.Err)
+				problem = "returned no digest"
+				h.cfg.Logger.Warn("replica returned no digest during verification", "volume", r.volume, "replica", d.Replica, "err", d.Err)
 			case d.Scrubbed != nil && d.Scrubbed.Bad > d.Scrubbed.Healed:
-				problem = fmt.Sprintf("has %d bad blocks that no peer could give", d.Scrubbed.Bad-d.Scrubbed.Healed)
+				problem = fmt.Sprintf("has %d bad blocks that no peer could repair", d.Scrubbed.Bad-d.Scrubbed.Healed)
 			case !found.Same:
 				problem = fmt.Sprintf("has digest %.8s", d.Digest)
 			default:
@@ -71,7 +72,7 @@ func (rep *Reporter) ServeVerify(w http.ResponseWriter, r *http.Request) {
 	name := r.URL.Query().Get("volume")
 	g := rep.hostedGroup(name)
 	if g == nil {
-		failed(http.StatusNotFound, "no replica of volume "+name+" with peers is served here")
+		failed(http.StatusNotFound, "volume "+name+" is not replicated, or has no open replica in this process")
 		return
 	}
 	v, err := g.Verify(r.Context(), r.URL.Query().Get("scrub") == "1")

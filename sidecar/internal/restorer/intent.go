@@ -23,7 +23,7 @@ func (v *Volume) recordRestore(ctx context.Context) error {
 		}
 	})
 	if err != nil && v.cfg.InCluster && ctx.Err() == nil { // node plugins of earlier releases refuse this
-		v.cfg.Logger.Warn("cannot record that the restore has begun; keep the annotation from until it completes",
+		v.cfg.Logger.Warn(`cannot record that the restore has begun; keep the "from" annotation until it completes`,
 			"volume", v.claim.Name(), "err", err)
 		return nil
 	}

@@ -70,19 +70,19 @@ func lostFilesForEvent(loss *restore.DataLossError) string {
 }
 
 func (v *Volume) whySkipped() string {
-	has := "its own content"
+	has := "its existing data"
 	if v.claim.Object().RestoredFrom != "" {
-		has = fmt.Sprintf("what came from %q", v.claim.Object().RestoredFrom)
+		has = fmt.Sprintf("the data restored from %q", v.claim.Object().RestoredFrom)
 	}
-	return fmt.Sprintf("%s counts for a new volume only, and %s keeps %s; to restore it, %s; else take the "+
-		"annotation off", v.annotation(), v.claim.Name(), has, v.howToBeginAnew())
+	return fmt.Sprintf("%s applies only to a new volume, so %s keeps %s; to restore it, %s; otherwise "+
+		"remove the annotation", v.annotation(), v.claim.Name(), has, v.howToBeginAnew())
 }
 
 func (v *Volume) howToBeginAnew() string {
 	if v.cfg.InCluster {
 		return "delete the workload and its Volumes first"
 	}
-	return "take another --dir, or another name for the workload"
+	return "use another --dir or another workload name"
 }
 
 // annotation is from, as the pod has it.

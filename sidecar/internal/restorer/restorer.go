@@ -90,7 +90,7 @@ func RestoreAll(ctx context.Context, volumes []*Volume) error {
 	for _, v := range pending {
 		if why := v.whyNotBeside(skipped, used); why != "" {
 			return fmt.Errorf("volume %s: %w", v.claim.Name(),
-				v.restoreFailed(ctx, fmt.Errorf("it would not fit another volume of the pod: %s", why)))
+				v.restoreFailed(ctx, fmt.Errorf("the restore would be inconsistent with another volume of the pod: %s", why)))
 		}
 	}
 	for _, v := range skipped {
@@ -124,8 +124,8 @@ func (v *Volume) whyNotBeside(skipped, used []*Volume) string {
 	}
 	for _, other := range used {
 		if sameMoment(v.spec.Bucket.From, other.spec.Bucket.From) {
-			return fmt.Sprintf("%s has been in use since it came from there; to restore both, %s; to restore this "+
-				"one alone, take %s off", other.claim.Name(), v.howToBeginAnew(), other.annotation())
+			return fmt.Sprintf("%s has been in use since it was restored to the same point in time; to restore "+
+				"both, %s; to restore only this volume, remove %s", other.claim.Name(), v.howToBeginAnew(), other.annotation())
 		}
 	}
 	return ""
@@ -177,19 +177,21 @@ func (v *Volume) RestoreOnce(ctx context.Context, keys *seal.Keys) error {
 	}
 	v.cfg.Logger.Info("volume is restored", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "of", s.Time)
 	v.tellRestore(ctx, authority.Outcome{
-		Message: fmt.Sprintf("restored from %s, of %s", v.spec.Bucket.From, s.Time.UTC().Format(time.RFC3339))})
+		Message: fmt.Sprintf("restored from %s, as of %s", v.spec.Bucket.From, s.Time.UTC().Format(time.RFC3339))})
 	return nil
 }
 
 func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapshot, error) {
 	if o := v.claim.Object(); o.Several() {
-		return nil, errors.New("the volume was begun as an empty one, and never mounted: delete the Volume and the pod")
+		return nil, errors.New("the Volume was created empty and has never been mounted; " +
+			"delete the Volume and the pod to restore it")
 	}
 	s, err := v.findSource(ctx)
 	if err != nil {
 		return nil, err
 	} else if (s.Source().Keys == nil) != (keys == nil) {
-		return nil, fmt.Errorf("class %s says sealing %q, and the snapshot has the other: take a class like %s",
+		return nil, fmt.Errorf("class %s sets sealing %q, but the snapshot has the opposite setting; "+
+			"use a class like %s",
 			v.spec.Class, v.spec.Sealing, s.Class)
 	}
 	if err := v.recordRestore(ctx); err != nil {
@@ -198,9 +200,9 @@ func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 	if release, err := s.Source().Hold(ctx, s.Number, v.claim.Name()); err == nil {
 		defer release()
 	} else { // a bucket that is full must still give the data back
-		v.cfg.Logger.Warn("the snapshot is not pinned; do not delete it meanwhile", "err", err)
+		v.cfg.Logger.Warn("cannot pin the snapshot; do not delete it until the restore completes", "err", err)
 	}
-	v.cfg.Logger.Info("restoring", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks)
+	v.cfg.Logger.Info("restoring volume", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks)
 	return s, v.found(ctx, s, keys)
 }
 
@@ -217,7 +219,7 @@ func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 	}
 	s, err := resolve.From(ctx, v.backup.Inventory(), v.claim.Name(), from, known...)
 	if err == nil && s.Size > v.spec.Size {
-		return nil, fmt.Errorf("the snapshot is of a larger volume: set %s.%s/size to at least %dMi",
+		return nil, fmt.Errorf("the snapshot is larger than the volume: set %s.%s/size to at least %dMi",
 			v.spec.Name, spec.Domain, (s.Size+1<<20-1)>>20)
 	}
 	return s, err
