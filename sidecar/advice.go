@@ -32,7 +32,7 @@ func (c *Config) withCommand(err error) error {
 }
 
 // advise says what to do about a replica that is not served as it is.
-func (v *volume) advise(err error) error {
+func (v *volume) withCheckAdvice(err error) error {
 	var damaged *journal.DamageError
 	var mismatch *journal.MismatchError
 	var foreign *diskdir.NotOursError

@@ -10,14 +10,14 @@ import (
 )
 
 // Nobody in a cluster is told to run `remora dev`, and nobody to go on with a copy that is not there.
-func TestCommandsFitTheMode(t *testing.T) {
+func TestAdviceMatchesMode(t *testing.T) {
 	dev, cluster := &Config{Mode: ModeDev, Pod: "db-0"}, &Config{Mode: ModeNode}
-	gone, left := v1alpha1.Member{Role: v1alpha1.RoleVoter, Lost: true}, v1alpha1.Member{Role: v1alpha1.RoleVoter}
+	gone, survivor := v1alpha1.Member{Role: v1alpha1.RoleVoter, Lost: true}, v1alpha1.Member{Role: v1alpha1.RoleVoter}
 	lost := func(members ...v1alpha1.Member) error {
 		return &MajorityLostError{Volume: v1alpha1.Volume{Name: "data-db-0", Members: members}}
 	}
 	for err, command := range map[error]string{
-		lost(gone, gone, left):     "remora dev accept-loss data-db-0 --accept-data-loss",
+		lost(gone, gone, survivor): "remora dev accept-loss data-db-0 --accept-data-loss",
 		failure.ErrRestartRequired: "remora dev restart-pod db-0",
 	} {
 		require.ErrorContains(t, dev.withCommand(err), command)

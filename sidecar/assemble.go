@@ -49,7 +49,7 @@ type sidecar struct {
 // caller must call closeTrace.
 func newSidecar(cfg Config) (_ *sidecar, err error) {
 	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: strings.TrimPrefix(cfg.Authority, "file:")}}
-	if cfg.held() {
+	if cfg.inCluster() {
 		s.cluster = clusterview.New(s.plugin())
 		s.auth = s.cluster
 	}
@@ -73,7 +73,7 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 	if err := errors.Join(registry.Register(s.disks), registry.Register(s.reporter)); err != nil {
 		return nil, errors.Join(err, s.closeTrace())
 	}
-	registry.MustRegister(syncs, space{s}, ship.Collector(s.backup.Shippers), s.blocks, usageMetrics{s})
+	registry.MustRegister(syncs, spaceMetrics{s}, ship.Collector(s.backup.Shippers), s.blocks, usageMetrics{s})
 	return s, nil
 }
 
@@ -94,7 +94,7 @@ func (s *sidecar) hostConfig() host.Config {
 func (s *sidecar) backupConfig() backup.Config {
 	cfg := &s.cfg
 	return backup.Config{
-		Tenant: cfg.Namespace, InCluster: cfg.held(), KeyDir: cfg.keyDir(),
+		Tenant: cfg.Namespace, InCluster: cfg.inCluster(), KeyDir: cfg.keyDir(),
 		Bucket: cfg.Bucket, Relay: s.pluginIf(cfg.relayed()), Cluster: s.cluster, Objects: s.auth, Host: s.host,
 		Trace: s.trace, FS: cfg.fs, Rand: cfg.rand, Now: cfg.now, Logger: cfg.Logger,
 	}
@@ -105,11 +105,11 @@ func (s *sidecar) newVolume(requested spec.Volume) *volume {
 	v := &volume{s: s, spec: requested, state: status.Pending}
 	v.claim = claim.New(claim.Config{
 		Spec: requested, Name: cfg.volumeName(requested), Tenant: cfg.Namespace, Node: cfg.Node,
-		Objects: s.auth, Plugin: s.pluginIf(cfg.held()), KeyDir: cfg.keyDir(), Rand: cfg.rand, Logger: cfg.Logger,
+		Objects: s.auth, Plugin: s.pluginIf(cfg.inCluster()), KeyDir: cfg.keyDir(), Rand: cfg.rand, Logger: cfg.Logger,
 	})
 	v.backup = s.backup.Add(v.claim, v)
 	v.restorer = restorer.New(&restorer.Config{
-		Tenant: cfg.Namespace, Node: cfg.Node, Disks: cfg.Disks, InCluster: cfg.held(),
+		Tenant: cfg.Namespace, Node: cfg.Node, Disks: cfg.Disks, InCluster: cfg.inCluster(),
 		Objects: s.auth, Events: s.pluginIf(cfg.relayed()), DiskForNew: s.host.DiskForNew, Advise: cfg.withCommand,
 		FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger,
 	}, v.claim, v.backup, v.setState)
@@ -161,10 +161,10 @@ func newRecorder(cfg Config) (*telemetry.Recorder, error) {
 }
 
 // drainTime bounds the last flush of spans.
-const drainTime = 2 * time.Second
+const traceFlushTimeout = 2 * time.Second
 
 func (s *sidecar) closeTrace() error {
-	ctx, cancel := context.WithTimeout(context.Background(), drainTime)
+	ctx, cancel := context.WithTimeout(context.Background(), traceFlushTimeout)
 	defer cancel()
 	return s.trace.Close(ctx)
 }

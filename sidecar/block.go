@@ -25,8 +25,8 @@ import (
 //  4. unmountDisks, when the sidecar is told to end: it serves until the kernel has written everything back.
 
 const (
-	mountPause   = 5 * time.Second // between tries to mount
-	unmountLimit = 2 * time.Minute // the pod's grace period may end it earlier
+	mountRetryInterval = 5 * time.Second // between tries to mount
+	unmountTimeout     = 2 * time.Minute // the pod's grace period may end it earlier
 )
 
 // openDevice refuses a volume with data of another mode, in both modes.
@@ -112,13 +112,13 @@ func (v *volume) mountDisk(ctx context.Context) error {
 			return err
 		}
 		v.setState(status.Failed)
-		log.Error("cannot mount block volume, retrying", "err", err, "retry", mountPause)
+		log.Error("cannot mount block volume, retrying", "err", err, "retry", mountRetryInterval)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-v.session.Done():
 			return err
-		case <-time.After(mountPause):
+		case <-time.After(mountRetryInterval):
 		}
 	}
 }
@@ -153,13 +153,13 @@ func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 			return nil
 		}
 		err = fmt.Errorf("%s block volume: %w", op, err)
-		if errors.As(err, new(*block.Error)) || errors.As(err, new(*holder.RefusedError)) || !v.s.cfg.held() {
+		if errors.As(err, new(*block.Error)) || errors.As(err, new(*holder.RefusedError)) || !v.s.cfg.inCluster() {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return err
-		case <-time.After(offerPause):
+		case <-time.After(pluginRetryInterval):
 		}
 	}
 }
@@ -167,7 +167,7 @@ func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 // untilUnmounted returns a context that ends after ctx, when the disks are written back: all that serves them,
 // their copies too, is needed until then. In dev mode the supervisor unmounts before it ends a sidecar.
 func (s *sidecar) untilUnmounted(ctx context.Context) (_ context.Context, stop func()) {
-	if !s.cfg.held() || !s.hasDisks() {
+	if !s.cfg.inCluster() || !s.hasDisks() {
 		return ctx, func() {}
 	}
 	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -183,7 +183,7 @@ func (s *sidecar) hasDisks() bool {
 }
 
 func (s *sidecar) unmountDisks(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, unmountLimit)
+	ctx, cancel := context.WithTimeout(ctx, unmountTimeout)
 	defer cancel()
 	var all sync.WaitGroup
 	for _, v := range s.volumes {

@@ -8,7 +8,7 @@ import (
 	"github.com/remora-storage/remora/block"
 )
 
-func TestUnreadableIsNotDamaged(t *testing.T) {
+func TestUnreadableDiskIsNotCorrupt(t *testing.T) {
 	verdict := &block.Error{Reason: block.Damaged}
 	require.True(t, block.Is(unlessUnreadable(verdict, 0), block.Damaged))
 	require.True(t, block.Is(unlessUnreadable(verdict, 1), block.Failed))

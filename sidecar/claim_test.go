@@ -16,7 +16,7 @@ import (
 )
 
 // place is a node's disks, Volume objects and keys, as a pod finds them.
-type place struct {
+type testNode struct {
 	t    *testing.T
 	dir  string
 	pod  string
@@ -25,27 +25,27 @@ type place struct {
 	seal v1alpha1.Sealing
 }
 
-func newPlace(t *testing.T) *place {
-	p := &place{t: t, dir: t.TempDir(), pod: "db-0", node: "node-0", size: 1 << 30, seal: v1alpha1.SealingOn}
+func newTestNode(t *testing.T) *testNode {
+	p := &testNode{t: t, dir: t.TempDir(), pod: "db-0", node: "node-0", size: 1 << 30, seal: v1alpha1.SealingOn}
 	require.NoError(t, os.MkdirAll(filepath.Join(p.dir, "volumes"), 0o700))
 	return p
 }
 
-func (p *place) settings() Config {
+func (p *testNode) settings() Config {
 	return Config{Mode: "dev", Pod: p.pod, Namespace: "default", Node: p.node, Disks: filepath.Join(p.dir, "disks"),
 		Authority: "file:" + filepath.Join(p.dir, "volumes"), Keys: "file:" + filepath.Join(p.dir, "keys"), Holder: "unix:/none",
 		Logger: slog.New(slog.DiscardHandler), SegmentBytes: 1 << 20,
 		Volumes: []spec.Volume{{Name: "data", Size: p.size, Class: "default", Replicas: 1, Sealing: p.seal}}}
 }
 
-func (p *place) config() Config {
+func (p *testNode) config() Config {
 	cfg, err := p.settings().withDefaults()
 	require.NoError(p.t, err)
 	return cfg
 }
 
 // start opens the volume as a sidecar does before it serves the mount; end gives it back.
-func (p *place) start() (v *volume, end func(), err error) {
+func (p *testNode) start() (v *volume, end func(), err error) {
 	s := startSidecar(p.t, p.config())
 	v = s.volumes[0]
 	v.client = &holder.Client{}
@@ -57,13 +57,13 @@ func (p *place) start() (v *volume, end func(), err error) {
 	}, err
 }
 
-func (p *place) refused(want string) {
+func (p *testNode) refused(want string) {
 	_, end, err := p.start()
 	end()
 	require.ErrorContains(p.t, err, want)
 }
 
-func (p *place) served() *volume {
+func (p *testNode) served() *volume {
 	v, end, err := p.start()
 	require.NoError(p.t, err)
 	require.NoError(p.t, v.claim.MarkReady(p.t.Context()))
@@ -71,8 +71,8 @@ func (p *place) served() *volume {
 	return v
 }
 
-func TestEveryStartTakesTheNextEpochOfTheSameReplica(t *testing.T) {
-	p := newPlace(t)
+func TestRestartAdvancesEpochAndKeepsReplica(t *testing.T) {
+	p := newTestNode(t)
 	first := p.served()
 	second := p.served()
 	require.EqualValues(t, 1, first.claim.Object().Epoch)
@@ -84,7 +84,7 @@ func TestEveryStartTakesTheNextEpochOfTheSameReplica(t *testing.T) {
 
 // TestAnEmptyDiskDoesNotBootstrap: a volume that exists is never made again, also where its disk is empty.
 func TestAnEmptyDiskDoesNotBootstrap(t *testing.T) {
-	p := newPlace(t)
+	p := newTestNode(t)
 	p.served()
 	require.NoError(t, os.Rename(filepath.Join(p.dir, "disks"), filepath.Join(p.dir, "elsewhere")))
 	p.refused("refusing to replace it with an empty one")
@@ -93,15 +93,15 @@ func TestAnEmptyDiskDoesNotBootstrap(t *testing.T) {
 	p.served()
 }
 
-func TestTheReplicaIsOnOneNode(t *testing.T) {
-	p := newPlace(t)
+func TestSingleReplicaIsBoundToItsNode(t *testing.T) {
+	p := newTestNode(t)
 	p.served()
 	p.node = "node-1"
 	p.refused("is on node node-0, but the pod is on node-1")
 }
 
 func TestAVolumeGrowsAndDoesNotShrink(t *testing.T) {
-	p := newPlace(t)
+	p := newTestNode(t)
 	p.served()
 	p.size = 2 << 30
 	require.EqualValues(t, 2<<30, p.served().claim.Object().Size)
@@ -111,8 +111,8 @@ func TestAVolumeGrowsAndDoesNotShrink(t *testing.T) {
 	p.served()
 }
 
-func TestARaisedVolumeSizeOutranksTheAnnotation(t *testing.T) {
-	p := newPlace(t)
+func TestLargerVolumeSizeOverridesAnnotation(t *testing.T) {
+	p := newTestNode(t)
 	o := p.served().claim.Object()
 	_, err := authority.Modify(t.Context(), authority.Files{Dir: filepath.Join(p.dir, "volumes")}, o.Name,
 		func(o *v1alpha1.Volume) error { o.Size = 3 << 30; return nil })
@@ -124,8 +124,8 @@ func TestARaisedVolumeSizeOutranksTheAnnotation(t *testing.T) {
 	p.refused(`a volume cannot shrink; allowed: 1Gi or more`)
 }
 
-func TestTheKeyIsTheVolumes(t *testing.T) {
-	p := newPlace(t)
+func TestWrongKeyIsRejected(t *testing.T) {
+	p := newTestNode(t)
 	p.served()
 	key := filepath.Join(p.dir, "keys", "data-db-0.key")
 	right, err := os.ReadFile(key)
@@ -147,8 +147,8 @@ func TestTheKeyIsTheVolumes(t *testing.T) {
 	p.served()
 }
 
-func TestAReplicaOfAnotherVolumeOrDisk(t *testing.T) {
-	p := newPlace(t)
+func TestForeignOrCorruptSuperblockIsRejected(t *testing.T) {
+	p := newTestNode(t)
 	v := p.served()
 	member := v.claim.Object().Members[0]
 	replica := filepath.Join(p.dir, "disks", member.Disk, "replicas", member.Replica, "superblock")

@@ -126,17 +126,17 @@ func (c Config) withDefaults() (Config, error) {
 		c.SegmentBytes = 16 << 20
 	}
 	c.fs, c.rand, c.now = disk.OS, rand.Reader, time.Now
-	if !c.held() { // there the node plugin makes the directories, in a mount that is read-only itself
-		errs = append(errs, writable(c.Disks))
+	if !c.inCluster() { // there the node plugin makes the directories, in a mount that is read-only itself
+		errs = append(errs, checkWritable(c.Disks))
 	}
 	return c, errors.Join(errs...)
 }
 
 // held tells whether mounts, Volume objects and keys come through the pod's socket.
-func (c *Config) held() bool { return c.Mode == ModeNode || c.Mode == ModePrivileged }
+func (c *Config) inCluster() bool { return c.Mode == ModeNode || c.Mode == ModePrivileged }
 
 // writable refuses a directory in which nothing can be made, before anything is.
-func writable(dir string) error {
+func checkWritable(dir string) error {
 	if dir == "" {
 		return nil
 	}

@@ -31,7 +31,7 @@ type groupFixture struct {
 }
 
 func newGroupFixture(t *testing.T, files int) groupFixture {
-	p := newPlace(t)
+	p := newTestNode(t)
 	s, data, _ := p.pair()
 	require.NoError(t, p.open(data))
 	t.Cleanup(func() { require.NoError(t, errors.Join(data.closeReplica(), s.disks.Close())) })
@@ -145,7 +145,7 @@ func TestInterruptedFSGroupIsResumed(t *testing.T) {
 
 // TestReadyzWaits: a question that comes before the mount is answered when it is there, and not a period later.
 func TestReadyzWaits(t *testing.T) {
-	p := newPlace(t)
+	p := newTestNode(t)
 	s, data, _ := p.pair()
 	s.cfg.Mode = ModeNode
 	s.volumes = []*volume{data}

@@ -37,9 +37,9 @@ func (s *sidecar) listen() (stop func(), err error) {
 	s.observe(mux)
 	if l.Addr().Network() == "unix" { // for this user alone
 		mux.HandleFunc("GET /verify", s.reporter.ServeVerify)
-		mux.HandleFunc("GET /verify-cold", s.ofVolume((*volume).verifyCold))
-		mux.HandleFunc("POST /leave", s.host.ServeLeave)
-		mux.HandleFunc("DELETE /leave", s.host.ServeLeave)
+		mux.HandleFunc("GET /verify-cold", s.volumeHandler((*volume).verifyCold))
+		mux.HandleFunc("POST /leave", s.host.ServeShutdownPermit)
+		mux.HandleFunc("DELETE /leave", s.host.ServeShutdownPermit)
 		s.serveSnapshots(mux)
 		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 		mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
@@ -78,21 +78,21 @@ func (s *sidecar) serveSnapshots(mux *http.ServeMux) {
 // kubelet asks once a second and gives an answer a second. A pod whose sidecar is ready 0.3 s after the question would lose the other 0.7:
 // the answer waits that long for it to be "ready".
 const (
-	readyzWait = 800 * time.Millisecond
-	readyzLook = 10 * time.Millisecond
+	readyzWait         = 800 * time.Millisecond
+	readyzPollInterval = 10 * time.Millisecond
 )
 
 // readyz is 200 when every volume is mounted.
 func (s *sidecar) readyz(w http.ResponseWriter, r *http.Request) {
-	if s.cfg.held() {
+	if s.cfg.inCluster() {
 		until, cancel := context.WithTimeout(r.Context(), readyzWait)
 		defer cancel()
-		look := time.NewTicker(readyzLook)
-		defer look.Stop()
+		tick := time.NewTicker(readyzPollInterval)
+		defer tick.Stop()
 		for !s.mounted() && until.Err() == nil {
 			select {
 			case <-until.Done():
-			case <-look.C:
+			case <-tick.C:
 			}
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 // Metrics are the collectors that Run registers beside telemetry's own. They have no values: docs/metrics.md is made from their descriptions.
 func Metrics() []prometheus.Collector {
-	return []prometheus.Collector{(*disks.Set)(nil), (*host.Reporter)(nil), space{}, usageMetrics{}, newBlockMetrics(nil),
+	return []prometheus.Collector{(*disks.Set)(nil), (*host.Reporter)(nil), spaceMetrics{}, usageMetrics{}, newBlockMetrics(nil),
 		disks.NewSyncHistogram(), (*transport.Transport)(nil)}
 }
 
@@ -26,13 +26,13 @@ var (
 )
 
 // space is a prometheus.Collector of how full the pod's own volumes are.
-type space struct{ s *sidecar }
+type spaceMetrics struct{ s *sidecar }
 
 // Describe sends every description.
-func (space) Describe(ch chan<- *prometheus.Desc) { ch <- volumeSize; ch <- volumeUsed }
+func (spaceMetrics) Describe(ch chan<- *prometheus.Desc) { ch <- volumeSize; ch <- volumeUsed }
 
 // Collect sends the figures of the volumes that are open.
-func (c space) Collect(ch chan<- prometheus.Metric) {
+func (c spaceMetrics) Collect(ch chan<- prometheus.Metric) {
 	for _, v := range c.s.volumes {
 		if st := v.status(); st.State == status.Mounted {
 			ch <- prometheus.MustNewConstMetric(volumeSize, prometheus.GaugeValue, float64(st.Size), st.Volume)

@@ -16,7 +16,7 @@ import (
 // attach takes the mount from its holder. One that cannot be taken over is made anew: a new session, of which the kernel knows nothing.
 func (v *volume) attach(ctx context.Context) (*holder.Client, error) {
 	path := strings.TrimPrefix(v.s.cfg.Holder, "unix:")
-	c, err := v.attachOnce(ctx, path)
+	c, err := v.attachWithRetry(ctx, path)
 	if err != nil || c.State != holder.Ready || session.CanTakeOver(c.Reply, c.Requests) {
 		return c, err
 	}
@@ -26,32 +26,32 @@ func (v *volume) attach(ctx context.Context) (*holder.Client, error) {
 	if err := errors.Join(c.Lost(), c.Close()); err != nil {
 		return nil, err
 	}
-	return v.attachOnce(ctx, path)
+	return v.attachWithRetry(ctx, path)
 }
 
 // offerPause is between two tries to reach a node plugin that is away.
-const offerPause = 200 * time.Millisecond
+const pluginRetryInterval = 200 * time.Millisecond
 
 // attachOnce attaches; to a node plugin that is away, when it is back.
-func (v *volume) attachOnce(ctx context.Context, path string) (*holder.Client, error) {
+func (v *volume) attachWithRetry(ctx context.Context, path string) (*holder.Client, error) {
 	for {
 		c, err := holder.Attach(ctx, path, v.spec.Name)
 		var refused *holder.RefusedError
-		if err == nil || errors.As(err, &refused) || !v.s.cfg.held() {
+		if err == nil || errors.As(err, &refused) || !v.s.cfg.inCluster() {
 			return c, err
 		}
 		select {
 		case <-ctx.Done():
 			return nil, err
-		case <-time.After(offerPause):
+		case <-time.After(pluginRetryInterval):
 		}
 	}
 }
 
 // abandon gives the mount up if programs there hold answers that are not true any more, and makes it anew.
-func (v *volume) abandon(ctx context.Context) error {
+func (v *volume) remountIfStale(ctx context.Context) error {
 	lost := v.group.LostAnswers()
-	elsewhere, err := v.answeredElsewhere()
+	elsewhere, err := v.servedByOtherReplica()
 	if err != nil || lost == 0 && !elsewhere || v.client.State == holder.Fresh {
 		return err
 	}
@@ -67,7 +67,7 @@ func (v *volume) abandon(ctx context.Context) error {
 
 // answeredElsewhere tells that an owner with another replica has answered programs of this session. Replicas of older versions have no such
 // file: they are taken for the right ones.
-func (v *volume) answeredElsewhere() (bool, error) {
+func (v *volume) servedByOtherReplica() (bool, error) {
 	if o := v.claim.Object(); !o.Several() {
 		return false, nil
 	}
@@ -79,7 +79,7 @@ func (v *volume) answeredElsewhere() (bool, error) {
 }
 
 // noteSession names the session in the replica.
-func (v *volume) noteSession() error {
+func (v *volume) recordSession() error {
 	name := sessionName(v.client.SessionID)
 	if have, err := disks.ReadSession(v.s.cfg.fs, v.hosted.Path()); err == nil && have == name {
 		return nil
@@ -104,8 +104,8 @@ var errHolderGone = errors.New("lost the connection to the process that holds th
 
 // wait returns nil when ctx ends or the mount has ended, an error when something broke.
 func (v *volume) wait(ctx context.Context) error {
-	if v.s.cfg.held() {
-		return v.keep(ctx)
+	if v.s.cfg.inCluster() {
+		return v.keepRegistered(ctx)
 	}
 	select {
 	case <-ctx.Done():
@@ -119,7 +119,7 @@ func (v *volume) wait(ctx context.Context) error {
 
 // keep waits for the end of the volume, and brings the mount's descriptor to the node plugin whenever that was started anew. Meanwhile
 // requests are served as ever.
-func (v *volume) keep(ctx context.Context) error {
+func (v *volume) keepRegistered(ctx context.Context) error {
 	path := v.s.socket(v.s.cfg.Holder)
 	for {
 		select {
@@ -144,7 +144,7 @@ func (v *volume) offer(ctx context.Context, path string) error {
 		switch {
 		case err == nil:
 			v.s.cfg.Logger.Info("reconnected to the node plugin, which holds the mount again", "volume", v.claim.Name())
-			v.s.askNode(ctx)
+			v.s.refreshNode(ctx)
 			return nil
 		case errors.As(err, &refused):
 			return v.refused(err)
@@ -154,59 +154,59 @@ func (v *volume) offer(ctx context.Context, path string) error {
 			return nil
 		case <-v.session.Done():
 			return nil
-		case <-time.After(offerPause):
+		case <-time.After(pluginRetryInterval):
 		}
 	}
 }
 
 // unmountTime is how long the end of a mount may take after the plugin has forgotten it.
-const unmountTime = 2 * time.Second
+const unmountGrace = 2 * time.Second
 
 // refused ends a volume that the plugin does not know (any more): mostly it is just being unmounted, and the pod's others are served on.
 func (v *volume) refused(err error) error {
 	select {
 	case <-v.session.Done():
 		return nil
-	case <-time.After(unmountTime):
+	case <-time.After(unmountGrace):
 		return fmt.Errorf("%w: %w", errHolderGone, err)
 	}
 }
 
 // How long a process that ends waits for the requests that it has read.
 const (
-	answerTime = 5 * time.Second
+	drainTimeout = 5 * time.Second
 	// leaderlessTime is for a group without a leader: no majority of it is there, or one is just being elected.
-	leaderlessTime = time.Second
+	leaderlessTimeout = time.Second
 )
 
 // answerAll stops the session; false if requests are under way that are not answered in time, as an fsync without a majority.
-func (v *volume) answerAll() bool {
+func (v *volume) drainRequests() bool {
 	stopped := make(chan struct{})
 	go func() { // ends with the process, if not before
 		v.session.Stop()
 		close(stopped)
 	}()
-	look := time.NewTicker(20 * time.Millisecond)
-	defer look.Stop()
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
 	start := time.Now()
-	led := start // when there was a leader last
-	for said := false; ; {
+	lastLeader := start // when there was a leader last
+	for logged := false; ; {
 		select {
 		case <-stopped:
 			return true
-		case <-look.C:
+		case <-tick.C:
 		}
 		leader := v.hasLeader()
 		if leader {
-			led = time.Now()
+			lastLeader = time.Now()
 		}
-		if time.Since(start) > answerTime || time.Since(led) > leaderlessTime {
+		if time.Since(start) > drainTimeout || time.Since(lastLeader) > leaderlessTimeout {
 			v.s.cfg.Logger.Warn("cannot complete pending file system requests; leaving them to the next sidecar", "volume", v.claim.Name(), "leader", leader, "waited", time.Since(start))
 			return false
 		}
-		if !said && time.Since(start) > leaderlessTime/4 {
-			said = true
-			v.s.cfg.Logger.Info("shutting down: waiting for pending file system requests to complete", "volume", v.claim.Name(), "leader", leader, "limit", answerTime)
+		if !logged && time.Since(start) > leaderlessTimeout/4 {
+			logged = true
+			v.s.cfg.Logger.Info("shutting down: waiting for pending file system requests to complete", "volume", v.claim.Name(), "leader", leader, "limit", drainTimeout)
 		}
 	}
 }

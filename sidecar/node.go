@@ -24,8 +24,8 @@ func (*sidecar) socket(flag string) string { return strings.TrimPrefix(flag, "un
 
 // learnNames asks in node mode which Volumes the pod's volumes are (a Deployment's pod takes over those of one that is gone), and what the
 // node's disk must keep free.
-func (s *sidecar) learnNames(ctx context.Context) error {
-	if !s.cfg.held() {
+func (s *sidecar) resolveNames(ctx context.Context) error {
+	if !s.cfg.inCluster() {
 		return nil
 	}
 	pod, err := s.plugin().Pod(ctx)
@@ -40,41 +40,41 @@ func (s *sidecar) learnNames(ctx context.Context) error {
 		v.claim.SetName(name)
 	}
 	s.cfg.names = pod.Names
-	s.learn(pod)
+	s.applyPodInfo(pod)
 	return nil
 }
 
 // learn takes what may change while the pod runs.
-func (s *sidecar) learn(p authority.Pod) {
+func (s *sidecar) applyPodInfo(p authority.Pod) {
 	s.disks.KeepFree(p.KeepFree)
 	s.lacks.Store(&p.Lacks)
 }
 
 // nodeEvery is how often learnNode asks.
-const nodeEvery = time.Minute
+const nodeRefreshInterval = time.Minute
 
 // learnNode goes on asking what the node's disk must keep free and what the node cannot do, until ctx ends: whoever changes the kubelet's thresholds
 // starts no pod anew for it.
-func (s *sidecar) learnNode(ctx context.Context) {
-	tick := time.NewTicker(nodeEvery)
+func (s *sidecar) watchNode(ctx context.Context) {
+	tick := time.NewTicker(nodeRefreshInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			s.askNode(ctx)
+			s.refreshNode(ctx)
 		}
 	}
 }
 
 // askNode asks once. While the plugin is away, what it has said before holds.
-func (s *sidecar) askNode(ctx context.Context) {
+func (s *sidecar) refreshNode(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	plugin := s.plugin()
 	plugin.Waiting = nil
 	if pod, err := plugin.Pod(ctx); err == nil {
-		s.learn(pod)
+		s.applyPodInfo(pod)
 	}
 }

@@ -14,16 +14,16 @@ import (
 
 // observe answers what the commands top, trace and ui ask.
 func (s *sidecar) observe(mux *http.ServeMux) {
-	mux.HandleFunc("GET /activity", private(s.trace.ServeActivity))
-	mux.HandleFunc("GET /traces", private(s.trace.ServeTraces))
-	mux.HandleFunc("GET /trace-rule", private(s.ofVolume((*volume).traceRule)))
-	mux.HandleFunc("PUT /trace-rule", private(s.ofVolume((*volume).setTraceRule)))
-	mux.HandleFunc("GET /snapshots", private(s.ofVolume((*volume).listSnapshots)))
+	mux.HandleFunc("GET /activity", localOnly(s.trace.ServeActivity))
+	mux.HandleFunc("GET /traces", localOnly(s.trace.ServeTraces))
+	mux.HandleFunc("GET /trace-rule", localOnly(s.volumeHandler((*volume).traceRule)))
+	mux.HandleFunc("PUT /trace-rule", localOnly(s.volumeHandler((*volume).setTraceRule)))
+	mux.HandleFunc("GET /snapshots", localOnly(s.volumeHandler((*volume).listSnapshots)))
 }
 
 // private answers on a unix socket and on the pod's loopback address, where a port-forward arrives. It looks at
 // the address that was called: the proxy of a service mesh calls from a loopback address for any pod.
-func private(next http.HandlerFunc) http.HandlerFunc {
+func localOnly(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if to, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok && !to.IP.IsLoopback() {
 			http.Error(w, "this endpoint is not served on the pod network; use kubectl remora or kubectl port-forward",
@@ -35,7 +35,7 @@ func private(next http.HandlerFunc) http.HandlerFunc {
 }
 
 // ofVolume answers as JSON, for the mounted volume that ?volume= names.
-func (s *sidecar) ofVolume(answer func(*volume, *http.Request) (any, error)) http.HandlerFunc {
+func (s *sidecar) volumeHandler(answer func(*volume, *http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var result any
 		name := r.FormValue("volume")

@@ -25,7 +25,7 @@ import (
 )
 
 // serve opens the volume as a sidecar does, but for the mount. end gives everything back, also after an error.
-func (p *place) serve(now func() time.Time) (v *volume, end func(), err error) {
+func (p *testNode) serve(now func() time.Time) (v *volume, end func(), err error) {
 	cfg := p.config()
 	cfg.now = now
 	s := startSidecar(p.t, cfg)
@@ -42,7 +42,7 @@ func (p *place) serve(now func() time.Time) (v *volume, end func(), err error) {
 }
 
 // put writes a whole file of one byte and makes it durable.
-func (p *place) put(v *volume, name string, size int, b byte) {
+func (p *testNode) put(v *volume, name string, size int, b byte) {
 	a, err := v.fs.Lookup(meta.Root, name)
 	if err != nil {
 		a, err = v.fs.Create(&cachefs.Caller{}, meta.Root, name, cachefs.Node{Mode: syscall.S_IFREG | 0o600})
@@ -56,7 +56,7 @@ func (p *place) put(v *volume, name string, size int, b byte) {
 }
 
 // get reads a whole file of one byte.
-func (p *place) get(v *volume, name string, size int, b byte) error {
+func (p *testNode) get(v *volume, name string, size int, b byte) error {
 	a, err := v.fs.Lookup(meta.Root, name)
 	require.NoError(p.t, err, name)
 	require.EqualValues(p.t, size, a.Size)
@@ -76,7 +76,7 @@ func (p *place) get(v *volume, name string, size int, b byte) error {
 // What the test volume holds: before its last checkpoint, and since, in several segments of the journal.
 const oldSize, bulkSize, smallSize, newSize = 2_500_000, 1_500_000, 100, 9000
 
-func (p *place) fill() (img image, replica string) {
+func (p *testNode) populate() (img image, replica string) {
 	v, end, err := p.serve(time.Now)
 	require.NoError(p.t, err)
 	p.put(v, "old", oldSize, 1)
@@ -95,7 +95,7 @@ func (p *place) fill() (img image, replica string) {
 	return img, filepath.Join(m.Disk, "replicas", m.Replica)
 }
 
-func (p *place) whole(v *volume) {
+func (p *testNode) requireAllFiles(v *volume) {
 	require.NoError(p.t, p.get(v, "old", oldSize, 1))
 	require.NoError(p.t, p.get(v, "bulk", bulkSize, 2))
 	require.NoError(p.t, p.get(v, "small", smallSize, 3))
@@ -170,7 +170,7 @@ func (i image) fullSegment() (found string) {
 
 // kept fails the test if a file that a volume needs is not in o as it is here. Journal segments that wait for use, and Pebble's lists of
 // files, of which it keeps the one before, come and go.
-func (i image) kept(t *testing.T, o image) {
+func (i image) requireUnchanged(t *testing.T, o image) {
 	for name, b := range i {
 		base, waits := filepath.Base(name), len(b) > 8 && bytes.Equal(b[:8], make([]byte, 8)) // a segment without a header
 		if base != "superblock" && base != "arena" && filepath.Ext(name) != ".sst" && (filepath.Ext(name) != ".seg" || waits) {
@@ -181,7 +181,7 @@ func (i image) kept(t *testing.T, o image) {
 }
 
 // mend puts back what is not as in the image, and takes away what is too much.
-func (i image) mend(t *testing.T, dir string, damaged image) {
+func (i image) repair(t *testing.T, dir string, damaged image) {
 	for name, b := range i {
 		if c, ok := damaged[name]; !ok || !bytes.Equal(b, c) {
 			i.putFile(t, dir, name)
@@ -196,10 +196,10 @@ func (i image) mend(t *testing.T, dir string, damaged image) {
 
 // TestRefused: a journal, metadata or arena that is damaged, cut, of a newer version, of another volume or copied in part is refused with
 // an error that says what, where and what to do. Nothing is changed by that, and when what was wrong is put right, everything is there.
-func TestRefused(t *testing.T) {
-	p, q := newPlace(t), newPlace(t)
-	img, replica := p.fill()
-	other, otherReplica := q.fill()
+func TestBadFilesAreRejectedWithoutChanges(t *testing.T) {
+	p, q := newTestNode(t), newTestNode(t)
+	img, replica := p.populate()
+	other, otherReplica := q.populate()
 	dir := filepath.Join(p.dir, "disks")
 	path := func(name string) string { return filepath.Join(dir, name) }
 	change := func(name string, edit func(b []byte) []byte) func() {
@@ -226,10 +226,10 @@ func TestRefused(t *testing.T) {
 	}
 	const fix = "remora check"
 	for _, c := range []struct {
-		what  string
-		do    func()
-		state string
-		says  []string
+		what     string
+		do       func()
+		state    string
+		wantText []string
 	}{
 		{"journal: a flipped bit in an acknowledged record", flip(segment, 300_000), status.Damaged, []string{filepath.Base(segment), "does not verify", "synced up to", fix}},
 		{"journal: a segment is truncated", cut(segment, 100_000), status.Damaged, []string{filepath.Base(segment), fix}},
@@ -266,22 +266,22 @@ func TestRefused(t *testing.T) {
 		c.do()
 		damaged := takeImage(t, dir)
 		v, end, err := p.serve(time.Now)
-		err = v.advise(err)
+		err = v.withCheckAdvice(err)
 		end()
 		require.Error(t, err, c.what)
 		require.Equal(t, c.state, failure.State(err), "%s: %v", c.what, err)
-		for _, say := range c.says {
-			require.ErrorContains(t, err, say, c.what)
+		for _, text := range c.wantText {
+			require.ErrorContains(t, err, text, c.what)
 		}
-		damaged.kept(t, takeImage(t, dir))
-		img.mend(t, dir, damaged)
+		damaged.requireUnchanged(t, takeImage(t, dir))
+		img.repair(t, dir, damaged)
 		v, end, err = p.serve(time.Now)
 		require.NoError(t, err, "%s, after the repair", c.what)
 		if strings.HasPrefix(c.what, "arena") {
 			// The journal has been read without the content that it keeps there, and took its last batch for torn.
 			require.NoError(t, p.get(v, "old", oldSize, 1))
 		} else {
-			p.whole(v)
+			p.requireAllFiles(v)
 		}
 		end()
 	}
@@ -301,9 +301,9 @@ func newerSuperblock(b []byte) []byte {
 
 // TestForeignArena: blocks of another volume are never returned.
 func TestForeignArena(t *testing.T) {
-	p, q := newPlace(t), newPlace(t)
-	img, replica := p.fill()
-	other, otherReplica := q.fill()
+	p, q := newTestNode(t), newTestNode(t)
+	img, replica := p.populate()
+	other, otherReplica := q.populate()
 	dir := filepath.Join(p.dir, "disks")
 	img.put(t, dir)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, replica, "arena"), other[otherReplica+"/arena"], 0o600))
@@ -319,8 +319,8 @@ func TestReadOnlyDisk(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: a directory is mounted read-only")
 	}
-	p := newPlace(t)
-	img, _ := p.fill()
+	p := newTestNode(t)
+	img, _ := p.populate()
 	dir := filepath.Join(p.dir, "disks")
 	img.put(t, dir)
 	require.NoError(t, unix.Mount(dir, dir, "", unix.MS_BIND, ""))
@@ -332,13 +332,13 @@ func TestReadOnlyDisk(t *testing.T) {
 	require.Equal(t, img, takeImage(t, dir))
 	v, end, err := p.serve(time.Now)
 	require.NoError(t, err)
-	p.whole(v)
+	p.requireAllFiles(v)
 	end()
 }
 
 // TestClockSetBack: no order on the disk comes from the clock. Times of files may go back; indexes, epochs and content do not.
 func TestClockSetBack(t *testing.T) {
-	p := newPlace(t)
+	p := newTestNode(t)
 	at := time.Date(2031, 2, 3, 4, 5, 6, 7, time.UTC)
 	applied, epoch := uint64(0), int64(0)
 	for round, back := range []time.Duration{0, time.Hour, 20 * 365 * 24 * time.Hour, 70 * 365 * 24 * time.Hour} {
@@ -371,7 +371,7 @@ func TestClockSetBack(t *testing.T) {
 // TestTwoProcesses: the second one on a directory is told who is in its way, and changes nothing.
 func TestTwoProcesses(t *testing.T) {
 	t.Parallel() // it waits for a predecessor that might be just dying
-	p := newPlace(t)
+	p := newTestNode(t)
 	v, end, err := p.serve(time.Now)
 	require.NoError(t, err)
 	p.put(v, "file", newSize, 1)
@@ -382,7 +382,7 @@ func TestTwoProcesses(t *testing.T) {
 	endSecond()
 	require.ErrorIs(t, err, diskdir.ErrInUse)
 	require.ErrorContains(t, err, filepath.Join(p.dir, "disks", "disk-0"))
-	before.kept(t, takeImage(t, filepath.Join(p.dir, "disks")))
+	before.requireUnchanged(t, takeImage(t, filepath.Join(p.dir, "disks")))
 	p.put(v, "file", newSize, 2)
 	end()
 	v, end, err = p.serve(time.Now)

@@ -41,20 +41,20 @@ func Run(ctx context.Context, cfg Config) error {
 func (s *sidecar) serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	if err := s.learnNames(ctx); err != nil {
+	if err := s.resolveNames(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
 		return err
 	}
-	if s.cfg.held() {
-		var asking sync.WaitGroup
-		asking.Go(func() { s.learnNode(ctx) })
-		asking.Go(func() { s.reportHealth(ctx) })
+	if s.cfg.inCluster() {
+		var background sync.WaitGroup
+		background.Go(func() { s.watchNode(ctx) })
+		background.Go(func() { s.reportHealth(ctx) })
 		if s.cfg.relayed() {
-			asking.Go(func() { s.serveRequests(ctx) })
+			background.Go(func() { s.serveRequests(ctx) })
 		}
-		defer asking.Wait()
+		defer background.Wait()
 		defer cancel(nil)
 	}
 	s.host.Start(ctx)
@@ -69,7 +69,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 	}()
 	if s.cfg.Keeper {
 		<-ctx.Done()
-		return unlessAsked(ctx)
+		return failureCause(ctx)
 	}
 	var restorers []*restorer.Volume
 	for _, v := range s.volumes {
@@ -77,20 +77,20 @@ func (s *sidecar) serve(ctx context.Context) error {
 	}
 	if err := restorer.RestoreAll(ctx, restorers); err != nil {
 		if ctx.Err() != nil {
-			return unlessAsked(ctx)
+			return failureCause(ctx)
 		}
 		return err
 	}
 	for _, v := range s.volumes {
 		if err := v.open(ctx); err != nil {
 			if ctx.Err() != nil {
-				return unlessAsked(ctx)
+				return failureCause(ctx)
 			}
 			if state := failure.State(err); state == status.Damaged || state == status.MajorityLost {
 				// Another start finds the same: stay, and say so. Replicas of other volumes are served meanwhile.
 				s.cfg.Logger.Error("volume is not mounted", "volume", v.claim.Name(), "state", state, "err", err)
 				<-ctx.Done()
-				return unlessAsked(ctx)
+				return failureCause(ctx)
 			}
 			return fmt.Errorf("volume %s: %w", v.claim.Name(), err)
 		}
@@ -114,11 +114,11 @@ func (s *sidecar) serve(ctx context.Context) error {
 		})
 	}
 	ended.Wait()
-	return unlessAsked(ctx)
+	return failureCause(ctx)
 }
 
 // unlessAsked is why ctx ended, unless somebody asked for it.
-func unlessAsked(ctx context.Context) error {
+func failureCause(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		return err
 	}
@@ -130,13 +130,13 @@ func unlessAsked(ctx context.Context) error {
 func (s *sidecar) close() error {
 	s.backup.ReleaseHolds()
 	var errs []error
-	left := false
+	leftOpen := false
 	for _, v := range s.volumes {
 		v.close()
-		left = left || v.left
+		leftOpen = leftOpen || v.leftOpen
 	}
 	errs = append(errs, s.host.Close())
-	if left { // its group still writes
+	if leftOpen { // its group still writes
 		return errors.Join(errs...)
 	}
 	return errors.Join(append(errs, s.disks.Close())...)

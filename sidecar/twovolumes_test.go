@@ -15,7 +15,7 @@ import (
 )
 
 // pair is a sidecar with two volumes of one copy in one disk directory.
-func (p *place) pair() (s *sidecar, data, logs *volume) {
+func (p *testNode) pair() (s *sidecar, data, logs *volume) {
 	cfg := p.config()
 	cfg.now = time.Now
 	other := cfg.Volumes[0]
@@ -25,14 +25,14 @@ func (p *place) pair() (s *sidecar, data, logs *volume) {
 	return s, s.volumes[0], s.volumes[1]
 }
 
-func (p *place) open(v *volume) error {
+func (p *testNode) open(v *volume) error {
 	v.client = &holder.Client{SessionID: 7, State: holder.Fresh}
 	return v.openReplica(p.t.Context())
 }
 
 // TestAVolumeThatIsClosedKeepsItsJournal: the disk's other volumes go on, and give back segments; not those that it needs.
 func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
-	p := newPlace(t)
+	p := newTestNode(t)
 	s, data, logs := p.pair()
 	require.NoError(t, p.open(data))
 	require.NoError(t, p.open(logs))
@@ -58,9 +58,9 @@ func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
 	require.NoError(t, s.disks.Close())
 }
 
-func TestAnIdleVolumeLetsTheJournalGo(t *testing.T) {
+func TestIdleVolumeDoesNotPinJournal(t *testing.T) {
 	longtest.Skip(t)
-	p := newPlace(t)
+	p := newTestNode(t)
 	p.seal = v1alpha1.SealingOff
 	s, data, logs := p.pair()
 	require.NoError(t, p.open(data))

@@ -53,7 +53,7 @@ type volume struct {
 	state string // one of status's
 	ready bool   // group and fs are set and stay
 
-	left bool // by close: requests are under way, and everything stays open
+	leftOpen bool // by close: requests are under way, and everything stays open
 }
 
 // FS implements backup.Mount.
@@ -106,7 +106,7 @@ func (v *volume) openLog(ctx context.Context) error {
 	if v.client, err = v.attach(ctx); err != nil {
 		return fmt.Errorf("attach to the mount: %w", err)
 	}
-	return v.s.cfg.withCommand(v.advise(v.openReplica(ctx)))
+	return v.s.cfg.withCommand(v.withCheckAdvice(v.openReplica(ctx)))
 }
 
 // openReplica has the host bring the replica here up to its log, and becomes its owner.
@@ -133,16 +133,16 @@ func (v *volume) openReplica(ctx context.Context) error {
 	v.mu.Lock()
 	v.hosted, v.keys, v.group = r, r.Keys(), group
 	v.mu.Unlock()
-	return v.own(ctx)
+	return v.takeOwnership(ctx)
 }
 
 // own opens our epoch and the file system.
-func (v *volume) own(ctx context.Context) error {
+func (v *volume) takeOwnership(ctx context.Context) error {
 	n, err := v.group.Recover(ctx)
 	if err != nil {
 		return fmt.Errorf("recover the previous sidecar's acknowledged writes: %w", err)
 	}
-	if err := v.abandon(ctx); err != nil {
+	if err := v.remountIfStale(ctx); err != nil {
 		return err
 	}
 	if err := v.takeEpoch(ctx); err != nil {
@@ -173,7 +173,7 @@ func (v *volume) own(ctx context.Context) error {
 	v.mu.Lock()
 	v.fs, v.ready = fs, true
 	v.mu.Unlock()
-	if err := v.noteSession(); err != nil {
+	if err := v.recordSession(); err != nil {
 		return fmt.Errorf("record the FUSE session ID: %w", err)
 	}
 	v.s.cfg.Logger.Info("volume is open", "volume", v.claim.Name(), "epoch", owner.Name.Epoch,
@@ -184,7 +184,7 @@ func (v *volume) own(ctx context.Context) error {
 // takeEpoch wins the next epoch. In a cluster the log outranks the object, which may be a backup's.
 func (v *volume) takeEpoch(ctx context.Context) (err error) {
 	var newest record.Epoch
-	if v.s.cfg.held() {
+	if v.s.cfg.inCluster() {
 		if newest, err = v.group.AwaitNewestEpoch(ctx); err != nil {
 			return err
 		}
@@ -214,10 +214,10 @@ func (v *volume) ownerRecord() (*record.Record, error) {
 // close ends what is open, in the order of dependence. Where requests cannot be answered in time it leaves all open, for the process to end as
 // if it were killed: the kernel keeps the requests for the next process. To close the group would answer them with errors.
 func (v *volume) close() {
-	answered := v.session == nil || v.answerAll()
+	drained := v.session == nil || v.drainRequests()
 	v.backup.StopShipping()
-	if !answered {
-		v.left = true
+	if !drained {
+		v.leftOpen = true
 		v.hosted.KeepOpen()
 		v.setState(status.Offline)
 		return

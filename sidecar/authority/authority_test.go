@@ -43,7 +43,7 @@ func TestUpdateKeepsTheWitness(t *testing.T) {
 	require.Equal(t, v, got)
 }
 
-func TestOneOfManyWins(t *testing.T) {
+func TestOneConcurrentUpdateWins(t *testing.T) {
 	f := Files{Dir: t.TempDir()}
 	v, err := f.Update(t.Context(), v1alpha1.Volume{Name: "v"})
 	require.NoError(t, err)

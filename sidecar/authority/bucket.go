@@ -7,7 +7,7 @@ import (
 )
 
 // BucketDesk is a Desk for volumes with snapshots in a bucket, too. Its methods return ErrRefused.
-type BucketDesk interface {
+type BucketHandler interface {
 	// RelayAccess is the process's end of the way to the buckets, which leads through the node's keeper.
 	RelayAccess() (identity.Access, error)
 	// Bucket returns that of a class, to the keeper's first process alone.
@@ -65,7 +65,7 @@ const (
 	opRespond   = "respond"
 )
 
-func answerBucket(ctx context.Context, d BucketDesk, r deskRequest) (a deskAnswer, err error) {
+func dispatchBucket(ctx context.Context, d BucketHandler, r pluginRequest) (a pluginResponse, err error) {
 	switch r.Op {
 	case opRelay:
 		a.Relay, err = d.RelayAccess()
@@ -83,30 +83,30 @@ func answerBucket(ctx context.Context, d BucketDesk, r deskRequest) (a deskAnswe
 
 // RelayAccess asks once.
 func (n Node) RelayAccess(ctx context.Context) (identity.Access, error) {
-	a, err := n.once(ctx, deskRequest{Op: opRelay})
+	a, err := n.call(ctx, pluginRequest{Op: opRelay})
 	return a.Relay, err
 }
 
 // Bucket asks once.
 func (n Node) Bucket(ctx context.Context, class string) (Bucket, error) {
-	a, err := n.once(ctx, deskRequest{Op: opBucket, Class: class})
+	a, err := n.call(ctx, pluginRequest{Op: opBucket, Class: class})
 	return a.Bucket, err
 }
 
 // SourceKey returns the key of the volume that one of the pod's is restored from.
 func (n Node) SourceKey(ctx context.Context, name string, source Source) ([]byte, error) {
-	a, err := n.ask(ctx, deskRequest{Op: opSourceKey, Volume: name, Source: source})
+	a, err := n.callWithRetry(ctx, pluginRequest{Op: opSourceKey, Volume: name, Source: source})
 	return a.Key, err
 }
 
 // Restored tells how a restore has ended, if the plugin is there.
 func (n Node) Restored(ctx context.Context, name string, outcome Outcome) error {
-	_, err := n.once(ctx, deskRequest{Op: opRestored, Volume: name, Outcome: outcome})
+	_, err := n.call(ctx, pluginRequest{Op: opRestored, Volume: name, Outcome: outcome})
 	return err
 }
 
 // Respond answers a request, if the plugin is there.
 func (n Node) Respond(ctx context.Context, r Response) error {
-	_, err := n.once(ctx, deskRequest{Op: opRespond, Response: r})
+	_, err := n.call(ctx, pluginRequest{Op: opRespond, Response: r})
 	return err
 }

@@ -20,12 +20,12 @@ type GetUpdater interface {
 var ErrUnchanged = errors.New("the Volume object needs no change")
 
 // manyConflicts are more than any number of writers can cause one another.
-const manyConflicts = 100
+const maxConflicts = 100
 
 // Modify lets change look at the object as it is and alter it, and writes it, again from the start if somebody else was faster. It
 // returns the object as it is then. An error of change ends it; ErrUnchanged is none.
 func Modify(ctx context.Context, a GetUpdater, name string, change func(*v1alpha1.Volume) error) (v1alpha1.Volume, error) {
-	for range manyConflicts {
+	for range maxConflicts {
 		v, err := a.Get(ctx, name)
 		if err != nil {
 			return v, err
@@ -45,7 +45,7 @@ func Modify(ctx context.Context, a GetUpdater, name string, change func(*v1alpha
 			return v, err
 		}
 	}
-	return v1alpha1.Volume{}, fmt.Errorf("%w: %s, %d times in a row", ErrConflict, name, manyConflicts)
+	return v1alpha1.Volume{}, fmt.Errorf("%w: %s, %d times in a row", ErrConflict, name, maxConflicts)
 }
 
 // New is the object of a volume that is not there yet; Update makes it.

@@ -33,7 +33,7 @@ func TestModifyLosesNoChange(t *testing.T) {
 	require.EqualValues(t, writers*each, got.Epoch)
 }
 
-func TestModifyLeavesWhatIsRight(t *testing.T) {
+func TestModifyWritesNothingOnError(t *testing.T) {
 	f := Files{Dir: t.TempDir()}
 	_, err := Modify(t.Context(), f, "v", func(*v1alpha1.Volume) error { return nil })
 	require.ErrorIs(t, err, ErrNotFound)

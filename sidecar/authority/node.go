@@ -22,7 +22,7 @@ type Pod struct {
 }
 
 // Desk is what the node plugin does for one pod, and for that pod's volumes only.
-type Desk interface {
+type Handler interface {
 	// Pod says what the sidecar must know first.
 	Pod(ctx context.Context) (Pod, error)
 	// Get reads a Volume. ErrNotFound, ErrRefused.
@@ -45,14 +45,14 @@ const (
 	opWatch  = "watch"
 	opReport = "report"
 
-	wrongConflict = "conflict"
-	wrongNotFound = "notFound"
-	wrongRefused  = "refused"
-	wrongLater    = "later" // whoever knows cannot be reached now
+	codeConflict    = "conflict"
+	codeNotFound    = "notFound"
+	codeRefused     = "refused"
+	codeUnavailable = "later" // whoever knows cannot be reached now
 )
 
 // deskRequest and deskAnswer are lines of the holder's socket, see package holder.
-type deskRequest struct {
+type pluginRequest struct {
 	Op       string           `json:"op"`
 	Volume   string           `json:"volume,omitempty"`
 	Object   *v1alpha1.Volume `json:"object,omitempty"`
@@ -65,7 +65,7 @@ type deskRequest struct {
 	Keeper
 }
 
-type deskAnswer struct {
+type pluginResponse struct {
 	Wrong string            `json:"wrong,omitempty"`
 	Why   string            `json:"why,omitempty"`
 	Names map[string]string `json:"names,omitempty"`
@@ -80,25 +80,25 @@ type deskAnswer struct {
 }
 
 // Answer answers one line of a sidecar. It is a holder.Config.Other.
-func Answer(ctx context.Context, d Desk, op string, line []byte) (any, error) {
-	var r deskRequest
+func Dispatch(ctx context.Context, d Handler, op string, line []byte) (any, error) {
+	var r pluginRequest
 	if err := json.Unmarshal(line, &r); err != nil {
 		return nil, err
 	}
-	var a deskAnswer
+	var a pluginResponse
 	var v v1alpha1.Volume
 	var err error
-	groups, grouped := d.(GroupDesk)
+	groups, grouped := d.(ReplicaHandler)
 	if !grouped && (op == opWatch || op == opReport) {
 		return nil, fmt.Errorf("op %q: replicated volumes are not supported on this socket", op)
 	}
 	switch op {
 	case opRelay, opBucket, opSourceKey, opRestored, opRespond:
-		buckets, ok := d.(BucketDesk)
+		buckets, ok := d.(BucketHandler)
 		if !ok {
 			return nil, fmt.Errorf("op %q: buckets require node mode and the keeper DaemonSet", op)
 		}
-		a, err = answerBucket(ctx, buckets, r)
+		a, err = dispatchBucket(ctx, buckets, r)
 	case opWatch:
 		a.View, err = groups.Watch(ctx, r.Version)
 	case opReport:
@@ -122,20 +122,20 @@ func Answer(ctx context.Context, d Desk, op string, line []byte) (any, error) {
 		return nil, fmt.Errorf("unknown op %q", op)
 	}
 	if err != nil {
-		return wrong(err), nil //nolint:nilerr // it travels in the answer
+		return errorResponse(err), nil //nolint:nilerr // it travels in the answer
 	}
 	return a, nil
 }
 
-func wrong(err error) deskAnswer {
-	a := deskAnswer{Wrong: wrongLater, Why: err.Error()}
+func errorResponse(err error) pluginResponse {
+	a := pluginResponse{Wrong: codeUnavailable, Why: err.Error()}
 	switch {
 	case errors.Is(err, ErrConflict):
-		a.Wrong = wrongConflict
+		a.Wrong = codeConflict
 	case errors.Is(err, ErrNotFound):
-		a.Wrong = wrongNotFound
+		a.Wrong = codeNotFound
 	case errors.Is(err, ErrRefused):
-		a.Wrong = wrongRefused
+		a.Wrong = codeRefused
 	}
 	return a
 }
@@ -156,29 +156,29 @@ const (
 
 // Pod says what the sidecar must know first.
 func (n Node) Pod(ctx context.Context) (Pod, error) {
-	a, err := n.ask(ctx, deskRequest{Op: opNames})
+	a, err := n.callWithRetry(ctx, pluginRequest{Op: opNames})
 	return Pod{Names: a.Names, KeepFree: max(a.KeepFree, 0), Lacks: a.Lacks}, err
 }
 
 // Get reads a volume. ErrNotFound if there is none.
 func (n Node) Get(ctx context.Context, name string) (v1alpha1.Volume, error) {
-	return n.object(ctx, deskRequest{Op: opGet, Volume: name})
+	return n.object(ctx, pluginRequest{Op: opGet, Volume: name})
 }
 
 // Update writes v if the object still has v's Generation, and returns it with the new one. A conflict may be this process's own update,
 // the answer to which was lost: who asks reads again in any case.
 func (n Node) Update(ctx context.Context, v v1alpha1.Volume) (v1alpha1.Volume, error) {
-	return n.object(ctx, deskRequest{Op: opUpdate, Object: &v})
+	return n.object(ctx, pluginRequest{Op: opUpdate, Object: &v})
 }
 
 // Key returns the volume's key. A volume that was never served gets one.
 func (n Node) Key(ctx context.Context, name string) ([]byte, error) {
-	a, err := n.ask(ctx, deskRequest{Op: opKey, Volume: name})
+	a, err := n.callWithRetry(ctx, pluginRequest{Op: opKey, Volume: name})
 	return a.Key, err
 }
 
-func (n Node) object(ctx context.Context, r deskRequest) (v1alpha1.Volume, error) {
-	a, err := n.ask(ctx, r)
+func (n Node) object(ctx context.Context, r pluginRequest) (v1alpha1.Volume, error) {
+	a, err := n.callWithRetry(ctx, r)
 	if err == nil && a.Object == nil {
 		err = errors.New("the node plugin's response contains no Volume object")
 	}
@@ -188,10 +188,10 @@ func (n Node) object(ctx context.Context, r deskRequest) (v1alpha1.Volume, error
 	return *a.Object, nil
 }
 
-func (n Node) ask(ctx context.Context, r deskRequest) (deskAnswer, error) {
+func (n Node) callWithRetry(ctx context.Context, r pluginRequest) (pluginResponse, error) {
 	pause := firstRetry
 	for tries := 0; ; tries++ {
-		a, err := n.once(ctx, r)
+		a, err := n.call(ctx, r)
 		var refused *holder.RefusedError
 		if err == nil || errors.As(err, &refused) || errors.Is(err, ErrConflict) || errors.Is(err, ErrNotFound) || errors.Is(err, ErrRefused) {
 			return a, err
@@ -208,7 +208,7 @@ func (n Node) ask(ctx context.Context, r deskRequest) (deskAnswer, error) {
 	}
 }
 
-func (n Node) once(ctx context.Context, r deskRequest) (a deskAnswer, err error) {
+func (n Node) call(ctx context.Context, r pluginRequest) (a pluginResponse, err error) {
 	r.Keeper = n.Keeper
 	if err := holder.Call(ctx, n.Socket, r, &a); err != nil {
 		return a, err
@@ -216,11 +216,11 @@ func (n Node) once(ctx context.Context, r deskRequest) (a deskAnswer, err error)
 	switch a.Wrong {
 	case "":
 		return a, nil
-	case wrongConflict:
+	case codeConflict:
 		return a, fmt.Errorf("%w: %s", ErrConflict, a.Why)
-	case wrongNotFound:
+	case codeNotFound:
 		return a, fmt.Errorf("%w: %s", ErrNotFound, a.Why)
-	case wrongRefused:
+	case codeRefused:
 		return a, fmt.Errorf("%w: %s", ErrRefused, strings.TrimPrefix(a.Why, ErrRefused.Error()+": "))
 	default:
 		return a, errors.New(a.Why)

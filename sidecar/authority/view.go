@@ -37,8 +37,8 @@ type Assigned struct {
 }
 
 // GroupDesk is a Desk for volumes with copies on other nodes, too.
-type GroupDesk interface {
-	Desk
+type ReplicaHandler interface {
+	Handler
 	// Watch returns when the view has another version, or after a while.
 	Watch(ctx context.Context, version string) (View, error)
 	// Report takes what the process says of its replicas.
@@ -70,12 +70,12 @@ func KeeperToken(secret []byte, tenant string) string {
 // Watch returns when the view has another version, or after a while. A *holder.RefusedError: the other side
 // keeps no copies, as in privileged mode.
 func (n Node) Watch(ctx context.Context, version string) (View, error) {
-	a, err := n.ask(ctx, deskRequest{Op: opWatch, Version: version})
+	a, err := n.callWithRetry(ctx, pluginRequest{Op: opWatch, Version: version})
 	return a.View, err
 }
 
 // Report tells of the process's replicas, if the plugin is there.
 func (n Node) Report(ctx context.Context, p health.Process) error {
-	_, err := n.once(ctx, deskRequest{Op: opReport, Report: p})
+	_, err := n.call(ctx, pluginRequest{Op: opReport, Report: p})
 	return err
 }

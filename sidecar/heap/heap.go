@@ -17,73 +17,73 @@ import (
 
 const (
 	// Rest is the percentage that the heap grows by between two collections of a process that is not busy.
-	Rest = 50
+	IdlePercent = 50
 	// Room is what a busy process may allocate between two collections.
-	Room = 16 << 20
+	Headroom = 16 << 20
 	// soon after another is a collection of a process that is busy, and often so many one after the other: a start is none.
-	soon  = 250 * time.Millisecond
-	often = 4
+	busyInterval = 250 * time.Millisecond
+	busyStreak   = 4
 	// idle is a process that has not collected for so long.
-	idle = 5 * time.Second
+	idleAfter = 5 * time.Second
 	// least is what Go takes a small heap for: its first collection is at 4 MiB times the percentage.
-	least = 4 << 20
+	minHeap = 4 << 20
 )
 
 // keeper follows the collections of this process.
-type keeper struct {
-	mu      sync.Mutex // guards what follows
-	last    time.Time  // collection
-	row     int        // of collections, each soon after the one before
-	percent int        // as it is set
-	rest    *time.Timer
-	stopped bool
-	before  int // percentage, when it came
+type tuner struct {
+	mu        sync.Mutex // guards what follows
+	last      time.Time  // collection
+	streak    int        // of collections, each soon after the one before
+	percent   int        // as it is set
+	idleTimer *time.Timer
+	stopped   bool
+	before    int // percentage, when it came
 }
 
 // cycle is garbage as soon as it is made: the collector says so once in every cycle.
-type cycle struct{ k *keeper }
+type cycle struct{ k *tuner }
 
 // Keep follows the collections from here on, until stop is called. There is one at a time in a process.
-func Keep() (stop func()) {
-	k := &keeper{percent: Rest}
+func Tune() (stop func()) {
+	k := &tuner{percent: IdlePercent}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.rest = time.AfterFunc(time.Hour, k.idle)
-	k.before = debug.SetGCPercent(Rest)
-	k.listen()
+	k.idleTimer = time.AfterFunc(time.Hour, k.onIdle)
+	k.before = debug.SetGCPercent(IdlePercent)
+	k.armFinalizer()
 	return k.stop
 }
 
-func (k *keeper) stop() {
+func (k *tuner) stop() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.stopped = true
-	k.rest.Stop()
+	k.idleTimer.Stop()
 	debug.SetGCPercent(k.before)
 }
 
 // listen has collected called when the next collection is over.
-func (k *keeper) listen() {
+func (k *tuner) armFinalizer() {
 	runtime.SetFinalizer(&cycle{k}, func(c *cycle) { c.k.collected() })
 }
 
 // collected is called after each collection.
-func (k *keeper) collected() {
+func (k *tuner) collected() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.stopped {
 		return
 	}
-	k.listen()
+	k.armFinalizer()
 	now := time.Now()
-	if k.row++; now.Sub(k.last) > soon {
-		k.row = 0
+	if k.streak++; now.Sub(k.last) > busyInterval {
+		k.streak = 0
 	}
 	k.last = now
-	if k.row < often && k.percent == Rest {
+	if k.streak < busyStreak && k.percent == IdlePercent {
 		return
 	}
-	k.rest.Reset(idle)
+	k.idleTimer.Reset(idleAfter)
 	// What lives changes a little from one to the next, and to say so stops the process for a moment.
 	if want := percent(live()); want < k.percent || want > k.percent+k.percent/4 {
 		k.set(want)
@@ -91,12 +91,12 @@ func (k *keeper) collected() {
 }
 
 // idle is called when nothing was collected for a while.
-func (k *keeper) idle() {
+func (k *tuner) onIdle() {
 	k.mu.Lock()
-	quiet := !k.stopped && k.percent != Rest
+	quiet := !k.stopped && k.percent != IdlePercent
 	if quiet {
-		k.set(Rest)
-		k.row = 0
+		k.set(IdlePercent)
+		k.streak = 0
 	}
 	k.mu.Unlock()
 	if quiet {
@@ -104,14 +104,14 @@ func (k *keeper) idle() {
 	}
 }
 
-func (k *keeper) set(percent int) {
+func (k *tuner) set(percent int) {
 	k.percent = percent
 	debug.SetGCPercent(percent)
 }
 
 // percent is how much the heap may grow so that there is room.
 func percent(live uint64) int {
-	return max(Rest, int(100*Room/max(live, least)))
+	return max(IdlePercent, int(100*Headroom/max(live, minHeap)))
 }
 
 // live is how many bytes the last collection has found in use.
@@ -119,7 +119,7 @@ func live() uint64 {
 	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(sample)
 	if sample[0].Value.Kind() != metrics.KindUint64 {
-		return least
+		return minHeap
 	}
 	return sample[0].Value.Uint64()
 }

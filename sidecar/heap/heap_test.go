@@ -39,19 +39,19 @@ func percentNow() int {
 }
 
 // TestKeep: who is busy collects less often, and who has rested is as before.
-func TestKeep(t *testing.T) {
-	before := debug.SetGCPercent(Rest)
+func TestTune(t *testing.T) {
+	before := debug.SetGCPercent(IdlePercent)
 	defer debug.SetGCPercent(before)
 	often := collections(512 << 20)
-	stop := Keep()
+	stop := Tune()
 	defer stop()
 	require.Eventually(t, func() bool { // as soon as it has seen two collections, one soon after the other
 		collections(64 << 20)
-		return percentNow() > Rest
+		return percentNow() > IdlePercent
 	}, time.Minute, time.Millisecond)
 	seldom := collections(512 << 20)
 	require.Less(t, seldom, often/2, "GC cycles for 512 MiB of garbage; %d with the idle setting", often)
-	require.Eventually(t, func() bool { return percentNow() == Rest }, time.Minute, 50*time.Millisecond, "the idle setting is not restored")
+	require.Eventually(t, func() bool { return percentNow() == IdlePercent }, time.Minute, 50*time.Millisecond, "the idle setting is not restored")
 	stop()
-	require.Equal(t, Rest, percentNow())
+	require.Equal(t, IdlePercent, percentNow())
 }

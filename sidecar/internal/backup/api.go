@@ -19,21 +19,21 @@ import (
 func (s *Service) Handler(serve func(Call) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		answer, err := s.callSnapshots(r, serve)
+		response, err := s.callSnapshots(r, serve)
 		if err != nil {
 			w.WriteHeader(snapshotErrorCode(err))
-			answer = map[string]string{"error": err.Error()}
+			response = map[string]string{"error": err.Error()}
 		}
-		_ = json.NewEncoder(w).Encode(answer) // the client may have hung up
+		_ = json.NewEncoder(w).Encode(response) // the client may have hung up
 	}
 }
 
-var errNotHere = errors.New("is not mounted in this pod")
+var errUnknownVolume = errors.New("is not mounted in this pod")
 
 func snapshotErrorCode(err error) int {
 	for code, kinds := range map[int][]error{
 		http.StatusBadRequest: {snapshot.ErrBadName, errBadLimit, strconv.ErrSyntax, strconv.ErrRange},
-		http.StatusNotFound:   {errNotHere, catalogue.ErrNoSnapshot},
+		http.StatusNotFound:   {errUnknownVolume, catalogue.ErrNoSnapshot},
 		http.StatusConflict:   {store.ErrTooManyFrozen, store.ErrFrozenExists, errHeld, errHoldEnded},
 	} {
 		for _, kind := range kinds {
@@ -53,9 +53,9 @@ type Call struct {
 }
 
 func (s *Service) callSnapshots(r *http.Request, serve func(Call) (any, error)) (any, error) {
-	v := s.mountedAs(r.FormValue("volume"))
+	v := s.ownVolume(r.FormValue("volume"))
 	if v == nil {
-		return nil, fmt.Errorf("volume %s %w", r.FormValue("volume"), errNotHere)
+		return nil, fmt.Errorf("volume %s %w", r.FormValue("volume"), errUnknownVolume)
 	}
 	q, err := v.snapshotQueue()
 	if err != nil {

@@ -132,7 +132,7 @@ func (s *Service) classOf(key string) string {
 }
 
 // mountedAs is the pod's volume of an object's name; nil if it has none.
-func (s *Service) mountedAs(name string) *Volume {
+func (s *Service) ownVolume(name string) *Volume {
 	for _, v := range s.volumes {
 		if v.claim.Name() == name {
 			return v

@@ -9,7 +9,7 @@ import (
 )
 
 // TestHoldEndsByItself: writes go on at the limit, and a snapshot that comes later is refused.
-func TestHoldEndsByItself(t *testing.T) {
+func TestHoldExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start, resumed := time.Now(), make(chan time.Duration, 1)
 		resume := func() { resumed <- time.Since(start) }

@@ -19,7 +19,7 @@ import (
 )
 
 // lastSegmentTime is how long a sidecar that ends waits for the bucket. Programs wait with it in an upgrade.
-const lastSegmentTime = 2 * time.Second
+const lastSegmentTimeout = 2 * time.Second
 
 // shippedLog is the log of a volume whose class has ship. Other volumes have nothing in its place.
 type shippedLog struct {
@@ -84,9 +84,9 @@ func (v *Volume) StopShipping() {
 	}
 	l.stop()
 	l.running.Wait()
-	ctx, cancel := context.WithTimeout(context.Background(), lastSegmentTime)
+	ctx, cancel := context.WithTimeout(context.Background(), lastSegmentTimeout)
 	defer cancel()
-	syncing, synced := context.WithTimeout(ctx, lastSegmentTime/2)
+	syncing, synced := context.WithTimeout(ctx, lastSegmentTimeout/2)
 	go func() { // without a majority, it ends when the group is closed
 		defer synced()
 		_ = v.mount.FS().Sync(syncing, &cachefs.Caller{})
@@ -101,8 +101,8 @@ func (v *Volume) StopShipping() {
 func (v *Volume) ShipStatus() *status.Log {
 	l := v.shipped.Load()
 	if l == nil {
-		if refused := v.s.unavailable; v.spec.Ship > 0 && refused != nil {
-			return &status.Log{Gap: refused.Error()}
+		if unavailable := v.s.unavailable; v.spec.Ship > 0 && unavailable != nil {
+			return &status.Log{Gap: unavailable.Error()}
 		}
 		return nil
 	}

@@ -110,7 +110,7 @@ func (v *Volume) SnapshotView() session.Snapshots {
 }
 
 // listLimit is how long a page waits for the bucket.
-const listLimit = 2 * time.Second
+const listTimeout = 2 * time.Second
 
 // ListSnapshots returns the snapshots in the volume's catalog, which it decrypts with keys.
 func (v *Volume) ListSnapshots(ctx context.Context, keys *seal.Keys) (any, error) {
@@ -121,7 +121,7 @@ func (v *Volume) ListSnapshots(ctx context.Context, keys *seal.Keys) (any, error
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, listLimit)
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	client := catalogue.Client{Bucket: v.s.bucket, Volume: id, Keys: keys, Now: v.s.cfg.Now}
 	c, err := client.Catalogue(ctx)

@@ -24,7 +24,7 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 		return
 	}
 	if s.cfg.Relay != nil { // a cluster has snapshots, and no cold data
-		if v := s.mountedAs(o.Name); v == nil || v.spec.Bucket.Class != "" {
+		if v := s.ownVolume(o.Name); v == nil || v.spec.Bucket.Class != "" {
 			s.attachQueue(g, o, r.Path(), keys, nil)
 		}
 		return
@@ -36,13 +36,13 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 		Name:      strings.TrimPrefix(o.Namespace+"."+name, "default."),
 		PeersRoom: g.PeersRoom,
 		PeersHot: func(ctx context.Context) []store.Want {
-			if s.mountedAs(name) != nil {
+			if s.ownVolume(name) != nil {
 				return nil
 			}
 			return g.PeersHot(ctx)
 		},
 		Limit: func() int64 {
-			if v := s.mountedAs(name); v != nil {
+			if v := s.ownVolume(name); v != nil {
 				return v.spec.EvictAbove
 			} else if now, ok := s.cfg.Host.Object(name); ok {
 				return now.EvictAbove
@@ -57,7 +57,7 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 			return ids, err
 		},
 		Upload: func(ctx context.Context) (bool, error) {
-			v := s.mountedAs(name)
+			v := s.ownVolume(name)
 			if v == nil {
 				return false, nil
 			}
@@ -76,8 +76,8 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 
 // checkTier refuses to mount a volume that could not read its files, and tells the other replicas the limit.
 func (v *Volume) CheckTier(ctx context.Context, s *store.Store) error {
-	refused := v.s.unavailable
-	if refused == nil {
+	unavailable := v.s.unavailable
+	if unavailable == nil {
 		if v.claim.Object().EvictAbove == v.spec.EvictAbove {
 			return nil
 		}
@@ -92,11 +92,11 @@ func (v *Volume) CheckTier(ctx context.Context, s *store.Store) error {
 	}
 	_, err := v.s.cfg.FS.Stat(filepath.Join(s.Dir(), pack.OriginFile))
 	if s.Counts().EvictedBytes > 0 || err == nil && !s.Complete() {
-		return fmt.Errorf("some of the volume's data exists only in a bucket, but %w", refused)
+		return fmt.Errorf("some of the volume's data exists only in a bucket, but %w", unavailable)
 	}
 	if v.spec.EvictAbove > 0 {
 		v.s.cfg.Logger.Warn("ignoring evictAbove of the class: no bucket is available, so all data stays on disk",
-			"volume", v.claim.Name(), "err", refused)
+			"volume", v.claim.Name(), "err", unavailable)
 	}
 	return nil
 }

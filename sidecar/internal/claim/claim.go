@@ -81,7 +81,7 @@ func (c *Claim) Prepare(ctx context.Context) error {
 	if err := c.ensureObject(ctx); err != nil {
 		return err
 	}
-	c.checkCopies()
+	c.logReplicaMismatch()
 	return c.checkSize()
 }
 
@@ -116,7 +116,7 @@ func (c *Claim) ensureObject(ctx context.Context) error {
 }
 
 // checkCopies tells of a class that asks for another number of copies than the volume has: a class decides that once, when a volume is made.
-func (c *Claim) checkCopies() {
+func (c *Claim) logReplicaMismatch() {
 	o := c.Object()
 	if have := o.Copies(); have != max(c.cfg.Spec.Replicas, 1) {
 		c.cfg.Logger.Info("replica count differs from the class; the class applies only to new volumes",

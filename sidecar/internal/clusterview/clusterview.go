@@ -61,7 +61,7 @@ func (c *Cache) Assigned(volume string) authority.Assigned {
 }
 
 // askAgain is after how long a plugin is asked again that shows no views: it may have been upgraded.
-const askAgain = 10 * time.Second
+const watchRetryInterval = 10 * time.Second
 
 // Watch implements watcher.
 func (c *Cache) Watch(ctx context.Context, changed func()) error {
@@ -71,7 +71,7 @@ func (c *Cache) Watch(ctx context.Context, changed func()) error {
 			err = c.Credentials.Set(view.Certificate, view.Roots)
 		}
 		if err != nil {
-			_ = clock.Sleep(ctx, askAgain) // the loop looks at ctx
+			_ = clock.Sleep(ctx, watchRetryInterval) // the loop looks at ctx
 			continue
 		}
 		c.view.Store(&view)

@@ -9,12 +9,12 @@ import (
 	"github.com/remora-storage/remora/volume/volumetest"
 )
 
-func TestANodeVouchesForItsOwn(t *testing.T) {
+func TestPeerMayActOnlyForItsOwnNode(t *testing.T) {
 	o := volumetest.Ready("db-0", "n1", "n2", "n3").Volume()
 	for _, c := range []struct {
-		peer   identity.Identity
-		member int
-		heard  bool
+		peer    identity.Identity
+		member  int
+		allowed bool
 	}{
 		{identity.Identity{Node: "n1", Pod: "db-0"}, 0, true},
 		{identity.Identity{Node: "n1", Keeper: true}, 0, true},
@@ -22,6 +22,6 @@ func TestANodeVouchesForItsOwn(t *testing.T) {
 		{identity.Identity{Node: "n2", Keeper: true}, 0, false},
 		{identity.Identity{Node: "n2", Pod: "db-0"}, 1, false}, // the owner before
 	} {
-		require.Equal(t, c.heard, AuthorizePeer(c.peer, &o, &o.Members[c.member]) == nil, "%#v", c)
+		require.Equal(t, c.allowed, AuthorizePeer(c.peer, &o, &o.Members[c.member]) == nil, "%#v", c)
 	}
 }

@@ -40,7 +40,7 @@ type Config struct {
 }
 
 // takeOverTime is how long a sidecar waits for the lock of a predecessor that is just dying.
-const takeOverTime = 5 * time.Second
+const lockTimeout = 5 * time.Second
 
 // disks are the disk directories that this sidecar serves.
 type Set struct {
@@ -49,7 +49,7 @@ type Set struct {
 	opening sync.Mutex // held while a directory is opened: our own lock on it must not look like another's
 	mu      sync.Mutex
 	open    []*Directory
-	broken  map[string]error // directories that are damaged, and why; they are not opened again
+	corrupt map[string]error // directories that are damaged, and why; they are not opened again
 	keep    int64            // bytes that the node needs free on their disk, to evict no pod
 }
 
@@ -106,18 +106,18 @@ func (d *Set) first() *Directory {
 func (d *Set) Corruption(name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.broken[name]
+	return d.corrupt[name]
 }
 
 // note remembers damage: to read the journal again would find it again.
-func (d *Set) note(name string, err error) error {
+func (d *Set) recordCorruption(name string, err error) error {
 	if failure.Corrupt(err) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if d.broken == nil {
-			d.broken = map[string]error{}
+		if d.corrupt == nil {
+			d.corrupt = map[string]error{}
 		}
-		d.broken[name] = err
+		d.corrupt[name] = err
 	}
 	return err
 }
@@ -160,7 +160,7 @@ func (d *Set) ForNewReplica(ctx context.Context) (*Directory, error) {
 			continue
 		}
 		o, err := d.openOnce(name)
-		if errors.Is(err, diskdir.ErrInUse) || failure.Corrupt(d.note(name, err)) {
+		if errors.Is(err, diskdir.ErrInUse) || failure.Corrupt(d.recordCorruption(name, err)) {
 			continue
 		}
 		if err != nil {
@@ -175,7 +175,7 @@ func (d *Set) ForNewReplica(ctx context.Context) (*Directory, error) {
 			mine = mine && d.cfg.Owns(info.Volume)
 		}
 		if mine {
-			if o, err = d.start(o); failure.Corrupt(d.note(name, err)) {
+			if o, err = d.start(o); failure.Corrupt(d.recordCorruption(name, err)) {
 				continue
 			}
 			return o, err
@@ -196,7 +196,7 @@ func (d *Set) openOnce(name string) (*Directory, error) {
 
 // openWait opens a directory that holds one of our replicas; a predecessor may be just dying.
 func (d *Set) openWait(ctx context.Context, name string) (*Directory, error) {
-	deadline := time.Now().Add(takeOverTime)
+	deadline := time.Now().Add(lockTimeout)
 	for first := true; ; first = false {
 		o, err := d.tryOpen(name)
 		if err == nil {
@@ -206,7 +206,7 @@ func (d *Set) openWait(ctx context.Context, name string) (*Directory, error) {
 			return nil, err
 		}
 		if first {
-			d.cfg.Logger.Info("waiting for another process to unlock the disk directory", "disk", name, "limit", takeOverTime, "err", err)
+			d.cfg.Logger.Info("waiting for another process to unlock the disk directory", "disk", name, "limit", lockTimeout, "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -229,7 +229,7 @@ func (d *Set) tryOpen(name string) (*Directory, error) {
 	if err == nil {
 		o, err = d.start(o)
 	}
-	return o, d.note(name, err)
+	return o, d.recordCorruption(name, err)
 }
 
 // start reads the journal.
@@ -238,7 +238,7 @@ func (d *Set) start(o *Directory) (*Directory, error) {
 	if err != nil {
 		return nil, errors.Join(err, o.Dir.Close())
 	}
-	cfg := replication.Config{FS: d.cfg.FS, Rand: d.cfg.Rand, Logger: d.cfg.Logger, OnSync: d.synced(o.Name)}
+	cfg := replication.Config{FS: d.cfg.FS, Rand: d.cfg.Rand, Logger: d.cfg.Logger, OnSync: d.syncObserver(o.Name)}
 	o.Disk, err = replication.OpenDisk(cfg, o.Dir)
 	if err != nil {
 		return nil, errors.Join(err, o.Dir.Close())
@@ -282,5 +282,5 @@ func (d *Set) Release(o *Directory) error {
 func (d *Set) ForgetCorruption(gone func(name string) bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.broken, func(name string, _ error) bool { return gone(name) })
+	maps.DeleteFunc(d.corrupt, func(name string, _ error) bool { return gone(name) })
 }

@@ -38,7 +38,7 @@ func NewSyncHistogram() *prometheus.HistogramVec {
 }
 
 // synced returns who counts the syncs of a disk directory; nil where there are no metrics.
-func (d *Set) synced(name string) func(time.Duration) {
+func (d *Set) syncObserver(name string) func(time.Duration) {
 	if d.cfg.Syncs == nil {
 		return nil
 	}

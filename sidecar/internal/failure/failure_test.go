@@ -13,7 +13,7 @@ import (
 )
 
 // TestWhatIsNoDamage: another version's, or another tenant's, is not to be replaced.
-func TestWhatIsNoDamage(t *testing.T) {
+func TestCorruptExcludesIntactData(t *testing.T) {
 	require.False(t, Corrupt(&diskdir.NotOursError{Sound: true}))
 	require.True(t, Corrupt(&diskdir.NotOursError{}))
 	require.False(t, Corrupt(&journal.MismatchError{}))

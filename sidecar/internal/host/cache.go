@@ -143,7 +143,7 @@ func (c *volumeCache) modify(ctx context.Context, volume string, change func(*v1
 }
 
 // free tells whether a disk directory is nobody's but a host's: no pod that may start here has the replica of a volume of its own in it.
-func (c *volumeCache) free(disk string) bool {
+func (c *volumeCache) isUnreserved(disk string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range c.all {
@@ -183,7 +183,7 @@ func (c *volumeCache) wantedMembers(volume string) []members.Member {
 
 // changed writes into the object what the leader's log says about the members, unless it knows that.
 func (c *volumeCache) recordMembers(ctx context.Context, volume string, index uint64, voters, learners []uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, tendPatience)
+	ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
 	defer cancel()
 	_, err := c.modify(ctx, volume, func(o *v1alpha1.Volume) error {
 		if !transition.Announce(o, index, names(voters), names(learners)) {

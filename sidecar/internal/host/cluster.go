@@ -14,7 +14,7 @@ import (
 
 // follow does in a cluster what the view asks beside serving members: a keeper gives directories back, and a
 // pod's sidecar stays within reach of the keepers.
-func (h *Host) follow() {
+func (h *Host) applyView() {
 	if h.cfg.Cluster == nil || !h.cfg.Cluster.HasView() {
 		return
 	}
@@ -39,20 +39,20 @@ func (h *Host) follow() {
 		net.KeepInTouch(slices.DeleteFunc(slices.Collect(maps.Values(view.Keepers)), unknown))
 	}
 	for _, r := range h.replicas.list() {
-		h.followReplica(r)
+		h.applyViewToReplica(r)
 	}
 }
 
-func (h *Host) followReplica(r *Replica) {
+func (h *Host) applyViewToReplica(r *Replica) {
 	o, _ := h.volumes.get(r.volume)
 	assigned := h.cfg.Cluster.Assigned(r.volume)
 	switch {
 	case o.Survivor == r.id.String() && !r.survivor:
 		h.reopen(r, fmt.Errorf("volume %s continues with only this replica after accept-loss", r.volume))
 	case h.cfg.Owns(r.volume) && o.Several() && assigned.Name == "":
-		h.end(fmt.Errorf("another pod has taken over volume %s", r.volume))
+		h.fail(fmt.Errorf("another pod has taken over volume %s", r.volume))
 	case h.cfg.Owns(r.volume) && o.Several() && o.Member(r.id.String()) == nil:
-		h.end(fmt.Errorf("replica %s was removed from volume %s and will be replaced by a new replica", r.id, r.volume))
+		h.fail(fmt.Errorf("replica %s was removed from volume %s and will be replaced by a new replica", r.id, r.volume))
 	default:
 		h.verifyOnce(r, assigned.Verify)
 	}
@@ -62,12 +62,12 @@ func (h *Host) followReplica(r *Replica) {
 // pod's sidecar, whose file systems are open on it, another process.
 func (h *Host) reopen(r *Replica, why error) {
 	if h.cfg.Cluster == nil || !h.cfg.Keeper {
-		h.end(why)
+		h.fail(why)
 		return
 	}
 	h.cfg.Logger.Warn("reopening disk directory", "disk", r.disk.Name, "err", why)
 	h.release(r.disk)
-	h.look()
+	h.trigger()
 }
 
 // release closes a disk directory with its replicas, which hand leadership on.
@@ -78,7 +78,7 @@ func (h *Host) release(d *disks.Directory) {
 		closing.Go(r.Close)
 	}
 	err := closing.Wait()
-	h.givenUpClosing.Wait()
+	h.lostClosing.Wait()
 	for _, r := range in {
 		h.replicas.remove(r.id)
 		delete(h.parked, r.id)

@@ -46,39 +46,39 @@ type Host struct {
 	opener   *opener
 	peers    *peers
 	permit   *shutdownPermit
-	givenUp  *giveUpLimiter
+	losses   *lossLimiter
 	errs     *errorLog
 
-	ctx            context.Context // parent of all work that the Host starts
-	stop           context.CancelFunc
-	work           sync.WaitGroup
-	givenUpClosing sync.WaitGroup // replicas that were marked lost and are still closing
-	kick           chan struct{}  // triggers a reconciliation
-	ended          chan error     // see Fatal
+	ctx         context.Context // parent of all work that the Host starts
+	stop        context.CancelFunc
+	work        sync.WaitGroup
+	lostClosing sync.WaitGroup // replicas that were marked lost and are still closing
+	triggered   chan struct{}  // triggers a reconciliation
+	ended       chan error     // see Fatal
 
 	// Only the reconcile loop uses these fields.
-	parked map[diskdir.ID]*Replica
-	forgot time.Time // when forget last ran
+	parked     map[diskdir.ID]*Replica
+	lastForget time.Time // when forget last ran
 }
 
 // New returns a Host that serves nothing until Start is called.
 func New(cfg Config) *Host {
 	h := &Host{
-		cfg:      &cfg,
-		volumes:  newVolumeCache(&cfg),
-		replicas: &replicaSet{byID: map[diskdir.ID]*Replica{}},
-		givenUp:  &giveUpLimiter{byVolume: map[string]givenUp{}},
-		errs:     &errorLog{cfg: &cfg, last: map[string]string{}},
-		kick:     make(chan struct{}, 1),
-		ended:    make(chan error, 1),
-		parked:   map[diskdir.ID]*Replica{},
+		cfg:       &cfg,
+		volumes:   newVolumeCache(&cfg),
+		replicas:  &replicaSet{byID: map[diskdir.ID]*Replica{}},
+		losses:    &lossLimiter{byVolume: map[string]lostCount{}},
+		errs:      &errorLog{cfg: &cfg, last: map[string]string{}},
+		triggered: make(chan struct{}, 1),
+		ended:     make(chan error, 1),
+		parked:    map[diskdir.ID]*Replica{},
 	}
 	h.joiner = &joiner{cfg: h.cfg, volumes: h.volumes}
-	h.peers = &peers{cfg: h.cfg, volumes: h.volumes, replicas: h.replicas, errs: h.errs, look: h.look}
+	h.peers = &peers{cfg: h.cfg, volumes: h.volumes, replicas: h.replicas, errs: h.errs, trigger: h.trigger}
 	h.peers.listen = h.peers.openTransport
 	h.permit = &shutdownPermit{volumes: h.volumes, replicas: h.replicas, peers: h.peers}
 	h.peers.permit = h.permit
-	h.opener = &opener{cfg: h.cfg, volumes: h.volumes, peers: h.peers, look: h.look}
+	h.opener = &opener{cfg: h.cfg, volumes: h.volumes, peers: h.peers, trigger: h.trigger}
 	h.opener.open = h.opener.openGroup
 	return h
 }
@@ -95,7 +95,7 @@ func (h *Host) Close() error {
 		return nil
 	}
 	h.Stop()
-	h.givenUpClosing.Wait()
+	h.lostClosing.Wait()
 	all := slices.AppendSeq(h.replicas.list(), maps.Values(h.parked))
 	net := h.peers.current()
 	errs := make([]error, len(all))
@@ -111,15 +111,15 @@ func (h *Host) Close() error {
 }
 
 // look has the objects looked at soon.
-func (h *Host) look() {
+func (h *Host) trigger() {
 	select {
-	case h.kick <- struct{}{}:
+	case h.triggered <- struct{}{}:
 	default:
 	}
 }
 
 // end has the process end, for the first reason of any.
-func (h *Host) end(why error) {
+func (h *Host) fail(why error) {
 	select {
 	case h.ended <- why:
 	default:
@@ -150,11 +150,11 @@ func (h *Host) AddOwner(volume string, trace *telemetry.VolumeRecorder) {
 }
 
 // ServeLeave requests (POST) or returns (DELETE) a shutdown permit.
-func (h *Host) ServeLeave(w http.ResponseWriter, r *http.Request) { h.permit.serveLeave(w, r) }
+func (h *Host) ServeShutdownPermit(w http.ResponseWriter, r *http.Request) { h.permit.serveHTTP(w, r) }
 
 // Reporter returns the read-only view of the Host that status, readiness and metrics use.
 func (h *Host) Reporter() *Reporter {
-	return &Reporter{cfg: h.cfg, volumes: h.volumes, replicas: h.replicas, peers: h.peers, givenUp: h.givenUp}
+	return &Reporter{cfg: h.cfg, volumes: h.volumes, replicas: h.replicas, peers: h.peers, losses: h.losses}
 }
 
 // Stop ends the reconcile loop and waits for background work, but leaves the replicas open. It

@@ -108,18 +108,18 @@ func (d *tenant) process(node, pod string, volumes ...string) *Host {
 			FS: disk.OS, Rand: rand.Reader, Logger: logger}),
 		Advise: noAdvice, FS: disk.OS, Rand: rand.Reader, Logger: logger,
 	})
-	h.opener.open = openPretended
-	h.peers.listen = func(context.Context) (network, error) { return pretendedNet(node + ":" + pod), nil }
+	h.opener.open = openFakeGroup
+	h.peers.listen = func(context.Context) (network, error) { return fakeNetwork(node + ":" + pod), nil }
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	for _, volume := range own {
 		h.AddOwner(volume, nil)
 	}
-	d.t.Cleanup(func() { d.end(h) })
+	d.t.Cleanup(func() { d.shutDown(h) })
 	return h
 }
 
 // end ends a process; again is nothing.
-func (d *tenant) end(h *Host) {
+func (d *tenant) shutDown(h *Host) {
 	if h.ctx.Err() == nil {
 		require.NoError(d.t, errors.Join(h.Close(), h.cfg.Disks.Close()))
 	}
@@ -127,50 +127,50 @@ func (d *tenant) end(h *Host) {
 
 func noAdvice(err error) error { return err }
 
-type pretendedNet string
+type fakeNetwork string
 
-func (n pretendedNet) Addr() string { return string(n) }
-func (n pretendedNet) Close() error { return nil }
+func (n fakeNetwork) Addr() string { return string(n) }
+func (n fakeNetwork) Close() error { return nil }
 
 // pretended is a group that is always well, and filled when it is told to be.
-type pretended struct {
-	what   opening
-	mu     sync.Mutex
-	filled bool
-	alone  bool
-	err    error
-	says   *memberStatus // instead
+type fakeGroup struct {
+	what     opening
+	mu       sync.Mutex
+	filled   bool
+	alone    bool
+	err      error
+	override *memberStatus // instead
 }
 
-func openPretended(_ context.Context, _ *Replica, what opening) (hostedGroup, error) {
-	return &pretended{what: what}, nil
+func openFakeGroup(_ context.Context, _ *Replica, what opening) (hostedGroup, error) {
+	return &fakeGroup{what: what}, nil
 }
 
-func (p *pretended) Member() memberStatus {
+func (p *fakeGroup) Member() memberStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.says != nil {
-		return *p.says
+	if p.override != nil {
+		return *p.override
 	}
 	return memberStatus{CaughtUp: true, Filled: p.filled, WentAlone: p.alone, Err: p.err}
 }
 
-func (p *pretended) Close(context.Context) error { return p.what.replica.Close() }
+func (p *fakeGroup) Close(context.Context) error { return p.what.replica.Close() }
 
 // TestADirectoryOfAnother: who finds a disk directory served by another process says so, once, and serves it when that has ended.
-func TestADirectoryOfAnother(t *testing.T) {
+func TestDiskDirectoryInUseIsTakenOverLater(t *testing.T) {
 	d := newTenant(t)
-	owner, b, c := d.three()
-	var said bytes.Buffer
+	owner, b, c := d.threeReplicas()
+	var logged bytes.Buffer
 	second := d.process("b", "keeper-b2")
-	second.cfg.Logger = slog.New(slog.NewTextHandler(&said, nil))
+	second.cfg.Logger = slog.New(slog.NewTextHandler(&logged, nil))
 	for range 3 {
 		second.poll(second.ctx)
 	}
 	require.Empty(t, second.Reporter().Hosted())
-	require.Equal(t, 1, strings.Count(said.String(), "disk directory is in use by another process"), said.String())
-	require.Contains(t, said.String(), filepath.Join(d.dir, "b", "disk-0"))
-	d.end(b)
+	require.Equal(t, 1, strings.Count(logged.String(), "disk directory is in use by another process"), logged.String())
+	require.Contains(t, logged.String(), filepath.Join(d.dir, "b", "disk-0"))
+	d.shutDown(b)
 	d.await("the second keeper to serve the replica", func() bool { return len(second.Reporter().Hosted()) == 1 }, owner, second, c)
 }
 
@@ -183,7 +183,7 @@ func roles(o v1alpha1.Volume) map[string]string {
 }
 
 // three makes a volume with its pod on node a and keepers on b and c.
-func (d *tenant) three() (owner, b, c *Host) {
+func (d *tenant) threeReplicas() (owner, b, c *Host) {
 	d.volume("data-db-0", "a", "a", "b", "c")
 	owner, b, c = d.process("a", "db-0", "data"), d.process("b", "keeper-b"), d.process("c", "keeper-c")
 	joined := make(chan error, 1)
@@ -193,7 +193,7 @@ func (d *tenant) three() (owner, b, c *Host) {
 	return owner, b, c
 }
 
-func TestTheFirstMembersBeginTogether(t *testing.T) {
+func TestBootstrapWaitsForAllMembers(t *testing.T) {
 	d := newTenant(t)
 	d.volume("data-db-0", "a", "a", "b", "c")
 	b, c := d.process("b", "keeper-b"), d.process("c", "keeper-c")
@@ -225,12 +225,12 @@ func TestTheFirstMembersBeginTogether(t *testing.T) {
 	d.await("readiness", func() bool { return b.Reporter().Ready() == nil }, b) // its replica opens in the background
 }
 
-func TestAReplicaIsMadeOnce(t *testing.T) {
+func TestTakeoverReusesReplicas(t *testing.T) {
 	d := newTenant(t)
-	owner, b, c := d.three()
+	owner, b, c := d.threeReplicas()
 	first := d.object("data-db-0").Members
 	for _, h := range []*Host{owner, b, c} {
-		d.end(h)
+		d.shutDown(h)
 	}
 	// Other processes on the same disks: a keeper where the pod was, a pod of another volume where a keeper was.
 	d.volume("data-db-1", "b", "b", "c", "a")
@@ -247,12 +247,12 @@ func TestAReplicaIsMadeOnce(t *testing.T) {
 }
 
 // racing is an authority at which somebody else is faster, once.
-type racing struct {
+type racingStore struct {
 	authority.Files
 	first func()
 }
 
-func (r *racing) Update(ctx context.Context, v v1alpha1.Volume) (v1alpha1.Volume, error) {
+func (r *racingStore) Update(ctx context.Context, v v1alpha1.Volume) (v1alpha1.Volume, error) {
 	if first := r.first; first != nil {
 		r.first = nil
 		first()
@@ -261,9 +261,9 @@ func (r *racing) Update(ctx context.Context, v v1alpha1.Volume) (v1alpha1.Volume
 }
 
 // TestAReplicaThatIsNotWantedGoesAgain: two join for one place, and one of them loses. No directory stays that nobody knows.
-func TestAReplicaThatIsNotWantedGoesAgain(t *testing.T) {
+func TestUnneededEmptyReplicaIsRemoved(t *testing.T) {
 	d := newTenant(t)
-	owner, b, c := d.three()
+	owner, b, c := d.threeReplicas()
 	d.ready()
 	replicas := func(node string) (names []string) {
 		list, err := filepath.Glob(filepath.Join(d.dir, node, "*", "replicas", "*"))
@@ -278,7 +278,7 @@ func TestAReplicaThatIsNotWantedGoesAgain(t *testing.T) {
 	d.lose("data-db-0", "c", "d")
 	e := d.process("d", "keeper-d")
 	made := 0
-	e.cfg.Objects = &racing{d.auth, func() {
+	e.cfg.Objects = &racingStore{d.auth, func() {
 		made = len(replicas("d"))
 		d.change("data-db-0", func(o *v1alpha1.Volume) { o.Nodes = []string{"a", "b", "e"} }) // it shall be elsewhere
 	}}
@@ -292,7 +292,7 @@ func TestAReplicaThatIsNotWantedGoesAgain(t *testing.T) {
 	require.Len(t, replicas("d"), 1)
 	require.Equal(t, v1alpha1.RoleLearner, roles(o)["d"])
 	for _, h := range []*Host{owner, b, c, e} {
-		d.end(h)
+		d.shutDown(h)
 	}
 }
 
@@ -338,9 +338,9 @@ func ids(o v1alpha1.Volume, nodes ...string) (list []uint64) {
 // TestALostNodeIsReplaced walks through fail-node: the pod moves to an empty node.
 func TestALostNodeIsReplaced(t *testing.T) {
 	d := newTenant(t)
-	owner, b, c := d.three()
+	owner, b, c := d.threeReplicas()
 	d.change("data-db-0", func(o *v1alpha1.Volume) { o.Phase = v1alpha1.VolumeReady })
-	d.end(owner)
+	d.shutDown(owner)
 	d.lose("data-db-0", "a", "d")
 	moved := d.process("d", "db-0", "data")
 	require.NoError(t, d.joined(moved, "data-db-0", b, c), "the owner serves as a learner")
@@ -348,7 +348,7 @@ func TestALostNodeIsReplaced(t *testing.T) {
 	require.Equal(t, map[string]string{"a": "leaving", "b": "voter", "c": "voter", "d": "learner"}, roles(o))
 	require.False(t, o.Members[memberOn(o, "d")].Filled)
 
-	r := moved.hostedNow("data-db-0").open().(*pretended)
+	r := moved.hostedNow("data-db-0").open().(*fakeGroup)
 	r.mu.Lock()
 	r.filled = true
 	r.mu.Unlock()
@@ -364,9 +364,9 @@ func TestALostNodeIsReplaced(t *testing.T) {
 	require.Equal(t, want, roles(d.object("data-db-0")))
 }
 
-func TestAReplicaThatIsNoMemberIsClosed(t *testing.T) {
+func TestRemovedReplicaIsClosed(t *testing.T) {
 	d := newTenant(t)
-	_, _, c := d.three()
+	_, _, c := d.threeReplicas()
 	d.await("a replica on c", func() bool { return len(c.Reporter().Hosted()) == 1 }, c)
 	id := c.Reporter().Hosted()[0].ID
 	d.change("data-db-0", func(o *v1alpha1.Volume) {
@@ -384,7 +384,7 @@ func TestAReplicaThatIsNoMemberIsClosed(t *testing.T) {
 // TestTwoPodsOnANode: each has a disk directory of its own.
 func TestTwoPodsOnANode(t *testing.T) {
 	d := newTenant(t)
-	d.three()
+	d.threeReplicas()
 	d.volume("data-web-0", "a", "a", "b", "c")
 	second := d.process("a", "web-0", "data")
 	o := d.object("data-web-0")
@@ -404,8 +404,8 @@ func TestTwoPodsOnANode(t *testing.T) {
 
 func TestTwoOfThreeDisksLost(t *testing.T) {
 	d := newTenant(t)
-	owner, b, c := d.three()
-	d.end(owner)
+	owner, b, c := d.threeReplicas()
+	d.shutDown(owner)
 	d.lose("data-db-0", "a", "d")
 	d.lose("data-db-0", "b", "e")
 	moved, e := d.process("d", "db-0", "data"), d.process("e", "keeper-e")
@@ -432,7 +432,7 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 	c.poll(c.ctx)
 	require.Equal(t, survivor.Replica, d.object("data-db-0").Survivor, "the survivor's checkpoint lacks the new membership")
 	for _, r := range c.replicas.list() {
-		if g, ok := r.open().(*pretended); ok {
+		if g, ok := r.open().(*fakeGroup); ok {
 			g.mu.Lock()
 			g.alone = true
 			g.mu.Unlock()
@@ -445,9 +445,9 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 	require.Equal(t, map[string]string{"c": "voter", "d": "learner", "e": "learner"}, roles(d.object("data-db-0")))
 }
 
-func TestWhoMaySpeak(t *testing.T) {
+func TestPeerAuthorization(t *testing.T) {
 	d := newTenant(t)
-	_, b, c := d.three()
+	_, b, c := d.threeReplicas()
 	d.await("the keepers to register", func() bool {
 		return podOn(d.object("data-db-0"), "b") == "keeper-b" && podOn(d.object("data-db-0"), "c") == "keeper-c"
 	}, b, c)
@@ -478,17 +478,17 @@ func TestWhoMaySpeak(t *testing.T) {
 }
 
 // TestACopyOfAnotherVolumesReplica: a replica directory is what its superblock says, whatever it is called.
-func TestACopyOfAnotherVolumesReplica(t *testing.T) {
+func TestCopiedReplicaDirectoryIsRejected(t *testing.T) {
 	d := newTenant(t)
-	_, b, _ := d.three()
-	d.end(b)
+	_, b, _ := d.threeReplicas()
+	d.shutDown(b)
 	o := d.object("data-db-0")
 	id := o.Members[memberOn(o, "b")].Replica
 	replicas := filepath.Join(d.dir, "b", "disk-0", "replicas")
 	d.volume("data-db-1", "x", "b", "x", "y")
 	other := d.process("b", "keeper-b")
 	d.await("a replica of the other volume", func() bool { return len(d.object("data-db-1").Members) == 1 }, other)
-	d.end(other)
+	d.shutDown(other)
 	require.NoError(t, os.RemoveAll(filepath.Join(replicas, id)))
 	require.NoError(t, os.CopyFS(filepath.Join(replicas, id), os.DirFS(filepath.Join(replicas, d.object("data-db-1").Members[0].Replica))))
 	other = d.process("b", "keeper-b")
@@ -507,16 +507,16 @@ func memberOn(o v1alpha1.Volume, node string) int {
 }
 
 // TestASurvivorIsServedThoughItsVolumeIsNot: whoever accepts the loss must be able to ask what it has.
-func TestASurvivorIsServedThoughItsVolumeIsNot(t *testing.T) {
+func TestSurvivorIsServedWithoutQuorum(t *testing.T) {
 	d := newTenant(t)
-	owner, _, _ := d.three()
-	d.end(owner)
+	owner, _, _ := d.threeReplicas()
+	d.shutDown(owner)
 	d.lose("data-db-0", "b", "d")
 	d.lose("data-db-0", "c", "e")
-	again := d.process("a", "db-0", "data")
+	shouldRetry := d.process("a", "db-0", "data")
 	var lost *failure.MajorityLostError
-	require.ErrorAs(t, d.joined(again, "data-db-0"), &lost)
-	d.await("the survivor", func() bool { r := again.Reporter().Hosted(); return len(r) == 1 && r[0].Error == "" }, again)
+	require.ErrorAs(t, d.joined(shouldRetry, "data-db-0"), &lost)
+	d.await("the survivor", func() bool { r := shouldRetry.Reporter().Hosted(); return len(r) == 1 && r[0].Error == "" }, shouldRetry)
 }
 
 // hostedNow returns the replica of a volume that is served here, if one is. A witness is none.

@@ -154,7 +154,7 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 			"to connect to peers (--identity)", first.Copies())
 	}
 	h.volumes.put(first)
-	for said := false; ; said = true {
+	for logged := false; ; logged = true {
 		_ = h.volumes.refresh(ctx) // poll says what cannot be read
 		o, _ := h.volumes.get(volume)
 		own, err := h.ensureOwn(ctx, &o, keyID)
@@ -162,10 +162,10 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 			return nil, err
 		}
 		if own == nil || o.Phase == v1alpha1.VolumePending {
-			if !said {
+			if !logged {
 				h.cfg.Logger.Info("waiting for the volume's initial replicas to be created", "volume", volume, "nodes", o.Nodes)
 			}
-			if err := clock.Sleep(ctx, pollEvery/8); err != nil {
+			if err := clock.Sleep(ctx, pollInterval/8); err != nil {
 				return nil, err
 			}
 			continue
@@ -174,10 +174,10 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 		if err != nil {
 			return nil, fmt.Errorf("invalid replica ID in the Volume object: %w", err)
 		}
-		r := h.begin(&o, id, own.Disk)
-		h.look()
-		done, err := r.opened(ctx, pollEvery)
-		if done || err != nil && (!failure.Corrupt(err) || h.mend(ctx, &o, r, err) != nil) {
+		r := h.startReplica(&o, id, own.Disk)
+		h.trigger()
+		done, err := r.awaitOpen(ctx, pollInterval)
+		if done || err != nil && (!failure.Corrupt(err) || h.repair(ctx, &o, r, err) != nil) {
 			return r, err
 		}
 	}
@@ -194,14 +194,14 @@ func (h *Host) ensureOwn(ctx context.Context, o *v1alpha1.Volume, keyID string) 
 			"run the pod on the replica's node",
 			o.Members[0].Replica, node, h.cfg.Node)
 	}
-	own, err := h.ownHere(ctx, o)
+	own, err := h.localMember(ctx, o)
 	if own != nil || err != nil || !transition.WantedOn(o, h.cfg.Node) {
 		return own, err
 	}
 	if *o, err = h.joiner.join(ctx, o.Name, func(o *v1alpha1.Volume) error { return decideKey(o, keyID) }); err != nil {
 		return nil, err
 	}
-	return h.ownHere(ctx, o)
+	return h.localMember(ctx, o)
 }
 
 // decideKey names the key of a new volume, before the volume can begin.
@@ -217,7 +217,7 @@ func decideKey(o *v1alpha1.Volume, keyID string) error {
 
 // ownHere returns the member of the pod's own volume in a disk directory that this process serves, and takes
 // the directory if need be. In dev mode, one of several that another sidecar serves does not count.
-func (h *Host) ownHere(ctx context.Context, o *v1alpha1.Volume) (*v1alpha1.Member, error) {
+func (h *Host) localMember(ctx context.Context, o *v1alpha1.Volume) (*v1alpha1.Member, error) {
 	if o.Several() {
 		h.claimDisks(o)
 	}
@@ -230,8 +230,8 @@ func (h *Host) ownHere(ctx context.Context, o *v1alpha1.Volume) (*v1alpha1.Membe
 			return &m, nil
 		}
 		if failure.Corrupt(err) {
-			if gone, giveErr := h.giveUp(ctx, o, m.Replica, err); gone || giveErr != nil {
-				return nil, giveErr
+			if gone, markErr := h.markLost(ctx, o, m.Replica, err); gone || markErr != nil {
+				return nil, markErr
 			}
 		}
 		if !errors.Is(err, diskdir.ErrInUse) || !o.Several() || h.cfg.Cluster != nil {

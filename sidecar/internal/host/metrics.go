@@ -58,7 +58,7 @@ func (*Reporter) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect sends a snapshot of every metric.
 func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
-	for volume, n := range rep.givenUp.counts() {
+	for volume, n := range rep.losses.counts() {
 		ch <- prometheus.MustNewConstMetric(replicasGivenUp, prometheus.CounterValue, float64(n), volume)
 	}
 	copies := map[string]int{}
@@ -68,7 +68,7 @@ func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
 		}
 	}()
 	for _, r := range rep.withPeers() {
-		standing(ch, r)
+		collectSyncState(ch, r)
 		r.mu.Lock()
 		g, ok := r.group.(*peerGroup)
 		r.mu.Unlock()
@@ -101,7 +101,7 @@ func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
 }
 
 // standing tells how a replica stands in its group; also of one that is not served, though it shall be.
-func standing(ch chan<- prometheus.Metric, r *Replica) {
+func collectSyncState(ch chan<- prometheus.Metric, r *Replica) {
 	st := r.status()
 	for d, n := range map[*prometheus.Desc]float64{
 		replicaInSync: gauge(stateOfReplica(st) == status.InSync),

@@ -15,9 +15,9 @@ import (
 // than it shall have there is a line for that copy.
 func TestMetricsOfReplicas(t *testing.T) {
 	d := newTenant(t)
-	owner, _, _ := d.three()
+	owner, _, _ := d.threeReplicas()
 	r := owner.replicas.list()[0]
-	group := r.open().(*pretended)
+	group := r.open().(*fakeGroup)
 	reg := prometheus.NewRegistry()
 	require.NoError(t, reg.Register(owner.Reporter()))
 	values := func() map[string]float64 {
@@ -34,13 +34,13 @@ func TestMetricsOfReplicas(t *testing.T) {
 	set := func(st memberStatus) {
 		group.mu.Lock()
 		defer group.mu.Unlock()
-		group.says = &st
+		group.override = &st
 	}
 	for _, c := range []struct {
-		says   memberStatus
-		state  string
-		inSync float64
-		leads  float64
+		override memberStatus
+		state    string
+		inSync   float64
+		leads    float64
 	}{
 		{memberStatus{CaughtUp: true, Filled: true, Leader: uint64(r.id), Behind: 3}, status.InSync, 1, 1},
 		{memberStatus{CaughtUp: true, Filled: true, Leader: 9}, status.InSync, 1, 0},
@@ -49,12 +49,12 @@ func TestMetricsOfReplicas(t *testing.T) {
 		{memberStatus{Replacing: true}, status.Rebuilding, 0, 0},
 		{memberStatus{CaughtUp: true, Filled: true, Leader: uint64(r.id), Err: errors.New("a failed fsync")}, status.Offline, 0, 0},
 	} {
-		set(c.says)
+		set(c.override)
 		require.Equal(t, c.state, owner.Reporter().Hosted()[0].State)
 		v := values()
-		require.Equal(t, c.inSync, v["remora_replica_in_sync"], c.says)
-		require.Equal(t, c.leads, v["remora_replica_leads"], c.says)
-		require.Equal(t, float64(c.says.Behind), v["remora_replica_behind_records"], c.says)
+		require.Equal(t, c.inSync, v["remora_replica_in_sync"], c.override)
+		require.Equal(t, c.leads, v["remora_replica_leads"], c.override)
+		require.Equal(t, float64(c.override.Behind), v["remora_replica_behind_records"], c.override)
 	}
 
 	require.Len(t, owner.Reporter().Members("data-db-0"), 3)

@@ -24,7 +24,7 @@ type opener struct {
 	cfg     *Config
 	volumes *volumeCache
 	peers   *peers
-	look    func() // triggers a reconciliation
+	trigger func() // triggers a reconciliation
 
 	// open is openGroup, except in tests. It takes ownership of the opening's replica, and closes
 	// that replica on failure.
@@ -137,7 +137,7 @@ func (op *opener) readKey(ctx context.Context, volume string) (key []byte, where
 	}
 	if op.cfg.Keeper { // which tries again, and may have to give the directory back meanwhile
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, tendPatience)
+		ctx, cancel = context.WithTimeout(ctx, volumeTimeout)
 		defer cancel()
 	}
 	key, err = op.cfg.Cluster.Key(ctx, volume)
@@ -172,7 +172,7 @@ func (op *opener) peersOf(ctx context.Context, volume string, replica *diskdir.R
 		},
 		Members:     func() []members.Member { return op.volumes.wantedMembers(volume) },
 		Node:        func(replica uint64) string { return op.volumes.nodeOf(volume, replica) },
-		Failed:      op.look,
+		Failed:      op.trigger,
 		RebuildRate: func() int64 { return op.cfg.rebuildRate(volume).BytesPerSecond() },
 		Copies: func() int {
 			o, _ := op.volumes.get(volume)
@@ -180,7 +180,7 @@ func (op *opener) peersOf(ctx context.Context, volume string, replica *diskdir.R
 		},
 		Changed: func(index uint64, voters, learners []uint64, leads bool) {
 			if o, _ := op.volumes.get(volume); !leads || !o.Several() {
-				op.look()
+				op.trigger()
 				return
 			}
 			if err := op.volumes.recordMembers(ctx, volume, index, voters, learners); err != nil && ctx.Err() == nil {

@@ -29,7 +29,7 @@ type peers struct {
 	replicas *replicaSet
 	permit   *shutdownPermit
 	errs     *errorLog
-	look     func()                                 // triggers a reconciliation
+	trigger  func()                                 // triggers a reconciliation
 	listen   func(context.Context) (network, error) // openTransport, except in tests
 
 	ctx context.Context // lifetime of net; set before the first frame can arrive
@@ -168,8 +168,8 @@ func (p *peers) Bulk(ctx context.Context, _ transport.Identity, r transport.Requ
 	if g == nil {
 		return errors.New("the requested replica is not open in this process")
 	}
-	if r.Kind == leaveKind {
-		return p.permit.stays(g.Member())
+	if r.Kind == permitKind {
+		return p.permit.checkAvailable(g.Member())
 	}
 	return g.Bulk(ctx, r.Body, w)
 }
@@ -191,7 +191,7 @@ func (p *peers) Authorize(peer identity.Identity, group, from, to uint64) error 
 	}
 	name, known := p.volumes.volumeOf(diskdir.ID(group))
 	if !known {
-		p.look()
+		p.trigger()
 		return err
 	}
 	o, getErr := p.cfg.Objects.Get(p.ctx, name)

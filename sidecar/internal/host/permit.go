@@ -23,10 +23,10 @@ import (
 // change of leader changes nothing.
 
 // leaveKind is the bulk request of step 2. Its answer is empty, or an error.
-const leaveKind = 2
+const permitKind = 2
 
 // leavePatience bounds all questions of one try.
-const leavePatience = 5 * time.Second
+const permitTimeout = 5 * time.Second
 
 // shutdownPermit implements both sides of the shutdown permit protocol.
 type shutdownPermit struct {
@@ -38,7 +38,7 @@ type shutdownPermit struct {
 }
 
 // askLeave returns nil when this process may end. ask is step 2 for one voter.
-func (p *shutdownPermit) askLeave(ask func(r *Replica, voter diskdir.ID) error) error {
+func (p *shutdownPermit) acquire(ask func(r *Replica, voter diskdir.ID) error) error {
 	p.leaving.Store(true)
 	for _, r := range p.replicas.list() {
 		o, _ := p.volumes.get(r.volume)
@@ -60,7 +60,7 @@ func (p *shutdownPermit) askLeave(ask func(r *Replica, voter diskdir.ID) error) 
 }
 
 // stays is the answer of a voter that is asked.
-func (p *shutdownPermit) stays(st memberStatus) error {
+func (p *shutdownPermit) checkAvailable(st memberStatus) error {
 	if p.leaving.Load() {
 		return errors.New("the replica's keeper is also shutting down")
 	}
@@ -74,14 +74,14 @@ func (p *shutdownPermit) stays(st memberStatus) error {
 }
 
 // serveLeave asks for leave (POST), or takes it back (DELETE).
-func (p *shutdownPermit) serveLeave(w http.ResponseWriter, q *http.Request) {
+func (p *shutdownPermit) serveHTTP(w http.ResponseWriter, q *http.Request) {
 	if q.Method == http.MethodDelete {
 		p.leaving.Store(false)
 		return
 	}
-	ctx, cancel := context.WithTimeout(q.Context(), leavePatience)
+	ctx, cancel := context.WithTimeout(q.Context(), permitTimeout)
 	defer cancel()
-	err := p.askLeave(func(r *Replica, voter diskdir.ID) error {
+	err := p.acquire(func(r *Replica, voter diskdir.ID) error {
 		o, _ := p.volumes.get(r.volume)
 		if net := p.peers.transport(); net == nil || net.Caller(o.OwnerNode, o.OwnerPod, o.Name) == "" {
 			return nil // no pod waits for this copy
@@ -91,7 +91,7 @@ func (p *shutdownPermit) serveLeave(w http.ResponseWriter, q *http.Request) {
 			return err
 		}
 		answer, err := p.peers.bulk(ctx, r.volume,
-			transport.Request{Kind: leaveKind, Group: uint64(group), From: uint64(r.id), To: uint64(voter)})
+			transport.Request{Kind: permitKind, Group: uint64(group), From: uint64(r.id), To: uint64(voter)})
 		if err != nil {
 			return err
 		}

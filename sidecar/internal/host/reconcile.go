@@ -17,8 +17,8 @@ import (
 const (
 	// pollEvery is how often the objects are looked at while there is something to do here, and
 	// restingPollEvery while there is not.
-	pollEvery        = 200 * time.Millisecond
-	restingPollEvery = 10 * time.Second
+	pollInterval     = 200 * time.Millisecond
+	idlePollInterval = 10 * time.Second
 )
 
 // run looks at the objects until the host is closed.
@@ -28,7 +28,7 @@ func (h *Host) run() {
 		h.work.Go(func() {
 			err := w.Watch(h.ctx, func() {
 				watching.Store(true)
-				h.look()
+				h.trigger()
 			})
 			if err != nil {
 				h.cfg.Logger.Info("cannot watch Volume objects; polling instead", "err", err)
@@ -38,14 +38,14 @@ func (h *Host) run() {
 	seen := map[string]uint64{}
 	for h.ctx.Err() == nil {
 		h.poll(h.ctx)
-		pause := pollEvery
-		if changed := h.wakeChanged(seen); !changed && watching.Load() && h.hasNothingToDo() {
-			pause = restingPollEvery
+		pause := pollInterval
+		if changed := h.wakeChanged(seen); !changed && watching.Load() && h.isIdle() {
+			pause = idlePollInterval
 		}
 		select {
 		case <-h.ctx.Done():
 		case <-time.After(pause):
-		case <-h.kick:
+		case <-h.triggered:
 		}
 	}
 }
@@ -56,7 +56,7 @@ func (h *Host) poll(ctx context.Context) {
 		return
 	}
 	h.errs.report("", err)
-	h.follow()
+	h.applyView()
 	h.errs.forget(h.volumes.prune())
 	all := h.volumes.list()
 	if err == nil {
@@ -64,28 +64,28 @@ func (h *Host) poll(ctx context.Context) {
 	}
 	for i := range all {
 		if o := &all[i]; h.cfg.concerns(o) {
-			h.errs.report(o.Name, h.tend(ctx, o))
+			h.errs.report(o.Name, h.reconcileVolume(ctx, o))
 		}
 	}
-	h.drop()
+	h.closeRemoved()
 	if h.cfg.Cluster != nil {
 		h.park(h.cfg.Cluster.View())
 	}
-	if err == nil && time.Since(h.forgot) > forgetEvery {
-		h.forget()
-		h.forgot = time.Now()
+	if err == nil && time.Since(h.lastForget) > forgetInterval {
+		h.forgetRemoved()
+		h.lastForget = time.Now()
 	}
 }
 
 // tendPatience is how long one volume may wait for the API server, and the others for that one.
-const tendPatience = 3 * time.Second
+const volumeTimeout = 3 * time.Second
 
 // tend does for one volume what its object asks of this node.
-func (h *Host) tend(ctx context.Context, o *v1alpha1.Volume) error {
-	ctx, cancel := context.WithTimeout(ctx, tendPatience)
+func (h *Host) reconcileVolume(ctx context.Context, o *v1alpha1.Volume) error {
+	ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
 	defer cancel()
 	h.claimDisks(o)
-	if h.wanted(o) {
+	if h.needsReplica(o) {
 		joined, err := h.joiner.join(ctx, o.Name, nil)
 		if err != nil {
 			return err
@@ -103,7 +103,7 @@ func (h *Host) tend(ctx context.Context, o *v1alpha1.Volume) error {
 		if h.cfg.Disks.Lookup(m.Disk) != nil {
 			errs = append(errs, h.serve(ctx, o, &m))
 		} else {
-			errs = append(errs, h.mendDisk(ctx, o, &m))
+			errs = append(errs, h.repairDisk(ctx, o, &m))
 		}
 	}
 	return errors.Join(errs...)
@@ -119,7 +119,7 @@ func (h *Host) claimDisks(o *v1alpha1.Volume) {
 		}
 	}
 	for _, name := range names {
-		if name == "" || h.cfg.Disks.Lookup(name) != nil || !h.volumes.free(name) {
+		if name == "" || h.cfg.Disks.Lookup(name) != nil || !h.volumes.isUnreserved(name) {
 			continue
 		}
 		err := h.cfg.Disks.TryOpen(name)
@@ -132,7 +132,7 @@ func (h *Host) claimDisks(o *v1alpha1.Volume) {
 }
 
 // wanted tells whether a replica is to be made here by us.
-func (h *Host) wanted(o *v1alpha1.Volume) bool {
+func (h *Host) needsReplica(o *v1alpha1.Volume) bool {
 	if !slices.Contains(o.Nodes, h.cfg.Node) || o.Survivor != "" || o.MajorityLost() {
 		return false
 	}
@@ -166,7 +166,7 @@ func (h *Host) serve(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Member
 		}
 		*o = changed
 	}
-	r := h.begin(o, id, m.Disk)
+	r := h.startReplica(o, id, m.Disk)
 	st := r.status()
 	if o.Survivor == m.Replica && st.WentAlone {
 		_, err := h.volumes.modify(ctx, o.Name, func(o *v1alpha1.Volume) error {
@@ -190,7 +190,7 @@ func (h *Host) serve(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Member
 		return errors.Join(st.Err, err)
 	}
 	if st.Err != nil {
-		return h.mend(ctx, o, r, st.Err)
+		return h.repair(ctx, o, r, st.Err)
 	}
 	return nil
 }
@@ -208,10 +208,10 @@ func (h *Host) register(ctx context.Context, volume, replica, address string) (v
 }
 
 // begin returns the hosted replica, and starts to open it if that was not done, or failed a while ago.
-func (h *Host) begin(o *v1alpha1.Volume, id diskdir.ID, disk string) *Replica {
+func (h *Host) startReplica(o *v1alpha1.Volume, id diskdir.ID, disk string) *Replica {
 	h.replicas.mu.Lock()
 	defer h.replicas.mu.Unlock()
-	if r := h.replicas.byID[id]; r != nil && !r.again() {
+	if r := h.replicas.byID[id]; r != nil && !r.shouldRetry() {
 		return r
 	}
 	what := opening{object: o.Clone(), disk: h.cfg.Disks.Lookup(disk)}
@@ -241,7 +241,7 @@ func (h *Host) begin(o *v1alpha1.Volume, id diskdir.ID, disk string) *Replica {
 }
 
 // drop closes replicas whose members are gone. Their directories stay: nothing that was data is deleted by a guess.
-func (h *Host) drop() {
+func (h *Host) closeRemoved() {
 	h.replicas.mu.Lock()
 	var gone []*Replica
 	for id, r := range h.replicas.byID {
@@ -260,10 +260,10 @@ func (h *Host) drop() {
 }
 
 // forgetEvery is how often the disks are looked through for replicas that are no members any more.
-const forgetEvery = 5 * time.Second
+const forgetInterval = 5 * time.Second
 
 // forget lets the journals of the disks that are served here go on without replicas that are no members any more.
-func (h *Host) forget() {
+func (h *Host) forgetRemoved() {
 	h.joiner.mu.Lock() // one that is just being made is no member yet
 	defer h.joiner.mu.Unlock()
 	for _, d := range h.cfg.Disks.List() {
@@ -300,7 +300,7 @@ func (h *Host) wakeChanged(seen map[string]uint64) (changed bool) {
 
 // hasNothingToDo tells that only a changed object, or a replica that fails, can bring work: every volume that
 // concerns this node has its voters there, and they are served by this process.
-func (h *Host) hasNothingToDo() bool {
+func (h *Host) isIdle() bool {
 	return !h.errs.failing() && !slices.ContainsFunc(h.volumes.list(), func(o v1alpha1.Volume) bool {
 		return h.cfg.concerns(&o) && !h.servesVoters(&o)
 	})

@@ -24,44 +24,44 @@ import (
 const (
 	// endAfter is how long a keeper goes on beside a replica that has stopped, and endPodAfter how long a pod's sidecar does: to end costs
 	// the pod's own volumes a pause.
-	endAfter    = 2 * time.Second
-	endPodAfter = time.Minute
+	keeperRestartDelay = 2 * time.Second
+	podRestartDelay    = time.Minute
 	// giveUpApart is the least time between two replicas of a volume that are given up here; it doubles.
-	giveUpApart = 30 * time.Second
-	giveUpMost  = time.Hour
+	markLostBackoff    = 30 * time.Second
+	markLostMaxBackoff = time.Hour
 )
 
 // givenUp counts the replicas of a volume that were given up here.
-type givenUp struct {
+type lostCount struct {
 	n    int
 	last time.Time
 }
 
 // due tells whether another may be.
-func (g givenUp) due() bool {
-	return g.n == 0 || time.Since(g.last) > min(giveUpApart<<min(g.n-1, 10), giveUpMost)
+func (g lostCount) due() bool {
+	return g.n == 0 || time.Since(g.last) > min(markLostBackoff<<min(g.n-1, 10), markLostMaxBackoff)
 }
 
 // giveUpLimiter limits how often this process marks replicas of the same volume as lost.
-type giveUpLimiter struct {
+type lossLimiter struct {
 	mu       sync.Mutex
-	byVolume map[string]givenUp
+	byVolume map[string]lostCount
 }
 
-func (l *giveUpLimiter) allow(volume string) bool {
+func (l *lossLimiter) allow(volume string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.byVolume[volume].due()
 }
 
-func (l *giveUpLimiter) record(volume string) {
+func (l *lossLimiter) record(volume string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.byVolume[volume] = givenUp{l.byVolume[volume].n + 1, time.Now()}
+	l.byVolume[volume] = lostCount{l.byVolume[volume].n + 1, time.Now()}
 }
 
 // counts returns how many replicas this process has marked as lost, by volume.
-func (l *giveUpLimiter) counts() map[string]int {
+func (l *lossLimiter) counts() map[string]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	counts := map[string]int{}
@@ -72,44 +72,44 @@ func (l *giveUpLimiter) counts() map[string]int {
 }
 
 // mend does what can be done about a member here that is not served, and returns why it is not.
-func (h *Host) mend(ctx context.Context, o *v1alpha1.Volume, r *Replica, why error) error {
+func (h *Host) repair(ctx context.Context, o *v1alpha1.Volume, r *Replica, why error) error {
 	if failure.Corrupt(why) {
-		gone, err := h.giveUp(ctx, o, r.id.String(), why)
+		gone, err := h.markLost(ctx, o, r.id.String(), why)
 		if !gone || err != nil {
 			return errors.Join(why, err)
 		}
 		h.replicas.remove(r.id)
-		h.givenUpClosing.Go(func() {
+		h.lostClosing.Go(func() {
 			if err := r.Close(); err != nil {
 				h.cfg.Logger.Warn("cannot cleanly close a replica that was marked as lost", "volume", r.volume, "replica", r.id.String(), "err", err)
 			}
 		})
 		if h.cfg.Owns(o.Name) && r.open() != nil { // the file system is open on it
-			h.end(fmt.Errorf("the volume's local replica was marked as lost and will be replaced: %w", why))
+			h.fail(fmt.Errorf("the volume's local replica was marked as lost and will be replaced: %w", why))
 		}
 		return nil
 	}
 	if r.ended() {
-		h.endSoon(r, why)
+		h.restartIfStuck(r, why)
 	}
 	return why
 }
 
 // mendDisk gives up the members in a disk directory of ours that is damaged.
-func (h *Host) mendDisk(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Member) error {
+func (h *Host) repairDisk(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Member) error {
 	why := h.cfg.Disks.Corruption(m.Disk)
 	if why == nil || m.Lost {
 		return nil
 	}
-	if gone, err := h.giveUp(ctx, o, m.Replica, why); !gone || err != nil {
+	if gone, err := h.markLost(ctx, o, m.Replica, why); !gone || err != nil {
 		return errors.Join(why, err)
 	}
 	return nil
 }
 
 // giveUp says in the object that a member here is lost, if the volume can spare it.
-func (h *Host) giveUp(ctx context.Context, o *v1alpha1.Volume, replica string, why error) (bool, error) {
-	if !h.givenUp.allow(o.Name) || !o.CanSpare(replica) {
+func (h *Host) markLost(ctx context.Context, o *v1alpha1.Volume, replica string, why error) (bool, error) {
+	if !h.losses.allow(o.Name) || !o.CanSpare(replica) {
 		return false, nil
 	}
 	changed, err := h.volumes.modify(ctx, o.Name, func(o *v1alpha1.Volume) error {
@@ -126,7 +126,7 @@ func (h *Host) giveUp(ctx context.Context, o *v1alpha1.Volume, replica string, w
 	if m := o.Member(replica); m != nil && !m.Lost {
 		return false, nil
 	}
-	h.givenUp.record(o.Name)
+	h.losses.record(o.Name)
 	h.cfg.Logger.Error("marked a corrupt replica as lost; a new replica will be rebuilt from its peers, "+
 		"and the old directory is kept",
 		"volume", o.Name, "replica", replica, "err", why)
@@ -134,13 +134,13 @@ func (h *Host) giveUp(ctx context.Context, o *v1alpha1.Volume, replica string, w
 }
 
 // endSoon ends the process if a replica stays stopped: at once for the pod's own, without which nothing goes on.
-func (h *Host) endSoon(r *Replica, why error) {
-	limit := endPodAfter
+func (h *Host) restartIfStuck(r *Replica, why error) {
+	limit := podRestartDelay
 	switch {
 	case h.cfg.Owns(r.volume):
 		limit = 0
 	case h.cfg.Keeper:
-		limit = endAfter
+		limit = keeperRestartDelay
 	}
 	r.mu.Lock()
 	if r.stopped.IsZero() {

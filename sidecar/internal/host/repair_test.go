@@ -20,7 +20,7 @@ import (
 func (d *tenant) stop(h *Host, err error) {
 	r := h.hostedNow("data-db-0")
 	<-r.done // it is being opened
-	p := r.open().(*pretended)
+	p := r.open().(*fakeGroup)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.err = err
@@ -31,9 +31,9 @@ func (d *tenant) ready() {
 }
 
 // TestADamagedReplicaIsGivenUp: a new one, with another ID, is made in its place, once, and the process goes on.
-func TestADamagedReplicaIsGivenUp(t *testing.T) {
+func TestCorruptReplicaIsReplaced(t *testing.T) {
 	d := newTenant(t)
-	owner, b, c := d.three()
+	owner, b, c := d.threeReplicas()
 	d.ready()
 	d.await("all replicas to be served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
 	old := d.object("data-db-0").Members
@@ -44,14 +44,14 @@ func TestADamagedReplicaIsGivenUp(t *testing.T) {
 	for _, m := range old {
 		require.Equal(t, m.Node == "b", o.Member(m.Replica).Lost)
 	}
-	require.Equal(t, map[string]int{"data-db-0": 1}, b.givenUp.counts())
+	require.Equal(t, map[string]int{"data-db-0": 1}, b.losses.counts())
 	require.Empty(t, b.ended)
 }
 
 // TestDamageWithoutAMajority: what nobody can spare is not given up, and keeps its vote.
-func TestDamageWithoutAMajority(t *testing.T) {
+func TestCorruptReplicaIsKeptIfNeededForQuorum(t *testing.T) {
 	d := newTenant(t)
-	owner, b, c := d.three()
+	owner, b, c := d.threeReplicas()
 	d.ready()
 	d.await("all replicas to be served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
 	d.change("data-db-0", func(o *v1alpha1.Volume) {
@@ -71,12 +71,12 @@ func TestDamageWithoutAMajority(t *testing.T) {
 }
 
 // TestADamagedDiskDirectory: replicas of others' volumes go to another directory beside it.
-func TestADamagedDiskDirectory(t *testing.T) {
+func TestCorruptDiskDirectoryIsBypassed(t *testing.T) {
 	d := newTenant(t)
-	owner, b, c := d.three()
+	owner, b, c := d.threeReplicas()
 	d.ready()
 	d.await("all replicas to be served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
-	d.end(b)
+	d.shutDown(b)
 	super := filepath.Join(d.dir, "b", "disk-0", "superblock")
 	require.NoError(t, os.WriteFile(super, make([]byte, 8192), 0o600))
 	b = d.process("b", "keeper-b")
@@ -87,9 +87,9 @@ func TestADamagedDiskDirectory(t *testing.T) {
 }
 
 // TestAStoppedReplicaEndsItsProcess: the next one opens it. So it is for one whose state will be replaced then.
-func TestAStoppedReplicaEndsItsProcess(t *testing.T) {
+func TestStoppedReplicaRestartsProcess(t *testing.T) {
 	d := newTenant(t)
-	owner, b, c := d.three()
+	owner, b, c := d.threeReplicas()
 	d.ready()
 	d.await("all replicas to be served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
 	d.stop(owner, errors.New("the disk has failed"))

@@ -99,7 +99,7 @@ func (r *Replica) KeepOpen() { r.left.Store(true) }
 const retryAfter = 5 * time.Second
 
 // again tells whether it is time to open it anew after a failure. Damage stays: another try finds the same.
-func (r *Replica) again() bool {
+func (r *Replica) shouldRetry() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	final := errors.Is(r.err, failure.ErrRestartRequired) || failure.State(r.err) == status.Damaged
@@ -114,7 +114,7 @@ func (r *Replica) ended() bool {
 }
 
 // opened waits a while until the replica is open or has failed.
-func (r *Replica) opened(ctx context.Context, limit time.Duration) (bool, error) {
+func (r *Replica) awaitOpen(ctx context.Context, limit time.Duration) (bool, error) {
 	select {
 	case <-r.done:
 	case <-time.After(limit):
@@ -160,7 +160,7 @@ type peerGroup struct {
 }
 
 // full is how little room makes a replica's disk full in status: a request of the kernel may bring half of it.
-const full = 2 << 20
+const fullThreshold = 2 << 20
 
 // Member is what the replica knows of itself.
 func (g *peerGroup) Member() memberStatus {
@@ -181,7 +181,7 @@ func (g *peerGroup) Member() memberStatus {
 		m.CatchUp = &status.CatchUp{Remaining: p.Remaining, Rate: p.Rate, ETASeconds: int64(p.ETA.Seconds())}
 	}
 	m.Excluded = st.Space.Excluded
-	m.Full = known && room < full || m.Excluded
+	m.Full = known && room < fullThreshold || m.Excluded
 	return m
 }
 

@@ -19,7 +19,7 @@ type Reporter struct {
 	volumes  *volumeCache
 	replicas *replicaSet
 	peers    *peers
-	givenUp  *giveUpLimiter
+	losses   *lossLimiter
 }
 
 // settled tells what readiness waits for: every voter here that can catch up has done so.

@@ -23,13 +23,13 @@ func (h *Host) verifyOnce(r *Replica, request string) {
 	h.work.Go(func() {
 		scrub := strings.HasPrefix(request, "scrub")
 		found, err := g.Verify(h.ctx, scrub)
-		silent := func() (some bool) {
+		digestMissing := func() (some bool) {
 			for _, d := range found.Replicas {
 				some = some || d.Err != ""
 			}
 			return some
 		}
-		for try := 1; try < verifyTries && err == nil && silent(); try++ {
+		for try := 1; try < verifyTries && err == nil && digestMissing(); try++ {
 			time.Sleep(time.Second)
 			found, err = g.Verify(h.ctx, scrub)
 		}

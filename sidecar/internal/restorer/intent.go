@@ -43,7 +43,7 @@ func (v *Volume) checkNoRestoreBegun(ctx context.Context, o v1alpha1.Volume) err
 	err := fmt.Errorf("the restore from %q is not finished, and the pod no longer has the annotation %s.%s/%s; "+
 		"to resume the restore, set the annotation again; to start with an empty volume, %s",
 		o.RestoredFrom, v.spec.Name, spec.Domain, spec.AttrFrom, discard)
-	v.tellRestore(ctx, authority.Outcome{Failed: true, Message: err.Error()})
+	v.emitEvent(ctx, authority.Outcome{Failed: true, Message: err.Error()})
 	return err
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 // tellRestore makes an event, in a cluster.
-func (v *Volume) tellRestore(ctx context.Context, o authority.Outcome) {
+func (v *Volume) emitEvent(ctx context.Context, o authority.Outcome) {
 	if v.cfg.Events != nil {
 		_ = v.cfg.Events.Restored(ctx, v.claim.Name(), o) // the log has it, too
 	}
@@ -27,7 +27,7 @@ func (v *Volume) restoreFailed(ctx context.Context, why error) error {
 	if loss != nil {
 		outcome.Message += lostFilesForEvent(loss)
 	}
-	v.tellRestore(ctx, outcome)
+	v.emitEvent(ctx, outcome)
 	return err
 }
 
@@ -53,7 +53,7 @@ func (v *Volume) reportDataLoss(ctx context.Context, loss *restore.DataLossError
 	if v.spec.FSType != "" {
 		details = "the file system on this block volume may be corrupt"
 	}
-	v.tellRestore(ctx, authority.Outcome{DataLoss: true, Message: fmt.Sprintf(
+	v.emitEvent(ctx, authority.Outcome{DataLoss: true, Message: fmt.Sprintf(
 		"restored without %s, which read as zeros; %s%s", loss.Summary(), details, lostFilesForEvent(loss))})
 }
 
@@ -75,10 +75,10 @@ func (v *Volume) whySkipped() string {
 		has = fmt.Sprintf("the data restored from %q", v.claim.Object().RestoredFrom)
 	}
 	return fmt.Sprintf("%s applies only to a new volume, so %s keeps %s; to restore it, %s; otherwise "+
-		"remove the annotation", v.annotation(), v.claim.Name(), has, v.howToBeginAnew())
+		"remove the annotation", v.annotation(), v.claim.Name(), has, v.howToStartOver())
 }
 
-func (v *Volume) howToBeginAnew() string {
+func (v *Volume) howToStartOver() string {
 	if v.cfg.InCluster {
 		return "delete the workload and its Volumes first"
 	}

@@ -88,14 +88,14 @@ func RestoreAll(ctx context.Context, volumes []*Volume) error {
 		}
 	}
 	for _, v := range pending {
-		if why := v.whyNotBeside(skipped, used); why != "" {
+		if why := v.conflict(skipped, used); why != "" {
 			return fmt.Errorf("volume %s: %w", v.claim.Name(),
 				v.restoreFailed(ctx, fmt.Errorf("the restore would be inconsistent with another volume of the pod: %s", why)))
 		}
 	}
 	for _, v := range skipped {
 		v.cfg.Logger.Warn("volume is not restored", "volume", v.claim.Name(), "why", v.whySkipped())
-		v.tellRestore(ctx, authority.Outcome{Skipped: true, Message: v.whySkipped()})
+		v.emitEvent(ctx, authority.Outcome{Skipped: true, Message: v.whySkipped()})
 	}
 	later := pending[min(1, len(pending)):] // restore does both steps for the first one
 	for _, v := range later {
@@ -118,21 +118,21 @@ func RestoreAll(ctx context.Context, volumes []*Volume) error {
 }
 
 // whyNotBeside tells which volume that exists keeps v from being restored, if one does.
-func (v *Volume) whyNotBeside(skipped, used []*Volume) string {
+func (v *Volume) conflict(skipped, used []*Volume) string {
 	if len(skipped) > 0 {
 		return skipped[0].whySkipped()
 	}
 	for _, other := range used {
-		if sameMoment(v.spec.Bucket.From, other.spec.Bucket.From) {
+		if samePointInTime(v.spec.Bucket.From, other.spec.Bucket.From) {
 			return fmt.Sprintf("%s has been in use since it was restored to the same point in time; to restore "+
-				"both, %s; to restore only this volume, remove %s", other.claim.Name(), v.howToBeginAnew(), other.annotation())
+				"both, %s; to restore only this volume, remove %s", other.claim.Name(), v.howToStartOver(), other.annotation())
 		}
 	}
 	return ""
 }
 
 // sameMoment tells whether two values of from differ in no more than the volume.
-func sameMoment(a, b string) bool {
+func samePointInTime(a, b string) bool {
 	x, errX := spec.ParseFrom(a)
 	y, errY := spec.ParseFrom(b)
 	return errX == nil && errY == nil && x.Snapshot == y.Snapshot && x.Time.Equal(y.Time)
@@ -176,7 +176,7 @@ func (v *Volume) RestoreOnce(ctx context.Context, keys *seal.Keys) error {
 		return v.restoreFailed(ctx, err)
 	}
 	v.cfg.Logger.Info("volume is restored", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "of", s.Time)
-	v.tellRestore(ctx, authority.Outcome{
+	v.emitEvent(ctx, authority.Outcome{
 		Message: fmt.Sprintf("restored from %s, as of %s", v.spec.Bucket.From, s.Time.UTC().Format(time.RFC3339))})
 	return nil
 }
@@ -203,7 +203,7 @@ func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 		v.cfg.Logger.Warn("cannot pin the snapshot; do not delete it until the restore completes", "err", err)
 	}
 	v.cfg.Logger.Info("restoring volume", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks)
-	return s, v.found(ctx, s, keys)
+	return s, v.createReplica(ctx, s, keys)
 }
 
 func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
@@ -226,7 +226,7 @@ func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 }
 
 // found makes the volume's first replica, and then its member.
-func (v *Volume) found(ctx context.Context, s *restore.Snapshot, keys *seal.Keys) error {
+func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *seal.Keys) error {
 	cfg, o := v.cfg, v.claim.Object()
 	groupID, err := diskdir.ParseID(o.Group)
 	if err != nil {

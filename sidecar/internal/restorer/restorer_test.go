@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSameMoment(t *testing.T) {
+func TestSamePointInTime(t *testing.T) {
 	for _, c := range []struct {
 		a, b string
 		same bool
@@ -19,6 +19,6 @@ func TestSameMoment(t *testing.T) {
 		{"@2026-03-01T14:05:00Z", "@latest", false},
 		{"@monday", "data-db-0@3", false},
 	} {
-		require.Equal(t, c.same, sameMoment(c.a, c.b), "%s and %s", c.a, c.b)
+		require.Equal(t, c.same, samePointInTime(c.a, c.b), "%s and %s", c.a, c.b)
 	}
 }
