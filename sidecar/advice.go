@@ -15,7 +15,8 @@ import (
 // MajorityLostError reports that a volume has permanently lost quorum, so an operator must act.
 type MajorityLostError = failure.MajorityLostError
 
-// withCommand adds to an error the command that does what it advises, where this sidecar's mode has one.
+// withCommand appends to err the command that resolves the error, if the sidecar's mode has such a
+// command.
 func (c *Config) withCommand(err error) error {
 	survives := func(m v1alpha1.Member) bool { return m.Votes() && !m.Witness && !m.Lost }
 	var lost *MajorityLostError
@@ -31,7 +32,8 @@ func (c *Config) withCommand(err error) error {
 	return err
 }
 
-// advise says what to do about a replica that is not served as it is.
+// withCheckAdvice appends instructions for `remora check` to an error that reports corrupt or
+// mismatched files. It returns other errors unchanged.
 func (v *volume) withCheckAdvice(err error) error {
 	var damaged *journal.DamageError
 	var mismatch *journal.MismatchError

@@ -9,7 +9,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/failure"
 )
 
-// Nobody in a cluster is told to run `remora dev`, and nobody to go on with a copy that is not there.
+// TestAdviceMatchesMode checks that errors suggest `remora dev` commands only in dev mode, and
+// accept-loss only if a replica survives.
 func TestAdviceMatchesMode(t *testing.T) {
 	dev, cluster := &Config{Mode: ModeDev, Pod: "db-0"}, &Config{Mode: ModeNode}
 	gone, survivor := v1alpha1.Member{Role: v1alpha1.RoleVoter, Lost: true}, v1alpha1.Member{Role: v1alpha1.RoleVoter}

@@ -27,7 +27,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// sidecar is a running one.
+// sidecar holds the parts of a running sidecar or keeper process.
 type sidecar struct {
 	cfg      Config
 	auth     host.Objects
@@ -38,11 +38,11 @@ type sidecar struct {
 	reporter *host.Reporter
 	backup   *backup.Service
 	volumes  []*volume
-	lacks    atomic.Pointer[[]string] // what the node cannot do, as the node plugin says
+	lacks    atomic.Pointer[[]string] // features that the node lacks, as reported by the node plugin
 
 	blocks    *blockMetrics
 	diskUsage diskUsage
-	flusher   bool // see block.BecomeFlusher
+	flusher   bool // result of block.BecomeFlusher
 }
 
 // newSidecar creates the parts of a sidecar and connects them. It opens no disk and no mount. The
@@ -124,7 +124,8 @@ func (s *sidecar) pluginIf(use bool) *authority.Node {
 	return new(s.plugin())
 }
 
-// relayBucket leads through the keeper. Cold data and a log without a bucket stay on the disk.
+// disableUnsupported turns off the class settings that cannot work through the keeper's bucket
+// relay: eviction of cold data, and log shipping for a class without a bucket.
 func (s *sidecar) disableUnsupported() {
 	s.cfg.Volumes = slices.Clone(s.cfg.Volumes)
 	for i := range s.cfg.Volumes {
@@ -140,7 +141,8 @@ func (s *sidecar) disableUnsupported() {
 	}
 }
 
-// newRecorder starts the recorder of spans and metrics. A place for spans that cannot be used is no reason to keep a pod from its data.
+// newRecorder starts the recorder of spans and metrics. If the span exporter cannot be set up, the
+// recorder runs without it, so that the pod still gets its volumes.
 func newRecorder(cfg Config) (*telemetry.Recorder, error) {
 	t := cfg.Telemetry
 	t.Service, t.Logger = cmp.Or(t.Service, "remora-sidecar"), cfg.Logger
@@ -160,7 +162,7 @@ func newRecorder(cfg Config) (*telemetry.Recorder, error) {
 	return r, err
 }
 
-// drainTime bounds the last flush of spans.
+// traceFlushTimeout limits the final flush of spans at shutdown.
 const traceFlushTimeout = 2 * time.Second
 
 func (s *sidecar) closeTrace() error {

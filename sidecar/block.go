@@ -16,20 +16,25 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// A block volume goes on from where a volume of files is served:
+// A block volume is served like a filesystem volume, with these additional steps:
 //
-//  1. openDevice, before the first request: the volume is what the pod asks for, and has its disk.
-//  2. formatOnce: the holder runs mkfs. That it has is written to the log, and then to the Volume object.
-//     Programs get the disk only afterwards, and either record forbids another mkfs.
-//  3. mountDisk: the holder mounts it, or finds it mounted. Only now the volume is Mounted.
-//  4. unmountDisks, when the sidecar is told to end: it serves until the kernel has written everything back.
+//  1. openDevice runs before the first FUSE request. It checks that the volume has the mode that
+//     the pod requests, and opens the volume's disk.
+//  2. formatOnce has the holder run mkfs, and records the success first in the log and then in the
+//     Volume object. Applications get the disk only afterwards, and either record prevents a second
+//     mkfs.
+//  3. mountDisk has the holder mount the disk, unless the disk is already mounted. Only then is the
+//     volume Mounted.
+//  4. unmountDisks runs at shutdown. The sidecar keeps serving until the kernel has written back
+//     all dirty data.
 
 const (
-	mountRetryInterval = 5 * time.Second // between tries to mount
-	unmountTimeout     = 2 * time.Minute // the pod's grace period may end it earlier
+	mountRetryInterval = 5 * time.Second // delay between mount attempts
+	unmountTimeout     = 2 * time.Minute // the pod's grace period may expire earlier
 )
 
-// openDevice refuses a volume with data of another mode, in both modes.
+// openDevice checks that the volume's existing data matches the requested mode, filesystem or
+// block. For a block volume it then opens the device.
 func (v *volume) openDevice(ctx context.Context) error {
 	have, err := v.fs.DiskType()
 	switch {
@@ -56,7 +61,8 @@ func (v *volume) openDevice(ctx context.Context) error {
 	return err
 }
 
-// bringUpDisk runs beside the pod's other volumes, which must not wait for a long check or a broken disk.
+// bringUpDisk formats and mounts a block volume. It runs concurrently with the pod's other volumes,
+// which must not wait for a long file system check or a broken disk.
 func (v *volume) bringUpDisk(ctx context.Context) error {
 	if v.spec.FSType == "" {
 		return nil
@@ -65,7 +71,7 @@ func (v *volume) bringUpDisk(ctx context.Context) error {
 	case err == nil:
 		v.setState(status.Mounted)
 	case ctx.Err() != nil:
-	case block.Is(err, block.Damaged): // its file stays served, for the repair
+	case block.Is(err, block.Damaged): // the disk image stays accessible for a repair
 		v.setState(status.Damaged)
 		v.s.cfg.Logger.Error("volume is not mounted", "volume", v.claim.Name(), "state", status.Damaged, "err", err)
 	default:
@@ -75,8 +81,8 @@ func (v *volume) bringUpDisk(ctx context.Context) error {
 	return nil
 }
 
-// unlessUnreadable takes back a verdict of damage if requests failed while it was reached. A repair would
-// overwrite blocks that are only out of reach.
+// unlessUnreadable turns a corruption error into an ordinary failure if I/O requests failed during
+// the file system check. A repair would overwrite blocks that are only temporarily unreadable.
 func unlessUnreadable(err error, failures uint64) error {
 	if failures == 0 || !block.Is(err, block.Damaged) {
 		return err
@@ -86,8 +92,9 @@ func unlessUnreadable(err error, failures uint64) error {
 		"that the sidecar's log reports", failures)}
 }
 
-// mountDisk tries until it is mounted or found damaged: a node may get what it lacks, and programs of an earlier
-// sidecar are served meanwhile.
+// mountDisk retries until the disk is mounted or found to be corrupt, because an operator may add
+// what the node is missing. Applications that mounted the disk under a previous sidecar are served
+// in the meantime.
 func (v *volume) mountDisk(ctx context.Context) error {
 	log := v.s.cfg.Logger.With("volume", v.claim.Name(), "fs", v.spec.FSType)
 	for {
@@ -106,7 +113,7 @@ func (v *volume) mountDisk(ctx context.Context) error {
 			log.Info("block volume mounted", "ioFlusher", v.s.flusher)
 			v.markFSGroupApplied()
 			return nil
-		case v.group.Status().Err != nil: // what a checker says then is not about the disk
+		case v.group.Status().Err != nil: // the replica has stopped, so the fsck result is meaningless
 			return v.group.Status().Err
 		case block.Is(err, block.Damaged) || !errors.As(err, new(*block.Error)):
 			return err
@@ -136,7 +143,8 @@ func (v *volume) formatOnce(ctx context.Context) error {
 	return v.claim.MarkFormatted(ctx)
 }
 
-// askHolder has an operation done on the disk; by a node plugin that is away, when it is back.
+// RunDiskOp has the holder run an operation on the volume's disk. If the node plugin is
+// unavailable, RunDiskOp retries until the plugin is back.
 func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 	o := v.claim.Object()
 	r := block.Request{Op: op, FSType: v.spec.FSType, Size: o.Size}
@@ -164,8 +172,9 @@ func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 	}
 }
 
-// untilUnmounted returns a context that ends after ctx, when the disks are written back: all that serves them,
-// their copies too, is needed until then. In dev mode the supervisor unmounts before it ends a sidecar.
+// untilUnmounted returns a context that is canceled only after ctx is canceled and the block
+// volumes are unmounted. Writeback needs the FUSE sessions and the replicas until then. In dev mode
+// the supervisor unmounts the disks before it stops a sidecar.
 func (s *sidecar) untilUnmounted(ctx context.Context) (_ context.Context, stop func()) {
 	if !s.cfg.inCluster() || !s.hasDisks() {
 		return ctx, func() {}

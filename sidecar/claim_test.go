@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// place is a node's disks, Volume objects and keys, as a pod finds them.
+// testNode holds a node's disk directories, Volume objects and keys, and the settings of a pod on
+// that node.
 type testNode struct {
 	t    *testing.T
 	dir  string
@@ -44,7 +45,8 @@ func (p *testNode) config() Config {
 	return cfg
 }
 
-// start opens the volume as a sidecar does before it serves the mount; end gives it back.
+// start opens the volume as a sidecar does before it serves the mount. The function end closes
+// everything.
 func (p *testNode) start() (v *volume, end func(), err error) {
 	s := startSidecar(p.t, p.config())
 	v = s.volumes[0]
@@ -82,7 +84,8 @@ func TestRestartAdvancesEpochAndKeepsReplica(t *testing.T) {
 	require.Equal(t, v1alpha1.VolumeReady, second.claim.Object().Phase)
 }
 
-// TestAnEmptyDiskDoesNotBootstrap: a volume that exists is never made again, also where its disk is empty.
+// TestAnEmptyDiskDoesNotBootstrap checks that an existing volume is never initialized again, even
+// if its disk is empty.
 func TestAnEmptyDiskDoesNotBootstrap(t *testing.T) {
 	p := newTestNode(t)
 	p.served()
@@ -155,7 +158,7 @@ func TestForeignOrCorruptSuperblockIsRejected(t *testing.T) {
 	b, err := os.ReadFile(replica)
 	require.NoError(t, err)
 
-	// The superblock of another pod's replica, under this one's name.
+	// Replace the replica's superblock with that of another pod's replica.
 	other := *p
 	other.pod = "db-1"
 	o := other.served().claim.Object().Members[0]
@@ -165,7 +168,8 @@ func TestForeignOrCorruptSuperblockIsRejected(t *testing.T) {
 	require.NoError(t, os.WriteFile(replica, foreign, 0o600))
 	p.refused("a replica cannot be copied")
 
-	// One damaged copy is survived, two are not, and nothing is written over them.
+	// The replica opens with one corrupt copy of the superblock, but not with two. Corrupt copies
+	// are not overwritten.
 	require.NoError(t, os.WriteFile(replica, b, 0o600))
 	b[100] ^= 1
 	require.NoError(t, os.WriteFile(replica, b, 0o600))
@@ -175,7 +179,7 @@ func TestForeignOrCorruptSuperblockIsRejected(t *testing.T) {
 	p.refused("superblock is damaged")
 }
 
-// startHost gives a sidecar its disks and its host.
+// startSidecar assembles a sidecar and starts its host.
 func startSidecar(t *testing.T, cfg Config) *sidecar {
 	s, err := newSidecar(cfg)
 	require.NoError(t, err)
@@ -187,7 +191,7 @@ func startSidecar(t *testing.T, cfg Config) *sidecar {
 	return s
 }
 
-// closeReplica closes a volume and its replica, while the sidecar goes on.
+// closeReplica closes a volume and its replica while the sidecar keeps running.
 func (v *volume) closeReplica() error {
 	if v.close(); v.hosted == nil {
 		return nil

@@ -1,6 +1,23 @@
-// Package sidecar is the process in the pod: it puts the parts together, opens the pod's volumes, serves them, and lets go in order.
-// It promises that a volume that exists is never created again, that no request is answered before the volume's owner is known to
-// its log, and that it ends as soon as nobody holds its mounts any more.
+// Package sidecar is the process that runs in each application pod and serves the pod's volumes.
+// The same code runs as a keeper, which has no volumes of its own and only serves replicas for
+// other pods.
+//
+// This package is the composition root: it connects the packages below, opens and mounts each
+// volume, serves the HTTP API and shuts everything down in order.
+//
+//   - internal/claim binds a volume to its Volume object and encryption key.
+//   - internal/restorer restores new volumes from snapshots.
+//   - internal/host serves the replicas on this node, in the disk directories of internal/disks.
+//   - internal/backup connects replicas to the bucket.
+//   - internal/clusterview caches what the node plugin reports about the cluster.
+//
+// The holder is the process that creates a FUSE mount and keeps its file descriptor open across
+// sidecar restarts. The owner is the one sidecar that may write to a volume, and each owner writes
+// under a new epoch number.
+//
+// The sidecar guarantees that an existing volume is never initialized again, and that no request is
+// served before the volume's log has recorded the new owner. It exits as soon as its mounts have no
+// holder.
 package sidecar
 
 import (
@@ -24,56 +41,68 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// The modes of a sidecar: who makes its mounts.
+// A sidecar's mode determines which process creates its mounts.
 const (
-	ModeDev  = "dev"  // `remora dev`
-	ModeNode = "node" // the node plugin, through the pod's socket
-	// ModePrivileged is ModeNode with `remora hold` of the same container in the plugin's place.
+	ModeDev  = "dev"  // `remora dev` creates the mounts
+	ModeNode = "node" // the node plugin creates the mounts; the sidecar uses the pod's socket
+	// ModePrivileged is like ModeNode, but `remora hold` in the same container replaces the node
+	// plugin.
 	ModePrivileged = "privileged"
 )
 
-// Config of a sidecar. What the injector put into the pod, and nothing else.
+// Config configures a sidecar. It contains only the settings that the injector puts into the pod.
 type Config struct {
-	Mode         string        // dev, node or privileged
-	Pod          string        // name of the pod
-	Namespace    string        // its namespace: the tenant
-	PodUID       string        // of this instance of the pod
-	Node         string        // name of the node
-	Volumes      []spec.Volume // at least one; a keeper has none
-	Keeper       bool          // serve replicas of other pods' volumes, and nothing else
-	Identity     string        // file:DIR: the certificate for the sidecars of other nodes; empty: this one serves volumes of one copy only
-	Disks        string        // directory of the tenant's disk directories on this node
-	Authority    string        // file:DIR or, in node mode, unix:PATH: where the Volume objects are
-	Keys         string        // file:DIR or, in node mode, unix:PATH: where the volumes' keys are
-	Holder       string        // unix:PATH of who holds the mounts
-	Listen       string        // unix:PATH or HOST:PORT of /readyz, /status and /metrics
-	NoResend     bool          // behave as on a kernel without FUSE_NOTIFY_RESEND; for tests
-	Ask          []string      // command line of a process that asks the kernel for what is in memory maps (session.Ask); nil: this one does
-	SegmentBytes int64         // of a new journal; 0 means 16 MiB
-	RebuildRate  v1alpha1.Rate // for volumes that set none; empty means 200Mi
-	WitnessBytes int64         // of records that a witness keeps for a replica that is away; 0 means 256 MiB
-	Bucket       s3.Config     // where snapshots go; without a URL there are none
-	Logger       *slog.Logger  // required
+	Mode      string        // ModeDev, ModeNode or ModePrivileged
+	Pod       string        // name of the pod
+	Namespace string        // namespace of the pod, which is also the tenant
+	PodUID    string        // UID of the pod
+	Node      string        // name of the node
+	Volumes   []spec.Volume // the pod's volumes; at least one, but none for a keeper
+	Keeper    bool          // serve only replicas of other pods' volumes
+	// Identity is the file:DIR of the certificate for connections to other nodes. In dev mode, a
+	// sidecar without it can serve only single-replica volumes.
+	Identity  string
+	Disks     string // parent of the tenant's disk directories on this node
+	Authority string // the Volume store: file:DIR in dev mode, otherwise unix:PATH
+	Keys      string // the encryption keys: file:DIR in dev mode, otherwise unix:PATH
+	Holder    string // unix:PATH of the process that holds the mounts
+	Listen    string // unix:PATH or HOST:PORT for /readyz, /status and /metrics
+	NoResend  bool   // behave as on a kernel without FUSE_NOTIFY_RESEND; for tests
+	// Ask is the command line of a helper process that makes the kernel write back memory-mapped
+	// data (see session.Ask). If Ask is nil, the sidecar does that itself.
+	Ask          []string
+	SegmentBytes int64         // segment size of a new journal; 0 means 16 MiB
+	RebuildRate  v1alpha1.Rate // for volumes that set no rate; empty means 200Mi
+	// WitnessBytes limits the records that a witness retains for an unavailable replica. 0 means
+	// 256 MiB.
+	WitnessBytes int64
+	Bucket       s3.Config    // bucket for snapshots; an empty URL disables them
+	Logger       *slog.Logger // required
 
-	// FSGroup and FSGroupPolicy are the pod's fsGroup and fsGroupChangePolicy. Both zero: it has none.
+	// FSGroup and FSGroupPolicy are the pod's fsGroup and fsGroupChangePolicy. Both are zero if the
+	// pod has no fsGroup.
 	FSGroup       uint32
 	FSGroupPolicy fsgroup.Policy
 
-	// Telemetry says where spans go, and may name the service and add to its resource; the sidecar fills the rest.
+	// Telemetry configures the export of spans. It may set the service name and resource
+	// attributes; the sidecar fills in the rest.
 	Telemetry telemetry.Config
 
-	// Of a keeper in a cluster: the connections of its tenant's peers, and what it shows the node plugin.
+	// Peers and Token are set only for a keeper in a cluster. Peers accepts the connections of the
+	// tenant's other processes, and Token authenticates the keeper to the node plugin.
 	Peers net.Listener
 	Token string
 
-	names map[string]string // of the Volume objects, by the pod's names, as the node plugin says; nil: <volume>-<pod>
+	// names maps the pod's volume names to the Volume objects that the node plugin has chosen. A
+	// volume without an entry uses the name <volume>-<pod>.
+	names map[string]string
 
 	fs   disk.FS
 	rand io.Reader
 	now  func() time.Time
 }
 
-// withDefaults checks a Config and fills what is empty.
+// withDefaults validates the Config and returns a copy with defaults filled in.
 func (c Config) withDefaults() (Config, error) {
 	var errs []error
 	need := func(flag, value, what string) {
@@ -126,16 +155,17 @@ func (c Config) withDefaults() (Config, error) {
 		c.SegmentBytes = 16 << 20
 	}
 	c.fs, c.rand, c.now = disk.OS, rand.Reader, time.Now
-	if !c.inCluster() { // there the node plugin makes the directories, in a mount that is read-only itself
+	if !c.inCluster() { // in a cluster the parent is read-only, and the node plugin creates the directories
 		errs = append(errs, checkWritable(c.Disks))
 	}
 	return c, errors.Join(errs...)
 }
 
-// held tells whether mounts, Volume objects and keys come through the pod's socket.
+// inCluster reports whether mounts, Volume objects and keys come through the pod's socket, which is
+// the case in every mode except dev.
 func (c *Config) inCluster() bool { return c.Mode == ModeNode || c.Mode == ModePrivileged }
 
-// writable refuses a directory in which nothing can be made, before anything is.
+// checkWritable creates dir if necessary and verifies that files can be created in it.
 func checkWritable(dir string) error {
 	if dir == "" {
 		return nil
@@ -150,7 +180,7 @@ func checkWritable(dir string) error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// volumeName is the Volume object's name of a pod's volume.
+// volumeName returns the name of the Volume object for one of the pod's volumes.
 func (c *Config) volumeName(v spec.Volume) string {
 	if name, ok := c.names[v.Name]; ok {
 		return name
@@ -158,10 +188,10 @@ func (c *Config) volumeName(v spec.Volume) string {
 	return v.Name + "-" + c.Pod
 }
 
-// diskPath is the path of a disk directory by its name.
+// diskPath returns the path of the named disk directory.
 func (c *Config) diskPath(name string) string { return filepath.Join(c.Disks, name) }
 
-// relayed tells whether the buckets are reached through the node's keeper.
+// relayed reports whether buckets are reached through the node's keeper.
 func (c *Config) relayed() bool {
 	hasBucket := func(v spec.Volume) bool { return v.Bucket.Class != "" }
 	return c.Mode == ModeNode && (c.Keeper || slices.ContainsFunc(c.Volumes, hasBucket))

@@ -75,7 +75,7 @@ func (v *volume) applyFSGroup(ctx context.Context) error {
 			err = v.fs.Sync(ctx, &cachefs.Caller{})
 		}
 		switch {
-		case errors.Is(err, syscall.ENOSPC): // the pod must start, or nobody can delete files
+		case errors.Is(err, syscall.ENOSPC): // start the pod anyway, so that files can be deleted
 			log.Warn("fsGroup was applied to some files only; free disk space and restart the pod", "err", err)
 			return nil
 		case err != nil:
@@ -92,7 +92,7 @@ func (v *volume) applyFSGroup(ctx context.Context) error {
 type groupWalk struct {
 	fs      *cachefs.FS
 	rule    fsgroup.Rule
-	changed int // inodes; each costs one record
+	changed int // number of changed inodes; each costs one record
 }
 
 // walkBatch is how many directory entries a groupWalk holds in memory per level.
@@ -107,7 +107,7 @@ func (w *groupWalk) visit(ctx context.Context, a cachefs.Attr) error {
 	if w.rule.Matches(a.GID, a.Mode) {
 		return nil
 	}
-	a, err := w.fs.Attr(a.Ino) // another hard link in the same batch may have changed it
+	a, err := w.fs.Attr(a.Ino) // the inode may have been changed through another hard link
 	if err != nil || w.rule.Matches(a.GID, a.Mode) {
 		return err
 	}

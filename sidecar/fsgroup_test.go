@@ -54,7 +54,7 @@ func newGroupFixture(t *testing.T, files int) groupFixture {
 	return f
 }
 
-// start applies the fsGroup of a pod, and returns how many records that has written.
+// start applies the fsGroup of a pod and returns the number of records written.
 func (f groupFixture) start(pod string, gid uint32, policy fsgroup.Policy) int {
 	applied := func() int {
 		require.NoError(f.t, f.fs.Sync(f.t.Context(), &cachefs.Caller{}))
@@ -143,7 +143,8 @@ func TestInterruptedFSGroupIsResumed(t *testing.T) {
 	}
 }
 
-// TestReadyzWaits: a question that comes before the mount is answered when it is there, and not a period later.
+// TestReadyzWaits checks that a probe that arrives before the volume is mounted succeeds as soon as
+// the volume is mounted, and not one probe period later.
 func TestReadyzWaits(t *testing.T) {
 	p := newTestNode(t)
 	s, data, _ := p.pair()

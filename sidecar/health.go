@@ -7,12 +7,13 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// reportHealth tells the node plugin of the replicas here until ctx ends.
+// reportHealth periodically sends the health of this process's replicas to the node plugin, until
+// ctx is canceled.
 func (s *sidecar) reportHealth(ctx context.Context) {
 	for clock.Sleep(ctx, health.Every) == nil {
 		if s.cluster.HasView() {
 			limited, cancel := context.WithTimeout(ctx, health.Every)
-			_ = s.cluster.Report(limited, s.health()) // a plugin that is away gets the next
+			_ = s.cluster.Report(limited, s.health()) // if the plugin is unavailable, a later report reaches it
 			cancel()
 		}
 	}

@@ -16,7 +16,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// listen answers /readyz, /status and /metrics until stop is called.
+// listen serves the sidecar's HTTP API, including /readyz, /status and /metrics, until stop is
+// called.
 func (s *sidecar) listen() (stop func(), err error) {
 	if s.cfg.Listen == "" {
 		return func() {}, nil
@@ -35,7 +36,7 @@ func (s *sidecar) listen() (stop func(), err error) {
 	mux.HandleFunc("GET /status", s.status)
 	mux.Handle("GET /metrics", s.trace.Handler())
 	s.observe(mux)
-	if l.Addr().Network() == "unix" { // for this user alone
+	if l.Addr().Network() == "unix" { // only the socket's owner can reach these endpoints
 		mux.HandleFunc("GET /verify", s.reporter.ServeVerify)
 		mux.HandleFunc("GET /verify-cold", s.volumeHandler((*volume).verifyCold))
 		mux.HandleFunc("POST /leave", s.host.ServeShutdownPermit)
@@ -48,7 +49,7 @@ func (s *sidecar) listen() (stop func(), err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = server.Serve(l) // always ends with an error: Close
+		_ = server.Serve(l) // Serve always returns an error after Close
 	}()
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -60,13 +61,13 @@ func (s *sidecar) listen() (stop func(), err error) {
 	}, nil
 }
 
-// serveSnapshots answers, each with ?volume=NAME:
+// serveSnapshots registers the snapshot API. Every request takes ?volume=NAME.
 //
-//	POST   /snapshots         [name, schedule, hold, full=true, keep, wait=false]: snapshot.Status
-//	GET    /snapshots/status  those that wait; with name [wait=true]: that one
-//	DELETE /snapshots         name: gives up one that waits
-//	POST   /snapshots/hold    limit: {"hold": ID}
-//	DELETE /snapshots/hold    hold
+//	POST   /snapshots         take a snapshot [name, schedule, hold, full=true, keep, wait=false]
+//	GET    /snapshots/status  list pending uploads, or get one snapshot [name, wait=true]
+//	DELETE /snapshots         cancel the pending upload with the given name
+//	POST   /snapshots/hold    pause writes for at most limit; returns {"hold": ID}
+//	DELETE /snapshots/hold    release the given hold
 func (s *sidecar) serveSnapshots(mux *http.ServeMux) {
 	mux.HandleFunc("POST /snapshots", s.backup.Handler(backup.Call.Create))
 	mux.HandleFunc("GET /snapshots/status", s.backup.Handler(backup.Call.Get))
@@ -75,14 +76,16 @@ func (s *sidecar) serveSnapshots(mux *http.ServeMux) {
 	mux.HandleFunc("DELETE /snapshots/hold", s.backup.Handler(backup.Call.Release))
 }
 
-// kubelet asks once a second and gives an answer a second. A pod whose sidecar is ready 0.3 s after the question would lose the other 0.7:
-// the answer waits that long for it to be "ready".
+// The kubelet probes once a second, with a timeout of one second. If the volumes became ready 0.3 s
+// after a failed probe, the pod would wait another 0.7 s. So readyz delays its response by up to
+// readyzWait while a volume is not mounted.
 const (
 	readyzWait         = 800 * time.Millisecond
 	readyzPollInterval = 10 * time.Millisecond
 )
 
-// readyz is 200 when every volume is mounted.
+// readyz responds with 200 when all volumes are mounted and the local voting replicas have caught
+// up.
 func (s *sidecar) readyz(w http.ResponseWriter, r *http.Request) {
 	if s.cfg.inCluster() {
 		until, cancel := context.WithTimeout(r.Context(), readyzWait)
@@ -109,7 +112,7 @@ func (s *sidecar) readyz(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write([]byte("ok\n"))
 }
 
-// mounted tells whether every volume is.
+// mounted reports whether all of the pod's volumes are mounted.
 func (s *sidecar) mounted() bool {
 	return !slices.ContainsFunc(s.volumes, func(v *volume) bool {
 		v.mu.Lock()
@@ -129,7 +132,7 @@ func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 		p.Volumes = append(p.Volumes, v.backup.WithBucketStatus(r.Context(), v.status()))
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(p) // who asked is gone
+	_ = json.NewEncoder(w).Encode(p) // the client may have disconnected
 }
 
 func (v *volume) status() status.Volume {

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// Metrics are the collectors that Run registers beside telemetry's own. They have no values: docs/metrics.md is made from their descriptions.
+// Metrics returns the collectors that Run registers in addition to those of package telemetry. They
+// can only be described, not collected; docs/metrics.md is generated from the descriptions.
 func Metrics() []prometheus.Collector {
 	return []prometheus.Collector{(*disks.Set)(nil), (*host.Reporter)(nil), spaceMetrics{}, usageMetrics{}, newBlockMetrics(nil),
 		disks.NewSyncHistogram(), (*transport.Transport)(nil)}
@@ -25,13 +26,13 @@ var (
 		"Bytes of data stored in the volume.", []string{"volume"}, nil)
 )
 
-// space is a prometheus.Collector of how full the pod's own volumes are.
+// spaceMetrics is a prometheus.Collector for the capacity and usage of the pod's own volumes.
 type spaceMetrics struct{ s *sidecar }
 
-// Describe sends every description.
+// Describe implements prometheus.Collector.
 func (spaceMetrics) Describe(ch chan<- *prometheus.Desc) { ch <- volumeSize; ch <- volumeUsed }
 
-// Collect sends the figures of the volumes that are open.
+// Collect sends the capacity and usage of each mounted volume.
 func (c spaceMetrics) Collect(ch chan<- prometheus.Metric) {
 	for _, v := range c.s.volumes {
 		if st := v.status(); st.State == status.Mounted {
@@ -56,14 +57,14 @@ var (
 // usageMetrics is a prometheus.Collector of the usage of the pod's volumes.
 type usageMetrics struct{ s *sidecar }
 
-// Describe sends every description.
+// Describe implements prometheus.Collector.
 func (usageMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{usageBytes, usageUsedBytes, usageInodes, usageUsedInodes} {
 		ch <- d
 	}
 }
 
-// Collect sends the usage of the volumes for which it is known.
+// Collect sends the file system usage of each mounted volume whose usage is known.
 func (m usageMetrics) Collect(ch chan<- prometheus.Metric) {
 	for _, v := range m.s.volumes {
 		u, st := v.usage(), v.status()
@@ -78,8 +79,8 @@ func (m usageMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// blockMetrics is a prometheus.Collector of the pod's block volumes. Their reads, writes and flushes are counted
-// as those of any file.
+// blockMetrics is a prometheus.Collector for the pod's block volumes. Their reads, writes and
+// flushes are not counted here, but in the metrics of ordinary file operations.
 type blockMetrics struct {
 	s         *sidecar
 	duration  *prometheus.HistogramVec
@@ -99,7 +100,8 @@ func newBlockMetrics(s *sidecar) *blockMetrics {
 	}
 }
 
-// begin starts the span block.OPERATION.
+// begin starts the span block.OPERATION. The returned function ends the span and records the
+// duration.
 func (m *blockMetrics) begin(volume string, op block.Op) (end func(error)) {
 	span, start := m.s.trace.Call("block."+string(op), ""), time.Now()
 	span.Set("remora.volume", volume)
@@ -114,13 +116,13 @@ func (m *blockMetrics) begin(volume string, op block.Op) (end func(error)) {
 	}
 }
 
-// Describe sends every description.
+// Describe implements prometheus.Collector.
 func (m *blockMetrics) Describe(ch chan<- *prometheus.Desc) {
 	m.duration.Describe(ch)
 	ch <- m.discarded
 }
 
-// Collect sends a snapshot of every metric.
+// Collect implements prometheus.Collector.
 func (m *blockMetrics) Collect(ch chan<- prometheus.Metric) {
 	m.duration.Collect(ch)
 	for _, v := range m.s.volumes {

@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// attach takes the mount from its holder. One that cannot be taken over is made anew: a new session, of which the kernel knows nothing.
+// attach gets the FUSE connection from the holder. If the existing session cannot be taken over,
+// attach has the volume remounted, which starts a new session without any kernel state.
 func (v *volume) attach(ctx context.Context) (*holder.Client, error) {
 	path := strings.TrimPrefix(v.s.cfg.Holder, "unix:")
 	c, err := v.attachWithRetry(ctx, path)
@@ -29,10 +30,11 @@ func (v *volume) attach(ctx context.Context) (*holder.Client, error) {
 	return v.attachWithRetry(ctx, path)
 }
 
-// offerPause is between two tries to reach a node plugin that is away.
+// pluginRetryInterval is the delay between attempts to reach an unavailable node plugin.
 const pluginRetryInterval = 200 * time.Millisecond
 
-// attachOnce attaches; to a node plugin that is away, when it is back.
+// attachWithRetry attaches to the holder. In a cluster it retries while the node plugin is
+// unavailable.
 func (v *volume) attachWithRetry(ctx context.Context, path string) (*holder.Client, error) {
 	for {
 		c, err := holder.Attach(ctx, path, v.spec.Name)
@@ -48,7 +50,8 @@ func (v *volume) attachWithRetry(ctx context.Context, path string) (*holder.Clie
 	}
 }
 
-// abandon gives the mount up if programs there hold answers that are not true any more, and makes it anew.
+// remountIfStale has the volume remounted if writes that applications saw succeed on the current
+// mount have been lost.
 func (v *volume) remountIfStale(ctx context.Context) error {
 	lost := v.group.LostAnswers()
 	elsewhere, err := v.servedByOtherReplica()
@@ -65,8 +68,8 @@ func (v *volume) remountIfStale(ctx context.Context) error {
 	return err
 }
 
-// answeredElsewhere tells that an owner with another replica has answered programs of this session. Replicas of older versions have no such
-// file: they are taken for the right ones.
+// servedByOtherReplica reports whether an owner that used a different replica has served the
+// current FUSE session. Replicas of older releases have no session file, and are assumed to match.
 func (v *volume) servedByOtherReplica() (bool, error) {
 	if o := v.claim.Object(); !o.Several() {
 		return false, nil
@@ -78,7 +81,7 @@ func (v *volume) servedByOtherReplica() (bool, error) {
 	return have != sessionName(v.client.SessionID), err
 }
 
-// noteSession names the session in the replica.
+// recordSession stores the ID of the current FUSE session in the replica's directory.
 func (v *volume) recordSession() error {
 	name := sessionName(v.client.SessionID)
 	if have, err := disks.ReadSession(v.s.cfg.fs, v.hosted.Path()); err == nil && have == name {
@@ -99,10 +102,12 @@ func (v *volume) mount(context.Context) error {
 	return err
 }
 
-// errHolderGone: whoever made the mount is gone; another may be about to make it anew.
+// errHolderGone reports that the mount's holder has exited. A new holder may be about to mount the
+// volume again.
 var errHolderGone = errors.New("lost the connection to the process that holds the FUSE mount")
 
-// wait returns nil when ctx ends or the mount has ended, an error when something broke.
+// wait blocks while the volume is served. It returns nil when ctx is canceled or the volume is
+// unmounted, and an error if the session or the holder fails.
 func (v *volume) wait(ctx context.Context) error {
 	if v.s.cfg.inCluster() {
 		return v.keepRegistered(ctx)
@@ -117,8 +122,8 @@ func (v *volume) wait(ctx context.Context) error {
 	}
 }
 
-// keep waits for the end of the volume, and brings the mount's descriptor to the node plugin whenever that was started anew. Meanwhile
-// requests are served as ever.
+// keepRegistered blocks while the volume is served, and passes the FUSE descriptor back to the node
+// plugin after each restart of the plugin. Requests are served without interruption.
 func (v *volume) keepRegistered(ctx context.Context) error {
 	path := v.s.socket(v.s.cfg.Holder)
 	for {
@@ -136,7 +141,8 @@ func (v *volume) keepRegistered(ctx context.Context) error {
 	}
 }
 
-// offer returns when the plugin has the descriptor, ctx has ended, or the mount is gone.
+// offer retries passing the FUSE descriptor to the node plugin until the plugin responds, ctx is
+// canceled or the volume is unmounted.
 func (v *volume) offer(ctx context.Context, path string) error {
 	for {
 		err := v.client.Offer(ctx, path)
@@ -159,10 +165,12 @@ func (v *volume) offer(ctx context.Context, path string) error {
 	}
 }
 
-// unmountTime is how long the end of a mount may take after the plugin has forgotten it.
+// unmountGrace is how long an unmount may take after the node plugin has forgotten the mount.
 const unmountGrace = 2 * time.Second
 
-// refused ends a volume that the plugin does not know (any more): mostly it is just being unmounted, and the pod's others are served on.
+// refused handles the node plugin's rejection of the FUSE descriptor. Usually the volume is being
+// unmounted, which is no error, and the pod's other volumes stay in service. If the mount is still
+// there after unmountGrace, refused returns errHolderGone.
 func (v *volume) refused(err error) error {
 	select {
 	case <-v.session.Done():
@@ -172,24 +180,26 @@ func (v *volume) refused(err error) error {
 	}
 }
 
-// How long a process that ends waits for the requests that it has read.
+// These timeouts limit how long a sidecar that shuts down waits for the FUSE requests it has read.
 const (
 	drainTimeout = 5 * time.Second
-	// leaderlessTime is for a group without a leader: no majority of it is there, or one is just being elected.
+	// leaderlessTimeout applies while the replica group has no leader, because quorum is lost or an
+	// election is in progress.
 	leaderlessTimeout = time.Second
 )
 
-// answerAll stops the session; false if requests are under way that are not answered in time, as an fsync without a majority.
+// drainRequests stops the FUSE session. It returns false if requests in flight do not complete in
+// time, such as an fsync without quorum.
 func (v *volume) drainRequests() bool {
 	stopped := make(chan struct{})
-	go func() { // ends with the process, if not before
+	go func() { // may run until the process exits
 		v.session.Stop()
 		close(stopped)
 	}()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	start := time.Now()
-	lastLeader := start // when there was a leader last
+	lastLeader := start // when the replica group last had a leader
 	for logged := false; ; {
 		select {
 		case <-stopped:
@@ -211,5 +221,5 @@ func (v *volume) drainRequests() bool {
 	}
 }
 
-// hasLeader tells whether the volume's group knows a leader.
+// hasLeader reports whether the local replica knows a leader of its replica group.
 func (v *volume) hasLeader() bool { return v.group.Status().Group.Leader != 0 }

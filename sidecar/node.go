@@ -9,7 +9,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 )
 
-// plugin is the node plugin as this pod's socket shows it.
+// plugin returns a client for the node plugin.
 func (s *sidecar) plugin() authority.Node {
 	plugin := authority.Node{Socket: s.socket(s.cfg.Authority), Waiting: func(err error) {
 		s.cfg.Logger.Warn("waiting for the node plugin or the API server", "err", err)
@@ -22,8 +22,9 @@ func (s *sidecar) plugin() authority.Node {
 
 func (*sidecar) socket(flag string) string { return strings.TrimPrefix(flag, "unix:") }
 
-// learnNames asks in node mode which Volumes the pod's volumes are (a Deployment's pod takes over those of one that is gone), and what the
-// node's disk must keep free.
+// resolveNames gets from the node plugin the Volume object that each of the pod's volumes is bound
+// to, and the node's settings. The names are not fixed, because a Deployment's pod takes over the
+// Volumes of a deleted pod. In dev mode resolveNames does nothing.
 func (s *sidecar) resolveNames(ctx context.Context) error {
 	if !s.cfg.inCluster() {
 		return nil
@@ -44,17 +45,17 @@ func (s *sidecar) resolveNames(ctx context.Context) error {
 	return nil
 }
 
-// learn takes what may change while the pod runs.
+// applyPodInfo applies the node's settings that may change while the pod runs.
 func (s *sidecar) applyPodInfo(p authority.Pod) {
 	s.disks.KeepFree(p.KeepFree)
 	s.lacks.Store(&p.Lacks)
 }
 
-// nodeEvery is how often learnNode asks.
+// nodeRefreshInterval is how often watchNode polls the node plugin.
 const nodeRefreshInterval = time.Minute
 
-// learnNode goes on asking what the node's disk must keep free and what the node cannot do, until ctx ends: whoever changes the kubelet's thresholds
-// starts no pod anew for it.
+// watchNode polls the node's free space threshold and missing features until ctx is canceled. Pods
+// are not restarted when an administrator changes the kubelet's eviction thresholds.
 func (s *sidecar) watchNode(ctx context.Context) {
 	tick := time.NewTicker(nodeRefreshInterval)
 	defer tick.Stop()
@@ -68,7 +69,8 @@ func (s *sidecar) watchNode(ctx context.Context) {
 	}
 }
 
-// askNode asks once. While the plugin is away, what it has said before holds.
+// refreshNode fetches the node's settings once. If the node plugin is unavailable, the previous
+// settings stay in effect.
 func (s *sidecar) refreshNode(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// observe answers what the commands top, trace and ui ask.
+// observe registers the endpoints that the commands top, trace and ui use.
 func (s *sidecar) observe(mux *http.ServeMux) {
 	mux.HandleFunc("GET /activity", localOnly(s.trace.ServeActivity))
 	mux.HandleFunc("GET /traces", localOnly(s.trace.ServeTraces))
@@ -21,8 +21,9 @@ func (s *sidecar) observe(mux *http.ServeMux) {
 	mux.HandleFunc("GET /snapshots", localOnly(s.volumeHandler((*volume).listSnapshots)))
 }
 
-// private answers on a unix socket and on the pod's loopback address, where a port-forward arrives. It looks at
-// the address that was called: the proxy of a service mesh calls from a loopback address for any pod.
+// localOnly restricts a handler to Unix sockets and the pod's loopback address, where
+// port-forwarded connections arrive. It checks the destination address and not the source, because
+// a service mesh proxy connects from a loopback address on behalf of any pod.
 func localOnly(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if to, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok && !to.IP.IsLoopback() {
@@ -34,7 +35,8 @@ func localOnly(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// ofVolume answers as JSON, for the mounted volume that ?volume= names.
+// volumeHandler returns a handler that calls answer for the mounted volume named by ?volume= and
+// responds with the result as JSON.
 func (s *sidecar) volumeHandler(answer func(*volume, *http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var result any
@@ -50,7 +52,7 @@ func (s *sidecar) volumeHandler(answer func(*volume, *http.Request) (any, error)
 			w.WriteHeader(http.StatusBadRequest)
 			result = map[string]string{"error": err.Error()}
 		}
-		_ = json.NewEncoder(w).Encode(result) // who asked is gone
+		_ = json.NewEncoder(w).Encode(result) // the client may have disconnected
 	}
 }
 

@@ -24,7 +24,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// serve opens the volume as a sidecar does, but for the mount. end gives everything back, also after an error.
+// serve opens the volume as a sidecar does, but without a mount. The function end closes everything
+// and must be called even after an error.
 func (p *testNode) serve(now func() time.Time) (v *volume, end func(), err error) {
 	cfg := p.config()
 	cfg.now = now
@@ -41,7 +42,7 @@ func (p *testNode) serve(now func() time.Time) (v *volume, end func(), err error
 	}, err
 }
 
-// put writes a whole file of one byte and makes it durable.
+// put writes a file that is filled with the byte b, and syncs it.
 func (p *testNode) put(v *volume, name string, size int, b byte) {
 	a, err := v.fs.Lookup(meta.Root, name)
 	if err != nil {
@@ -55,7 +56,7 @@ func (p *testNode) put(v *volume, name string, size int, b byte) {
 	require.NoError(p.t, v.fs.Sync(p.t.Context(), &cachefs.Caller{}))
 }
 
-// get reads a whole file of one byte.
+// get reads a file and checks that it is filled with the byte b.
 func (p *testNode) get(v *volume, name string, size int, b byte) error {
 	a, err := v.fs.Lookup(meta.Root, name)
 	require.NoError(p.t, err, name)
@@ -73,7 +74,8 @@ func (p *testNode) get(v *volume, name string, size int, b byte) error {
 	return nil
 }
 
-// What the test volume holds: before its last checkpoint, and since, in several segments of the journal.
+// These are the sizes of the test files. The file "old" is written before the last checkpoint. The
+// others are written after it and span several journal segments.
 const oldSize, bulkSize, smallSize, newSize = 2_500_000, 1_500_000, 100, 9000
 
 func (p *testNode) populate() (img image, replica string) {
@@ -87,7 +89,9 @@ func (p *testNode) populate() (img image, replica string) {
 	p.put(v, "small", smallSize, 3)
 	p.put(v, "new", newSize, 4)
 	p.put(v, "more", bulkSize, 5)
-	_, err = v.group.Recover(p.t.Context()) // nothing: it waits until all is applied, since files are copied one after another
+	// Wait until all records are applied, because the files are not copied atomically. There is
+	// nothing to recover.
+	_, err = v.group.Recover(p.t.Context())
 	require.NoError(p.t, err)
 	img = takeImage(p.t, filepath.Join(p.dir, "disks"))
 	m := v.claim.Object().Members[0]
@@ -103,10 +107,11 @@ func (p *testNode) requireAllFiles(v *volume) {
 	require.NoError(p.t, p.get(v, "more", bulkSize, 5))
 }
 
-// image is every file below a directory.
+// image holds the contents of all files below a directory, by relative path.
 type image map[string][]byte
 
-// takeImage waits out the journal's own housekeeping: a segment that is renamed while files are copied one after another would be missing, or half there.
+// takeImage copies a directory into an image. It retries if a file vanishes, because the journal
+// may rename a segment during the copy.
 func takeImage(t *testing.T, dir string) image {
 	for try := 0; ; try++ {
 		img, err := copyFiles(dir)
@@ -145,7 +150,7 @@ func (i image) putFile(t *testing.T, dir, name string) {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, name), i[name], 0o600))
 }
 
-// find is the first file that a pattern names.
+// find returns the lexically first file name that matches pattern.
 func (i image) find(t *testing.T, pattern string) (found string) {
 	for name := range i {
 		ok, err := filepath.Match(pattern, name)
@@ -158,7 +163,8 @@ func (i image) find(t *testing.T, pattern string) (found string) {
 	return found
 }
 
-// fullSegment is the first journal segment that has much in it: others come behind it.
+// fullSegment returns the first journal segment that holds a large amount of data, which means that
+// later segments exist.
 func (i image) fullSegment() (found string) {
 	for name, b := range i {
 		if filepath.Ext(name) == ".seg" && len(b)-bytes.Count(b, []byte{0}) > 400_000 && (found == "" || name < found) {
@@ -168,11 +174,13 @@ func (i image) fullSegment() (found string) {
 	return found
 }
 
-// kept fails the test if a file that a volume needs is not in o as it is here. Journal segments that wait for use, and Pebble's lists of
-// files, of which it keeps the one before, come and go.
+// requireUnchanged fails the test if a file that the volume needs differs between i and o. It
+// ignores spare journal segments and Pebble's MANIFEST files, which are created and deleted
+// routinely.
 func (i image) requireUnchanged(t *testing.T, o image) {
 	for name, b := range i {
-		base, waits := filepath.Base(name), len(b) > 8 && bytes.Equal(b[:8], make([]byte, 8)) // a segment without a header
+		// A spare segment has no header.
+		base, waits := filepath.Base(name), len(b) > 8 && bytes.Equal(b[:8], make([]byte, 8))
 		if base != "superblock" && base != "arena" && filepath.Ext(name) != ".sst" && (filepath.Ext(name) != ".seg" || waits) {
 			continue
 		}
@@ -180,7 +188,7 @@ func (i image) requireUnchanged(t *testing.T, o image) {
 	}
 }
 
-// mend puts back what is not as in the image, and takes away what is too much.
+// repair restores the files that differ from the image, and removes extra files.
 func (i image) repair(t *testing.T, dir string, damaged image) {
 	for name, b := range i {
 		if c, ok := damaged[name]; !ok || !bytes.Equal(b, c) {
@@ -194,8 +202,10 @@ func (i image) repair(t *testing.T, dir string, damaged image) {
 	}
 }
 
-// TestRefused: a journal, metadata or arena that is damaged, cut, of a newer version, of another volume or copied in part is refused with
-// an error that says what, where and what to do. Nothing is changed by that, and when what was wrong is put right, everything is there.
+// TestBadFilesAreRejectedWithoutChanges checks that a journal, metadata or arena that is corrupt,
+// truncated, incomplete, of a newer version or from another volume is rejected. The error must name
+// the problem, the location and the fix. No file may be modified, and all data must be readable
+// once the fault is undone.
 func TestBadFilesAreRejectedWithoutChanges(t *testing.T) {
 	p, q := newTestNode(t), newTestNode(t)
 	img, replica := p.populate()
@@ -219,7 +229,7 @@ func TestBadFilesAreRejectedWithoutChanges(t *testing.T) {
 	newer := func(name string) func() { return change(name, newerSuperblock) }
 	in := func(pattern string) string { return img.find(t, replica+"/"+pattern) }
 	segment, super, manifest, sst := img.fullSegment(), in("superblock"), in("meta/MANIFEST-*"), in("meta/*.sst")
-	for name := range img { // the one that counts
+	for name := range img { // find the newest MANIFEST, which is the one in use
 		if ok, _ := filepath.Match(replica+"/meta/MANIFEST-*", name); ok && name > manifest {
 			manifest = name
 		}
@@ -278,7 +288,8 @@ func TestBadFilesAreRejectedWithoutChanges(t *testing.T) {
 		v, end, err = p.serve(time.Now)
 		require.NoError(t, err, "%s, after the repair", c.what)
 		if strings.HasPrefix(c.what, "arena") {
-			// The journal has been read without the content that it keeps there, and took its last batch for torn.
+			// The journal was replayed without the data that it stores in the arena, so its last
+			// batch was discarded as torn.
 			require.NoError(t, p.get(v, "old", oldSize, 1))
 		} else {
 			p.requireAllFiles(v)
@@ -287,7 +298,7 @@ func TestBadFilesAreRejectedWithoutChanges(t *testing.T) {
 	}
 }
 
-// newerSuperblock has the next version in both copies.
+// newerSuperblock increments the format version in both copies of a superblock.
 func newerSuperblock(b []byte) []byte {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	for off := 0; off < len(b); off += 4096 {
@@ -299,7 +310,7 @@ func newerSuperblock(b []byte) []byte {
 	return b
 }
 
-// TestForeignArena: blocks of another volume are never returned.
+// TestForeignArena checks that reads never return blocks from another volume's arena.
 func TestForeignArena(t *testing.T) {
 	p, q := newTestNode(t), newTestNode(t)
 	img, replica := p.populate()
@@ -314,7 +325,8 @@ func TestForeignArena(t *testing.T) {
 	end()
 }
 
-// TestReadOnlyDisk: a disk that cannot be written is refused, and serves when it can be.
+// TestReadOnlyDisk checks that a read-only disk is rejected, and is served once it is writable
+// again.
 func TestReadOnlyDisk(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: a directory is mounted read-only")
@@ -336,7 +348,8 @@ func TestReadOnlyDisk(t *testing.T) {
 	end()
 }
 
-// TestClockSetBack: no order on the disk comes from the clock. Times of files may go back; indexes, epochs and content do not.
+// TestClockSetBack checks that no ordering on disk depends on the clock. File times may go
+// backward, but log indexes, epochs and file contents do not.
 func TestClockSetBack(t *testing.T) {
 	p := newTestNode(t)
 	at := time.Date(2031, 2, 3, 4, 5, 6, 7, time.UTC)
@@ -356,8 +369,8 @@ func TestClockSetBack(t *testing.T) {
 		require.Greater(t, uint64(at.Committed), applied)
 		require.Greater(t, int64(v.claim.Object().Epoch), epoch)
 		applied, epoch = uint64(at.Committed), int64(v.claim.Object().Epoch)
-		if round%2 == 0 { // the process dies: the next one starts from here
-			_, err = v.group.Recover(t.Context()) // nothing: it waits until all is applied
+		if round%2 == 0 { // simulate a crash: the next round starts from this image
+			_, err = v.group.Recover(t.Context()) // only waits until all records are applied
 			require.NoError(t, err)
 			img := takeImage(t, filepath.Join(p.dir, "disks"))
 			end()
@@ -368,14 +381,15 @@ func TestClockSetBack(t *testing.T) {
 	}
 }
 
-// TestTwoProcesses: the second one on a directory is told who is in its way, and changes nothing.
+// TestTwoProcesses checks that a second process fails to open a locked disk directory, names the
+// directory in its error and modifies nothing.
 func TestTwoProcesses(t *testing.T) {
-	t.Parallel() // it waits for a predecessor that might be just dying
+	t.Parallel() // the second process waits several seconds for the lock
 	p := newTestNode(t)
 	v, end, err := p.serve(time.Now)
 	require.NoError(t, err)
 	p.put(v, "file", newSize, 1)
-	_, err = v.group.Recover(t.Context()) // there is nothing to recover: it waits until all is applied
+	_, err = v.group.Recover(t.Context()) // only waits until all records are applied
 	require.NoError(t, err)
 	before := takeImage(t, filepath.Join(p.dir, "disks"))
 	_, endSecond, err := p.serve(time.Now)

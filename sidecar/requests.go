@@ -10,7 +10,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 )
 
-// serveRequests answers those of the controller that come with the views, until ctx ends.
+// serveRequests handles the controller's snapshot requests, which arrive in the node plugin's
+// views, until ctx is canceled.
 func (s *sidecar) serveRequests(ctx context.Context) {
 	mux := http.NewServeMux()
 	s.serveSnapshots(mux)
@@ -33,7 +34,7 @@ func (s *sidecar) serveRequests(ctx context.Context) {
 }
 
 func (s *sidecar) respond(ctx context.Context, with http.Handler, r authority.Request) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the controller waits no longer
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // matches the controller's timeout
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, r.Method, r.Path, http.NoBody)
 	if err == nil {
@@ -46,7 +47,7 @@ func (s *sidecar) respond(ctx context.Context, with http.Handler, r authority.Re
 	}
 }
 
-// response is an http.ResponseWriter.
+// response is an http.ResponseWriter that buffers a response for the node plugin.
 type response authority.Response
 
 func (*response) Header() http.Header { return http.Header{} }

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// Run serves the pod's volumes until ctx ends, a mount's holder is gone, or every mount has ended.
+// Run serves the pod's volumes until ctx is canceled, the holder of a mount exits or all volumes
+// are unmounted.
 func Run(ctx context.Context, cfg Config) error {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -37,7 +38,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return errors.Join(err, s.closeTrace())
 }
 
-// serve opens the volumes, one after another, and waits for the end.
+// serve restores and opens the volumes one after another, and then blocks until shutdown.
 func (s *sidecar) serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -87,7 +88,8 @@ func (s *sidecar) serve(ctx context.Context) error {
 				return failureCause(ctx)
 			}
 			if state := failure.State(err); state == status.Damaged || state == status.MajorityLost {
-				// Another start finds the same: stay, and say so. Replicas of other volumes are served meanwhile.
+				// A restart would fail in the same way, so keep running and report the state.
+				// Replicas of other volumes are still served.
 				s.cfg.Logger.Error("volume is not mounted", "volume", v.claim.Name(), "state", state, "err", err)
 				<-ctx.Done()
 				return failureCause(ctx)
@@ -117,7 +119,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 	return failureCause(ctx)
 }
 
-// unlessAsked is why ctx ended, unless somebody asked for it.
+// failureCause returns the error that canceled ctx, or nil after an ordinary cancellation.
 func failureCause(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		return err
@@ -125,8 +127,8 @@ func failureCause(ctx context.Context) error {
 	return nil
 }
 
-// close lets go of everything: requests in flight are answered, what is accepted is applied, and a checkpoint makes the next start
-// short.
+// close shuts the sidecar down in order. It completes requests in flight, applies accepted records
+// and writes a checkpoint, which keeps the next start short.
 func (s *sidecar) close() error {
 	s.backup.ReleaseHolds()
 	var errs []error
@@ -136,7 +138,7 @@ func (s *sidecar) close() error {
 		leftOpen = leftOpen || v.leftOpen
 	}
 	errs = append(errs, s.host.Close())
-	if leftOpen { // its group still writes
+	if leftOpen { // a replica is still writing to its disk directory
 		return errors.Join(errs...)
 	}
 	return errors.Join(append(errs, s.disks.Close())...)

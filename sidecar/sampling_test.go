@@ -10,7 +10,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// TestSamplingOf: what the annotation says is what the recorder does.
+// TestSamplingOf checks that each value of the trace annotation yields the matching sampling rule.
 func TestSamplingOf(t *testing.T) {
 	for text, want := range map[string]telemetry.Sampling{
 		"every": {}, "off": {Mode: telemetry.SampleOff}, "ratio:0.5": {Mode: telemetry.SampleRatio, Ratio: 0.5},

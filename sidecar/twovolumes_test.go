@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// pair is a sidecar with two volumes of one copy in one disk directory.
+// pair returns a sidecar with two single-replica volumes that share a disk directory.
 func (p *testNode) pair() (s *sidecar, data, logs *volume) {
 	cfg := p.config()
 	cfg.now = time.Now
@@ -30,7 +30,8 @@ func (p *testNode) open(v *volume) error {
 	return v.openReplica(p.t.Context())
 }
 
-// TestAVolumeThatIsClosedKeepsItsJournal: the disk's other volumes go on, and give back segments; not those that it needs.
+// TestAVolumeThatIsClosedKeepsItsJournal checks that the other volumes in a disk directory do not
+// free journal segments that a closed volume still needs.
 func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
 	p := newTestNode(t)
 	s, data, logs := p.pair()
@@ -39,19 +40,19 @@ func TestAVolumeThatIsClosedKeepsItsJournal(t *testing.T) {
 	p.put(data, "a", 9000, 1)
 	require.NoError(t, data.closeReplica())
 	p.put(logs, "small", 100, 2)
-	for i := range byte(40) { // small enough to go through the journal
+	for i := range byte(40) { // the writes are small enough to go through the journal
 		p.put(logs, "b", 100_000, i)
 	}
 	require.NoError(t, logs.closeReplica())
 	require.NoError(t, s.disks.Close())
 
-	s, data, logs = p.pair() // and one that is not open yet
+	s, data, logs = p.pair() // the same holds for a volume that is not open yet
 	require.NoError(t, p.open(logs))
 	for i := range byte(40) {
 		p.put(logs, "b", 100_000, i)
 	}
 	require.NoError(t, p.get(logs, "b", 100_000, 39))
-	require.NoError(t, logs.closeReplica()) // with a checkpoint
+	require.NoError(t, logs.closeReplica()) // closing writes a checkpoint
 	require.NoError(t, p.open(data))
 	require.NoError(t, p.get(data, "a", 9000, 1))
 	require.NoError(t, data.closeReplica())

@@ -15,7 +15,8 @@ import (
 
 const (
 	measureEvery = 5 * time.Second
-	// measureRetry follows a refusal, which a node plugin of an older version logs every time.
+	// measureRetry is the delay after a rejected measurement. It is long because a node plugin of
+	// an older release logs every rejection.
 	measureRetry = time.Minute
 )
 
@@ -51,7 +52,7 @@ func (v *volume) usage() health.Usage {
 		return health.Usage{}
 	}
 	c := fs.Capacity()
-	free := (c.Size - min(c.Used, c.Size)) / record.BlockSize * record.BlockSize // as statfs rounds it
+	free := (c.Size - min(c.Used, c.Size)) / record.BlockSize * record.BlockSize // round down as statfs does
 	return health.Usage{Bytes: c.Size, UsedBytes: c.Size - free, Inodes: c.Inodes, UsedInodes: c.Files}
 }
 
@@ -62,7 +63,7 @@ func (v *volume) measureDisk(ctx context.Context) {
 	if v.spec.FSType == "" {
 		return
 	}
-	var measuredAt uint64 // log position
+	var measuredAt uint64 // log index of the last measurement
 	for wait := time.Second; clock.Sleep(ctx, wait) == nil; {
 		st := v.status()
 		if st.State != status.Mounted || st.CommittedIndex == measuredAt {

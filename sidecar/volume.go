@@ -25,13 +25,15 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// volume is one volume of the pod on its way from an object to a mount:
+// volume is one of the pod's volumes. Opening a volume takes these steps:
 //
-//  1. claim: the Volume object exists, and its member is on this node (made now if the volume is new).
-//  2. log: the disk directory's journal is read, the replica's store is as new as its log.
-//  3. own: what an earlier owner had answered is accepted, then the next epoch is ours; the file system is open. A new volume
-//     becomes Ready.
-//  4. mount: the FUSE connection is taken from its holder, and the first request is read.
+//  1. The sidecar gets the FUSE connection from the holder.
+//  2. The claim reads or creates the Volume object and its key.
+//  3. The host opens the volume's replica on this node, creating the replica if necessary, and
+//     replays the journal.
+//  4. takeOwnership recovers the writes that the previous owner acknowledged, begins the next epoch
+//     and opens the file system. A new volume becomes Ready.
+//  5. mount starts to serve FUSE requests.
 type volume struct {
 	s    *sidecar
 	spec spec.Volume
@@ -40,20 +42,20 @@ type volume struct {
 	backup   *backup.Volume
 	restorer *restorer.Volume
 
-	keys    *seal.Keys // nil: sealing is off
+	keys    *seal.Keys // nil if the volume is not encrypted
 	group   *replication.Group
-	hosted  *host.Replica // the replica here, which the host opens and closes
+	hosted  *host.Replica // the local replica, which the host opens and closes
 	fs      *cachefs.FS
-	device  atomic.Pointer[cachefs.Device] // of a block volume, once it is open
+	device  atomic.Pointer[cachefs.Device] // set once a block volume is open
 	client  *holder.Client
 	session *session.Session
 	trace   *telemetry.VolumeRecorder
 
 	mu    sync.Mutex
-	state string // one of status's
-	ready bool   // group and fs are set and stay
+	state string // a volume state of package status
+	ready bool   // group and fs are set and no longer change
 
-	leftOpen bool // by close: requests are under way, and everything stays open
+	leftOpen bool // close timed out on requests in flight and left everything open
 }
 
 // FS implements backup.Mount.
@@ -94,14 +96,15 @@ func (v *volume) open(ctx context.Context) error {
 	}
 	v.backup.StartShipping(ctx)
 	v.trace.SetTree(v.session, v.spec.DirectoryNames())
-	if v.spec.FSType == "" { // else bringUpDisk does
+	if v.spec.FSType == "" { // a block volume becomes Mounted in bringUpDisk
 		v.setState(status.Mounted)
 	}
 	return nil
 }
 
 func (v *volume) openLog(ctx context.Context) error {
-	// The connection comes first: its session decides which answers and open files of an earlier process still count.
+	// Attach first, because the FUSE session determines which acknowledged writes and open files of
+	// the previous sidecar are still relevant.
 	var err error
 	if v.client, err = v.attach(ctx); err != nil {
 		return fmt.Errorf("attach to the mount: %w", err)
@@ -109,7 +112,7 @@ func (v *volume) openLog(ctx context.Context) error {
 	return v.s.cfg.withCommand(v.withCheckAdvice(v.openReplica(ctx)))
 }
 
-// openReplica has the host bring the replica here up to its log, and becomes its owner.
+// openReplica has the host open the volume's local replica, and then takes ownership of the volume.
 func (v *volume) openReplica(ctx context.Context) error {
 	if err := v.claim.Prepare(ctx); err != nil {
 		return err
@@ -118,7 +121,8 @@ func (v *volume) openReplica(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := v.restorer.RestoreOnce(ctx, keys); err != nil { // only if its object was replaced since restoreVolumes
+	// RestoreOnce has work to do here only if the Volume object was replaced after RestoreAll.
+	if err := v.restorer.RestoreOnce(ctx, keys); err != nil {
 		return err
 	}
 	v.s.host.AddOwner(v.claim.Name(), v.trace)
@@ -136,7 +140,7 @@ func (v *volume) openReplica(ctx context.Context) error {
 	return v.takeOwnership(ctx)
 }
 
-// own opens our epoch and the file system.
+// takeOwnership recovers the previous owner's writes, begins a new epoch and opens the file system.
 func (v *volume) takeOwnership(ctx context.Context) error {
 	n, err := v.group.Recover(ctx)
 	if err != nil {
@@ -181,7 +185,8 @@ func (v *volume) takeOwnership(ctx context.Context) error {
 	return v.claim.MarkReady(ctx)
 }
 
-// takeEpoch wins the next epoch. In a cluster the log outranks the object, which may be a backup's.
+// takeEpoch acquires the next epoch in the Volume object. In a cluster the epoch also exceeds the
+// newest epoch in the Raft log, because the object may have been restored from a backup.
 func (v *volume) takeEpoch(ctx context.Context) (err error) {
 	var newest record.Epoch
 	if v.s.cfg.inCluster() {
@@ -196,7 +201,8 @@ func (v *volume) takeEpoch(ctx context.Context) (err error) {
 	})
 }
 
-// ownerRecord opens the epoch that takeEpoch won, with a salt of its own to seal with.
+// ownerRecord returns the record that begins the epoch acquired by takeEpoch. The record carries a
+// new encryption salt.
 func (v *volume) ownerRecord() (*record.Record, error) {
 	o := v.claim.Object()
 	value := make([]byte, 8+seal.SaltSize)
@@ -211,8 +217,10 @@ func (v *volume) ownerRecord() (*record.Record, error) {
 	}, nil
 }
 
-// close ends what is open, in the order of dependence. Where requests cannot be answered in time it leaves all open, for the process to end as
-// if it were killed: the kernel keeps the requests for the next process. To close the group would answer them with errors.
+// close stops the session, log shipping and the file system, in that order. If requests in flight
+// do not complete in time, close leaves everything open, and the process exits as if it had been
+// killed. The kernel then keeps those requests for the next sidecar, whereas closing the replica
+// would fail them.
 func (v *volume) close() {
 	drained := v.session == nil || v.drainRequests()
 	v.backup.StopShipping()
@@ -226,5 +234,6 @@ func (v *volume) close() {
 		v.fs.Close()
 	}
 	v.setState(status.Offline)
-	// The descriptor stays open until the process ends: workers may still be in a read.
+	// The FUSE descriptor stays open until the process exits, because workers may be blocked
+	// reading it.
 }

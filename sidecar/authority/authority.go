@@ -1,6 +1,10 @@
-// Package authority keeps Volume objects: who the members of a volume are, and who may open its next epoch. Files is the
-// implementation of dev mode; Node asks the node plugin, which asks Kubernetes. Every change is a compare-and-swap, durable when Update
-// returns.
+// Package authority is the Volume store. A Volume object lists the members of a volume and
+// determines which process may begin its next epoch. Every update is a compare-and-swap and is
+// durable when Update returns.
+//
+// Files implements the store for dev mode. Node is the client for the node plugin, which stores the
+// objects in Kubernetes, and Handler is the plugin's side of that protocol. The protocol also
+// carries encryption keys, cluster views, health reports and bucket access.
 package authority
 
 import (
@@ -18,16 +22,16 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// ErrConflict: the object has changed since it was read. Read it again.
+// ErrConflict reports that the object has changed since it was read. The caller must read it again.
 var ErrConflict = errors.New("the Volume object was modified concurrently")
 
-// ErrNotFound: there is no such volume.
+// ErrNotFound reports that the volume does not exist.
 var ErrNotFound = errors.New("no such volume")
 
-// Files keeps each Volume of a namespace as <dir>/<name>.json.
+// Files stores each Volume of a namespace as <dir>/<name>.json.
 type Files struct{ Dir string }
 
-// Get reads a volume. ErrNotFound if there is none.
+// Get reads a volume. It returns ErrNotFound if the volume does not exist.
 func (f Files) Get(_ context.Context, name string) (v1alpha1.Volume, error) {
 	var v v1alpha1.Volume
 	b, err := os.ReadFile(f.path(name))
@@ -43,7 +47,8 @@ func (f Files) Get(_ context.Context, name string) (v1alpha1.Volume, error) {
 	return v, nil
 }
 
-// List reads all volumes of the namespace, in the order of their names. One that cannot be read is left out and named in the error.
+// List reads all volumes of the namespace, sorted by name. A volume that cannot be read is omitted
+// from the result and named in the error.
 func (f Files) List(ctx context.Context) ([]v1alpha1.Volume, error) {
 	entries, err := os.ReadDir(f.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -63,14 +68,15 @@ func (f Files) List(ctx context.Context) ([]v1alpha1.Volume, error) {
 		switch {
 		case err == nil:
 			all = append(all, v)
-		case !errors.Is(err, ErrNotFound): // deleted meanwhile
+		case !errors.Is(err, ErrNotFound): // ErrNotFound means a concurrent deletion
 			errs = append(errs, err)
 		}
 	}
 	return all, errors.Join(errs...)
 }
 
-// Update writes v if the object still has v's Generation (0: if there is none), and returns it with the new one.
+// Update writes v if the stored object still has v's Generation, and returns v with the new
+// Generation. Generation 0 creates the object.
 func (f Files) Update(ctx context.Context, v v1alpha1.Volume) (v1alpha1.Volume, error) {
 	lock, err := os.OpenFile(filepath.Join(f.Dir, ".lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -96,7 +102,8 @@ func (f Files) Update(ctx context.Context, v v1alpha1.Volume) (v1alpha1.Volume, 
 
 func (f Files) path(name string) string { return filepath.Join(f.Dir, name+".json") }
 
-// write replaces the file so that a reader, or a power cut, sees the old object or the new one.
+// write replaces the file atomically, so that a reader sees either the old or the new object, even
+// after a power failure.
 func (f Files) write(v v1alpha1.Volume) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {

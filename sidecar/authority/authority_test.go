@@ -23,7 +23,8 @@ func TestCompareAndSwap(t *testing.T) {
 	require.Equal(t, v, got)
 }
 
-// TestUpdateKeepsTheWitness: whoever writes the object.
+// TestUpdateKeepsTheWitness checks that the store itself rejects updates that would leave a volume
+// with an invalid witness configuration.
 func TestUpdateKeepsTheWitness(t *testing.T) {
 	f := Files{Dir: t.TempDir()}
 	_, err := f.Update(t.Context(), v1alpha1.Volume{Name: "v", Replicas: 3, Witness: "c"})

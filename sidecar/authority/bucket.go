@@ -6,51 +6,54 @@ import (
 	"github.com/remora-storage/remora/internal/identity"
 )
 
-// BucketDesk is a Desk for volumes with snapshots in a bucket, too. Its methods return ErrRefused.
+// BucketHandler is implemented by a Handler that also supports snapshots in a bucket. Its methods
+// return ErrRefused for a request that the caller is not allowed to make.
 type BucketHandler interface {
-	// RelayAccess is the process's end of the way to the buckets, which leads through the node's keeper.
+	// RelayAccess returns the caller's credentials for the bucket relay in the node's keeper.
 	RelayAccess() (identity.Access, error)
-	// Bucket returns that of a class, to the keeper's first process alone.
+	// Bucket returns the bucket of a class. Only the keeper's parent process may call it.
 	Bucket(ctx context.Context, class string) (Bucket, error)
-	// SourceKey returns the key of another volume of the tenant, while the volume name is restored.
+	// SourceKey returns the key of another volume of the tenant, while the named volume is being
+	// restored from that volume.
 	SourceKey(ctx context.Context, name string, source Source) ([]byte, error)
-	// Restored makes an event of how a restore has ended.
+	// Restored emits an event with the outcome of a restore.
 	Restored(name string, outcome Outcome)
-	// Respond takes the answer to a request of the View.
+	// Respond receives the response to a Request in the View.
 	Respond(Response)
 }
 
-// Bucket is one with its credentials.
+// Bucket is the location of a bucket together with its credentials.
 type Bucket struct {
 	URL       string            `json:"url"`
-	Secret    string            `json:"secret"`    // NAMESPACE/NAME, for messages
-	Variables map[string]string `json:"variables"` // AWS_...
+	Secret    string            `json:"secret"`    // NAMESPACE/NAME of the Secret, for messages
+	Variables map[string]string `json:"variables"` // AWS_* environment variables
 }
 
-// Source is a volume that another is restored from.
+// Source identifies the volume that another volume is restored from.
 type Source struct {
 	ID      string   `json:"id"`
 	KeyID   string   `json:"keyID"`
-	Wrapped [][]byte `json:"wrapped,omitempty"` // its key, for recovery keys
+	Wrapped [][]byte `json:"wrapped,omitempty"` // the volume's key, wrapped with each recovery key
 }
 
-// Outcome is that of a restore.
+// Outcome is the result of a restore.
 type Outcome struct {
 	Failed  bool `json:"failed,omitempty"`
-	Skipped bool `json:"skipped,omitempty"` // the volume was there, with other content
-	// DataLoss: the volume is restored without some of its content.
+	Skipped bool `json:"skipped,omitempty"` // the volume already existed with other data
+	// DataLoss is set if the volume was restored without some of its data.
 	DataLoss bool   `json:"dataLoss,omitempty"`
 	Message  string `json:"message"`
 }
 
-// Request is one of the controller to the sidecar's /snapshots. It is in the View for as long as somebody waits.
+// Request is an HTTP request from the controller to the sidecar's /snapshots API. It stays in the
+// View as long as the controller waits for the response.
 type Request struct {
 	ID     string `json:"id"`
 	Method string `json:"method"`
 	Path   string `json:"path"`
 }
 
-// Response answers a Request.
+// Response is the sidecar's response to a Request.
 type Response struct {
 	ID   string `json:"id"`
 	Code int    `json:"code"`
@@ -81,31 +84,31 @@ func dispatchBucket(ctx context.Context, d BucketHandler, r pluginRequest) (a pl
 	return a, err
 }
 
-// RelayAccess asks once.
+// RelayAccess returns the credentials for the keeper's bucket relay. It does not retry.
 func (n Node) RelayAccess(ctx context.Context) (identity.Access, error) {
 	a, err := n.call(ctx, pluginRequest{Op: opRelay})
 	return a.Relay, err
 }
 
-// Bucket asks once.
+// Bucket returns the bucket of a class. It does not retry.
 func (n Node) Bucket(ctx context.Context, class string) (Bucket, error) {
 	a, err := n.call(ctx, pluginRequest{Op: opBucket, Class: class})
 	return a.Bucket, err
 }
 
-// SourceKey returns the key of the volume that one of the pod's is restored from.
+// SourceKey returns the key of the volume that the named volume is being restored from.
 func (n Node) SourceKey(ctx context.Context, name string, source Source) ([]byte, error) {
 	a, err := n.callWithRetry(ctx, pluginRequest{Op: opSourceKey, Volume: name, Source: source})
 	return a.Key, err
 }
 
-// Restored tells how a restore has ended, if the plugin is there.
+// Restored reports the outcome of a restore to the node plugin. It does not retry.
 func (n Node) Restored(ctx context.Context, name string, outcome Outcome) error {
 	_, err := n.call(ctx, pluginRequest{Op: opRestored, Volume: name, Outcome: outcome})
 	return err
 }
 
-// Respond answers a request, if the plugin is there.
+// Respond sends the response to a Request. It does not retry.
 func (n Node) Respond(ctx context.Context, r Response) error {
 	_, err := n.call(ctx, pluginRequest{Op: opRespond, Response: r})
 	return err

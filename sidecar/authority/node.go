@@ -14,29 +14,31 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Pod is what a sidecar must know of its pod and node before it opens anything.
+// Pod holds what a sidecar must know about its pod and node before it opens any volume.
 type Pod struct {
-	Names    map[string]string // of the Volume objects, by the pod's names for its volumes
-	KeepFree int64             // bytes of the disk that volumes leave free: with less, the node evicts pods
-	Lacks    []string          // what this node cannot do for the pod, and what to change, a sentence each
+	Names    map[string]string // names of the Volume objects, by the pod's volume names
+	KeepFree int64             // bytes that volumes must leave free, or the node evicts pods
+	Lacks    []string          // one sentence for each feature that the node lacks, with the fix
 }
 
-// Desk is what the node plugin does for one pod, and for that pod's volumes only.
+// Handler is the node plugin's side of the protocol for one pod. It gives access only to that pod's
+// volumes.
 type Handler interface {
-	// Pod says what the sidecar must know first.
+	// Pod returns the information that the sidecar needs at startup.
 	Pod(ctx context.Context) (Pod, error)
-	// Get reads a Volume. ErrNotFound, ErrRefused.
+	// Get reads a Volume. It may return ErrNotFound or ErrRefused.
 	Get(ctx context.Context, name string) (v1alpha1.Volume, error)
-	// Update is a compare-and-swap on Generation. ErrConflict, ErrRefused.
+	// Update is a compare-and-swap on Generation. It may return ErrConflict or ErrRefused.
 	Update(ctx context.Context, v v1alpha1.Volume) (v1alpha1.Volume, error)
-	// Key returns the volume's key, and makes one for a volume that has no content yet. ErrRefused.
+	// Key returns the volume's encryption key, and creates a key for a volume that has no data yet.
+	// It may return ErrRefused.
 	Key(ctx context.Context, name string) ([]byte, error)
 }
 
-// ErrRefused: the other side understood, and does not do it. Asking again is of no use.
+// ErrRefused reports that the node plugin has rejected a request. Retrying does not help.
 var ErrRefused = errors.New("refused")
 
-// The ops of a Desk's lines, and what an answer says went wrong.
+// These are the operations of a request and the error codes of a response.
 const (
 	opNames  = "names"
 	opGet    = "get"
@@ -48,10 +50,11 @@ const (
 	codeConflict    = "conflict"
 	codeNotFound    = "notFound"
 	codeRefused     = "refused"
-	codeUnavailable = "later" // whoever knows cannot be reached now
+	codeUnavailable = "later" // a temporary failure, such as an unreachable API server
 )
 
-// deskRequest and deskAnswer are lines of the holder's socket, see package holder.
+// pluginRequest and pluginResponse are sent as lines of JSON on the holder's socket. See package
+// holder.
 type pluginRequest struct {
 	Op       string           `json:"op"`
 	Volume   string           `json:"volume,omitempty"`
@@ -69,7 +72,7 @@ type pluginResponse struct {
 	Wrong string            `json:"wrong,omitempty"`
 	Why   string            `json:"why,omitempty"`
 	Names map[string]string `json:"names,omitempty"`
-	// These come with Names, of plugins newer than 0.1.0.
+	// Node plugins newer than 0.1.0 send KeepFree and Lacks together with Names.
 	KeepFree int64            `json:"keepFree,omitempty"`
 	Lacks    []string         `json:"lacks,omitempty"`
 	Object   *v1alpha1.Volume `json:"object,omitempty"`
@@ -79,7 +82,8 @@ type pluginResponse struct {
 	Bucket   Bucket           `json:"bucket,omitzero"`
 }
 
-// Answer answers one line of a sidecar. It is a holder.Config.Other.
+// Dispatch decodes one request from a sidecar, calls the Handler and returns the response. It is
+// meant for holder.Config.Other.
 func Dispatch(ctx context.Context, d Handler, op string, line []byte) (any, error) {
 	var r pluginRequest
 	if err := json.Unmarshal(line, &r); err != nil {
@@ -122,7 +126,7 @@ func Dispatch(ctx context.Context, d Handler, op string, line []byte) (any, erro
 		return nil, fmt.Errorf("unknown op %q", op)
 	}
 	if err != nil {
-		return errorResponse(err), nil //nolint:nilerr // it travels in the answer
+		return errorResponse(err), nil //nolint:nilerr // the error is encoded in the response
 	}
 	return a, nil
 }
@@ -140,38 +144,42 @@ func errorResponse(err error) pluginResponse {
 	return a
 }
 
-// Node asks the node plugin, through the pod's own socket. Every call waits until the plugin, and the API server behind it, can be reached
-// or ctx ends: a sidecar that starts while they are away has nothing better to do.
+// Node is the client for the node plugin's socket. Unless a method documents otherwise, it retries
+// until the plugin and the API server are reachable or ctx is canceled, because a sidecar cannot
+// start without them.
 type Node struct {
-	Socket  string
-	Keeper  Keeper      // of who asks on the socket of keepers
-	Waiting func(error) // told why a call waits, at the first try and then now and then; may be nil
+	Socket string
+	Keeper Keeper // identifies the caller on the keepers' socket
+	// Waiting, if not nil, receives the error of the first failed attempt and of every 20th retry.
+	Waiting func(error)
 }
 
-// The pauses between two tries.
+// firstRetry and longestRetry bound the exponential backoff between attempts.
 const (
 	firstRetry   = 50 * time.Millisecond
 	longestRetry = 2 * time.Second
 )
 
-// Pod says what the sidecar must know first.
+// Pod returns the information that the sidecar needs at startup.
 func (n Node) Pod(ctx context.Context) (Pod, error) {
 	a, err := n.callWithRetry(ctx, pluginRequest{Op: opNames})
 	return Pod{Names: a.Names, KeepFree: max(a.KeepFree, 0), Lacks: a.Lacks}, err
 }
 
-// Get reads a volume. ErrNotFound if there is none.
+// Get reads a volume. It returns ErrNotFound if the volume does not exist.
 func (n Node) Get(ctx context.Context, name string) (v1alpha1.Volume, error) {
 	return n.object(ctx, pluginRequest{Op: opGet, Volume: name})
 }
 
-// Update writes v if the object still has v's Generation, and returns it with the new one. A conflict may be this process's own update,
-// the answer to which was lost: who asks reads again in any case.
+// Update writes v if the stored object still has v's Generation, and returns v with the new
+// Generation. ErrConflict may be caused by this same update if its response was lost, so the caller
+// must read the object again in any case.
 func (n Node) Update(ctx context.Context, v v1alpha1.Volume) (v1alpha1.Volume, error) {
 	return n.object(ctx, pluginRequest{Op: opUpdate, Object: &v})
 }
 
-// Key returns the volume's key. A volume that was never served gets one.
+// Key returns the volume's encryption key. The node plugin creates a key for a volume that has
+// never been served.
 func (n Node) Key(ctx context.Context, name string) ([]byte, error) {
 	a, err := n.callWithRetry(ctx, pluginRequest{Op: opKey, Volume: name})
 	return a.Key, err

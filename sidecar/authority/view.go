@@ -10,71 +10,75 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// View is all that a process in a cluster has to know to serve its replicas.
+// View holds everything that a sidecar or keeper in a cluster needs to know to serve its replicas.
 type View struct {
-	Version string     `json:"version"` // differs when anything else does
+	Version string     `json:"version"` // changes whenever another field changes
 	Volumes []Assigned `json:"volumes"`
-	// Other replicas in their directories: those that may be needed again, as the only members of their volumes,
-	// and those that never are, by health.ReplicaKey.
+	// Parked and Left list the other replicas in the process's disk directories. Parked replicas
+	// may be needed again, and each appears as the only member of its volume. Left holds the
+	// health.ReplicaKey of replicas that will never be needed again.
 	Parked []Assigned `json:"parked,omitempty"`
 	Left   []string   `json:"left,omitempty"`
-	// Keepers are the addresses of those of the volumes' other nodes, by node.
+	// Keepers holds the addresses of the keepers on the volumes' other nodes, by node name.
 	Keepers     map[string]string `json:"keepers,omitempty"`
-	Certificate string            `json:"certificate,omitempty"` // PEM, with its key
-	Roots       string            `json:"roots,omitempty"`       // PEM: the authorities of these nodes
+	Certificate string            `json:"certificate,omitempty"` // PEM, including the private key
+	Roots       string            `json:"roots,omitempty"`       // PEM: the CAs of the volumes' nodes
 	Requests    []Request         `json:"requests,omitempty"`
-	// Tenants are those that need a keeper's process. It is all that the one is told who starts them.
+	// Tenants lists the tenants that need a keeper process. The keeper's parent process, which
+	// starts those processes, receives only this list.
 	Tenants []string `json:"tenants,omitempty"`
 }
 
-// Assigned is a volume whose replica on this node the process is to serve.
+// Assigned is a volume whose replica on this node the process must serve.
 type Assigned struct {
 	v1alpha1.Volume
-	Disk   string `json:"disk"`             // directory that has the replica, or shall
+	Disk   string `json:"disk"`             // disk directory that holds or will hold the replica
 	Verify string `json:"verify,omitempty"` // value of v1alpha1.AnnotationVerify
 
-	RebuildRate v1alpha1.Rate `json:"rebuildRate,omitempty"` // of the Volume's spec
+	RebuildRate v1alpha1.Rate `json:"rebuildRate,omitempty"` // from the Volume's spec
 }
 
-// GroupDesk is a Desk for volumes with copies on other nodes, too.
+// ReplicaHandler is a Handler that also supports volumes with replicas on other nodes.
 type ReplicaHandler interface {
 	Handler
-	// Watch returns when the view has another version, or after a while.
+	// Watch returns the view when its version differs from the given version, or after a timeout.
 	Watch(ctx context.Context, version string) (View, error)
-	// Report takes what the process says of its replicas.
+	// Report receives a process's report on the health of its replicas.
 	Report(health.Process)
 }
 
-// Keeper says who asks on the socket of keepers.
+// Keeper identifies a caller on the socket that the node plugin provides for keepers.
 type Keeper struct {
-	Tenant  string `json:"tenant,omitempty"`  // empty: the process that starts the others
-	Token   string `json:"token,omitempty"`   // of KeeperToken
-	Address string `json:"address,omitempty"` // where that one listens for peers
+	Tenant  string `json:"tenant,omitempty"`  // empty for the keeper's parent process
+	Token   string `json:"token,omitempty"`   // see KeeperToken
+	Address string `json:"address,omitempty"` // where the parent process listens for peers
 }
 
-// What plugin and keeper share, below the root of the disk directories. No namespace has such a name.
+// The node plugin and the keeper share these paths, which are relative to the root of the disk
+// directories. They cannot collide with a namespace name.
 const (
 	KeeperDir    = ".keeper"
 	KeeperSocket = KeeperDir + "/node.sock"
 	KeeperSecret = KeeperDir + "/secret"
 )
 
-// KeeperToken is what a tenant's keeper shows. It cannot read the secret, and so cannot ask as another
-// tenant's.
+// KeeperToken returns the token that authenticates a tenant's keeper process. That process cannot
+// read the secret, so it cannot impersonate another tenant.
 func KeeperToken(secret []byte, tenant string) string {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte(tenant))
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
-// Watch returns when the view has another version, or after a while. A *holder.RefusedError: the other side
-// keeps no copies, as in privileged mode.
+// Watch returns the view when its version differs from the given version, or after a timeout. It
+// returns a *holder.RefusedError if the server does not support replicated volumes, as in
+// privileged mode.
 func (n Node) Watch(ctx context.Context, version string) (View, error) {
 	a, err := n.callWithRetry(ctx, pluginRequest{Op: opWatch, Version: version})
 	return a.View, err
 }
 
-// Report tells of the process's replicas, if the plugin is there.
+// Report sends the health of the process's replicas to the node plugin. It does not retry.
 func (n Node) Report(ctx context.Context, p health.Process) error {
 	_, err := n.call(ctx, pluginRequest{Op: opReport, Report: p})
 	return err

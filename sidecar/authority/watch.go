@@ -8,7 +8,8 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// Watch calls changed when it has begun, and whenever an object may have changed, until the context ends.
+// Watch calls changed once the watch is established and whenever an object may have changed, until
+// ctx is canceled.
 func (f Files) Watch(ctx context.Context, changed func()) error {
 	w, err := fsnotify.NewWatcher()
 	if err != nil {

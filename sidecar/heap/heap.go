@@ -1,10 +1,12 @@
-// Package heap decides how often a sidecar's garbage collector runs. A sidecar lives in somebody else's pod and keeps little: a collector
-// that runs whenever that has grown by half (Rest) finds only a few MiB, and yet must look at every goroutine, every global and every span.
-// Under load this came to half of a replica's processor time. So a process that is busy may allocate Room before the next collection, and
-// one that is not gives all of it back.
+// Package heap tunes how often a sidecar's garbage collector runs. A sidecar has a small live heap,
+// so a collection after every 50% of growth (IdlePercent) frees only a few MiB, yet scans every
+// goroutine, global and span. Under load, that can take half of a replica's CPU time. A busy
+// process may therefore allocate Headroom bytes between collections, and an idle process returns
+// that memory to the kernel.
 //
-// It promises: at rest the collector is as Go's SetGCPercent(Rest) has it, and free memory is the kernel's again; under load the heap grows
-// to Room beyond what lives, or half as much again as that, whichever is more. It does not bound memory: what lives does.
+// When the process is idle, the collector behaves as with debug.SetGCPercent(IdlePercent). Under
+// load, the heap may exceed the live data by Headroom or by 50%, whichever is more. The package
+// does not limit memory use, which depends on the live data.
 package heap
 
 import (
@@ -16,34 +18,36 @@ import (
 )
 
 const (
-	// Rest is the percentage that the heap grows by between two collections of a process that is not busy.
+	// IdlePercent is the percentage by which the heap of an idle process grows between collections.
 	IdlePercent = 50
-	// Room is what a busy process may allocate between two collections.
+	// Headroom is how many bytes a busy process may allocate between collections.
 	Headroom = 16 << 20
-	// soon after another is a collection of a process that is busy, and often so many one after the other: a start is none.
+	// A process is busy after busyStreak consecutive collections, each within busyInterval of the
+	// previous one. Startup alone does not reach that count.
 	busyInterval = 250 * time.Millisecond
 	busyStreak   = 4
-	// idle is a process that has not collected for so long.
+	// idleAfter is how long a process must go without a collection to count as idle.
 	idleAfter = 5 * time.Second
-	// least is what Go takes a small heap for: its first collection is at 4 MiB times the percentage.
+	// minHeap is the Go runtime's minimum heap target at 100%. The runtime scales it by the GC
+	// percentage.
 	minHeap = 4 << 20
 )
 
-// keeper follows the collections of this process.
+// tuner observes the garbage collections of this process and adjusts the GC percentage.
 type tuner struct {
-	mu        sync.Mutex // guards what follows
-	last      time.Time  // collection
-	streak    int        // of collections, each soon after the one before
-	percent   int        // as it is set
+	mu        sync.Mutex // guards the fields below
+	last      time.Time  // time of the last collection
+	streak    int        // consecutive collections within busyInterval of each other
+	percent   int        // current GC percentage
 	idleTimer *time.Timer
 	stopped   bool
-	before    int // percentage, when it came
+	before    int // GC percentage to restore on stop
 }
 
-// cycle is garbage as soon as it is made: the collector says so once in every cycle.
+// cycle is an unreachable object whose finalizer signals the end of a GC cycle.
 type cycle struct{ k *tuner }
 
-// Keep follows the collections from here on, until stop is called. There is one at a time in a process.
+// Tune adjusts the GC percentage until stop is called. Only one call may be active in a process.
 func Tune() (stop func()) {
 	k := &tuner{percent: IdlePercent}
 	k.mu.Lock()
@@ -62,7 +66,7 @@ func (k *tuner) stop() {
 	debug.SetGCPercent(k.before)
 }
 
-// listen has collected called when the next collection is over.
+// armFinalizer arranges for collected to be called after the next collection.
 func (k *tuner) armFinalizer() {
 	runtime.SetFinalizer(&cycle{k}, func(c *cycle) { c.k.collected() })
 }
@@ -84,13 +88,15 @@ func (k *tuner) collected() {
 		return
 	}
 	k.idleTimer.Reset(idleAfter)
-	// What lives changes a little from one to the next, and to say so stops the process for a moment.
+	// Ignore small increases, because the live size fluctuates and SetGCPercent briefly stops the
+	// world.
 	if want := percent(live()); want < k.percent || want > k.percent+k.percent/4 {
 		k.set(want)
 	}
 }
 
-// idle is called when nothing was collected for a while.
+// onIdle restores IdlePercent and returns free memory to the kernel. It runs after idleAfter
+// without a collection.
 func (k *tuner) onIdle() {
 	k.mu.Lock()
 	quiet := !k.stopped && k.percent != IdlePercent
@@ -109,12 +115,12 @@ func (k *tuner) set(percent int) {
 	debug.SetGCPercent(percent)
 }
 
-// percent is how much the heap may grow so that there is room.
+// percent returns the GC percentage that lets a heap with the given live size grow by Headroom.
 func percent(live uint64) int {
 	return max(IdlePercent, int(100*Headroom/max(live, minHeap)))
 }
 
-// live is how many bytes the last collection has found in use.
+// live returns the number of bytes that the last collection found in use.
 func live() uint64 {
 	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(sample)

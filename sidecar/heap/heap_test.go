@@ -21,7 +21,8 @@ func TestPercent(t *testing.T) {
 
 var sink []byte
 
-// collections counts those of a process that allocates and keeps nothing.
+// collections allocates the given amount of garbage and returns the number of GC cycles that this
+// caused.
 func collections(bytes int) uint32 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -38,14 +39,15 @@ func percentNow() int {
 	return int(sample[0].Value.Uint64())
 }
 
-// TestKeep: who is busy collects less often, and who has rested is as before.
+// TestTune checks that a busy process collects less often, and that an idle process returns to
+// IdlePercent.
 func TestTune(t *testing.T) {
 	before := debug.SetGCPercent(IdlePercent)
 	defer debug.SetGCPercent(before)
 	often := collections(512 << 20)
 	stop := Tune()
 	defer stop()
-	require.Eventually(t, func() bool { // as soon as it has seen two collections, one soon after the other
+	require.Eventually(t, func() bool { // the percentage rises after a few collections in quick succession
 		collections(64 << 20)
 		return percentNow() > IdlePercent
 	}, time.Minute, time.Millisecond)

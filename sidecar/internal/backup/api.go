@@ -24,7 +24,7 @@ func (s *Service) Handler(serve func(Call) (any, error)) http.HandlerFunc {
 			w.WriteHeader(snapshotErrorCode(err))
 			response = map[string]string{"error": err.Error()}
 		}
-		_ = json.NewEncoder(w).Encode(response) // the client may have hung up
+		_ = json.NewEncoder(w).Encode(response) // the client may have disconnected
 	}
 }
 
@@ -45,7 +45,7 @@ func snapshotErrorCode(err error) int {
 	return http.StatusInternalServerError
 }
 
-// Call is a request with its volume.
+// Call is a request to the snapshot API, together with the volume that the request names.
 type Call struct {
 	*http.Request
 	v *Volume
@@ -92,7 +92,7 @@ func (c Call) take(r snapshot.Request) (snapshot.Status, error) {
 func (c Call) wait(name string) (any, error) {
 	st, err := c.q.Wait(c.Context(), name)
 	if err != nil && st.Error != "" {
-		err = errors.New(st.Error) // with the name of a file
+		err = errors.New(st.Error) // this text includes the name of the affected file
 	}
 	if err != nil && st.Phase == snapshot.Waiting {
 		err = fmt.Errorf("%s is taken and stored on the node's disk, but its upload failed and will be retried: %w", name, err)

@@ -86,7 +86,7 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// openBucket opens the bucket that is configured. One that cannot be used is no reason to keep a pod from its data.
+// openBucket sets up the configured bucket, or stores in s.unavailable why there is none.
 func (s *Service) openBucket() {
 	if s.cfg.Relay != nil {
 		s.useBucket(relay.NewClient(s.cfg.Relay.RelayAccess, s.classOf), "keeper")
@@ -114,7 +114,8 @@ func (s *Service) useBucket(end bucket.Endpoint, name string) {
 	s.bucket = bucket.New(observed.New(end, name, s.cfg.Trace), bucket.Config{})
 }
 
-// classOf names the bucket of an object: that of the volume whose ID, or key's ID, is in its name.
+// classOf returns the class whose bucket holds the object with the given key. The key contains the
+// ID of a volume or of a volume's encryption key.
 func (s *Service) classOf(key string) string {
 	id, _ := pack.VolumeOf(key)
 	has := func(o v1alpha1.Volume) bool { return o.UID != "" && string(id) == o.UID || key == "key/"+o.KeyID }
@@ -123,7 +124,7 @@ func (s *Service) classOf(key string) string {
 			return v.spec.Bucket.Class
 		}
 	}
-	for _, o := range s.cfg.Cluster.View().Volumes { // a keeper uploads what a pod has left
+	for _, o := range s.cfg.Cluster.View().Volumes { // a keeper uploads snapshots that a pod left behind
 		if has(o.Volume) {
 			return o.Class
 		}
@@ -131,7 +132,7 @@ func (s *Service) classOf(key string) string {
 	return ""
 }
 
-// mountedAs is the pod's volume of an object's name; nil if it has none.
+// ownVolume returns the pod's volume that is bound to the named Volume object, or nil.
 func (s *Service) ownVolume(name string) *Volume {
 	for _, v := range s.volumes {
 		if v.claim.Name() == name {
@@ -141,7 +142,7 @@ func (s *Service) ownVolume(name string) *Volume {
 	return nil
 }
 
-// end releases all holds: the volumes are about to be closed.
+// ReleaseHolds ends all write holds. Call it before closing the volumes.
 func (s *Service) ReleaseHolds() {
 	for _, v := range s.volumes {
 		if h := v.held.Load(); h != nil {

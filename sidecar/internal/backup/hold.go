@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/block"
 )
 
-// maxHold is the longest that programs wait for a snapshot. The holder thaws a disk after as long.
+// maxHold is the longest time that a snapshot may pause writes. The holder thaws a frozen file
+// system after the same time.
 const maxHold = 30 * time.Second
 
 var (
@@ -21,14 +22,14 @@ var (
 		"retry with a higher limit")
 )
 
-// writeHold keeps new writes to a volume waiting. If several volumes are held before the first is frozen,
-// their snapshots agree: a write in one of them began before the last hold, so all that it can depend on was
-// answered before any was frozen.
+// writeHold blocks new writes to a volume. If several volumes are held before the first snapshot is
+// taken, their snapshots are mutually consistent: any write in one of them began before the last
+// hold, so every write that it depends on had completed before any snapshot was taken.
 type writeHold struct {
 	id       string
 	until    time.Time
 	over     atomic.Bool
-	ending   chan struct{} // closed by who sets over
+	ending   chan struct{} // closed by the goroutine that sets over
 	released chan struct{}
 }
 
@@ -37,7 +38,8 @@ func newWriteHold(limit time.Duration) *writeHold {
 		released: make(chan struct{})}
 }
 
-// holdWrites holds them until the limit at most, or returns errHeld.
+// holdWrites pauses the volume's writes for at most limit. It returns errHeld if another hold is
+// active.
 func (v *Volume) holdWrites(ctx context.Context, limit time.Duration) (*writeHold, error) {
 	if limit <= 0 || limit > maxHold {
 		return nil, fmt.Errorf("limit %v: %w", limit, errBadLimit)
@@ -65,11 +67,13 @@ func (v *Volume) holdWrites(ctx context.Context, limit time.Duration) (*writeHol
 	return h, nil
 }
 
-// freezesDisk tells whether a snapshot has a clean file system. Where content is evicted, to freeze that may
-// wait for writes that wait for the bucket to make room.
+// freezesDisk reports whether a snapshot freezes the file system of a block volume, so that the
+// snapshot is clean. A volume that evicts data is not frozen, because the freeze could wait for
+// writes that in turn wait for an upload to free disk space.
 func (v *Volume) freezesDisk() bool { return v.mount.HasDevice() && v.spec.EvictAbove == 0 }
 
-// stopWrites returns how they go on, also with an error: a Freeze goes on whose answer was not waited for.
+// stopWrites pauses writes and returns the function that resumes them. The caller must call resume
+// even after an error, because a freeze that timed out may still take effect.
 func (v *Volume) stopWrites(ctx context.Context, until time.Time) (resume func(), _ error) {
 	if !v.freezesDisk() {
 		return v.mount.FS().HoldWrites(), nil
@@ -79,7 +83,8 @@ func (v *Volume) stopWrites(ctx context.Context, until time.Time) (resume func()
 	return func() { v.thaw(context.WithoutCancel(ctx)) }, v.mount.RunDiskOp(ctx, block.Freeze)
 }
 
-// thaw cannot fail the snapshot. The holder thaws by itself in the end.
+// thaw unfreezes the file system. A failure does not fail the snapshot, and the holder eventually
+// thaws the file system on its own.
 func (v *Volume) thaw(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -97,7 +102,8 @@ func (h *writeHold) run(resume func()) {
 	resume()
 }
 
-// end has writes go on, and does not wait for that. errHoldEnded if they may have before.
+// end lets writes resume without waiting for them to do so. It returns errHoldEnded if the hold had
+// already ended or expired.
 func (h *writeHold) end() error {
 	if h.over.Swap(true) {
 		return errHoldEnded
@@ -109,13 +115,13 @@ func (h *writeHold) end() error {
 	return nil
 }
 
-// release returns when writes go on. It may be called again.
+// release ends the hold and waits until writes have resumed. It is idempotent.
 func (h *writeHold) release() {
 	_ = h.end()
 	<-h.released
 }
 
-// hold returns the volume's of an ID, or errHoldEnded.
+// hold returns the volume's active hold if that hold has the given ID, and errHoldEnded otherwise.
 func (v *Volume) hold(id string) (*writeHold, error) {
 	if h := v.held.Load(); h != nil && h.id == id {
 		return h, nil

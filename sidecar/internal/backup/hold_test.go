@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestHoldEndsByItself: writes go on at the limit, and a snapshot that comes later is refused.
+// TestHoldExpires checks that writes resume when a hold reaches its limit, and that the expired
+// hold cannot be used for a snapshot.
 func TestHoldExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start, resumed := time.Now(), make(chan time.Duration, 1)

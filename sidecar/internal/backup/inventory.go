@@ -18,7 +18,7 @@ func InventoryEntry(o v1alpha1.Volume) inventory.Volume {
 	return inventory.Volume{Name: o.Name, ID: pack.Volume(o.UID), KeyID: o.KeyID}
 }
 
-// inventory is the tenant's, in the volume's bucket.
+// Inventory returns a client for the tenant's inventory in the volume's bucket.
 func (v *Volume) Inventory() *inventory.Client {
 	cfg, plugin, own := &v.s.cfg, v.s.cfg.Relay, v.claim.Object()
 	c := &inventory.Client{Bucket: v.s.bucket, Tenant: cfg.Tenant,
@@ -37,8 +37,9 @@ func (v *Volume) Inventory() *inventory.Client {
 	return c
 }
 
-// register puts the volume's name and wrapped key into the bucket, for snapshots that are not a group's. In a
-// cluster only a shipped log has such.
+// Register stores the volume's name and wrapped key in the bucket's inventory, and retries until it
+// succeeds or ctx is canceled. Snapshots that are not part of a snapshot group depend on this
+// entry. In a cluster only log shipping takes such snapshots.
 func (v *Volume) Register(ctx context.Context) {
 	use := v.spec.Bucket
 	if v.s.bucket == nil || use.Class+use.RecoveryKey == "" || v.s.cfg.InCluster && v.spec.Ship == 0 {

@@ -18,18 +18,20 @@ import (
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
-// lastSegmentTime is how long a sidecar that ends waits for the bucket. Programs wait with it in an upgrade.
+// lastSegmentTimeout limits the upload of the last log segment at shutdown. During an upgrade,
+// applications are blocked for that time too.
 const lastSegmentTimeout = 2 * time.Second
 
-// shippedLog is the log of a volume whose class has ship. Other volumes have nothing in its place.
+// shippedLog wraps a volume's log to pass applied records to the shipper. Only volumes whose class
+// sets ship use the wrapper.
 type shippedLog struct {
 	*replication.Group
 	shipper *ship.Shipper
-	stop    context.CancelFunc // nil: it does not run
+	stop    context.CancelFunc // nil until the shipper is started
 	running sync.WaitGroup
 }
 
-// OnApplied tells the shipper, too.
+// OnApplied registers a callback for applied records, and also passes the records to the shipper.
 func (l *shippedLog) OnApplied(applied func([]*record.Record)) {
 	l.Group.OnApplied(func(records []*record.Record) {
 		applied(records)
@@ -37,7 +39,8 @@ func (l *shippedLog) OnApplied(applied func([]*record.Record)) {
 	})
 }
 
-// logToWrite is the volume's log for its file system, when the epoch has begun.
+// WrapLog returns the log that the volume's file system writes to: g itself, or a wrapper if the
+// class enables log shipping. Call WrapLog after the owner's epoch has begun.
 func (v *Volume) WrapLog(g *replication.Group, keys *seal.Keys) (cachefs.Log, error) {
 	if v.spec.Ship == 0 {
 		return g, nil
@@ -68,7 +71,8 @@ func (v *Volume) WrapLog(g *replication.Group, keys *seal.Keys) (cachefs.Log, er
 	return v.shipped.Load(), nil
 }
 
-// startShipping runs until stopShipping, also behind the end of the context.
+// StartShipping starts log shipping, if enabled. Shipping continues until StopShipping, even if ctx
+// is canceled.
 func (v *Volume) StartShipping(ctx context.Context) {
 	if l := v.shipped.Load(); l != nil {
 		ctx, l.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -76,7 +80,7 @@ func (v *Volume) StartShipping(ctx context.Context) {
 	}
 }
 
-// stopShipping sends the last segment.
+// StopShipping stops log shipping and tries to upload the last segment.
 func (v *Volume) StopShipping() {
 	l := v.shipped.Load()
 	if l == nil || l.stop == nil {
@@ -87,7 +91,7 @@ func (v *Volume) StopShipping() {
 	ctx, cancel := context.WithTimeout(context.Background(), lastSegmentTimeout)
 	defer cancel()
 	syncing, synced := context.WithTimeout(ctx, lastSegmentTimeout/2)
-	go func() { // without a majority, it ends when the group is closed
+	go func() { // without quorum, Sync blocks until the replica is closed
 		defer synced()
 		_ = v.mount.FS().Sync(syncing, &cachefs.Caller{})
 	}()
@@ -97,7 +101,7 @@ func (v *Volume) StopShipping() {
 	}
 }
 
-// shipStatus is nil unless the volume's class has ship.
+// ShipStatus returns the state of log shipping, or nil if the volume's log is not shipped.
 func (v *Volume) ShipStatus() *status.Log {
 	l := v.shipped.Load()
 	if l == nil {

@@ -21,7 +21,8 @@ import (
 
 var errNotMounted = errors.New("is not mounted yet; retry later")
 
-// attachQueue has a replica upload its frozen states, whether or not its pod is still here.
+// attachQueue gives a replica a queue that uploads its frozen states, whether or not the volume's
+// pod is still on this node.
 func (s *Service) attachQueue(g *replication.Group, o *v1alpha1.Volume, dir string, keys *seal.Keys,
 	t snapshot.Cold,
 ) {
@@ -37,7 +38,8 @@ func (s *Service) attachQueue(g *replication.Group, o *v1alpha1.Volume, dir stri
 	})))
 }
 
-// snapshotQueue is that of the volume's replica, once the volume is open.
+// snapshotQueue returns the upload queue of the volume's replica. It fails if there is no bucket or
+// the volume is not open yet.
 func (v *Volume) snapshotQueue() (*snapshot.Queue, error) {
 	name, ready := v.claim.Name(), v.mount.FS() != nil
 	if err := v.s.unavailable; err != nil {
@@ -49,8 +51,9 @@ func (v *Volume) snapshotQueue() (*snapshot.Queue, error) {
 	return nil, fmt.Errorf("volume %s %w", name, errNotMounted)
 }
 
-// freeze takes a snapshot, and leaves its upload to the queue. h may be nil; it is released as soon as the
-// moment is fixed, and if it has run out before, there is no snapshot (errHoldEnded).
+// freeze takes a snapshot and queues its upload. The hold h may be nil. Otherwise freeze releases h
+// as soon as the snapshot's point in time is fixed. If h has expired by then, freeze takes no
+// snapshot and returns errHoldEnded.
 func (v *Volume) freeze(ctx context.Context, r snapshot.Request, h *writeHold) (snapshot.Status, error) {
 	q, err := v.snapshotQueue()
 	if err == nil && h == nil && !r.Automatic && v.freezesDisk() {
@@ -69,7 +72,7 @@ func (v *Volume) freeze(ctx context.Context, r snapshot.Request, h *writeHold) (
 	return q.Freeze(ctx, r, m)
 }
 
-// snapshot is freeze, and waits for the upload.
+// snapshot takes a snapshot and waits until it is uploaded.
 func (v *Volume) snapshot(ctx context.Context, r snapshot.Request) (st snapshot.Status, err error) {
 	q, err := v.snapshotQueue()
 	if err == nil {
@@ -81,7 +84,8 @@ func (v *Volume) snapshot(ctx context.Context, r snapshot.Request) (st snapshot.
 	return q.Wait(ctx, st.Name)
 }
 
-// snapshotForEviction is cold.Config.Upload. A snapshot that waits already does as well as an automatic one.
+// snapshotForEviction implements cold.Config.Upload. It waits for a pending snapshot if there is
+// one, and otherwise takes an automatic snapshot.
 func (v *Volume) snapshotForEviction(ctx context.Context) (bool, error) {
 	q, err := v.snapshotQueue()
 	if err != nil {
@@ -92,14 +96,14 @@ func (v *Volume) snapshotForEviction(ctx context.Context) (bool, error) {
 	} else {
 		_, err = v.snapshot(ctx, snapshot.Request{Automatic: true})
 	}
-	if errors.Is(err, store.ErrDropped) { // the bucket has not failed: the next round asks again
+	if errors.Is(err, store.ErrDropped) { // not a bucket failure; the next eviction round retries
 		err = nil
 	}
 	return true, err
 }
 
-// snapshotView is what .snapshots shows; nil without a bucket, and for a block volume, whose pod sees another
-// file system.
+// SnapshotView returns the contents of the volume's .snapshots directory. It returns nil if there
+// is no bucket, and for a block volume, whose pod sees a different file system.
 func (v *Volume) SnapshotView() session.Snapshots {
 	q, err := v.snapshotQueue()
 	if err != nil || v.spec.FSType != "" {
@@ -109,7 +113,7 @@ func (v *Volume) SnapshotView() session.Snapshots {
 		v.s.cfg.Logger.With("volume", v.claim.Name()))
 }
 
-// listLimit is how long a page waits for the bucket.
+// listTimeout limits how long ListSnapshots waits for the bucket.
 const listTimeout = 2 * time.Second
 
 // ListSnapshots returns the snapshots in the volume's catalog, which it decrypts with keys.

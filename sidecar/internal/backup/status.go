@@ -8,8 +8,9 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// withBucket adds the shipped log and an outage to a volume's status. It asks the bucket only for a volume
-// that needs it all the time, or to see the end of an outage.
+// WithBucketStatus adds the state of log shipping, upload errors and any bucket outage to a
+// volume's status. It probes the bucket only if the volume depends on the bucket continuously, or
+// to detect the end of an outage.
 func (v *Volume) WithBucketStatus(ctx context.Context, st status.Volume) status.Volume {
 	id, err := pack.ParseVolume(v.claim.Object().UID)
 	st.Log = v.ShipStatus()

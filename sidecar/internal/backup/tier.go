@@ -17,13 +17,14 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// attachTier gives a replica its part of the bucket, if there is one.
+// Attach connects a replica to the bucket for snapshot uploads and, in dev mode, for tiering. It
+// does nothing if there is no bucket.
 func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Replica, keys *seal.Keys) {
 	id, err := pack.ParseVolume(o.UID)
 	if s.bucket == nil || err != nil {
 		return
 	}
-	if s.cfg.Relay != nil { // a cluster has snapshots, and no cold data
+	if s.cfg.Relay != nil { // a cluster supports snapshots, but not tiering
 		if v := s.ownVolume(o.Name); v == nil || v.spec.Bucket.Class != "" {
 			s.attachQueue(g, o, r.Path(), keys, nil)
 		}
@@ -74,7 +75,9 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 	g.AttachTier(s.tiers.Add(name, t))
 }
 
-// checkTier refuses to mount a volume that could not read its files, and tells the other replicas the limit.
+// CheckTier returns an error if some of the volume's data is only in the bucket and no bucket is
+// configured. If there is a bucket, CheckTier publishes the eviction threshold in the Volume object
+// for the other replicas.
 func (v *Volume) CheckTier(ctx context.Context, s *store.Store) error {
 	unavailable := v.s.unavailable
 	if unavailable == nil {
@@ -101,7 +104,8 @@ func (v *Volume) CheckTier(ctx context.Context, s *store.Store) error {
 	return nil
 }
 
-// inBucket is how many bytes of a volume's content the replica here would have to fetch from the bucket.
+// InBucket returns how many bytes of a volume the local replica would have to fetch from the
+// bucket.
 func (s *Service) InBucket(name string) uint64 {
 	if t := s.tiers.Get(name); t != nil {
 		st := t.Status()
@@ -110,7 +114,8 @@ func (s *Service) InBucket(name string) uint64 {
 	return 0
 }
 
-// verifyCold answers GET /verify-cold?volume=NAME[&read=true].
+// VerifyCold serves GET /verify-cold?volume=NAME[&read=true], which checks the volume's evicted
+// data in the bucket.
 func (v *Volume) VerifyCold(r *http.Request) (any, error) {
 	t := v.s.tiers.Get(r.FormValue("volume"))
 	if t == nil {

@@ -76,7 +76,7 @@ func (c *Claim) SetName(name string) {
 	c.object.Name = name
 }
 
-// prepare reads the Volume object, and refuses what no start can cure.
+// Prepare reads or creates the Volume object. It rejects a spec that would shrink the volume.
 func (c *Claim) Prepare(ctx context.Context) error {
 	if err := c.ensureObject(ctx); err != nil {
 		return err
@@ -85,7 +85,7 @@ func (c *Claim) Prepare(ctx context.Context) error {
 	return c.checkSize()
 }
 
-// ensureObject reads the Volume object, or makes it.
+// ensureObject reads the Volume object, and creates the object if it does not exist.
 func (c *Claim) ensureObject(ctx context.Context) error {
 	have, err := c.cfg.Objects.Get(ctx, c.Name())
 	if err == nil {
@@ -115,7 +115,8 @@ func (c *Claim) ensureObject(ctx context.Context) error {
 	return nil
 }
 
-// checkCopies tells of a class that asks for another number of copies than the volume has: a class decides that once, when a volume is made.
+// logReplicaMismatch logs if the class specifies a different replica count than the volume has. The
+// class determines the count only when the volume is created.
 func (c *Claim) logReplicaMismatch() {
 	o := c.Object()
 	if have := o.Copies(); have != max(c.cfg.Spec.Replicas, 1) {
@@ -124,8 +125,8 @@ func (c *Claim) logReplicaMismatch() {
 	}
 }
 
-// checkSize refuses a size annotation that was lowered. A Volume that is larger than the annotation
-// for another reason keeps its size. In a cluster the node plugin has made this check.
+// checkSize rejects a size annotation that was lowered. A Volume that is larger than the annotation
+// for another reason keeps its size. In a cluster the node plugin performs this check.
 func (c *Claim) checkSize() error {
 	files, ok := c.cfg.Objects.(authority.Files)
 	if !ok {
@@ -140,7 +141,8 @@ func (c *Claim) checkSize() error {
 	return nil
 }
 
-// modify changes the object as it is now, whatever others have changed meanwhile.
+// Modify applies change to the latest version of the Volume object, retrying on conflicts, and
+// caches the result.
 func (c *Claim) Modify(ctx context.Context, change func(*v1alpha1.Volume)) error {
 	o, err := authority.Modify(ctx, c.cfg.Objects, c.Name(), func(o *v1alpha1.Volume) error { change(o); return nil })
 	if err == nil {
@@ -149,7 +151,8 @@ func (c *Claim) Modify(ctx context.Context, change func(*v1alpha1.Volume)) error
 	return err
 }
 
-// becomeReady says that the volume has its file system. Nothing was answered before.
+// MarkReady records in the Volume object that the volume's file system has been initialized. No
+// request may be served before MarkReady succeeds.
 func (c *Claim) MarkReady(ctx context.Context) error {
 	if c.Object().Phase == v1alpha1.VolumeReady {
 		return nil

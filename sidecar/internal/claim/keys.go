@@ -11,8 +11,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/keyfile"
 )
 
-// openKeys reads the volume's key; nil where sealing is off. A new volume gets a new key, durable before anything is sealed with it.
-// A volume that has a key never gets another.
+// OpenKeys returns the volume's encryption keys, or nil if the volume is not encrypted. A new
+// volume gets a new key, which is durable before any data is encrypted with it. The key of an
+// existing volume is never replaced.
 func (c *Claim) OpenKeys(ctx context.Context) (*seal.Keys, error) {
 	o := c.Object()
 	wantSealed := c.cfg.Spec.Sealing == v1alpha1.SealingOn
@@ -41,7 +42,8 @@ func (c *Claim) OpenKeys(ctx context.Context) (*seal.Keys, error) {
 	return keys, nil
 }
 
-// findKey reads the key, or makes one for a new volume, and says where it is. In node mode the node plugin does both.
+// findKey reads the volume's key, or creates a key for a new volume. It also returns the key's
+// location for error messages. In a cluster the node plugin reads or creates the key.
 func (c *Claim) findKey(ctx context.Context, isNew bool) (key []byte, where string, err error) {
 	if c.cfg.Plugin != nil {
 		key, err = c.cfg.Plugin.Key(ctx, c.Name())

@@ -16,14 +16,14 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 )
 
-// cluster is the Volume objects, the peers and the certificate of a process, as the node plugin says them.
-// While the plugin is away, what it said last holds.
+// Cache holds the latest view from the node plugin. While the plugin is unavailable, that view
+// stays in effect. Get and Update bypass the cache.
 type Cache struct {
 	authority.Node
 	Credentials identity.Handed
 	view        atomic.Pointer[authority.View]
-	watched     atomic.Bool   // the plugin has shown a view
-	viewed      chan struct{} // gets an element with each
+	watched     atomic.Bool   // set once the first view has arrived
+	viewed      chan struct{} // signaled after each view
 }
 
 // New returns a Cache with an empty view. Call Watch to keep the view current.
@@ -42,7 +42,7 @@ func (c *Cache) HasView() bool { return c.watched.Load() }
 // Updates returns a channel that is signaled after each new view. It supports one receiver.
 func (c *Cache) Updates() <-chan struct{} { return c.viewed }
 
-// List returns the volumes that this process is to serve.
+// List returns the volumes that this process must serve.
 func (c *Cache) List(context.Context) (all []v1alpha1.Volume, _ error) {
 	for _, v := range c.view.Load().Volumes {
 		all = append(all, v.Clone())
@@ -50,7 +50,8 @@ func (c *Cache) List(context.Context) (all []v1alpha1.Volume, _ error) {
 	return all, nil
 }
 
-// assigned is what the view has of a volume; nothing where it is not this process's to serve.
+// Assigned returns the view's entry for a volume, or the zero value if this process must not serve
+// the volume.
 func (c *Cache) Assigned(volume string) authority.Assigned {
 	for _, v := range c.view.Load().Volumes {
 		if v.Name == volume {
@@ -60,10 +61,12 @@ func (c *Cache) Assigned(volume string) authority.Assigned {
 	return authority.Assigned{}
 }
 
-// askAgain is after how long a plugin is asked again that shows no views: it may have been upgraded.
+// watchRetryInterval is the delay after a failed watch. Even a plugin that does not support views
+// is retried, because it may be upgraded.
 const watchRetryInterval = 10 * time.Second
 
-// Watch implements watcher.
+// Watch keeps the view and the credentials current until ctx is canceled. It calls changed once at
+// the start and after each new view.
 func (c *Cache) Watch(ctx context.Context, changed func()) error {
 	for changed(); ctx.Err() == nil; {
 		view, err := c.Node.Watch(ctx, c.view.Load().Version)
@@ -71,7 +74,7 @@ func (c *Cache) Watch(ctx context.Context, changed func()) error {
 			err = c.Credentials.Set(view.Certificate, view.Roots)
 		}
 		if err != nil {
-			_ = clock.Sleep(ctx, watchRetryInterval) // the loop looks at ctx
+			_ = clock.Sleep(ctx, watchRetryInterval) // the loop condition checks ctx
 			continue
 		}
 		c.view.Store(&view)
@@ -85,8 +88,8 @@ func (c *Cache) Watch(ctx context.Context, changed func()) error {
 	return nil
 }
 
-// route is where a member is served: by the volume's pod while that keeps in touch, else by its node's
-// keeper.
+// Route returns the address at which a member is served. That is the volume's pod if the pod runs
+// on the member's node and is connected, and otherwise the keeper of that node.
 func (c *Cache) Route(net *transport.Transport, o *v1alpha1.Volume, m *v1alpha1.Member) string {
 	if m.Node == o.OwnerNode {
 		if addr := net.Caller(m.Node, o.OwnerPod, o.Name); addr != "" {
@@ -96,8 +99,9 @@ func (c *Cache) Route(net *transport.Transport, o *v1alpha1.Volume, m *v1alpha1.
 	return c.view.Load().Keepers[m.Node]
 }
 
-// vouched tells why a peer in a cluster may not speak as a member. A node vouches for its own replicas only.
-// A pod that is the owner no more is not heard: it might lead the group, and the new owner cannot reach it.
+// AuthorizePeer returns an error unless peer p may send messages as member m. A certificate is
+// valid only for replicas on the node that issued it. A pod that no longer owns the volume is
+// rejected, because it could become the Raft leader and the new owner could not reach it.
 func AuthorizePeer(p identity.Identity, o *v1alpha1.Volume, m *v1alpha1.Member) error {
 	switch {
 	case p.Node != m.Node:

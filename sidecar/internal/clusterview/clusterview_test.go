@@ -20,7 +20,7 @@ func TestPeerMayActOnlyForItsOwnNode(t *testing.T) {
 		{identity.Identity{Node: "n1", Keeper: true}, 0, true},
 		{identity.Identity{Node: "n1", Pod: "keeper"}, 0, false},
 		{identity.Identity{Node: "n2", Keeper: true}, 0, false},
-		{identity.Identity{Node: "n2", Pod: "db-0"}, 1, false}, // the owner before
+		{identity.Identity{Node: "n2", Pod: "db-0"}, 1, false}, // a former owner on another node
 	} {
 		require.Equal(t, c.allowed, AuthorizePeer(c.peer, &o, &o.Members[c.member]) == nil, "%#v", c)
 	}

@@ -39,18 +39,20 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// takeOverTime is how long a sidecar waits for the lock of a predecessor that is just dying.
+// lockTimeout is how long a sidecar waits for an exiting predecessor to unlock a disk directory.
 const lockTimeout = 5 * time.Second
 
-// disks are the disk directories that this sidecar serves.
+// Set is the set of disk directories that this process has open.
 type Set struct {
 	cfg Config
 
-	opening sync.Mutex // held while a directory is opened: our own lock on it must not look like another's
+	// opening is held while a directory is opened or closed, so that this process does not mistake
+	// its own file lock for that of another process.
+	opening sync.Mutex
 	mu      sync.Mutex
 	open    []*Directory
-	corrupt map[string]error // directories that are damaged, and why; they are not opened again
-	keep    int64            // bytes that the node needs free on their disk, to evict no pod
+	corrupt map[string]error // errors of corrupt directories, which are not opened again
+	keep    int64            // bytes that must stay free so that the node evicts no pods
 }
 
 // New returns a Set with no open directories.
@@ -65,7 +67,7 @@ type Directory struct {
 	Disk *replication.Disk // journal and commit loop
 }
 
-// served returns the open directory of that name; nil if it is not open here.
+// Lookup returns the named directory, or nil if this process does not have it open.
 func (d *Set) Lookup(name string) *Directory {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -77,13 +79,14 @@ func (d *Set) Lookup(name string) *Directory {
 	return nil
 }
 
+// List returns the open directories.
 func (d *Set) List() []*Directory {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.open)
 }
 
-// commit makes durable what was delivered to groups in them.
+// Commit makes durable everything that was delivered to the replicas in the open directories.
 func (d *Set) Commit() {
 	for _, o := range d.List() {
 		if o.Disk != nil {
@@ -92,7 +95,7 @@ func (d *Set) Commit() {
 	}
 }
 
-// first returns a directory that is open; nil if none is.
+// first returns an open directory, or nil if there is none.
 func (d *Set) first() *Directory {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -102,14 +105,15 @@ func (d *Set) first() *Directory {
 	return d.open[0]
 }
 
-// damaged is why a directory cannot be used any more; nil if that is not known.
+// Corruption returns the error that showed the named directory to be corrupt, or nil.
 func (d *Set) Corruption(name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.corrupt[name]
 }
 
-// note remembers damage: to read the journal again would find it again.
+// recordCorruption remembers err if it reports corruption, because reading the journal again would
+// fail in the same way. It returns err.
 func (d *Set) recordCorruption(name string, err error) error {
 	if failure.Corrupt(err) {
 		d.mu.Lock()
@@ -122,7 +126,7 @@ func (d *Set) recordCorruption(name string, err error) error {
 	return err
 }
 
-// get opens the disk directory of that name, or returns it if it is open.
+// Open opens an existing disk directory, or returns the directory if it is already open.
 func (d *Set) Open(ctx context.Context, name string) (*Directory, error) {
 	if o := d.Lookup(name); o != nil {
 		return o, nil
@@ -133,7 +137,8 @@ func (d *Set) Open(ctx context.Context, name string) (*Directory, error) {
 	return d.openWait(ctx, name)
 }
 
-// assigned opens the disk directory that the node plugin chose for a new replica, or returns it if it is open.
+// OpenAssigned opens or creates the disk directory that the node plugin has chosen for a new
+// replica, or returns the directory if it is already open.
 func (d *Set) OpenAssigned(ctx context.Context, name string) (*Directory, error) {
 	if o := d.Lookup(name); o != nil {
 		return o, nil
@@ -141,13 +146,16 @@ func (d *Set) OpenAssigned(ctx context.Context, name string) (*Directory, error)
 	return d.openWait(ctx, name)
 }
 
-// take opens the disk directory of that name, and makes it if it is not there. diskdir.ErrInUse: another process serves it.
+// TryOpen opens or creates the named disk directory without waiting for its lock. It returns
+// diskdir.ErrInUse if another process has the directory open.
 func (d *Set) TryOpen(name string) error {
 	_, err := d.tryOpen(name)
 	return err
 }
 
-// forNew returns a disk directory for a new replica: one that is open, or one that is free and holds nobody's replicas, or a new one.
+// ForNewReplica returns a disk directory for a new replica in dev mode. It prefers a directory that
+// is already open, then an unlocked directory without replicas of other pods, and otherwise creates
+// one.
 func (d *Set) ForNewReplica(ctx context.Context) (*Directory, error) {
 	d.opening.Lock()
 	defer d.opening.Unlock()
@@ -194,7 +202,7 @@ func (d *Set) openOnce(name string) (*Directory, error) {
 	return &Directory{Name: name, Dir: dir}, nil
 }
 
-// openWait opens a directory that holds one of our replicas; a predecessor may be just dying.
+// openWait opens a directory, waiting up to lockTimeout for another process to unlock it.
 func (d *Set) openWait(ctx context.Context, name string) (*Directory, error) {
 	deadline := time.Now().Add(lockTimeout)
 	for first := true; ; first = false {
@@ -232,7 +240,7 @@ func (d *Set) tryOpen(name string) (*Directory, error) {
 	return o, d.recordCorruption(name, err)
 }
 
-// start reads the journal.
+// start reads the directory's journal and adds the directory to the Set.
 func (d *Set) start(o *Directory) (*Directory, error) {
 	err := o.Dir.CheckJournal()
 	if err != nil {
@@ -250,7 +258,7 @@ func (d *Set) start(o *Directory) (*Directory, error) {
 	return o, nil
 }
 
-// keepFree says what all directories must leave free of the node's disk.
+// KeepFree sets how many bytes of the node's disk all directories must leave free.
 func (d *Set) KeepFree(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -260,6 +268,7 @@ func (d *Set) KeepFree(bytes int64) {
 	}
 }
 
+// Close closes all directories. Their replicas must already be closed.
 func (d *Set) Close() error {
 	var errs []error
 	for _, o := range d.open {
@@ -268,7 +277,7 @@ func (d *Set) Close() error {
 	return errors.Join(errs...)
 }
 
-// release closes one directory, whose groups are closed.
+// Release closes one directory. Its replicas must already be closed.
 func (d *Set) Release(o *Directory) error {
 	d.opening.Lock()
 	defer d.opening.Unlock()
@@ -278,7 +287,8 @@ func (d *Set) Release(o *Directory) error {
 	return o.Disk.Close()
 }
 
-// forgetDamage is for directories whose names may come to be those of new ones.
+// ForgetCorruption clears the recorded corruption of each directory for which gone returns true,
+// because a new directory may reuse the name.
 func (d *Set) ForgetCorruption(gone func(name string) bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

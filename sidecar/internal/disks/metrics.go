@@ -13,10 +13,10 @@ var (
 		"Disk space that volumes leave unused: a reserve plus the node's pod eviction threshold.", []string{"disk"}, nil)
 )
 
-// Describe and Collect make disks a prometheus.Collector.
+// Describe implements prometheus.Collector.
 func (*Set) Describe(ch chan<- *prometheus.Desc) { ch <- diskRoom; ch <- diskKept }
 
-// Collect sends what the open disk directories have left.
+// Collect sends the free and reserved space of each open disk directory.
 func (d *Set) Collect(ch chan<- prometheus.Metric) {
 	for _, o := range d.List() {
 		if o.Disk == nil {
@@ -29,7 +29,8 @@ func (d *Set) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// NewSyncHistogram has the bounds of telemetry's histograms, so that their quantiles can be compared.
+// NewSyncHistogram returns the histogram of journal sync latency. It has the same buckets as the
+// histograms of package telemetry, so that their quantiles can be compared.
 func NewSyncHistogram() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "remora_journal_sync_duration_seconds", Buckets: prometheus.ExponentialBuckets(16e-6, 2, 21),
@@ -37,7 +38,8 @@ func NewSyncHistogram() *prometheus.HistogramVec {
 	}, []string{"disk"})
 }
 
-// synced returns who counts the syncs of a disk directory; nil where there are no metrics.
+// syncObserver returns the callback that records a directory's sync latency, or nil if Config.Syncs
+// is nil.
 func (d *Set) syncObserver(name string) func(time.Duration) {
 	if d.cfg.Syncs == nil {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 )
 
-// CreateReplica makes an empty replica of a volume, durably.
+// CreateReplica durably creates an empty replica of a volume.
 func (d *Directory) CreateReplica(o *v1alpha1.Volume, witness bool, rand io.Reader) (*diskdir.Replica, error) {
 	id, err := diskdir.NewID(rand)
 	if err != nil {
@@ -23,7 +23,7 @@ func (d *Directory) CreateReplica(o *v1alpha1.Volume, witness bool, rand io.Read
 		Replica: id, Group: group, VolumeUID: o.UID, Volume: o.Name, Witness: witness})
 }
 
-// OpenReplica opens a member of a volume, and refuses a replica that is something else than the object says.
+// OpenReplica opens a replica and verifies that its superblock matches the Volume object.
 func (d *Directory) OpenReplica(o *v1alpha1.Volume, id diskdir.ID, witness bool) (*diskdir.Replica, error) {
 	replica, err := d.Dir.OpenReplica(id)
 	if err != nil {

@@ -9,10 +9,13 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// What an owner has answered and the group has not accepted is in its replica's journal. Where the next owner has another replica, that is
-// gone, and the session's programs hold answers that are not true any more. So each replica has a file that names the session whose programs
-// its owner has answered (diskdir/FORMAT.md): it is written before the first answer.
+// A write that the owner has acknowledged but the replica group has not yet accepted exists only in
+// the journal of the owner's replica. If the next owner uses a different replica, that write is
+// lost, although applications on the same FUSE session saw it succeed. To detect this case, each
+// replica has a file that names the session its owner has served (see diskdir/FORMAT.md). The file
+// is written before the first request is served.
 
+// SessionFile is the name of the session file in a replica's directory.
 const SessionFile = "session"
 
 // ReadSession returns the session name that is stored in a replica's directory.
@@ -25,7 +28,7 @@ func ReadSession(fs disk.FS, replica string) (string, error) {
 	return strings.TrimSpace(string(b)), errors.Join(err, f.Close())
 }
 
-// WriteSession replaces the file, durably.
+// WriteSession atomically and durably replaces the session name in a replica's directory.
 func WriteSession(fs disk.FS, replica, session string) error {
 	path := filepath.Join(replica, SessionFile)
 	f, err := fs.Create(path+".new", disk.Category)

@@ -17,7 +17,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// State tells damage from other failures.
+// State returns the volume state that describes err: status.MajorityLost, status.Damaged or
+// status.Failed.
 func State(err error) string {
 	var damage *journal.DamageError
 	var foreign *diskdir.NotOursError
@@ -28,23 +29,26 @@ func State(err error) string {
 	case block.Is(err, block.Damaged):
 		return status.Damaged
 	case errors.Is(err, local.ErrReplace):
-		return status.Failed // the next start mends it
+		return status.Failed // the next start repairs the replica by state transfer
 	case errors.Is(err, store.ErrDamaged) || errors.As(err, &damage) || errors.As(err, &foreign):
 		return status.Damaged
 	}
 	return status.Failed
 }
 
-// damaged tells that what is on the disk is not what was written: another start finds the same, and so does another version.
+// Corrupt reports whether err means that data on disk is corrupt, so that neither a restart nor
+// another release can help. Intact data of another tenant or format version is not corrupt.
 func Corrupt(err error) bool {
 	var foreign *diskdir.NotOursError
 	return State(err) == status.Damaged && !(errors.As(err, &foreign) && foreign.Sound)
 }
 
-// ErrRestartRequired: a replica's journal is read once by a process.
+// ErrRestartRequired marks a failure to open a replica that cannot be retried, because a process
+// reads a replica's journal only once.
 var ErrRestartRequired = errors.New("fix the cause, then restart this process")
 
-// MajorityLostError: too many disks are gone for the volume ever to decide anything again by itself.
+// MajorityLostError reports that a volume has lost so many disks that it cannot regain quorum
+// without an operator.
 type MajorityLostError struct{ Volume v1alpha1.Volume }
 
 func (e *MajorityLostError) Error() string {

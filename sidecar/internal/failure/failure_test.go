@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/local"
 )
 
-// TestWhatIsNoDamage: another version's, or another tenant's, is not to be replaced.
+// TestCorruptExcludesIntactData checks that data of another format version or tenant does not count
+// as corrupt, so that it is never replaced.
 func TestCorruptExcludesIntactData(t *testing.T) {
 	require.False(t, Corrupt(&diskdir.NotOursError{Sound: true}))
 	require.True(t, Corrupt(&diskdir.NotOursError{}))

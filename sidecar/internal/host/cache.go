@@ -97,7 +97,8 @@ func (c *volumeCache) putLocked(o v1alpha1.Volume) {
 	c.byID[o.Name] = members
 }
 
-// refresh reads the objects. What cannot be read is left as it was.
+// refresh lists the Volume objects and updates the cache. An object that cannot be read keeps its
+// cached state.
 func (c *volumeCache) refresh(ctx context.Context) error {
 	all, err := c.cfg.Objects.List(ctx)
 	c.mu.Lock()
@@ -113,7 +114,8 @@ func (c *volumeCache) refresh(ctx context.Context) error {
 	return err
 }
 
-// prune forgets the volumes that a keeper in a cluster is to serve no more.
+// prune removes the volumes that are no longer assigned to a keeper in a cluster, and returns their
+// names.
 func (c *volumeCache) prune() (removed []string) {
 	if c.cfg.Cluster == nil || !c.cfg.Keeper {
 		return nil
@@ -133,7 +135,7 @@ func (c *volumeCache) prune() (removed []string) {
 	return removed
 }
 
-// modify changes an object and remembers what it is then.
+// modify applies change to a Volume object and caches the result.
 func (c *volumeCache) modify(ctx context.Context, volume string, change func(*v1alpha1.Volume) error) (v1alpha1.Volume, error) {
 	o, err := authority.Modify(ctx, c.cfg.Objects, volume, change)
 	if err == nil {
@@ -142,7 +144,8 @@ func (c *volumeCache) modify(ctx context.Context, volume string, change func(*v1
 	return o, err
 }
 
-// free tells whether a disk directory is nobody's but a host's: no pod that may start here has the replica of a volume of its own in it.
+// isUnreserved reports whether this process may open a disk directory. A directory is reserved if
+// it holds the replica that another pod on this node needs for its own volume.
 func (c *volumeCache) isUnreserved(disk string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -158,7 +161,8 @@ func (c *volumeCache) isUnreserved(disk string) bool {
 	return true
 }
 
-// members are a volume's, as known now. While a survivor goes on alone there is nobody else.
+// members returns the cached members of a volume. While the volume has a survivor, the survivor is
+// the only member.
 func (c *volumeCache) members(volume string) []v1alpha1.Member {
 	o, ok := c.get(volume)
 	if !ok {
@@ -170,7 +174,8 @@ func (c *volumeCache) members(volume string) []v1alpha1.Member {
 	return o.Members
 }
 
-// wantedMembers are the members that the object names, for the group's leader.
+// wantedMembers returns the membership that the Volume object specifies, which the Raft leader
+// works toward.
 func (c *volumeCache) wantedMembers(volume string) []members.Member {
 	var all []members.Member
 	for _, m := range c.members(volume) {
@@ -181,7 +186,8 @@ func (c *volumeCache) wantedMembers(volume string) []members.Member {
 	return all
 }
 
-// changed writes into the object what the leader's log says about the members, unless it knows that.
+// recordMembers writes the membership at an index of the leader's log to the Volume object, unless
+// the object is already up to date.
 func (c *volumeCache) recordMembers(ctx context.Context, volume string, index uint64, voters, learners []uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
 	defer cancel()

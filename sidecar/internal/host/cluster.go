@@ -12,8 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 )
 
-// follow does in a cluster what the view asks beside serving members: a keeper gives directories back, and a
-// pod's sidecar stays within reach of the keepers.
+// applyView acts on the node plugin's view in a cluster. A keeper closes the disk directories that
+// are no longer assigned to it, and a pod's sidecar keeps its connections to the keepers open.
 func (h *Host) applyView() {
 	if h.cfg.Cluster == nil || !h.cfg.Cluster.HasView() {
 		return
@@ -58,8 +58,9 @@ func (h *Host) applyViewToReplica(r *Replica) {
 	}
 }
 
-// reopen has a replica opened anew. Its journal is read once, so that takes the whole directory; and of a
-// pod's sidecar, whose file systems are open on it, another process.
+// reopen arranges for a replica to be opened again. A journal is read only once, so a keeper in a
+// cluster reopens the whole disk directory. Any other process restarts, because a pod's sidecar has
+// file systems open on the directory.
 func (h *Host) reopen(r *Replica, why error) {
 	if h.cfg.Cluster == nil || !h.cfg.Keeper {
 		h.fail(why)
@@ -70,7 +71,8 @@ func (h *Host) reopen(r *Replica, why error) {
 	h.trigger()
 }
 
-// release closes a disk directory with its replicas, which hand leadership on.
+// release closes a disk directory and its replicas. A replica that is the Raft leader transfers
+// leadership first.
 func (h *Host) release(d *disks.Directory) {
 	var closing errgroup.Group
 	in := slices.DeleteFunc(slices.AppendSeq(h.replicas.list(), maps.Values(h.parked)), func(r *Replica) bool { return r.disk != d })

@@ -55,28 +55,28 @@ type Config struct {
 	Logger   *slog.Logger
 }
 
-// objects are the Volume objects of the tenant.
+// Objects is the store of the tenant's Volume objects.
 type Objects interface {
 	authority.GetUpdater
 	List(ctx context.Context) ([]v1alpha1.Volume, error)
 }
 
-// watcher is an authority that tells of changes.
+// watcher is implemented by an Objects store that can notify of changes.
 type watcher interface {
 	Watch(ctx context.Context, changed func()) error
 }
 
-// concerns tells whether a volume of several copies wants anything of this node.
+// concerns reports whether a replicated volume has or needs a member on this node.
 func (c *Config) concerns(o *v1alpha1.Volume) bool {
 	here := func(m v1alpha1.Member) bool { return m.Node == c.Node }
 	return o.Several() && (slices.Contains(o.Nodes, c.Node) || slices.ContainsFunc(o.Members, here))
 }
 
-// witnessHere tells whether it is the volume's witness that is wanted on this node.
+// witnessHere reports whether the volume's witness belongs on this node.
 func (c *Config) witnessHere(o *v1alpha1.Volume) bool { return o.Witness == c.Node }
 
-// hostDisk is the disk directory in which replicas of other pods' volumes are kept: the one that the
-// node plugin names, or in dev mode the first that is not damaged.
+// hostDisk returns the name of the disk directory for a new replica of the volume. In a cluster the
+// node plugin assigns the directory. In dev mode it is the first directory that is not corrupt.
 func (c *Config) hostDisk(o *v1alpha1.Volume) string {
 	if c.Cluster != nil && c.Keeper {
 		return c.Cluster.Assigned(o.Name).Disk
@@ -91,7 +91,8 @@ func (c *Config) hostDisk(o *v1alpha1.Volume) string {
 	}
 }
 
-// rebuildRate returns the Volume's setting, or else that of this process.
+// rebuildRate returns the Volume's rebuild rate, or the default of this process if the Volume sets
+// none.
 func (c *Config) rebuildRate(volume string) v1alpha1.Rate {
 	if c.Cluster == nil {
 		return c.RebuildRate

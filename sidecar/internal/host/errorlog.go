@@ -19,7 +19,8 @@ type errorLog struct {
 	last map[string]string // text of the latest error, by subject; empty after a success
 }
 
-// say logs what is wrong with a volume, once.
+// report logs err if it differs from the previous result for the volume. A nil err after a failure
+// is logged as a recovery.
 func (l *errorLog) report(volume string, err error) {
 	text := ""
 	if err != nil {
@@ -39,7 +40,7 @@ func (l *errorLog) report(volume string, err error) {
 	}
 }
 
-// sayInUse logs that a disk directory is left to another process, and to which, once for each.
+// reportInUse logs that another process has locked a disk directory, once for each such process.
 func (l *errorLog) reportInUse(disk string, err error) {
 	text := ""
 	if errors.Is(err, diskdir.ErrInUse) {

@@ -22,19 +22,22 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// host serves the replicas of the tenant's volumes that belong on this node: those of the pod's own volumes, and those of other pods.
-// It looks at the Volume objects again and again, and makes true what they say:
+// Host serves the replicas that belong on this node. It runs a reconcile loop over the Volume
+// objects:
 //
-//  1. poll reads the objects. The pod's own volumes do not wait for that (joinOwn).
-//  2. join makes the replica that an object wants here, durable before the object names it (it is empty, and only the phase
-//     Bootstrapping, which the last of a volume's first members sets, lets it begin a log).
-//  3. serve opens each member of this node whose disk directory is ours, and says in the object who serves it and where.
-//  4. drop closes what is no longer a member.
-//  5. mend (hostmend.go) sees to what has stopped, or is damaged.
+//  1. poll reads the objects. The pod's own volumes do not wait for the loop; see JoinOwn.
+//  2. The joiner creates a replica that an object needs on this node, and makes the replica durable
+//     before the object lists it. The replica is empty. It may start a new log only in the phase
+//     Bootstrapping, which the last initial member sets when it joins.
+//  3. serve opens each local member whose disk directory this process has locked. In dev mode it
+//     also records the serving pod and its address in the object.
+//  4. closeRemoved closes replicas that are no longer members.
+//  5. repair handles replicas that have stopped or are corrupt.
 //
-// A disk directory has one server. In a cluster the node plugin names it (hostcluster.go). In dev mode
-// a pod's sidecar takes disk-0 unless that is another pod's; a keeper takes all that are free. A volume
-// whose pod runs here is left to that pod's sidecar until a replica of it is in a directory of ours.
+// Only one process serves a disk directory. In a cluster the node plugin chooses that process. In
+// dev mode a pod's sidecar takes disk-0 unless another pod uses it, and a keeper takes all unlocked
+// directories. A volume whose pod runs on this node is left to that pod's sidecar, unless a
+// directory of this process already holds a replica of the volume.
 type Host struct {
 	cfg *Config
 
@@ -58,7 +61,7 @@ type Host struct {
 
 	// Only the reconcile loop uses these fields.
 	parked     map[diskdir.ID]*Replica
-	lastForget time.Time // when forget last ran
+	lastForget time.Time // when forgetRemoved last ran
 }
 
 // New returns a Host that serves nothing until Start is called.
@@ -83,13 +86,14 @@ func New(cfg Config) *Host {
 	return h
 }
 
-// start begins to look; close ends it.
+// Start starts the reconcile loop, which runs until Stop or Close.
 func (h *Host) Start(ctx context.Context) {
-	h.ctx, h.stop = context.WithCancel(context.WithoutCancel(ctx)) // its groups outlive the mounts, which need them to end well
+	// The replicas must outlive ctx, because the mounts need them to shut down cleanly.
+	h.ctx, h.stop = context.WithCancel(context.WithoutCancel(ctx))
 	h.work.Go(h.run)
 }
 
-// close gives all replicas back.
+// Close stops the Host and closes all replicas and peer connections.
 func (h *Host) Close() error {
 	if h.stop == nil {
 		return nil
@@ -110,7 +114,7 @@ func (h *Host) Close() error {
 	return errors.Join(errs...)
 }
 
-// look has the objects looked at soon.
+// trigger schedules a reconciliation without waiting for it.
 func (h *Host) trigger() {
 	select {
 	case h.triggered <- struct{}{}:
@@ -118,7 +122,7 @@ func (h *Host) trigger() {
 	}
 }
 
-// end has the process end, for the first reason of any.
+// fail requests that the process exit. Only the first error is kept.
 func (h *Host) fail(why error) {
 	select {
 	case h.ended <- why:
@@ -149,7 +153,7 @@ func (h *Host) AddOwner(volume string, trace *telemetry.VolumeRecorder) {
 	h.opener.traces.Store(volume, trace)
 }
 
-// ServeLeave requests (POST) or returns (DELETE) a shutdown permit.
+// ServeShutdownPermit acquires (POST) or releases (DELETE) the shutdown permit.
 func (h *Host) ServeShutdownPermit(w http.ResponseWriter, r *http.Request) { h.permit.serveHTTP(w, r) }
 
 // Reporter returns the read-only view of the Host that status, readiness and metrics use.

@@ -26,7 +26,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/failure"
 )
 
-// tenant is a tenant's nodes, Volume objects and the processes that serve its replicas, with groups that only pretend.
+// tenant is a test fixture with a tenant's nodes, Volume objects and hosts. The hosts use fake
+// replica groups.
 type tenant struct {
 	t    *testing.T
 	dir  string
@@ -40,7 +41,7 @@ func newTenant(t *testing.T) *tenant {
 	return d
 }
 
-// volume makes an object as the supervisor does.
+// volume creates a Volume object and its key, as the dev supervisor does.
 func (d *tenant) volume(name, ownerNode string, nodes ...string) {
 	o, err := authority.New("default", name)
 	require.NoError(d.t, err)
@@ -51,7 +52,7 @@ func (d *tenant) volume(name, ownerNode string, nodes ...string) {
 	require.NoError(d.t, os.WriteFile(filepath.Join(d.dir, "keys", name+".key"), []byte(strings.Repeat("ab", 32)), 0o600))
 }
 
-// key is the ID of every volume's key here.
+// key returns the ID of the key that all test volumes use.
 func (d *tenant) key() string {
 	keys, err := seal.New(bytes.Repeat([]byte{0xab}, 32), "default")
 	require.NoError(d.t, err)
@@ -69,7 +70,7 @@ func (d *tenant) object(name string) v1alpha1.Volume {
 	return o
 }
 
-// await polls all hosts until ok.
+// await polls the hosts until ok returns true.
 func (d *tenant) await(what string, ok func() bool, hosts ...*Host) {
 	d.t.Helper()
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
@@ -92,7 +93,8 @@ func (d *tenant) hosts(hosts []*Host) (all []any) {
 	return all
 }
 
-// process makes a host; it looks only when the test polls it. Without volumes it is a keeper.
+// process creates a Host that reconciles only when the test polls it. A Host without volumes is a
+// keeper.
 func (d *tenant) process(node, pod string, volumes ...string) *Host {
 	var own []string
 	for _, v := range volumes {
@@ -118,7 +120,7 @@ func (d *tenant) process(node, pod string, volumes ...string) *Host {
 	return h
 }
 
-// end ends a process; again is nothing.
+// shutDown closes a Host and its disk directories. It is idempotent.
 func (d *tenant) shutDown(h *Host) {
 	if h.ctx.Err() == nil {
 		require.NoError(d.t, errors.Join(h.Close(), h.cfg.Disks.Close()))
@@ -132,14 +134,14 @@ type fakeNetwork string
 func (n fakeNetwork) Addr() string { return string(n) }
 func (n fakeNetwork) Close() error { return nil }
 
-// pretended is a group that is always well, and filled when it is told to be.
+// fakeGroup is a hostedGroup that is always caught up. Tests set the rest of its status.
 type fakeGroup struct {
 	what     opening
 	mu       sync.Mutex
 	filled   bool
 	alone    bool
 	err      error
-	override *memberStatus // instead
+	override *memberStatus // if set, replaces the whole status
 }
 
 func openFakeGroup(_ context.Context, _ *Replica, what opening) (hostedGroup, error) {
@@ -157,7 +159,8 @@ func (p *fakeGroup) Member() memberStatus {
 
 func (p *fakeGroup) Close(context.Context) error { return p.what.replica.Close() }
 
-// TestADirectoryOfAnother: who finds a disk directory served by another process says so, once, and serves it when that has ended.
+// TestDiskDirectoryInUseIsTakenOverLater checks that a host logs a locked disk directory once, and
+// serves the directory after the other process has exited.
 func TestDiskDirectoryInUseIsTakenOverLater(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.threeReplicas()
@@ -182,7 +185,7 @@ func roles(o v1alpha1.Volume) map[string]string {
 	return m
 }
 
-// three makes a volume with its pod on node a and keepers on b and c.
+// threeReplicas creates a volume with its pod on node a and keepers on nodes b and c.
 func (d *tenant) threeReplicas() (owner, b, c *Host) {
 	d.volume("data-db-0", "a", "a", "b", "c")
 	owner, b, c = d.process("a", "db-0", "data"), d.process("b", "keeper-b"), d.process("c", "keeper-c")
@@ -222,7 +225,8 @@ func TestBootstrapWaitsForAllMembers(t *testing.T) {
 	for _, m := range o.Members {
 		require.Equal(t, m.Node+":"+m.Pod, m.Address)
 	}
-	d.await("readiness", func() bool { return b.Reporter().Ready() == nil }, b) // its replica opens in the background
+	// The replica on node b opens in the background.
+	d.await("readiness", func() bool { return b.Reporter().Ready() == nil }, b)
 }
 
 func TestTakeoverReusesReplicas(t *testing.T) {
@@ -232,7 +236,8 @@ func TestTakeoverReusesReplicas(t *testing.T) {
 	for _, h := range []*Host{owner, b, c} {
 		d.shutDown(h)
 	}
-	// Other processes on the same disks: a keeper where the pod was, a pod of another volume where a keeper was.
+	// Start other processes on the same disks: a keeper replaces the pod, and the pod of another
+	// volume replaces a keeper.
 	d.volume("data-db-1", "b", "b", "c", "a")
 	keeper, db1 := d.process("a", "keeper-a"), d.process("b", "db-1", "data")
 	d.await("the take-over", func() bool {
@@ -246,7 +251,7 @@ func TestTakeoverReusesReplicas(t *testing.T) {
 	}
 }
 
-// racing is an authority at which somebody else is faster, once.
+// racingStore is a Volume store that runs a competing change just before the first update.
 type racingStore struct {
 	authority.Files
 	first func()
@@ -260,7 +265,8 @@ func (r *racingStore) Update(ctx context.Context, v v1alpha1.Volume) (v1alpha1.V
 	return r.Files.Update(ctx, v)
 }
 
-// TestAReplicaThatIsNotWantedGoesAgain: two join for one place, and one of them loses. No directory stays that nobody knows.
+// TestUnneededEmptyReplicaIsRemoved checks that a join that loses a race deletes its empty replica,
+// so that no orphaned directory remains.
 func TestUnneededEmptyReplicaIsRemoved(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.threeReplicas()
@@ -280,7 +286,8 @@ func TestUnneededEmptyReplicaIsRemoved(t *testing.T) {
 	made := 0
 	e.cfg.Objects = &racingStore{d.auth, func() {
 		made = len(replicas("d"))
-		d.change("data-db-0", func(o *v1alpha1.Volume) { o.Nodes = []string{"a", "b", "e"} }) // it shall be elsewhere
+		// Move the replica's placement to another node.
+		d.change("data-db-0", func(o *v1alpha1.Volume) { o.Nodes = []string{"a", "b", "e"} })
 	}}
 	_, err = e.joiner.join(t.Context(), "data-db-0", nil)
 	require.NoError(t, err)
@@ -305,7 +312,7 @@ func podOn(o v1alpha1.Volume, node string) string {
 	return ""
 }
 
-// joined runs joinOwn while all hosts poll.
+// joined runs JoinOwn while polling all hosts.
 func (d *tenant) joined(h *Host, volume string, others ...*Host) error {
 	d.t.Helper()
 	done := make(chan error, 1)
@@ -314,7 +321,8 @@ func (d *tenant) joined(h *Host, volume string, others ...*Host) error {
 	return <-done
 }
 
-// lose marks what fail-node marks: the node's members are lost, and another node is wanted in its place.
+// lose does what `remora dev fail-node` does to a Volume object: it marks the node's member as lost
+// and places the replica on another node.
 func (d *tenant) lose(volume, node, by string) {
 	d.change(volume, func(o *v1alpha1.Volume) {
 		for i := range o.Nodes {
@@ -335,7 +343,8 @@ func ids(o v1alpha1.Volume, nodes ...string) (list []uint64) {
 	return list
 }
 
-// TestALostNodeIsReplaced walks through fail-node: the pod moves to an empty node.
+// TestALostNodeIsReplaced follows the steps of `remora dev fail-node`, in which the pod moves to an
+// empty node.
 func TestALostNodeIsReplaced(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.threeReplicas()
@@ -354,7 +363,8 @@ func TestALostNodeIsReplaced(t *testing.T) {
 	r.mu.Unlock()
 	d.await("the learner to be marked as rebuilt", func() bool { o = d.object("data-db-0"); return o.Members[memberOn(o, "d")].Filled }, moved)
 
-	// The leader tells of its log: first that the learner is in, then the exchange. What is older changes nothing.
+	// The leader records two membership changes: the learner is added, and then it replaces the
+	// lost voter. A change with an older log index is ignored.
 	require.NoError(t, b.volumes.recordMembers(t.Context(), "data-db-0", 10, ids(o, "a", "b", "c"), ids(o, "d")))
 	require.Equal(t, map[string]string{"a": "leaving", "b": "voter", "c": "voter", "d": "learner"}, roles(d.object("data-db-0")))
 	require.NoError(t, b.volumes.recordMembers(t.Context(), "data-db-0", 20, ids(o, "b", "c", "d"), nil))
@@ -381,7 +391,7 @@ func TestRemovedReplicaIsClosed(t *testing.T) {
 	require.DirExists(t, filepath.Join(d.dir, "c", "disk-0", "replicas", id), "the directory of a removed replica is kept")
 }
 
-// TestTwoPodsOnANode: each has a disk directory of its own.
+// TestTwoPodsOnANode checks that each pod on a node gets its own disk directory.
 func TestTwoPodsOnANode(t *testing.T) {
 	d := newTenant(t)
 	d.threeReplicas()
@@ -394,7 +404,7 @@ func TestTwoPodsOnANode(t *testing.T) {
 	go func() { _, err := second.JoinOwn(t.Context(), "data-web-0", d.key()); done <- err }()
 	d.await("the second pod's member", func() bool { return len(d.object("data-web-0").Members) == 1 }, second, b, c)
 	require.Equal(t, "disk-1", d.object("data-web-0").Members[0].Disk)
-	d.change("data-web-0", func(o *v1alpha1.Volume) { // enough: nobody else is there to join
+	d.change("data-web-0", func(o *v1alpha1.Volume) { // make JoinOwn return, since no other node will join
 		o.Members[0].Lost, o.Members[0].Role = true, v1alpha1.RoleVoter
 	})
 	d.await("JoinOwn to return", func() bool { return len(done) == 1 }, second)
@@ -418,7 +428,8 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 	o := d.object("data-db-0")
 	require.Len(t, o.Members, 3, "no replica is created without quorum")
 
-	// Somebody accepts the loss: c goes on alone, and hears of nobody else until its log says so.
+	// An operator accepts the loss. The replica on c continues alone, and gets no new members until
+	// its log has recorded that change.
 	survivor := o.Members[memberOn(o, "c")]
 	d.change("data-db-0", func(o *v1alpha1.Volume) {
 		o.Survivor, o.Members = survivor.Replica, []v1alpha1.Member{survivor}
@@ -468,7 +479,8 @@ func TestPeerAuthorization(t *testing.T) {
 	require.ErrorContains(t, c.peers.Authorize(good, uint64(group), from, 1), "is not a member")
 	require.ErrorContains(t, c.peers.Authorize(good, 1, from, to), "does not belong to any volume")
 
-	// The object has changed, and c has not looked yet: it looks before it refuses.
+	// The object has changed since c last polled, so c must reread the object before it rejects a
+	// peer.
 	d.change("data-db-0", func(o *v1alpha1.Volume) { o.Members[memberOn(*o, "b")].Pod = "keeper-x" })
 	require.NoError(t, c.peers.Authorize(identity.Identity{Tenant: "default", Pod: "keeper-x", Volumes: good.Volumes}, uint64(group), from, to))
 	require.ErrorContains(t, c.peers.Authorize(good, uint64(group), from, to), "is served by \"keeper-x\"")
@@ -477,7 +489,8 @@ func TestPeerAuthorization(t *testing.T) {
 	require.ErrorContains(t, c.peers.Authorize(identity.Identity{Tenant: "default", Pod: "keeper-x", Volumes: good.Volumes}, uint64(group), from, to), "is marked as lost")
 }
 
-// TestACopyOfAnotherVolumesReplica: a replica directory is what its superblock says, whatever it is called.
+// TestCopiedReplicaDirectoryIsRejected checks that a replica is identified by its superblock and
+// not by its directory name.
 func TestCopiedReplicaDirectoryIsRejected(t *testing.T) {
 	d := newTenant(t)
 	_, b, _ := d.threeReplicas()
@@ -506,7 +519,8 @@ func memberOn(o v1alpha1.Volume, node string) int {
 	return -1
 }
 
-// TestASurvivorIsServedThoughItsVolumeIsNot: whoever accepts the loss must be able to ask what it has.
+// TestSurvivorIsServedWithoutQuorum checks that a surviving replica is opened although its volume
+// cannot be served, so that an operator can inspect the replica before accepting the loss.
 func TestSurvivorIsServedWithoutQuorum(t *testing.T) {
 	d := newTenant(t)
 	owner, _, _ := d.threeReplicas()
@@ -519,7 +533,7 @@ func TestSurvivorIsServedWithoutQuorum(t *testing.T) {
 	d.await("the survivor", func() bool { r := shouldRetry.Reporter().Hosted(); return len(r) == 1 && r[0].Error == "" }, shouldRetry)
 }
 
-// hostedNow returns the replica of a volume that is served here, if one is. A witness is none.
+// hostedNow returns the host's data replica of a volume, or nil. It ignores witnesses.
 func (h *Host) hostedNow(volume string) *Replica {
 	for _, r := range h.replicas.list() {
 		if r.volume == volume && !r.witness {

@@ -28,10 +28,11 @@ type joiner struct {
 	unjoined sync.Map
 }
 
-// join makes an empty replica in a disk directory of ours and adds it to the object as a member. also is done in the same change. If the
-// object does not want it any more by then, the replica goes again: it is empty, and nobody knows it.
+// join creates an empty replica and adds it to the Volume object as a member. The optional function
+// also changes the object in the same update. If the object no longer needs the replica by then,
+// join deletes the replica, which is safe because it is empty and unlisted.
 func (j *joiner) join(ctx context.Context, volume string, also func(*v1alpha1.Volume) error) (v1alpha1.Volume, error) {
-	j.mu.Lock() // the volume itself and the host's look both join
+	j.mu.Lock() // JoinOwn and the reconcile loop both call join
 	defer j.mu.Unlock()
 	o, err := j.cfg.Objects.Get(ctx, volume)
 	if err != nil {
@@ -52,7 +53,7 @@ func (j *joiner) join(ctx context.Context, volume string, also func(*v1alpha1.Vo
 			return err
 		}
 		if j.cfg.witnessHere(o) != witness {
-			return authority.ErrUnchanged // what was made is not what is wanted any more
+			return authority.ErrUnchanged // the object now needs the other kind of member
 		}
 		return nil
 	}
@@ -78,7 +79,8 @@ func (j *joiner) join(ctx context.Context, volume string, also func(*v1alpha1.Vo
 	if err != nil {
 		j.unjoined.Store(id, true)
 	}
-	if err == nil && was != v1alpha1.VolumePending && o.Member(id.String()) == nil { // while Pending, the next one takes it
+	// While the volume is Pending, the unused replica is kept for the next attempt.
+	if err == nil && was != v1alpha1.VolumePending && o.Member(id.String()) == nil {
 		if err := disk.Dir.RemoveUnused(id, disks.SessionFile); err != nil {
 			j.cfg.Logger.Warn("cannot remove an empty replica that is no longer needed", "volume", volume, "replica", id.String(), "err", err)
 		}
@@ -86,7 +88,8 @@ func (j *joiner) join(ctx context.Context, volume string, also func(*v1alpha1.Vo
 	return o, err
 }
 
-// newReplica makes an empty replica, durable; one of the same volume that a crash left behind before the object knew it is taken instead.
+// newReplica durably creates an empty replica. If a crash or a failed update left an empty replica
+// of the volume that the object does not list, newReplica reuses that replica.
 func (j *joiner) newReplica(disk *disks.Directory, o *v1alpha1.Volume, witness bool) (diskdir.ID, error) {
 	infos, err := disk.Dir.Replicas()
 	if err != nil {
@@ -109,7 +112,8 @@ func (j *joiner) newReplica(disk *disks.Directory, o *v1alpha1.Volume, witness b
 	return r.Info().Replica, r.Close()
 }
 
-// mayJoin looks again, at the object that is about to be changed.
+// mayJoin returns authority.ErrUnchanged if the Volume object does not need a new member in the
+// given disk directory.
 func (j *joiner) mayJoin(o *v1alpha1.Volume, disk string) error {
 	if !transition.WantedOn(o, j.cfg.Node) || o.Survivor != "" {
 		return authority.ErrUnchanged
@@ -120,16 +124,18 @@ func (j *joiner) mayJoin(o *v1alpha1.Volume, disk string) error {
 			continue
 		}
 		if m.Disk == disk || !j.cfg.Owns(o.Name) {
-			return authority.ErrUnchanged // it is there already
+			return authority.ErrUnchanged // this node already has its member
 		}
-		if m.Votes() { // in a directory that another sidecar serves: the pod's own takes its place
+		// Another sidecar serves the directory of this member. The pod's new replica replaces the
+		// member.
+		if m.Votes() {
 			m.Role = v1alpha1.RoleLeaving
 		}
 	}
 	return nil
 }
 
-// diskForNew opens the directory for a new replica.
+// diskForNew opens the disk directory for a new replica.
 func (j *joiner) diskForNew(ctx context.Context, o *v1alpha1.Volume) (*disks.Directory, error) {
 	if j.cfg.Cluster == nil {
 		return j.cfg.Disks.ForNewReplica(ctx)
@@ -141,9 +147,9 @@ func (j *joiner) diskForNew(ctx context.Context, o *v1alpha1.Volume) (*disks.Dir
 	return j.cfg.Disks.OpenAssigned(ctx, name)
 }
 
-// joinOwn makes the replica of the pod's own volume here, if there is none that this process can serve, and
-// returns it when the volume's first members are all there and it is open. keyID goes into a new volume's
-// object.
+// JoinOwn returns the open local replica of one of the pod's own volumes. It creates the replica if
+// this process has none to serve, and waits until all initial members have joined. keyID is
+// recorded in the object of a new volume.
 func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, error) {
 	first, err := h.cfg.Objects.Get(ctx, volume)
 	if err != nil {
@@ -155,7 +161,7 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 	}
 	h.volumes.put(first)
 	for logged := false; ; logged = true {
-		_ = h.volumes.refresh(ctx) // poll says what cannot be read
+		_ = h.volumes.refresh(ctx) // poll logs errors of the listing
 		o, _ := h.volumes.get(volume)
 		own, err := h.ensureOwn(ctx, &o, keyID)
 		if err != nil {
@@ -183,8 +189,9 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 	}
 }
 
-// ensureOwn returns the member of the pod's own volume that this process serves, made now if one is wanted
-// here; nil if there is none yet. An empty disk never makes a volume anew.
+// ensureOwn returns the member of the pod's own volume that this process serves, and creates the
+// member if the volume needs one on this node. It returns nil if there is no member yet. An
+// existing volume is never reinitialized on an empty disk.
 func (h *Host) ensureOwn(ctx context.Context, o *v1alpha1.Volume, keyID string) (*v1alpha1.Member, error) {
 	if o.MajorityLost() {
 		return nil, &failure.MajorityLostError{Volume: *o}
@@ -204,7 +211,8 @@ func (h *Host) ensureOwn(ctx context.Context, o *v1alpha1.Volume, keyID string) 
 	return h.localMember(ctx, o)
 }
 
-// decideKey names the key of a new volume, before the volume can begin.
+// decideKey records the key ID of a new volume before the volume bootstraps. For an existing volume
+// it verifies the key ID.
 func decideKey(o *v1alpha1.Volume, keyID string) error {
 	switch {
 	case o.Phase == v1alpha1.VolumePending:
@@ -215,8 +223,9 @@ func decideKey(o *v1alpha1.Volume, keyID string) error {
 	return nil
 }
 
-// ownHere returns the member of the pod's own volume in a disk directory that this process serves, and takes
-// the directory if need be. In dev mode, one of several that another sidecar serves does not count.
+// localMember returns the member of the pod's own volume on this node and opens its disk directory,
+// or returns nil. In dev mode it skips a member of a replicated volume whose directory another
+// sidecar has locked.
 func (h *Host) localMember(ctx context.Context, o *v1alpha1.Volume) (*v1alpha1.Member, error) {
 	if o.Several() {
 		h.claimDisks(o)

@@ -45,7 +45,7 @@ var (
 		"Bytes of missing blocks that the replica still has to fetch from peers.")
 )
 
-// Describe sends every description.
+// Describe implements prometheus.Collector.
 func (*Reporter) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		replicaBad, replicaHealed, replicaUnhealed, replicaScrubbed, replicaFilled, replicaAbsent, replicaRoom,
@@ -56,7 +56,8 @@ func (*Reporter) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect sends a snapshot of every metric.
+// Collect sends the metrics of the replicated volumes that have a replica in this process. The
+// counters start at zero when a replica is opened.
 func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
 	for volume, n := range rep.losses.counts() {
 		ch <- prometheus.MustNewConstMetric(replicasGivenUp, prometheus.CounterValue, float64(n), volume)
@@ -100,7 +101,8 @@ func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// standing tells how a replica stands in its group; also of one that is not served, though it shall be.
+// collectSyncState sends a replica's sync state, leadership and lag, even if the replica failed to
+// open.
 func collectSyncState(ch chan<- prometheus.Metric, r *Replica) {
 	st := r.status()
 	for d, n := range map[*prometheus.Desc]float64{

@@ -11,8 +11,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// TestMetricsOfReplicas: what metrics say of a replica is what status says, also of one that is not well, and of a volume with a copy less
-// than it shall have there is a line for that copy.
+// TestMetricsOfReplicas checks that a replica's metrics agree with its status, even if the replica
+// is unhealthy, and that the status lists a placeholder for each missing replica.
 func TestMetricsOfReplicas(t *testing.T) {
 	d := newTenant(t)
 	owner, _, _ := d.threeReplicas()
@@ -59,7 +59,8 @@ func TestMetricsOfReplicas(t *testing.T) {
 
 	require.Len(t, owner.Reporter().Members("data-db-0"), 3)
 	d.change("data-db-0", func(o *v1alpha1.Volume) {
-		o.Phase, o.Members = v1alpha1.VolumeReady, []v1alpha1.Member{*o.Member(r.id.String())} // in whatever order they had joined
+		// Keep only the owner's member, whose position depends on the order of joining.
+		o.Phase, o.Members = v1alpha1.VolumeReady, []v1alpha1.Member{*o.Member(r.id.String())}
 	})
 	d.await("a change of members", func() bool { o, _ := owner.Object("data-db-0"); return len(o.Members) == 1 }, owner)
 	list := owner.Reporter().Members("data-db-0")

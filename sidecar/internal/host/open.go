@@ -46,7 +46,7 @@ func (op *opener) traceOf(volume string) *telemetry.VolumeRecorder {
 	return trace
 }
 
-// opening is what an opener is given.
+// opening holds what is needed to open a replica's end of its replica group.
 type opening struct {
 	object  v1alpha1.Volume
 	replica *diskdir.Replica
@@ -61,7 +61,7 @@ func (op *opener) openReplica(ctx context.Context, r *Replica, what opening) (_ 
 	return op.open(ctx, r, what)
 }
 
-// openGroup opens the replica's part of its group.
+// openGroup starts a replica as a member of its replica group.
 func (op *opener) openGroup(ctx context.Context, r *Replica, what opening) (hostedGroup, error) {
 	peers := op.peersOf(ctx, r.volume, what.replica)
 	peers.Force = what.object.Survivor == r.id.String()
@@ -69,7 +69,7 @@ func (op *opener) openGroup(ctx context.Context, r *Replica, what opening) (host
 	if o := &what.object; !o.Several() || o.Phase == v1alpha1.VolumeBootstrapping && o.Member(r.id.String()).Votes() {
 		for _, m := range o.Members {
 			if !m.Votes() {
-				continue // it came later
+				continue // a learner is not an initial member
 			}
 			id, err := diskdir.ParseID(m.Replica)
 			if err != nil {
@@ -108,7 +108,7 @@ func (op *opener) openParked(ctx context.Context, o *v1alpha1.Volume, r *Replica
 	return group, nil
 }
 
-// keys reads the key of a volume that has one.
+// keys returns the encryption keys of a volume, or nil if the volume is not encrypted.
 func (op *opener) keys(ctx context.Context, o *v1alpha1.Volume) (*seal.Keys, error) {
 	if o.KeyID == "" {
 		return nil, nil
@@ -128,14 +128,14 @@ func (op *opener) keys(ctx context.Context, o *v1alpha1.Volume) (*seal.Keys, err
 	return keys, nil
 }
 
-// readKey returns a volume's key, and where that is kept.
+// readKey returns a volume's key, and the key's location for error messages.
 func (op *opener) readKey(ctx context.Context, volume string) (key []byte, where string, err error) {
 	if op.cfg.Cluster == nil {
 		where = keyfile.Path(op.cfg.KeyDir, volume)
 		key, err = keyfile.Read(where)
 		return key, where, err
 	}
-	if op.cfg.Keeper { // which tries again, and may have to give the directory back meanwhile
+	if op.cfg.Keeper { // a keeper retries later, and must stay able to release the directory
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, volumeTimeout)
 		defer cancel()
@@ -144,10 +144,12 @@ func (op *opener) readKey(ctx context.Context, volume string) (key []byte, where
 	return key, "the volume's Secret", err
 }
 
-// bulkKind is a group's own bulk request: what it asks is in its body.
+// bulkKind identifies a bulk request between the members of a replica group. The body holds the
+// actual request.
 const bulkKind = 1
 
-// peersOf is how a replica reaches the others of its volume, and learns of them from the object.
+// peersOf returns the callbacks through which a replica reaches its peers and reads and updates the
+// Volume object.
 func (op *opener) peersOf(ctx context.Context, volume string, replica *diskdir.Replica) *replication.PeersConfig {
 	info := replica.Info()
 	header := func(kind uint8, to uint64) transport.Header {

@@ -11,12 +11,13 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// A directory may hold replicas that its server is not to serve: of a volume that was deleted and may come
-// back, that the pod has no more, or that has left this node. Each would keep the journal, which all share,
-// from getting shorter. So those that have left are forgotten, and the others are parked: open without peers
-// or a clock, to make checkpoints.
+// A disk directory may hold replicas that its process must not serve: the volume was deleted but
+// may be recovered, the pod no longer uses the volume, or the replica has moved off this node. Each
+// such replica would prevent truncation of the shared journal. So the journal forgets replicas that
+// have left for good, and the others are parked: opened without peers or Raft ticks, only to write
+// checkpoints.
 
-// park does that for a view.
+// park opens the replicas that the view lists as parked, and closes those that it no longer lists.
 func (h *Host) park(view *authority.View) {
 	for id, r := range h.parked {
 		if !slices.ContainsFunc(view.Parked, func(v authority.Assigned) bool { return v.Member(id.String()) != nil }) {
@@ -49,7 +50,7 @@ func (h *Host) parkOne(o *v1alpha1.Volume, r *Replica) {
 	}
 }
 
-// hasLeft tells whether the node plugin says of a replica that it is never opened again.
+// hasLeft reports whether the node plugin lists a replica as one that will never be opened again.
 func (h *Host) hasLeft(info diskdir.ReplicaInfo) bool {
 	return h.cfg.Cluster != nil && h.parked[info.Replica] == nil &&
 		slices.Contains(h.cfg.Cluster.View().Left, health.ReplicaKey(info.VolumeUID, info.Replica.String()))

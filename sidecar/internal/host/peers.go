@@ -15,9 +15,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 )
 
-// network carries frames between the sidecars of the tenant.
+// network carries frames between the tenant's sidecars and keepers.
 type network interface {
-	Addr() string // where this process is reached
+	Addr() string // address at which peers reach this process
 	Close() error
 }
 
@@ -38,7 +38,7 @@ type peers struct {
 	net network // nil until first needed
 }
 
-// network returns what carries frames, and begins to listen when it is needed for the first time.
+// open returns the network, and opens it on first use.
 func (p *peers) open(ctx context.Context) (network, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,8 +73,8 @@ func (p *peers) openTransport(ctx context.Context) (network, error) {
 	return net, nil
 }
 
-// openNetwork opens the way to the tenant's other processes. In a cluster keepers alone listen; in dev mode all
-// do, at any port of this machine.
+// newTransport opens the transport to the tenant's other processes. In a cluster only keepers
+// listen. In dev mode every process listens on a random loopback port.
 func (p *peers) newTransport(ctx context.Context) (*transport.Transport, error) {
 	if p.cfg.Cluster != nil {
 		return transport.Open(ctx, transport.Config{Listener: p.cfg.Listener, TLS: p.cfg.Cluster.Credentials.TLS,
@@ -93,13 +93,14 @@ func (p *peers) newTransport(ctx context.Context) (*transport.Transport, error) 
 		Handler: p, Lost: p.lost, Logger: p.cfg.Logger})
 }
 
-// transport is what carries frames; nil while none was needed.
+// transport returns the transport, or nil if it has not been opened.
 func (p *peers) transport() *transport.Transport {
 	net, _ := p.current().(*transport.Transport)
 	return net
 }
 
-// route is what carries frames to a member of a volume, and where that is served; nil if it is nowhere.
+// route returns the transport and the address for a member of a volume. The transport is nil if the
+// member is lost or has no known address.
 func (p *peers) route(volume string, replica uint64) (*transport.Transport, string) {
 	o, members := p.volumes.withMembers(volume)
 	m, addr := members[diskdir.ID(replica)], ""
@@ -121,7 +122,7 @@ func (p *peers) address(net *transport.Transport, o *v1alpha1.Volume, m *v1alpha
 	return p.cfg.Cluster.Route(net, o, m)
 }
 
-// bulk asks a member of a volume.
+// bulk sends a bulk request to a member of a volume and returns the response stream.
 func (p *peers) bulk(ctx context.Context, volume string, r transport.Request) (io.ReadCloser, error) {
 	net, addr := p.route(volume, r.To)
 	if net == nil {
@@ -130,7 +131,7 @@ func (p *peers) bulk(ctx context.Context, volume string, r transport.Request) (i
 	return net.Bulk(ctx, addr, r)
 }
 
-// lost tells the groups that the process at an address has ended.
+// lost notifies the affected replica groups that the process at addr has exited.
 func (p *peers) lost(addr string) {
 	gone := map[*Replica]uint64{}
 	net := p.transport()
@@ -150,19 +151,21 @@ func (p *peers) lost(addr string) {
 	}
 }
 
+// Receive delivers an authorized frame to its replica.
 func (p *peers) Receive(peer transport.Identity, f transport.Frame) {
 	g := p.replicas.peerGroup(f.To)
 	if g == nil {
-		return // not open yet: it is sent again
+		return // the replica is not open yet; the sender retries
 	}
 	if err := g.Deliver(f.Kind, f.From, f.Body); err != nil {
 		p.errs.report("message from "+peer.Pod, err)
 	}
 }
 
-// Drained makes durable what was received, and answers.
+// Drained makes the received records durable, which also sends their acknowledgments.
 func (p *peers) Drained() { p.cfg.Disks.Commit() }
 
+// Bulk serves an authorized bulk request.
 func (p *peers) Bulk(ctx context.Context, _ transport.Identity, r transport.Request, w io.Writer) error {
 	g := p.replicas.peerGroup(r.To)
 	if g == nil {
@@ -174,19 +177,21 @@ func (p *peers) Bulk(ctx context.Context, _ transport.Identity, r transport.Requ
 	return g.Bulk(ctx, r.Body, w)
 }
 
-// Allows is Authorize without looking at the object again.
+// Allows is like Authorize, but uses only the cached Volume object.
 func (p *peers) Allows(peer transport.Identity, group, from, to uint64) bool {
 	return p.allowed(peer, diskdir.ID(group), diskdir.ID(from), diskdir.ID(to)) == nil && peer.Tenant == p.cfg.Tenant
 }
 
-// authorize says whether a peer may speak as replica from of a group to our replica to. The object decides: the peer's certificate names
-// the volume, and the peer is who serves that member. An object that says otherwise is read again first, since it may have changed.
+// Authorize returns an error unless the peer may send frames as replica from to the local replica
+// to. The peer's certificate must name the volume, and the Volume object must show that the peer
+// serves that member. In dev mode Authorize rereads the object before it rejects a peer, because
+// the cached object may be stale.
 func (p *peers) Authorize(peer identity.Identity, group, from, to uint64) error {
 	if peer.Tenant != p.cfg.Tenant {
 		return fmt.Errorf("tenant %q is not authorized to access tenant %q", peer.Tenant, p.cfg.Tenant)
 	}
 	err := p.allowed(peer, diskdir.ID(group), diskdir.ID(from), diskdir.ID(to))
-	if err == nil || p.cfg.Cluster != nil { // which is told of every change
+	if err == nil || p.cfg.Cluster != nil { // in a cluster, the view keeps the cache current
 		return err
 	}
 	name, known := p.volumes.volumeOf(diskdir.ID(group))

@@ -13,19 +13,21 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// A keeper that ends in order asks for leave first, so that no volume in use loses its majority:
+// Before a graceful shutdown, a keeper acquires a shutdown permit, so that no volume in use loses
+// quorum:
 //
-//  1. It says of itself that it is leaving.
-//  2. It asks the other voters of each group whether they are in sync and stay.
-//  3. If one does not, it takes its word back, and tries again later.
+//  1. The keeper marks itself as leaving.
+//  2. It checks with the other voters of each replica group that they are in sync and not leaving.
+//  3. If any check fails, the keeper clears the mark and retries later.
 //
-// Of two that ask at once, at least one hears of the other. Nobody has to remember whom it has answered, so a
-// change of leader changes nothing.
+// If two keepers request a permit at the same time, at least one sees the other's mark. Voters keep
+// no record of their responses, so a leader change does not affect the protocol.
 
-// leaveKind is the bulk request of step 2. Its answer is empty, or an error.
+// permitKind identifies the bulk request that checks whether a voter stays available. The response
+// is empty, or an error.
 const permitKind = 2
 
-// leavePatience bounds all questions of one try.
+// permitTimeout limits one attempt to acquire the permit, across all voters.
 const permitTimeout = 5 * time.Second
 
 // shutdownPermit implements both sides of the shutdown permit protocol.
@@ -37,7 +39,8 @@ type shutdownPermit struct {
 	leaving atomic.Bool // this process holds a permit, or is requesting one
 }
 
-// askLeave returns nil when this process may end. ask is step 2 for one voter.
+// acquire returns nil if this process may shut down. It calls ask to check each other voter of its
+// replica groups.
 func (p *shutdownPermit) acquire(ask func(r *Replica, voter diskdir.ID) error) error {
 	p.leaving.Store(true)
 	for _, r := range p.replicas.list() {
@@ -59,7 +62,8 @@ func (p *shutdownPermit) acquire(ask func(r *Replica, voter diskdir.ID) error) e
 	return nil
 }
 
-// stays is the answer of a voter that is asked.
+// checkAvailable responds to another keeper's permit request. It returns nil if the local replica
+// is in sync and this process is not shutting down.
 func (p *shutdownPermit) checkAvailable(st memberStatus) error {
 	if p.leaving.Load() {
 		return errors.New("the replica's keeper is also shutting down")
@@ -73,7 +77,7 @@ func (p *shutdownPermit) checkAvailable(st memberStatus) error {
 	return nil
 }
 
-// serveLeave asks for leave (POST), or takes it back (DELETE).
+// serveHTTP acquires (POST) or releases (DELETE) the shutdown permit.
 func (p *shutdownPermit) serveHTTP(w http.ResponseWriter, q *http.Request) {
 	if q.Method == http.MethodDelete {
 		p.leaving.Store(false)
@@ -84,7 +88,7 @@ func (p *shutdownPermit) serveHTTP(w http.ResponseWriter, q *http.Request) {
 	err := p.acquire(func(r *Replica, voter diskdir.ID) error {
 		o, _ := p.volumes.get(r.volume)
 		if net := p.peers.transport(); net == nil || net.Caller(o.OwnerNode, o.OwnerPod, o.Name) == "" {
-			return nil // no pod waits for this copy
+			return nil // no running pod depends on this replica
 		}
 		group, err := diskdir.ParseID(o.Group)
 		if err != nil {

@@ -29,7 +29,7 @@ func TestOneShutdownPermitAtATime(t *testing.T) {
 	}))
 	require.Error(t, second.permit.acquire(ask), "two keepers hold a shutdown permit at once")
 
-	first.permit.leaving.Store(false) // its successor
+	first.permit.leaving.Store(false) // simulate a restart of the first keeper
 	states[ids[1]] = memberStatus{Filled: true}
 	require.ErrorContains(t, second.permit.acquire(ask), "the replica on n2: the replica is Syncing")
 	states[ids[1]] = states[ids[0]]

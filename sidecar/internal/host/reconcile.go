@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// pollEvery is how often the objects are looked at while there is something to do here, and
-	// restingPollEvery while there is not.
+	// pollInterval is the period of the reconcile loop while work is pending, and idlePollInterval
+	// the period otherwise.
 	pollInterval     = 200 * time.Millisecond
 	idlePollInterval = 10 * time.Second
 )
 
-// run looks at the objects until the host is closed.
+// run is the reconcile loop. It returns when the Host is stopped.
 func (h *Host) run() {
 	var watching atomic.Bool
 	if w, ok := h.cfg.Objects.(watcher); ok {
@@ -77,10 +77,11 @@ func (h *Host) poll(ctx context.Context) {
 	}
 }
 
-// tendPatience is how long one volume may wait for the API server, and the others for that one.
+// volumeTimeout limits how long one volume may wait for the API server, because the other volumes
+// are not reconciled in the meantime.
 const volumeTimeout = 3 * time.Second
 
-// tend does for one volume what its object asks of this node.
+// reconcileVolume creates, opens or repairs the local members of one volume.
 func (h *Host) reconcileVolume(ctx context.Context, o *v1alpha1.Volume) error {
 	ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
 	defer cancel()
@@ -96,7 +97,7 @@ func (h *Host) reconcileVolume(ctx context.Context, o *v1alpha1.Volume) error {
 		return nil
 	}
 	var errs []error
-	for _, m := range slices.Clone(o.Members) { // what is called here may change the object
+	for _, m := range slices.Clone(o.Members) { // the calls below may replace *o
 		if m.Node != h.cfg.Node || m.Lost {
 			continue
 		}
@@ -109,8 +110,9 @@ func (h *Host) reconcileVolume(ctx context.Context, o *v1alpha1.Volume) error {
 	return errors.Join(errs...)
 }
 
-// claimDisks opens the disk directories that this process shall serve for the object's sake: those of its members here, and the first
-// one for a replica to come. What another process serves stays its own.
+// claimDisks opens the disk directories that a volume needs on this node: the directory for a new
+// replica and, in dev mode, those of existing members. It skips directories that another process
+// has locked.
 func (h *Host) claimDisks(o *v1alpha1.Volume) {
 	names := []string{h.cfg.hostDisk(o)}
 	for i := range o.Members {
@@ -125,13 +127,13 @@ func (h *Host) claimDisks(o *v1alpha1.Volume) {
 		err := h.cfg.Disks.TryOpen(name)
 		h.errs.reportInUse(name, err)
 		if errors.Is(err, diskdir.ErrInUse) {
-			err = nil // another sidecar of this node has it
+			err = nil // another sidecar on this node serves the directory
 		}
 		h.errs.report("disk directory "+name, err)
 	}
 }
 
-// wanted tells whether a replica is to be made here by us.
+// needsReplica reports whether this process must create a replica of the volume.
 func (h *Host) needsReplica(o *v1alpha1.Volume) bool {
 	if !slices.Contains(o.Nodes, h.cfg.Node) || o.Survivor != "" || o.MajorityLost() {
 		return false
@@ -142,14 +144,15 @@ func (h *Host) needsReplica(o *v1alpha1.Volume) bool {
 		}
 	}
 	if h.cfg.Owns(o.Name) {
-		return o.Phase != v1alpha1.VolumePending // before, the volume itself joins, with its key
+		return o.Phase != v1alpha1.VolumePending // while Pending, JoinOwn joins and records the key ID
 	}
-	// In a cluster a keeper is shown no volume while its pod is here.
+	// In a cluster, a keeper's view omits a volume while the volume's pod is on this node.
 	leftToPod := o.OwnerNode == h.cfg.Node && (h.cfg.Cluster == nil || o.Phase == v1alpha1.VolumePending)
 	return !leftToPod && h.cfg.Disks.Lookup(h.cfg.hostDisk(o)) != nil
 }
 
-// serve opens a member, if it is not open, and says in the object that it is served here.
+// serve opens a local member if necessary, and updates the Volume object with the member's address
+// and rebuild progress.
 func (h *Host) serve(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Member) error {
 	id, err := diskdir.ParseID(m.Replica)
 	if err != nil {
@@ -195,7 +198,7 @@ func (h *Host) serve(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Member
 	return nil
 }
 
-// register names this process as the one that serves a member.
+// register records in the Volume object that this process serves a member.
 func (h *Host) register(ctx context.Context, volume, replica, address string) (v1alpha1.Volume, error) {
 	return h.volumes.modify(ctx, volume, func(o *v1alpha1.Volume) error {
 		m := o.Member(replica)
@@ -207,7 +210,8 @@ func (h *Host) register(ctx context.Context, volume, replica, address string) (v
 	})
 }
 
-// begin returns the hosted replica, and starts to open it if that was not done, or failed a while ago.
+// startReplica returns the Replica with the given ID. It starts to open the replica in the
+// background if there was no previous attempt or a retry is due.
 func (h *Host) startReplica(o *v1alpha1.Volume, id diskdir.ID, disk string) *Replica {
 	h.replicas.mu.Lock()
 	defer h.replicas.mu.Unlock()
@@ -227,7 +231,7 @@ func (h *Host) startReplica(o *v1alpha1.Volume, id diskdir.ID, disk string) *Rep
 		var group hostedGroup
 		var keys *seal.Keys
 		var err error
-		if !r.witness { // it has none, and needs none
+		if !r.witness { // a witness has no key and needs none
 			keys, err = h.opener.keys(h.ctx, &what.object)
 		}
 		if what.keys = keys; err == nil {
@@ -240,7 +244,8 @@ func (h *Host) startReplica(o *v1alpha1.Volume, id diskdir.ID, disk string) *Rep
 	return r
 }
 
-// drop closes replicas whose members are gone. Their directories stay: nothing that was data is deleted by a guess.
+// closeRemoved closes the replicas that are no longer members. Their directories are kept, because
+// a missing member is not sufficient reason to delete data.
 func (h *Host) closeRemoved() {
 	h.replicas.mu.Lock()
 	var gone []*Replica
@@ -259,12 +264,14 @@ func (h *Host) closeRemoved() {
 	}
 }
 
-// forgetEvery is how often the disks are looked through for replicas that are no members any more.
+// forgetInterval is how often the disk directories are scanned for replicas that are no longer
+// members.
 const forgetInterval = 5 * time.Second
 
-// forget lets the journals of the disks that are served here go on without replicas that are no members any more.
+// forgetRemoved lets the journals of the open disk directories be truncated past the records of
+// replicas that are no longer members.
 func (h *Host) forgetRemoved() {
-	h.joiner.mu.Lock() // one that is just being made is no member yet
+	h.joiner.mu.Lock() // a replica that is being created is not a member yet
 	defer h.joiner.mu.Unlock()
 	for _, d := range h.cfg.Disks.List() {
 		infos, err := d.Dir.Replicas()
@@ -285,8 +292,8 @@ func (h *Host) forgetRemoved() {
 	}
 }
 
-// wakeChanged wakes the groups whose objects have another generation than was seen, and tells whether there
-// are any.
+// wakeChanged wakes each replica group whose Volume object has a different generation than seen
+// records. It reports whether there was such a group.
 func (h *Host) wakeChanged(seen map[string]uint64) (changed bool) {
 	for _, r := range h.replicas.list() {
 		o, _ := h.volumes.get(r.volume)
@@ -298,8 +305,9 @@ func (h *Host) wakeChanged(seen map[string]uint64) (changed bool) {
 	return changed
 }
 
-// hasNothingToDo tells that only a changed object, or a replica that fails, can bring work: every volume that
-// concerns this node has its voters there, and they are served by this process.
+// isIdle reports whether only a change to a Volume object or a replica failure can cause new work.
+// That is the case if nothing is failing, and every volume on this node has only voters and its
+// local members are open in this process.
 func (h *Host) isIdle() bool {
 	return !h.errs.failing() && !slices.ContainsFunc(h.volumes.list(), func(o v1alpha1.Volume) bool {
 		return h.cfg.concerns(&o) && !h.servesVoters(&o)

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/volume/volumetest"
 )
 
-// TestTheHostRests: it looks seldom only while nothing but a changed object can bring work.
+// TestHostIsIdleOnlyWithoutPendingWork checks that the host polls slowly only while nothing but a
+// change to a Volume object can cause work.
 func TestHostIsIdleOnlyWithoutPendingWork(t *testing.T) {
 	o := volumetest.Ready("db-0", "n1", "n2", "n3").Volume()
 	h := New(Config{Node: "n2", Advise: noAdvice, Logger: slog.New(slog.DiscardHandler)})

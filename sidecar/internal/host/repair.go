@@ -12,37 +12,43 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/failure"
 )
 
-// What becomes of a replica of a group of several that has stopped, or cannot be opened:
+// A member of a replicated volume that has stopped or cannot be opened is handled according to the
+// cause:
 //
-//   - Its metadata is damaged, its journal is not: it stays the member that it is, and the next process that opens it has its state replaced
-//     by a peer's (replication/local/damage.go).
-//   - Its journal or its superblock is damaged: it has forgotten what it voted for and acknowledged, and is given up. The object calls it
-//     lost, and whoever serves the node makes a new, empty one, with another ID, which is filled and takes its place. Never where a majority
-//     of disks would not be left: then it stays Damaged, and a person decides (docs/replication.md). Its directory stays.
-//   - Anything else (the disk fails, a bug): the process ends, and the next one tries again.
+//   - If its metadata is corrupt but its journal is intact, the replica stays a member. The next
+//     process that opens it replaces the metadata by state transfer (see package
+//     replication/local).
+//   - If its journal or superblock is corrupt, the replica has lost its votes and acknowledgments.
+//     It is marked as lost in the Volume object, and a new replica with a new ID is created on the
+//     node and rebuilt. The old directory is kept. If the volume would lose quorum, the replica
+//     instead stays Damaged until an operator decides (docs/replication.md).
+//   - After any other failure, such as a disk error or a bug, the process exits and its successor
+//     retries.
 
 const (
-	// endAfter is how long a keeper goes on beside a replica that has stopped, and endPodAfter how long a pod's sidecar does: to end costs
-	// the pod's own volumes a pause.
+	// keeperRestartDelay is how long a keeper keeps running with a stopped replica. podRestartDelay
+	// is the same for a pod's sidecar. It is longer because a restart pauses the pod's own volumes.
 	keeperRestartDelay = 2 * time.Second
 	podRestartDelay    = time.Minute
-	// giveUpApart is the least time between two replicas of a volume that are given up here; it doubles.
+	// markLostBackoff is the minimum time before this process marks another replica of the same
+	// volume as lost. It doubles each time, up to markLostMaxBackoff.
 	markLostBackoff    = 30 * time.Second
 	markLostMaxBackoff = time.Hour
 )
 
-// givenUp counts the replicas of a volume that were given up here.
+// lostCount records how many replicas of a volume this process has marked as lost, and when it last
+// did so.
 type lostCount struct {
 	n    int
 	last time.Time
 }
 
-// due tells whether another may be.
+// due reports whether the backoff has elapsed, so that another replica may be marked as lost.
 func (g lostCount) due() bool {
 	return g.n == 0 || time.Since(g.last) > min(markLostBackoff<<min(g.n-1, 10), markLostMaxBackoff)
 }
 
-// giveUpLimiter limits how often this process marks replicas of the same volume as lost.
+// lossLimiter limits how often this process marks replicas of the same volume as lost.
 type lossLimiter struct {
 	mu       sync.Mutex
 	byVolume map[string]lostCount
@@ -71,7 +77,8 @@ func (l *lossLimiter) counts() map[string]int {
 	return counts
 }
 
-// mend does what can be done about a member here that is not served, and returns why it is not.
+// repair handles a local member that has failed with the error why. It returns nil if the member
+// was marked as lost, and an error otherwise.
 func (h *Host) repair(ctx context.Context, o *v1alpha1.Volume, r *Replica, why error) error {
 	if failure.Corrupt(why) {
 		gone, err := h.markLost(ctx, o, r.id.String(), why)
@@ -84,7 +91,7 @@ func (h *Host) repair(ctx context.Context, o *v1alpha1.Volume, r *Replica, why e
 				h.cfg.Logger.Warn("cannot cleanly close a replica that was marked as lost", "volume", r.volume, "replica", r.id.String(), "err", err)
 			}
 		})
-		if h.cfg.Owns(o.Name) && r.open() != nil { // the file system is open on it
+		if h.cfg.Owns(o.Name) && r.open() != nil { // the pod's file system is using the replica
 			h.fail(fmt.Errorf("the volume's local replica was marked as lost and will be replaced: %w", why))
 		}
 		return nil
@@ -95,7 +102,7 @@ func (h *Host) repair(ctx context.Context, o *v1alpha1.Volume, r *Replica, why e
 	return why
 }
 
-// mendDisk gives up the members in a disk directory of ours that is damaged.
+// repairDisk marks a member as lost if its disk directory is corrupt.
 func (h *Host) repairDisk(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.Member) error {
 	why := h.cfg.Disks.Corruption(m.Disk)
 	if why == nil || m.Lost {
@@ -107,7 +114,8 @@ func (h *Host) repairDisk(ctx context.Context, o *v1alpha1.Volume, m *v1alpha1.M
 	return nil
 }
 
-// giveUp says in the object that a member here is lost, if the volume can spare it.
+// markLost marks a local member as lost in the Volume object, if the volume keeps quorum without
+// the member and the backoff has elapsed. It reports whether the member is now lost or removed.
 func (h *Host) markLost(ctx context.Context, o *v1alpha1.Volume, replica string, why error) (bool, error) {
 	if !h.losses.allow(o.Name) || !o.CanSpare(replica) {
 		return false, nil
@@ -133,7 +141,8 @@ func (h *Host) markLost(ctx context.Context, o *v1alpha1.Volume, replica string,
 	return true, nil
 }
 
-// endSoon ends the process if a replica stays stopped: at once for the pod's own, without which nothing goes on.
+// restartIfStuck calls reopen once a replica has been stopped for long enough. There is no delay
+// for a replica of the pod's own volume, because that volume cannot be served without it.
 func (h *Host) restartIfStuck(r *Replica, why error) {
 	limit := podRestartDelay
 	switch {

@@ -16,10 +16,10 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/local"
 )
 
-// stop has the pretended replica of a host stop.
+// stop makes the host's fake replica fail with err.
 func (d *tenant) stop(h *Host, err error) {
 	r := h.hostedNow("data-db-0")
-	<-r.done // it is being opened
+	<-r.done // wait until the replica is open
 	p := r.open().(*fakeGroup)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -30,7 +30,8 @@ func (d *tenant) ready() {
 	d.change("data-db-0", func(o *v1alpha1.Volume) { o.Phase = v1alpha1.VolumeReady })
 }
 
-// TestADamagedReplicaIsGivenUp: a new one, with another ID, is made in its place, once, and the process goes on.
+// TestCorruptReplicaIsReplaced checks that a corrupt replica is replaced by exactly one new replica
+// with a new ID, and that the process keeps running.
 func TestCorruptReplicaIsReplaced(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.threeReplicas()
@@ -48,7 +49,8 @@ func TestCorruptReplicaIsReplaced(t *testing.T) {
 	require.Empty(t, b.ended)
 }
 
-// TestDamageWithoutAMajority: what nobody can spare is not given up, and keeps its vote.
+// TestCorruptReplicaIsKeptIfNeededForQuorum checks that a corrupt replica is not marked as lost,
+// and stays a voter, if the volume would otherwise lose quorum.
 func TestCorruptReplicaIsKeptIfNeededForQuorum(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.threeReplicas()
@@ -70,7 +72,8 @@ func TestCorruptReplicaIsKeptIfNeededForQuorum(t *testing.T) {
 	require.Empty(t, b.ended)
 }
 
-// TestADamagedDiskDirectory: replicas of others' volumes go to another directory beside it.
+// TestCorruptDiskDirectoryIsBypassed checks that a keeper creates the replacement replica in a new
+// disk directory if the old directory is corrupt.
 func TestCorruptDiskDirectoryIsBypassed(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.threeReplicas()
@@ -86,7 +89,8 @@ func TestCorruptDiskDirectoryIsBypassed(t *testing.T) {
 	require.Equal(t, map[string]string{"a": "voter", "b": "leavinglearner", "c": "voter"}, roles(o))
 }
 
-// TestAStoppedReplicaEndsItsProcess: the next one opens it. So it is for one whose state will be replaced then.
+// TestStoppedReplicaRestartsProcess checks that a stopped replica makes its process exit, so that
+// the next process can open the replica. That includes a replica that needs a state transfer.
 func TestStoppedReplicaRestartsProcess(t *testing.T) {
 	d := newTenant(t)
 	owner, b, c := d.threeReplicas()

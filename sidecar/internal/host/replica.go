@@ -20,52 +20,55 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// hosted is one replica that this process serves: of the pod's own volume or of another's.
+// Replica is a replica that this process serves, for one of the pod's own volumes or for another
+// pod.
 type Replica struct {
 	volume   string
 	id       diskdir.ID
 	witness  bool
-	survivor bool // it was opened as the one that goes on alone
+	survivor bool // opened as the sole survivor after a loss of quorum
 	disk     *disks.Directory
-	path     string        // its directory
-	done     chan struct{} // closed when it is open, or has failed
-	left     atomic.Bool   // to the end of the process: its owner has requests under way that cannot be answered
+	path     string        // the replica's directory
+	done     chan struct{} // closed when opening has succeeded or failed
+	left     atomic.Bool   // see KeepOpen
 
-	verifying string // the request to compare that was taken last; by poll alone
+	verifying string // latest verification request that was started; used only by poll
 	verdict   atomic.Pointer[health.Verdict]
 
 	mu      sync.Mutex
-	group   hostedGroup // set when it is open
-	keys    *seal.Keys  // that the group learns salts for: its owner must use the same
-	err     error       // why it is not
+	group   hostedGroup // set once the replica is open
+	keys    *seal.Keys  // shared with the owner, because the replica adds salts to the keys
+	err     error       // why opening failed
 	failed  time.Time
-	stopped time.Time // when that was noticed of one that was open
+	stopped time.Time // when the replica was first seen to have stopped
 }
 
-// hostedGroup is a replica's part of its group.
+// hostedGroup is a replica's end of its replica group. Tests substitute a fake.
 type hostedGroup interface {
 	Member() memberStatus
 	Close(ctx context.Context) error
 }
 
-// memberStatus is what a replica knows of itself.
+// memberStatus is a replica's view of its own state.
 type memberStatus struct {
-	Leader             uint64 // replica ID; 0: none is known
+	Leader             uint64 // replica ID of the leader; 0 if unknown
 	Term               uint64
 	Applied, Committed uint64
-	Replacing          bool   // its state is being replaced by a peer's
-	Replaced           bool   // it was, or is being, since it was opened
-	Behind             uint64 // log positions that its leader had committed when it said so last, and it has not applied
-	CaughtUp           bool   // has applied all that its leader had committed a second ago, or when it said so first
-	WentAlone          bool   // is the group, which has lost the majority of its disks (replication.Group.WentAlone)
-	Last, LastTerm     uint64
-	Filled             bool  // has every block of every blob, verified
-	Unfilled           bool  // has not, or is about to lose some
-	Missing            int64 // bytes that are not here yet
-	Kept               int64 // bytes of records that a witness keeps
-	Full               bool  // its disk takes no more
-	Excluded           bool  // the group continues without it, because its disk is full
-	Err                error // why it has stopped
+	Replacing          bool   // a state transfer is in progress
+	Replaced           bool   // a state transfer has started since the replica was opened
+	Behind             uint64 // records up to the leader's last reported commit index that are not applied
+	// CaughtUp is set if the replica has applied everything that the leader had committed a second
+	// ago, or at the leader's first report.
+	CaughtUp       bool
+	WentAlone      bool // the survivor has become the only member; see replication.Group.WentAlone
+	Last, LastTerm uint64
+	Filled         bool  // all blocks are present and verified
+	Unfilled       bool  // some blocks are missing or about to be dropped
+	Missing        int64 // bytes of missing blocks
+	Kept           int64 // bytes of records that a witness retains
+	Full           bool  // the replica's disk is full
+	Excluded       bool  // the replica group continues without this replica because its disk is full
+	Err            error // why the replica has stopped
 
 	CatchUp *status.CatchUp
 }
@@ -91,14 +94,15 @@ func (r *Replica) Group() *replication.Group {
 	return nil
 }
 
-// KeepOpen makes Close do nothing, so that requests in flight are not failed. The replica stays open
-// until the process exits.
+// KeepOpen makes Close do nothing, so that requests in flight are not failed. The replica stays
+// open until the process exits.
 func (r *Replica) KeepOpen() { r.left.Store(true) }
 
-// retryAfter is how long a replica that could not be opened is left alone.
+// retryAfter is the delay before another attempt to open a replica.
 const retryAfter = 5 * time.Second
 
-// again tells whether it is time to open it anew after a failure. Damage stays: another try finds the same.
+// shouldRetry reports whether another attempt to open the replica is due. Corruption is not
+// retried, because the result would be the same.
 func (r *Replica) shouldRetry() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,14 +110,15 @@ func (r *Replica) shouldRetry() bool {
 	return r.err != nil && !final && time.Since(r.failed) > retryAfter
 }
 
-// ended tells that the replica has stopped, or will not be opened again by this process.
+// ended reports whether a failed replica can recover only through reopen: it stopped after it was
+// opened, or its journal has already been read.
 func (r *Replica) ended() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.group != nil || errors.Is(r.err, failure.ErrRestartRequired)
 }
 
-// opened waits a while until the replica is open or has failed.
+// awaitOpen waits up to limit for the replica to open. It returns false and a nil error on timeout.
 func (r *Replica) awaitOpen(ctx context.Context, limit time.Duration) (bool, error) {
 	select {
 	case <-r.done:
@@ -127,7 +132,7 @@ func (r *Replica) awaitOpen(ctx context.Context, limit time.Duration) (bool, err
 	return r.err == nil, r.err
 }
 
-// open returns the group of a replica that is open.
+// open returns the replica's hostedGroup, or nil if the replica is not open.
 func (r *Replica) open() hostedGroup {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -144,7 +149,7 @@ func (r *Replica) status() memberStatus {
 	return group.Member()
 }
 
-// close gives the replica back, also one that is just being opened.
+// Close closes the replica. If the replica is still being opened, Close waits for that first.
 func (r *Replica) Close() error {
 	<-r.done
 	group := r.open()
@@ -154,15 +159,16 @@ func (r *Replica) Close() error {
 	return group.Close(context.Background())
 }
 
-// peerGroup is a replica's part of its group.
+// peerGroup adapts a replication.Group to the hostedGroup interface.
 type peerGroup struct {
 	*replication.Group
 }
 
-// full is how little room makes a replica's disk full in status: a request of the kernel may bring half of it.
+// fullThreshold is the free space below which status reports a replica's disk as full. A single
+// FUSE write can be half this size.
 const fullThreshold = 2 << 20
 
-// Member is what the replica knows of itself.
+// Member returns the replica's view of its own state.
 func (g *peerGroup) Member() memberStatus {
 	st := g.Status()
 	m := memberStatus{Applied: uint64(st.Applied), Committed: uint64(st.Committed), Err: st.Err, Replacing: st.ReplacingState, Replaced: st.Replaced}
@@ -205,7 +211,7 @@ func (s *replicaSet) remove(id diskdir.ID) {
 	delete(s.byID, id)
 }
 
-// list is what is served here.
+// list returns the replicas, sorted by volume name and replica ID.
 func (s *replicaSet) list() []*Replica {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -22,7 +22,8 @@ type Reporter struct {
 	losses   *lossLimiter
 }
 
-// settled tells what readiness waits for: every voter here that can catch up has done so.
+// Ready returns nil if every local voter that is able to catch up has done so. The readiness probe
+// depends on this result.
 func (rep *Reporter) Ready() error {
 	if rep.cfg.Networked && !rep.volumes.reconciled.Load() {
 		return errors.New("the Volume objects have not been loaded yet")
@@ -40,7 +41,7 @@ func (rep *Reporter) Ready() error {
 	return nil
 }
 
-// withPeers is list without the replicas that have always been alone.
+// withPeers returns the local replicas of replicated volumes.
 func (rep *Reporter) withPeers() []*Replica {
 	return slices.DeleteFunc(rep.replicas.list(), func(r *Replica) bool {
 		o, _ := rep.volumes.get(r.volume)
@@ -48,7 +49,7 @@ func (rep *Reporter) withPeers() []*Replica {
 	})
 }
 
-// report is what is served here.
+// Hosted returns the status of the local replicas of replicated volumes.
 func (rep *Reporter) Hosted() []status.Hosted {
 	list := []status.Hosted{}
 	for _, r := range rep.withPeers() {
@@ -88,7 +89,8 @@ func stateOfReplica(st memberStatus) string {
 	return status.Syncing
 }
 
-// replicas are a volume's members as this process knows them: what it serves itself, it knows; of the others their role.
+// Members returns the status of a volume's members. Only local replicas have a live state; for the
+// others, only the information in the Volume object is known.
 func (rep *Reporter) Members(volume string) []status.Replica {
 	list := []status.Replica{}
 	o, _ := rep.volumes.get(volume)
@@ -105,8 +107,8 @@ func (rep *Reporter) Members(volume string) []status.Replica {
 	return append(list, missing(&o)...)
 }
 
-// missing are lines for the copies that a volume shall have and of which nothing is there: they were given up, or their loss was accepted,
-// and what takes their place is still to be made.
+// missing returns a placeholder for each replica that a volume should have but that does not exist,
+// because the replacement for a lost replica has not been created yet.
 func missing(o *v1alpha1.Volume) (list []status.Replica) {
 	if !o.Several() || o.Phase != v1alpha1.VolumeReady {
 		return nil
@@ -123,7 +125,7 @@ func missing(o *v1alpha1.Volume) (list []status.Replica) {
 	return list
 }
 
-// roleOf is a member's role, as people are told it.
+// roleOf returns a member's role as shown to users.
 func roleOf(m *v1alpha1.Member) string {
 	if m.Witness && m.Role == v1alpha1.RoleVoter {
 		return status.Witness
@@ -139,7 +141,7 @@ func replicaOf(m v1alpha1.Member) status.Replica {
 	return r
 }
 
-// nodesOf tells on which node each replica of a volume is.
+// NodesOf returns the node of each member of a volume, by replica ID.
 func (rep *Reporter) NodesOf(volume string) map[uint64]string {
 	o, _ := rep.volumes.get(volume)
 	nodes := map[uint64]string{}
@@ -151,11 +153,13 @@ func (rep *Reporter) NodesOf(volume string) map[uint64]string {
 	return nodes
 }
 
-// isolatedAfter is for how long a sidecar tries its keepers before it says that it reaches none.
+// isolatedAfter is how long a sidecar must fail to reach all keepers before it reports itself as
+// isolated.
 const isolatedAfter = 4 * time.Second
 
-// newestFormat stands for all formats on disk and wire together. Who raises it writes nothing new before
-// status.format of the Volume has it.
+// newestFormat is the newest version of the disk and wire formats, taken together, that this binary
+// supports. A release that raises the version must not write the new formats until status.format of
+// the Volume has reached it.
 const newestFormat = 1
 
 // Health returns the health of the replicas and of the connections to other nodes. The caller adds

@@ -10,10 +10,12 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// verifyTries is how often a comparison is begun while a copy gives no digest: it may just be changing hands, or catching up.
+// verifyTries is the number of attempts to verify a volume while a replica returns no digest. The
+// replica may be moving to another process or catching up.
 const verifyTries = 4
 
-// verifyOnce compares the copies of a group that is led here, once for each request.
+// verifyOnce compares a volume's replicas in the background if r is the leader. It runs once for
+// each distinct request.
 func (h *Host) verifyOnce(r *Replica, request string) {
 	g, open := r.open().(*peerGroup)
 	if request == "" || request == r.verifying || !open || !g.Status().Group.Leads {
@@ -61,12 +63,13 @@ func (h *Host) verifyOnce(r *Replica, request string) {
 	})
 }
 
-// verify compares the replicas of a volume of which one is served here: /verify?volume=NAME, with scrub=1 also every block with its seal.
+// ServeVerify serves /verify?volume=NAME, which compares the replicas of a volume that has a
+// replica in this process. With scrub=1 it also verifies the checksum of every block.
 func (rep *Reporter) ServeVerify(w http.ResponseWriter, r *http.Request) {
 	answer := func(code int, v any) {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(code)
-		_ = json.NewEncoder(w).Encode(v) // the client may have hung up
+		_ = json.NewEncoder(w).Encode(v) // the client may have disconnected
 	}
 	failed := func(code int, why string) { answer(code, map[string]string{"error": why}) }
 	name := r.URL.Query().Get("volume")
@@ -83,7 +86,7 @@ func (rep *Reporter) ServeVerify(w http.ResponseWriter, r *http.Request) {
 	answer(http.StatusOK, v)
 }
 
-// hostedGroup is the group of a volume with several replicas of which one is open here, or nil.
+// hostedGroup returns the open local replica of a replicated volume, or nil.
 func (rep *Reporter) hostedGroup(volume string) *peerGroup {
 	for _, r := range rep.withPeers() {
 		if r.volume != volume {

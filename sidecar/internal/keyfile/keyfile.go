@@ -15,7 +15,7 @@ import (
 // Path returns the path of a volume's key file in dir.
 func Path(dir, volume string) string { return filepath.Join(dir, volume+".key") }
 
-// Read reads a key file: 64 hexadecimal digits.
+// Read reads a key file, which contains 64 hexadecimal digits.
 func Read(path string) ([]byte, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -28,7 +28,7 @@ func Read(path string) ([]byte, error) {
 	return key, nil
 }
 
-// makeKey draws a key and writes its file.
+// Create generates a key and writes it durably to a new file at path.
 func Create(path string, rand io.Reader) ([]byte, error) {
 	key := make([]byte, seal.KeySize)
 	if _, err := rand.Read(key); err != nil {

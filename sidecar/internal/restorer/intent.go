@@ -22,7 +22,7 @@ func (v *Volume) recordRestore(ctx context.Context) error {
 			o.RestoredFrom = v.spec.Bucket.From
 		}
 	})
-	if err != nil && v.cfg.InCluster && ctx.Err() == nil { // node plugins of earlier releases refuse this
+	if err != nil && v.cfg.InCluster && ctx.Err() == nil { // node plugins of earlier releases reject this update
 		v.cfg.Logger.Warn(`cannot record that the restore has begun; keep the "from" annotation until it completes`,
 			"volume", v.claim.Name(), "err", err)
 		return nil
@@ -31,7 +31,7 @@ func (v *Volume) recordRestore(ctx context.Context) error {
 }
 
 // checkNoRestoreBegun refuses to initialize an empty volume in place of an unfinished restore. It
-// is for volumes without the annotation from.
+// applies to volumes without a "from" annotation.
 func (v *Volume) checkNoRestoreBegun(ctx context.Context, o v1alpha1.Volume) error {
 	if o.Phase != v1alpha1.VolumePending || o.RestoredFrom == "" {
 		return nil

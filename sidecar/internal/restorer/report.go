@@ -13,10 +13,10 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// tellRestore makes an event, in a cluster.
+// emitEvent reports the outcome of a restore as a Kubernetes event, if Config.Events is set.
 func (v *Volume) emitEvent(ctx context.Context, o authority.Outcome) {
 	if v.cfg.Events != nil {
-		_ = v.cfg.Events.Restored(ctx, v.claim.Name(), o) // the log has it, too
+		_ = v.cfg.Events.Restored(ctx, v.claim.Name(), o) // best effort; the outcome is also logged
 	}
 }
 
@@ -45,7 +45,8 @@ func (v *Volume) restoreAdvice(err error, loss *restore.DataLossError) string {
 	return ""
 }
 
-// reportDataLoss reports what the annotation accept-data-loss has given up.
+// reportDataLoss reports the data that a restore skipped because of the accept-data-loss
+// annotation.
 func (v *Volume) reportDataLoss(ctx context.Context, loss *restore.DataLossError) {
 	v.cfg.Logger.Warn("volume is restored with data loss", "volume", v.claim.Name(), "err", loss)
 	details := fmt.Sprintf("the files were renamed to NAME%s and are listed in /%s",
@@ -85,7 +86,7 @@ func (v *Volume) howToStartOver() string {
 	return "use another --dir or another workload name"
 }
 
-// annotation is from, as the pod has it.
+// annotation returns the volume's "from" annotation with its value, for messages.
 func (v *Volume) annotation() string {
 	return fmt.Sprintf("%s.%s/%s %q", v.spec.Name, spec.Domain, spec.AttrFrom, v.spec.Bucket.From)
 }

@@ -64,10 +64,13 @@ func New(cfg *Config, c *claim.Claim, b *backup.Volume, setState func(string)) *
 	return &Volume{cfg: cfg, spec: c.Spec(), claim: c, backup: b, setState: setState}
 }
 
-// restoreVolumes keeps the volumes of a pod from beginning at different moments. They are restored one after the
-// other, and each only once: so none is, unless all can be, and not beside one that from has come too late for, or
-// that has gone on from the same moment. None is opened before all are restored, so one that is not Ready is still
-// as it came.
+// RestoreAll restores the pod's new volumes, and keeps them from starting at different points in
+// time. Each volume is restored only once, so RestoreAll restores none unless it finds the
+// snapshots for all. It also fails if another volume of the pod existed before its "from"
+// annotation was set, or has been in use since its restore to the same point in time.
+//
+// No volume is opened before all are restored, so a volume that is not Ready is unchanged since its
+// restore.
 func RestoreAll(ctx context.Context, volumes []*Volume) error {
 	var pending, skipped, used []*Volume
 	for _, v := range volumes {
@@ -97,7 +100,7 @@ func RestoreAll(ctx context.Context, volumes []*Volume) error {
 		v.cfg.Logger.Warn("volume is not restored", "volume", v.claim.Name(), "why", v.whySkipped())
 		v.emitEvent(ctx, authority.Outcome{Skipped: true, Message: v.whySkipped()})
 	}
-	later := pending[min(1, len(pending)):] // restore does both steps for the first one
+	later := pending[min(1, len(pending)):] // for the first volume, restore performs the next two steps
 	for _, v := range later {
 		if _, err := v.findSource(ctx); err != nil {
 			return fmt.Errorf("volume %s: %w", v.claim.Name(), v.restoreFailed(ctx, err))
@@ -117,7 +120,7 @@ func RestoreAll(ctx context.Context, volumes []*Volume) error {
 	return nil
 }
 
-// whyNotBeside tells which volume that exists keeps v from being restored, if one does.
+// conflict explains which existing volume of the pod prevents the restore of v, or returns "".
 func (v *Volume) conflict(skipped, used []*Volume) string {
 	if len(skipped) > 0 {
 		return skipped[0].whySkipped()
@@ -131,14 +134,15 @@ func (v *Volume) conflict(skipped, used []*Volume) string {
 	return ""
 }
 
-// sameMoment tells whether two values of from differ in no more than the volume.
+// samePointInTime reports whether two "from" values name the same snapshot or time, regardless of
+// their source volumes.
 func samePointInTime(a, b string) bool {
 	x, errX := spec.ParseFrom(a)
 	y, errY := spec.ParseFrom(b)
 	return errX == nil && errY == nil && x.Snapshot == y.Snapshot && x.Time.Equal(y.Time)
 }
 
-// restoreNew makes the volume's object and key, and restores it.
+// restoreNew creates the volume's object and key, and restores the volume.
 func (v *Volume) restoreNew(ctx context.Context) error {
 	if err := v.claim.Prepare(ctx); err != nil {
 		return err
@@ -150,8 +154,9 @@ func (v *Volume) restoreNew(ctx context.Context) error {
 	return v.RestoreOnce(ctx, keys)
 }
 
-// RestoreOnce gives a new volume the content that its annotation from names. The volume is Pending until the
-// replica is whole and durable, so a restore that breaks off goes on, and one that has ended is never repeated.
+// RestoreOnce restores a new volume from the snapshot that its "from" annotation names. The volume
+// stays Pending until the replica is complete and durable, so an interrupted restore resumes and a
+// finished restore is never repeated.
 func (v *Volume) RestoreOnce(ctx context.Context, keys *seal.Keys) error {
 	if v.claim.Object().Phase != v1alpha1.VolumePending {
 		return nil
@@ -199,7 +204,7 @@ func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 	}
 	if release, err := s.Source().Hold(ctx, s.Number, v.claim.Name()); err == nil {
 		defer release()
-	} else { // a bucket that is full must still give the data back
+	} else { // pinning writes to the bucket, but a full bucket must still allow restores
 		v.cfg.Logger.Warn("cannot pin the snapshot; do not delete it until the restore completes", "err", err)
 	}
 	v.cfg.Logger.Info("restoring volume", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks)
@@ -225,7 +230,8 @@ func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 	return s, err
 }
 
-// found makes the volume's first replica, and then its member.
+// createReplica restores the snapshot into the volume's first replica, and then adds the replica to
+// the Volume object.
 func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *seal.Keys) error {
 	cfg, o := v.cfg, v.claim.Object()
 	groupID, err := diskdir.ParseID(o.Group)
@@ -242,7 +248,7 @@ func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *s
 		place.AcceptDataLoss = func(loss *restore.DataLossError) { v.reportDataLoss(ctx, loss) }
 	}
 	id, err := snapshot.FoundIn(ctx, s, d.Dir, place, v.spec.FSType)
-	// The epochs go on behind the snapshot's, in steps that the node plugin permits.
+	// Advance the epoch to at least that of the snapshot, in steps that the node plugin permits.
 	for err == nil && (v.claim.Object().Epoch < uint64(s.Position.Epoch) ||
 		v.claim.Object().Incarnation < uint32(s.Position.Incarnation)) {
 		step := min(max(uint64(s.Position.Epoch), transition.Grant), 1<<16)
@@ -252,7 +258,7 @@ func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *s
 		return err
 	}
 	return v.claim.Modify(ctx, func(o *v1alpha1.Volume) {
-		if o.Phase == v1alpha1.VolumePending { // else this change was made, and its answer lost
+		if o.Phase == v1alpha1.VolumePending { // otherwise this update already succeeded and its response was lost
 			o.KeyID, o.RestoredFrom = keys.ID(), v.spec.Bucket.From
 			transition.Join(o, v1alpha1.Member{Replica: id.String(), Node: cfg.Node, Disk: d.Name})
 		}
