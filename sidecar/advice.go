@@ -12,14 +12,11 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// MajorityLostError reports that a volume has permanently lost quorum, so an operator must act.
-type MajorityLostError = failure.MajorityLostError
-
 // withCommand appends to err the command that resolves the error, if the sidecar's mode has such a
 // command.
 func (c *Config) withCommand(err error) error {
 	survives := func(m v1alpha1.Member) bool { return m.Votes() && !m.Witness && !m.Lost }
-	var lost *MajorityLostError
+	var lost *failure.MajorityLostError
 	switch {
 	case c.Mode == ModeNode && errors.As(err, &lost) && slices.ContainsFunc(lost.Volume.Members, survives):
 		return fmt.Errorf("%w: `kubectl remora accept-loss -n %s %s`", err, c.Namespace, lost.Volume.Name)

@@ -15,7 +15,7 @@ func TestAdviceMatchesMode(t *testing.T) {
 	dev, cluster := &Config{Mode: ModeDev, Pod: "db-0"}, &Config{Mode: ModeNode}
 	gone, survivor := v1alpha1.Member{Role: v1alpha1.RoleVoter, Lost: true}, v1alpha1.Member{Role: v1alpha1.RoleVoter}
 	lost := func(members ...v1alpha1.Member) error {
-		return &MajorityLostError{Volume: v1alpha1.Volume{Name: "data-db-0", Members: members}}
+		return &failure.MajorityLostError{Volume: v1alpha1.Volume{Name: "data-db-0", Members: members}}
 	}
 	for err, command := range map[error]string{
 		lost(gone, gone, survivor): "remora dev accept-loss data-db-0 --accept-data-loss",

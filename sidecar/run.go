@@ -12,6 +12,12 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
+// MajorityLostError describes a volume that has lost so many disks that it cannot regain quorum
+// without an operator. Run does not exit in that case; it reports the volume as status.MajorityLost.
+type MajorityLostError failure.MajorityLostError
+
+func (e *MajorityLostError) Error() string { return (*failure.MajorityLostError)(e).Error() }
+
 // Run serves the pod's volumes until ctx is canceled, the holder of a mount exits or all volumes
 // are unmounted.
 func Run(ctx context.Context, cfg Config) error {
