@@ -69,7 +69,7 @@ A volume's name and snapshots are encrypted: they are shown if its key is in DIR
 func (o *origin) volumes(ctx context.Context, keyFiles []string) ([]bucketVolume, error) {
 	keys := map[string]*seal.Keys{}
 	for i, file := range slices.Concat(keyFiles, dev.KeyFiles(o.dir)) {
-		if k, err := readKey(file, ""); err == nil { // a catalogue opens without the tenant
+		if k, err := dev.ReadKey(file, ""); err == nil { // a catalogue opens without the tenant
 			keys[k.ID()] = k
 		} else if i < len(keyFiles) {
 			return nil, fmt.Errorf("--key: %w", err)

@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
@@ -125,11 +123,7 @@ func (r *repairFlags) keyToWrap(source *catalogue.Client) ([]byte, error) {
 	if source.Keys == nil {
 		return nil, errors.New("--recovery-key: the volume is not encrypted, so it has no key to wrap; omit the flag")
 	}
-	text, err := os.ReadFile(r.keyFile)
-	if err != nil {
-		return nil, err
-	}
-	return seal.ParseKeyFile(text)
+	return r.rawKey()
 }
 
 // repairConfig describes the volume that source has found.

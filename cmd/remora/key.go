@@ -108,7 +108,8 @@ func (o *origin) recoverKeys(ctx context.Context, out io.Writer, file string) er
 		}
 		dir := dev.KeysDir(o.dir, k.Tenant)
 		path := filepath.Join(dir, fmt.Sprintf("%s@%s.key", k.Volume, id))
-		err := cmp.Or(os.MkdirAll(o.dir, 0o755), os.MkdirAll(dir, 0o700), writeSecret(path, fmt.Appendf(nil, "%x\n", k.Key)))
+		err := cmp.Or(os.MkdirAll(o.dir, 0o755), os.MkdirAll(dir, 0o700),
+			dev.WriteSecret(path, fmt.Appendf(nil, "%x\n", k.Key)))
 		if err != nil {
 			return err
 		}

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"time"
 
 	"github.com/remora-storage/remora/internal/timestamp"
-	"github.com/remora-storage/remora/tiering/catalogue"
-	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
@@ -27,24 +24,6 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 		return t, fmt.Errorf("--at %q %w", text, err)
 	}
 	return t, nil
-}
-
-// find returns the snapshot, the moment, or the newest state.
-func (r *restoring) find(ctx context.Context, source *catalogue.Client, n pack.Number,
-) (*restore.Snapshot, error) {
-	switch {
-	case r.hasAt && n != 0:
-		return nil, fmt.Errorf("--at and @%d both say what to restore: leave out one of them", n)
-	case n != 0:
-		return restore.Find(ctx, source, n)
-	case !r.hasAt:
-		return restore.Latest(ctx, source)
-	}
-	t, err := parseMoment(r.at, time.Now())
-	if err != nil {
-		return nil, err
-	}
-	return restore.At(ctx, source, t)
 }
 
 func writeWindows(w io.Writer, windows []restore.Window) error {

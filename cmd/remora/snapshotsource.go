@@ -13,7 +13,6 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/dev"
-	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
@@ -100,7 +99,7 @@ func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, er
 	if file == "" {
 		return nil, fmt.Errorf("the key of volume %s is not in %s: give a copy of it with --key FILE", name, o.dir)
 	}
-	if source.Keys, err = readKey(file, known.Namespace); err != nil {
+	if source.Keys, err = dev.ReadKey(file, known.Namespace); err != nil {
 		return nil, fmt.Errorf("key of volume %s: %w", name, err)
 	}
 	if source.Keys.ID() == known.KeyID {
@@ -145,7 +144,7 @@ func (o *origin) byID(ctx context.Context, known dev.Known) (source *catalogue.C
 		return nil, fmt.Errorf("--id: %w", err)
 	}
 	if o.key != "" {
-		if source.Keys, err = readKey(o.key, known.Namespace); err != nil {
+		if source.Keys, err = dev.ReadKey(o.key, known.Namespace); err != nil {
 			return nil, fmt.Errorf("--key: %w", err)
 		}
 	}
@@ -172,19 +171,13 @@ func called(volume string) string {
 	return strings.Replace(strings.TrimPrefix(volume, "default/"), "/", ".", 1)
 }
 
-func readKey(file, tenant string) (*seal.Keys, error) {
-	text, err := os.ReadFile(file)
+// rawKey returns the key in the key file that source has found.
+func (o *origin) rawKey() ([]byte, error) {
+	text, err := os.ReadFile(o.keyFile)
 	if err != nil {
 		return nil, err
 	}
-	if recoverykey.IsPrivate(string(text)) {
-		return nil, fmt.Errorf("%s is a recovery key: `remora key recover %[1]s` gets the key of the volume with it", file)
-	}
-	key, err := seal.ParseKeyFile(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	return seal.New(key, tenant)
+	return seal.ParseKeyFile(text)
 }
 
 func (o *origin) open(ctx context.Context) (*bucket.Bucket, error) {
