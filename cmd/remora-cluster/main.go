@@ -1,6 +1,8 @@
-// Command remora-cluster is the part of remora that talks to the API server: `remora webhook`, `remora node` and `remora hold` run it. It is a program of
-// its own so that sidecars, of which a node has a hundred, do not carry what it needs (docs/decisions/0012).
-// Under the name kubectl-remora it is `kubectl remora`.
+// Command remora-cluster contains the commands that need the Kubernetes API server. `remora webhook`,
+// `remora node`, `remora controller` and `remora hold` execute this binary. It is separate from
+// remora so that sidecars, of which a node may run a hundred, do not load the Kubernetes client
+// libraries (docs/decisions/0012). Installed under the name kubectl-remora, it is the plugin
+// `kubectl remora`.
 package main
 
 import (
@@ -14,29 +16,38 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/commandgroup"
 	program "github.com/remora-storage/remora/version"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	root := &cobra.Command{Use: "remora", Short: "What of remora runs in a cluster beside the pods", SilenceUsage: true, SilenceErrors: true}
-	build := program.Read()
-	root.Version = build.Version // gives it --version
-	root.SetVersionTemplate(fmt.Sprintf("remora-cluster %s\n%s %s\n", build, build.Go, build.Platform))
-	root.CompletionOptions.HiddenDefaultCmd = true
-	root.AddCommand(adminCommands()...)
-	root.AddCommand(observeCommands())
-	root.AddCommand(doctorCommand())
-	if strings.HasPrefix(filepath.Base(os.Args[0]), "kubectl-") {
-		root.Short = "Look after the volumes of Remora in a cluster"
-		root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl remora"}
-	} else {
-		root.AddCommand(webhookCommand(), nodeCommand(), controllerCommand(), holdCommand(), blockHelperCommand())
-	}
-	err := root.ExecuteContext(ctx)
+	err := rootCommand(filepath.Base(os.Args[0])).ExecuteContext(ctx)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "remora:", err)
 		os.Exit(1)
 	}
+}
+
+// rootCommand returns the command tree for a binary with this file name. The kubectl plugin has only
+// the commands for users.
+func rootCommand(binary string) *cobra.Command {
+	root := &cobra.Command{Use: "remora", Short: "Run and manage Remora's cluster components",
+		SilenceUsage: true, SilenceErrors: true}
+	build := program.Read()
+	root.Version = build.Version // enables --version
+	root.SetVersionTemplate(fmt.Sprintf("remora-cluster %s\n%s %s\n", build, build.Go, build.Platform))
+	root.CompletionOptions.HiddenDefaultCmd = true
+	top, trace, ui := observeCommands()
+	user := append(adminCommands(), top, trace, ui, doctorCommand())
+	if strings.HasPrefix(binary, "kubectl-") {
+		root.Short = "Inspect and manage Remora volumes in a Kubernetes cluster"
+		root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl remora"}
+		root.AddCommand(user...)
+		return root
+	}
+	commandgroup.Add(root, user,
+		[]*cobra.Command{webhookCommand(), nodeCommand(), controllerCommand(), holdCommand(), blockHelperCommand()})
+	return root
 }

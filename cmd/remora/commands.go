@@ -4,8 +4,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// commands lists the sub-commands in the order in which a user meets them.
-func commands() []*cobra.Command {
+// userCommands returns the subcommands that people run.
+func userCommands() []*cobra.Command {
 	top, trace, ui := observeCommands()
 	return []*cobra.Command{
 		injectCommand(),
@@ -20,16 +20,22 @@ func commands() []*cobra.Command {
 		restoreCommand(),
 		bucketCommand(),
 		keyCommand(),
+		checkCommand(),
+		dumpCommand(),
+		versionCommand(),
+	}
+}
+
+// componentCommands returns the subcommands that manifests and other Remora processes run.
+func componentCommands() []*cobra.Command {
+	return []*cobra.Command{
 		webhookCommand(),
 		sidecarCommand(),
 		nodeCommand(),
 		keeperCommand(),
 		controllerCommand(),
 		holdCommand(),
-		checkCommand(),
-		dumpCommand(),
 		askKernelCommand(),
 		blockHelperCommand(),
-		versionCommand(),
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/commandgroup"
 	"github.com/remora-storage/remora/version"
 )
 
@@ -32,7 +33,7 @@ func rootCommand() *cobra.Command {
 	}
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(badFlag)
-	root.AddCommand(commands()...)
+	commandgroup.Add(root, userCommands(), componentCommands())
 	root.Version = version.Read().Version // gives it --version
 	root.SetVersionTemplate(versionText())
 	return root

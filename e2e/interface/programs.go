@@ -75,9 +75,11 @@ func (a asker) run(in string, program string, args ...string) (out string, code 
 }
 
 var (
-	commandLine = regexp.MustCompile(`^  ([a-z][a-z0-9-]*) +\S`)
-	flagLine    = regexp.MustCompile(`^ +(?:(-\w), )?--([a-z0-9-]+)( \S+)?   (.*)$`)
-	defaultOf   = regexp.MustCompile(`\(default ([^:].*)\)$`) // not what people are told in words
+	// commandHeading matches the heading of a command list: cobra's default, or that of a command group.
+	commandHeading = regexp.MustCompile(`^(Available Commands|Commands .+):$`)
+	commandLine    = regexp.MustCompile(`^  ([a-z][a-z0-9-]*) +\S`)
+	flagLine       = regexp.MustCompile(`^ +(?:(-\w), )?--([a-z0-9-]+)( \S+)?   (.*)$`)
+	defaultOf      = regexp.MustCompile(`\(default ([^:].*)\)$`) // not what people are told in words
 )
 
 // command lists a command with its flags and what is below it, as --help tells them.
@@ -94,7 +96,8 @@ func (a asker) command(program string, path ...string) error {
 		if line != "" && line[0] != ' ' {
 			section = line
 		}
-		if m := commandLine.FindStringSubmatch(line); m != nil && section == "Available Commands:" && m[1] != "help" && m[1] != "completion" {
+		if m := commandLine.FindStringSubmatch(line); m != nil && commandHeading.MatchString(section) &&
+			m[1] != "help" && m[1] != "completion" {
 			if err := a.command(program, append(slices.Clone(path), m[1])...); err != nil {
 				return err
 			}
