@@ -41,13 +41,13 @@ func (s *supervisor) awaitBucket(ctx context.Context) {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
-			log.Info("the bucket can be used")
+			log.Info("bucket is reachable")
 			return
 		case !later:
-			log.Error("the bucket cannot be used; the volumes work without it", "err", err)
+			log.Error("bucket is unusable; volumes continue without it", "err", err)
 			return
 		case !told.IsZero() && time.Now().After(told):
-			log.Warn("the bucket does not answer; the volumes work without it", "err", err)
+			log.Warn("bucket is not responding; volumes continue without it", "err", err)
 			told = time.Time{}
 		}
 		select {

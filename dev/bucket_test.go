@@ -30,7 +30,7 @@ func TestBucket(t *testing.T) {
 		later, err := cfg.checkBucket(t.Context())
 		require.NoError(t, err)
 		require.True(t, later)
-		require.Equal(t, 2*time.Second, time.Since(start), "the start waits no longer")
+		require.Equal(t, 2*time.Second, time.Since(start), "the startup check must time out after 2s")
 
 		start = time.Now()
 		answer = func(context.Context) (bool, error) {
@@ -42,12 +42,12 @@ func TestBucket(t *testing.T) {
 		s := &supervisor{cfg: cfg}
 		s.awaitBucket(t.Context())
 		require.Equal(t, time.Minute, time.Since(start))
-		require.Equal(t, 1, bytes.Count(log.Bytes(), []byte("the bucket does not answer; the volumes work without it")))
-		require.Contains(t, log.String(), "the bucket can be used")
+		require.Equal(t, 1, bytes.Count(log.Bytes(), []byte("bucket is not responding; volumes continue without it")))
+		require.Contains(t, log.String(), "bucket is reachable")
 
 		answer = func(context.Context) (bool, error) { return false, wrong }
 		s.awaitBucket(t.Context())
-		require.Contains(t, log.String(), "the bucket cannot be used; the volumes work without it")
+		require.Contains(t, log.String(), "bucket is unusable; volumes continue without it")
 
 		none := Config{}
 		later, err = none.checkBucket(t.Context())

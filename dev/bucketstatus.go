@@ -31,7 +31,7 @@ func writeBucket(w io.Writer, r status.Report) {
 func bucketNotes(v *status.Volume) (notes []string) {
 	local := func(t time.Time) string { return t.Local().Format(time.DateTime) }
 	if o := v.BucketOutage; o != nil {
-		notes = append(notes, fmt.Sprintf("requests to the bucket fail since %s: %s", local(o.Since), o.Error))
+		notes = append(notes, fmt.Sprintf("requests to the bucket have been failing since %s: %s", local(o.Since), o.Error))
 	}
 	if v.SnapshotError != "" && v.BucketOutage == nil {
 		notes = append(notes, "a snapshot is waiting, because its upload fails: "+v.SnapshotError)
@@ -46,7 +46,7 @@ func bucketNotes(v *status.Volume) (notes []string) {
 		notes = append(notes, fmt.Sprint("gaps in the shipped log: ", l.Gaps, "; see remora snapshot list"))
 	}
 	if l.Error != "" && v.BucketOutage == nil {
-		notes = append(notes, "shipping fails: "+l.Error)
+		notes = append(notes, "log shipping fails: "+l.Error)
 	}
 	return notes
 }

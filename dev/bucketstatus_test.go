@@ -18,7 +18,7 @@ func TestTableNamesOutageAndGap(t *testing.T) {
 	require.NoError(t, WriteTable(&b, status.Report{Pods: []status.Pod{{Name: "db-0", Volumes: []status.Volume{v}}}}))
 	require.Contains(t, b.String(), `
 
-data-db-0: requests to the bucket fail since 2026-03-01 14:05:00: 403
+data-db-0: requests to the bucket have been failing since 2026-03-01 14:05:00: 403
 data-db-0: the log is shipped up to 2026-03-01 14:05:00
 data-db-0: the shipped log has a GAP: too much
 `)

@@ -67,7 +67,7 @@ func (c Config) validate() error {
 		return fmt.Errorf("--nodes %d: must be 1 or more, or 0 for one node per pod", c.Nodes)
 	}
 	if c.HangBudget < 0 {
-		return fmt.Errorf("--hang-budget %v: must be positive, for example 30s, or 0 to wait for ever", c.HangBudget)
+		return fmt.Errorf("--hang-budget %v: must be positive, for example 30s, or 0 to wait forever", c.HangBudget)
 	}
 	if _, err := os.Stat("/dev/fuse"); err != nil {
 		return fmt.Errorf("/dev/fuse is needed (load the kernel module with: modprobe fuse): %w", err)

@@ -18,7 +18,7 @@ import (
 func sidecarCommand(p *podSpec, l layout, uid string, otlp []string) (process.Command, error) {
 	i := slices.IndexFunc(p.template.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == webhook.ContainerName })
 	if i < 0 {
-		return process.Command{}, fmt.Errorf("pod %s: injection gave it no container %q", p.title, webhook.ContainerName)
+		return process.Command{}, fmt.Errorf("pod %s: container %q is missing after injection", p.title, webhook.ContainerName)
 	}
 	c := p.template.Spec.InitContainers[i]
 	paths := pathsOf(p, l)
@@ -61,7 +61,7 @@ func envValue(p *podSpec, c corev1.Container, e corev1.EnvVar, uid string) (stri
 	case from.ResourceFieldRef != nil:
 		return resourceValue(c, from.ResourceFieldRef)
 	default:
-		return "", fmt.Errorf("dev has no config maps and secrets; give a plain value")
+		return "", fmt.Errorf("remora dev does not support ConfigMaps or Secrets; use a literal value")
 	}
 }
 
@@ -87,7 +87,7 @@ func fieldValue(p *podSpec, path, uid string) (string, error) {
 			return values[strings.TrimSuffix(key, "']")], nil
 		}
 	}
-	return "", fmt.Errorf("dev does not know the field %s", path)
+	return "", fmt.Errorf("remora dev does not support the field %s", path)
 }
 
 func resourceValue(c corev1.Container, ref *corev1.ResourceFieldSelector) (string, error) {

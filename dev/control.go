@@ -161,7 +161,7 @@ func Status(ctx context.Context, dir string) (status.Report, error) {
 		return report, err
 	}
 	if err := json.Unmarshal(b.Bytes(), &report); err != nil {
-		return report, fmt.Errorf("answer of the supervisor: %w", err)
+		return report, fmt.Errorf("decode the response from remora dev: %w", err)
 	}
 	return report, nil
 }
@@ -198,7 +198,7 @@ func Upgrade(ctx context.Context, dir, pod, binary string, report func(pod strin
 			return err
 		}
 		if err := json.Unmarshal(b.Bytes(), &u); err != nil {
-			return fmt.Errorf("answer of the supervisor: %w", err)
+			return fmt.Errorf("decode the response from remora dev: %w", err)
 		}
 		report(pod, u.Pause)
 	}
@@ -240,7 +240,7 @@ func callFor(ctx context.Context, dir, path string, result any) error {
 		return err
 	}
 	if err := json.Unmarshal(b.Bytes(), result); err != nil {
-		return fmt.Errorf("answer of the supervisor: %w", err)
+		return fmt.Errorf("decode the response from remora dev: %w", err)
 	}
 	return nil
 }
@@ -255,7 +255,7 @@ func callSupervisor(ctx context.Context, dir, method, path string, to io.Writer)
 		return fmt.Errorf("no remora dev is running on %s; start it with: remora dev --dir %s", dir, dir)
 	}
 	if errors.Is(err, os.ErrPermission) {
-		return fmt.Errorf("the remora dev on %s belongs to root; run this as root, too: %w", dir, err)
+		return fmt.Errorf("the remora dev on %s belongs to root; run this command as root: %w", dir, err)
 	}
 	return err
 }

@@ -63,7 +63,8 @@ func expand(workloads []webhook.Workload, nodes int, placed *podPlacement, log *
 	case nodes == 0:
 		nodes = max(count, copies)
 	case nodes < copies && len(placed.Nodes) < copies:
-		return nil, fmt.Errorf("--nodes %d: a volume with %d copies needs %d nodes; write --nodes %d, or leave it out, or give the volumes a class of one copy (NAME.remora.dev/class: default)",
+		return nil, fmt.Errorf("--nodes %d: a volume with %d replicas needs %d nodes; use --nodes %d, omit the flag, "+
+			"or give the volumes a single-replica class (NAME.remora.dev/class: default)",
 			nodes, copies, copies, copies)
 	}
 	placed.grow(nodes)
@@ -85,7 +86,7 @@ func podNames(w webhook.Workload, log *slog.Logger) ([]string, bool) {
 	key := fmt.Sprintf("%s %s/%s", w.Kind, w.Namespace, w.Name)
 	switch w.Kind {
 	case "CronJob":
-		log.Warn("skipped: dev starts no CronJobs; run its job template as a Job", "workload", key)
+		log.Warn("skipping CronJob, which remora dev does not support; run its job template as a Job", "workload", key)
 		return nil, false
 	case "DaemonSet":
 		return nil, true
@@ -93,7 +94,7 @@ func podNames(w webhook.Workload, log *slog.Logger) ([]string, bool) {
 		return []string{w.Name}, true
 	}
 	if w.Replicas == 0 {
-		log.Info("scaled to zero: its volumes keep their data", "workload", key)
+		log.Info("workload is scaled to zero; its volumes keep their data", "workload", key)
 	}
 	names := make([]string, w.Replicas) // StatefulSet, Deployment, Job
 	for i := range names {
@@ -130,7 +131,7 @@ func unique(groups []podGroup) error {
 	for _, g := range groups {
 		for _, p := range g.pods {
 			if pods[p.title] {
-				return fmt.Errorf("two pods are called %s; rename one of the workloads or put it in another namespace", p.title)
+				return fmt.Errorf("two pods are named %s; rename one of the workloads or put it in another namespace", p.title)
 			}
 			pods[p.title] = true
 			for _, v := range p.spec.Volumes {
@@ -166,7 +167,8 @@ func loadPlacement(path string) (*podPlacement, error) {
 		err = json.Unmarshal(b, p)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("placement %s (it says which node has which pod's data; without it, pods may start on empty nodes): %w", path, err)
+		return nil, fmt.Errorf("read placement file %s (it records which node holds each pod's data; without it, "+
+			"pods may start on empty nodes): %w", path, err)
 	}
 	if p.Pods == nil {
 		p.Pods = map[string]string{}

@@ -56,7 +56,7 @@ func (s *supervisor) failNode(ctx context.Context, node string, replaceAfter tim
 	if !slices.Contains(s.nodes(), node) {
 		return Failure{}, fmt.Errorf("%w %q; there are: %s", errUnknownNode, node, strings.Join(s.nodes(), ", "))
 	}
-	s.cfg.Log.Warn("the node fails", "node", node)
+	s.cfg.Log.Warn("simulating node failure", "node", node)
 	f, started, err := s.exchangeNode(ctx, node, replaceAfter, keep)
 	if err != nil {
 		return f, err
@@ -134,11 +134,11 @@ func (s *supervisor) killAll(node string, pods []*pod) (started []*pod) {
 			i := p.instance()
 			for _, m := range i.mounts {
 				if err := m.Abort(); err != nil {
-					p.log.Error("cannot abort the connection", "mount", m.Target(), "err", err)
+					p.log.Error("cannot abort the FUSE connection", "mount", m.Target(), "err", err)
 				}
 			}
 			if err := i.end(); err != nil {
-				p.log.Error("cannot clear what the pod left", "err", err)
+				p.log.Error("cannot clean up the mounts of the killed pod", "err", err)
 			}
 			s.keepers.vacate(place{node, p.namespace})
 		})
@@ -164,7 +164,7 @@ func (s *supervisor) putAside(node string, keep bool) (kept string, err error) {
 		return "", err
 	}
 	if err := os.Rename(from, to); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return "", fmt.Errorf("put the disks of %s aside: %w", node, err)
+		return "", fmt.Errorf("move the disks of failed node %s: %w", node, err)
 	}
 	if keep {
 		return to, nil
@@ -228,9 +228,9 @@ func (s *supervisor) replaceDue(ctx context.Context) {
 	}
 	s.mu.Unlock()
 	for _, f := range due {
-		s.cfg.Log.Info("the replicas of a node that failed are replaced now", "node", f.Node, "by", f.New)
+		s.cfg.Log.Info("replacing the replicas of a failed node", "node", f.Node, "by", f.New)
 		if err := s.tellVolumes(ctx, f.Node, f.New, true, f.Kept); err != nil {
-			s.cfg.Log.Error("cannot replace the replicas of a node", "node", f.Node, "err", err)
+			s.cfg.Log.Error("cannot replace the replicas of a failed node", "node", f.Node, "err", err)
 			continue
 		}
 		s.mu.Lock()
@@ -238,7 +238,7 @@ func (s *supervisor) replaceDue(ctx context.Context) {
 		err := s.placed.save(s.layout.placement())
 		s.mu.Unlock()
 		if err != nil {
-			s.cfg.Log.Error("cannot save the placement", "err", err)
+			s.cfg.Log.Error("cannot save the placement file", "err", err)
 		}
 	}
 }
@@ -302,7 +302,8 @@ func (s *supervisor) awaitEither(ctx context.Context, p *pod, ready chan error) 
 		}
 		for _, v := range p.report(ctx).Volumes {
 			if v.State == status.MajorityLost || v.State == status.Damaged {
-				return fmt.Sprintf("pod %s is not mounted: volume %s is %s; its log says what to do (%s)", p.title, v.Volume, v.State, p.sink.Path)
+				return fmt.Sprintf("pod %s is not mounted: volume %s is %s; see its log for recovery steps (%s)",
+					p.title, v.Volume, v.State, p.sink.Path)
 			}
 		}
 	}
@@ -311,9 +312,10 @@ func (s *supervisor) awaitEither(ctx context.Context, p *pod, ready chan error) 
 // majorityLost says what has become of a volume.
 func majorityLost(o *v1alpha1.Volume, dir layout) string {
 	if o.Copies() == 1 {
-		return fmt.Sprintf("volume %s had one copy, and it is lost", title(o.Namespace, o.Name))
+		return fmt.Sprintf("volume %s has lost its only replica", title(o.Namespace, o.Name))
 	}
-	return fmt.Sprintf("volume %s has lost the majority of its disks (%s): bring one back (remora dev return-node), or go on with what is left by: remora dev accept-loss %s --accept-data-loss --dir %s",
+	return fmt.Sprintf("volume %s has lost the majority of its disks (%s); bring one back with remora dev "+
+		"return-node, or continue from a surviving replica with: remora dev accept-loss %s --accept-data-loss --dir %s",
 		title(o.Namespace, o.Name), transition.Describe(o), title(o.Namespace, o.Name), dir)
 }
 
@@ -337,7 +339,7 @@ func (s *supervisor) returnNode(node string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if slices.Contains(s.placed.Nodes, node) {
-		return fmt.Errorf("node %s has not failed; the disks of these were kept: %s", node, s.kept())
+		return fmt.Errorf("node %s has not failed; failed nodes whose disks were kept: %s", node, s.kept())
 	}
 	if err := os.Rename(s.layout.failed(node), s.layout.node(node)); err != nil {
 		return fmt.Errorf("node %s cannot come back: its disks were not kept (fail-node --keep-disk): %w", node, err)

@@ -71,7 +71,7 @@ func TakeGroup(ctx context.Context, dir string, of v1alpha1.SnapshotSpec, s *gro
 	}
 	for _, p := range s.Pods {
 		if slices.ContainsFunc(p.Volumes, func(v group.Volume) bool { return v.ID == "" }) {
-			return fmt.Errorf("pod %s has not mounted its volumes yet: try again", p.Name)
+			return fmt.Errorf("pod %s has not mounted its volumes yet; retry later", p.Name)
 		}
 		lock, err := m.lockPod(ctx, p.Name) // in the order of the manifests, as everybody does
 		if err != nil {
@@ -102,7 +102,7 @@ type machine struct {
 func (m machine) lockPod(ctx context.Context, pod string) (io.Closer, error) {
 	f, err := os.Open(m.layout.run(title(m.namespace, pod)))
 	if err != nil {
-		return nil, fmt.Errorf("pod %s does not run: %w", pod, err)
+		return nil, fmt.Errorf("pod %s is not running: %w", pod, err)
 	}
 	for errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
 		select {

@@ -12,7 +12,7 @@ import (
 // TestWhatIsBelowAMount: a program that goes on while nothing is mounted writes to the bare directory. Who starts the volume again is told:
 // those files are not in the volume, and nobody sees them while it is mounted.
 func TestWhatIsBelowAMount(t *testing.T) {
-	const told = "files were written to the directory while no volume was mounted on it"
+	const told = "files were written to the mount point while no volume was mounted"
 	dir := t.TempDir()
 	r := start(t, dir, set("db", "default", 1))
 	r.waitReady()

@@ -65,7 +65,8 @@ func (p *pod) newInstance(ctx context.Context) (*instance, error) {
 		}
 		i.mounts[v.Name] = m
 		if n := m.Hidden(); n > 0 {
-			p.log.Warn("files were written to the directory while no volume was mounted on it: they are not in the volume, and are hidden while it is mounted; stop remora dev to see them",
+			p.log.Warn("files were written to the mount point while no volume was mounted; they are not in the "+
+				"volume and are hidden by the mount; stop remora dev to see them",
 				"mount", m.Target(), "entries", n)
 		}
 		server.Add(v.Name, m)
@@ -180,9 +181,9 @@ func (i *instance) awaitEnd(ctx context.Context, p *process.Process) bool {
 // terminate lets a sidecar make everything durable and end.
 func (i *instance) terminate(p *process.Process) {
 	if p.Terminate(drainLimit) {
-		i.log.Warn("the sidecar did not end in time and was killed", "pid", p.PID, "limit", drainLimit)
+		i.log.Warn("sidecar did not exit in time and was killed", "pid", p.PID, "limit", drainLimit)
 	} else if p.Err != nil {
-		i.log.Warn("the sidecar did not end cleanly", "pid", p.PID, "err", p.Err)
+		i.log.Warn("sidecar did not exit cleanly", "pid", p.PID, "err", p.Err)
 	}
 }
 
@@ -201,13 +202,13 @@ func (i *instance) reportEnd(p *process.Process, err error, pause time.Duration)
 	}
 	switch {
 	case h.process && h.swapping:
-		i.log.Info("the sidecar ended; starting the other one", "pid", p.PID)
+		i.log.Info("sidecar exited for an upgrade or rollback; starting its replacement", "pid", p.PID)
 		return
 	case h.process:
-		i.log.Warn("the sidecar died; starting another one", "pid", p.PID, "err", how)
+		i.log.Warn("the sidecar died; restarting it", "pid", p.PID, "err", how)
 		return
 	}
-	i.log.Error("the sidecar died before it served", "pid", p.PID, "err", how, "retry", pause.String())
+	i.log.Error("the sidecar died before it served its volumes; retrying", "pid", p.PID, "err", how, "retry", pause.String())
 	for _, line := range last {
 		i.s.console.Print(fmt.Sprintf("%s |   %s\n", i.title, line))
 		i.setLastSaid(line)

@@ -90,7 +90,7 @@ func (k *keeper) loop(ctx context.Context) {
 		} else if p == nil || !k.awaitEnd(ctx, p) {
 			return
 		} else {
-			k.log.Warn("the keeper ended; starting another one", "pid", p.PID, "err", p.Err)
+			k.log.Warn("keeper exited; restarting it", "pid", p.PID, "err", p.Err)
 		}
 		pause := wait.next(history{once: time.Since(began) > longestPause, started: began})
 		select {
@@ -126,7 +126,7 @@ func (k *keeper) awaitEnd(ctx context.Context, p *process.Process) (again bool) 
 		return true
 	case <-ctx.Done():
 		if p.Terminate(drainLimit) {
-			k.log.Warn("the keeper did not end in time and was killed", "pid", p.PID, "limit", drainLimit)
+			k.log.Warn("keeper did not exit in time and was killed", "pid", p.PID, "limit", drainLimit)
 		}
 		return false
 	}
@@ -166,7 +166,7 @@ func (k *keeper) renew(ctx context.Context, binary string) (pause time.Duration,
 		}
 		select {
 		case <-ctx.Done():
-			return 0, fmt.Errorf("keeper %s does not answer (log: %s): %w", k.title, k.sink.Path, ctx.Err())
+			return 0, fmt.Errorf("keeper %s is not responding (log: %s): %w", k.title, k.sink.Path, ctx.Err())
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
@@ -234,7 +234,7 @@ func (ks *keepers) occupy(ctx context.Context, at place) {
 	delete(ks.running, at)
 	ks.mu.Unlock()
 	if k != nil {
-		k.log.Info("making way for a pod")
+		k.log.Info("stopping keeper so that a pod can take over its replicas")
 		k.end()
 	}
 }
@@ -277,7 +277,7 @@ func (ks *keepers) want(ctx context.Context, places map[place]bool) {
 			k.log.Error("cannot start a keeper", "err", err)
 			continue
 		}
-		k.log.Info("no pod runs here: a keeper serves the replicas", "node", at.node)
+		k.log.Info("started a keeper to serve replicas on a node without a pod", "node", at.node)
 	}
 }
 

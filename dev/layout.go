@@ -71,8 +71,8 @@ func writeAt(f *os.File, s string) error {
 }
 
 func unusable(dir string, err error) error {
-	return fmt.Errorf("--dir %s cannot be used: %w; it must be a directory that root can write, on a local disk with room for the volumes: "+
-		"make it writable, or choose another with --dir", dir, err)
+	return fmt.Errorf("--dir %s cannot be used: %w; it must be a directory that root can write, on a local disk "+
+		"with enough free space for the volumes; make it writable, or choose another with --dir", dir, err)
 }
 
 func inUse(dir string, l layout) error {
@@ -80,7 +80,8 @@ func inUse(dir string, l layout) error {
 	if b, err := os.ReadFile(l.lock()); err == nil && len(strings.TrimSpace(string(b))) > 0 {
 		who = "process " + strings.TrimSpace(string(b))
 	}
-	return fmt.Errorf("--dir %s is in use by a running remora dev (%s); stop that one, or choose another directory with --dir", dir, who)
+	return fmt.Errorf("--dir %s is in use by a running remora dev (%s); stop it, or choose another directory with --dir",
+		dir, who)
 }
 
 // mkdir makes a directory with exactly this mode, whatever the umask is; one that is there keeps its mode.

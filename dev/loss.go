@@ -34,7 +34,8 @@ func (s *supervisor) acceptLoss(ctx context.Context, volume string) (Loss, error
 	}
 	lost := o.MajorityLost()
 	if !lost && !s.awaitStuck(ctx, &o) {
-		return Loss{}, fmt.Errorf("volume %s has not lost the majority of its disks (%s): there is nothing to accept, and nothing was changed", volume, transition.Describe(&o))
+		return Loss{}, fmt.Errorf("volume %s has not lost the majority of its disks (%s), so there is no loss to "+
+			"accept; nothing was changed", volume, transition.Describe(&o))
 	}
 	best, loss, err := s.awaitSurvivor(ctx, &o)
 	if err != nil {
@@ -43,7 +44,7 @@ func (s *supervisor) acceptLoss(ctx context.Context, volume string) (Loss, error
 	_, err = authority.Modify(ctx, s.auth(o.Namespace), o.Name, func(o *v1alpha1.Volume) error {
 		m := o.Member(best)
 		if m == nil || lost && !o.MajorityLost() {
-			return fmt.Errorf("volume %s has changed meanwhile; look at `remora status` and try again", volume)
+			return fmt.Errorf("volume %s was modified concurrently; check `remora status` and retry", volume)
 		}
 		transition.AcceptLoss(o, *m)
 		return nil
@@ -51,7 +52,8 @@ func (s *supervisor) acceptLoss(ctx context.Context, volume string) (Loss, error
 	if err != nil {
 		return Loss{}, err
 	}
-	s.cfg.Log.Warn("the loss of disks is accepted: the volume goes on with what one replica has", "volume", volume, "replica", best, "node", loss.Node)
+	s.cfg.Log.Warn("data loss accepted; the volume continues from one surviving replica",
+		"volume", volume, "replica", best, "node", loss.Node)
 	return loss, s.reopen(ctx, &o, loss.Node)
 }
 
@@ -106,7 +108,7 @@ func (s *supervisor) awaitSurvivor(ctx context.Context, o *v1alpha1.Volume) (bes
 	}
 }
 
-var errNothingLeft = errors.New("nothing is left to go on with")
+var errNothingLeft = errors.New("no surviving replica to recover from")
 
 // survivor chooses the replica with the longest log of those whose disks are there. All of them must answer.
 func (s *supervisor) survivor(ctx context.Context, o *v1alpha1.Volume) (best string, loss Loss, err error) {
@@ -123,7 +125,8 @@ func survivorOf(o *v1alpha1.Volume, hosted map[string]status.Hosted) (best strin
 		}
 		h, ok := hosted[m.Replica]
 		if !ok || h.Error != "" {
-			return "", loss, fmt.Errorf("replica %s on node %s does not answer, and may be the one that has most: mend that first (%s)", m.Replica, m.Node, cmp.Or(h.Error, "nobody serves it"))
+			return "", loss, fmt.Errorf("replica %s on node %s is not responding and may have the newest data; "+
+				"fix that first (%s)", m.Replica, m.Node, cmp.Or(h.Error, "no process serves it"))
 		}
 		if best == "" || transition.HasMore(&h, &chosen) {
 			best, chosen, loss = m.Replica, h, Loss{Volume: o.Name, Survivor: m.Replica, Node: m.Node, Applied: h.Applied}

@@ -31,17 +31,17 @@ func TestWhoGoesOnAlone(t *testing.T) {
 		best    string
 		refused string
 	}{
-		{"the longest log of one term", voter("c"), map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 12, 9), "c": at(3, 11, 11)}, "b", ""},
-		{"a newer term before a longer log", voter("c"), map[string]status.Hosted{"a": at(3, 500, 500), "b": at(2, 900, 400), "c": at(4, 100, 90)}, "c", ""},
-		{"the first of two that are alike", voter("c"), map[string]status.Hosted{"a": at(3, 12, 5), "b": at(3, 12, 12), "c": at(3, 12, 9)}, "a", ""},
-		{"a state before a log", voter("c"), map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 9, 9), "c": hollow}, "a", ""},
-		{"a log without a state, if there is nothing else", voter("c"), map[string]status.Hosted{"a": hollow, "b": hollow, "c": hollow}, "a", ""},
-		{"who leaves may have most", leaving, map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 9, 9), "c": at(3, 11, 9)}, "c", ""},
-		{"not one whose disk is lost", lost, map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 9, 9), "c": at(9, 90, 90)}, "a", ""},
-		{"not a witness", witness, map[string]status.Hosted{"a": at(3, 8, 8), "b": at(3, 9, 9), "c": at(9, 90, 0)}, "b", ""},
-		{"not a learner", learner, map[string]status.Hosted{"a": at(3, 8, 8), "b": at(3, 9, 9), "c": at(9, 90, 90)}, "b", ""},
-		{"one does not answer", voter("c"), map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 9, 9)}, "", "replica c on node node-c does not answer"},
-		{"one is not served", voter("c"), map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 9, 9), "c": broken}, "", "it stopped"},
+		{"longest log wins within a term", voter("c"), map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 12, 9), "c": at(3, 11, 11)}, "b", ""},
+		{"newer term beats longer log", voter("c"), map[string]status.Hosted{"a": at(3, 500, 500), "b": at(2, 900, 400), "c": at(4, 100, 90)}, "c", ""},
+		{"first member wins a tie", voter("c"), map[string]status.Hosted{"a": at(3, 12, 5), "b": at(3, 12, 12), "c": at(3, 12, 9)}, "a", ""},
+		{"complete replica beats rebuilding replica", voter("c"), map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 9, 9), "c": hollow}, "a", ""},
+		{"rebuilding replica is the last resort", voter("c"), map[string]status.Hosted{"a": hollow, "b": hollow, "c": hollow}, "a", ""},
+		{"leaving member is eligible", leaving, map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 9, 9), "c": at(3, 11, 9)}, "c", ""},
+		{"lost member is not eligible", lost, map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 9, 9), "c": at(9, 90, 90)}, "a", ""},
+		{"witness is not eligible", witness, map[string]status.Hosted{"a": at(3, 8, 8), "b": at(3, 9, 9), "c": at(9, 90, 0)}, "b", ""},
+		{"learner is not eligible", learner, map[string]status.Hosted{"a": at(3, 8, 8), "b": at(3, 9, 9), "c": at(9, 90, 90)}, "b", ""},
+		{"one replica does not respond", voter("c"), map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 9, 9)}, "", "replica c on node node-c is not responding"},
+		{"one replica reports an error", voter("c"), map[string]status.Hosted{"a": at(3, 10, 10), "b": at(3, 9, 9), "c": broken}, "", "it stopped"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			o := &v1alpha1.Volume{Name: "v", Members: []v1alpha1.Member{voter("a"), voter("b"), c.third}}
@@ -74,15 +74,15 @@ func TestStuck(t *testing.T) {
 		hosted map[string]status.Hosted
 		want   bool
 	}{
-		{"nobody knows a leader", map[string]status.Hosted{"a": alone, "b": alone}, true},
-		{"one knows a leader", map[string]status.Hosted{"a": alone, "b": led}, false},
-		{"one does not answer", map[string]status.Hosted{"a": alone}, false},
-		{"one is not served", map[string]status.Hosted{"a": alone, "b": broken}, false},
+		{"no replica knows a leader", map[string]status.Hosted{"a": alone, "b": alone}, true},
+		{"one replica knows a leader", map[string]status.Hosted{"a": alone, "b": led}, false},
+		{"one replica does not respond", map[string]status.Hosted{"a": alone}, false},
+		{"one replica reports an error", map[string]status.Hosted{"a": alone, "b": broken}, false},
 	} {
 		o := &v1alpha1.Volume{Phase: v1alpha1.VolumeReady, Replicas: 3, Members: []v1alpha1.Member{a, learner, lost}}
 		require.Equal(t, c.want, stuck(o, c.hosted), c.name)
 		o.Phase = v1alpha1.VolumeBootstrapping
-		require.False(t, stuck(o, c.hosted), "%s: it is just being made", c.name)
+		require.False(t, stuck(o, c.hosted), "%s: a bootstrapping volume is not stuck", c.name)
 	}
-	require.False(t, stuck(&v1alpha1.Volume{Phase: v1alpha1.VolumeReady, Members: []v1alpha1.Member{a}}, map[string]status.Hosted{"a": alone}), "one copy has no leader")
+	require.False(t, stuck(&v1alpha1.Volume{Phase: v1alpha1.VolumeReady, Members: []v1alpha1.Member{a}}, map[string]status.Hosted{"a": alone}), "a single-replica volume needs no leader")
 }

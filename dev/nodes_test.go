@@ -76,7 +76,7 @@ func TestAKeeperMakesWayForAPod(t *testing.T) {
 	release()
 	r.waitReady()
 	r.processes("db-0@node-0", "db-1@node-1", "keeper-node-2@node-2")
-	require.Contains(t, r.out.String(), "making way for a pod")
+	require.Contains(t, r.out.String(), "stopping keeper so that a pod can take over")
 	r.stop()
 
 	// Scaled to zero: keepers serve what is there, and the pod's return takes its place again.
@@ -94,14 +94,14 @@ func TestAKeeperMakesWayForAPod(t *testing.T) {
 func TestTooFewNodes(t *testing.T) {
 	t.Parallel()
 	_, err := expand(workloads(t, replicated("db", "default", 1)), 2, &podPlacement{Pods: map[string]string{}}, slog.New(slog.DiscardHandler))
-	require.ErrorContains(t, err, "--nodes 2: a volume with 3 copies needs 3 nodes")
+	require.ErrorContains(t, err, "--nodes 2: a volume with 3 replicas needs 3 nodes")
 	p := &podPlacement{Pods: map[string]string{}}
 	_, err = expand(workloads(t, replicated("db", "default", 1)), 0, p, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	require.Len(t, p.Nodes, 3)
 	p.Nodes, p.Failed = []string{"node-0", "node-4"}, []string{"node-1", "node-5"}
 	p.grow(3)
-	require.Equal(t, []string{"node-0", "node-4", "node-6"}, p.Nodes, "a name is used once")
+	require.Equal(t, []string{"node-0", "node-4", "node-6"}, p.Nodes, "node names must not be reused")
 }
 
 func TestANodeFails(t *testing.T) {
@@ -176,7 +176,7 @@ func TestWhatVolumesHearOfAFailure(t *testing.T) {
 	require.Equal(t, "e", here.OwnerNode)
 	require.Equal(t, v1alpha1.Member{Replica: "a", Node: "a", Role: v1alpha1.RoleLeaving, Lost: true}, here.Members[0])
 	there := get("there")
-	require.Equal(t, []string{"b", "c", "a"}, there.Nodes, "the delay is not over")
+	require.Equal(t, []string{"b", "c", "a"}, there.Nodes, "the replacement delay has not expired")
 	require.Equal(t, v1alpha1.Member{Replica: "a", Node: "a", Role: v1alpha1.RoleVoter, Lost: true}, there.Members[0])
 	single := get("single")
 	require.True(t, single.MajorityLost())
@@ -188,7 +188,7 @@ func TestWhatVolumesHearOfAFailure(t *testing.T) {
 	require.Equal(t, v1alpha1.RoleLeaving, there.Members[0].Role)
 	filling := get("filling")
 	require.Equal(t, []string{"b", "c", "e"}, filling.Nodes)
-	require.Len(t, filling.Members, 3, "a learner that is gone does not count, and needs no exchange")
+	require.Len(t, filling.Members, 3, "a lost learner does not vote, so it is removed directly")
 	require.False(t, filling.MajorityLost())
 }
 
@@ -203,7 +203,7 @@ func TestReplacementWaitsForItsTime(t *testing.T) {
 	require.Len(t, s.placed.Faults, 1)
 	again, err := loadPlacement(s.layout.placement())
 	require.NoError(t, err)
-	require.Len(t, again.Faults, 1, "a restart of dev forgets nothing")
+	require.Len(t, again.Faults, 1, "pending replacements must survive a restart")
 	s.placed.Faults[0].Due = time.Now().Add(-time.Second)
 	s.replaceDue(t.Context())
 	require.Empty(t, s.placed.Faults)

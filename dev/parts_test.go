@@ -44,7 +44,7 @@ func TestExpand(t *testing.T) {
 	require.Equal(t, "node-3", node["agent-node-3"])
 
 	_, err := expand([]webhook.Workload{workload("Pod", "default", "a.b", 1), workload("Pod", "a", "b", 1)}, 0, &podPlacement{Pods: map[string]string{}}, nil)
-	require.ErrorContains(t, err, "two pods are called a.b")
+	require.ErrorContains(t, err, "two pods are named a.b")
 }
 
 func TestVolumesAreUnique(t *testing.T) {
@@ -97,7 +97,7 @@ func TestSidecarCommand(t *testing.T) {
 
 	p.template.Spec.InitContainers[0].Env[0].ValueFrom = field("status.phase")
 	_, err = sidecarCommand(p, "/d", "uid-1", nil)
-	require.ErrorContains(t, err, "pod shop.db-0: environment variable POD_NAME: dev does not know the field status.phase")
+	require.ErrorContains(t, err, "pod shop.db-0: environment variable POD_NAME: remora dev does not support the field status.phase")
 }
 
 func TestBackoff(t *testing.T) {
@@ -160,7 +160,7 @@ other.data-x-0   x        node-1  other.keeper-node-1  voter          InSync   1
 	require.NoError(t, WriteTable(&b, status.Report{Pods: []status.Pod{{Name: "db-0", Volumes: []status.Volume{{
 		Name: "data", Volume: "data-db-0", State: status.Mounted, Replicas: []status.Replica{{State: status.Syncing}, {State: status.Offline}, {State: status.Offline}},
 	}}, Hosted: []status.Hosted{{Volume: "data-db-0", Term: 7}}}}}))
-	require.Contains(t, b.String(), "  0/3 (1 Syncing, 2 Offline), no leader: changes wait  ")
+	require.Contains(t, b.String(), "  0/3 (1 Syncing, 2 Offline), no leader: writes are blocked  ")
 	b.Reset()
 	require.NoError(t, WriteTable(&b, status.Report{Pods: []status.Pod{{Name: "db-0", Volumes: []status.Volume{{
 		Name: "data", Volume: "data-db-0", State: status.Mounted, Replicas: []status.Replica{

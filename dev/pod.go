@@ -104,7 +104,7 @@ func (p *pod) waitReady(ctx context.Context) error {
 			return ctx.Err()
 		case <-i.ended: // by restart-pod
 		case <-tick.C:
-			p.log.Info("still waiting for the sidecar to serve", "log", p.sink.Path)
+			p.log.Info("still waiting for the sidecar to serve the pod's volumes", "log", p.sink.Path)
 		}
 	}
 }
@@ -176,7 +176,8 @@ func (p *pod) reloadRunning(ctx context.Context, i *instance) error {
 		same = same && i.mounts[v.Name] != nil && i.mounts[v.Name].Block() == (v.FSType != "")
 	}
 	if !same {
-		return fmt.Errorf("pod %s is as it was: the manifests give it other volumes now, which needs: remora dev restart-pod %s", p.title, p.title)
+		return fmt.Errorf("pod %s was not changed: its set of volumes differs in the manifests, which requires: "+
+			"remora dev restart-pod %s", p.title, p.title)
 	}
 	if err := i.setCommand(want); err != nil {
 		return err

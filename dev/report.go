@@ -227,12 +227,12 @@ Try in another terminal:
   cp -r /etc %[2]s && du -sh %[2]s
   %[1]s status --dir %[3]s
   %[1]s dev restart-pod %[4]s --dir %[3]s
-  kill -9 <PID of status>      # the mount waits, the next sidecar goes on
+  kill -9 <PID of status>      # I/O pauses until the sidecar has restarted
 %[7]s
 Traces of every I/O: %[5]s
 Logs: %[6]s
 %[8]s
-Ctrl-C stops. The data stays in %[3]s: start again and it is there.
+Ctrl-C stops. The data stays in %[3]s and is used again at the next start.
 
 `, cmp.Or(s.cfg.Command, "remora"), mount, string(s.layout), first.title, s.otlp(first.title),
 		strings.Join(append([]string{s.layout.log(first.title)}, s.cfg.Links...), "\n"), s.nodeHint(first), s.bucketHint())
@@ -245,6 +245,6 @@ func (s *supervisor) nodeHint(p *pod) string {
 	if slices.ContainsFunc(want.spec.Volumes, func(v spec.Volume) bool { return v.Replicas < 2 }) {
 		return ""
 	}
-	return fmt.Sprintf("  %s dev fail-node %s --dir %s      # the pod's node is gone, with its disk: it goes on elsewhere\n",
+	return fmt.Sprintf("  %s dev fail-node %s --dir %s      # lose the node and its disk; the pod moves to a new node\n",
 		cmp.Or(s.cfg.Command, "remora"), want.node, s.layout)
 }

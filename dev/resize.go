@@ -38,10 +38,11 @@ func (s *supervisor) resize(ctx context.Context, volume string, n int) (Resized,
 	}
 	r := Resized{Volume: volume, Replicas: n, Before: o.Copies()}
 	if n != 1 && n != 3 && n != 5 {
-		return r, fmt.Errorf("%d replicas: allowed: 1, 3, 5: an even number survives no more losses than one less", n)
+		return r, fmt.Errorf("%d replicas: allowed: 1, 3, 5: an even count tolerates no more failures than one replica fewer", n)
 	}
 	if o.Witness != "" {
-		return r, fmt.Errorf("volume %s has two copies and a witness, and this number cannot be changed: nothing was; make a volume of class replicated, and copy the files", volume)
+		return r, fmt.Errorf("volume %s has two replicas and a witness, which cannot be changed; create a volume "+
+			"of class replicated and copy the files to it", volume)
 	}
 	if err := transition.CheckResize(&o); err != nil {
 		return r, fmt.Errorf("volume %s: %w; nothing was changed", volume, err)
@@ -64,7 +65,7 @@ func (s *supervisor) resize(ctx context.Context, volume string, n int) (Resized,
 			return err
 		}
 		if now.Copies() != r.Before || !slices.Equal(now.Nodes, o.Nodes) {
-			return fmt.Errorf("volume %s has changed meanwhile; look at `remora status` and try again", volume)
+			return fmt.Errorf("volume %s was modified concurrently; check `remora status` and retry", volume)
 		}
 		if n < r.Before {
 			return transition.Shrink(now, n, inSync)
@@ -76,7 +77,7 @@ func (s *supervisor) resize(ctx context.Context, volume string, n int) (Resized,
 		return r, err
 	}
 	r.Nodes = resized.Nodes
-	s.cfg.Log.Info("a volume gets another number of replicas", "volume", volume, "replicas", n, "before", r.Before, "nodes", r.Nodes)
+	s.cfg.Log.Info("changing the number of replicas", "volume", volume, "replicas", n, "before", r.Before, "nodes", r.Nodes)
 	s.attendSoon()
 	return r, nil
 }
@@ -100,7 +101,7 @@ func (s *supervisor) moreNodes(ctx context.Context, o *v1alpha1.Volume, n int) (
 		}
 	}
 	if len(have) < n {
-		return nil, fmt.Errorf("%d copies need %d nodes that have not failed, and there are %v", n, n, s.nodes())
+		return nil, fmt.Errorf("%d replicas need %d working nodes, but there are only %v", n, n, s.nodes())
 	}
 	return have, nil
 }
@@ -126,7 +127,7 @@ func (s *supervisor) awaitInSync(ctx context.Context, o *v1alpha1.Volume, n int)
 			return inSync, nil
 		}
 		if time.Now().After(end) || ctx.Err() != nil {
-			return nil, fmt.Errorf("volume %s: %w: wait, and try again; nothing was changed", o.Name, err)
+			return nil, fmt.Errorf("volume %s: %w; wait and retry; nothing was changed", o.Name, err)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}

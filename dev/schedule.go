@@ -29,7 +29,7 @@ func (s *supervisor) checkSnapshots(ctx context.Context) error {
 			return fmt.Errorf("SnapshotSchedule %s: %w", o.Name, errNoBucket)
 		case len(o.Spec.Hooks.Before)+len(o.Spec.Hooks.After) > 0 && !s.cfg.AllowHooks:
 			return fmt.Errorf("SnapshotSchedule %s has hooks, which would run as root on this machine: "+
-				"read them, and add --allow-hooks", o.Name)
+				"review them, then add --allow-hooks", o.Name)
 		}
 	}
 	for _, p := range s.pods() {
@@ -42,7 +42,7 @@ func (s *supervisor) checkSnapshots(ctx context.Context) error {
 	return nil
 }
 
-var errNoBucket = errors.New("it needs a bucket: start remora dev with --bucket URL, or by make dev")
+var errNoBucket = errors.New("a bucket is required; start remora dev with --bucket URL, or use make dev")
 
 // checkFrom looks for the snapshot of a new volume. A bucket that does not answer yet is left to the sidecar.
 func (s *supervisor) checkFrom(ctx context.Context, p *podSpec, v spec.Volume) error {
@@ -99,9 +99,9 @@ func (s *supervisor) followSchedule(ctx context.Context, o v1alpha1.SnapshotSche
 		log := s.cfg.Log.With("snapshot", title(o.Namespace, name))
 		g := &group.Snapshot{Group: inventory.Group{Name: name, Schedule: o.Name},
 			Inventory: Inventory(string(s.layout), o.Namespace, s.cfg.Bucket.Objects),
-			Warn:      func(err error) { log.Warn("trouble with a scheduled snapshot", "err", err) }}
+			Warn:      func(err error) { log.Warn("non-fatal error during a scheduled snapshot", "err", err) }}
 		if err := TakeGroup(ctx, string(s.layout), o.Spec.SnapshotSpec, g); err != nil {
-			log.Error("a scheduled snapshot is skipped", "err", err)
+			log.Error("cannot take a scheduled snapshot; skipping it", "err", err)
 			continue
 		}
 		uploads.Go(func() { s.storeScheduled(ctx, g, times, log) })
@@ -110,15 +110,15 @@ func (s *supervisor) followSchedule(ctx context.Context, o v1alpha1.SnapshotSche
 
 func (s *supervisor) storeScheduled(ctx context.Context, g *group.Snapshot, times *schedule.Schedule, log *slog.Logger) {
 	if err := StoreGroup(ctx, g); err != nil {
-		log.Error("a scheduled snapshot is given up", "err", err)
+		log.Error("cannot upload a scheduled snapshot; discarding it", "err", err)
 		return
 	}
 	volumes, unread := s.auth(g.Inventory.Tenant).List(ctx)
 	deleted, err := g.Inventory.Prune(ctx, g.Schedule, times, func(id pack.Volume) bool {
 		return unread != nil || slices.ContainsFunc(volumes, func(v v1alpha1.Volume) bool { return v.UID == string(id) })
 	})
-	log.Info("a scheduled snapshot is stored", "consistency", g.Consistency, "deleted", deleted)
+	log.Info("scheduled snapshot stored", "consistency", g.Consistency, "deleted", deleted)
 	if err != nil && ctx.Err() == nil {
-		log.Warn("old snapshots are deleted after the next one", "err", err)
+		log.Warn("cannot prune old snapshots; retrying after the next snapshot", "err", err)
 	}
 }

@@ -34,7 +34,7 @@ func FindSidecars(ctx context.Context, dir, namespace string) (Sidecars, error) 
 	if namespace == "" {
 		s.Namespace = append(known, corev1.NamespaceDefault)[0]
 	} else if !slices.Contains(known, namespace) {
-		return s, fmt.Errorf("namespace %q has no pod here; write one of: %s", namespace, strings.Join(known, ", "))
+		return s, fmt.Errorf("namespace %q has no pod in this remora dev; use one of: %s", namespace, strings.Join(known, ", "))
 	}
 	return s, nil
 }

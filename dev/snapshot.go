@@ -51,8 +51,8 @@ func (s *supervisor) bucketAccess() (BucketAccess, error) {
 func CheckSize(ctx context.Context, dir, class string, size int64) error {
 	a, _ := AccessOf(ctx, dir) // without one, the pod is told when it starts
 	if most := a.MaxSizes[class]; most > 0 && size > most {
-		return fmt.Errorf("the volume had a size of %s, its class %s allows %s now, and a volume cannot "+
-			"shrink: raise maxSize of the class", humanSize(uint64(size)), class, humanSize(uint64(most)))
+		return fmt.Errorf("the volume had a size of %s, but its class %s now allows only %s, and a volume cannot "+
+			"shrink; raise maxSize of the class", humanSize(uint64(size)), class, humanSize(uint64(most)))
 	}
 	return nil
 }

@@ -82,6 +82,6 @@ func (s *supervisor) passSnapshots(r *http.Request) (json.RawMessage, error) {
 			return b.Bytes(), err
 		}
 	}
-	return nil, fmt.Errorf("volume %s: no pod of this remora dev has it, and only a volume that is mounted can "+
-		"be uploaded", r.PathValue("volume"))
+	return nil, fmt.Errorf("volume %s: no pod of this remora dev uses it, and snapshots require a mounted "+
+		"volume", r.PathValue("volume"))
 }

@@ -55,7 +55,7 @@ func (i *instance) unmountOne(m *holder.Mount) {
 	var ctx context.Context
 	var cancel func()
 	if m.Block() {
-		i.log.Info("writing the disk back", "mount", m.Target(), "stallLimit", stallLimit)
+		i.log.Info("flushing block volume before unmount", "mount", m.Target(), "stallLimit", stallLimit)
 		ctx, cancel = m.UntilStalled(context.Background(), stallLimit)
 	} else {
 		ctx, cancel = context.WithTimeout(context.Background(), unmountLimit)
@@ -66,12 +66,13 @@ func (i *instance) unmountOne(m *holder.Mount) {
 	case err == nil:
 		return
 	case errors.Is(err, holder.ErrBusy):
-		i.log.Warn("still in use; taken away from these processes", "mount", m.Target(), "pids", strings.Join(users(m.Target()), " "))
+		i.log.Warn("mount is still in use by other processes; detaching it",
+			"mount", m.Target(), "pids", strings.Join(users(m.Target()), " "))
 	default:
-		i.log.Warn("the sidecar did not answer while unmounting; forced", "mount", m.Target(), "err", err)
+		i.log.Warn("sidecar did not respond during unmount; forcing the unmount", "mount", m.Target(), "err", err)
 	}
 	if err := m.Detach(); err != nil {
-		i.log.Error("cannot detach", "mount", m.Target(), "err", err)
+		i.log.Error("cannot detach the mount", "mount", m.Target(), "err", err)
 	}
 }
 

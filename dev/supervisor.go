@@ -80,7 +80,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		scheduled.Go(func() { s.followSchedule(ctx, o, up) })
 	}
 	<-ctx.Done()
-	s.cfg.Log.Info("stopping")
+	s.cfg.Log.Info("stopping all pods")
 	scheduled.Wait() // hooks after a snapshot need the mounts
 	close(s.stopping)
 	s.removeReadyFile()
@@ -223,7 +223,7 @@ func (s *supervisor) bringUpGroup(ctx context.Context, n int) error {
 			if err := p.waitReady(ctx); err != nil {
 				return err
 			}
-			p.log.Info("ready", "node", p.wanted().node)
+			p.log.Info("pod is ready", "node", p.wanted().node)
 		}
 	}
 	for _, p := range s.groups[n] {
@@ -240,10 +240,10 @@ func (s *supervisor) checkReadyFile() error {
 		return nil
 	}
 	if st, err := os.Stat(filepath.Dir(s.cfg.ReadyFile)); err != nil || !st.IsDir() {
-		return fmt.Errorf("--ready-file %s: its directory does not exist; make it, or choose another path", s.cfg.ReadyFile)
+		return fmt.Errorf("--ready-file %s: its directory does not exist; create it, or choose another path", s.cfg.ReadyFile)
 	}
 	if err := os.Remove(s.cfg.ReadyFile); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("--ready-file %s: what is there cannot be replaced: %w", s.cfg.ReadyFile, err)
+		return fmt.Errorf("--ready-file %s: cannot remove the existing file: %w", s.cfg.ReadyFile, err)
 	}
 	return nil
 }
@@ -326,7 +326,7 @@ func (s *supervisor) reread(ctx context.Context, title string) (*podSpec, error)
 	}
 	workloads, err := s.cfg.Reload()
 	if err != nil {
-		return nil, fmt.Errorf("pod %s is as it was, since the manifests cannot be used any more: %w", title, err)
+		return nil, fmt.Errorf("pod %s was not changed: cannot reload the manifests: %w", title, err)
 	}
 	placed, err := loadPlacement(s.layout.placement())
 	if err != nil {
@@ -344,5 +344,5 @@ func (s *supervisor) reread(ctx context.Context, title string) (*podSpec, error)
 			}
 		}
 	}
-	return nil, fmt.Errorf("pod %s is not in the manifests any more: put it back, or stop remora dev and start it again", title)
+	return nil, fmt.Errorf("pod %s is no longer in the manifests; add it back, or restart remora dev", title)
 }

@@ -28,7 +28,7 @@ func WriteTable(w io.Writer, r status.Report) error {
 		for _, v := range p.Volumes {
 			have := copies(v.Replicas)
 			if v.State == status.Mounted && len(v.Replicas) > 1 && leads[tenant(&p)+v.Volume] == "" {
-				have += ", no leader: changes wait"
+				have += ", no leader: writes are blocked"
 			}
 			if v.InBucket > 0 {
 				have += ", " + humanSize(v.InBucket) + " in the bucket"
@@ -164,7 +164,7 @@ func copies(replicas []status.Replica) string {
 		text += " (" + strings.Join(order, ", ") + ")"
 	}
 	if witness != "" && good < 2 {
-		witness += ", one copy"
+		witness += ", one replica"
 	}
 	return text + witness
 }

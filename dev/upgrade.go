@@ -41,7 +41,7 @@ func (s *supervisor) upgrade(ctx context.Context, title, path string) (pause tim
 	}
 	staged, err := s.stage(ctx, cmp.Or(path, s.exe))
 	if err != nil {
-		return 0, fmt.Errorf("pod %s is as it was: %w", title, err)
+		return 0, fmt.Errorf("pod %s was not changed: %w", title, err)
 	}
 	if k != nil {
 		return k.renew(ctx, staged)
@@ -57,7 +57,7 @@ func (s *supervisor) stage(ctx context.Context, path string) (staged string, err
 	}
 	defer in.Close()
 	if st, err := in.Stat(); err != nil || !st.Mode().IsRegular() || st.Mode()&0o111 == 0 {
-		return "", errors.Join(err, fmt.Errorf("--binary %s: is not a program: it must be a regular file with mode x", path))
+		return "", errors.Join(err, fmt.Errorf("--binary %s: is not an executable regular file", path))
 	}
 	if staged, err = s.copyProgram(in); err != nil {
 		return "", fmt.Errorf("copy --binary %s to %s: %w", path, s.layout.bin(), err)
@@ -107,18 +107,19 @@ func (p *pod) upgrade(ctx context.Context, program string) (pause time.Duration,
 	pause, err = i.swap(program)
 	switch {
 	case err == nil:
-		p.log.Info("upgraded", "program", program, "pause", pause.Round(time.Millisecond).String())
+		p.log.Info("sidecar upgraded", "program", program, "pause", pause.Round(time.Millisecond).String())
 		return pause, nil
 	case errors.Is(err, errStopping):
 		return 0, err
 	}
 	p.setProgram(old)
-	p.log.Error("the new binary does not serve; going back to the old one", "program", program, "err", err)
+	p.log.Error("new binary failed to serve the volumes; rolling back", "program", program, "err", err)
 	back, backErr := i.swap(p.sidecarProgram())
 	if backErr != nil {
-		return 0, fmt.Errorf("pod %s: the new binary does not serve: %w; and the old one, which is back, does not either: %w", p.title, err, backErr)
+		return 0, fmt.Errorf("pod %s: the new binary failed: %w; after the rollback, the old binary failed too: %w",
+			p.title, err, backErr)
 	}
-	return 0, fmt.Errorf("pod %s: the new binary does not serve: %w; the old one is back and serves, after a pause of %v in all", p.title, err,
+	return 0, fmt.Errorf("pod %s: the new binary failed: %w; rolled back to the old binary after a total pause of %v", p.title, err,
 		(pause + back).Round(time.Millisecond))
 }
 
@@ -150,13 +151,14 @@ func (i *instance) swap(program string) (pause time.Duration, err error) {
 			return time.Since(begin), nil
 		}
 		if now.died >= manyDeaths {
-			return time.Since(begin), fmt.Errorf("it died %d times before it served: %s (log: %s)", now.died, now.lastSaid, i.sink.Path)
+			return time.Since(begin), fmt.Errorf("the sidecar died %d times during startup: %s (log: %s)",
+				now.died, now.lastSaid, i.sink.Path)
 		}
 		select {
 		case <-i.s.stopping:
 			return 0, errStopping
 		case <-over:
-			return time.Since(begin), fmt.Errorf("it did not serve within %v (log: %s)", limit, i.sink.Path)
+			return time.Since(begin), fmt.Errorf("the sidecar did not serve its volumes within %v (log: %s)", limit, i.sink.Path)
 		case <-tick.C:
 		}
 	}

@@ -72,21 +72,21 @@ func TestUpgradeToWhatDoesNotServe(t *testing.T) {
 	pid := r.pid("db-0", 0)
 	for _, c := range []struct{ path, says string }{
 		{"/no/such", "no such file"},
-		{t.TempDir(), "is not a program"},
+		{t.TempDir(), "is not an executable"},
 		{binary(t, "exit 3"), "is not a remora binary"},
 	} {
 		_, err := upgradeAll(r.dir, "db-0", c.path)
 		require.ErrorContains(t, err, c.says)
-		require.ErrorContains(t, err, "pod db-0 is as it was")
+		require.ErrorContains(t, err, "pod db-0 was not changed")
 		require.Equal(t, pid, r.pid("db-0", 0))
 	}
 	for _, c := range []struct{ script, says string }{
-		{`[ $2 = --help ] || { echo it cannot >&2; exit 1; }`, "it died 3 times before it served: it cannot"},
-		{`[ $2 = --help ] || exec sleep 1000`, "it did not serve within 16s"},
+		{`[ $2 = --help ] || { echo it cannot >&2; exit 1; }`, "died 3 times during startup: it cannot"},
+		{`[ $2 = --help ] || exec sleep 1000`, "did not serve its volumes within 16s"},
 	} {
 		_, err := upgradeAll(r.dir, "db-0", binary(t, c.script))
 		require.ErrorContains(t, err, c.says)
-		require.ErrorContains(t, err, "the old one is back and serves")
+		require.ErrorContains(t, err, "rolled back to the old binary")
 		require.NoError(t, r.look("db-0"))
 	}
 }
@@ -106,13 +106,13 @@ func TestHangBudget(t *testing.T) {
 	require.Regexp(t, "Software caused connection abort|Transport endpoint is not connected", out)
 	require.Greater(t, time.Since(begin), budget/2) // it begins with the death, which the supervisor may have seen first
 	r.eventually("a line in the log", func() bool {
-		return strings.Contains(r.out.String(), "nobody served the volume for longer than the hang budget")
+		return strings.Contains(r.out.String(), "no sidecar served the volume within the hang budget")
 	})
 	require.Contains(t, r.out.String(), "volume=data-db-0")
 	release()
 	r.pid("db-0", pid)
 	require.NoError(t, r.look("db-0"))
-	require.Equal(t, 1, strings.Count(r.out.String(), "nobody served the volume"))
+	require.Equal(t, 1, strings.Count(r.out.String(), "no sidecar served the volume"))
 	require.Len(t, mountsBelow(t, r.dir), 1)
 }
 
@@ -125,6 +125,6 @@ func TestASidecarThatDoesNotAnswerIsReplaced(t *testing.T) {
 	require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
 	require.NoError(t, r.look("db-0"))
 	require.NotEqual(t, pid, r.pid("db-0", pid))
-	require.Contains(t, r.out.String(), "the sidecar runs but does not answer")
-	require.NotContains(t, r.out.String(), "nobody served the volume")
+	require.Contains(t, r.out.String(), "sidecar is running but not responding")
+	require.NotContains(t, r.out.String(), "no sidecar served the volume")
 }

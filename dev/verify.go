@@ -87,11 +87,12 @@ func nobodyServes(report *status.Report, volume string) error {
 			switch known = append(known, tenant(&p)+v.Volume); {
 			case tenant(&p)+v.Volume != volume:
 			case len(v.Replicas) < 2:
-				return fmt.Errorf("it has one copy, so there is nothing to compare; `remora check` verifies what nobody serves, and `remora dev replicas %s 3` gives it three", volume)
+				return fmt.Errorf("the volume has one replica, so there is nothing to compare; use `remora check` "+
+					"for offline replicas, or `remora dev replicas %s 3` to add replicas", volume)
 			case v.State == status.Mounted:
-				return errors.New("its other copies are just being made: try again when remora status has them in sync")
+				return errors.New("the other replicas are still being created; retry when remora status shows them in sync")
 			default:
-				return fmt.Errorf("none of its replicas is served now (it is %s): see remora status", v.State)
+				return fmt.Errorf("no replica of the volume is online (state %s); see remora status", v.State)
 			}
 		}
 	}

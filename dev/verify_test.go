@@ -16,7 +16,7 @@ func TestNobodyServes(t *testing.T) {
 		{Name: "web-0", Volumes: []status.Volume{{Name: "data", Volume: "data-web-0", State: status.Mounted, Replicas: several[:1]}}},
 		{Name: "other.keeper-node-1", Node: "node-1", Hosted: []status.Hosted{{Volume: "data-db-0"}}},
 	}}
-	require.EqualError(t, nobodyServes(r, "data-db-0"), "none of its replicas is served now (it is MajorityLost): see remora status")
-	require.ErrorContains(t, nobodyServes(r, "data-web-0"), "it has one copy, so there is nothing to compare")
+	require.EqualError(t, nobodyServes(r, "data-db-0"), "no replica of the volume is online (state MajorityLost); see remora status")
+	require.ErrorContains(t, nobodyServes(r, "data-web-0"), "has one replica, so there is nothing to compare")
 	require.EqualError(t, nobodyServes(r, "nix"), `unknown volume "nix"; there are: data-db-0, data-web-0, other.data-db-0`)
 }

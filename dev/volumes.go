@@ -84,7 +84,8 @@ func (s *supervisor) makeVolume(ctx context.Context, p *podSpec, name string, v 
 func (s *supervisor) choose(ctx context.Context, first string, n int) ([]string, error) {
 	nodes := s.nodes()
 	if len(nodes) < n {
-		return nil, fmt.Errorf("%d copies (a witness counts like one) need %d nodes, and there are %d (%v): start remora dev with --nodes %d", n, n, len(nodes), nodes, n)
+		return nil, fmt.Errorf("%d replicas (including any witness) need %d nodes, but there are %d (%v); "+
+			"start remora dev with --nodes %d", n, n, len(nodes), nodes, n)
 	}
 	load := map[string]int64{}
 	for _, o := range s.objects(ctx) {
@@ -243,7 +244,8 @@ func (s *supervisor) awaitOthers(ctx context.Context, title string) {
 		}
 		select {
 		case <-ctx.Done():
-			s.cfg.Log.Warn("a keeper makes way although a volume has not all of its replicas in sync", "keeper", title, "volume", waiting)
+			s.cfg.Log.Warn("timed out waiting for a volume's other replicas to sync; stopping the keeper anyway",
+				"keeper", title, "volume", waiting)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}

@@ -28,7 +28,7 @@ func (i *instance) notify(e holder.Event) {
 		}
 	}
 	if i.process, i.died = true, 0; i.once {
-		i.log.Info("served again", "pid", e.PID, "after", since(now, i.started), "away", since(now, i.away))
+		i.log.Info("volumes are served again", "pid", e.PID, "after", since(now, i.started), "away", since(now, i.away))
 	}
 	i.once, i.away = true, time.Time{}
 }
@@ -70,7 +70,8 @@ func (i *instance) watch(ctx context.Context) {
 		}
 		h := i.snapshot()
 		if silent := time.Since(h.answered); h.present != nil && h.process && silent > budget/2 {
-			i.log.Error("the sidecar runs but does not answer; killing it, so that another one goes on", "pid", h.present.PID, "silent", silent.Round(time.Millisecond).String())
+			i.log.Error("sidecar is running but not responding; killing it to force a restart",
+				"pid", h.present.PID, "silent", silent.Round(time.Millisecond).String())
 			h.present.Kill()
 		}
 	}
@@ -94,12 +95,13 @@ func (i *instance) overdue(budget time.Duration) map[string]time.Duration {
 func (i *instance) giveUp(volume string, waited time.Duration) {
 	m := i.mounts[volume]
 	if err := m.Abort(); err != nil {
-		i.log.Error("cannot abort the connection", "volume", i.object(volume), "err", err)
+		i.log.Error("cannot abort the FUSE connection", "volume", i.object(volume), "err", err)
 		return
 	}
-	i.log.Error("nobody served the volume for longer than the hang budget: its connection is aborted. Programs that waited got ECONNABORTED, "+
-		"and files that they have open there give ENOTCONN for good. The next sidecar that starts mounts it anew; restart the programs that "+
-		"used it then. If none starts, mend what its log says and run: remora dev restart-pod "+i.title,
+	i.log.Error("no sidecar served the volume within the hang budget; aborted its FUSE connection. Blocked calls "+
+		"failed with ECONNABORTED, and open files return ENOTCONN permanently. The next sidecar remounts the volume; "+
+		"then restart the applications that used it. If no sidecar starts, fix the error in its log and run: "+
+		"remora dev restart-pod POD",
 		"volume", i.object(volume), "mount", m.Target(), "unserved", waited.Round(time.Millisecond).String(),
 		"budget", i.s.cfg.HangBudget.String(), "log", i.sink.Path)
 }

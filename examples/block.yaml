@@ -1,4 +1,5 @@
-# A build machine whose work folder is a block volume: ext4 on a disk that Remora serves (docs/block.md).
+# A build machine whose work directory is a block volume: ext4 on a disk that Remora serves.
+# See docs/block.md.
 #
 #     make dev F=examples/block.yaml     # mounted at .remora-dev/pods/build-0/data
 #     kubectl apply -f examples/block.yaml
@@ -20,7 +21,7 @@ spec:
         remora.dev/volumes: data
         data.remora.dev/size: 4Gi
         data.remora.dev/mode: block
-        data.remora.dev/fs: ext4 # the default; or xfs
+        data.remora.dev/fs: ext4 # ext4 (the default) or xfs
     spec:
       containers:
         - name: build

@@ -1,8 +1,10 @@
-# The PostgreSQL of statefulset.yaml, as it moves from its claims to Remora with its data (docs/claims.md).
+# Migrates the PostgreSQL of statefulset.yaml from PersistentVolumeClaims to Remora, with its data.
+# See docs/claims.md.
 #
-# The claims stay what they were, in volumeClaimTemplates and on disk. The Remora volume has a name of its own, and an init container
-# copies into it what the claim holds: once for each pod, before PostgreSQL starts, and after the pod before it has stopped. A copy that is
-# interrupted begins again; a volume that has something else in it is left alone.
+# The claims are not changed, neither in volumeClaimTemplates nor on disk. The Remora volume has a
+# different name, and an init container copies the claim's data into it. The copy runs once per pod,
+# after the old pod has stopped and before PostgreSQL starts. An interrupted copy starts over. If the
+# volume already contains other data, the init container fails without overwriting anything.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -12,7 +14,7 @@ spec:
   replicas: 3
   updateStrategy:
     rollingUpdate:
-      partition: 2 # db-2 alone, at first
+      partition: 2 # migrate only db-2 at first
   selector:
     matchLabels:
       app: db
@@ -26,35 +28,35 @@ spec:
     spec:
       initContainers:
         - name: take-along
-          image: postgres:15 # the application's own, with its securityContext: that user may read the files
+          image: postgres:15 # use the application's image and securityContext, so the files are readable
           command:
             - sh
             - -c
             - |
               set -e
-              [ ! -e /new/.taken-along ] || exit 0 # done
+              [ ! -e /new/.taken-along ] || exit 0 # already copied
               cd /old
               set --
               for f in * .[!.]* ..?*; do
                 case $f in lost+found | .taken-along | .taking-along) continue ;; esac
                 [ ! -e "$f" ] && [ ! -L "$f" ] || set -- "$@" "$f"
               done
-              [ $# -gt 0 ] || exit 0 # the claim of a new replica
+              [ $# -gt 0 ] || exit 0 # empty claim, as for a new pod
               cd /new
               for f in * .[!.]* ..?*; do
                 case $f in lost+found | .taking-along) continue ;; esac
                 [ -e "$f" ] || [ -L "$f" ] || continue
-                [ -e .taking-along ] || { echo "$f is there already, and no copy has left it: nothing is overwritten"; exit 1; }
-                rm -rf -- "$f" # what an interrupted copy left
+                [ -e .taking-along ] || { echo "$f already exists and is not from an earlier copy; nothing was overwritten"; exit 1; }
+                rm -rf -- "$f" # left over from an interrupted copy
               done
               touch .taking-along
               cd /old
               need=$(du -skc -- "$@" | tail -n 1 | cut -f 1)
-              room=$(df -Pk /new | tail -n 1 | tr -s ' ' | cut -d ' ' -f 4)
-              echo "$need KiB to copy, and room for $room"
-              [ "$need" -lt "$room" ] || { echo "too little room: the volume needs another size, or its node a larger disk"; exit 1; }
+              free=$(df -Pk /new | tail -n 1 | tr -s ' ' | cut -d ' ' -f 4)
+              echo "$need KiB to copy, $free KiB free"
+              [ "$need" -lt "$free" ] || { echo "not enough free space: increase the volume's size or the node's disk"; exit 1; }
               cp -a -- "$@" /new/
-              { chown "$(stat -c %u:%g .)" /new && chmod "$(stat -c %a .)" /new; } 2>/dev/null || true # who may not has what fsGroup gives
+              { chown "$(stat -c %u:%g .)" /new && chmod "$(stat -c %a .)" /new; } 2>/dev/null || true # without permission, keep what fsGroup set
               mv /new/.taking-along /new/.taken-along
               echo done
           volumeMounts:
@@ -70,12 +72,12 @@ spec:
             - name: PGDATA
               value: /var/lib/postgresql/data/pgdata
             - name: POSTGRES_HOST_AUTH_METHOD
-              value: trust # for trying out only
+              value: trust # insecure; for testing only
           ports:
             - name: postgres
               containerPort: 5432
           volumeMounts:
-            - name: store # it was data
+            - name: store # was "data" before the migration
               mountPath: /var/lib/postgresql/data
   volumeClaimTemplates:
     - metadata:

@@ -44,7 +44,7 @@ func TestTakeAlong(t *testing.T) {
 			write(t, fresh, "mine", "written since")
 			out, err = run()
 			require.Error(t, err)
-			require.Contains(t, out, "mine is there already")
+			require.Contains(t, out, "mine already exists")
 			require.Equal(t, []string{"mine"}, names(t, fresh))
 
 			write(t, fresh, ".taking-along", "") // from here on it is what an interrupted copy left
@@ -62,7 +62,7 @@ func TestTakeAlong(t *testing.T) {
 			require.NoError(t, err, out)
 			version, err := os.ReadFile(filepath.Join(fresh, "PG_VERSION"))
 			require.NoError(t, err)
-			require.Equal(t, "16\n", string(version), "copied again over what was written since")
+			require.Equal(t, "16\n", string(version), "a second run must not overwrite newer data")
 		})
 	}
 }
@@ -76,8 +76,8 @@ func TestTakeAlongWithoutRoom(t *testing.T) {
 	c.Env = []string{"PATH=" + tools + ":" + os.Getenv("PATH")}
 	out, err := c.CombinedOutput()
 	require.Error(t, err)
-	require.Contains(t, string(out), "room for 8\n")
-	require.Contains(t, string(out), "too little room")
+	require.Contains(t, string(out), ", 8 KiB free\n")
+	require.Contains(t, string(out), "not enough free space")
 	require.Equal(t, []string{".taking-along"}, names(t, fresh))
 }
 

@@ -1,4 +1,5 @@
-# A volume of 10 GiB of which each copy keeps 64 MiB on its disk. The rest is in the bucket: docs/cold-data.md.
+# A 10 GiB volume whose replicas each keep 64 MiB on local disk. The rest is evicted to the bucket.
+# See docs/cold-data.md.
 #     make dev F=examples/cold-data.yaml
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass

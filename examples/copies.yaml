@@ -1,4 +1,5 @@
-# A class for test environments: its copies are on one pool of nodes, and its volumes go two hours after their workload.
+# A class for test environments. Its replicas are placed on one node pool, and its volumes are
+# deleted two hours after their workload is deleted.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata:

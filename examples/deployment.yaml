@@ -1,11 +1,12 @@
-# A Git server. Its pod claims the Volume data-git-0, whatever the pod's name is; the next pod takes it over.
+# A Git server. Each pod of the Deployment uses the Volume data-git-0, regardless of the pod's name.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: git
 spec:
   replicas: 1
-  # A volume has one owner, so the old pod goes before the new one comes. RollingUpdate with maxSurge: 0 does it too.
+  # A volume has one owner, so the old pod must stop before the new pod starts.
+  # RollingUpdate with maxSurge: 0 also works.
   strategy:
     type: Recreate
   selector:
@@ -18,7 +19,7 @@ spec:
       annotations:
         remora.dev/volumes: data
         data.remora.dev/size: 20Gi
-        data.remora.dev/trace: slow # only I/O that took long
+        data.remora.dev/trace: slow # trace only slow I/O
     spec:
       containers:
         - name: gitea

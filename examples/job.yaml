@@ -1,4 +1,4 @@
-# A job with a scratch volume. The sidecar ends when the job's container does.
+# A job with a scratch volume. The sidecar exits when the job's container does.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -10,7 +10,7 @@ spec:
       annotations:
         remora.dev/volumes: work
         work.remora.dev/size: 5Gi
-        work.remora.dev/trace: "off" # in quotes: a bare off is false to Kubernetes
+        work.remora.dev/trace: "off" # quoted, because YAML parses a bare off as false
     spec:
       restartPolicy: Never
       containers:

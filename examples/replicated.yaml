@@ -1,4 +1,4 @@
-# A database with three copies of its volume, on three nodes: see docs/replication.md.
+# A database with three replicas of its volume, on three nodes. See docs/replication.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -14,7 +14,7 @@ spec:
       labels:
         app: db
       annotations:
-        remora.dev/volumes: data # the volumes of the pod that Remora provides
+        remora.dev/volumes: data # the pod's volumes that Remora provides
         data.remora.dev/size: 2Gi
         data.remora.dev/class: replicated
     spec:
@@ -22,11 +22,11 @@ spec:
         - name: postgres
           image: postgres:15
           env:
-            # A folder below the mount, as the image's documentation asks for.
+            # The image's documentation recommends a subdirectory of the mount.
             - name: PGDATA
               value: /var/lib/postgresql/data/pgdata
             - name: POSTGRES_HOST_AUTH_METHOD
-              value: trust # for trying out only
+              value: trust # insecure; for testing only
           ports:
             - name: postgres
               containerPort: 5432

@@ -1,7 +1,7 @@
-# Each minute, one snapshot of all volumes of the pods with the label app=db: docs/schedules.md.
+# Snapshots all volumes of the pods labeled app=db together, every minute. See docs/schedules.md.
 #     make dev F="examples/statefulset.yaml examples/schedule.yaml"
 #     bin/remora snapshot group list
-# In a cluster their class needs a bucket: docs/cluster-snapshots.md.
+# In a cluster, the volumes' class must have a bucket. See docs/cluster-snapshots.md.
 apiVersion: remora.dev/v1alpha1
 kind: SnapshotSchedule
 metadata: {name: db}

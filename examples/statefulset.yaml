@@ -2,7 +2,7 @@
 #
 #     remora inject -f examples/statefulset.yaml | kubectl apply -f -
 #
-# Pod db-0 gets the Volume data-db-0. `remora dev` runs this file when it is given none.
+# Pod db-0 gets the Volume data-db-0. `remora dev` runs this manifest by default.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -18,18 +18,18 @@ spec:
       labels:
         app: db
       annotations:
-        remora.dev/volumes: data # the volumes of the pod that Remora provides
+        remora.dev/volumes: data # the pod's volumes that Remora provides
         data.remora.dev/size: 2Gi
     spec:
       containers:
         - name: postgres
           image: postgres:15
           env:
-            # A folder below the mount, as the image's documentation asks for.
+            # The image's documentation recommends a subdirectory of the mount.
             - name: PGDATA
               value: /var/lib/postgresql/data/pgdata
             - name: POSTGRES_HOST_AUTH_METHOD
-              value: trust # for trying out only
+              value: trust # insecure; for testing only
           ports:
             - name: postgres
               containerPort: 5432

@@ -1,4 +1,4 @@
-# A web request, its SQL statement and the fsyncs below it, as one trace (docs/tracing.md).
+# Records a web request, its SQL statement and the resulting fsyncs as one trace (docs/tracing.md).
 #   pip install opentelemetry-sdk opentelemetry-exporter-otlp-proto-http
 #   python3 examples/traceparent.py .remora-dev/pods/db-0/data/visits.db & curl -X POST localhost:8000
 import contextlib, http.server, os, sqlite3, sys
@@ -7,7 +7,7 @@ from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExport
 from opentelemetry.sdk.trace import TracerProvider, export
 
 provider = TracerProvider()
-provider.add_span_processor(export.BatchSpanProcessor(OTLPSpanExporter()))  # to localhost:4318
+provider.add_span_processor(export.BatchSpanProcessor(OTLPSpanExporter()))  # exports to localhost:4318
 tracer = provider.get_tracer("visits")
 db = sqlite3.connect(sys.argv[1], isolation_level=None)
 db.execute("CREATE TABLE IF NOT EXISTS visits (path)")
@@ -15,7 +15,7 @@ db.execute("CREATE TABLE IF NOT EXISTS visits (path)")
 def execute(statement, *values):
     with tracer.start_as_current_span(statement):
         propagate.inject(headers := {})
-        with contextlib.suppress(OSError):  # other file systems refuse it
+        with contextlib.suppress(OSError):  # other file systems reject this attribute
             os.setxattr(sys.argv[1], "remora.traceparent", headers["traceparent"].encode())
         db.execute(statement, values)
 

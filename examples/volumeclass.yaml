@@ -1,5 +1,5 @@
-# A class: what the administrator decides about volumes, and what users may decide within bounds. Every field of spec may be
-# left out. docs/annotations.md tells what each means.
+# A VolumeClass holds the administrator's settings for volumes and the limits for users' choices.
+# Every field of spec is optional. docs/annotations.md describes the fields.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata:
@@ -15,7 +15,7 @@ spec:
     default: slow
     allowed: [every, slow, ratio]
 ---
-# A pod that uses it, with the class's default size.
+# A pod that uses the class, with the class's default size.
 apiVersion: v1
 kind: Pod
 metadata:

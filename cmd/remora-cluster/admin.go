@@ -21,9 +21,10 @@ func adminCommands() []*cobra.Command {
 // kubectlFlags gives a command kubectl's ways to name a cluster.
 func kubectlFlags(c *cobra.Command) clientcmd.ClientConfig {
 	files, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
-	c.Flags().StringVar(&files.ExplicitPath, "kubeconfig", "", "the cluster of this `FILE` (default as kubectl)")
-	c.Flags().StringVar(&overrides.CurrentContext, "context", "", "this context of the kubeconfig")
-	c.Flags().StringVarP(&overrides.Context.Namespace, "namespace", "n", "", "of the volumes (default that of the context)")
+	c.Flags().StringVar(&files.ExplicitPath, "kubeconfig", "", "path to the kubeconfig `FILE` (default as kubectl)")
+	c.Flags().StringVar(&overrides.CurrentContext, "context", "", "kubeconfig context to use")
+	c.Flags().StringVarP(&overrides.Context.Namespace, "namespace", "n", "",
+		"namespace of the volumes (default that of the context)")
 	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(files, overrides)
 }
 
@@ -34,7 +35,7 @@ func inCluster(c *cobra.Command, run func(context.Context, *admin.Cluster, []str
 	if c.Args == nil {
 		c.Args = func(c *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return fmt.Errorf("%d arguments; usage: %s", len(args), c.UseLine())
+				return fmt.Errorf("expected 1 argument, got %d; usage: %s", len(args), c.UseLine())
 			}
 			return nil
 		}
@@ -42,7 +43,7 @@ func inCluster(c *cobra.Command, run func(context.Context, *admin.Cluster, []str
 	c.RunE = func(c *cobra.Command, args []string) error {
 		cfg, err := config.ClientConfig()
 		if err != nil {
-			return fmt.Errorf("no cluster: name one with --kubeconfig or KUBECONFIG: %w", err)
+			return fmt.Errorf("no cluster is configured; set --kubeconfig or KUBECONFIG: %w", err)
 		}
 		namespace, _, err := config.Namespace()
 		if err != nil {
@@ -59,8 +60,8 @@ func inCluster(c *cobra.Command, run func(context.Context, *admin.Cluster, []str
 
 func statusCommand() *cobra.Command {
 	c := &cobra.Command{Use: "status [VOLUME...]", Args: cobra.ArbitraryArgs,
-		Short: "Show volumes, their copies, and what is wrong with them", Example: "  kubectl remora status -n shop"}
-	all := c.Flags().BoolP("all-namespaces", "A", false, "of all namespaces")
+		Short: "Show volumes, their replicas and any problems", Example: "  kubectl remora status -n shop"}
+	all := c.Flags().BoolP("all-namespaces", "A", false, "show volumes in all namespaces")
 	output := c.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, names []string) error {
 		if err := doctor.CheckFormat(*output); err != nil {
@@ -74,26 +75,26 @@ func statusCommand() *cobra.Command {
 }
 
 func verifyCommand() *cobra.Command {
-	c := &cobra.Command{Use: "verify VOLUME", Short: "Compare the copies of a volume, while it is in use",
+	c := &cobra.Command{Use: "verify VOLUME", Short: "Compare the replicas of a volume while it is in use",
 		Example: "  kubectl remora verify -n shop data-db-0 --scrub"}
-	scrub := c.Flags().Bool("scrub", false, "also read all content, and heal bad blocks from the other copies")
-	limit := c.Flags().Duration("timeout", time.Hour, "how long to wait for the answer")
+	scrub := c.Flags().Bool("scrub", false, "also read all content, and repair corrupt blocks from other replicas")
+	limit := c.Flags().Duration("timeout", time.Hour, "how long to wait for the result")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		return in.Verify(ctx, args[0], *scrub, *limit)
 	})
 }
 
 func drainCheckCommand() *cobra.Command {
-	c := &cobra.Command{Use: "drain-check NODE", Short: "Say whether the volumes can spare a node, and if not, why",
+	c := &cobra.Command{Use: "drain-check NODE", Short: "Check whether all volumes keep quorum if a node is drained",
 		Example: "  kubectl remora drain-check n1"}
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error { return in.DrainCheck(ctx, args[0]) })
 }
 
 func evacuateCommand() *cobra.Command {
-	c := &cobra.Command{Use: "evacuate NODE", Short: "Move all copies off a node that is to go for good",
+	c := &cobra.Command{Use: "evacuate NODE", Short: "Move all replicas off a node before removing it permanently",
 		Example: "  kubectl remora evacuate n1 --wait 1h"}
-	cancel := c.Flags().Bool("cancel", false, "call it off")
-	wait := c.Flags().Duration("wait", 0, "wait so long until the node has no copy, and fail if it has")
+	cancel := c.Flags().Bool("cancel", false, "cancel the evacuation")
+	wait := c.Flags().Duration("wait", 0, "how long to wait for the node to have no replicas; fail if any remain")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		return in.Evacuate(ctx, args[0], *cancel, *wait)
 	})
@@ -101,9 +102,9 @@ func evacuateCommand() *cobra.Command {
 
 func undeleteCommand() *cobra.Command {
 	c := &cobra.Command{Use: "undelete [VOLUME | ID]", Args: cobra.MaximumNArgs(1),
-		Short:   "Bring a deleted volume back; without a name, list those that can be",
+		Short:   "Recover a deleted volume, or list the volumes that can be recovered",
 		Example: "  kubectl remora undelete -A\n  kubectl remora undelete -n shop data-db-0"}
-	all := c.Flags().BoolP("all-namespaces", "A", false, "list those of all namespaces")
+	all := c.Flags().BoolP("all-namespaces", "A", false, "list deleted volumes in all namespaces")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		if len(args) == 1 {
 			return in.Undelete(ctx, args[0])
@@ -116,15 +117,18 @@ func undeleteCommand() *cobra.Command {
 }
 
 func adoptCommand() *cobra.Command {
-	c := &cobra.Command{Use: "adopt VOLUME", Short: "Make a volume's object again from the nodes' disks, after etcd was lost",
+	c := &cobra.Command{Use: "adopt VOLUME",
+		Short:   "Recreate a Volume object from the replicas on disk after etcd was lost",
 		Example: "  kubectl remora adopt -n shop data-db-0"}
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error { return in.Adopt(ctx, args[0]) })
 }
 
 func acceptLossCommand() *cobra.Command {
-	c := &cobra.Command{Use: "accept-loss VOLUME", Short: "Go on with one copy of a volume whose other nodes are gone for good",
+	c := &cobra.Command{Use: "accept-loss VOLUME",
+		Short:   "Recover a volume that has permanently lost quorum from one surviving replica",
 		Example: "  kubectl remora accept-loss -n shop data-db-0 --accept-data-loss"}
-	confirmed := c.Flags().Bool("accept-data-loss", false, "do it: what only the other copies have is lost")
+	confirmed := c.Flags().Bool("accept-data-loss", false,
+		"confirm that writes stored only on the other replicas will be lost")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		return in.AcceptLoss(ctx, args[0], *confirmed)
 	})

@@ -11,7 +11,7 @@ import (
 func blockHelperCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    block.HelperCommand,
-		Short:  "Started by a holder for one operation on the disk of a block volume",
+		Short:  "Run one operation on the disk of a block volume (internal; started by a holder)",
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE:   func(*cobra.Command, []string) error { return block.RunHelper(os.Stdin, os.Stdout) },

@@ -24,9 +24,10 @@ func controllerCommand() *cobra.Command {
 	var kubeconfig, logFormat string
 	c := &cobra.Command{
 		Use:   "controller",
-		Short: "Run the controller: places copies, moves pods off lost nodes; the Deployment runs this, people do not",
-		Long: "Run the controller: it chooses the nodes of volumes, moves the pods of lost nodes, exchanges copies that stay\n" +
-			"away, holds drains back, and sees to deleted volumes (docs/cluster.md). No I/O waits for it.",
+		Short: "Run the controller, which places replicas and moves pods off lost nodes",
+		Long: `Run the controller. It places replicas on nodes, moves pods off lost nodes, replaces replicas that
+stay unavailable, blocks unsafe drains and cleans up deleted volumes (docs/cluster.md). It is not in
+the I/O path. The Deployment remora-controller runs this command.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			format, err := telemetry.ParseLogFormat(logFormat)
@@ -37,26 +38,32 @@ func controllerCommand() *cobra.Command {
 			log.SetLogger(logr.FromSlogHandler(cfg.Logger.Handler()))
 			klog.SetSlogLogger(cfg.Logger)
 			if cfg.Telemetry, err = telemetry.FromEnvironment(os.Getenv); err != nil {
-				cfg.Logger.Warn("variables of OpenTelemetry are not as they should be", "err", err)
+				cfg.Logger.Warn("invalid OpenTelemetry environment variables", "err", err)
 			}
 			if cfg.REST, err = clientcmd.BuildConfigFromFlags("", kubeconfig); err != nil {
-				return fmt.Errorf("configuration of the API server: %w", err)
+				return fmt.Errorf("load the Kubernetes client configuration: %w", err)
 			}
 			cfg.REST.UserAgent = "remora-controller/" + program.Read().Version
 			return controller.Run(cmd.Context(), cfg)
 		},
 	}
 	f := c.Flags()
-	f.DurationVar(&cfg.LostAfter, "lost-after", cfg.LostAfter, "a node that no keeper hears is lost when its Lease stands still for so long")
-	f.DurationVar(&cfg.FailoverEvery, "failover-every", cfg.FailoverEvery, "a pod of one name is moved at most once in this time")
-	f.DurationVar(&cfg.ReplaceAfter, "replace-after", cfg.ReplaceAfter, "a copy that is away for so long is made anew on another node")
-	f.DurationVar(&cfg.DrainedAfter, "drained-after", cfg.DrainedAfter, "the same, for a copy on a node that was drained")
-	f.DurationVar(&cfg.GarbageAfter, "garbage-after", cfg.GarbageAfter, "a copy that has left is deleted after so long, if all others are in sync")
+	f.DurationVar(&cfg.LostAfter, "lost-after", cfg.LostAfter,
+		"how long a node's Lease may go unrenewed before the node is considered lost, if no keeper reaches it either")
+	f.DurationVar(&cfg.FailoverEvery, "failover-every", cfg.FailoverEvery,
+		"minimum time between two failovers of a pod with the same name")
+	f.DurationVar(&cfg.ReplaceAfter, "replace-after", cfg.ReplaceAfter,
+		"how long a replica may be unavailable before it is rebuilt on another node")
+	f.DurationVar(&cfg.DrainedAfter, "drained-after", cfg.DrainedAfter,
+		"like --replace-after, for a replica on a drained node")
+	f.DurationVar(&cfg.GarbageAfter, "garbage-after", cfg.GarbageAfter,
+		"how long to keep the data of a removed replica; it is deleted only if all other replicas are in sync")
 	f.StringVar(&cfg.SidecarImage, "sidecar-image", os.Getenv("SIDECAR_IMAGE"),
-		"running pods get this image, one at a time; empty: none does (default SIDECAR_IMAGE of the environment)")
-	f.StringVar(&cfg.Namespace, "namespace", "remora-system", "where Remora is installed")
-	f.StringVar(&cfg.Listen, "listen", ":9446", "address of /healthz and /metrics: HOST:PORT; empty: none")
-	f.StringVar(&kubeconfig, "kubeconfig", "", "how to reach the API server; empty: as a pod does")
-	f.StringVar(&logFormat, "log-format", "json", "text or json")
+		"upgrade the sidecars of running pods to this image, one at a time; empty disables upgrades "+
+			"(default SIDECAR_IMAGE of the environment)")
+	f.StringVar(&cfg.Namespace, "namespace", "remora-system", "namespace in which Remora is installed")
+	f.StringVar(&cfg.Listen, "listen", ":9446", "HOST:PORT on which to serve /healthz and /metrics; empty disables them")
+	f.StringVar(&kubeconfig, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
+	f.StringVar(&logFormat, "log-format", "json", "log format: text or json")
 	return c
 }

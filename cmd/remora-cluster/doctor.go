@@ -13,7 +13,7 @@ import (
 // doctorCommand is `kubectl remora doctor`, and `remora doctor --kubeconfig`.
 func doctorCommand() *cobra.Command {
 	c := &cobra.Command{Use: "doctor", Args: cobra.NoArgs,
-		Short: "Say what would stop Remora in a cluster, what threatens its copies, and what mends it"}
+		Short: "Check the installation, nodes and volumes for problems and suggest fixes"}
 	output := c.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
 		if err := doctor.CheckFormat(*output); err != nil {

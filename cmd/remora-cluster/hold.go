@@ -25,11 +25,14 @@ func holdCommand() *cobra.Command {
 	var kubeconfig, logFormat string
 	c := &cobra.Command{
 		Use:   "hold",
-		Short: "Make and hold the mounts of one pod, in privileged mode; remora-init runs this, people do not",
-		Long: "Do the node plugin's work for the one pod whose privileged sidecar this is: make its FUSE mounts below --root, keep their descriptors while\n" +
-			"the sidecar comes and goes, claim its Volume objects, and give the sidecar its disk directories and keys. When it is told to end, nothing of\n" +
-			"it stays mounted. docs/privileged.md says what that needs, and what it does not give. Its arguments are the sidecar's; others than these\n" +
-			"are ignored.",
+		Short: "Create and hold the mounts of one pod in privileged mode",
+		Long: `Do the node plugin's work for one pod whose sidecar is privileged. remora-init runs this command.
+
+It creates the pod's FUSE mounts under --root, keeps their descriptors open across sidecar restarts,
+claims the pod's Volume objects, and provides the sidecar with disk directories and keys. On SIGTERM,
+it unmounts everything. See docs/privileged.md for requirements and limitations.
+
+The command receives the sidecar's arguments and ignores flags that are not listed here.`,
 		Args:               cobra.ArbitraryArgs,
 		FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true},
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -38,7 +41,7 @@ func holdCommand() *cobra.Command {
 				return err
 			}
 			if cfg.Root == "" || h.Disks == "" {
-				return errors.New("--root and --disks are needed; the injector sets them")
+				return errors.New("--root and --disks are required; the injector sets them")
 			}
 			cfg.Logger = telemetry.Logger(os.Stderr, format, slog.LevelInfo)
 			cfg.Version, cfg.Node = program.Read().Version, os.Getenv("NODE_NAME")
@@ -55,11 +58,13 @@ func holdCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&cfg.Root, "root", "", "where this container sees the node's folder of disk directories, with Bidirectional propagation")
-	f.StringVar(&h.Disks, "disks", "", "where the sidecar finds its disk directories and the socket")
-	f.DurationVar(&cfg.HangBudget, "hang-budget", 0, "how long programs wait on a mount whose sidecar is gone before they get errors (default 10m)")
-	f.DurationVar(&cfg.EndBudget, "end-budget", 0, "the same, in a pod that is being deleted (default 10s)")
-	f.StringVar(&kubeconfig, "kubeconfig", "", "how to reach the API server; empty: as a pod does")
-	f.StringVar(&logFormat, "log-format", "text", "text or json")
+	f.StringVar(&cfg.Root, "root", "",
+		"this container's path to the node's disk directories, mounted with Bidirectional propagation")
+	f.StringVar(&h.Disks, "disks", "", "directory in which the sidecar finds its disk directories and the socket")
+	f.DurationVar(&cfg.HangBudget, "hang-budget", 0,
+		"how long I/O waits on a mount that has no sidecar before it fails (default 10m)")
+	f.DurationVar(&cfg.EndBudget, "end-budget", 0, "like --hang-budget, for a terminating pod (default 10s)")
+	f.StringVar(&kubeconfig, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
+	f.StringVar(&logFormat, "log-format", "text", "log format: text or json")
 	return c
 }

@@ -23,10 +23,15 @@ func nodeCommand() *cobra.Command {
 	var kubeconfig, namespace, logFormat string
 	c := &cobra.Command{
 		Use:   "node",
-		Short: "Run the node plugin: makes the mounts of a node's pods; the DaemonSet runs this, people do not",
-		Long: "Run the node plugin, a CSI driver of inline volumes (remora.dev): it makes the FUSE mounts of the pods of one node, keeps their\n" +
-			"descriptors while sidecars come and go, and hands out disk directories. It needs root, the host's mounts (Bidirectional) at\n" +
-			"--kubelet-dir, and what docs/node.md says. Mounts stay when it ends.",
+		Short: "Run the CSI node plugin, which mounts volumes for a node's pods",
+		Long: `Run the node plugin, the CSI driver for inline volumes of type remora.dev. The DaemonSet remora-node
+runs this command.
+
+The plugin creates the FUSE mounts for the pods of one node, keeps their descriptors open across
+sidecar restarts, and assigns disk directories. Mounts stay in place when the plugin exits.
+
+It requires root, and the host's --kubelet-dir mounted with Bidirectional propagation. See
+docs/node.md for the other requirements.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			format, err := telemetry.ParseLogFormat(logFormat)
@@ -49,26 +54,37 @@ func nodeCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&cfg.Node, "node", os.Getenv("NODE_NAME"), "this node's name; the default is NODE_NAME of the environment")
+	f.StringVar(&cfg.Node, "node", os.Getenv("NODE_NAME"), "name of this node; defaults to $NODE_NAME")
 	f.StringVar(&cfg.KubeletDir, "kubelet-dir", "/var/lib/kubelet", "the kubelet's --root-dir, at the same path as on the host")
-	f.StringVar(&cfg.Root, "root", "/var/lib/remora", "where the disk directories are: a folder for each namespace, on the node's fast disk")
-	f.StringVar(&cfg.Kubelet, "kubelet", "", "this node's kubelet, IP or IP:PORT: it is asked when it evicts pods for want of disk space; volumes leave that much free")
-	f.StringVar(&cfg.EvictionHard, "eviction-hard", "", "when the kubelet evicts pods, written as its own flag: nodefs.available<10%,imagefs.available<15% (default: it is asked; where it does not say, this)")
-	f.StringVar(&cfg.Listen, "listen", ":9441", "address of /healthz, /readyz and /metrics: HOST:PORT; empty: none")
-	f.DurationVar(&cfg.HangBudget, "hang-budget", 0, "how long programs wait on a mount whose sidecar is gone before they get errors (default 10m)")
-	f.DurationVar(&cfg.EndBudget, "end-budget", 0, "the same, in a pod that is being deleted (default 10s)")
-	f.DurationVar(&cfg.Linger, "linger", 0, "how long a plugin that is told to stop waits for sidecars that are just restarting (default 15s)")
-	f.DurationVar(&cfg.Orders, "orders", 0, "how often orders to delete replicas are looked for: Volumes with the label remora.dev/delete-replica (default 30s)")
-	f.DurationVar(&cfg.Registration, "registration", 0, "how long to go on with a kubelet that does not register the driver (default 5m)")
-	f.BoolVar(&cfg.NoBlockVolumes, "no-block-volumes", false, "refuse mode block, in which this node's kernel reads a disk that a tenant's sidecar serves (docs/block.md)")
+	f.StringVar(&cfg.Root, "root", "/var/lib/remora",
+		"directory for replica data, with one subdirectory per namespace; put it on the node's fast disk")
+	f.StringVar(&cfg.Kubelet, "kubelet", "", "IP or IP:PORT of this node's kubelet, which is queried for its disk "+
+		"eviction thresholds; volumes leave that much space free")
+	f.StringVar(&cfg.EvictionHard, "eviction-hard", "", "the kubelet's eviction thresholds, in the syntax of its own "+
+		"flag: nodefs.available<10%,imagefs.available<15% (default: query the kubelet, and fall back to these values)")
+	f.StringVar(&cfg.Listen, "listen", ":9441",
+		"HOST:PORT on which to serve /healthz, /readyz and /metrics; empty disables them")
+	f.DurationVar(&cfg.HangBudget, "hang-budget", 0,
+		"how long I/O waits on a mount that has no sidecar before it fails (default 10m)")
+	f.DurationVar(&cfg.EndBudget, "end-budget", 0, "like --hang-budget, for a terminating pod (default 10s)")
+	f.DurationVar(&cfg.Linger, "linger", 0,
+		"how long to delay shutdown for sidecars that are restarting (default 15s)")
+	f.DurationVar(&cfg.Orders, "orders", 0,
+		"how often to poll for Volumes labeled remora.dev/delete-replica, which request a replica's deletion (default 30s)")
+	f.DurationVar(&cfg.Registration, "registration", 0,
+		"how long to keep running if the kubelet does not register the driver (default 5m)")
+	f.BoolVar(&cfg.NoBlockVolumes, "no-block-volumes", false,
+		"reject block volumes, for which this node's kernel reads a disk served by a tenant's sidecar (docs/block.md)")
 	if ip := os.Getenv("POD_IP"); ip != "" {
 		cluster.Address = net.JoinHostPort(ip, strconv.Itoa(health.Port))
 	}
 	f.StringVar(&cluster.Address, "report-address", cluster.Address,
-		"HOST:PORT at which the controller asks how the copies are; empty: volumes have one copy (default POD_IP of the environment, port 9444)")
-	f.StringVar(&cluster.KeyCache, "key-cache", "/run/remora", "a folder in memory, for keys while the API server is away")
-	f.StringVar(&namespace, "namespace", "remora-system", "where the Secrets with the volumes' keys are")
-	f.StringVar(&kubeconfig, "kubeconfig", "", "how to reach the API server; empty: as a pod does")
-	f.StringVar(&logFormat, "log-format", "json", "text or json")
+		"HOST:PORT at which the controller queries replica health; empty limits volumes to one replica "+
+			"(default POD_IP of the environment, port 9444)")
+	f.StringVar(&cluster.KeyCache, "key-cache", "/run/remora",
+		"in-memory directory that caches volume keys for API server outages")
+	f.StringVar(&namespace, "namespace", "remora-system", "namespace of the Secrets that hold the volume keys")
+	f.StringVar(&kubeconfig, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
+	f.StringVar(&logFormat, "log-format", "json", "log format: text or json")
 	return c
 }

@@ -31,7 +31,7 @@ func (t *clusterTarget) Flags(cmd *cobra.Command) {
 func (t *clusterTarget) Open(ctx context.Context) (observe.Sidecars, string, error) {
 	config, err := t.config.ClientConfig()
 	if err != nil {
-		return nil, "", fmt.Errorf("no cluster: name one with --kubeconfig or KUBECONFIG: %w", err)
+		return nil, "", fmt.Errorf("no cluster is configured; set --kubeconfig or KUBECONFIG: %w", err)
 	}
 	namespace, _, err := t.config.Namespace()
 	if err != nil {

@@ -11,19 +11,21 @@ import (
 )
 
 func snapshotCommand() *cobra.Command {
-	c := &cobra.Command{Use: "snapshot", Short: "Make snapshots of volumes in a bucket, list and delete them",
+	c := &cobra.Command{Use: "snapshot", Short: "Create, list and delete volume snapshots",
 		Args: cobra.NoArgs, RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	c.AddCommand(snapshotCreateCommand(), snapshotListCommand(), snapshotDeleteCommand())
 	return c
 }
 
 func snapshotCreateCommand() *cobra.Command {
-	c := &cobra.Command{Use: "create NAME", Short: "Store one moment of one or more volumes",
-		Long: "Store one moment of one or more volumes in the bucket of their class (docs/cluster-snapshots.md).\n" +
-			"A new volume begins with it if its pod has the annotation VOLUME.remora.dev/from: \"@NAME\".",
+	c := &cobra.Command{Use: "create NAME", Short: "Snapshot one or more volumes at the same point in time",
+		Long: `Snapshot one or more volumes at the same point in time, and upload the snapshots to the bucket of
+the volumes' class (docs/cluster-snapshots.md).
+
+To restore the snapshot to a new volume, annotate the pod with VOLUME.remora.dev/from: "@NAME".`,
 		Example: "  kubectl remora snapshot create monday -n shop -l app=db --before 'psql -c CHECKPOINT'"}
 	flags := groupflags.Add(c)
-	wait := c.Flags().Duration("wait", time.Hour, "how long to wait until it is stored; 0: do not wait")
+	wait := c.Flags().Duration("wait", time.Hour, "how long to wait for the upload to finish; 0 does not wait")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		s, err := flags.Spec(args[0])
 		if err != nil {
@@ -36,7 +38,7 @@ func snapshotCreateCommand() *cobra.Command {
 func snapshotListCommand() *cobra.Command {
 	c := &cobra.Command{Use: "list", Short: "List snapshots with their volumes", Args: cobra.NoArgs,
 		Example: "  kubectl remora snapshot list -n shop"}
-	all := c.Flags().BoolP("all-namespaces", "A", false, "of all namespaces")
+	all := c.Flags().BoolP("all-namespaces", "A", false, "list snapshots in all namespaces")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
 		if *all {
 			in.Namespace = ""

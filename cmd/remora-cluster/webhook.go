@@ -30,13 +30,18 @@ func webhookCommand() *cobra.Command {
 	own := admission.SelfSigned{}
 	c := &cobra.Command{
 		Use:   "webhook",
-		Short: "Serve Kubernetes' admission requests: give annotated pods their sidecar",
-		Long: `Serve Kubernetes' admission requests. Pods of namespaces with the label remora.dev/injection=enabled get their sidecar when they
-are created, exactly as ` + "`remora inject`" + ` would write it; pods and workloads whose annotations are wrong are refused with every reason at
-once. manifests/ runs it, docs/webhook.md explains it.
+		Short: "Run the admission webhook, which injects sidecars into pods",
+		Long: `Run the admission webhook (docs/webhook.md). The Deployment remora-webhook runs this command.
 
-Paths: ` + admission.PathMutatePods + `, ` + admission.PathValidatePods + `, ` + admission.PathMutateWorkloads + `, ` + admission.PathValidateWorkloads + `. The certificate is read from --tls-dir and again whenever it changes,
-or is the server's own (--self-signed).`,
+In namespaces labeled remora.dev/injection=enabled, the webhook adds the sidecar to annotated pods
+when they are created, exactly as "remora inject" would. It rejects pods and workloads with invalid
+annotations, and reports all errors at once.
+
+The TLS certificate is read from --tls-dir and reloaded when it changes. With --self-signed, the
+webhook generates its own.
+
+Paths: ` + strings.Join([]string{admission.PathMutatePods, admission.PathValidatePods,
+			admission.PathMutateWorkloads, admission.PathValidateWorkloads}, ", "),
 		Example: "  remora webhook --tls-dir=/tls --image=registry.example.com/remora:1.0\n  remora webhook --self-signed --namespace=remora-system --kubeconfig ~/.kube/config",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -66,29 +71,42 @@ or is the server's own (--self-signed).`,
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&mode, "mode", string(webhook.Node), "who makes the mounts: "+string(webhook.Node)+" (the node plugin), or "+string(webhook.Privileged)+" (each sidecar, in namespaces with the label "+webhook.LabelPrivileged+"="+webhook.PrivilegedAllowed+"; docs/privileged.md)")
-	f.StringVar(&cfg.Inject.Root, "root", webhook.DefaultRoot, "where the disk directories are on the nodes, in mode privileged")
-	f.StringVar(&cfg.Inject.KubeletDir, "kubelet-dir", "", "the kubelet's root directory, in mode privileged: lets containers "+
+	f.StringVar(&mode, "mode", string(webhook.Node), "component that creates the mounts: "+string(webhook.Node)+
+		" (the node plugin) or "+string(webhook.Privileged)+" (each sidecar, in namespaces labeled "+
+		webhook.LabelPrivileged+"="+webhook.PrivilegedAllowed+"; see docs/privileged.md)")
+	f.StringVar(&cfg.Inject.Root, "root", webhook.DefaultRoot,
+		"in privileged mode, the directory on each node that holds the disk directories")
+	f.StringVar(&cfg.Inject.KubeletDir, "kubelet-dir", "", "in privileged mode, the kubelet's root directory; lets containers "+
 		"restart after their sidecar's container was killed (default: the pod must be deleted)")
-	f.StringVar(&cfg.Inject.Image, "image", program.Read().Image(webhook.DefaultImage), "image of the sidecar")
-	f.StringArrayVar(&cfg.Inject.AllowedImages, "allow-image", nil, "another `IMAGE` that the sidecar of a running pod may be changed to, or a prefix before * (repeatable)")
-	f.StringVar(&cfg.User, "sidecar-user", admission.UserAuto, "as whom sidecars run: "+admission.UserFixed+" (65534), "+admission.UserPlatform+" (whoever the cluster gives them), or "+admission.UserAuto+" ("+admission.UserPlatform+" on OpenShift, which refuses others)")
+	f.StringVar(&cfg.Inject.Image, "image", program.Read().Image(webhook.DefaultImage), "sidecar image")
+	f.StringArrayVar(&cfg.Inject.AllowedImages, "allow-image", nil,
+		"additional `IMAGE` that a running pod's sidecar may be changed to; a trailing * matches a prefix (repeatable)")
+	f.StringVar(&cfg.User, "sidecar-user", admission.UserAuto, "user that sidecars run as: "+admission.UserFixed+
+		" (UID 65534), "+admission.UserPlatform+" (the UID that the cluster assigns) or "+admission.UserAuto+
+		" ("+admission.UserPlatform+" on OpenShift, which rejects other UIDs)")
 	f.StringVar(&cfg.Inject.OTLPEndpoint, "otlp-endpoint", "", "URL to which sidecars send traces (default: none are sent)")
-	f.StringArrayVar(&cfg.Inject.OTLPVariables, "otlp-variable", nil, "`NAME=VALUE` of OpenTelemetry for sidecars, such as OTEL_EXPORTER_OTLP_HEADERS=x-tenant=1 (repeatable; a certificate's file is read here; docs/tracing.md)")
-	f.StringVar(&cfg.Inject.Revision, "revision", "", "name of this injector where there are several, a canary's for example; see docs/webhook.md")
+	f.StringArrayVar(&cfg.Inject.OTLPVariables, "otlp-variable", nil, "OpenTelemetry variable `NAME=VALUE` for "+
+		"sidecars, such as OTEL_EXPORTER_OTLP_HEADERS=x-tenant=1 (repeatable; certificate files are read by the "+
+		"webhook; see docs/tracing.md)")
+	f.StringVar(&cfg.Inject.Revision, "revision", "",
+		"revision name of this injector if there are several, such as a canary; see docs/webhook.md")
 	f.StringVar(&cfg.Listen, "listen", ":9443", "address of the admission server (TLS)")
-	f.StringVar(&cfg.TLSDir, "tls-dir", "", "directory of tls.crt and tls.key, such as cert-manager's Secret")
-	f.BoolVar(&selfSigned, "self-signed", false, "make a certificate, keep it in a Secret, and write its authority into the webhook configurations")
+	f.StringVar(&cfg.TLSDir, "tls-dir", "", "directory that contains tls.crt and tls.key, such as a cert-manager Secret")
+	f.BoolVar(&selfSigned, "self-signed", false,
+		"generate a certificate, store it in a Secret, and write its CA into the webhook configurations")
 	f.StringVar(&own.Namespace, "namespace", fallback(os.Getenv("POD_NAMESPACE"), "remora-system"), "namespace of the Service and of the Secret, for --self-signed")
 	f.StringVar(&own.Service, "service", "remora-webhook", "Service that the API server calls, for --self-signed")
-	f.StringVar(&own.Secret, "secret", "remora-webhook-tls", "Secret of the certificate, for --self-signed")
-	f.StringVar(&own.Configuration, "configuration", "remora", "the mutating and the validating webhook configuration, for --self-signed")
-	f.StringVar(&cfg.Health, "health", ":8081", "address of /healthz and /readyz (plain HTTP; empty: not served)")
-	f.StringVar(&cfg.Metrics, "metrics", ":8080", "address of /metrics (plain HTTP; empty: not served)")
-	f.StringVar(&otlp, "otlp", "", "URL to which the webhook sends its own traces: http://HOST:4318 or grpc://HOST:4317 (default: what OTEL_EXPORTER_OTLP_ENDPOINT and its like say)")
-	f.DurationVar(&cfg.Drain, "drain", 5*time.Second, "go on serving for this long after SIGTERM, until the API server has heard of it")
+	f.StringVar(&own.Secret, "secret", "remora-webhook-tls", "Secret that stores the certificate, for --self-signed")
+	f.StringVar(&own.Configuration, "configuration", "remora",
+		"name of the mutating and validating webhook configurations, for --self-signed")
+	f.StringVar(&cfg.Health, "health", ":8081", "address of /healthz and /readyz (plain HTTP; empty disables it)")
+	f.StringVar(&cfg.Metrics, "metrics", ":8080", "address of /metrics (plain HTTP; empty disables it)")
+	f.StringVar(&otlp, "otlp", "", "URL to which the webhook sends its own traces: http://HOST:4318 or "+
+		"grpc://HOST:4317 (default: from OTEL_EXPORTER_OTLP_ENDPOINT and related variables)")
+	f.DurationVar(&cfg.Drain, "drain", 5*time.Second,
+		"how long to keep serving after SIGTERM, so that the API server can stop sending requests")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "kubeconfig `FILE` (default: $KUBECONFIG, or the pod's service account)")
-	f.StringVar(&logFormat, "log-format", "text", "text or json")
+	f.StringVar(&logFormat, "log-format", "text", "log format: text or json")
 	return c
 }
 
@@ -100,7 +118,7 @@ func ownTelemetry(log *slog.Logger, endpoint string) (telemetry.Config, error) {
 	env, _ := telemetry.ForChild(os.Getenv, endpoint)
 	cfg, err := telemetry.FromList(env)
 	if err != nil {
-		log.Warn("variables of OpenTelemetry are not as they should be", "err", err)
+		log.Warn("invalid OpenTelemetry environment variables", "err", err)
 	}
 	return cfg, nil
 }
@@ -111,7 +129,8 @@ func restConfig(kubeconfig string) (*rest.Config, error) {
 		kubeconfig = os.Getenv("KUBECONFIG")
 	}
 	if kubeconfig == "" && os.Getenv("KUBERNETES_SERVICE_HOST") == "" {
-		return nil, fmt.Errorf("no API server: --kubeconfig is empty, $KUBECONFIG is not set, and this is no pod; write --kubeconfig=FILE")
+		return nil, fmt.Errorf("no API server is configured: --kubeconfig and $KUBECONFIG are not set, " +
+			"and this process is not running in a pod; pass --kubeconfig=FILE")
 	}
 	c, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {

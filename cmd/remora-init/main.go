@@ -97,7 +97,7 @@ func (p *program) again(pid int, status syscall.WaitStatus) bool {
 	p.deaths = append(p.deaths, now)
 	if n := len(p.deaths); n >= tooOften {
 		if now.Sub(p.deaths[n-tooOften]) < tooSoon {
-			fmt.Fprintf(os.Stderr, "remora-init: %d deaths within %s: giving up\n", tooOften, tooSoon)
+			fmt.Fprintf(os.Stderr, "remora-init: %d crashes within %s; giving up and leaving restarts to the kubelet\n", tooOften, tooSoon)
 			return false
 		}
 		p.deaths = p.deaths[1:]

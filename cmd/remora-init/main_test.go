@@ -33,7 +33,7 @@ func run(t *testing.T, script string, during func(lives func() int)) (status, li
 	select {
 	case status = <-result:
 	case <-time.After(time.Minute):
-		require.FailNow(t, "guard does not end")
+		require.FailNow(t, "supervise did not return")
 	}
 	return status, count()
 }
@@ -100,7 +100,7 @@ func TestGuardPair(t *testing.T) {
 		case status := <-result:
 			require.Equal(t, 5, status)
 		case <-time.After(time.Minute):
-			require.FailNow(t, "guard does not end")
+			require.FailNow(t, "supervise did not return")
 		}
 		signal.Stop(signals)
 		ends, err := os.ReadFile(file("ends"))

@@ -60,7 +60,7 @@ func ready(address string, limit time.Duration) error {
 			}
 		}
 		if time.Now().After(deadline) {
-			return errors.Join(fmt.Errorf("not in %s: %s", limit, strings.TrimSpace(body)), err)
+			return errors.Join(fmt.Errorf("sidecar not ready after %s: %s", limit, strings.TrimSpace(body)), err)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func TestReady(t *testing.T) {
 	defer s.Close()
 	require.NoError(t, <-done)
 	require.EqualValues(t, 4, asked.Load())
-	require.NoError(t, ready("0"+port, time.Minute), "as a probe asks")
+	require.NoError(t, ready("0"+port, time.Minute), "probe address")
 	require.Equal(t, []time.Duration{readyLimit, probePatience}, []time.Duration{patience(port), patience("0" + port)})
 
 	socket := filepath.Join(t.TempDir(), "sidecar.sock")
@@ -58,7 +58,7 @@ func TestReady(t *testing.T) {
 	there.Start()
 	defer there.Close()
 	before := asked.Load()
-	require.NoError(t, ready("unix:"+socket, time.Minute), "in a pod with the node's network")
+	require.NoError(t, ready("unix:"+socket, time.Minute), "pod with hostNetwork")
 	require.NoError(t, ready("0unix:"+socket, time.Minute))
 	require.EqualValues(t, before+2, asked.Load())
 

@@ -14,7 +14,7 @@ const askKernel = "ask-kernel"
 func askKernelCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    askKernel,
-		Short:  "Started by a sidecar, with the connection of a mount as descriptor 3",
+		Short:  "Wait for kernel writeback on behalf of a sidecar (internal; the FUSE connection is descriptor 3)",
 		Hidden: true,
 		Args:   none,
 		RunE:   func(*cobra.Command, []string) error { return session.Ask(3, os.Stdin, os.Stdout) },

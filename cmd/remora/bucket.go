@@ -16,7 +16,7 @@ import (
 func bucketCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bucket",
-		Short: "Look after the bucket that has the snapshots",
+		Short: "Inspect and maintain the S3 bucket that stores snapshots",
 		Args:  none,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -30,23 +30,26 @@ func bucketGCCommand() *cobra.Command {
 	var options catalogue.SweepOptions
 	cmd := &cobra.Command{
 		Use:   "gc VOLUME",
-		Short: "Remove the objects of a volume that no snapshot needs",
-		Long: `Remove the objects of a volume that no snapshot has needed for a day.
+		Short: "Delete a volume's objects that no snapshot references",
+		Long: `Delete a volume's objects that no snapshot has referenced for at least one day.
 
-Each snapshot create does that, too. It can run beside uploads and restores, and be broken off at any time.
-The day is for readers that pin nothing: bucket verify, and a restore that may not write to the bucket.`,
+Every "remora snapshot create" also collects garbage. It is safe to run this command during uploads
+and restores, and to interrupt it at any time.
+
+The one-day grace period protects readers that do not pin their snapshot: "remora bucket verify"
+and restores that have read-only access to the bucket.`,
 		Example: "  remora bucket gc data-db-0 --now --dry-run",
 		Args:    one("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := from.sweep(cmd.Context(), cmd.OutOrStdout(), args[0], options); err != nil {
-				return fmt.Errorf("garbage of %s: %w", args[0], err)
+				return fmt.Errorf("collect garbage of %s: %w", args[0], err)
 			}
 			return nil
 		},
 	}
 	from.flags(cmd, dirUsage)
-	cmd.Flags().BoolVar(&options.Now, "now", false, "do not wait for the day")
-	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "say how much would be removed, and change nothing")
+	cmd.Flags().BoolVar(&options.Now, "now", false, "skip the one-day grace period")
+	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "report how much would be deleted, without changing anything")
 	return cmd
 }
 
@@ -76,7 +79,7 @@ func (o *origin) sweep(ctx context.Context, w io.Writer, text string, options ca
 		verb = "would remove"
 	}
 	if !s.Next.IsZero() {
-		more = "; more is due at " + s.Next.Local().Format(time.DateTime) + ", or with --now"
+		more = "; more can be removed at " + s.Next.Local().Format(time.DateTime) + ", or immediately with --now"
 	}
 	_, err = fmt.Fprintf(w, "%s: %s %d objects, %s%s\n", name, verb, s.Objects, mebibytes(s.Bytes), more)
 	o.noteHeldPacks(ctx, w, name)

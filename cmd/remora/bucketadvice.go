@@ -48,8 +48,8 @@ func (r *verifyReport) advice(name, url string, c *pack.Catalogue) error {
 		steps = append(steps, "restore what you still need from the corrupt snapshots, and remove them with "+
 			strings.Join(commands, ", "))
 	}
-	return errors.New("objects are missing or corrupt; put them back if you have a copy or older versions of " +
-		"them. Only if you have none: " + strings.Join(steps, ", then "))
+	return errors.New("objects are missing or corrupt; put them back from a backup or from older object " +
+		"versions. Only if you have neither: " + strings.Join(steps, ", then "))
 }
 
 // deleteCommands returns the command that removes each of some snapshots, which depends on its pins.

@@ -41,9 +41,10 @@ func bucketLsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ls",
 		Short: "List the volumes in the bucket",
-		Long: `List the volumes in the bucket, and the room that each takes there.
+		Long: `List the volumes in the bucket and the space that each one uses.
 
-A volume's name and snapshots are encrypted: they are shown if its key is in DIR, or given with --key.`,
+Volume names and snapshot lists are encrypted. They are shown only for volumes whose key is in the
+dev directory (--dir) or is passed with --key.`,
 		Example: "  remora bucket ls\n  remora bucket ls --bucket https://HOST/BUCKET --key a.key --key b.key",
 		Args:    none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -60,8 +61,8 @@ A volume's name and snapshots are encrypted: they are shown if its key is in DIR
 			return writeBucketVolumes(cmd.OutOrStdout(), volumes)
 		},
 	}
-	from.bucketFlags(cmd, "the `DIR` of remora dev whose keys are tried")
-	cmd.Flags().StringArrayVar(&files, "key", nil, "`FILE` with the key of a volume (repeatable)")
+	from.bucketFlags(cmd, "dev directory `DIR` to read volume keys from")
+	cmd.Flags().StringArrayVar(&files, "key", nil, "`FILE` that contains a volume key (repeatable)")
 	cmd.Flags().StringVarP(&output, "output", "o", "text", outputUsage)
 	return cmd
 }
@@ -132,8 +133,8 @@ func (v *bucketVolume) read(ctx context.Context, b *bucket.Bucket, keys map[stri
 
 func writeBucketVolumes(w io.Writer, volumes []bucketVolume) error {
 	if len(volumes) == 0 {
-		_, err := fmt.Fprintln(w, "There are no volumes in the bucket, below the prefix that its URL has.\n"+
-			"For those of a cluster, end the URL with /tenant/NAMESPACE.")
+		_, err := fmt.Fprintln(w, "There are no volumes in the bucket under this URL's prefix.\n"+
+			"To list the volumes of a cluster, end the URL with /tenant/NAMESPACE.")
 		return err
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -18,11 +18,13 @@ func bucketMountCommand() *cobra.Command {
 	var from origin
 	cmd := &cobra.Command{
 		Use:   "mount VOLUME DIRECTORY",
-		Short: "Show the snapshots of a volume as read-only directories",
-		Long: `Show the snapshots of a volume as read-only directories in an empty DIRECTORY, until Ctrl-C or umount.
+		Short: "Mount the snapshots of a volume as read-only directories",
+		Long: `Mount the snapshots of a volume as read-only directories in DIRECTORY, which must be empty.
+The mount lasts until you press Ctrl-C or unmount it.
 
-It needs the bucket and the key, no disk space, and writes nothing to the bucket. Only what is read is
-downloaded. Only you can enter the mount, and you can read every file. It takes root, or fusermount3.`,
+The command needs only the bucket and the volume's key. It downloads data on demand, uses no disk
+space and writes nothing to the bucket. Only the user who runs it can access the mount, and that
+user can read every file. Mounting requires root or fusermount3.`,
 		Example: "  remora bucket mount data-db-0 /mnt --key data-db-0.key --bucket https://HOST/BUCKET",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 2 || strings.Contains(args[0], "@") {
@@ -54,11 +56,11 @@ func (o *origin) mount(cmd *cobra.Command, volume, dir string) error {
 	if all, err := b.List(cmd.Context()); err != nil {
 		return err
 	} else if len(all) == 0 {
-		return errors.New("the bucket has none; remora bucket ls shows of which volumes it has")
+		return errors.New("the bucket has no snapshots of this volume; run remora bucket ls to see which volumes it has")
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP) // a closed terminal leaves no dead mount
 	defer stop()
 	return browse.NewFS(b, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))).Mount(ctx, dir, func() {
-		fmt.Fprintf(cmd.OutOrStdout(), "The snapshots of %s are in %s. Ctrl-C ends it.\n", volume, dir)
+		fmt.Fprintf(cmd.OutOrStdout(), "The snapshots of %s are in %s. Press Ctrl-C to unmount.\n", volume, dir)
 	})
 }

@@ -29,14 +29,16 @@ func bucketRepairCommand() *cobra.Command {
 	var r repairFlags
 	cmd := &cobra.Command{
 		Use:   "repair VOLUME",
-		Short: "Rebuild a volume's catalogue and other derived objects from its manifests",
-		Long: `Rebuild a volume's catalogue, the pointer from its key, and its entries in the inventory.
+		Short: "Rebuild a volume's catalog and other derived objects from its manifests",
+		Long: `Rebuild a volume's derived objects from its manifests: the catalog, the pointer from the key to the
+volume, and the volume's entries in the inventory.
 
 Only objects that are missing, corrupt or outdated are written. No manifest, pack or log segment is
-deleted, and the volume may be in use. After the loss of an inventory, repair each of its volumes.
+deleted, and the volume may be in use. If an inventory was lost, repair each volume that it listed.
 
-A lost catalogue takes the pins of cold data and lazy restores with it. So all snapshots of a rebuilt
-catalogue stay pinned for --hold, and those volumes pin theirs again when they run.`,
+The catalog also stores the pins that protect snapshots needed by cold data and lazy restores. A
+rebuilt catalog therefore pins all snapshots for the --hold period. Volumes that depend on a
+snapshot pin it again when they run.`,
 		Example: `  remora bucket repair data-db-0
   remora bucket repair data-db-0 --key data-db-0.key --bucket https://HOST/BUCKET`,
 		Args: one("volume", "data-db-0"),
@@ -50,10 +52,10 @@ catalogue stay pinned for --hold, and those volumes pin theirs again when they r
 	r.flags(cmd, dirUsage)
 	f := cmd.Flags()
 	f.DurationVar(&r.hold, "hold", bucketrepair.DefaultHold,
-		"the `DURATION` for which a rebuilt catalogue keeps all snapshots; 0 also ends an earlier hold")
+		"keep all snapshots of a rebuilt catalog pinned for `DURATION`; 0 also ends an earlier hold")
 	f.StringVar(&r.recoveryKey, "recovery-key", "",
-		"the public recovery `KEY` of the volume's class, to replace a lost wrapped key")
-	f.BoolVar(&r.dryRun, "dry-run", false, "report what would be repaired, and change nothing")
+		"public recovery `KEY` of the volume's class, used to replace a lost wrapped key")
+	f.BoolVar(&r.dryRun, "dry-run", false, "report what would be repaired, without changing anything")
 	return cmd
 }
 
@@ -108,8 +110,8 @@ func (r *repairFlags) write(w io.Writer, name string, findings []bucketrepair.Fi
 		switch {
 		case r.dryRun:
 		case strings.HasSuffix(f.Object, "/catalogue") && r.hold > 0:
-			fmt.Fprintf(w, "%s: all snapshots are pinned until %s; run each volume that has cold data or a lazy "+
-				"restore in them before that\n", name, time.Now().Add(r.hold).Format(time.DateTime))
+			fmt.Fprintf(w, "%s: all snapshots are pinned until %s; before then, start each volume whose cold data "+
+				"or lazy restore depends on them\n", name, time.Now().Add(r.hold).Format(time.DateTime))
 		case strings.HasPrefix(f.Object, "inventory/"):
 			fmt.Fprintf(w, "%s: if the inventory was lost, repair the other volumes of the namespace, too\n", name)
 		}

@@ -86,7 +86,7 @@ func TestRepairWhileTheVolumeRuns(t *testing.T) {
 	}
 	b.ship()
 	require.Zero(t, b.shipper.Status().Gaps)
-	require.Less(t, b.store("last", false).Sent, int64(20<<10), "it builds on the existing packs")
+	require.Less(t, b.store("last", false).Sent, int64(20<<10), "the snapshot must reuse the existing packs")
 	b.succeeds("bucket", "gc", backedVolume, "--now")
 	b.succeeds("bucket", "verify", backedVolume)
 	require.Len(t, b.restores(nil), len(b.moments)+3)
@@ -141,7 +141,7 @@ func TestRepairKeepsPacksOfUnreadableManifests(t *testing.T) {
 	b.succeeds("bucket", "repair", backedVolume)
 	b.succeeds("bucket", "gc", backedVolume, "--now")
 	require.Equal(t, before, b.end.Keys())
-	require.Zero(t, b.store("", false).Sent, "it continues from the packs of @3")
+	require.Zero(t, b.store("", false).Sent, "the snapshot must reuse the packs of @3")
 }
 
 func TestRepairRefusesAWrongKeyOrPrefix(t *testing.T) {

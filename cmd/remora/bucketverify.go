@@ -22,14 +22,16 @@ func bucketVerifyCommand() *cobra.Command {
 	var output string
 	cmd := &cobra.Command{
 		Use:   "verify VOLUME[@N]",
-		Short: "Read the snapshots of a volume, and find what is missing or damaged",
-		Long: `Read the snapshots of a volume, or with @N one, and find what is missing or damaged.
+		Short: "Check a volume's snapshots for missing or corrupt data",
+		Long: `Check all snapshots of a volume, or only snapshot N, for missing or corrupt data.
 
-Every block is downloaded once, decrypted, and compared with the checksum that the volume had; so is the shipped
-log. Nothing is written, to the bucket or to a disk. The command fails if a snapshot is damaged.
+Every block of the snapshots and of the shipped log is downloaded once, decrypted, and compared with
+the checksum that it had in the volume. Nothing is written to the bucket or to disk. The command
+fails if a snapshot is corrupt.
 
-Without @N, it also checks the catalogue, the inventory and the wrapped keys, which remora bucket repair can
-rebuild. And the sidecar of a mounted volume looks for its cold data, and names the files that the bucket lacks.`,
+Without @N, the command also checks the catalog, the inventory and the wrapped keys, which
+"remora bucket repair" can rebuild. If the volume is mounted, its sidecar checks the volume's cold
+data and lists the files whose content is missing from the bucket.`,
 		Example: `  remora bucket verify data-db-0
   remora bucket verify data-db-0@3 --key data-db-0.key --bucket https://HOST/BUCKET`,
 		Args: one("volume", "data-db-0"),
@@ -74,7 +76,7 @@ func (o *origin) verify(ctx context.Context, w io.Writer, text, output string) e
 		return err
 	case errNone != nil && r.Cold == nil && len(r.Derived) == 0:
 		if _, err := source.Catalogue(ctx); err == nil { // so the URL is right
-			return fmt.Errorf("%w: the volume's catalogue lists no stored snapshot; make one with "+
+			return fmt.Errorf("%w: the volume's catalogue lists no stored snapshot; create one with "+
 				"remora snapshot create %s", catalogue.ErrNoSnapshot, name)
 		}
 		return o.withURLHint(errNone)
@@ -143,7 +145,7 @@ func writeCold(w io.Writer, name string, v *dev.ColdVerdict) {
 		}
 		fmt.Fprintf(w, "%s, cold data: %s: %s\n", name, level, v.Damage)
 		for _, path := range v.Lost {
-			fmt.Fprintf(w, "%s: the bucket lacks content of %q\n", name, path)
+			fmt.Fprintf(w, "%s: content of %q is missing from the bucket\n", name, path)
 		}
 	}
 }
@@ -154,11 +156,11 @@ func writeVerdicts(w io.Writer, name string, verdicts []restore.Verdict) {
 			fmt.Fprintf(w, "%s@%d: ok\n", name, v.Number)
 		}
 		if v.Log != nil {
-			fmt.Fprintf(w, "%s@%d, the log behind it, %s to %s: ok\n", name, v.Number,
+			fmt.Fprintf(w, "%s@%d, the log after it, %s to %s: ok\n", name, v.Number,
 				restore.FormatTime(v.Log.From), restore.FormatTime(v.Log.Until))
 		}
 		for _, what := range v.Warnings {
-			fmt.Fprintf(w, "%s@%d: warning: %s; the snapshot needs nothing of it\n", name, v.Number, what)
+			fmt.Fprintf(w, "%s@%d: warning: %s; the snapshot does not depend on this data\n", name, v.Number, what)
 		}
 		for _, what := range v.Damage {
 			fmt.Fprintf(w, "%s@%d: DAMAGED: %s\n", name, v.Number, what)

@@ -21,13 +21,19 @@ func checkCommand() *cobra.Command {
 	var verbose bool
 	c := &cobra.Command{
 		Use:   "check DIR",
-		Short: "Verify the replicas in a directory that nobody serves",
-		Long: `Check reads every replica below DIR and compares everything in it with its checksums and with everything else: superblocks, journal,
-metadata, references, content. DIR is a replica's directory, a disk directory (disk-N), a tenant's directory on a node, a node's
-directory, or that of a stopped remora dev. Nothing is changed. A line is printed for each finding, followed by advice; the exit code is 1
-if there is a finding. A crash or power cut alone causes no finding.
+		Short: "Check offline replicas for corruption",
+		Long: `Check every replica under DIR for corruption. The replicas must not be in use.
 
-Of a block volume it also runs e2fsck -fn or xfs_repair -n, on a view of the disk; that needs root, /dev/fuse and a loop device.`,
+The command verifies the checksums of superblocks, journal, metadata, references and content, and
+checks that they are consistent with each other. It changes nothing. DIR may be a replica directory,
+a disk directory (disk-N), a tenant's directory on a node, a node's directory, or the directory of a
+stopped "remora dev".
+
+Each finding is printed on one line, followed by advice. The exit code is 1 if there is any finding.
+A crash or power loss alone does not cause findings.
+
+For a block volume, the command also runs "e2fsck -fn" or "xfs_repair -n" on a view of the disk.
+This requires root, /dev/fuse and a loop device.`,
 		Example: "  remora check ./.remora-dev\n  remora check /var/lib/remora/default/disk-0 --keys /etc/remora/keys",
 		Args:    oneDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -54,9 +60,11 @@ Of a block volume it also runs e2fsck -fn or xfs_repair -n, on a view of the dis
 	}
 	f := c.Flags()
 	f.StringVarP(&output, "output", "o", "text", "output `FORMAT`: text or json")
-	f.StringVar(&cfg.KeyDir, "keys", "", "`DIR` of the key files, DIR/<tenant>/<volume>.key or DIR/<volume>.key (default: the keys of the remora dev directory)")
-	f.IntVar(&cfg.MaxFindings, "max", 0, "findings to print of each replica; the others are counted (default 1000)")
-	f.BoolVarP(&verbose, "verbose", "v", false, "also print what is worth knowing and as it should be")
+	f.StringVar(&cfg.KeyDir, "keys", "", "`DIR` that contains the key files, as DIR/<tenant>/<volume>.key or "+
+		"DIR/<volume>.key (default: the keys in the dev directory)")
+	f.IntVar(&cfg.MaxFindings, "max", 0,
+		"maximum number of findings to print per replica; further findings are only counted (default 1000)")
+	f.BoolVarP(&verbose, "verbose", "v", false, "also print informational notes and replica statistics")
 	return c
 }
 

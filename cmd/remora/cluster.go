@@ -15,19 +15,19 @@ import (
 const clusterProgram = "remora-cluster"
 
 func webhookCommand() *cobra.Command {
-	return elsewhere("webhook", "Run the admission webhook: it injects sidecars; the Deployment runs this, people do not")
+	return elsewhere("webhook", "Run the admission webhook, which injects sidecars into pods")
 }
 
 func nodeCommand() *cobra.Command {
-	return elsewhere("node", "Run the node plugin: makes the mounts of a node's pods; the DaemonSet runs this, people do not")
+	return elsewhere("node", "Run the CSI node plugin, which mounts volumes for a node's pods")
 }
 
 func controllerCommand() *cobra.Command {
-	return elsewhere("controller", "Run the controller: places copies, moves pods off lost nodes; the Deployment runs this, people do not")
+	return elsewhere("controller", "Run the controller, which places replicas and moves pods off lost nodes")
 }
 
 func holdCommand() *cobra.Command {
-	return elsewhere("hold", "Make and hold the mounts of one pod, in privileged mode; remora-init runs this, people do not")
+	return elsewhere("hold", "Create and hold the mounts of one pod in privileged mode")
 }
 
 // elsewhere is a command of the other program: this process becomes it.
@@ -60,7 +60,8 @@ func findCluster() (string, error) {
 	}
 	path, err := exec.LookPath(clusterProgram)
 	if errors.Is(err, exec.ErrNotFound) {
-		return "", fmt.Errorf("the program %s is neither beside %s nor in PATH; `make build` makes both, `go install` each by its name, and they belong together", clusterProgram, self)
+		return "", fmt.Errorf("the binary %s was not found next to %s or in PATH; install both binaries from "+
+			"the same version (`make build` builds both; `go install` needs each by name)", clusterProgram, self)
 	}
 	return path, err
 }

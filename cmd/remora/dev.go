@@ -26,6 +26,9 @@ import (
 // defaultDir is where dev keeps its data unless told otherwise.
 const defaultDir = "./.remora-dev"
 
+// runningDirUsage is the help text of --dir for commands that need a running `remora dev`.
+const runningDirUsage = "dev directory `DIR` of the running remora dev"
+
 func devCommand() *cobra.Command {
 	var files []string
 	var bucketURL string
@@ -33,18 +36,21 @@ func devCommand() *cobra.Command {
 	cfg := dev.Config{}
 	cmd := &cobra.Command{
 		Use:   "dev [-f FILE]... [FILE...]",
-		Short: "Run annotated workloads' volumes on this machine, without Kubernetes",
-		Long: `Run annotated workloads' volumes on this machine, without Kubernetes.
+		Short: "Run the volumes of annotated workloads on this machine, without Kubernetes",
+		Long: `Run the volumes of annotated workloads on this machine, without Kubernetes. Requires root.
 
-The manifests are injected as in a cluster, every pod's sidecar runs as a process of its own, and each volume is mounted at
-DIR/pods/<pod>/<volume> for your own programs. A sidecar that dies is restarted; the mount waits for it. Ctrl-C unmounts and
-stops; the next start on the same DIR finds the data again. Root is needed.`,
-		Example: `  remora dev                                  # an example StatefulSet
+Sidecars are injected into the manifests as they are in a cluster, and each pod's sidecar runs as a
+separate process. Application containers are not started. Instead, each volume is mounted at
+DIR/pods/<pod>/<volume> for you to use. A sidecar that crashes is restarted, and I/O on its mounts
+waits in the meantime.
+
+Ctrl-C unmounts the volumes and exits. The data stays in DIR and is used again at the next start.`,
+		Example: `  remora dev                                  # run the example StatefulSet
   remora dev -f db.yaml --dir /var/tmp/dev
-  remora dev -f examples/witnessed.yaml       # two copies and a witness, on three nodes
+  remora dev -f examples/witnessed.yaml       # two replicas and a witness, on three nodes
   remora status --dir /var/tmp/dev
   remora dev restart-pod db-0 --dir /var/tmp/dev
-  remora dev upgrade --dir /var/tmp/dev       # after a new build: no program notices more than a pause`,
+  remora dev upgrade --dir /var/tmp/dev       # switch to a new build; I/O only pauses`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if cfg.Bucket, err = devBucket(bucketURL); err != nil {
@@ -55,15 +61,21 @@ stops; the next start on the same DIR finds the data again. Root is needed.`,
 	}
 	pageFlags(cmd, &page)
 	f := cmd.Flags()
-	f.StringArrayVarP(&files, "file", "f", nil, "manifest `FILE`, - for stdin; may be repeated (default: an example StatefulSet)")
-	f.StringVar(&cfg.Dir, "dir", defaultDir, "keep data, sockets, logs and mounts in `DIR`; made if missing")
-	f.StringVar(&cfg.ReadyFile, "ready-file", "", "write `PATH` when all volumes are mounted")
-	f.IntVar(&cfg.Nodes, "nodes", 0, "number `N` of simulated nodes (default: one per pod, and as many as a volume has copies)")
-	f.StringVar(&cfg.OTLP, "otlp-endpoint", "", "send traces to `URL`: http://HOST:4318, grpc://HOST:4317 or file:PATH (default: what OTEL_EXPORTER_OTLP_ENDPOINT and its like say, docs/tracing.md; without: DIR/traces/<pod>.jsonl)")
-	f.StringVar(&bucketURL, "bucket", "", "the S3 bucket `URL`: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET; credentials come from AWS' variables (docs/bucket.md)")
-	f.BoolVar(&cfg.AllowHooks, "allow-hooks", false, "run the hooks of SnapshotSchedules on this machine, as root")
-	f.DurationVar(&cfg.HangBudget, "hang-budget", 30*time.Second, "abort a volume that no sidecar has served for `DURATION`, so that programs get errors instead of waiting; 0: never")
-	f.StringArrayVar(&cfg.SidecarArgs, "sidecar-arg", nil, "one more argument for every sidecar")
+	f.StringArrayVarP(&files, "file", "f", nil,
+		"manifest `FILE`, or - for standard input; repeatable (default: an example StatefulSet)")
+	f.StringVar(&cfg.Dir, "dir", defaultDir, "dev directory `DIR` for data, sockets, logs and mounts; created if missing")
+	f.StringVar(&cfg.ReadyFile, "ready-file", "", "create the file `PATH` when all volumes are mounted")
+	f.IntVar(&cfg.Nodes, "nodes", 0,
+		"simulate `N` nodes (default: one per pod, and at least as many as a volume has replicas)")
+	f.StringVar(&cfg.OTLP, "otlp-endpoint", "", "send traces to `URL`: http://HOST:4318, grpc://HOST:4317 or "+
+		"file:PATH (default: from OTEL_EXPORTER_OTLP_ENDPOINT and related variables, see docs/tracing.md; "+
+		"otherwise DIR/traces/<pod>.jsonl)")
+	f.StringVar(&bucketURL, "bucket", "", "`URL` of the S3 bucket: https://HOST/BUCKET, "+
+		"http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET; credentials come from the AWS_* variables (docs/bucket.md)")
+	f.BoolVar(&cfg.AllowHooks, "allow-hooks", false, "allow SnapshotSchedule hooks to run on this machine as root")
+	f.DurationVar(&cfg.HangBudget, "hang-budget", 30*time.Second, "abort a mount that no sidecar has served for "+
+		"`DURATION`, so that applications get errors instead of hanging; 0 disables this")
+	f.StringArrayVar(&cfg.SidecarArgs, "sidecar-arg", nil, "additional argument for every sidecar (repeatable)")
 	_ = f.MarkHidden("sidecar-arg") // for tests; it fails only for a flag that is not there
 	cmd.AddCommand(restartPodCommand(), upgradeCommand(), failNodeCommand(), returnNodeCommand(), acceptLossCommand(), replicasCommand())
 	return cmd
@@ -121,7 +133,7 @@ func restartPodCommand() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:     "restart-pod POD",
-		Short:   "Delete and recreate a pod of a running remora dev; returns when its volumes are mounted again",
+		Short:   "Delete and recreate a pod, and wait until its volumes are mounted",
 		Example: "  remora dev restart-pod db-0 --dir ./.remora-dev",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -133,7 +145,7 @@ func restartPodCommand() *cobra.Command {
 			return restartPod(cmd.Context(), dir, args[0], cmd.OutOrStdout())
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", defaultDir, "the `DIR` of the running remora dev")
+	cmd.Flags().StringVar(&dir, "dir", defaultDir, runningDirUsage)
 	return cmd
 }
 
@@ -149,17 +161,21 @@ func upgradeCommand() *cobra.Command {
 	var dir, binary string
 	cmd := &cobra.Command{
 		Use:   "upgrade [POD]",
-		Short: "Let a new binary serve the volumes of a running remora dev; programs notice a pause",
-		Long: `Let a new binary serve the volumes of a running remora dev, one pod after another, or those of one POD.
+		Short: "Switch the sidecars to a new binary without unmounting",
+		Long: `Switch the sidecars of a running "remora dev" to a new binary, one pod at a time. With POD, switch
+only that pod.
 
-Each sidecar answers what it has begun and ends; the new binary takes its mounts over, with all open files, and programs notice a
-pause, which is printed. If the new binary does not serve within the hang budget, or dies three times, the old one is put back. The
-manifests are read again, too: a larger size takes effect without a restart of the pod.`,
+Each sidecar completes its in-flight requests and exits. The new binary takes over the mounts with
+all open files, so applications see only a pause, whose length is printed. If the new binary does
+not serve within the hang budget, or crashes three times, the pod is rolled back to the old binary.
+
+The manifests are also reloaded, so a larger volume size takes effect without a pod restart.`,
 		Example: `  make build && sudo bin/remora dev upgrade
   remora dev upgrade db-0 --dir /var/tmp/dev --binary ./remora.new`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return errors.New("upgrade takes the name of one pod, as `remora status` prints it, or none for all: remora dev upgrade db-0")
+				return errors.New("upgrade takes the name of one pod, as `remora status` prints it, " +
+					"or no argument for all pods: remora dev upgrade db-0")
 			}
 			return nil
 		},
@@ -172,11 +188,12 @@ manifests are read again, too: a larger size takes effect without a restart of t
 				binary = abs
 			}
 			return dev.Upgrade(cmd.Context(), dir, strings.Join(args, ""), binary, func(pod string, pause time.Duration) {
-				fmt.Fprintf(cmd.OutOrStdout(), "pod %s upgraded: a pause of %v\n", pod, pause.Round(time.Millisecond))
+				fmt.Fprintf(cmd.OutOrStdout(), "pod %s upgraded: I/O paused for %v\n", pod, pause.Round(time.Millisecond))
 			})
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", defaultDir, "the `DIR` of the running remora dev")
-	cmd.Flags().StringVar(&binary, "binary", "", "`PATH` of the new binary (default: the file that now has the name of the running one)")
+	cmd.Flags().StringVar(&dir, "dir", defaultDir, runningDirUsage)
+	cmd.Flags().StringVar(&binary, "binary", "",
+		"`PATH` of the new binary (default: the file now at the path of the running binary)")
 	return cmd
 }

@@ -19,19 +19,22 @@ func failNodeCommand() *cobra.Command {
 	var keep bool
 	cmd := &cobra.Command{
 		Use:   "fail-node NODE",
-		Short: "Lose a node of a running remora dev: everything on it dies, and its pods start on an empty one",
-		Long: `Lose a node of a running remora dev.
+		Short: "Simulate the loss of a node and restart its pods on an empty node",
+		Long: `Simulate the loss of a node in a running "remora dev".
 
-Everything that runs on the node is killed at once, its mounts are aborted (programs that use them get errors), and its disks are gone.
-An empty node takes its place, and the node's pods start there: a volume of class replicated with everything that was acknowledged, a
-volume of one copy not at all. Lost replicas are replaced on the new node; remora status shows how far that is.`,
+All processes on the node are killed immediately, its mounts are aborted (applications that use them
+get errors), and its disks are deleted unless you pass --keep-disk.
+
+An empty node replaces it, and the pods restart there. A replicated volume keeps every acknowledged
+write. A volume with a single replica is lost, and its pod cannot start. Lost replicas are rebuilt
+on the new node; "remora status" shows the progress.`,
 		Example: `  remora dev fail-node node-0
   remora dev fail-node node-1 --replace-after 1m
   remora dev fail-node node-2 --keep-disk && remora dev return-node node-2`,
 		Args: one("node", "node-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if after < 0 {
-				return fmt.Errorf("--replace-after %v: must be positive, for example 30s, or 0 for at once", after)
+				return fmt.Errorf("--replace-after %v: must be positive, for example 30s, or 0 for no delay", after)
 			}
 			f, err := dev.FailNode(cmd.Context(), dir, args[0], after, keep)
 			if err != nil {
@@ -40,20 +43,22 @@ volume of one copy not at all. Lost replicas are replaced on the new node; remor
 			return printFailure(cmd.OutOrStdout(), f, dir)
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", defaultDir, "the `DIR` of the running remora dev")
-	cmd.Flags().DurationVar(&after, "replace-after", 0, "replace lost replicas of pods that ran elsewhere only after `DURATION`")
+	cmd.Flags().StringVar(&dir, "dir", defaultDir, runningDirUsage)
+	cmd.Flags().DurationVar(&after, "replace-after", 0,
+		"wait `DURATION` before replacing lost replicas of volumes whose pods run on other nodes")
 	cmd.Flags().BoolVar(&keep, "keep-disk", false, "keep the node's disks, so that return-node can bring them back")
 	return cmd
 }
 
 func printFailure(out io.Writer, f dev.Failure, dir string) error {
-	fmt.Fprintf(out, "node %s failed, node %s takes its place\n", f.Node, f.New)
+	fmt.Fprintf(out, "node %s failed, node %s replaces it\n", f.Node, f.New)
 	if f.Kept != "" {
-		fmt.Fprintf(out, "its disks are kept in %s: remora dev return-node %s --dir %s\n", f.Kept, f.Node, dir)
+		fmt.Fprintf(out, "its disks are kept in %s; to bring it back: remora dev return-node %s --dir %s\n",
+			f.Kept, f.Node, dir)
 	}
 	for _, p := range f.Pods {
 		if p.Mounted > 0 {
-			fmt.Fprintf(out, "pod %s is mounted again, %v after its start there\n", p.Name, p.Mounted.Round(time.Millisecond))
+			fmt.Fprintf(out, "pod %s is mounted again, %v after it started on the new node\n", p.Name, p.Mounted.Round(time.Millisecond))
 		}
 	}
 	var errs []error
@@ -67,7 +72,7 @@ func returnNodeCommand() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "return-node NODE",
-		Short: "Bring back a node that fail-node --keep-disk took away, with its old disks",
+		Short: "Bring back a node that was failed with --keep-disk, with its old disks",
 		Args:  one("node", "node-2"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := dev.ReturnNode(cmd.Context(), dir, args[0]); err != nil {
@@ -77,7 +82,7 @@ func returnNodeCommand() *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", defaultDir, "the `DIR` of the running remora dev")
+	cmd.Flags().StringVar(&dir, "dir", defaultDir, runningDirUsage)
 	return cmd
 }
 
@@ -86,29 +91,35 @@ func acceptLossCommand() *cobra.Command {
 	var accepted bool
 	cmd := &cobra.Command{
 		Use:   "accept-loss VOLUME --accept-data-loss",
-		Short: "Let a volume that has lost the majority of its disks go on with what is left",
-		Long: `Let a volume that has lost the majority of its disks (state MajorityLost) go on with what one replica has. So does
-one that has had no leader for 15 s although all disks that its Volume object names answer: who was lost voted already.
+		Short: "Recover a volume that has lost quorum from one surviving replica",
+		Long: `Recover a volume that has lost the majority of its disks (state MajorityLost) from one surviving
+replica. Acknowledged writes may be lost.
 
-Whoever has less than a majority cannot know whether it has everything that was acknowledged: the disks that are gone may have had more.
-So this is never done by itself. Of the replicas that are left, all must answer, and the one whose log reaches furthest goes on alone; the
-others are made anew from it.`,
+A minority of replicas cannot know whether it has every acknowledged write, because the lost disks
+may have had more. Remora therefore never does this automatically. All surviving replicas must
+respond. The replica with the most up-to-date log continues alone, and the others are rebuilt from it.
+
+The command also recovers a volume that has had no leader for 15 s although all surviving replicas
+respond. That happens if a lost replica became a voter before the Volume object recorded it.`,
 		Example: `  remora dev accept-loss data-db-0 --accept-data-loss`,
 		Args:    one("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !accepted {
-				return fmt.Errorf("volume %s: acknowledged writes may be lost for good, so this needs --accept-data-loss; if a lost disk can come back, bring it back instead", args[0])
+				return fmt.Errorf("volume %s: acknowledged writes may be lost permanently, so this command requires "+
+					"--accept-data-loss; if a lost disk can be recovered, bring it back instead", args[0])
 			}
 			l, err := dev.AcceptLoss(cmd.Context(), dir, args[0])
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "volume %s goes on with replica %s on %s, at log position %d\n", l.Volume, l.Survivor, l.Node, l.Applied)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "volume %s continues with replica %s on %s, at log position %d\n",
+				l.Volume, l.Survivor, l.Node, l.Applied)
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", defaultDir, "the `DIR` of the running remora dev")
-	cmd.Flags().BoolVar(&accepted, "accept-data-loss", false, "say that what the lost disks had, and no other, may be lost")
+	cmd.Flags().StringVar(&dir, "dir", defaultDir, runningDirUsage)
+	cmd.Flags().BoolVar(&accepted, "accept-data-loss", false,
+		"confirm that writes stored only on the lost disks may be lost")
 	return cmd
 }
 
@@ -116,16 +127,21 @@ func replicasCommand() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "replicas VOLUME N",
-		Short: "Give a volume another number of copies, while it is in use",
-		Long: `Give a volume another number of copies, while it is in use.
+		Short: "Change the number of replicas of a volume while it is in use",
+		Long: `Change the number of replicas of a volume to 1, 3 or 5 while the volume is in use.
 
-More: replicas are made on other nodes (empty ones are added where there are too few), filled, and count when they have everything: see
-remora status. Fewer: the copy where the pod runs stays, and others that are
-in sync; the directories of those that go stay on their nodes. The number that the volume's class names is for new volumes only.`,
+New replicas are created on other nodes, and empty nodes are added if there are too few. A new
+replica counts toward quorum once it has all data; "remora status" shows the progress.
+
+When the number is reduced, the replica on the pod's node is kept, along with others that are in
+sync. The directories of removed replicas stay on their nodes.
+
+The replica count in the volume's class applies only to new volumes.`,
 		Example: `  remora dev replicas data-db-0 3`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 2 {
-				return errors.New("replicas needs the name of one volume, as `remora status` prints it, and how many copies it is to have (1, 3 or 5): remora dev replicas data-db-0 3")
+				return errors.New("replicas needs the name of one volume, as `remora status` prints it, " +
+					"and a replica count (1, 3 or 5): remora dev replicas data-db-0 3")
 			}
 			return nil
 		},
@@ -138,10 +154,11 @@ in sync; the directories of those that go stay on their nodes. The number that t
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "volume %s gets %d replicas, and had %d: on %s; remora status shows how far it is\n", r.Volume, r.Replicas, r.Before, strings.Join(r.Nodes, ", "))
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "volume %s is changing to %d replicas (was %d), on %s; run remora status to see the progress\n",
+				r.Volume, r.Replicas, r.Before, strings.Join(r.Nodes, ", "))
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", defaultDir, "the `DIR` of the running remora dev")
+	cmd.Flags().StringVar(&dir, "dir", defaultDir, runningDirUsage)
 	return cmd
 }

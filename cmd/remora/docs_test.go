@@ -187,7 +187,7 @@ func TestFlags(t *testing.T) {
 		}
 		for _, m := range regexp.MustCompile(`(?m)^ +(?:-\w, )?--([a-z-]+)`).FindAllStringSubmatch(c.Flags().FlagUsages(), -1) {
 			if m[1] != "help" && !documented[m[1]] {
-				t.Errorf("%s: the table lacks --%s of remora %s", name, m[1], command)
+				t.Errorf("%s: --%s of remora %s is missing from the table", name, m[1], command)
 			}
 		}
 	}

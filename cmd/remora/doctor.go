@@ -10,9 +10,11 @@ func doctorCommand() *cobra.Command {
 	var dir, output, kubeconfig string
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Say what would stop Remora on this machine, or in a cluster, and what mends it",
-		Long: "Look for what would stop Remora, and say what mends each. Without --kubeconfig: on this machine, for remora dev. With it: in that cluster.\n" +
-			"Nothing is changed. The exit status is 1 if something stops Remora.",
+		Short: "Check this machine or a cluster for problems and suggest fixes",
+		Long: `Check for problems that would keep Remora from working, and suggest a fix for each.
+
+By default, the command checks whether this machine can run "remora dev". With --kubeconfig, it
+checks that cluster instead. It changes nothing. The exit code is 1 if a finding has the level "stops".`,
 		Example: "  remora doctor\n  remora doctor --dir /srv/remora -o json\n  remora doctor --kubeconfig ~/.kube/config",
 		Args:    none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -25,8 +27,8 @@ func doctorCommand() *cobra.Command {
 			return doctor.Report(cmd.OutOrStdout(), output, doctor.Machine(dir))
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", defaultDir, "the `DIR` of remora dev")
+	c.Flags().StringVar(&dir, "dir", defaultDir, "dev directory `DIR` to check")
 	c.Flags().StringVarP(&output, "output", "o", "text", "output `FORMAT`: text or json")
-	c.Flags().StringVar(&kubeconfig, "kubeconfig", "", "look at the cluster of this `FILE`")
+	c.Flags().StringVar(&kubeconfig, "kubeconfig", "", "check the cluster of this kubeconfig `FILE`")
 	return c
 }

@@ -14,10 +14,13 @@ func dumpCommand() *cobra.Command {
 	var replica string
 	c := &cobra.Command{
 		Use:   "dump DIR",
-		Short: "Print journal, records and metadata of replicas that nobody serves",
-		Long: `Dump prints what is on a disk as text, a line for each superblock copy, journal frame, record or key. DIR is as in remora check.
-A damaged journal is printed up to the damage, and a line says where it stops; the exit code is then 1. Names that users gave to files
-are left out unless --names asks for them.`,
+		Short: "Print the journal, records and metadata of offline replicas",
+		Long: `Print the on-disk structures of replicas that are not in use, with one line per superblock copy,
+journal frame, record or metadata key. DIR is the same as for "remora check".
+
+Without a flag that selects what to print, the command prints superblocks, journal and records.
+Users' file names are omitted unless you pass --names. A corrupt journal is printed up to the
+corruption, followed by a line with its position; the exit code is then 1.`,
 		Example: "  remora dump ./.remora-dev --journal\n  remora dump ./.remora-dev/nodes/node-0/default/disk-0 --meta --names",
 		Args:    oneDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -41,9 +44,9 @@ are left out unless --names asks for them.`,
 	f.BoolVar(&cfg.Superblock, "superblock", false, "print superblocks, as JSON")
 	f.BoolVar(&cfg.Journal, "journal", false, "print journal frames")
 	f.BoolVar(&cfg.Records, "records", false, "print the records in the journal")
-	f.BoolVar(&cfg.Meta, "meta", false, "print the metadata as of its last flush (without a part: superblocks, journal and records)")
-	f.StringVar(&replica, "replica", "", "print this replica alone, by its `ID`")
-	f.BoolVar(&cfg.Names, "names", false, "print the names of files")
-	f.StringVar(&cfg.KeyDir, "keys", "", "`DIR` of the key files, as for remora check")
+	f.BoolVar(&cfg.Meta, "meta", false, "print the metadata as of its last flush")
+	f.StringVar(&replica, "replica", "", "print only the replica with this `ID`")
+	f.BoolVar(&cfg.Names, "names", false, "include file names")
+	f.StringVar(&cfg.KeyDir, "keys", "", "`DIR` that contains the key files, as for remora check")
 	return c
 }

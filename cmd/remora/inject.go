@@ -24,11 +24,14 @@ func injectCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "inject -f FILE",
-		Short: "Give annotated pods in manifests their sidecar",
-		Long: `Inject reads manifests (YAML or JSON, any number of documents) and writes them to standard output, with the sidecar added to
-every Pod, Deployment, StatefulSet, DaemonSet, Job, CronJob and other object with a pod template whose pod is annotated with
-remora.dev/volumes. Everything else passes untouched, byte for byte. Injecting twice changes nothing. All problems are reported at
-once; then nothing is written.`,
+		Short: "Add the Remora sidecar to annotated pods in manifests",
+		Long: `Read manifests (YAML or JSON, any number of documents), add the Remora sidecar, and write the result
+to standard output.
+
+The sidecar is added to every Pod, Deployment, StatefulSet, DaemonSet, Job, CronJob or other object
+with a pod template whose pod has the annotation remora.dev/volumes. All other content is passed
+through byte for byte. Injection is idempotent. If there are errors, all of them are reported and
+nothing is written.`,
 		Example: "  remora inject -f db.yaml | kubectl apply -f -\n  kustomize build . | remora inject -f -",
 		Args:    none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -46,14 +49,18 @@ once; then nothing is written.`,
 		},
 	}
 	f := c.Flags()
-	f.StringArrayVarP(&files, "file", "f", nil, "manifest to read, or - for standard input; may be given several times")
+	f.StringArrayVarP(&files, "file", "f", nil, "manifest to read, or - for standard input (repeatable)")
 	f.StringVar(&mode, "mode", string(webhook.Node), "how volumes are mounted: "+strings.Join(webhook.Modes(), ", "))
-	f.StringVar(&cfg.Image, "image", version.Read().Image(webhook.DefaultImage), "image of the sidecar")
-	f.StringVar(&cfg.Root, "root", webhook.DefaultRoot, "where the disk directories are on the nodes, in mode privileged; as the webhook's --root")
-	f.StringVar(&cfg.KubeletDir, "kubelet-dir", "", "the kubelet's root directory, in mode privileged; as the webhook's --kubelet-dir")
+	f.StringVar(&cfg.Image, "image", version.Read().Image(webhook.DefaultImage), "sidecar image")
+	f.StringVar(&cfg.Root, "root", webhook.DefaultRoot,
+		"in privileged mode, the directory on each node that holds the disk directories; same as the webhook's --root")
+	f.StringVar(&cfg.KubeletDir, "kubelet-dir", "",
+		"in privileged mode, the kubelet's root directory; same as the webhook's --kubelet-dir")
 	f.StringVar(&cfg.OTLPEndpoint, "otlp-endpoint", "", "URL to which sidecars send traces (default: none are sent)")
-	f.StringArrayVar(&cfg.OTLPVariables, "otlp-variable", nil, "`NAME=VALUE` of OpenTelemetry for sidecars, such as OTEL_EXPORTER_OTLP_HEADERS=x-tenant=1 (repeatable; a certificate's file is read here; docs/tracing.md)")
-	f.StringVar(&cfg.Revision, "revision", "", "name of the injector, as the webhook's --revision")
+	f.StringArrayVar(&cfg.OTLPVariables, "otlp-variable", nil, "OpenTelemetry variable `NAME=VALUE` for sidecars, "+
+		"such as OTEL_EXPORTER_OTLP_HEADERS=x-tenant=1 (repeatable; certificate files are read by this command; "+
+		"see docs/tracing.md)")
+	f.StringVar(&cfg.Revision, "revision", "", "revision name of the injector; same as the webhook's --revision")
 	return c
 }
 
@@ -89,7 +96,7 @@ func inject(names []string, o webhook.Options, in io.Reader, out, report io.Writ
 	return err
 }
 
-var errNoManifest = errors.New("no manifest given; write -f FILE, or -f - for standard input")
+var errNoManifest = errors.New("no manifest given; use -f FILE, or -f - for standard input")
 
 // readManifests reads the named files, and returns what it could not read as well.
 func readManifests(names []string, in io.Reader) (files []webhook.File, errs []error) {

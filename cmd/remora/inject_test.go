@@ -58,7 +58,7 @@ func TestInjectReportsEverything(t *testing.T) {
 
 func TestInjectFlags(t *testing.T) {
 	_, _, err := runInject("")
-	require.ErrorContains(t, err, "write -f FILE")
+	require.ErrorContains(t, err, "use -f FILE")
 	_, _, err = runInject("", "-f", "-", "--mode=nodes")
 	require.EqualError(t, err, `--mode: mode "nodes"; allowed: node, privileged, dev`)
 }

@@ -24,9 +24,11 @@ func keeperCommand() *cobra.Command {
 	var logFormat string
 	c := &cobra.Command{
 		Use:   "keeper",
-		Short: "Serve the copies on a node whose pods run elsewhere; the DaemonSet runs this, people do not",
-		Long: "Serve the copies on a node whose pods run elsewhere, with one process for each namespace (docs/cluster.md).\n" +
-			"Told to end, it waits until the volumes in use can spare it.",
+		Short: "Run the keeper, which serves a node's replicas of pods on other nodes",
+		Long: `Run the keeper, which serves the replicas on this node whose pods run elsewhere. It starts one
+process per namespace (docs/cluster.md). The DaemonSet remora-keeper runs this command.
+
+On SIGTERM, the keeper delays its shutdown until all volumes in use keep quorum without it.`,
 		Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			format, err := telemetry.ParseLogFormat(logFormat)
@@ -44,13 +46,15 @@ func keeperCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&cfg.Node, "node", os.Getenv("NODE_NAME"), "this node's name; the default is NODE_NAME of the environment")
-	f.StringVar(&cfg.Root, "root", "/var/lib/remora", "where the disk directories are: the node plugin's --root")
-	f.StringVar(&cfg.RunDir, "run-dir", "/run/remora", "a folder for sockets")
-	f.StringVar(&cfg.Address, "address", "", "HOST:PORT at which peers reach it (default POD_IP of the environment, port 9442)")
-	f.StringVar(&cfg.Listen, "listen", ":9445", "address of /healthz and /metrics: HOST:PORT")
-	f.DurationVar(&cfg.LeaveWait, "leave-wait", 5*time.Minute, "how long it waits until volumes can spare it, before it ends all the same")
-	f.StringVar(&logFormat, "log-format", "json", "text or json")
+	f.StringVar(&cfg.Node, "node", os.Getenv("NODE_NAME"), "name of this node; defaults to $NODE_NAME")
+	f.StringVar(&cfg.Root, "root", "/var/lib/remora", "directory of the disk directories; must match the node plugin's --root")
+	f.StringVar(&cfg.RunDir, "run-dir", "/run/remora", "directory for Unix sockets")
+	f.StringVar(&cfg.Address, "address", "",
+		"HOST:PORT at which peers reach this keeper (default POD_IP of the environment, port 9442)")
+	f.StringVar(&cfg.Listen, "listen", ":9445", "HOST:PORT on which to serve /healthz and /metrics")
+	f.DurationVar(&cfg.LeaveWait, "leave-wait", 5*time.Minute,
+		"maximum time to delay shutdown while volumes need this keeper for quorum")
+	f.StringVar(&logFormat, "log-format", "json", "log format: text or json")
 	return c
 }
 
@@ -61,7 +65,7 @@ func asTenantsKeeper(cfg *sidecar.Config) (err error) {
 	}
 	cfg.Logger = cfg.Logger.With("namespace", cfg.Namespace)
 	if err := keeper.Confine(cfg.Disks, filepath.Dir(strings.TrimPrefix(cfg.Listen, "unix:"))); err != nil {
-		cfg.Logger.Warn("the kernel does not shut this process into its tenant's folder", "err", err)
+		cfg.Logger.Warn("cannot confine this process to its tenant's directory; continuing without confinement", "err", err)
 	}
 	cfg.Peers, err = keeper.Peers()
 	return err

@@ -19,7 +19,7 @@ import (
 )
 
 func keyCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "key", Short: "Make a recovery key, and get the keys of volumes back with it",
+	cmd := &cobra.Command{Use: "key", Short: "Create a recovery key, or recover volume keys with it",
 		Args: none, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.AddCommand(keyNewCommand(), keyRecoverCommand())
 	return cmd
@@ -27,7 +27,7 @@ func keyCommand() *cobra.Command {
 
 func keyFile(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return fmt.Errorf("%s needs one file, that of the private key:\n%s", cmd.Name(), cmd.Example)
+		return fmt.Errorf("%s needs one argument, the private key file:\n%s", cmd.Name(), cmd.Example)
 	}
 	return nil
 }
@@ -35,11 +35,11 @@ func keyFile(cmd *cobra.Command, args []string) error {
 func keyNewCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "new FILE",
-		Short: "Make a recovery key",
-		Long: `Make a recovery key: write its private half to FILE, and print its public half (docs/recovery.md).
+		Short: "Create a recovery key",
+		Long: `Create a recovery key pair, write the private key to FILE, and print the public key (docs/recovery.md).
 
-The public half goes into spec.bucket.recoveryKey of a VolumeClass. Keep FILE outside the cluster and the
-bucket: with it, the bucket is enough to restore every volume of that class.`,
+Put the public key into spec.bucket.recoveryKey of a VolumeClass. Keep FILE outside the cluster and
+the bucket: anyone who has FILE and the bucket can restore every volume of that class.`,
 		Example: "  remora key new recovery.key",
 		Args:    keyFile,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -49,7 +49,7 @@ bucket: with it, the bucket is enough to restore every volume of that class.`,
 			}
 			f, err := os.OpenFile(args[0], os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 			if errors.Is(err, os.ErrExist) {
-				return fmt.Errorf("%s exists, and a key is never replaced: take another name", args[0])
+				return fmt.Errorf("%s already exists, and a key is never overwritten; choose another file name", args[0])
 			} else if err != nil {
 				return err
 			}
@@ -67,18 +67,19 @@ func keyRecoverCommand() *cobra.Command {
 	var from origin
 	cmd := &cobra.Command{
 		Use:   "recover FILE",
-		Short: "Get the keys of volumes out of the bucket, with a recovery key",
-		Long: `Get the keys of volumes out of the bucket, with the recovery key in FILE, and print where they are.
+		Short: "Recover volume keys from the bucket with a recovery key",
+		Long: `Recover volume keys from the bucket with the private recovery key in FILE, and print their paths.
 
-They go into DIR, where remora dev finds them for the annotation from. Each is also a --key for remora restore,
-snapshot and bucket. For a cluster's bucket, end the URL with /tenant/NAMESPACE.`,
+The keys are written to the dev directory, where "remora dev" finds them when it restores a volume
+for the "from" annotation. You can also pass each key file as --key to "remora restore",
+"remora snapshot" and "remora bucket". For a cluster's bucket, end the URL with /tenant/NAMESPACE.`,
 		Example: "  remora key recover recovery.key --bucket https://HOST/BUCKET --dir /var/tmp/new",
 		Args:    keyFile,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return from.recoverKeys(cmd.Context(), cmd.OutOrStdout(), args[0])
 		},
 	}
-	from.bucketFlags(cmd, "the `DIR` of remora dev that gets the keys; made if missing")
+	from.bucketFlags(cmd, "dev directory `DIR` to write the keys to; created if missing")
 	return cmd
 }
 
@@ -97,13 +98,13 @@ func (o *origin) recoverKeys(ctx context.Context, out io.Writer, file string) er
 	}
 	keys, failed := inventory.Recover(ctx, b, private)
 	if len(keys) == 0 && failed == nil {
-		return fmt.Errorf("%s has no key for %s: is that the recoveryKey of the class? "+
+		return fmt.Errorf("%s has no key for %s; check that this is the recoveryKey of the class. "+
 			"For a cluster's bucket, end the URL with /tenant/NAMESPACE", o.url, private.Public())
 	}
 	for _, id := range slices.Sorted(maps.Keys(keys)) {
 		k := keys[id]
 		if !volumeName.MatchString(k.Tenant) || !volumeName.MatchString(k.Volume) {
-			failed = errors.Join(failed, fmt.Errorf("the key of volume %s has names that no volume has", id))
+			failed = errors.Join(failed, fmt.Errorf("the key of volume %s has an invalid namespace or volume name", id))
 			continue
 		}
 		dir := dev.KeysDir(o.dir, k.Tenant)

@@ -27,7 +27,7 @@ func main() {
 func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "remora",
-		Short:         "Storage for Kubernetes that travels with the pod",
+		Short:         "Replicated storage for Kubernetes, served by a sidecar in each pod",
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}

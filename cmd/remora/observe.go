@@ -18,8 +18,8 @@ func observeCommands() (top, trace, ui *cobra.Command) {
 type devTarget struct{ dir, namespace string }
 
 func (t *devTarget) Flags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&t.dir, "dir", defaultDir, "the `DIR` of the running remora dev")
-	cmd.Flags().StringVarP(&t.namespace, "namespace", "n", "", "the `NAMESPACE` (default: that of the first pod)")
+	cmd.Flags().StringVar(&t.dir, "dir", defaultDir, runningDirUsage)
+	cmd.Flags().StringVarP(&t.namespace, "namespace", "n", "", "`NAMESPACE` to show (default: the first pod's namespace)")
 }
 
 func (t *devTarget) Open(ctx context.Context) (observe.Sidecars, string, error) {
@@ -28,7 +28,7 @@ func (t *devTarget) Open(ctx context.Context) (observe.Sidecars, string, error) 
 }
 
 func pageFlags(cmd *cobra.Command, page *ui.Config) {
-	cmd.Flags().StringVar(&page.Listen, "ui", "", "serve the page of volumes at `HOST:PORT`; port 0 is any free one")
+	cmd.Flags().StringVar(&page.Listen, "ui", "", "serve the web UI at `HOST:PORT`; port 0 picks a free port")
 	cmd.Flags().StringVar(&page.Jaeger, "jaeger", "", observe.JaegerUsage)
 }
 
@@ -42,7 +42,7 @@ func runDevWithPage(ctx context.Context, cfg dev.Config, page ui.Config) error {
 			return err
 		}
 		defer server.Close()
-		cfg.Links = append(cfg.Links, "Page of volumes: "+server.URL)
+		cfg.Links = append(cfg.Links, "Web UI: "+server.URL)
 	}
 	if page.Jaeger != "" {
 		cfg.Links = append(cfg.Links, "Jaeger: "+ui.SearchURL(page.Jaeger, ""))

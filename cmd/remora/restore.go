@@ -32,22 +32,24 @@ func restoreCommand() *cobra.Command {
 	var r restoring
 	cmd := &cobra.Command{
 		Use:   "restore VOLUME[@N] --to NEW",
-		Short: "Make a new volume of a snapshot in the bucket",
-		Long: `Make a new volume of a snapshot in the bucket; without @N, or with @latest, of the newest state there.
+		Short: "Restore a snapshot or a point in time to a new volume",
+		Long: `Restore a snapshot or a point in time from the bucket to a new volume in a dev directory.
 
-If the volume's class has ship, that is the end of its log, and --at takes any moment that remora snapshot
-list shows.
+Without @N, or with @latest, the newest state in the bucket is restored. If the volume's class
+enables log shipping (spec.ship), that state is the end of the shipped log, and --at accepts any
+point in time that "remora snapshot list" shows.
 
-The new volume has one copy and a key of its own. It is complete when the command ends: stop remora dev, and start it with a manifest whose
-pod has a volume of that name, <volume>-<pod>. A volume that exists is never changed.
+The new volume has one replica and its own key, and is complete when the command exits. To use it,
+restart "remora dev" with a manifest whose pod has a volume of that name (<volume>-<pod>). An
+existing volume is never changed.
 
-With --lazy it ends when the names and sizes of the files are here. The volume then fetches what programs
-read, and the rest in the background: remora dev needs the same bucket until that is done.
+With --lazy, the command exits once the metadata is restored. The volume then fetches content on
+demand and in the background, and "remora dev" needs the same bucket until that is complete.
 
-With --key it works where nothing is known of the old volume: the bucket and the key are enough.
+With --key, the dev directory need not know the old volume: the bucket and the key are enough.
 
-If a restore fails or is interrupted, the same command resumes it. Until then, remora dev refuses to
-start a pod on that volume. --abort discards an unfinished restore.
+If a restore fails or is interrupted, run the same command to resume it. Until then, "remora dev"
+refuses to start a pod on that volume. --abort discards an unfinished restore.
 
 If objects in the bucket are missing or corrupt, the command lists the affected files and byte
 ranges and creates no volume. With --accept-data-loss it restores everything else: the lost ranges
@@ -74,15 +76,15 @@ read as zeros, the files get the suffix .remora-damaged, and the exit status is 
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&r.to, "to", "", "the `NAME` of the new volume: <volume>-<pod>, as data-copy-0")
+	cmd.Flags().StringVar(&r.to, "to", "", "`NAME` of the new volume in the form <volume>-<pod>, such as data-copy-0")
 	cmd.Flags().StringVar(&r.at, "at", "",
-		"the `TIME` to restore: 2026-03-01T14:05:00Z, \"2026-03-01 15:05:00.123 CET\", "+
-			"\"2026-03-01 14:05:00\" (local) or -10m (before now)")
-	cmd.Flags().BoolVar(&r.lazy, "lazy", false, "leave the content in the bucket until the volume is mounted")
+		"restore the state at `TIME`: 2026-03-01T14:05:00Z, \"2026-03-01 15:05:00.123 CET\", "+
+			"\"2026-03-01 14:05:00\" (local) or -10m (relative to now)")
+	cmd.Flags().BoolVar(&r.lazy, "lazy", false, "restore only the metadata now, and fetch content once the volume is mounted")
 	cmd.Flags().BoolVar(&r.abort, "abort", false, "discard the unfinished restore to the volume named by --to")
 	cmd.Flags().BoolVar(&r.acceptDataLoss, "accept-data-loss", false,
 		"create the volume even if objects are missing or corrupt; exit with status 3 if data is lost")
-	r.flags(cmd, "the `DIR` of remora dev where the new volume goes")
+	r.flags(cmd, "dev directory `DIR` in which to create the new volume")
 	return cmd
 }
 

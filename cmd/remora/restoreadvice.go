@@ -105,6 +105,6 @@ func (r *restoring) runAbort(ctx context.Context, out io.Writer) error {
 		return fmt.Errorf("abort the restore to %s: %w", r.to, err)
 	}
 	_, err := fmt.Fprintf(out, "The restore to %s was discarded. A pod that uses this volume will start empty, "+
-		"unless it has the annotation from.\n", r.to)
+		"unless it has the \"from\" annotation.\n", r.to)
 	return err
 }

@@ -17,8 +17,8 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 	}
 	t, err := timestamp.Parse(text, now.Location())
 	if errors.Is(err, timestamp.ErrSyntax) {
-		return t, fmt.Errorf("--at %q: want a time as %s or, local, %q; in PostgreSQL's form, as %q; or one "+
-			"before now, as -10m. Seconds are required", text, now.UTC().Format(time.RFC3339),
+		return t, fmt.Errorf("--at %q: want a time such as %s, a local time such as %q, a PostgreSQL timestamp "+
+			"such as %q, or an offset from now such as -10m. Seconds are required", text, now.UTC().Format(time.RFC3339),
 			now.Format(time.DateTime), now.UTC().Format("2006-01-02 15:04:05.000000-07"))
 	} else if err != nil {
 		return t, fmt.Errorf("--at %q %w", text, err)
@@ -27,7 +27,7 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 }
 
 func writeWindows(w io.Writer, windows []restore.Window) error {
-	head := "\nThe shipped log has every moment of these times, for remora restore --at:\n"
+	head := "\nremora restore --at can restore any point in time in these ranges:\n"
 	for _, in := range windows {
 		from, until := restore.FormatTime(in.From), restore.FormatTime(in.Until)
 		if _, err := fmt.Fprintf(w, "%s  %s to %s\n", head, from, until); err != nil {

@@ -28,6 +28,6 @@ func TestParseMoment(t *testing.T) {
 	require.ErrorContains(t, err, `"2026-03-01 14:15:00.000000+00"`)
 	for _, text := range []string{"", "10m", "0", "yesterday", "2026-03-01", "2026-02-30 15:05:00"} {
 		_, err := parseMoment(text, now)
-		require.ErrorContains(t, err, "want a time as 2026-03-01T14:15:00Z", text)
+		require.ErrorContains(t, err, "want a time such as 2026-03-01T14:15:00Z", text)
 	}
 }

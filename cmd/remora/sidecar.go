@@ -31,9 +31,13 @@ func sidecarCommand() *cobra.Command {
 	var logFormat, bucketURL string
 	c := &cobra.Command{
 		Use:   "sidecar",
-		Short: "Serve a pod's volumes; injected pods run this, people do not",
-		Long: "Serve the volumes of a pod. The arguments and the environment (POD_NAME, POD_NAMESPACE, POD_UID, NODE_NAME) are what\n" +
-			"`remora inject` puts into the pod. Where traces go, OpenTelemetry's own variables say (docs/tracing.md):\n\n" + variables(),
+		Short: "Run the sidecar, which serves the volumes of one pod",
+		Long: `Run the sidecar, which serves the volumes of one pod. The webhook or "remora inject" sets its arguments
+and environment (POD_NAME, POD_NAMESPACE, POD_UID, NODE_NAME).
+
+These standard OpenTelemetry variables configure trace export (docs/tracing.md):
+
+` + variables(),
 		Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			format, err := telemetry.ParseLogFormat(logFormat)
@@ -63,7 +67,7 @@ func sidecarCommand() *cobra.Command {
 			cfg.Ask = []string{"/proc/self/exe", askKernel}
 			var unread error
 			if cfg.Telemetry, unread = telemetry.FromEnvironment(os.Getenv); unread != nil {
-				cfg.Logger.Warn("variables of OpenTelemetry are not as they should be; the volumes are served all the same", "err", unread)
+				cfg.Logger.Warn("invalid OpenTelemetry environment variables; serving volumes anyway", "err", unread)
 			}
 			cfg.Telemetry.Build, cfg.Telemetry.WatchStalls = version.Read().Labels(), true
 			if os.Getenv("GOGC") == "" {
@@ -79,26 +83,35 @@ func sidecarCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&cfg.Mode, "mode", "dev", "who makes the mounts: dev, node (the node plugin) or privileged (remora hold)")
-	f.StringArrayVar(&volumes, "volume", nil, "a volume: name=NAME,size=BYTES,class=CLASS,replicas=N,sealing=on|off,trace=TRACE[,fs=ext4|xfs] (repeatable)")
-	f.Uint32Var(&cfg.FSGroup, "fs-group", 0, "the pod's fsGroup, which every file of its volumes gets; "+spec.FSGroupPolicyVariable+" holds its fsGroupChangePolicy")
-	f.StringVar(&cfg.Disks, "disks", "", "directory of the tenant's disk directories on this node")
-	f.StringVar(&cfg.Authority, "authority", "", "where the Volume objects are: file:DIR, or unix:PATH of the node plugin's socket in node mode")
-	f.StringVar(&cfg.Keys, "keys", "", "where the volumes' keys are: file:DIR, or unix:PATH of the node plugin's socket in node mode")
-	f.StringVar(&cfg.Identity, "identity", "", "the certificate for sidecars of other nodes: file:DIR; without it, only volumes of one copy are served")
-	f.BoolVar(&cfg.Keeper, "keeper", false, "serve the replicas of other pods' volumes that belong on this node, and nothing else")
+	f.StringVar(&cfg.Mode, "mode", "dev", "component that creates the mounts: dev, node (the node plugin) or privileged (remora hold)")
+	f.StringArrayVar(&volumes, "volume", nil,
+		"volume to serve: name=NAME,size=BYTES,class=CLASS,replicas=N,sealing=on|off,trace=TRACE[,fs=ext4|xfs] (repeatable)")
+	f.Uint32Var(&cfg.FSGroup, "fs-group", 0, "the pod's fsGroup, applied to every file in its volumes; "+
+		spec.FSGroupPolicyVariable+" holds its fsGroupChangePolicy")
+	f.StringVar(&cfg.Disks, "disks", "", "directory that holds the tenant's disk directories on this node")
+	f.StringVar(&cfg.Authority, "authority", "",
+		"location of the Volume store: file:DIR, or unix:PATH of the node plugin's socket in node mode")
+	f.StringVar(&cfg.Keys, "keys", "",
+		"location of the volume keys: file:DIR, or unix:PATH of the node plugin's socket in node mode")
+	f.StringVar(&cfg.Identity, "identity", "",
+		"TLS certificate for connections to other nodes: file:DIR; without it, only single-replica volumes are served")
+	f.BoolVar(&cfg.Keeper, "keeper", false,
+		"run as a keeper: mount nothing, and serve only this node's replicas of other pods' volumes")
 	f.Func("rebuild-rate", "`RATE` in bytes per second at which a replica is rebuilt, unless its Volume sets spec.rebuildRate (default 200Mi)",
 		func(s string) (err error) {
 			cfg.RebuildRate, err = v1alpha1.ParseRate(s)
 			return err
 		})
-	f.Int64Var(&cfg.WitnessBytes, "witness-bytes", 0, "bytes of records that a witness keeps for a replica that is away, before the volume goes on with one copy; 0: 256 MiB")
-	f.StringVar(&cfg.Holder, "holder", "", "who holds the mounts: unix:PATH")
-	f.StringVar(&cfg.Listen, "listen", "", "address of /readyz, /status and /metrics: unix:PATH or HOST:PORT")
-	f.StringVar(&bucketURL, "bucket", "", "the `URL` of the bucket for snapshots (docs/bucket.md); credentials come from AWS' variables")
+	f.Int64Var(&cfg.WitnessBytes, "witness-bytes", 0, "bytes of records that a witness retains for an unavailable "+
+		"replica before the volume continues with one replica; 0 means 256 MiB")
+	f.StringVar(&cfg.Holder, "holder", "", "socket of the holder, which keeps the mounts open: unix:PATH")
+	f.StringVar(&cfg.Listen, "listen", "", "address on which to serve /readyz, /status and /metrics: unix:PATH or HOST:PORT")
+	f.StringVar(&bucketURL, "bucket", "",
+		"`URL` of the bucket for snapshots; credentials come from the AWS_* variables (docs/bucket.md)")
 	f.BoolVar(&cfg.NoResend, "no-resend", false, "behave as on a kernel without FUSE_NOTIFY_RESEND (before 6.9)")
 	_ = f.MarkHidden("no-resend") // for tests; it fails only for a flag that is not there
-	f.String("root", "", "where this container sees the node's disk directories in privileged mode; for remora hold, which gets the same arguments")
-	f.StringVar(&logFormat, "log-format", "text", "text or json")
+	f.String("root", "", "in privileged mode, this container's path to the node's disk directories; "+
+		"read only by remora hold, which gets the same arguments")
+	f.StringVar(&logFormat, "log-format", "text", "log format: text or json")
 	return c
 }

@@ -11,7 +11,7 @@ import (
 func snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
-		Short: "Make snapshots of volumes in a bucket, list, compare and delete them",
+		Short: "Create, list, compare and delete volume snapshots",
 		Args:  none,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -26,13 +26,15 @@ func snapshotCreateCommand() *cobra.Command {
 	var full, noWait bool
 	cmd := &cobra.Command{
 		Use:   "create VOLUME",
-		Short: "Take a snapshot of a volume, and store it in the bucket",
-		Long: `Take a snapshot of a volume, and store it in the bucket.
+		Short: "Take a snapshot of a volume and upload it to the bucket",
+		Long: `Take a snapshot of a volume and upload it to the bucket.
 
-It is the volume at this moment, as after a power cut: a database starts on it as it does then. Programs go on
-meanwhile. The snapshot waits on the node's disk until the bucket has it, also after Ctrl-C or a crash; up to
-four can wait. What an earlier snapshot has is not sent again. If the class has snapshots.keep, older snapshots
-are deleted once this one is stored.`,
+The snapshot is crash-consistent: a database recovers from it as it would after a power loss.
+Applications keep running. The snapshot stays on the node's disk until it is uploaded, and the upload
+continues after Ctrl-C or a crash. Up to four snapshots can wait for upload.
+
+Uploads are incremental: data that an earlier snapshot contains is not sent again. If the class sets
+snapshots.keep, older snapshots are deleted once this one is stored.`,
 		Example: "  remora snapshot create data-db-0\n  remora snapshot create data-db-0 --name before-upgrade --no-wait",
 		Args:    one("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -42,7 +44,7 @@ are deleted once this one is stored.`,
 			of := dev.Snapshots{Dir: dir, Volume: args[0]}
 			s, err := of.Take(cmd.Context(), name, full)
 			if err == nil && noWait {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s@%s is taken, and waits for its upload\n", args[0], s.Name)
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s@%s was taken and is waiting for upload\n", args[0], s.Name)
 			} else if err == nil {
 				err = awaitUpload(cmd, of, s.Name)
 			}
@@ -53,17 +55,17 @@ are deleted once this one is stored.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&dir, "dir", defaultDir, "the `DIR` of the running remora dev")
-	f.StringVar(&name, "name", "", "its `NAME`, of a-z, 0-9, '.' and '-'; default: the time in UTC")
-	f.BoolVar(&full, "full", false, "send everything, and build on nothing that the bucket has")
-	f.BoolVar(&noWait, "no-wait", false, "end when it is on the node's disk, and do not wait for the bucket")
+	f.StringVar(&dir, "dir", defaultDir, runningDirUsage)
+	f.StringVar(&name, "name", "", "snapshot `NAME`, using a-z, 0-9, '.' and '-' (default: the current time in UTC)")
+	f.BoolVar(&full, "full", false, "upload all data instead of reusing data that is already in the bucket")
+	f.BoolVar(&noWait, "no-wait", false, "exit once the snapshot is on the node's disk, without waiting for the upload")
 	return cmd
 }
 
 func awaitUpload(cmd *cobra.Command, of dev.Snapshots, name string) error {
 	s, err := of.Wait(cmd.Context(), name)
 	if cmd.Context().Err() != nil {
-		return fmt.Errorf("%s is taken, and its upload goes on; to give it up: remora snapshot delete %s@%[1]s",
+		return fmt.Errorf("%s was taken, and its upload continues; to cancel it: remora snapshot delete %s@%[1]s",
 			name, of.Volume)
 	} else if err != nil {
 		return err
@@ -74,7 +76,7 @@ func awaitUpload(cmd *cobra.Command, of dev.Snapshots, name string) error {
 	out := cmd.OutOrStdout()
 	_, err = fmt.Fprintf(out, "%s@%d: %s, %s sent\n", of.Volume, s.Number, mebibytes(s.Bytes), mebibytes(s.Sent))
 	for _, n := range s.Deleted {
-		fmt.Fprintf(out, "%s@%d is deleted, by snapshots.keep of the class\n", of.Volume, n)
+		fmt.Fprintf(out, "%s@%d is deleted because of the class's snapshots.keep\n", of.Volume, n)
 	}
 	return err
 }

@@ -134,7 +134,7 @@ $`, b.succeeds("snapshot", "list", volume))
 	b.fails("allowed: text, json", "snapshot", "list", volume, "-o", "yaml")
 	b.fails("show needs one snapshot, as `remora snapshot list` prints it: remora snapshot show data-db-0@1", "snapshot", "show")
 	b.flags = b.flags[:len(b.flags)-2]
-	b.fails("knows neither volume tenant.data-db-0 nor its key", "snapshot", "list", volume)
+	b.fails("contains neither volume tenant.data-db-0 nor its key", "snapshot", "list", volume)
 	require.NoDirExists(t, b.flags[1])
 }
 
@@ -147,9 +147,9 @@ func TestSnapshotDelete(t *testing.T) {
 	_, err := upload.Begin(t.Context(), b.cfg)
 	require.NoError(t, err)
 	before := b.end.Object("v/uid/catalogue")
-	b.fails("say which snapshot, as in tenant.data-db-0@1", "snapshot", "delete", volume)
+	b.fails("specify a snapshot, such as tenant.data-db-0@1", "snapshot", "delete", volume)
 	b.fails("there are @2, @1", "snapshot", "delete", volume+"@9")
-	b.fails("To give it up, add --abort", "snapshot", "delete", volume+"@3")
+	b.fails("To discard it, add --abort", "snapshot", "delete", volume+"@3")
 	b.fails("is the key of volume tenant.data-db-0, not of data-db-1", "snapshot", "delete", "data-db-1@1")
 	b.fails("want a volume without @N", "bucket", "gc", volume+"@1")
 	b.fails("@3 is being uploaded", "restore", volume+"@3", "--to", "copy-0")
@@ -159,7 +159,7 @@ func TestSnapshotDelete(t *testing.T) {
 
 	b.succeeds("snapshot", "delete", volume+"@1")
 	b.fails("@1 was deleted", "restore", volume+"@1", "--to", "copy-0")
-	require.Contains(t, b.succeeds("bucket", "gc", volume), "removed 0 objects, 0.0 MiB; more is due at")
+	require.Contains(t, b.succeeds("bucket", "gc", volume), "removed 0 objects, 0.0 MiB; more can be removed at")
 	require.Contains(t, b.succeeds("bucket", "gc", volume, "--now", "--dry-run"), "would remove 3 objects")
 	require.Contains(t, b.succeeds("bucket", "gc", volume, "--now"), "removed 3 objects")
 	b.succeeds("restore", volume, "--to", "copy-0")
@@ -230,7 +230,7 @@ tenant.data-db-0 +2 +\S+ \S+ +\S+ MiB +uid +`+b.cfg.Keys.ID(), b.succeeds("bucke
 
 	b.flags = b.flags[:len(b.flags)-2]
 	require.Regexp(t, `\(needs its key\) .* uid +`+b.cfg.Keys.ID(), b.succeeds("bucket", "ls"))
-	b.fails("give the right one with --key", "bucket", "verify", volume, "--id=uid")
+	b.fails("pass the correct key with --key", "bucket", "verify", volume, "--id=uid")
 }
 
 // TestRestoreLazy: its snapshot stays until somebody insists, and without a pin there is no volume.

@@ -22,11 +22,13 @@ func snapshotDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete VOLUME@N",
 		Short: "Delete a snapshot from the bucket",
-		Long: `Delete a snapshot from the bucket, or by its name one that still waits on the disk. This cannot be undone.
+		Long: `Delete a snapshot from the bucket. This cannot be undone. To delete a snapshot that is still waiting
+for upload, give its name instead of N.
 
-All other snapshots stay complete. One that a volume needs is refused. The objects that it alone needed
-stay for a day; then the next snapshot create, or remora bucket gc, removes them. In a bucket that is over
-its quota, they are removed at once.`,
+All other snapshots remain complete. A snapshot that a volume still depends on cannot be deleted.
+Objects that only the deleted snapshot referenced are kept for one day, and are then removed by the
+next "remora snapshot create" or "remora bucket gc". If the bucket is over its quota, they are
+removed immediately.`,
 		Example: "  remora snapshot delete data-db-0@1",
 		Args:    oneSnapshot("data-db-0@1"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -42,9 +44,9 @@ its quota, they are removed at once.`,
 		},
 	}
 	from.flags(cmd, dirUsage)
-	cmd.Flags().BoolVar(&abort, "abort", false, "delete an unfinished snapshot; if its upload still runs, that fails")
+	cmd.Flags().BoolVar(&abort, "abort", false, "delete an unfinished snapshot; an upload that is still running will fail")
 	cmd.Flags().BoolVar(&force, "force", false,
-		"delete it although it is pinned, for a volume that is gone; one that runs elsewhere LOSES content")
+		"delete a snapshot pinned by a volume that no longer exists; if that volume runs elsewhere, it LOSES data")
 	return cmd
 }
 
@@ -68,7 +70,7 @@ func (o *origin) delete(ctx context.Context, text string, abort, force bool) err
 		return err
 	}
 	if number == 0 {
-		return fmt.Errorf("say which snapshot, as in %s@1; remora snapshot list %[1]s shows them", name)
+		return fmt.Errorf("specify a snapshot, such as %s@1; remora snapshot list %[1]s shows them", name)
 	}
 	source, err := o.source(ctx, name)
 	if err != nil {
@@ -78,7 +80,7 @@ func (o *origin) delete(ctx context.Context, text string, abort, force bool) err
 		return o.forceDelete(ctx, source, number)
 	}
 	if err = source.Delete(ctx, number, abort); errors.Is(err, catalogue.ErrUnfinished) {
-		return fmt.Errorf("%w; the next snapshot create goes on from it. To give it up, add --abort", err)
+		return fmt.Errorf("%w; the next snapshot create resumes the upload. To discard it, add --abort", err)
 	}
 	return err
 }
@@ -121,7 +123,7 @@ func (o *origin) noteHeldPacks(ctx context.Context, w io.Writer, volume string) 
 		id = s.Name
 	}
 	fmt.Fprintf(w, "note: the unfinished upload %s@%s holds packs that no stored snapshot needs. If it cannot finish, "+
-		"give up that snapshot and free them with `remora snapshot delete %[1]s@%[2]s --abort`, then "+
+		"discard that snapshot and free them with `remora snapshot delete %[1]s@%[2]s --abort`, then "+
 		"`remora bucket gc %[1]s --now`\n", volume, id)
 }
 
@@ -144,7 +146,7 @@ func (o *origin) forceDelete(ctx context.Context, source *catalogue.Client, n pa
 		}
 		if restores || p.Replica != "" && known.UID == string(source.Volume) {
 			return fmt.Errorf("--force: volume %s is still in %s, and would lose content; without --force, the "+
-				"command says how to free the snapshot", called(p.For), o.dir)
+				"command explains how to free the snapshot", called(p.For), o.dir)
 		}
 	}
 	return source.ForceDelete(ctx, n)

@@ -24,12 +24,13 @@ func snapshotDiffCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff VOLUME@A VOLUME@B",
 		Short: "List the files that differ between two snapshots",
-		Long: `List the files that differ between two snapshots of a volume in the bucket, given by number or name.
+		Long: `List the files that differ between two snapshots of a volume. Identify each snapshot by number or name.
 
-  +  added      M  written to, or replaced
-  -  removed    U  only mode, owner, extended attributes or modification time
+  +  added      M  modified or replaced
+  -  removed    U  only mode, owner, extended attributes or modification time changed
 
-It downloads no content. A rename is one name removed and one added. With -o json, each line is an object.`,
+No file content is downloaded. A renamed file appears as one removal and one addition. With -o json,
+each line is a JSON object.`,
 		Example: "  remora snapshot diff data-db-0@1 data-db-0@2",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 2 {

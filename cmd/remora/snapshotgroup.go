@@ -28,10 +28,10 @@ type groups struct {
 }
 
 func snapshotGroupCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "group", Short: "Snapshots of several volumes at one moment, with hooks",
+	cmd := &cobra.Command{Use: "group", Short: "Manage consistent snapshots of multiple volumes",
 		Args: none, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	var g groups
-	cmd.PersistentFlags().StringVarP(&g.namespace, "namespace", "n", "default", "the `NAMESPACE` of the volumes")
+	cmd.PersistentFlags().StringVarP(&g.namespace, "namespace", "n", "default", "`NAMESPACE` of the volumes")
 	cmd.AddCommand(g.createCommand(), g.listCommand(), g.deleteCommand())
 	return cmd
 }
@@ -46,7 +46,7 @@ func (g *groups) inventory(ctx context.Context) (*inventory.Client, error) {
 
 func groupName(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return fmt.Errorf("%s needs one name, that of the group:\n%s", cmd.Name(), cmd.Example)
+		return fmt.Errorf("%s needs one argument, the name of the snapshot group:\n%s", cmd.Name(), cmd.Example)
 	}
 	return nil
 }
@@ -54,16 +54,17 @@ func groupName(cmd *cobra.Command, args []string) error {
 func (g *groups) createCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create NAME",
-		Short: "Store one moment of one or more volumes",
-		Long: `Store one moment of one or more volumes (docs/schedules.md).
+		Short: "Snapshot one or more volumes at the same point in time",
+		Long: `Snapshot one or more volumes at the same point in time, and upload the snapshots (docs/schedules.md).
 
-Writes wait until all volumes have fixed their state. Hooks run on this machine, once for each pod, in
-DIR/pods/POD and with POD_NAME set. If one fails before the moment, there is no snapshot. Ctrl-C gives it up.`,
+Writes pause until every volume has frozen its state. Hooks run on this machine, once per pod, in
+DIR/pods/POD and with POD_NAME set. If a --before hook fails, no snapshot is taken. Ctrl-C cancels
+the snapshot.`,
 		Example: "  remora snapshot group create monday -l app=db --before 'psql -c CHECKPOINT'",
 		Args:    groupName,
 	}
 	flags := groupflags.Add(cmd)
-	cmd.Flags().StringVar(&g.dir, "dir", defaultDir, "the `DIR` of the running remora dev")
+	cmd.Flags().StringVar(&g.dir, "dir", defaultDir, runningDirUsage)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, stop := untilHangup(cmd.Context())
 		defer stop()
@@ -83,7 +84,7 @@ DIR/pods/POD and with POD_NAME set. If one fails before the moment, there is no 
 			err = dev.StoreGroup(ctx, s)
 		}
 		if err != nil {
-			return fmt.Errorf("snapshot %s was not made: %w", args[0], err)
+			return fmt.Errorf("snapshot %s was not created: %w", args[0], err)
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s; consistency: %s\n", s.Name, membersOf(s.Group), s.Consistency)
 		if s.Held > 0 {
@@ -113,7 +114,7 @@ func checkNoGroup(ctx context.Context, dir, volume, name string) error {
 	g := groups{origin{dir: dir}, known.Namespace}
 	if c, err := g.inventory(ctx); err == nil {
 		if _, _, err := c.FindGroup(ctx, known.Name, name); err == nil {
-			return fmt.Errorf("--name %s: %s@%[1]s is a part of a group snapshot; take another name", name, volume)
+			return fmt.Errorf("--name %s: %s@%[1]s belongs to a snapshot group; choose another name", name, volume)
 		}
 	}
 	return nil
@@ -128,10 +129,10 @@ func membersOf(g inventory.Group) string {
 }
 
 func (g *groups) listCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the group snapshots in the bucket; it needs no key", Args: none,
+	cmd := &cobra.Command{Use: "list", Short: "List the snapshot groups in the bucket (needs no key)", Args: none,
 		Example: "  remora snapshot group list\n" +
-			"  remora snapshot group list -n shop --bucket https://HOST/BUCKET/tenant/shop   # of a cluster"}
-	g.bucketFlags(cmd, "the `DIR` of the running remora dev")
+			"  remora snapshot group list -n shop --bucket https://HOST/BUCKET/tenant/shop   # a cluster's bucket"}
+	g.bucketFlags(cmd, runningDirUsage)
 	output := cmd.Flags().StringP("output", "o", "text", outputUsage)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := g.inventory(cmd.Context())
@@ -145,8 +146,8 @@ func (g *groups) listCommand() *cobra.Command {
 		case *output == "json":
 			return writeJSON(cmd.OutOrStdout(), map[string]any{"groups": append([]inventory.Group{}, inv.Groups...)})
 		case len(inv.Groups) == 0:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no group snapshots in %s. -n names another.\n"+
-				"For those of a cluster, end the URL with /tenant/%[1]s.\n"+
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no snapshot groups in %s. Use -n for another namespace.\n"+
+				"For a cluster's bucket, end the URL with /tenant/%[1]s.\n"+
 				"If the inventory was deleted, run remora bucket repair for each volume of the namespace.\n",
 				g.namespace, g.url)
 			return err
@@ -166,9 +167,9 @@ func (g *groups) listCommand() *cobra.Command {
 }
 
 func (g *groups) deleteCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "delete NAME", Short: "Delete a group with its snapshots; this cannot be undone",
+	cmd := &cobra.Command{Use: "delete NAME", Short: "Permanently delete a snapshot group and its snapshots",
 		Example: "  remora snapshot group delete monday", Args: groupName}
-	g.bucketFlags(cmd, "the `DIR` of remora dev that has the keys of the volumes")
+	g.bucketFlags(cmd, "dev directory `DIR` to read volume keys from")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := g.inventory(cmd.Context())
 		if err == nil {

@@ -69,11 +69,12 @@ func snapshotListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list VOLUME",
 		Short: "List the snapshots of a volume in the bucket",
-		Long: `List the snapshots of a volume in the bucket, the oldest first.
+		Long: `List the snapshots of a volume in the bucket, oldest first. The volume itself need not exist anymore.
 
-The volume may be gone. SENT is what was uploaded for a snapshot; what earlier ones have is not sent again. One
-that is waiting is on the node's disk, and gets its number when it is stored. One that is unfinished is being
-uploaded from elsewhere, or was given up: then the next snapshot goes on from there.`,
+SENT is the amount uploaded for a snapshot, which excludes data that earlier snapshots contain.
+A "waiting" snapshot is on the node's disk and gets its number when it is uploaded. An "unfinished"
+snapshot is being uploaded from elsewhere, or its upload was abandoned; in that case the next
+snapshot reuses the uploaded data.`,
 		Example: `  remora snapshot list data-db-0
   remora snapshot list data-db-0 --key data-db-0.key --bucket https://HOST/BUCKET`,
 		Args: one("volume", "data-db-0"),
@@ -113,7 +114,7 @@ func (o *origin) listWithWaiting(ctx context.Context, name string) (listed, erro
 	}
 	all, err := o.list(ctx, name)
 	if len(waiting) > 0 && errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("the bucket does not answer, so only those that wait are listed: %w", err)
+		err = fmt.Errorf("the bucket is not responding, so only snapshots waiting for upload are listed: %w", err)
 	}
 	for _, s := range waiting {
 		e := entry{Phase: snapshot.Waiting, Name: s.Name, Time: s.Time, Error: s.Error}
@@ -150,7 +151,7 @@ func (o *origin) list(ctx context.Context, name string) (listed, error) {
 
 func writeList(w io.Writer, name string, all listed) error {
 	if len(all.Snapshots) == 0 {
-		_, err := fmt.Fprintf(w, "There are no snapshots of %s. To make one: remora snapshot create %s\n", name, name)
+		_, err := fmt.Fprintf(w, "There are no snapshots of %s. To create one: remora snapshot create %s\n", name, name)
 		return err
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

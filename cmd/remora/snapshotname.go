@@ -19,7 +19,7 @@ func (o *origin) resolve(ctx context.Context, text string) (string, pack.Number,
 		return parseSnapshot(text)
 	}
 	if o.waits(ctx, volume, name) {
-		return "", 0, fmt.Errorf("it is not in the bucket yet; its files are in .snapshots/%s of the volume", name)
+		return "", 0, fmt.Errorf("the snapshot is not in the bucket yet; its files are in .snapshots/%s of the volume", name)
 	}
 	source, err := o.source(ctx, volume)
 	if err != nil {

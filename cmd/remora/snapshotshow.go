@@ -28,10 +28,10 @@ func snapshotShowCommand() *cobra.Command {
 	var output string
 	cmd := &cobra.Command{
 		Use:   "show VOLUME[@N]",
-		Short: "Show what a snapshot in the bucket has",
-		Long: `Show what a snapshot in the bucket has; without @N, the newest.
+		Short: "Show the details of a snapshot in the bucket",
+		Long: `Show the details of a snapshot in the bucket. Without @N, the newest snapshot is shown.
 
-It asks the bucket alone: the volume may be gone.`,
+The details come from the bucket, so the volume itself need not exist anymore.`,
 		Example: "  remora snapshot show data-db-0@1",
 		Args:    oneSnapshot("data-db-0@1"),
 		RunE: func(cmd *cobra.Command, args []string) error {

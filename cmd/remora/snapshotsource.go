@@ -27,19 +27,21 @@ type origin struct {
 	url, keyFile, tenant string // as source has found them
 }
 
-const dirUsage = "the `DIR` of remora dev that has the volume, or had it"
+const dirUsage = "dev directory `DIR` that holds or held the volume"
 
 func (o *origin) bucketFlags(cmd *cobra.Command, dir string) {
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", defaultDir, dir)
-	f.StringVar(&o.bucket, "bucket", "", "the bucket's `URL` (docs/bucket.md); default: that of the remora dev that runs on DIR")
+	f.StringVar(&o.bucket, "bucket", "",
+		"`URL` of the bucket, see docs/bucket.md (default: the bucket of the remora dev running on --dir)")
 }
 
 func (o *origin) flags(cmd *cobra.Command, dir string) {
 	o.bucketFlags(cmd, dir)
 	f := cmd.Flags()
-	f.StringVar(&o.id, "id", "", "the volume's `ID`, as remora bucket ls prints it: for one that is gone and had no key")
-	f.StringVar(&o.key, "key", "", "`FILE` with the key of the volume; default: its key in DIR")
+	f.StringVar(&o.id, "id", "",
+		"volume `ID` as shown by remora bucket ls; needed for an unencrypted volume that no longer exists")
+	f.StringVar(&o.key, "key", "", "`FILE` that contains the volume's key (default: the key in --dir)")
 }
 
 // oneSnapshot takes VOLUME[@N].
@@ -82,8 +84,8 @@ func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, er
 	}
 	file := o.keyFile
 	if file == "" && known.UID == "" {
-		return nil, fmt.Errorf("%s knows neither volume %s nor its key: say with --dir where it was, or give its key with --key FILE, "+
-			"or, if it had none, its --id", o.dir, name)
+		return nil, fmt.Errorf("%s contains neither volume %s nor its key; pass the volume's dev directory with --dir, "+
+			"its key with --key FILE, or, if it was not encrypted, its ID with --id", o.dir, name)
 	}
 	b, err := o.open(ctx)
 	if err != nil {
@@ -97,7 +99,7 @@ func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, er
 		return source, nil
 	}
 	if file == "" {
-		return nil, fmt.Errorf("the key of volume %s is not in %s: give a copy of it with --key FILE", name, o.dir)
+		return nil, fmt.Errorf("the key of volume %s is not in %s; pass a backup of the key with --key FILE", name, o.dir)
 	}
 	if source.Keys, err = dev.ReadKey(file, known.Namespace); err != nil {
 		return nil, fmt.Errorf("key of volume %s: %w", name, err)
@@ -152,7 +154,7 @@ func (o *origin) byID(ctx context.Context, known dev.Known) (source *catalogue.C
 		return nil, err
 	}
 	if err = checkName(ctx, source, known, o.id+" is the ID"); errors.Is(err, pack.ErrWrongKey) {
-		err = fmt.Errorf("%w; give the right one with --key FILE", err)
+		err = fmt.Errorf("%w; pass the correct key with --key FILE", err)
 	}
 	return source, err
 }
@@ -161,7 +163,8 @@ func (o *origin) byID(ctx context.Context, known dev.Known) (source *catalogue.C
 func checkName(ctx context.Context, source *catalogue.Client, known dev.Known, given string) error {
 	c, err := readCatalogue(ctx, source)
 	if want := known.Namespace + "/" + known.Name; err == nil && c.Volume != want {
-		err = fmt.Errorf("%s of volume %s, not of %s: correct one or the other", given, called(c.Volume), called(want))
+		err = fmt.Errorf("%s of volume %s, not of %s; correct the volume name or the flag",
+			given, called(c.Volume), called(want))
 	}
 	return err
 }
@@ -185,7 +188,7 @@ func (o *origin) open(ctx context.Context) (*bucket.Bucket, error) {
 	if o.bucket == "" {
 		a, err := dev.AccessOf(ctx, o.dir)
 		if err != nil {
-			return nil, fmt.Errorf("%w; or say with --bucket URL where the snapshots are", err)
+			return nil, fmt.Errorf("%w; or specify the bucket with --bucket URL", err)
 		}
 		adoptConnectionSettings(a.Variables)
 		cfg = s3.FromEnvironment(func(name string) string {

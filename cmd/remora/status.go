@@ -13,7 +13,7 @@ func statusCommand() *cobra.Command {
 	var dir, output string
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show pods, volumes and copies of a running remora dev",
+		Short: "Show the pods, volumes and replicas of a running remora dev",
 		Example: `  remora status --dir ./.remora-dev
   remora status --dir ./.remora-dev -o json`,
 		Args: none,
@@ -33,7 +33,7 @@ func statusCommand() *cobra.Command {
 			return e.Encode(report)
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", defaultDir, "the `DIR` of the running remora dev")
+	cmd.Flags().StringVar(&dir, "dir", defaultDir, runningDirUsage)
 	cmd.Flags().StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
 	return cmd
 }

@@ -14,8 +14,8 @@ func TestTopAndTraceRefuse(t *testing.T) {
 		"ui":                "no remora dev is running",
 		"trace rule":        "remora trace rule data-db-0 auto",
 		"top -o yaml":       "allowed: text, json",
-		"top --interval 0s": "write 100ms or more",
-		"trace --slow -1s":  "write 0 or more",
+		"top --interval 0s": "use 100ms or more",
+		"trace --slow -1s":  "use 0 or more",
 	} {
 		root := rootCommand()
 		root.SetArgs(append(strings.Fields(line), "--dir", t.TempDir()))

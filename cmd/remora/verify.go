@@ -11,20 +11,22 @@ import (
 	"github.com/remora-storage/remora/dev"
 )
 
-var errDiffer = errors.New("the replicas are not the same, or not all have answered: see above, and docs/replication.md")
+var errDiffer = errors.New("the replicas differ, or some did not respond; see the output above and docs/replication.md")
 
 func verifyCommand() *cobra.Command {
 	var dir, output string
 	var scrub bool
 	cmd := &cobra.Command{
 		Use:   "verify VOLUME",
-		Short: "Compare the replicas of a volume of a running remora dev",
-		Long: `Compare the replicas of a volume of a running remora dev.
+		Short: "Compare the replicas of a volume in a running remora dev",
+		Long: `Compare the replicas of a volume in a running "remora dev". The volume stays in use.
 
-Every replica computes a digest of all metadata and of the seals of all content, as they are at one position of the volume's log. With
---scrub it also reads all of its content from its disk, compares it with the seals, and heals from another replica what does not fit. The
-volume is in use meanwhile. The exit code is 1 if the digests differ, or a replica does not answer or has content that nobody can heal.
-Replicas that nobody serves are compared by remora check.`,
+Every replica computes a digest of all metadata and all block checksums at the same log position.
+With --scrub, each replica also reads all content from its disk, verifies the checksums, and repairs
+corrupt blocks from another replica.
+
+The exit code is 1 if the digests differ, a replica does not respond, or a corrupt block cannot be
+repaired. To check replicas that are not in use, run "remora check".`,
 		Example: "  remora verify data-db-0 --dir ./.remora-dev\n  remora verify data-db-0 --scrub",
 		Args:    one("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -44,9 +46,9 @@ Replicas that nobody serves are compared by remora check.`,
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", defaultDir, "the `DIR` of the running remora dev")
+	cmd.Flags().StringVar(&dir, "dir", defaultDir, runningDirUsage)
 	cmd.Flags().StringVarP(&output, "output", "o", "text", "output `FORMAT`: text or json")
-	cmd.Flags().BoolVar(&scrub, "scrub", false, "also read all content of all replicas and heal what is bad")
+	cmd.Flags().BoolVar(&scrub, "scrub", false, "also read all content of all replicas and repair corrupt blocks")
 	return cmd
 }
 
@@ -61,7 +63,7 @@ func writeVerdict(w io.Writer, v *dev.Verdict, output string) error {
 		if s := r.Scrubbed; s != nil {
 			fmt.Fprintf(w, " scrubbed %d MiB, %d bad blocks, %d healed", s.Bytes>>20, s.Bad, s.Healed)
 			if s.Cached != "" {
-				fmt.Fprintf(w, " (perhaps from memory, not from the disk: %s)", s.Cached)
+				fmt.Fprintf(w, " (possibly read from the page cache instead of the disk: %s)", s.Cached)
 			}
 		}
 		if r.Err != "" {
@@ -92,9 +94,10 @@ func verdict(v *dev.Verdict) string {
 	case len(digests) > 1:
 		return "NOT the same"
 	case answers > 1:
-		return fmt.Sprintf("only %d have answered, and those are the same", answers)
+		return fmt.Sprintf("only %d responded, and their digests match", answers)
 	}
-	return fmt.Sprintf("only %d with a digest: there is nothing to compare until the others are filled, or back", answers)
+	return fmt.Sprintf("only %d with a digest: there is nothing to compare until the others are rebuilt or back online",
+		answers)
 }
 
 func orNone(digest string) string {

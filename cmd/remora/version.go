@@ -47,7 +47,7 @@ func versionCommand() *cobra.Command {
 	var output string
 	c := &cobra.Command{
 		Use:     "version",
-		Short:   "Show this program's version and commit, and the formats that it reads and writes",
+		Short:   "Show the version, commit and supported data formats",
 		Example: "  remora version\n  remora version -o json",
 		Args:    none,
 		RunE: func(cmd *cobra.Command, _ []string) error {

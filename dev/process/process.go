@@ -138,7 +138,7 @@ func NewConsole(w io.Writer) *Console {
 		for line := range c.lines {
 			_, _ = io.WriteString(w, line) // a closed terminal is no reason to stop
 			if n := c.takeDropped(); n > 0 {
-				fmt.Fprintf(w, "(%d lines left out; the log files have them)\n", n)
+				fmt.Fprintf(w, "(%d lines dropped from the console; see the log files)\n", n)
 			}
 		}
 	}()

@@ -62,7 +62,7 @@ func (c *Cluster) system(ctx context.Context) (string, error) {
 	return binding.Subjects[0].Namespace, nil
 }
 
-var errNoController = errors.New("the cluster has no controller of Remora: apply the manifests of this version, in node mode")
+var errNoController = errors.New("the Remora controller is not installed; apply the manifests of this version, in node mode")
 
 // state reads the cluster, and asks every node for its report.
 func (c *Cluster) state(ctx context.Context) (*rules.State, error) {
@@ -110,7 +110,7 @@ func (c *Cluster) volume(ctx context.Context, name string) (*v1alpha1.VolumeObje
 	o := &v1alpha1.VolumeObject{}
 	err := c.objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: name}, o)
 	if apierrors.IsNotFound(err) {
-		err = fmt.Errorf("namespace %s: %w; kubectl remora status -A lists all", c.Namespace, err)
+		err = fmt.Errorf("namespace %s: %w; kubectl remora status -A lists all volumes", c.Namespace, err)
 	}
 	return o, err
 }

@@ -24,10 +24,11 @@ func (c *Cluster) bucketProblems(ctx context.Context) map[string]string {
 
 func examineBuckets(problems map[string]string) (all []doctor.Finding) {
 	for _, class := range slices.Sorted(maps.Keys(problems)) {
-		f := doctor.Finding{Level: doctor.Fine, About: "class " + class, Text: "its bucket can be used"}
+		f := doctor.Finding{Level: doctor.Fine, About: "class " + class, Text: "its bucket is usable"}
 		if why := problems[class]; why != "" {
-			f.Level, f.Text = doctor.Stops, "nothing reaches its bucket: "+why
-			f.Fix = "correct that; it is tried each minute. Its URL and Secret: kubectl get volumeclass " + class + " -o yaml"
+			f.Level, f.Text = doctor.Stops, "its bucket is unusable: "+why
+			f.Fix = "fix the error; the bucket is checked every minute. To see its URL and Secret: kubectl get volumeclass " +
+				class + " -o yaml"
 		}
 		all = append(all, f)
 	}
@@ -46,7 +47,7 @@ func (c *Cluster) restoreProblem(ctx context.Context, o *v1alpha1.VolumeObject) 
 	})
 	for _, e := range events.Items {
 		if why, ours := strings.CutPrefix(e.Message, "Volume "+o.Name+": "); ours {
-			problem = fmt.Sprint("its restore has failed, and is tried again: ", why)
+			problem = fmt.Sprint("its restore has failed and is being retried: ", why)
 		}
 	}
 	return problem

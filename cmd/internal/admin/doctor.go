@@ -37,7 +37,7 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 		if apierrors.IsForbidden(err) {
 			fix = "use an administrator's kubeconfig"
 		}
-		return []doctor.Finding{{Level: doctor.Warns, About: "copies", Text: "cannot be looked at: " + err.Error(), Fix: fix}}
+		return []doctor.Finding{{Level: doctor.Warns, About: "copies", Text: "cannot be checked: " + err.Error(), Fix: fix}}
 	}
 	copies := examine(s, events.Items, func(pod *corev1.Pod, set string) string {
 		found, err := c.pods.AppsV1().StatefulSets(pod.Namespace).Get(ctx, set, metav1.GetOptions{})
@@ -79,10 +79,11 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 		}
 	}
 	if len(controllers) == 1 && len(s.Contacts) > 1 {
-		e.say(doctor.Warns, "controller", "runs on one node only: if that is lost, its pods wait for minutes",
-			"see why the second one runs on no other node: kubectl -n "+e.system+" describe pods -l app.kubernetes.io/name=remora-controller")
+		e.say(doctor.Warns, "controller", "runs on one node only: if that node is lost, failover of its pods takes minutes",
+			"find out why no second controller pod runs on another node: kubectl -n "+e.system+
+				" describe pods -l app.kubernetes.io/name=remora-controller")
 	} else if len(controllers) == 0 {
-		e.say(doctor.Stops, "controller", "none is ready: new volumes wait, and no pod leaves a lost node",
+		e.say(doctor.Stops, "controller", "no controller pod is ready: new volumes wait, and pods on lost nodes do not fail over",
 			"see why: kubectl -n "+e.system+" describe pods -l app.kubernetes.io/name=remora-controller")
 	}
 	for _, m := range s.Contacts {
@@ -95,7 +96,8 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 		e.pod(pod, unreachable, revision)
 	}
 	if len(e.findings) == 0 {
-		e.say(doctor.Fine, "copies", fmt.Sprintf("every volume has its copies; keepers answer on %d nodes", len(s.Contacts)), "")
+		e.say(doctor.Fine, "copies",
+			fmt.Sprintf("every volume has all its replicas; keepers respond on %d nodes", len(s.Contacts)), "")
 	}
 	return e.findings
 }
@@ -110,18 +112,18 @@ func (e *examination) node(c health.Contact) {
 		e.say(doctor.Warns, about, "is not ready", "bring it back; see why: kubectl describe node "+c.Node)
 		return
 	case n.Report == nil:
-		e.say(doctor.Warns, about, fmt.Sprintf("its plugin does not answer on port %d", health.Port),
+		e.say(doctor.Warns, about, fmt.Sprintf("its node plugin is not responding on port %d", health.Port),
 			"see why: "+pods+"; if the plugin is running, allow the API server to reach that port")
 	case n.Report.Disk != "":
 		e.say(doctor.Warns, about, "its data disk is "+n.Report.Disk.Describe(),
-			"repair the disk; its copies are replaced after a minute if other nodes can take them")
+			"repair the disk; its replicas are replaced after a minute if other nodes can take them")
 	case !n.Report.Keeper:
-		e.say(doctor.Warns, about, "has no keeper, and takes no copies", "see why: "+pods)
+		e.say(doctor.Warns, about, "has no keeper, so it cannot hold replicas", "see why: "+pods)
 	}
 	const soon = 90 * 24 * time.Hour
 	if roots, err := identity.ParseRoots(c.Authority, c.Node); err == nil && roots[0].NotAfter.Sub(e.Now) < soon {
-		e.say(doctor.Warns, about, "its certificate authority ends on "+roots[0].NotAfter.Format(time.DateOnly),
-			fmt.Sprintf("its plugin renews it when it starts: kubectl -n %s delete pod %s", e.system, c.Pod))
+		e.say(doctor.Warns, about, "its certificate authority expires on "+roots[0].NotAfter.Format(time.DateOnly),
+			fmt.Sprintf("restart the node plugin to renew it: kubectl -n %s delete pod %s", e.system, c.Pod))
 	}
 }
 
@@ -143,7 +145,7 @@ func (e *examination) pod(pod *corev1.Pod, unreachable []corev1.Event, revision 
 	}
 	if slices.ContainsFunc(unreachable, func(event corev1.Event) bool { return event.InvolvedObject.UID == pod.UID }) &&
 		slices.ContainsFunc(e.Volumes, cutOff) {
-		e.say(doctor.Stops, about, "its sidecar reaches no keeper",
+		e.say(doctor.Stops, about, "its sidecar cannot reach any keeper",
 			"if a NetworkPolicy selects the pod: kubectl -n "+pod.Namespace+" edit networkpolicy, and add "+health.EgressRule(e.system))
 	}
 	set := metav1.GetControllerOf(pod)
@@ -151,7 +153,7 @@ func (e *examination) pod(pod *corev1.Pod, unreachable []corev1.Event, revision 
 		return
 	}
 	if newest := revision(pod, set.Name); newest != "" && newest != pod.Labels["controller-revision-hash"] {
-		e.say(doctor.Warns, about, "is not ready, and its StatefulSet waits for that before it gives it the new template",
+		e.say(doctor.Warns, about, "is not ready, and its StatefulSet will not update it to the new template until it is",
 			fmt.Sprintf("kubectl -n %s delete pod %s", pod.Namespace, pod.Name))
 	}
 }

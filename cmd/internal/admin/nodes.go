@@ -49,15 +49,15 @@ func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 				others = append(others, r.Node+" is "+r.State)
 			}
 		}
-		c.say("%s/%s would have no majority: %s", o.Namespace, o.Name, strings.Join(others, "; "))
+		c.say("%s/%s would lose quorum: %s", o.Namespace, o.Name, strings.Join(others, "; "))
 	}
 	if len(blocking) > 0 {
-		return fmt.Errorf("a drain of %s waits until these volumes can spare it", node)
+		return fmt.Errorf("a drain of %s is blocked until these volumes can keep quorum without it", node)
 	}
 	if err := drainable(s, node); err != nil {
 		return err
 	}
-	c.say("%s can be drained: every volume with several copies keeps a majority in sync", node)
+	c.say("%s can be drained: every volume with multiple replicas keeps a quorum in sync", node)
 	return nil
 }
 
@@ -67,7 +67,7 @@ func drainable(s *rules.State, node string) error {
 		return n.Object != nil && n.Object.Name != node && !n.Object.Spec.Unschedulable
 	}
 	if !slices.ContainsFunc(slices.Collect(maps.Values(s.Nodes)), takesPods) {
-		return fmt.Errorf("no other node takes the pods of %s, Remora's own among them: kubectl uncordon one, or add one", node)
+		return fmt.Errorf("no other node can run the pods of %s, including Remora's own; uncordon or add a node", node)
 	}
 	if !slices.ContainsFunc(s.OwnPods, readyController) {
 		return fmt.Errorf("a drain of %s waits for a controller, and none is ready: see kubectl remora doctor", node)
@@ -82,7 +82,7 @@ func readyController(pod *corev1.Pod) bool {
 func (c *Cluster) sayOnlyCopies(s *rules.State, node string) {
 	for _, o := range s.Volumes {
 		if v := o.Volume(); v.Voters() == 1 && volume.Bound(&v) == node {
-			c.say("%s/%s has its only copy there, and is away for as long as the node is; for more: %s",
+			c.say("%s/%s has its only replica on this node and is unavailable while the node is down; to add replicas: %s",
 				o.Namespace, o.Name, growCommand(o))
 		}
 	}
@@ -91,7 +91,7 @@ func (c *Cluster) sayOnlyCopies(s *rules.State, node string) {
 // growCommand returns how a volume with one copy gets three.
 func growCommand(o *v1alpha1.VolumeObject) string {
 	if rules.EngineLocal(o) {
-		return "copy its files to a volume of the class replicated (engine local keeps one copy)"
+		return "copy its files to a volume of the class replicated (engine local supports only one replica)"
 	}
 	return fmt.Sprintf(`kubectl -n %s patch volumes.remora.dev %s --type=merge -p '{"spec":{"replicas":3}}'`, o.Namespace, o.Name)
 }
@@ -109,11 +109,12 @@ func (c *Cluster) Evacuate(ctx context.Context, node string, cancel bool, wait t
 		return err
 	}
 	if cancel {
-		c.say("%s takes pods and copies again", node)
+		c.say("%s accepts pods and replicas again", node)
 		return nil
 	}
-	c.say("%s has the taint %s: it gets no new pods, and its copies move to other nodes. A pod's own copy moves when "+
-		"the pod does: kubectl drain %[1]s --ignore-daemonsets --delete-emptydir-data", node, v1alpha1.TaintEvacuate)
+	c.say("%s has the taint %s: it gets no new pods, and its replicas move to other nodes. The replica on a "+
+		"pod's own node moves only with the pod: kubectl drain %[1]s --ignore-daemonsets --delete-emptydir-data",
+		node, v1alpha1.TaintEvacuate)
 	c.sayOnlyCopies(s, node)
 	var left v1alpha1.VolumeObjectList
 	empty, err := await(ctx, wait, func() (bool, error) {
@@ -126,7 +127,8 @@ func (c *Cluster) Evacuate(ctx context.Context, node string, cancel bool, wait t
 	if empty {
 		c.say("no volume needs %s any more", node)
 	} else if err == nil && wait > 0 {
-		err = fmt.Errorf("copies on %s after %v: %d; kubectl remora status -A says why, once one has waited for 15 s",
+		err = fmt.Errorf("replicas still on %s after %v: %d; kubectl remora status -A shows the reason once a "+
+			"replica has been waiting for 15 s",
 			node, wait, len(left.Items))
 	}
 	return err

@@ -59,7 +59,8 @@ func (c *Cluster) Deleted(ctx context.Context) error {
 func (c *Cluster) vacancy(ctx context.Context, name string) (*corev1.Namespace, error) {
 	var namespace corev1.Namespace
 	if err := c.objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &namespace); apierrors.IsNotFound(err) {
-		return nil, fmt.Errorf("%w; a volume comes back into a namespace of its old name: kubectl create namespace %s", err, c.Namespace)
+		return nil, fmt.Errorf("%w; a volume can be recovered only into its original namespace: kubectl create namespace %s",
+			err, c.Namespace)
 	} else if err != nil {
 		return nil, err
 	} else if namespace.DeletionTimestamp != nil {
@@ -68,8 +69,8 @@ func (c *Cluster) vacancy(ctx context.Context, name string) (*corev1.Namespace, 
 	}
 	_, err := c.volume(ctx, name)
 	if err == nil {
-		err = fmt.Errorf("there is a Volume %s/%s, which may be the one that you want. If it is a new one: save what "+
-			"was written to it, scale its workload to 0, delete it, and try again", c.Namespace, name)
+		err = fmt.Errorf("the Volume %s/%s already exists and may be the one that you want. If it is a new volume, "+
+			"save its data, scale its workload to 0, delete the Volume, and retry", c.Namespace, name)
 	}
 	return &namespace, client.IgnoreNotFound(err)
 }
@@ -82,10 +83,11 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	}
 	all = slices.DeleteFunc(all, func(t volume.Tombstone) bool { return t.Volume.Name != which && t.Volume.ID() != which })
 	if len(all) == 0 {
-		return fmt.Errorf("no deleted volume %s/%s is kept: kubectl remora undelete -A lists those that are", c.Namespace, which)
+		return fmt.Errorf("no recoverable deleted volume %s/%s; kubectl remora undelete -A lists the recoverable volumes",
+			c.Namespace, which)
 	}
 	if len(all) > 1 {
-		return fmt.Errorf("%d deleted volumes were called %s: name one by its ID, which kubectl remora undelete -n %s lists",
+		return fmt.Errorf("%d deleted volumes had the name %s; specify one by its ID, which kubectl remora undelete -n %s lists",
 			len(all), which, c.Namespace)
 	}
 	t, o := all[0], volume.Revived(all[0].Volume)
@@ -104,7 +106,7 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	if err := c.objects.Create(ctx, o); err != nil {
 		return err
 	}
-	c.say("%s/%s is back, with reclaim Retain: start its workload", o.Namespace, o.Name)
+	c.say("%s/%s is recovered, with reclaim set to Retain; you can start its workload", o.Namespace, o.Name)
 	return nil
 }
 
@@ -115,12 +117,12 @@ func (c *Cluster) Adopt(ctx context.Context, name string) error {
 		return err
 	}
 	if deleted, _, _ := c.tombstones(ctx); slices.ContainsFunc(deleted, func(t volume.Tombstone) bool { return t.Volume.Name == name }) {
-		c.say("a volume of this name was deleted; for that one: kubectl remora undelete -n %s %s", c.Namespace, name)
+		c.say("a volume of this name was deleted; to recover that volume: kubectl remora undelete -n %s %s", c.Namespace, name)
 	}
 	if err := c.annotate(ctx, namespace, v1alpha1.AnnotationAdopt, name); err != nil {
 		return err
 	}
-	c.say("asking the nodes for %s/%s, for up to %v", c.Namespace, name, patience)
+	c.say("searching the nodes for %s/%s, for up to %v", c.Namespace, name, patience)
 	found, err := await(ctx, patience, func() (bool, error) {
 		_, err := c.volume(ctx, name)
 		return err == nil, client.IgnoreNotFound(err)
@@ -129,10 +131,10 @@ func (c *Cluster) Adopt(ctx context.Context, name string) error {
 		return err
 	}
 	if !found {
-		return fmt.Errorf("no node has brought it back. The nodes need their old names and disks, and namespace %s the "+
-			"volume's key; for one that was deleted: kubectl remora undelete", v1alpha1.KeysNamespace)
+		return fmt.Errorf("no node recreated the Volume. The nodes must have their original names and disks, and "+
+			"namespace %s must contain the volume's key. For a deleted volume, use kubectl remora undelete", v1alpha1.KeysNamespace)
 	}
-	c.say("%s/%s is back: start its workload", c.Namespace, name)
+	c.say("%s/%s is recovered; you can start its workload", c.Namespace, name)
 	return nil
 }
 
@@ -168,10 +170,11 @@ func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) e
 		return err
 	}
 	if o.Status.AcceptedLosses == before {
-		return fmt.Errorf("the controller has not done it, and nothing was changed: see kubectl remora doctor, and "+
+		return fmt.Errorf("the controller did not accept the loss, and nothing was changed; see kubectl remora doctor, and "+
 			"kubectl -n %s describe volumes.remora.dev %s", o.Namespace, name)
 	}
-	c.say("%s goes on with its copy on %s, and gets others when there are nodes", name, o.Status.Members[0].Node)
+	c.say("%s continues with its replica on %s; the other replicas are rebuilt when nodes are available",
+		name, o.Status.Members[0].Node)
 	if len(down) > 0 {
 		c.say("If these nodes will not return, delete them so that their pods are recreated: kubectl delete node %s",
 			strings.Join(down, " "))
@@ -181,20 +184,20 @@ func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) e
 
 // lossWarning explains what accepting a loss gives up, and how each replica could be recovered instead.
 func lossWarning(s *rules.State, o *v1alpha1.VolumeObject, survivor v1alpha1.Member) string {
-	lines := []string{fmt.Sprintf("%s would continue with its copy on %s, and permanently lose the writes that only the "+
-		"other copies have, even if those come back:", o.Name, survivor.Node)}
+	lines := []string{fmt.Sprintf("%s would continue with its replica on %s, and permanently lose the writes that only "+
+		"the other replicas have, even if those come back:", o.Name, survivor.Node)}
 	for _, m := range o.Status.Members {
 		switch d := s.Diagnose(o, m); {
 		case m.Replica == survivor.Replica:
 		case d.Cause == rules.CauseNone:
-			lines = append(lines, "  the copy on "+m.Node+" is running, and would be discarded")
+			lines = append(lines, "  the replica on "+m.Node+" is running, and would be discarded")
 		case d.Fix == "":
 			lines = append(lines, "  "+d.String())
 		default:
 			lines = append(lines, "  "+d.String()+". To recover it: "+d.Fix)
 		}
 	}
-	return strings.Join(append(lines, "Only if these copies cannot be recovered, and no pod still uses them, repeat the "+
+	return strings.Join(append(lines, "Only if these replicas cannot be recovered, and no pod still uses them, repeat the "+
 		"command with --accept-data-loss; nothing was changed"), "\n")
 }
 

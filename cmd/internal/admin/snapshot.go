@@ -24,7 +24,7 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 	} else if err != nil {
 		return err
 	} else if wait == 0 {
-		c.say("%s is asked for; kubectl remora snapshot list shows how far it is", name)
+		c.say("%s was requested; kubectl remora snapshot list shows its progress", name)
 		return nil
 	}
 	said := ""
@@ -39,7 +39,8 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 		return o.Status.Phase == v1alpha1.SnapshotStored, err
 	})
 	if !stored {
-		return cmp.Or(err, fmt.Errorf("%s is not stored after %v, and goes on; see kubectl remora snapshot list", name, wait))
+		return cmp.Or(err, fmt.Errorf("%s is not stored after %v and is still in progress; see kubectl remora snapshot list",
+			name, wait))
 	}
 	c.say("%s: %s; consistency: %s", name, volumesOf(o), o.Status.Consistency)
 	return nil
@@ -49,11 +50,12 @@ func (c *Cluster) nameIsTaken(ctx context.Context, o *v1alpha1.Snapshot) error {
 	if err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 		return err
 	}
-	fix := "take another name"
+	fix := "choose another name"
 	if o.Status.Phase == v1alpha1.SnapshotFailed { // any other one is, or becomes, a backup
 		fix += fmt.Sprintf(", or first run kubectl remora snapshot delete %s -n %s", o.Name, o.Namespace)
 	}
-	return fmt.Errorf("there is a Snapshot %s already, which is %s: %s", o.Name, cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending), fix)
+	return fmt.Errorf("the Snapshot %s already exists and is %s; %s",
+		o.Name, cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending), fix)
 }
 
 func volumesOf(o *v1alpha1.Snapshot) string {
@@ -70,7 +72,7 @@ func (c *Cluster) Snapshots(ctx context.Context) error {
 	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); err != nil {
 		return err
 	} else if len(list.Items) == 0 {
-		c.say("There are no Snapshots. Those in a bucket appear once the namespace has a pod with its class.")
+		c.say("There are no Snapshots. Snapshots in a bucket appear once a pod in the namespace uses that bucket's class.")
 		return nil
 	}
 	at := func(o v1alpha1.Snapshot) time.Time { return cmp.Or(o.Status.Time, o.CreationTimestamp).UTC() }
@@ -96,12 +98,12 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
 		if o.UID == uid && o.Status.Message != said {
 			said = o.Status.Message
-			c.say("%s: %s; the controller goes on without this command", name, said)
+			c.say("%s: %s; the controller keeps trying even if this command exits", name, said)
 		}
 		return apierrors.IsNotFound(err) || o.UID != uid, client.IgnoreNotFound(err)
 	})
 	if !gone {
-		return cmp.Or(err, fmt.Errorf("%s is not deleted yet, and the controller goes on: %s", name, o.Status.Message))
+		return cmp.Or(err, fmt.Errorf("%s is not deleted yet, and the controller is still trying: %s", name, o.Status.Message))
 	}
 	if failed {
 		name = "the failed " + name

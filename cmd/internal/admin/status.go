@@ -46,13 +46,14 @@ const stateUnknown = "Unknown"
 func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error {
 	var list v1alpha1.VolumeObjectList
 	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); apimeta.IsNoMatchError(err) {
-		return errors.New("this cluster knows no Volumes: install Remora (docs/install.md), or choose another with --context")
+		return errors.New("the Volume CRD is not installed in this cluster; install Remora (docs/install.md), " +
+			"or choose another cluster with --context")
 	} else if err != nil {
 		return err
 	}
 	for _, name := range names {
 		if !slices.ContainsFunc(list.Items, func(o v1alpha1.VolumeObject) bool { return o.Name == name }) {
-			return fmt.Errorf("no Volume %q in namespace %q; kubectl remora status -A lists all", name, c.Namespace)
+			return fmt.Errorf("no Volume %q in namespace %q; kubectl remora status -A lists all volumes", name, c.Namespace)
 		}
 	}
 	s, err := c.state(ctx)
@@ -68,7 +69,7 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 		}
 		v := statusOf(&o, s)
 		if why := buckets[o.Spec.Class]; why != "" {
-			v.Problems = append(v.Problems, "nothing reaches the bucket of its class: "+why)
+			v.Problems = append(v.Problems, "the bucket of its class is unusable: "+why)
 		}
 		if problem := c.restoreProblem(ctx, &o); problem != "" {
 			v.Problems = append(v.Problems, problem)
@@ -127,12 +128,12 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 			v.Problems = append(v.Problems, condition.Message)
 		}
 	}
-	advice := "; kubectl logs -n " + v.Namespace + " " + v.Pod + " -c remora says why"
+	advice := "; kubectl logs -n " + v.Namespace + " " + v.Pod + " -c remora shows the cause"
 	if v.Log != nil && v.Log.Failing {
 		v.Problems = append(v.Problems, "shipping its log to the bucket fails"+advice)
 	}
 	if v.Log != nil && v.Log.Gap {
-		v.Problems = append(v.Problems, "its shipped log has a GAP until the next base is stored")
+		v.Problems = append(v.Problems, "its shipped log has a GAP until the next base snapshot is stored")
 	}
 	return v
 }
@@ -161,7 +162,7 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			if r.CatchUp != nil {
 				text += " (" + r.CatchUp.String() + ")"
 			} else if r.Missing > 0 {
-				text += fmt.Sprintf(" (%d MiB to come)", r.Missing>>20+1)
+				text += fmt.Sprintf(" (%d MiB missing)", r.Missing>>20+1)
 			}
 			replicas = append(replicas, text)
 		}

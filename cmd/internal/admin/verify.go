@@ -21,7 +21,7 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 		return err
 	}
 	if len(o.Status.Members) < 2 {
-		return fmt.Errorf("%s has one copy, so there is nothing to compare; for more: %s", name, growCommand(o))
+		return fmt.Errorf("%s has one replica, so there is nothing to compare; to add replicas: %s", name, growCommand(o))
 	}
 	s, err := c.state(ctx)
 	if err != nil {
@@ -51,17 +51,17 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 	case err != nil:
 		return err
 	case verdict == nil:
-		return fmt.Errorf("%s: no answer within %v; give it more with --timeout", name, limit)
+		return fmt.Errorf("%s: no result within %v; increase --timeout", name, limit)
 	case !verdict.Same || len(verdict.Problems) > 0:
 		problems := strings.Join(verdict.Problems, "; ")
 		for _, m := range o.Status.Members {
-			problems = strings.ReplaceAll(problems, "replica "+m.Replica, "the copy on "+m.Node)
+			problems = strings.ReplaceAll(problems, "replica "+m.Replica, "the replica on "+m.Node)
 		}
-		return fmt.Errorf("%s: the copies are not shown to be the same: %s", name, problems)
+		return fmt.Errorf("%s: the replicas differ or could not all be compared: %s", name, problems)
 	}
-	c.say("%s: all copies are the same at position %d of the log", name, verdict.Index)
+	c.say("%s: all replicas are the same at log position %d", name, verdict.Index)
 	if scrub {
-		c.say("all content was read; blocks healed: %d", verdict.Healed)
+		c.say("all content was read; blocks repaired: %d", verdict.Healed)
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func (c *Cluster) awaitCopies(ctx context.Context, s *rules.State, o *v1alpha1.V
 		behind = nil
 		for _, r := range statusOf(o, s).Replicas {
 			if r.Role == v1alpha1.RoleVoter && r.State != status.InSync {
-				behind = append(behind, "the copy on "+r.Node+" is "+r.State)
+				behind = append(behind, "the replica on "+r.Node+" is "+r.State)
 			}
 		}
 		return len(behind) == 0, err
@@ -83,6 +83,6 @@ func (c *Cluster) awaitCopies(ctx context.Context, s *rules.State, o *v1alpha1.V
 	if ok || err != nil {
 		return err
 	}
-	return fmt.Errorf("%s was not compared: %s. Try again when kubectl remora status -n %s shows all in sync",
+	return fmt.Errorf("%s was not compared: %s. Retry when kubectl remora status -n %s shows all replicas in sync",
 		o.Name, strings.Join(behind, ", "), o.Namespace)
 }

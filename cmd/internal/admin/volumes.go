@@ -34,13 +34,13 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 	e.placement(o, about)
 }
 
-const replacedAutomatically = "the controller replaces the copy when another node can take it"
+const replacedAutomatically = "the controller replaces the replica when another node can take it"
 
 // fix returns what ends a condition.
 func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 	var named []string // nodes whose copies the message is about
 	for _, m := range o.Status.Members {
-		if strings.Contains(c.Message, "copy on "+m.Node+" ") {
+		if strings.Contains(c.Message, "replica on "+m.Node+" ") || strings.Contains(c.Message, "copy on "+m.Node+" ") {
 			named = append(named, m.Node)
 		}
 	}
@@ -61,7 +61,7 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 	case rules.ReasonStuck:
 		return "see why: kubectl -n " + e.system + " logs -l app.kubernetes.io/name=remora-keeper --prefix; " + replacedAutomatically
 	case rules.ReasonTooFew:
-		return "add nodes, or remove what the message says excludes the other nodes"
+		return "add nodes, or lift the restrictions that exclude the other nodes, as named in the message"
 	case rules.ReasonEvacuating:
 		node := "NODE"
 		if i := slices.IndexFunc(named, e.Evacuating); i >= 0 {
@@ -71,7 +71,7 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 			return "move the pod: kubectl drain " + node + " --ignore-daemonsets --delete-emptydir-data; " +
 				"or cancel: kubectl remora evacuate " + node + " --cancel"
 		}
-		return "add a node if none can take the copy, or cancel: kubectl remora evacuate " + node + " --cancel"
+		return "add a node if none can take the replica, or cancel: kubectl remora evacuate " + node + " --cancel"
 	case rules.ReasonDegraded:
 		return e.degradedFix(o, named)
 	}
@@ -91,7 +91,7 @@ func (e *examination) degradedFix(o *v1alpha1.VolumeObject, named []string) stri
 		case r.Full:
 			fixes = append(fixes, "free space on the disk of node "+m.Node)
 		case r.State == status.Syncing || r.State == status.Rebuilding:
-			fixes = append(fixes, "the copy on "+m.Node+" catches up by itself while the volume has a quorum")
+			fixes = append(fixes, "the replica on "+m.Node+" catches up automatically while the volume has a quorum")
 		}
 	}
 	return cmp.Or(strings.Join(fixes, "; "),
@@ -110,10 +110,11 @@ func (e *examination) placement(o *v1alpha1.VolumeObject, about string) {
 	}
 	switch onSpot := on(spot); {
 	case len(members) == 1 && len(on(replacedByUpgrades))+len(onSpot) > 0:
-		e.say(doctor.Warns, about, "its only copy is in a node pool that deletes disks when it replaces nodes", growCommand(o))
+		e.say(doctor.Warns, about, "its only replica is in a node pool that deletes disks when it replaces nodes",
+			growCommand(o))
 	case len(members) > 1 && 2*len(onSpot) > len(members):
-		e.say(doctor.Warns, about, "most of its copies are on spot nodes, which go together and without a drain",
-			"give class "+o.Spec.Class+" a nodeSelector for lasting nodes, then run kubectl remora evacuate for each of: "+
+		e.say(doctor.Warns, about, "most of its replicas are on spot nodes, which can be reclaimed together and without a drain",
+			"give class "+o.Spec.Class+" a nodeSelector for non-spot nodes, then run kubectl remora evacuate for each of: "+
 				strings.Join(onSpot, ", "))
 	}
 }

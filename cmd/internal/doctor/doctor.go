@@ -30,7 +30,7 @@ type Finding struct {
 }
 
 // ErrStops: at least one finding stops Remora.
-var ErrStops = errors.New("volumes will not work here until what stops them is mended")
+var ErrStops = errors.New("volumes will not work until the findings marked \"stops\" are fixed")
 
 // Report writes findings as text for people or, with format json, for programs. It returns ErrStops if one of them stops Remora.
 func Report(w io.Writer, format string, all []Finding) error {

@@ -36,7 +36,7 @@ func Machine(dir string) []Finding {
 func (m machine) kernel() Finding {
 	release := strings.TrimSpace(m.read("proc/sys/kernel/osrelease"))
 	if err := host.Kernel(); errors.Is(err, host.ErrOldKernel) {
-		return Finding{Stops, "kernel", err.Error(), "start a newer kernel: docs/requirements.md"}
+		return Finding{Stops, "kernel", err.Error(), "boot a newer kernel; see docs/requirements.md"}
 	}
 	return Finding{Level: Fine, About: "kernel", Text: "Linux " + release}
 }
@@ -47,17 +47,18 @@ const capSysAdmin = 21
 // rights: to mount needs root, and in a container more than that.
 func (m machine) rights() Finding {
 	if m.uid != 0 {
-		return Finding{Stops, "rights", "you are not root, and mounts need that", "run it with sudo"}
+		return Finding{Stops, "rights", "mounting requires root", "run it with sudo"}
 	}
 	for line := range strings.Lines(m.read("proc/self/status")) {
 		if hex, ok := strings.CutPrefix(line, "CapEff:"); ok {
 			set, err := strconv.ParseUint(strings.TrimSpace(hex), 16, 64)
 			if err == nil && set>>capSysAdmin&1 == 0 {
-				return Finding{Stops, "rights", "root here may not mount (no CAP_SYS_ADMIN), as in most containers", "start the container with --cap-add SYS_ADMIN --device /dev/fuse"}
+				return Finding{Stops, "rights", "root cannot mount because it lacks CAP_SYS_ADMIN, as in most containers",
+					"start the container with --cap-add SYS_ADMIN --device /dev/fuse"}
 			}
 		}
 	}
-	return Finding{Level: Fine, About: "rights", Text: "root, and may mount"}
+	return Finding{Level: Fine, About: "rights", Text: "running as root with permission to mount"}
 }
 
 func (m machine) fuse() Finding {
@@ -70,7 +71,7 @@ func (m machine) fuse() Finding {
 	case errors.Is(err, fs.ErrNotExist):
 		return Finding{Stops, "fuse", "there is no /dev/fuse", "modprobe fuse (in a container: start it with --device /dev/fuse)"}
 	case errors.Is(err, unix.ENODEV), errors.Is(err, unix.ENXIO):
-		return Finding{Stops, "fuse", "the kernel has no FUSE: " + err.Error(), "modprobe fuse"}
+		return Finding{Stops, "fuse", "the kernel does not support FUSE: " + err.Error(), "modprobe fuse"}
 	}
 	return Finding{Stops, "fuse", err.Error(), "run it as root; in a container: start it with --device /dev/fuse"}
 }
@@ -79,10 +80,11 @@ func (m machine) fuse() Finding {
 func (m machine) timeout() Finding {
 	const name = "proc/sys/fs/fuse/max_request_timeout"
 	if seconds := strings.TrimSpace(m.read(name)); seconds != "" && seconds != "0" {
-		return Finding{Warns, "fuse timeout", "the kernel ends a mount when a request waits for " + seconds + " s, as while a sidecar is started again or copies are away",
+		return Finding{Warns, "fuse timeout", "the kernel aborts a mount when a request waits for " + seconds +
+			" s, which can happen while a sidecar restarts or replicas are unavailable",
 			"sysctl fs.fuse.max_request_timeout=0"}
 	}
-	return Finding{Level: Fine, About: "fuse timeout", Text: "the kernel lets requests wait"}
+	return Finding{Level: Fine, About: "fuse timeout", Text: "the kernel does not limit how long requests wait"}
 }
 
 // there is the folder that exists already, of dir and those above it.
@@ -103,29 +105,30 @@ func there(dir string) string {
 func (m machine) disk() Finding {
 	kind, err := host.KindOf(there(m.dir))
 	unusable := unix.Access(there(m.dir)+"/", unix.W_OK) // with the slash, a file is ENOTDIR
-	fix := "choose a folder on a disk of this machine: --dir DIR"
+	fix := "choose a directory on a local disk: --dir DIR"
 	switch {
 	case err != nil:
 		return Finding{Stops, "disk", err.Error(), fix}
 	case unusable != nil:
-		return Finding{Stops, "disk", "nothing can be made in " + there(m.dir) + ": " + unusable.Error(), fix}
+		return Finding{Stops, "disk", "cannot create files in " + there(m.dir) + ": " + unusable.Error(), fix}
 	case kind.Volatile:
-		return Finding{Warns, "disk", m.dir + " is " + kind.Name + ": what volumes keep there is gone after a restart", fix}
+		return Finding{Warns, "disk", m.dir + " is " + kind.Name + ": volume data stored there is lost on reboot", fix}
 	case kind.Remote:
-		return Finding{Warns, "disk", m.dir + " is " + kind.Name + ", not a local disk: whether syncs and locks hold there is not known", fix}
+		return Finding{Warns, "disk",
+			m.dir + " is " + kind.Name + ", not a local disk: fsync and file locks may not be reliable there", fix}
 	}
 	return Finding{Level: Fine, About: "disk", Text: m.dir + " is on a disk"}
 }
 
 func (m machine) space() Finding {
 	s, err := host.SpaceOf(there(m.dir))
-	fix := "free some, or choose a folder on another disk: --dir DIR"
+	fix := "free some space, or choose a directory on another disk: --dir DIR"
 	if err != nil {
 		return Finding{Stops, "space", err.Error(), fix}
 	}
 	text := fmt.Sprintf("%.1f GiB are free for %s", float64(s.Free)/(1<<30), m.dir)
 	if s.Free < minFree {
-		return Finding{Warns, "space", text + ", and the journal alone may have 1 GiB", fix}
+		return Finding{Warns, "space", text + ", and the journal alone can use 1 GiB", fix}
 	}
 	return Finding{Level: Fine, About: "space", Text: text}
 }
@@ -154,7 +157,8 @@ func (m machine) memory() Finding {
 		}
 	}
 	if least < minMemory {
-		return Finding{Warns, "memory", fmt.Sprintf("this control group may have %d MiB; a busy volume needs some hundred, and one with three copies three times that", least>>20),
+		return Finding{Warns, "memory", fmt.Sprintf("this cgroup is limited to %d MiB; a busy volume needs a few "+
+			"hundred MiB per replica", least>>20),
 			"raise the limit of the container, or of the systemd slice (MemoryMax)"}
 	}
 	return Finding{Level: Fine, About: "memory", Text: "no limit below 512 MiB"}

@@ -31,7 +31,7 @@ func TestMachine(t *testing.T) {
 		level Level
 		text  string // of the fix, or of the finding where nothing has to be done
 	}{
-		{"a container without rights", map[string]string{"proc/self/status": "Name:\tx\nCapEff:\t00000000a80425fb\n"}, machine.rights, Stops, "--cap-add SYS_ADMIN"},
+		{"a container without CAP_SYS_ADMIN", map[string]string{"proc/self/status": "Name:\tx\nCapEff:\t00000000a80425fb\n"}, machine.rights, Stops, "--cap-add SYS_ADMIN"},
 		{"root", map[string]string{"proc/self/status": "CapEff:\t000001ffffffffff\n"}, machine.rights, Fine, "root"},
 		{"no module", nil, machine.fuse, Stops, "modprobe fuse"},
 		{"the device", map[string]string{"dev/fuse": ""}, machine.fuse, Fine, "/dev/fuse"},
@@ -40,7 +40,7 @@ func TestMachine(t *testing.T) {
 		{"little memory", map[string]string{"proc/self/cgroup": "0::/a/b\n", "sys/fs/cgroup/a/memory.max": "134217728\n", "sys/fs/cgroup/a/b/memory.max": "max\n"}, machine.memory, Warns, "MemoryMax"},
 		{"little memory, cgroup v1", map[string]string{"proc/self/cgroup": "5:memory:/a\n1:name=systemd:/\n", "sys/fs/cgroup/memory/a/memory.limit_in_bytes": "134217728\n"}, machine.memory, Warns, "MemoryMax"},
 		{"enough memory", map[string]string{"proc/self/cgroup": "0::/a\n", "sys/fs/cgroup/a/memory.max": "8589934592\n"}, machine.memory, Fine, "512 MiB"},
-		{"a mount that nobody serves", map[string]string{"proc/self/mountinfo": mount, "sys/fs/fuse/connections/57/waiting": "3\n", "sys/fs/fuse/connections/58/waiting": "9\n"}, machine.hung, Warns,
+		{"a mount without a sidecar", map[string]string{"proc/self/mountinfo": mount, "sys/fs/fuse/connections/57/waiting": "3\n", "sys/fs/fuse/connections/58/waiting": "9\n"}, machine.hung, Warns,
 			"echo 1 > /sys/fs/fuse/connections/57/abort; umount -l /srv/db-0/data"},
 		{"a pod's mount", map[string]string{"sys/fs/fuse/connections/57/waiting": "3\n",
 			"proc/self/mountinfo": strings.ReplaceAll(mount, "/srv/db-0", "/var/lib/remora/.mounts/pods/uid")},
@@ -61,7 +61,7 @@ func TestMachine(t *testing.T) {
 	user := patient(t, nil)
 	user.uid = 1000
 	require.Equal(t, Stops, user.rights().Level)
-	require.Equal(t, Warns, machine{root: "/", dir: "/proc/../dev/shm/remora/not/there"}.disk().Level, "a folder in memory")
+	require.Equal(t, Warns, machine{root: "/", dir: "/proc/../dev/shm/remora/not/there"}.disk().Level, "a directory on tmpfs")
 	file := filepath.Join(patient(t, map[string]string{"file": ""}).root, "file")
 	for _, dir := range []string{file, file + "/below"} {
 		require.Equal(t, Stops, machine{root: "/", dir: dir}.disk().Level, dir)

@@ -25,10 +25,11 @@ func (m machine) hung() Finding {
 		}
 	}
 	if len(paths) > 0 {
-		return Finding{Warns, "mounts", "requests wait at " + strings.Join(paths, ", ") + ": it is slow, or nobody serves it, and then every program that looks there hangs",
+		return Finding{Warns, "mounts", "requests are waiting at " + strings.Join(paths, ", ") +
+			": the mount is slow, or no sidecar serves it and every process that accesses it hangs",
 			strings.Join(fixes, "; ")}
 	}
-	return Finding{Level: Fine, About: "mounts", Text: "no request waits at a mount of Remora"}
+	return Finding{Level: Fine, About: "mounts", Text: "no request is waiting at any Remora mount"}
 }
 
 // unhang returns the fix for a mount whose requests wait. An abort makes applications lose what they

@@ -24,19 +24,22 @@ type Flags struct {
 // Add gives them to a command.
 func Add(c *cobra.Command) *Flags {
 	f, set := &Flags{}, c.Flags()
-	set.StringVarP(&f.selector, "selector", "l", "", "the pods with these `LABELS`, as app=db")
-	set.StringArrayVar(&f.volumes, "volume", nil, "these `VOLUMES` only, with commas: data-db-0, or data for each pod's")
-	set.StringArrayVar(&f.before, "before", nil, "run `COMMAND` with sh for each pod, before the moment (repeatable)")
-	set.StringArrayVar(&f.after, "after", nil, "the same after the moment, also if that has failed (`COMMAND`)")
-	set.StringVarP(&f.container, "container", "c", "", "hooks are for the containers of this `NAME` (default: each pod's first)")
-	set.DurationVar(&f.timeout, "hook-timeout", 30*time.Second, "how long each hook may take, from 1s to 1h")
+	set.StringVarP(&f.selector, "selector", "l", "", "snapshot the pods that match `LABELS`, such as app=db")
+	set.StringArrayVar(&f.volumes, "volume", nil,
+		"snapshot only these comma-separated `VOLUMES`: a Volume (data-db-0) or a volume name in each pod (data)")
+	set.StringArrayVar(&f.before, "before", nil, "run `COMMAND` with sh for each pod before the snapshot (repeatable)")
+	set.StringArrayVar(&f.after, "after", nil,
+		"run `COMMAND` with sh for each pod after the snapshot, even if the snapshot failed (repeatable)")
+	set.StringVarP(&f.container, "container", "c", "",
+		"run hooks in the container with this `NAME` (default: each pod's first container)")
+	set.DurationVar(&f.timeout, "hook-timeout", 30*time.Second, "timeout for each hook, from 1s to 1h")
 	return f
 }
 
 // Spec checks what they say, and the snapshot's name.
 func (f *Flags) Spec(name string) (s v1alpha1.SnapshotSpec, err error) {
 	if f.selector == "" && len(f.volumes) == 0 {
-		return s, errors.New("say of what: -l app=db for pods, or --volume data-db-0")
+		return s, errors.New("nothing is selected; select pods with -l app=db, or volumes with --volume data-db-0")
 	}
 	if f.timeout < time.Second || f.timeout > time.Hour {
 		return s, fmt.Errorf("--hook-timeout %v; allowed: from 1s to 1h", f.timeout)
@@ -46,7 +49,7 @@ func (f *Flags) Spec(name string) (s v1alpha1.SnapshotSpec, err error) {
 	}
 	if f.selector != "" {
 		if s.Selector, err = metav1.ParseToLabelSelector(f.selector); err != nil {
-			return s, fmt.Errorf("--selector: %w; write for example app=db, or 'app notin (web)'", err)
+			return s, fmt.Errorf("--selector: %w; use a selector such as app=db, or 'app notin (web)'", err)
 		}
 	}
 	hooks := func(scripts []string) (all []v1alpha1.Hook) {

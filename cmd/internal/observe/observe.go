@@ -32,7 +32,7 @@ func Commands(program string, t Target) (top, trace, ui *cobra.Command) {
 
 func none(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return fmt.Errorf("%s takes no arguments, and there is %q: %s --help shows its flags",
+		return fmt.Errorf("%s takes no arguments, but got %q; see %s --help for its flags",
 			cmd.Name(), args[0], cmd.CommandPath())
 	}
 	return nil

@@ -16,12 +16,14 @@ func ruleCommand(program string, t Target) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rule VOLUME [RULE]",
 		Short: "Show or change which spans of a volume are exported, without a restart",
-		Long: `Show or change which spans of a volume are exported. RULE is auto, every, off, slow:TIME or ratio:SHARE,
-as far as the volume's class allows. It holds until the sidecar starts again; then the annotation does.`,
+		Long: `Show or change which spans of a volume are exported.
+
+RULE is auto, every, off, slow:TIME or ratio:SHARE, and must be allowed by the volume's class. The
+change lasts until the sidecar restarts; then the pod's annotation applies again.`,
 		Example: fmt.Sprintf("  %[1]s trace rule data-db-0\n  %[1]s trace rule data-db-0 slow:50ms", program),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 || len(args) > 2 {
-				return fmt.Errorf("rule needs a volume, and a rule to change it: %s trace rule data-db-0 auto", program)
+				return fmt.Errorf("rule needs a volume and, optionally, a new rule: %s trace rule data-db-0 auto", program)
 			}
 			sidecars, _, err := t.Open(cmd.Context())
 			if err != nil {
@@ -72,6 +74,6 @@ func ownerOf(ctx context.Context, s Sidecars, volume string) (pod string, err er
 			known = append(known, v.Volume)
 		}
 	}
-	return "", fmt.Errorf("no pod of this namespace serves a volume %q; it has: %s; -n names another namespace",
+	return "", fmt.Errorf("no pod of this namespace serves a volume %q; its volumes are: %s; use -n for another namespace",
 		volume, cmp.Or(strings.Join(known, ", "), "none"))
 }

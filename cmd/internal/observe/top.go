@@ -19,21 +19,23 @@ func topCommand(program string, t Target) *cobra.Command {
 	var interval time.Duration
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Show what the volumes of a namespace wait for",
-		Long: `Show for each volume what is wrong with it, how long its requests take, what they wait for, how fast
-its peers answer, and the slowest requests. docs/tracing.md explains the causes. Ctrl-C stops.`,
+		Short: "Show live I/O latency and its causes for the volumes of a namespace",
+		Long: `Show live statistics for each volume of a namespace: detected problems, request latency, what the
+requests wait for, the response times of peers, and the slowest requests.
+
+docs/tracing.md explains the wait causes. Press Ctrl-C to stop.`,
 		Example: fmt.Sprintf("  %[1]s top\n  %[1]s top -n shop --once --interval 5s -o json", program),
 		Args:    none,
 		PreRunE: w.check,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval < 100*time.Millisecond {
-				return fmt.Errorf("--interval %v is too short; write 100ms or more, such as 2s", interval)
+				return fmt.Errorf("--interval %v is too short; use 100ms or more, such as 2s", interval)
 			}
 			return w.top(cmd.Context(), cmd.OutOrStdout(), interval)
 		},
 	}
-	w.flags(cmd, "show one interval, and end")
-	cmd.Flags().DurationVar(&interval, "interval", time.Second, "the `TIME` that one screen covers")
+	w.flags(cmd, "print one interval and exit")
+	cmd.Flags().DurationVar(&interval, "interval", time.Second, "`TIME` between refreshes")
 	return cmd
 }
 
@@ -73,7 +75,7 @@ type watching struct {
 
 func (w *watching) flags(cmd *cobra.Command, once string) {
 	w.target.Flags(cmd)
-	cmd.Flags().StringVarP(&w.output, "output", "o", "text", "output `FORMAT`: text, or json with an object a line")
+	cmd.Flags().StringVarP(&w.output, "output", "o", "text", "output `FORMAT`: text or json (one object per line)")
 	cmd.Flags().BoolVar(&w.once, "once", false, once)
 }
 

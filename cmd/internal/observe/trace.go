@@ -18,20 +18,23 @@ func traceCommand(program string, t Target) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trace",
 		Short: "Follow the slow and failed requests of the volumes of a namespace",
-		Long: fmt.Sprintf(`Print the slow and failed requests of the last minute with what each waited for, then follow new ones:
-of each volume the %d slowest a second, whatever its trace rule. Ctrl-C stops.`, telemetry.FlightPerSecond),
+		Long: fmt.Sprintf(`Print the slow and failed requests of the last minute, with a breakdown of what each waited for,
+and then follow new requests.
+
+Each volume reports its %d slowest requests per second, regardless of its trace rule. Press Ctrl-C
+to stop.`, telemetry.FlightPerSecond),
 		Example: fmt.Sprintf("  %[1]s trace\n  %[1]s trace --slow 250ms --once -o json", program),
 		Args:    none,
 		PreRunE: w.check,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if slow < 0 {
-				return fmt.Errorf("--slow %v is negative; write 0 or more, such as 10ms", slow)
+				return fmt.Errorf("--slow %v is negative; use 0 or more, such as 10ms", slow)
 			}
 			return w.trace(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr(), slow)
 		},
 	}
-	w.flags(cmd, "print the last minute, and end")
-	cmd.Flags().DurationVar(&slow, "slow", 10*time.Millisecond, "the least `TIME` of a request that is printed")
+	w.flags(cmd, "print the last minute and exit")
+	cmd.Flags().DurationVar(&slow, "slow", 10*time.Millisecond, "print successful requests only if they took at least `TIME`")
 	cmd.AddCommand(ruleCommand(program, t))
 	return cmd
 }
@@ -53,7 +56,7 @@ func (w *watching) trace(ctx context.Context, out, warnings io.Writer, slow time
 		}
 		for pod, why := range unanswered {
 			if warned[pod] == "" {
-				fmt.Fprintf(warnings, "pod %s does not answer: %s\n", pod, why)
+				fmt.Fprintf(warnings, "pod %s is not responding: %s\n", pod, why)
 			}
 		}
 		warned = unanswered

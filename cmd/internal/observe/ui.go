@@ -9,15 +9,17 @@ import (
 )
 
 // JaegerUsage explains the flag --jaeger.
-const JaegerUsage = "the `URL` of Jaeger's pages, such as http://localhost:16686: requests link to their traces"
+const JaegerUsage = "`URL` of the Jaeger UI, such as http://localhost:16686; adds links from requests to traces"
 
 func uiCommand(program string, t Target) *cobra.Command {
 	var cfg ui.Config
 	cmd := &cobra.Command{
 		Use:   "ui",
-		Short: "Serve a web page of the volumes of a namespace",
-		Long: `Serve a web page of the volumes of a namespace: copies, room, snapshots, latency over time, and the slowest
-requests with their parts. It changes nothing. Its address, which is printed, holds a secret. Ctrl-C stops.`,
+		Short: "Serve a read-only web UI for the volumes of a namespace",
+		Long: `Serve a read-only web UI for the volumes of a namespace. It shows replicas, space usage, snapshots,
+latency over time, and a breakdown of the slowest requests.
+
+The printed URL contains a secret token. Press Ctrl-C to stop.`,
 		Example: fmt.Sprintf("  %[1]s ui\n  %[1]s ui -n shop --listen 127.0.0.1:8080 --jaeger http://localhost:16686",
 			program),
 		Args: none,
@@ -35,7 +37,7 @@ requests with their parts. It changes nothing. Its address, which is printed, ho
 		},
 	}
 	t.Flags(cmd)
-	cmd.Flags().StringVar(&cfg.Listen, "listen", "127.0.0.1:0", "serve at `HOST:PORT`; port 0 is any free one")
+	cmd.Flags().StringVar(&cfg.Listen, "listen", "127.0.0.1:0", "serve at `HOST:PORT`; port 0 picks a free port")
 	cmd.Flags().StringVar(&cfg.Jaeger, "jaeger", "", JaegerUsage)
 	return cmd
 }

@@ -126,7 +126,7 @@ func (s *Sidecars) do(ctx context.Context, method, name, path string) ([]byte, e
 		return nil, err
 	}
 	if slices.ContainsFunc(pods, func(p pod) bool { return p.name == name && p.hostNetwork }) {
-		return nil, errors.New("it has hostNetwork: true, so its sidecar has no port; its spans are exported all the same")
+		return nil, errors.New("the pod has hostNetwork: true, so its sidecar has no port; its spans are still exported")
 	}
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
@@ -147,7 +147,7 @@ func (s *Sidecars) do(ctx context.Context, method, name, path string) ([]byte, e
 	case json.Unmarshal(b, &failure) == nil:
 		return nil, errors.New(failure.Error)
 	case answer.StatusCode == http.StatusNotFound:
-		return nil, errors.New("its sidecar is older than this command: upgrade it (docs/upgrade.md)")
+		return nil, errors.New("the pod's sidecar is older than this command; upgrade it (docs/upgrade.md)")
 	}
 	return nil, errors.New(answer.Status)
 }

@@ -77,7 +77,7 @@ func TestSidecars(t *testing.T) {
 		_, err = s.Put(t.Context(), "db-0", "/trace-rule")
 		require.EqualError(t, err, "no such rule")
 	}
-	require.Less(t, tunnels.Load(), int32(10), "a port-forward is used again")
+	require.Less(t, tunnels.Load(), int32(10), "port-forward connections must be reused")
 
 	s, err = portforward.New(&rest.Config{Host: server.URL}, "bank")
 	require.NoError(t, err)

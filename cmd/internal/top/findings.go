@@ -26,15 +26,15 @@ const (
 const Slow = time.Microsecond << slowBucket
 
 var causeTexts = map[string]string{
-	"cpu":       "the sidecar lacks processor time: look at the node's load and the container's CPU limit",
-	"queue":     "requests wait for room in the log, or for each other",
+	"cpu":       "the sidecar is starved of CPU: check the node's load and the container's CPU limit",
+	"queue":     "requests wait for space in the log, or for each other",
 	"disk":      "the disk of the pod's node is slow",
 	"peer_disk": "requests wait for the disk of a peer",
-	"peer":      "requests wait for the answer of a peer",
-	"election":  "requests wait for a leader: a majority of the copies was away",
+	"peer":      "requests wait for a response from a peer",
+	"election":  "requests wait for a leader: a majority of the replicas was unavailable",
 	"fetch":     "reads wait for content from a peer",
 	"bucket":    "reads wait for the bucket",
-	"throttle":  "writes are slowed so that a replica that lags stays in sync: check its node's disk, network and CPU",
+	"throttle":  "writes are throttled so that a lagging replica stays in sync: check its node's disk, network and CPU",
 }
 
 // findings has first what programs feel, then the peers that the others make up for. slowTime is that of the
@@ -42,7 +42,7 @@ var causeTexts = map[string]string{
 func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 	all := []Finding{}
 	if v.Errors["ENOSPC"] > 0 {
-		all = append(all, Finding{Cause: "full", Text: "the volume or a disk of it is full: programs get ENOSPC"})
+		all = append(all, Finding{Cause: "full", Text: "the volume or one of its disks is full: writes fail with ENOSPC"})
 	}
 	if f := v.InFlight; f.Oldest >= long {
 		text := fmt.Sprintf("a request hangs: %s, for %s", f.OldestOp, Short(f.Oldest))
@@ -69,12 +69,13 @@ func (p Peer) finding(v Volume) (f Finding, found bool) {
 	answersOn := func(o Peer) bool { return o.Answers > 2 && p.Silent-o.Silent >= long }
 	switch {
 	case p.Answers == 0 && (slices.ContainsFunc(v.Peers, answersOn) || v.syncHangs()):
-		f.Cause, f.Text = "peer_silent", fmt.Sprintf("the peer on %s has not answered for %s", p.Node, Short(p.Silent))
+		f.Cause, f.Text = "peer_silent", fmt.Sprintf("the peer on %s has not responded for %s", p.Node, Short(p.Silent))
 	case p.DiskP50 >= Slow:
 		f.Cause, f.Text = "peer_disk", fmt.Sprintf("the disk of %s is slow: a sync takes about %s", p.Node, Short(p.DiskP50))
 	case p.P50 >= Slow && p.P50 >= 4*p.DiskP50:
 		f.Cause = "peer"
-		f.Text = fmt.Sprintf("the way to %s, or its process, is slow: an answer takes about %s", p.Node, Short(p.P50))
+		f.Text = fmt.Sprintf("the network to %s, or the peer there, is slow: a response takes about %s",
+			p.Node, Short(p.P50))
 	}
 	f.Node = p.Node
 	return f, f.Cause != ""

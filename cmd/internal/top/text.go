@@ -19,7 +19,7 @@ const opsShown, directoriesShown = 4, 3
 func (r Report) String() string {
 	var b strings.Builder
 	for _, pod := range slices.Sorted(maps.Keys(r.Unanswered)) {
-		fmt.Fprintf(&b, "pod %s does not answer: %s\n", pod, r.Unanswered[pod])
+		fmt.Fprintf(&b, "pod %s is not responding: %s\n", pod, r.Unanswered[pod])
 	}
 	for _, v := range r.Volumes {
 		v.write(&b)
@@ -60,7 +60,7 @@ func (v Volume) write(b *strings.Builder) {
 		if p.Answers > 0 {
 			fmt.Fprintf(b, "  peer on %s: replicate p99 %s, its disk %s\n", p.Node, Short(p.P99), Short(p.DiskP99))
 		} else if !v.idle() {
-			fmt.Fprintf(b, "  peer on %s: last answer %s ago\n", p.Node, Short(p.Silent))
+			fmt.Fprintf(b, "  peer on %s: last response %s ago\n", p.Node, Short(p.Silent))
 		}
 	}
 }
@@ -73,7 +73,7 @@ func (v Volume) summary() string {
 	}
 	causes := v.Causes()
 	if len(causes) == 0 {
-		return "no request has ended"
+		return "no request has completed"
 	}
 	for i, c := range causes {
 		causes[i] = fmt.Sprintf("%s %.0f%%", c, 100*v.WaitedFor[c])

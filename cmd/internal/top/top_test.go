@@ -75,22 +75,22 @@ func TestTop(t *testing.T) {
 	p.begin(telemetry.OpWrite).End(int32(syscall.ENOSPC))
 	p.begin(telemetry.OpLookup).End(int32(syscall.ENOENT))
 	require.Contains(t, look(), "waits for: peer_disk 100%\n"+
-		"  ! the volume or a disk of it is full: programs get ENOSPC\n  failed with ENOSPC: 1\n  fsync ")
+		"  ! the volume or one of its disks is full: writes fail with ENOSPC\n  failed with ENOSPC: 1\n  fsync ")
 	p.now += 40e9
 	require.Contains(t, look(), "data-db-0 (pod db-0)  idle\n")
 
 	defer p.begin(telemetry.OpRead).End(0)
 	p.fsync(1, 2*time.Second)
-	require.Equal(t, `pod db-1 does not answer: connection refused
+	require.Equal(t, `pod db-1 is not responding: connection refused
 data-db-0 (pod db-0)  waits for: peer 100%
   ! a request hangs: read, for 2s
-  ! requests wait for the answer of a peer
-  ! the way to node-1, or its process, is slow: an answer takes about 1.57s
+  ! requests wait for a response from a peer
+  ! the network to node-1, or the peer there, is slow: a response takes about 1.57s
   in flight: 1, the oldest for 2s: read of pid 812
   fsync            0.5/s  p50 1.57s   p99 2.09s   usual p99 4.08ms
   directory unknown: 0.5/s, p99 2.09s, read 0 B/s, written 0 B/s
   peer on node-1: replicate p99 2.09s, its disk 2.04ms
-  peer on node-2: last answer 42s ago
+  peer on node-2: last response 42s ago
 
 slowest of the last 30s:
   00:00:43.000Z data-db-0 fsync 2s waited_for=peer inode=42 pid=812

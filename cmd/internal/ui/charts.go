@@ -53,7 +53,7 @@ func heatMap(history []telemetry.Buckets) (cells []cell) {
 			upTo, ago := time.Microsecond<<i, time.Duration(len(history)-1-x)*telemetry.HistoryStep
 			c := cell{X: x, Y: highestRow - min(max(i, lowestRow), highestRow), Class: "fast"}
 			c.Opacity = fmt.Sprintf("%.2f", 0.2+0.8*math.Log(float64(n))/math.Log(float64(most)))
-			c.Title = fmt.Sprintf("%d of %s to %s, %v ago", n, top.Short(upTo/2), top.Short(upTo), ago)
+			c.Title = fmt.Sprintf("%d between %s and %s, %v ago", n, top.Short(upTo/2), top.Short(upTo), ago)
 			if upTo > top.Slow {
 				c.Class = "slow"
 			}

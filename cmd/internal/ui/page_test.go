@@ -118,7 +118,7 @@ func TestPage(t *testing.T) {
 	for _, text := range []string{
 		"<h1>&lt;img src=x&gt;", "requests wait for the disk of a peer", "is Syncing", "<td>4711", "3.0 MiB",
 		">automatic<", ">pinned<", "5.0 MiB only in the bucket",
-		"fsync 300ms", "margin-left:5.0%;width:90.0%", `href="http://jaeger/trace/`, "1 of 262ms to 524ms, 1m0s ago",
+		"fsync 300ms", "margin-left:5.0%;width:90.0%", `href="http://jaeger/trace/`, "1 between 262ms and 524ms, 1m0s ago",
 	} {
 		require.Contains(t, one, text)
 	}
@@ -127,8 +127,8 @@ func TestPage(t *testing.T) {
 
 	all := get(t, s.URL, 200, "all")
 	require.Equal(t, 200, strings.Count(all, `<a class="row"`))
-	require.Less(t, strings.Index(all, "<strong>&lt;img"), strings.Index(all, "<strong>www"), "trouble comes first")
-	require.Contains(t, all, "pod db-1 does not answer: connection refused")
+	require.Less(t, strings.Index(all, "<strong>&lt;img"), strings.Index(all, "<strong>www"), "volumes with warnings must come first")
+	require.Contains(t, all, "pod db-1 is not responding: connection refused")
 
 	require.Contains(t, get(t, s.URL+"?volume=%3Cimg", 404, "unknown"), "serves a volume &lt;img")
 	require.NotContains(t, get(t, s.URL[:len(s.URL)-1], 404, "secret"), "data-")
@@ -136,7 +136,7 @@ func TestPage(t *testing.T) {
 
 func TestBadConfig(t *testing.T) {
 	_, err := ui.Open(ui.Config{Listen: "8080"})
-	require.ErrorContains(t, err, "write a free HOST:PORT")
+	require.ErrorContains(t, err, "use a free HOST:PORT")
 	_, err = ui.Open(ui.Config{Listen: "127.0.0.1:0", Jaeger: "localhost:16686"})
-	require.ErrorContains(t, err, "write for example http://localhost:16686")
+	require.ErrorContains(t, err, "use for example http://localhost:16686")
 }

@@ -61,7 +61,7 @@ var files embed.FS
 func Open(cfg Config) (*Server, error) {
 	if u, err := url.Parse(cfg.Jaeger); cfg.Jaeger != "" &&
 		(err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
-		return nil, fmt.Errorf("--jaeger %q is no URL of a web page; write for example http://localhost:16686", cfg.Jaeger)
+		return nil, fmt.Errorf("--jaeger %q is not an HTTP(S) URL; use for example http://localhost:16686", cfg.Jaeger)
 	}
 	cfg.Jaeger = strings.TrimSuffix(cfg.Jaeger, "/")
 	templates, err := template.New("page.html").Funcs(functions()).ParseFS(files, "*")
@@ -70,7 +70,7 @@ func Open(cfg Config) (*Server, error) {
 	}
 	l, err := net.Listen("tcp", cfg.Listen)
 	if err != nil {
-		return nil, fmt.Errorf("page of volumes: %w; write a free HOST:PORT, or 127.0.0.1:0 for any", err)
+		return nil, fmt.Errorf("serve the web UI: %w; use a free HOST:PORT, or 127.0.0.1:0 for any free port", err)
 	}
 	s := &Server{cfg: cfg, path: "/" + strings.ToLower(rand.Text()), templates: templates}
 	s.URL, s.top.Sidecars = "http://"+l.Addr().String()+s.path, cfg.Sidecars
@@ -97,7 +97,7 @@ type view struct {
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if subtle.ConstantTimeCompare([]byte(r.URL.Path), []byte(s.path)) != 1 {
-		http.Error(w, "Open the whole address that remora printed. It is new at each start.", http.StatusNotFound)
+		http.Error(w, "Open the full URL that remora printed. The URL changes at every start.", http.StatusNotFound)
 		return
 	}
 	v := view{Namespace: s.cfg.Namespace, Jaeger: s.cfg.Jaeger, Name: r.FormValue("volume")}

@@ -123,13 +123,13 @@ func (v *volume) addWarnings() {
 	}
 	for _, r := range v.Copies {
 		if r.Node == "" {
-			v.Warnings = append(v.Warnings, "a copy is "+r.State)
+			v.Warnings = append(v.Warnings, "a replica is "+r.State)
 		} else if r.State != status.InSync && r.State != unknown {
-			v.Warnings = append(v.Warnings, "the copy on "+r.Node+" is "+r.State)
+			v.Warnings = append(v.Warnings, "the replica on "+r.Node+" is "+r.State)
 		}
 	}
 	if v.Used > v.Size/10*9 {
-		v.Warnings = append(v.Warnings, "less than a tenth of its room is left")
+		v.Warnings = append(v.Warnings, "the volume has less than 10% free space")
 	}
 }
 

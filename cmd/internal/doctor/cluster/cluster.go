@@ -67,9 +67,9 @@ func (p *patient) say(level doctor.Level, about, text, fix string) {
 func (p *patient) unread(about string, err error) {
 	fix := "check the API server (kubectl get --raw /readyz), and run the check again"
 	if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
-		fix = "use a kubeconfig that may read it"
+		fix = "use a kubeconfig with permission to read this resource"
 	}
-	p.say(doctor.Warns, about, "cannot be looked at: "+err.Error(), fix)
+	p.say(doctor.Warns, about, "cannot be checked: "+err.Error(), fix)
 }
 
 func (p *patient) version(ctx context.Context) bool {
@@ -83,7 +83,8 @@ func (p *patient) version(ctx context.Context) bool {
 	case err == nil && v.Major == "1" && minor < oldest:
 		p.say(doctor.Stops, "Kubernetes", v.GitVersion+" has no native sidecars", fmt.Sprintf("upgrade the cluster to 1.%d or newer", whole))
 	case err == nil && v.Major == "1" && minor < whole:
-		p.say(doctor.Warns, "Kubernetes", v.GitVersion+" does not take all of the manifests", "docs/requirements.md says what to leave out; or upgrade to 1."+strconv.Itoa(whole))
+		p.say(doctor.Warns, "Kubernetes", v.GitVersion+" does not support all of the manifests",
+			"see docs/requirements.md for what to omit; or upgrade to 1."+strconv.Itoa(whole))
 	default:
 		p.say(doctor.Fine, "Kubernetes", v.GitVersion, "")
 	}
@@ -100,11 +101,11 @@ func (p *patient) definitions(ctx context.Context) bool {
 			return true
 		}
 		if !found {
-			p.say(doctor.Stops, "definitions", "the cluster does not know "+name+": Remora is not installed, or only in part", install)
+			p.say(doctor.Stops, "definitions", "the CRD "+name+" is missing: Remora is not installed, or only partly", install)
 			return false
 		}
 	}
-	p.say(doctor.Fine, "definitions", "volumes and volumeclasses are there", "")
+	p.say(doctor.Fine, "definitions", "the Volume and VolumeClass CRDs are installed", "")
 	return true
 }
 
@@ -117,7 +118,7 @@ func (p *patient) webhook(ctx context.Context) bool {
 		return true
 	}
 	if !found {
-		p.say(doctor.Stops, "webhook", "the API server does not know of it: pods get no volumes", reinstall)
+		p.say(doctor.Stops, "webhook", "the MutatingWebhookConfiguration is missing: pods get no volumes", reinstall)
 		return false
 	}
 	for _, h := range hooks.Webhooks {
@@ -125,7 +126,7 @@ func (p *patient) webhook(ctx context.Context) bool {
 			p.namespace = service.Namespace
 		}
 		if len(h.ClientConfig.CABundle) == 0 {
-			p.say(doctor.Stops, "webhook", h.Name+" has no certificate authority, so the API server trusts no server there",
+			p.say(doctor.Stops, "webhook", h.Name+" has no certificate authority, so the API server cannot trust the webhook",
 				"see why: kubectl -n "+p.namespace+" logs deployment/remora-webhook; with the overlay cert-manager: kubectl -n cert-manager get pods")
 			return true
 		}
@@ -178,7 +179,7 @@ func (p *patient) nodes(ctx context.Context) {
 		linux++
 		if release := n.Status.NodeInfo.KernelVersion; host.ReleaseBefore(release, 5, 10) {
 			p.say(doctor.Warns, "node "+n.Name, "has Linux "+release+", and volumes need 5.10 or newer",
-				"update its system, or keep pods away: kubectl cordon "+n.Name)
+				"upgrade its kernel, or keep pods off the node: kubectl cordon "+n.Name)
 		}
 		if !slices.ContainsFunc(drivers.Items, func(c storagev1.CSINode) bool {
 			return c.Name == n.Name && slices.ContainsFunc(c.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver })
@@ -191,7 +192,7 @@ func (p *patient) nodes(ctx context.Context) {
 		return
 	}
 	if len(without) == 0 {
-		p.say(doctor.Fine, "nodes", fmt.Sprintf("the node plugin is registered on all %d that are ready", linux), "")
+		p.say(doctor.Fine, "nodes", fmt.Sprintf("the node plugin is registered on all %d ready nodes", linux), "")
 		return
 	}
 	level := doctor.Warns
@@ -199,7 +200,8 @@ func (p *patient) nodes(ctx context.Context) {
 		level = doctor.Stops
 	}
 	p.say(level, "nodes", "pods with volumes do not start on "+strings.Join(without, ", ")+": the node plugin is not registered there",
-		"see why: kubectl -n "+p.namespace+" get pods -o wide -l app.kubernetes.io/name=remora-node; taints need tolerations, and another kubelet's folder its component (docs/node.md)")
+		"see why: kubectl -n "+p.namespace+" get pods -o wide -l app.kubernetes.io/name=remora-node; "+
+			"tainted nodes need tolerations, and a non-default kubelet directory needs its Kustomize component (docs/node.md)")
 }
 
 func down(n corev1.Node) bool {
@@ -209,7 +211,7 @@ func down(n corev1.Node) bool {
 }
 
 // saveFirst: a pod without its sidecar may have written into an emptyDir, which a restart deletes.
-const saveFirst = "; the volumes begin empty, so save what the pods have written first (kubectl cp)"
+const saveFirst = "; the volumes start empty, so save what the pods have written first (kubectl cp)"
 
 // namespaces finds pods that ask for volumes and have none, and tries one pod where volumes may be asked for.
 func (p *patient) namespaces(ctx context.Context) {
@@ -235,15 +237,18 @@ func (p *patient) namespaces(ctx context.Context) {
 		switch {
 		case len(names) == 0:
 		case !opted:
-			p.say(doctor.Stops, "namespace "+s.Name, "pods ask for volumes and have none, because it lacks the label: "+strings.Join(names, ", "),
+			p.say(doctor.Stops, "namespace "+s.Name,
+				"pods request volumes but have none, because the namespace lacks the label: "+strings.Join(names, ", "),
 				fmt.Sprintf("kubectl label namespace %s %s=enabled --overwrite, then restart their workloads (kubectl -n %[1]s rollout restart ...)", s.Name, optIn)+saveFirst)
 		default:
-			p.say(doctor.Stops, "namespace "+s.Name, "pods ask for volumes and have none: they are older than the label or the webhook: "+strings.Join(names, ", "),
+			p.say(doctor.Stops, "namespace "+s.Name,
+				"pods request volumes but have none, because they are older than the label or the webhook: "+strings.Join(names, ", "),
 				fmt.Sprintf("restart their workloads: kubectl -n %s rollout restart ...", s.Name)+saveFirst)
 		}
 	}
 	if len(in) == 0 {
-		p.say(doctor.Warns, "namespaces", "no active namespace has the label "+optIn+"=enabled: nobody gets volumes", "kubectl label namespace NAME "+optIn+"=enabled")
+		p.say(doctor.Warns, "namespaces", "no active namespace has the label "+optIn+"=enabled: no pod gets volumes",
+			"kubectl label namespace NAME "+optIn+"=enabled")
 		return
 	}
 	p.tryPods(ctx, in)

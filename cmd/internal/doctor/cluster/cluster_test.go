@@ -40,7 +40,7 @@ func look(t *testing.T, answers map[string]string) []doctor.Finding {
 		if r.Method == http.MethodPost {
 			key = "POST " + key
 			if r.URL.Query().Get("dryRun") != "All" {
-				t.Error("the pod would stay")
+				t.Error("the test pod must be created as a dry run")
 			}
 		}
 		w.Header().Set("Content-Type", "application/json")
@@ -93,7 +93,7 @@ func TestLook(t *testing.T) {
 		{"old kernel", "/api/v1/nodes",
 			`{"items":[{"metadata":{"name":"a"},"status":{"nodeInfo":{"kernelVersion":"5.4.0-42"}}}]}`,
 			doctor.Warns, "5.4.0-42", "kubectl cordon a"},
-		{"no definitions", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/volumeclasses.remora.dev", "", doctor.Stops, "volumeclasses.remora.dev", "kubectl apply"},
+		{"no CRDs", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/volumeclasses.remora.dev", "", doctor.Stops, "volumeclasses.remora.dev", "kubectl apply"},
 		{"no webhook", "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/remora", "", doctor.Stops, "no volumes", "kubectl apply"},
 		{"no certificate", "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/remora", `{"webhooks":[{"name":"pods.remora.dev"}]}`, doctor.Stops, "certificate authority", "logs"},
 		{"no server", "/apis/apps/v1/namespaces/remora-system/deployments/remora-webhook", `{"status":{"replicas":2}}`, doctor.Stops, "no server is ready", "describe pods"},
@@ -101,12 +101,12 @@ func TestLook(t *testing.T) {
 		{"may not read nodes", "/api/v1/nodes", `{"kind":"Status","apiVersion":"v1","status":"Failure","message":"nodes is forbidden","reason":"Forbidden","code":403}`, doctor.Warns, "forbidden", "kubeconfig"},
 		{"no label", "/api/v1/pods", fmt.Sprintf(asks, "wiki"), doctor.Stops, "lacks the label: db-0", "kubectl label namespace wiki remora.dev/injection=enabled"},
 		{"older than the webhook", "/api/v1/pods", fmt.Sprintf(asks, "shop"), doctor.Stops, "older than the label or the webhook: db-0", "-n shop rollout restart"},
-		{"nobody opted in", "/api/v1/namespaces", `{"items":[{"metadata":{"name":"wiki"}}]}`, doctor.Warns, "nobody gets volumes", "kubectl label"},
+		{"no namespace opted in", "/api/v1/namespaces", `{"items":[{"metadata":{"name":"wiki"}}]}`, doctor.Warns, "no pod gets volumes", "kubectl label"},
 		{"the webhook is not reached", "POST /api/v1/namespaces/shop/pods",
 			`{"kind":"Status","apiVersion":"v1","status":"Failure","message":"failed calling webhook \"pods.remora.dev\": context deadline exceeded","reason":"InternalError","code":500}`, doctor.Stops, "deadline exceeded", "9443"},
-		{"another authority", "POST /api/v1/namespaces/shop/pods", `{"kind":"Status","apiVersion":"v1","status":"Failure",` +
+		{"wrong CA", "POST /api/v1/namespaces/shop/pods", `{"kind":"Status","apiVersion":"v1","status":"Failure",` +
 			`"message":"failed calling webhook \"pods.remora.dev\": tls: failed to verify certificate: x509: certificate signed by unknown authority","reason":"InternalError","code":500}`, doctor.Stops, "unknown authority", "--set caBundle="},
-		{"passed over", "POST /api/v1/namespaces/shop/pods", `{"spec":{}}`, doctor.Stops, "no sidecar", "namespaceSelector"},
+		{"webhook skips the pod", "POST /api/v1/namespaces/shop/pods", `{"spec":{}}`, doctor.Stops, "no sidecar", "namespaceSelector"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			answers := installed()

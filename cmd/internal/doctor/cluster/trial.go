@@ -32,8 +32,9 @@ func (p *patient) tryPods(ctx context.Context, namespaces []string) {
 		case err == nil && slices.ContainsFunc(made.Spec.InitContainers, isSidecar):
 			p.say(doctor.Fine, about, "would get its volume", "")
 		case err == nil:
-			p.say(doctor.Stops, about, "would get no sidecar, although it asks for a volume",
-				"see that the webhook's namespaceSelector takes this namespace: kubectl get mutatingwebhookconfiguration remora -o yaml")
+			p.say(doctor.Stops, about, "would get no sidecar, although it requests a volume",
+				"make sure that the webhook's namespaceSelector matches this namespace: "+
+					"kubectl get mutatingwebhookconfiguration remora -o yaml")
 		case callFailed.MatchString(err.Error()):
 			p.say(doctor.Stops, about, "would be refused: "+err.Error(), p.callFix(err.Error()))
 		case denied.MatchString(err.Error()): // by a class's size limits, for example
@@ -66,13 +67,13 @@ func (p *patient) callFix(message string) string {
 	pods := "kubectl -n " + p.namespace + " describe pods -l app.kubernetes.io/name=remora-webhook"
 	switch {
 	case has("x509: "):
-		return "the Secret remora-webhook-tls needs a certificate for the name remora-webhook." + p.namespace +
-			".svc that has not ended, and the webhook's configuration the authority that signed it: " +
+		return "the Secret remora-webhook-tls needs an unexpired certificate for the name remora-webhook." + p.namespace +
+			".svc, and the webhook configuration needs the CA that signed it: " +
 			"helm upgrade ... --reuse-values --set caBundle=$(base64 -w0 ca.crt)"
 	case has(`" not found`):
 		return "the webhook's Service is missing: " + reinstall
 	case has("deadline exceeded", "timeout", "Timeout", "no route to host") && p.webhookReady:
-		return fmt.Sprintf("the webhook is ready, and the API server does not reach it: allow the control plane to reach "+
+		return fmt.Sprintf("the webhook is ready, but the API server cannot reach it: allow the control plane to reach "+
 			"port %d of its pods (private clusters have a firewall there), and check NetworkPolicies in %s", p.webhookPort, p.namespace)
 	}
 	return "check the webhook's pods: " + pods
