@@ -34,7 +34,7 @@ func (c Config) checkBucket(ctx context.Context) (later bool, err error) {
 // awaitBucket tells when the bucket answers, and if it does not for a while. Volumes do not need it.
 func (s *supervisor) awaitBucket(ctx context.Context) {
 	log := s.cfg.Log.With("bucket", s.cfg.Bucket.URL)
-	told := time.Now().Add(10 * time.Second) // one that is just being started is no trouble
+	warnAt := time.Now().Add(10 * time.Second) // one that is just being started is no trouble
 	for {
 		later, err := s.cfg.Bucket.Check(ctx)
 		switch {
@@ -46,9 +46,9 @@ func (s *supervisor) awaitBucket(ctx context.Context) {
 		case !later:
 			log.Error("bucket is unusable; volumes continue without it", "err", err)
 			return
-		case !told.IsZero() && time.Now().After(told):
+		case !warnAt.IsZero() && time.Now().After(warnAt):
 			log.Warn("bucket is not responding; volumes continue without it", "err", err)
-			told = time.Time{}
+			warnAt = time.Time{}
 		}
 		select {
 		case <-ctx.Done():

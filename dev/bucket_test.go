@@ -17,23 +17,23 @@ func TestBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wrong, silent := errors.New("there is no such bucket"), errors.New("connection refused")
 		start := time.Now()
-		var answer func(ctx context.Context) (bool, error)
+		var respond func(ctx context.Context) (bool, error)
 		var log bytes.Buffer
 		cfg := Config{Log: slog.New(slog.NewTextHandler(&log, nil)), Bucket: &Bucket{URL: "http://host/volumes",
-			Check: func(ctx context.Context) (bool, error) { return answer(ctx) }}}
+			Check: func(ctx context.Context) (bool, error) { return respond(ctx) }}}
 
-		answer = func(context.Context) (bool, error) { return false, wrong }
+		respond = func(context.Context) (bool, error) { return false, wrong }
 		_, err := cfg.checkBucket(t.Context())
 		require.EqualError(t, err, "--bucket http://host/volumes: there is no such bucket")
 
-		answer = func(ctx context.Context) (bool, error) { <-ctx.Done(); return true, ctx.Err() }
+		respond = func(ctx context.Context) (bool, error) { <-ctx.Done(); return true, ctx.Err() }
 		later, err := cfg.checkBucket(t.Context())
 		require.NoError(t, err)
 		require.True(t, later)
 		require.Equal(t, 2*time.Second, time.Since(start), "the startup check must time out after 2s")
 
 		start = time.Now()
-		answer = func(context.Context) (bool, error) {
+		respond = func(context.Context) (bool, error) {
 			if time.Since(start) < time.Minute {
 				return true, silent
 			}
@@ -45,7 +45,7 @@ func TestBucket(t *testing.T) {
 		require.Equal(t, 1, bytes.Count(log.Bytes(), []byte("bucket is not responding; volumes continue without it")))
 		require.Contains(t, log.String(), "bucket is reachable")
 
-		answer = func(context.Context) (bool, error) { return false, wrong }
+		respond = func(context.Context) (bool, error) { return false, wrong }
 		s.awaitBucket(t.Context())
 		require.Contains(t, log.String(), "bucket is unusable; volumes continue without it")
 

@@ -22,7 +22,7 @@ import (
 )
 
 // askLimit bounds every question to a sidecar, so that status stays below a second.
-const askLimit = 600 * time.Millisecond
+const sidecarTimeout = 600 * time.Millisecond
 
 // serveControl answers on DIR/control.sock until ctx is done:
 //
@@ -45,14 +45,14 @@ func (s *supervisor) serveControl(ctx context.Context, work *sync.WaitGroup) err
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, http.StatusOK, s.report(r.Context()))
+		respond(w, http.StatusOK, s.report(r.Context()))
 	})
 	mux.HandleFunc("POST /pods/{pod}/restart", func(w http.ResponseWriter, r *http.Request) {
-		answerPod(w, struct{}{}, s.restart(r.Context(), r.PathValue("pod")))
+		respondResult(w, struct{}{}, s.restart(r.Context(), r.PathValue("pod")))
 	})
 	mux.HandleFunc("POST /pods/{pod}/upgrade", func(w http.ResponseWriter, r *http.Request) {
 		pause, err := s.upgrade(r.Context(), r.PathValue("pod"), r.URL.Query().Get("binary"))
-		answerPod(w, upgraded{pause}, err)
+		respondResult(w, upgraded{pause}, err)
 	})
 	mux.HandleFunc("POST /nodes/{node}/fail", func(w http.ResponseWriter, r *http.Request) {
 		after, err := time.ParseDuration(r.URL.Query().Get("replaceAfter"))
@@ -60,10 +60,10 @@ func (s *supervisor) serveControl(ctx context.Context, work *sync.WaitGroup) err
 		if err == nil {
 			f, err = s.failNode(r.Context(), r.PathValue("node"), after, r.URL.Query().Get("keepDisk") == "true")
 		}
-		answerPod(w, f, err)
+		respondResult(w, f, err)
 	})
 	mux.HandleFunc("POST /nodes/{node}/return", func(w http.ResponseWriter, r *http.Request) {
-		answerPod(w, struct{}{}, s.returnNode(r.PathValue("node")))
+		respondResult(w, struct{}{}, s.returnNode(r.PathValue("node")))
 	})
 	mux.HandleFunc("POST /volumes/{volume}/replicas", func(w http.ResponseWriter, r *http.Request) {
 		var resized Resized
@@ -71,22 +71,22 @@ func (s *supervisor) serveControl(ctx context.Context, work *sync.WaitGroup) err
 		if err == nil {
 			resized, err = s.resize(r.Context(), r.PathValue("volume"), n)
 		}
-		answerPod(w, resized, err)
+		respondResult(w, resized, err)
 	})
 	mux.HandleFunc("/volumes/{volume}/snapshots", func(w http.ResponseWriter, r *http.Request) {
-		said, err := s.passSnapshots(r)
-		answerPod(w, said, err)
+		response, err := s.passSnapshots(r)
+		respondResult(w, response, err)
 	})
 	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, http.StatusOK, s.groupPods(r.Context(), r.FormValue("namespace")))
+		respond(w, http.StatusOK, s.groupPods(r.Context(), r.FormValue("namespace")))
 	})
 	mux.HandleFunc("GET /bucket", func(w http.ResponseWriter, _ *http.Request) {
 		access, err := s.bucketAccess()
-		answerPod(w, access, err)
+		respondResult(w, access, err)
 	})
 	mux.HandleFunc("POST /volumes/{volume}/accept-loss", func(w http.ResponseWriter, r *http.Request) {
 		loss, err := s.acceptLoss(r.Context(), r.PathValue("volume"))
-		answerPod(w, loss, err)
+		respondResult(w, loss, err)
 	})
 	server := &http.Server{Handler: mux, BaseContext: func(net.Listener) context.Context { return ctx }, ReadHeaderTimeout: 10 * time.Second}
 	work.Go(func() {
@@ -101,14 +101,14 @@ func (s *supervisor) serveControl(ctx context.Context, work *sync.WaitGroup) err
 	return nil
 }
 
-func answerPod(w http.ResponseWriter, result any, err error) {
+func respondResult(w http.ResponseWriter, result any, err error) {
 	switch {
 	case err == nil:
-		answer(w, http.StatusOK, result)
+		respond(w, http.StatusOK, result)
 	case errors.Is(err, errUnknownPod), errors.Is(err, errUnknownNode), errors.Is(err, errUnknownVolume):
-		answer(w, http.StatusNotFound, failure{err.Error()})
+		respond(w, http.StatusNotFound, failure{err.Error()})
 	default:
-		answer(w, http.StatusInternalServerError, failure{err.Error()})
+		respond(w, http.StatusInternalServerError, failure{err.Error()})
 	}
 }
 
@@ -116,15 +116,15 @@ type failure struct {
 	Error string `json:"error"`
 }
 
-func answer(w http.ResponseWriter, code int, v any) {
+func respond(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(v) // the client may have hung up
 }
 
 // ask gets a path from a pod's sidecar within askLimit.
-func (s *supervisor) ask(ctx context.Context, pod, path string, to io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+func (s *supervisor) getFromSidecar(ctx context.Context, pod, path string, to io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, sidecarTimeout)
 	defer cancel()
 	return call(ctx, s.layout.sidecar(pod), http.MethodGet, path, to)
 }

@@ -31,8 +31,8 @@ func TestPodsOfAStatefulSetStartOneAfterAnother(t *testing.T) {
 	release()
 	r.waitReady()
 	require.NotNil(t, r.pod("db-1").PID)
-	require.NoError(t, r.look("db-0"))
-	require.NoError(t, r.look("db-1"))
+	require.NoError(t, r.checkMount("db-0"))
+	require.NoError(t, r.checkMount("db-1"))
 	require.Contains(t, r.out.String(), filepath.Join(dir, "pods", "db-1", "data"))
 	require.Equal(t, "node-1", r.pod("db-1").Node)
 }
@@ -44,7 +44,7 @@ func TestADeadSidecarIsReplacedAtOnce(t *testing.T) {
 	pid := r.pid("db-0", 0)
 	for range 3 {
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
-		require.NoError(t, r.look("db-0")) // TestBackoff has the pause
+		require.NoError(t, r.checkMount("db-0")) // TestBackoff has the pause
 		pid = r.pid("db-0", pid)
 	}
 	require.FileExists(t, r.ready)
@@ -77,12 +77,12 @@ func TestOneSupervisorPerDirectory(t *testing.T) {
 	second := start(t, dir, set("db", "default", 1))
 	require.Error(t, second.cmd.Wait())
 	require.Contains(t, second.out.String(), fmt.Sprintf("in use by a running remora dev (process %d)", first.cmd.Process.Pid))
-	require.NoError(t, first.look("db-0"))
+	require.NoError(t, first.checkMount("db-0"))
 
 	other := start(t, t.TempDir(), set("db", "default", 1)) // two directories do not disturb each other
 	other.waitReady()
 	other.stop()
-	require.NoError(t, first.look("db-0"))
+	require.NoError(t, first.checkMount("db-0"))
 }
 
 func TestSupervisorKilled(t *testing.T) {
@@ -102,11 +102,11 @@ func TestSupervisorKilled(t *testing.T) {
 	again := start(t, dir, set("db", "default", 1))
 	again.waitReady()
 	require.Contains(t, again.out.String(), "killed supervisor left behind")
-	require.NoError(t, again.look("db-0"))
+	require.NoError(t, again.checkMount("db-0"))
 	require.Len(t, mountsBelow(t, dir), 1)
 }
 
-func TestStopTakesTheMountFromABusyProgram(t *testing.T) {
+func TestStopDetachesBusyMount(t *testing.T) {
 	t.Parallel()
 	r := start(t, t.TempDir(), set("db", "default", 2))
 	r.waitReady()
@@ -118,7 +118,7 @@ func TestStopTakesTheMountFromABusyProgram(t *testing.T) {
 	require.Contains(t, r.out.String(), fmt.Sprintf("pids=%d\n", busy.Process.Pid))
 }
 
-func TestStopWithoutAnAnswerFromTheSidecar(t *testing.T) {
+func TestStopWithUnresponsiveSidecar(t *testing.T) {
 	t.Parallel()
 	r := start(t, t.TempDir(), set("db", "default", 1))
 	r.waitReady()
@@ -178,7 +178,7 @@ func TestRestartPod(t *testing.T) {
 	pid := r.pid("other.db-0", 0)
 	require.NoError(t, RestartPod(t.Context(), dir, "other.db-0"))
 	require.NotEqual(t, pid, *r.pod("other.db-0").PID)
-	require.NoError(t, r.look("other.db-0"))
+	require.NoError(t, r.checkMount("other.db-0"))
 	require.Len(t, mountsBelow(t, dir), 2)
 	b, err := os.ReadFile(filepath.Join(dir, "logs", "other.db-0.log"))
 	require.NoError(t, err)
@@ -195,7 +195,7 @@ func TestRestartPod(t *testing.T) {
 	require.ErrorContains(t, err, `unknown pod "db-9"; there are: db-0, other.db-0`)
 }
 
-func TestASecondStartKeepsPlaces(t *testing.T) {
+func TestRestartKeepsPlacement(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	r := start(t, dir, set("db", "default", 2))

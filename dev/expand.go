@@ -53,19 +53,19 @@ func expand(workloads []webhook.Workload, nodes int, placed *podPlacement, log *
 			count += len(names)
 		}
 	}
-	copies := 1
+	voters := 1
 	for _, w := range workloads {
 		for _, v := range w.Spec.Volumes {
-			copies = max(copies, v.Voters())
+			voters = max(voters, v.Voters())
 		}
 	}
 	switch {
 	case nodes == 0:
-		nodes = max(count, copies)
-	case nodes < copies && len(placed.Nodes) < copies:
+		nodes = max(count, voters)
+	case nodes < voters && len(placed.Nodes) < voters:
 		return nil, fmt.Errorf("--nodes %d: a volume with %d replicas needs %d nodes; use --nodes %d, omit the flag, "+
 			"or give the volumes a single-replica class (NAME.remora.dev/class: default)",
-			nodes, copies, copies, copies)
+			nodes, voters, voters, voters)
 	}
 	placed.grow(nodes)
 	for _, w := range daemons {

@@ -57,11 +57,11 @@ func (s *supervisor) failNode(ctx context.Context, node string, replaceAfter tim
 		return Failure{}, fmt.Errorf("%w %q; there are: %s", errUnknownNode, node, strings.Join(s.nodes(), ", "))
 	}
 	s.cfg.Log.Warn("simulating node failure", "node", node)
-	f, started, err := s.exchangeNode(ctx, node, replaceAfter, keep)
+	f, started, err := s.failOver(ctx, node, replaceAfter, keep)
 	if err != nil {
 		return f, err
 	}
-	s.attendSoon()
+	s.triggerReconcile()
 	f.Pods, f.Found = s.awaitMoved(ctx, started)
 	for _, o := range s.objects(ctx) {
 		if o.MajorityLost() && slices.ContainsFunc(o.Members, func(m v1alpha1.Member) bool { return m.Lost && m.Node == node }) {
@@ -72,14 +72,14 @@ func (s *supervisor) failNode(ctx context.Context, node string, replaceAfter tim
 }
 
 // exchangeNode does steps 1 to 6. It returns the pods that start on the new node.
-func (s *supervisor) exchangeNode(ctx context.Context, node string, replaceAfter time.Duration, keep bool) (f Failure, started []*pod, err error) {
+func (s *supervisor) failOver(ctx context.Context, node string, replaceAfter time.Duration, keep bool) (f Failure, started []*pod, err error) {
 	pods, unlock := s.podsOn(node)
 	defer unlock()
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	started = s.killAll(node, pods)
 	f = Failure{Node: node, Pods: []MovedPod{}, Found: []string{}}
-	if f.Kept, err = s.putAside(node, keep); err != nil {
+	if f.Kept, err = s.removeDisks(node, keep); err != nil {
 		return f, nil, err
 	}
 	if f.New, err = s.replaceNode(node, replaceAfter, keep); err != nil {
@@ -88,7 +88,7 @@ func (s *supervisor) exchangeNode(ctx context.Context, node string, replaceAfter
 	for _, p := range pods {
 		p.moveTo(f.New, slices.Contains(started, p))
 	}
-	if err := s.tellVolumes(ctx, node, f.New, replaceAfter == 0, keep); err != nil {
+	if err := s.recordNodeFailure(ctx, node, f.New, replaceAfter == 0, keep); err != nil {
 		return f, nil, err
 	}
 	return f, started, s.startMoved(started)
@@ -152,13 +152,13 @@ func (i *instance) kill() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.dead, i.leaving = true, true
-	if i.present != nil {
-		i.present.Kill()
+	if i.sidecarProcess != nil {
+		i.sidecarProcess.Kill()
 	}
 }
 
 // putAside moves the node's directory away, so that nothing finds it, and deletes it unless it is kept.
-func (s *supervisor) putAside(node string, keep bool) (kept string, err error) {
+func (s *supervisor) removeDisks(node string, keep bool) (kept string, err error) {
 	from, to := s.layout.node(node), s.layout.failed(node)
 	if err := mkdir(s.layout.failed(""), 0o700); err != nil {
 		return "", err
@@ -194,13 +194,13 @@ func (s *supervisor) replaceNode(node string, replaceAfter time.Duration, keep b
 
 // tellVolumes writes into the Volume objects what has become of a node. Where the pod moves, its replica is replaced now in any case: it
 // needs one where it runs.
-func (s *supervisor) tellVolumes(ctx context.Context, node, by string, now, keep bool) error {
+func (s *supervisor) recordNodeFailure(ctx context.Context, node, by string, now, keep bool) error {
 	var errs []error
 	for _, o := range s.objects(ctx) {
 		if !slices.Contains(o.Nodes, node) && !transition.HasMember(&o, node) && o.OwnerNode != node {
 			continue
 		}
-		_, err := authority.Modify(ctx, s.auth(o.Namespace), o.Name, func(o *v1alpha1.Volume) error {
+		_, err := authority.Modify(ctx, s.volumeStore(o.Namespace), o.Name, func(o *v1alpha1.Volume) error {
 			moves := o.OwnerNode == node
 			if moves {
 				o.OwnerNode = by
@@ -229,7 +229,7 @@ func (s *supervisor) replaceDue(ctx context.Context) {
 	s.mu.Unlock()
 	for _, f := range due {
 		s.cfg.Log.Info("replacing the replicas of a failed node", "node", f.Node, "by", f.New)
-		if err := s.tellVolumes(ctx, f.Node, f.New, true, f.Kept); err != nil {
+		if err := s.recordNodeFailure(ctx, f.Node, f.New, true, f.Kept); err != nil {
 			s.cfg.Log.Error("cannot replace the replicas of a failed node", "node", f.Node, "err", err)
 			continue
 		}
@@ -273,7 +273,7 @@ func (s *supervisor) awaitMoved(ctx context.Context, pods []*pod) (moved []Moved
 			ready := make(chan error, 1)
 			go func() { ready <- p.waitReady(ctx) }()
 			moved[n].Name = p.title
-			if lost := s.awaitEither(ctx, p, ready); lost != "" {
+			if lost := s.awaitReadyOrLost(ctx, p, ready); lost != "" {
 				mu.Lock()
 				found = append(found, lost)
 				mu.Unlock()
@@ -288,7 +288,7 @@ func (s *supervisor) awaitMoved(ctx context.Context, pods []*pod) (moved []Moved
 }
 
 // awaitEither returns "" when the pod is ready, and otherwise why it is not and will not be.
-func (s *supervisor) awaitEither(ctx context.Context, p *pod, ready chan error) string {
+func (s *supervisor) awaitReadyOrLost(ctx context.Context, p *pod, ready chan error) string {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -348,7 +348,7 @@ func (s *supervisor) returnNode(node string) error {
 	s.placed.Returned = append(s.placed.Returned, node)
 	s.placed.Failed = slices.DeleteFunc(s.placed.Failed, func(n string) bool { return n == node })
 	s.placed.Faults = slices.DeleteFunc(s.placed.Faults, func(f fault) bool { return f.Node == node })
-	s.attendSoon()
+	s.triggerReconcile()
 	return s.placed.save(s.layout.placement())
 }
 
@@ -371,9 +371,9 @@ func (s *supervisor) nodes() []string {
 }
 
 // attendSoon has certificates and keepers looked at now.
-func (s *supervisor) attendSoon() {
+func (s *supervisor) triggerReconcile() {
 	select {
-	case s.attend <- struct{}{}:
+	case s.reconcileNow <- struct{}{}:
 	default:
 	}
 }

@@ -45,7 +45,7 @@ func (s *supervisor) groupPods(ctx context.Context, namespace string) (all []gro
 		}
 		for _, v := range p.spec.Served() {
 			listed := inventory.Volume{Name: p.object(v.Name)}
-			if o, err := s.auth(namespace).Get(ctx, listed.Name); err == nil && o.Phase == v1alpha1.VolumeReady {
+			if o, err := s.volumeStore(namespace).Get(ctx, listed.Name); err == nil && o.Phase == v1alpha1.VolumeReady {
 				listed.ID, listed.KeyID = pack.Volume(o.UID), o.KeyID
 			}
 			d.Volumes = append(d.Volumes, group.Volume{Volume: listed, InPod: v.Name, RecoveryKey: v.Bucket.RecoveryKey})

@@ -28,11 +28,11 @@ type instance struct {
 	served     sync.WaitGroup // the holder's server
 	looped     sync.WaitGroup // the loop and what it started
 
-	mu       sync.Mutex
-	cmd      process.Command
-	serving  map[string]bool      // volumes that the present sidecar serves
-	unserved map[string]time.Time // volumes that were served and are not now: since when; an aborted one is not among them
-	away     time.Time            // since when not all volumes are served; zero while they are
+	mu            sync.Mutex
+	cmd           process.Command
+	serving       map[string]bool      // volumes that the present sidecar serves
+	unserved      map[string]time.Time // volumes that were served and are not now: since when; an aborted one is not among them
+	unservedSince time.Time            // since when not all volumes are served; zero while they are
 	history
 }
 
@@ -55,7 +55,7 @@ func (p *pod) newInstance(ctx context.Context) (*instance, error) {
 	if err := p.s.certify(ctx, p.title, place{want.node, p.namespace}, p.name); err != nil {
 		return nil, err
 	}
-	p.s.attendSoon()
+	p.s.triggerReconcile()
 	server := holder.NewServer(holder.Config{Log: p.log, Notify: i.notify})
 	for _, v := range want.spec.Volumes {
 		m, err := holder.Open(p.s.layout.mount(p.title, v.Name), holder.MountOptions{Volume: p.object(v.Name), AllowOther: true,
@@ -162,13 +162,13 @@ func (i *instance) launch() (*process.Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	i.present, i.program, i.started, i.answered, i.process = p, program, time.Now(), time.Now(), false
+	i.sidecarProcess, i.program, i.started, i.respondedAt, i.allServed = p, program, time.Now(), time.Now(), false
 	return p, nil
 }
 
 // awaitEnd waits for the end of a sidecar; false if the loop was stopped and the sidecar with it.
 func (i *instance) awaitEnd(ctx context.Context, p *process.Process) bool {
-	defer i.over()
+	defer i.recordExit()
 	select {
 	case <-p.Done:
 		return true
@@ -201,17 +201,17 @@ func (i *instance) reportEnd(p *process.Process, err error, pause time.Duration)
 		how = p.Err.Error()
 	}
 	switch {
-	case h.process && h.swapping:
+	case h.allServed && h.swapping:
 		i.log.Info("sidecar exited for an upgrade or rollback; starting its replacement", "pid", p.PID)
 		return
-	case h.process:
+	case h.allServed:
 		i.log.Warn("the sidecar died; restarting it", "pid", p.PID, "err", how)
 		return
 	}
 	i.log.Error("the sidecar died before it served its volumes; retrying", "pid", p.PID, "err", how, "retry", pause.String())
 	for _, line := range last {
 		i.s.console.Print(fmt.Sprintf("%s |   %s\n", i.title, line))
-		i.setLastSaid(line)
+		i.setLastOutput(line)
 	}
 }
 
@@ -224,7 +224,7 @@ func (i *instance) awaitReady(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			if i.snapshot().process && i.s.ask(ctx, i.title, "/readyz", io.Discard) == nil {
+			if i.snapshot().allServed && i.s.getFromSidecar(ctx, i.title, "/readyz", io.Discard) == nil {
 				close(i.ready)
 				return
 			}
@@ -234,18 +234,18 @@ func (i *instance) awaitReady(ctx context.Context) {
 
 // history is what the loop, the watch and an upgrade decide by.
 type history struct {
-	present  *process.Process // the sidecar; nil while none runs
-	program  string           // of the present or last sidecar
-	started  time.Time        // of the present or last sidecar
-	answered time.Time        // when the present sidecar last said something
-	lastSaid string           // by the last sidecar that died before it served
-	died     int              // sidecars that died before they served, since one served
-	swapping bool             // the sidecar is being exchanged
-	once     bool             // all volumes were served at some time
-	process  bool             // all volumes were served by the present or last sidecar
-	leaving  bool             // it is being unmounted
-	left     bool             // it is unmounted
-	dead     bool             // its node has failed: nothing is started any more
+	sidecarProcess *process.Process // the sidecar; nil while none runs
+	program        string           // of the present or last sidecar
+	started        time.Time        // of the present or last sidecar
+	respondedAt    time.Time        // when the present sidecar last said something
+	lastOutput     string           // by the last sidecar that died before it served
+	died           int              // sidecars that died before they served, since one served
+	swapping       bool             // the sidecar is being exchanged
+	everServed     bool             // all volumes were served at some time
+	allServed      bool             // all volumes were served by the present or last sidecar
+	leaving        bool             // it is being unmounted
+	left           bool             // it is unmounted
+	dead           bool             // its node has failed: nothing is started any more
 }
 
 // snapshot is the history up to now.
@@ -255,28 +255,28 @@ func (i *instance) snapshot() history {
 	return i.history
 }
 
-func (i *instance) over() {
+func (i *instance) recordExit() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.present = nil
-	if !i.process {
+	i.sidecarProcess = nil
+	if !i.allServed {
 		i.died++
 	}
 }
 
-func (i *instance) setLastSaid(line string) {
+func (i *instance) setLastOutput(line string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.lastSaid = line
+	i.lastOutput = line
 }
 
 func (i *instance) sidecarPID() int {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.present == nil {
+	if i.sidecarProcess == nil {
 		return 0
 	}
-	return i.present.PID
+	return i.sidecarProcess.PID
 }
 
 // The pauses before a sidecar is started again.
@@ -296,7 +296,7 @@ func (b *backoff) next(h history) time.Duration {
 	switch {
 	case h.leaving:
 		return leavePause
-	case h.once:
+	case h.everServed:
 		b.pause = 0
 		apart := min(startApart<<min(max(h.died-1, 0), 10), longestApart)
 		return max(0, apart-time.Since(h.started))

@@ -30,11 +30,11 @@ type keeper struct {
 	stop  context.CancelFunc
 	done  chan struct{} // closed when the loop has ended
 
-	mu      sync.Mutex
-	present *process.Process
-	binary  string // what an upgrade has set
-	dead    bool   // its node has failed: nothing is started any more
-	known   *answered
+	mu             sync.Mutex
+	sidecarProcess *process.Process
+	binary         string // what an upgrade has set
+	dead           bool   // its node has failed: nothing is started any more
+	known          *cachedStatus
 }
 
 // keeperName is what the keeper of a node is called within its tenant.
@@ -92,7 +92,7 @@ func (k *keeper) loop(ctx context.Context) {
 		} else {
 			k.log.Warn("keeper exited; restarting it", "pid", p.PID, "err", p.Err)
 		}
-		pause := wait.next(history{once: time.Since(began) > longestPause, started: began})
+		pause := wait.next(history{everServed: time.Since(began) > longestPause, started: began})
 		select {
 		case <-ctx.Done():
 			return
@@ -110,7 +110,7 @@ func (k *keeper) launch() (*process.Process, error) {
 	}
 	p, err := k.s.spawner.Start(cmp.Or(k.binary, k.s.program()), k.command(), k.sink)
 	if err == nil {
-		k.present = p
+		k.sidecarProcess = p
 	}
 	return p, err
 }
@@ -118,7 +118,7 @@ func (k *keeper) launch() (*process.Process, error) {
 func (k *keeper) awaitEnd(ctx context.Context, p *process.Process) (again bool) {
 	defer func() {
 		k.mu.Lock()
-		k.present = nil
+		k.sidecarProcess = nil
 		k.mu.Unlock()
 	}()
 	select {
@@ -143,15 +143,15 @@ func (k *keeper) kill() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.dead = true
-	if k.present != nil {
-		k.present.Kill()
+	if k.sidecarProcess != nil {
+		k.sidecarProcess.Kill()
 	}
 }
 
 // renew has the keeper started anew, by another binary if one is named, and returns when it answers.
-func (k *keeper) renew(ctx context.Context, binary string) (pause time.Duration, err error) {
+func (k *keeper) restart(ctx context.Context, binary string) (pause time.Duration, err error) {
 	k.mu.Lock()
-	old := k.present
+	old := k.sidecarProcess
 	k.binary = cmp.Or(binary, k.binary)
 	k.mu.Unlock()
 	begin := time.Now()
@@ -161,7 +161,7 @@ func (k *keeper) renew(ctx context.Context, binary string) (pause time.Duration,
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
 	for {
-		if pid := k.pid(); pid != 0 && (old == nil || pid != old.PID) && k.s.ask(ctx, k.title, "/status", new(bytes.Buffer)) == nil {
+		if pid := k.pid(); pid != 0 && (old == nil || pid != old.PID) && k.s.getFromSidecar(ctx, k.title, "/status", new(bytes.Buffer)) == nil {
 			return time.Since(begin), nil
 		}
 		select {
@@ -175,10 +175,10 @@ func (k *keeper) renew(ctx context.Context, binary string) (pause time.Duration,
 func (k *keeper) pid() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.present == nil {
+	if k.sidecarProcess == nil {
 		return 0
 	}
-	return k.present.PID
+	return k.sidecarProcess.PID
 }
 
 // report is what the keeper answers, or its last word.
@@ -190,14 +190,14 @@ func (k *keeper) report(ctx context.Context) status.Pod {
 	}
 	r.PID = &pid
 	var b bytes.Buffer
-	fresh := answered{pid: pid, at: time.Now()}
-	ok := k.s.ask(ctx, k.title, "/status", &b) == nil && json.Unmarshal(b.Bytes(), &fresh.Pod) == nil
+	fresh := cachedStatus{pid: pid, at: time.Now()}
+	ok := k.s.getFromSidecar(ctx, k.title, "/status", &b) == nil && json.Unmarshal(b.Bytes(), &fresh.Pod) == nil
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if ok {
 		k.known = &fresh
 	}
-	if k.known != nil && k.known.pid == pid && time.Since(k.known.at) < patience && k.known.Hosted != nil {
+	if k.known != nil && k.known.pid == pid && time.Since(k.known.at) < statusTTL && k.known.Hosted != nil {
 		r.Hosted = k.known.Hosted
 	}
 	return r
@@ -226,7 +226,7 @@ func (ks *keepers) occupy(ctx context.Context, at place) {
 	k := ks.running[at]
 	ks.mu.Unlock()
 	if k != nil {
-		ks.s.awaitOthers(ctx, k.title)
+		ks.s.awaitOtherVoters(ctx, k.title)
 	}
 	ks.mu.Lock()
 	ks.pods[at]++
@@ -328,7 +328,7 @@ func (ks *keepers) close() {
 }
 
 // disksHere tells whether a place has disk directories.
-func (l layout) disksHere(at place) bool {
+func (l layout) hasDisks(at place) bool {
 	found, err := filepath.Glob(filepath.Join(l.disks(at.node, at.namespace), "disk-*"))
 	return err == nil && len(found) > 0
 }

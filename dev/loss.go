@@ -41,7 +41,7 @@ func (s *supervisor) acceptLoss(ctx context.Context, volume string) (Loss, error
 	if err != nil {
 		return Loss{}, err
 	}
-	_, err = authority.Modify(ctx, s.auth(o.Namespace), o.Name, func(o *v1alpha1.Volume) error {
+	_, err = authority.Modify(ctx, s.volumeStore(o.Namespace), o.Name, func(o *v1alpha1.Volume) error {
 		m := o.Member(best)
 		if m == nil || lost && !o.MajorityLost() {
 			return fmt.Errorf("volume %s was modified concurrently; check `remora status` and retry", volume)
@@ -58,12 +58,12 @@ func (s *supervisor) acceptLoss(ctx context.Context, volume string) (Loss, error
 }
 
 // answerLimit is how long those who have what is left may take to answer: they may be just starting.
-const answerLimit = 15 * time.Second
+const responseTimeout = 15 * time.Second
 
 // awaitStuck tells whether a volume can decide nothing although its object names enough disks: who was lost may have been a voter before the
 // object heard of it, as in the middle of a change of members. Somebody who knows a leader, or does not answer, speaks against it.
 func (s *supervisor) awaitStuck(ctx context.Context, o *v1alpha1.Volume) bool {
-	for end := time.Now().Add(answerLimit); ctx.Err() == nil; {
+	for end := time.Now().Add(responseTimeout); ctx.Err() == nil; {
 		if !stuck(o, s.hosted(ctx)) {
 			return false
 		}
@@ -96,7 +96,7 @@ func stuck(o *v1alpha1.Volume, hosted map[string]status.Hosted) bool {
 }
 
 func (s *supervisor) awaitSurvivor(ctx context.Context, o *v1alpha1.Volume) (best string, loss Loss, err error) {
-	for end := time.Now().Add(answerLimit); ; {
+	for end := time.Now().Add(responseTimeout); ; {
 		if best, loss, err = s.survivor(ctx, o); err == nil || errors.Is(err, errNothingLeft) || time.Now().After(end) {
 			return best, loss, err
 		}
@@ -142,7 +142,7 @@ func survivorOf(o *v1alpha1.Volume, hosted map[string]status.Hosted) (best strin
 func (s *supervisor) reopen(ctx context.Context, o *v1alpha1.Volume, node string) error {
 	for _, k := range s.keepers.list() {
 		if k.at == (place{node, o.Namespace}) {
-			if _, err := k.renew(ctx, ""); err != nil {
+			if _, err := k.restart(ctx, ""); err != nil {
 				return err
 			}
 		}
@@ -166,15 +166,15 @@ func volumeNames(p *podSpec) (names []string) {
 }
 
 // volume finds a Volume as it is called in dev: by its name, or <namespace>.<name> outside namespace "default".
-func (s *supervisor) volume(ctx context.Context, called string) (v1alpha1.Volume, error) {
+func (s *supervisor) volume(ctx context.Context, volumeTitle string) (v1alpha1.Volume, error) {
 	var known []string
 	for _, o := range s.objects(ctx) {
-		if title(o.Namespace, o.Name) == called {
+		if title(o.Namespace, o.Name) == volumeTitle {
 			return o, nil
 		}
 		known = append(known, title(o.Namespace, o.Name))
 	}
-	return v1alpha1.Volume{}, fmt.Errorf("%w %q; there are: %s", errUnknownVolume, called, strings.Join(known, ", "))
+	return v1alpha1.Volume{}, fmt.Errorf("%w %q; there are: %s", errUnknownVolume, volumeTitle, strings.Join(known, ", "))
 }
 
 var errUnknownVolume = errors.New("unknown volume")

@@ -11,7 +11,7 @@ import (
 
 // TestWhoGoesOnAlone: of what is left the replica whose log Raft would have led is chosen, not the one that has applied most, and never one
 // whose state was being replaced, while there is one with a state. All that may be chosen must answer.
-func TestWhoGoesOnAlone(t *testing.T) {
+func TestSurvivorSelection(t *testing.T) {
 	voter := func(id string) v1alpha1.Member {
 		return v1alpha1.Member{Replica: id, Node: "node-" + id, Role: v1alpha1.RoleVoter}
 	}

@@ -92,7 +92,7 @@ func fakeSidecar(args []string) error {
 			{ID: "r1", Pod: pod.Name, Role: status.Voter, State: status.InSync},
 		}})
 	}
-	if err := answerHTTP(flags["listen"], pod); err != nil {
+	if err := serveHTTP(flags["listen"], pod); err != nil {
 		return err
 	}
 	term := make(chan os.Signal, 1)
@@ -121,7 +121,7 @@ func serveVolume(socket, volume string, served chan<- error) error {
 	return nil
 }
 
-func answerHTTP(socket string, pod status.Pod) error {
+func serveHTTP(socket string, pod status.Pod) error {
 	l, err := holder.Listen(socket)
 	if err != nil {
 		return err

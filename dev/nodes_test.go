@@ -67,7 +67,7 @@ func TestKeepersRunWhereNoPodDoes(t *testing.T) {
 	require.NoError(t, RestartPod(t.Context(), r.dir, "keeper-node-1"))
 }
 
-func TestAKeeperMakesWayForAPod(t *testing.T) {
+func TestKeeperHandsOverToPod(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	release := hold(t, dir, "node-0", "hold")
@@ -121,7 +121,7 @@ func TestANodeFails(t *testing.T) {
 	require.Len(t, f.Pods, 1)
 	require.Positive(t, f.Pods[0].Mounted)
 	require.Error(t, syscall.Kill(pid, 0))
-	require.NoError(t, r.look("db-0"))
+	require.NoError(t, r.checkMount("db-0"))
 	require.Len(t, mountsBelow(t, dir), 1)
 	require.NoFileExists(t, file)
 	require.FileExists(t, filepath.Join(f.Kept, "default", "on-the-disk"))
@@ -148,13 +148,13 @@ func TestANodeFails(t *testing.T) {
 }
 
 // TestWhatVolumesHearOfAFailure is tellVolumes, on objects alone.
-func TestWhatVolumesHearOfAFailure(t *testing.T) {
+func TestRecordNodeFailure(t *testing.T) {
 	s := &supervisor{layout: layout(t.TempDir()), placed: &podPlacement{Nodes: []string{"a", "b", "c", "d"}}}
 	member := func(node, role string) v1alpha1.Member { return v1alpha1.Member{Replica: node, Node: node, Role: role} }
 	make := func(name string, o v1alpha1.Volume) {
 		o.Namespace, o.Name, o.Phase = "default", name, v1alpha1.VolumeReady
 		require.NoError(t, os.MkdirAll(s.layout.volumes("default"), 0o700))
-		_, err := s.auth("default").Update(t.Context(), o)
+		_, err := s.volumeStore("default").Update(t.Context(), o)
 		require.NoError(t, err)
 	}
 	voters := []v1alpha1.Member{member("a", "voter"), member("b", "voter"), member("c", "voter")}
@@ -165,12 +165,12 @@ func TestWhatVolumesHearOfAFailure(t *testing.T) {
 	make("single", v1alpha1.Volume{OwnerNode: "a", Members: voters[:1]})
 	make("elsewhere", v1alpha1.Volume{Replicas: 3, Nodes: []string{"b", "c", "d"}, OwnerNode: "b", Members: []v1alpha1.Member{member("d", "voter")}})
 	get := func(name string) v1alpha1.Volume {
-		o, err := s.auth("default").Get(t.Context(), name)
+		o, err := s.volumeStore("default").Get(t.Context(), name)
 		require.NoError(t, err)
 		return o
 	}
 
-	require.NoError(t, s.tellVolumes(t.Context(), "a", "e", false, false))
+	require.NoError(t, s.recordNodeFailure(t.Context(), "a", "e", false, false))
 	here := get("here")
 	require.Equal(t, []string{"e", "b", "c"}, here.Nodes, "a pod needs a replica where it runs, whatever the delay is")
 	require.Equal(t, "e", here.OwnerNode)
@@ -182,7 +182,7 @@ func TestWhatVolumesHearOfAFailure(t *testing.T) {
 	require.True(t, single.MajorityLost())
 	require.Equal(t, get("elsewhere").Generation, uint64(1))
 
-	require.NoError(t, s.tellVolumes(t.Context(), "a", "e", true, false))
+	require.NoError(t, s.recordNodeFailure(t.Context(), "a", "e", true, false))
 	there = get("there")
 	require.Equal(t, []string{"b", "c", "e"}, there.Nodes)
 	require.Equal(t, v1alpha1.RoleLeaving, there.Members[0].Role)
@@ -192,7 +192,7 @@ func TestWhatVolumesHearOfAFailure(t *testing.T) {
 	require.False(t, filling.MajorityLost())
 }
 
-func TestReplacementWaitsForItsTime(t *testing.T) {
+func TestReplacementWaitsForDelay(t *testing.T) {
 	s := &supervisor{layout: layout(t.TempDir()), placed: &podPlacement{Nodes: []string{"a", "b"}, Pods: map[string]string{"default/p": "a"}}}
 	s.cfg.Log = slog.New(slog.DiscardHandler)
 	name, err := s.replaceNode("a", time.Hour, true)

@@ -112,10 +112,10 @@ func testBackoff(t *testing.T) {
 	}
 	ms := time.Millisecond
 	require.Equal(t, []time.Duration{500 * ms, 1000 * ms, 2000 * ms, 4000 * ms, 5000 * ms, 5000 * ms}, pauses)
-	require.Zero(t, b.next(history{once: true, started: time.Now().Add(-time.Second)}))
-	require.Positive(t, b.next(history{once: true, started: time.Now()}))
+	require.Zero(t, b.next(history{everServed: true, started: time.Now().Add(-time.Second)}))
+	require.Positive(t, b.next(history{everServed: true, started: time.Now()}))
 	for died, want := range []time.Duration{50 * ms, 50 * ms, 100 * ms, 200 * ms, 400 * ms, 800 * ms, 1000 * ms, 1000 * ms} {
-		require.InDelta(t, want, b.next(history{once: true, started: time.Now(), died: died}), float64(40*ms), died)
+		require.InDelta(t, want, b.next(history{everServed: true, started: time.Now(), died: died}), float64(40*ms), died)
 	}
 }
 

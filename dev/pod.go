@@ -24,9 +24,9 @@ type pod struct {
 	occupies bool       // no keeper runs at its place; guarded by life
 
 	mu      sync.Mutex
-	current *instance // nil before the first start and after the last stop
-	known   *answered // over all instances
-	binary  string    // what an upgrade has set; empty: what the supervisor runs
+	current *instance     // nil before the first start and after the last stop
+	known   *cachedStatus // over all instances
+	binary  string        // what an upgrade has set; empty: what the supervisor runs
 }
 
 func newPod(s *supervisor, spec *podSpec) *pod {

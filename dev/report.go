@@ -64,10 +64,10 @@ func (s *supervisor) fillReplicas(r *status.Report) {
 }
 
 // patience is how long an answer stays good while its sidecar is running but slow to answer.
-const patience = 5 * time.Second
+const statusTTL = 5 * time.Second
 
 // answered is the last answer of a pod's sidecar.
-type answered struct {
+type cachedStatus struct {
 	status.Pod
 	pid int
 	at  time.Time
@@ -95,8 +95,8 @@ func (p *pod) report(ctx context.Context) status.Pod {
 // refresh asks the sidecar, and returns the state to show if it does not answer; "" says that the last answer is good.
 func (p *pod) refresh(ctx context.Context, pid int) (silent string) {
 	var b bytes.Buffer
-	fresh := answered{pid: pid, at: time.Now()}
-	ok := p.s.ask(ctx, p.title, "/status", &b) == nil && json.Unmarshal(b.Bytes(), &fresh.Pod) == nil
+	fresh := cachedStatus{pid: pid, at: time.Now()}
+	ok := p.s.getFromSidecar(ctx, p.title, "/status", &b) == nil && json.Unmarshal(b.Bytes(), &fresh.Pod) == nil
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -105,7 +105,7 @@ func (p *pod) refresh(ctx context.Context, pid int) (silent string) {
 		return ""
 	case p.known == nil || p.known.pid != pid:
 		return status.Recovering // it is just starting
-	case time.Since(p.known.at) < patience:
+	case time.Since(p.known.at) < statusTTL:
 		return ""
 	default:
 		return status.Offline
@@ -114,7 +114,7 @@ func (p *pod) refresh(ctx context.Context, pid int) (silent string) {
 
 // reportVolume takes the sidecar's last word on a volume, or what is known without it.
 func (p *pod) reportVolume(ctx context.Context, name, silent string) status.Volume {
-	v, known := p.lastWord(name)
+	v, known := p.cachedVolume(name)
 	if !known {
 		v, known = p.expected(ctx, name)
 	} else if len(v.Replicas) == 0 { // the sidecar has not read the object yet
@@ -149,7 +149,7 @@ func (p *pod) lastHosted() []status.Hosted {
 	return p.known.Hosted
 }
 
-func (p *pod) lastWord(name string) (status.Volume, bool) {
+func (p *pod) cachedVolume(name string) (status.Volume, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.known == nil {
@@ -187,11 +187,11 @@ func (p *pod) expected(ctx context.Context, name string) (v status.Volume, opene
 		}
 		v.Replicas = append(v.Replicas, r)
 	}
-	copies := max(spec.Voters(), 1)
+	voters := max(spec.Voters(), 1)
 	if err == nil {
-		copies = object.Voters()
+		voters = object.Voters()
 	}
-	for n := len(v.Replicas); n < copies; n++ {
+	for n := len(v.Replicas); n < voters; n++ {
 		r := status.Replica{Role: status.Voter, State: status.Offline}
 		if n == 0 {
 			r.Pod, r.Node = p.name, p.wanted().node

@@ -60,7 +60,7 @@ func (s *supervisor) resize(ctx context.Context, volume string, n int) (Resized,
 	if err != nil {
 		return r, err
 	}
-	resized, err := authority.Modify(ctx, s.auth(o.Namespace), o.Name, func(now *v1alpha1.Volume) error {
+	resized, err := authority.Modify(ctx, s.volumeStore(o.Namespace), o.Name, func(now *v1alpha1.Volume) error {
 		if err := transition.CheckResize(now); err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func (s *supervisor) resize(ctx context.Context, volume string, n int) (Resized,
 	}
 	r.Nodes = resized.Nodes
 	s.cfg.Log.Info("changing the number of replicas", "volume", volume, "replicas", n, "before", r.Before, "nodes", r.Nodes)
-	s.attendSoon()
+	s.triggerReconcile()
 	return r, nil
 }
 
@@ -119,7 +119,7 @@ func (s *supervisor) ensureNodes(n int) error {
 
 // awaitInSync waits until enough replicas are in sync for the volume to go on with n, and tells which are.
 func (s *supervisor) awaitInSync(ctx context.Context, o *v1alpha1.Volume, n int) (func(string) bool, error) {
-	for end := time.Now().Add(answerLimit); ; {
+	for end := time.Now().Add(responseTimeout); ; {
 		hosted := s.hosted(ctx)
 		inSync := func(replica string) bool { return hosted[replica].State == status.InSync }
 		err := transition.Shrink(new(o.Clone()), n, inSync)

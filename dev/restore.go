@@ -96,9 +96,9 @@ func tryLock(path string) (io.Closer, error) {
 
 // AbortRestore discards the unfinished restore of a volume, called as `remora status` calls it.
 // It never removes a key, or a volume that has content.
-func AbortRestore(ctx context.Context, dir, called string) error {
+func AbortRestore(ctx context.Context, dir, volumeTitle string) error {
 	l := layout(dir)
-	namespace, name := split(called)
+	namespace, name := split(volumeTitle)
 	objects := authority.Files{Dir: l.volumes(namespace)}
 	o, err := objects.Get(ctx, name)
 	if err != nil && !errors.Is(err, authority.ErrNotFound) {
@@ -107,17 +107,17 @@ func AbortRestore(ctx context.Context, dir, called string) error {
 	remove := append(l.staged(namespace, "", name), l.staged(namespace, "disk-*", name)...)
 	switch {
 	case o.Phase != v1alpha1.VolumePending:
-		return fmt.Errorf("volume %s exists and has no unfinished restore; nothing was changed", called)
+		return fmt.Errorf("volume %s exists and has no unfinished restore; nothing was changed", volumeTitle)
 	case o.RestoredFrom == "" && len(remove) == 0 && !fileExists(l.restoreMarker(namespace, name)):
-		return fmt.Errorf("%s has no unfinished restore to %s; check --to and --dir", dir, called)
+		return fmt.Errorf("%s has no unfinished restore to %s; check --to and --dir", dir, volumeTitle)
 	case o.UID != "": // a sidecar is restoring it, or will when it restarts
 		stopped, err := tryLock(l.lock())
 		if err != nil {
-			return fmt.Errorf("stop remora dev on %s first, because a pod may be restoring %s: %w", dir, called, err)
+			return fmt.Errorf("stop remora dev on %s first, because a pod may be restoring %s: %w", dir, volumeTitle, err)
 		}
 		defer stopped.Close()
 		if o, err = objects.Get(ctx, name); err != nil || o.Phase != v1alpha1.VolumePending {
-			return errors.Join(fmt.Errorf("volume %s has just changed; run the command again", called), err)
+			return errors.Join(fmt.Errorf("volume %s has just changed; run the command again", volumeTitle), err)
 		}
 		remove = append(remove, filepath.Join(objects.Dir, name+".json"))
 	}
@@ -135,8 +135,8 @@ func AbortRestore(ctx context.Context, dir, called string) error {
 }
 
 // AbortCommand is the command line that calls AbortRestore.
-func AbortCommand(dir, called string) string {
-	return CommandLine("remora", "restore", "--abort", "--to", called, "--dir", dir)
+func AbortCommand(dir, volumeTitle string) string {
+	return CommandLine("remora", "restore", "--abort", "--to", volumeTitle, "--dir", dir)
 }
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
@@ -174,9 +174,9 @@ func (l layout) checkRestores(ctx context.Context, p *podSpec) error {
 		default:
 			continue
 		}
-		called := title(p.namespace, name)
+		volumeTitle := title(p.namespace, name)
 		return fmt.Errorf("pod %s: volume %s: %w; %s; to discard it and start with an empty volume, run `%s`",
-			p.title, called, ErrRestoreUnfinished, resume, AbortCommand(string(l), called))
+			p.title, volumeTitle, ErrRestoreUnfinished, resume, AbortCommand(string(l), volumeTitle))
 	}
 	return nil
 }

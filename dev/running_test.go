@@ -173,7 +173,7 @@ func (r *running) pid(name string, before int) (pid int) {
 }
 
 // look looks at a mount, from another process. Its root is inode 1, unlike any directory of the disk.
-func (r *running) look(pod string) error {
+func (r *running) checkMount(pod string) error {
 	out, err := r.stat(pod)
 	if err != nil || out != "1\n" {
 		return fmt.Errorf("%s: %w", out, err)

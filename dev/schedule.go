@@ -49,7 +49,7 @@ func (s *supervisor) checkFrom(ctx context.Context, p *podSpec, v spec.Volume) e
 	if v.Bucket.From == "" {
 		return nil
 	}
-	name, objects := p.object(v.Name), s.auth(p.namespace)
+	name, objects := p.object(v.Name), s.volumeStore(p.namespace)
 	if o, _ := objects.Get(ctx, name); o.Phase != v1alpha1.VolumePending { // as one that is not there
 		return nil
 	} else if s.cfg.Bucket == nil {
@@ -113,7 +113,7 @@ func (s *supervisor) storeScheduled(ctx context.Context, g *group.Snapshot, time
 		log.Error("cannot upload a scheduled snapshot; discarding it", "err", err)
 		return
 	}
-	volumes, unread := s.auth(g.Inventory.Tenant).List(ctx)
+	volumes, unread := s.volumeStore(g.Inventory.Tenant).List(ctx)
 	deleted, err := g.Inventory.Prune(ctx, g.Schedule, times, func(id pack.Volume) bool {
 		return unread != nil || slices.ContainsFunc(volumes, func(v v1alpha1.Volume) bool { return v.UID == string(id) })
 	})

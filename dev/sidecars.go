@@ -69,7 +69,7 @@ func (s Sidecars) Pods(ctx context.Context) ([]string, error) {
 }
 
 // getLimit is longer than askLimit: who looks for the cause of slowness must get an answer from a slow sidecar.
-const getLimit = 3 * time.Second
+const getTimeout = 3 * time.Second
 
 // Get asks a pod's sidecar.
 func (s Sidecars) Get(ctx context.Context, pod, path string) ([]byte, error) {
@@ -82,7 +82,7 @@ func (s Sidecars) Put(ctx context.Context, pod, path string) ([]byte, error) {
 }
 
 func (s Sidecars) do(ctx context.Context, method, pod, path string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, getLimit)
+	ctx, cancel := context.WithTimeout(ctx, getTimeout)
 	defer cancel()
 	var b bytes.Buffer
 	err := call(ctx, layout(s.Dir).sidecar(pod), method, path, &b)

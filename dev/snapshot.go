@@ -86,9 +86,9 @@ type Known struct {
 }
 
 // Lookup finds a volume, called as `remora status` calls it. It makes nothing, and the directory need not be there.
-func Lookup(ctx context.Context, dir, called string) (Known, error) {
+func Lookup(ctx context.Context, dir, volumeTitle string) (Known, error) {
 	k := Known{}
-	k.Namespace, k.Name = split(called)
+	k.Namespace, k.Name = split(volumeTitle)
 	l := layout(dir)
 	o, err := authority.Files{Dir: l.volumes(k.Namespace)}.Get(ctx, k.Name)
 	if err != nil && !errors.Is(err, authority.ErrNotFound) {
@@ -114,15 +114,15 @@ func fileExists(path string) bool {
 }
 
 // split is the namespace and the name of a volume as `remora status` calls it.
-func split(called string) (namespace, name string) {
-	if namespace, name, ok := strings.Cut(called, "."); ok {
+func split(volumeTitle string) (namespace, name string) {
+	if namespace, name, ok := strings.Cut(volumeTitle, "."); ok {
 		return namespace, name
 	}
-	return "default", called
+	return "default", volumeTitle
 }
 
 // HomeOf finds the home of a volume, called as `remora status` calls it, in a directory that need not be there. A remora dev may run on it.
-func HomeOf(dir, called string) (Home, error) {
+func HomeOf(dir, volumeTitle string) (Home, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
 		return Home{}, fmt.Errorf("--dir %s: %w", dir, err)
@@ -135,7 +135,7 @@ func HomeOf(dir, called string) (Home, error) {
 	}
 	l := layout(abs)
 	h := Home{layout: l}
-	h.Namespace, h.Name = split(called)
+	h.Namespace, h.Name = split(volumeTitle)
 	placed, err := loadPlacement(l.placement())
 	if err != nil {
 		return h, err

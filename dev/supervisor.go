@@ -18,21 +18,21 @@ import (
 
 // supervisor is a running `remora dev`.
 type supervisor struct {
-	cfg      Config
-	layout   layout
-	lock     *os.File
-	spawner  *process.Spawner
-	console  *process.Console
-	groups   [][]*pod        // by workload
-	ordered  []bool          // of groups
-	exe      string          // this binary's path
-	stopping chan struct{}   // closed when Run begins to stop
-	ctx      context.Context // of Run
-	issuer   *issuer
-	keepers  *keepers
-	attend   chan struct{} // tend looks now
-	failing  sync.Mutex    // held while a node fails or comes back, until its pods serve; above pod.life
-	changing sync.Mutex    // held while the nodes change, and while tend looks: no keeper is started on a node that is just failing; below pod.life
+	cfg          Config
+	layout       layout
+	lock         *os.File
+	spawner      *process.Spawner
+	console      *process.Console
+	groups       [][]*pod        // by workload
+	ordered      []bool          // of groups
+	exe          string          // this binary's path
+	stopping     chan struct{}   // closed when Run begins to stop
+	ctx          context.Context // of Run
+	issuer       *issuer
+	keepers      *keepers
+	reconcileNow chan struct{} // tend looks now
+	failing      sync.Mutex    // held while a node fails or comes back, until its pods serve; above pod.life
+	changing     sync.Mutex    // held while the nodes change, and while tend looks: no keeper is started on a node that is just failing; below pod.life
 
 	mu     sync.Mutex
 	placed *podPlacement
@@ -64,7 +64,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err := s.serveControl(ctx, &work); err != nil {
 		return err
 	}
-	work.Go(func() { s.tend(ctx) })
+	work.Go(func() { s.reconcile(ctx) })
 	if bucketLater {
 		work.Go(func() { s.awaitBucket(ctx) })
 	}
@@ -96,7 +96,7 @@ func open(ctx context.Context, cfg Config) (*supervisor, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &supervisor{cfg: cfg, layout: l, lock: lock, stopping: make(chan struct{}), attend: make(chan struct{}, 1)}
+	s := &supervisor{cfg: cfg, layout: l, lock: lock, stopping: make(chan struct{}), reconcileNow: make(chan struct{}, 1)}
 	s.keepers = newKeepers(s)
 	s.exe, _ = os.Executable()
 	if err := s.checkReadyFile(); err != nil {
@@ -295,7 +295,7 @@ func each(instances []*instance, do func(*instance)) {
 // restart restarts the pod of that title.
 func (s *supervisor) restart(ctx context.Context, title string) error {
 	if k := s.keepers.find(title); k != nil {
-		_, err := k.renew(ctx, "")
+		_, err := k.restart(ctx, "")
 		return err
 	}
 	p, err := s.pod(title)

@@ -26,7 +26,7 @@ func WriteTable(w io.Writer, r status.Report) error {
 			fmt.Fprintf(t, "%s\t%s\t%s\t-\t-\t-\t-\t-\t-\n", p.Name, p.Node, pid)
 		}
 		for _, v := range p.Volumes {
-			have := copies(v.Replicas)
+			have := replicaSummary(v.Replicas)
 			if v.State == status.Mounted && len(v.Replicas) > 1 && leads[tenant(&p)+v.Volume] == "" {
 				have += ", no leader: writes are blocked"
 			}
@@ -137,7 +137,7 @@ func tenant(p *status.Pod) string {
 }
 
 // copies says how many replicas are in sync, and what is with the others: "2/3 (1 Syncing)".
-func copies(replicas []status.Replica) string {
+func replicaSummary(replicas []status.Replica) string {
 	good, all, order, others, witness := 0, 0, []string{}, map[string]int{}, ""
 	for _, r := range replicas {
 		if r.Witness {

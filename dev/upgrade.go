@@ -30,7 +30,7 @@ type upgraded struct {
 const startLimit = 30 * time.Second
 
 // manyDeaths are enough to say that a binary does not work.
-const manyDeaths = 3
+const maxStartFailures = 3
 
 // upgrade lets the binary at path serve the pod of that title.
 func (s *supervisor) upgrade(ctx context.Context, title, path string) (pause time.Duration, err error) {
@@ -44,7 +44,7 @@ func (s *supervisor) upgrade(ctx context.Context, title, path string) (pause tim
 		return 0, fmt.Errorf("pod %s was not changed: %w", title, err)
 	}
 	if k != nil {
-		return k.renew(ctx, staged)
+		return k.restart(ctx, staged)
 	}
 	return p.upgrade(ctx, staged)
 }
@@ -62,7 +62,7 @@ func (s *supervisor) stage(ctx context.Context, path string) (staged string, err
 	if staged, err = s.copyProgram(in); err != nil {
 		return "", fmt.Errorf("copy --binary %s to %s: %w", path, s.layout.bin(), err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, tryLimit)
+	ctx, cancel := context.WithTimeout(ctx, helpTimeout)
 	defer cancel()
 	if out, err := s.spawner.Try(ctx, staged, "sidecar", "--help"); err != nil {
 		return "", errors.Join(fmt.Errorf("--binary %s: is not a remora binary: `%s sidecar --help`: %w\n%s", path, path, err, out), os.Remove(staged))
@@ -71,7 +71,7 @@ func (s *supervisor) stage(ctx context.Context, path string) (staged string, err
 }
 
 // tryLimit is how long a binary may take to print its help.
-const tryLimit = 10 * time.Second
+const helpTimeout = 10 * time.Second
 
 func (s *supervisor) copyProgram(in io.Reader) (path string, err error) {
 	out, err := os.CreateTemp(s.layout.bin(), ".new-")
@@ -144,15 +144,15 @@ func (i *instance) swap(program string) (pause time.Duration, err error) {
 	for begin := time.Now(); ; {
 		now := i.snapshot()
 		switch {
-		case now.present == nil: // between two of them
-		case now.present == before.present || now.program != program:
-			i.terminate(now.present)
-		case now.process:
+		case now.sidecarProcess == nil: // between two of them
+		case now.sidecarProcess == before.sidecarProcess || now.program != program:
+			i.terminate(now.sidecarProcess)
+		case now.allServed:
 			return time.Since(begin), nil
 		}
-		if now.died >= manyDeaths {
+		if now.died >= maxStartFailures {
 			return time.Since(begin), fmt.Errorf("the sidecar died %d times during startup: %s (log: %s)",
-				now.died, now.lastSaid, i.sink.Path)
+				now.died, now.lastOutput, i.sink.Path)
 		}
 		select {
 		case <-i.s.stopping:
@@ -168,7 +168,7 @@ func (i *instance) swap(program string) (pause time.Duration, err error) {
 func (i *instance) beginSwap() history {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.swapping, i.died, i.lastSaid = true, 0, ""
+	i.swapping, i.died, i.lastOutput = true, 0, ""
 	return i.history
 }
 

@@ -44,8 +44,8 @@ func TestUpgrade(t *testing.T) {
 	pods, err := upgradeAll(r.dir, "", path)
 	require.NoError(t, err)
 	require.Equal(t, []string{"db-0", "db-1"}, pods)
-	require.NoError(t, r.look("db-0"))
-	require.NoError(t, r.look("db-1"))
+	require.NoError(t, r.checkMount("db-0"))
+	require.NoError(t, r.checkMount("db-1"))
 	pid := r.pid("db-0", before)
 	require.NotContains(t, r.out.String(), "the sidecar died")
 
@@ -64,30 +64,30 @@ func TestUpgrade(t *testing.T) {
 	require.ErrorContains(t, err, `unknown pod "db-9"`)
 }
 
-func TestUpgradeToWhatDoesNotServe(t *testing.T) {
+func TestUpgradeRollsBackBrokenBinary(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	r := startWithBudget(t, t.TempDir(), set("db", "default", 1), budget)
 	r.waitReady()
 	pid := r.pid("db-0", 0)
-	for _, c := range []struct{ path, says string }{
+	for _, c := range []struct{ path, wantText string }{
 		{"/no/such", "no such file"},
 		{t.TempDir(), "is not an executable"},
 		{binary(t, "exit 3"), "is not a remora binary"},
 	} {
 		_, err := upgradeAll(r.dir, "db-0", c.path)
-		require.ErrorContains(t, err, c.says)
+		require.ErrorContains(t, err, c.wantText)
 		require.ErrorContains(t, err, "pod db-0 was not changed")
 		require.Equal(t, pid, r.pid("db-0", 0))
 	}
-	for _, c := range []struct{ script, says string }{
+	for _, c := range []struct{ script, wantText string }{
 		{`[ $2 = --help ] || { echo it cannot >&2; exit 1; }`, "died 3 times during startup: it cannot"},
 		{`[ $2 = --help ] || exec sleep 1000`, "did not serve its volumes within 16s"},
 	} {
 		_, err := upgradeAll(r.dir, "db-0", binary(t, c.script))
-		require.ErrorContains(t, err, c.says)
+		require.ErrorContains(t, err, c.wantText)
 		require.ErrorContains(t, err, "rolled back to the old binary")
-		require.NoError(t, r.look("db-0"))
+		require.NoError(t, r.checkMount("db-0"))
 	}
 }
 
@@ -111,19 +111,19 @@ func TestHangBudget(t *testing.T) {
 	require.Contains(t, r.out.String(), "volume=data-db-0")
 	release()
 	r.pid("db-0", pid)
-	require.NoError(t, r.look("db-0"))
+	require.NoError(t, r.checkMount("db-0"))
 	require.Equal(t, 1, strings.Count(r.out.String(), "no sidecar served the volume"))
 	require.Len(t, mountsBelow(t, r.dir), 1)
 }
 
-func TestASidecarThatDoesNotAnswerIsReplaced(t *testing.T) {
+func TestUnresponsiveSidecarIsRestarted(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	r := startWithBudget(t, t.TempDir(), set("db", "default", 1), budget)
 	r.waitReady()
 	pid := r.pid("db-0", 0)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
-	require.NoError(t, r.look("db-0"))
+	require.NoError(t, r.checkMount("db-0"))
 	require.NotEqual(t, pid, r.pid("db-0", pid))
 	require.Contains(t, r.out.String(), "sidecar is running but not responding")
 	require.NotContains(t, r.out.String(), "no sidecar served the volume")

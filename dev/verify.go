@@ -71,13 +71,13 @@ func Verify(ctx context.Context, dir, volume string, scrub bool) (Verdict, error
 		}
 	}
 	if len(tried) == 0 {
-		return v, nobodyServes(&report, volume)
+		return v, explainUnserved(&report, volume)
 	}
 	return v, errors.Join(tried...)
 }
 
 // nobodyServes says why no process can be asked: the volume has one copy, or its processes are down, or there is none of this name.
-func nobodyServes(report *status.Report, volume string) error {
+func explainUnserved(report *status.Report, volume string) error {
 	var known []string
 	for _, p := range report.Pods {
 		for _, h := range p.Hosted {

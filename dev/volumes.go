@@ -23,7 +23,7 @@ import (
 // Dev plays the controller for volumes of several copies: it says in the Volume objects where replicas are wanted. Making them, and
 // everything else, is the sidecars'.
 
-func (s *supervisor) auth(namespace string) authority.Files {
+func (s *supervisor) volumeStore(namespace string) authority.Files {
 	return authority.Files{Dir: s.layout.volumes(namespace)}
 }
 
@@ -32,7 +32,7 @@ func (s *supervisor) objects(ctx context.Context) []v1alpha1.Volume {
 	dirs, _ := filepath.Glob(s.layout.volumes("*"))
 	var all []v1alpha1.Volume
 	for _, dir := range dirs {
-		list, _ := s.auth(filepath.Base(dir)).List(ctx)
+		list, _ := s.volumeStore(filepath.Base(dir)).List(ctx)
 		all = append(all, list...)
 	}
 	return all
@@ -49,7 +49,7 @@ func (s *supervisor) ensureVolumes(ctx context.Context, p *podSpec) error {
 	}
 	for _, v := range p.spec.Volumes {
 		name := p.object(v.Name)
-		_, err := s.auth(p.namespace).Get(ctx, name)
+		_, err := s.volumeStore(p.namespace).Get(ctx, name)
 		if errors.Is(err, authority.ErrNotFound) {
 			if v.Replicas < 2 || v.Bucket.From != "" { // a restore makes one copy
 				continue
@@ -76,7 +76,7 @@ func (s *supervisor) makeVolume(ctx context.Context, p *podSpec, name string, v 
 	}
 	o.Class, o.Size, o.OwnerNode = v.Class, v.Size, p.node
 	transition.Place(&o, nodes, v.Witness)
-	_, err = s.auth(p.namespace).Update(ctx, o)
+	_, err = s.volumeStore(p.namespace).Update(ctx, o)
 	return err
 }
 
@@ -104,7 +104,7 @@ func (s *supervisor) choose(ctx context.Context, first string, n int) ([]string,
 // bringReplica has a replica of an existing volume where its pod is about to run.
 func (s *supervisor) bringReplica(ctx context.Context, p *podSpec, name string) error {
 	nodes := s.nodes()
-	_, err := authority.Modify(ctx, s.auth(p.namespace), name, func(o *v1alpha1.Volume) error {
+	_, err := authority.Modify(ctx, s.volumeStore(p.namespace), name, func(o *v1alpha1.Volume) error {
 		if !o.Several() || o.OwnerNode == p.node && slices.Contains(o.Nodes, p.node) {
 			return authority.ErrUnchanged
 		}
@@ -116,7 +116,7 @@ func (s *supervisor) bringReplica(ctx context.Context, p *podSpec, name string) 
 
 // certify writes the certificate of a process at a place: it names all volumes that have a replica there, or shall.
 func (s *supervisor) certify(ctx context.Context, title string, at place, pod string) error {
-	list, _ := s.auth(at.namespace).List(ctx)
+	list, _ := s.volumeStore(at.namespace).List(ctx)
 	return s.issuer.issue(title, at.namespace, pod, volumesAt(list, at))
 }
 
@@ -130,23 +130,23 @@ func volumesAt(list []v1alpha1.Volume, at place) (names []string) {
 }
 
 // tendEvery is how often dev looks whether certificates and keepers are what the Volume objects ask for.
-const tendEvery = 250 * time.Millisecond
+const reconcileInterval = 250 * time.Millisecond
 
 // tend keeps certificates and keepers as the Volume objects ask for, and replaces what is due, until ctx is done.
-func (s *supervisor) tend(ctx context.Context) {
-	tick := time.NewTicker(tendEvery)
+func (s *supervisor) reconcile(ctx context.Context) {
+	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		s.tendOnce(ctx)
+		s.reconcileOnce(ctx)
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
-		case <-s.attend:
+		case <-s.reconcileNow:
 		}
 	}
 }
 
-func (s *supervisor) tendOnce(ctx context.Context) {
+func (s *supervisor) reconcileOnce(ctx context.Context) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	s.replaceDue(ctx)
@@ -204,7 +204,7 @@ func (s *supervisor) hosted(ctx context.Context) map[string]status.Hosted {
 		asking.Go(func() {
 			var b bytes.Buffer
 			var pod status.Pod
-			if s.ask(ctx, title, "/status", &b) != nil || json.Unmarshal(b.Bytes(), &pod) != nil {
+			if s.getFromSidecar(ctx, title, "/status", &b) != nil || json.Unmarshal(b.Bytes(), &pod) != nil {
 				return
 			}
 			mu.Lock()
@@ -219,12 +219,12 @@ func (s *supervisor) hosted(ctx context.Context) map[string]status.Hosted {
 }
 
 // othersLimit bounds the wait for other voters before a keeper makes way.
-const othersLimit = 10 * time.Second
+const handoverTimeout = 10 * time.Second
 
 // awaitOthers waits until the volumes that a process serves have no need of it: all their other voters are there and caught up. It gives
 // up after a while: a volume that is waited for is one that somebody else must mend.
-func (s *supervisor) awaitOthers(ctx context.Context, title string) {
-	ctx, cancel := context.WithTimeout(ctx, othersLimit)
+func (s *supervisor) awaitOtherVoters(ctx context.Context, title string) {
+	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
 		waiting := ""
@@ -269,7 +269,7 @@ func (s *supervisor) forgetOwners(ctx context.Context) error {
 		if !o.Several() || o.OwnerNode == "" || run[o.Namespace+"/"+o.Name] {
 			continue
 		}
-		_, err := authority.Modify(ctx, s.auth(o.Namespace), o.Name, func(o *v1alpha1.Volume) error { o.OwnerNode = ""; return nil })
+		_, err := authority.Modify(ctx, s.volumeStore(o.Namespace), o.Name, func(o *v1alpha1.Volume) error { o.OwnerNode = ""; return nil })
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
@@ -283,7 +283,7 @@ func (s *supervisor) returnedPlaces() (all []place) {
 	for _, node := range returned {
 		entries, _ := os.ReadDir(s.layout.node(node))
 		for _, e := range entries {
-			if at := (place{node, e.Name()}); e.IsDir() && s.layout.disksHere(at) {
+			if at := (place{node, e.Name()}); e.IsDir() && s.layout.hasDisks(at) {
 				all = append(all, at)
 			}
 		}

@@ -15,8 +15,8 @@ func (i *instance) notify(e holder.Event) {
 	now := time.Now()
 	if e.Kind == holder.Gone && i.serving[e.Volume] {
 		i.unserved[e.Volume] = now
-		if i.away.IsZero() {
-			i.away = now
+		if i.unservedSince.IsZero() {
+			i.unservedSince = now
 		}
 	}
 	if i.serving[e.Volume] = e.Kind == holder.Serving; i.serving[e.Volume] {
@@ -27,10 +27,10 @@ func (i *instance) notify(e holder.Event) {
 			return
 		}
 	}
-	if i.process, i.died = true, 0; i.once {
-		i.log.Info("volumes are served again", "pid", e.PID, "after", since(now, i.started), "away", since(now, i.away))
+	if i.allServed, i.died = true, 0; i.everServed {
+		i.log.Info("volumes are served again", "pid", e.PID, "after", since(now, i.started), "away", since(now, i.unservedSince))
 	}
-	i.once, i.away = true, time.Time{}
+	i.everServed, i.unservedSince = true, time.Time{}
 }
 
 func since(now, then time.Time) string { return now.Sub(then).Round(time.Millisecond).String() }
@@ -61,18 +61,18 @@ func (i *instance) watch(ctx context.Context) {
 			return
 		}
 		for volume, waited := range i.overdue(budget) {
-			i.giveUp(volume, waited)
+			i.abortMount(volume, waited)
 		}
 		// Each answer costs an idle sidecar more than all else that it does, so one that answers is asked rarely.
-		if time.Since(i.snapshot().answered) >= budget/8 && time.Since(asked) >= min(time.Second, budget/8) {
-			i.askAlive(ctx)
+		if time.Since(i.snapshot().respondedAt) >= budget/8 && time.Since(asked) >= min(time.Second, budget/8) {
+			i.probe(ctx)
 			asked = time.Now()
 		}
 		h := i.snapshot()
-		if silent := time.Since(h.answered); h.present != nil && h.process && silent > budget/2 {
+		if silent := time.Since(h.respondedAt); h.sidecarProcess != nil && h.allServed && silent > budget/2 {
 			i.log.Error("sidecar is running but not responding; killing it to force a restart",
-				"pid", h.present.PID, "silent", silent.Round(time.Millisecond).String())
-			h.present.Kill()
+				"pid", h.sidecarProcess.PID, "silent", silent.Round(time.Millisecond).String())
+			h.sidecarProcess.Kill()
 		}
 	}
 }
@@ -92,7 +92,7 @@ func (i *instance) overdue(budget time.Duration) map[string]time.Duration {
 }
 
 // giveUp aborts a volume's connection.
-func (i *instance) giveUp(volume string, waited time.Duration) {
+func (i *instance) abortMount(volume string, waited time.Duration) {
 	m := i.mounts[volume]
 	if err := m.Abort(); err != nil {
 		i.log.Error("cannot abort the FUSE connection", "volume", i.object(volume), "err", err)
@@ -107,14 +107,14 @@ func (i *instance) giveUp(volume string, waited time.Duration) {
 }
 
 // askAlive notes when the sidecar answers.
-func (i *instance) askAlive(ctx context.Context) {
+func (i *instance) probe(ctx context.Context) {
 	pid := i.sidecarPID()
-	if pid == 0 || i.s.ask(ctx, i.title, "/status", io.Discard) != nil {
+	if pid == 0 || i.s.getFromSidecar(ctx, i.title, "/status", io.Discard) != nil {
 		return
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.present != nil && i.present.PID == pid {
-		i.answered = time.Now()
+	if i.sidecarProcess != nil && i.sidecarProcess.PID == pid {
+		i.respondedAt = time.Now()
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // TestTakeAlong runs the script of claims.yaml between two directories, with the shell and tools of this machine, and with busybox, as small images have.
-func TestTakeAlong(t *testing.T) {
+func TestMigrationScript(t *testing.T) {
 	text := script(t)
 	for name, shell := range shells(t) {
 		t.Run(name, func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestTakeAlong(t *testing.T) {
 }
 
 // TestTakeAlongWithoutRoom says that a volume which is too small is told before the copy, which may take hours.
-func TestTakeAlongWithoutRoom(t *testing.T) {
+func TestMigrationScriptWithoutFreeSpace(t *testing.T) {
 	old, fresh, tools := t.TempDir(), t.TempDir(), t.TempDir()
 	write(t, old, "rows", strings.Repeat("row\n", 10_000))
 	require.NoError(t, os.WriteFile(filepath.Join(tools, "df"), []byte("#!/bin/sh\necho Filesystem 1024-blocks Used Available Capacity Mounted on\necho \"store-db-0     9  1   8  1% $2\"\n"), 0o755))

@@ -19,7 +19,7 @@ func doctorCommand() *cobra.Command {
 		if err := doctor.CheckFormat(*output); err != nil {
 			return err
 		}
-		all, err := cluster.Look(ctx, in.REST)
+		all, err := cluster.Check(ctx, in.REST)
 		if err != nil {
 			return err
 		}

@@ -45,17 +45,17 @@ func (t *clusterTarget) Open(ctx context.Context) (observe.Sidecars, string, err
 	if err == nil {
 		_, err = s.Pods(ctx)
 	}
-	return withCopies{s, *cluster}, namespace, err
+	return withReplicaStatus{s, *cluster}, namespace, err
 }
 
 // withCopies adds what `kubectl remora status` says of copies: their keepers are no pods of the namespace.
-type withCopies struct {
+type withReplicaStatus struct {
 	*portforward.Sidecars
 	cluster admin.Cluster
 }
 
 // Status leaves the state of a copy empty where the user may not learn it.
-func (s withCopies) Status(ctx context.Context) (status.Report, error) {
+func (s withReplicaStatus) Status(ctx context.Context) (status.Report, error) {
 	var out bytes.Buffer
 	var known struct{ Volumes []admin.VolumeStatus }
 	if s.cluster.Out = &out; s.cluster.Status(ctx, nil, true) == nil {
@@ -66,13 +66,13 @@ func (s withCopies) Status(ctx context.Context) (status.Report, error) {
 	report, err := s.Sidecars.Status(ctx)
 	for _, p := range report.Pods {
 		for i := range p.Volumes {
-			setCopies(&p.Volumes[i], known.Volumes)
+			setReplicaStatus(&p.Volumes[i], known.Volumes)
 		}
 	}
 	return report, err
 }
 
-func setCopies(v *status.Volume, known []admin.VolumeStatus) {
+func setReplicaStatus(v *status.Volume, known []admin.VolumeStatus) {
 	n := slices.IndexFunc(known, func(k admin.VolumeStatus) bool { return k.Name == v.Volume })
 	v.CommittedIndex = 0 // the lag is between positions of one moment
 	for i := range v.Replicas {
@@ -83,10 +83,10 @@ func setCopies(v *status.Volume, known []admin.VolumeStatus) {
 		if n < 0 {
 			continue
 		}
-		for _, said := range known[n].Replicas {
-			if said.ID == r.ID && said.State != "" {
-				r.State, r.MatchIndex, r.Missing = said.State, said.MatchIndex, said.Missing
-				v.CommittedIndex = max(v.CommittedIndex, said.MatchIndex)
+		for _, reported := range known[n].Replicas {
+			if reported.ID == r.ID && reported.State != "" {
+				r.State, r.MatchIndex, r.Missing = reported.State, reported.MatchIndex, reported.Missing
+				v.CommittedIndex = max(v.CommittedIndex, reported.MatchIndex)
 			}
 		}
 	}

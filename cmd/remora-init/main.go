@@ -27,7 +27,7 @@ func main() {
 		os.Exit(2)
 	}
 	if len(os.Args) == 3 && os.Args[1] == "ready" {
-		if err := ready(os.Args[2], patience(os.Args[2])); err != nil {
+		if err := ready(os.Args[2], readyTimeout(os.Args[2])); err != nil {
 			fmt.Println("remora-init: ready:", err)
 			os.Exit(1)
 		}
@@ -46,7 +46,7 @@ func main() {
 	}
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCHLD)
-	os.Exit(guard(programs(os.Args[1:]), signals))
+	os.Exit(supervise(programs(os.Args[1:]), signals))
 }
 
 // nobody is who serves the volumes in a container that is root's.
@@ -67,8 +67,8 @@ func programs(args []string) []*program {
 
 // tooOften is how many deaths within tooSoon are enough to leave the rest to kubelet.
 const (
-	tooOften = 20
-	tooSoon  = 30 * time.Second
+	maxCrashes  = 20
+	crashWindow = 30 * time.Second
 )
 
 // program is one that is started again when it is killed.
@@ -92,12 +92,12 @@ func (p *program) start() error {
 }
 
 // again says whether the program is to be started again after this death, and tells of it.
-func (p *program) again(pid int, status syscall.WaitStatus) bool {
+func (p *program) shouldRestart(pid int, status syscall.WaitStatus) bool {
 	now := time.Now()
 	p.deaths = append(p.deaths, now)
-	if n := len(p.deaths); n >= tooOften {
-		if now.Sub(p.deaths[n-tooOften]) < tooSoon {
-			fmt.Fprintf(os.Stderr, "remora-init: %d crashes within %s; giving up and leaving restarts to the kubelet\n", tooOften, tooSoon)
+	if n := len(p.deaths); n >= maxCrashes {
+		if now.Sub(p.deaths[n-maxCrashes]) < crashWindow {
+			fmt.Fprintf(os.Stderr, "remora-init: %d crashes within %s; giving up and leaving restarts to the kubelet\n", maxCrashes, crashWindow)
 			return false
 		}
 		p.deaths = p.deaths[1:]
@@ -108,12 +108,12 @@ func (p *program) again(pid int, status syscall.WaitStatus) bool {
 
 // guard runs programs until one of them ends for good, and returns the status that a shell would. The others are ended then, the last
 // first: who serves before who holds. So they are when somebody asks for the end.
-func guard(all []*program, signals <-chan os.Signal) (result int) {
+func supervise(all []*program, signals <-chan os.Signal) (result int) {
 	ending := false
 	end := func(status int) {
 		if !ending {
 			ending, result = true, status
-			stopLast(all, syscall.SIGTERM)
+			signalLast(all, syscall.SIGTERM)
 		}
 	}
 	for _, p := range all {
@@ -122,13 +122,13 @@ func guard(all []*program, signals <-chan os.Signal) (result int) {
 			break
 		}
 	}
-	for stillRun(all) {
+	for anyRunning(all) {
 		s := <-signals
 		if s != syscall.SIGCHLD {
 			if s == syscall.SIGTERM || s == syscall.SIGINT {
 				ending = true
 			}
-			stopLast(all, s.(syscall.Signal)) // passes it on, whatever it means
+			signalLast(all, s.(syscall.Signal)) // passes it on, whatever it means
 			continue
 		}
 		for pid, status := reap(); pid > 0; pid, status = reap() {
@@ -142,8 +142,8 @@ func guard(all []*program, signals <-chan os.Signal) (result int) {
 					if i == len(all)-1 && result == 0 {
 						result = code(status)
 					}
-					stopLast(all, syscall.SIGTERM)
-				case !crashed(status) || !p.again(pid, status) || p.start() != nil:
+					signalLast(all, syscall.SIGTERM)
+				case !crashed(status) || !p.shouldRestart(pid, status) || p.start() != nil:
 					end(code(status))
 				}
 			}
@@ -152,7 +152,7 @@ func guard(all []*program, signals <-chan os.Signal) (result int) {
 	return result
 }
 
-func stillRun(all []*program) bool {
+func anyRunning(all []*program) bool {
 	for _, p := range all {
 		if p.pid != 0 {
 			return true
@@ -162,7 +162,7 @@ func stillRun(all []*program) bool {
 }
 
 // stopLast sends a signal to the last program that runs.
-func stopLast(all []*program, s syscall.Signal) {
+func signalLast(all []*program, s syscall.Signal) {
 	for i := len(all) - 1; i >= 0; i-- {
 		if all[i].pid != 0 {
 			_ = syscall.Kill(all[i].pid, s) // it may have ended meanwhile

@@ -25,7 +25,7 @@ func run(t *testing.T, script string, during func(lives func() int)) (status, li
 	defer signal.Stop(signals)
 	result := make(chan int, 1)
 	go func() {
-		result <- guard([]*program{{args: []string{"/bin/sh", "-c", "echo $$ >>$1; n=$(wc -l <$1); " + script, "sh", file}}}, signals)
+		result <- supervise([]*program{{args: []string{"/bin/sh", "-c", "echo $$ >>$1; n=$(wc -l <$1); " + script, "sh", file}}}, signals)
 	}()
 	if during != nil {
 		during(count)
@@ -39,7 +39,7 @@ func run(t *testing.T, script string, during func(lives func() int)) (status, li
 }
 
 // TestGuard: the killed and the panicked come back; who ends by itself, or is told to, does not.
-func TestGuard(t *testing.T) {
+func TestSupervise(t *testing.T) {
 	status, lives := run(t, "[ $n = 1 ] && kill -9 $$; [ $n = 2 ] && exit 2; exit 7", nil)
 	require.Equal(t, 7, status)
 	require.Equal(t, 3, lives)
@@ -57,14 +57,14 @@ func TestGuard(t *testing.T) {
 }
 
 // TestGuardGivesUp: one that dies whenever it is started is left to kubelet, which shows it.
-func TestGuardGivesUp(t *testing.T) {
+func TestSuperviseStopsCrashLoop(t *testing.T) {
 	status, lives := run(t, "kill -9 $$", nil)
 	require.Equal(t, 128+int(syscall.SIGKILL), status)
-	require.Equal(t, tooOften, lives)
+	require.Equal(t, maxCrashes, lives)
 }
 
 // TestGuardPair: of two programs each is started again alone; the end of one is the end of the other, and who serves ends before who holds.
-func TestGuardPair(t *testing.T) {
+func TestSuperviseHolderAndSidecar(t *testing.T) {
 	pair := programs([]string{"/bin/remora", "sidecar", "--mode=privileged", "--root=/r"})
 	require.Len(t, pair, 2)
 	require.Equal(t, []string{"/bin/remora", "hold", "--mode=privileged", "--root=/r"}, pair[0].args)
@@ -73,7 +73,7 @@ func TestGuardPair(t *testing.T) {
 	require.EqualValues(t, nobody, pair[1].as.Uid)
 	require.Len(t, programs([]string{"/bin/remora", "sidecar", "--mode=node"}), 1)
 
-	for _, told := range []bool{true, false} {
+	for _, signaled := range []bool{true, false} {
 		dir := t.TempDir()
 		file := func(name string) string { return filepath.Join(dir, name) }
 		lines := func(name string) int {
@@ -85,14 +85,14 @@ func TestGuardPair(t *testing.T) {
 				"sh", name, file(name), file("ends")}}
 		}
 		last := ":"
-		if !told {
+		if !signaled {
 			last = "while [ ! -s " + file("hold") + " ] || [ $(wc -l <" + file("hold") + ") -lt 2 ]; do sleep 0.02; done; echo serve >>$3; exit 5"
 		}
 		signals := make(chan os.Signal, 16)
 		signal.Notify(signals, syscall.SIGCHLD, syscall.SIGTERM)
 		result := make(chan int, 1)
-		go func() { result <- guard([]*program{script("hold", ":"), script("serve", last)}, signals) }()
-		if told {
+		go func() { result <- supervise([]*program{script("hold", ":"), script("serve", last)}, signals) }()
+		if signaled {
 			require.Eventually(t, func() bool { return lines("hold") == 2 && lines("serve") == 2 }, time.Minute, time.Millisecond)
 			require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
 		}

@@ -13,25 +13,25 @@ import (
 // the pod is not ready (package webhook gives it 10 s more); readyPause is between two questions. A sidecar that is there and not ready takes its
 // time to answer.
 const (
-	readyLimit    = 5 * time.Minute
-	probePatience = 20 * time.Second
-	readyPause    = 10 * time.Millisecond
+	hookTimeout  = 5 * time.Minute
+	probeTimeout = 20 * time.Second
+	readyPause   = 10 * time.Millisecond
 )
 
 // patience is how long to wait for who asks at this address: with a 0 before it, a probe does.
-func patience(address string) time.Duration {
+func readyTimeout(address string) time.Duration {
 	if strings.HasPrefix(address, "0") {
-		return probePatience
+		return probeTimeout
 	}
-	return readyLimit
+	return hookTimeout
 }
 
 // hopeless are states that waiting does not cure (sidecar/status). kubelet shows nothing of a container whose hook runs, its log neither; so
 // the hook ends, and what it says stands in the pod's status.
-var hopeless = []string{"Damaged", "MajorityLost"}
+var terminalStates = []string{"Damaged", "MajorityLost"}
 
 // find reads an address: a port of this pod, or unix:PATH in a pod that has the node's ports.
-func find(address string) (family int, to syscall.Sockaddr, err error) {
+func parseAddress(address string) (family int, to syscall.Sockaddr, err error) {
 	if path, ok := strings.CutPrefix(strings.TrimPrefix(address, "0"), "unix:"); ok {
 		return syscall.AF_UNIX, &syscall.SockaddrUnix{Name: path}, nil
 	}
@@ -44,17 +44,17 @@ func find(address string) (family int, to syscall.Sockaddr, err error) {
 
 // ready waits until the sidecar at this address says that every volume is mounted.
 func ready(address string, limit time.Duration) error {
-	family, to, err := find(address)
+	family, to, err := parseAddress(address)
 	if err != nil {
 		return err
 	}
 	for deadline := time.Now().Add(limit); ; time.Sleep(readyPause) {
-		answer, err := ask(family, to)
-		if err == nil && strings.HasPrefix(answer, "HTTP/1.") && strings.HasPrefix(strings.TrimLeft(answer[len("HTTP/1."):], "01"), " 200 ") {
+		response, err := getReadyz(family, to)
+		if err == nil && strings.HasPrefix(response, "HTTP/1.") && strings.HasPrefix(strings.TrimLeft(response[len("HTTP/1."):], "01"), " 200 ") {
 			return nil
 		}
-		_, body, _ := strings.Cut(answer, "\r\n\r\n")
-		for _, state := range hopeless {
+		_, body, _ := strings.Cut(response, "\r\n\r\n")
+		for _, state := range terminalStates {
 			if strings.HasSuffix(strings.TrimSpace(body), " is "+state) {
 				return errors.New(strings.TrimSpace(body) + ": see the log of container remora")
 			}
@@ -66,15 +66,15 @@ func ready(address string, limit time.Duration) error {
 }
 
 // ask sends GET /readyz and returns the whole answer. Package net would be in the memory of every pod.
-func ask(family int, to syscall.Sockaddr) (string, error) {
+func getReadyz(family int, to syscall.Sockaddr) (string, error) {
 	fd, err := syscall.Socket(family, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return "", err
 	}
 	defer syscall.Close(fd)
-	patience := syscall.Timeval{Sec: 5}
+	timeout := syscall.Timeval{Sec: 5}
 	for _, option := range []int{syscall.SO_RCVTIMEO, syscall.SO_SNDTIMEO} {
-		if err := syscall.SetsockoptTimeval(fd, syscall.SOL_SOCKET, option, &patience); err != nil {
+		if err := syscall.SetsockoptTimeval(fd, syscall.SOL_SOCKET, option, &timeout); err != nil {
 			return "", err
 		}
 	}
@@ -84,16 +84,16 @@ func ask(family int, to syscall.Sockaddr) (string, error) {
 	if _, err := syscall.Write(fd, []byte("GET /readyz HTTP/1.0\r\n\r\n")); err != nil {
 		return "", fmt.Errorf("write: %w", err)
 	}
-	var answer []byte
-	for buffer := make([]byte, 1024); len(answer) < 16<<10; {
+	var response []byte
+	for buffer := make([]byte, 1024); len(response) < 16<<10; {
 		n, err := syscall.Read(fd, buffer)
 		if errors.Is(err, syscall.EINTR) {
 			continue
 		}
 		if n <= 0 || err != nil {
-			return string(answer), err
+			return string(response), err
 		}
-		answer = append(answer, buffer[:n]...)
+		response = append(response, buffer[:n]...)
 	}
-	return string(answer), nil
+	return string(response), nil
 }

@@ -46,7 +46,7 @@ func TestReady(t *testing.T) {
 	require.NoError(t, <-done)
 	require.EqualValues(t, 4, asked.Load())
 	require.NoError(t, ready("0"+port, time.Minute), "probe address")
-	require.Equal(t, []time.Duration{readyLimit, probePatience}, []time.Duration{patience(port), patience("0" + port)})
+	require.Equal(t, []time.Duration{hookTimeout, probeTimeout}, []time.Duration{readyTimeout(port), readyTimeout("0" + port)})
 
 	socket := filepath.Join(t.TempDir(), "sidecar.sock")
 	require.ErrorContains(t, ready("unix:"+socket, time.Millisecond), "no such file")

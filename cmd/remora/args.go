@@ -7,7 +7,7 @@ import (
 )
 
 // none takes no arguments.
-func none(cmd *cobra.Command, args []string) error {
+func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return fmt.Errorf("%s takes no arguments, but got %q; see %s --help for its flags",
 			cmd.Name(), args[0], cmd.CommandPath())
@@ -16,7 +16,7 @@ func none(cmd *cobra.Command, args []string) error {
 }
 
 // one takes the name of one thing.
-func one(what, example string) cobra.PositionalArgs {
+func oneName(what, example string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 || args[0] == "" {
 			return fmt.Errorf("%s needs the name of one %s, as `remora status` prints it: %s %s",
@@ -35,6 +35,6 @@ func oneDirectory(cmd *cobra.Command, args []string) error {
 }
 
 // badFlag says where it is written what is allowed.
-func badFlag(cmd *cobra.Command, err error) error {
+func flagError(cmd *cobra.Command, err error) error {
 	return fmt.Errorf("%w; see %s --help for usage", err, cmd.CommandPath())
 }

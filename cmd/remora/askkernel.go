@@ -16,7 +16,7 @@ func askKernelCommand() *cobra.Command {
 		Use:    askKernel,
 		Short:  "Wait for kernel writeback on behalf of a sidecar (internal; the FUSE connection is descriptor 3)",
 		Hidden: true,
-		Args:   none,
+		Args:   noArgs,
 		RunE:   func(*cobra.Command, []string) error { return session.Ask(3, os.Stdin, os.Stdout) },
 	}
 }

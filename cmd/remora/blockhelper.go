@@ -13,7 +13,7 @@ func blockHelperCommand() *cobra.Command {
 		Use:    block.HelperCommand,
 		Short:  "Run one operation on the disk of a block volume (internal; started by a holder)",
 		Hidden: true,
-		Args:   none,
+		Args:   noArgs,
 		RunE:   func(*cobra.Command, []string) error { return block.RunHelper(os.Stdin, os.Stdout) },
 	}
 }

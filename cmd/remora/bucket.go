@@ -17,7 +17,7 @@ func bucketCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bucket",
 		Short: "Inspect and maintain the S3 bucket that stores snapshots",
-		Args:  none,
+		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(bucketLsCommand(), bucketVerifyCommand(), bucketRepairCommand(), bucketGCCommand(),
@@ -26,7 +26,7 @@ func bucketCommand() *cobra.Command {
 }
 
 func bucketGCCommand() *cobra.Command {
-	var from origin
+	var from sourceFlags
 	var options catalogue.SweepOptions
 	cmd := &cobra.Command{
 		Use:   "gc VOLUME",
@@ -39,7 +39,7 @@ and restores, and to interrupt it at any time.
 The one-day grace period protects readers that do not pin their snapshot: "remora bucket verify"
 and restores that have read-only access to the bucket.`,
 		Example: "  remora bucket gc data-db-0 --now --dry-run",
-		Args:    one("volume", "data-db-0"),
+		Args:    oneName("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := from.sweep(cmd.Context(), cmd.OutOrStdout(), args[0], options); err != nil {
 				return fmt.Errorf("collect garbage of %s: %w", args[0], err)
@@ -53,7 +53,7 @@ and restores that have read-only access to the bucket.`,
 	return cmd
 }
 
-func (o *origin) sweep(ctx context.Context, w io.Writer, text string, options catalogue.SweepOptions) error {
+func (o *sourceFlags) sweep(ctx context.Context, w io.Writer, text string, options catalogue.SweepOptions) error {
 	name, number, err := parseSnapshot(text)
 	if err != nil {
 		return err

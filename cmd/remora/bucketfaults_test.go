@@ -21,7 +21,7 @@ import (
 
 // withOneFile returns a bucket with one snapshot of a volume that has one file.
 func withOneFile(t *testing.T, size int) *backups {
-	b := &backups{inBucket: newInBucket(t)}
+	b := &backups{bucketFixture: newBucketFixture(t)}
 	b.addFile(size)
 	b.store("first", false)
 	return b
@@ -106,7 +106,7 @@ func TestUnfinishedUploadThatHoldsPacksIsReported(t *testing.T) {
 	require.Contains(t, b.succeeds("snapshot", "delete", backedVolume+"@1"), advice)
 	require.Contains(t, b.succeeds("bucket", "gc", backedVolume, "--now"), advice)
 
-	o := &origin{dir: b.flags[1], bucket: b.flags[3], key: b.flags[5]}
+	o := &sourceFlags{dir: b.flags[1], bucket: b.flags[3], key: b.flags[5]}
 	require.NoError(t, o.abortUpload(t.Context(), backedVolume, "two"))
 	b.succeeds("bucket", "gc", backedVolume, "--now")
 	require.Nil(t, b.end.Object("v/uid/pack/1-0"))

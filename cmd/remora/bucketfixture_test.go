@@ -33,15 +33,15 @@ const backedVolume = "tenant.data-db-0"
 // backups is a bucket with every kind of object: named snapshots, a group snapshot, a shipped log
 // with two bases, and a wrapped key.
 type backups struct {
-	*inBucket
-	shipper *ship.Shipper
-	private recoverykey.Private
-	moments []time.Time // one in each segment that has records
-	files   int
+	*bucketFixture
+	shipper      *ship.Shipper
+	private      recoverykey.Private
+	pointsInTime []time.Time // one in each segment that has records
+	files        int
 }
 
 func newBackups(t *testing.T) *backups {
-	b := &backups{inBucket: newInBucket(t)}
+	b := &backups{bucketFixture: newBucketFixture(t)}
 	_, file, err := recoverykey.Generate()
 	require.NoError(t, err)
 	b.private, err = recoverykey.ParsePrivate(file)
@@ -65,7 +65,7 @@ func newBackups(t *testing.T) *backups {
 		return err
 	}))
 	b.ship()
-	b.moments = nil // before the first base
+	b.pointsInTime = nil // before the first base
 	for range 4 {
 		b.ship()
 	}
@@ -74,7 +74,7 @@ func newBackups(t *testing.T) *backups {
 	return b
 }
 
-func (b *inBucket) catalogue() *pack.Catalogue {
+func (b *bucketFixture) catalogue() *pack.Catalogue {
 	c, err := b.cfg.Catalogue().Catalogue(b.t.Context())
 	require.NoError(b.t, err)
 	return c
@@ -95,11 +95,11 @@ func (b *backups) addFile(size int) {
 	require.NoError(b.t, errors.Join(err, b.history.Sync()))
 }
 
-func (b *inBucket) tryStore(cfg upload.Config) (pack.Snapshot, error) {
+func (b *bucketFixture) tryStore(cfg upload.Config) (pack.Snapshot, error) {
 	return snapshot.Create(b.t.Context(), cfg, b.history.Group(), func(context.Context) error { return b.history.Sync() })
 }
 
-func (b *inBucket) store(name string, automatic bool) pack.Snapshot {
+func (b *bucketFixture) store(name string, automatic bool) pack.Snapshot {
 	cfg := b.cfg
 	cfg.SnapshotName, cfg.Automatic = name, automatic
 	s, err := b.tryStore(cfg)
@@ -110,7 +110,7 @@ func (b *inBucket) store(name string, automatic bool) pack.Snapshot {
 // ship writes a file and ships a segment, and a base if the shipper needs one.
 func (b *backups) ship() {
 	b.addFile(8 << 10)
-	b.moments = append(b.moments, time.Now())
+	b.pointsInTime = append(b.pointsInTime, time.Now())
 	require.NoError(b.t, b.shipper.Flush(b.t.Context()))
 	needsBase, err := b.shipper.Rebase(b.t.Context())
 	if require.NoError(b.t, err); needsBase {
@@ -137,7 +137,7 @@ func (b *backups) restores(snapshots []pack.Snapshot) map[string]string {
 		s, err := restore.Find(ctx, source, n)
 		try("group", s, err)
 	}
-	o := &origin{dir: b.flags[1], bucket: b.flags[3], key: b.flags[5]}
+	o := &sourceFlags{dir: b.flags[1], bucket: b.flags[3], key: b.flags[5]}
 	source, err := o.source(ctx, backedVolume)
 	if err != nil {
 		return results
@@ -149,8 +149,8 @@ func (b *backups) restores(snapshots []pack.Snapshot) map[string]string {
 			try(entry.Name, s, err)
 		}
 	}
-	for i, moment := range b.moments {
-		s, err := restore.At(ctx, source, moment)
+	for i, pointInTime := range b.pointsInTime {
+		s, err := restore.At(ctx, source, pointInTime)
 		try(fmt.Sprint("moment ", i), s, err)
 	}
 	s, err := restore.Latest(ctx, source)
@@ -159,7 +159,7 @@ func (b *backups) restores(snapshots []pack.Snapshot) map[string]string {
 }
 
 // digest restores into memory.
-func (b *inBucket) digest(s *restore.Snapshot) (_ string, err error) {
+func (b *bucketFixture) digest(s *restore.Snapshot) (_ string, err error) {
 	ctx := b.t.Context()
 	cfg := store.Config{FS: replicationtest.NewDisk(b.t, 1), Dir: "node", Rand: rand.Reader, Logger: b.cfg.Logger,
 		MemTableBytes: 64 << 10}
@@ -179,7 +179,7 @@ func (b *inBucket) digest(s *restore.Snapshot) (_ string, err error) {
 }
 
 // save returns a function that puts all objects back as they are now.
-func (b *inBucket) save() (reset func()) {
+func (b *bucketFixture) save() (reset func()) {
 	saved := map[string][]byte{}
 	for _, key := range b.end.Keys() {
 		saved[key] = b.end.Object(key)

@@ -35,7 +35,7 @@ type bucketVolume struct {
 }
 
 func bucketLsCommand() *cobra.Command {
-	var from origin
+	var from sourceFlags
 	var output string
 	var files []string
 	cmd := &cobra.Command{
@@ -46,7 +46,7 @@ func bucketLsCommand() *cobra.Command {
 Volume names and snapshot lists are encrypted. They are shown only for volumes whose key is in the
 dev directory (--dir) or is passed with --key.`,
 		Example: "  remora bucket ls\n  remora bucket ls --bucket https://HOST/BUCKET --key a.key --key b.key",
-		Args:    none,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := checkOutput(output); err != nil {
 				return err
@@ -67,7 +67,7 @@ dev directory (--dir) or is passed with --key.`,
 	return cmd
 }
 
-func (o *origin) volumes(ctx context.Context, keyFiles []string) ([]bucketVolume, error) {
+func (o *sourceFlags) volumes(ctx context.Context, keyFiles []string) ([]bucketVolume, error) {
 	keys := map[string]*seal.Keys{}
 	for i, file := range slices.Concat(keyFiles, dev.KeyFiles(o.dir)) {
 		if k, err := dev.ReadKey(file, ""); err == nil { // a catalogue opens without the tenant
@@ -140,7 +140,7 @@ func writeBucketVolumes(w io.Writer, volumes []bucketVolume) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "VOLUME\tSNAPSHOTS\tNEWEST\tSIZE\tID\tKEY")
 	for _, v := range volumes {
-		name, snapshots, newest := called(v.Volume), strconv.Itoa(v.Snapshots), "-"
+		name, snapshots, newest := displayName(v.Volume), strconv.Itoa(v.Snapshots), "-"
 		if v.Unread != "" {
 			name, snapshots = "("+v.Unread+")", "-"
 		} else if v.Snapshots > 0 {

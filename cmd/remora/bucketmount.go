@@ -15,7 +15,7 @@ import (
 )
 
 func bucketMountCommand() *cobra.Command {
-	var from origin
+	var from sourceFlags
 	cmd := &cobra.Command{
 		Use:   "mount VOLUME DIRECTORY",
 		Short: "Mount the snapshots of a volume as read-only directories",
@@ -43,7 +43,7 @@ user can read every file. Mounting requires root or fusermount3.`,
 	return cmd
 }
 
-func (o *origin) mount(cmd *cobra.Command, volume, dir string) error {
+func (o *sourceFlags) mount(cmd *cobra.Command, volume, dir string) error {
 	if entries, err := os.ReadDir(dir); err != nil {
 		return fmt.Errorf("want an empty directory: %w", err)
 	} else if len(entries) > 0 {

@@ -19,7 +19,7 @@ import (
 
 // repairFlags are the flags of `remora bucket repair`.
 type repairFlags struct {
-	origin
+	sourceFlags
 	hold        time.Duration
 	recoveryKey string
 	dryRun      bool
@@ -41,7 +41,7 @@ rebuilt catalog therefore pins all snapshots for the --hold period. Volumes that
 snapshot pin it again when they run.`,
 		Example: `  remora bucket repair data-db-0
   remora bucket repair data-db-0 --key data-db-0.key --bucket https://HOST/BUCKET`,
-		Args: one("volume", "data-db-0"),
+		Args: oneName("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := r.run(cmd.Context(), cmd.OutOrStdout(), args[0]); err != nil {
 				return fmt.Errorf("repair %s: %w", args[0], err)
@@ -129,7 +129,7 @@ func (r *repairFlags) keyToWrap(source *catalogue.Client) ([]byte, error) {
 }
 
 // repairConfig describes the volume that source has found.
-func (o *origin) repairConfig(ctx context.Context, name string, source *catalogue.Client,
+func (o *sourceFlags) repairConfig(ctx context.Context, name string, source *catalogue.Client,
 ) (bucketrepair.Config, error) {
 	known, err := dev.Lookup(ctx, o.dir, name)
 	return bucketrepair.Config{Source: source, Tenant: known.Namespace, Name: known.Name,
@@ -139,6 +139,6 @@ func (o *origin) repairConfig(ctx context.Context, name string, source *catalogu
 }
 
 // withURLHint extends an error that a wrong URL would explain.
-func (o *origin) withURLHint(err error) error {
+func (o *sourceFlags) withURLHint(err error) error {
 	return fmt.Errorf("%w; if the volume should have snapshots, check the bucket's URL and its prefix: %s", err, o.url)
 }

@@ -29,7 +29,7 @@ func TestLossOfEachObject(t *testing.T) {
 	b := newBackups(t)
 	snapshots, reset := b.catalogue().Snapshots, b.save()
 	want := b.restores(snapshots)
-	require.Len(t, want, len(snapshots)+len(b.moments)+3)
+	require.Len(t, want, len(snapshots)+len(b.pointsInTime)+3)
 	check := func(key string) {
 		defer reset()
 		got := b.restores(snapshots)
@@ -89,11 +89,11 @@ func TestRepairWhileTheVolumeRuns(t *testing.T) {
 	require.Less(t, b.store("last", false).Sent, int64(20<<10), "the snapshot must reuse the existing packs")
 	b.succeeds("bucket", "gc", backedVolume, "--now")
 	b.succeeds("bucket", "verify", backedVolume)
-	require.Len(t, b.restores(nil), len(b.moments)+3)
+	require.Len(t, b.restores(nil), len(b.pointsInTime)+3)
 }
 
 func TestRepairOfAnOutdatedCatalogue(t *testing.T) {
-	b := &backups{inBucket: newInBucket(t)}
+	b := &backups{bucketFixture: newBucketFixture(t)}
 	b.addFile(20 << 10)
 	b.store("first", false)
 	require.NoError(t, b.cfg.Catalogue().PinForever(t.Context(), 1, "id", "copy-0"))
@@ -129,7 +129,7 @@ func TestRepairOfOlderManifests(t *testing.T) {
 
 // TestRepairKeepsPacksOfUnreadableManifests: the manifest may still come back from a backup.
 func TestRepairKeepsPacksOfUnreadableManifests(t *testing.T) {
-	b := &backups{inBucket: newInBucket(t)}
+	b := &backups{bucketFixture: newBucketFixture(t)}
 	for range 3 {
 		b.addFile(20 << 10)
 		b.store("", false)
@@ -145,7 +145,7 @@ func TestRepairKeepsPacksOfUnreadableManifests(t *testing.T) {
 }
 
 func TestRepairRefusesAWrongKeyOrPrefix(t *testing.T) {
-	b := newInBucket(t)
+	b := newBucketFixture(t)
 	b.fails("check the bucket's URL and its prefix", "bucket", "repair", backedVolume)
 	b.create()
 	require.NoError(t, os.WriteFile(b.flags[5], []byte(hex.EncodeToString(make([]byte, 32))), 0o600))
@@ -160,7 +160,7 @@ func TestRepairRefusesAWrongKeyOrPrefix(t *testing.T) {
 
 // TestEmptyAFullBucket: the bucket refuses every write until the last pack is gone.
 func TestEmptyAFullBucket(t *testing.T) {
-	b := &backups{inBucket: newInBucket(t)}
+	b := &backups{bucketFixture: newBucketFixture(t)}
 	for range 3 {
 		b.addFile(100 << 10)
 		b.store("", false)
@@ -186,7 +186,7 @@ func TestEmptyAFullBucket(t *testing.T) {
 
 // TestUploadDoesNotBuildOnAHalfDeletedSnapshot: its manifest is gone, and its packs are about to be.
 func TestUploadDoesNotBuildOnAHalfDeletedSnapshot(t *testing.T) {
-	b := &backups{inBucket: newInBucket(t)}
+	b := &backups{bucketFixture: newBucketFixture(t)}
 	b.addFile(100 << 10)
 	b.store("", false)
 	require.NoError(t, b.end.Delete(t.Context(), "v/uid/snapshot/1"))
@@ -197,7 +197,7 @@ func TestUploadDoesNotBuildOnAHalfDeletedSnapshot(t *testing.T) {
 
 // TestUploadCollectsGarbageInAFullBucket: a cluster has no command for that.
 func TestUploadCollectsGarbageInAFullBucket(t *testing.T) {
-	b := &backups{inBucket: newInBucket(t)}
+	b := &backups{bucketFixture: newBucketFixture(t)}
 	b.addFile(100 << 10)
 	b.store("", false)
 	require.NoError(t, b.cfg.Catalogue().Delete(t.Context(), 1, false))

@@ -18,7 +18,7 @@ import (
 )
 
 func bucketVerifyCommand() *cobra.Command {
-	var from origin
+	var from sourceFlags
 	var output string
 	cmd := &cobra.Command{
 		Use:   "verify VOLUME[@N]",
@@ -34,7 +34,7 @@ Without @N, the command also checks the catalog, the inventory and the wrapped k
 data and lists the files whose content is missing from the bucket.`,
 		Example: `  remora bucket verify data-db-0
   remora bucket verify data-db-0@3 --key data-db-0.key --bucket https://HOST/BUCKET`,
-		Args: one("volume", "data-db-0"),
+		Args: oneName("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkOutput(output); err != nil {
 				return err
@@ -50,7 +50,7 @@ data and lists the files whose content is missing from the bucket.`,
 	return cmd
 }
 
-func (o *origin) verify(ctx context.Context, w io.Writer, text, output string) error {
+func (o *sourceFlags) verify(ctx context.Context, w io.Writer, text, output string) error {
 	name, number, err := o.resolve(ctx, text)
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (o *origin) verify(ctx context.Context, w io.Writer, text, output string) e
 }
 
 // checkDerived returns what `remora bucket repair` would repair.
-func (o *origin) checkDerived(ctx context.Context, name string, source *catalogue.Client,
+func (o *sourceFlags) checkDerived(ctx context.Context, name string, source *catalogue.Client,
 ) ([]bucketrepair.Finding, error) {
 	cfg, err := o.repairConfig(ctx, name, source)
 	if err != nil {
@@ -128,7 +128,7 @@ func writeDerived(w io.Writer, name string, findings []bucketrepair.Finding) {
 }
 
 // isInDir tells that the snapshots are of the volume that has the name now.
-func (o *origin) isInDir(ctx context.Context, name string, source *catalogue.Client) bool {
+func (o *sourceFlags) isInDir(ctx context.Context, name string, source *catalogue.Client) bool {
 	known, err := dev.Lookup(ctx, o.dir, name)
 	return err == nil && known.UID == string(source.Volume)
 }

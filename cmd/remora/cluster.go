@@ -15,33 +15,33 @@ import (
 const clusterProgram = "remora-cluster"
 
 func webhookCommand() *cobra.Command {
-	return elsewhere("webhook", "Run the admission webhook, which injects sidecars into pods")
+	return clusterCommand("webhook", "Run the admission webhook, which injects sidecars into pods")
 }
 
 func nodeCommand() *cobra.Command {
-	return elsewhere("node", "Run the CSI node plugin, which mounts volumes for a node's pods")
+	return clusterCommand("node", "Run the CSI node plugin, which mounts volumes for a node's pods")
 }
 
 func controllerCommand() *cobra.Command {
-	return elsewhere("controller", "Run the controller, which places replicas and moves pods off lost nodes")
+	return clusterCommand("controller", "Run the controller, which places replicas and moves pods off lost nodes")
 }
 
 func holdCommand() *cobra.Command {
-	return elsewhere("hold", "Create and hold the mounts of one pod in privileged mode")
+	return clusterCommand("hold", "Create and hold the mounts of one pod in privileged mode")
 }
 
 // elsewhere is a command of the other program: this process becomes it.
-func elsewhere(name, short string) *cobra.Command {
+func clusterCommand(name, short string) *cobra.Command {
 	return &cobra.Command{
 		Use: name, Short: short, DisableFlagParsing: true, // the flags are the other program's, --help among them
 		RunE: func(_ *cobra.Command, args []string) error {
-			return becomeCluster(append([]string{name}, args...))
+			return execCluster(append([]string{name}, args...))
 		},
 	}
 }
 
 // becomeCluster has the other program take this process.
-func becomeCluster(args []string) error {
+func execCluster(args []string) error {
 	path, err := findCluster()
 	if err != nil {
 		return err

@@ -31,7 +31,7 @@ on the new node; "remora status" shows the progress.`,
 		Example: `  remora dev fail-node node-0
   remora dev fail-node node-1 --replace-after 1m
   remora dev fail-node node-2 --keep-disk && remora dev return-node node-2`,
-		Args: one("node", "node-0"),
+		Args: oneName("node", "node-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if after < 0 {
 				return fmt.Errorf("--replace-after %v: must be positive, for example 30s, or 0 for no delay", after)
@@ -73,7 +73,7 @@ func returnNodeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "return-node NODE",
 		Short: "Bring back a node that was failed with --keep-disk, with its old disks",
-		Args:  one("node", "node-2"),
+		Args:  oneName("node", "node-2"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := dev.ReturnNode(cmd.Context(), dir, args[0]); err != nil {
 				return err
@@ -102,7 +102,7 @@ respond. The replica with the most up-to-date log continues alone, and the other
 The command also recovers a volume that has had no leader for 15 s although all surviving replicas
 respond. That happens if a lost replica became a voter before the Volume object recorded it.`,
 		Example: `  remora dev accept-loss data-db-0 --accept-data-loss`,
-		Args:    one("volume", "data-db-0"),
+		Args:    oneName("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !accepted {
 				return fmt.Errorf("volume %s: acknowledged writes may be lost permanently, so this command requires "+

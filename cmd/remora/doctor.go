@@ -16,10 +16,10 @@ func doctorCommand() *cobra.Command {
 By default, the command checks whether this machine can run "remora dev". With --kubeconfig, it
 checks that cluster instead. It changes nothing. The exit code is 1 if a finding has the level "stops".`,
 		Example: "  remora doctor\n  remora doctor --dir /srv/remora -o json\n  remora doctor --kubeconfig ~/.kube/config",
-		Args:    none,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("kubeconfig") {
-				return becomeCluster([]string{"doctor", "--kubeconfig", kubeconfig, "--output", output})
+				return execCluster([]string{"doctor", "--kubeconfig", kubeconfig, "--output", output})
 			}
 			if err := doctor.CheckFormat(output); err != nil {
 				return err

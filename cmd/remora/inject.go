@@ -33,7 +33,7 @@ with a pod template whose pod has the annotation remora.dev/volumes. All other c
 through byte for byte. Injection is idempotent. If there are errors, all of them are reported and
 nothing is written.`,
 		Example: "  remora inject -f db.yaml | kubectl apply -f -\n  kustomize build . | remora inject -f -",
-		Args:    none,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, err := webhook.ParseMode(mode)
 			if err != nil {

@@ -29,7 +29,7 @@ func keeperCommand() *cobra.Command {
 process per namespace (docs/cluster.md). The DaemonSet remora-keeper runs this command.
 
 On SIGTERM, the keeper delays its shutdown until all volumes in use keep quorum without it.`,
-		Args: none,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			format, err := telemetry.ParseLogFormat(logFormat)
 			if err != nil {
@@ -59,7 +59,7 @@ On SIGTERM, the keeper delays its shutdown until all volumes in use keep quorum 
 }
 
 // asTenantsKeeper prepares a sidecar that `remora keeper` has started.
-func asTenantsKeeper(cfg *sidecar.Config) (err error) {
+func configureTenantKeeper(cfg *sidecar.Config) (err error) {
 	if cfg.Token = os.Getenv(keeper.TokenVariable); cfg.Token == "" || !cfg.Keeper {
 		return nil
 	}

@@ -20,7 +20,7 @@ import (
 
 func keyCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "key", Short: "Create a recovery key, or recover volume keys with it",
-		Args: none, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+		Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.AddCommand(keyNewCommand(), keyRecoverCommand())
 	return cmd
 }
@@ -64,7 +64,7 @@ the bucket: anyone who has FILE and the bucket can restore every volume of that 
 }
 
 func keyRecoverCommand() *cobra.Command {
-	var from origin
+	var from sourceFlags
 	cmd := &cobra.Command{
 		Use:   "recover FILE",
 		Short: "Recover volume keys from the bucket with a recovery key",
@@ -83,7 +83,7 @@ for the "from" annotation. You can also pass each key file as --key to "remora r
 	return cmd
 }
 
-func (o *origin) recoverKeys(ctx context.Context, out io.Writer, file string) error {
+func (o *sourceFlags) recoverKeys(ctx context.Context, out io.Writer, file string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err

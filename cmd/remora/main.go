@@ -32,7 +32,7 @@ func rootCommand() *cobra.Command {
 		SilenceErrors: true,
 	}
 	root.CompletionOptions.HiddenDefaultCmd = true
-	root.SetFlagErrorFunc(badFlag)
+	root.SetFlagErrorFunc(flagError)
 	commandgroup.Add(root, userCommands(), componentCommands())
 	root.Version = version.Read().Version // gives it --version
 	root.SetVersionTemplate(versionText())

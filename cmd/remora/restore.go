@@ -18,8 +18,8 @@ import (
 )
 
 // restoring is what the command was asked for.
-type restoring struct {
-	origin
+type restoreFlags struct {
+	sourceFlags
 	to    string
 	lazy  bool
 	at    string
@@ -29,7 +29,7 @@ type restoring struct {
 }
 
 func restoreCommand() *cobra.Command {
-	var r restoring
+	var r restoreFlags
 	cmd := &cobra.Command{
 		Use:   "restore VOLUME[@N] --to NEW",
 		Short: "Restore a snapshot or a point in time to a new volume",
@@ -89,7 +89,7 @@ read as zeros, the files get the suffix .remora-damaged, and the exit status is 
 }
 
 // run restores the snapshot that the argument from names, and prints the outcome.
-func (r *restoring) run(ctx context.Context, out, warnings io.Writer, from string) error {
+func (r *restoreFlags) run(ctx context.Context, out, warnings io.Writer, from string) error {
 	if r.lazy && r.acceptDataLoss {
 		return errors.New("--accept-data-loss must read all content, and --lazy reads none; remove --lazy")
 	}
@@ -133,7 +133,7 @@ func (r *restoring) run(ctx context.Context, out, warnings io.Writer, from strin
 }
 
 // config opens the source volume and translates the flags into a provision.Config.
-func (r *restoring) config(ctx context.Context, name string, number pack.Number) (provision.Config, error) {
+func (r *restoreFlags) config(ctx context.Context, name string, number pack.Number) (provision.Config, error) {
 	source, err := r.source(ctx, name)
 	cfg := provision.Config{Source: source, Number: number, Name: r.to, AcceptDataLoss: r.acceptDataLoss}
 	if err != nil {
@@ -143,7 +143,7 @@ func (r *restoring) config(ctx context.Context, name string, number pack.Number)
 		if number != 0 {
 			return cfg, fmt.Errorf("--at and @%d both select what to restore; use only one of them", number)
 		}
-		at, err := parseMoment(r.at, time.Now())
+		at, err := parsePointInTime(r.at, time.Now())
 		if err != nil {
 			return cfg, err
 		}
@@ -159,7 +159,7 @@ func (r *restoring) config(ctx context.Context, name string, number pack.Number)
 }
 
 // writeResult reports a completed restore of the volume name to a replica on node.
-func (r *restoring) writeResult(out io.Writer, name, node string, result provision.Result) error {
+func (r *restoreFlags) writeResult(out io.Writer, name, node string, result provision.Result) error {
 	s := result.Snapshot
 	content := mebibytes(s.Blocks * 4096)
 	if r.lazy {

@@ -18,7 +18,7 @@ import (
 )
 
 // follow runs the command that an error recommends after some words, exactly as it is printed.
-func (b *inBucket) follow(advice error, after string) (string, error) {
+func (b *bucketFixture) follow(advice error, after string) (string, error) {
 	require.Error(b.t, advice)
 	m := regexp.MustCompile(after + "[^`]*`remora (restore [^`]*)`").FindStringSubmatch(advice.Error())
 	require.NotNil(b.t, m, advice)
@@ -28,8 +28,8 @@ func (b *inBucket) follow(advice error, after string) (string, error) {
 }
 
 // withTwoFiles stores a snapshot whose first pack holds /first and nothing else.
-func withTwoFiles(t *testing.T) *inBucket {
-	b := newInBucket(t)
+func withTwoFiles(t *testing.T) *bucketFixture {
+	b := newBucketFixture(t)
 	b.cfg.PackBlocks = 1
 	for _, name := range []string{"first", "second"} {
 		a, err := b.history.Volume().Create(&cachefs.Caller{}, meta.Root, name, cachefs.Node{Mode: 0o100644})
@@ -43,7 +43,7 @@ func withTwoFiles(t *testing.T) *inBucket {
 }
 
 // interruptRestore cancels a restore at its first request for a pack, and returns its error.
-func (b *inBucket) interruptRestore(args ...string) error {
+func (b *bucketFixture) interruptRestore(args ...string) error {
 	ctx, interrupt := context.WithCancel(b.t.Context())
 	defer interrupt()
 	defer b.intercept.Store(nil)
@@ -60,7 +60,7 @@ func (b *inBucket) interruptRestore(args ...string) error {
 	return root.ExecuteContext(ctx)
 }
 
-func (b *inBucket) leftovers() (paths []string) {
+func (b *bucketFixture) leftovers() (paths []string) {
 	for _, pattern := range []string{"nodes/*/*/restoring-*", "restores/*/*.resume"} {
 		found, err := filepath.Glob(filepath.Join(b.flags[1], pattern))
 		require.NoError(b.t, err)

@@ -20,7 +20,7 @@ const exitDataLoss = 3
 // resumeCommand returns the command line that continues the restore of s from any directory, also
 // while remora dev is stopped. It names the snapshot or point in time exactly, because "latest"
 // and "-10m" move on, and a restore of another state starts over.
-func (r *restoring) resumeCommand(ctx context.Context, volume string, s *restore.Snapshot) (string, error) {
+func (r *restoreFlags) resumeCommand(ctx context.Context, volume string, s *restore.Snapshot) (string, error) {
 	words := []string{"remora", "restore", fmt.Sprintf("%s@%d", volume, s.Number)}
 	if s.Records > 0 {
 		words = []string{"remora", "restore", volume, "--at", restore.FormatTime(s.Time.UTC())}
@@ -58,7 +58,7 @@ func (r *restoring) resumeCommand(ctx context.Context, volume string, s *restore
 
 // unfinished explains how to go on after a restore has begun and failed with err. If data is
 // lost, it writes the affected files to out.
-func (r *restoring) unfinished(ctx context.Context, out io.Writer, err error, resume string) error {
+func (r *restoreFlags) unfinished(ctx context.Context, out io.Writer, err error, resume string) error {
 	const other = "restore another snapshot that `remora bucket verify` reports as ok"
 	advice := fmt.Sprintf("to resume, run `%s`", resume)
 	var loss *restore.DataLossError
@@ -82,7 +82,7 @@ func (r *restoring) unfinished(ctx context.Context, out io.Writer, err error, re
 }
 
 // reportLoss lists what a completed restore has lost, and returns the error with exitDataLoss.
-func (r *restoring) reportLoss(out io.Writer, loss *restore.DataLossError) error {
+func (r *restoreFlags) reportLoss(out io.Writer, loss *restore.DataLossError) error {
 	return &exitError{exitDataLoss, errors.Join(fmt.Errorf("volume %s was created without %s; the listed "+
 		"ranges read as zeros; unless it is a block volume, the files were renamed to NAME%s and are listed in /%s",
 		r.to, loss.Summary(), snapshot.DamagedSuffix, snapshot.LossReport), writeLoss(out, loss))}
@@ -96,7 +96,7 @@ func writeLoss(out io.Writer, loss *restore.DataLossError) error {
 	return errors.Join(loss.WriteList(w), w.Flush())
 }
 
-func (r *restoring) runAbort(ctx context.Context, out io.Writer) error {
+func (r *restoreFlags) runAbort(ctx context.Context, out io.Writer) error {
 	if !volumeName.MatchString(r.to) {
 		return fmt.Errorf("--to %q: --abort needs the name of the volume that was being restored, "+
 			"for example --to data-copy-0", r.to)

@@ -11,7 +11,7 @@ import (
 )
 
 // parseMoment reads --at. A time without a zone is local.
-func parseMoment(text string, now time.Time) (time.Time, error) {
+func parsePointInTime(text string, now time.Time) (time.Time, error) {
 	if ago, err := time.ParseDuration(text); err == nil && ago < 0 {
 		return now.Add(ago), nil
 	}

@@ -38,7 +38,7 @@ and environment (POD_NAME, POD_NAMESPACE, POD_UID, NODE_NAME).
 These standard OpenTelemetry variables configure trace export (docs/tracing.md):
 
 ` + variables(),
-		Args: none,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			format, err := telemetry.ParseLogFormat(logFormat)
 			if err != nil {
@@ -76,7 +76,7 @@ These standard OpenTelemetry variables configure trace export (docs/tracing.md):
 			if os.Getenv("GOMAXPROCS") == "" && len(volumes) > 0 {
 				session.AddSpareProcessors()
 			}
-			if err := asTenantsKeeper(&cfg); err != nil {
+			if err := configureTenantKeeper(&cfg); err != nil {
 				return err
 			}
 			return sidecar.Run(cmd.Context(), cfg)

@@ -12,7 +12,7 @@ func snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
 		Short: "Create, list, compare and delete volume snapshots",
-		Args:  none,
+		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(snapshotCreateCommand(), snapshotListCommand(), snapshotShowCommand(), snapshotDeleteCommand(),
@@ -36,7 +36,7 @@ continues after Ctrl-C or a crash. Up to four snapshots can wait for upload.
 Uploads are incremental: data that an earlier snapshot contains is not sent again. If the class sets
 snapshots.keep, older snapshots are deleted once this one is stored.`,
 		Example: "  remora snapshot create data-db-0\n  remora snapshot create data-db-0 --name before-upgrade --no-wait",
-		Args:    one("volume", "data-db-0"),
+		Args:    oneName("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkNoGroup(cmd.Context(), dir, args[0], name); err != nil {
 				return err

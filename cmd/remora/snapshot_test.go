@@ -30,7 +30,7 @@ import (
 )
 
 // inBucket is a bucket with snapshots of the volume tenant.data-db-0, of which nothing else is left but its key.
-type inBucket struct {
+type bucketFixture struct {
 	t       *testing.T
 	history *replicationtest.History
 	cfg     upload.Config
@@ -42,9 +42,9 @@ type inBucket struct {
 
 type interceptor func(http.ResponseWriter, *http.Request) bool
 
-func (b *inBucket) before(f interceptor) { b.intercept.Store(&f) }
+func (b *bucketFixture) before(f interceptor) { b.intercept.Store(&f) }
 
-func newInBucket(t *testing.T) *inBucket {
+func newBucketFixture(t *testing.T) *bucketFixture {
 	t.Setenv("AWS_ACCESS_KEY_ID", "access")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	end := faulty.New()
@@ -65,13 +65,13 @@ func newInBucket(t *testing.T) *inBucket {
 	})
 	key := filepath.Join(t.TempDir(), "key")
 	require.NoError(t, os.WriteFile(key, []byte(hex.EncodeToString(h.Key())), 0o600))
-	return &inBucket{t: t, history: h, end: end, intercept: intercept,
+	return &bucketFixture{t: t, history: h, end: end, intercept: intercept,
 		flags: []string{"--dir", filepath.Join(t.TempDir(), "none"), "--bucket", server.URL + "/volumes", "--key", key},
 		cfg: upload.Config{Bucket: bucket.New(end, bucket.Config{}), Volume: "uid", Name: "tenant/data-db-0", Class: "local", Keys: keys, FS: h.FS(), Dir: h.ReplicaDir(),
 			Store: h.Group().Store(), Rand: rand.Reader, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}}
 }
 
-func (b *inBucket) create() {
+func (b *bucketFixture) create() {
 	for range 20 {
 		b.history.Step()
 	}
@@ -81,7 +81,7 @@ func (b *inBucket) create() {
 }
 
 // run returns what a command prints, and its error.
-func (b *inBucket) run(args ...string) (string, error) {
+func (b *bucketFixture) run(args ...string) (string, error) {
 	var out bytes.Buffer
 	root := rootCommand()
 	root.SetArgs(append(args, b.flags...))
@@ -91,21 +91,21 @@ func (b *inBucket) run(args ...string) (string, error) {
 	return out.String(), err
 }
 
-func (b *inBucket) succeeds(args ...string) string {
+func (b *bucketFixture) succeeds(args ...string) string {
 	out, err := b.run(args...)
 	require.NoError(b.t, err, "%v", args)
 	return out
 }
 
-func (b *inBucket) fails(says string, args ...string) {
+func (b *bucketFixture) fails(wantText string, args ...string) {
 	_, err := b.run(args...)
-	require.ErrorContains(b.t, err, says, "%v", args)
+	require.ErrorContains(b.t, err, wantText, "%v", args)
 	require.NotContains(b.t, err.Error(), "\n")
 }
 
 // TestSnapshotCommands: whoever has the bucket and the key sees what there is of a volume that is gone.
 func TestSnapshotCommands(t *testing.T) {
-	b := newInBucket(t)
+	b := newBucketFixture(t)
 	const volume = "tenant.data-db-0"
 	b.fails("the bucket has no volume with key", "snapshot", "list", volume)
 	b.create()
@@ -140,7 +140,7 @@ $`, b.succeeds("snapshot", "list", volume))
 
 // TestSnapshotDelete: what is refused changes nothing, and what is deleted takes nothing from the others.
 func TestSnapshotDelete(t *testing.T) {
-	b := newInBucket(t)
+	b := newBucketFixture(t)
 	const volume = "tenant.data-db-0"
 	b.create()
 	b.create()
@@ -175,7 +175,7 @@ func TestSnapshotDelete(t *testing.T) {
 	b.fails("written by a newer version of remora", "bucket", "gc", volume)
 }
 
-func (b *inBucket) replace(key string, content []byte) {
+func (b *bucketFixture) replace(key string, content []byte) {
 	require.NoError(b.t, b.end.Delete(b.t.Context(), key))
 	_, err := b.cfg.Bucket.PutNew(b.t.Context(), key, bucket.Bytes(content))
 	require.NoError(b.t, err)
@@ -183,7 +183,7 @@ func (b *inBucket) replace(key string, content []byte) {
 
 // TestRestorePins: a snapshot is not deleted under its restore; and one that cannot be pinned comes back.
 func TestRestorePins(t *testing.T) {
-	b := newInBucket(t)
+	b := newBucketFixture(t)
 	b.create()
 	refusals := make(chan error, 100)
 	b.before(func(_ http.ResponseWriter, r *http.Request) bool {
@@ -208,7 +208,7 @@ func TestRestorePins(t *testing.T) {
 
 // TestBucketCommands: ls shows what the keys allow, and verify names what is damaged.
 func TestBucketCommands(t *testing.T) {
-	b := newInBucket(t)
+	b := newBucketFixture(t)
 	const volume = "tenant.data-db-0"
 	require.Contains(t, b.succeeds("bucket", "ls"), "There are no volumes")
 	b.create()
@@ -235,7 +235,7 @@ tenant.data-db-0 +2 +\S+ \S+ +\S+ MiB +uid +`+b.cfg.Keys.ID(), b.succeeds("bucke
 
 // TestRestoreLazy: its snapshot stays until somebody insists, and without a pin there is no volume.
 func TestRestoreLazy(t *testing.T) {
-	b := newInBucket(t)
+	b := newBucketFixture(t)
 	const volume = "tenant.data-db-0"
 	b.create()
 	b.before(func(w http.ResponseWriter, r *http.Request) bool {

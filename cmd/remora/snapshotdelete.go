@@ -17,7 +17,7 @@ import (
 )
 
 func snapshotDeleteCommand() *cobra.Command {
-	var from origin
+	var from sourceFlags
 	var abort, force bool
 	cmd := &cobra.Command{
 		Use:   "delete VOLUME@N",
@@ -54,8 +54,8 @@ func warnStillListed(cmd *cobra.Command, err error) {
 	cmd.PrintErrf("warning: %v; delete more snapshots or raise the quota, then repeat this command\n", err)
 }
 
-func (o *origin) delete(ctx context.Context, text string, abort, force bool) error {
-	if volume, name, _ := strings.Cut(text, "@"); o.waits(ctx, volume, name) {
+func (o *sourceFlags) delete(ctx context.Context, text string, abort, force bool) error {
+	if volume, name, _ := strings.Cut(text, "@"); o.isWaiting(ctx, volume, name) {
 		if err := (dev.Snapshots{Dir: o.dir, Volume: volume}).Cancel(ctx, name); err != nil || !abort {
 			return err
 		}
@@ -86,7 +86,7 @@ func (o *origin) delete(ctx context.Context, text string, abort, force bool) err
 }
 
 // abortUpload deletes the unfinished upload of the snapshot with a name, if there is one.
-func (o *origin) abortUpload(ctx context.Context, volume, name string) error {
+func (o *sourceFlags) abortUpload(ctx context.Context, volume, name string) error {
 	source, err := o.source(ctx, volume)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (o *origin) abortUpload(ctx context.Context, volume, name string) error {
 
 // noteHeldPacks reports an unfinished upload that keeps packs from being freed. It is only a hint,
 // so it writes nothing if the bucket fails.
-func (o *origin) noteHeldPacks(ctx context.Context, w io.Writer, volume string) {
+func (o *sourceFlags) noteHeldPacks(ctx context.Context, w io.Writer, volume string) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	source, err := o.source(ctx, volume)
@@ -119,7 +119,7 @@ func (o *origin) noteHeldPacks(ctx context.Context, w io.Writer, volume string) 
 		return
 	}
 	id := s.Number.String()
-	if o.waits(ctx, volume, s.Name) { // each attempt takes a new number
+	if o.isWaiting(ctx, volume, s.Name) { // each attempt takes a new number
 		id = s.Name
 	}
 	fmt.Fprintf(w, "note: the unfinished upload %s@%s holds packs that no stored snapshot needs. If it cannot finish, "+
@@ -128,25 +128,25 @@ func (o *origin) noteHeldPacks(ctx context.Context, w io.Writer, volume string) 
 }
 
 // forceDelete passes over the pins of volumes that the directory does not have.
-func (o *origin) forceDelete(ctx context.Context, source *catalogue.Client, n pack.Number) error {
+func (o *sourceFlags) forceDelete(ctx context.Context, source *catalogue.Client, n pack.Number) error {
 	c, err := source.Catalogue(ctx)
 	if err != nil {
 		return err
 	}
 	for _, p := range cmp.Or(c.Find(n), &pack.Snapshot{}).Pins {
-		known, err := dev.Lookup(ctx, o.dir, called(p.For))
+		known, err := dev.Lookup(ctx, o.dir, displayName(p.For))
 		if err != nil {
 			return err
 		}
 		// A lazy restore leaves its pin behind if the replica that it created is removed before it ends.
-		restores := known.UID == p.ID && !dev.AllOnDisk(ctx, o.dir, called(p.For))
+		restores := known.UID == p.ID && !dev.AllOnDisk(ctx, o.dir, displayName(p.For))
 		// Until the repair pin ends, the pins of the volume's own replicas may still be missing.
 		if p.ID == catalogue.RepairPin && p.Until.After(time.Now()) {
 			return fmt.Errorf("--force: %w", source.InUse(c, p))
 		}
 		if restores || p.Replica != "" && known.UID == string(source.Volume) {
 			return fmt.Errorf("--force: volume %s is still in %s, and would lose content; without --force, the "+
-				"command explains how to free the snapshot", called(p.For), o.dir)
+				"command explains how to free the snapshot", displayName(p.For), o.dir)
 		}
 	}
 	return source.ForceDelete(ctx, n)

@@ -19,7 +19,7 @@ import (
 const browseMemory = 512 << 20
 
 func snapshotDiffCommand() *cobra.Command {
-	var from origin
+	var from sourceFlags
 	var output string
 	cmd := &cobra.Command{
 		Use:   "diff VOLUME@A VOLUME@B",
@@ -66,7 +66,7 @@ func changeLine(c browse.Change) string {
 	return marks[c.Kind] + " " + c.Path
 }
 
-func (o *origin) diff(ctx context.Context, older, newer string, report func(browse.Change) error) error {
+func (o *sourceFlags) diff(ctx context.Context, older, newer string, report func(browse.Change) error) error {
 	volume, older, _ := strings.Cut(older, "@")
 	other, newer, _ := strings.Cut(newer, "@")
 	if volume != other || older == "" || newer == "" {
@@ -88,7 +88,7 @@ func (o *origin) diff(ctx context.Context, older, newer string, report func(brow
 	})
 }
 
-func (o *origin) browser(ctx context.Context, volume string) (*browse.Browser, error) {
+func (o *sourceFlags) browser(ctx context.Context, volume string) (*browse.Browser, error) {
 	if _, _, err := parseSnapshot(volume); err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 
 func TestSnapshotDiff(t *testing.T) {
 	const volume, file, directory = "tenant.data-db-0", 0o100644, 0o40755
-	b, c := newInBucket(t), &cachefs.Caller{}
+	b, c := newBucketFixture(t), &cachefs.Caller{}
 	fs := b.history.Volume()
 	create := func(in meta.Ino, name string, mode uint32) meta.Ino {
 		a, err := fs.Create(c, in, name, cachefs.Node{Mode: mode})

@@ -22,21 +22,21 @@ import (
 )
 
 // groups is where the commands of group snapshots find them.
-type groups struct {
-	origin
+type groupFlags struct {
+	sourceFlags
 	namespace string
 }
 
 func snapshotGroupCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "group", Short: "Manage consistent snapshots of multiple volumes",
-		Args: none, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	var g groups
+		Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	var g groupFlags
 	cmd.PersistentFlags().StringVarP(&g.namespace, "namespace", "n", "default", "`NAMESPACE` of the volumes")
 	cmd.AddCommand(g.createCommand(), g.listCommand(), g.deleteCommand())
 	return cmd
 }
 
-func (g *groups) inventory(ctx context.Context) (*inventory.Client, error) {
+func (g *groupFlags) inventory(ctx context.Context) (*inventory.Client, error) {
 	if len(validation.IsDNS1123Label(g.namespace)) > 0 {
 		return nil, fmt.Errorf("--namespace %q: want lower-case letters, digits and -", g.namespace)
 	}
@@ -51,7 +51,7 @@ func groupName(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-func (g *groups) createCommand() *cobra.Command {
+func (g *groupFlags) createCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Snapshot one or more volumes at the same point in time",
@@ -111,7 +111,7 @@ func checkNoGroup(ctx context.Context, dir, volume, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	known, _ := dev.Lookup(ctx, dir, volume) // the snapshot itself says what is wrong
-	g := groups{origin{dir: dir}, known.Namespace}
+	g := groupFlags{sourceFlags{dir: dir}, known.Namespace}
 	if c, err := g.inventory(ctx); err == nil {
 		if _, _, err := c.FindGroup(ctx, known.Name, name); err == nil {
 			return fmt.Errorf("--name %s: %s@%[1]s belongs to a snapshot group; choose another name", name, volume)
@@ -128,8 +128,8 @@ func membersOf(g inventory.Group) string {
 	return strings.Join(names, ", ")
 }
 
-func (g *groups) listCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the snapshot groups in the bucket (needs no key)", Args: none,
+func (g *groupFlags) listCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the snapshot groups in the bucket (needs no key)", Args: noArgs,
 		Example: "  remora snapshot group list\n" +
 			"  remora snapshot group list -n shop --bucket https://HOST/BUCKET/tenant/shop   # a cluster's bucket"}
 	g.bucketFlags(cmd, runningDirUsage)
@@ -166,7 +166,7 @@ func (g *groups) listCommand() *cobra.Command {
 	return cmd
 }
 
-func (g *groups) deleteCommand() *cobra.Command {
+func (g *groupFlags) deleteCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "delete NAME", Short: "Permanently delete a snapshot group and its snapshots",
 		Example: "  remora snapshot group delete monday", Args: groupName}
 	g.bucketFlags(cmd, "dev directory `DIR` to read volume keys from")

@@ -64,7 +64,7 @@ func writeJSON(w io.Writer, v any) error {
 }
 
 func snapshotListCommand() *cobra.Command {
-	var from origin
+	var from sourceFlags
 	var output string
 	cmd := &cobra.Command{
 		Use:   "list VOLUME",
@@ -77,7 +77,7 @@ snapshot is being uploaded from elsewhere, or its upload was abandoned; in that 
 snapshot reuses the uploaded data.`,
 		Example: `  remora snapshot list data-db-0
   remora snapshot list data-db-0 --key data-db-0.key --bucket https://HOST/BUCKET`,
-		Args: one("volume", "data-db-0"),
+		Args: oneName("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkOutput(output); err != nil {
 				return err
@@ -105,7 +105,7 @@ snapshot reuses the uploaded data.`,
 }
 
 // listWithWaiting returns those that wait also with an error of the bucket.
-func (o *origin) listWithWaiting(ctx context.Context, name string) (listed, error) {
+func (o *sourceFlags) listWithWaiting(ctx context.Context, name string) (listed, error) {
 	waiting := o.waiting(ctx, name)
 	if len(waiting) > 0 { // likely for a bucket that is away
 		var cancel context.CancelFunc
@@ -128,7 +128,7 @@ func (o *origin) listWithWaiting(ctx context.Context, name string) (listed, erro
 	return all, err
 }
 
-func (o *origin) list(ctx context.Context, name string) (listed, error) {
+func (o *sourceFlags) list(ctx context.Context, name string) (listed, error) {
 	all := listed{Volume: name, Snapshots: []entry{}}
 	source, err := o.source(ctx, name)
 	if err != nil {

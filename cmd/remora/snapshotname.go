@@ -13,12 +13,12 @@ import (
 )
 
 // resolve is parseSnapshot, and looks up the number of VOLUME@NAME.
-func (o *origin) resolve(ctx context.Context, text string) (string, pack.Number, error) {
+func (o *sourceFlags) resolve(ctx context.Context, text string) (string, pack.Number, error) {
 	volume, name, _ := strings.Cut(text, "@")
 	if snapshot.CheckName(name) != nil || !volumeName.MatchString(volume) {
 		return parseSnapshot(text)
 	}
-	if o.waits(ctx, volume, name) {
+	if o.isWaiting(ctx, volume, name) {
 		return "", 0, fmt.Errorf("the snapshot is not in the bucket yet; its files are in .snapshots/%s of the volume", name)
 	}
 	source, err := o.source(ctx, volume)
@@ -34,7 +34,7 @@ func (o *origin) resolve(ctx context.Context, text string) (string, pack.Number,
 }
 
 // waiting are the snapshots that the volume's sidecar has not uploaded yet, if the volume is that of DIR.
-func (o *origin) waiting(ctx context.Context, volume string) []dev.Snapshot {
+func (o *sourceFlags) waiting(ctx context.Context, volume string) []dev.Snapshot {
 	if o.bucket != "" || o.key != "" || o.id != "" {
 		return nil
 	}
@@ -44,6 +44,6 @@ func (o *origin) waiting(ctx context.Context, volume string) []dev.Snapshot {
 	return all
 }
 
-func (o *origin) waits(ctx context.Context, volume, name string) bool {
+func (o *sourceFlags) isWaiting(ctx context.Context, volume, name string) bool {
 	return slices.ContainsFunc(o.waiting(ctx, volume), func(s dev.Snapshot) bool { return s.Name == name })
 }

@@ -24,7 +24,7 @@ type shown struct {
 }
 
 func snapshotShowCommand() *cobra.Command {
-	var from origin
+	var from sourceFlags
 	var output string
 	cmd := &cobra.Command{
 		Use:   "show VOLUME[@N]",
@@ -53,7 +53,7 @@ The details come from the bucket, so the volume itself need not exist anymore.`,
 	return cmd
 }
 
-func (o *origin) show(ctx context.Context, text string) (s shown, err error) {
+func (o *sourceFlags) show(ctx context.Context, text string) (s shown, err error) {
 	name, number, err := o.resolve(ctx, text)
 	if err != nil {
 		return s, err
@@ -66,8 +66,8 @@ func (o *origin) show(ctx context.Context, text string) (s shown, err error) {
 	if err != nil {
 		return s, err
 	}
-	if there := c.Find(number); there != nil && there.Phase != pack.Stored {
-		return shown{Volume: c.Volume, entry: entryOf(there)}, nil
+	if found := c.Find(number); found != nil && found.Phase != pack.Stored {
+		return shown{Volume: c.Volume, entry: entryOf(found)}, nil
 	}
 	m, err := restore.Find(ctx, source, number)
 	if err != nil {
@@ -78,8 +78,8 @@ func (o *origin) show(ctx context.Context, text string) (s shown, err error) {
 
 func showManifest(c *pack.Catalogue, m *restore.Snapshot) shown {
 	s := shown{Volume: c.Volume, Class: m.Class, Size: m.Size, Packs: len(m.Packs)}
-	if there := c.Find(m.Number); there != nil {
-		s.entry = entryOf(there)
+	if found := c.Find(m.Number); found != nil {
+		s.entry = entryOf(found)
 	}
 	for i := range m.Packs {
 		s.Stored += m.Packs[i].Size

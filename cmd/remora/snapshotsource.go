@@ -22,21 +22,21 @@ import (
 )
 
 // origin is where a command finds the snapshots of a volume, which may be gone.
-type origin struct {
+type sourceFlags struct {
 	dir, bucket, key, id string // flags
 	url, keyFile, tenant string // as source has found them
 }
 
 const dirUsage = "dev directory `DIR` that holds or held the volume"
 
-func (o *origin) bucketFlags(cmd *cobra.Command, dir string) {
+func (o *sourceFlags) bucketFlags(cmd *cobra.Command, dir string) {
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", defaultDir, dir)
 	f.StringVar(&o.bucket, "bucket", "",
 		"`URL` of the bucket, see docs/bucket.md (default: the bucket of the remora dev running on --dir)")
 }
 
-func (o *origin) flags(cmd *cobra.Command, dir string) {
+func (o *sourceFlags) flags(cmd *cobra.Command, dir string) {
 	o.bucketFlags(cmd, dir)
 	f := cmd.Flags()
 	f.StringVar(&o.id, "id", "",
@@ -73,7 +73,7 @@ func parseSnapshot(text string) (string, pack.Number, error) {
 }
 
 // source finds a volume in the bucket: by its object in DIR, or by its key.
-func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, error) {
+func (o *sourceFlags) source(ctx context.Context, name string) (*catalogue.Client, error) {
 	known, err := dev.Lookup(ctx, o.dir, name)
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (o *origin) source(ctx context.Context, name string) (*catalogue.Client, er
 }
 
 // byKey follows the pointer from a key to its volume. Without a valid pointer, it searches the bucket.
-func (o *origin) byKey(ctx context.Context, b *bucket.Bucket, keys *seal.Keys) (pack.Volume, error) {
+func (o *sourceFlags) byKey(ctx context.Context, b *bucket.Bucket, keys *seal.Keys) (pack.Volume, error) {
 	id, err := restore.ByKey(ctx, b, keys)
 	if !errors.Is(err, catalogue.ErrNoSnapshot) && !restore.IsDamage(err) {
 		return id, err
@@ -140,7 +140,7 @@ func readCatalogue(ctx context.Context, source *catalogue.Client) (*pack.Catalog
 	return c, err
 }
 
-func (o *origin) byID(ctx context.Context, known dev.Known) (source *catalogue.Client, err error) {
+func (o *sourceFlags) byID(ctx context.Context, known dev.Known) (source *catalogue.Client, err error) {
 	source = &catalogue.Client{}
 	if source.Volume, err = pack.ParseVolume(o.id); err != nil {
 		return nil, fmt.Errorf("--id: %w", err)
@@ -164,18 +164,18 @@ func checkName(ctx context.Context, source *catalogue.Client, known dev.Known, g
 	c, err := readCatalogue(ctx, source)
 	if want := known.Namespace + "/" + known.Name; err == nil && c.Volume != want {
 		err = fmt.Errorf("%s of volume %s, not of %s; correct the volume name or the flag",
-			given, called(c.Volume), called(want))
+			given, displayName(c.Volume), displayName(want))
 	}
 	return err
 }
 
 // called is what people type for NAMESPACE/NAME.
-func called(volume string) string {
+func displayName(volume string) string {
 	return strings.Replace(strings.TrimPrefix(volume, "default/"), "/", ".", 1)
 }
 
 // rawKey returns the key in the key file that source has found.
-func (o *origin) rawKey() ([]byte, error) {
+func (o *sourceFlags) rawKey() ([]byte, error) {
 	text, err := os.ReadFile(o.keyFile)
 	if err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func (o *origin) rawKey() ([]byte, error) {
 	return seal.ParseKeyFile(text)
 }
 
-func (o *origin) open(ctx context.Context) (*bucket.Bucket, error) {
+func (o *sourceFlags) open(ctx context.Context) (*bucket.Bucket, error) {
 	cfg := s3.FromEnvironment(os.Getenv, o.bucket)
 	if o.bucket == "" {
 		a, err := dev.AccessOf(ctx, o.dir)

@@ -16,7 +16,7 @@ func statusCommand() *cobra.Command {
 		Short: "Show the pods, volumes and replicas of a running remora dev",
 		Example: `  remora status --dir ./.remora-dev
   remora status --dir ./.remora-dev -o json`,
-		Args: none,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "table" && output != "json" {
 				return fmt.Errorf("-o %s: unknown output format; allowed: table, json", output)

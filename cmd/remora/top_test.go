@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTopAndTraceRefuse(t *testing.T) {
+func TestTopAndTraceRejectInvalidInput(t *testing.T) {
 	for line, message := range map[string]string{
 		"top":               "no remora dev is running",
 		"trace":             "no remora dev is running",

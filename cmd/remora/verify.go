@@ -28,7 +28,7 @@ corrupt blocks from another replica.
 The exit code is 1 if the digests differ, a replica does not respond, or a corrupt block cannot be
 repaired. To check replicas that are not in use, run "remora check".`,
 		Example: "  remora verify data-db-0 --dir ./.remora-dev\n  remora verify data-db-0 --scrub",
-		Args:    one("volume", "data-db-0"),
+		Args:    oneName("volume", "data-db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if output != "text" && output != "json" {
 				return fmt.Errorf("-o %s: unknown output format; allowed: text, json", output)

@@ -49,7 +49,7 @@ func versionCommand() *cobra.Command {
 		Use:     "version",
 		Short:   "Show the version, commit and supported data formats",
 		Example: "  remora version\n  remora version -o json",
-		Args:    none,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch output {
 			case "text":

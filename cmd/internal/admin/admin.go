@@ -48,7 +48,7 @@ func Connect(cfg *rest.Config, namespace string, out io.Writer) (*Cluster, error
 	return &Cluster{Namespace: namespace, Out: out, REST: cfg, objects: objects, pods: pods}, err
 }
 
-func (c *Cluster) say(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }
+func (c *Cluster) printLine(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }
 
 // system is the namespace in which Remora is installed.
 func (c *Cluster) system(ctx context.Context) (string, error) {
@@ -72,12 +72,12 @@ func (c *Cluster) state(ctx context.Context) (*rules.State, error) {
 	}
 	s, err := controller.Read(ctx, c.objects, system)
 	if err == nil {
-		err = c.askNodes(ctx, s)
+		err = c.fetchReports(ctx, s)
 	}
 	return s, err
 }
 
-func (c *Cluster) askNodes(ctx context.Context, s *rules.State) error {
+func (c *Cluster) fetchReports(ctx context.Context, s *rules.State) error {
 	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
 	defer cancel()
 	reports := make([]*health.Node, len(s.Contacts))

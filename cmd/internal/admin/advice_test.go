@@ -110,7 +110,7 @@ func TestRunningReplicasWithoutALeaderPointAtTheNetwork(t *testing.T) {
 	require.Contains(t, examineVolume(s)[0].Fix, "TCP port 9442")
 }
 
-func TestAMissingReplicaIsReportedBeforeTheObjectSaysSo(t *testing.T) {
+func TestMissingReplicaIsReportedBeforeStatusUpdate(t *testing.T) {
 	s := healthy()
 	require.Empty(t, examineVolume(s))
 	reports(status.Missing)(s, "n3")

@@ -65,7 +65,7 @@ type examination struct {
 	findings []doctor.Finding
 }
 
-func (e *examination) say(level doctor.Level, about, text, fix string) {
+func (e *examination) add(level doctor.Level, about, text, fix string) {
 	e.findings = append(e.findings, doctor.Finding{Level: level, About: about, Text: text, Fix: fix})
 }
 
@@ -79,11 +79,11 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 		}
 	}
 	if len(controllers) == 1 && len(s.Contacts) > 1 {
-		e.say(doctor.Warns, "controller", "runs on one node only: if that node is lost, failover of its pods takes minutes",
+		e.add(doctor.Warns, "controller", "runs on one node only: if that node is lost, failover of its pods takes minutes",
 			"find out why no second controller pod runs on another node: kubectl -n "+e.system+
 				" describe pods -l app.kubernetes.io/name=remora-controller")
 	} else if len(controllers) == 0 {
-		e.say(doctor.Stops, "controller", "no controller pod is ready: new volumes wait, and pods on lost nodes do not fail over",
+		e.add(doctor.Stops, "controller", "no controller pod is ready: new volumes wait, and pods on lost nodes do not fail over",
 			"see why: kubectl -n "+e.system+" describe pods -l app.kubernetes.io/name=remora-controller")
 	}
 	for _, m := range s.Contacts {
@@ -96,7 +96,7 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 		e.pod(pod, unreachable, revision)
 	}
 	if len(e.findings) == 0 {
-		e.say(doctor.Fine, "copies",
+		e.add(doctor.Fine, "copies",
 			fmt.Sprintf("every volume has all its replicas; keepers respond on %d nodes", len(s.Contacts)), "")
 	}
 	return e.findings
@@ -109,20 +109,20 @@ func (e *examination) node(c health.Contact) {
 	case n.Object == nil:
 		return
 	case n.Report == nil && n.Down():
-		e.say(doctor.Warns, about, "is not ready", "bring it back; see why: kubectl describe node "+c.Node)
+		e.add(doctor.Warns, about, "is not ready", "bring it back; see why: kubectl describe node "+c.Node)
 		return
 	case n.Report == nil:
-		e.say(doctor.Warns, about, fmt.Sprintf("its node plugin is not responding on port %d", health.Port),
+		e.add(doctor.Warns, about, fmt.Sprintf("its node plugin is not responding on port %d", health.Port),
 			"see why: "+pods+"; if the plugin is running, allow the API server to reach that port")
 	case n.Report.Disk != "":
-		e.say(doctor.Warns, about, "its data disk is "+n.Report.Disk.Describe(),
+		e.add(doctor.Warns, about, "its data disk is "+n.Report.Disk.Describe(),
 			"repair the disk; its replicas are replaced after a minute if other nodes can take them")
 	case !n.Report.Keeper:
-		e.say(doctor.Warns, about, "has no keeper, so it cannot hold replicas", "see why: "+pods)
+		e.add(doctor.Warns, about, "has no keeper, so it cannot hold replicas", "see why: "+pods)
 	}
 	const soon = 90 * 24 * time.Hour
 	if roots, err := identity.ParseRoots(c.Authority, c.Node); err == nil && roots[0].NotAfter.Sub(e.Now) < soon {
-		e.say(doctor.Warns, about, "its certificate authority expires on "+roots[0].NotAfter.Format(time.DateOnly),
+		e.add(doctor.Warns, about, "its certificate authority expires on "+roots[0].NotAfter.Format(time.DateOnly),
 			fmt.Sprintf("restart the node plugin to renew it: kubectl -n %s delete pod %s", e.system, c.Pod))
 	}
 }
@@ -145,7 +145,7 @@ func (e *examination) pod(pod *corev1.Pod, unreachable []corev1.Event, revision 
 	}
 	if slices.ContainsFunc(unreachable, func(event corev1.Event) bool { return event.InvolvedObject.UID == pod.UID }) &&
 		slices.ContainsFunc(e.Volumes, cutOff) {
-		e.say(doctor.Stops, about, "its sidecar cannot reach any keeper",
+		e.add(doctor.Stops, about, "its sidecar cannot reach any keeper",
 			"if a NetworkPolicy selects the pod: kubectl -n "+pod.Namespace+" edit networkpolicy, and add "+health.EgressRule(e.system))
 	}
 	set := metav1.GetControllerOf(pod)
@@ -153,7 +153,7 @@ func (e *examination) pod(pod *corev1.Pod, unreachable []corev1.Event, revision 
 		return
 	}
 	if newest := revision(pod, set.Name); newest != "" && newest != pod.Labels["controller-revision-hash"] {
-		e.say(doctor.Warns, about, "is not ready, and its StatefulSet will not update it to the new template until it is",
+		e.add(doctor.Warns, about, "is not ready, and its StatefulSet will not update it to the new template until it is",
 			fmt.Sprintf("kubectl -n %s delete pod %s", pod.Namespace, pod.Name))
 	}
 }

@@ -33,7 +33,7 @@ func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 	if err := knownNode(s, node); err != nil {
 		return err
 	}
-	c.sayOnlyCopies(s, node)
+	c.warnSingleReplicas(s, node)
 	blocking := s.Blocking(node)
 	for _, o := range blocking {
 		var others []string
@@ -49,7 +49,7 @@ func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 				others = append(others, r.Node+" is "+r.State)
 			}
 		}
-		c.say("%s/%s would lose quorum: %s", o.Namespace, o.Name, strings.Join(others, "; "))
+		c.printLine("%s/%s would lose quorum: %s", o.Namespace, o.Name, strings.Join(others, "; "))
 	}
 	if len(blocking) > 0 {
 		return fmt.Errorf("a drain of %s is blocked until these volumes can keep quorum without it", node)
@@ -57,7 +57,7 @@ func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 	if err := drainable(s, node); err != nil {
 		return err
 	}
-	c.say("%s can be drained: every volume with multiple replicas keeps a quorum in sync", node)
+	c.printLine("%s can be drained: every volume with multiple replicas keeps a quorum in sync", node)
 	return nil
 }
 
@@ -79,10 +79,10 @@ func readyController(pod *corev1.Pod) bool {
 	return pod.Labels["app.kubernetes.io/name"] == "remora-controller" && rules.Ready(pod)
 }
 
-func (c *Cluster) sayOnlyCopies(s *rules.State, node string) {
+func (c *Cluster) warnSingleReplicas(s *rules.State, node string) {
 	for _, o := range s.Volumes {
 		if v := o.Volume(); v.Voters() == 1 && volume.Bound(&v) == node {
-			c.say("%s/%s has its only replica on this node and is unavailable while the node is down; to add replicas: %s",
+			c.printLine("%s/%s has its only replica on this node and is unavailable while the node is down; to add replicas: %s",
 				o.Namespace, o.Name, growCommand(o))
 		}
 	}
@@ -109,13 +109,13 @@ func (c *Cluster) Evacuate(ctx context.Context, node string, cancel bool, wait t
 		return err
 	}
 	if cancel {
-		c.say("%s accepts pods and replicas again", node)
+		c.printLine("%s accepts pods and replicas again", node)
 		return nil
 	}
-	c.say("%s has the taint %s: it gets no new pods, and its replicas move to other nodes. The replica on a "+
+	c.printLine("%s has the taint %s: it gets no new pods, and its replicas move to other nodes. The replica on a "+
 		"pod's own node moves only with the pod: kubectl drain %[1]s --ignore-daemonsets --delete-emptydir-data",
 		node, v1alpha1.TaintEvacuate)
-	c.sayOnlyCopies(s, node)
+	c.warnSingleReplicas(s, node)
 	var left v1alpha1.VolumeObjectList
 	empty, err := await(ctx, wait, func() (bool, error) {
 		err := c.objects.List(ctx, &left, client.HasLabels{volume.NodeLabel(node)})
@@ -125,7 +125,7 @@ func (c *Cluster) Evacuate(ctx context.Context, node string, cancel bool, wait t
 		return err == nil && len(left.Items) == 0, err
 	})
 	if empty {
-		c.say("no volume needs %s any more", node)
+		c.printLine("no volume needs %s any more", node)
 	} else if err == nil && wait > 0 {
 		err = fmt.Errorf("replicas still on %s after %v: %d; kubectl remora status -A shows the reason once a "+
 			"replica has been waiting for 15 s",

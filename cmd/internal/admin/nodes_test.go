@@ -19,7 +19,7 @@ func TestADrainNeedsANodeAndAController(t *testing.T) {
 	require.ErrorContains(t, drainable(s, "n1"), "uncordon")
 }
 
-func TestStatusBelievesTheNodes(t *testing.T) {
+func TestStatusPrefersNodeReports(t *testing.T) {
 	o := volumetest.Ready("db-0", "n1", "n2", "n3")
 	o.Status.Copies = "3/3"
 	v := statusOf(o, &rules.State{})

@@ -22,7 +22,7 @@ import (
 )
 
 // patience is how long the controller and the nodes may take to notice a request.
-const patience = time.Minute
+const requestTimeout = time.Minute
 
 // tombstones are those of the namespace that can be brought back, the newest deletion first, with their
 // versions.
@@ -56,7 +56,7 @@ func (c *Cluster) Deleted(ctx context.Context) error {
 }
 
 // vacancy returns the namespace, if it can take a volume of a name.
-func (c *Cluster) vacancy(ctx context.Context, name string) (*corev1.Namespace, error) {
+func (c *Cluster) checkVacant(ctx context.Context, name string) (*corev1.Namespace, error) {
 	var namespace corev1.Namespace
 	if err := c.objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &namespace); apierrors.IsNotFound(err) {
 		return nil, fmt.Errorf("%w; a volume can be recovered only into its original namespace: kubectl create namespace %s",
@@ -91,7 +91,7 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 			len(all), which, c.Namespace)
 	}
 	t, o := all[0], volume.Revived(all[0].Volume)
-	namespace, err := c.vacancy(ctx, o.Name)
+	namespace, err := c.checkVacant(ctx, o.Name)
 	if err != nil {
 		return err
 	}
@@ -106,24 +106,24 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	if err := c.objects.Create(ctx, o); err != nil {
 		return err
 	}
-	c.say("%s/%s is recovered, with reclaim set to Retain; you can start its workload", o.Namespace, o.Name)
+	c.printLine("%s/%s is recovered, with reclaim set to Retain; you can start its workload", o.Namespace, o.Name)
 	return nil
 }
 
 // Adopt has the nodes make a volume's object again from their disks.
 func (c *Cluster) Adopt(ctx context.Context, name string) error {
-	namespace, err := c.vacancy(ctx, name)
+	namespace, err := c.checkVacant(ctx, name)
 	if err != nil {
 		return err
 	}
 	if deleted, _, _ := c.tombstones(ctx); slices.ContainsFunc(deleted, func(t volume.Tombstone) bool { return t.Volume.Name == name }) {
-		c.say("a volume of this name was deleted; to recover that volume: kubectl remora undelete -n %s %s", c.Namespace, name)
+		c.printLine("a volume of this name was deleted; to recover that volume: kubectl remora undelete -n %s %s", c.Namespace, name)
 	}
 	if err := c.annotate(ctx, namespace, v1alpha1.AnnotationAdopt, name); err != nil {
 		return err
 	}
-	c.say("searching the nodes for %s/%s, for up to %v", c.Namespace, name, patience)
-	found, err := await(ctx, patience, func() (bool, error) {
+	c.printLine("searching the nodes for %s/%s, for up to %v", c.Namespace, name, requestTimeout)
+	found, err := await(ctx, requestTimeout, func() (bool, error) {
 		_, err := c.volume(ctx, name)
 		return err == nil, client.IgnoreNotFound(err)
 	})
@@ -134,7 +134,7 @@ func (c *Cluster) Adopt(ctx context.Context, name string) error {
 		return fmt.Errorf("no node recreated the Volume. The nodes must have their original names and disks, and "+
 			"namespace %s must contain the volume's key. For a deleted volume, use kubectl remora undelete", v1alpha1.KeysNamespace)
 	}
-	c.say("%s/%s is recovered; you can start its workload", c.Namespace, name)
+	c.printLine("%s/%s is recovered; you can start its workload", c.Namespace, name)
 	return nil
 }
 
@@ -161,7 +161,7 @@ func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) e
 	if err := c.annotate(ctx, o, v1alpha1.AnnotationAcceptLoss, strconv.FormatUint(o.Status.Generation, 10)); err != nil {
 		return err
 	}
-	_, err = await(ctx, patience, func() (bool, error) {
+	_, err = await(ctx, requestTimeout, func() (bool, error) {
 		now, err := c.volume(ctx, name)
 		return now.Annotations[v1alpha1.AnnotationAcceptLoss] == "", err
 	})
@@ -173,10 +173,10 @@ func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) e
 		return fmt.Errorf("the controller did not accept the loss, and nothing was changed; see kubectl remora doctor, and "+
 			"kubectl -n %s describe volumes.remora.dev %s", o.Namespace, name)
 	}
-	c.say("%s continues with its replica on %s; the other replicas are rebuilt when nodes are available",
+	c.printLine("%s continues with its replica on %s; the other replicas are rebuilt when nodes are available",
 		name, o.Status.Members[0].Node)
 	if len(down) > 0 {
-		c.say("If these nodes will not return, delete them so that their pods are recreated: kubectl delete node %s",
+		c.printLine("If these nodes will not return, delete them so that their pods are recreated: kubectl delete node %s",
 			strings.Join(down, " "))
 	}
 	return nil

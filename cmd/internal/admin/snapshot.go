@@ -24,17 +24,17 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 	} else if err != nil {
 		return err
 	} else if wait == 0 {
-		c.say("%s was requested; kubectl remora snapshot list shows its progress", name)
+		c.printLine("%s was requested; kubectl remora snapshot list shows its progress", name)
 		return nil
 	}
-	said := ""
+	reported := ""
 	stored, err := await(ctx, wait, func() (bool, error) {
 		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
 		if o.Status.Phase == v1alpha1.SnapshotFailed {
 			return false, fmt.Errorf("%s has failed: %s", name, o.Status.Message)
-		} else if o.Status.Message != said && o.Status.Message != "" {
-			said = o.Status.Message
-			c.say("%s: %s", name, said)
+		} else if o.Status.Message != reported && o.Status.Message != "" {
+			reported = o.Status.Message
+			c.printLine("%s: %s", name, reported)
 		}
 		return o.Status.Phase == v1alpha1.SnapshotStored, err
 	})
@@ -42,7 +42,7 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 		return cmp.Or(err, fmt.Errorf("%s is not stored after %v and is still in progress; see kubectl remora snapshot list",
 			name, wait))
 	}
-	c.say("%s: %s; consistency: %s", name, volumesOf(o), o.Status.Consistency)
+	c.printLine("%s: %s; consistency: %s", name, volumesOf(o), o.Status.Consistency)
 	return nil
 }
 
@@ -72,7 +72,7 @@ func (c *Cluster) Snapshots(ctx context.Context) error {
 	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); err != nil {
 		return err
 	} else if len(list.Items) == 0 {
-		c.say("There are no Snapshots. Snapshots in a bucket appear once a pod in the namespace uses that bucket's class.")
+		c.printLine("There are no Snapshots. Snapshots in a bucket appear once a pod in the namespace uses that bucket's class.")
 		return nil
 	}
 	at := func(o v1alpha1.Snapshot) time.Time { return cmp.Or(o.Status.Time, o.CreationTimestamp).UTC() }
@@ -93,12 +93,12 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 	if err := c.annotate(ctx, o, v1alpha1.AnnotationDeleteData, "true"); err != nil {
 		return err
 	}
-	uid, failed, said := o.UID, o.Status.Phase == v1alpha1.SnapshotFailed, o.Status.Message
+	uid, failed, reported := o.UID, o.Status.Phase == v1alpha1.SnapshotFailed, o.Status.Message
 	gone, err := await(ctx, 90*time.Second, func() (bool, error) {
 		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
-		if o.UID == uid && o.Status.Message != said {
-			said = o.Status.Message
-			c.say("%s: %s; the controller keeps trying even if this command exits", name, said)
+		if o.UID == uid && o.Status.Message != reported {
+			reported = o.Status.Message
+			c.printLine("%s: %s; the controller keeps trying even if this command exits", name, reported)
 		}
 		return apierrors.IsNotFound(err) || o.UID != uid, client.IgnoreNotFound(err)
 	})
@@ -108,6 +108,6 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 	if failed {
 		name = "the failed " + name
 	}
-	c.say("%s is deleted", name)
+	c.printLine("%s is deleted", name)
 	return nil
 }

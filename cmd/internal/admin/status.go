@@ -112,13 +112,13 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		if m.Lost {
 			r.State = status.Lost
 		} else if s != nil {
-			said := s.Replica(o, m)
-			r.State, r.MatchIndex, r.Missing, r.Full = cmp.Or(said.State, status.Offline), said.Applied, said.Missing, said.Full
-			r.CatchUp = said.CatchUp
+			reported := s.Replica(o, m)
+			r.State, r.MatchIndex, r.Missing, r.Full = cmp.Or(reported.State, status.Offline), reported.Applied, reported.Missing, reported.Full
+			r.CatchUp = reported.CatchUp
 			if s.Diagnose(o, m).Cause == rules.CausePluginSilent {
 				r.State = stateUnknown
 			}
-			v.Log = cmp.Or(v.Log, said.Log)
+			v.Log = cmp.Or(v.Log, reported.Log)
 		}
 		v.Replicas = append(v.Replicas, r)
 	}
@@ -140,7 +140,7 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 
 func (c *Cluster) printStatus(all []VolumeStatus) error {
 	if len(all) == 0 {
-		c.say("no volumes in %s", cmp.Or(c.Namespace, "any namespace"))
+		c.printLine("no volumes in %s", cmp.Or(c.Namespace, "any namespace"))
 		return nil
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)

@@ -27,7 +27,7 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 	if err != nil {
 		return err
 	}
-	if err := c.awaitCopies(ctx, s, o); err != nil {
+	if err := c.awaitInSync(ctx, s, o); err != nil {
 		return err
 	}
 	request := strconv.FormatInt(time.Now().UnixNano(), 36)
@@ -39,7 +39,7 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 	}
 	var verdict *health.Verdict
 	_, err = await(ctx, limit, func() (bool, error) {
-		err := c.askNodes(ctx, s)
+		err := c.fetchReports(ctx, s)
 		for _, m := range o.Status.Members {
 			if v := s.Replica(o, m).Verdict; v != nil && v.Request == request {
 				verdict = v
@@ -59,19 +59,19 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 		}
 		return fmt.Errorf("%s: the replicas differ or could not all be compared: %s", name, problems)
 	}
-	c.say("%s: all replicas are the same at log position %d", name, verdict.Index)
+	c.printLine("%s: all replicas are the same at log position %d", name, verdict.Index)
 	if scrub {
-		c.say("all content was read; blocks repaired: %d", verdict.Healed)
+		c.printLine("all content was read; blocks repaired: %d", verdict.Healed)
 	}
 	return nil
 }
 
 // awaitCopies fails if a copy stays out of sync for longer than it takes to change hands when a pod ends.
-func (c *Cluster) awaitCopies(ctx context.Context, s *rules.State, o *v1alpha1.VolumeObject) error {
-	const changeOfHands = 20 * time.Second
+func (c *Cluster) awaitInSync(ctx context.Context, s *rules.State, o *v1alpha1.VolumeObject) error {
+	const handoverTimeout = 20 * time.Second
 	var behind []string
-	ok, err := await(ctx, changeOfHands, func() (bool, error) {
-		err := c.askNodes(ctx, s)
+	ok, err := await(ctx, handoverTimeout, func() (bool, error) {
+		err := c.fetchReports(ctx, s)
 		behind = nil
 		for _, r := range statusOf(o, s).Replicas {
 			if r.Role == v1alpha1.RoleVoter && r.State != status.InSync {

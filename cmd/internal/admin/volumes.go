@@ -23,12 +23,12 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 			level = doctor.Stops
 		}
 		if c.Message != "" {
-			e.say(level, about, strings.TrimSuffix(c.Message, rules.SeeDoctor), e.fix(o, c))
+			e.add(level, about, strings.TrimSuffix(c.Message, rules.SeeDoctor), e.fix(o, c))
 		}
 	}
 	if len(e.findings) == before && o.Status.Phase == v1alpha1.VolumeReady { // the object lags by 15 s
 		for _, d := range e.Diagnoses(o) {
-			e.say(doctor.Warns, about, d.String(), cmp.Or(d.Fix, replacedAutomatically))
+			e.add(doctor.Warns, about, d.String(), cmp.Or(d.Fix, replacedAutomatically))
 		}
 	}
 	e.placement(o, about)
@@ -110,10 +110,10 @@ func (e *examination) placement(o *v1alpha1.VolumeObject, about string) {
 	}
 	switch onSpot := on(spot); {
 	case len(members) == 1 && len(on(replacedByUpgrades))+len(onSpot) > 0:
-		e.say(doctor.Warns, about, "its only replica is in a node pool that deletes disks when it replaces nodes",
+		e.add(doctor.Warns, about, "its only replica is in a node pool that deletes disks when it replaces nodes",
 			growCommand(o))
 	case len(members) > 1 && 2*len(onSpot) > len(members):
-		e.say(doctor.Warns, about, "most of its replicas are on spot nodes, which can be reclaimed together and without a drain",
+		e.add(doctor.Warns, about, "most of its replicas are on spot nodes, which can be reclaimed together and without a drain",
 			"give class "+o.Spec.Class+" a nodeSelector for non-spot nodes, then run kubectl remora evacuate for each of: "+
 				strings.Join(onSpot, ", "))
 	}

@@ -30,7 +30,7 @@ type machine struct {
 // Machine looks at this machine, for `remora dev --dir DIR`.
 func Machine(dir string) []Finding {
 	m := machine{root: "/", dir: dir, uid: os.Geteuid()}
-	return []Finding{m.kernel(), m.rights(), m.fuse(), m.timeout(), m.disk(), m.space(), m.memory(), m.hung()}
+	return []Finding{m.kernel(), m.permissions(), m.fuse(), m.timeout(), m.disk(), m.space(), m.memory(), m.hung()}
 }
 
 func (m machine) kernel() Finding {
@@ -45,7 +45,7 @@ func (m machine) kernel() Finding {
 const capSysAdmin = 21
 
 // rights: to mount needs root, and in a container more than that.
-func (m machine) rights() Finding {
+func (m machine) permissions() Finding {
 	if m.uid != 0 {
 		return Finding{Stops, "rights", "mounting requires root", "run it with sudo"}
 	}
@@ -88,7 +88,7 @@ func (m machine) timeout() Finding {
 }
 
 // there is the folder that exists already, of dir and those above it.
-func there(dir string) string {
+func existingAncestor(dir string) string {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
 		return dir
@@ -103,14 +103,14 @@ func there(dir string) string {
 }
 
 func (m machine) disk() Finding {
-	kind, err := host.KindOf(there(m.dir))
-	unusable := unix.Access(there(m.dir)+"/", unix.W_OK) // with the slash, a file is ENOTDIR
+	kind, err := host.KindOf(existingAncestor(m.dir))
+	unusable := unix.Access(existingAncestor(m.dir)+"/", unix.W_OK) // with the slash, a file is ENOTDIR
 	fix := "choose a directory on a local disk: --dir DIR"
 	switch {
 	case err != nil:
 		return Finding{Stops, "disk", err.Error(), fix}
 	case unusable != nil:
-		return Finding{Stops, "disk", "cannot create files in " + there(m.dir) + ": " + unusable.Error(), fix}
+		return Finding{Stops, "disk", "cannot create files in " + existingAncestor(m.dir) + ": " + unusable.Error(), fix}
 	case kind.Volatile:
 		return Finding{Warns, "disk", m.dir + " is " + kind.Name + ": volume data stored there is lost on reboot", fix}
 	case kind.Remote:
@@ -121,7 +121,7 @@ func (m machine) disk() Finding {
 }
 
 func (m machine) space() Finding {
-	s, err := host.SpaceOf(there(m.dir))
+	s, err := host.SpaceOf(existingAncestor(m.dir))
 	fix := "free some space, or choose a directory on another disk: --dir DIR"
 	if err != nil {
 		return Finding{Stops, "space", err.Error(), fix}

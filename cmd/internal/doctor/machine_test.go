@@ -11,7 +11,7 @@ import (
 )
 
 // patient is a machine whose /proc, /sys and /dev are files of the test.
-func patient(t *testing.T, files map[string]string) machine {
+func fakeMachine(t *testing.T, files map[string]string) machine {
 	t.Helper()
 	m := machine{root: t.TempDir(), dir: t.TempDir()}
 	for name, content := range files {
@@ -27,12 +27,12 @@ func TestMachine(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		files map[string]string
-		look  func(machine) Finding
+		check func(machine) Finding
 		level Level
 		text  string // of the fix, or of the finding where nothing has to be done
 	}{
-		{"a container without CAP_SYS_ADMIN", map[string]string{"proc/self/status": "Name:\tx\nCapEff:\t00000000a80425fb\n"}, machine.rights, Stops, "--cap-add SYS_ADMIN"},
-		{"root", map[string]string{"proc/self/status": "CapEff:\t000001ffffffffff\n"}, machine.rights, Fine, "root"},
+		{"a container without CAP_SYS_ADMIN", map[string]string{"proc/self/status": "Name:\tx\nCapEff:\t00000000a80425fb\n"}, machine.permissions, Stops, "--cap-add SYS_ADMIN"},
+		{"root", map[string]string{"proc/self/status": "CapEff:\t000001ffffffffff\n"}, machine.permissions, Fine, "root"},
 		{"no module", nil, machine.fuse, Stops, "modprobe fuse"},
 		{"the device", map[string]string{"dev/fuse": ""}, machine.fuse, Fine, "/dev/fuse"},
 		{"a limit for requests", map[string]string{"proc/sys/fs/fuse/max_request_timeout": "60\n"}, machine.timeout, Warns, "max_request_timeout=0"},
@@ -48,7 +48,7 @@ func TestMachine(t *testing.T) {
 		{"a mount that is served", map[string]string{"proc/self/mountinfo": mount, "sys/fs/fuse/connections/57/waiting": "0\n", "sys/fs/fuse/connections/58/waiting": "9\n"}, machine.hung, Fine, "no request"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := c.look(patient(t, c.files))
+			f := c.check(fakeMachine(t, c.files))
 			require.Equal(t, c.level, f.Level, f)
 			if c.level == Fine {
 				require.Contains(t, f.Text, c.text)
@@ -58,11 +58,11 @@ func TestMachine(t *testing.T) {
 			}
 		})
 	}
-	user := patient(t, nil)
+	user := fakeMachine(t, nil)
 	user.uid = 1000
-	require.Equal(t, Stops, user.rights().Level)
+	require.Equal(t, Stops, user.permissions().Level)
 	require.Equal(t, Warns, machine{root: "/", dir: "/proc/../dev/shm/remora/not/there"}.disk().Level, "a directory on tmpfs")
-	file := filepath.Join(patient(t, map[string]string{"file": ""}).root, "file")
+	file := filepath.Join(fakeMachine(t, map[string]string{"file": ""}).root, "file")
 	for _, dir := range []string{file, file + "/below"} {
 		require.Equal(t, Stops, machine{root: "/", dir: dir}.disk().Level, dir)
 	}

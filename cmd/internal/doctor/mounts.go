@@ -8,20 +8,20 @@ import (
 )
 
 // lookAgain is how long requests must have waited before a mount counts as one that nobody serves.
-const lookAgain = time.Second
+const recheckDelay = time.Second
 
 // hung finds mounts of Remora whose requests wait: whoever touches them waits, too, `df` and `ps` included. Nothing is read from the mounts.
 func (m machine) hung() Finding {
 	before := m.waiting()
 	if len(before) > 0 {
-		time.Sleep(lookAgain) // nothing tells that a request was answered
+		time.Sleep(recheckDelay) // nothing tells that a request was answered
 	}
 	var paths, fixes []string
 	now := m.waiting()
 	for path, connection := range before {
 		if now[path] == connection {
 			paths = append(paths, path)
-			fixes = append(fixes, unhang(path, connection))
+			fixes = append(fixes, hungMountFix(path, connection))
 		}
 	}
 	if len(paths) > 0 {
@@ -34,7 +34,7 @@ func (m machine) hung() Finding {
 
 // unhang returns the fix for a mount whose requests wait. An abort makes applications lose what they
 // have not synced, so it is never the fix for a pod's mount, which is aborted by the node if need be.
-func unhang(path, connection string) string {
+func hungMountFix(path, connection string) string {
 	if strings.Contains(path, "/pods/") && (strings.Contains(path, "/kubernetes.io~csi/") ||
 		strings.Contains(path, "/volume-subpaths/") || strings.Contains(path, "/.mounts/pods/")) {
 		return path + " belongs to a Kubernetes pod: run kubectl remora doctor"

@@ -30,7 +30,7 @@ func Commands(program string, t Target) (top, trace, ui *cobra.Command) {
 	return topCommand(program, t), traceCommand(program, t), uiCommand(program, t)
 }
 
-func none(cmd *cobra.Command, args []string) error {
+func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return fmt.Errorf("%s takes no arguments, but got %q; see %s --help for its flags",
 			cmd.Name(), args[0], cmd.CommandPath())

@@ -15,7 +15,7 @@ import (
 )
 
 func topCommand(program string, t Target) *cobra.Command {
-	w := watching{target: t}
+	w := watchFlags{target: t}
 	var interval time.Duration
 	cmd := &cobra.Command{
 		Use:   "top",
@@ -25,7 +25,7 @@ requests wait for, the response times of peers, and the slowest requests.
 
 docs/tracing.md explains the wait causes. Press Ctrl-C to stop.`,
 		Example: fmt.Sprintf("  %[1]s top\n  %[1]s top -n shop --once --interval 5s -o json", program),
-		Args:    none,
+		Args:    noArgs,
 		PreRunE: w.check,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval < 100*time.Millisecond {
@@ -39,17 +39,17 @@ docs/tracing.md explains the wait causes. Press Ctrl-C to stop.`,
 	return cmd
 }
 
-func (w *watching) top(ctx context.Context, out io.Writer, interval time.Duration) error {
+func (w *watchFlags) top(ctx context.Context, out io.Writer, interval time.Duration) error {
 	sidecars, _, err := w.target.Open(ctx)
 	if err != nil {
 		return err
 	}
 	view := top.Top{Sidecars: sidecars}
-	if _, err := view.Look(ctx); err != nil {
+	if _, err := view.Sample(ctx); err != nil {
 		return err
 	}
-	for waited(ctx, interval) {
-		report, err := view.Look(ctx)
+	for sleep(ctx, interval) {
+		report, err := view.Sample(ctx)
 		if ctx.Err() != nil {
 			break
 		}
@@ -67,26 +67,26 @@ func (w *watching) top(ctx context.Context, out io.Writer, interval time.Duratio
 }
 
 // watching has the flags that top and trace share.
-type watching struct {
+type watchFlags struct {
 	target Target
 	output string
 	once   bool
 }
 
-func (w *watching) flags(cmd *cobra.Command, once string) {
+func (w *watchFlags) flags(cmd *cobra.Command, once string) {
 	w.target.Flags(cmd)
 	cmd.Flags().StringVarP(&w.output, "output", "o", "text", "output `FORMAT`: text or json (one object per line)")
 	cmd.Flags().BoolVar(&w.once, "once", false, once)
 }
 
-func (w *watching) check(*cobra.Command, []string) error {
+func (w *watchFlags) check(*cobra.Command, []string) error {
 	if w.output != "text" && w.output != "json" {
 		return fmt.Errorf("-o %s: unknown output format; allowed: text, json", w.output)
 	}
 	return nil
 }
 
-func (w *watching) print(out io.Writer, v fmt.Stringer) error {
+func (w *watchFlags) print(out io.Writer, v fmt.Stringer) error {
 	if w.output == "json" {
 		return json.NewEncoder(out).Encode(v)
 	}
@@ -95,7 +95,7 @@ func (w *watching) print(out io.Writer, v fmt.Stringer) error {
 }
 
 // waited is false if ctx ended first.
-func waited(ctx context.Context, d time.Duration) bool {
+func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false

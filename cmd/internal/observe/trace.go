@@ -13,7 +13,7 @@ import (
 )
 
 func traceCommand(program string, t Target) *cobra.Command {
-	w := watching{target: t}
+	w := watchFlags{target: t}
 	var slow time.Duration
 	cmd := &cobra.Command{
 		Use:   "trace",
@@ -24,7 +24,7 @@ and then follow new requests.
 Each volume reports its %d slowest requests per second, regardless of its trace rule. Press Ctrl-C
 to stop.`, telemetry.FlightPerSecond),
 		Example: fmt.Sprintf("  %[1]s trace\n  %[1]s trace --slow 250ms --once -o json", program),
-		Args:    none,
+		Args:    noArgs,
 		PreRunE: w.check,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if slow < 0 {
@@ -39,14 +39,14 @@ to stop.`, telemetry.FlightPerSecond),
 	return cmd
 }
 
-func (w *watching) trace(ctx context.Context, out, warnings io.Writer, slow time.Duration) error {
+func (w *watchFlags) trace(ctx context.Context, out, warnings io.Writer, slow time.Duration) error {
 	sidecars, _, err := w.target.Open(ctx)
 	if err != nil {
 		return err
 	}
 	follower := top.Follower{Sidecars: sidecars, AtLeast: slow}
 	var warned map[string]string
-	for again := true; again; again = !w.once && waited(ctx, time.Second) {
+	for again := true; again; again = !w.once && sleep(ctx, time.Second) {
 		requests, unanswered, err := follower.Next(ctx)
 		if ctx.Err() != nil {
 			break

@@ -22,7 +22,7 @@ latency over time, and a breakdown of the slowest requests.
 The printed URL contains a secret token. Press Ctrl-C to stop.`,
 		Example: fmt.Sprintf("  %[1]s ui\n  %[1]s ui -n shop --listen 127.0.0.1:8080 --jaeger http://localhost:16686",
 			program),
-		Args: none,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Sidecars, cfg.Namespace, err = t.Open(cmd.Context()); err != nil {
 				return err

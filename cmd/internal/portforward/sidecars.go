@@ -23,9 +23,9 @@ import (
 )
 
 const (
-	askLimit      = 10 * time.Second
-	listLasts     = 5 * time.Second
-	longestAnswer = 64 << 20
+	requestTimeout   = 10 * time.Second
+	podListTTL       = 5 * time.Second
+	maxResponseBytes = 64 << 20
 )
 
 // Sidecars is safe for concurrent use. A port-forward stays open while it is used.
@@ -60,12 +60,12 @@ func New(config *rest.Config, namespace string) (*Sidecars, error) {
 func (s *Sidecars) list(ctx context.Context) ([]pod, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.listed) < listLasts {
+	if time.Since(s.listed) < podListTTL {
 		return s.pods, nil
 	}
 	var all corev1.PodList
 	err := s.api.Get().Namespace(s.namespace).Resource("pods").Param("fieldSelector", "status.phase=Running").
-		Timeout(askLimit).Do(ctx).Into(&all)
+		Timeout(requestTimeout).Do(ctx).Into(&all)
 	if err != nil {
 		return nil, fmt.Errorf("list the pods of namespace %s: %w", s.namespace, err)
 	}
@@ -128,26 +128,26 @@ func (s *Sidecars) do(ctx context.Context, method, name, path string) ([]byte, e
 	if slices.ContainsFunc(pods, func(p pod) bool { return p.name == name && p.hostNetwork }) {
 		return nil, errors.New("the pod has hostNetwork: true, so its sidecar has no port; its spans are still exported")
 	}
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	q, err := http.NewRequestWithContext(ctx, method, "http://"+url.PathEscape(name)+path, nil)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := s.transport.RoundTrip(q)
+	response, err := s.transport.RoundTrip(q)
 	if err != nil {
 		return nil, err
 	}
-	defer answer.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(answer.Body, longestAnswer))
+	defer response.Body.Close()
+	b, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	var failure struct{ Error string }
 	switch {
-	case answer.StatusCode == http.StatusOK:
+	case response.StatusCode == http.StatusOK:
 		return b, err
 	case json.Unmarshal(b, &failure) == nil:
 		return nil, errors.New(failure.Error)
-	case answer.StatusCode == http.StatusNotFound:
+	case response.StatusCode == http.StatusNotFound:
 		return nil, errors.New("the pod's sidecar is older than this command; upgrade it (docs/upgrade.md)")
 	}
-	return nil, errors.New(answer.Status)
+	return nil, errors.New(response.Status)
 }

@@ -18,8 +18,8 @@ type Finding struct {
 }
 
 const (
-	slowBucket = 15          // of telemetry.Buckets: those above it are slow
-	long       = time.Second // for a request that hangs, and a peer that is silent
+	slowBucket     = 15          // of telemetry.Buckets: those above it are slow
+	stallThreshold = time.Second // for a request that hangs, and a peer that is silent
 )
 
 // Slow is the time above which a request or an answer can be a finding.
@@ -44,7 +44,7 @@ func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 	if v.Errors["ENOSPC"] > 0 {
 		all = append(all, Finding{Cause: "full", Text: "the volume or one of its disks is full: writes fail with ENOSPC"})
 	}
-	if f := v.InFlight; f.Oldest >= long {
+	if f := v.InFlight; f.Oldest >= stallThreshold {
 		text := fmt.Sprintf("a request hangs: %s, for %s", f.OldestOp, Short(f.Oldest))
 		if why := causeTexts[f.OldestWaitsFor]; why != "" {
 			text += "; " + why
@@ -66,7 +66,7 @@ func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 
 func (p Peer) finding(v Volume) (f Finding, found bool) {
 	// Peers are asked only when something changes: one is silent if another went on answering.
-	answersOn := func(o Peer) bool { return o.Answers > 2 && p.Silent-o.Silent >= long }
+	answersOn := func(o Peer) bool { return o.Answers > 2 && p.Silent-o.Silent >= stallThreshold }
 	switch {
 	case p.Answers == 0 && (slices.ContainsFunc(v.Peers, answersOn) || v.syncHangs()):
 		f.Cause, f.Text = "peer_silent", fmt.Sprintf("the peer on %s has not responded for %s", p.Node, Short(p.Silent))
@@ -81,7 +81,9 @@ func (p Peer) finding(v Volume) (f Finding, found bool) {
 	return f, f.Cause != ""
 }
 
-func (v Volume) syncHangs() bool { return v.InFlight.OldestOp == "fsync" && v.InFlight.Oldest >= long }
+func (v Volume) syncHangs() bool {
+	return v.InFlight.OldestOp == "fsync" && v.InFlight.Oldest >= stallThreshold
+}
 
 // Causes are those with at least a hundredth of the time, the largest first.
 func (v Volume) Causes() []string {

@@ -85,12 +85,12 @@ type Top struct {
 }
 
 // Look reports what has happened since the last look, or else since each sidecar began.
-func (t *Top) Look(ctx context.Context) (Report, error) {
+func (t *Top) Sample(ctx context.Context) (Report, error) {
 	pods, err := t.Sidecars.Pods(ctx)
 	if err != nil {
 		return Report{}, err
 	}
-	now, unanswered := askAll[telemetry.Activity](ctx, t.Sidecars, pods, "/activity")
+	now, unanswered := getAll[telemetry.Activity](ctx, t.Sidecars, pods, "/activity")
 	r, answered := Report{Volumes: []Volume{}}, slices.Sorted(maps.Keys(now))
 	for _, pod := range answered {
 		for _, a := range now[pod] {
@@ -160,7 +160,7 @@ func shares(before, now map[string]time.Duration) map[string]float64 {
 // slowest returns up to n requests of each pod, the slowest first, and why pods did not answer.
 func slowest(ctx context.Context, s Sidecars, pods []string, last time.Duration, n int) ([]Request, map[string]string) {
 	query := url.Values{"last": {last.String()}, "slowest": {fmt.Sprint(n)}}
-	byPod, unanswered := askAll[telemetry.Request](ctx, s, pods, "/traces?"+query.Encode())
+	byPod, unanswered := getAll[telemetry.Request](ctx, s, pods, "/traces?"+query.Encode())
 	all := []Request{}
 	for _, pod := range pods {
 		for _, q := range byPod[pod] {
@@ -172,7 +172,7 @@ func slowest(ctx context.Context, s Sidecars, pods []string, last time.Duration,
 }
 
 // askAll gets a list from each pod, or why not.
-func askAll[T any](ctx context.Context, s Sidecars, pods []string, path string) (map[string][]T, map[string]string) {
+func getAll[T any](ctx context.Context, s Sidecars, pods []string, path string) (map[string][]T, map[string]string) {
 	lists, unanswered := map[string][]T{}, map[string]string{}
 	var mu sync.Mutex
 	var all sync.WaitGroup

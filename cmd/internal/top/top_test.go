@@ -64,8 +64,8 @@ func (p *pods) fsync(peer uint64, took time.Duration) {
 func TestTop(t *testing.T) {
 	p := new(pods).start(t)
 	view := top.Top{Sidecars: p}
-	look := func() string {
-		r, err := view.Look(t.Context())
+	sample := func() string {
+		r, err := view.Sample(t.Context())
 		require.NoError(t, err)
 		return r.String()
 	}
@@ -74,10 +74,10 @@ func TestTop(t *testing.T) {
 	}
 	p.begin(telemetry.OpWrite).End(int32(syscall.ENOSPC))
 	p.begin(telemetry.OpLookup).End(int32(syscall.ENOENT))
-	require.Contains(t, look(), "waits for: peer_disk 100%\n"+
+	require.Contains(t, sample(), "waits for: peer_disk 100%\n"+
 		"  ! the volume or one of its disks is full: writes fail with ENOSPC\n  failed with ENOSPC: 1\n  fsync ")
 	p.now += 40e9
-	require.Contains(t, look(), "data-db-0 (pod db-0)  idle\n")
+	require.Contains(t, sample(), "data-db-0 (pod db-0)  idle\n")
 
 	defer p.begin(telemetry.OpRead).End(0)
 	p.fsync(1, 2*time.Second)
@@ -94,10 +94,10 @@ data-db-0 (pod db-0)  waits for: peer 100%
 
 slowest of the last 30s:
   00:00:43.000Z data-db-0 fsync 2s waited_for=peer inode=42 pid=812
-`, look())
+`, sample())
 
 	p.start(t).fsync(1, time.Second)
-	require.Contains(t, look(), "\n  fsync            1.0/s", "a new sidecar counts from 0")
+	require.Contains(t, sample(), "\n  fsync            1.0/s", "a new sidecar counts from 0")
 }
 
 func TestFollower(t *testing.T) {
@@ -137,7 +137,7 @@ func TestFindings(t *testing.T) {
 		p := new(pods).start(t)
 		p.fsync(2, time.Millisecond)
 		view := top.Top{Sidecars: p}
-		_, err := view.Look(t.Context())
+		_, err := view.Sample(t.Context())
 		require.NoError(t, err)
 		for range 500 {
 			p.fsync(1, 3*time.Millisecond)
@@ -145,7 +145,7 @@ func TestFindings(t *testing.T) {
 			late.Start, late.End = p.now+answer.Start, p.now
 			p.v.Part(p.v.Commit(p.now, p.now, 1, 1, p.seq, p.seq, nil), late)
 		}
-		r, err := view.Look(t.Context())
+		r, err := view.Sample(t.Context())
 		require.NoError(t, err)
 		found := ""
 		for _, f := range r.Volumes[0].Findings {
@@ -163,7 +163,7 @@ func TestAHangNamesTheBucket(t *testing.T) {
 	require.NoError(t, io.Fetch(t.Context(), 1, func(ctx context.Context) error {
 		telemetry.FetchedFromBucket(ctx)
 		p.now += 13e9
-		r, err := (&top.Top{Sidecars: p}).Look(ctx)
+		r, err := (&top.Top{Sidecars: p}).Sample(ctx)
 		require.Contains(t, r.String(), "! a request hangs: read, for 13s; reads wait for the bucket\n")
 		return err
 	}))

@@ -48,10 +48,10 @@ type Server struct {
 	http      *http.Server
 	serving   sync.WaitGroup
 
-	mu     sync.Mutex // held while sidecars are asked
-	top    top.Top
-	last   overview
-	looked time.Time
+	mu        sync.Mutex // held while sidecars are asked
+	top       top.Top
+	last      overview
+	sampledAt time.Time
 }
 
 //go:embed page.html page.css
@@ -103,7 +103,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	v := view{Namespace: s.cfg.Namespace, Jaeger: s.cfg.Jaeger, Name: r.FormValue("volume")}
 	v.Paused = r.URL.Query().Has("paused")
 	code := http.StatusOK
-	if v.Overview, v.Problem = s.look(r.Context()); v.Problem != nil {
+	if v.Overview, v.Problem = s.sample(r.Context()); v.Problem != nil {
 		code = http.StatusBadGateway
 	} else if v.Name != "" {
 		if v.Detail, v.Problem = s.detail(r.Context(), v.Overview, v.Name); v.Problem != nil {

@@ -25,11 +25,11 @@ type overview struct {
 
 type volume struct {
 	status.Volume
-	Pod, Node string
-	Now       top.Volume
-	PerSecond float64
-	Copies    []replica
-	Warnings  []string
+	Pod, Node   string
+	Now         top.Volume
+	PerSecond   float64
+	ReplicaRows []replica
+	Warnings    []string
 }
 
 // unknown is the state of a replica about which the user may not ask.
@@ -47,19 +47,19 @@ const (
 	longestInterval  = 15 * time.Second
 )
 
-func (s *Server) look(ctx context.Context) (overview, error) {
+func (s *Server) sample(ctx context.Context) (overview, error) {
 	ctx = context.WithoutCancel(ctx) // others get this answer, too; each question has its own limit
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if age := time.Since(s.looked); age < shortestInterval {
+	if age := time.Since(s.sampledAt); age < shortestInterval {
 		return s.last, nil
 	} else if age > longestInterval {
-		if _, err := s.top.Look(ctx); err != nil {
+		if _, err := s.top.Sample(ctx); err != nil {
 			return overview{}, err
 		}
 		time.Sleep(shortestInterval)
 	}
-	now, err := s.top.Look(ctx)
+	now, err := s.top.Sample(ctx)
 	if err != nil {
 		return overview{}, err
 	}
@@ -67,7 +67,7 @@ func (s *Server) look(ctx context.Context) (overview, error) {
 	if err != nil {
 		return overview{}, err
 	}
-	s.last, s.looked = newOverview(report, now), time.Now()
+	s.last, s.sampledAt = newOverview(report, now), time.Now()
 	return s.last, nil
 }
 
@@ -87,7 +87,7 @@ func newOverview(report status.Report, now top.Report) overview {
 			for _, op := range v.Now.Ops {
 				v.PerSecond += op.PerSecond
 			}
-			v.addCopies(hosted)
+			v.addReplicaRows(hosted)
 			v.addWarnings()
 			o.Volumes, o.Warned = append(o.Volumes, v), o.Warned+min(len(v.Warnings), 1)
 			o.Used, o.Size, o.PerSecond = o.Used+v.Used, o.Size+v.Size, o.PerSecond+v.PerSecond
@@ -98,7 +98,7 @@ func newOverview(report status.Report, now top.Report) overview {
 }
 
 // addCopies believes the process that serves a replica, where that has answered.
-func (v *volume) addCopies(hosted map[string]status.Hosted) {
+func (v *volume) addReplicaRows(hosted map[string]status.Hosted) {
 	for _, st := range v.Replicas {
 		r := replica{Replica: st}
 		if h, ok := hosted[r.ID]; ok && r.State != status.Lost {
@@ -109,9 +109,9 @@ func (v *volume) addCopies(hosted map[string]status.Hosted) {
 		if i := slices.IndexFunc(v.Now.Peers, func(p top.Peer) bool { return p.Node == r.Node }); i >= 0 {
 			r.Peer = v.Now.Peers[i]
 		}
-		v.Copies = append(v.Copies, r)
+		v.ReplicaRows = append(v.ReplicaRows, r)
 	}
-	slices.SortStableFunc(v.Copies, func(a, b replica) int { return cmp.Compare(a.Node, b.Node) })
+	slices.SortStableFunc(v.ReplicaRows, func(a, b replica) int { return cmp.Compare(a.Node, b.Node) })
 }
 
 func (v *volume) addWarnings() {
@@ -121,7 +121,7 @@ func (v *volume) addWarnings() {
 	for _, f := range v.Now.Findings {
 		v.Warnings = append(v.Warnings, f.Text)
 	}
-	for _, r := range v.Copies {
+	for _, r := range v.ReplicaRows {
 		if r.Node == "" {
 			v.Warnings = append(v.Warnings, "a replica is "+r.State)
 		} else if r.State != status.InSync && r.State != unknown {

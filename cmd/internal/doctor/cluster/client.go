@@ -14,14 +14,14 @@ import (
 )
 
 // patience bounds one question to the API server.
-const patience = 15 * time.Second
+const requestTimeout = 15 * time.Second
 
 // api asks the API server by path.
 type api struct{ rest.Interface }
 
 func connect(cfg *rest.Config) (api, error) {
 	cfg = rest.CopyConfig(cfg)
-	cfg.UserAgent, cfg.Timeout = "remora-doctor", patience
+	cfg.UserAgent, cfg.Timeout = "remora-doctor", requestTimeout
 	cfg.NegotiatedSerializer = scheme.Codecs.WithoutConversion()
 	c, err := rest.UnversionedRESTClientFor(cfg)
 	return api{c}, err

@@ -29,11 +29,11 @@ const (
 	// reinstall restores a missing part. Applying the manifests over a Helm release would reset its values.
 	reinstall = "install Remora again the way it was installed: helm upgrade --reuse-values, or " + install
 	// oldest is the first Kubernetes with native sidecars; the manifests as they are need the second one.
-	oldest, whole = 28, 30
+	oldestSupported, fullySupported = 28, 30
 )
 
 // patient looks at one cluster.
-type patient struct {
+type checker struct {
 	api
 	namespace    string // where Remora is installed
 	privileged   bool   // sidecars make their mounts, and no node has a plugin
@@ -43,82 +43,82 @@ type patient struct {
 }
 
 // Look answers what it finds in a cluster.
-func Look(ctx context.Context, cfg *rest.Config) ([]doctor.Finding, error) {
+func Check(ctx context.Context, cfg *rest.Config) ([]doctor.Finding, error) {
 	a, err := connect(cfg)
 	if err != nil {
 		return nil, err
 	}
-	p := &patient{api: a, namespace: "remora-system", webhookPort: 9443}
+	p := &checker{api: a, namespace: "remora-system", webhookPort: 9443}
 	if !p.version(ctx) {
 		return p.all, nil
 	}
-	if p.definitions(ctx) && p.webhook(ctx) && !p.privileged {
+	if p.crds(ctx) && p.webhook(ctx) && !p.privileged {
 		p.nodes(ctx)
 	}
 	p.namespaces(ctx)
 	return p.all, nil
 }
 
-func (p *patient) say(level doctor.Level, about, text, fix string) {
+func (p *checker) report(level doctor.Level, about, text, fix string) {
 	p.all = append(p.all, doctor.Finding{Level: level, About: about, Text: text, Fix: fix})
 }
 
 // unread tells that a question had no answer: mostly the user has no right to ask.
-func (p *patient) unread(about string, err error) {
+func (p *checker) reportUnreadable(about string, err error) {
 	fix := "check the API server (kubectl get --raw /readyz), and run the check again"
 	if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
 		fix = "use a kubeconfig with permission to read this resource"
 	}
-	p.say(doctor.Warns, about, "cannot be checked: "+err.Error(), fix)
+	p.report(doctor.Warns, about, "cannot be checked: "+err.Error(), fix)
 }
 
-func (p *patient) version(ctx context.Context) bool {
+func (p *checker) version(ctx context.Context) bool {
 	var v version.Info
 	if _, err := p.read(ctx, "/version", &v); err != nil {
-		p.say(doctor.Stops, "API server", err.Error(), "check the address and the user in the kubeconfig: kubectl version")
+		p.report(doctor.Stops, "API server", err.Error(), "check the address and the user in the kubeconfig: kubectl version")
 		return false
 	}
 	minor, err := strconv.Atoi(strings.TrimRight(v.Minor, "+"))
 	switch {
-	case err == nil && v.Major == "1" && minor < oldest:
-		p.say(doctor.Stops, "Kubernetes", v.GitVersion+" has no native sidecars", fmt.Sprintf("upgrade the cluster to 1.%d or newer", whole))
-	case err == nil && v.Major == "1" && minor < whole:
-		p.say(doctor.Warns, "Kubernetes", v.GitVersion+" does not support all of the manifests",
-			"see docs/requirements.md for what to omit; or upgrade to 1."+strconv.Itoa(whole))
+	case err == nil && v.Major == "1" && minor < oldestSupported:
+		p.report(doctor.Stops, "Kubernetes", v.GitVersion+" has no native sidecars", fmt.Sprintf("upgrade the cluster to 1.%d or newer", fullySupported))
+	case err == nil && v.Major == "1" && minor < fullySupported:
+		p.report(doctor.Warns, "Kubernetes", v.GitVersion+" does not support all of the manifests",
+			"see docs/requirements.md for what to omit; or upgrade to 1."+strconv.Itoa(fullySupported))
 	default:
-		p.say(doctor.Fine, "Kubernetes", v.GitVersion, "")
+		p.report(doctor.Fine, "Kubernetes", v.GitVersion, "")
 	}
 	return true
 }
 
 // definitions tells whether Remora is installed at all.
-func (p *patient) definitions(ctx context.Context) bool {
+func (p *checker) crds(ctx context.Context) bool {
 	for _, name := range []string{"volumes.remora.dev", "volumeclasses.remora.dev"} {
 		var object metav1.PartialObjectMetadata
 		found, err := p.read(ctx, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/"+name, &object)
 		if err != nil {
-			p.unread("definitions", err)
+			p.reportUnreadable("definitions", err)
 			return true
 		}
 		if !found {
-			p.say(doctor.Stops, "definitions", "the CRD "+name+" is missing: Remora is not installed, or only partly", install)
+			p.report(doctor.Stops, "definitions", "the CRD "+name+" is missing: Remora is not installed, or only partly", install)
 			return false
 		}
 	}
-	p.say(doctor.Fine, "definitions", "the Volume and VolumeClass CRDs are installed", "")
+	p.report(doctor.Fine, "definitions", "the Volume and VolumeClass CRDs are installed", "")
 	return true
 }
 
 // webhook looks at the configuration and at the servers. Whether the API server reaches them is tried by namespaces.
-func (p *patient) webhook(ctx context.Context) bool {
+func (p *checker) webhook(ctx context.Context) bool {
 	var hooks admissionv1.MutatingWebhookConfiguration
 	found, err := p.read(ctx, "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/remora", &hooks)
 	if err != nil {
-		p.unread("webhook", err)
+		p.reportUnreadable("webhook", err)
 		return true
 	}
 	if !found {
-		p.say(doctor.Stops, "webhook", "the MutatingWebhookConfiguration is missing: pods get no volumes", reinstall)
+		p.report(doctor.Stops, "webhook", "the MutatingWebhookConfiguration is missing: pods get no volumes", reinstall)
 		return false
 	}
 	for _, h := range hooks.Webhooks {
@@ -126,7 +126,7 @@ func (p *patient) webhook(ctx context.Context) bool {
 			p.namespace = service.Namespace
 		}
 		if len(h.ClientConfig.CABundle) == 0 {
-			p.say(doctor.Stops, "webhook", h.Name+" has no certificate authority, so the API server cannot trust the webhook",
+			p.report(doctor.Stops, "webhook", h.Name+" has no certificate authority, so the API server cannot trust the webhook",
 				"see why: kubectl -n "+p.namespace+" logs deployment/remora-webhook; with the overlay cert-manager: kubectl -n cert-manager get pods")
 			return true
 		}
@@ -144,19 +144,19 @@ func (p *patient) webhook(ctx context.Context) bool {
 	p.webhookReady = server.Status.ReadyReplicas > 0
 	switch {
 	case err != nil:
-		p.unread("webhook", err)
+		p.reportUnreadable("webhook", err)
 	case !found:
-		p.say(doctor.Stops, "webhook", "its Deployment is missing: annotated pods are refused", reinstall)
+		p.report(doctor.Stops, "webhook", "its Deployment is missing: annotated pods are refused", reinstall)
 	case server.Status.ReadyReplicas == 0:
-		p.say(doctor.Stops, "webhook", "no server is ready: annotated pods are refused", "see why: kubectl -n "+p.namespace+" describe pods -l app.kubernetes.io/name=remora-webhook")
+		p.report(doctor.Stops, "webhook", "no server is ready: annotated pods are refused", "see why: kubectl -n "+p.namespace+" describe pods -l app.kubernetes.io/name=remora-webhook")
 	default:
-		p.say(doctor.Fine, "webhook", fmt.Sprintf("%d of %d servers are ready", server.Status.ReadyReplicas, server.Status.Replicas), "")
+		p.report(doctor.Fine, "webhook", fmt.Sprintf("%d of %d servers are ready", server.Status.ReadyReplicas, server.Status.Replicas), "")
 	}
 	return true
 }
 
 // nodes finds those on which no pod gets a volume.
-func (p *patient) nodes(ctx context.Context) {
+func (p *checker) nodes(ctx context.Context) {
 	var nodes corev1.NodeList
 	var drivers storagev1.CSINodeList
 	_, err := p.read(ctx, "/api/v1/nodes", &nodes)
@@ -164,7 +164,7 @@ func (p *patient) nodes(ctx context.Context) {
 		_, err = p.read(ctx, "/apis/storage.k8s.io/v1/csinodes", &drivers)
 	}
 	if err != nil {
-		p.unread("nodes", err)
+		p.reportUnreadable("nodes", err)
 		return
 	}
 	var without []string
@@ -178,7 +178,7 @@ func (p *patient) nodes(ctx context.Context) {
 		}
 		linux++
 		if release := n.Status.NodeInfo.KernelVersion; host.ReleaseBefore(release, 5, 10) {
-			p.say(doctor.Warns, "node "+n.Name, "has Linux "+release+", and volumes need 5.10 or newer",
+			p.report(doctor.Warns, "node "+n.Name, "has Linux "+release+", and volumes need 5.10 or newer",
 				"upgrade its kernel, or keep pods off the node: kubectl cordon "+n.Name)
 		}
 		if !slices.ContainsFunc(drivers.Items, func(c storagev1.CSINode) bool {
@@ -188,18 +188,18 @@ func (p *patient) nodes(ctx context.Context) {
 		}
 	}
 	if linux == 0 {
-		p.say(doctor.Stops, "nodes", "no Linux node is ready", "see why: kubectl describe nodes")
+		p.report(doctor.Stops, "nodes", "no Linux node is ready", "see why: kubectl describe nodes")
 		return
 	}
 	if len(without) == 0 {
-		p.say(doctor.Fine, "nodes", fmt.Sprintf("the node plugin is registered on all %d ready nodes", linux), "")
+		p.report(doctor.Fine, "nodes", fmt.Sprintf("the node plugin is registered on all %d ready nodes", linux), "")
 		return
 	}
 	level := doctor.Warns
 	if len(without) == linux {
 		level = doctor.Stops
 	}
-	p.say(level, "nodes", "pods with volumes do not start on "+strings.Join(without, ", ")+": the node plugin is not registered there",
+	p.report(level, "nodes", "pods with volumes do not start on "+strings.Join(without, ", ")+": the node plugin is not registered there",
 		"see why: kubectl -n "+p.namespace+" get pods -o wide -l app.kubernetes.io/name=remora-node; "+
 			"tainted nodes need tolerations, and a non-default kubelet directory needs its Kustomize component (docs/node.md)")
 }
@@ -214,15 +214,15 @@ func down(n corev1.Node) bool {
 const saveFirst = "; the volumes start empty, so save what the pods have written first (kubectl cp)"
 
 // namespaces finds pods that ask for volumes and have none, and tries one pod where volumes may be asked for.
-func (p *patient) namespaces(ctx context.Context) {
+func (p *checker) namespaces(ctx context.Context) {
 	var spaces corev1.NamespaceList
 	if _, err := p.read(ctx, "/api/v1/namespaces", &spaces); err != nil {
-		p.unread("namespaces", err)
+		p.reportUnreadable("namespaces", err)
 		return
 	}
 	var pods corev1.PodList
 	if _, err := p.read(ctx, "/api/v1/pods", &pods); err != nil {
-		p.unread("pods", err)
+		p.reportUnreadable("pods", err)
 	}
 	var in []string
 	for _, s := range spaces.Items {
@@ -237,17 +237,17 @@ func (p *patient) namespaces(ctx context.Context) {
 		switch {
 		case len(names) == 0:
 		case !opted:
-			p.say(doctor.Stops, "namespace "+s.Name,
+			p.report(doctor.Stops, "namespace "+s.Name,
 				"pods request volumes but have none, because the namespace lacks the label: "+strings.Join(names, ", "),
 				fmt.Sprintf("kubectl label namespace %s %s=enabled --overwrite, then restart their workloads (kubectl -n %[1]s rollout restart ...)", s.Name, optIn)+saveFirst)
 		default:
-			p.say(doctor.Stops, "namespace "+s.Name,
+			p.report(doctor.Stops, "namespace "+s.Name,
 				"pods request volumes but have none, because they are older than the label or the webhook: "+strings.Join(names, ", "),
 				fmt.Sprintf("restart their workloads: kubectl -n %s rollout restart ...", s.Name)+saveFirst)
 		}
 	}
 	if len(in) == 0 {
-		p.say(doctor.Warns, "namespaces", "no active namespace has the label "+optIn+"=enabled: no pod gets volumes",
+		p.report(doctor.Warns, "namespaces", "no active namespace has the label "+optIn+"=enabled: no pod gets volumes",
 			"kubectl label namespace NAME "+optIn+"=enabled")
 		return
 	}

@@ -33,7 +33,7 @@ func installed() map[string]string {
 }
 
 // look has the doctor look at a cluster that answers like this, and gives back what is not fine.
-func look(t *testing.T, answers map[string]string) []doctor.Finding {
+func check(t *testing.T, answers map[string]string) []doctor.Finding {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		key := r.URL.Path
@@ -64,7 +64,7 @@ func look(t *testing.T, answers map[string]string) []doctor.Finding {
 users: [{name: u, user: {}}], clusters: [{name: c, cluster: {server: "`+server.URL+`"}}]}`), 0o600))
 	cfg, err := clientcmd.BuildConfigFromFlags("", config)
 	require.NoError(t, err)
-	all, err := Look(t.Context(), cfg)
+	all, err := Check(t.Context(), cfg)
 	require.NoError(t, err)
 	require.NotEmpty(t, all)
 	var bad []doctor.Finding
@@ -76,8 +76,8 @@ users: [{name: u, user: {}}], clusters: [{name: c, cluster: {server: "`+server.U
 	return bad
 }
 
-func TestLook(t *testing.T) {
-	require.Empty(t, look(t, installed()))
+func TestCheck(t *testing.T) {
+	require.Empty(t, check(t, installed()))
 	const asks = `{"items":[{"metadata":{"name":"labelled","namespace":"%[1]s",` +
 		`"labels":{"remora.dev/inject":"false"},"annotations":{"remora.dev/volumes":"data"}}},` +
 		`{"metadata":{"name":"db-0","namespace":"%[1]s","annotations":{"remora.dev/volumes":"data"}}},` +
@@ -113,7 +113,7 @@ func TestLook(t *testing.T) {
 			if answers[c.path] = c.answer; c.answer == "" {
 				delete(answers, c.path)
 			}
-			bad := look(t, answers)
+			bad := check(t, answers)
 			require.Len(t, bad, 1, "%+v", bad)
 			require.Equal(t, c.level, bad[0].Level)
 			require.Contains(t, bad[0].Text, c.text)
@@ -126,9 +126,9 @@ func TestLook(t *testing.T) {
 		answers[hooks] = `{"webhooks":[{"name":"pods.remora.dev","clientConfig":{"caBundle":"eA==","service":{"namespace":"storage"}}}]}`
 		answers[fmt.Sprintf(server, "storage")] = answers[fmt.Sprintf(server, "remora-system")]
 		delete(answers, fmt.Sprintf(server, "remora-system"))
-		require.Empty(t, look(t, answers))
+		require.Empty(t, check(t, answers))
 		answers["/apis/storage.k8s.io/v1/csinodes"] = `{"items":[]}`
-		bad := look(t, answers)
+		bad := check(t, answers)
 		require.Len(t, bad, 1)
 		require.Contains(t, bad[0].Fix, "kubectl -n storage get pods")
 	})
@@ -136,8 +136,8 @@ func TestLook(t *testing.T) {
 		answers := installed()
 		answers["/apis/storage.k8s.io/v1/csinodes"] = `{"items":[]}`
 		answers["/apis/apps/v1/namespaces/remora-system/deployments/remora-webhook"] = `{"spec":{"template":{"spec":{"containers":[{"args":["webhook","--mode=privileged"]}]}}},"status":{"replicas":2,"readyReplicas":2}}`
-		require.Empty(t, look(t, answers))
+		require.Empty(t, check(t, answers))
 	})
-	_, err := Look(t.Context(), &rest.Config{TLSClientConfig: rest.TLSClientConfig{CAFile: "/not/there"}})
+	_, err := Check(t.Context(), &rest.Config{TLSClientConfig: rest.TLSClientConfig{CAFile: "/not/there"}})
 	require.ErrorContains(t, err, "/not/there")
 }

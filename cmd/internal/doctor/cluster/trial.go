@@ -22,7 +22,7 @@ const maxTrials = 5
 // tryPods creates an annotated pod as a dry run, which shows whether the API server reaches the
 // webhook. A rejection that has nothing to do with Remora, such as by a quota, a policy or a
 // namespace that is being deleted, shows nothing: then the next namespace is tried.
-func (p *patient) tryPods(ctx context.Context, namespaces []string) {
+func (p *checker) tryPods(ctx context.Context, namespaces []string) {
 	var unrelated error
 	for _, namespace := range namespaces[:min(len(namespaces), maxTrials)] {
 		about := "a pod in " + namespace
@@ -30,15 +30,15 @@ func (p *patient) tryPods(ctx context.Context, namespaces []string) {
 		err := p.try(ctx, "/api/v1/namespaces/"+namespace+"/pods", trialPod(), &made)
 		switch {
 		case err == nil && slices.ContainsFunc(made.Spec.InitContainers, isSidecar):
-			p.say(doctor.Fine, about, "would get its volume", "")
+			p.report(doctor.Fine, about, "would get its volume", "")
 		case err == nil:
-			p.say(doctor.Stops, about, "would get no sidecar, although it requests a volume",
+			p.report(doctor.Stops, about, "would get no sidecar, although it requests a volume",
 				"make sure that the webhook's namespaceSelector matches this namespace: "+
 					"kubectl get mutatingwebhookconfiguration remora -o yaml")
 		case callFailed.MatchString(err.Error()):
-			p.say(doctor.Stops, about, "would be refused: "+err.Error(), p.callFix(err.Error()))
+			p.report(doctor.Stops, about, "would be refused: "+err.Error(), p.callFix(err.Error()))
 		case denied.MatchString(err.Error()): // by a class's size limits, for example
-			p.say(doctor.Warns, about, "with a volume of 1Gi would be rejected by Remora's webhook: "+err.Error(),
+			p.report(doctor.Warns, about, "with a volume of 1Gi would be rejected by Remora's webhook: "+err.Error(),
 				"if the namespace is meant to allow such a pod, apply the fix in the message")
 		default:
 			unrelated = fmt.Errorf("in namespace %s: %w", namespace, err)
@@ -50,7 +50,7 @@ func (p *patient) tryPods(ctx context.Context, namespaces []string) {
 	if apierrors.IsForbidden(unrelated) && strings.Contains(unrelated.Error(), "cannot create resource") {
 		fix = "use a kubeconfig that may create pods; the check creates none"
 	}
-	p.say(doctor.Warns, "webhook", "could not be tested, because the test pod was rejected "+unrelated.Error(), fix)
+	p.report(doctor.Warns, "webhook", "could not be tested, because the test pod was rejected "+unrelated.Error(), fix)
 }
 
 // The API server passes on webhook errors as text only.
@@ -60,7 +60,7 @@ var (
 )
 
 // callFix returns the fix for the API server's failure to call the webhook.
-func (p *patient) callFix(message string) string {
+func (p *checker) callFix(message string) string {
 	has := func(texts ...string) bool {
 		return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(message, text) })
 	}

@@ -33,14 +33,14 @@ func TestOnlyATimeoutOfOurWebhookSuggestsAFirewall(t *testing.T) {
 		answers["/apis/apps/v1/namespaces/remora-system/deployments/remora-webhook"] = `{"status":{"readyReplicas":2},` +
 			`"spec":{"template":{"spec":{"containers":[{"ports":[{"name":"webhook","containerPort":10250}]}]}}}}`
 		answers["POST /api/v1/namespaces/shop/pods"] = c.answer
-		bad := look(t, answers)
+		bad := check(t, answers)
 		require.Len(t, bad, 1, c.answer)
 		require.Equal(t, c.level, bad[0].Level, c.answer)
 		require.Contains(t, bad[0].Fix, c.fix, c.answer)
 	}
 }
 
-func TestNamespacesThatTakeNoPodsArePassedOver(t *testing.T) {
+func TestSkipsNamespacesThatRejectPods(t *testing.T) {
 	const label, deleted = `"labels":{"remora.dev/injection":"enabled"}`, `"deletionTimestamp":"2020-01-01T00:00:00Z"`
 	answers := installed()
 	answers["/api/v1/namespaces"] = `{"items":[{"metadata":{"name":"old",` + label + `,` + deleted + `}},` +
@@ -48,5 +48,5 @@ func TestNamespacesThatTakeNoPodsArePassedOver(t *testing.T) {
 	answers["/api/v1/pods"] = `{"items":[{"metadata":{"name":"p","namespace":"old","annotations":{"remora.dev/volumes":"data"}}}]}`
 	answers["POST /api/v1/namespaces/old/pods"] = failure(403, "Forbidden", "it is being terminated")
 	answers["POST /api/v1/namespaces/quota/pods"] = failure(403, "Forbidden", "exceeded quota")
-	require.Empty(t, look(t, answers))
+	require.Empty(t, check(t, answers))
 }
