@@ -11,12 +11,14 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// checkMode refuses another mode or file system for a block volume. Whether a volume has files, only its sidecar
-// sees.
+// checkMode rejects a change of mode or file system type for an existing block volume. The opposite
+// change is checked by the sidecar, because only the sidecar can see whether a volume contains
+// files.
 func checkMode(ctx context.Context, p *podSpec, v spec.Volume, l layout) error {
 	object, err := authority.Files{Dir: l.volumes(p.namespace)}.Get(ctx, p.object(v.Name))
 	if err != nil || object.FSType == "" {
-		return nil // a Volume that cannot be read is the sidecar's to report
+		// The sidecar reports an unreadable Volume object.
+		return nil
 	}
 	if err := v.CheckMode(object.Name, object.FSType); err != nil {
 		return fmt.Errorf("pod %s: %w", p.title, err)
@@ -24,7 +26,7 @@ func checkMode(ctx context.Context, p *podSpec, v spec.Volume, l layout) error {
 	return nil
 }
 
-// writeDisks writes a line for each block volume, if there are any.
+// writeDisks writes a table of the block volumes, if there are any.
 func writeDisks(w io.Writer, r status.Report) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	head := "\nBLOCK VOLUME\tFS\tSIZE\tUSED\tDISCARDED\n"

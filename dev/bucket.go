@@ -8,17 +8,19 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// Bucket is an S3 bucket, as far as dev knows it.
+// Bucket is the S3 bucket that dev mode uses for snapshots.
 type Bucket struct {
-	URL string // for people
-	// Check says what is wrong with it. If it only gives no answer, later is true: it may yet come.
+	URL string // for messages
+	// Check returns an error if the bucket is unusable. later is true if the error is temporary,
+	// such as a timeout.
 	Check func(ctx context.Context) (later bool, err error)
 
 	Access  BucketAccess
-	Objects *bucket.Bucket // for schedules
+	Objects *bucket.Bucket // used by snapshot schedules
 }
 
-// checkBucket refuses a bucket that cannot be used, before anything is started. One that does not answer at once is later's business.
+// checkBucket rejects an unusable bucket before any pod starts. If the bucket does not respond
+// within 2 s, checkBucket returns later = true, and the caller keeps checking in the background.
 func (c Config) checkBucket(ctx context.Context) (later bool, err error) {
 	if c.Bucket == nil {
 		return false, nil
@@ -31,10 +33,12 @@ func (c Config) checkBucket(ctx context.Context) (later bool, err error) {
 	return later, nil
 }
 
-// awaitBucket tells when the bucket answers, and if it does not for a while. Volumes do not need it.
+// awaitBucket polls the bucket and logs when it becomes reachable, or when it has been unreachable
+// for a while. Volumes work without the bucket.
 func (s *supervisor) awaitBucket(ctx context.Context) {
 	log := s.cfg.Log.With("bucket", s.cfg.Bucket.URL)
-	warnAt := time.Now().Add(10 * time.Second) // one that is just being started is no trouble
+	// Delay the warning, because the S3 server may still be starting.
+	warnAt := time.Now().Add(10 * time.Second)
 	for {
 		later, err := s.cfg.Bucket.Check(ctx)
 		switch {
@@ -58,7 +62,7 @@ func (s *supervisor) awaitBucket(ctx context.Context) {
 	}
 }
 
-// bucketHint is a line of the welcome.
+// bucketHint returns the line about the bucket in the startup message.
 func (s *supervisor) bucketHint() string {
 	if s.cfg.Bucket == nil {
 		return ""

@@ -12,7 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestBucket: one that cannot be used is refused, one that is silent is waited for, and volumes work meanwhile.
+// TestBucket checks that an unusable bucket is rejected, and that an unresponsive bucket is polled
+// without blocking startup.
 func TestBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wrong, silent := errors.New("there is no such bucket"), errors.New("connection refused")

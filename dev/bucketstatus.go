@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// writeBucket writes a line for each thing that there is to say of a volume's bucket.
+// writeBucket writes each volume's bucket outages, upload errors and log shipping status, one per
+// line.
 func writeBucket(w io.Writer, r status.Report) {
 	space := "\n"
 	for _, p := range r.Pods {
@@ -51,19 +52,22 @@ func bucketNotes(v *status.Volume) (notes []string) {
 	return notes
 }
 
-// ColdVerdict is what a sidecar has found of the content that a volume has only in the bucket.
+// ColdVerdict is the result of a sidecar's check of a volume's cold data, which is content that
+// exists only in the bucket.
 type ColdVerdict struct {
 	Bytes  int64    `json:"bytes"`
-	Lost   []string `json:"lost"` // paths of files
+	Lost   []string `json:"lost"` // paths of the files with missing content
 	Damage string   `json:"damage,omitempty"`
 	// Elsewhere is set if no snapshot in this bucket lists the content, as with a wrong URL.
 	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
-// VerifyCold has a volume's sidecar look for its cold data, and with read download all of it. It returns nil
-// if no remora dev on dir has the volume mounted with such data.
+// VerifyCold makes a volume's sidecar check that its cold data exists in the bucket. If read is
+// set, the sidecar also downloads all of it. VerifyCold returns nil unless a `remora dev` on dir
+// has the volume mounted and the volume has cold data.
 func VerifyCold(ctx context.Context, dir, volume string, read bool) (verdict *ColdVerdict, err error) {
-	r, _ := Status(ctx, dir) // none need run
+	// Ignore errors, because `remora dev` need not be running.
+	r, _ := Status(ctx, dir)
 	for _, p := range r.Pods {
 		for _, v := range p.Volumes {
 			if tenant(&p)+v.Volume != volume || v.InBucket == 0 || v.State != status.Mounted {
@@ -79,10 +83,11 @@ func VerifyCold(ctx context.Context, dir, volume string, read bool) (verdict *Co
 	return verdict, err
 }
 
-// AllOnDisk reports whether the remora dev on dir has a volume mounted with none of its content only
-// in the bucket.
+// AllOnDisk reports whether the `remora dev` on dir has the volume mounted and all of its content
+// is on local disk.
 func AllOnDisk(ctx context.Context, dir, volume string) bool {
-	r, _ := Status(ctx, dir) // none need run
+	// Ignore errors, because `remora dev` need not be running.
+	r, _ := Status(ctx, dir)
 	for _, p := range r.Pods {
 		for _, v := range p.Volumes {
 			if tenant(&p)+v.Volume == volume && v.State == status.Mounted {

@@ -1,25 +1,44 @@
-// Package dev is `remora dev`: it plays kubelet and API server for injected manifests on one machine, without Kubernetes.
+// Package dev implements `remora dev`, which runs injected manifests on one machine by simulating
+// the kubelet, the API server and the nodes.
 //
-// It promises the shape of a cluster, not its breadth: pods of a StatefulSet start one after another, each sidecar is a process
-// of its own that is restarted when it dies, nodes are directories, and a second start on the same directory finds the data
-// again. It starts no application containers: the developer's own programs use the mounts.
+// Dev mode has the structure of a cluster, but not all its features. Pods of a StatefulSet start in
+// order, each sidecar is a separate process that is restarted when it dies, nodes are directories,
+// and data survives a restart. Application containers are not started; developers use the mounts
+// directly.
 //
-// The path of a pod, from manifest to mount:
+// Terms:
 //
-//  1. expand turns workloads into pods, place gives each a node that it keeps across starts of dev.
-//  2. pod.start makes an instance: a pod UID, one FUSE mount per volume (package holder), and the holder's socket.
-//  3. instance.loop runs the sidecar: the command of the injected container, its paths mapped into DIR (container.go). It
-//     attaches to the socket and serves. When it dies, the mounts wait and the loop starts it again; instance.watch ends the wait
-//     when the hang budget is used up. An upgrade is a death that somebody asked for (upgrade.go).
-//  4. The instance is ready when every volume is served and /readyz says so; only then the next pod of a StatefulSet starts.
-//  5. Stopping has three steps over all pods, in this order: unmount while the sidecars still answer, so that what programs
-//     wrote by mmap arrives; SIGTERM, so that sidecars make everything durable; abort and detach, so that nothing stays behind.
+//   - The dev directory (DIR) holds all data, sockets, logs and mounts.
+//   - The supervisor is the running `remora dev` process.
+//   - A title is the name of a pod or volume as users see it: NAME in the default namespace,
+//     otherwise NAMESPACE.NAME.
+//   - An instance is one incarnation of a pod, with its own UID and mounts.
+//   - A place is one tenant's storage on one node.
+//   - The hang budget is how long a mount may go without a sidecar before its I/O is failed.
 //
-// Invariants: one supervisor per DIR (flock). The supervisor never looks at anything below its mounts, since that would hang
-// when nobody serves. No sidecar outlives the supervisor: the kernel kills it (PDEATHSIG), and its holder connection closes. No
-// mount outlives it for long: the next start clears what a SIGKILL left.
+// A pod goes through these steps:
 //
-// Lock order: supervisor.failing, pod.life, keepers.handover, supervisor.changing, pod.mu, instance.mu, keepers.mu, supervisor.mu.
+//  1. expand turns workloads into pods and assigns each pod a node, which it keeps across restarts
+//     of the supervisor.
+//  2. pod.start creates an instance: a pod UID, one FUSE mount per volume (package holder), and the
+//     holder's socket.
+//  3. instance.loop runs the sidecar, using the injected container's command with its paths mapped
+//     into DIR (container.go). The sidecar attaches to the holder's socket and serves the mounts.
+//     When it dies, I/O blocks and the loop restarts it; instance.watch aborts the mounts if the
+//     hang budget runs out. An upgrade is a deliberate restart (upgrade.go).
+//  4. The instance is ready when every volume is served and /readyz succeeds. Only then does the
+//     next pod of a StatefulSet start.
+//  5. Shutdown has three phases, each applied to all pods. First the volumes are unmounted while
+//     the sidecars still run, so that data written through mmap is flushed. Then SIGTERM makes the
+//     sidecars persist everything. Finally the remaining mounts are aborted and detached.
+//
+// Invariants: flock ensures one supervisor per DIR. The supervisor never accesses files under its
+// mounts, because that would hang while no sidecar serves them. No sidecar outlives the supervisor:
+// the kernel kills it (PDEATHSIG), and its holder connection closes. Mounts left behind by a
+// SIGKILL are cleaned up at the next start.
+//
+// Lock order: supervisor.failing, pod.life, keepers.handover, supervisor.changing, pod.mu,
+// instance.mu, keepers.mu, supervisor.mu.
 package dev
 
 import (
@@ -34,26 +53,48 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// Config is what `remora dev` needs to run.
+// Config configures Run.
 type Config struct {
-	Workloads   []webhook.Workload                 // after injection, in the order of the manifests
-	Dir         string                             // where everything is kept; made if missing
-	ReadyFile   string                             // written when every mount serves; empty: none
-	Nodes       int                                // simulated nodes; zero: one per pod
-	OTLP        string                             // where sidecars send spans, as the user reads it; empty: one file of JSON lines per pod, DIR/traces/<pod>.jsonl
-	Variables   []string                           // of OpenTelemetry, NAME=VALUE, for every sidecar; they say the same, unless OTLP is empty
-	Program     string                             // the remora binary that runs as sidecar; empty: this one
-	SidecarArgs []string                           // more arguments for every sidecar; for tests
-	HangBudget  time.Duration                      // how long a volume may go unserved before its connection is aborted; zero: for ever
-	Reload      func() ([]webhook.Workload, error) // reads the manifests again, for restart-pod and upgrade; nil: they never change
-	Command     string                             // how the user calls remora, for the text; empty: remora
-	Links       []string                           // more lines for that text
-	Schedules   []v1alpha1.SnapshotSchedule        // as the manifests have them at the start
-	AllowHooks  bool                               // those of Schedules may run on this machine
-	Bucket      *Bucket                            // nil: none
-	Log         *slog.Logger                       // the supervisor's own log
-	Console     io.Writer                          // gets the sidecars' output, line by line
-	Out         io.Writer                          // gets the text for the user
+	// Workloads are the injected workloads, in manifest order.
+	Workloads []webhook.Workload
+	// Dir is the dev directory. It is created if missing.
+	Dir string
+	// ReadyFile is created when all volumes are mounted. Empty means no file.
+	ReadyFile string
+	// Nodes is the number of simulated nodes. Zero means one per pod, and at least as many as a
+	// volume has replicas.
+	Nodes int
+	// OTLP is the trace endpoint as shown to the user. If it is empty, each pod writes JSON lines
+	// to DIR/traces/<pod>.jsonl.
+	OTLP string
+	// Variables are the OpenTelemetry variables for every sidecar, as NAME=VALUE. If OTLP is set,
+	// they must select that endpoint.
+	Variables []string
+	// Program is the remora binary to run as sidecar. Empty means the running binary.
+	Program string
+	// SidecarArgs are additional arguments for every sidecar. Tests use them.
+	SidecarArgs []string
+	// HangBudget is how long a mount may go without a sidecar before its FUSE connection is
+	// aborted. Zero means no limit.
+	HangBudget time.Duration
+	// Reload rereads the manifests for restart-pod and upgrade. Nil means that they never change.
+	Reload func() ([]webhook.Workload, error)
+	// Command is the name of the remora binary in the startup message. Empty means "remora".
+	Command string
+	// Links are additional lines for the startup message.
+	Links []string
+	// Schedules are the SnapshotSchedules in the manifests at startup. They are not reloaded.
+	Schedules []v1alpha1.SnapshotSchedule
+	// AllowHooks permits the hooks of Schedules to run on this machine.
+	AllowHooks bool
+	// Bucket stores snapshots. Nil means no bucket.
+	Bucket *Bucket
+	// Log receives the supervisor's own log.
+	Log *slog.Logger
+	// Console receives the sidecars' output, line by line.
+	Console io.Writer
+	// Out receives the startup message.
+	Out io.Writer
 }
 
 func (c Config) validate() error {

@@ -13,8 +13,9 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// sidecarCommand turns the injected container into a command on this machine: paths of its mounts become paths in DIR, and the
-// downward API is resolved. otlp are variables that the container has unless it sets them itself.
+// sidecarCommand converts the injected sidecar container into a local command. It maps the
+// container's mount paths into DIR and resolves downward API references. The variables in otlp are
+// added unless the container sets them itself.
 func sidecarCommand(p *podSpec, l layout, uid string, otlp []string) (process.Command, error) {
 	i := slices.IndexFunc(p.template.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == webhook.ContainerName })
 	if i < 0 {
@@ -37,7 +38,9 @@ func sidecarCommand(p *podSpec, l layout, uid string, otlp []string) (process.Co
 			cmd.Env = append(cmd.Env, variable)
 		}
 	}
-	var words []string // the first word of a command is the program, and the image's entry point is the program alone
+	// Drop the binary's name, which is the first word of Command. The image's entry point adds no
+	// arguments.
+	var words []string
 	if len(c.Command) > 1 {
 		words = append(words, c.Command[1:]...)
 	}
@@ -47,10 +50,10 @@ func sidecarCommand(p *podSpec, l layout, uid string, otlp []string) (process.Co
 	return cmd, nil
 }
 
-// otlpVariable is OpenTelemetry's own name for where spans go.
+// otlpVariable is the standard OpenTelemetry variable for the trace endpoint.
 const otlpVariable = "OTEL_EXPORTER_OTLP_ENDPOINT"
 
-// envValue resolves one variable as the kubelet does.
+// envValue resolves a container's environment variable as the kubelet does.
 func envValue(p *podSpec, c corev1.Container, e corev1.EnvVar, uid string) (string, error) {
 	from := e.ValueFrom
 	switch {
@@ -101,7 +104,8 @@ func resourceValue(c corev1.Container, ref *corev1.ResourceFieldSelector) (strin
 	return strconv.FormatInt((value+divisor-1)/divisor, 10), nil
 }
 
-// expandVars replaces $(NAME) by earlier variables, as the kubelet does: unknown names stay, $$ is $.
+// expandVars expands $(NAME) references from env as the kubelet does: unknown names are left
+// unchanged, and $$ becomes $.
 func expandVars(s string, env map[string]string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
@@ -125,7 +129,7 @@ func expandVars(s string, env map[string]string) string {
 	return b.String()
 }
 
-// pathMap says where a directory of the container is on this machine.
+// pathMap maps a directory in the container to a directory on this machine.
 type pathMap struct{ container, host string }
 
 func pathsOf(p *podSpec, l layout) []pathMap {
@@ -137,7 +141,8 @@ func pathsOf(p *podSpec, l layout) []pathMap {
 	}
 }
 
-// mapPaths replaces container paths in an argument: whole components only, at its start or after one of "=,:".
+// mapPaths replaces container paths in s with local paths. It matches only whole path components,
+// at the start of s or after one of the characters "=,:".
 func mapPaths(s string, paths []pathMap) string {
 	var b strings.Builder
 	for i := 0; i < len(s); {

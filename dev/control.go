@@ -21,23 +21,25 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// askLimit bounds every question to a sidecar, so that status stays below a second.
+// sidecarTimeout bounds each status request to a sidecar, so that `remora status` takes less than a
+// second.
 const sidecarTimeout = 600 * time.Millisecond
 
-// serveControl answers on DIR/control.sock until ctx is done:
+// serveControl serves the control API on DIR/control.sock until ctx is done. The routes and their
+// responses are:
 //
 //	GET  /status              status.Report
-//	POST /pods/{pod}/restart  nothing, when the pod serves again
-//	POST /pods/{pod}/upgrade  upgraded, when another binary serves the pod (?binary=PATH)
-//	POST /nodes/{node}/fail   Failure, when its pods serve on another node (?replaceAfter=DURATION&keepDisk=BOOL)
-//	POST /nodes/{node}/return nothing, when its disks are back
-//	POST /volumes/{volume}/accept-loss  Loss, when the volume's pod is started again
-//	POST /volumes/{volume}/replicas?n=N  Resized, when the Volume object says so
-//	POST, GET, DELETE /volumes/{volume}/snapshots  as /snapshots of the sidecar that has the volume
+//	POST /pods/{pod}/restart  empty, once the pod's volumes are served again
+//	POST /pods/{pod}/upgrade  upgraded, once the new binary serves the pod (?binary=PATH)
+//	POST /nodes/{node}/fail   Failure, once the node's pods run elsewhere (?replaceAfter=DURATION&keepDisk=BOOL)
+//	POST /nodes/{node}/return empty, once the node's disks are back
+//	POST /volumes/{volume}/accept-loss  Loss, once the volume's pod is restarted
+//	POST /volumes/{volume}/replicas?n=N  Resized, once the Volume object is updated
+//	POST, GET, DELETE /volumes/{volume}/snapshots  forwarded to /snapshots of the volume's sidecar
 //	GET  /pods?namespace=NS   []group.Pod
 //	GET  /bucket              BucketAccess
 //
-// An error is a JSON object with the key "error".
+// An error response is a JSON object with the key "error".
 func (s *supervisor) serveControl(ctx context.Context, work *sync.WaitGroup) error {
 	l, err := holder.Listen(s.layout.control())
 	if err != nil {
@@ -96,7 +98,8 @@ func (s *supervisor) serveControl(ctx context.Context, work *sync.WaitGroup) err
 	})
 	work.Go(func() {
 		<-ctx.Done()
-		_ = server.Shutdown(context.WithoutCancel(ctx)) // handlers end with ctx
+		// Shutdown does not block for long, because the handlers return when ctx is done.
+		_ = server.Shutdown(context.WithoutCancel(ctx))
 	})
 	return nil
 }
@@ -119,17 +122,17 @@ type failure struct {
 func respond(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(v) // the client may have hung up
+	_ = json.NewEncoder(w).Encode(v) // the client may have disconnected
 }
 
-// ask gets a path from a pod's sidecar within askLimit.
+// getFromSidecar sends a GET request to a pod's sidecar, with sidecarTimeout.
 func (s *supervisor) getFromSidecar(ctx context.Context, pod, path string, to io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, sidecarTimeout)
 	defer cancel()
 	return call(ctx, s.layout.sidecar(pod), http.MethodGet, path, to)
 }
 
-// call makes one HTTP request over a unix socket and copies the answer.
+// call sends one HTTP request over a Unix socket and copies the response body to the writer to.
 func call(ctx context.Context, socket, method, path string, to io.Writer) error {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return holder.Dial(ctx, socket) }
 	client := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
@@ -153,7 +156,8 @@ func call(ctx context.Context, socket, method, path string, to io.Writer) error 
 	return errors.New(f.Error)
 }
 
-// Status asks the supervisor of dir. The answer comes within a second, also while sidecars are down.
+// Status returns the status of all pods from the supervisor of dir. It takes less than a second,
+// even while sidecars are down.
 func Status(ctx context.Context, dir string) (status.Report, error) {
 	var report status.Report
 	var b bytes.Buffer
@@ -166,7 +170,8 @@ func Status(ctx context.Context, dir string) (status.Report, error) {
 	return report, nil
 }
 
-// RestartPod deletes and recreates a pod, named as in Status, and returns when it serves again.
+// RestartPod deletes and recreates the pod with the given title, and waits until its volumes are
+// served again.
 func RestartPod(ctx context.Context, dir, pod string) error {
 	if pod == "" || strings.Contains(pod, "/") {
 		return badPodName(pod)
@@ -174,8 +179,9 @@ func RestartPod(ctx context.Context, dir, pod string) error {
 	return callSupervisor(ctx, dir, http.MethodPost, "/pods/"+pod+"/restart", io.Discard)
 }
 
-// Upgrade lets another binary serve a pod, or all of them one after another, and reports each pause. An empty binary is the file
-// that now has the name of the running supervisor's.
+// Upgrade switches a pod's sidecar to another binary and reports how long I/O paused. If pod is
+// empty, it upgrades all pods one at a time. If binary is empty, it uses the file that is now at
+// the path of the supervisor's binary.
 func Upgrade(ctx context.Context, dir, pod, binary string, report func(pod string, pause time.Duration)) error {
 	pods := []string{pod}
 	if pod == "" {
@@ -205,8 +211,10 @@ func Upgrade(ctx context.Context, dir, pod, binary string, report func(pod strin
 	return nil
 }
 
-// FailNode plays the loss of a node: everything on it dies at once, and its pods start on an empty one. Its replicas are replaced after the
-// delay. Its disks are gone, or kept for ReturnNode. It returns when the pods serve, or never will.
+// FailNode simulates the loss of a node: all its processes are killed, and its pods restart on an
+// empty node. The node's replicas are replaced after replaceAfter. Its disks are deleted, unless
+// keepDisk keeps them for ReturnNode. FailNode returns when each pod is ready or cannot become
+// ready.
 func FailNode(ctx context.Context, dir, node string, replaceAfter time.Duration, keepDisk bool) (Failure, error) {
 	var f Failure
 	q := url.Values{"replaceAfter": {replaceAfter.String()}, "keepDisk": {fmt.Sprint(keepDisk)}}
@@ -219,21 +227,22 @@ func ReturnNode(ctx context.Context, dir, node string) error {
 	return callFor(ctx, dir, "/nodes/"+url.PathEscape(node)+"/return", &struct{}{})
 }
 
-// AcceptLoss lets a volume that has lost the majority of its disks go on with what is left.
+// AcceptLoss recovers a volume that has lost the majority of its disks from one surviving replica.
 func AcceptLoss(ctx context.Context, dir, volume string) (Loss, error) {
 	var l Loss
 	err := callFor(ctx, dir, "/volumes/"+url.PathEscape(volume)+"/accept-loss", &l)
 	return l, err
 }
 
-// Replicas gives a volume another number of copies. It returns when the Volume object says so; Status shows how far it is.
+// Replicas changes the number of replicas of a volume. It returns once the Volume object is
+// updated; Status shows the progress.
 func Replicas(ctx context.Context, dir, volume string, n int) (Resized, error) {
 	var r Resized
 	err := callFor(ctx, dir, "/volumes/"+url.PathEscape(volume)+"/replicas?n="+strconv.Itoa(n), &r)
 	return r, err
 }
 
-// callFor asks the supervisor to do something, and reads its answer.
+// callFor sends a POST request to the supervisor and decodes the JSON response into result.
 func callFor(ctx context.Context, dir, path string, result any) error {
 	var b bytes.Buffer
 	if err := callSupervisor(ctx, dir, http.MethodPost, path, &b); err != nil {

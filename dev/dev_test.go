@@ -44,7 +44,7 @@ func TestADeadSidecarIsReplacedAtOnce(t *testing.T) {
 	pid := r.pid("db-0", 0)
 	for range 3 {
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
-		require.NoError(t, r.checkMount("db-0")) // TestBackoff has the pause
+		require.NoError(t, r.checkMount("db-0")) // TestBackoff covers the restart delay
 		pid = r.pid("db-0", pid)
 	}
 	require.FileExists(t, r.ready)
@@ -79,7 +79,8 @@ func TestOneSupervisorPerDirectory(t *testing.T) {
 	require.Contains(t, second.out.String(), fmt.Sprintf("in use by a running remora dev (process %d)", first.cmd.Process.Pid))
 	require.NoError(t, first.checkMount("db-0"))
 
-	other := start(t, t.TempDir(), set("db", "default", 1)) // two directories do not disturb each other
+	// Supervisors of different directories are independent.
+	other := start(t, t.TempDir(), set("db", "default", 1))
 	other.waitReady()
 	other.stop()
 	require.NoError(t, first.checkMount("db-0"))
@@ -126,7 +127,8 @@ func TestStopWithUnresponsiveSidecar(t *testing.T) {
 	require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
 	looking := exec.Command("stat", filepath.Join(r.dir, "pods", "db-0", "data"))
 	require.NoError(t, looking.Start())
-	time.AfterFunc(300*time.Millisecond, func() { _ = syscall.Kill(pid, syscall.SIGCONT) }) // SIGTERM waits for it
+	// The stopped sidecar handles SIGTERM only after SIGCONT.
+	time.AfterFunc(300*time.Millisecond, func() { _ = syscall.Kill(pid, syscall.SIGCONT) })
 	r.stop()
 	_ = looking.Wait()
 }
@@ -142,13 +144,13 @@ func TestStatusWhileSidecarsAreDown(t *testing.T) {
 	r.eventually("pid null", func() bool { return r.pod("db-0").PID == nil })
 	v := r.pod("db-0").Volumes[0]
 	require.NotEqual(t, status.Mounted, v.State)
-	require.Equal(t, uint64(7), v.Epoch) // its last word
+	require.Equal(t, uint64(7), v.Epoch) // the last epoch that the sidecar reported
 	require.Equal(t, status.Offline, v.Replicas[0].State)
 	release()
 	pid = r.pid("db-0", pid)
 
 	require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
-	r.status() // within a second
+	r.status() // must not block on the stopped sidecar
 	require.NoError(t, syscall.Kill(pid, syscall.SIGCONT))
 }
 

@@ -18,9 +18,9 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// podSpec is a pod that dev runs.
+// podSpec describes a pod that dev mode runs.
 type podSpec struct {
-	title     string // how it is called everywhere in dev: the name, or <namespace>.<name> outside namespace "default"
+	title     string // the name, or <namespace>.<name> outside the default namespace
 	namespace string
 	name      string
 	node      string
@@ -28,16 +28,16 @@ type podSpec struct {
 	spec      spec.Spec
 }
 
-// object returns the name of the Volume of a pod's volume.
+// object returns the name of the Volume object for one of the pod's volumes.
 func (p *podSpec) object(volume string) string { return volume + "-" + p.name }
 
-// podGroup is the pods of one workload.
+// podGroup holds the pods of one workload.
 type podGroup struct {
-	ordered bool // each starts when the one before is ready
+	ordered bool // each pod starts only when the previous pod is ready
 	pods    []*podSpec
 }
 
-// expand makes the pods of all workloads and places them. nodes as in Config.
+// expand creates the pods of all workloads and assigns them to nodes. nodes is Config.Nodes.
 func expand(workloads []webhook.Workload, nodes int, placed *podPlacement, log *slog.Logger) ([]podGroup, error) {
 	var groups []podGroup
 	var daemons []webhook.Workload
@@ -81,7 +81,8 @@ func expand(workloads []webhook.Workload, nodes int, placed *podPlacement, log *
 	return groups, unique(groups)
 }
 
-// podNames returns the names of a workload's pods; false if dev does not run it. A DaemonSet's pods are named by nodes.
+// podNames returns the names of a workload's pods, or false if dev mode does not run this kind of
+// workload. It returns no names for a DaemonSet, whose pods are named after nodes.
 func podNames(w webhook.Workload, log *slog.Logger) ([]string, bool) {
 	key := fmt.Sprintf("%s %s/%s", w.Kind, w.Namespace, w.Name)
 	switch w.Kind {
@@ -117,7 +118,7 @@ func newPodSpec(w webhook.Workload, name string) *podSpec {
 	}
 }
 
-// title is how dev calls a pod, and accepts to be told.
+// title returns the name by which dev mode prints and accepts a pod or volume.
 func title(namespace, name string) string {
 	if namespace == corev1.NamespaceDefault {
 		return name
@@ -125,7 +126,8 @@ func title(namespace, name string) string {
 	return namespace + "." + name
 }
 
-// unique refuses what only manifests of several files can ask for: one name for two things.
+// unique rejects duplicate pod titles and Volume names, which can occur when manifests from several
+// files are combined.
 func unique(groups []podGroup) error {
 	pods, volumes := map[string]bool{}, map[string]string{}
 	for _, g := range groups {
@@ -146,15 +148,18 @@ func unique(groups []podGroup) error {
 	return nil
 }
 
-// podPlacement says on which node each pod is, DIR/placement.json. A pod stays where its data is, whatever --nodes says later.
+// podPlacement records which node each pod runs on. It is stored in DIR/placement.json. A pod stays
+// on the node that has its data, even if --nodes changes.
 type podPlacement struct {
 	Nodes    []string          `json:"nodes"`
 	Pods     map[string]string `json:"pods"`               // <namespace>/<pod> -> node
-	Failed   []string          `json:"failed,omitempty"`   // nodes that are no more; their names are not used again
-	Returned []string          `json:"returned,omitempty"` // nodes that came back with their disks
+	Failed   []string          `json:"failed,omitempty"`   // failed nodes; their names are never reused
+	Returned []string          `json:"returned,omitempty"` // failed nodes that came back with their disks
 	Faults   []fault           `json:"faults,omitempty"`   // failures whose replicas are not replaced yet
 
-	homes map[string]string // <namespace>/<Volume> -> node, of volumes that are on one node alone: a new pod that has one runs there
+	// homes maps <namespace>/<Volume> to the node of each single-replica volume. A new pod that
+	// uses such a volume runs on that node.
+	homes map[string]string
 }
 
 func loadPlacement(path string) (*podPlacement, error) {
@@ -191,7 +196,8 @@ func (p *podPlacement) grow(n int) {
 	}
 }
 
-// assign gives every pod its old node or, to a new one, the node with the fewest pods.
+// assign gives every pod its previous node. A new pod gets the node of its single-replica volume,
+// or else the node with the fewest pods.
 func (p *podPlacement) assign(groups []podGroup) {
 	load := map[string]int{}
 	for _, node := range p.Pods {
@@ -217,8 +223,8 @@ func (p *podPlacement) assign(groups []podGroup) {
 	}
 }
 
-// checkSizes refuses what no restart of a sidecar can cure: a volume that is larger than its manifest says now. All of them are
-// reported at once.
+// checkSizes rejects manifests that would shrink a volume or change its mode, which no sidecar
+// restart could fix. It reports all such volumes at once.
 func checkSizes(ctx context.Context, groups []podGroup, l layout) error {
 	var errs []error
 	for _, g := range groups {
@@ -235,7 +241,8 @@ func checkSize(ctx context.Context, p *podSpec, v spec.Volume, l layout) error {
 	files := authority.Files{Dir: l.volumes(p.namespace)}
 	object, err := files.Get(ctx, p.object(v.Name))
 	if err != nil {
-		return nil // a Volume that cannot be read is the sidecar's to report
+		// The sidecar reports an unreadable Volume object.
+		return nil
 	}
 	if err := v.CheckShrink(object.Name, object.Size, files.RequestedSize(object)); err != nil {
 		return fmt.Errorf("pod %s: %w", p.title, err)

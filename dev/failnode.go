@@ -17,36 +17,40 @@ import (
 	transition "github.com/remora-storage/remora/volume"
 )
 
-// The loss of a node, as far as one machine can play it:
+// A node failure is simulated in these steps:
 //
-//  1. kill: everything that runs there gets SIGKILL at once, and nothing is started there again.
-//  2. Its mounts are aborted and unmounted: programs that used them get errors, as they would not have survived, either.
-//  3. Its disks are put aside, and deleted unless they are to be kept.
-//  4. An empty node takes its place, under a name that was never used.
-//  5. The Volume objects hear of it: members there are lost, or leave, and the new node is wanted in the place of the old one: at once
-//     where the volume's pod moves, else after the delay that was asked for.
+//  1. All processes on the node get SIGKILL at once, and none is restarted.
+//  2. The node's mounts are aborted and unmounted. Applications that use them get errors; on a real
+//     node they would have died.
+//  3. The node's disks are moved away, and deleted unless the user wants to keep them.
+//  4. An empty node with a new name replaces the failed node.
+//  5. The Volume objects are updated: members on the failed node are marked as lost or leaving, and
+//     the new node is assigned in its place. The assignment is immediate if the volume's pod moves,
+//     and otherwise happens after the requested delay.
 //  6. The node's pods start on the new node.
 
-// Failure is what became of a node that failed.
+// Failure is the outcome of a simulated node failure.
 type Failure struct {
 	Node  string     `json:"node"`
-	New   string     `json:"new"`   // the empty node in its place
-	Kept  string     `json:"kept"`  // where its disks are; empty: they are gone
-	Pods  []MovedPod `json:"pods"`  // that ran there
-	Found []string   `json:"found"` // what a person must know: volumes that nobody can serve any more
+	New   string     `json:"new"`   // the empty replacement node
+	Kept  string     `json:"kept"`  // path of the kept disks; empty if they were deleted
+	Pods  []MovedPod `json:"pods"`  // pods that ran on the failed node
+	Found []string   `json:"found"` // messages about volumes that can no longer be served
 }
 
-// MovedPod is a pod that started on another node.
+// MovedPod is a pod that restarted on another node.
 type MovedPod struct {
-	Name    string        `json:"name"`
-	Mounted time.Duration `json:"mounted"` // from the start of the new pod, nanoseconds; 0: it is not mounted
+	Name string `json:"name"`
+	// Mounted is the time from the pod's start until its volumes were mounted, or 0 if they were
+	// not.
+	Mounted time.Duration `json:"mounted"`
 }
 
-// fault is a failure that is not dealt with yet, in DIR/placement.json.
+// fault is a node failure whose replicas are not replaced yet. It is stored in DIR/placement.json.
 type fault struct {
 	Node string    `json:"node"`
 	New  string    `json:"new"`
-	Due  time.Time `json:"due"` // when its replicas are replaced
+	Due  time.Time `json:"due"` // when the node's replicas are replaced
 	Kept bool      `json:"kept"`
 }
 
@@ -71,7 +75,8 @@ func (s *supervisor) failNode(ctx context.Context, node string, replaceAfter tim
 	return f, nil
 }
 
-// exchangeNode does steps 1 to 6. It returns the pods that start on the new node.
+// failOver performs steps 1 to 6 of a node failure. It returns the pods that it started on the new
+// node.
 func (s *supervisor) failOver(ctx context.Context, node string, replaceAfter time.Duration, keep bool) (f Failure, started []*pod, err error) {
 	pods, unlock := s.podsOn(node)
 	defer unlock()
@@ -96,7 +101,8 @@ func (s *supervisor) failOver(ctx context.Context, node string, replaceAfter tim
 
 var errUnknownNode = errors.New("unknown node")
 
-// podsOn returns the pods of a node, and keeps everybody else from starting and ending them.
+// podsOn returns the pods of a node with their life locks held, so that nothing else starts or
+// stops them until unlock is called.
 func (s *supervisor) podsOn(node string) (pods []*pod, unlock func()) {
 	for _, p := range s.pods() {
 		p.life.Lock()
@@ -113,7 +119,8 @@ func (s *supervisor) podsOn(node string) (pods []*pod, unlock func()) {
 	}
 }
 
-// killAll kills all processes of a node, and then clears up what they leave. It returns the pods that had been started.
+// killAll kills all processes of a node and then cleans up their mounts. It returns the pods that
+// were running.
 func (s *supervisor) killAll(node string, pods []*pod) (started []*pod) {
 	gone := s.keepers.take(node)
 	for _, k := range gone {
@@ -147,7 +154,7 @@ func (s *supervisor) killAll(node string, pods []*pod) (started []*pod) {
 	return started
 }
 
-// kill is the loss of the pod's node: its sidecar dies now, and no other is started.
+// kill simulates the loss of the pod's node: it kills the sidecar and prevents restarts.
 func (i *instance) kill() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -157,7 +164,7 @@ func (i *instance) kill() {
 	}
 }
 
-// putAside moves the node's directory away, so that nothing finds it, and deletes it unless it is kept.
+// removeDisks moves the node's directory out of DIR/nodes, and deletes it unless keep is set.
 func (s *supervisor) removeDisks(node string, keep bool) (kept string, err error) {
 	from, to := s.layout.node(node), s.layout.failed(node)
 	if err := mkdir(s.layout.failed(""), 0o700); err != nil {
@@ -172,7 +179,8 @@ func (s *supervisor) removeDisks(node string, keep bool) (kept string, err error
 	return "", os.RemoveAll(to)
 }
 
-// replaceNode puts an empty node in the place of one that failed.
+// replaceNode replaces a failed node with an empty node in the placement, and returns the new
+// node's name.
 func (s *supervisor) replaceNode(node string, replaceAfter time.Duration, keep bool) (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,8 +200,9 @@ func (s *supervisor) replaceNode(node string, replaceAfter time.Duration, keep b
 	return name, p.save(s.layout.placement())
 }
 
-// tellVolumes writes into the Volume objects what has become of a node. Where the pod moves, its replica is replaced now in any case: it
-// needs one where it runs.
+// recordNodeFailure records in the Volume objects that node has failed. Its replicas are reassigned
+// to the node by if now is set. They are also reassigned if the volume's pod moves, because a pod
+// needs a replica on its own node.
 func (s *supervisor) recordNodeFailure(ctx context.Context, node, by string, now, keep bool) error {
 	var errs []error
 	for _, o := range s.objects(ctx) {
@@ -205,7 +214,8 @@ func (s *supervisor) recordNodeFailure(ctx context.Context, node, by string, now
 			if moves {
 				o.OwnerNode = by
 			}
-			if (now || moves) && o.Copies() > 1 { // nothing can take the place of an only copy
+			// A volume's only replica cannot be replaced.
+			if (now || moves) && o.Copies() > 1 {
 				transition.Replace(o, node, by, !keep)
 			} else {
 				transition.SetLost(o, node, !keep)
@@ -217,7 +227,7 @@ func (s *supervisor) recordNodeFailure(ctx context.Context, node, by string, now
 	return errors.Join(errs...)
 }
 
-// replaceDue replaces the replicas of nodes whose delay is over.
+// replaceDue replaces the replicas of failed nodes whose delay has expired.
 func (s *supervisor) replaceDue(ctx context.Context) {
 	s.mu.Lock()
 	var due []fault
@@ -243,7 +253,7 @@ func (s *supervisor) replaceDue(ctx context.Context) {
 	}
 }
 
-// startMoved starts pods on their new node; their lives are locked.
+// startMoved starts pods on their new node. The caller holds each pod's life lock.
 func (s *supervisor) startMoved(pods []*pod) error {
 	var mu sync.Mutex
 	var errs []error
@@ -260,7 +270,7 @@ func (s *supervisor) startMoved(pods []*pod) error {
 	return errors.Join(errs...)
 }
 
-// awaitMoved waits until the pods serve, or say that they never will.
+// awaitMoved waits until each pod is ready or cannot become ready. found explains the failures.
 func (s *supervisor) awaitMoved(ctx context.Context, pods []*pod) (moved []MovedPod, found []string) {
 	moved, found = make([]MovedPod, len(pods)), []string{}
 	var mu sync.Mutex
@@ -287,7 +297,7 @@ func (s *supervisor) awaitMoved(ctx context.Context, pods []*pod) (moved []Moved
 	return moved, found
 }
 
-// awaitEither returns "" when the pod is ready, and otherwise why it is not and will not be.
+// awaitReadyOrLost returns "" once the pod is ready, or the reason why it cannot become ready.
 func (s *supervisor) awaitReadyOrLost(ctx context.Context, p *pod, ready chan error) string {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -309,7 +319,8 @@ func (s *supervisor) awaitReadyOrLost(ctx context.Context, p *pod, ready chan er
 	}
 }
 
-// majorityLost says what has become of a volume.
+// majorityLost returns the message for a volume that has lost its quorum, including how to recover
+// it.
 func majorityLost(o *v1alpha1.Volume, dir layout) string {
 	if o.Copies() == 1 {
 		return fmt.Sprintf("volume %s has lost its only replica", title(o.Namespace, o.Name))
@@ -319,7 +330,7 @@ func majorityLost(o *v1alpha1.Volume, dir layout) string {
 		title(o.Namespace, o.Name), transition.Describe(o), title(o.Namespace, o.Name), dir)
 }
 
-// kept are the nodes that return-node can bring back.
+// kept lists, for an error message, the nodes that return-node can bring back.
 func (s *supervisor) kept() string {
 	entries, _ := os.ReadDir(s.layout.failed(""))
 	names := make([]string, 0, len(entries))
@@ -332,7 +343,8 @@ func (s *supervisor) kept() string {
 	return strings.Join(names, ", ")
 }
 
-// returnNode brings back a node whose disks were kept: with what it had when it failed.
+// returnNode brings back a failed node whose disks were kept, with the data that it had when it
+// failed.
 func (s *supervisor) returnNode(node string) error {
 	s.failing.Lock()
 	defer s.failing.Unlock()
@@ -352,7 +364,7 @@ func (s *supervisor) returnNode(node string) error {
 	return s.placed.save(s.layout.placement())
 }
 
-// newName is a node's name that was never used.
+// newName returns a node name that has never been used.
 func (p *podPlacement) newName() string {
 	next := 0
 	for _, name := range slices.Concat(p.Nodes, p.Failed) {
@@ -363,14 +375,14 @@ func (p *podPlacement) newName() string {
 	return fmt.Sprintf("node-%d", next)
 }
 
-// nodes are those that have not failed.
+// nodes returns the nodes that have not failed.
 func (s *supervisor) nodes() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.placed.Nodes)
 }
 
-// attendSoon has certificates and keepers looked at now.
+// triggerReconcile makes the reconcile loop run without waiting for its next tick.
 func (s *supervisor) triggerReconcile() {
 	select {
 	case s.reconcileNow <- struct{}{}:

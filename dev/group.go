@@ -24,15 +24,16 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// KeysDir is the folder of dir with the keys of a namespace.
+// KeysDir returns the directory in dir that holds the volume keys of a namespace.
 func KeysDir(dir, namespace string) string { return layout(dir).keys(namespace) }
 
-// Inventory is that of a namespace, with the keys that dir has.
+// Inventory returns a client for a namespace's inventory in the bucket, which uses the keys in dir.
 func Inventory(dir, namespace string, b *bucket.Bucket) *inventory.Client {
 	return &inventory.Client{Bucket: b, Tenant: namespace, Key: inventory.KeysIn(KeysDir(dir, namespace))}
 }
 
-// groupPods are those of a namespace. A volume that was never mounted has no ID.
+// groupPods returns the pods of a namespace as candidates for a snapshot group. A volume that was
+// never mounted has no ID.
 func (s *supervisor) groupPods(ctx context.Context, namespace string) (all []group.Pod) {
 	for _, p := range s.pods() {
 		p := p.wanted()
@@ -55,8 +56,8 @@ func (s *supervisor) groupPods(ctx context.Context, namespace string) (all []gro
 	return all
 }
 
-// TakeGroup fixes one moment of volumes of the remora dev on dir. s has its name, Inventory and Warn. Hooks
-// are children of this process.
+// TakeGroup freezes the selected volumes of the `remora dev` on dir at one point in time. The
+// caller must set the name, Inventory and Warn of s. Hooks run as child processes of the caller.
 func TakeGroup(ctx context.Context, dir string, of v1alpha1.SnapshotSpec, s *group.Snapshot) (err error) {
 	m := machine{layout(dir), s.Inventory.Tenant}
 	var b bytes.Buffer
@@ -73,7 +74,8 @@ func TakeGroup(ctx context.Context, dir string, of v1alpha1.SnapshotSpec, s *gro
 		if slices.ContainsFunc(p.Volumes, func(v group.Volume) bool { return v.ID == "" }) {
 			return fmt.Errorf("pod %s has not mounted its volumes yet; retry later", p.Name)
 		}
-		lock, err := m.lockPod(ctx, p.Name) // in the order of the manifests, as everybody does
+		// All callers lock pods in manifest order, which prevents deadlocks.
+		lock, err := m.lockPod(ctx, p.Name)
 		if err != nil {
 			return err
 		}
@@ -83,7 +85,8 @@ func TakeGroup(ctx context.Context, dir string, of v1alpha1.SnapshotSpec, s *gro
 	return s.Take(ctx)
 }
 
-// StoreGroup waits until what TakeGroup has fixed is in the bucket, or gives it up.
+// StoreGroup waits until the snapshots from TakeGroup are uploaded. On failure it discards the
+// snapshot group.
 func StoreGroup(ctx context.Context, s *group.Snapshot) error {
 	err := s.Store(ctx)
 	if err != nil {
@@ -98,7 +101,7 @@ type machine struct {
 	namespace string
 }
 
-// lockPod waits until no other snapshot is between its hooks there.
+// lockPod takes an exclusive lock on a pod, so that the hooks of two snapshots do not interleave.
 func (m machine) lockPod(ctx context.Context, pod string) (io.Closer, error) {
 	f, err := os.Open(m.layout.run(title(m.namespace, pod)))
 	if err != nil {
@@ -126,7 +129,7 @@ func (m machine) Ask(ctx context.Context, pod, method, path string) (int, []byte
 	return http.StatusOK, b.Bytes(), nil
 }
 
-// Exec ends all processes of a hook with ctx.
+// Exec runs a hook on this machine. When ctx is done, it kills the hook's whole process group.
 func (m machine) Exec(ctx context.Context, pod, _ string, command []string, output io.Writer) error {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir = m.layout.mount(title(m.namespace, pod), "")
@@ -134,11 +137,12 @@ func (m machine) Exec(ctx context.Context, pod, _ string, command []string, outp
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = output, output, time.Second
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	if err := cmd.Run(); !errors.Is(err, exec.ErrWaitDelay) { // it may leave a process that keeps a lock
+	// Ignore ErrWaitDelay: a hook may deliberately leave a background process that holds a lock.
+	if err := cmd.Run(); !errors.Is(err, exec.ErrWaitDelay) {
 		return err
 	}
 	return nil
 }
 
-// Undisturbed has nothing to look at: dev runs no containers.
+// Undisturbed always succeeds, because dev mode runs no containers that could restart.
 func (machine) Undisturbed(context.Context, string) error { return nil }

@@ -20,7 +20,7 @@ func TestAVolumeDoesNotShrink(t *testing.T) {
 		require.NoError(t, err)
 	}
 	check := func(size int64) error {
-		w := workload("StatefulSet", "default", "db", 3) // db-2 is new
+		w := workload("StatefulSet", "default", "db", 3) // db-2 has no Volume object yet
 		w.Spec.Volumes[0].Size = size
 		groups, err := expand([]webhook.Workload{w}, 0, &podPlacement{Pods: map[string]string{}}, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)

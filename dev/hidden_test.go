@@ -9,8 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestWhatIsBelowAMount: a program that goes on while nothing is mounted writes to the bare directory. Who starts the volume again is told:
-// those files are not in the volume, and nobody sees them while it is mounted.
+// TestWarnsOfFilesHiddenByMount covers an application that keeps writing while its volume is
+// unmounted. The files land in the bare mount point, and the next start must warn that the mount
+// hides them.
 func TestWarnsOfFilesHiddenByMount(t *testing.T) {
 	const warning = "files were written to the mount point while no volume was mounted"
 	dir := t.TempDir()

@@ -8,13 +8,13 @@ import (
 	"github.com/remora-storage/remora/internal/identity"
 )
 
-// issuer gives every process of dev the certificate that it shows to others: dev has an authority of its own, DIR/ca.
+// issuer issues the TLS certificates of sidecars and keepers from dev mode's own CA in DIR/ca.
 type issuer struct {
 	l  layout
 	ca *identity.CA
 
 	mu     sync.Mutex
-	issued map[string]issued // by title
+	issued map[string]issued // keyed by title
 }
 
 type issued struct {
@@ -22,7 +22,8 @@ type issued struct {
 	at      time.Time
 }
 
-// renewAfter is when a certificate is issued again although nothing changed: with a third of its life left.
+// renewAfter is the age at which an unchanged certificate is reissued, with a third of its validity
+// left.
 const renewAfter = 2 * identity.Validity / 3
 
 func newIssuer(l layout) (*issuer, error) {
@@ -33,8 +34,8 @@ func newIssuer(l layout) (*issuer, error) {
 	return &issuer{l: l, ca: ca, issued: map[string]issued{}}, nil
 }
 
-// issue writes the certificate of a process, if it is not there, is old, or does not name these volumes. The process reads it again by
-// itself.
+// issue writes a process's certificate if it is missing, due for renewal, or lists other volumes.
+// The process reloads the certificate automatically.
 func (i *issuer) issue(title, namespace, pod string, volumes []string) error {
 	slices.Sort(volumes)
 	volumes = slices.Compact(volumes)

@@ -15,28 +15,32 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// instance is one life of a pod: a UID, its mounts, and the sidecars that serve them one after another.
+// instance is one incarnation of a pod: a UID, the pod's mounts, and the successive sidecars that
+// serve them.
 type instance struct {
 	*pod
 	uid    string
-	mounts map[string]*holder.Mount // by the pod's name for the volume; never changes
+	mounts map[string]*holder.Mount // keyed by the volume's name in the pod; immutable
 	ready  chan struct{}            // closed when all volumes are served for the first time
-	ended  chan struct{}            // closed by end
+	ended  chan struct{}            // closed by the method end
 
 	stopServer context.CancelFunc
 	stopLoop   context.CancelFunc
-	served     sync.WaitGroup // the holder's server
-	looped     sync.WaitGroup // the loop and what it started
+	served     sync.WaitGroup // waits for the holder's server
+	looped     sync.WaitGroup // waits for loop, awaitReady and watch
 
-	mu            sync.Mutex
-	cmd           process.Command
-	serving       map[string]bool      // volumes that the present sidecar serves
-	unserved      map[string]time.Time // volumes that were served and are not now: since when; an aborted one is not among them
-	unservedSince time.Time            // since when not all volumes are served; zero while they are
+	mu      sync.Mutex
+	cmd     process.Command
+	serving map[string]bool // volumes that the current sidecar serves
+	// unserved holds the time at which each volume lost its sidecar. Aborted volumes are removed.
+	unserved map[string]time.Time
+	// unservedSince is when the first volume lost its sidecar. It is zero while all volumes are
+	// served.
+	unservedSince time.Time
 	history
 }
 
-// newInstance makes the mounts and the socket and starts the loop.
+// newInstance creates the pod's mounts and holder socket, and starts the sidecar loop.
 func (p *pod) newInstance(ctx context.Context) (*instance, error) {
 	i := &instance{
 		pod: p, uid: newUID(), mounts: map[string]*holder.Mount{}, serving: map[string]bool{}, unserved: map[string]time.Time{},
@@ -79,7 +83,7 @@ func (p *pod) newInstance(ctx context.Context) (*instance, error) {
 	return i, nil
 }
 
-// setCommand is how sidecars are started from now on.
+// setCommand sets the command for all later sidecar starts.
 func (i *instance) setCommand(want *podSpec) error {
 	bucket, variables := i.s.cfg.Bucket.flags()
 	cmd, err := sidecarCommand(want, i.s.layout, i.uid, slices.Concat(i.s.otlpVariables(i.title), variables))
@@ -120,7 +124,7 @@ func (i *instance) run(ctx context.Context, server *holder.Server, l net.Listene
 	i.looped.Go(func() { i.watch(loopCtx) })
 }
 
-// loop runs sidecars until ctx is done, and then stops the last one.
+// loop runs and restarts the sidecar until ctx is done, and then stops it.
 func (i *instance) loop(ctx context.Context) {
 	var wait backoff
 	for {
@@ -141,7 +145,8 @@ func (i *instance) loop(ctx context.Context) {
 			return
 		case <-time.After(pause):
 		}
-		if i.snapshot().left { // nothing to serve any more
+		// The volumes are unmounted, so there is nothing left to serve.
+		if i.snapshot().left {
 			<-ctx.Done()
 			return
 		}
@@ -166,7 +171,8 @@ func (i *instance) launch() (*process.Process, error) {
 	return p, nil
 }
 
-// awaitEnd waits for the end of a sidecar; false if the loop was stopped and the sidecar with it.
+// awaitEnd waits for a sidecar to exit and returns true. If ctx is done first, it stops the sidecar
+// and returns false.
 func (i *instance) awaitEnd(ctx context.Context, p *process.Process) bool {
 	defer i.recordExit()
 	select {
@@ -178,7 +184,7 @@ func (i *instance) awaitEnd(ctx context.Context, p *process.Process) bool {
 	}
 }
 
-// terminate lets a sidecar make everything durable and end.
+// terminate stops a sidecar gracefully, giving it time to persist its data.
 func (i *instance) terminate(p *process.Process) {
 	if p.Terminate(drainLimit) {
 		i.log.Warn("sidecar did not exit in time and was killed", "pid", p.PID, "limit", drainLimit)
@@ -189,7 +195,7 @@ func (i *instance) terminate(p *process.Process) {
 
 func (i *instance) reportEnd(p *process.Process, err error, pause time.Duration) {
 	if err != nil {
-		return // said already
+		return // loop has already logged the error
 	}
 	h := i.snapshot()
 	last := i.sink.TakeLast()
@@ -215,7 +221,7 @@ func (i *instance) reportEnd(p *process.Process, err error, pause time.Duration)
 	}
 }
 
-// awaitReady closes i.ready once every volume is served and the sidecar says that it is ready.
+// awaitReady closes i.ready once every volume is served and the sidecar's /readyz succeeds.
 func (i *instance) awaitReady(ctx context.Context) {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -232,23 +238,24 @@ func (i *instance) awaitReady(ctx context.Context) {
 	}
 }
 
-// history is what the loop, the watch and an upgrade decide by.
+// history is the state of an instance's sidecars. The loop, the watchdog and upgrades base their
+// decisions on it.
 type history struct {
-	sidecarProcess *process.Process // the sidecar; nil while none runs
-	program        string           // of the present or last sidecar
-	started        time.Time        // of the present or last sidecar
-	respondedAt    time.Time        // when the present sidecar last said something
-	lastOutput     string           // by the last sidecar that died before it served
-	died           int              // sidecars that died before they served, since one served
-	swapping       bool             // the sidecar is being exchanged
-	everServed     bool             // all volumes were served at some time
-	allServed      bool             // all volumes were served by the present or last sidecar
-	leaving        bool             // it is being unmounted
-	left           bool             // it is unmounted
-	dead           bool             // its node has failed: nothing is started any more
+	sidecarProcess *process.Process // nil while no sidecar runs
+	program        string           // binary of the current or last sidecar
+	started        time.Time        // start time of the current or last sidecar
+	respondedAt    time.Time        // when the current sidecar last responded
+	lastOutput     string           // last output line of a sidecar that died during startup
+	died           int              // consecutive sidecars that died during startup
+	swapping       bool             // an upgrade or rollback is in progress
+	everServed     bool             // some sidecar has served all volumes
+	allServed      bool             // the current or last sidecar served all volumes
+	leaving        bool             // unmounting has begun
+	left           bool             // unmounting is complete
+	dead           bool             // the node has failed, so no sidecar may start
 }
 
-// snapshot is the history up to now.
+// snapshot returns a copy of the instance's history.
 func (i *instance) snapshot() history {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -279,17 +286,22 @@ func (i *instance) sidecarPID() int {
 	return i.sidecarProcess.PID
 }
 
-// The pauses before a sidecar is started again.
+// These are the delays before a sidecar is restarted.
 const (
-	firstPause   = 500 * time.Millisecond // doubled at each death of a sidecar that never served
+	// firstPause applies to a pod that has never been served. It doubles with each failed start.
+	firstPause   = 500 * time.Millisecond
 	longestPause = 5 * time.Second
-	leavePause   = 200 * time.Millisecond // while unmounting, where an end is mostly the expected one
-	startApart   = 50 * time.Millisecond  // between two starts, once the pod has served; doubled at each death before it serves again
+	// leavePause applies during unmounting, when an exit is usually expected.
+	leavePause = 200 * time.Millisecond
+	// startApart is the minimum time between starts once the pod has been served. It doubles with
+	// each failed start.
+	startApart   = 50 * time.Millisecond
 	longestApart = time.Second
 )
 
-// backoff decides how long to wait after a sidecar's death. Programs wait on the mounts, so once a pod has served there is no
-// pause but the one that keeps a sidecar that dies at once from taking a whole CPU.
+// backoff computes the delay before a sidecar restart. Once a pod has been served, applications are
+// blocked on its mounts, so the delay is only long enough to keep a crash loop from using a whole
+// CPU.
 type backoff struct{ pause time.Duration }
 
 func (b *backoff) next(h history) time.Duration {

@@ -16,28 +16,29 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// place is a tenant's part of a node: what one process at a time serves, but for pods that share a node.
+// place is one tenant's storage on one node. It is served either by a keeper or by the tenant's
+// pods on that node.
 type place struct{ node, namespace string }
 
-// keeper serves the replicas at a place where no pod runs: a sidecar with nothing but that.
+// keeper runs a sidecar without mounts, which serves the replicas at a place where no pod runs.
 type keeper struct {
 	s     *supervisor
 	at    place
-	name  string // as the pod is called in the Volume objects
+	name  string // pod name under which the keeper appears in Volume objects
 	title string
 	log   *slog.Logger
 	sink  *process.Sink
 	stop  context.CancelFunc
-	done  chan struct{} // closed when the loop has ended
+	done  chan struct{} // closed when loop has returned
 
 	mu             sync.Mutex
 	sidecarProcess *process.Process
-	binary         string // what an upgrade has set
-	dead           bool   // its node has failed: nothing is started any more
+	binary         string // binary set by an upgrade; empty means the supervisor's
+	dead           bool   // the node has failed, so no process may start
 	known          *cachedStatus
 }
 
-// keeperName is what the keeper of a node is called within its tenant.
+// keeperName returns the name of a node's keeper within its tenant.
 func keeperName(node string) string { return "keeper-" + node }
 
 func newKeeper(s *supervisor, at place) *keeper {
@@ -48,7 +49,7 @@ func newKeeper(s *supervisor, at place) *keeper {
 	return k
 }
 
-// start runs the keeper until end or kill.
+// start runs the keeper in the background until end or kill is called.
 func (k *keeper) start(ctx context.Context) error {
 	l := k.s.layout
 	for _, dir := range []string{l.disks(k.at.node, k.at.namespace), l.run(k.title)} {
@@ -79,7 +80,7 @@ func (k *keeper) command() process.Command {
 	}
 }
 
-// loop runs sidecars until ctx is done.
+// loop runs and restarts the keeper's process until ctx is done.
 func (k *keeper) loop(ctx context.Context) {
 	var wait backoff
 	for {
@@ -101,7 +102,7 @@ func (k *keeper) loop(ctx context.Context) {
 	}
 }
 
-// launch starts a sidecar; nil if the node has failed.
+// launch starts the keeper's process. It returns nil if the node has failed.
 func (k *keeper) launch() (*process.Process, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -132,13 +133,14 @@ func (k *keeper) awaitEnd(ctx context.Context, p *process.Process) (again bool) 
 	}
 }
 
-// end lets the keeper make everything durable, and returns when its directories are free.
+// end stops the keeper gracefully, and returns once its disk directories are released.
 func (k *keeper) end() {
 	k.stop()
 	<-k.done
 }
 
-// kill is the loss of its node: at once, and for good. It does not wait.
+// kill simulates the loss of the keeper's node: it kills the process and prevents restarts. It does
+// not wait for the exit.
 func (k *keeper) kill() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -148,7 +150,8 @@ func (k *keeper) kill() {
 	}
 }
 
-// renew has the keeper started anew, by another binary if one is named, and returns when it answers.
+// restart restarts the keeper, with a new binary unless binary is empty, and waits until the new
+// process responds.
 func (k *keeper) restart(ctx context.Context, binary string) (pause time.Duration, err error) {
 	k.mu.Lock()
 	old := k.sidecarProcess
@@ -181,7 +184,8 @@ func (k *keeper) pid() int {
 	return k.sidecarProcess.PID
 }
 
-// report is what the keeper answers, or its last word.
+// report returns the keeper's status. If the keeper does not respond, it uses a recent cached
+// status.
 func (k *keeper) report(ctx context.Context) status.Pod {
 	r := status.Pod{Name: k.title, Node: k.at.node, Volumes: []status.Volume{}, Hosted: []status.Hosted{}}
 	pid := k.pid()
@@ -203,14 +207,16 @@ func (k *keeper) report(ctx context.Context) status.Pod {
 	return r
 }
 
-// keepers are those that run.
+// keepers is the set of running keepers.
 type keepers struct {
-	s        *supervisor
-	handover sync.Mutex // held while a keeper makes way: one at a time. Above mu
+	s *supervisor
+	// handover is held while a keeper hands its place over to a pod, so that handovers happen one
+	// at a time. Acquire it before mu.
+	handover sync.Mutex
 
 	mu      sync.Mutex
 	running map[place]*keeper
-	pods    map[place]int // pods that run there, or are about to
+	pods    map[place]int // number of pods running or starting at each place
 	closed  bool
 }
 
@@ -218,7 +224,8 @@ func newKeepers(s *supervisor) *keepers {
 	return &keepers{s: s, running: map[place]*keeper{}, pods: map[place]int{}}
 }
 
-// occupy makes way for a pod: the keeper at its place ends, when all other voters of what it serves are caught up.
+// occupy claims a place for a pod. If a keeper runs there, occupy waits for the other voters of its
+// volumes to catch up, and then stops it.
 func (ks *keepers) occupy(ctx context.Context, at place) {
 	ks.handover.Lock()
 	defer ks.handover.Unlock()
@@ -239,14 +246,15 @@ func (ks *keepers) occupy(ctx context.Context, at place) {
 	}
 }
 
-// reserve keeps keepers away from a place where none runs.
+// reserve claims a place that has no keeper, so that none is started there.
 func (ks *keepers) reserve(at place) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.pods[at]++
 }
 
-// vacate says that a pod is gone from its place. tend starts a keeper there if one is needed.
+// vacate releases a pod's claim on a place. The reconcile loop then starts a keeper there if one is
+// needed.
 func (ks *keepers) vacate(at place) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
@@ -255,10 +263,11 @@ func (ks *keepers) vacate(at place) {
 	}
 }
 
-// want starts keepers at the places where none runs and no pod does.
+// want starts a keeper at each of the places that has neither a keeper nor a pod.
 func (ks *keepers) want(ctx context.Context, places map[place]bool) {
 	if !ks.handover.TryLock() {
-		return // a keeper is just making way; the next look will do
+		// A handover is in progress. The next reconciliation will retry.
+		return
 	}
 	defer ks.handover.Unlock()
 	for at := range places {
@@ -281,7 +290,7 @@ func (ks *keepers) want(ctx context.Context, places map[place]bool) {
 	}
 }
 
-// take removes the keepers of a node from those that run.
+// take removes a node's keepers from the set and returns them.
 func (ks *keepers) take(node string) (taken []*keeper) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
@@ -303,7 +312,7 @@ func (ks *keepers) list() (all []*keeper) {
 	return all
 }
 
-// find returns the keeper of that title, or nil.
+// find returns the keeper with the given title, or nil.
 func (ks *keepers) find(title string) *keeper {
 	for _, k := range ks.list() {
 		if k.title == title {
@@ -313,7 +322,7 @@ func (ks *keepers) find(title string) *keeper {
 	return nil
 }
 
-// close ends all keepers. No more are started.
+// close stops all keepers and prevents new ones from starting.
 func (ks *keepers) close() {
 	ks.handover.Lock()
 	defer ks.handover.Unlock()
@@ -327,7 +336,7 @@ func (ks *keepers) close() {
 	all.Wait()
 }
 
-// disksHere tells whether a place has disk directories.
+// hasDisks reports whether a place has any disk directories.
 func (l layout) hasDisks(at place) bool {
 	found, err := filepath.Glob(filepath.Join(l.disks(at.node, at.namespace), "disk-*"))
 	return err == nil && len(found) > 0

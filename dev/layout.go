@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// layout is DIR, resolved; its methods are the paths of docs/architecture.md. Pods are named as status shows them.
+// layout is the resolved path of the dev directory. Its methods return the paths described in
+// docs/architecture.md. Their pod arguments are titles.
 type layout string
 
 func (l layout) lock() string      { return filepath.Join(string(l), "lock") }
@@ -34,7 +35,7 @@ func (l layout) sidecar(pod string) string    { return filepath.Join(l.run(pod),
 func (l layout) log(pod string) string        { return filepath.Join(string(l), "logs", pod+".log") }
 func (l layout) traces(pod string) string     { return filepath.Join(string(l), "traces", pod+".jsonl") }
 
-// openLayout makes dir and takes its lock, which the returned file holds until it is closed.
+// openLayout creates and locks the dev directory. Closing the returned file releases the lock.
 func openLayout(dir string) (layout, *os.File, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
@@ -84,7 +85,8 @@ func inUse(dir string, l layout) error {
 		dir, who)
 }
 
-// mkdir makes a directory with exactly this mode, whatever the umask is; one that is there keeps its mode.
+// mkdir creates a directory with exactly this mode, regardless of the umask. An existing directory
+// keeps its mode.
 func mkdir(path string, mode os.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -99,9 +101,11 @@ func mkdir(path string, mode os.FileMode) error {
 	return os.Chmod(path, mode)
 }
 
-// prepare makes the directories of DIR itself. Only pods is for everybody: unprivileged programs use the mounts.
+// prepare creates the top-level directories of DIR. Those with volume data or sockets are private
+// to root, but pods is not, because unprivileged applications use the mounts.
 func (l layout) prepare() error {
-	errs := []error{os.RemoveAll(l.bin())} // upgrades end with the supervisor
+	// Binaries staged by upgrades do not outlive their supervisor.
+	errs := []error{os.RemoveAll(l.bin())}
 	for name, mode := range map[string]os.FileMode{
 		"pods": 0o755, "nodes": 0o700, "volumes": 0o700, "run": 0o700, "logs": 0o755, "traces": 0o755, "bin": 0o755,
 	} {
@@ -110,7 +114,7 @@ func (l layout) prepare() error {
 	return errors.Join(errs...)
 }
 
-// writeFile replaces path by data in one step.
+// writeFile atomically replaces the file at path with data.
 func writeFile(path string, data []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
 	if err != nil {

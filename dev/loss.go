@@ -15,16 +15,16 @@ import (
 	transition "github.com/remora-storage/remora/volume"
 )
 
-// Loss is a volume that goes on with what one replica has.
+// Loss describes a volume that was recovered from one surviving replica.
 type Loss struct {
 	Volume   string `json:"volume"`
-	Survivor string `json:"survivor"` // replica
+	Survivor string `json:"survivor"` // ID of the surviving replica
 	Node     string `json:"node"`
-	Applied  uint64 `json:"applied"` // last log position in its state
+	Applied  uint64 `json:"applied"` // last log index that the survivor has applied
 }
 
-// acceptLoss lets a volume that has lost the majority of its disks go on with what one of the others has. What was acknowledged and is on
-// none of them is gone.
+// acceptLoss recovers a volume that has lost the majority of its disks from one surviving replica.
+// Acknowledged writes that no surviving replica has are lost.
 func (s *supervisor) acceptLoss(ctx context.Context, volume string) (Loss, error) {
 	s.failing.Lock()
 	defer s.failing.Unlock()
@@ -57,11 +57,13 @@ func (s *supervisor) acceptLoss(ctx context.Context, volume string) (Loss, error
 	return loss, s.reopen(ctx, &o, loss.Node)
 }
 
-// answerLimit is how long those who have what is left may take to answer: they may be just starting.
+// responseTimeout is how long to wait for replicas to respond, since they may still be starting.
 const responseTimeout = 15 * time.Second
 
-// awaitStuck tells whether a volume can decide nothing although its object names enough disks: who was lost may have been a voter before the
-// object heard of it, as in the middle of a change of members. Somebody who knows a leader, or does not answer, speaks against it.
+// awaitStuck reports whether a volume stays without quorum for responseTimeout although its Volume
+// object lists enough live disks. That happens if a lost replica became a voter before the object
+// recorded it, as during a membership change. The result is false as soon as any replica knows a
+// leader or fails to respond.
 func (s *supervisor) awaitStuck(ctx context.Context, o *v1alpha1.Volume) bool {
 	for end := time.Now().Add(responseTimeout); ctx.Err() == nil; {
 		if !stuck(o, s.hosted(ctx)) {
@@ -78,7 +80,7 @@ func (s *supervisor) awaitStuck(ctx context.Context, o *v1alpha1.Volume) bool {
 	return false
 }
 
-// stuck is awaitStuck at one moment.
+// stuck reports whether all surviving replicas of a volume respond and none of them knows a leader.
 func stuck(o *v1alpha1.Volume, hosted map[string]status.Hosted) bool {
 	if o.Phase != v1alpha1.VolumeReady || !o.Several() {
 		return false
@@ -110,12 +112,12 @@ func (s *supervisor) awaitSurvivor(ctx context.Context, o *v1alpha1.Volume) (bes
 
 var errNothingLeft = errors.New("no surviving replica to recover from")
 
-// survivor chooses the replica with the longest log of those whose disks are there. All of them must answer.
+// survivor chooses the surviving replica with the most up-to-date log. All candidates must respond.
 func (s *supervisor) survivor(ctx context.Context, o *v1alpha1.Volume) (best string, loss Loss, err error) {
 	return survivorOf(o, s.hosted(ctx))
 }
 
-// survivorOf is survivor by what the processes say of the replicas that they host.
+// survivorOf implements survivor for the given replica statuses.
 func survivorOf(o *v1alpha1.Volume, hosted map[string]status.Hosted) (best string, loss Loss, err error) {
 	var chosen status.Hosted
 	for i := range o.Members {
@@ -138,7 +140,8 @@ func survivorOf(o *v1alpha1.Volume, hosted map[string]status.Hosted) (best strin
 	return best, loss, nil
 }
 
-// reopen starts the processes anew that must see the volume with other eyes: the one that has the survivor, and the volume's pod.
+// reopen restarts the processes that must reload the volume after an accepted loss: those on the
+// survivor's node, and the volume's pod.
 func (s *supervisor) reopen(ctx context.Context, o *v1alpha1.Volume, node string) error {
 	for _, k := range s.keepers.list() {
 		if k.at == (place{node, o.Namespace}) {
@@ -165,7 +168,7 @@ func volumeNames(p *podSpec) (names []string) {
 	return names
 }
 
-// volume finds a Volume as it is called in dev: by its name, or <namespace>.<name> outside namespace "default".
+// volume returns the Volume object with the given title.
 func (s *supervisor) volume(ctx context.Context, volumeTitle string) (v1alpha1.Volume, error) {
 	var known []string
 	for _, o := range s.objects(ctx) {

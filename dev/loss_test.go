@@ -9,8 +9,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// TestWhoGoesOnAlone: of what is left the replica whose log Raft would have led is chosen, not the one that has applied most, and never one
-// whose state was being replaced, while there is one with a state. All that may be chosen must answer.
+// TestSurvivorSelection checks that the survivor is the replica that Raft would elect, not the one
+// that has applied the most. A replica that is being rebuilt is chosen only if there is no other,
+// and all candidates must respond.
 func TestSurvivorSelection(t *testing.T) {
 	voter := func(id string) v1alpha1.Member {
 		return v1alpha1.Member{Replica: id, Node: "node-" + id, Role: v1alpha1.RoleVoter}
@@ -61,7 +62,8 @@ func TestSurvivorSelection(t *testing.T) {
 	require.ErrorIs(t, err, errNothingLeft)
 }
 
-// TestStuck: a volume whose object names enough disks has lost its majority only if all of them answer, and none knows a leader.
+// TestStuck checks that a volume whose object lists enough live disks counts as having lost quorum
+// only if all its replicas respond and none knows a leader.
 func TestStuck(t *testing.T) {
 	a := v1alpha1.Member{Replica: "a", Role: v1alpha1.RoleVoter}
 	learner := v1alpha1.Member{Replica: "b", Role: v1alpha1.RoleLearner}

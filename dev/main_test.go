@@ -22,7 +22,8 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// TestMain lets the test binary play the supervisor ("supervisor DIR READY-FILE MANIFEST BUDGET") and, started by that, the sidecar.
+// TestMain lets the test binary also act as the supervisor ("supervisor DIR READY-FILE MANIFEST
+// BUDGET") and as the sidecars that the supervisor starts.
 func TestMain(m *testing.M) {
 	var err error
 	switch role := append(os.Args, "")[1]; role {
@@ -57,7 +58,8 @@ func supervise(dir, ready, manifest, budget string) error {
 	})
 }
 
-// fakeSidecar serves empty directories. A file "hold" in its disk directory makes it wait before it serves, "fail" makes it die.
+// fakeSidecar serves each volume as an empty directory. It delays serving while a file "hold"
+// exists in its disk directory, and exits with an error if a file "fail" exists there.
 func fakeSidecar(args []string) error {
 	if slices.Contains(args, "--help") {
 		return nil

@@ -28,14 +28,14 @@ func (r *running) object(namespace, name string) v1alpha1.Volume {
 	return o
 }
 
-// processes waits until these pods and keepers run, and no others.
+// processes waits until exactly the given pods and keepers are running.
 func (r *running) processes(want ...string) {
 	r.t.Helper()
 	r.eventually("processes "+strings.Join(want, " "), func() bool {
 		var running []string
 		report, err := Status(r.t.Context(), r.dir)
 		if err != nil {
-			return false // it is just starting
+			return false // the supervisor is still starting
 		}
 		for _, p := range report.Pods {
 			if p.PID != nil {
@@ -60,7 +60,7 @@ func TestKeepersRunWhereNoPodDoes(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, identity.Identity{Tenant: "other", Pod: "keeper-node-2", Volumes: []string{"data-db-0"}}, files.Identity())
 
-	// A keeper that dies is replaced.
+	// A keeper that dies is restarted.
 	pid := *r.pod("keeper-node-1").PID
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 	r.eventually("another keeper", func() bool { p := r.pod("keeper-node-1"); return p.PID != nil && *p.PID != pid })
@@ -79,7 +79,8 @@ func TestKeeperHandsOverToPod(t *testing.T) {
 	require.Contains(t, r.out.String(), "stopping keeper so that a pod can take over")
 	r.stop()
 
-	// Scaled to zero: keepers serve what is there, and the pod's return takes its place again.
+	// While the workload is scaled to zero, keepers serve its replicas. When the pods return, they
+	// take over from the keepers.
 	r = start(t, dir, replicated("db", "default", 0))
 	r.waitReady()
 	r.processes("keeper-node-0@node-0", "keeper-node-1@node-1", "keeper-node-2@node-2")
@@ -147,7 +148,8 @@ func TestANodeFails(t *testing.T) {
 	require.Equal(t, []string{"node-3", "node-4", "node-2"}, r.object("default", "data-db-0").Nodes)
 }
 
-// TestWhatVolumesHearOfAFailure is tellVolumes, on objects alone.
+// TestRecordNodeFailure checks how a node failure changes the Volume objects, without running any
+// processes.
 func TestRecordNodeFailure(t *testing.T) {
 	s := &supervisor{layout: layout(t.TempDir()), placed: &podPlacement{Nodes: []string{"a", "b", "c", "d"}}}
 	member := func(node, role string) v1alpha1.Member { return v1alpha1.Member{Replica: node, Node: node, Role: role} }

@@ -20,7 +20,8 @@ func workload(kind, namespace, name string, replicas int) webhook.Workload {
 	return webhook.Workload{Kind: kind, Namespace: namespace, Name: name, Replicas: replicas, Spec: spec.Spec{Volumes: []spec.Volume{{Name: "data"}}}}
 }
 
-// places maps titles to nodes, in the order of start.
+// places expands the workloads and returns the pods' titles in start order, and the node of each
+// pod.
 func places(t *testing.T, nodes int, placed *podPlacement, workloads ...webhook.Workload) (titles []string, node map[string]string) {
 	t.Helper()
 	groups, err := expand(workloads, nodes, placed, slog.New(slog.DiscardHandler))
@@ -101,7 +102,7 @@ func TestSidecarCommand(t *testing.T) {
 }
 
 func TestBackoff(t *testing.T) {
-	synctest.Test(t, testBackoff) // so that no time passes between two lines
+	synctest.Test(t, testBackoff) // the fake clock makes the delays exact
 }
 
 func testBackoff(t *testing.T) {
@@ -134,7 +135,8 @@ func TestTable(t *testing.T) {
 			{Volume: "data-db-0", ID: "a", Leader: "a", Term: 3}, {Volume: "data-db-0", ID: "b", Leader: "b", Term: 2}, {Volume: "data-db-0", ID: "c", Term: 4},
 		}},
 		{Name: "keeper-node-1", Node: "node-1", Volumes: []status.Volume{}},
-		// Another tenant: its volume has the same name, and no pod now; another process' word on its leader is none on ours.
+		// Another tenant has an unmounted volume of the same name. Its leader must not be
+		// attributed to the first tenant's volume.
 		{Name: "other.keeper-node-1", Node: "node-1", Hosted: []status.Hosted{
 			{Volume: "data-x-0", ID: "x", Role: status.Voter, State: status.InSync, Applied: 1},
 			{Volume: "data-db-0", ID: "d", Role: status.Voter, State: status.Syncing, Leader: "e", Term: 9, Applied: 5, Missing: 4096},

@@ -13,20 +13,20 @@ import (
 	"github.com/remora-storage/remora/dev/process"
 )
 
-// pod is a pod that dev runs, over all its instances.
+// pod is a pod that dev mode runs. It persists across its instances.
 type pod struct {
-	podSpec // template and spec are read by wanted
+	podSpec // read node, template and spec through wanted, which locks mu
 	s       *supervisor
 	log     *slog.Logger
 	sink    *process.Sink
 
-	life     sync.Mutex // held while an instance is made or ended
-	occupies bool       // no keeper runs at its place; guarded by life
+	life     sync.Mutex // held while an instance is created or stopped
+	occupies bool       // the pod has claimed its place from keepers; guarded by life
 
 	mu      sync.Mutex
 	current *instance     // nil before the first start and after the last stop
-	known   *cachedStatus // over all instances
-	binary  string        // what an upgrade has set; empty: what the supervisor runs
+	known   *cachedStatus // last status from a sidecar of any instance
+	binary  string        // binary set by an upgrade; empty means the supervisor's
 }
 
 func newPod(s *supervisor, spec *podSpec) *pod {
@@ -36,7 +36,7 @@ func newPod(s *supervisor, spec *podSpec) *pod {
 	}
 }
 
-// instance returns the current one, or nil.
+// instance returns the pod's current instance, or nil.
 func (p *pod) instance() *instance {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -49,7 +49,7 @@ func (p *pod) setInstance(i *instance) {
 	p.current = i
 }
 
-// wanted is what the manifests ask for.
+// wanted returns a copy of the pod's desired state from the manifests.
 func (p *pod) wanted() *podSpec {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -57,7 +57,7 @@ func (p *pod) wanted() *podSpec {
 	return &spec
 }
 
-// sidecarProgram is what the next sidecar runs.
+// sidecarProgram returns the binary for the pod's next sidecar.
 func (p *pod) sidecarProgram() string {
 	p.mu.Lock()
 	binary := p.binary
@@ -65,7 +65,7 @@ func (p *pod) sidecarProgram() string {
 	return cmp.Or(binary, p.s.program())
 }
 
-// start makes a new instance and returns without waiting for it.
+// start creates a new instance, without waiting for it to become ready.
 func (p *pod) start(ctx context.Context) error {
 	p.life.Lock()
 	defer p.life.Unlock()
@@ -76,11 +76,13 @@ func (p *pod) startLocked(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if p.instance() == nil && !p.occupies { // an instance that follows another keeps the place
+	// A restarted pod still holds its claim on the place.
+	if p.instance() == nil && !p.occupies {
 		p.s.keepers.occupy(ctx, place{p.wanted().node, p.namespace})
 		p.occupies = true
 	}
-	i, err := p.newInstance(context.WithoutCancel(ctx)) // it ends by stop, so that its mounts go first
+	// Cancellation must not stop the instance, because its volumes have to be unmounted first.
+	i, err := p.newInstance(context.WithoutCancel(ctx))
 	if err != nil {
 		return fmt.Errorf("pod %s: %w", p.title, err)
 	}
@@ -102,24 +104,24 @@ func (p *pod) waitReady(ctx context.Context) error {
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-i.ended: // by restart-pod
+		case <-i.ended: // the pod was restarted; wait for the new instance
 		case <-tick.C:
 			p.log.Info("still waiting for the sidecar to serve the pod's volumes", "log", p.sink.Path)
 		}
 	}
 }
 
-// waitingEvery is how often a user hears what dev is waiting for.
+// waitingEvery is how often waitReady logs that it is still waiting.
 const waitingEvery = 10 * time.Second
 
-// settled returns the current instance once no start or restart is under way.
+// settled waits for any start or restart in progress, and returns the current instance.
 func (p *pod) settled() *instance {
 	p.life.Lock()
 	defer p.life.Unlock()
 	return p.instance()
 }
 
-// restart deletes the pod and makes it again, and returns when it serves.
+// restart deletes and recreates the pod, and waits until its volumes are served.
 func (p *pod) restart(ctx context.Context) error {
 	if err := p.replace(ctx); err != nil {
 		return err
@@ -127,8 +129,9 @@ func (p *pod) restart(ctx context.Context) error {
 	return p.waitReady(ctx)
 }
 
-// replace ends the instance and starts another one. Once begun it goes through, whatever becomes of ctx: the caller may have
-// hung up, and a stop of the supervisor waits for p.life.
+// replace stops the current instance and starts a new one. Once it has begun, it ignores the
+// cancellation of ctx: the client may have disconnected, and a shutdown of the supervisor waits for
+// p.life.
 func (p *pod) replace(ctx context.Context) error {
 	p.life.Lock()
 	defer p.life.Unlock()
@@ -150,12 +153,13 @@ func (p *pod) replace(ctx context.Context) error {
 
 func newUID() string {
 	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails (crypto/rand)
+	_, _ = rand.Read(b[:]) // crypto/rand.Read never fails
 	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[0:4], b[4:6], b[6:8], b[8:10], b[10:16])
 }
 
-// reload reads the manifests again. A template that cannot be taken changes nothing.
+// reload updates the pod from the current manifests. If they are invalid, the pod is left
+// unchanged.
 func (p *pod) reload(ctx context.Context) error {
 	want, err := p.s.reread(ctx, p.title)
 	if err != nil || want == nil {
@@ -165,7 +169,8 @@ func (p *pod) reload(ctx context.Context) error {
 	return nil
 }
 
-// reloadRunning is reload for an instance that goes on: its mounts stay, so its volumes must, too.
+// reloadRunning is like reload, for an instance that keeps running. The instance keeps its mounts,
+// so its set of volumes must not change.
 func (p *pod) reloadRunning(ctx context.Context, i *instance) error {
 	want, err := p.s.reread(ctx, p.title)
 	if err != nil || want == nil {
@@ -192,7 +197,8 @@ func (p *pod) want(spec *podSpec) {
 	p.template, p.spec = spec.template, spec.spec
 }
 
-// moveTo changes the node on which the next instance runs, and keeps keepers away from there if that is about to start. p.life is held.
+// moveTo sets the node of the pod's next instance. If starts is set, it also reserves the new place
+// so that no keeper starts there. The caller holds p.life.
 func (p *pod) moveTo(node string, starts bool) {
 	p.mu.Lock()
 	p.node = node

@@ -18,7 +18,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// report asks all sidecars at once and fills in what is known about those that do not answer.
+// report queries all sidecars and keepers concurrently. For those that do not respond, it uses
+// cached or expected values.
 func (s *supervisor) report(ctx context.Context) status.Report {
 	pods := s.pods()
 	keepers := s.keepers.list()
@@ -36,7 +37,8 @@ func (s *supervisor) report(ctx context.Context) status.Report {
 	return r
 }
 
-// fillReplicas puts what the processes say of the replicas that they serve beside what owners say of their volumes.
+// fillReplicas updates the replica list of each volume with the status reported by the process that
+// serves each replica.
 func (s *supervisor) fillReplicas(r *status.Report) {
 	type served struct {
 		status.Hosted
@@ -63,17 +65,19 @@ func (s *supervisor) fillReplicas(r *status.Report) {
 	}
 }
 
-// patience is how long an answer stays good while its sidecar is running but slow to answer.
+// statusTTL is how long a cached status stays valid while its sidecar is running but slow to
+// respond.
 const statusTTL = 5 * time.Second
 
-// answered is the last answer of a pod's sidecar.
+// cachedStatus is the last status that a sidecar returned.
 type cachedStatus struct {
 	status.Pod
 	pid int
 	at  time.Time
 }
 
-// report is what the sidecar answers, or else what is known. What the sidecar cannot know is filled in: titles, paths, PID.
+// report returns the pod's status from its sidecar, or from cached and expected values if the
+// sidecar does not respond. It adds what the sidecar cannot know: titles, mount paths and the PID.
 func (p *pod) report(ctx context.Context) status.Pod {
 	r := status.Pod{Name: p.title, Node: p.wanted().node, Volumes: []status.Volume{}, Hosted: []status.Hosted{}}
 	silent := status.Offline
@@ -92,7 +96,8 @@ func (p *pod) report(ctx context.Context) status.Pod {
 	return r
 }
 
-// refresh asks the sidecar, and returns the state to show if it does not answer; "" says that the last answer is good.
+// refresh fetches and caches the sidecar's status. It returns "" if the cached status is valid, and
+// otherwise the state to show for the pod's volumes.
 func (p *pod) refresh(ctx context.Context, pid int) (silent string) {
 	var b bytes.Buffer
 	fresh := cachedStatus{pid: pid, at: time.Now()}
@@ -104,7 +109,7 @@ func (p *pod) refresh(ctx context.Context, pid int) (silent string) {
 		p.known = &fresh
 		return ""
 	case p.known == nil || p.known.pid != pid:
-		return status.Recovering // it is just starting
+		return status.Recovering // the sidecar is still starting
 	case time.Since(p.known.at) < statusTTL:
 		return ""
 	default:
@@ -112,12 +117,14 @@ func (p *pod) refresh(ctx context.Context, pid int) (silent string) {
 	}
 }
 
-// reportVolume takes the sidecar's last word on a volume, or what is known without it.
+// reportVolume returns the last reported status of a volume, or its expected status if there is no
+// report. A non-empty silent is the state to show for an unresponsive sidecar.
 func (p *pod) reportVolume(ctx context.Context, name, silent string) status.Volume {
 	v, known := p.cachedVolume(name)
 	if !known {
 		v, known = p.expected(ctx, name)
-	} else if len(v.Replicas) == 0 { // the sidecar has not read the object yet
+		// The sidecar has not read the Volume object yet.
+	} else if len(v.Replicas) == 0 {
 		state := v.State
 		v, _ = p.expected(ctx, name)
 		v.State = state
@@ -126,7 +133,8 @@ func (p *pod) reportVolume(ctx context.Context, name, silent string) status.Volu
 		v.State = silent
 	}
 	v.Name, v.Volume, v.Mount = name, p.object(name), p.s.layout.mount(p.title, name)
-	replicas := make([]status.Replica, 0, len(v.Replicas)) // never null, and not the array of the last word
+	// Allocate a new slice, so that the JSON is never null and the cached status is not modified.
+	replicas := make([]status.Replica, 0, len(v.Replicas))
 	for _, r := range v.Replicas {
 		if r.Pod != "" {
 			r.Pod = title(p.namespace, r.Pod)
@@ -163,7 +171,8 @@ func (p *pod) cachedVolume(name string) (status.Volume, bool) {
 	return status.Volume{}, false
 }
 
-// expected is what the manifest and the Volume object say; opened is false if no sidecar has ever opened the volume.
+// expected derives a volume's status from the manifest and the Volume object. opened is false if no
+// sidecar has ever opened the volume.
 func (p *pod) expected(ctx context.Context, name string) (v status.Volume, opened bool) {
 	spec, _ := p.wanted().spec.Find(name)
 	v = status.Volume{State: status.Pending, Size: uint64(spec.Size)}
@@ -201,7 +210,7 @@ func (p *pod) expected(ctx context.Context, name string) (v status.Volume, opene
 	return v, opened
 }
 
-// welcome is what the user reads when everything serves.
+// welcome returns the startup message that is printed once all volumes are mounted.
 func (s *supervisor) welcome() string {
 	var b strings.Builder
 	fmt.Fprint(&b, "\nAll volumes are mounted:\n\n")
@@ -215,7 +224,7 @@ func (s *supervisor) welcome() string {
 			first = p
 		}
 	}
-	_ = t.Flush() // a strings.Builder takes everything
+	_ = t.Flush() // writes to a strings.Builder cannot fail
 	if first == nil {
 		fmt.Fprint(&b, "  (none: every workload is scaled to zero)\n\nCtrl-C stops.\n\n")
 		return b.String()
@@ -239,7 +248,8 @@ Ctrl-C stops. The data stays in %[3]s and is used again at the next start.
 	return b.String()
 }
 
-// nodeHint invites to lose a node, where that is no loss.
+// nodeHint returns a line that suggests trying fail-node, provided that all of the pod's volumes
+// would survive it.
 func (s *supervisor) nodeHint(p *pod) string {
 	want := p.wanted()
 	if slices.ContainsFunc(want.spec.Volumes, func(v spec.Volume) bool { return v.Replicas < 2 }) {

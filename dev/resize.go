@@ -12,16 +12,19 @@ import (
 	transition "github.com/remora-storage/remora/volume"
 )
 
-// Another number of copies for a volume that exists:
+// The number of replicas of an existing volume changes as follows:
 //
-//   - More: the object says how many and on which nodes, in one change; empty nodes are made where there are too few. Whoever serves these
-//     nodes makes replicas, which are filled and become voters one by one. The only replica of a volume of one copy is the first of them:
-//     others join it while it is in use.
-//   - Fewer: those that stay are named first: the owner's, and others that are in sync. The others leave, all in one change of members.
+//   - To add replicas, one update of the Volume object sets the new count and nodes. Empty nodes
+//     are added if there are too few. The processes on those nodes create replicas, which are
+//     rebuilt and become voters one at a time. A single-replica volume grows the same way, while it
+//     is in use.
+//   - To remove replicas, the ones to keep are chosen first: the owner's, and others that are in
+//     sync. The rest leave in a single membership change.
 //
-// A volume that has had several copies keeps the protocol of a group when one is left: its replica has votes to remember.
+// A volume that has ever had several replicas stays a Raft group even with one replica left,
+// because that replica must remember its votes.
 
-// Resized is what a volume is to have.
+// Resized describes a requested change of a volume's replica count.
 type Resized struct {
 	Volume   string   `json:"volume"`
 	Replicas int      `json:"replicas"`
@@ -82,7 +85,8 @@ func (s *supervisor) resize(ctx context.Context, volume string, n int) (Resized,
 	return r, nil
 }
 
-// moreNodes are where n replicas shall be: where they are, and where the fewest of others are.
+// moreNodes returns the nodes for n replicas: the volume's current nodes, followed by the nodes
+// with the fewest replicas.
 func (s *supervisor) moreNodes(ctx context.Context, o *v1alpha1.Volume, n int) ([]string, error) {
 	if err := transition.CheckResize(o); err != nil {
 		return nil, fmt.Errorf("volume %s: %w", o.Name, err)
@@ -106,7 +110,7 @@ func (s *supervisor) moreNodes(ctx context.Context, o *v1alpha1.Volume, n int) (
 	return have, nil
 }
 
-// ensureNodes makes empty nodes where there are too few.
+// ensureNodes adds empty nodes until there are at least n.
 func (s *supervisor) ensureNodes(n int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +121,8 @@ func (s *supervisor) ensureNodes(n int) error {
 	return s.placed.save(s.layout.placement())
 }
 
-// awaitInSync waits until enough replicas are in sync for the volume to go on with n, and tells which are.
+// awaitInSync waits until enough replicas are in sync for the volume to shrink to n. The returned
+// function reports whether a replica is in sync.
 func (s *supervisor) awaitInSync(ctx context.Context, o *v1alpha1.Volume, n int) (func(string) bool, error) {
 	for end := time.Now().Add(responseTimeout); ; {
 		hosted := s.hosted(ctx)

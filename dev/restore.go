@@ -94,8 +94,8 @@ func tryLock(path string) (io.Closer, error) {
 	return f, nil
 }
 
-// AbortRestore discards the unfinished restore of a volume, called as `remora status` calls it.
-// It never removes a key, or a volume that has content.
+// AbortRestore discards the unfinished restore of the volume with the given title. It never removes
+// a key, or a volume that has content.
 func AbortRestore(ctx context.Context, dir, volumeTitle string) error {
 	l := layout(dir)
 	namespace, name := split(volumeTitle)
@@ -110,7 +110,8 @@ func AbortRestore(ctx context.Context, dir, volumeTitle string) error {
 		return fmt.Errorf("volume %s exists and has no unfinished restore; nothing was changed", volumeTitle)
 	case o.RestoredFrom == "" && len(remove) == 0 && !fileExists(l.restoreMarker(namespace, name)):
 		return fmt.Errorf("%s has no unfinished restore to %s; check --to and --dir", dir, volumeTitle)
-	case o.UID != "": // a sidecar is restoring it, or will when it restarts
+	// A sidecar is restoring the volume, or will do so when it restarts.
+	case o.UID != "":
 		stopped, err := tryLock(l.lock())
 		if err != nil {
 			return fmt.Errorf("stop remora dev on %s first, because a pod may be restoring %s: %w", dir, volumeTitle, err)
@@ -134,7 +135,7 @@ func AbortRestore(ctx context.Context, dir, volumeTitle string) error {
 	return r.Finish()
 }
 
-// AbortCommand is the command line that calls AbortRestore.
+// AbortCommand returns the command line that calls AbortRestore.
 func AbortCommand(dir, volumeTitle string) string {
 	return CommandLine("remora", "restore", "--abort", "--to", volumeTitle, "--dir", dir)
 }
@@ -158,7 +159,8 @@ func (l layout) checkRestores(ctx context.Context, p *podSpec) error {
 		name := p.object(v.Name)
 		o, err := authority.Files{Dir: l.volumes(p.namespace)}.Get(ctx, name)
 		if err != nil && !errors.Is(err, authority.ErrNotFound) || o.Phase != v1alpha1.VolumePending {
-			continue // the sidecar reports an unreadable object, and does not start
+			// The sidecar reports an unreadable Volume object and does not start.
+			continue
 		}
 		var resume string
 		switch command, err := os.ReadFile(l.restoreMarker(p.namespace, name)); {

@@ -21,7 +21,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// limit bounds everything that must happen; nothing needs a tenth of it.
+// limit is the timeout for every wait in these tests. It is more than ten times what any of them
+// needs.
 const limit = 3 * time.Minute
 
 const statefulSet = `
@@ -47,7 +48,7 @@ func set(name, namespace string, replicas int) string {
 	return fmt.Sprintf(statefulSet, name, namespace, replicas)
 }
 
-// running is a supervisor as a process of its own.
+// running is a supervisor that runs as a child process of the test.
 type running struct {
 	t     *testing.T
 	cmd   *exec.Cmd
@@ -56,7 +57,7 @@ type running struct {
 	out   *output
 }
 
-// output collects what a supervisor writes.
+// output collects a supervisor's output. It is safe for concurrent use.
 type output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -87,7 +88,9 @@ func startWithBudget(t *testing.T, dir, manifest string, budget time.Duration) *
 	if _, err := os.Stat("/dev/fuse"); err != nil {
 		t.Skip("needs /dev/fuse: ", err)
 	}
-	t.Cleanup(func() { // after a failed test, too, no mount stays that nobody serves
+	// Remove stale mounts even if the test fails, because they would hang any process that accesses
+	// them.
+	t.Cleanup(func() {
 		_, err := holder.Sweep(dir, slog.New(slog.DiscardHandler))
 		require.True(t, err == nil || errors.Is(err, syscall.ENOTDIR), err)
 	})
@@ -108,7 +111,8 @@ func startWithBudget(t *testing.T, dir, manifest string, budget time.Duration) *
 	return r
 }
 
-// stop sends SIGTERM and waits; nothing may be left.
+// stop sends SIGTERM, waits for a clean exit, and checks that no mount, ready file or socket
+// remains.
 func (r *running) stop() {
 	r.t.Helper()
 	require.NoError(r.t, r.cmd.Process.Signal(syscall.SIGTERM))
@@ -140,7 +144,8 @@ func (r *running) eventually(what string, ok func() bool) {
 
 func (r *running) status() status.Report {
 	r.t.Helper()
-	ctx, cancel := context.WithTimeout(r.t.Context(), limit) // it does not wait for a sidecar that hangs
+	// Status must return even while a sidecar hangs.
+	ctx, cancel := context.WithTimeout(r.t.Context(), limit)
 	defer cancel()
 	report, err := Status(ctx, r.dir)
 	require.NoError(r.t, err)
@@ -158,7 +163,8 @@ func (r *running) pod(name string) status.Pod {
 	return status.Pod{}
 }
 
-// pid waits for a sidecar of the pod that serves and is not the one before.
+// pid waits until the pod is served by a sidecar whose PID differs from before, and returns that
+// PID.
 func (r *running) pid(name string, before int) (pid int) {
 	r.t.Helper()
 	r.eventually("sidecar of "+name, func() bool {
@@ -172,7 +178,8 @@ func (r *running) pid(name string, before int) (pid int) {
 	return pid
 }
 
-// look looks at a mount, from another process. Its root is inode 1, unlike any directory of the disk.
+// checkMount checks from a child process that the pod's volume is mounted. The root of a mount is
+// inode 1, unlike the mount point underneath.
 func (r *running) checkMount(pod string) error {
 	out, err := r.stat(pod)
 	if err != nil || out != "1\n" {
@@ -185,7 +192,9 @@ func (r *running) stat(pod string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "stat", "-c", "%i", filepath.Join(r.dir, "pods", pod, "data"))
-	cmd.Cancel = func() error { // a signal does not wake who waits for a request that was read
+	// Abort the mount, because a signal does not wake a process whose FUSE request the server has
+	// already read.
+	cmd.Cancel = func() error {
 		_, err := holder.Sweep(r.dir, slog.New(slog.DiscardHandler))
 		return errors.Join(err, cmd.Process.Kill())
 	}

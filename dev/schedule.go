@@ -18,7 +18,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// checkSnapshots refuses schedules and restores that could never run.
+// checkSnapshots rejects SnapshotSchedules and "from" annotations that could never succeed.
 func (s *supervisor) checkSnapshots(ctx context.Context) error {
 	for _, o := range s.cfg.Schedules {
 		switch _, err := group.Select(o.Spec.SnapshotSpec, s.groupPods(ctx, o.Namespace)); {
@@ -44,13 +44,15 @@ func (s *supervisor) checkSnapshots(ctx context.Context) error {
 
 var errNoBucket = errors.New("a bucket is required; start remora dev with --bucket URL, or use make dev")
 
-// checkFrom looks for the snapshot of a new volume. A bucket that does not answer yet is left to the sidecar.
+// checkFrom verifies that the snapshot named by a new volume's "from" annotation exists. If the
+// bucket does not respond in time, the check is left to the sidecar.
 func (s *supervisor) checkFrom(ctx context.Context, p *podSpec, v spec.Volume) error {
 	if v.Bucket.From == "" {
 		return nil
 	}
 	name, objects := p.object(v.Name), s.volumeStore(p.namespace)
-	if o, _ := objects.Get(ctx, name); o.Phase != v1alpha1.VolumePending { // as one that is not there
+	// A missing Volume object also has the phase Pending.
+	if o, _ := objects.Get(ctx, name); o.Phase != v1alpha1.VolumePending {
 		return nil
 	} else if s.cfg.Bucket == nil {
 		return errNoBucket
@@ -61,7 +63,8 @@ func (s *supervisor) checkFrom(ctx context.Context, p *podSpec, v spec.Volume) e
 	if err != nil {
 		return err
 	}
-	o, _ := objects.Get(ctx, from.Volume) // one without a name matches nothing
+	// If the object is missing, its empty name matches no volume.
+	o, _ := objects.Get(ctx, from.Volume)
 	_, err = resolve.From(ctx, Inventory(string(s.layout), p.namespace, s.cfg.Bucket.Objects), name, from,
 		inventory.Volume{Name: o.Name, ID: pack.Volume(o.UID), KeyID: o.KeyID})
 	if ctx.Err() != nil {
@@ -70,7 +73,8 @@ func (s *supervisor) checkFrom(ctx context.Context, p *podSpec, v spec.Volume) e
 	return err
 }
 
-// followSchedule makes its snapshots from when the pods are up until ctx ends.
+// followSchedule takes the snapshots of a SnapshotSchedule from the time that up is closed until
+// ctx is done.
 func (s *supervisor) followSchedule(ctx context.Context, o v1alpha1.SnapshotSchedule, up <-chan struct{}) {
 	select {
 	case <-ctx.Done():
@@ -78,7 +82,8 @@ func (s *supervisor) followSchedule(ctx context.Context, o v1alpha1.SnapshotSche
 	case <-up:
 	}
 	times, problems := spec.NewSchedule(&o)
-	if len(problems) > 0 || o.Spec.Suspend { // the injection has refused the first
+	// Injection has already rejected invalid schedules.
+	if len(problems) > 0 || o.Spec.Suspend {
 		return
 	}
 	var uploads sync.WaitGroup
@@ -90,7 +95,8 @@ func (s *supervisor) followSchedule(ctx context.Context, o v1alpha1.SnapshotSche
 		if !due {
 			select {
 			case <-ctx.Done():
-			case <-time.After(min(time.Until(at), time.Minute)): // timers stand still while a laptop sleeps
+			// Wake up at least every minute, because timers pause while a laptop is suspended.
+			case <-time.After(min(time.Until(at), time.Minute)):
 			}
 			continue
 		}

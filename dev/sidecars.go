@@ -15,10 +15,11 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// Sidecars reaches the sidecars of one namespace of the remora dev that runs on Dir.
+// Sidecars is a client for the sidecars of one namespace in the `remora dev` that runs on Dir.
 type Sidecars struct{ Dir, Namespace string }
 
-// FindSidecars refuses a namespace without pods. An empty one is that of the first pod.
+// FindSidecars returns a client for a namespace, or an error if the namespace has no pods. An empty
+// namespace selects that of the first pod.
 func FindSidecars(ctx context.Context, dir, namespace string) (Sidecars, error) {
 	s := Sidecars{dir, namespace}
 	report, err := Status(ctx, dir)
@@ -39,7 +40,8 @@ func FindSidecars(ctx context.Context, dir, namespace string) (Sidecars, error) 
 	return s, nil
 }
 
-// namespaceOf undoes title. A pod of the default namespace may have a dot in its name, too.
+// namespaceOf returns the namespace of a title. It checks that the namespace exists, because a pod
+// name in the default namespace may also contain a dot.
 func (s Sidecars) namespaceOf(title string) string {
 	if namespace, _, ok := strings.Cut(title, "."); ok {
 		if _, err := os.Stat(layout(s.Dir).volumes(namespace)); err == nil {
@@ -49,14 +51,14 @@ func (s Sidecars) namespaceOf(title string) string {
 	return corev1.NamespaceDefault
 }
 
-// Status is that of the namespace.
+// Status returns the status of the namespace's pods and keepers.
 func (s Sidecars) Status(ctx context.Context) (status.Report, error) {
 	report, err := Status(ctx, s.Dir)
 	report.Pods = slices.DeleteFunc(report.Pods, func(p status.Pod) bool { return s.namespaceOf(p.Name) != s.Namespace })
 	return report, err
 }
 
-// Pods names those that have volumes, as Status does.
+// Pods returns the titles of the namespace's pods that have volumes.
 func (s Sidecars) Pods(ctx context.Context) ([]string, error) {
 	report, err := s.Status(ctx)
 	var pods []string
@@ -68,15 +70,16 @@ func (s Sidecars) Pods(ctx context.Context) ([]string, error) {
 	return pods, err
 }
 
-// getLimit is longer than askLimit: who looks for the cause of slowness must get an answer from a slow sidecar.
+// getTimeout is longer than sidecarTimeout, because diagnosing slowness requires a response from a
+// slow sidecar.
 const getTimeout = 3 * time.Second
 
-// Get asks a pod's sidecar.
+// Get sends a GET request to a pod's sidecar and returns the response body.
 func (s Sidecars) Get(ctx context.Context, pod, path string) ([]byte, error) {
 	return s.do(ctx, http.MethodGet, pod, path)
 }
 
-// Put changes a setting of it.
+// Put sends a PUT request to a pod's sidecar and returns the response body.
 func (s Sidecars) Put(ctx context.Context, pod, path string) ([]byte, error) {
 	return s.do(ctx, http.MethodPut, pod, path)
 }

@@ -16,16 +16,18 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 )
 
-// BucketAccess is how to get to a bucket: its URL, and the environment variables for credentials,
-// certificates and proxies. Paths in them are absolute.
+// BucketAccess holds what a process needs to reach the bucket: its URL, and the environment
+// variables for credentials, certificates and proxies. Paths in the variables are absolute.
 type BucketAccess struct {
 	URL       string   `json:"url"`
 	Variables []string `json:"variables"` // NAME=VALUE
-	// MaxSizes are those of the classes that pods have now, in bytes: a larger volume is not restored.
+	// MaxSizes maps each class in use to its maximum volume size in bytes. A larger volume cannot
+	// be restored.
 	MaxSizes map[string]int64 `json:"maxSizes,omitempty"`
 }
 
-// flags are what tells sidecars of the bucket: an argument, and variables, which no other user can read.
+// flags returns the arguments and environment variables that give a sidecar access to the bucket.
+// Credentials go into variables, which other users cannot read.
 func (b *Bucket) flags() (args, variables []string) {
 	if b == nil {
 		return nil, nil
@@ -47,9 +49,11 @@ func (s *supervisor) bucketAccess() (BucketAccess, error) {
 	return a, nil
 }
 
-// CheckSize refuses a volume that is too large for its class, if a remora dev on dir knows the class.
+// CheckSize rejects a volume size that exceeds the class's maximum, provided that a `remora dev` on
+// dir knows the class.
 func CheckSize(ctx context.Context, dir, class string, size int64) error {
-	a, _ := AccessOf(ctx, dir) // without one, the pod is told when it starts
+	// If `remora dev` is not running, the size is checked when the pod starts.
+	a, _ := AccessOf(ctx, dir)
 	if most := a.MaxSizes[class]; most > 0 && size > most {
 		return fmt.Errorf("the volume had a size of %s, but its class %s now allows only %s, and a volume cannot "+
 			"shrink; raise maxSize of the class", humanSize(uint64(size)), class, humanSize(uint64(most)))
@@ -57,7 +61,7 @@ func CheckSize(ctx context.Context, dir, class string, size int64) error {
 	return nil
 }
 
-// AccessOf asks the remora dev on dir for its bucket.
+// AccessOf returns the bucket configuration of the `remora dev` that runs on dir.
 func AccessOf(ctx context.Context, dir string) (a BucketAccess, err error) {
 	var b bytes.Buffer
 	if err := callSupervisor(ctx, dir, http.MethodGet, "/bucket", &b); err != nil {
@@ -66,26 +70,27 @@ func AccessOf(ctx context.Context, dir string) (a BucketAccess, err error) {
 	return a, json.Unmarshal(b.Bytes(), &a)
 }
 
-// Home is where a volume is, or will be, that no pod has yet.
+// Home is the location in a dev directory of a volume that no pod uses yet.
 type Home struct {
 	Namespace, Name string
 	Node            string
-	Disks           string // directory of the tenant's disk directories on the node
-	Key             string // file
+	Disks           string // directory that holds the tenant's disk directories on Node
+	Key             string // path of the key file
 	Objects         authority.Files
 
 	layout layout
 }
 
-// Known is what a directory of remora dev knows of a volume that may be gone.
+// Known is what a dev directory records about a volume, which may no longer exist.
 type Known struct {
 	Namespace, Name string
-	UID, KeyID      string // of its object; "": there is none
-	Key             string // the file with its key; "": there is none
-	Restoring       bool   // a sidecar has begun to restore it, and has not finished
+	UID, KeyID      string // from the Volume object; empty if there is none
+	Key             string // path of the key file; empty if there is none
+	Restoring       bool   // a sidecar has begun a restore and not finished it
 }
 
-// Lookup finds a volume, called as `remora status` calls it. It makes nothing, and the directory need not be there.
+// Lookup returns what dir records about the volume with the given title. It creates nothing, and
+// dir need not exist.
 func Lookup(ctx context.Context, dir, volumeTitle string) (Known, error) {
 	k := Known{}
 	k.Namespace, k.Name = split(volumeTitle)
@@ -102,7 +107,7 @@ func Lookup(ctx context.Context, dir, volumeTitle string) (Known, error) {
 	return k, nil
 }
 
-// KeyFiles are those of all volumes of a directory, which need not be there.
+// KeyFiles returns the key files of all volumes in dir, which need not exist.
 func KeyFiles(dir string) []string {
 	files, _ := filepath.Glob(filepath.Join(layout(dir).keys("*"), "*.key"))
 	return files
@@ -113,7 +118,7 @@ func fileExists(path string) bool {
 	return err == nil
 }
 
-// split is the namespace and the name of a volume as `remora status` calls it.
+// split returns the namespace and name of a volume's title.
 func split(volumeTitle string) (namespace, name string) {
 	if namespace, name, ok := strings.Cut(volumeTitle, "."); ok {
 		return namespace, name
@@ -121,7 +126,8 @@ func split(volumeTitle string) (namespace, name string) {
 	return "default", volumeTitle
 }
 
-// HomeOf finds the home of a volume, called as `remora status` calls it, in a directory that need not be there. A remora dev may run on it.
+// HomeOf chooses the node for the volume with the given title and creates the directories that it
+// needs, including dir. It is safe to call while `remora dev` runs on dir.
 func HomeOf(dir, volumeTitle string) (Home, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
@@ -140,9 +146,11 @@ func HomeOf(dir, volumeTitle string) (Home, error) {
 	if err != nil {
 		return h, err
 	}
-	placed.grow(1) // names are given in order: the first remora dev here gives the same
+	// Node names are assigned in order, so the first `remora dev` on dir chooses the same name.
+	placed.grow(1)
 	h.Node = placed.Nodes[0]
-	for pod := h.Name; pod != ""; { // a volume is called <volume>-<pod>, and a known pod keeps its node
+	// A volume is named <volume>-<pod>. If a suffix matches a known pod, use that pod's node.
+	for pod := h.Name; pod != ""; {
 		_, pod, _ = strings.Cut(pod, "-")
 		if node := placed.Pods[h.Namespace+"/"+pod]; slices.Contains(placed.Nodes, node) {
 			h.Node = node
@@ -153,12 +161,13 @@ func HomeOf(dir, volumeTitle string) (Home, error) {
 	return h, errors.Join(mkdir(h.Disks, 0o700), mkdir(filepath.Dir(h.Key), 0o700), mkdir(h.Objects.Dir, 0o700))
 }
 
-// homes are the nodes of volumes of one copy: a new pod that has one runs there.
+// homes returns the node of each single-replica volume, keyed by <namespace>/<Volume>.
 func (l layout) homes(ctx context.Context) map[string]string {
 	homes := map[string]string{}
 	dirs, _ := filepath.Glob(l.volumes("*"))
 	for _, dir := range dirs {
-		list, _ := authority.Files{Dir: dir}.List(ctx) // one that cannot be read is its sidecar's to report
+		// The sidecar reports an unreadable Volume object.
+		list, _ := authority.Files{Dir: dir}.List(ctx)
 		for _, o := range list {
 			if !o.Several() && len(o.Members) == 1 && o.Phase == v1alpha1.VolumeReady {
 				homes[o.Namespace+"/"+o.Name] = o.Members[0].Node

@@ -11,41 +11,42 @@ import (
 	"time"
 )
 
-// Snapshot is what a sidecar says of one.
+// Snapshot is a sidecar's description of a snapshot.
 type Snapshot struct {
-	Number  uint64    `json:"number"` // 0: it waits for the bucket
+	Number  uint64    `json:"number"` // 0 while the snapshot is waiting for upload
 	Name    string    `json:"name"`
 	Time    time.Time `json:"time"`
-	Bytes   int64     `json:"bytes"`             // of content
-	Sent    int64     `json:"sent"`              // bytes that were uploaded for it
-	Deleted []uint64  `json:"deleted,omitempty"` // older ones, beyond what the class keeps
-	Warning string    `json:"warning,omitempty"` // what went wrong after it was stored
-	Error   string    `json:"error,omitempty"`   // why it waits
+	Bytes   int64     `json:"bytes"`             // size of the content
+	Sent    int64     `json:"sent"`              // bytes uploaded for this snapshot
+	Deleted []uint64  `json:"deleted,omitempty"` // older snapshots deleted by the class's retention
+	Warning string    `json:"warning,omitempty"` // error that occurred after the upload
+	Error   string    `json:"error,omitempty"`   // why the snapshot is not uploaded yet
 }
 
-// Snapshots are those of a volume that a pod of the remora dev on Dir has mounted.
+// Snapshots is a client for the snapshots of a volume that is mounted in the `remora dev` on Dir.
 type Snapshots struct{ Dir, Volume string }
 
-// Take returns when a snapshot is on the node's disk. The name may be empty. With full, everything is sent.
+// Take takes a snapshot and returns once it is on the node's disk. name may be empty. If full is
+// set, the upload reuses no earlier data.
 func (s Snapshots) Take(ctx context.Context, name string, full bool) (made Snapshot, err error) {
 	query := url.Values{"name": {name}, "full": {strconv.FormatBool(full)}, "wait": {"false"}}
 	err = s.call(ctx, http.MethodPost, query, &made)
 	return made, err
 }
 
-// Wait returns when it is in the bucket, or an attempt at that has failed.
+// Wait returns once the named snapshot is in the bucket, or an upload attempt has failed.
 func (s Snapshots) Wait(ctx context.Context, name string) (stored Snapshot, err error) {
 	err = s.call(ctx, http.MethodGet, url.Values{"name": {name}, "wait": {"true"}}, &stored)
 	return stored, err
 }
 
-// Waiting are those that are not in the bucket yet.
+// Waiting returns the snapshots that are not uploaded yet.
 func (s Snapshots) Waiting(ctx context.Context) (waiting []Snapshot, err error) {
 	err = s.call(ctx, http.MethodGet, nil, &waiting)
 	return waiting, err
 }
 
-// Cancel gives up one of them.
+// Cancel discards a snapshot that is waiting for upload.
 func (s Snapshots) Cancel(ctx context.Context, name string) error {
 	return s.call(ctx, http.MethodDelete, url.Values{"name": {name}}, &struct{}{})
 }
@@ -59,7 +60,8 @@ func (s Snapshots) call(ctx context.Context, method string, query url.Values, re
 	return json.Unmarshal(b.Bytes(), result)
 }
 
-// passSnapshots passes a request on to the sidecar of the volume's pod, with what the class keeps.
+// passSnapshots forwards a snapshot request to the sidecar of the volume's pod, adding the number
+// of snapshots that the class retains.
 func (s *supervisor) passSnapshots(r *http.Request) (json.RawMessage, error) {
 	o, err := s.volume(r.Context(), r.PathValue("volume"))
 	if err != nil {

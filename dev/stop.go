@@ -12,20 +12,24 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// Limits of stopping. A sidecar needs the second for draining and its last checkpoint.
+// These are the timeouts for stopping a pod. drainLimit covers the sidecar's in-flight requests and
+// its final checkpoint.
 const (
 	unmountLimit = 5 * time.Second
-	stallLimit   = 30 * time.Second // without progress in the write-back of a block volume, which may have gigabytes
-	drainLimit   = 10 * time.Second
+	// stallLimit bounds the time without progress while a block volume is flushed, which may
+	// involve gigabytes.
+	stallLimit = 30 * time.Second
+	drainLimit = 10 * time.Second
 )
 
-// unmount takes the mounts away while the sidecar serves: the first step of stopping.
+// unmount unmounts the pod's volumes while the sidecar still serves them. It is the first phase of
+// stopping.
 func (i *instance) unmount() {
 	i.unmountDisks()
 	i.unmountFiles()
 }
 
-// unmountDisks writes the block volumes back. The sidecar goes on.
+// unmountDisks flushes and unmounts the block volumes. The sidecar keeps running.
 func (i *instance) unmountDisks() {
 	i.mu.Lock()
 	i.leaving = true
@@ -33,7 +37,8 @@ func (i *instance) unmountDisks() {
 	i.unmountEach((*holder.Mount).Block)
 }
 
-// unmountFiles takes the other volumes away. The sidecar may end then, with its copies of other pods' volumes.
+// unmountFiles unmounts the file system volumes. The sidecar may then exit, which also takes its
+// replicas of other pods' volumes offline.
 func (i *instance) unmountFiles() {
 	i.unmountEach(func(m *holder.Mount) bool { return !m.Block() })
 	i.mu.Lock()
@@ -76,7 +81,8 @@ func (i *instance) unmountOne(m *holder.Mount) {
 	}
 }
 
-// end stops the sidecar and removes what is left of the mounts: the second and third step of stopping.
+// end stops the sidecar and removes any remaining mounts. These are the second and third phases of
+// stopping.
 func (i *instance) end() error {
 	i.setInstance(nil)
 	i.stopLoop()
@@ -95,8 +101,9 @@ func (i *instance) closeMounts() error {
 	return errors.Join(errs...)
 }
 
-// users lists the processes that have something open below a mount, as far as links of /proc tell. It reads links only: that
-// asks nothing of the mount. Memory maps are not looked at, since a process that hangs would make us hang with it.
+// users returns the PIDs of the processes that have a file or directory open under a mount. It only
+// reads links in /proc, which sends no requests to the mount. It ignores memory maps, because
+// reading those of a hung process would hang too.
 func users(target string) []string {
 	var pids []string
 	dirs, _ := filepath.Glob("/proc/[0-9]*")

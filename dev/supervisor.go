@@ -23,23 +23,27 @@ type supervisor struct {
 	lock         *os.File
 	spawner      *process.Spawner
 	console      *process.Console
-	groups       [][]*pod        // by workload
-	ordered      []bool          // of groups
-	exe          string          // this binary's path
-	stopping     chan struct{}   // closed when Run begins to stop
-	ctx          context.Context // of Run
+	groups       [][]*pod        // pods, grouped by workload
+	ordered      []bool          // whether each group starts its pods in order
+	exe          string          // path of the running binary
+	stopping     chan struct{}   // closed when Run begins to shut down
+	ctx          context.Context // the context of Run
 	issuer       *issuer
 	keepers      *keepers
-	reconcileNow chan struct{} // tend looks now
-	failing      sync.Mutex    // held while a node fails or comes back, until its pods serve; above pod.life
-	changing     sync.Mutex    // held while the nodes change, and while tend looks: no keeper is started on a node that is just failing; below pod.life
+	reconcileNow chan struct{} // wakes the reconcile loop
+	// failing is held during a node failure or return, until the affected pods are ready. Acquire
+	// it before pod.life.
+	failing sync.Mutex
+	// changing is held while the set of nodes changes and during reconciliation, so that no keeper
+	// starts on a failing node. Acquire it after pod.life.
+	changing sync.Mutex
 
 	mu     sync.Mutex
 	placed *podPlacement
 }
 
-// Run runs the workloads until ctx is done, and returns nil if everything was stopped cleanly. It returns early when something
-// that a retry does not cure is wrong, with all mounts gone.
+// Run runs the workloads until ctx is done, and returns nil after a clean shutdown. It returns
+// early on an error that a retry cannot fix. All volumes are unmounted when it returns.
 func Run(ctx context.Context, cfg Config) (err error) {
 	if err := cfg.validate(); err != nil {
 		return err
@@ -81,7 +85,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 	<-ctx.Done()
 	s.cfg.Log.Info("stopping all pods")
-	scheduled.Wait() // hooks after a snapshot need the mounts
+	// Wait before unmounting, because the after hooks of a snapshot need the mounts.
+	scheduled.Wait()
 	close(s.stopping)
 	s.removeReadyFile()
 	stopErr := s.stopAll()
@@ -90,7 +95,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	return errors.Join(failure, stopErr)
 }
 
-// open takes DIR, clears what a killed supervisor left there, and places the pods.
+// open locks the dev directory, cleans up after a killed supervisor, and assigns the pods to nodes.
 func open(ctx context.Context, cfg Config) (*supervisor, error) {
 	l, lock, err := openLayout(cfg.Dir)
 	if err != nil {
@@ -135,7 +140,9 @@ func (s *supervisor) place(ctx context.Context) error {
 	if err := checkSizes(ctx, groups, s.layout); err != nil {
 		return err
 	}
-	for _, g := range groups { // before the placement is saved: a pod must run where its volume is restored
+	// Check before saving the placement, because a pod must run on the node where its volume is
+	// restored.
+	for _, g := range groups {
 		for _, p := range g.pods {
 			if err := s.layout.checkRestores(ctx, p); err != nil {
 				return err
@@ -166,8 +173,9 @@ func (s *supervisor) close() error {
 // pods returns all pods in the order of the manifests.
 func (s *supervisor) pods() []*pod { return slices.Concat(s.groups...) }
 
-// program returns what to start as sidecar: this binary by its path, or by /proc if another one has taken the path since. A
-// restart must not change the version by accident.
+// program returns the binary to run as sidecar. By default that is the path of the running binary,
+// or /proc/self/exe if the file has since been replaced, so that a restart cannot change the
+// version by accident.
 func (s *supervisor) program() string {
 	if s.cfg.Program != "" {
 		return s.cfg.Program
@@ -181,12 +189,13 @@ func (s *supervisor) program() string {
 	return s.exe
 }
 
-// otlp is where a pod's spans go.
+// otlp returns the trace endpoint of a pod.
 func (s *supervisor) otlp(pod string) string {
 	return cmp.Or(s.cfg.OTLP, "file:"+s.layout.traces(pod))
 }
 
-// otlpVariables are what tells a pod's sidecar so, NAME=VALUE.
+// otlpVariables returns the environment variables, as NAME=VALUE, that configure trace export for a
+// pod's sidecar.
 func (s *supervisor) otlpVariables(pod string) []string {
 	if s.cfg.OTLP != "" {
 		return s.cfg.Variables
@@ -194,7 +203,8 @@ func (s *supervisor) otlpVariables(pod string) []string {
 	return append(slices.Clone(s.cfg.Variables), otlpVariable+"="+s.otlp(pod))
 }
 
-// bringUp starts all workloads at once, each in its own order, and tells the user when all serve.
+// bringUp starts all workloads concurrently. Once all pods are ready, it writes the ready file and
+// prints the startup message.
 func (s *supervisor) bringUp(ctx context.Context) error {
 	errs := make([]error, len(s.groups))
 	var all sync.WaitGroup
@@ -234,7 +244,8 @@ func (s *supervisor) bringUpGroup(ctx context.Context, n int) error {
 	return nil
 }
 
-// checkReadyFile removes a file of an earlier start, and finds out now, not when all is up, whether it can be written.
+// checkReadyFile removes a ready file left by an earlier run, and rejects an unusable path before
+// any pod starts.
 func (s *supervisor) checkReadyFile() error {
 	if s.cfg.ReadyFile == "" {
 		return nil
@@ -257,7 +268,7 @@ func (s *supervisor) removeReadyFile() {
 	}
 }
 
-// stopAll stops all pods, each step of stopping over all of them before the next.
+// stopAll stops all pods. Each phase of stopping completes for all pods before the next begins.
 func (s *supervisor) stopAll() error {
 	instances := s.instances()
 	each(instances, (*instance).unmountDisks)
@@ -273,7 +284,8 @@ func (s *supervisor) stopAll() error {
 	return errors.Join(errs...)
 }
 
-// instances waits for starts and restarts that are under way (no new ones begin once ctx of Run is done) and returns all that run.
+// instances waits for starts and restarts in progress, and returns all running instances. No new
+// start begins once the context of Run is done.
 func (s *supervisor) instances() []*instance {
 	var all []*instance
 	for _, p := range s.pods() {
@@ -292,7 +304,7 @@ func each(instances []*instance, do func(*instance)) {
 	all.Wait()
 }
 
-// restart restarts the pod of that title.
+// restart restarts the pod or keeper with the given title.
 func (s *supervisor) restart(ctx context.Context, title string) error {
 	if k := s.keepers.find(title); k != nil {
 		_, err := k.restart(ctx, "")
@@ -305,7 +317,7 @@ func (s *supervisor) restart(ctx context.Context, title string) error {
 	return p.restart(ctx)
 }
 
-// pod finds the pod of that title.
+// pod returns the pod with the given title.
 func (s *supervisor) pod(title string) (*pod, error) {
 	var known []string
 	for _, p := range s.pods() {
@@ -319,7 +331,8 @@ func (s *supervisor) pod(title string) (*pod, error) {
 
 var errUnknownPod = errors.New("unknown pod")
 
-// reread finds the pod in the manifests as they are now; nil if they cannot change.
+// reread reloads the manifests and returns the pod's new spec. It returns nil if Config.Reload is
+// not set.
 func (s *supervisor) reread(ctx context.Context, title string) (*podSpec, error) {
 	if s.cfg.Reload == nil {
 		return nil, nil

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// WriteTable writes a report for people: a line per volume, and a line per replica where there are several.
+// WriteTable writes a report as text: one line per volume, and one line per replica for volumes
+// with several replicas.
 func WriteTable(w io.Writer, r status.Report) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	leads := leaders(&r)
@@ -55,7 +56,8 @@ func WriteTable(w io.Writer, r status.Report) error {
 	return writeReplicas(w, r, leads)
 }
 
-// leaders are the leaders of groups, by volume: the word of the highest term.
+// leaders returns the ID of each volume's Raft leader, as reported by the replica with the highest
+// term.
 func leaders(r *status.Report) map[string]string {
 	best, leads := map[string]uint64{}, map[string]string{}
 	for _, p := range r.Pods {
@@ -68,7 +70,8 @@ func leaders(r *status.Report) map[string]string {
 	return leads
 }
 
-// writeReplicas writes a line for each replica of volumes with several, if there are any: also of volumes that no pod mounts now.
+// writeReplicas writes the table of replicas for volumes that have several, and for volumes that no
+// pod currently mounts.
 func writeReplicas(w io.Writer, r status.Report, leads map[string]string) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	mounted := map[string]bool{}
@@ -127,8 +130,8 @@ func replicaLine(c *status.Replica, leader string) string {
 	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s\t%d\t%s", cmp.Or(c.ID, "-"), cmp.Or(c.Node, "-"), cmp.Or(c.Pod, "-"), role, c.State, c.MatchIndex, missing)
 }
 
-// tenant is what stands before the names of a process' volumes: nothing, or the namespace and a dot (title). Two tenants may have volumes of
-// one name.
+// tenant returns the prefix for the titles of a process's volumes: "" in the default namespace,
+// otherwise the namespace and a dot. Different tenants may have volumes of the same name.
 func tenant(p *status.Pod) string {
 	for _, v := range p.Volumes {
 		return strings.TrimSuffix(p.Name, strings.TrimPrefix(v.Volume, v.Name+"-"))
@@ -136,7 +139,8 @@ func tenant(p *status.Pod) string {
 	return strings.TrimSuffix(p.Name, keeperName(p.Node))
 }
 
-// copies says how many replicas are in sync, and what is with the others: "2/3 (1 Syncing)".
+// replicaSummary formats how many replicas are in sync and the states of the others, as in "2/3 (1
+// Syncing)".
 func replicaSummary(replicas []status.Replica) string {
 	good, all, order, others, witness := 0, 0, []string{}, map[string]int{}, ""
 	for _, r := range replicas {
@@ -193,7 +197,7 @@ func fullNodes(replicas []status.Replica) (nodes []string) {
 	return nodes
 }
 
-// humanSize writes bytes as people read them: "20Gi", "1.5Gi", "512".
+// humanSize formats a byte count with binary units, as in "20Gi", "1.5Gi" or "512".
 func humanSize(n uint64) string {
 	const units = "KMGTPE"
 	if n < 1024 {

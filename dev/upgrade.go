@@ -13,26 +13,28 @@ import (
 	"time"
 )
 
-// upgraded is the answer to an upgrade.
+// upgraded is the response to an upgrade request.
 type upgraded struct {
-	Pause time.Duration `json:"pause"` // how long the pod was not served, nanoseconds
+	Pause time.Duration `json:"pause"` // how long the pod's volumes were not served, in nanoseconds
 }
 
-// An upgrade is a death of the sidecar that is asked for:
+// An upgrade is a deliberate restart of the sidecar:
 //
-//  1. stage copies the binary to DIR/bin, so that every later start of the pod's sidecar runs these very bytes.
-//  2. The manifests are read again: a larger size takes effect with the new sidecar, without a restart of the pod.
-//  3. swap ends the sidecar with SIGTERM, so that it answers what it has begun and makes a checkpoint; the loop starts the next one
-//     with the new binary, which takes the mounts over.
-//  4. If that one does not serve within the hang budget, or dies three times, the old binary is put back the same way.
+//  1. stage copies the binary to DIR/bin, so that every later start of the pod's sidecar runs
+//     exactly that binary.
+//  2. The manifests are reloaded, so that a larger volume size takes effect without a pod restart.
+//  3. swap sends SIGTERM to the sidecar, which completes its in-flight requests and writes a
+//     checkpoint. The loop then starts the new binary, which takes over the mounts.
+//  4. If the new binary does not serve within the hang budget, or dies three times, the old binary
+//     is restored in the same way.
 
-// startLimit is how long an upgrade waits for the new binary where there is no hang budget.
+// startLimit is how long an upgrade waits for the new binary if there is no hang budget.
 const startLimit = 30 * time.Second
 
-// manyDeaths are enough to say that a binary does not work.
+// maxStartFailures is the number of crashes during startup after which an upgrade is rolled back.
 const maxStartFailures = 3
 
-// upgrade lets the binary at path serve the pod of that title.
+// upgrade switches the pod or keeper with the given title to the binary at path.
 func (s *supervisor) upgrade(ctx context.Context, title, path string) (pause time.Duration, err error) {
 	k := s.keepers.find(title)
 	p, err := s.pod(title)
@@ -49,7 +51,8 @@ func (s *supervisor) upgrade(ctx context.Context, title, path string) (pause tim
 	return p.upgrade(ctx, staged)
 }
 
-// stage copies a binary to DIR/bin under a name made of its content, and sees whether it is one of ours.
+// stage copies a binary to DIR/bin under a name derived from its hash, and checks that it is a
+// remora binary.
 func (s *supervisor) stage(ctx context.Context, path string) (staged string, err error) {
 	in, err := os.Open(path)
 	if err != nil {
@@ -70,7 +73,7 @@ func (s *supervisor) stage(ctx context.Context, path string) (staged string, err
 	return staged, nil
 }
 
-// tryLimit is how long a binary may take to print its help.
+// helpTimeout is how long stage waits for a binary to print its help.
 const helpTimeout = 10 * time.Second
 
 func (s *supervisor) copyProgram(in io.Reader) (path string, err error) {
@@ -92,7 +95,8 @@ func (s *supervisor) copyProgram(in io.Reader) (path string, err error) {
 	return path, os.Rename(out.Name(), path)
 }
 
-// upgrade changes the program that serves the pod, or leaves it as it is and says why.
+// upgrade switches the pod's sidecar to another binary. On failure it rolls back and returns the
+// reason.
 func (p *pod) upgrade(ctx context.Context, program string) (pause time.Duration, err error) {
 	p.life.Lock()
 	defer p.life.Unlock()
@@ -132,8 +136,9 @@ func (p *pod) setProgram(program string) (old string) {
 
 var errStopping = errors.New("remora dev is stopping")
 
-// swap ends the present sidecar and waits until another one serves that runs the program. The pause is returned in any case. Once
-// begun it goes through, whether or not somebody still waits for the answer.
+// swap stops the current sidecar and waits until a new sidecar with the given binary serves all
+// volumes. It returns the length of the pause even if the new sidecar fails. It takes no context,
+// because it must finish even if the client disconnects.
 func (i *instance) swap(program string) (pause time.Duration, err error) {
 	limit := cmp.Or(i.s.cfg.HangBudget, startLimit)
 	before := i.beginSwap()
@@ -144,7 +149,7 @@ func (i *instance) swap(program string) (pause time.Duration, err error) {
 	for begin := time.Now(); ; {
 		now := i.snapshot()
 		switch {
-		case now.sidecarProcess == nil: // between two of them
+		case now.sidecarProcess == nil: // the next sidecar has not started yet
 		case now.sidecarProcess == before.sidecarProcess || now.program != program:
 			i.terminate(now.sidecarProcess)
 		case now.allServed:
@@ -164,7 +169,7 @@ func (i *instance) swap(program string) (pause time.Duration, err error) {
 	}
 }
 
-// beginSwap forgets the deaths of other sidecars.
+// beginSwap marks a swap as in progress and resets the count of startup failures.
 func (i *instance) beginSwap() history {
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// binary is a program that does what the script says and then goes on as this test binary.
+// binary returns the path of a wrapper that runs script and then executes this test binary.
 func binary(t *testing.T, script string) string {
 	self, err := os.Executable()
 	require.NoError(t, err)
@@ -24,7 +24,8 @@ func binary(t *testing.T, script string) string {
 	return path
 }
 
-// budget is a hang budget, of which a new sidecar has half: enough on a slow and busy machine with the race detector.
+// budget is the hang budget for these tests. A new sidecar gets half of it, which is enough on a
+// slow, busy machine with the race detector.
 const budget = 16 * time.Second
 
 func upgradeAll(dir, pod, binary string) (pods []string, err error) {
@@ -49,14 +50,16 @@ func TestUpgrade(t *testing.T) {
 	pid := r.pid("db-0", before)
 	require.NotContains(t, r.out.String(), "the sidecar died")
 
-	require.NoError(t, os.WriteFile(path, nil, 0o600)) // every later start runs what was upgraded to
+	// Destroy the original file. Later starts must use the staged copy.
+	require.NoError(t, os.WriteFile(path, nil, 0o600))
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 	r.pid("db-0", pid)
 	b, err := os.ReadFile(started)
 	require.NoError(t, err)
 	require.Equal(t, "db-0\ndb-1\ndb-0\n", string(b))
 
-	pods, err = upgradeAll(r.dir, "db-1", "") // the file of the supervisor's name
+	// An empty path selects the supervisor's own binary.
+	pods, err = upgradeAll(r.dir, "db-1", "")
 	require.NoError(t, err)
 	require.Equal(t, []string{"db-1"}, pods)
 	require.NoError(t, RestartPod(t.Context(), r.dir, "db-1"))
@@ -94,17 +97,18 @@ func TestUpgradeRollsBackBrokenBinary(t *testing.T) {
 func TestHangBudget(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	const budget = 8 * time.Second // nothing starts within it
+	const budget = 8 * time.Second // no sidecar has to start within this budget
 	r := startWithBudget(t, t.TempDir(), set("db", "default", 1), budget)
 	r.waitReady()
 	pid := r.pid("db-0", 0)
 	release := hold(t, r.dir, "node-0", "fail")
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 	begin := time.Now()
-	out, err := r.stat("db-0") // the abort ends it
+	out, err := r.stat("db-0") // blocks until the mount is aborted
 	require.Error(t, err)
 	require.Regexp(t, "Software caused connection abort|Transport endpoint is not connected", out)
-	require.Greater(t, time.Since(begin), budget/2) // it begins with the death, which the supervisor may have seen first
+	// The budget starts at the sidecar's death, which the supervisor may have seen before begin.
+	require.Greater(t, time.Since(begin), budget/2)
 	r.eventually("a line in the log", func() bool {
 		return strings.Contains(r.out.String(), "no sidecar served the volume within the hang budget")
 	})

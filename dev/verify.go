@@ -15,9 +15,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// Verdict is what a sidecar answers on /verify.
+// Verdict is a sidecar's response to /verify.
 type Verdict struct {
-	Index    uint64          `json:"index"` // position in the volume's log
+	Index    uint64          `json:"index"` // log index at which the replicas were compared
 	Same     bool            `json:"same"`
 	Replicas []ReplicaDigest `json:"replicas"`
 }
@@ -27,18 +27,21 @@ type ReplicaDigest struct {
 	Replica  string    `json:"replica"`
 	Digest   string    `json:"digest,omitempty"`
 	Err      string    `json:"error,omitempty"`
-	Scrubbed *Scrubbed `json:"scrubbed,omitempty"` // nil: that was not asked for
+	Scrubbed *Scrubbed `json:"scrubbed,omitempty"` // nil unless a scrub was requested
 }
 
-// Scrubbed is what a scrub of a replica did.
+// Scrubbed is the result of scrubbing one replica.
 type Scrubbed struct {
-	Bytes  int64  `json:"bytes"`            // read
-	Bad    int64  `json:"bad"`              // blocks of 4 KiB
-	Healed int64  `json:"healed"`           // of these
-	Cached string `json:"cached,omitempty"` // why content may have come from memory and not from the disk; empty: it did not
+	Bytes  int64 `json:"bytes"`  // bytes read
+	Bad    int64 `json:"bad"`    // corrupt blocks of 4 KiB
+	Healed int64 `json:"healed"` // corrupt blocks that were repaired
+	// Cached is the reason why content may have been read from memory instead of the disk. It is
+	// empty if the disk was read.
+	Cached string `json:"cached,omitempty"`
 }
 
-// Verify has the replicas of a Volume of a running remora dev compared, by the first process of those that serve one which answers.
+// Verify compares the replicas of a volume in a running `remora dev`. It tries each process that
+// serves a replica until one succeeds.
 func Verify(ctx context.Context, dir, volume string, scrub bool) (Verdict, error) {
 	var v Verdict
 	report, err := Status(ctx, dir)
@@ -76,7 +79,8 @@ func Verify(ctx context.Context, dir, volume string, scrub bool) (Verdict, error
 	return v, errors.Join(tried...)
 }
 
-// nobodyServes says why no process can be asked: the volume has one copy, or its processes are down, or there is none of this name.
+// explainUnserved returns the reason why no process can verify a volume: it has a single replica,
+// its replicas are not online, or it does not exist.
 func explainUnserved(report *status.Report, volume string) error {
 	var known []string
 	for _, p := range report.Pods {

@@ -8,7 +8,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// TestNobodyServes: why a volume cannot be verified is said, and what can be.
+// TestExplainUnserved checks that the error explains why a volume cannot be verified, and lists the
+// known volumes if the name is wrong.
 func TestExplainUnserved(t *testing.T) {
 	several := []status.Replica{{}, {}, {}}
 	r := &status.Report{Pods: []status.Pod{

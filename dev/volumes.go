@@ -20,14 +20,16 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Dev plays the controller for volumes of several copies: it says in the Volume objects where replicas are wanted. Making them, and
-// everything else, is the sidecars'.
+// For volumes with several replicas, the supervisor acts as the controller: it records in the
+// Volume objects which nodes should have replicas. The sidecars create the replicas and do
+// everything else.
 
 func (s *supervisor) volumeStore(namespace string) authority.Files {
 	return authority.Files{Dir: s.layout.volumes(namespace)}
 }
 
-// objects reads all volumes of all namespaces. One that cannot be read is its sidecar's to report.
+// objects returns the Volume objects of all namespaces. It skips unreadable objects, which their
+// sidecars report.
 func (s *supervisor) objects(ctx context.Context) []v1alpha1.Volume {
 	dirs, _ := filepath.Glob(s.layout.volumes("*"))
 	var all []v1alpha1.Volume
@@ -38,8 +40,9 @@ func (s *supervisor) objects(ctx context.Context) []v1alpha1.Volume {
 	return all
 }
 
-// ensureVolumes makes the objects of a pod's volumes of several copies, before the pod starts, and has a replica of each where the pod
-// runs. Volumes of one copy are their sidecars' own business, and so they stay.
+// ensureVolumes runs before a pod starts. It creates the Volume objects of the pod's replicated
+// volumes and assigns each a replica on the pod's node. Sidecars create and manage single-replica
+// volumes themselves.
 func (s *supervisor) ensureVolumes(ctx context.Context, p *podSpec) error {
 	if err := mkdir(s.layout.volumes(p.namespace), 0o700); err != nil {
 		return err
@@ -51,7 +54,8 @@ func (s *supervisor) ensureVolumes(ctx context.Context, p *podSpec) error {
 		name := p.object(v.Name)
 		_, err := s.volumeStore(p.namespace).Get(ctx, name)
 		if errors.Is(err, authority.ErrNotFound) {
-			if v.Replicas < 2 || v.Bucket.From != "" { // a restore makes one copy
+			// A restored volume starts with a single replica.
+			if v.Replicas < 2 || v.Bucket.From != "" {
 				continue
 			}
 			err = s.makeVolume(ctx, p, name, v)
@@ -80,7 +84,7 @@ func (s *supervisor) makeVolume(ctx context.Context, p *podSpec, name string, v 
 	return err
 }
 
-// choose returns the pod's node and those with the fewest replicas.
+// choose returns n nodes: first, followed by the nodes with the fewest replicas.
 func (s *supervisor) choose(ctx context.Context, first string, n int) ([]string, error) {
 	nodes := s.nodes()
 	if len(nodes) < n {
@@ -101,7 +105,7 @@ func (s *supervisor) choose(ctx context.Context, first string, n int) ([]string,
 	return append([]string{first}, placement.Choose(candidates, []string{first}, n-1)...), nil
 }
 
-// bringReplica has a replica of an existing volume where its pod is about to run.
+// bringReplica assigns a replica of an existing volume to the node where its pod is about to run.
 func (s *supervisor) bringReplica(ctx context.Context, p *podSpec, name string) error {
 	nodes := s.nodes()
 	_, err := authority.Modify(ctx, s.volumeStore(p.namespace), name, func(o *v1alpha1.Volume) error {
@@ -114,7 +118,8 @@ func (s *supervisor) bringReplica(ctx context.Context, p *podSpec, name string) 
 	return err
 }
 
-// certify writes the certificate of a process at a place: it names all volumes that have a replica there, or shall.
+// certify writes the certificate of the process at a place. The certificate lists every volume that
+// has, or is assigned, a replica there.
 func (s *supervisor) certify(ctx context.Context, title string, at place, pod string) error {
 	list, _ := s.volumeStore(at.namespace).List(ctx)
 	return s.issuer.issue(title, at.namespace, pod, volumesAt(list, at))
@@ -129,10 +134,11 @@ func volumesAt(list []v1alpha1.Volume, at place) (names []string) {
 	return names
 }
 
-// tendEvery is how often dev looks whether certificates and keepers are what the Volume objects ask for.
+// reconcileInterval is how often certificates and keepers are reconciled with the Volume objects.
 const reconcileInterval = 250 * time.Millisecond
 
-// tend keeps certificates and keepers as the Volume objects ask for, and replaces what is due, until ctx is done.
+// reconcile keeps certificates and keepers consistent with the Volume objects, and replaces the
+// replicas of failed nodes when their delay expires. It runs until ctx is done.
 func (s *supervisor) reconcile(ctx context.Context) {
 	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
@@ -170,7 +176,7 @@ func (s *supervisor) reconcileOnce(ctx context.Context) {
 	s.keepers.want(ctx, places)
 }
 
-// certifyAll renews the certificates of all processes that run.
+// certifyAll renews the certificates of all running sidecars and keepers as needed.
 func (s *supervisor) certifyAll(all []v1alpha1.Volume) {
 	renew := func(title string, at place, pod string) {
 		if err := s.issuer.issue(title, at.namespace, pod, volumesAt(all, at)); err != nil {
@@ -188,7 +194,8 @@ func (s *supervisor) certifyAll(all []v1alpha1.Volume) {
 	}
 }
 
-// hosted asks all processes what they serve, and answers it by replica.
+// hosted queries all sidecars and keepers, and returns the status of the replicas that they serve,
+// keyed by replica ID.
 func (s *supervisor) hosted(ctx context.Context) map[string]status.Hosted {
 	var titles []string
 	for _, p := range s.pods() {
@@ -218,11 +225,12 @@ func (s *supervisor) hosted(ctx context.Context) map[string]status.Hosted {
 	return all
 }
 
-// othersLimit bounds the wait for other voters before a keeper makes way.
+// handoverTimeout bounds the wait for other voters before a keeper hands over to a pod.
 const handoverTimeout = 10 * time.Second
 
-// awaitOthers waits until the volumes that a process serves have no need of it: all their other voters are there and caught up. It gives
-// up after a while: a volume that is waited for is one that somebody else must mend.
+// awaitOtherVoters waits until every volume that a process serves has all its other voters online
+// and in sync. It stops waiting after handoverTimeout, because a volume that stays degraded has a
+// problem that waiting does not fix.
 func (s *supervisor) awaitOtherVoters(ctx context.Context, title string) {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
@@ -255,8 +263,8 @@ func (s *supervisor) serves(processTitle string, o *v1alpha1.Volume, m v1alpha1.
 	return title(o.Namespace, m.Pod) == processTitle
 }
 
-// forgetOwners says in the objects of volumes whose pods are not run this time that no pod is about to run: whoever serves the node
-// keeps their replicas.
+// forgetOwners clears OwnerNode in the Volume objects whose pods are not part of this run, so that
+// whichever process serves the node keeps serving their replicas.
 func (s *supervisor) forgetOwners(ctx context.Context) error {
 	run := map[string]bool{}
 	for _, p := range s.pods() {
@@ -275,7 +283,8 @@ func (s *supervisor) forgetOwners(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// returnedPlaces are places on nodes that came back: whoever has a disk there looks after it.
+// returnedPlaces returns the places that have disk directories on nodes that came back. Each needs
+// a process to manage its old replicas.
 func (s *supervisor) returnedPlaces() (all []place) {
 	s.mu.Lock()
 	returned := slices.Clone(s.placed.Returned)

@@ -8,7 +8,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// notify hears from the holder what the sidecar does.
+// notify handles the holder's events about a sidecar attaching to or leaving a mount.
 func (i *instance) notify(e holder.Event) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -35,15 +35,17 @@ func (i *instance) notify(e holder.Event) {
 
 func since(now, then time.Time) string { return now.Sub(then).Round(time.Millisecond).String() }
 
-// watchEvery is how often the hang budget is looked at.
+// watchEvery is how often the hang budget is checked.
 const watchEvery = 100 * time.Millisecond
 
-// watch ends what nobody may wait for any longer, until ctx is done. Programs wait on a mount without a signal being able to end
-// that, so the wait has a budget:
+// watch enforces the hang budget until ctx is done. The budget is needed because a signal cannot
+// interrupt an application that is blocked on a mount.
 //
-//   - A volume that was served and is not for the whole budget is aborted. The next sidecar that attaches gets a new mount. A volume
-//     that was never served has no budget: the pod has not started, so nothing may wait there.
-//   - A sidecar that has served and answers nothing for half of the budget is killed, so that the next one has the other half.
+//   - A volume that has been served, and then has no sidecar for the whole budget, is aborted. The
+//     next sidecar that attaches gets a new mount. A volume that was never served has no budget,
+//     because its pod has not started and nothing should be waiting on it.
+//   - A sidecar that has served its volumes, and then does not respond for half of the budget, is
+//     killed. The next sidecar has the other half to start.
 func (i *instance) watch(ctx context.Context) {
 	budget := i.s.cfg.HangBudget
 	if budget == 0 {
@@ -63,7 +65,7 @@ func (i *instance) watch(ctx context.Context) {
 		for volume, waited := range i.overdue(budget) {
 			i.abortMount(volume, waited)
 		}
-		// Each answer costs an idle sidecar more than all else that it does, so one that answers is asked rarely.
+		// Probes are the main cost of an idle sidecar, so a responsive sidecar is probed rarely.
 		if time.Since(i.snapshot().respondedAt) >= budget/8 && time.Since(asked) >= min(time.Second, budget/8) {
 			i.probe(ctx)
 			asked = time.Now()
@@ -77,7 +79,7 @@ func (i *instance) watch(ctx context.Context) {
 	}
 }
 
-// overdue takes the volumes that were unserved for longer than the budget out of unserved.
+// overdue removes and returns the volumes that have had no sidecar for longer than budget.
 func (i *instance) overdue(budget time.Duration) map[string]time.Duration {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -91,7 +93,7 @@ func (i *instance) overdue(budget time.Duration) map[string]time.Duration {
 	return over
 }
 
-// giveUp aborts a volume's connection.
+// abortMount aborts a volume's FUSE connection and logs the consequences.
 func (i *instance) abortMount(volume string, waited time.Duration) {
 	m := i.mounts[volume]
 	if err := m.Abort(); err != nil {
@@ -106,7 +108,7 @@ func (i *instance) abortMount(volume string, waited time.Duration) {
 		"budget", i.s.cfg.HangBudget.String(), "log", i.sink.Path)
 }
 
-// askAlive notes when the sidecar answers.
+// probe requests the sidecar's status and records the time of a successful response.
 func (i *instance) probe(ctx context.Context) {
 	pid := i.sidecarPID()
 	if pid == 0 || i.s.getFromSidecar(ctx, i.title, "/status", io.Discard) != nil {

@@ -12,7 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// TestTakeAlong runs the script of claims.yaml between two directories, with the shell and tools of this machine, and with busybox, as small images have.
+// TestMigrationScript runs the init container script of claims.yaml on two directories, both with
+// the local shell and tools and with busybox, which small images use.
 func TestMigrationScript(t *testing.T) {
 	text := script(t)
 	for name, shell := range shells(t) {
@@ -47,7 +48,8 @@ func TestMigrationScript(t *testing.T) {
 			require.Contains(t, out, "mine already exists")
 			require.Equal(t, []string{"mine"}, names(t, fresh))
 
-			write(t, fresh, ".taking-along", "") // from here on it is what an interrupted copy left
+			// With this marker, the existing file counts as left over from an interrupted copy.
+			write(t, fresh, ".taking-along", "")
 			out, err = run()
 			require.NoError(t, err, out)
 			require.Equal(t, []string{"-rf", "..hidden", ".taken-along", "PG_VERSION", "base", "dangling", "linked"}, names(t, fresh))
@@ -67,7 +69,8 @@ func TestMigrationScript(t *testing.T) {
 	}
 }
 
-// TestTakeAlongWithoutRoom says that a volume which is too small is told before the copy, which may take hours.
+// TestMigrationScriptWithoutFreeSpace checks that the script rejects a volume that is too small
+// before it starts a copy that may take hours.
 func TestMigrationScriptWithoutFreeSpace(t *testing.T) {
 	old, fresh, tools := t.TempDir(), t.TempDir(), t.TempDir()
 	write(t, old, "rows", strings.Repeat("row\n", 10_000))
@@ -97,7 +100,8 @@ func script(t *testing.T) string {
 	return set.Spec.Template.Spec.InitContainers[0].Command[2]
 }
 
-// shells are this machine's and, where it is installed, busybox with nothing else in its PATH.
+// shells returns the local shell and, if it is installed, a busybox shell whose directory holds
+// only busybox tools.
 func shells(t *testing.T) map[string][]string {
 	all := map[string][]string{"sh": {"sh", "-c"}}
 	if busybox, err := exec.LookPath("busybox"); err == nil {

@@ -1,4 +1,5 @@
-// Package examples holds manifests to try Remora with. The StatefulSet is what `remora dev` runs when it is given none.
+// Package examples holds example manifests for Remora. `remora dev` runs the StatefulSet by
+// default.
 package examples
 
 import _ "embed"

@@ -12,13 +12,13 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 )
 
-// adminCommands are those of `kubectl remora` that are about copies.
+// adminCommands returns the `kubectl remora` commands that manage volumes, replicas and snapshots.
 func adminCommands() []*cobra.Command {
 	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
 		undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand()}
 }
 
-// kubectlFlags gives a command kubectl's ways to name a cluster.
+// kubectlFlags adds kubectl's --kubeconfig, --context and --namespace flags to c.
 func kubectlFlags(c *cobra.Command) clientcmd.ClientConfig {
 	files, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
 	c.Flags().StringVar(&files.ExplicitPath, "kubeconfig", "", "path to the kubeconfig `FILE` (default as kubectl)")
@@ -28,8 +28,8 @@ func kubectlFlags(c *cobra.Command) clientcmd.ClientConfig {
 	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(files, overrides)
 }
 
-// inCluster makes a command of something that is done in a cluster. Without Args, it takes the one of its
-// Use.
+// inCluster makes c connect to the cluster and then call run. If c.Args is nil, c requires exactly
+// one argument.
 func inCluster(c *cobra.Command, run func(context.Context, *admin.Cluster, []string) error) *cobra.Command {
 	config := kubectlFlags(c)
 	if c.Args == nil {

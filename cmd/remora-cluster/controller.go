@@ -18,7 +18,7 @@ import (
 	program "github.com/remora-storage/remora/version"
 )
 
-// controllerCommand is what the Deployment remora-controller runs.
+// controllerCommand returns the command that the Deployment remora-controller runs.
 func controllerCommand() *cobra.Command {
 	cfg := controller.Config{Config: rules.Defaults(), Pod: os.Getenv("POD_NAME")}
 	var kubeconfig, logFormat string

@@ -10,7 +10,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/doctor/cluster"
 )
 
-// doctorCommand is `kubectl remora doctor`, and `remora doctor --kubeconfig`.
+// doctorCommand implements both `kubectl remora doctor` and `remora doctor --kubeconfig`.
 func doctorCommand() *cobra.Command {
 	c := &cobra.Command{Use: "doctor", Args: cobra.NoArgs,
 		Short: "Check the installation, nodes and volumes for problems and suggest fixes"}
@@ -23,7 +23,8 @@ func doctorCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if len(all) > 1 { // else the API server does not answer
+		// A single finding means that the API server is unreachable.
+		if len(all) > 1 {
 			all = append(all, in.Examine(ctx)...)
 		}
 		return doctor.Report(in.Out, *output, all)

@@ -14,11 +14,12 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// holdDir is what `remora hold` knows, in its container's own file system: it outlives the process, and not the container.
+// holdDir stores the state of `remora hold`. It is in the container's own file system, so it
+// survives a restart of the process but not of the container.
 const holdDir = "/remora/hold"
 
-// holdCommand is what remora-init runs beside the sidecar in privileged mode, with the sidecar's arguments: those that are not its own it
-// leaves alone.
+// holdCommand returns the command that remora-init runs next to the sidecar in privileged mode. The
+// command receives the sidecar's arguments and ignores unknown flags.
 func holdCommand() *cobra.Command {
 	cfg := node.Config{KubeletDir: holdDir}
 	var h node.Held
@@ -46,7 +47,8 @@ The command receives the sidecar's arguments and ignores flags that are not list
 			cfg.Logger = telemetry.Logger(os.Stderr, format, slog.LevelInfo)
 			cfg.Version, cfg.Node = program.Read().Version, os.Getenv("NODE_NAME")
 			h.Namespace, h.Pod, h.UID = os.Getenv("POD_NAMESPACE"), os.Getenv("POD_NAME"), os.Getenv("POD_UID")
-			if _, err := os.Stat(webhook.KubeletPodsPath); err == nil { // the injector has --kubelet-dir
+			// The path exists only if the injector was given --kubelet-dir.
+			if _, err := os.Stat(webhook.KubeletPodsPath); err == nil {
 				h.KubeletPods = webhook.KubeletPodsPath
 			}
 			client, err := kube.New(kubeconfig, "remora-hold/"+cfg.Version)

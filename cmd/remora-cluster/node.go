@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// nodeCommand is what the DaemonSet remora-node runs.
+// nodeCommand returns the command that the DaemonSet remora-node runs.
 func nodeCommand() *cobra.Command {
 	var cfg node.Config
 	var cluster node.Cluster

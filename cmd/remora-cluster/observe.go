@@ -20,7 +20,7 @@ func observeCommands() (top, trace, ui *cobra.Command) {
 	return observe.Commands("kubectl remora", &clusterTarget{})
 }
 
-// clusterTarget is the cluster and namespace that kubectl would use.
+// clusterTarget implements observe.Target for the cluster and namespace that kubectl would use.
 type clusterTarget struct{ config clientcmd.ClientConfig }
 
 func (t *clusterTarget) Flags(cmd *cobra.Command) {
@@ -48,13 +48,15 @@ func (t *clusterTarget) Open(ctx context.Context) (observe.Sidecars, string, err
 	return withReplicaStatus{s, *cluster}, namespace, err
 }
 
-// withCopies adds what `kubectl remora status` says of copies: their keepers are no pods of the namespace.
+// withReplicaStatus adds the replica states from `kubectl remora status` to the sidecars' reports.
+// The keepers that serve most replicas run in another namespace, so Sidecars does not reach them.
 type withReplicaStatus struct {
 	*portforward.Sidecars
 	cluster admin.Cluster
 }
 
-// Status leaves the state of a copy empty where the user may not learn it.
+// Status returns the sidecars' reports with replica states. A replica's state is empty if the user
+// lacks permission to read it.
 func (s withReplicaStatus) Status(ctx context.Context) (status.Report, error) {
 	var out bytes.Buffer
 	var known struct{ Volumes []admin.VolumeStatus }
@@ -74,10 +76,12 @@ func (s withReplicaStatus) Status(ctx context.Context) (status.Report, error) {
 
 func setReplicaStatus(v *status.Volume, known []admin.VolumeStatus) {
 	n := slices.IndexFunc(known, func(k admin.VolumeStatus) bool { return k.Name == v.Volume })
-	v.CommittedIndex = 0 // the lag is between positions of one moment
+	// Recompute the index from the node reports, so that lag compares positions sampled together.
+	v.CommittedIndex = 0
 	for i := range v.Replicas {
 		r := &v.Replicas[i]
-		if r.State == status.Offline { // as a sidecar calls every replica that another one serves
+		// A sidecar reports every replica that another process serves as Offline.
+		if r.State == status.Offline {
 			r.State = ""
 		}
 		if n < 0 {

@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/webhook/admission"
 )
 
-// webhookCommand is what the Deployment remora-webhook runs.
+// webhookCommand returns the command that the Deployment remora-webhook runs.
 func webhookCommand() *cobra.Command {
 	var (
 		cfg                         admission.Config
@@ -110,7 +110,8 @@ Paths: ` + strings.Join([]string{admission.PathMutatePods, admission.PathValidat
 	return c
 }
 
-// ownTelemetry is where the webhook's own spans go: the flag's endpoint before that of the environment.
+// ownTelemetry configures the export of the webhook's own spans. A non-empty endpoint takes
+// precedence over the environment.
 func ownTelemetry(log *slog.Logger, endpoint string) (telemetry.Config, error) {
 	if err := telemetry.CheckEndpoint(endpoint); err != nil {
 		return telemetry.Config{}, fmt.Errorf("--otlp: %w", err)
@@ -123,7 +124,8 @@ func ownTelemetry(log *slog.Logger, endpoint string) (telemetry.Config, error) {
 	return cfg, nil
 }
 
-// restConfig is how to reach the API server: the file, or what the environment says.
+// restConfig loads the API server configuration from the kubeconfig file, from $KUBECONFIG or from
+// the pod's service account, in that order.
 func restConfig(kubeconfig string) (*rest.Config, error) {
 	if kubeconfig == "" {
 		kubeconfig = os.Getenv("KUBECONFIG")

@@ -1,16 +1,21 @@
-// Command remora-init is pid 1 of Remora's image. It runs the program that its arguments name; a sidecar that is killed or panics it
-// starts again at once, in the same container.
+// Command remora-init is PID 1 of Remora's container image. It runs the command given by its
+// arguments. If that command is a sidecar and is killed or panics, remora-init restarts it
+// immediately in the same container.
 //
-// kubelet would do that too, but only the first time at once: then it waits 10 s, 20 s, 40 s, up to 5 minutes, and the
-// application's calls wait as long. A sidecar that ends by itself, with an error, is not started again: kubelet sees its
-// status, shows it, and takes its time. So does one that is killed again and again without having served.
+// The kubelet also restarts containers, but after the first restart it backs off from 10 s up to 5
+// minutes, and the application's I/O would block for that long. A sidecar that exits with an error,
+// or that crashes repeatedly, is left to the kubelet, which shows the failure in the pod's status
+// and backs off.
 //
-// `remora-init ready PORT` is the hook behind the container's start: it ends when the sidecar serves every mount, and kubelet starts the pod's
-// other containers then. `remora-init ready 0PORT`, with a 0, is kubelet's probe: it does not wait as long. In the place of PORT may stand unix:PATH.
+// `remora-init ready PORT` is the container's postStart hook. It exits once the sidecar serves
+// every mount, and the kubelet then starts the pod's other containers. `remora-init ready 0PORT`,
+// with a leading zero, is the kubelet's probe and has a shorter timeout. PORT may also be
+// unix:PATH.
 //
-// `remora-init wait` does nothing until it is told to end: it is all that the guard of a node runs.
+// `remora-init wait` blocks until SIGTERM or SIGINT. It is the only process in a node's guard pod.
 //
-// It is a program of its own, without imports, because it stays in the memory of every pod.
+// remora-init is a separate binary with minimal imports because it stays in the memory of every
+// pod.
 package main
 
 import (
@@ -49,11 +54,13 @@ func main() {
 	os.Exit(supervise(programs(os.Args[1:]), signals))
 }
 
-// nobody is who serves the volumes in a container that is root's.
+// nobody is the UID and GID of the sidecar in a container that runs as root.
 const nobody = 65534
 
-// programs are what the container runs: a sidecar; in privileged mode before it `remora hold`, with the same arguments, which makes the mounts,
-// and keeps their descriptors while the sidecar is started again. That one stays root, the sidecar does not.
+// programs returns the processes to run in the container. Normally that is only the sidecar. In
+// privileged mode, `remora hold` starts first with the same arguments; it creates the mounts and
+// keeps their descriptors open across sidecar restarts. `remora hold` runs as root, and the sidecar
+// does not.
 func programs(args []string) []*program {
 	serve := &program{args: args}
 	for _, a := range args {
@@ -65,17 +72,18 @@ func programs(args []string) []*program {
 	return []*program{serve}
 }
 
-// tooOften is how many deaths within tooSoon are enough to leave the rest to kubelet.
+// After maxCrashes crashes within crashWindow, remora-init exits and leaves further restarts to the
+// kubelet.
 const (
 	maxCrashes  = 20
 	crashWindow = 30 * time.Second
 )
 
-// program is one that is started again when it is killed.
+// program is a child process that is restarted when it crashes.
 type program struct {
 	args   []string
-	as     *syscall.Credential // nil: who we are
-	pid    int                 // 0: does not run
+	as     *syscall.Credential // nil means the same user as remora-init
+	pid    int                 // 0 while the process is not running
 	deaths []time.Time
 }
 
@@ -91,7 +99,7 @@ func (p *program) start() error {
 	return nil
 }
 
-// again says whether the program is to be started again after this death, and tells of it.
+// shouldRestart records and logs a crash, and reports whether to restart the process.
 func (p *program) shouldRestart(pid int, status syscall.WaitStatus) bool {
 	now := time.Now()
 	p.deaths = append(p.deaths, now)
@@ -106,8 +114,9 @@ func (p *program) shouldRestart(pid int, status syscall.WaitStatus) bool {
 	return true
 }
 
-// guard runs programs until one of them ends for good, and returns the status that a shell would. The others are ended then, the last
-// first: who serves before who holds. So they are when somebody asks for the end.
+// supervise runs the processes until one of them exits and is not restarted, or until SIGTERM or
+// SIGINT arrives. It then stops the remaining processes in reverse order, so that the sidecar exits
+// before the holder. It returns the exit status as a shell would report it.
 func supervise(all []*program, signals <-chan os.Signal) (result int) {
 	ending := false
 	end := func(status int) {
@@ -128,7 +137,7 @@ func supervise(all []*program, signals <-chan os.Signal) (result int) {
 			if s == syscall.SIGTERM || s == syscall.SIGINT {
 				ending = true
 			}
-			signalLast(all, s.(syscall.Signal)) // passes it on, whatever it means
+			signalLast(all, s.(syscall.Signal)) // forward every signal
 			continue
 		}
 		for pid, status := reap(); pid > 0; pid, status = reap() {
@@ -161,17 +170,17 @@ func anyRunning(all []*program) bool {
 	return false
 }
 
-// stopLast sends a signal to the last program that runs.
+// signalLast sends a signal to the last process in all that is still running.
 func signalLast(all []*program, s syscall.Signal) {
 	for i := len(all) - 1; i >= 0; i-- {
 		if all[i].pid != 0 {
-			_ = syscall.Kill(all[i].pid, s) // it may have ended meanwhile
+			_ = syscall.Kill(all[i].pid, s) // the process may have exited already
 			return
 		}
 	}
 }
 
-// reap returns a child that has ended, whosever it was; 0 if there is none.
+// reap collects any exited child, including adopted orphans. It returns PID 0 if there is none.
 func reap() (int, syscall.WaitStatus) {
 	var status syscall.WaitStatus
 	pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG, nil)
@@ -181,7 +190,8 @@ func reap() (int, syscall.WaitStatus) {
 	return pid, status
 }
 
-// crashed is true of a death by signal, and of status 2, which is a panic; `remora` ends with 1 where it ends with an error.
+// crashed reports whether a process was killed by a signal or exited with status 2, which is a Go
+// panic. remora exits with status 1 on ordinary errors.
 func crashed(s syscall.WaitStatus) bool { return s.Signaled() || s.ExitStatus() == 2 }
 
 func code(s syscall.WaitStatus) int {

@@ -12,7 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// run guards a shell script whose $1 is a file in which each life leaves a line.
+// run supervises a shell script. Each start of the script appends a line to the file $1, and $n is
+// the number of starts so far.
 func run(t *testing.T, script string, during func(lives func() int)) (status, lives int) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "lives")
@@ -38,7 +39,8 @@ func run(t *testing.T, script string, during func(lives func() int)) (status, li
 	return status, count()
 }
 
-// TestGuard: the killed and the panicked come back; who ends by itself, or is told to, does not.
+// TestSupervise checks that a process is restarted after a kill or panic, but not after a normal
+// exit or SIGTERM.
 func TestSupervise(t *testing.T) {
 	status, lives := run(t, "[ $n = 1 ] && kill -9 $$; [ $n = 2 ] && exit 2; exit 7", nil)
 	require.Equal(t, 7, status)
@@ -56,14 +58,16 @@ func TestSupervise(t *testing.T) {
 	require.Equal(t, 1, lives)
 }
 
-// TestGuardGivesUp: one that dies whenever it is started is left to kubelet, which shows it.
+// TestSuperviseStopsCrashLoop checks that a process that always crashes is eventually left to the
+// kubelet, which reports the failure.
 func TestSuperviseStopsCrashLoop(t *testing.T) {
 	status, lives := run(t, "kill -9 $$", nil)
 	require.Equal(t, 128+int(syscall.SIGKILL), status)
 	require.Equal(t, maxCrashes, lives)
 }
 
-// TestGuardPair: of two programs each is started again alone; the end of one is the end of the other, and who serves ends before who holds.
+// TestSuperviseHolderAndSidecar checks that the holder and the sidecar are restarted independently,
+// that the exit of one stops the other, and that the sidecar exits first.
 func TestSuperviseHolderAndSidecar(t *testing.T) {
 	pair := programs([]string{"/bin/remora", "sidecar", "--mode=privileged", "--root=/r"})
 	require.Len(t, pair, 2)

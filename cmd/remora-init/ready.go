@@ -9,16 +9,18 @@ import (
 	"time"
 )
 
-// readyLimit is how long the hook waits before kubelet starts the container again, and probePatience how long a probe does before it says that
-// the pod is not ready (package webhook gives it 10 s more); readyPause is between two questions. A sidecar that is there and not ready takes its
-// time to answer.
+// hookTimeout is how long the postStart hook waits before it fails and the kubelet restarts the
+// container. probeTimeout is how long the probe waits before it reports the pod as not ready;
+// package webhook gives the probe 10 s more than that. readyPause is the delay between requests. It
+// can be short because a sidecar that is not ready delays its response.
 const (
 	hookTimeout  = 5 * time.Minute
 	probeTimeout = 20 * time.Second
 	readyPause   = 10 * time.Millisecond
 )
 
-// patience is how long to wait for who asks at this address: with a 0 before it, a probe does.
+// readyTimeout returns probeTimeout if the address has the leading 0 that marks a probe, and
+// hookTimeout otherwise.
 func readyTimeout(address string) time.Duration {
 	if strings.HasPrefix(address, "0") {
 		return probeTimeout
@@ -26,11 +28,12 @@ func readyTimeout(address string) time.Duration {
 	return hookTimeout
 }
 
-// hopeless are states that waiting does not cure (sidecar/status). kubelet shows nothing of a container whose hook runs, its log neither; so
-// the hook ends, and what it says stands in the pod's status.
+// terminalStates are the volume states (see sidecar/status) that waiting cannot fix. The kubelet
+// shows neither status nor logs of a container while its hook runs, so the hook fails immediately
+// in these states, and its message appears in the pod's status.
 var terminalStates = []string{"Damaged", "MajorityLost"}
 
-// find reads an address: a port of this pod, or unix:PATH in a pod that has the node's ports.
+// parseAddress parses a loopback port, or unix:PATH for a pod that uses the host's network.
 func parseAddress(address string) (family int, to syscall.Sockaddr, err error) {
 	if path, ok := strings.CutPrefix(strings.TrimPrefix(address, "0"), "unix:"); ok {
 		return syscall.AF_UNIX, &syscall.SockaddrUnix{Name: path}, nil
@@ -42,7 +45,7 @@ func parseAddress(address string) (family int, to syscall.Sockaddr, err error) {
 	return syscall.AF_INET, &syscall.SockaddrInet4{Port: int(n), Addr: [4]byte{127, 0, 0, 1}}, nil
 }
 
-// ready waits until the sidecar at this address says that every volume is mounted.
+// ready waits until the sidecar at address reports that every volume is mounted.
 func ready(address string, limit time.Duration) error {
 	family, to, err := parseAddress(address)
 	if err != nil {
@@ -65,7 +68,8 @@ func ready(address string, limit time.Duration) error {
 	}
 }
 
-// ask sends GET /readyz and returns the whole answer. Package net would be in the memory of every pod.
+// getReadyz sends GET /readyz and returns the raw HTTP response. It uses system calls directly,
+// because importing package net would increase the memory use of every pod.
 func getReadyz(family int, to syscall.Sockaddr) (string, error) {
 	fd, err := syscall.Socket(family, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -15,11 +15,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestReady: nobody listens; then somebody who is not ready; then one who is.
+// TestReady runs ready against a closed port, a sidecar that is not ready, and a sidecar that is
+// ready.
 func TestReady(t *testing.T) {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	require.NoError(t, err)
-	file := os.NewFile(uintptr(fd), "port") // bound, and not listening yet: nobody else can have it
+	// Binding without listening reserves the port while connections are still refused.
+	file := os.NewFile(uintptr(fd), "port")
 	defer file.Close()
 	require.NoError(t, syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
 	name, err := syscall.Getsockname(fd)

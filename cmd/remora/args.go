@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// none takes no arguments.
+// noArgs rejects all positional arguments.
 func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return fmt.Errorf("%s takes no arguments, but got %q; see %s --help for its flags",
@@ -15,7 +15,8 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// one takes the name of one thing.
+// oneName requires exactly one argument. what is the kind of object that the argument names, and
+// example is shown in the error.
 func oneName(what, example string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 || args[0] == "" {
@@ -26,7 +27,8 @@ func oneName(what, example string) cobra.PositionalArgs {
 	}
 }
 
-// oneDirectory takes the directory of a replica, or of something with replicas in it.
+// oneDirectory requires exactly one argument: a replica's directory, or a directory that contains
+// replicas.
 func oneDirectory(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 || args[0] == "" {
 		return fmt.Errorf("%s needs one directory that contains replicas: %s ./.remora-dev", cmd.Name(), cmd.CommandPath())
@@ -34,7 +36,7 @@ func oneDirectory(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// badFlag says where it is written what is allowed.
+// flagError adds a pointer to --help to a flag parsing error.
 func flagError(cmd *cobra.Command, err error) error {
 	return fmt.Errorf("%w; see %s --help for usage", err, cmd.CommandPath())
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestWrongArguments: who writes a command wrongly reads what is wrong, what is wanted, and the command as it would be right.
+// TestWrongArguments checks that a usage error states the problem, what is expected, and a correct
+// command line.
 func TestWrongArguments(t *testing.T) {
 	for _, c := range []struct {
 		args []string

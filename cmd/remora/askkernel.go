@@ -10,7 +10,8 @@ import (
 
 const askKernel = "ask-kernel"
 
-// askKernelCommand is what a sidecar starts to wait in its place for what the kernel writes back.
+// askKernelCommand returns the hidden helper command that a sidecar starts so that the helper, not
+// the sidecar, blocks while the kernel writes back cached data.
 func askKernelCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    askKernel,

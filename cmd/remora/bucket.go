@@ -86,7 +86,8 @@ func (o *sourceFlags) sweep(ctx context.Context, w io.Writer, text string, optio
 	return err
 }
 
-// finishDeletes removes the entries of snapshots that were deleted while the bucket was full.
+// finishDeletes removes the catalog entries of snapshots that were deleted while the bucket was
+// full.
 func finishDeletes(ctx context.Context, w io.Writer, name string, source *catalogue.Client) error {
 	removed, err := source.FinishDeletes(ctx)
 	for _, n := range removed {

@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// verifyReport is what `remora bucket verify` has found.
+// verifyReport holds the findings of `remora bucket verify`.
 type verifyReport struct {
 	Snapshots []restore.Verdict      `json:"snapshots"`
 	Cold      *dev.ColdVerdict       `json:"cold"`
@@ -24,8 +24,9 @@ func (r *verifyReport) corruptSnapshots() []restore.Verdict {
 	return slices.DeleteFunc(slices.Clone(r.Snapshots), func(v restore.Verdict) bool { return len(v.Damage) == 0 })
 }
 
-// advice returns the steps after which verify passes, or nil if it does now. Steps that lose nothing
-// come first, and while there are any, no deletion is suggested. c is the volume's catalogue.
+// advice returns an error that lists the steps needed to make verification pass, or nil if it
+// already passes. Steps that lose no data come first, and no deletion is suggested while such a
+// step remains. c is the volume's catalog.
 func (r *verifyReport) advice(name, url string, c *pack.Catalogue) error {
 	corrupt := r.corruptSnapshots()
 	switch {
@@ -52,7 +53,8 @@ func (r *verifyReport) advice(name, url string, c *pack.Catalogue) error {
 		"versions. Only if you have neither: " + strings.Join(steps, ", then "))
 }
 
-// deleteCommands returns the command that removes each of some snapshots, which depends on its pins.
+// deleteCommands returns, for each corrupt snapshot, the command that deletes it. The command
+// depends on the snapshot's pins.
 func deleteCommands(name string, corrupt []restore.Verdict, c *pack.Catalogue) (commands []string) {
 	for _, v := range corrupt {
 		s := c.Find(v.Number)
@@ -68,7 +70,8 @@ func deleteCommands(name string, corrupt []restore.Verdict, c *pack.Catalogue) (
 				command = fmt.Sprintf("`remora snapshot delete %s@%d --force`", name, v.Number)
 			}
 		}
-		if s.Automatic && s.Log == (pack.Log{}) { // it goes by itself after the next snapshot
+		// An automatic snapshot without a log is deleted after the next snapshot anyway.
+		if s.Automatic && s.Log == (pack.Log{}) {
 			continue
 		}
 		commands = append(commands, command)

@@ -59,7 +59,8 @@ func TestDerivedObjectsCorruptedOnTheServer(t *testing.T) {
 	b.fails("remora bucket repair "+backedVolume+" --hold 0", "snapshot", "delete", backedVolume+"@1")
 }
 
-// smallDisk refuses the objects that do not fit, but still stores smaller ones.
+// smallDisk simulates a nearly full bucket: it rejects objects that do not fit, but still stores
+// smaller ones.
 type smallDisk struct {
 	bucket.Endpoint
 	free func() int64

@@ -30,13 +30,13 @@ import (
 
 const backedVolume = "tenant.data-db-0"
 
-// backups is a bucket with every kind of object: named snapshots, a group snapshot, a shipped log
-// with two bases, and a wrapped key.
+// backups is a bucket fixture with every kind of object: named snapshots, a snapshot group, a
+// shipped log with two base snapshots, and a wrapped key.
 type backups struct {
 	*bucketFixture
 	shipper      *ship.Shipper
 	private      recoverykey.Private
-	pointsInTime []time.Time // one in each segment that has records
+	pointsInTime []time.Time // one per log segment that has records
 	files        int
 }
 
@@ -65,11 +65,13 @@ func newBackups(t *testing.T) *backups {
 		return err
 	}))
 	b.ship()
-	b.pointsInTime = nil // before the first base
+	// Times before the first base snapshot cannot be restored.
+	b.pointsInTime = nil
 	for range 4 {
 		b.ship()
 	}
-	require.NoError(t, b.shipper.Flush(t.Context())) // an empty segment, as an idle volume sends
+	// Ship an empty segment, as an idle volume does.
+	require.NoError(t, b.shipper.Flush(t.Context()))
 	require.Len(t, b.catalogue().Bases(), 2)
 	return b
 }
@@ -107,7 +109,8 @@ func (b *bucketFixture) store(name string, automatic bool) pack.Snapshot {
 	return s
 }
 
-// ship writes a file and ships a segment, and a base if the shipper needs one.
+// ship writes a file and ships a log segment. It also stores a base snapshot if the shipper needs
+// one.
 func (b *backups) ship() {
 	b.addFile(8 << 10)
 	b.pointsInTime = append(b.pointsInTime, time.Now())
@@ -120,7 +123,8 @@ func (b *backups) ship() {
 	}
 }
 
-// restores tries every way to get data back. It returns the digest of each that works, by its name.
+// restores tries every way to restore data from the bucket. It returns a digest for each way that
+// works, keyed by a name for that way.
 func (b *backups) restores(snapshots []pack.Snapshot) map[string]string {
 	ctx, results := b.t.Context(), map[string]string{}
 	try := func(name string, s *restore.Snapshot, err error) {
@@ -142,7 +146,7 @@ func (b *backups) restores(snapshots []pack.Snapshot) map[string]string {
 	if err != nil {
 		return results
 	}
-	source.Bucket = b.cfg.Bucket // the same objects, without HTTP
+	source.Bucket = b.cfg.Bucket // read the same objects without HTTP
 	for _, entry := range snapshots {
 		if _, n, err := o.resolve(ctx, backedVolume+"@"+entry.Name); err == nil {
 			s, err := restore.Find(ctx, source, n)
@@ -158,7 +162,7 @@ func (b *backups) restores(snapshots []pack.Snapshot) map[string]string {
 	return results
 }
 
-// digest restores into memory.
+// digest restores s into an in-memory store and returns a digest of the result.
 func (b *bucketFixture) digest(s *restore.Snapshot) (_ string, err error) {
 	ctx := b.t.Context()
 	cfg := store.Config{FS: replicationtest.NewDisk(b.t, 1), Dir: "node", Rand: rand.Reader, Logger: b.cfg.Logger,
@@ -173,12 +177,13 @@ func (b *bucketFixture) digest(s *restore.Snapshot) (_ string, err error) {
 	if err := s.Fill(ctx, to, nil, func() error { _, err := to.Checkpoint(); return err }); err != nil {
 		return "", err
 	}
-	var rows []string // without the position, which depends on the base
+	// The scan excludes the log position, which depends on the base snapshot.
+	var rows []string
 	err = to.Scan([]byte{0}, []byte{0xf0}, func(key, _ []byte) error { rows = append(rows, string(key)); return nil })
 	return fmt.Sprint(s.Position.Seq, to.Counts().ResidentBytes, bucket.Sum([]byte(strings.Join(rows, "")))), err
 }
 
-// save returns a function that puts all objects back as they are now.
+// save returns a function that resets the bucket to its current objects.
 func (b *bucketFixture) save() (reset func()) {
 	saved := map[string][]byte{}
 	for _, key := range b.end.Keys() {
@@ -196,7 +201,7 @@ func (b *bucketFixture) save() (reset func()) {
 
 var advisedCommand = regexp.MustCompile("`remora ([^`]+)`")
 
-// follow does what an error of `bucket verify` advises.
+// follow runs the commands that an error from `remora bucket verify` recommends.
 func (b *backups) follow(advice error) {
 	text := advice.Error()
 	if strings.HasSuffix(text, "with remora bucket repair") {
@@ -207,12 +212,14 @@ func (b *backups) follow(advice error) {
 	require.NotEmpty(b.t, commands, text)
 	for _, command := range commands {
 		switch args := strings.Fields(command[1]); {
-		case args[1] == "create": // it needs a running sidecar, which calls this
+		// `snapshot create` needs a running sidecar, so call what the sidecar would call.
+		case args[1] == "create":
 			cfg := b.cfg
 			cfg.Full = slices.Contains(args, "--full")
 			_, err := b.tryStore(cfg)
 			require.NoError(b.t, err)
-		case args[1] == "group": // it takes the keys from --dir
+		// `snapshot group delete` reads keys from --dir, which this fixture does not have.
+		case args[1] == "group":
 			require.NoError(b.t, b.inventory().Delete(b.t.Context(), args[3]))
 		case strings.Contains(text, "--recovery-key"):
 			b.succeeds(append(args, "--recovery-key", b.private.Public().String())...)

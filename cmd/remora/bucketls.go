@@ -21,13 +21,14 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// bucketVolume is a line of `remora bucket ls`.
+// bucketVolume is one row of `remora bucket ls`.
 type bucketVolume struct {
 	ID      pack.Volume `json:"id"`
 	KeyID   string      `json:"keyID,omitempty"`
 	Objects int         `json:"objects"`
 	Bytes   int64       `json:"bytes"`
-	// Unread says why the catalogue could not be read. The rest is from there.
+	// Unread is the reason why the catalog could not be read. The fields after it come from the
+	// catalog.
 	Unread    string    `json:"unread,omitempty"`
 	Volume    string    `json:"volume,omitempty"`
 	Snapshots int       `json:"snapshots"`
@@ -70,7 +71,8 @@ dev directory (--dir) or is passed with --key.`,
 func (o *sourceFlags) volumes(ctx context.Context, keyFiles []string) ([]bucketVolume, error) {
 	keys := map[string]*seal.Keys{}
 	for i, file := range slices.Concat(keyFiles, dev.KeyFiles(o.dir)) {
-		if k, err := dev.ReadKey(file, ""); err == nil { // a catalogue opens without the tenant
+		// Decrypting a catalog does not require the tenant's name.
+		if k, err := dev.ReadKey(file, ""); err == nil {
 			keys[k.ID()] = k
 		} else if i < len(keyFiles) {
 			return nil, fmt.Errorf("--key: %w", err)
@@ -101,7 +103,8 @@ func (o *sourceFlags) volumes(ctx context.Context, keyFiles []string) ([]bucketV
 	return volumes, nil
 }
 
-// read adds what the catalogue says. One that cannot be opened does not keep the others from being listed.
+// read fills in v from the volume's catalog. An unreadable catalog is recorded in v.Unread instead
+// of being returned as an error, so that the other volumes are still listed.
 func (v *bucketVolume) read(ctx context.Context, b *bucket.Bucket, keys map[string]*seal.Keys) error {
 	var c *pack.Catalogue
 	content, _, err := b.GetAll(ctx, v.ID.Catalogue(), pack.MaxDocument)

@@ -58,7 +58,8 @@ func (o *sourceFlags) mount(cmd *cobra.Command, volume, dir string) error {
 	} else if len(all) == 0 {
 		return errors.New("the bucket has no snapshots of this volume; run remora bucket ls to see which volumes it has")
 	}
-	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP) // a closed terminal leaves no dead mount
+	// Unmount on SIGHUP, so that closing the terminal does not leave a stale mount.
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 	defer stop()
 	return browse.NewFS(b, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))).Mount(ctx, dir, func() {
 		fmt.Fprintf(cmd.OutOrStdout(), "The snapshots of %s are in %s. Press Ctrl-C to unmount.\n", volume, dir)

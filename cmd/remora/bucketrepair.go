@@ -128,17 +128,18 @@ func (r *repairFlags) keyToWrap(source *catalogue.Client) ([]byte, error) {
 	return r.rawKey()
 }
 
-// repairConfig describes the volume that source has found.
+// repairConfig returns the repair configuration for the volume that source reads.
 func (o *sourceFlags) repairConfig(ctx context.Context, name string, source *catalogue.Client,
 ) (bucketrepair.Config, error) {
 	known, err := dev.Lookup(ctx, o.dir, name)
 	return bucketrepair.Config{Source: source, Tenant: known.Namespace, Name: known.Name,
-		Hold:        bucketrepair.DefaultHold,
-		InInventory: strings.HasSuffix(o.url, "/tenant/"+known.Namespace), // a cluster lists every volume
+		Hold: bucketrepair.DefaultHold,
+		// In a cluster's bucket, the inventory lists every volume.
+		InInventory: strings.HasSuffix(o.url, "/tenant/"+known.Namespace),
 	}, err
 }
 
-// withURLHint extends an error that a wrong URL would explain.
+// withURLHint adds a hint to an error that a wrong bucket URL could have caused.
 func (o *sourceFlags) withURLHint(err error) error {
 	return fmt.Errorf("%w; if the volume should have snapshots, check the bucket's URL and its prefix: %s", err, o.url)
 }

@@ -59,7 +59,8 @@ func TestLossOfEachObject(t *testing.T) {
 	}
 }
 
-// TestRepairWhileTheVolumeRuns: all derived objects are lost at once, and uploads continue afterwards.
+// TestRepairWhileTheVolumeRuns deletes all derived objects at once and checks that uploads continue
+// after the repair.
 func TestRepairWhileTheVolumeRuns(t *testing.T) {
 	longtest.Skip(t)
 	b := newBackups(t)
@@ -81,7 +82,8 @@ func TestRepairWhileTheVolumeRuns(t *testing.T) {
 	b.succeeds("snapshot", "delete", backedVolume+"@1")
 	b.fails("it is a part of a group", "snapshot", "delete", backedVolume+"@2")
 
-	for range 30 { // beyond the names that the shipper had reserved
+	// Ship more segments than the shipper had reserved names for.
+	for range 30 {
 		require.NoError(t, b.shipper.Flush(t.Context()))
 	}
 	b.ship()
@@ -109,7 +111,8 @@ func TestRepairOfAnOutdatedCatalogue(t *testing.T) {
 	require.Equal(t, "id", b.catalogue().Find(1).Pins[0].ID)
 }
 
-// TestRepairOfOlderManifests: they lack the fields that repeat the catalogue.
+// TestRepairOfOlderManifests rebuilds a catalog from manifests of an older release, which lack the
+// fields that duplicate the catalog.
 func TestRepairOfOlderManifests(t *testing.T) {
 	b := newBackups(t)
 	want := b.restores(nil)
@@ -127,7 +130,8 @@ func TestRepairOfOlderManifests(t *testing.T) {
 	require.Equal(t, "monday", b.catalogue().Find(2).Name)
 }
 
-// TestRepairKeepsPacksOfUnreadableManifests: the manifest may still come back from a backup.
+// TestRepairKeepsPacksOfUnreadableManifests checks that repair keeps the packs of an unreadable
+// manifest, because the manifest may still be recovered from a backup.
 func TestRepairKeepsPacksOfUnreadableManifests(t *testing.T) {
 	b := &backups{bucketFixture: newBucketFixture(t)}
 	for range 3 {
@@ -149,7 +153,7 @@ func TestRepairRefusesAWrongKeyOrPrefix(t *testing.T) {
 	b.fails("check the bucket's URL and its prefix", "bucket", "repair", backedVolume)
 	b.create()
 	require.NoError(t, os.WriteFile(b.flags[5], []byte(hex.EncodeToString(make([]byte, 32))), 0o600))
-	for range 2 { // with a catalogue, then without
+	for range 2 { // first with a catalog, then without
 		before := b.end.Object("v/uid/catalogue")
 		_, err := b.run("bucket", "repair", backedVolume, "--id=uid")
 		require.ErrorIs(t, err, pack.ErrWrongKey)
@@ -158,7 +162,8 @@ func TestRepairRefusesAWrongKeyOrPrefix(t *testing.T) {
 	}
 }
 
-// TestEmptyAFullBucket: the bucket refuses every write until the last pack is gone.
+// TestEmptyAFullBucket deletes all snapshots from a bucket that rejects every write until its last
+// pack is gone.
 func TestEmptyAFullBucket(t *testing.T) {
 	b := &backups{bucketFixture: newBucketFixture(t)}
 	for range 3 {
@@ -184,7 +189,8 @@ func TestEmptyAFullBucket(t *testing.T) {
 	require.False(t, slices.ContainsFunc(b.end.Keys(), func(key string) bool { return !isDerived(key) }))
 }
 
-// TestUploadDoesNotBuildOnAHalfDeletedSnapshot: its manifest is gone, and its packs are about to be.
+// TestUploadDoesNotBuildOnAHalfDeletedSnapshot checks that an upload does not reuse the packs of a
+// snapshot whose manifest is already deleted, because those packs are deleted next.
 func TestUploadDoesNotBuildOnAHalfDeletedSnapshot(t *testing.T) {
 	b := &backups{bucketFixture: newBucketFixture(t)}
 	b.addFile(100 << 10)
@@ -195,7 +201,8 @@ func TestUploadDoesNotBuildOnAHalfDeletedSnapshot(t *testing.T) {
 	b.succeeds("bucket", "verify", backedVolume+"@2")
 }
 
-// TestUploadCollectsGarbageInAFullBucket: a cluster has no command for that.
+// TestUploadCollectsGarbageInAFullBucket checks that a failing upload collects garbage itself,
+// because a cluster has no garbage collection command.
 func TestUploadCollectsGarbageInAFullBucket(t *testing.T) {
 	b := &backups{bucketFixture: newBucketFixture(t)}
 	b.addFile(100 << 10)

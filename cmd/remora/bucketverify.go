@@ -75,7 +75,8 @@ func (o *sourceFlags) verify(ctx context.Context, w io.Writer, text, output stri
 	case err != nil:
 		return err
 	case errNone != nil && r.Cold == nil && len(r.Derived) == 0:
-		if _, err := source.Catalogue(ctx); err == nil { // so the URL is right
+		// The catalog is readable, so the bucket URL is correct.
+		if _, err := source.Catalogue(ctx); err == nil {
 			return fmt.Errorf("%w: the volume's catalogue lists no stored snapshot; create one with "+
 				"remora snapshot create %s", catalogue.ErrNoSnapshot, name)
 		}
@@ -89,13 +90,14 @@ func (o *sourceFlags) verify(ctx context.Context, w io.Writer, text, output stri
 		writeCold(w, name, r.Cold)
 	}
 	c, errCatalogue := source.Catalogue(ctx)
-	if errCatalogue != nil { // the advice then lacks the commands that delete snapshots
+	// Without the catalog, the advice omits the commands that delete snapshots.
+	if errCatalogue != nil {
 		c = &pack.Catalogue{}
 	}
 	return cmp.Or(r.advice(name, o.url, c), err)
 }
 
-// checkDerived returns what `remora bucket repair` would repair.
+// checkDerived returns the problems that `remora bucket repair` would fix.
 func (o *sourceFlags) checkDerived(ctx context.Context, name string, source *catalogue.Client,
 ) ([]bucketrepair.Finding, error) {
 	cfg, err := o.repairConfig(ctx, name, source)
@@ -104,13 +106,15 @@ func (o *sourceFlags) checkDerived(ctx context.Context, name string, source *cat
 	}
 	cfg.DryRun = true
 	findings, err := bucketrepair.Run(ctx, cfg)
-	if len(findings) > 0 { // a group may have been between two writes
+	// Check again, because the first run may have seen a snapshot group between two of its writes.
+	if len(findings) > 0 {
 		findings, err = bucketrepair.Run(ctx, cfg)
 	}
 	switch {
 	case errors.Is(err, catalogue.ErrNoSnapshot):
 		return nil, nil
-	case errors.Is(err, bucket.ErrDenied): // credentials that may only read this volume
+	// The credentials may be limited to reading this volume.
+	case errors.Is(err, bucket.ErrDenied):
 		return append(findings, bucketrepair.Finding{Object: source.Volume.Prefix(), Harmless: true,
 			Problem: "derived objects were not checked: " + err.Error()}), nil
 	}
@@ -127,7 +131,8 @@ func writeDerived(w io.Writer, name string, findings []bucketrepair.Finding) {
 	}
 }
 
-// isInDir tells that the snapshots are of the volume that has the name now.
+// isInDir reports whether source belongs to the volume that currently has this name in the dev
+// directory.
 func (o *sourceFlags) isInDir(ctx context.Context, name string, source *catalogue.Client) bool {
 	known, err := dev.Lookup(ctx, o.dir, name)
 	return err == nil && known.UID == string(source.Volume)

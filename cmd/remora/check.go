@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/check"
 )
 
-// errFindings is returned after the findings were printed.
+// errFindings makes `remora check` exit with status 1 after it has printed its findings.
 var errFindings = errors.New("a replica is corrupt or could not be checked: see the findings above, and docs/check.md")
 
 func checkCommand() *cobra.Command {
@@ -68,7 +68,8 @@ This requires root, /dev/fuse and a loop device.`,
 	return c
 }
 
-// resolve makes a path absolute and free of links: where a replica is says which disk it belongs to.
+// resolve returns dir as an absolute path without symbolic links, because a replica's real path
+// determines which disk directory it belongs to.
 func resolve(dir string) (string, error) {
 	abs, err := filepath.Abs(dir)
 	if err == nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// clusterProgram is where `remora webhook`, `remora node` and `remora hold` are: beside this program.
+// clusterProgram is the binary that implements `remora webhook`, `node`, `controller` and `hold`.
+// It is installed next to this binary.
 const clusterProgram = "remora-cluster"
 
 func webhookCommand() *cobra.Command {
@@ -30,17 +31,18 @@ func holdCommand() *cobra.Command {
 	return clusterCommand("hold", "Create and hold the mounts of one pod in privileged mode")
 }
 
-// elsewhere is a command of the other program: this process becomes it.
+// clusterCommand returns a command that replaces this process with clusterProgram.
 func clusterCommand(name, short string) *cobra.Command {
 	return &cobra.Command{
-		Use: name, Short: short, DisableFlagParsing: true, // the flags are the other program's, --help among them
+		// remora-cluster parses all flags, including --help.
+		Use: name, Short: short, DisableFlagParsing: true,
 		RunE: func(_ *cobra.Command, args []string) error {
 			return execCluster(append([]string{name}, args...))
 		},
 	}
 }
 
-// becomeCluster has the other program take this process.
+// execCluster replaces this process with clusterProgram. It returns only on failure.
 func execCluster(args []string) error {
 	path, err := findCluster()
 	if err != nil {

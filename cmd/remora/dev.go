@@ -23,7 +23,7 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// defaultDir is where dev keeps its data unless told otherwise.
+// defaultDir is the default dev directory, in which `remora dev` keeps its data.
 const defaultDir = "./.remora-dev"
 
 // runningDirUsage is the help text of --dir for commands that need a running `remora dev`.
@@ -76,7 +76,8 @@ Ctrl-C unmounts the volumes and exits. The data stays in DIR and is used again a
 	f.DurationVar(&cfg.HangBudget, "hang-budget", 30*time.Second, "abort a mount that no sidecar has served for "+
 		"`DURATION`, so that applications get errors instead of hanging; 0 disables this")
 	f.StringArrayVar(&cfg.SidecarArgs, "sidecar-arg", nil, "additional argument for every sidecar (repeatable)")
-	_ = f.MarkHidden("sidecar-arg") // for tests; it fails only for a flag that is not there
+	// The flag is for tests. MarkHidden fails only for an unknown flag.
+	_ = f.MarkHidden("sidecar-arg")
 	cmd.AddCommand(restartPodCommand(), upgradeCommand(), failNodeCommand(), returnNodeCommand(), acceptLossCommand(), replicasCommand())
 	return cmd
 }
@@ -87,7 +88,8 @@ func runDev(cmd *cobra.Command, cfg dev.Config, page ui.Config, names []string) 
 	}
 	cfg.Variables, cfg.OTLP = telemetry.ForChild(os.Getenv, cfg.OTLP)
 	if _, err := telemetry.FromList(cfg.Variables); err != nil && cfg.OTLP == "" {
-		// Sidecars get a file in place of an endpoint that cannot be read, and so do not warn of it.
+		// Sidecars get a trace file instead of an invalid endpoint and never see the error, so warn
+		// here.
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
 	}
 	load := manifests(names, cmd.InOrStdin())
@@ -104,16 +106,19 @@ func runDev(cmd *cobra.Command, cfg dev.Config, page ui.Config, names []string) 
 	cfg.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 	cfg.Console, cfg.Out = cmd.ErrOrStderr(), cmd.OutOrStdout()
 	ctx := cmd.Context()
-	if !signal.Ignored(syscall.SIGHUP) { // a closed terminal is a reason to stop cleanly, but for nohup
+	// Shut down cleanly when the terminal closes, unless running under nohup.
+	if !signal.Ignored(syscall.SIGHUP) {
 		var stop context.CancelFunc
 		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
 		defer stop()
 	}
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a reader of the log that goes away is none
+	// Keep running if the process that reads the log output exits.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	return runDevWithPage(ctx, cfg, page)
 }
 
-// manifests returns what reads and injects the named manifests, as often as it is called. Standard input is read once.
+// manifests returns a function that reads the named manifests and injects sidecars into them. Each
+// call rereads the files; standard input is read once and cached.
 func manifests(names []string, in io.Reader) func() (webhook.Result, error) {
 	var stdin bytes.Buffer
 	in = io.TeeReader(in, &stdin)

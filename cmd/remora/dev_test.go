@@ -12,7 +12,8 @@ func TestDevWarnsOfAnUnreadableEndpoint(t *testing.T) {
 	var report strings.Builder
 	c := rootCommand()
 	c.SetErr(&report)
-	c.SetArgs([]string{"dev", "-f", t.TempDir()}) // no manifest, so that nothing starts
+	// A directory is not a valid manifest, so no pod starts.
+	c.SetArgs([]string{"dev", "-f", t.TempDir()})
 	require.Error(t, c.Execute())
 	require.Contains(t, report.String(), "warning: no spans are exported")
 }

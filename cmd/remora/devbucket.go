@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 
-// devBucket returns the bucket of that URL, with the credentials of the environment; nil without a URL.
+// devBucket opens the bucket at url with credentials from the environment. It returns nil if url is
+// empty.
 func devBucket(url string) (*dev.Bucket, error) {
 	if url == "" {
 		return nil, nil
@@ -21,7 +22,8 @@ func devBucket(url string) (*dev.Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--bucket: %w", err)
 	}
-	b := bucket.New(end, bucket.Config{Patience: time.Nanosecond}) // dev asks again by itself
+	// Disable retries, because the supervisor repeats the check itself.
+	b := bucket.New(end, bucket.Config{Patience: time.Nanosecond})
 	access := dev.BucketAccess{URL: url}
 	if access.Variables, err = bucketEnvironment(os.Environ()); err != nil {
 		return nil, fmt.Errorf("--bucket: %w", err)

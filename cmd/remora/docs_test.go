@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// pages are the project's documents, by their path from its root.
+// pages returns the contents of the repository's Markdown files, keyed by their path from its root.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
 	all := files(t, ".md")
@@ -20,7 +20,8 @@ func pages(t *testing.T) map[string]string {
 	return all
 }
 
-// files are the project's files with these endings, by their path from its root.
+// files returns the contents of the repository's files with the given extensions, keyed by their
+// path from its root.
 func files(t *testing.T, endings ...string) map[string]string {
 	t.Helper()
 	const root = "../.."
@@ -47,7 +48,7 @@ var (
 	noSlug  = regexp.MustCompile(`[^\p{L}\p{N}_\- ]`)
 )
 
-// anchors are the names by which links reach the headings of a page.
+// anchors returns the link anchors of a Markdown page's headings.
 func anchors(page string) map[string]bool {
 	all := map[string]bool{}
 	for _, m := range heading.FindAllStringSubmatch(page, -1) {
@@ -57,7 +58,8 @@ func anchors(page string) map[string]bool {
 	return all
 }
 
-// TestLinks: what a page of the documentation points to is there, headings included.
+// TestLinks checks that every relative link in the documentation points to an existing file and
+// heading.
 func TestLinks(t *testing.T) {
 	all := pages(t)
 	for name, page := range all {
@@ -79,7 +81,8 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestNamedPages: the pages that programs, manifests and comments name are there.
+// TestNamedPages checks that every documentation page mentioned in code, manifests or scripts
+// exists.
 func TestNamedPages(t *testing.T) {
 	all, seen := pages(t), 0
 	for name, text := range files(t, ".go", ".yaml", ".sh") {
@@ -99,7 +102,7 @@ var (
 	target    = regexp.MustCompile(`^[a-z][a-z0-9-]*$`)
 )
 
-// TestCommands: the documents name commands, flags and targets of make that are there.
+// TestCommands checks that the commands, flags and make targets in the documentation exist.
 func TestCommands(t *testing.T) {
 	makefile, err := os.ReadFile("../../Makefile")
 	require.NoError(t, err)
@@ -131,7 +134,8 @@ func TestCommands(t *testing.T) {
 	require.Greater(t, seen, 50)
 }
 
-// unknown is the first word of a command line that this program does not have: a command or a flag.
+// unknown returns the first subcommand or flag of a command line that remora does not have, or ""
+// if there is none.
 func unknown(words []string) string {
 	root := rootCommand()
 	root.InitDefaultHelpFlag()
@@ -140,7 +144,7 @@ func unknown(words []string) string {
 	if err != nil || c == root && !strings.HasPrefix(words[0], "-") {
 		return words[0]
 	}
-	if c.DisableFlagParsing { // the flags are another program's
+	if c.DisableFlagParsing { // remora-cluster parses these flags
 		return ""
 	}
 	c.InitDefaultHelpFlag()
@@ -157,10 +161,12 @@ func unknown(words []string) string {
 	return ""
 }
 
-// flagTables are the commands whose flags a page has in a table.
+// flagTables maps each documentation page with a table of flags to the command that the table
+// describes.
 var flagTables = map[string]string{"docs/dev.md": "dev", "docs/check.md": "dump"}
 
-// TestFlags: the tables of flags have every flag of their command, no other, and the defaults that the program has.
+// TestFlags checks that each documented table lists exactly the flags of its command, with the
+// correct defaults.
 func TestFlags(t *testing.T) {
 	table := regexp.MustCompile(`(?m)^\| flag \|.*\n\|[-|]+\n((?:\|.*\n)+)`)
 	row := regexp.MustCompile("(?m)^\\| `(--?[a-z-]+)[^`]*` \\|(.*)\\|$")

@@ -40,7 +40,8 @@ func execute(ctx context.Context, root *cobra.Command, args []string, grace time
 		return root.ExecuteContext(ctx)
 	}
 	done := make(chan error, 1)
-	go func() { done <- root.ExecuteContext(ctx) }() // ends with the process at the latest
+	// If the command stays blocked, this goroutine ends when the process exits.
+	go func() { done <- root.ExecuteContext(ctx) }()
 	select {
 	case err := <-done:
 		return err

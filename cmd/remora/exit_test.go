@@ -19,7 +19,8 @@ func TestInterruptEndsBlockedCommand(t *testing.T) {
 	root.SetOut(io.Discard)
 	ctx, interrupt := context.WithCancel(t.Context())
 	go func() {
-		_, _ = w.Write([]byte("#")) // returns once the command reads
+		// Write returns once the command has started reading.
+		_, _ = w.Write([]byte("#"))
 		interrupt()
 	}()
 	require.ErrorIs(t, execute(ctx, root, []string{"inject", "-f", "-"}, time.Millisecond), context.Canceled)

@@ -64,7 +64,8 @@ nothing is written.`,
 	return c
 }
 
-// inject writes the injected files to out, or every problem to report, one a line, and nothing to out.
+// inject writes the injected manifests to out. If there are problems, it writes one line per
+// problem to report and nothing to out.
 func inject(names []string, o webhook.Options, in io.Reader, out, report io.Writer) error {
 	if len(names) == 0 {
 		return errNoManifest
@@ -98,7 +99,8 @@ func inject(names []string, o webhook.Options, in io.Reader, out, report io.Writ
 
 var errNoManifest = errors.New("no manifest given; use -f FILE, or -f - for standard input")
 
-// readManifests reads the named files, and returns what it could not read as well.
+// readManifests reads the named files. It returns the files that it could read and an error for
+// each of the others.
 func readManifests(names []string, in io.Reader) (files []webhook.File, errs []error) {
 	for i, name := range names {
 		if slices.Contains(names[:i], name) {

@@ -18,7 +18,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// keeperCommand is what the DaemonSet remora-keeper runs.
+// keeperCommand returns the command that the DaemonSet remora-keeper runs.
 func keeperCommand() *cobra.Command {
 	var cfg keeper.Config
 	var logFormat string
@@ -58,7 +58,8 @@ On SIGTERM, the keeper delays its shutdown until all volumes in use keep quorum 
 	return c
 }
 
-// asTenantsKeeper prepares a sidecar that `remora keeper` has started.
+// configureTenantKeeper confines a per-tenant process that `remora keeper` has started, and sets up
+// its peer connections. It does nothing for other sidecars.
 func configureTenantKeeper(cfg *sidecar.Config) (err error) {
 	if cfg.Token = os.Getenv(keeper.TokenVariable); cfg.Token == "" || !cfg.Keeper {
 		return nil

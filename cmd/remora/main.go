@@ -1,4 +1,6 @@
-// Command remora is storage for Kubernetes that travels with the pod. It is one binary with sub-commands.
+// Command remora is the main binary of Remora, replicated storage for Kubernetes that is served by
+// a sidecar in each pod. It contains the sidecar, the keeper, dev mode and the command-line tools.
+// Commands that need the Kubernetes API server are delegated to the binary remora-cluster.
 package main
 
 import (
@@ -34,7 +36,7 @@ func rootCommand() *cobra.Command {
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(flagError)
 	commandgroup.Add(root, userCommands(), componentCommands())
-	root.Version = version.Read().Version // gives it --version
+	root.Version = version.Read().Version // enables --version
 	root.SetVersionTemplate(versionText())
 	return root
 }

@@ -14,7 +14,7 @@ func observeCommands() (top, trace, ui *cobra.Command) {
 	return observe.Commands("remora", &devTarget{})
 }
 
-// devTarget is a running remora dev.
+// devTarget implements observe.Target for a running `remora dev`.
 type devTarget struct{ dir, namespace string }
 
 func (t *devTarget) Flags(cmd *cobra.Command) {
@@ -32,7 +32,8 @@ func pageFlags(cmd *cobra.Command, page *ui.Config) {
 	cmd.Flags().StringVar(&page.Jaeger, "jaeger", "", observe.JaegerUsage)
 }
 
-// runDevWithPage serves the page of the first workload's namespace meanwhile, if it is asked for.
+// runDevWithPage runs dev mode. If --ui is set, it also serves the web UI for the first workload's
+// namespace.
 func runDevWithPage(ctx context.Context, cfg dev.Config, page ui.Config) error {
 	if page.Listen != "" && len(cfg.Workloads) > 0 {
 		page.Namespace = cfg.Workloads[0].Namespace

@@ -17,13 +17,13 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// restoring is what the command was asked for.
+// restoreFlags are the flags of `remora restore`.
 type restoreFlags struct {
 	sourceFlags
 	to    string
 	lazy  bool
 	at    string
-	hasAt bool // an empty --at must not pass for none
+	hasAt bool // distinguishes an empty --at from an absent one
 
 	abort, acceptDataLoss bool
 }

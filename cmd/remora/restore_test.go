@@ -17,7 +17,8 @@ import (
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
-// follow runs the command that an error recommends after some words, exactly as it is printed.
+// follow finds the restore command that an error recommends after the text in after, and runs it
+// exactly as printed.
 func (b *bucketFixture) follow(advice error, after string) (string, error) {
 	require.Error(b.t, advice)
 	m := regexp.MustCompile(after + "[^`]*`remora (restore [^`]*)`").FindStringSubmatch(advice.Error())

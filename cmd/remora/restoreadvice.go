@@ -17,9 +17,9 @@ import (
 // exitDataLoss is the exit status of a restore that created its volume without some of the data.
 const exitDataLoss = 3
 
-// resumeCommand returns the command line that continues the restore of s from any directory, also
-// while remora dev is stopped. It names the snapshot or point in time exactly, because "latest"
-// and "-10m" move on, and a restore of another state starts over.
+// resumeCommand returns the command line that resumes the restore of s from any working directory,
+// even while `remora dev` is stopped. It names the exact snapshot or point in time, because the
+// meaning of "latest" and "-10m" changes over time, and a restore of a different state starts over.
 func (r *restoreFlags) resumeCommand(ctx context.Context, volume string, s *restore.Snapshot) (string, error) {
 	words := []string{"remora", "restore", fmt.Sprintf("%s@%d", volume, s.Number)}
 	if s.Records > 0 {
@@ -56,8 +56,8 @@ func (r *restoreFlags) resumeCommand(ctx context.Context, volume string, s *rest
 	return dev.CommandLine(words...), nil
 }
 
-// unfinished explains how to go on after a restore has begun and failed with err. If data is
-// lost, it writes the affected files to out.
+// unfinished adds recovery advice to the error of a restore that failed after it had begun. If data
+// is missing from the bucket, it writes the affected files to out.
 func (r *restoreFlags) unfinished(ctx context.Context, out io.Writer, err error, resume string) error {
 	const other = "restore another snapshot that `remora bucket verify` reports as ok"
 	advice := fmt.Sprintf("to resume, run `%s`", resume)
@@ -76,7 +76,8 @@ func (r *restoreFlags) unfinished(ctx context.Context, out io.Writer, err error,
 	case disk.IsNoSpace(err):
 		advice = fmt.Sprintf("after freeing disk space, resume with `%s`", resume)
 	}
-	dir, _ := filepath.Abs(r.dir) // resumeCommand has resolved it before
+	// The same call has already succeeded in resumeCommand.
+	dir, _ := filepath.Abs(r.dir)
 	return fmt.Errorf("%w; volume %s was not created, and its pod will not start; %s; to discard the restore, run `%s`",
 		err, r.to, advice, dev.AbortCommand(dir, r.to))
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// parseMoment reads --at. A time without a zone is local.
+// parsePointInTime parses the value of --at. A time without a zone is local time.
 func parsePointInTime(text string, now time.Time) (time.Time, error) {
 	if ago, err := time.ParseDuration(text); err == nil && ago < 0 {
 		return now.Add(ago), nil

@@ -19,12 +19,13 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// variables are OpenTelemetry's that are read, as lines of a help text.
+// variables formats the names of the supported OpenTelemetry environment variables for the help
+// text.
 func variables() string {
 	return "  " + strings.Join(telemetry.Variables(), "\n  ")
 }
 
-// sidecarCommand is what injected pods run.
+// sidecarCommand returns the command that the injected sidecar container runs.
 func sidecarCommand() *cobra.Command {
 	var cfg sidecar.Config
 	var volumes []string
@@ -109,7 +110,8 @@ These standard OpenTelemetry variables configure trace export (docs/tracing.md):
 	f.StringVar(&bucketURL, "bucket", "",
 		"`URL` of the bucket for snapshots; credentials come from the AWS_* variables (docs/bucket.md)")
 	f.BoolVar(&cfg.NoResend, "no-resend", false, "behave as on a kernel without FUSE_NOTIFY_RESEND (before 6.9)")
-	_ = f.MarkHidden("no-resend") // for tests; it fails only for a flag that is not there
+	// The flag is for tests. MarkHidden fails only for an unknown flag.
+	_ = f.MarkHidden("no-resend")
 	f.String("root", "", "in privileged mode, this container's path to the node's disk directories; "+
 		"read only by remora hold, which gets the same arguments")
 	f.StringVar(&logFormat, "log-format", "text", "log format: text or json")

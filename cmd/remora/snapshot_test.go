@@ -29,14 +29,16 @@ import (
 	"github.com/remora-storage/remora/tiering/upload"
 )
 
-// inBucket is a bucket with snapshots of the volume tenant.data-db-0, of which nothing else is left but its key.
+// bucketFixture is a bucket for snapshots of the volume tenant.data-db-0. The commands under test
+// have the volume's key file, but no dev directory.
 type bucketFixture struct {
 	t       *testing.T
 	history *replicationtest.History
 	cfg     upload.Config
 	flags   []string
 	end     *faulty.Endpoint
-	// intercept sees each request first; true: it has answered.
+	// intercept, if set, sees each HTTP request first, and returns true if it has handled the
+	// request.
 	intercept *atomic.Pointer[interceptor]
 }
 
@@ -80,7 +82,7 @@ func (b *bucketFixture) create() {
 	require.NoError(b.t, err)
 }
 
-// run returns what a command prints, and its error.
+// run runs a remora command with the fixture's flags, and returns its output and error.
 func (b *bucketFixture) run(args ...string) (string, error) {
 	var out bytes.Buffer
 	root := rootCommand()
@@ -103,7 +105,8 @@ func (b *bucketFixture) fails(wantText string, args ...string) {
 	require.NotContains(b.t, err.Error(), "\n")
 }
 
-// TestSnapshotCommands: whoever has the bucket and the key sees what there is of a volume that is gone.
+// TestSnapshotCommands checks that the bucket and the key are enough to list and show the snapshots
+// of a volume that no longer exists.
 func TestSnapshotCommands(t *testing.T) {
 	b := newBucketFixture(t)
 	const volume = "tenant.data-db-0"
@@ -138,7 +141,8 @@ $`, b.succeeds("snapshot", "list", volume))
 	require.NoDirExists(t, b.flags[1])
 }
 
-// TestSnapshotDelete: what is refused changes nothing, and what is deleted takes nothing from the others.
+// TestSnapshotDelete checks that a rejected deletion changes nothing, and that deleting a snapshot
+// leaves the other snapshots restorable.
 func TestSnapshotDelete(t *testing.T) {
 	b := newBucketFixture(t)
 	const volume = "tenant.data-db-0"
@@ -181,7 +185,8 @@ func (b *bucketFixture) replace(key string, content []byte) {
 	require.NoError(b.t, err)
 }
 
-// TestRestorePins: a snapshot is not deleted under its restore; and one that cannot be pinned comes back.
+// TestRestorePins checks that a snapshot cannot be deleted during its restore, and that a snapshot
+// that cannot be pinned can still be restored.
 func TestRestorePins(t *testing.T) {
 	b := newBucketFixture(t)
 	b.create()
@@ -206,7 +211,8 @@ func TestRestorePins(t *testing.T) {
 	b.fails("is the key of an earlier volume's snapshots", "restore", "tenant.data-db-0", "--to", "copy-2")
 }
 
-// TestBucketCommands: ls shows what the keys allow, and verify names what is damaged.
+// TestBucketCommands checks that `bucket ls` shows details only for volumes whose key is given, and
+// that `bucket verify` names corrupt objects.
 func TestBucketCommands(t *testing.T) {
 	b := newBucketFixture(t)
 	const volume = "tenant.data-db-0"
@@ -233,7 +239,8 @@ tenant.data-db-0 +2 +\S+ \S+ +\S+ MiB +uid +`+b.cfg.Keys.ID(), b.succeeds("bucke
 	b.fails("pass the correct key with --key", "bucket", "verify", volume, "--id=uid")
 }
 
-// TestRestoreLazy: its snapshot stays until somebody insists, and without a pin there is no volume.
+// TestRestoreLazy checks that a lazy restore fails if it cannot pin its snapshot, and that the
+// pinned snapshot can be deleted only with --force after the volume is gone.
 func TestRestoreLazy(t *testing.T) {
 	b := newBucketFixture(t)
 	const volume = "tenant.data-db-0"

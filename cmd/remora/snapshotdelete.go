@@ -85,7 +85,7 @@ func (o *sourceFlags) delete(ctx context.Context, text string, abort, force bool
 	return err
 }
 
-// abortUpload deletes the unfinished upload of the snapshot with a name, if there is one.
+// abortUpload deletes the unfinished upload of the named snapshot, if there is one.
 func (o *sourceFlags) abortUpload(ctx context.Context, volume, name string) error {
 	source, err := o.source(ctx, volume)
 	if err != nil {
@@ -114,12 +114,14 @@ func (o *sourceFlags) noteHeldPacks(ctx context.Context, w io.Writer, volume str
 	if err != nil {
 		return
 	}
-	s, err := source.UnfinishedHolder(ctx, 1<<20) // less is not worth giving up a snapshot
+	// Less than 1 MiB of packs does not justify discarding a snapshot.
+	s, err := source.UnfinishedHolder(ctx, 1<<20)
 	if err != nil || s == nil {
 		return
 	}
 	id := s.Number.String()
-	if o.isWaiting(ctx, volume, s.Name) { // each attempt takes a new number
+	// Refer to a waiting snapshot by name, because each upload attempt gets a new number.
+	if o.isWaiting(ctx, volume, s.Name) {
 		id = s.Name
 	}
 	fmt.Fprintf(w, "note: the unfinished upload %s@%s holds packs that no stored snapshot needs. If it cannot finish, "+
@@ -127,7 +129,8 @@ func (o *sourceFlags) noteHeldPacks(ctx context.Context, w io.Writer, volume str
 		"`remora bucket gc %[1]s --now`\n", volume, id)
 }
 
-// forceDelete passes over the pins of volumes that the directory does not have.
+// forceDelete deletes a snapshot despite its pins, unless a volume in the dev directory may still
+// depend on the snapshot.
 func (o *sourceFlags) forceDelete(ctx context.Context, source *catalogue.Client, n pack.Number) error {
 	c, err := source.Catalogue(ctx)
 	if err != nil {

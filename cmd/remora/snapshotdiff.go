@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/tiering/browse"
 )
 
-// browseMemory is for the metadata of snapshots: about a million files.
+// browseMemory is the cache size for snapshot metadata. It is enough for about a million files.
 const browseMemory = 512 << 20
 
 func snapshotDiffCommand() *cobra.Command {

@@ -25,7 +25,8 @@ func TestSnapshotDiff(t *testing.T) {
 	write := func(ino meta.Ino, fill string, n int) meta.Ino {
 		_, err := fs.Write(c, ino, 0, []byte(strings.Repeat(fill, n)), false)
 		require.NoError(t, err)
-		_, err = fs.SetAttr(c, ino, cachefs.SetAttr{Mtime: &meta.Time{}}) // size and time do not tell
+		// Reset the modification time, so that diff cannot rely on size and time.
+		_, err = fs.SetAttr(c, ino, cachefs.SetAttr{Mtime: &meta.Time{}})
 		require.NoError(t, err)
 		return ino
 	}
@@ -37,7 +38,8 @@ func TestSnapshotDiff(t *testing.T) {
 	}
 	dir := create(meta.Root, "dir", directory)
 	large, small := write(create(dir, "large", file), "a", 9000), write(create(dir, "small", file), "a", 9)
-	for i := range 40 { // several pages
+	// Create enough metadata to fill several pages.
+	for i := range 40 {
 		require.NoError(t, fs.SetXattr(c, create(dir, fmt.Sprint(i), file), "user.a", make([]byte, 60000), 0))
 	}
 	tagged := create(meta.Root, "tagged", file)

@@ -21,7 +21,8 @@ import (
 	"github.com/remora-storage/remora/tiering/inventory"
 )
 
-// groups is where the commands of group snapshots find them.
+// groupFlags are the flags that tell the `remora snapshot group` commands where to find snapshot
+// groups.
 type groupFlags struct {
 	sourceFlags
 	namespace string
@@ -95,22 +96,25 @@ the snapshot.`,
 	return cmd
 }
 
-// untilHangup lets the hooks after a snapshot run when the terminal is gone, too.
+// untilHangup returns a context that SIGHUP cancels. Handling the signal lets the after hooks run
+// even if the terminal is closed.
 func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
-	if signal.Ignored(syscall.SIGHUP) { // nohup
+	if signal.Ignored(syscall.SIGHUP) { // running under nohup
 		return context.WithCancel(ctx)
 	}
 	return signal.NotifyContext(ctx, syscall.SIGHUP)
 }
 
-// checkNoGroup refuses the name of a volume's group for another snapshot of it, if the bucket answers at once.
+// checkNoGroup rejects a snapshot name that a snapshot group of the volume already uses. The check
+// is skipped if the bucket does not respond within a second.
 func checkNoGroup(ctx context.Context, dir, volume, name string) error {
 	if name == "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	known, _ := dev.Lookup(ctx, dir, volume) // the snapshot itself says what is wrong
+	// Taking the snapshot reports any lookup error.
+	known, _ := dev.Lookup(ctx, dir, volume)
 	g := groupFlags{sourceFlags{dir: dir}, known.Namespace}
 	if c, err := g.inventory(ctx); err == nil {
 		if _, _, err := c.FindGroup(ctx, known.Name, name); err == nil {

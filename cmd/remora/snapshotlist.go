@@ -19,28 +19,28 @@ import (
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
-// listed is what `remora snapshot list -o json` writes.
+// listed is the output of `remora snapshot list -o json`.
 type listed struct {
-	Volume    string  `json:"volume"` // namespace and name that it had when its newest snapshot was made
+	Volume    string  `json:"volume"` // namespace and name at the time of the newest snapshot
 	Snapshots []entry `json:"snapshots"`
-	// Log is the times of which every moment can be restored.
+	// Log lists the time ranges in which any point in time can be restored.
 	Log []restore.Window `json:"log,omitempty"`
 }
 
-// entry is a snapshot, as the bucket's catalogue has it.
+// entry describes one snapshot from the volume's catalog.
 type entry struct {
 	Number pack.Number `json:"number"`
 	Phase  pack.Phase  `json:"phase"`
 	Time   time.Time   `json:"time"`
-	Bytes  int64       `json:"bytes"` // of content
-	Sent   int64       `json:"sent"`  // bytes that were uploaded for it
+	Bytes  int64       `json:"bytes"` // size of the content
+	Sent   int64       `json:"sent"`  // bytes uploaded for this snapshot
 
-	Automatic bool `json:"automatic,omitempty"` // made for cold data, or for the shipped log
-	Pinned    bool `json:"pinned,omitempty"`    // a restore or a volume needs it
+	Automatic bool `json:"automatic,omitempty"` // taken for cold data or log shipping
+	Pinned    bool `json:"pinned,omitempty"`    // needed by a restore or a volume
 
 	Name     string `json:"name,omitempty"`
 	Schedule string `json:"schedule,omitempty"`
-	Error    string `json:"error,omitempty"` // why it waits
+	Error    string `json:"error,omitempty"` // why a waiting snapshot is not uploaded yet
 }
 
 func entryOf(s *pack.Snapshot) entry {
@@ -104,10 +104,12 @@ snapshot reuses the uploaded data.`,
 	return cmd
 }
 
-// listWithWaiting returns those that wait also with an error of the bucket.
+// listWithWaiting lists the snapshots in the bucket and those waiting for upload. If the bucket
+// fails, it returns the waiting snapshots along with the error.
 func (o *sourceFlags) listWithWaiting(ctx context.Context, name string) (listed, error) {
 	waiting := o.waiting(ctx, name)
-	if len(waiting) > 0 { // likely for a bucket that is away
+	// Waiting snapshots suggest that the bucket is unavailable, so use a short timeout.
+	if len(waiting) > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
@@ -171,7 +173,7 @@ func writeList(w io.Writer, name string, all listed) error {
 	return t.Flush()
 }
 
-// state is for people.
+// state returns the text for the STATE column.
 func (e *entry) state() string {
 	text := string(e.Phase)
 	if e.Phase == pack.Uploading {

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
-// resolve is parseSnapshot, and looks up the number of VOLUME@NAME.
+// resolve is like parseSnapshot, but also accepts VOLUME@NAME and looks up the snapshot's number in
+// the bucket.
 func (o *sourceFlags) resolve(ctx context.Context, text string) (string, pack.Number, error) {
 	volume, name, _ := strings.Cut(text, "@")
 	if snapshot.CheckName(name) != nil || !volumeName.MatchString(volume) {
@@ -33,14 +34,16 @@ func (o *sourceFlags) resolve(ctx context.Context, text string) (string, pack.Nu
 	return volume, s.Number, err
 }
 
-// waiting are the snapshots that the volume's sidecar has not uploaded yet, if the volume is that of DIR.
+// waiting returns the snapshots that the volume's sidecar has not uploaded yet. It returns nil if
+// the flags select a volume outside the dev directory.
 func (o *sourceFlags) waiting(ctx context.Context, volume string) []dev.Snapshot {
 	if o.bucket != "" || o.key != "" || o.id != "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	all, _ := dev.Snapshots{Dir: o.dir, Volume: volume}.Waiting(ctx) // it need not run
+	// Ignore errors, because `remora dev` need not be running.
+	all, _ := dev.Snapshots{Dir: o.dir, Volume: volume}.Waiting(ctx)
 	return all
 }
 

@@ -13,14 +13,15 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// shown is what `remora snapshot show -o json` writes. Of an unfinished one only the entry is known.
+// shown is the output of `remora snapshot show -o json`. For an unfinished snapshot, only Volume
+// and entry are set.
 type shown struct {
 	Volume string `json:"volume"`
 	entry
-	Class  string `json:"class,omitempty"`  // of the volume
-	Size   int64  `json:"size,omitempty"`   // limit of the volume, bytes; 0: none
-	Packs  int    `json:"packs,omitempty"`  // objects in the bucket that it needs, besides its manifest
-	Stored int64  `json:"stored,omitempty"` // bytes that these have
+	Class  string `json:"class,omitempty"`  // the volume's class
+	Size   int64  `json:"size,omitempty"`   // the volume's size limit in bytes; 0 means none
+	Packs  int    `json:"packs,omitempty"`  // number of packs that the snapshot references
+	Stored int64  `json:"stored,omitempty"` // total size of those packs in bytes
 }
 
 func snapshotShowCommand() *cobra.Command {

@@ -21,10 +21,10 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-// origin is where a command finds the snapshots of a volume, which may be gone.
+// sourceFlags locates a volume's snapshots in a bucket. The volume itself need not exist anymore.
 type sourceFlags struct {
-	dir, bucket, key, id string // flags
-	url, keyFile, tenant string // as source has found them
+	dir, bucket, key, id string // flag values
+	url, keyFile, tenant string // set by the methods source and open
 }
 
 const dirUsage = "dev directory `DIR` that holds or held the volume"
@@ -44,7 +44,7 @@ func (o *sourceFlags) flags(cmd *cobra.Command, dir string) {
 	f.StringVar(&o.key, "key", "", "`FILE` that contains the volume's key (default: the key in --dir)")
 }
 
-// oneSnapshot takes VOLUME[@N].
+// oneSnapshot requires exactly one argument of the form VOLUME[@N].
 func oneSnapshot(example string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 || args[0] == "" {
@@ -56,7 +56,7 @@ func oneSnapshot(example string) cobra.PositionalArgs {
 
 var volumeName = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$`)
 
-// parseSnapshot reads VOLUME@N; N is 0 where there is none.
+// parseSnapshot parses VOLUME[@N]. The returned number is 0 if @N is absent.
 func parseSnapshot(text string) (string, pack.Number, error) {
 	name, n, ok := strings.Cut(text, "@")
 	if !volumeName.MatchString(name) {
@@ -72,7 +72,8 @@ func parseSnapshot(text string) (string, pack.Number, error) {
 	return name, number, nil
 }
 
-// source finds a volume in the bucket: by its object in DIR, or by its key.
+// source returns a catalog client for the named volume. It identifies the volume by --id, by its
+// Volume object in the dev directory, or by its key.
 func (o *sourceFlags) source(ctx context.Context, name string) (*catalogue.Client, error) {
 	known, err := dev.Lookup(ctx, o.dir, name)
 	if err != nil {
@@ -92,7 +93,7 @@ func (o *sourceFlags) source(ctx context.Context, name string) (*catalogue.Clien
 		return nil, err
 	}
 	source := &catalogue.Client{Bucket: b, Volume: pack.Volume(known.UID)}
-	if o.key == "" && known.UID != "" && known.KeyID == "" { // it is not sealed
+	if o.key == "" && known.UID != "" && known.KeyID == "" { // the volume is not encrypted
 		if _, err := readCatalogue(ctx, source); !errors.Is(err, catalogue.ErrNoSnapshot) {
 			return source, err
 		}
@@ -113,7 +114,8 @@ func (o *sourceFlags) source(ctx context.Context, name string) (*catalogue.Clien
 	return source, checkName(ctx, source, known, file+" is the key")
 }
 
-// byKey follows the pointer from a key to its volume. Without a valid pointer, it searches the bucket.
+// byKey returns the ID of the volume that a key belongs to, using the key's pointer object in the
+// bucket. If the pointer is missing or corrupt, byKey searches the bucket.
 func (o *sourceFlags) byKey(ctx context.Context, b *bucket.Bucket, keys *seal.Keys) (pack.Volume, error) {
 	id, err := restore.ByKey(ctx, b, keys)
 	if !errors.Is(err, catalogue.ErrNoSnapshot) && !restore.IsDamage(err) {
@@ -125,7 +127,8 @@ func (o *sourceFlags) byKey(ctx context.Context, b *bucket.Bucket, keys *seal.Ke
 	return "", o.withURLHint(err)
 }
 
-// readCatalogue is source.Catalogue. It also detects a lost catalogue where only a listing shows that.
+// readCatalogue reads the volume's catalog. If the catalog is missing, it lists the volume's
+// objects to distinguish a lost catalog from a volume without snapshots.
 func readCatalogue(ctx context.Context, source *catalogue.Client) (*pack.Catalogue, error) {
 	c, err := source.Catalogue(ctx)
 	if !errors.Is(err, catalogue.ErrNoSnapshot) {
@@ -134,7 +137,8 @@ func readCatalogue(ctx context.Context, source *catalogue.Client) (*pack.Catalog
 	if used, errList := bucketrepair.HasObjects(ctx, source); !used {
 		return nil, cmp.Or(errList, err)
 	}
-	if c, err = source.Catalogue(ctx); errors.Is(err, catalogue.ErrNoSnapshot) { // else it is brand new
+	// Read again, because the first upload may have just created the catalog.
+	if c, err = source.Catalogue(ctx); errors.Is(err, catalogue.ErrNoSnapshot) {
 		err = source.NeedsRepair(catalogue.ErrOutdated)
 	}
 	return c, err
@@ -159,7 +163,8 @@ func (o *sourceFlags) byID(ctx context.Context, known dev.Known) (source *catalo
 	return source, err
 }
 
-// checkName keeps a command from restoring, or deleting, the snapshots of another volume than it was told.
+// checkName verifies that source belongs to the volume that the user named, so that a wrong key or
+// ID cannot restore or delete another volume's snapshots.
 func checkName(ctx context.Context, source *catalogue.Client, known dev.Known, given string) error {
 	c, err := readCatalogue(ctx, source)
 	if want := known.Namespace + "/" + known.Name; err == nil && c.Volume != want {
@@ -169,7 +174,8 @@ func checkName(ctx context.Context, source *catalogue.Client, known dev.Known, g
 	return err
 }
 
-// called is what people type for NAMESPACE/NAME.
+// displayName converts NAMESPACE/NAME to the form that users type: NAME in the default namespace,
+// otherwise NAMESPACE.NAME.
 func displayName(volume string) string {
 	return strings.Replace(strings.TrimPrefix(volume, "default/"), "/", ".", 1)
 }

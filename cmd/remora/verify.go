@@ -75,7 +75,8 @@ func writeVerdict(w io.Writer, v *dev.Verdict, output string) error {
 	return err
 }
 
-// verdict tells replicas that differ from those that have not answered: one that is just being replaced is nothing to be afraid of.
+// verdict summarizes a comparison. It distinguishes replicas that differ from replicas that did not
+// respond, because a replica that is being replaced is no cause for alarm.
 func verdict(v *dev.Verdict) string {
 	if v.Same && len(v.Replicas) == 1 {
 		return "there is nothing to compare"

@@ -20,14 +20,15 @@ import (
 	"github.com/remora-storage/remora/version"
 )
 
-// format is something on a disk or a wire, with the versions of it that this program takes and makes.
+// format is an on-disk or wire format, with the versions that this binary reads and writes.
 type format struct {
 	Name   string `json:"name"`
 	Reads  string `json:"reads"`
 	Writes string `json:"writes"`
 }
 
-// formats are those of docs/architecture.md, "What is on the disk", and what travels.
+// formats returns all on-disk, bucket and wire formats. docs/architecture.md links to their
+// specifications.
 func formats() []format {
 	same := func(name string, v any) format { return format{name, fmt.Sprint(v), fmt.Sprint(v)} }
 	return []format{
@@ -70,7 +71,7 @@ func versionCommand() *cobra.Command {
 	return c
 }
 
-// versionText is for people.
+// versionText returns the human-readable output of `remora version`.
 func versionText() string {
 	var b strings.Builder
 	i := version.Read()
@@ -80,6 +81,6 @@ func versionText() string {
 	for _, f := range formats() {
 		fmt.Fprintf(t, "%s\t%s\t%s\n", f.Name, f.Reads, f.Writes)
 	}
-	_ = t.Flush() // a strings.Builder takes everything
+	_ = t.Flush() // writes to a strings.Builder cannot fail
 	return b.String()
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestVersion: both spellings answer, and the JSON has what a script asks for.
+// TestVersion checks that `version` and `--version` print the same text, and that the JSON output
+// has the fields that scripts need.
 func TestVersion(t *testing.T) {
 	run := func(args ...string) string {
 		var out bytes.Buffer

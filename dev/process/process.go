@@ -1,5 +1,6 @@
-// Package process runs sidecars as processes of this machine: started so that the kernel kills them with their supervisor, with
-// their output in a log file and on the console. It decides nothing: when to start, end or start again is its user's.
+// Package process runs sidecars as local processes. The kernel kills them when their supervisor
+// dies, and their output goes to a log file and to the console. The caller decides when to start,
+// stop and restart a process.
 package process
 
 import (
@@ -19,25 +20,27 @@ import (
 	"time"
 )
 
-// Command is how a sidecar is started.
+// Command holds the arguments and environment of a sidecar.
 type Command struct {
-	Args []string // after the program
+	Args []string // without the binary's name
 	Env  []string
 }
 
-// Spawner starts processes that the kernel kills when this one dies. PDEATHSIG watches the thread that started the process, so
-// one thread does all the starting and lives until close.
+// Spawner starts processes that the kernel kills when this process dies. PDEATHSIG is tied to the
+// thread that started the child, so a single thread starts all children and lives until Close.
 type Spawner struct {
 	jobs chan func()
 	done chan struct{}
 }
 
-// NewSpawner starts its thread. Close ends it.
+// NewSpawner starts a Spawner and its thread. The caller must call Close.
 func NewSpawner() *Spawner {
 	s := &Spawner{jobs: make(chan func()), done: make(chan struct{})}
 	go func() {
 		defer close(s.done)
-		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine, when all its children have ended
+		// The thread is never unlocked. It exits with this goroutine, after all its children have
+		// exited.
+		runtime.LockOSThread()
 		for job := range s.jobs {
 			job()
 		}
@@ -45,7 +48,7 @@ func NewSpawner() *Spawner {
 	return s
 }
 
-// Close ends the thread; whatever it started must have ended.
+// Close stops the Spawner's thread. All processes that the Spawner started must have exited.
 func (s *Spawner) Close() {
 	close(s.jobs)
 	<-s.done
@@ -55,18 +58,19 @@ func (s *Spawner) Close() {
 type Process struct {
 	cmd  *exec.Cmd
 	PID  int
-	Done chan struct{} // closed when it has ended and all its output is read
-	Err  error         // how it ended; set before Done is closed
+	Done chan struct{} // closed after the process has exited and its output is read
+	Err  error         // result of waiting for the process; set before Done is closed
 }
 
-// Start starts the program in a process group of its own; its output goes to the sink.
+// Start starts a binary in its own process group and copies its output to out.
 func (s *Spawner) Start(program string, c Command, out *Sink) (*Process, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
 	cmd := exec.Command(program, c.Args...)
-	cmd.Args[0] = "remora" // what ps shows, also when program is /proc/self/exe
+	// Make ps show "remora" even if the binary is /proc/self/exe.
+	cmd.Args[0] = "remora"
 	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = c.Env, "/", w, w
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	started := make(chan error, 1)
@@ -84,13 +88,14 @@ func (s *Spawner) Start(program string, c Command, out *Sink) (*Process, error) 
 		copied := make(chan struct{})
 		go func() { defer close(copied); out.copy(r) }()
 		p.Err = cmd.Wait()
-		_ = r.SetReadDeadline(time.Now().Add(100 * time.Millisecond)) // a child of it may hold the pipe open
+		// Bound the read, because a child of the sidecar may still hold the pipe open.
+		_ = r.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
 		<-copied
 	}()
 	return p, nil
 }
 
-// Try runs a program to its end, and returns what it wrote.
+// Try runs a binary to completion and returns its combined output.
 func (s *Spawner) Try(ctx context.Context, program string, args ...string) (out []byte, err error) {
 	var b bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
@@ -105,10 +110,11 @@ func (s *Spawner) Try(ctx context.Context, program string, args ...string) (out 
 	return b.Bytes(), err
 }
 
-// Kill kills the process with its group, and does not wait.
+// Kill sends SIGKILL to the process group without waiting for it to exit.
 func (p *Process) Kill() { _ = syscall.Kill(-p.PID, syscall.SIGKILL) }
 
-// Terminate asks the process to end and kills it, with its group, when it has not after the limit.
+// Terminate sends SIGTERM and waits for the process to exit. After limit, it kills the process
+// group and returns true.
 func (p *Process) Terminate(limit time.Duration) (killed bool) {
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	select {
@@ -121,7 +127,8 @@ func (p *Process) Terminate(limit time.Duration) (killed bool) {
 	}
 }
 
-// Console prints lines of all sidecars without ever making one wait for a slow terminal.
+// Console prints the output of all sidecars. It drops lines rather than block a sidecar on a slow
+// terminal.
 type Console struct {
 	lines chan string
 	done  chan struct{}
@@ -136,7 +143,7 @@ func NewConsole(w io.Writer) *Console {
 	go func() {
 		defer close(c.done)
 		for line := range c.lines {
-			_, _ = io.WriteString(w, line) // a closed terminal is no reason to stop
+			_, _ = io.WriteString(w, line) // keep running if the terminal is closed
 			if n := c.takeDropped(); n > 0 {
 				fmt.Fprintf(w, "(%d lines dropped from the console; see the log files)\n", n)
 			}
@@ -145,7 +152,7 @@ func NewConsole(w io.Writer) *Console {
 	return c
 }
 
-// Print prints a line, or counts it as left out.
+// Print queues a line for printing, or drops and counts it if the queue is full.
 func (c *Console) Print(line string) {
 	select {
 	case c.lines <- line:
@@ -164,16 +171,16 @@ func (c *Console) takeDropped() int {
 	return n
 }
 
-// Close prints what is left.
+// Close prints the queued lines and stops the console.
 func (c *Console) Close() {
 	close(c.lines)
 	<-c.done
 }
 
-// Sink is where the output of a pod's sidecars goes: its log file and the console.
+// Sink copies the output of a pod's sidecars to the pod's log file and to the console.
 type Sink struct {
-	Path    string // of the log file
-	Prefix  string // of lines on the console
+	Path    string // path of the log file
+	Prefix  string // prefix for lines on the console
 	Console *Console
 
 	mu   sync.Mutex
@@ -182,7 +189,7 @@ type Sink struct {
 
 const keptLines = 10
 
-// maxLog is the size at which a log file becomes <file>.1 when the next sidecar starts.
+// maxLog is the size above which a log file is rotated to <file>.1 when the next sidecar starts.
 const maxLog = 16 << 20
 
 func (s *Sink) copy(r io.Reader) {
@@ -197,7 +204,7 @@ func (s *Sink) copy(r io.Reader) {
 	}
 	lines := bufio.NewReaderSize(r, 64<<10)
 	for {
-		b, err := lines.ReadSlice('\n') // a longer line is cut in pieces
+		b, err := lines.ReadSlice('\n') // lines longer than the buffer are split
 		if len(b) > 0 {
 			line := strings.TrimSuffix(string(b), "\n") + "\n"
 			if f != nil {
@@ -221,7 +228,7 @@ func (s *Sink) keep(line string) {
 	}
 }
 
-// TakeLast returns the last lines and forgets them.
+// TakeLast returns and clears the most recent output lines.
 func (s *Sink) TakeLast() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

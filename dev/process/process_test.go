@@ -6,7 +6,7 @@ import (
 )
 
 func TestConsoleNeverBlocks(t *testing.T) {
-	r, w := io.Pipe() // nobody reads
+	r, w := io.Pipe() // the pipe has no reader yet, so writes block
 	c := NewConsole(w)
 	for range 5000 {
 		c.Print("line\n")

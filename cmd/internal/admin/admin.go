@@ -1,5 +1,6 @@
-// Package admin is what `kubectl remora` does with the copies in a cluster, with the rights of who runs it.
-// It never changes the status of a Volume: it asks the controller and the nodes, and waits for what they do.
+// Package admin implements the `kubectl remora` commands that manage volumes, replicas and
+// snapshots. It runs with the user's own permissions. It never updates the status of a Volume: it
+// submits requests to the controller and the nodes, and waits for the result.
 package admin
 
 import (
@@ -25,9 +26,11 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Cluster is one, as a person sees it.
+// Cluster is an administrator's client for one Kubernetes cluster.
 type Cluster struct {
-	Namespace string // of the volumes that are named; empty: all, where that makes sense
+	// Namespace is the namespace of the named volumes. For commands that list, empty means all
+	// namespaces.
+	Namespace string
 	Out       io.Writer
 
 	REST *rest.Config
@@ -36,7 +39,7 @@ type Cluster struct {
 	pods    kubernetes.Interface
 }
 
-// Connect sends nothing yet.
+// Connect creates a client for the cluster. It sends no requests.
 func Connect(cfg *rest.Config, namespace string, out io.Writer) (*Cluster, error) {
 	cfg = rest.CopyConfig(cfg)
 	cfg.QPS, cfg.Timeout = -1, 30*time.Second
@@ -50,7 +53,7 @@ func Connect(cfg *rest.Config, namespace string, out io.Writer) (*Cluster, error
 
 func (c *Cluster) printLine(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }
 
-// system is the namespace in which Remora is installed.
+// system returns the namespace in which Remora is installed.
 func (c *Cluster) system(ctx context.Context) (string, error) {
 	var binding rbacv1.ClusterRoleBinding
 	err := c.objects.Get(ctx, client.ObjectKey{Name: "remora-controller"}, &binding)
@@ -64,7 +67,7 @@ func (c *Cluster) system(ctx context.Context) (string, error) {
 
 var errNoController = errors.New("the Remora controller is not installed; apply the manifests of this version, in node mode")
 
-// state reads the cluster, and asks every node for its report.
+// state reads the cluster's objects and fetches every node's health report.
 func (c *Cluster) state(ctx context.Context) (*rules.State, error) {
 	system, err := c.system(ctx)
 	if err != nil {
@@ -90,7 +93,8 @@ func (c *Cluster) fetchReports(ctx context.Context, s *rules.State) error {
 			case apierrors.IsForbidden(err):
 				return err
 			case err != nil:
-				return nil // it does not answer, which is an answer
+				// An unresponsive node is not an error. Its report stays nil.
+				return nil
 			}
 			return json.Unmarshal(text, &reports[i])
 		})
@@ -115,7 +119,7 @@ func (c *Cluster) volume(ctx context.Context, name string) (*v1alpha1.VolumeObje
 	return o, err
 }
 
-// annotate sets an annotation; with nil it takes it away.
+// annotate sets an annotation, or removes it if value is nil.
 func (c *Cluster) annotate(ctx context.Context, o client.Object, key string, value any) error {
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]any{key: value}}})
 	if err != nil {
@@ -124,7 +128,7 @@ func (c *Cluster) annotate(ctx context.Context, o client.Object, key string, val
 	return c.objects.Patch(ctx, o, client.RawPatch(types.MergePatchType, patch))
 }
 
-// await asks until done; false if it is not within the time.
+// await polls done until it returns true or an error. It returns false if limit expires first.
 func await(ctx context.Context, limit time.Duration, done func() (bool, error)) (bool, error) {
 	for end := time.Now().Add(limit); ; {
 		if ok, err := done(); ok || err != nil || time.Now().After(end) {

@@ -59,11 +59,12 @@ func examineVolume(s *rules.State) []doctor.Finding {
 	return e.findings
 }
 
-// TestAdviceWithoutAQuorum gives n2 and n3 every pair of faults.
+// TestAdviceWithoutAQuorum checks the advice for every combination of faults on the nodes n2 and
+// n3.
 func TestAdviceWithoutAQuorum(t *testing.T) {
 	faults := map[string]struct {
 		apply fault
-		fix   string // %s is the node
+		fix   string // expected advice; %s is the node's name
 	}{
 		"deleted":   {deleted, "if %s still has its disk"},
 		"down":      {down, "bring node %s back"},

@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// bucketProblems is health.BucketChecks; empty for who may not read that.
+// bucketProblems returns the result of the controller's bucket check for each class, from the
+// ConfigMap health.BucketChecks. It returns nil if the user may not read the ConfigMap.
 func (c *Cluster) bucketProblems(ctx context.Context) map[string]string {
 	var m corev1.ConfigMap
 	_ = c.objects.Get(ctx, client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: health.BucketChecks}, &m)
@@ -35,7 +36,8 @@ func examineBuckets(problems map[string]string) (all []doctor.Finding) {
 	return all
 }
 
-// restoreProblem is why the volume's pod has failed to restore it last, if it is still waiting for that.
+// restoreProblem returns the most recent restore error of a volume that is still pending, or "" if
+// there is none.
 func (c *Cluster) restoreProblem(ctx context.Context, o *v1alpha1.VolumeObject) (problem string) {
 	var events corev1.EventList
 	if o.Status.Phase != v1alpha1.VolumePending || c.objects.List(ctx, &events, client.InNamespace(o.Namespace),

@@ -22,7 +22,8 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Examine finds what threatens copies and snapshots, each with what mends it. In privileged mode there are none.
+// Examine returns the problems that put replicas or snapshots at risk, each with a fix. It returns
+// nothing in privileged mode, which has no controller.
 func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 	s, err := c.state(ctx)
 	if errors.Is(err, errNoController) {
@@ -69,10 +70,11 @@ func (e *examination) add(level doctor.Level, about, text, fix string) {
 	e.findings = append(e.findings, doctor.Finding{Level: level, About: about, Text: text, Fix: fix})
 }
 
-// examine has no I/O but revision, which is that of a StatefulSet's template.
+// examine returns the findings for a cluster state. Its only I/O is through revision, which returns
+// the update revision of a pod's StatefulSet.
 func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *corev1.Pod, set string) string) []doctor.Finding {
 	e := &examination{State: s, system: "remora-system"}
-	controllers := map[string]bool{} // their nodes
+	controllers := map[string]bool{} // nodes with a ready controller pod
 	for _, pod := range s.OwnPods {
 		if e.system = pod.Namespace; readyController(pod) {
 			controllers[pod.Spec.NodeName] = true
@@ -129,7 +131,8 @@ func (e *examination) node(c health.Contact) {
 
 func (e *examination) pod(pod *corev1.Pod, unreachable []corev1.Event, revision func(*corev1.Pod, string) string) {
 	about := "pod " + pod.Namespace + "/" + pod.Name
-	// An event outlives its cause. And a NetworkPolicy is not the cause while no keeper runs.
+	// An event can outlive its cause, so check that the pod is still cut off. A NetworkPolicy is a
+	// plausible cause only if a keeper is running.
 	cutOff := func(o *v1alpha1.VolumeObject) bool {
 		hasKeeper := func(node string) bool {
 			stopped := func(d rules.Diagnosis) bool { return d.Node == node }

@@ -24,7 +24,8 @@ func knownNode(s *rules.State, node string) error {
 	return nil
 }
 
-// DrainCheck says whether the volumes can spare a node, and fails if not.
+// DrainCheck reports whether a node can be drained without any volume losing quorum. It returns an
+// error if not.
 func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 	s, err := c.state(ctx)
 	if err != nil {
@@ -61,7 +62,7 @@ func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 	return nil
 }
 
-// drainable says what else than volumes holds a drain back.
+// drainable returns an error if something other than a volume would block a drain of the node.
 func drainable(s *rules.State, node string) error {
 	takesPods := func(n rules.Node) bool {
 		return n.Object != nil && n.Object.Name != node && !n.Object.Spec.Unschedulable
@@ -88,7 +89,7 @@ func (c *Cluster) warnSingleReplicas(s *rules.State, node string) {
 	}
 }
 
-// growCommand returns how a volume with one copy gets three.
+// growCommand returns the instruction for giving a single-replica volume three replicas.
 func growCommand(o *v1alpha1.VolumeObject) string {
 	if rules.EngineLocal(o) {
 		return "copy its files to a volume of the class replicated (engine local supports only one replica)"
@@ -96,7 +97,8 @@ func growCommand(o *v1alpha1.VolumeObject) string {
 	return fmt.Sprintf(`kubectl -n %s patch volumes.remora.dev %s --type=merge -p '{"spec":{"replicas":3}}'`, o.Namespace, o.Name)
 }
 
-// Evacuate has a node's copies moved to others, and waits a while until it has none; or calls that off.
+// Evacuate taints a node so that the controller moves its replicas elsewhere, and waits up to wait
+// for that to finish. If cancel is set, it removes the taint instead.
 func (c *Cluster) Evacuate(ctx context.Context, node string, cancel bool, wait time.Duration) error {
 	s, err := c.state(ctx)
 	if err != nil {

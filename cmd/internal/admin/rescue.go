@@ -21,11 +21,11 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// patience is how long the controller and the nodes may take to notice a request.
+// requestTimeout is how long the controller and the nodes may take to act on a request.
 const requestTimeout = time.Minute
 
-// tombstones are those of the namespace that can be brought back, the newest deletion first, with their
-// versions.
+// tombstones returns the tombstones of the namespace's recoverable volumes, most recently deleted
+// first, and the resource version of each.
 func (c *Cluster) tombstones(ctx context.Context) (all []volume.Tombstone, versions map[types.UID]string, _ error) {
 	var list corev1.ConfigMapList
 	err := c.objects.List(ctx, &list, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelTombstone})
@@ -39,7 +39,7 @@ func (c *Cluster) tombstones(ctx context.Context) (all []volume.Tombstone, versi
 	return all, versions, err
 }
 
-// Deleted lists the volumes that can be brought back.
+// Deleted lists the deleted volumes that can be recovered.
 func (c *Cluster) Deleted(ctx context.Context) error {
 	all, _, err := c.tombstones(ctx)
 	if err != nil {
@@ -55,7 +55,8 @@ func (c *Cluster) Deleted(ctx context.Context) error {
 	return table.Flush()
 }
 
-// vacancy returns the namespace, if it can take a volume of a name.
+// checkVacant returns the Namespace object, or an error if a volume with this name cannot be
+// created in the namespace.
 func (c *Cluster) checkVacant(ctx context.Context, name string) (*corev1.Namespace, error) {
 	var namespace corev1.Namespace
 	if err := c.objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &namespace); apierrors.IsNotFound(err) {
@@ -75,7 +76,7 @@ func (c *Cluster) checkVacant(ctx context.Context, name string) (*corev1.Namespa
 	return &namespace, client.IgnoreNotFound(err)
 }
 
-// Undelete brings a deleted volume back, by its name or its ID.
+// Undelete recovers a deleted volume, identified by its name or ID.
 func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	all, versions, err := c.tombstones(ctx)
 	if err != nil {
@@ -95,7 +96,8 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	if err != nil {
 		return err
 	}
-	// By compare-and-swap, so that its time cannot run out between here and the next request.
+	// Extend the tombstone with a compare-and-swap, so that it cannot expire before the Volume is
+	// created.
 	if soon := time.Now().Add(time.Hour); t.Until.Before(soon) {
 		t.Until = soon
 	}
@@ -110,7 +112,7 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	return nil
 }
 
-// Adopt has the nodes make a volume's object again from their disks.
+// Adopt makes the nodes recreate a lost Volume object from the replicas on their disks.
 func (c *Cluster) Adopt(ctx context.Context, name string) error {
 	namespace, err := c.checkVacant(ctx, name)
 	if err != nil {
@@ -138,8 +140,8 @@ func (c *Cluster) Adopt(ctx context.Context, name string) error {
 	return nil
 }
 
-// AcceptLoss lets a volume without a majority go on with one copy. Unless confirmed, it only says what that
-// would mean.
+// AcceptLoss recovers a volume that has lost quorum from one surviving replica. Unless confirmed is
+// set, it only returns an error that explains the consequences.
 func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) error {
 	o, err := c.volume(ctx, name)
 	if err != nil {
@@ -165,7 +167,7 @@ func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) e
 		now, err := c.volume(ctx, name)
 		return now.Annotations[v1alpha1.AnnotationAcceptLoss] == "", err
 	})
-	// An order that nobody has taken must not wait for another day.
+	// Always withdraw the request, so that the controller cannot act on it unexpectedly later.
 	if err = errors.Join(err, c.annotate(context.WithoutCancel(ctx), o, v1alpha1.AnnotationAcceptLoss, nil)); err != nil {
 		return err
 	}
@@ -182,7 +184,8 @@ func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) e
 	return nil
 }
 
-// lossWarning explains what accepting a loss gives up, and how each replica could be recovered instead.
+// lossWarning explains which data accepting a loss discards, and how each replica could be
+// recovered instead.
 func lossWarning(s *rules.State, o *v1alpha1.VolumeObject, survivor v1alpha1.Member) string {
 	lines := []string{fmt.Sprintf("%s would continue with its replica on %s, and permanently lose the writes that only "+
 		"the other replicas have, even if those come back:", o.Name, survivor.Node)}

@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// CreateSnapshot makes a Snapshot, and waits so long until it is stored.
+// CreateSnapshot creates a Snapshot object and waits up to wait until the snapshot is stored.
 func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.SnapshotSpec, wait time.Duration) error {
 	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}, Spec: s}
 	if err := c.objects.Create(ctx, o); apierrors.IsAlreadyExists(err) {
@@ -51,7 +51,8 @@ func (c *Cluster) nameIsTaken(ctx context.Context, o *v1alpha1.Snapshot) error {
 		return err
 	}
 	fix := "choose another name"
-	if o.Status.Phase == v1alpha1.SnapshotFailed { // any other one is, or becomes, a backup
+	// Suggest deletion only for a failed Snapshot. Any other is, or will become, a backup.
+	if o.Status.Phase == v1alpha1.SnapshotFailed {
 		fix += fmt.Sprintf(", or first run kubectl remora snapshot delete %s -n %s", o.Name, o.Namespace)
 	}
 	return fmt.Errorf("the Snapshot %s already exists and is %s; %s",
@@ -66,7 +67,7 @@ func volumesOf(o *v1alpha1.Snapshot) string {
 	return strings.Join(names, ", ")
 }
 
-// Snapshots lists them, oldest first.
+// Snapshots lists the Snapshot objects, oldest first.
 func (c *Cluster) Snapshots(ctx context.Context) error {
 	var list v1alpha1.List[v1alpha1.Snapshot]
 	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); err != nil {
@@ -87,7 +88,8 @@ func (c *Cluster) Snapshots(ctx context.Context) error {
 	return t.Flush()
 }
 
-// DeleteSnapshot has the controller delete one from the bucket.
+// DeleteSnapshot makes the controller delete a snapshot from the bucket, and waits for the
+// deletion.
 func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}}
 	if err := c.annotate(ctx, o, v1alpha1.AnnotationDeleteData, "true"); err != nil {

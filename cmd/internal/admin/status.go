@@ -36,13 +36,14 @@ type VolumeStatus struct {
 	Problems   []string         `json:"problems"`
 	Log        *health.Log      `json:"log,omitempty"`
 
-	idle bool // its only replica needs no server
+	idle bool // the volume's only replica currently needs no serving process
 }
 
 // stateUnknown is the state of a replica whose node is up and whose node plugin does not respond.
 const stateUnknown = "Unknown"
 
-// Status prints volumes with their copies. Who may not ask the nodes sees what the objects say.
+// Status prints volumes and their replicas. If the user may not query the nodes, it shows only what
+// the Volume objects record.
 func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error {
 	var list v1alpha1.VolumeObjectList
 	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); apimeta.IsNoMatchError(err) {
@@ -91,7 +92,8 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	conditions := st.Conditions
 	if s != nil {
 		conditions = s.Conditions(o)
-		if st.Copies != "" { // the object tells bad news late
+		// Prefer the nodes' reports, because the Volume object records failures with a delay.
+		if st.Copies != "" {
 			v.Copies = s.Copies(o)
 		}
 		if s.Owner(o) == nil {
@@ -101,7 +103,7 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 			v.Used, v.UsedInodes = rules.Percentages(usage)
 		}
 		v.idle = !new(o.Volume()).Several() && len(s.Diagnoses(o)) == 0 && (v.Pod == "" || rules.EngineLocal(o))
-	} else if st.Summary.Size != "" { // older versions write no summary
+	} else if st.Summary.Size != "" { // older releases write no summary
 		v.Pod, v.Node = st.Summary.Pod, st.Summary.Node
 	}
 	current := *o

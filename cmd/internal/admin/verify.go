@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Verify has a volume's copies compared while it is in use, and fails if they differ.
+// Verify compares a volume's replicas while it is in use, and returns an error if they differ.
 func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit time.Duration) error {
 	o, err := c.volume(ctx, name)
 	if err != nil {
@@ -66,7 +66,8 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 	return nil
 }
 
-// awaitCopies fails if a copy stays out of sync for longer than it takes to change hands when a pod ends.
+// awaitInSync waits until all voters are in sync. It waits only as long as a replica's handover
+// from a terminated pod to the keeper takes.
 func (c *Cluster) awaitInSync(ctx context.Context, s *rules.State, o *v1alpha1.VolumeObject) error {
 	const handoverTimeout = 20 * time.Second
 	var behind []string

@@ -26,7 +26,8 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 			e.add(level, about, strings.TrimSuffix(c.Message, rules.SeeDoctor), e.fix(o, c))
 		}
 	}
-	if len(e.findings) == before && o.Status.Phase == v1alpha1.VolumeReady { // the object lags by 15 s
+	// Conditions lag by 15 s, so also report problems that are not yet in a condition.
+	if len(e.findings) == before && o.Status.Phase == v1alpha1.VolumeReady {
 		for _, d := range e.Diagnoses(o) {
 			e.add(doctor.Warns, about, d.String(), cmp.Or(d.Fix, replacedAutomatically))
 		}
@@ -36,9 +37,9 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 
 const replacedAutomatically = "the controller replaces the replica when another node can take it"
 
-// fix returns what ends a condition.
+// fix returns the advice that resolves a condition.
 func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
-	var named []string // nodes whose copies the message is about
+	var named []string // nodes whose replicas the message mentions
 	for _, m := range o.Status.Members {
 		if strings.Contains(c.Message, "replica on "+m.Node+" ") || strings.Contains(c.Message, "copy on "+m.Node+" ") {
 			named = append(named, m.Node)

@@ -1,5 +1,6 @@
-// Package doctor looks for what would stop Remora before somebody meets it: on this machine, and in cmd/internal/doctor/cluster in a Kubernetes. Each finding says
-// what to do about it. It changes nothing.
+// Package doctor checks for problems that would keep Remora from working, and suggests a fix for
+// each. It changes nothing. This package checks the local machine, and its subpackage cluster
+// checks a Kubernetes cluster.
 package doctor
 
 import (
@@ -10,29 +11,30 @@ import (
 	"strings"
 )
 
-// Level says how bad a finding is.
+// Level is the severity of a finding.
 type Level string
 
-// The levels, the worst first.
+// These are the levels, most severe first.
 const (
 	Stops Level = "stops" // volumes do not work
-	Warns Level = "warns" // they do, and somebody will be surprised
+	Warns Level = "warns" // volumes work, but there is a risk
 	Fine  Level = "ok"
 )
 
-// Finding is the answer to one question.
+// Finding is the result of one check.
 type Finding struct {
 	Level Level  `json:"level"`
 	About string `json:"about"`
 	Text  string `json:"text"`
-	// Fix is a command, or what to change. It is empty where nothing has to be done.
+	// Fix is a command to run or a change to make. It is empty if no action is needed.
 	Fix string `json:"fix,omitempty"`
 }
 
-// ErrStops: at least one finding stops Remora.
+// ErrStops means that at least one finding has the level Stops.
 var ErrStops = errors.New("volumes will not work until the findings marked \"stops\" are fixed")
 
-// Report writes findings as text for people or, with format json, for programs. It returns ErrStops if one of them stops Remora.
+// Report writes the findings in the format "text" or "json". It returns ErrStops if any finding has
+// the level Stops.
 func Report(w io.Writer, format string, all []Finding) error {
 	if err := write(w, format, all); err != nil {
 		return err
@@ -62,7 +64,7 @@ func write(w io.Writer, format string, all []Finding) error {
 	return err
 }
 
-// CheckFormat refuses a format that Report does not know.
+// CheckFormat returns an error for a format that Report does not support.
 func CheckFormat(format string) error {
 	if format != "text" && format != "json" {
 		return fmt.Errorf("-o %s: unknown output format; allowed: text, json", format)

@@ -14,20 +14,21 @@ import (
 	"github.com/remora-storage/remora/cluster/node/host"
 )
 
-// What `remora dev` needs: the journal of a disk directory has up to 1 GiB, and a sidecar with a busy volume some hundred MiB.
+// These are the minimum resources for `remora dev`. The journal of a disk directory uses up to 1
+// GiB, and a sidecar with a busy volume uses a few hundred MiB of memory.
 const (
 	minFree   = 2 << 30
 	minMemory = 512 << 20
 )
 
-// machine is where the answers come from; tests have their own.
+// machine is the system being checked. Tests substitute a fake root directory.
 type machine struct {
-	root string // of /proc, /sys and /dev
-	dir  string // where `remora dev` keeps everything
+	root string // directory that contains proc, sys and dev
+	dir  string // the dev directory
 	uid  int
 }
 
-// Machine looks at this machine, for `remora dev --dir DIR`.
+// Machine checks whether this machine can run `remora dev --dir DIR`.
 func Machine(dir string) []Finding {
 	m := machine{root: "/", dir: dir, uid: os.Geteuid()}
 	return []Finding{m.kernel(), m.permissions(), m.fuse(), m.timeout(), m.disk(), m.space(), m.memory(), m.hung()}
@@ -44,7 +45,8 @@ func (m machine) kernel() Finding {
 // capSysAdmin is CAP_SYS_ADMIN of linux/capability.h.
 const capSysAdmin = 21
 
-// rights: to mount needs root, and in a container more than that.
+// permissions checks that the process may mount file systems, which requires root and
+// CAP_SYS_ADMIN.
 func (m machine) permissions() Finding {
 	if m.uid != 0 {
 		return Finding{Stops, "rights", "mounting requires root", "run it with sudo"}
@@ -76,7 +78,8 @@ func (m machine) fuse() Finding {
 	return Finding{Stops, "fuse", err.Error(), "run it as root; in a container: start it with --device /dev/fuse"}
 }
 
-// timeout: some nodes have the kernel end FUSE connections whose requests wait.
+// timeout checks whether the kernel is configured to abort FUSE connections whose requests wait too
+// long.
 func (m machine) timeout() Finding {
 	const name = "proc/sys/fs/fuse/max_request_timeout"
 	if seconds := strings.TrimSpace(m.read(name)); seconds != "" && seconds != "0" {
@@ -87,7 +90,7 @@ func (m machine) timeout() Finding {
 	return Finding{Level: Fine, About: "fuse timeout", Text: "the kernel does not limit how long requests wait"}
 }
 
-// there is the folder that exists already, of dir and those above it.
+// existingAncestor returns dir if it exists, and otherwise its nearest existing ancestor.
 func existingAncestor(dir string) string {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
@@ -104,7 +107,8 @@ func existingAncestor(dir string) string {
 
 func (m machine) disk() Finding {
 	kind, err := host.KindOf(existingAncestor(m.dir))
-	unusable := unix.Access(existingAncestor(m.dir)+"/", unix.W_OK) // with the slash, a file is ENOTDIR
+	// The trailing slash makes a regular file fail with ENOTDIR.
+	unusable := unix.Access(existingAncestor(m.dir)+"/", unix.W_OK)
 	fix := "choose a directory on a local disk: --dir DIR"
 	switch {
 	case err != nil:
@@ -133,7 +137,7 @@ func (m machine) space() Finding {
 	return Finding{Level: Fine, About: "space", Text: text}
 }
 
-// memory is what the process's control group may have, whichever version.
+// memory checks the memory limit of the process's cgroup and its ancestors, for cgroup v1 and v2.
 func (m machine) memory() Finding {
 	least := uint64(1<<64 - 1)
 	for line := range strings.Lines(m.read("proc/self/cgroup")) {
@@ -148,7 +152,8 @@ func (m machine) memory() Finding {
 			continue
 		}
 		for group := part[2]; ; group = filepath.Dir(group) {
-			if n, err := strconv.ParseUint(strings.TrimSpace(m.read(filepath.Join(mount, group, file))), 10, 64); err == nil { // else "max", or no such file
+			// Parsing fails if the limit is "max" or the file is missing.
+			if n, err := strconv.ParseUint(strings.TrimSpace(m.read(filepath.Join(mount, group, file))), 10, 64); err == nil {
 				least = min(least, n)
 			}
 			if group == "/" || group == "." {
@@ -164,7 +169,7 @@ func (m machine) memory() Finding {
 	return Finding{Level: Fine, About: "memory", Text: "no limit below 512 MiB"}
 }
 
-// read is the content of a file below root, empty if there is none.
+// read returns the content of a file under m.root, or "" if it cannot be read.
 func (m machine) read(name string) string {
 	b, err := os.ReadFile(filepath.Join(m.root, name))
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// patient is a machine whose /proc, /sys and /dev are files of the test.
+// fakeMachine returns a machine whose /proc, /sys and /dev contain only the given files.
 func fakeMachine(t *testing.T, files map[string]string) machine {
 	t.Helper()
 	m := machine{root: t.TempDir(), dir: t.TempDir()}
@@ -29,7 +29,7 @@ func TestMachine(t *testing.T) {
 		files map[string]string
 		check func(machine) Finding
 		level Level
-		text  string // of the fix, or of the finding where nothing has to be done
+		text  string // expected in Fix, or in Text if the level is Fine
 	}{
 		{"a container without CAP_SYS_ADMIN", map[string]string{"proc/self/status": "Name:\tx\nCapEff:\t00000000a80425fb\n"}, machine.permissions, Stops, "--cap-add SYS_ADMIN"},
 		{"root", map[string]string{"proc/self/status": "CapEff:\t000001ffffffffff\n"}, machine.permissions, Fine, "root"},

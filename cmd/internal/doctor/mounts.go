@@ -7,14 +7,16 @@ import (
 	"time"
 )
 
-// lookAgain is how long requests must have waited before a mount counts as one that nobody serves.
+// recheckDelay is how long a mount must have waiting requests to be reported as possibly hung.
 const recheckDelay = time.Second
 
-// hung finds mounts of Remora whose requests wait: whoever touches them waits, too, `df` and `ps` included. Nothing is read from the mounts.
+// hung checks for Remora mounts with waiting requests. Any process that accesses such a mount can
+// block, including df and ps, so the check itself never accesses a mount.
 func (m machine) hung() Finding {
 	before := m.waiting()
 	if len(before) > 0 {
-		time.Sleep(recheckDelay) // nothing tells that a request was answered
+		// Poll, because the kernel has no notification for completed requests.
+		time.Sleep(recheckDelay)
 	}
 	var paths, fixes []string
 	now := m.waiting()
@@ -32,8 +34,8 @@ func (m machine) hung() Finding {
 	return Finding{Level: Fine, About: "mounts", Text: "no request is waiting at any Remora mount"}
 }
 
-// unhang returns the fix for a mount whose requests wait. An abort makes applications lose what they
-// have not synced, so it is never the fix for a pod's mount, which is aborted by the node if need be.
+// hungMountFix returns the fix for a mount with waiting requests. Aborting a mount loses unsynced
+// writes, so it is never suggested for a pod's mount, which the node plugin aborts if necessary.
 func hungMountFix(path, connection string) string {
 	if strings.Contains(path, "/pods/") && (strings.Contains(path, "/kubernetes.io~csi/") ||
 		strings.Contains(path, "/volume-subpaths/") || strings.Contains(path, "/.mounts/pods/")) {
@@ -43,7 +45,8 @@ func hungMountFix(path, connection string) string {
 		"echo 1 > /sys/fs/fuse/connections/%s/abort; umount -l %s", connection, path)
 }
 
-// waiting are the paths of mounts with requests that wait, and their connections.
+// waiting returns the FUSE connection number of each Remora mount that has waiting requests, keyed
+// by mount path.
 func (m machine) waiting() map[string]string {
 	all := map[string]string{}
 	for line := range strings.Lines(m.read("proc/self/mountinfo")) {

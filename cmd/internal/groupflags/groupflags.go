@@ -1,4 +1,5 @@
-// Package groupflags has the flags with which both programs ask for a group snapshot.
+// Package groupflags defines the flags for creating a snapshot group, which remora and kubectl
+// remora share.
 package groupflags
 
 import (
@@ -14,14 +15,14 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Flags are those of one command.
+// Flags holds the flag values of one command.
 type Flags struct {
 	selector, container    string
 	volumes, before, after []string
 	timeout                time.Duration
 }
 
-// Add gives them to a command.
+// Add registers the flags on c.
 func Add(c *cobra.Command) *Flags {
 	f, set := &Flags{}, c.Flags()
 	set.StringVarP(&f.selector, "selector", "l", "", "snapshot the pods that match `LABELS`, such as app=db")
@@ -36,7 +37,7 @@ func Add(c *cobra.Command) *Flags {
 	return f
 }
 
-// Spec checks what they say, and the snapshot's name.
+// Spec validates the flags and the snapshot's name, and returns the resulting SnapshotSpec.
 func (f *Flags) Spec(name string) (s v1alpha1.SnapshotSpec, err error) {
 	if f.selector == "" && len(f.volumes) == 0 {
 		return s, errors.New("nothing is selected; select pods with -l app=db, or volumes with --volume data-db-0")

@@ -1,5 +1,5 @@
-// Package observe has the commands top, trace and ui. `remora` runs them on a remora dev, `kubectl remora` on
-// a cluster.
+// Package observe implements the commands top, trace and ui. `remora` runs them against dev mode,
+// and `kubectl remora` against a cluster.
 package observe
 
 import (
@@ -11,21 +11,22 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/ui"
 )
 
-// Sidecars are those of one namespace.
+// Sidecars is a client for the sidecars of one namespace.
 type Sidecars interface {
 	ui.Sidecars
-	// Put is Get with the other method.
+	// Put is like Get, but sends an HTTP PUT.
 	Put(ctx context.Context, pod, path string) ([]byte, error)
 }
 
-// Target is where the commands find sidecars.
+// Target is the environment in which the commands find sidecars: dev mode or a cluster.
 type Target interface {
-	// Flags gives a command the flags that Open reads.
+	// Flags registers on cmd the flags that Open reads.
 	Flags(cmd *cobra.Command)
 	Open(ctx context.Context) (s Sidecars, namespace string, err error)
 }
 
-// Commands makes them. program is what people type before them.
+// Commands returns the top, trace and ui commands. program is the command prefix to show in
+// examples, such as "kubectl remora".
 func Commands(program string, t Target) (top, trace, ui *cobra.Command) {
 	return topCommand(program, t), traceCommand(program, t), uiCommand(program, t)
 }

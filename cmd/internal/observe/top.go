@@ -57,7 +57,7 @@ func (w *watchFlags) top(ctx context.Context, out io.Writer, interval time.Durat
 			return err
 		}
 		if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) && w.output == "text" && !w.once {
-			fmt.Fprint(out, "\x1b[H\x1b[J") // to the top of an empty screen
+			fmt.Fprint(out, "\x1b[H\x1b[J") // clear the screen
 		}
 		if err := w.print(out, report); err != nil || w.once {
 			return err
@@ -66,7 +66,7 @@ func (w *watchFlags) top(ctx context.Context, out io.Writer, interval time.Durat
 	return nil
 }
 
-// watching has the flags that top and trace share.
+// watchFlags holds the flags that top and trace share.
 type watchFlags struct {
 	target Target
 	output string
@@ -94,7 +94,7 @@ func (w *watchFlags) print(out io.Writer, v fmt.Stringer) error {
 	return err
 }
 
-// waited is false if ctx ended first.
+// sleep waits for d and returns true, or returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

@@ -8,7 +8,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/ui"
 )
 
-// JaegerUsage explains the flag --jaeger.
+// JaegerUsage is the help text of the flag --jaeger.
 const JaegerUsage = "`URL` of the Jaeger UI, such as http://localhost:16686; adds links from requests to traces"
 
 func uiCommand(program string, t Target) *cobra.Command {

@@ -16,8 +16,9 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
-// dial connects to the sidecar of the pod that is the address's host. Unlike client-go's PortForwarder it
-// opens no local port, which other users of this machine could use.
+// dial connects to the sidecar of the pod whose name is the host part of address. Unlike
+// client-go's PortForwarder, it opens no local port, which other users of this machine could
+// connect to.
 func (s *Sidecars) dial(_ context.Context, _, address string) (net.Conn, error) {
 	pod, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -41,18 +42,21 @@ func (s *Sidecars) dial(_ context.Context, _, address string) (net.Conn, error) 
 		streams = append(streams, stream)
 	}
 	near, far := net.Pipe()
-	carry := func(to io.Writer, from io.Reader) { // the first to end ends the others
+	// When either direction ends, closing the pipe and the tunnel stops the other goroutines.
+	carry := func(to io.Writer, from io.Reader) {
 		_, _ = io.Copy(to, from)
 		far.Close()
 		tunnel.Close()
 	}
 	go carry(far, streams[1])
 	go carry(streams[1], far)
-	go io.Copy(io.Discard, streams[0]) // an error there also ends the data
+	// The error stream can be discarded, because an error also closes the data stream.
+	go io.Copy(io.Discard, streams[0])
 	return near, nil
 }
 
-// tunnel tries WebSocket and then SPDY, as kubectl does.
+// tunnel opens a port-forward connection to a pod. It tries WebSocket and then SPDY, as kubectl
+// does.
 func (s *Sidecars) tunnel(pod string) (httpstream.Connection, error) {
 	url := s.api.Post().Namespace(s.namespace).Resource("pods").Name(pod).SubResource("portforward").URL()
 	transport, upgrader, err := spdy.RoundTripperFor(s.config)

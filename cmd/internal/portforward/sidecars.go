@@ -1,5 +1,6 @@
-// Package portforward reaches the sidecars of a namespace through the API server. Who may list pods and create
-// pods/portforward there gets answers, and nobody else (docs/decisions/0036).
+// Package portforward reaches the sidecars of a namespace through the API server. Access is
+// governed by RBAC: the user must be allowed to list pods and create pods/portforward in the
+// namespace (docs/decisions/0036).
 package portforward
 
 import (
@@ -28,14 +29,15 @@ const (
 	maxResponseBytes = 64 << 20
 )
 
-// Sidecars is safe for concurrent use. A port-forward stays open while it is used.
+// Sidecars is a client for the sidecars of one namespace. It is safe for concurrent use, and reuses
+// port-forward connections.
 type Sidecars struct {
 	config    *rest.Config
 	api       *rest.RESTClient
 	namespace string
-	transport *http.Transport // a URL's host is the name of a pod
+	transport *http.Transport // interprets a URL's host as a pod name
 
-	mu     sync.Mutex // held while pods are listed
+	mu     sync.Mutex // guards the fields below; held while pods are listed
 	pods   []pod
 	listed time.Time
 }
@@ -45,7 +47,7 @@ type pod struct {
 	hostNetwork bool
 }
 
-// New makes no request.
+// New returns a client for a namespace. It sends no requests.
 func New(config *rest.Config, namespace string) (*Sidecars, error) {
 	config = rest.CopyConfig(config)
 	config.APIPath, config.GroupVersion = "/api", &corev1.SchemeGroupVersion
@@ -80,7 +82,7 @@ func (s *Sidecars) list(ctx context.Context) ([]pod, error) {
 	return s.pods, nil
 }
 
-// Pods names those that have volumes.
+// Pods returns the names of the running pods that have a Remora sidecar.
 func (s *Sidecars) Pods(ctx context.Context) (names []string, err error) {
 	pods, err := s.list(ctx)
 	for _, p := range pods {
@@ -89,7 +91,8 @@ func (s *Sidecars) Pods(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// Status is what each sidecar says. One that does not answer has no volumes; it is an error if none does.
+// Status returns the status of each sidecar. A pod whose sidecar does not respond is listed without
+// volumes. Status returns an error if no sidecar responds.
 func (s *Sidecars) Status(ctx context.Context) (status.Report, error) {
 	pods, err := s.list(ctx)
 	report, errs := status.Report{Pods: make([]status.Pod, len(pods))}, make([]error, len(pods))
@@ -110,12 +113,12 @@ func (s *Sidecars) Status(ctx context.Context) (status.Report, error) {
 	return report, err
 }
 
-// Get asks a pod's sidecar.
+// Get sends a GET request to a pod's sidecar and returns the response body.
 func (s *Sidecars) Get(ctx context.Context, pod, path string) ([]byte, error) {
 	return s.do(ctx, http.MethodGet, pod, path)
 }
 
-// Put changes a setting of it.
+// Put sends a PUT request to a pod's sidecar and returns the response body.
 func (s *Sidecars) Put(ctx context.Context, pod, path string) ([]byte, error) {
 	return s.do(ctx, http.MethodPut, pod, path)
 }

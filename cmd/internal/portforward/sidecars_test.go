@@ -22,7 +22,7 @@ const pods = `{"kind": "PodList", "apiVersion": "v1", "items": [
   "initContainers": [{"name": "remora", "args": ["sidecar", "--volume=a"]}]}},
  {"metadata": {"name": "plain"}, "spec": {"containers": [{"name": "app"}]}}]}`
 
-// sidecar answers on a stream of a port-forward.
+// sidecar simulates a sidecar's HTTP server on a port-forward stream.
 func sidecar(stream httpstream.Stream, accepted <-chan struct{}) error {
 	go func() {
 		<-accepted

@@ -8,17 +8,18 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Directory is the requests for a directory and its files.
+// Directory holds the request statistics of a directory and its files.
 type Directory struct {
 	Directory string        `json:"directory"`
 	PerSecond float64       `json:"perSecond"`
 	P99       time.Duration `json:"p99Nanos"`
-	Time      time.Duration `json:"timeNanos"` // of all of them
+	Time      time.Duration `json:"timeNanos"` // total duration of all requests
 	Read      uint64        `json:"readBytesPerSecond"`
 	Written   uint64        `json:"writtenBytesPerSecond"`
 }
 
-// directories are those with requests between two looks, the one with the most time first.
+// directories returns the directories that had requests between two samples, sorted by descending
+// total request time.
 func directories(before, now telemetry.Activity) []Directory {
 	all, seconds := []Directory{}, (now.Uptime - before.Uptime).Seconds()
 	for _, d := range now.Directories {
@@ -27,10 +28,13 @@ func directories(before, now telemetry.Activity) []Directory {
 		if i >= 0 {
 			old = before.Directories[i]
 		} else if len(before.Directories) == telemetry.BusiestDirectories {
-			continue // it may have been counted for long
+			// The previous sample was truncated, so this directory's counters may include older
+			// requests.
+			continue
 		}
 		if d.Time <= old.Time || d.ReadBytes < old.ReadBytes || d.WrittenBytes < old.WrittenBytes {
-			continue // it is idle, or counted anew
+			// The directory is idle, or its counters were reset.
+			continue
 		}
 		b := d.Requests.Since(old.Requests)
 		all = append(all, Directory{

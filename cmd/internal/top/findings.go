@@ -10,19 +10,21 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Finding is something that is wrong with a volume, in words.
+// Finding describes a problem with a volume.
 type Finding struct {
-	Cause string `json:"cause"`          // a value of remora.waited_for, or full, hang, peer_silent
-	Node  string `json:"node,omitempty"` // of the peer
+	Cause string `json:"cause"`          // a value of remora.waited_for, or full, hang or peer_silent
+	Node  string `json:"node,omitempty"` // node of the affected peer
 	Text  string `json:"text"`
 }
 
 const (
-	slowBucket     = 15          // of telemetry.Buckets: those above it are slow
-	stallThreshold = time.Second // for a request that hangs, and a peer that is silent
+	// slowBucket is the index in telemetry.Buckets above which latencies count as slow.
+	slowBucket = 15
+	// stallThreshold is the time after which a request counts as hung, or a peer as silent.
+	stallThreshold = time.Second
 )
 
-// Slow is the time above which a request or an answer can be a finding.
+// Slow is the latency above which a request or a peer's response can cause a finding.
 const Slow = time.Microsecond << slowBucket
 
 var causeTexts = map[string]string{
@@ -37,8 +39,8 @@ var causeTexts = map[string]string{
 	"throttle":  "writes are throttled so that a lagging replica stays in sync: check its node's disk, network and CPU",
 }
 
-// findings has first what programs feel, then the peers that the others make up for. slowTime is that of the
-// slow requests of the interval.
+// findings returns the problems that applications notice, followed by slow peers that the other
+// replicas compensate for. slowTime is the total duration of the slow requests in the interval.
 func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 	all := []Finding{}
 	if v.Errors["ENOSPC"] > 0 {
@@ -57,7 +59,8 @@ func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 		starved = causes[0] == "cpu"
 	}
 	for _, p := range v.Peers {
-		if f, ok := p.finding(v); ok && !(starved && f.Cause == "peer") { // a starved sidecar reads answers late
+		// A CPU-starved sidecar reads responses late, which makes healthy peers look slow.
+		if f, ok := p.finding(v); ok && !(starved && f.Cause == "peer") {
 			all = append(all, f)
 		}
 	}
@@ -65,7 +68,8 @@ func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 }
 
 func (p Peer) finding(v Volume) (f Finding, found bool) {
-	// Peers are asked only when something changes: one is silent if another went on answering.
+	// Peers receive requests only when the volume changes, so a peer counts as silent only if
+	// another peer kept responding or an fsync hangs.
 	answersOn := func(o Peer) bool { return o.Answers > 2 && p.Silent-o.Silent >= stallThreshold }
 	switch {
 	case p.Answers == 0 && (slices.ContainsFunc(v.Peers, answersOn) || v.syncHangs()):
@@ -85,14 +89,15 @@ func (v Volume) syncHangs() bool {
 	return v.InFlight.OldestOp == "fsync" && v.InFlight.Oldest >= stallThreshold
 }
 
-// Causes are those with at least a hundredth of the time, the largest first.
+// Causes returns the wait causes that account for at least 1% of request time, largest first.
 func (v Volume) Causes() []string {
 	causes := slices.Sorted(maps.Keys(v.WaitedFor))
 	slices.SortStableFunc(causes, func(a, b string) int { return cmp.Compare(v.WaitedFor[b], v.WaitedFor[a]) })
 	return slices.DeleteFunc(causes, func(c string) bool { return v.WaitedFor[c] < 0.01 })
 }
 
-// timeOfSlow estimates by the middle of each bucket.
+// timeOfSlow estimates the total duration of the slow requests from the midpoint of each histogram
+// bucket.
 func timeOfSlow(b telemetry.Buckets) (sum time.Duration) {
 	for i := slowBucket + 1; i < len(b); i++ {
 		sum += time.Duration(b[i]) * (time.Microsecond << i) * 3 / 4

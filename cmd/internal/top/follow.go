@@ -10,22 +10,24 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Follower finds each slow or failed request of the flight recorders once. It is for one goroutine.
+// Follower polls the sidecars' flight recorders and returns each slow or failed request once. It is
+// not safe for concurrent use.
 type Follower struct {
 	Sidecars Sidecars
-	AtLeast  time.Duration // what is slow
+	AtLeast  time.Duration // minimum duration of a slow request
 
-	seen     map[string]time.Time // by span ID
-	complete time.Time            // when the last look began at which every pod answered
+	seen     map[string]time.Time // when each span ID was first returned
+	complete time.Time            // start of the last poll to which every pod responded
 }
 
-// Next returns the requests that it has not returned before, the oldest first, and why pods did not answer.
+// Next returns the requests that it has not returned before, oldest first, and the error of each
+// pod that did not respond.
 func (f *Follower) Next(ctx context.Context) ([]Request, map[string]string, error) {
 	pods, err := f.Sidecars.Pods(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	const overlap = 5 * time.Second // for a sidecar that is slow to answer
+	const overlap = 5 * time.Second // allows for a sidecar that responds slowly
 	now := time.Now()
 	last := min(now.Sub(f.complete), telemetry.FlightWindow-overlap) + overlap
 	all, unanswered := slowest(ctx, f.Sidecars, pods, last, math.MaxInt32)

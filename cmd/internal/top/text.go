@@ -12,10 +12,10 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// So many of a volume are shown in text; JSON has all.
+// These limit the operations and directories per volume in text output. JSON output is complete.
 const opsShown, directoriesShown = 4, 3
 
-// String is the screen.
+// String formats the report as one screen of `remora top`.
 func (r Report) String() string {
 	var b strings.Builder
 	for _, pod := range slices.Sorted(maps.Keys(r.Unanswered)) {
@@ -81,7 +81,7 @@ func (v Volume) summary() string {
 	return "waits for: " + strings.Join(causes, ", ")
 }
 
-// String is the request with its parts, a line each.
+// String formats the request and its child spans, one per line.
 func (q Request) String() string { return q.headline() + "\n" + tree(q.Children, "    ") }
 
 func (q Request) headline() string {
@@ -99,7 +99,7 @@ func tree(spans []*telemetry.Span, indent string) (text string) {
 	return text
 }
 
-// shown are the attributes that text has, with their short names.
+// shown lists the span attributes that appear in text output, with their short names.
 var shown = [][2]string{
 	{"error.type", "error"}, {"remora.waited_for", "waited_for"}, {"file.inode", "inode"},
 	{"remora.io.size", "bytes"}, {"remora.caller.pid", "pid"}, {"k8s.node.name", "node"},
@@ -112,7 +112,7 @@ func describe(s *telemetry.Span) string {
 	return strings.TrimPrefix(s.Name, "fuse.") + " " + Short(s.Duration) + Attributes(s.Attributes)
 }
 
-// Attributes are those of a span that people look for, each behind a space.
+// Attributes formats the most useful attributes of a span, each preceded by a space.
 func Attributes(all map[string]string) (text string) {
 	for _, names := range shown {
 		switch value := all[names[0]]; value {
@@ -126,7 +126,7 @@ func Attributes(all map[string]string) (text string) {
 	return text
 }
 
-// Short rounds to three digits.
+// Short formats a duration with at most three significant digits.
 func Short(d time.Duration) string {
 	unit := time.Microsecond
 	for d/unit >= 1000 {
@@ -135,7 +135,7 @@ func Short(d time.Duration) string {
 	return d.Round(unit).String()
 }
 
-// Bytes is a size in binary units.
+// Bytes formats a size in binary units.
 func Bytes(n uint64) string {
 	if n < 1024 {
 		return fmt.Sprint(n, " B")

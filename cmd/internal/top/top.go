@@ -1,5 +1,7 @@
-// Package top asks sidecars what their requests wait for, and shows it: `remora top` and `remora trace`.
-// It does not know how a sidecar is reached. One that does not answer is named, and the others are shown.
+// Package top collects and formats request statistics from sidecars for `remora top` and `remora
+// trace`. A sample is one reading of the sidecars' counters, and rates are computed between
+// consecutive samples. The caller provides the transport. Sidecars that do not respond are reported
+// by name, and the others are still shown.
 package top
 
 import (
@@ -16,47 +18,48 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Sidecars are those of the pods that have volumes. Get is called for several pods at once.
+// Sidecars is a client for the sidecars of the pods that have volumes. Get is called concurrently
+// for different pods.
 type Sidecars interface {
 	Pods(ctx context.Context) ([]string, error)
-	// Get returns the answer to an HTTP GET, or an error in bounded time.
+	// Get returns the response body of an HTTP GET. It must return within a bounded time.
 	Get(ctx context.Context, pod, path string) ([]byte, error)
 }
 
 // Report is one screen of `remora top`.
 type Report struct {
 	Volumes    []Volume          `json:"volumes"`
-	Slowest    []Request         `json:"slowest"`    // of the last slowestWindow
-	Unanswered map[string]string `json:"unanswered"` // why, by pod
+	Slowest    []Request         `json:"slowest"`    // slowest requests of the last slowestWindow
+	Unanswered map[string]string `json:"unanswered"` // error of each pod that did not respond
 }
 
-// Volume is what a volume did between two looks.
+// Volume holds a volume's statistics between two samples.
 type Volume struct {
 	Pod       string             `json:"pod"`
 	Volume    string             `json:"volume"`
-	WaitedFor map[string]float64 `json:"waitedFor"` // shares of the time of all requests that ended
-	Errors    map[string]uint64  `json:"errors"`    // by errno
+	WaitedFor map[string]float64 `json:"waitedFor"` // each cause's share of the time of completed requests
+	Errors    map[string]uint64  `json:"errors"`    // number of failed requests per errno
 	InFlight  telemetry.InFlight `json:"inFlight"`
-	Ops       []Op               `json:"ops"` // the slowest first
+	Ops       []Op               `json:"ops"` // slowest first
 	Peers     []Peer             `json:"peers"`
 
 	Findings    []Finding           `json:"findings"`
 	Directories []Directory         `json:"directories"`
-	Stalled     time.Duration       `json:"stalledNanos"` // its sidecar had no processor
+	Stalled     time.Duration       `json:"stalledNanos"` // time for which the sidecar was starved of CPU
 	Rule        string              `json:"rule"`
 	History     []telemetry.Buckets `json:"-"`
 }
 
-// Op is the requests of one operation.
+// Op holds the request statistics of one operation type.
 type Op struct {
 	Op        string        `json:"op"`
 	PerSecond float64       `json:"perSecond"`
 	P50       time.Duration `json:"p50Nanos"`
 	P99       time.Duration `json:"p99Nanos"`
-	UsualP99  time.Duration `json:"usualP99Nanos"` // since the sidecar began
+	UsualP99  time.Duration `json:"usualP99Nanos"` // p99 since the sidecar started
 }
 
-// Peer is the answers of the replica on a node.
+// Peer holds the response times of the replica on another node.
 type Peer struct {
 	Node    string        `json:"node"`
 	Answers uint64        `json:"answers"`
@@ -64,10 +67,10 @@ type Peer struct {
 	DiskP50 time.Duration `json:"diskP50Nanos"`
 	P99     time.Duration `json:"p99Nanos"`
 	DiskP99 time.Duration `json:"diskP99Nanos"`
-	Silent  time.Duration `json:"silentNanos"` // since its last answer
+	Silent  time.Duration `json:"silentNanos"` // time since the peer's last response
 }
 
-// Request is one of a pod's flight recorder.
+// Request is a request from a pod's flight recorder.
 type Request struct {
 	Pod string `json:"pod"`
 	telemetry.Request
@@ -78,13 +81,13 @@ const (
 	slowestShown  = 5
 )
 
-// Top makes reports. It is for one goroutine.
+// Top produces reports from consecutive samples. It is not safe for concurrent use.
 type Top struct {
 	Sidecars Sidecars
-	before   map[string][]telemetry.Activity // by pod
+	before   map[string][]telemetry.Activity // previous sample, keyed by pod
 }
 
-// Look reports what has happened since the last look, or else since each sidecar began.
+// Sample reports the activity since the previous call, or since each sidecar started.
 func (t *Top) Sample(ctx context.Context) (Report, error) {
 	pods, err := t.Sidecars.Pods(ctx)
 	if err != nil {
@@ -96,7 +99,8 @@ func (t *Top) Sample(ctx context.Context) (Report, error) {
 		for _, a := range now[pod] {
 			var before telemetry.Activity
 			for _, b := range t.before[pod] {
-				if b.Volume == a.Volume && b.Uptime < a.Uptime { // else it is another process
+				// A lower uptime means that the sidecar has restarted and reset its counters.
+				if b.Volume == a.Volume && b.Uptime < a.Uptime {
 					before = b
 				}
 			}
@@ -142,7 +146,7 @@ func between(pod string, before, now telemetry.Activity) Volume {
 	return v
 }
 
-// shares divides the time that was added among its causes.
+// shares returns each cause's fraction of the wait time that accrued between two samples.
 func shares(before, now map[string]time.Duration) map[string]float64 {
 	byCause, total := map[string]float64{}, 0.0
 	for cause, d := range now {
@@ -157,7 +161,8 @@ func shares(before, now map[string]time.Duration) map[string]float64 {
 	return byCause
 }
 
-// slowest returns up to n requests of each pod, the slowest first, and why pods did not answer.
+// slowest returns up to n requests per pod, slowest first, and the error of each pod that did not
+// respond.
 func slowest(ctx context.Context, s Sidecars, pods []string, last time.Duration, n int) ([]Request, map[string]string) {
 	query := url.Values{"last": {last.String()}, "slowest": {fmt.Sprint(n)}}
 	byPod, unanswered := getAll[telemetry.Request](ctx, s, pods, "/traces?"+query.Encode())
@@ -171,7 +176,8 @@ func slowest(ctx context.Context, s Sidecars, pods []string, last time.Duration,
 	return all, unanswered
 }
 
-// askAll gets a list from each pod, or why not.
+// getAll fetches a JSON list from each pod concurrently. It returns the lists and the errors, both
+// keyed by pod.
 func getAll[T any](ctx context.Context, s Sidecars, pods []string, path string) (map[string][]T, map[string]string) {
 	lists, unanswered := map[string][]T{}, map[string]string{}
 	var mu sync.Mutex

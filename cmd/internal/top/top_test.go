@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// pods are db-0 with a real recorder, and db-1, which is down.
+// pods implements top.Sidecars with two pods: db-0 has a real recorder, and db-1 is down.
 type pods struct {
 	mux *http.ServeMux
 	v   *telemetry.VolumeRecorder
@@ -51,7 +51,7 @@ func (p *pods) begin(op telemetry.Op) *telemetry.IO {
 	return io
 }
 
-// fsync waits for a peer, whose disk takes 2 ms of that time.
+// fsync records an fsync that waits for a peer. The peer's disk accounts for 2 ms of the duration.
 func (p *pods) fsync(peer uint64, took time.Duration) {
 	io, start := p.begin(telemetry.OpFsync), p.now
 	p.now, p.seq = p.now+int64(took), p.seq+1
@@ -126,7 +126,8 @@ func TestFollower(t *testing.T) {
 	require.Empty(t, next())
 }
 
-// TestFindings: the peer on node-2 is in trouble, and that on node-1 makes up for it.
+// TestFindings checks that a slow or silent peer on node-2 is reported even though the peer on
+// node-1 keeps requests fast.
 func TestFindings(t *testing.T) {
 	for cause, answer := range map[string]telemetry.Part{
 		"":            {Peer: 2, Start: -3e6, Synced: 2e6},

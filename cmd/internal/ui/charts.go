@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// functions are what page.html calls.
+// functions returns the template functions for page.html.
 func functions() template.FuncMap {
 	return template.FuncMap{
 		"time": top.Short, "bytes": top.Bytes, "attributes": top.Attributes, "search": SearchURL,
@@ -28,10 +28,11 @@ func functions() template.FuncMap {
 	}
 }
 
-// The rows of the heat map are these of telemetry.Buckets: up to 4 us, ..., above 2 s. page.html has their labels.
+// The heat map's rows cover these indexes of telemetry.Buckets, from "up to 4 µs" to "above 2 s".
+// The labels are in page.html.
 const lowestRow, highestRow = 2, 22
 
-// cell is the requests of one step and one bucket.
+// cell is one cell of the heat map: the requests in one time step and one latency bucket.
 type cell struct {
 	X, Y    int
 	Opacity string
@@ -39,7 +40,8 @@ type cell struct {
 	Title   string
 }
 
-// heatMap shades by the logarithm of the count, so that one slow request shows beside a million fast ones.
+// heatMap returns the cells of the latency heat map. Opacity is logarithmic in the count, so that
+// one slow request is visible next to a million fast ones.
 func heatMap(history []telemetry.Buckets) (cells []cell) {
 	most := uint64(2)
 	for _, step := range history {
@@ -63,7 +65,8 @@ func heatMap(history []telemetry.Buckets) (cells []cell) {
 	return cells
 }
 
-// sparkline is an SVG path with a bar for the p99 of each step, on the scale of the heat map.
+// sparkline returns an SVG path with a bar for the p99 latency of each time step, on the heat map's
+// scale. slow selects whether the slow or the fast steps are drawn.
 func sparkline(history []telemetry.Buckets, slow bool) string {
 	var path strings.Builder
 	for x, step := range history {
@@ -74,12 +77,12 @@ func sparkline(history []telemetry.Buckets, slow bool) string {
 	return path.String()
 }
 
-// bar is a span, placed within its request.
+// bar is a span, positioned on the timeline of its request.
 type bar struct {
 	*telemetry.Span
 	Depth       int
 	Left, Width string
-	Class       string // a cause, for its colour
+	Class       string // wait cause, which selects the CSS color
 }
 
 func waterfall(q telemetry.Request) (bars []bar) {

@@ -25,7 +25,8 @@ var saveTo = flag.String("save", "", "write the pages into this directory, to lo
 
 const markup = `<img src=x>"&</a>`
 
-// pod has a real recorder. Each time it is asked, its volumes have made another fsync.
+// pod implements ui.Sidecars with a real recorder. Each activity request first records another
+// fsync on every volume.
 type pod struct {
 	r       *telemetry.Recorder
 	volumes []string
@@ -86,7 +87,8 @@ func get(t *testing.T, address string, code int, file string) string {
 	b, err := io.ReadAll(answer.Body)
 	require.NoError(t, err)
 	require.Equal(t, code, answer.StatusCode, string(b))
-	for _, never := range []string{"<img", "<script", "ZgotmplZ"} { // the last is what templates make of a bad value
+	// html/template emits ZgotmplZ in place of an unsafe value.
+	for _, never := range []string{"<img", "<script", "ZgotmplZ"} {
 		require.NotContains(t, string(b), never)
 	}
 	if *saveTo != "" {
@@ -106,7 +108,8 @@ func TestPage(t *testing.T) {
 		Nodes: func(string) map[uint64]string { return map[uint64]string{1: markup} }})
 	require.NoError(t, err)
 	defer p.r.Close(t.Context())
-	for _, idle := range []int64{290e9, 60e9} { // the first is too old for the heat map
+	// The first round of fsyncs ends up too old for the heat map.
+	for _, idle := range []int64{290e9, 60e9} {
 		p.sync()
 		p.now += idle
 	}

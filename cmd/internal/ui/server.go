@@ -1,5 +1,5 @@
-// Package ui is the web page of the volumes of one namespace: HTML without scripts, which loads nothing else
-// and changes nothing. Sidecars are asked only while somebody looks.
+// Package ui serves a read-only web UI for the volumes of one namespace. The page is plain HTML
+// without scripts or external resources. Sidecars are queried only when the page is requested.
 package ui
 
 import (
@@ -22,24 +22,25 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// Sidecars are those of one namespace.
+// Sidecars is a client for the sidecars of one namespace.
 type Sidecars interface {
 	top.Sidecars
-	// Status also has those that only keep replicas.
+	// Status returns the status of the pods, and of any keepers that the client can reach.
 	Status(ctx context.Context) (status.Report, error)
 }
 
-// Config of a Server.
+// Config configures a Server.
 type Config struct {
 	Sidecars  Sidecars
-	Namespace string // for the heading
+	Namespace string // shown in the page heading
 	Listen    string // HOST:PORT
-	Jaeger    string // URL of its pages; empty: no links
+	Jaeger    string // URL of the Jaeger UI; empty disables trace links
 }
 
-// Server serves the page.
+// Server serves the web UI.
 type Server struct {
-	// URL has a secret as its path: a local port is open to all users of a machine, and to the sites they visit.
+	// URL is the address of the page. Its path is a random secret, because every user of the
+	// machine, and any website that they visit, can reach a local port.
 	URL string
 
 	cfg       Config
@@ -48,7 +49,7 @@ type Server struct {
 	http      *http.Server
 	serving   sync.WaitGroup
 
-	mu        sync.Mutex // held while sidecars are asked
+	mu        sync.Mutex // guards the fields below; held while sidecars are queried
 	top       top.Top
 	last      overview
 	sampledAt time.Time
@@ -57,7 +58,7 @@ type Server struct {
 //go:embed page.html page.css
 var files embed.FS
 
-// Open serves until Close.
+// Open starts serving the web UI in the background until Close is called.
 func Open(cfg Config) (*Server, error) {
 	if u, err := url.Parse(cfg.Jaeger); cfg.Jaeger != "" &&
 		(err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
@@ -75,20 +76,21 @@ func Open(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, path: "/" + strings.ToLower(rand.Text()), templates: templates}
 	s.URL, s.top.Sidecars = "http://"+l.Addr().String()+s.path, cfg.Sidecars
 	s.http = &http.Server{Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: 10 * time.Second}
-	s.serving.Go(func() { _ = s.http.Serve(l) }) // always ends with an error: Close
+	// Serve always returns an error, normally because of Close.
+	s.serving.Go(func() { _ = s.http.Serve(l) })
 	return s, nil
 }
 
-// Close ends all connections.
+// Close stops the server and closes all connections.
 func (s *Server) Close() error {
 	defer s.serving.Wait()
 	return s.http.Close()
 }
 
-// view is what page.html shows: the overview, or one volume.
+// view is the data for page.html: either the overview or one volume.
 type view struct {
 	Namespace, Jaeger string
-	Name              string // of the volume that was asked for
+	Name              string // the requested volume; empty for the overview
 	Paused            bool
 	Problem           error
 	Overview          overview
@@ -120,14 +122,16 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Referrer-Policy", "no-referrer")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_, _ = b.WriteTo(w) // who asked is gone
+	_, _ = b.WriteTo(w) // a write fails only if the client has disconnected
 }
 
-// SearchURL is Jaeger's search for the fsyncs of a volume, or of all.
+// SearchURL returns the URL of a Jaeger search for the fsyncs of a volume, or of all volumes if
+// volume is empty.
 func SearchURL(jaeger, volume string) string {
 	query := url.Values{"service": {"remora-sidecar"}, "operation": {"fuse.fsync"}, "limit": {"200"}}
 	if volume != "" {
-		tags, _ := json.Marshal(map[string]string{"remora.volume": volume}) // strings always marshal
+		// Marshaling a map of strings cannot fail.
+		tags, _ := json.Marshal(map[string]string{"remora.volume": volume})
 		query.Set("tags", string(tags))
 	}
 	return strings.TrimSuffix(jaeger, "/") + "/search?" + query.Encode()

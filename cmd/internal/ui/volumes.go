@@ -14,9 +14,9 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// overview is all volumes at one look. It is not changed afterwards.
+// overview is one sample of all volumes. It is immutable once built.
 type overview struct {
-	Volumes    []volume // those with warnings first
+	Volumes    []volume // volumes with warnings first
 	Unanswered map[string]string
 	Warned     int
 	Used, Size uint64
@@ -32,23 +32,25 @@ type volume struct {
 	Warnings    []string
 }
 
-// unknown is the state of a replica about which the user may not ask.
+// unknown is the state shown for a replica whose status the user may not read.
 const unknown = "Unknown"
 
 type replica struct {
 	status.Replica
-	Behind uint64 // records
+	Behind uint64 // lag in records
 	Peer   top.Peer
 }
 
-// Rates are of the time between two looks, which lies between these.
+// Rates are computed between two samples. These constants bound the time between the samples.
 const (
 	shortestInterval = 500 * time.Millisecond
 	longestInterval  = 15 * time.Second
 )
 
 func (s *Server) sample(ctx context.Context) (overview, error) {
-	ctx = context.WithoutCancel(ctx) // others get this answer, too; each question has its own limit
+	// Other clients share this sample, so one client must not cancel it. Each request has its own
+	// timeout.
+	ctx = context.WithoutCancel(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if age := time.Since(s.sampledAt); age < shortestInterval {
@@ -97,7 +99,8 @@ func newOverview(report status.Report, now top.Report) overview {
 	return o
 }
 
-// addCopies believes the process that serves a replica, where that has answered.
+// addReplicaRows builds the volume's replica table. It prefers the status from the process that
+// serves a replica, if that process responded.
 func (v *volume) addReplicaRows(hosted map[string]status.Hosted) {
 	for _, st := range v.Replicas {
 		r := replica{Replica: st}
@@ -133,11 +136,11 @@ func (v *volume) addWarnings() {
 	}
 }
 
-// detail is one volume, with what is asked for its own page only.
+// detail is a volume with the additional data that only its own page shows.
 type detail struct {
 	volume
 	Slowest                          []telemetry.Request
-	Snapshots                        []snapshot // the newest first
+	Snapshots                        []snapshot // newest first
 	SlowestProblem, SnapshotsProblem error
 }
 

@@ -1,5 +1,5 @@
-// Package cluster is `remora doctor` in a Kubernetes: it reads what is installed and who asks for volumes, and has the API server try one pod without
-// keeping it.
+// Package cluster implements `remora doctor` for a Kubernetes cluster. It inspects the installation
+// and the pods that request volumes, and creates a test pod as a dry run.
 package cluster
 
 import (
@@ -13,10 +13,10 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// patience bounds one question to the API server.
+// requestTimeout bounds each request to the API server.
 const requestTimeout = 15 * time.Second
 
-// api asks the API server by path.
+// api is a minimal API server client that addresses objects by path.
 type api struct{ rest.Interface }
 
 func connect(cfg *rest.Config) (api, error) {
@@ -27,7 +27,8 @@ func connect(cfg *rest.Config) (api, error) {
 	return api{c}, err
 }
 
-// read fills into; false if there is no such object.
+// read decodes the object at path into the value into. It returns false if the object does not
+// exist.
 func (a api) read(ctx context.Context, path string, into any) (bool, error) {
 	err := decode(a.Get().AbsPath(path).Do(ctx), into)
 	if apierrors.IsNotFound(err) {
@@ -38,7 +39,7 @@ func (a api) read(ctx context.Context, path string, into any) (bool, error) {
 	return true, nil
 }
 
-// try has the API server admit an object, and forget it.
+// try creates an object as a dry run, so that it passes admission but is not stored.
 func (a api) try(ctx context.Context, path string, object, into any) error {
 	body, err := json.Marshal(object)
 	if err != nil {
@@ -48,7 +49,8 @@ func (a api) try(ctx context.Context, path string, object, into any) error {
 }
 
 func decode(r rest.Result, into any) error {
-	if err := r.Error(); err != nil { // has what the API server says; that of Raw has not
+	// Unlike the error from Raw, this error includes the API server's message.
+	if err := r.Error(); err != nil {
 		return err
 	}
 	b, err := r.Raw()

@@ -26,23 +26,25 @@ const (
 	optIn   = "remora.dev/injection"
 	driver  = "remora.dev"
 	install = "kubectl apply --server-side -k manifests/overlays/self-signed (docs/install.md)"
-	// reinstall restores a missing part. Applying the manifests over a Helm release would reset its values.
+	// reinstall is the fix for a missing component. Applying the manifests over a Helm release
+	// would reset its values.
 	reinstall = "install Remora again the way it was installed: helm upgrade --reuse-values, or " + install
-	// oldest is the first Kubernetes with native sidecars; the manifests as they are need the second one.
+	// oldestSupported is the first minor version of Kubernetes with native sidecars. fullySupported
+	// is the first that accepts the unmodified manifests.
 	oldestSupported, fullySupported = 28, 30
 )
 
-// patient looks at one cluster.
+// checker collects the findings for one cluster.
 type checker struct {
 	api
-	namespace    string // where Remora is installed
-	privileged   bool   // sidecars make their mounts, and no node has a plugin
+	namespace    string // namespace in which Remora is installed
+	privileged   bool   // sidecars create their own mounts, and there is no node plugin
 	webhookPort  int32
 	webhookReady bool
 	all          []doctor.Finding
 }
 
-// Look answers what it finds in a cluster.
+// Check inspects a cluster and returns the findings.
 func Check(ctx context.Context, cfg *rest.Config) ([]doctor.Finding, error) {
 	a, err := connect(cfg)
 	if err != nil {
@@ -63,7 +65,8 @@ func (p *checker) report(level doctor.Level, about, text, fix string) {
 	p.all = append(p.all, doctor.Finding{Level: level, About: about, Text: text, Fix: fix})
 }
 
-// unread tells that a question had no answer: mostly the user has no right to ask.
+// reportUnreadable adds a warning for a check whose API request failed, usually for lack of
+// permissions.
 func (p *checker) reportUnreadable(about string, err error) {
 	fix := "check the API server (kubectl get --raw /readyz), and run the check again"
 	if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
@@ -91,7 +94,8 @@ func (p *checker) version(ctx context.Context) bool {
 	return true
 }
 
-// definitions tells whether Remora is installed at all.
+// crds checks that Remora's CRDs are installed. It returns false only if one is known to be
+// missing.
 func (p *checker) crds(ctx context.Context) bool {
 	for _, name := range []string{"volumes.remora.dev", "volumeclasses.remora.dev"} {
 		var object metav1.PartialObjectMetadata
@@ -109,7 +113,8 @@ func (p *checker) crds(ctx context.Context) bool {
 	return true
 }
 
-// webhook looks at the configuration and at the servers. Whether the API server reaches them is tried by namespaces.
+// webhook checks the webhook's configuration and Deployment. The method namespaces tests whether
+// the API server can reach the webhook.
 func (p *checker) webhook(ctx context.Context) bool {
 	var hooks admissionv1.MutatingWebhookConfiguration
 	found, err := p.read(ctx, "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/remora", &hooks)
@@ -155,7 +160,7 @@ func (p *checker) webhook(ctx context.Context) bool {
 	return true
 }
 
-// nodes finds those on which no pod gets a volume.
+// nodes checks for nodes on which pods cannot get volumes.
 func (p *checker) nodes(ctx context.Context) {
 	var nodes corev1.NodeList
 	var drivers storagev1.CSINodeList
@@ -173,7 +178,8 @@ func (p *checker) nodes(ctx context.Context) {
 		if os := n.Labels[corev1.LabelOSStable]; os != "" && os != "linux" {
 			continue
 		}
-		if down(n) { // it has no plugin because nothing runs there
+		// A node that is down is not expected to run the plugin.
+		if down(n) {
 			continue
 		}
 		linux++
@@ -210,10 +216,12 @@ func down(n corev1.Node) bool {
 	})
 }
 
-// saveFirst: a pod without its sidecar may have written into an emptyDir, which a restart deletes.
+// saveFirst is a warning to add to restart advice. A pod without a sidecar may have written to an
+// emptyDir, which a restart deletes.
 const saveFirst = "; the volumes start empty, so save what the pods have written first (kubectl cp)"
 
-// namespaces finds pods that ask for volumes and have none, and tries one pod where volumes may be asked for.
+// namespaces checks for pods that request volumes but have none, and then tests injection with a
+// dry-run pod in a namespace that has opted in.
 func (p *checker) namespaces(ctx context.Context) {
 	var spaces corev1.NamespaceList
 	if _, err := p.read(ctx, "/api/v1/namespaces", &spaces); err != nil {
@@ -226,7 +234,8 @@ func (p *checker) namespaces(ctx context.Context) {
 	}
 	var in []string
 	for _, s := range spaces.Items {
-		if s.DeletionTimestamp != nil { // it accepts no pods, and those that it has are being deleted
+		// A terminating namespace accepts no pods, and its existing pods are being deleted.
+		if s.DeletionTimestamp != nil {
 			continue
 		}
 		opted := s.Labels[optIn] == "enabled"
@@ -254,7 +263,8 @@ func (p *checker) namespaces(ctx context.Context) {
 	p.tryPods(ctx, in)
 }
 
-// notInjected are pods that ask for volumes, live, and have no sidecar of any mode.
+// notInjected returns the names of a namespace's active pods that request volumes but have no
+// sidecar.
 func notInjected(pods []corev1.Pod, namespace string) (names []string) {
 	for _, pod := range pods {
 		if pod.Namespace != namespace || pod.DeletionTimestamp != nil ||

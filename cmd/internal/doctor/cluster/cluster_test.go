@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 )
 
-// installed are the objects of a cluster in which everything is right: by path, what the API server answers.
+// installed returns the API server's responses, keyed by path, for a healthy installation.
 func installed() map[string]string {
 	return map[string]string{
 		"/version": `{"major":"1","minor":"33+","gitVersion":"v1.33.1-gke.1"}`,
@@ -32,7 +32,8 @@ func installed() map[string]string {
 	}
 }
 
-// look has the doctor look at a cluster that answers like this, and gives back what is not fine.
+// check runs Check against a fake API server with the given responses, and returns the findings
+// that are not Fine.
 func check(t *testing.T, answers map[string]string) []doctor.Finding {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -37,7 +37,8 @@ func (p *checker) tryPods(ctx context.Context, namespaces []string) {
 					"kubectl get mutatingwebhookconfiguration remora -o yaml")
 		case callFailed.MatchString(err.Error()):
 			p.report(doctor.Stops, about, "would be refused: "+err.Error(), p.callFix(err.Error()))
-		case denied.MatchString(err.Error()): // by a class's size limits, for example
+		// The webhook rejected the pod, for example because of a class's size limits.
+		case denied.MatchString(err.Error()):
 			p.report(doctor.Warns, about, "with a volume of 1Gi would be rejected by Remora's webhook: "+err.Error(),
 				"if the namespace is meant to allow such a pod, apply the fix in the message")
 		default:
