@@ -155,7 +155,7 @@ func (b *backups) restores(snapshots []pack.Snapshot) map[string]string {
 	}
 	for i, pointInTime := range b.pointsInTime {
 		s, err := restore.At(ctx, source, pointInTime)
-		try(fmt.Sprint("moment ", i), s, err)
+		try(fmt.Sprint("point in time ", i), s, err)
 	}
 	s, err := restore.Latest(ctx, source)
 	try("latest", s, err)

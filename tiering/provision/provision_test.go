@@ -27,7 +27,8 @@ import (
 
 // newSource returns an encrypted volume with one snapshot in an in-memory bucket.
 func newSource(t *testing.T) *catalogue.Client {
-	h := replicationtest.NewMemHistory(t, mrand.New(mrand.NewPCG(1, 2)))
+	// The seed determines whether the volume is encrypted.
+	h := replicationtest.NewMemHistory(t, mrand.New(mrand.NewPCG(1, 61)))
 	t.Cleanup(h.Stop)
 	for range 20 {
 		h.Step()
