@@ -21,10 +21,10 @@ func (j *Journal) Append(kind Kind, group, replica uint64, parts ...[]byte) (LSN
 		n += len(p)
 	}
 	if !kind.known() {
-		return 0, &BodyError{Kind: kind, Length: n, Reason: "a kind that this version does not write"}
+		return 0, &BodyError{Kind: kind, Length: n, Reason: "frame kind is not supported by this version"}
 	}
 	if most := j.maxBody(); n > most {
-		return 0, &BodyError{Kind: kind, Length: n, Reason: fmt.Sprintf("longer than %d", most)}
+		return 0, &BodyError{Kind: kind, Length: n, Reason: fmt.Sprintf("exceeds the limit of %d bytes", most)}
 	}
 	h := frameHeader{kind: kind, version: frameVersion, bodyBytes: uint32(n), group: group, replica: replica}
 	for {

@@ -90,7 +90,7 @@ func TestAppendAllWritesOnce(t *testing.T) {
 	var bad *BodyError
 	_, err = j.AppendAll(1, 2, []Piece{{Kind: KindBinding}, {Kind: Kind(99)}})
 	require.ErrorAs(t, err, &bad)
-	require.Equal(t, end+64, j.End(), "the frames before it are there")
+	require.Equal(t, end+64, j.End(), "the frames before the invalid one were appended")
 }
 
 // TestTornBatch: a write that a failure cuts off leaves the first frames, whole, or none.
@@ -114,7 +114,7 @@ func TestTornBatch(t *testing.T) {
 		_, err := j.AppendAll(7, 8, pieces)
 		require.ErrorIs(t, err, errInjected)
 		_, err = j.Append(KindPayload, 7, 8)
-		require.ErrorIs(t, err, errInjected, "a journal that has failed takes nothing more")
+		require.ErrorIs(t, err, errInjected, "a failed journal rejects further appends")
 		_, frames := mustOpen(t, testOptions(mem))
 		whole := 1
 		for _, end := range ends {

@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	crashSeeds = flag.Int("seeds", 30, "random histories of TestCrash")
+	crashSeeds = flag.Int("seeds", 30, "number of random histories that TestCrash runs")
 	crashSeed  = flag.Uint64("crash.seed", 0, "run TestCrash with this seed only")
 )
 
@@ -177,7 +177,7 @@ func (w *crashWorld) compare(visited []seen) {
 		w.fatalf("%d frames visited, at most %d were appended from there on", len(visited), len(rest))
 	}
 	if first+len(visited) < w.durable {
-		w.fatalf("%d frames visited from the %dth on, %d are promised", len(visited), first, w.durable)
+		w.fatalf("%d frames visited from the %dth on, %d must be durable", len(visited), first, w.durable)
 	}
 	for i, v := range visited {
 		want := rest[i]
@@ -185,7 +185,7 @@ func (w *crashWorld) compare(visited []seen) {
 			want.lsn, want.end, want.synced = v.lsn, v.end, v.synced
 		}
 		if v.synced > v.lsn {
-			w.fatalf("frame at %d says synced up to %d", v.lsn, v.synced)
+			w.fatalf("frame at %d claims that the log was synced up to %d", v.lsn, v.synced)
 		}
 		want.synced = v.synced
 		if v != want {
@@ -299,5 +299,5 @@ func TestCrash(t *testing.T) {
 		frames += len(w.frames)
 		refused += w.refused
 	}
-	t.Logf("%d seeds from %d on, %d frames at their ends, %d refused by a full disk", len(seeds), seeds[0], frames, refused)
+	t.Logf("%d seeds starting with %d, %d frames in the final logs, %d rejected by a full disk", len(seeds), seeds[0], frames, refused)
 }

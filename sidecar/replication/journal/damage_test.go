@@ -68,7 +68,7 @@ func TestBitFlips(t *testing.T) {
 			count, damaged := expectFlip(&o, frames, at)
 			var damage *DamageError
 			if errors.As(err, &damage) != (damaged != 0) || (err != nil && damage == nil) {
-				t.Fatalf("flip at %d: error %v, expected damage at %d", at, err, damaged)
+				t.Fatalf("flip at %d: error %v, expected corruption at %d", at, err, damaged)
 			}
 			if damage != nil && (damage.LSN != damaged || damage.File != segmentName(seq)) {
 				t.Fatalf("flip at %d: %v, expected at %d", at, damage, damaged)

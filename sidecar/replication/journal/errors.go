@@ -36,8 +36,8 @@ type DamageError struct {
 }
 
 func (e *DamageError) Error() string {
-	return fmt.Sprintf("journal: %s is damaged at offset %d (LSN %d): %s, but the log was synced up to LSN %d; "+
-		"this replica's copy cannot be trusted: rebuild it from its peers", e.File, e.Offset, e.LSN, e.Reason, e.SyncedEnd)
+	return fmt.Sprintf("journal: %s is corrupt at offset %d (LSN %d): %s, but the log was synced up to LSN %d; "+
+		"this replica cannot be trusted: rebuild it from its peers", e.File, e.Offset, e.LSN, e.Reason, e.SyncedEnd)
 }
 
 // MismatchError: a file verifies, but does not belong here, or was written by a newer version.

@@ -108,7 +108,7 @@ func TestRecycle(t *testing.T) {
 	start := j.Start()
 	_, frames := mustOpen(t, o)
 	require.LessOrEqual(t, start, frames[0].lsn)
-	require.Less(t, frames[0].lsn-start, LSN(testOptions(fs).SegmentBytes), "nothing lies between the two")
+	require.Less(t, frames[0].lsn-start, LSN(testOptions(fs).SegmentBytes), "no segment lies between Start and the first frame")
 	require.Less(t, len(frames), 40)
 	for i, f := range frames {
 		n := 500 - len(frames) + i
@@ -184,7 +184,7 @@ func TestAppendDuringSync(t *testing.T) {
 	require.Len(t, order, 3)
 	require.IsIncreasing(t, order)
 	require.Greater(t, j.End(), want)
-	require.Equal(t, want, j.Synced(), "what came during the sync may have missed it")
+	require.Equal(t, want, j.Synced(), "frames appended during the sync must not count as synced")
 }
 
 func TestConcurrent(t *testing.T) {

@@ -26,7 +26,8 @@ func Open(o Options, visit func(Frame) error) (*Journal, error) {
 		return nil, fmt.Errorf("journal: make %s: %w", o.Dir, err)
 	}
 	if err := writeInPlace(o.FS, o.Dir); err != nil {
-		o.Logger.Warn("the journal may need space for what is written over: a full disk stops changes sooner", "dir", o.Dir, "err", err)
+		o.Logger.Warn("cannot disable copy-on-write for the journal; writes will fail sooner when the disk is full",
+			"dir", o.Dir, "err", err)
 	}
 	// A process that died may have renamed files without syncing the directory. What is seen here must stay so: synced frames
 	// may come to lie in any of these files.
@@ -43,7 +44,7 @@ func Open(o Options, visit func(Frame) error) (*Journal, error) {
 		j.abandon()
 		return nil, err
 	}
-	o.Logger.Info("journal open", "segments", len(j.segs), "frames", w.frames, "end", uint64(w.end),
+	o.Logger.Info("journal opened", "segments", len(j.segs), "frames", w.frames, "end", uint64(w.end),
 		"dropped_frames", w.stray)
 	return j, nil
 }
@@ -222,7 +223,7 @@ func (j *Journal) begin() error {
 		j.mu.Unlock()
 	}
 	if errors.Is(err, ErrNoSpace) {
-		j.o.Logger.Warn("journal has no space for a segment", "err", err)
+		j.o.Logger.Warn("no free space for a new journal segment", "err", err)
 		return nil
 	}
 	if err != nil {

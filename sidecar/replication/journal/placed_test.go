@@ -47,13 +47,13 @@ func TestPlaced(t *testing.T) {
 	add(1)
 	_, err = j.SyncTo(ends[0])
 	require.NoError(t, err)
-	require.Less(t, j.SyncMark(), ends[0], "no frame names it yet")
+	require.Less(t, j.SyncMark(), ends[0], "no frame records the synced end yet")
 	add(2)
 	add(3)
 	synced, err := j.SyncTo(ends[1])
 	require.NoError(t, err)
 	require.Equal(t, ends[1], synced, "the content of 3 was not synced")
-	require.Equal(t, ends[0], j.SyncMark(), "frame 2 names it, and is durable")
+	require.Equal(t, ends[0], j.SyncMark(), "frame 2 records the synced end and is durable")
 	add(4)
 
 	open := func(bad ...uint32) (seqs []uint64) {
@@ -88,6 +88,6 @@ func TestPlaced(t *testing.T) {
 	require.Equal(t, []uint32{3}, arena.hardened)
 	require.Equal(t, []uint64{1, 2}, open(3))
 	require.Equal(t, []uint64{1, 2}, open(3, 4))
-	require.Equal(t, []uint64{1, 2, 3, 4}, open(1, 2), "what was written over later")
+	require.Equal(t, []uint64{1, 2, 3, 4}, open(1, 2), "content below the sync mark may have been overwritten and is not verified")
 	require.NoError(t, j.Close())
 }

@@ -34,14 +34,15 @@ func (j *Journal) Read(at LSN) (f Frame, err error) {
 	}
 	h, ok := parseFrameHeader(head)
 	if !ok || !verifyFrameHeader(head, generation, at) {
-		return Frame{}, &BodyError{Length: frameHeaderBytes, Reason: fmt.Sprintf("no frame at %d in %s", at, name)}
+		return Frame{}, &BodyError{Length: frameHeaderBytes, Reason: fmt.Sprintf("no valid frame at LSN %d in %s", at, name)}
 	}
 	body, err := read(int(h.bodyBytes), off+frameHeaderBytes)
 	if err != nil {
 		return Frame{}, err
 	}
 	if crc32.Update(bodySeed(generation, at), castagnoli, body) != h.bodyCRC {
-		return Frame{}, &BodyError{Kind: h.kind, Length: len(body), Reason: fmt.Sprintf("the frame at %d in %s does not verify", at, name)}
+		return Frame{}, &BodyError{Kind: h.kind, Length: len(body),
+			Reason: fmt.Sprintf("checksum mismatch in the frame at LSN %d in %s", at, name)}
 	}
 	return Frame{LSN: at, End: at + LSN(frameBytes(len(body))), Kind: h.kind, Group: h.group, Replica: h.replica, SyncedEnd: h.syncedEnd, Body: body}, nil
 }
@@ -55,7 +56,7 @@ func (j *Journal) segmentAt(at LSN) (name string, generation uint64, err error) 
 	}
 	i := slices.IndexFunc(j.segs, func(s *segment) bool { return s.seq == uint64(at)/uint64(j.o.SegmentBytes) })
 	if i < 0 || at >= j.segs[i].end {
-		return "", 0, fmt.Errorf("journal: there is no frame at %d: %w", at, io.EOF)
+		return "", 0, fmt.Errorf("journal: no frame at LSN %d: %w", at, io.EOF)
 	}
 	return j.segs[i].name, j.segs[i].generation, nil
 }

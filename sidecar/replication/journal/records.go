@@ -96,7 +96,7 @@ func (p Payload) appendHeader(dst []byte) []byte {
 // DecodePayload reads the body of a KindPayload frame. Record is a part of body, not a copy. The error is a *BodyError.
 func DecodePayload(body []byte) (Payload, error) {
 	if len(body) < PayloadHeaderBytes {
-		return Payload{}, &BodyError{Kind: KindPayload, Length: len(body), Reason: "shorter than its 24 byte header"}
+		return Payload{}, &BodyError{Kind: KindPayload, Length: len(body), Reason: "shorter than the 24-byte header"}
 	}
 	if binary.LittleEndian.Uint32(body[12:]) != 0 {
 		return Payload{}, &BodyError{Kind: KindPayload, Length: len(body), Reason: reservedNotZero}
@@ -115,20 +115,20 @@ func DecodePlaced(body []byte) (Payload, error) {
 		return Payload{}, &BodyError{Kind: KindPlaced, Length: len(body), Reason: reason}
 	}
 	if len(body) < PayloadHeaderBytes {
-		return bad("shorter than its 24 byte header")
+		return bad("shorter than the 24-byte header")
 	}
 	le := binary.LittleEndian
 	p := Payload{Epoch: le.Uint64(body), Incarnation: le.Uint32(body[8:]), Seq: le.Uint64(body[16:])}
 	n := uint64(le.Uint32(body[12:]))
 	rest := body[PayloadHeaderBytes:]
 	if n == 0 || n > uint64(len(rest)/PlacementBytes) {
-		return bad("none, or more placements than it has room for")
+		return bad("placement count is zero or exceeds the body length")
 	}
 	for ; n > 0; n-- {
 		slot := le.Uint64(rest)
 		pl := Placement{Slot: uint32(slot), First: le.Uint32(rest[8:]), Count: le.Uint32(rest[12:]), Op: le.Uint32(rest[16:]), Sum: le.Uint32(rest[20:])}
 		if slot > 1<<32-1 || pl.Count == 0 || uint64(pl.First)+uint64(pl.Count) > slotBlocks {
-			return bad("a placement outside of its slot")
+			return bad("placement is outside its arena slot")
 		}
 		p.Placed, rest = append(p.Placed, pl), rest[PlacementBytes:]
 	}
@@ -174,7 +174,7 @@ func (b Binding) AppendTo(dst []byte) []byte {
 // DecodeBinding reads the body of a KindBinding frame. The error is a *BodyError.
 func DecodeBinding(body []byte) (Binding, error) {
 	if len(body) != BindingBytes {
-		return Binding{}, &BodyError{Kind: KindBinding, Length: len(body), Reason: "not 40 bytes"}
+		return Binding{}, &BodyError{Kind: KindBinding, Length: len(body), Reason: "length must be 40 bytes"}
 	}
 	if binary.LittleEndian.Uint32(body[36:]) != 0 {
 		return Binding{}, &BodyError{Kind: KindBinding, Length: len(body), Reason: reservedNotZero}
@@ -210,7 +210,7 @@ func (h HardState) AppendTo(dst []byte) []byte {
 // DecodeHardState reads the body of a KindHardState frame. The error is a *BodyError.
 func DecodeHardState(body []byte) (HardState, error) {
 	if len(body) != HardStateBytes {
-		return HardState{}, &BodyError{Kind: KindHardState, Length: len(body), Reason: "not 24 bytes"}
+		return HardState{}, &BodyError{Kind: KindHardState, Length: len(body), Reason: "length must be 24 bytes"}
 	}
 	return HardState{
 		Term:   binary.LittleEndian.Uint64(body[0:]),
@@ -240,7 +240,7 @@ func (e Entry) appendHeader(dst []byte) []byte {
 // DecodeEntry reads the body of a KindEntry frame. Data is a part of body, not a copy. The error is a *BodyError.
 func DecodeEntry(body []byte) (Entry, error) {
 	if len(body) < EntryHeaderBytes {
-		return Entry{}, &BodyError{Kind: KindEntry, Length: len(body), Reason: "shorter than its 24 byte header"}
+		return Entry{}, &BodyError{Kind: KindEntry, Length: len(body), Reason: "shorter than the 24-byte header"}
 	}
 	if binary.LittleEndian.Uint32(body[20:]) != 0 {
 		return Entry{}, &BodyError{Kind: KindEntry, Length: len(body), Reason: reservedNotZero}

@@ -100,19 +100,19 @@ func (h segmentHeader) belongs(o *Options, file string) error {
 	}
 	if h.version != segmentVersion {
 		return mismatch("segment version", h.version, segmentVersion,
-			"it was written by another version of Remora; start that version, or a newer one")
+			"the file was written by another version of Remora; run that version or a newer one")
 	}
 	if h.flags != 0 {
 		return mismatch("segment flags", h.flags, 0,
-			"it was written by a newer version of Remora; start that version, or a newer one")
+			"the file was written by a newer version of Remora; run that version or a newer one")
 	}
 	if h.segmentBytes != uint64(o.SegmentBytes) {
 		return mismatch("segment bytes", h.segmentBytes, o.SegmentBytes,
-			"set the journal's segment size to what the files have")
+			"set the journal's segment size to the size of the existing files")
 	}
 	if h.diskID != o.DiskID {
 		return mismatch("disk ID", fmt.Sprintf("%x", h.diskID), fmt.Sprintf("%x", o.DiskID),
-			"the file was made in another disk directory; put it back there, and restore this directory's own")
+			"the file belongs to another disk directory; move it back and restore this directory's own file")
 	}
 	return nil
 }

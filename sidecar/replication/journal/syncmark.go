@@ -19,7 +19,7 @@ func (w *walk) stop(i int, at LSN, reason string) error {
 		return nil
 	}
 	if i+1 < len(w.files) && !w.files[i+1].known() && !w.files[i+1].blank {
-		reason += ", and where this segment ended is not known: the header of " + w.files[i+1].name + " does not verify"
+		reason += ", and the end of this segment is unknown because the header of " + w.files[i+1].name + " is invalid"
 	}
 	return w.damage(i, at, reason)
 }
@@ -40,7 +40,7 @@ func (w *walk) missing(seq uint64) error {
 	}
 	return &DamageError{
 		File: segmentName(seq), LSN: w.o.base(seq), SyncedEnd: w.syncMark,
-		Reason: fmt.Sprintf("the file is missing, and %s is there", w.files[len(w.files)-1].name),
+		Reason: fmt.Sprintf("the file is missing, although %s exists", w.files[len(w.files)-1].name),
 	}
 }
 

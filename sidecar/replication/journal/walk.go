@@ -175,7 +175,7 @@ func (w *walk) run(visit func(Frame) error) error {
 				// Release has waited for this header to be synced.
 				w.syncMark = max(w.syncMark, w.o.firstFrame(s.seq))
 			}
-			return w.stop(i, w.o.base(s.seq), "the segment's header does not verify")
+			return w.stop(i, w.o.base(s.seq), "invalid segment header")
 		}
 		if i == 0 {
 			w.end = w.o.firstFrame(s.seq)
@@ -184,7 +184,7 @@ func (w *walk) run(visit func(Frame) error) error {
 		limit, followed := w.limit(i)
 		if limit < w.o.firstFrame(s.seq) || limit > w.o.frameLimit(s.seq) {
 			// It verifies, so it is what was written: nothing can be said about the log below it.
-			return w.damage(i+1, w.o.base(s.seq+1), "the header's prevEnd is outside of the segment before it")
+			return w.damage(i+1, w.o.base(s.seq+1), "the header's prevEnd is outside the previous segment")
 		}
 		at, reason, err := w.segment(s, limit, visit)
 		if err != nil {
@@ -240,7 +240,7 @@ func (w *walk) segment(s *segmentFile, limit LSN, visit func(Frame) error) (LSN,
 // frame reads the frame at the given position of the open segment. A reason says why there is none; an error is one of reading.
 func (w *walk) frame(s *segmentFile, at, limit LSN) (Frame, frameHeader, string, error) {
 	if at == w.cut {
-		return Frame{}, frameHeader{}, "what the frame names in the arena is not what was written", nil
+		return Frame{}, frameHeader{}, "checksum mismatch in the arena content that the frame references", nil
 	}
 	off := int64(at - w.o.base(s.seq))
 	b, err := w.r.bytes(off, frameHeaderBytes)
@@ -252,11 +252,11 @@ func (w *walk) frame(s *segmentFile, at, limit LSN) (Frame, frameHeader, string,
 		return Frame{}, h, "no frame starts here", nil
 	}
 	if !verifyFrameHeader(b, s.head.generation, at) {
-		return Frame{}, h, "the frame's header does not verify", nil
+		return Frame{}, h, "frame header checksum mismatch", nil
 	}
 	end := at + LSN(frameBytes(int(h.bodyBytes)))
 	if h.bodyBytes > MaxBodyBytes || end > limit {
-		return Frame{}, h, "the frame is longer than its place", nil
+		return Frame{}, h, "frame length exceeds the available space", nil
 	}
 	if b, err = w.r.bytes(off, frameHeaderBytes+int(h.bodyBytes)); err != nil {
 		return Frame{}, h, "", err
@@ -266,7 +266,7 @@ func (w *walk) frame(s *segmentFile, at, limit LSN) (Frame, frameHeader, string,
 	}
 	body := b[frameHeaderBytes:]
 	if crc32.Update(bodySeed(s.head.generation, at), castagnoli, body) != h.bodyCRC {
-		return Frame{}, h, "the frame's body does not verify", nil
+		return Frame{}, h, "frame body checksum mismatch", nil
 	}
 	return Frame{
 		LSN: at, End: end, Kind: h.kind, Group: h.group, Replica: h.replica, SyncedEnd: h.syncedEnd, Body: body,
@@ -278,7 +278,7 @@ func (h frameHeader) supported(file string) error {
 	mismatch := func(what string, found, expected any) error {
 		return &MismatchError{
 			File: file, What: what, Found: fmt.Sprint(found), Expected: fmt.Sprint(expected),
-			Fix: "it was written by a newer version of Remora; start that version, or a newer one",
+			Fix: "the file was written by a newer version of Remora; run that version or a newer one",
 		}
 	}
 	switch {
