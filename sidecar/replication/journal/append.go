@@ -30,7 +30,7 @@ func (j *Journal) Append(kind Kind, group, replica uint64, parts ...[]byte) (LSN
 	for {
 		end, done, err := j.tryAppend(h, parts)
 		if done || err != nil {
-			return end, j.refused(err)
+			return end, j.cleanUpNoSpace(err)
 		}
 		if err := j.Prepare(); err != nil {
 			return 0, err
@@ -47,7 +47,7 @@ func (j *Journal) tryAppend(h frameHeader, parts [][]byte) (end LSN, done bool, 
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	size := LSN(frameBytes(int(h.bodyBytes)))
-	if done, err := j.room(size); !done || err != nil {
+	if done, err := j.ensureSpace(size); !done || err != nil {
 		return 0, false, err
 	}
 	if err := j.write(h, parts); err != nil {
@@ -55,19 +55,19 @@ func (j *Journal) tryAppend(h frameHeader, parts [][]byte) (end LSN, done bool, 
 	}
 	j.end += size
 	j.cur.end = j.end
-	j.named(naming{synced: j.synced, end: j.end})
+	j.trackSyncMark(markFrame{synced: j.synced, end: j.end})
 	return j.end, true, nil
 }
 
 // room makes sure that the current segment has room for so much; false: Prepare has something to do first. j.mu is held.
-func (j *Journal) room(size LSN) (bool, error) {
+func (j *Journal) ensureSpace(size LSN) (bool, error) {
 	if err := j.usable(); err != nil {
 		return false, err
 	}
 	if j.torn != 0 {
 		return false, nil
 	}
-	if j.cur != nil && !j.leaving && j.end+size <= j.o.frameLimit(j.cur.seq) {
+	if j.cur != nil && !j.activating && j.end+size <= j.o.frameLimit(j.cur.seq) {
 		return true, nil
 	}
 	if j.ready == nil {
@@ -77,22 +77,22 @@ func (j *Journal) room(size LSN) (bool, error) {
 }
 
 // named notes that the newest frame names a synced end. j.mu is held.
-func (j *Journal) named(n naming) {
-	if n.synced <= j.nameNow.synced {
+func (j *Journal) trackSyncMark(n markFrame) {
+	if n.synced <= j.newestMark.synced {
 		return
 	}
-	if j.naming.synced <= j.syncMark {
-		j.naming = n
+	if j.oldestMark.synced <= j.syncMark {
+		j.oldestMark = n
 	}
-	j.nameNow = n
+	j.newestMark = n
 }
 
 // advanceSyncMark notes that everything up to j.synced is durable, sync marks included. j.mu is held.
 func (j *Journal) advanceSyncMark() {
 	for range 2 {
-		if j.naming.synced > j.syncMark && j.naming.end <= j.synced {
-			j.syncMark = j.naming.synced
-			j.naming = j.nameNow
+		if j.oldestMark.synced > j.syncMark && j.oldestMark.end <= j.synced {
+			j.syncMark = j.oldestMark.synced
+			j.oldestMark = j.newestMark
 		}
 	}
 }
@@ -104,13 +104,13 @@ func (j *Journal) activate() error {
 		version: segmentVersion, segmentBytes: uint64(j.o.SegmentBytes), seq: s.seq, generation: s.generation,
 		diskID: j.o.DiskID, prevEnd: j.end, syncedEnd: j.synced,
 	}
-	j.leaving = true // what came to cur from here on would not count once one of the headers is there, and the other may find no space
+	j.activating = true // what came to cur from here on would not count once one of the headers is there, and the other may find no space
 	if err := writeHeaders(s.file, h.page(), j.o.SegmentBytes); isNoSpace(err) {
 		return fmt.Errorf("%w: activate %s: %w", ErrNoSpace, s.name, err)
 	} else if err != nil {
 		return j.failLocked("activate", s.name, err)
 	}
-	j.ready, j.leaving = nil, false
+	j.ready, j.activating = nil, false
 	j.next = s.seq + 1
 	j.cur = s
 	j.segs = append(j.segs, s)

@@ -55,7 +55,7 @@ func (j *Journal) appendBatch(group, replica uint64, pieces []Piece, size LSN) (
 	for {
 		end, done, err := j.tryBatch(group, replica, pieces, size)
 		if done || err != nil {
-			return end, j.refused(err)
+			return end, j.cleanUpNoSpace(err)
 		}
 		if err := j.Prepare(); err != nil {
 			return 0, err
@@ -67,7 +67,7 @@ func (j *Journal) appendBatch(group, replica uint64, pieces []Piece, size LSN) (
 func (j *Journal) tryBatch(group, replica uint64, pieces []Piece, size LSN) (end LSN, done bool, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if done, err := j.room(size); !done || err != nil {
+	if done, err := j.ensureSpace(size); !done || err != nil {
 		return 0, false, err
 	}
 	buf, at := j.buf[:0], j.end
@@ -91,6 +91,6 @@ func (j *Journal) tryBatch(group, replica uint64, pieces []Piece, size LSN) (end
 	}
 	j.end = at
 	j.cur.end = j.end
-	j.named(naming{synced: j.synced, end: j.end})
+	j.trackSyncMark(markFrame{synced: j.synced, end: j.end})
 	return j.end, true, nil
 }

@@ -32,7 +32,7 @@ func randomPieces(rng *rand.Rand) (pieces []Piece, want []string) {
 }
 
 // TestAppendAllIsAppend: the same log comes out, over ends of segments and segments that are used again, whoever else appends between.
-func TestAppendAllIsAppend(t *testing.T) {
+func TestAppendAllMatchesAppend(t *testing.T) {
 	longtest.Skip(t)
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 3))

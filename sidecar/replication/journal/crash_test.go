@@ -33,9 +33,9 @@ type crashWorld struct {
 	left int        // operations until the crash
 	log  []string
 
-	full    int  // so many operations find no space
-	copies  bool // the file system takes new space for what is written over
-	refused int  // frames that found none
+	full        int  // so many operations find no space
+	copyOnWrite bool // the file system takes new space for what is written over
+	refused     int  // frames that found none
 
 	j        *Journal
 	frames   []seen // appended and not known lost; lsn 0: its Append crashed
@@ -74,7 +74,7 @@ func (w *crashWorld) space(op, name string, size int) (int, error) {
 		w.full = 1 + w.rng.IntN(30)
 	}
 	grows := op == "create" || op == "write" && strings.HasSuffix(name, tempSuffix)
-	if w.full == 0 || !grows && (!w.copies || op != "write" && op != "rename") {
+	if w.full == 0 || !grows && (!w.copyOnWrite || op != "write" && op != "rename") {
 		return size, nil
 	}
 	w.full--
@@ -109,7 +109,7 @@ func (w *crashWorld) options() Options {
 }
 
 // life opens the journal, works until the crash, and leaves the disk that the crash left.
-func (w *crashWorld) life() {
+func (w *crashWorld) runUntilCrash() {
 	w.next = nil
 	w.left = 1 + w.rng.IntN(15)
 	if w.rng.IntN(4) > 0 {
@@ -292,9 +292,9 @@ func TestCrash(t *testing.T) {
 	for _, seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		mem, _ := crashable(t)
-		w := &crashWorld{t: t, rng: rng, seed: seed, mem: mem, copies: seed%2 == 0}
+		w := &crashWorld{t: t, rng: rng, seed: seed, mem: mem, copyOnWrite: seed%2 == 0}
 		for range 8 + rng.IntN(8) {
-			w.life()
+			w.runUntilCrash()
 		}
 		frames += len(w.frames)
 		refused += w.refused

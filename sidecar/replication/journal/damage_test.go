@@ -56,7 +56,7 @@ func TestBitFlips(t *testing.T) {
 	for seq := uint64(1); seq <= 2; seq++ {
 		b := fileBytes(t, fs, seq)
 		for off := 0; off < len(b); off++ {
-			if dull(&o, frames, o.base(seq)+LSN(off)) && rng.IntN(16) > 0 {
+			if isRepetitive(&o, frames, o.base(seq)+LSN(off)) && rng.IntN(16) > 0 {
 				continue
 			}
 			bit := byte(1) << rng.IntN(8)
@@ -87,7 +87,7 @@ func TestBitFlips(t *testing.T) {
 
 // dull bytes are many and alike, so a sixteenth of them is enough: those that mean nothing, the inside of a header page's zeros,
 // and the inside of long bodies.
-func dull(o *Options, frames []seen, at LSN) bool {
+func isRepetitive(o *Options, frames []seen, at LSN) bool {
 	if off := at % LSN(o.SegmentBytes); off < headerPageBytes {
 		return off >= 128 && off < headerPageBytes-4
 	}
@@ -165,7 +165,7 @@ func TestLostPages(t *testing.T) {
 	}
 }
 
-func TestMissingSegmentIsDamage(t *testing.T) {
+func TestMissingSegmentIsCorruption(t *testing.T) {
 	fs, _ := twoSegments(t)
 	j, _ := mustOpen(t, testOptions(fs))
 	require.NoError(t, j.Close())
@@ -214,7 +214,7 @@ func TestLowestHeader(t *testing.T) {
 }
 
 // TestStartStays: restarts without a frame keep where the log starts, so that its owner can tell that nothing is missing.
-func TestStartStays(t *testing.T) {
+func TestStartIsStableAcrossRestarts(t *testing.T) {
 	fs := vfs.NewMem()
 	j, _ := mustOpen(t, testOptions(fs))
 	mustAppend(t, j, "released")

@@ -127,7 +127,7 @@ func TestFullCopyOnWrite(t *testing.T) {
 }
 
 // TestOpenWritesAgain: what no sync mark covers is not trusted to the page cache of a process that may have died of a failed fsync.
-func TestOpenWritesAgain(t *testing.T) {
+func TestOpenRewritesUnsyncedTail(t *testing.T) {
 	mem := vfs.NewMem()
 	j, _ := mustOpen(t, testOptions(mem))
 	mustAppend(t, j, "synced")

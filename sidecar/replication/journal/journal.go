@@ -135,15 +135,15 @@ type Journal struct {
 	buf    []byte // Append's scratch
 
 	// What a full disk leaves in the middle of a write, until there is space:
-	torn    LSN  // refused frames lie between end and here; nothing is appended before they are gone (void); 0: none
-	leaving bool // a header of ready may be written, which says that cur has ended: nothing more is appended to it
+	torn       LSN  // refused frames lie between end and here; nothing is appended before they are gone (void); 0: none
+	activating bool // a header of ready may be written, which says that cur has ended: nothing more is appended to it
 
-	syncMark        LSN    // a durable frame names it
-	naming, nameNow naming // the oldest that is not durable, and the newest
+	syncMark               LSN       // a durable frame names it
+	oldestMark, newestMark markFrame // the oldest that is not durable, and the newest
 }
 
 // naming is a frame that names a synced end, and where it ends itself.
-type naming struct{ synced, end LSN }
+type markFrame struct{ synced, end LSN }
 
 // Synced returns the LSN below which everything is durable.
 func (j *Journal) Synced() LSN {
@@ -187,7 +187,7 @@ func (j *Journal) Close() error {
 	}
 	j.maint.Lock()
 	defer j.maint.Unlock()
-	if verr := j.void(); err == nil && !errors.Is(verr, ErrNoSpace) {
+	if verr := j.zeroTorn(); err == nil && !errors.Is(verr, ErrNoSpace) {
 		err = verr
 	}
 	j.syncing.Lock()

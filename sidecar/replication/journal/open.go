@@ -76,7 +76,7 @@ func (j *Journal) resume(w *walk) error {
 	if err := j.begin(); err != nil {
 		return err
 	}
-	if j.cur == nil && len(w.young()) > 0 {
+	if j.cur == nil && len(w.uncoveredPlaced()) > 0 {
 		return fmt.Errorf("%w: what was written last needs a new segment before it can be replayed: free %d bytes on the disk, and start again",
 			ErrNoSpace, j.o.SegmentBytes)
 	}
@@ -138,7 +138,7 @@ func (w *walk) harden(s *segmentFile) error {
 
 // hardenPlaced is harden for content in arenas.
 func (w *walk) hardenPlaced() error {
-	for _, f := range w.young() {
+	for _, f := range w.uncoveredPlaced() {
 		p, err := DecodePlaced(f.Body)
 		if err == nil {
 			err = w.o.Arena.Harden(f.Group, f.Replica, p.Placed)
@@ -202,10 +202,10 @@ func (j *Journal) collect(w *walk) error {
 		if len(j.free) < j.o.MaxFree {
 			j.free = append(j.free, name)
 		} else {
-			w.useless = append(w.useless, name)
+			w.obsolete = append(w.obsolete, name)
 		}
 	}
-	for _, name := range w.useless {
+	for _, name := range w.obsolete {
 		if err := j.o.FS.Remove(j.o.path(name)); err != nil {
 			return fmt.Errorf("journal: remove %s: %w", name, err)
 		}

@@ -20,7 +20,7 @@ import (
 func (j *Journal) Prepare() error {
 	j.maint.Lock()
 	defer j.maint.Unlock()
-	if err := j.void(); err != nil {
+	if err := j.zeroTorn(); err != nil {
 		return err
 	}
 	j.mu.Lock()

@@ -94,7 +94,7 @@ func parseSegmentHeader(p []byte) (segmentHeader, bool) {
 }
 
 // belongs returns a *MismatchError if h, which verifies, is not a header of this disk, size and version.
-func (h segmentHeader) belongs(o *Options, file string) error {
+func (h segmentHeader) checkCompatible(o *Options, file string) error {
 	mismatch := func(what string, found, expected any, fix string) error {
 		return &MismatchError{File: file, What: what, Found: fmt.Sprint(found), Expected: fmt.Sprint(expected), Fix: fix}
 	}

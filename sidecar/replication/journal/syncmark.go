@@ -21,10 +21,10 @@ func (w *walk) stop(i int, at LSN, reason string) error {
 	if i+1 < len(w.files) && !w.files[i+1].known() && !w.files[i+1].blank {
 		reason += ", and the end of this segment is unknown because the header of " + w.files[i+1].name + " is invalid"
 	}
-	return w.damage(i, at, reason)
+	return w.corruption(i, at, reason)
 }
 
-func (w *walk) damage(i int, at LSN, reason string) error {
+func (w *walk) corruption(i int, at LSN, reason string) error {
 	s := w.files[i]
 	return &DamageError{
 		File: s.name, Offset: int64(at - w.o.base(s.seq)), LSN: at, SyncedEnd: w.syncMark, Reason: reason,
@@ -62,7 +62,7 @@ func (w *walk) search(s *segmentFile, from LSN) error {
 	defer w.r.close()
 	limit := w.o.frameLimit(s.seq)
 	for at := from; at < limit; {
-		next, err := w.testify(s, at, limit)
+		next, err := w.inspect(s, at, limit)
 		if err != nil {
 			return err
 		}
@@ -72,7 +72,7 @@ func (w *walk) search(s *segmentFile, from LSN) error {
 }
 
 // testify hears what is at the given position, and returns the next one to look at.
-func (w *walk) testify(s *segmentFile, at, limit LSN) (LSN, error) {
+func (w *walk) inspect(s *segmentFile, at, limit LSN) (LSN, error) {
 	if !s.known() {
 		b, err := w.r.bytes(int64(at-w.o.base(s.seq)), frameHeaderBytes)
 		if err == nil {

@@ -6,13 +6,13 @@ import (
 )
 
 // refused is err, after what it has left behind the end of the log is gone, where the disk has space for that.
-func (j *Journal) refused(err error) error {
+func (j *Journal) cleanUpNoSpace(err error) error {
 	if !errors.Is(err, ErrNoSpace) {
 		return err
 	}
 	j.maint.Lock()
 	defer j.maint.Unlock()
-	if verr := j.void(); verr != nil && !errors.Is(verr, ErrNoSpace) {
+	if verr := j.zeroTorn(); verr != nil && !errors.Is(verr, ErrNoSpace) {
 		return verr
 	}
 	return err
@@ -21,7 +21,7 @@ func (j *Journal) refused(err error) error {
 // void writes zeros over what is left of frames that found no space, durably. Some of them may be whole: all of a batch but the last, or one whose
 // rest is what the file had there. The owner was told that they are not in the log, and gives the names of their records to others. So nothing
 // is appended before they are gone: the next frame may be lost with the power, and they with it would not be. j.maint is held.
-func (j *Journal) void() error {
+func (j *Journal) zeroTorn() error {
 	j.mu.Lock()
 	err, s, from, to := j.usable(), j.cur, j.end, j.torn
 	j.mu.Unlock()

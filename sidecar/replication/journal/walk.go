@@ -10,11 +10,11 @@ import (
 
 // walk reads a journal that nobody writes to. It changes nothing.
 type walk struct {
-	o       *Options
-	r       reader         // of one file at a time
-	files   []*segmentFile // ascending, without gap
-	free    []string       // *.free files of the right size
-	useless []string       // *.tmp and *.free files of the wrong size
+	o        *Options
+	r        reader         // of one file at a time
+	files    []*segmentFile // ascending, without gap
+	free     []string       // *.free files of the right size
+	obsolete []string       // *.tmp and *.free files of the wrong size
 
 	frames   int
 	end      LSN    // of the log: the end of the last frame that counts
@@ -36,7 +36,7 @@ func walkLog(o *Options, visit func(Frame) error) (*walk, error) {
 		if err := w.run(visit); err != nil || o.Arena == nil {
 			return w, err
 		}
-		at, err := w.unplaced()
+		at, err := w.firstBadPlaced()
 		if err != nil || at == 0 {
 			return w, err
 		}
@@ -46,8 +46,8 @@ func walkLog(o *Options, visit func(Frame) error) (*walk, error) {
 }
 
 // unplaced returns the first frame that no sync mark covers and whose content in the arena is not what was written; 0 if there is none.
-func (w *walk) unplaced() (LSN, error) {
-	for _, f := range w.young() {
+func (w *walk) firstBadPlaced() (LSN, error) {
+	for _, f := range w.uncoveredPlaced() {
 		p, err := DecodePlaced(f.Body)
 		if err != nil {
 			return 0, err
@@ -60,7 +60,7 @@ func (w *walk) unplaced() (LSN, error) {
 }
 
 // young are the KindPlaced frames above the highest sync mark.
-func (w *walk) young() []Frame {
+func (w *walk) uncoveredPlaced() []Frame {
 	for i, f := range w.placed {
 		if f.LSN >= w.syncMark {
 			return w.placed[i:]
@@ -102,7 +102,7 @@ func list(o *Options) (*walk, error) {
 
 func (w *walk) add(name string) error {
 	if strings.HasSuffix(name, tempSuffix) {
-		w.useless = append(w.useless, name)
+		w.obsolete = append(w.obsolete, name)
 		return nil
 	}
 	if strings.HasSuffix(name, freeSuffix) {
@@ -113,7 +113,7 @@ func (w *walk) add(name string) error {
 		if w.o.isWhole(info) {
 			w.free = append(w.free, name)
 		} else {
-			w.useless = append(w.useless, name)
+			w.obsolete = append(w.obsolete, name)
 		}
 		return nil
 	}
@@ -142,7 +142,7 @@ func (w *walk) readHeaders(s *segmentFile) error {
 	}
 	s.blank = !slices.ContainsFunc(page, func(b byte) bool { return b != 0 })
 	if s.head, s.headOK = parseSegmentHeader(page); s.headOK {
-		if err := s.head.belongs(w.o, s.name); err != nil {
+		if err := s.head.checkCompatible(w.o, s.name); err != nil {
 			return err
 		}
 		s.headOK = s.head.seq == s.seq
@@ -151,7 +151,7 @@ func (w *walk) readHeaders(s *segmentFile) error {
 		return err
 	}
 	tail, ok := parseSegmentHeader(page)
-	s.copyOK = ok && tail.seq == s.seq && tail.belongs(w.o, s.name) == nil
+	s.copyOK = ok && tail.seq == s.seq && tail.checkCompatible(w.o, s.name) == nil
 	if !s.headOK && s.copyOK {
 		s.head = tail
 	}
@@ -184,7 +184,7 @@ func (w *walk) run(visit func(Frame) error) error {
 		limit, followed := w.limit(i)
 		if limit < w.o.firstFrame(s.seq) || limit > w.o.frameLimit(s.seq) {
 			// It verifies, so it is what was written: nothing can be said about the log below it.
-			return w.damage(i+1, w.o.base(s.seq+1), "the header's prevEnd is outside the previous segment")
+			return w.corruption(i+1, w.o.base(s.seq+1), "the header's prevEnd is outside the previous segment")
 		}
 		at, reason, err := w.segment(s, limit, visit)
 		if err != nil {
