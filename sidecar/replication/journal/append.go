@@ -5,16 +5,19 @@ import (
 	"hash/crc32"
 )
 
-// copyBytes is the longest frame that is copied into one buffer and written by one call. Above it, a second pwrite (0.5 us) is
-// cheaper than the copy.
+// copyBytes is the size of the largest frame that is copied into one buffer and written with one
+// system call. For larger frames, a second pwrite (0.5 us) is cheaper than the copy.
 const copyBytes = 32 << 10
 
-// headBytes has room for the fixed part of any body.
+// headBytes is a buffer size that holds the fixed part of any frame body.
 const headBytes = 64
 
-// Append writes a frame whose body is parts, one after the other, and returns the end of the frame. The frame is then in the
-// page cache: it survives this process, and Sync makes it survive the machine. Safe for concurrent use. Errors: *BodyError for
-// a kind that this version does not write or a body that is too long, ErrNoSpace, ErrClosed, and the journal's *FailedError.
+// Append writes a frame whose body is the concatenation of parts and returns the LSN of the frame's
+// end. The frame is then in the page cache, so it survives a process crash; after Sync it also
+// survives a power loss. Append is safe for concurrent use.
+//
+// Append returns a *BodyError for an unsupported kind or an oversized body, ErrNoSpace, ErrClosed,
+// or the journal's *FailedError.
 func (j *Journal) Append(kind Kind, group, replica uint64, parts ...[]byte) (LSN, error) {
 	n := 0
 	for _, p := range parts {
@@ -42,7 +45,7 @@ func (j *Journal) maxBody() int {
 	return int(min(MaxBodyBytes, j.o.SegmentBytes-2*headerPageBytes-frameHeaderBytes))
 }
 
-// tryAppend reports done = false if the frame needs a segment that is not prepared.
+// tryAppend makes one attempt to append a frame. It returns done = false if Prepare must run first.
 func (j *Journal) tryAppend(h frameHeader, parts [][]byte) (end LSN, done bool, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -59,7 +62,8 @@ func (j *Journal) tryAppend(h frameHeader, parts [][]byte) (end LSN, done bool, 
 	return j.end, true, nil
 }
 
-// room makes sure that the current segment has room for so much; false: Prepare has something to do first. j.mu is held.
+// ensureSpace makes sure that the current segment has size bytes free, and activates the prepared
+// segment if necessary. It returns false if Prepare must run first. j.mu must be held.
 func (j *Journal) ensureSpace(size LSN) (bool, error) {
 	if err := j.usable(); err != nil {
 		return false, err
@@ -76,7 +80,7 @@ func (j *Journal) ensureSpace(size LSN) (bool, error) {
 	return true, j.activate()
 }
 
-// named notes that the newest frame names a synced end. j.mu is held.
+// trackSyncMark records the synced end that the newest frame carries. j.mu must be held.
 func (j *Journal) trackSyncMark(n markFrame) {
 	if n.synced <= j.newestMark.synced {
 		return
@@ -87,7 +91,8 @@ func (j *Journal) trackSyncMark(n markFrame) {
 	j.newestMark = n
 }
 
-// advanceSyncMark notes that everything up to j.synced is durable, sync marks included. j.mu is held.
+// advanceSyncMark raises j.syncMark to the synced end carried by tracked frames that are now
+// durable. j.mu must be held.
 func (j *Journal) advanceSyncMark() {
 	for range 2 {
 		if j.oldestMark.synced > j.syncMark && j.oldestMark.end <= j.synced {
@@ -97,14 +102,16 @@ func (j *Journal) advanceSyncMark() {
 	}
 }
 
-// activate makes the prepared segment the current one. j.mu is held.
+// activate makes the prepared segment the current one. j.mu must be held.
 func (j *Journal) activate() error {
 	s := j.ready
 	h := segmentHeader{
 		version: segmentVersion, segmentBytes: uint64(j.o.SegmentBytes), seq: s.seq, generation: s.generation,
 		diskID: j.o.DiskID, prevEnd: j.end, syncedEnd: j.synced,
 	}
-	j.activating = true // what came to cur from here on would not count once one of the headers is there, and the other may find no space
+	// Stop appending to j.cur. Once either header copy is written, recovery ignores later frames in
+	// j.cur, even if writing the other copy fails with ENOSPC.
+	j.activating = true
 	if err := writeHeaders(s.file, h.page(), j.o.SegmentBytes); isNoSpace(err) {
 		return fmt.Errorf("%w: activate %s: %w", ErrNoSpace, s.name, err)
 	} else if err != nil {
@@ -121,8 +128,8 @@ func (j *Journal) activate() error {
 	return nil
 }
 
-// write writes a frame at j.end. Parts that fit beside the header are copied next to it, longer ones are written as they are.
-// j.mu is held.
+// write writes a frame at j.end. Parts that fit in the scratch buffer are copied behind the header;
+// longer parts are written directly. j.mu must be held.
 func (j *Journal) write(h frameHeader, parts [][]byte) error {
 	crc := bodySeed(j.cur.generation, j.end)
 	for _, p := range parts {
@@ -151,7 +158,7 @@ func (j *Journal) write(h frameHeader, parts [][]byte) error {
 	return j.writeAt(buf, off)
 }
 
-// writeAt writes to the current segment, behind the end of the log. j.mu is held.
+// writeAt writes to the current segment, past the end of the log. j.mu must be held.
 func (j *Journal) writeAt(p []byte, off int64) error {
 	if len(p) == 0 {
 		return nil
@@ -169,7 +176,8 @@ func (j *Journal) writeAt(p []byte, off int64) error {
 	return nil
 }
 
-// AppendPayload appends a KindPayload frame. It does not copy a long record and allocates nothing.
+// AppendPayload appends a KindPayload or KindPlaced frame. It does not copy a long record, and it
+// does not allocate for a KindPayload frame.
 func (j *Journal) AppendPayload(group, replica uint64, p Payload) (LSN, error) {
 	head := j.heads.Get().(*[headBytes]byte)
 	defer j.heads.Put(head)

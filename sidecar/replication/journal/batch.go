@@ -4,14 +4,14 @@ import (
 	"hash/crc32"
 )
 
-// Piece is a frame of AppendAll.
+// Piece describes one frame for AppendAll.
 type Piece struct {
 	Kind  Kind
-	Parts [][]byte // of its body
-	At    LSN      // where it was written: AppendAll says it
+	Parts [][]byte // concatenated to form the body
+	At    LSN      // position of the frame; set by AppendAll
 }
 
-// Bytes is what the frame occupies.
+// Bytes returns the space that the frame occupies in a segment.
 func (p Piece) Bytes() int {
 	n := 0
 	for _, part := range p.Parts {
@@ -20,11 +20,12 @@ func (p Piece) Bytes() int {
 	return int(frameBytes(n))
 }
 
-// BatchBytes of frames are written with one call by AppendAll, at most.
+// BatchBytes is the maximum number of bytes that AppendAll combines into one write.
 const BatchBytes = copyBytes
 
-// AppendAll is Append for each of the frames, one after the other, and returns the end of the last. Small ones are written with one call,
-// and then no frame of anybody else is between them. After an error, some of the first ones may be in the log.
+// AppendAll appends the frames in order and returns the end of the last one. Small frames are
+// combined into one write, and frames of other callers never come between the frames of one write.
+// After an error, a prefix of the frames may be in the log.
 func (j *Journal) AppendAll(group, replica uint64, pieces []Piece) (end LSN, err error) {
 	for len(pieces) > 0 {
 		n, bytes := 0, 0
@@ -34,7 +35,7 @@ func (j *Journal) AppendAll(group, replica uint64, pieces []Piece) (end LSN, err
 		}
 		if n > 1 {
 			end, err = j.appendBatch(group, replica, pieces[:n], LSN(bytes))
-		} else { // alone, or too long, or of a kind that Append refuses
+		} else { // a single frame, a large frame, or a kind that Append rejects
 			n = 1
 			end, err = j.Append(pieces[0].Kind, group, replica, pieces[0].Parts...)
 		}
@@ -63,7 +64,7 @@ func (j *Journal) appendBatch(group, replica uint64, pieces []Piece, size LSN) (
 	}
 }
 
-// tryBatch is tryAppend for several frames.
+// tryBatch is like tryAppend, but writes multiple frames at once.
 func (j *Journal) tryBatch(group, replica uint64, pieces []Piece, size LSN) (end LSN, done bool, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -82,7 +83,7 @@ func (j *Journal) tryBatch(group, replica uint64, pieces []Piece, size LSN) (end
 		}
 		h.encode(buf[from:], j.cur.generation, at)
 		whole := from + int(frameBytes(int(h.bodyBytes)))
-		clear(buf[len(buf):whole]) // up to the next frame: not what another one has left here
+		clear(buf[len(buf):whole]) // zero the padding, which may hold stale bytes
 		buf = buf[:whole]
 		at = j.end + LSN(whole)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// randomPieces are frames of which most are small.
+// randomPieces returns random frames, most of them small, and their bodies.
 func randomPieces(rng *rand.Rand) (pieces []Piece, want []string) {
 	for range 1 + rng.IntN(12) {
 		n := rng.IntN(300)
@@ -31,7 +31,8 @@ func randomPieces(rng *rand.Rand) (pieces []Piece, want []string) {
 	return pieces, want
 }
 
-// TestAppendAllIsAppend: the same log comes out, over ends of segments and segments that are used again, whoever else appends between.
+// TestAppendAllMatchesAppend checks that AppendAll produces the same log as repeated Append calls,
+// across segment boundaries and with other appends interleaved.
 func TestAppendAllMatchesAppend(t *testing.T) {
 	longtest.Skip(t)
 	for seed := range uint64(20) {
@@ -70,7 +71,7 @@ func TestAppendAllMatchesAppend(t *testing.T) {
 	}
 }
 
-// TestAppendAllWritesOnce: small frames are one call.
+// TestAppendAllWritesOnce checks that small frames are combined into one write call.
 func TestAppendAllWritesOnce(t *testing.T) {
 	writes := 0
 	fs := &faultFS{vfs.NewMem(), func(op, _ string, _ int) (int, error) {
@@ -93,11 +94,14 @@ func TestAppendAllWritesOnce(t *testing.T) {
 	require.Equal(t, end+64, j.End(), "the frames before the invalid one were appended")
 }
 
-// TestTornBatch: a write that a failure cuts off leaves the first frames, whole, or none.
+// TestTornBatch checks that a batch write that fails partway leaves a prefix of complete frames.
 func TestTornBatch(t *testing.T) {
-	full := func(n int) [][]byte { return [][]byte{[]byte(strings.Repeat("x", n))} } // what is not written is zero here
+	// Use nonzero bodies, because the unwritten part of the file reads as zeros.
+	full := func(n int) [][]byte { return [][]byte{[]byte(strings.Repeat("x", n))} }
 	pieces := []Piece{{Kind: KindPayload, Parts: full(200)}, {Kind: KindBinding, Parts: full(40)}, {Kind: KindHardState, Parts: full(24)}}
-	ends := []int{264, 320 + 104, 448 + 88} // of the bodies: frames begin at multiples of 64, and a header has 64 bytes
+	// ends holds the end offset of each body. Frames start at multiples of 64 and have a 64-byte
+	// header.
+	ends := []int{264, 320 + 104, 448 + 88}
 	for cut := 0; cut < 576; cut += 8 {
 		armed := false
 		mem := vfs.NewMem()

@@ -17,8 +17,10 @@ func benchJournal(b testing.TB) *Journal {
 	return j
 }
 
-// BenchmarkAppendPayload appends records, releases segments every 8 MiB, and with sync= syncs every so many records:
-// go test -bench . -run ^$ ./sidecar/replication/journal
+// BenchmarkAppendPayload appends records and releases segments every 8 MiB. The sync=N variants
+// sync after every N records. Run it with:
+//
+//	go test -bench . -run ^$ ./sidecar/replication/journal
 func BenchmarkAppendPayload(b *testing.B) {
 	for _, c := range []struct{ size, sync int }{{4 << 10, 0}, {4 << 10, 1}, {4 << 10, 16}, {64 << 10, 0}, {1 << 20, 0}, {1 << 20, 1}} {
 		b.Run(fmt.Sprintf("%dKiB/sync=%d", c.size>>10, c.sync), func(b *testing.B) {

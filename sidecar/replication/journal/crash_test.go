@@ -22,31 +22,32 @@ var (
 
 var errCrash = errors.New("crash")
 
-// crashWorld is a journal on a disk that stops at a random operation, and what the journal owes.
+// crashWorld runs a journal on a disk that crashes at a random operation, and tracks which frames
+// must survive.
 type crashWorld struct {
 	t    testing.TB
 	rng  *rand.Rand
 	seed uint64
 
-	mem  *vfs.MemFS // the disk now
-	next *vfs.MemFS // the disk after the crash, once it has happened
-	left int        // operations until the crash
+	mem  *vfs.MemFS // the current disk
+	next *vfs.MemFS // the disk image after the crash; nil until then
+	left int        // operations left until the crash
 	log  []string
 
-	full        int  // so many operations find no space
-	copyOnWrite bool // the file system takes new space for what is written over
-	refused     int  // frames that found none
+	full        int  // number of upcoming operations that may fail with ENOSPC
+	copyOnWrite bool // overwrites need free space, too
+	refused     int  // number of frames rejected with ENOSPC
 
 	j        *Journal
-	frames   []seen // appended and not known lost; lsn 0: its Append crashed
-	ghost    *seen  // refused, and the disk had no space to make it void: what a crash finds behind all others
-	ghostAt  int    // in frames
-	durable  int    // so many of them are promised
+	frames   []seen // frames appended and not known to be lost; lsn is 0 if Append crashed
+	ghost    *seen  // a rejected frame that could not be zeroed; recovery may find it last
+	ghostAt  int    // index in frames at which ghost would appear
+	durable  int    // number of frames that must survive a crash
 	released LSN
 }
 
-// before counts down to the crash. A power cut loses any of what was not synced; a death of the process loses nothing of it,
-// but leaves it unsynced.
+// before is the faultFS hook that counts down to the crash. A power cut may lose any unsynced data.
+// A process crash loses nothing, but leaves the data unsynced.
 func (w *crashWorld) before(op, name string, size int) (int, error) {
 	if w.next != nil {
 		return 0, errCrash
@@ -68,7 +69,7 @@ func (w *crashWorld) before(op, name string, size int) (int, error) {
 	return n, errCrash
 }
 
-// space refuses what a full disk refuses, after a part of it.
+// space simulates a full disk by failing operations with ENOSPC, sometimes after a partial write.
 func (w *crashWorld) space(op, name string, size int) (int, error) {
 	if w.full == 0 && w.rng.IntN(100) == 0 {
 		w.full = 1 + w.rng.IntN(30)
@@ -108,7 +109,8 @@ func (w *crashWorld) options() Options {
 	return o
 }
 
-// life opens the journal, works until the crash, and leaves the disk that the crash left.
+// runUntilCrash opens the journal, runs random operations until the crash, and then switches to the
+// disk image that the crash left.
 func (w *crashWorld) runUntilCrash() {
 	w.next = nil
 	w.left = 1 + w.rng.IntN(15)
@@ -159,7 +161,7 @@ func (w *crashWorld) open() bool {
 	return true
 }
 
-// compare holds what a walk has visited against the promises.
+// compare checks the frames that recovery visited against the frames that must survive.
 func (w *crashWorld) compare(visited []seen) {
 	w.t.Helper()
 	first := 0
@@ -233,7 +235,8 @@ func (w *crashWorld) append() {
 		size = 4096 + PayloadHeaderBytes
 	}
 	body := make([]byte, size)
-	for i := range body[:size-w.rng.IntN(2)*w.rng.IntN(size+1)] { // what ends with zeros may be whole before it is written to its end
+	// Leave trailing zeros in some bodies: such a frame can be valid after a partial write.
+	for i := range body[:size-w.rng.IntN(2)*w.rng.IntN(size+1)] {
 		body[i] = byte(w.rng.Uint32())
 	}
 	f := seen{kind: KindPayload, group: w.rng.Uint64N(3), replica: w.rng.Uint64N(3), body: string(body)}
@@ -247,13 +250,16 @@ func (w *crashWorld) append() {
 	} else if w.next == nil {
 		w.frames = w.frames[:last]
 		w.refused++
-		if w.j.torn != 0 && !strings.Contains(err.Error(), "void the end") { // else it was not written, because an earlier one is still there
+		// A "void the end" error means that an earlier torn frame blocked the write, so this frame
+		// never reached the disk.
+		if w.j.torn != 0 && !strings.Contains(err.Error(), "void the end") {
 			w.ghost, w.ghostAt = &f, last
 		}
 	}
 }
 
-// survived reports whether a call succeeded; the only other outcomes are a full disk and the crash, and then nothing else may succeed.
+// survived reports whether a call succeeded. The only failures allowed are ENOSPC and the crash,
+// and after the crash every further call must fail.
 func (w *crashWorld) survived(what string, err error) bool {
 	w.t.Helper()
 	w.logf("%s: %v", what, err)
@@ -276,9 +282,12 @@ func (w *crashWorld) survived(what string, err error) bool {
 	return false
 }
 
-// TestCrash: rules 1 to 11 of the outline above type Journal, at random. Planted and seen to fail: CRCs without seed or without
-// generation, a prevEnd that is ignored or too high, a sync of the current segment only, a synced end ahead of the sync, a log
-// that goes on behind a tear, an Open that syncs nothing, names without a directory sync, a refused frame that is not made void.
+// TestCrash checks rules 1 to 11 of the Journal comment with random operations and crashes.
+//
+// The test is known to catch these bugs: CRCs without a seed or without the generation, a prevEnd
+// that is ignored or too high, syncing only the current segment, publishing the synced end before
+// the sync, appending after a torn write, an Open that syncs nothing, a missing directory sync, and
+// a rejected frame that is not zeroed.
 func TestCrash(t *testing.T) {
 	longtest.Skip(t)
 	seeds := []uint64{*crashSeed}

@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// twoSegments makes a journal of two segments with several batches in each, and returns its disk and frames.
+// twoSegments creates a journal of two segments with multiple synced batches in each, and returns
+// its disk and frames.
 func twoSegments(t testing.TB) (*vfs.MemFS, []seen) {
 	fs := vfs.NewMem()
 	j, _ := mustOpen(t, testOptions(fs))
@@ -44,8 +45,9 @@ func fileBytes(t testing.TB, fs *vfs.MemFS, seq uint64) []byte {
 	return b
 }
 
-// TestBitFlips flips a bit in every byte of a synced journal: damage where a later frame or header says that the byte
-// was synced, the end of the log elsewhere, no difference where the byte means nothing.
+// TestBitFlips flips a bit in each byte of a synced journal. Scan must report corruption if a later
+// frame or header proves that the byte was synced, and must otherwise end the log there. Flips in
+// unused bytes must have no effect.
 func TestBitFlips(t *testing.T) {
 	longtest.Skip(t)
 	fs, frames := twoSegments(t)
@@ -85,8 +87,9 @@ func TestBitFlips(t *testing.T) {
 	}
 }
 
-// dull bytes are many and alike, so a sixteenth of them is enough: those that mean nothing, the inside of a header page's zeros,
-// and the inside of long bodies.
+// isRepetitive reports whether the byte at the given position is unused, in the zero padding of a
+// header page, or in the middle of a long body. Such bytes all behave alike, so TestBitFlips
+// samples one in 16.
 func isRepetitive(o *Options, frames []seen, at LSN) bool {
 	if off := at % LSN(o.SegmentBytes); off < headerPageBytes {
 		return off >= 128 && off < headerPageBytes-4
@@ -99,7 +102,8 @@ func isRepetitive(o *Options, frames []seen, at LSN) bool {
 	return true
 }
 
-// expectFlip returns how many frames are visited, and the LSN of the damage, 0 for none.
+// expectFlip returns the number of frames that Scan must visit after a bit flip at the given
+// position, and the LSN of the reported corruption (0 for none).
 func expectFlip(o *Options, frames []seen, at LSN) (int, LSN) {
 	bad, hit := LSN(0), -1
 	for i, f := range frames {
@@ -119,7 +123,8 @@ func expectFlip(o *Options, frames []seen, at LSN) (int, LSN) {
 		if f.lsn < bad {
 			count++
 		}
-		// A first header that does not verify has no sync mark, but here its segment's frames always say more.
+		// An invalid segment header provides no sync mark, but in this journal the segment's frames
+		// always carry a higher one.
 		if i != hit {
 			syncMark = max(syncMark, f.synced)
 		}
@@ -130,7 +135,8 @@ func expectFlip(o *Options, frames []seen, at LSN) (int, LSN) {
 	return count, 0
 }
 
-// TestLostPages replaces whole pages: with zeros, with the page before, with what the file had in another place.
+// TestLostPages replaces whole pages of a segment with zeros or with other pages of the same file,
+// and checks that losing synced frames is reported as corruption.
 func TestLostPages(t *testing.T) {
 	fs, frames := twoSegments(t)
 	o := testOptions(fs)
@@ -177,7 +183,9 @@ func TestMissingSegmentIsCorruption(t *testing.T) {
 	require.Contains(t, err.Error(), "the file is missing")
 }
 
-// TestBothHeadersLost: the generation is gone, but what the frames say cannot be of an earlier life.
+// TestBothHeadersLost checks that corruption is detected even if both header copies, and thus the
+// generation, are lost. The sync marks in the frames are too high to come from an earlier use of
+// the file.
 func TestBothHeadersLost(t *testing.T) {
 	fs, _ := twoSegments(t)
 	b := fileBytes(t, fs, 2)
@@ -189,7 +197,8 @@ func TestBothHeadersLost(t *testing.T) {
 	require.Contains(t, err.Error(), segmentName(2))
 }
 
-// TestLowestHeader: the lowest segment's header was synced before the one below it went, so there is no torn one.
+// TestLowestHeader checks that an invalid header in the lowest segment is reported as corruption.
+// The header cannot be torn, because it was synced before the previous segment was released.
 func TestLowestHeader(t *testing.T) {
 	fs := vfs.NewMem()
 	j, _ := mustOpen(t, testOptions(fs))
@@ -213,7 +222,8 @@ func TestLowestHeader(t *testing.T) {
 	require.ErrorAs(t, err, &damage)
 }
 
-// TestStartStays: restarts without a frame keep where the log starts, so that its owner can tell that nothing is missing.
+// TestStartIsStableAcrossRestarts checks that restarts without new frames do not change Start,
+// which the caller uses to verify that no frames are missing.
 func TestStartIsStableAcrossRestarts(t *testing.T) {
 	fs := vfs.NewMem()
 	j, _ := mustOpen(t, testOptions(fs))
@@ -266,7 +276,8 @@ func TestMismatch(t *testing.T) {
 	}
 }
 
-// TestNewerFrame: a frame that verifies is never skipped because this version does not know it.
+// TestNewerFrame checks that a valid frame in an unknown format causes an error and is never
+// skipped.
 func TestNewerFrame(t *testing.T) {
 	for what, h := range map[string]frameHeader{
 		"frame version is 2":  {version: 2, kind: KindPayload},

@@ -1,15 +1,31 @@
-// Package journal is the log of a disk directory: one sequence of frames that all replicas in the directory share, so that
-// everything which arrives during one fdatasync shares the next.
+// Package journal implements the write-ahead log of a disk directory. All replicas in the directory
+// share one journal, so that all writes that arrive during one fdatasync share the next.
 //
-// It promises: what was appended before a Sync that returned nil is visited by the next Open, in order, until it is released;
-// what is visited is what was appended, a prefix of it; and if bytes that were known to be synced have changed, Open says so
-// instead of a shorter log. It does not know what frames mean, beyond the layout of their bodies: which Raft log they make,
-// and which of them are superseded, is the caller's.
+// Terms:
+//   - A frame is one checksummed entry of the log.
+//   - A segment is one fixed-size file of frames.
+//   - An LSN (log sequence number) is a byte position in the log.
+//   - The generation is a random number that identifies one use of a segment file and seeds its
+//     checksums.
+//   - The synced end is the LSN below which the log is durable.
+//   - A sync mark is a synced end that is recorded in a later frame or segment header. It lets
+//     recovery distinguish corruption from a torn write.
+//   - A placed frame holds a record whose large content was written directly to the replica's
+//     arena.
 //
-// The package starts no goroutine, reads no clock, and reaches the disk through Options.FS alone. The caller locks the
-// directory against other processes.
+// The journal guarantees that the next Open visits, in order, every frame that was appended before
+// a successful Sync and has not been released. The visited frames are always a prefix of the
+// appended frames. If bytes that are known to have been synced have changed, Open reports
+// corruption instead of returning a shorter log.
 //
-// Lock order: Journal.maint before Journal.mu, Journal.syncing before Journal.mu; Close takes maint before syncing.
+// The package knows only the layout of frame bodies. The caller decides which Raft log the frames
+// form and which frames are superseded.
 //
-// FORMAT.md is the layout of the files; the outline above type Journal is why it survives crashes.
+// The package starts no goroutines, reads no clock, and accesses the disk only through Options.FS.
+// The caller must lock the directory against other processes.
+//
+// Lock order: Journal.maint before Journal.mu, and Journal.syncing before Journal.mu. Close takes
+// maint before syncing.
+//
+// FORMAT.md specifies the file layout. The comment on [Journal] explains crash safety.
 package journal

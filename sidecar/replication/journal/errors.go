@@ -5,17 +5,19 @@ import (
 	"fmt"
 )
 
-// ErrNoSpace: the disk (or quota) has no room for the next segment, or for a frame, where the file system writes over a file's blocks by taking
-// new ones. Nothing was added to the log, and nothing is poisoned: the same call may be tried again after Release, or after space was made.
+// ErrNoSpace means that the disk or quota has no free space for the next segment or, on a
+// copy-on-write file system, for a frame. Nothing was added to the log and the journal remains
+// usable: the call may be retried after Release or after space was freed.
 var ErrNoSpace = errors.New("journal: no space on the disk")
 
-// ErrClosed: the journal was closed.
+// ErrClosed is returned by calls on a closed journal.
 var ErrClosed = errors.New("journal: closed")
 
-// FailedError is the first failed write or sync of a journal. It is final: every later call returns the same *FailedError,
-// because after a failed fsync nobody knows what the disk holds, and a second one may answer success while the data is gone.
+// FailedError describes the first failed write or sync of a journal. The failure is permanent, and
+// every later call returns the same *FailedError. After a failed fsync the disk contents are
+// unknown, and a second fsync may report success although the data is lost.
 type FailedError struct {
-	Op   string // what was tried: "append", "sync", "prepare", "release", ...
+	Op   string // the failed operation: "append", "sync", "prepare", "release", ...
 	File string
 	Err  error
 }
@@ -26,12 +28,13 @@ func (e *FailedError) Error() string {
 
 func (e *FailedError) Unwrap() error { return e.Err }
 
-// DamageError: bytes that were known to be synced do not verify. This copy must not vote or be served any more.
+// DamageError reports corruption: bytes that are known to have been synced fail verification. The
+// affected replicas must no longer vote or serve data.
 type DamageError struct {
 	File      string
-	Offset    int64  // in File
-	LSN       LSN    // of the first frame (or segment header) that does not verify
-	SyncedEnd LSN    // the highest synced end that a valid frame or header names; above LSN
+	Offset    int64  // offset in File
+	LSN       LSN    // position of the first invalid frame or segment header
+	SyncedEnd LSN    // highest sync mark found; greater than LSN
 	Reason    string // what is wrong with the bytes at Offset
 }
 
@@ -40,7 +43,8 @@ func (e *DamageError) Error() string {
 		"this replica cannot be trusted: rebuild it from its peers", e.File, e.Offset, e.LSN, e.Reason, e.SyncedEnd)
 }
 
-// MismatchError: a file verifies, but does not belong here, or was written by a newer version.
+// MismatchError reports a file that has valid checksums but belongs to another journal or was
+// written by a newer version.
 type MismatchError struct {
 	File     string
 	What     string // "disk ID", "segment bytes", "segment version", "frame kind", ...
@@ -55,7 +59,7 @@ func (e *MismatchError) Error() string {
 
 const reservedNotZero = "reserved bytes are not zero"
 
-// BodyError: a body does not decode as its kind.
+// BodyError reports a frame body that is not valid for its kind.
 type BodyError struct {
 	Kind   Kind
 	Length int

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestFailureIsFinal: after one failed operation of the disk, every call returns that failure.
+// TestFailureIsFinal checks that after one failed disk operation every call returns the same error.
 func TestFailureIsFinal(t *testing.T) {
 	for _, op := range []string{"write", "sync", "create", "rename", "remove"} {
 		t.Run(op, func(t *testing.T) {
@@ -52,7 +52,7 @@ func TestFailureIsFinal(t *testing.T) {
 	}
 }
 
-// TestNoSpace: a full disk refuses frames that need a new segment, and nothing else.
+// TestNoSpace checks that a full disk rejects only the frames that need a new segment.
 func TestNoSpace(t *testing.T) {
 	full := false
 	mem := vfs.NewMem()
@@ -91,7 +91,8 @@ func TestNoSpace(t *testing.T) {
 	require.Len(t, frames, n+1)
 }
 
-// TestFullCopyOnWrite: a full file system that writes nothing over in its place, and renames nothing, refuses frames and gives back segments.
+// TestFullCopyOnWrite checks the journal on a full copy-on-write file system, where overwrites and
+// renames fail. Append must return ErrNoSpace, and Release must still delete segments.
 func TestFullCopyOnWrite(t *testing.T) {
 	full := false
 	mem := vfs.NewMem()
@@ -109,7 +110,8 @@ func TestFullCopyOnWrite(t *testing.T) {
 	end := mustSync(t, j)
 	full = true
 	for range 3 {
-		_, err := j.Append(KindPayload, 1, 1, make([]byte, 5000)) // half of it is whole: the rest is zeros
+		// Writing half of this frame already makes it valid, because the rest is zeros.
+		_, err := j.Append(KindPayload, 1, 1, make([]byte, 5000))
 		require.ErrorIs(t, err, ErrNoSpace)
 	}
 	require.Equal(t, end, mustSync(t, j))
@@ -126,7 +128,8 @@ func TestFullCopyOnWrite(t *testing.T) {
 	require.Equal(t, "space again", frames[len(frames)-1].body)
 }
 
-// TestOpenWritesAgain: what no sync mark covers is not trusted to the page cache of a process that may have died of a failed fsync.
+// TestOpenRewritesUnsyncedTail checks that Open rewrites all data above the highest sync mark. The
+// page cache cannot be trusted, because the previous process may have exited after a failed fsync.
 func TestOpenRewritesUnsyncedTail(t *testing.T) {
 	mem := vfs.NewMem()
 	j, _ := mustOpen(t, testOptions(mem))
@@ -146,8 +149,8 @@ func TestOpenRewritesUnsyncedTail(t *testing.T) {
 	require.Equal(t, int(frames[2].end-frames[1].lsn), written)
 }
 
-// TestRefusedBatch: of frames that were refused together, some may have reached the file whole. None of them follows the next frame, where that
-// ends as the first of them did.
+// TestRefusedBatch checks that frames of a batch rejected with ENOSPC never reappear. Some of them
+// may have been written completely, and the next frame may end exactly where one of them starts.
 func TestRefusedBatch(t *testing.T) {
 	full := 0
 	mem := vfs.NewMem()
@@ -160,7 +163,7 @@ func TestRefusedBatch(t *testing.T) {
 	}}
 	j, _ := mustOpen(t, testOptions(fs))
 	piece := func(b string) Piece { return Piece{Kind: KindEntry, Parts: [][]byte{[]byte(b)}} }
-	for _, most := range []int{1, 2} { // the second time there is no space for zeros either, at first
+	for _, most := range []int{1, 2} { // the second time, zeroing the torn frames also fails once
 		full = most
 		_, err := j.AppendAll(7, 8, []Piece{piece("one"), piece("two"), piece("three"), piece("four")})
 		require.ErrorIs(t, err, ErrNoSpace)

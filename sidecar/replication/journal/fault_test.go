@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// faultFS calls before ahead of each operation that changes the disk. An error of before is the operation's; for a write,
-// the first n bytes reach the file all the same.
+// faultFS calls the before hook ahead of each operation that modifies the disk. If the hook returns
+// an error, the operation fails with that error; a failed write still writes its first n bytes.
 type faultFS struct {
 	vfs.FS
 	before func(op, name string, size int) (n int, err error)
@@ -100,7 +100,7 @@ const testDir = "j"
 
 var testDisk = [16]byte{0xd1, 0x5c, 15: 0x01}
 
-// chacha is a source of generations that a seed repeats.
+// chacha returns a deterministic random source for segment generations.
 func chacha(seed uint64) io.Reader {
 	var key [32]byte
 	key[0], key[1], key[2] = byte(seed), byte(seed>>8), byte(seed>>16)
@@ -114,7 +114,7 @@ func testOptions(fs vfs.FS) Options {
 	}
 }
 
-// seen is a frame that was visited or appended, with a body of its own.
+// seen describes a visited or appended frame and owns its body.
 type seen struct {
 	lsn, end, synced LSN
 	kind             Kind

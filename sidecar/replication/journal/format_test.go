@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestGoldenSegment holds FORMAT.md: a reader that knows nothing but it must find these bytes.
+// TestGoldenSegment compares a segment with golden bytes that follow FORMAT.md.
 func TestGoldenSegment(t *testing.T) {
 	fs := vfs.NewMem()
 	o := testOptions(fs)
@@ -36,7 +36,7 @@ func TestGoldenSegment(t *testing.T) {
 	require.Equal(t, b[:4096], h.page())
 }
 
-// Checked once against a reader written in Python from FORMAT.md alone.
+// These golden bytes were verified with an independent reader based only on FORMAT.md.
 const (
 	goldenHeader = "524d524a53454731010000000000000000000100000000000100000000000000" +
 		"6ae6783f4fbde91bd15c00000000000000000000000000010000000000000000" +

@@ -5,7 +5,7 @@ import (
 	"hash/crc32"
 )
 
-// The layout of a frame; FORMAT.md is the table.
+// These constants define the frame layout; see FORMAT.md.
 const (
 	frameAlign       = 64
 	frameHeaderBytes = 64
@@ -13,7 +13,8 @@ const (
 	frameVersion     = 1
 )
 
-// MaxBodyBytes is the longest body of a frame: a record of 1 MiB with its header, and room to grow.
+// MaxBodyBytes is the maximum size of a frame body. It fits a 1 MiB record with its header and
+// leaves headroom.
 const MaxBodyBytes = 2 << 20
 
 // LSN is a position in the log: segment number * SegmentBytes + offset in the segment's file.
@@ -22,12 +23,12 @@ type LSN uint64
 // Frame is one frame of the log.
 type Frame struct {
 	LSN       LSN
-	End       LSN // where a next frame of the same segment would start
+	End       LSN // where the next frame in the same segment would start
 	Kind      Kind
 	Group     uint64
 	Replica   uint64
-	SyncedEnd LSN    // everything below was known to be synced when this frame was written
-	Body      []byte // belongs to the reader: valid only during visit
+	SyncedEnd LSN    // the log was durable below this LSN when the frame was written
+	Body      []byte // borrowed; valid only during the visit callback
 }
 
 type frameHeader struct {
@@ -39,17 +40,18 @@ type frameHeader struct {
 	group     uint64
 	replica   uint64
 	syncedEnd LSN
-	reserved  bool // found: a reserved byte is not zero
+	reserved  bool // set by the parser if a reserved byte is not zero
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// frameBytes is what a frame of n body bytes occupies.
+// frameBytes returns the space that a frame with an n-byte body occupies, including padding.
 func frameBytes(n int) int64 {
 	return (frameHeaderBytes + int64(n) + frameAlign - 1) &^ (frameAlign - 1)
 }
 
-// seed is the CRC-32C of a and b. The table is walked by hand: crc32.Update would move the 16 bytes to the heap.
+// seed returns the CRC-32C of a and b. It uses the table directly because crc32.Update would make
+// the 16 bytes escape to the heap.
 func seed(a, b uint64) uint32 {
 	crc := ^uint32(0)
 	for range 8 {
@@ -63,12 +65,13 @@ func seed(a, b uint64) uint32 {
 	return ^crc
 }
 
-// headerSeed and bodySeed name the same position in different orders: CRCs are linear, so with one order a pair of
-// generations that collides for the header would collide for the body too.
+// headerSeed and bodySeed hash the same generation and position in opposite orders. CRCs are
+// linear, so with a single order two generations that collide for the header would also collide for
+// the body.
 func headerSeed(generation uint64, at LSN) uint32 { return seed(generation, uint64(at)) }
 func bodySeed(generation uint64, at LSN) uint32   { return seed(uint64(at), generation) }
 
-// encode fills dst[:frameHeaderBytes] for a frame at the given position.
+// encode writes the header of a frame at the given position into dst[:frameHeaderBytes].
 func (h frameHeader) encode(dst []byte, generation uint64, at LSN) {
 	le := binary.LittleEndian
 	clear(dst[:frameHeaderBytes])
@@ -84,7 +87,8 @@ func (h frameHeader) encode(dst []byte, generation uint64, at LSN) {
 	le.PutUint32(dst[4:], crc32.Update(headerSeed(generation, at), castagnoli, dst[8:frameHeaderBytes]))
 }
 
-// parseFrameHeader reads the fields without verifying them; false if b does not start with a frame's magic.
+// parseFrameHeader decodes a frame header without verifying its checksum. It returns false if b
+// does not start with the frame magic.
 func parseFrameHeader(b []byte) (frameHeader, bool) {
 	le := binary.LittleEndian
 	if len(b) < frameHeaderBytes || le.Uint32(b) != frameMagic {

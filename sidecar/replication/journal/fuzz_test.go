@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A body that decodes must encode to the same bytes: there is one encoding of each value.
+// FuzzDecodePayload checks that a body that decodes re-encodes to the same bytes, because each
+// value has exactly one encoding.
 
 func FuzzDecodePayload(f *testing.F) {
 	f.Add(Payload{Epoch: 1, Incarnation: 2, Seq: 3, Record: []byte("record")}.AppendTo(nil))
@@ -67,7 +68,8 @@ func FuzzParseSegmentHeader(f *testing.F) {
 	})
 }
 
-// FuzzScan overwrites a part of a journal: what is visited stays a prefix of what was written.
+// FuzzScan overwrites part of a journal and checks that the visited frames are still a prefix of
+// the written frames.
 func FuzzScan(f *testing.F) {
 	f.Add(uint32(0), []byte("xx"))
 	f.Add(uint32(4096), []byte{1})
@@ -90,7 +92,8 @@ func FuzzScan(f *testing.F) {
 	})
 }
 
-// FuzzFrame puts arbitrary bytes where a frame should be: nothing verifies that was not written there.
+// FuzzFrame puts arbitrary bytes at the position of the first frame and checks that Scan never
+// accepts them as a frame.
 func FuzzFrame(f *testing.F) {
 	h := frameHeader{version: frameVersion, kind: KindHardState, bodyBytes: 3}
 	valid := make([]byte, frameHeaderBytes)

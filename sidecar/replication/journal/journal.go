@@ -10,27 +10,29 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Options of a journal.
+// Options configures a journal.
 type Options struct {
-	// FS must allow SyncData of a file during WriteAt of the same file: vfs.Default and vfs.MemFS do, vfs.WithDiskHealthChecks
-	// panics.
+	// FS must allow SyncData concurrently with WriteAt on the same file. vfs.Default and vfs.MemFS
+	// do; vfs.WithDiskHealthChecks panics.
 	FS           vfs.FS
-	Dir          string   // made if it does not exist; the caller holds the lock that keeps other processes out of it
-	DiskID       [16]byte // of the disk directory; files with another one are refused
+	Dir          string   // created if missing; the caller must lock it against other processes
+	DiskID       [16]byte // ID of the disk directory; files with another ID are rejected
 	SegmentBytes int64    // a multiple of 4096, at least 64 KiB; 0 means 16 MiB
-	MaxFree      int      // segment files that Release keeps for reuse; 0 means 4, less means none
-	Arena        Arena    // of the replicas that have KindPlaced frames; nil: their content is taken for good
+	MaxFree      int      // segment files that Release keeps for reuse; 0 means 4, negative means none
+	Arena        Arena    // verifies the content of KindPlaced frames; nil skips verification
 	Rand         io.Reader
-	Logger       *slog.Logger // nil discards
+	Logger       *slog.Logger // nil disables logging
 }
 
-// Arena is where the content of KindPlaced frames is.
+// Arena gives recovery access to the content that KindPlaced frames reference.
 type Arena interface {
-	// Verify tells whether the content is what was written.
+	// Verify reports whether the content in the arena matches the checksums in placed.
 	Verify(group, replica uint64, placed []Placement) (bool, error)
-	// Harden makes content durable that verifies: whoever wrote it may have died before it could, or of a sync that failed.
+	// Harden makes verified content durable. The previous process may have crashed before syncing
+	// the content, or exited because the sync failed.
 	Harden(group, replica uint64, placed []Placement) error
-	// Again is called when visit forgets everything, because the log turned out shorter: its frames will be visited again.
+	// Again is called when the log turns out to be shorter than what was visited. The caller must
+	// discard all visited frames, because recovery visits the log again from the start.
 	Again()
 }
 
@@ -60,89 +62,115 @@ func (o *Options) firstFrame(seq uint64) LSN   { return o.base(seq) + headerPage
 func (o *Options) frameLimit(seq uint64) LSN   { return o.base(seq+1) - headerPageBytes }
 func (o *Options) isWhole(f vfs.FileInfo) bool { return f.Size() == o.SegmentBytes }
 
-// Journal is the log of a disk directory.
+// Journal is the write-ahead log of a disk directory.
 //
-// # One frame
+// # Writing a frame
 //
-//  1. Append takes j.mu, gives the frame the next LSN, and writes it into the current segment's page cache. Both checksums are
-//     seeded with the segment's generation (random, new at each activation) and the frame's LSN: what an earlier life left in
-//     a recycled file, and what a disk wrote to the wrong place, never verifies.
-//  2. Sync remembers the end of the log, syncs every segment that has unsynced frames, *in order*, without j.mu, and then
-//     publishes that end as synced. So "synced up to L" always means every byte of the log below L, headers included, and
-//     what fails is failed for good: nothing is published, and no sync is tried again.
-//  3. Each later frame, and each later segment header, carries the synced end that was published when it was written. It is
-//     its sync mark: a byte below it must verify.
+//  1. Append takes j.mu, assigns the next LSN and writes the frame into the page cache of the
+//     current segment. Both checksums are seeded with the segment's generation (random, new at each
+//     activation) and the frame's LSN. Stale frames in a recycled file and misdirected disk writes
+//     therefore never pass verification.
+//  2. Sync records the end of the log, syncs every segment with unsynced frames in order, without
+//     holding j.mu, and then publishes that end as synced. "Synced up to L" thus covers every byte
+//     of the log below L, including headers. A failure is permanent: nothing is published and the
+//     sync is never retried.
+//  3. Each later frame and segment header carries the synced end that was published when it was
+//     written. This value is its sync mark: every byte below a sync mark must pass verification.
 //
-// # One segment
+// # Life cycle of a segment
 //
-//  4. Prepare makes the file of the next segment: zero-filled under a temporary name, or a free file whose two header pages
-//     are zeroed; synced; renamed to its name; directory synced. From here on the log needs no directory operation: a file
-//     with zero headers is a segment that was never activated.
-//  5. When a frame does not fit, Append activates that file: it writes the header (generation, end of the log, synced end)
-//     at both ends of the file, and goes on there. The header is not synced by itself: it is the first thing in the segment,
-//     and rule 2 holds for it as for a frame. If it is lost, all frames of the segment are lost, and none of them was synced.
-//  6. Release renames segments that nobody needs to *.free, or removes them, lowest first, with a directory sync after each:
-//     what is there has no gap, whatever a crash leaves. It passes no segment that has unsynced frames, and the segment that is
-//     the lowest then has a synced header: the lowest header (of any but segment 1) must verify.
+//  4. Prepare creates the file for the next segment. It either zero-fills a new file under a
+//     temporary name or zeroes the two header pages of a free file. It then syncs the file, renames
+//     it and syncs the directory. Appending needs no further directory operation: a file with
+//     zeroed headers is a segment that was never activated.
+//  5. When a frame does not fit, Append activates the prepared file: it writes the header
+//     (generation, end of the log, synced end) at both ends of the file and continues there. The
+//     header is not synced separately. It comes first in the segment, so rule 2 covers it like a
+//     frame. If the header is lost, all frames of the segment are lost, but none of them was
+//     synced.
+//  6. Release renames unneeded segments to *.free or removes them, lowest first, and syncs the
+//     directory after each, so that no crash leaves a gap. Release stops at a segment with unsynced
+//     frames, and always leaves a lowest segment whose header is synced. The lowest header must
+//     therefore be valid, except in segment 1.
 //
-// A full disk may refuse each write of 1, 4 and 5, and stop in the middle of it. What is left of refused frames is made void, durably, before
-// anything else is appended (torn.go); a header is written again, with the same end of the segment before it.
+// A full disk may reject or cut short any write in steps 1, 4 and 5. The remains of rejected frames
+// are durably zeroed before anything else is appended (torn.go). A rejected header is written again
+// with the same prevEnd.
 //
 // # Recovery
 //
-//  7. Open syncs the directory first: the names that it goes by stay. The log is walked from the lowest segment. A segment's
-//     frames count up to its first bad one, or up to the next header's prevEnd if that is lower (then the rest is the torn tail
-//     of an earlier life, known as such when that header was written).
-//  8. Let p be the first bad position: a frame, or the header of a segment, or a KindPlaced frame above the highest sync mark whose
-//     content in the arena does not verify: content is synced before the frame may count as synced (SyncTo), and nobody writes
-//     over it before the frame has a durable sync mark (SyncMark). Everything behind it is read for frames and headers
-//     that verify. If one names a synced end above p, a byte that was synced has changed: damage, and Open refuses. Otherwise,
-//     by rules 2 and 3, nothing at or above p was ever known to be synced: the log ends at p. That includes frames of p's
-//     segment behind p, and whole later segments: their pages reached the disk before those at p, nobody was told so.
-//  9. What counts is made durable before anyone may act on it: the part above the highest sync mark is written again (a process
-//     that died of a failed fsync leaves pages that the kernel calls clean and the disk has not got), and all is synced.
-//  10. Segments that do not count are given back, highest first, with a directory sync after each. None of them held a sync mark
-//     against p, so a crash in between leads to the same p again.
-//  11. The log goes on in a new segment whose prevEnd is p, never behind p in the same one: a frame of the torn tail that
-//     verifies might directly follow what would be written there, and come back to life. Its number is the one after the last
-//     segment that counts (the lowest counts without frames, for its header); a file of that name is activated again in place,
-//     after the copy of its header and then its header were zeroed and synced. Its generation is new, so frames of its earlier
-//     life are dead from the moment the new header is written; and until then they are behind p. Open syncs the new header
-//     before it returns, so from then on p itself has a sync mark.
+//  7. Open first syncs the directory, so that the file names that it relies on are durable. It then
+//     reads the log from the lowest segment. A segment's frames belong to the log up to the first
+//     invalid frame, or up to the next header's prevEnd if that is lower. In the latter case, the
+//     rest is a torn tail that an earlier recovery discarded.
+//  8. Let p be the first invalid position. It is a frame, a segment header, or a KindPlaced frame
+//     above the highest sync mark whose arena content fails verification. (Content is synced before
+//     its frame counts as synced, see SyncTo, and is not overwritten until the frame has a durable
+//     sync mark, see SyncMark.) Recovery searches everything after p for valid frames and headers.
+//     If one has a sync mark above p, a synced byte has changed and Open reports corruption.
+//     Otherwise, by rules 2 and 3, nothing at or above p was ever known to be synced, and the log
+//     ends at p. Later frames in the same segment and all later segments are dropped: their pages
+//     reached the disk before the pages at p, but they were never acknowledged.
+//  9. The recovered log is made durable before the caller may act on it. The part above the highest
+//     sync mark is rewritten, because a failed fsync in the previous process leaves pages that the
+//     kernel considers clean but the disk does not have. Then everything is synced.
+//  10. Segments after the end of the log are retired, highest first, with a directory sync after
+//     each. None of them holds a sync mark above p, so a crash during this step leads to the same
+//     p.
+//  11. The log continues in a new segment whose prevEnd is p. It never continues at p in the same
+//     segment, because a valid frame of the torn tail could directly follow a new frame and
+//     reappear. The new segment's number follows the last segment that belongs to the log (the
+//     lowest segment belongs to it even without frames, because of its header). If a file of that
+//     name exists, its header copy and then its header are zeroed and synced, and the file is
+//     reactivated in place. Its old frames lie after p until the new header is written, and from
+//     then on the new generation invalidates them. Open syncs the new header before it returns,
+//     which gives p a sync mark.
 //
-// What remains: damage inside the last batch, which no later sync mark covers, looks like a torn tail; and if the files
-// of the last segments vanish as a whole, nothing in the journal can know. The replica's superblock and store may.
+// # Limitations
+//
+// Corruption in the last batch, which no later sync mark covers, is indistinguishable from a torn
+// tail. The journal also cannot detect that its last segment files were deleted. The replica's
+// superblock and store may detect both.
 type Journal struct {
 	o     Options
-	heads sync.Pool // of *[headBytes]byte: the fixed parts of bodies
+	heads sync.Pool // pool of *[headBytes]byte for the fixed parts of bodies
 
-	maint sync.Mutex // held by Prepare and Release, over disk operations: they are not on the write path
-	free  []string   // names of free files
+	// maint is held by Prepare and Release during disk operations, which are off the write path.
+	maint sync.Mutex
+	free  []string // names of free files; guarded by maint
 
-	syncing sync.Mutex // held by Sync over fdatasync: who waits for it most often finds its work done
-	spans   []span     // Sync's scratch
+	// syncing is held by Sync during fdatasync. A waiter usually finds its frames already synced.
+	syncing sync.Mutex
+	spans   []span // scratch buffer of Sync
 
-	mu     sync.Mutex // held over writes to the page cache, because the order of LSNs is the order of writes
+	// mu guards the fields below. It is held during writes to the page cache, so that frames are
+	// written in LSN order.
+	mu     sync.Mutex
 	failed *FailedError
 	closed bool
-	segs   []*segment // all of the log, ascending
-	cur    *segment   // the last of segs; nil when Open found no space for it
-	ready  *segment   // prepared to come next
-	next   uint64     // its number
-	dirty  []*segment // have a file, and perhaps unsynced frames; ascending, cur is last
+	segs   []*segment // all segments of the log, in ascending order
+	cur    *segment   // the last of segs; nil if Open found no free space for it
+	ready  *segment   // the prepared next segment, if any
+	next   uint64     // number of the next segment
+	dirty  []*segment // open segments that may have unsynced frames; ascending, cur is last
 	end    LSN
 	synced LSN
-	buf    []byte // Append's scratch
+	buf    []byte // scratch buffer of Append
 
-	// What a full disk leaves in the middle of a write, until there is space:
-	torn       LSN  // refused frames lie between end and here; nothing is appended before they are gone (void); 0: none
-	activating bool // a header of ready may be written, which says that cur has ended: nothing more is appended to it
+	// These fields track a write that a full disk interrupted.
+	// torn is the end of partially written frames after the end of the log, or 0 if there are none.
+	// Nothing is appended until zeroTorn has erased them.
+	torn LSN
+	// activating is set once a header of ready may be on disk. That header records the end of cur,
+	// so nothing more may be appended to cur.
+	activating bool
 
-	syncMark               LSN       // a durable frame names it
-	oldestMark, newestMark markFrame // the oldest that is not durable, and the newest
+	syncMark               LSN       // highest synced end that a durable frame records
+	oldestMark, newestMark markFrame // oldest non-durable and newest frame with a new sync mark
 }
 
-// naming is a frame that names a synced end, and where it ends itself.
+// markFrame describes a frame that carries a sync mark: the synced end that it records, and the
+// frame's own end.
 type markFrame struct{ synced, end LSN }
 
 // Synced returns the LSN below which everything is durable.
@@ -152,7 +180,8 @@ func (j *Journal) Synced() LSN {
 	return j.synced
 }
 
-// SyncMark returns the highest synced end that a durable frame names: recovery knows that everything below it was synced.
+// SyncMark returns the highest synced end that a durable frame records. Recovery can prove that
+// everything below this LSN was synced.
 func (j *Journal) SyncMark() LSN {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -166,7 +195,8 @@ func (j *Journal) End() LSN {
 	return j.end
 }
 
-// Start returns where the log starts: every frame that was ever appended at or above it, and counts, is there.
+// Start returns the LSN at which the log starts. No frame of the log at or above this LSN has been
+// released.
 func (j *Journal) Start() LSN {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -176,10 +206,11 @@ func (j *Journal) Start() LSN {
 	if s := j.segs[0]; s.prevEnd > 0 {
 		return s.prevEnd
 	}
-	return j.segs[0].base + headerPageBytes // the first segment of all
+	return j.segs[0].base + headerPageBytes // the journal's very first segment
 }
 
-// Close syncs the log and closes its files. It returns Sync's error; the files are closed in any case. Closing again is nil.
+// Close syncs the log and closes its files. It returns the error of the sync, but closes the files
+// in any case. Closing a closed journal returns nil.
 func (j *Journal) Close() error {
 	_, err := j.Sync()
 	if errors.Is(err, ErrClosed) {
@@ -210,7 +241,7 @@ func (j *Journal) Close() error {
 	return err
 }
 
-// usable returns why the journal takes no more calls. j.mu is held.
+// usable returns an error if the journal has failed or is closed. j.mu must be held.
 func (j *Journal) usable() error {
 	if j.failed != nil {
 		return j.failed
@@ -227,7 +258,7 @@ func (j *Journal) fail(op, file string, err error) error {
 	return j.failLocked(op, file, err)
 }
 
-// failLocked stops the journal and returns the first failure. j.mu is held.
+// failLocked marks the journal as failed and returns its first failure. j.mu must be held.
 func (j *Journal) failLocked(op, file string, err error) error {
 	if j.failed == nil {
 		j.failed = &FailedError{Op: op, File: file, Err: err}

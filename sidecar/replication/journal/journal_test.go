@@ -86,7 +86,7 @@ func TestBodyLengths(t *testing.T) {
 	require.ErrorAs(t, err, &tooLong)
 }
 
-// TestRecycle: released segments are used again, and nothing that they held comes back.
+// TestRecycle checks that released segments are reused and that their old frames never reappear.
 func TestRecycle(t *testing.T) {
 	fs := vfs.NewMem()
 	o := testOptions(fs)
@@ -116,7 +116,7 @@ func TestRecycle(t *testing.T) {
 	}
 }
 
-// TestRestarts: a journal that is opened again and again without a frame does not grow.
+// TestRestarts checks that a journal does not grow when it is reopened repeatedly without appends.
 func TestRestarts(t *testing.T) {
 	fs := vfs.NewMem()
 	for i := range 20 {
@@ -161,7 +161,8 @@ func TestVisitError(t *testing.T) {
 	require.Equal(t, bodies(frames), bodies(again))
 }
 
-// TestAppendDuringSync: appends go on during an fdatasync; segments are synced in order; what an append takes for synced then is.
+// TestAppendDuringSync checks that appends proceed during an fdatasync, that segments are synced in
+// order, and that the synced end never runs ahead of the completed syncs.
 func TestAppendDuringSync(t *testing.T) {
 	var j *Journal
 	var order []string

@@ -11,9 +11,11 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// Open recovers the journal in o.Dir, or starts one if there is none, and visits the frames of the log in order. What was
-// visited is durable when Open returns, not before: visit must not tell anybody. Errors: *DamageError, *MismatchError, visit's
-// own, and those of the disk. After an error nothing is open; frames may have been visited, and must be forgotten.
+// Open recovers the journal in o.Dir, or creates one, and calls visit for each frame in order. The
+// visited frames are durable only when Open returns, so visit must not acknowledge them.
+//
+// Open returns a *DamageError, a *MismatchError, an error from visit, or an I/O error. After an
+// error no file is open, and the caller must discard any frames that were visited.
 func Open(o Options, visit func(Frame) error) (*Journal, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -29,8 +31,8 @@ func Open(o Options, visit func(Frame) error) (*Journal, error) {
 		o.Logger.Warn("cannot disable copy-on-write for the journal; writes will fail sooner when the disk is full",
 			"dir", o.Dir, "err", err)
 	}
-	// A process that died may have renamed files without syncing the directory. What is seen here must stay so: synced frames
-	// may come to lie in any of these files.
+	// A crashed process may have renamed files without syncing the directory. Make the current
+	// names durable, because any of these files may receive synced frames.
 	if err := syncDir(o.FS, o.Dir); err != nil {
 		return nil, fmt.Errorf("journal: sync directory %s: %w", o.Dir, err)
 	}
@@ -49,7 +51,8 @@ func Open(o Options, visit func(Frame) error) (*Journal, error) {
 	return j, nil
 }
 
-// resume makes what w found durable, gives back what does not count, and starts a new segment.
+// resume makes the log that w found durable, retires the segments after its end, and starts a new
+// segment.
 func (j *Journal) resume(w *walk) error {
 	j.end, j.synced, j.next = w.end, w.end, 1
 	keep := w.counted()
@@ -83,8 +86,9 @@ func (j *Journal) resume(w *walk) error {
 	return nil
 }
 
-// counted returns how many segments have frames that count, or lie before such. The lowest one counts without frames: its
-// header says where the log starts.
+// counted returns the number of segments that belong to the log, which are all segments up to the
+// last one with frames. The lowest segment belongs to the log even without frames, because its
+// header records where the log starts.
 func (w *walk) counted() int {
 	for k := len(w.files); k > 0; k-- {
 		if w.files[k-1].frames > 0 || k == 1 && w.files[0].headOK {
@@ -94,7 +98,7 @@ func (w *walk) counted() int {
 	return 0
 }
 
-// endOf returns where the log of s ended.
+// endOf returns the LSN at which the log ends within segment s.
 func (w *walk) endOf(s *segmentFile) LSN {
 	if i := int(s.seq - w.files[0].seq); i+1 < w.counted() {
 		return w.files[i+1].head.prevEnd
@@ -102,9 +106,9 @@ func (w *walk) endOf(s *segmentFile) LSN {
 	return w.end
 }
 
-// harden makes a segment durable up to the end of the log. What no sync mark covers is written again first: if the process
-// before this one died of a failed fsync, the kernel may hold pages that it calls clean and the disk does not have, and no
-// fsync would find them.
+// harden makes a segment durable up to the end of the log. It first rewrites the data that no sync
+// mark covers. If an fsync failed in the previous process, the kernel may hold pages that it
+// considers clean but the disk does not have, and fsync alone would skip them.
 func (w *walk) harden(s *segmentFile) error {
 	f, err := w.o.FS.OpenReadWrite(w.o.path(s.name), vfs.WriteCategoryUnspecified)
 	if err != nil {
@@ -136,7 +140,7 @@ func (w *walk) harden(s *segmentFile) error {
 	return f.SyncData()
 }
 
-// hardenPlaced is harden for content in arenas.
+// hardenPlaced makes the arena content of KindPlaced frames above the highest sync mark durable.
 func (w *walk) hardenPlaced() error {
 	for _, f := range w.uncoveredPlaced() {
 		p, err := DecodePlaced(f.Body)
@@ -150,8 +154,9 @@ func (w *walk) hardenPlaced() error {
 	return nil
 }
 
-// discard takes segments that do not count out of the log, highest first. The lowest keeps its name, because LSNs must not
-// start again where no other segment is left, and becomes the prepared segment.
+// discard retires the segments after the end of the log, highest first. The lowest of them keeps
+// its name and becomes the prepared segment, so that LSNs do not restart if no other segment is
+// left.
 func (j *Journal) discard(files []*segmentFile) error {
 	for i := len(files) - 1; i > 0; i-- {
 		if err := j.retire(files[i].seq); err != nil {
@@ -176,8 +181,10 @@ func (j *Journal) discard(files []*segmentFile) error {
 	return nil
 }
 
-// blank makes an activated segment one that never was. The copy goes first: the header alone is still the same end of the log,
-// but the copy alone would call the segment damaged, if Open had synced its header and a frame that does not count says so.
+// blank resets an activated segment to the prepared state by zeroing both headers. The header copy
+// is zeroed first. After a crash in between, the header alone yields the same end of the log. The
+// copy alone would make the segment look corrupt if a discarded frame records that the header was
+// synced.
 func blank(f vfs.File, s *segmentFile, segmentBytes int64) error {
 	for _, off := range []int64{segmentBytes - headerPageBytes, 0} {
 		if _, err := f.WriteAt(make([]byte, headerPageBytes), off); err != nil {
@@ -196,7 +203,7 @@ func blank(f vfs.File, s *segmentFile, segmentBytes int64) error {
 	return f.Sync()
 }
 
-// collect takes over the free files, and removes what is of no use.
+// collect adopts up to MaxFree free files and removes the remaining free and temporary files.
 func (j *Journal) collect(w *walk) error {
 	for _, name := range w.free {
 		if len(j.free) < j.o.MaxFree {
@@ -213,8 +220,8 @@ func (j *Journal) collect(w *walk) error {
 	return nil
 }
 
-// begin starts the new segment. A full disk is no reason to refuse: the owner may have segments to release, and until then
-// Append answers ErrNoSpace.
+// begin starts a new segment. A full disk is not an error here, because the caller may be able to
+// release segments. Until then, Append returns ErrNoSpace.
 func (j *Journal) begin() error {
 	err := j.Prepare()
 	if err == nil {
@@ -231,13 +238,13 @@ func (j *Journal) begin() error {
 	}
 	if _, err = j.Sync(); err == nil {
 		j.mu.Lock()
-		j.syncMark = j.segs[len(j.segs)-1].prevEnd // its header says so
+		j.syncMark = j.segs[len(j.segs)-1].prevEnd // recorded in the synced header
 		j.mu.Unlock()
 	}
 	return err
 }
 
-// abandon closes what a failed Open has opened.
+// abandon closes the files that a failed Open has opened.
 func (j *Journal) abandon() {
 	if j.ready != nil {
 		j.ready.file.Close()
@@ -247,7 +254,7 @@ func (j *Journal) abandon() {
 	}
 }
 
-// writeInPlace is for the segments that will be made in dir.
+// writeInPlace disables copy-on-write for segments that are later created in dir.
 func writeInPlace(fs vfs.FS, dir string) error {
 	d, err := fs.OpenDir(dir)
 	if err != nil {
@@ -256,7 +263,8 @@ func writeInPlace(fs vfs.FS, dir string) error {
 	return errors.Join(disk.WriteInPlace(d), d.Close())
 }
 
-// makeDir makes dir, durably in its parent: also where it is there, because the process that made it may have died before it had done that.
+// makeDir creates dir and syncs its parent. The parent is synced even if dir exists, because the
+// process that created dir may have crashed before the sync.
 func makeDir(fs vfs.FS, dir string) error {
 	if _, err := fs.Stat(dir); err != nil {
 		if err := fs.MkdirAll(dir, 0o700); err != nil {

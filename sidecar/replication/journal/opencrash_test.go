@@ -10,9 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// tornStates are disks that a power cut may leave, made by hand because chance makes them too seldom.
+// tornStates returns disk images that a power cut can leave. They are built explicitly because
+// random crashes rarely produce them.
 func tornStates(t *testing.T) map[string]*vfs.MemFS {
-	// The page of an unsynced frame is lost, and four segments behind it reached the disk.
+	// The page of an unsynced frame is lost, but four later segments reached the disk.
 	long, _ := crashable(t)
 	j, _ := mustOpen(t, testOptions(long))
 	mustAppend(t, j, "synced")
@@ -24,7 +25,7 @@ func tornStates(t *testing.T) map[string]*vfs.MemFS {
 	}
 	clear(fileBytes(t, long, 1)[lost-j.segs[0].base:][:4096])
 
-	// The first frame of a segment whose header is synced is lost, and the second is not.
+	// In a segment with a synced header, the first frame is lost and the second survives.
 	first, _ := crashable(t)
 	j, _ = mustOpen(t, testOptions(first))
 	mustAppend(t, j, "synced")
@@ -34,7 +35,7 @@ func tornStates(t *testing.T) map[string]*vfs.MemFS {
 	mustAppend(t, j, "behind the end of the log")
 	clear(fileBytes(t, first, 2)[headerPageBytes:][:64])
 
-	// The same in a journal of one segment.
+	// The first frame is lost and the second survives, in a journal with only one segment.
 	only, _ := crashable(t)
 	j, _ = mustOpen(t, testOptions(only))
 	mustAppend(t, j, "lost")
@@ -50,7 +51,8 @@ func crashable(t testing.TB) (*vfs.MemFS, Options) {
 	return fs, testOptions(fs)
 }
 
-// TestCrashWithinOpen cuts the power at each operation of a recovery: the next one finds the same log.
+// TestCrashWithinOpen cuts the power at each operation of a recovery and checks that the next
+// recovery finds the same log.
 func TestCrashWithinOpen(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for name, state := range tornStates(t) {
@@ -78,7 +80,8 @@ func TestCrashWithinOpen(t *testing.T) {
 	}
 }
 
-// openCutAt opens the journal and returns the disk after a power cut at the given operation; nil if Open needs fewer.
+// openCutAt opens the journal and returns the disk image after a power cut at the given operation.
+// It returns nil if Open finishes before that operation.
 func openCutAt(mem *vfs.MemFS, at int, cfg vfs.CrashCloneCfg) *vfs.MemFS {
 	var after *vfs.MemFS
 	fs := &faultFS{FS: mem, before: func(string, string, int) (int, error) {
@@ -94,7 +97,8 @@ func openCutAt(mem *vfs.MemFS, at int, cfg vfs.CrashCloneCfg) *vfs.MemFS {
 	return after
 }
 
-// TestVisitedHasSyncMark: what Open has visited may have been acted upon, so from then on its loss is damage, and no torn tail.
+// TestVisitedHasSyncMark checks that losing a frame that Open has visited is reported as
+// corruption, not treated as a torn tail, because the caller may have acted on the frame.
 func TestVisitedHasSyncMark(t *testing.T) {
 	fs, o := crashable(t)
 	j, _ := mustOpen(t, o)
@@ -107,8 +111,8 @@ func TestVisitedHasSyncMark(t *testing.T) {
 	require.ErrorAs(t, err, &damage)
 }
 
-// TestNamesAreDurable: a process may die between a rename and the directory's sync; the next one must not put synced frames into a
-// file whose name the disk does not know.
+// TestNamesAreDurable crashes a process between a rename and the directory sync. The next process
+// must not write synced frames to a file whose name is not durable.
 func TestNamesAreDurable(t *testing.T) {
 	mem, _ := crashable(t)
 	dead := false
@@ -135,7 +139,7 @@ func exists(fs vfs.FS, name string) bool {
 	return err == nil
 }
 
-// TestPreparedIsBlank: under a segment's name, a header is there only after activate has written it.
+// TestPreparedIsBlank checks that a recycled segment file has zeroed headers until it is activated.
 func TestPreparedIsBlank(t *testing.T) {
 	mem, o := crashable(t)
 	j, _ := mustOpen(t, o)

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// testArena says which slots are good.
+// testArena is a fake Arena in which the slots in bad fail verification.
 type testArena struct {
 	bad      map[uint32]bool
 	hardened []uint32
@@ -30,7 +30,8 @@ func placedPayload(seq uint64) Payload {
 	return Payload{Epoch: 1, Seq: seq, Placed: []Placement{{Slot: uint32(seq), Count: 1}}, Record: []byte("record")}
 }
 
-// TestPlaced: a frame whose content is not there ends the log, unless a sync mark says that it was; then it is not looked at.
+// TestPlaced checks that a placed frame with invalid arena content ends the log, and that content
+// covered by a sync mark is not verified.
 func TestPlaced(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	arena := &testArena{}

@@ -12,11 +12,12 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// Prepare makes the next segment ready, if it is not, so that no Append has to. Meant for the owner's maintenance.
+// Prepare creates the next segment if it does not exist yet, so that Append does not have to. It is
+// meant to be called from background maintenance.
 //
-// ErrNoSpace: the new file, which is not a part of the log yet, met ENOSPC or EDQUOT. It was removed again (or stays free, if it was), so
-// nothing has changed. A failed sync is not forgiven so: it is final whatever its cause, because it tells nothing about what else the disk
-// has lost.
+// Prepare returns ErrNoSpace if the new file hit ENOSPC or EDQUOT. The file is not yet part of the
+// log and is removed (a free file stays free), so the journal is unchanged. A failed sync is
+// permanent whatever its cause, because other data on the disk may have been lost, too.
 func (j *Journal) Prepare() error {
 	j.maint.Lock()
 	defer j.maint.Unlock()
@@ -29,7 +30,8 @@ func (j *Journal) Prepare() error {
 	if have {
 		return nil
 	}
-	// Only Prepare sets j.ready, under j.maint, and only its use changes j.next: both are still the same below.
+	// Only Prepare sets j.ready, under j.maint, and j.next changes only when j.ready is activated.
+	// Neither can change before j.mu is taken again below.
 	s, err := j.prepare(seq)
 	if err != nil {
 		return err
@@ -70,15 +72,18 @@ func (j *Journal) newGeneration() (uint64, error) {
 	return binary.LittleEndian.Uint64(b[:]), nil
 }
 
-// reuseFree turns a free file into the named segment. Its headers are zero, durably, before it has the name: under that name
-// a header that verifies has been written by activate and by nothing else. Nil without an error: the file was of no use and is gone.
+// reuseFree turns a free file into the named segment. The headers are durably zeroed before the
+// rename, so a valid header in a segment file can only have been written by activate. reuseFree
+// returns nil and no error if the free file was unusable and has been removed.
 func (j *Journal) reuseFree(name string) (vfs.File, error) {
 	from := j.free[len(j.free)-1]
 	f, err := j.o.FS.OpenReadWrite(j.o.path(from), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, j.noSpaceOr("prepare", from, err)
 	}
-	if in, err := disk.WritesInPlace(f); err == nil && !in { // an older version made it: what is appended would need space
+	// A free file from an older version may be copy-on-write, so appends to it would need free
+	// space.
+	if in, err := disk.WritesInPlace(f); err == nil && !in {
 		f.Close()
 		if err := j.o.FS.Remove(j.o.path(from)); err != nil {
 			return nil, j.noSpaceOr("prepare", from, err)
@@ -101,7 +106,8 @@ func (j *Journal) reuseFree(name string) (vfs.File, error) {
 	return f, nil
 }
 
-// noSpaceOr is ErrNoSpace for a call that a full disk has refused, and changed nothing of the log; any other error stops the journal.
+// noSpaceOr wraps a disk-full error, which left the log unchanged, in ErrNoSpace. Any other error
+// marks the journal as failed.
 func (j *Journal) noSpaceOr(op, file string, err error) error {
 	if isNoSpace(err) {
 		return fmt.Errorf("%w: %s %s: %w", ErrNoSpace, op, file, err)
@@ -109,7 +115,8 @@ func (j *Journal) noSpaceOr(op, file string, err error) error {
 	return j.fail(op, file, err)
 }
 
-// create makes a new, zero-filled segment. It has a temporary name until it is whole and durable.
+// create creates a new, zero-filled segment. The file has a temporary name until it is complete and
+// durable.
 func (j *Journal) create(seq uint64) (vfs.File, error) {
 	name := tempName(seq)
 	f, err := j.o.FS.Create(j.o.path(name), vfs.WriteCategoryUnspecified)
@@ -135,9 +142,12 @@ func (j *Journal) create(seq uint64) (vfs.File, error) {
 	return f, nil
 }
 
-// Release gives segments back whose frames all end at or below the given LSN. The caller promises that it needs none of them;
-// after a crash they may be visited once more. The current segment and those with unsynced frames stay for a
-// later call, and so does the last one before a segment of which nothing is synced. ErrNoSpace: so full a disk gives nothing back.
+// Release frees the segments whose frames all end at or below the given LSN. The caller must no
+// longer need those frames, although Open may visit them again after a crash.
+//
+// Release keeps the current segment, segments with unsynced frames, and a segment whose successor
+// has no synced header; a later call can free them. It returns ErrNoSpace if the disk is too full
+// even to remove a file.
 func (j *Journal) Release(below LSN) error {
 	j.maint.Lock()
 	defer j.maint.Unlock()
@@ -152,21 +162,23 @@ func (j *Journal) Release(below LSN) error {
 			j.mu.Unlock()
 			return j.noSpaceOr("release", s.name, err)
 		} else if err != nil {
-			return j.fail("release", s.name, err) // the first failure, if it was noted
+			return j.fail("release", s.name, err) // returns the earlier failure, if there is one
 		}
 	}
 }
 
-// releasable takes the lowest segment out of the log if it may go; nil if it may not.
+// releasable removes the lowest segment from j.segs and returns it, or returns nil if that segment
+// must be kept.
 func (j *Journal) releasable(below LSN) (*segment, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err := j.usable(); err != nil {
 		return nil, err
 	}
-	// One segment stays in any case: its name keeps LSNs from starting again, its header says where the log starts. So that
-	// header is durable before the segment below goes, and when it does not verify later, that is damage. By the order of
-	// syncs, all frames of the segment that goes are synced then, and its file is closed.
+	// At least one segment always remains: its name keeps LSNs from restarting, and its header
+	// records where the log starts. That header must be durable before the previous segment is
+	// released, so that an invalid lowest header always means corruption. Because segments are
+	// synced in order, the released segment is then fully synced and its file is closed.
 	if len(j.segs) < 2 || j.segs[0].end > below || j.synced < j.segs[1].base+headerPageBytes {
 		return nil, nil
 	}
@@ -175,7 +187,8 @@ func (j *Journal) releasable(below LSN) (*segment, error) {
 	return s, nil
 }
 
-// retire takes a segment's file out of the log, durably. An error of a full disk has changed nothing. j.maint is held.
+// retire durably removes a segment's file from the log, keeping it as a free file if possible.
+// After a disk-full error nothing has changed. j.maint must be held.
 func (j *Journal) retire(seq uint64) error {
 	from, to := segmentName(seq), freeName(seq)
 	info, err := j.o.FS.Stat(j.o.path(from))
@@ -185,7 +198,7 @@ func (j *Journal) retire(seq uint64) error {
 	keep := len(j.free) < j.o.MaxFree && j.o.isWhole(info)
 	if keep {
 		err = j.o.FS.Rename(j.o.path(from), j.o.path(to))
-		keep = !isNoSpace(err) // a full btrfs renames nothing, and removes files all the same
+		keep = !isNoSpace(err) // on a full btrfs, rename fails but unlink still works
 	}
 	if !keep {
 		err = j.o.FS.Remove(j.o.path(from))
@@ -193,7 +206,7 @@ func (j *Journal) retire(seq uint64) error {
 	if err != nil {
 		return err
 	}
-	// A crash may have left both names; the rename has replaced that file.
+	// A crash may have left both names. The rename then replaced a file that is already in j.free.
 	if keep && !slices.Contains(j.free, to) {
 		j.free = append(j.free, to)
 	}
@@ -203,7 +216,8 @@ func (j *Journal) retire(seq uint64) error {
 	return nil
 }
 
-// isNoSpace tells that a full disk has refused a call. A journal that has failed goes on no more, whatever it was.
+// isNoSpace reports whether err is a recoverable disk-full error. A *FailedError is never
+// recoverable, whatever its cause.
 func isNoSpace(err error) bool { return disk.IsNoSpace(err) && !errors.As(err, new(*FailedError)) }
 
 func syncDir(fs vfs.FS, dir string) error {

@@ -8,8 +8,9 @@ import (
 	"slices"
 )
 
-// Read returns the frame at a position that AppendAll or Open has told. Its body is the caller's. It is for who keeps what it has appended
-// nowhere else; Release must not have passed the position. Errors are those of reading, and *BodyError for a frame that does not verify.
+// Read returns the frame at a position reported by AppendAll or Open, for callers that do not keep
+// appended data in memory. The position must not have been released. The caller owns the returned
+// body. Read returns I/O errors, or a *BodyError if the frame fails verification.
 func (j *Journal) Read(at LSN) (f Frame, err error) {
 	name, generation, err := j.segmentAt(at)
 	if err != nil {
@@ -47,7 +48,7 @@ func (j *Journal) Read(at LSN) (f Frame, err error) {
 	return Frame{LSN: at, End: at + LSN(frameBytes(len(body))), Kind: h.kind, Group: h.group, Replica: h.replica, SyncedEnd: h.syncedEnd, Body: body}, nil
 }
 
-// segmentAt finds the segment of a position.
+// segmentAt returns the name and generation of the segment that contains the given position.
 func (j *Journal) segmentAt(at LSN) (name string, generation uint64, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestRead: every frame is found again where AppendAll has said that it is, across segments, and by the next process.
+// TestRead checks that Read finds every frame at the position reported by AppendAll, across
+// segments and after reopening.
 func TestRead(t *testing.T) {
 	fs := vfs.NewMem()
 	open := func() *Journal {

@@ -11,12 +11,13 @@ import (
 
 const windowBytes = 256 << 10
 
-// reader reads one file at a time through a window, so that a segment is never in memory as a whole.
+// reader reads one file at a time through a sliding buffer, so that it need not hold a whole
+// segment in memory.
 type reader struct {
 	f      vfs.File
 	name   string
 	window int
-	buf    []byte // what the file holds from off on
+	buf    []byte // file contents starting at off
 	off    int64
 }
 
@@ -33,10 +34,12 @@ func (r *reader) use(f vfs.File, name string, window int) {
 	r.f, r.name, r.window, r.buf, r.off = f, name, window, r.buf[:0], 0
 }
 
-// close closes the file; the window stays for the next one. The file was only read, so the error means nothing.
+// close closes the file and keeps the buffer for the next file. The file was only read, so the
+// error is ignored.
 func (r *reader) close() { _ = r.f.Close() }
 
-// bytes returns n bytes at off, fewer where the file ends. They are valid until the next call.
+// bytes returns n bytes at off, or fewer at the end of the file. The result is valid until the next
+// call.
 func (r *reader) bytes(off int64, n int) ([]byte, error) {
 	if off < r.off || off+int64(n) > r.off+int64(len(r.buf)) {
 		size := max(n, r.window)

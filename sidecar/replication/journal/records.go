@@ -5,15 +5,15 @@ import (
 	"fmt"
 )
 
-// Kind says what a frame's body is. The numbers are on disk and never reused.
+// Kind identifies the type of a frame's body. The values are stored on disk and never reused.
 type Kind uint8
 
 const (
-	KindPayload   Kind = 1 // Payload
-	KindBinding   Kind = 2 // Binding
-	KindHardState Kind = 3 // HardState
-	KindPlaced    Kind = 4 // Payload, some of whose content is in the replica's arena
-	KindEntry     Kind = 5 // Entry
+	KindPayload   Kind = 1 // the body is a Payload
+	KindBinding   Kind = 2 // the body is a Binding
+	KindHardState Kind = 3 // the body is a HardState
+	KindPlaced    Kind = 4 // the body is a Payload with some content in the replica's arena
+	KindEntry     Kind = 5 // the body is an Entry
 )
 
 // String returns the kind's name, or its number if this version does not know it.
@@ -37,7 +37,7 @@ func (k Kind) known() bool {
 	return k >= KindPayload && k <= KindEntry
 }
 
-// Sizes of the bodies, or of the fixed part that their data follows.
+// These are the sizes of the frame bodies, or of the fixed part of variable-length bodies.
 const (
 	PayloadHeaderBytes = 24
 	PlacementBytes     = 24
@@ -46,25 +46,27 @@ const (
 	EntryHeaderBytes   = 24
 )
 
-// Payload is a record as its owner named it: (Epoch, Seq), written by this incarnation of the owner.
+// Payload holds one record, identified by (Epoch, Seq), and the incarnation of the owner that wrote
+// it.
 type Payload struct {
 	Epoch       uint64
 	Incarnation uint32
 	Seq         uint64
-	Placed      []Placement // of KindPlaced
-	Record      []byte      // without the content that Placed names
+	Placed      []Placement // set only for KindPlaced
+	Record      []byte      // the encoded record, without the content that Placed references
 }
 
-// Placement is content that was written once: into blocks of an arena slot in which nothing was before.
+// Placement references content that was written directly into previously unused blocks of an arena
+// slot, instead of into the journal.
 type Placement struct {
 	Slot  uint32
-	First uint32 // block in the slot
-	Count uint32 // blocks
-	Op    uint32 // which of the record's operations it is the content of
+	First uint32 // first block within the slot
+	Count uint32 // number of blocks
+	Op    uint32 // index of the record's operation that the content belongs to
 	Sum   uint32 // CRC-32C of the blocks' CRC-32Cs, 4 bytes each, in order
 }
 
-// Kind of the frame that p is the body of.
+// Kind returns the frame kind that encodes p.
 func (p Payload) Kind() Kind {
 	if len(p.Placed) > 0 {
 		return KindPlaced
@@ -93,7 +95,8 @@ func (p Payload) appendHeader(dst []byte) []byte {
 	return dst
 }
 
-// DecodePayload reads the body of a KindPayload frame. Record is a part of body, not a copy. The error is a *BodyError.
+// DecodePayload decodes the body of a KindPayload frame. Record aliases body. Any error is a
+// *BodyError.
 func DecodePayload(body []byte) (Payload, error) {
 	if len(body) < PayloadHeaderBytes {
 		return Payload{}, &BodyError{Kind: KindPayload, Length: len(body), Reason: "shorter than the 24-byte header"}
@@ -109,7 +112,8 @@ func DecodePayload(body []byte) (Payload, error) {
 	}, nil
 }
 
-// DecodePlaced reads the body of a KindPlaced frame. Record is a part of body, not a copy. The error is a *BodyError.
+// DecodePlaced decodes the body of a KindPlaced frame. Record aliases body. Any error is a
+// *BodyError.
 func DecodePlaced(body []byte) (Payload, error) {
 	bad := func(reason string) (Payload, error) {
 		return Payload{}, &BodyError{Kind: KindPlaced, Length: len(body), Reason: reason}
@@ -136,10 +140,11 @@ func DecodePlaced(body []byte) (Payload, error) {
 	return p, nil
 }
 
-// slotBlocks is how many blocks of 4 KiB a slot of the arena has.
+// slotBlocks is the number of 4 KiB blocks in an arena slot.
 const slotBlocks = 256
 
-// PayloadOf reads the body of a frame of either kind that carries a record; false if it is of another kind.
+// PayloadOf decodes the body of a KindPayload or KindPlaced frame. It returns false for other
+// kinds.
 func PayloadOf(f Frame) (Payload, bool, error) {
 	switch f.Kind {
 	case KindPayload:
@@ -152,7 +157,8 @@ func PayloadOf(f Frame) (Payload, bool, error) {
 	return Payload{}, false, nil
 }
 
-// Binding gives the Count records (Epoch, Seq), (Epoch, Seq+1), ... the Raft indexes Index, Index+1, ... in Term.
+// Binding assigns the Raft indexes Index, Index+1, ... in Term to Count consecutive records,
+// starting with (Epoch, Seq).
 type Binding struct {
 	Index uint64
 	Term  uint64
@@ -186,7 +192,7 @@ func DecodeBinding(body []byte) (Binding, error) {
 		Seq:   binary.LittleEndian.Uint64(body[24:]),
 		Count: binary.LittleEndian.Uint32(body[32:]),
 	}
-	// A reader adds Count to both; a sum that wraps around would bind the wrong records.
+	// Callers add Count to Index and Seq. An overflow would bind the wrong records.
 	if b.Index+uint64(b.Count) < b.Index || b.Seq+uint64(b.Count) < b.Seq {
 		return Binding{}, &BodyError{Kind: KindBinding, Length: len(body), Reason: "index or seq overflows"}
 	}
@@ -219,7 +225,8 @@ func DecodeHardState(body []byte) (HardState, error) {
 	}, nil
 }
 
-// Entry is a Raft entry that has no payload frame: a change of members, an empty entry of a new leader.
+// Entry is a Raft entry without a payload frame, such as a membership change or the empty entry of
+// a new leader.
 type Entry struct {
 	Index uint64
 	Term  uint64
@@ -237,7 +244,7 @@ func (e Entry) appendHeader(dst []byte) []byte {
 	return binary.LittleEndian.AppendUint32(dst, 0)
 }
 
-// DecodeEntry reads the body of a KindEntry frame. Data is a part of body, not a copy. The error is a *BodyError.
+// DecodeEntry decodes the body of a KindEntry frame. Data aliases body. Any error is a *BodyError.
 func DecodeEntry(body []byte) (Entry, error) {
 	if len(body) < EntryHeaderBytes {
 		return Entry{}, &BodyError{Kind: KindEntry, Length: len(body), Reason: "shorter than the 24-byte header"}

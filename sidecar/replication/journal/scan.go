@@ -1,22 +1,23 @@
 package journal
 
-// Summary is what Scan found.
+// Summary describes the journal that Scan found.
 type Summary struct {
-	Segments  int      // that count
-	Free      int      // segment files that wait for use, the prepared one among them
-	Frames    int      // that count
-	Start     LSN      // where the first of them starts or would start
-	From      LSN      // what Journal.Start would say: no frame that was appended at or above it, and counts, is missing
-	End       LSN      // where the last of them ends
-	Next      LSN      // where Open would go on
-	SyncedEnd LSN      // everything below must verify: the highest synced end that is named
-	Stray     int      // frames that verify and do not count: behind the end of the log, or in a torn tail of an earlier life
-	Stopped   string   // what was found at End
-	BadCopies []string // segments that were synced, and whose copy of the header does not verify: Open does not need it
+	Segments  int      // number of segments that belong to the log
+	Free      int      // number of segment files waiting for use, including the prepared one
+	Frames    int      // number of frames in the log
+	Start     LSN      // where the first frame starts or would start
+	From      LSN      // what Journal.Start would return; no frame at or above it is missing
+	End       LSN      // where the last frame ends
+	Next      LSN      // where Open would continue the log
+	SyncedEnd LSN      // highest sync mark; everything below it must be valid
+	Stray     int      // number of valid frames outside the log, left by torn tails
+	Stopped   string   // why the log ends at End
+	BadCopies []string // synced segments with an invalid header copy, which Open does not need
 }
 
-// Scan visits the frames of the log in order, as Open does, and changes nothing. The journal must not be open. Errors are those
-// of Open, with what was found until then.
+// Scan visits the frames of the log in order, like Open, but modifies nothing. The journal must not
+// be open. Scan returns the same errors as Open, together with a summary of what it found before
+// the error.
 func Scan(o Options, visit func(Frame) error) (Summary, error) {
 	o, err := o.withDefaults()
 	if err != nil {

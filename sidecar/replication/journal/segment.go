@@ -11,22 +11,25 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The layout of a segment; FORMAT.md is the table.
+// These constants define the segment layout; see FORMAT.md.
 const (
 	headerPageBytes = 4096
 	segmentMagic    = "RMRJSEG1"
 	segmentVersion  = 1
-	// minSegmentBytes leaves room for a frame beside the two header pages. It is small for tests' sake.
+	// minSegmentBytes leaves space for a frame between the two header pages. It is small so that
+	// tests can use small segments.
 	minSegmentBytes = 64 << 10
-	zeroFillBytes   = 32 << 10 // and so the folios of the page cache stay small: see placeBytes of cachefs/store
+	// zeroFillBytes is the size of each zeroing write. Small writes keep page cache folios small;
+	// see placeBytes in cachefs/store.
+	zeroFillBytes = 32 << 10
 )
 
-// FormatVersion is that of FORMAT.md.
+// FormatVersion is the version of the on-disk format that FORMAT.md specifies.
 const FormatVersion = segmentVersion
 
 const (
 	segmentSuffix = ".seg"  // in the log, or prepared to be its next segment
-	freeSuffix    = ".free" // whole, zero or stale, not in the log
+	freeSuffix    = ".free" // full size, zeroed or stale, and not in the log
 	tempSuffix    = ".tmp"  // being zero-filled
 )
 
@@ -34,7 +37,7 @@ func segmentName(seq uint64) string { return fmt.Sprintf("%016x%s", seq, segment
 func freeName(seq uint64) string    { return fmt.Sprintf("%016x%s", seq, freeSuffix) }
 func tempName(seq uint64) string    { return fmt.Sprintf("%016x%s", seq, tempSuffix) }
 
-// parseSegmentName is the inverse of segmentName; false for every other name.
+// parseSegmentName is the inverse of segmentName. It returns false for any other file name.
 func parseSegmentName(name string) (uint64, bool) {
 	hex, ok := strings.CutSuffix(name, segmentSuffix)
 	if !ok {
@@ -53,10 +56,10 @@ type segmentHeader struct {
 	generation   uint64
 	diskID       [16]byte
 	prevEnd      LSN // where the log of the previous segment ended
-	syncedEnd    LSN // everything below was known to be synced
+	syncedEnd    LSN // the log was durable below this LSN when the header was written
 }
 
-// page returns the header as it is on disk.
+// page returns the on-disk encoding of the header.
 func (h segmentHeader) page() []byte {
 	le := binary.LittleEndian
 	p := make([]byte, headerPageBytes)
@@ -73,7 +76,8 @@ func (h segmentHeader) page() []byte {
 	return p
 }
 
-// parseSegmentHeader returns false if p is not, as a whole, a header that somebody wrote.
+// parseSegmentHeader decodes a header page. It returns false if the length, magic or checksum is
+// wrong.
 func parseSegmentHeader(p []byte) (segmentHeader, bool) {
 	le := binary.LittleEndian
 	if len(p) < headerPageBytes || !bytes.HasPrefix(p, []byte(segmentMagic)) ||
@@ -93,7 +97,8 @@ func parseSegmentHeader(p []byte) (segmentHeader, bool) {
 	return h, true
 }
 
-// belongs returns a *MismatchError if h, which verifies, is not a header of this disk, size and version.
+// checkCompatible returns a *MismatchError if the valid header h has a different version, flags,
+// segment size or disk ID than expected.
 func (h segmentHeader) checkCompatible(o *Options, file string) error {
 	mismatch := func(what string, found, expected any, fix string) error {
 		return &MismatchError{File: file, What: what, Found: fmt.Sprint(found), Expected: fmt.Sprint(expected), Fix: fix}
@@ -121,14 +126,15 @@ func (h segmentHeader) checkCompatible(o *Options, file string) error {
 type segment struct {
 	seq        uint64
 	name       string
-	base       LSN // of its first byte
-	prevEnd    LSN // where the log of the segment before it ended
-	end        LSN // of its last frame
+	base       LSN // LSN of the segment's first byte
+	prevEnd    LSN // where the log ended in the previous segment
+	end        LSN // end of the segment's last frame
 	generation uint64
-	file       vfs.File // nil once all of it is synced and nothing will be appended
+	file       vfs.File // nil once the segment is finished and fully synced
 }
 
-// zeroFill writes n zeros from the start of f, so that a later fdatasync has no size and no extent to record.
+// zeroFill writes n zeros from the start of f, so that a later fdatasync has no size or extent
+// changes to persist.
 func zeroFill(f vfs.File, n int64) error { return zeroRange(f, 0, n) }
 
 func zeroRange(f vfs.File, from, to int64) error {

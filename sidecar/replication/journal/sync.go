@@ -1,18 +1,20 @@
 package journal
 
-// span is a segment and the end of its frames when a Sync began.
+// span pairs a segment with the end of its frames at the start of a sync.
 type span struct {
 	s   *segment
 	end LSN
 }
 
-// Sync makes everything durable that was appended before the call, and returns the synced end. Appends go on meanwhile;
-// concurrent calls share one fdatasync where they can. A failure is final: the journal's *FailedError. Whoever appends KindPlaced frames
-// uses SyncTo.
+// Sync makes all frames that were appended before the call durable, and returns the synced end.
+// Appends continue during the sync, and concurrent calls share one fdatasync where possible. A
+// failure is permanent and is returned as the journal's *FailedError. Callers that append
+// KindPlaced frames must use SyncTo instead.
 func (j *Journal) Sync() (LSN, error) { return j.SyncTo(j.End()) }
 
-// SyncTo is Sync for the frames that end at or below want: the caller has synced the content in arenas that they name. More may
-// become durable and does not count.
+// SyncTo is like Sync, but only for the frames that end at or below want. The caller must already
+// have synced the arena content that these frames reference. Later frames may become durable too,
+// but do not count as synced.
 func (j *Journal) SyncTo(want LSN) (LSN, error) {
 	j.syncing.Lock()
 	defer j.syncing.Unlock()
@@ -20,7 +22,7 @@ func (j *Journal) SyncTo(want LSN) (LSN, error) {
 	if err != nil {
 		return 0, err
 	}
-	// In order: a frame may count as synced only when everything before it is.
+	// Sync in order: a frame counts as synced only if everything before it is synced.
 	for _, sp := range spans {
 		if err := sp.s.file.SyncData(); err != nil {
 			return 0, j.fail("sync", sp.s.name, err)
@@ -32,7 +34,8 @@ func (j *Journal) SyncTo(want LSN) (LSN, error) {
 	return synced, nil
 }
 
-// unsynced returns what must be synced to get everything below want durable: nothing, if another Sync did it meanwhile.
+// unsynced returns the spans that must be synced to make everything below want durable. The result
+// is empty if a concurrent Sync already did the work.
 func (j *Journal) unsynced(want LSN) ([]span, LSN, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -50,7 +53,7 @@ func (j *Journal) unsynced(want LSN) ([]span, LSN, error) {
 	return j.spans, j.synced, nil
 }
 
-// publish records that a span is synced, and closes the segment if nothing more can come to it.
+// publish records that a span is synced, and closes the segment's file if the segment is finished.
 func (j *Journal) publish(sp span) (LSN, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -59,7 +62,8 @@ func (j *Journal) publish(sp span) (LSN, error) {
 	if sp.s == j.cur || sp.s.end != sp.end {
 		return j.synced, nil
 	}
-	j.dirty = j.dirty[1:] // spans are in the order of dirty, and the first that stays is followed by none that goes
+	// Spans are in the same order as j.dirty, and finished segments form a prefix of both.
+	j.dirty = j.dirty[1:]
 	f := sp.s.file
 	sp.s.file = nil
 	if err := f.Close(); err != nil {

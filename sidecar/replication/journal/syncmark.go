@@ -2,8 +2,8 @@ package journal
 
 import "fmt"
 
-// stop ends the log at the first bad position, which is in files[i]: damage if anything behind it says that it was
-// synced, else the end of the log.
+// stop ends the walk at the first invalid position, which is in files[i]. It reports corruption if
+// a later sync mark covers that position. Otherwise, the position is the end of the log.
 func (w *walk) stop(i int, at LSN, reason string) error {
 	for k := i; k < len(w.files); k++ {
 		from := w.o.firstFrame(w.files[k].seq)
@@ -31,7 +31,8 @@ func (w *walk) corruption(i int, at LSN, reason string) error {
 	}
 }
 
-// missing reports a gap. Files go lowest first and highest first only, each for good before the next, so this is not a crash.
+// missing reports a gap in the segment numbers as corruption. A crash cannot cause a gap, because
+// segments are removed only from either end of the log, each durably before the next.
 func (w *walk) missing(seq uint64) error {
 	for _, s := range w.files {
 		if err := w.search(s, w.o.firstFrame(s.seq)); err != nil {
@@ -44,16 +45,18 @@ func (w *walk) missing(seq uint64) error {
 	}
 }
 
-// search looks at every place where a frame could start, from the given position to the end of the segment, and raises
-// w.syncMark to what the frames there say, and the header.
+// search examines every possible frame position from the given one to the end of the segment, and
+// raises w.syncMark to the sync marks in those frames and in the segment header.
 //
-// A frame behind the end of the log may be of a dead branch, but what it says was true when it was written, and what was synced
-// then is still a part of the log: recovery has never dropped it.
+// A frame after the end of the log may belong to a discarded tail, but its sync mark is still
+// valid: the data that was synced at that time remains part of the log, because recovery never
+// drops synced data.
 func (w *walk) search(s *segmentFile, from LSN) error {
 	if s.known() {
 		w.syncMark = max(w.syncMark, s.head.syncedEnd)
 	} else if s.blank {
-		// Never activated, or its activation never reached the disk: what it holds is of an earlier life.
+		// The segment was never activated, or its activation never reached the disk. Any frames in
+		// it are from an earlier use of the file.
 		return nil
 	}
 	if err := w.r.open(w.o, s.name, windowBytes); err != nil {
@@ -71,7 +74,8 @@ func (w *walk) search(s *segmentFile, from LSN) error {
 	return nil
 }
 
-// testify hears what is at the given position, and returns the next one to look at.
+// inspect raises w.syncMark to the sync mark of the frame at the given position, if there is one,
+// and returns the next position to examine.
 func (w *walk) inspect(s *segmentFile, at, limit LSN) (LSN, error) {
 	if !s.known() {
 		b, err := w.r.bytes(int64(at-w.o.base(s.seq)), frameHeaderBytes)
@@ -89,10 +93,14 @@ func (w *walk) inspect(s *segmentFile, at, limit LSN) (LSN, error) {
 	return frame.End, nil
 }
 
-// unverified is for a segment that has something else than zeros where its header was, and no copy of it: its generation is
-// lost, and with it every proof. What an earlier life left in the file cannot name a synced frame of this segment (at most its
-// header: a segment is activated again only if none of its frames counts); so what does, and is well formed, is taken at its
-// word: the segment held synced frames, and a wrong alarm is better than their loss.
+// unverified returns the sync mark of a frame whose checksum cannot be verified, or 0 if the frame
+// is implausible. It is used for a segment whose header is invalid but not zero and whose header
+// copy is also invalid, so that the generation is lost.
+//
+// A frame from an earlier use of the file cannot have a sync mark above this segment's header,
+// because a segment is reactivated only if none of its frames belongs to the log. A well-formed
+// frame with such a sync mark is therefore trusted as evidence that the segment held synced frames.
+// A false corruption report is better than silent data loss.
 func (w *walk) unverified(s *segmentFile, at LSN, b []byte) LSN {
 	h, ok := parseFrameHeader(b)
 	if !ok || h.reserved || h.flags != 0 || h.version != frameVersion || !h.kind.known() || h.bodyBytes > MaxBodyBytes {

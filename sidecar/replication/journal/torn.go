@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// refused is err, after what it has left behind the end of the log is gone, where the disk has space for that.
+// cleanUpNoSpace returns err. If err is ErrNoSpace, it first tries to zero the partial write after
+// the end of the log, and returns that attempt's error if the journal has failed or was closed.
 func (j *Journal) cleanUpNoSpace(err error) error {
 	if !errors.Is(err, ErrNoSpace) {
 		return err
@@ -18,9 +19,11 @@ func (j *Journal) cleanUpNoSpace(err error) error {
 	return err
 }
 
-// void writes zeros over what is left of frames that found no space, durably. Some of them may be whole: all of a batch but the last, or one whose
-// rest is what the file had there. The owner was told that they are not in the log, and gives the names of their records to others. So nothing
-// is appended before they are gone: the next frame may be lost with the power, and they with it would not be. j.maint is held.
+// zeroTorn durably zeroes the remains of frames that were rejected with ENOSPC. Some of these
+// frames may be valid: the first frames of a batch, or a frame whose unwritten part happens to
+// match the file. The caller was told that they are not in the log, and reuses their record
+// sequence numbers. Nothing may be appended until they are erased, or a power cut could lose the
+// new frame and keep the rejected ones. j.maint must be held.
 func (j *Journal) zeroTorn() error {
 	j.mu.Lock()
 	err, s, from, to := j.usable(), j.cur, j.end, j.torn
@@ -28,7 +31,8 @@ func (j *Journal) zeroTorn() error {
 	if err != nil || to == 0 {
 		return err
 	}
-	err = zeroRange(s.file, int64(from-s.base), int64(to-s.base)) // nobody else writes there meanwhile: room
+	// No concurrent write is possible, because ensureSpace blocks appends while j.torn is set.
+	err = zeroRange(s.file, int64(from-s.base), int64(to-s.base))
 	if isNoSpace(err) {
 		return fmt.Errorf("%w: void the end of %s: %w", ErrNoSpace, s.name, err)
 	}

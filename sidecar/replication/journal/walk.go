@@ -8,24 +8,25 @@ import (
 	"strings"
 )
 
-// walk reads a journal that nobody writes to. It changes nothing.
+// walk is one read-only pass over a journal that is not being written.
 type walk struct {
 	o        *Options
-	r        reader         // of one file at a time
-	files    []*segmentFile // ascending, without gap
+	r        reader         // reads one file at a time
+	files    []*segmentFile // segment files in ascending order, without gaps
 	free     []string       // *.free files of the right size
-	obsolete []string       // *.tmp and *.free files of the wrong size
+	obsolete []string       // *.tmp files, and *.free files of the wrong size
 
 	frames   int
-	end      LSN    // of the log: the end of the last frame that counts
-	stopped  string // why the walk ended there
-	syncMark LSN    // the highest synced end that a frame or a header which verifies names
-	stray    int    // frames behind end that verify and do not count
+	end      LSN    // end of the last frame in the log
+	stopped  string // why the walk stopped at end
+	syncMark LSN    // highest sync mark in any valid frame or header
+	stray    int    // number of valid frames after end
 	placed   []Frame
-	cut      LSN // a frame that verifies, and whose content in the arena does not; 0: none
+	cut      LSN // position of a valid frame with invalid arena content, or 0
 }
 
-// walkLog lists the files and visits the frames that count.
+// walkLog lists the segment files and visits the frames of the log. If a placed frame has invalid
+// arena content, it repeats the walk and ends the log at that frame.
 func walkLog(o *Options, visit func(Frame) error) (*walk, error) {
 	for cut, syncMark := LSN(0), LSN(0); ; {
 		w, err := list(o)
@@ -45,7 +46,8 @@ func walkLog(o *Options, visit func(Frame) error) (*walk, error) {
 	}
 }
 
-// unplaced returns the first frame that no sync mark covers and whose content in the arena is not what was written; 0 if there is none.
+// firstBadPlaced returns the position of the first frame above the highest sync mark whose arena
+// content fails verification, or 0 if there is none.
 func (w *walk) firstBadPlaced() (LSN, error) {
 	for _, f := range w.uncoveredPlaced() {
 		p, err := DecodePlaced(f.Body)
@@ -59,7 +61,7 @@ func (w *walk) firstBadPlaced() (LSN, error) {
 	return 0, nil
 }
 
-// young are the KindPlaced frames above the highest sync mark.
+// uncoveredPlaced returns the KindPlaced frames above the highest sync mark.
 func (w *walk) uncoveredPlaced() []Frame {
 	for i, f := range w.placed {
 		if f.LSN >= w.syncMark {
@@ -69,16 +71,16 @@ func (w *walk) uncoveredPlaced() []Frame {
 	return nil
 }
 
-// segmentFile is a *.seg file as found.
+// segmentFile describes a *.seg file found on disk.
 type segmentFile struct {
 	seq    uint64
 	name   string
-	whole  bool // of the right size
-	blank  bool // nothing but zeros in its first page
+	whole  bool // the file has the expected size
+	blank  bool // the first page is all zeros
 	head   segmentHeader
-	headOK bool // else head is the copy at the end of the file, if copyOK
+	headOK bool // the first header is valid; if not, head is the header copy (if copyOK)
 	copyOK bool
-	frames int // that count
+	frames int // number of frames that belong to the log
 }
 
 // known reports whether the generation of the segment's frames is known.
@@ -158,7 +160,8 @@ func (w *walk) readHeaders(s *segmentFile) error {
 	return nil
 }
 
-// run visits the frames that count, in order. Errors: *DamageError, *MismatchError, visit's, and those of reading.
+// run visits the frames of the log in order. It returns a *DamageError, a *MismatchError, an error
+// from visit, or an I/O error.
 func (w *walk) run(visit func(Frame) error) error {
 	if len(w.files) == 0 {
 		return nil
@@ -172,7 +175,7 @@ func (w *walk) run(visit func(Frame) error) error {
 	for i, s := range w.files {
 		if !s.headOK {
 			if i == 0 && s.seq > 1 {
-				// Release has waited for this header to be synced.
+				// Release waited for this header to be synced, so it cannot be torn.
 				w.syncMark = max(w.syncMark, w.o.firstFrame(s.seq))
 			}
 			return w.stop(i, w.o.base(s.seq), "invalid segment header")
@@ -183,7 +186,8 @@ func (w *walk) run(visit func(Frame) error) error {
 		w.syncMark = max(w.syncMark, s.head.syncedEnd)
 		limit, followed := w.limit(i)
 		if limit < w.o.firstFrame(s.seq) || limit > w.o.frameLimit(s.seq) {
-			// It verifies, so it is what was written: nothing can be said about the log below it.
+			// The next header has a valid checksum but an impossible prevEnd, so the log before it
+			// cannot be trusted.
 			return w.corruption(i+1, w.o.base(s.seq+1), "the header's prevEnd is outside the previous segment")
 		}
 		at, reason, err := w.segment(s, limit, visit)
@@ -197,7 +201,8 @@ func (w *walk) run(visit func(Frame) error) error {
 	return nil
 }
 
-// limit returns the end of the frames of segment i that may count, and whether a next segment says so.
+// limit returns the LSN beyond which frames of segment i do not belong to the log, and whether
+// another segment follows.
 func (w *walk) limit(i int) (LSN, bool) {
 	if i+1 < len(w.files) && w.files[i+1].known() {
 		return w.files[i+1].head.prevEnd, true
@@ -205,7 +210,8 @@ func (w *walk) limit(i int) (LSN, bool) {
 	return w.o.frameLimit(w.files[i].seq), i+1 < len(w.files)
 }
 
-// segment visits a segment's frames and returns the first position below limit that has none, or limit.
+// segment visits the frames of a segment. It returns the first position below limit without a valid
+// frame, or else limit, and the reason for stopping.
 func (w *walk) segment(s *segmentFile, limit LSN, visit func(Frame) error) (LSN, string, error) {
 	if err := w.r.open(w.o, s.name, windowBytes); err != nil {
 		return 0, "", err
@@ -237,7 +243,8 @@ func (w *walk) segment(s *segmentFile, limit LSN, visit func(Frame) error) (LSN,
 	return at, "the segment is full", nil
 }
 
-// frame reads the frame at the given position of the open segment. A reason says why there is none; an error is one of reading.
+// frame reads the frame at the given position of the open segment. If there is no valid frame, it
+// returns a reason. It returns an error only if reading fails.
 func (w *walk) frame(s *segmentFile, at, limit LSN) (Frame, frameHeader, string, error) {
 	if at == w.cut {
 		return Frame{}, frameHeader{}, "checksum mismatch in the arena content that the frame references", nil
@@ -273,7 +280,7 @@ func (w *walk) frame(s *segmentFile, at, limit LSN) (Frame, frameHeader, string,
 	}, h, "", nil
 }
 
-// supported returns a *MismatchError for a frame that verifies, but that this version does not understand.
+// supported returns a *MismatchError for a valid frame whose format this version does not support.
 func (h frameHeader) supported(file string) error {
 	mismatch := func(what string, found, expected any) error {
 		return &MismatchError{
