@@ -24,7 +24,7 @@ func (t *Transport) accept(ctx context.Context) {
 			return
 		}
 		if err != nil { // too many files: it passes
-			t.lines.warn("accept", "no connection can be accepted", "err", err)
+			t.lines.warn("accept", "cannot accept connections, retrying", "err", err)
 			select {
 			case <-ctx.Done():
 				return
@@ -43,7 +43,7 @@ func (t *Transport) admit(nc net.Conn) {
 	if t.count.connections[inbound].Add(1) > int64(t.cfg.MaxConns) {
 		t.count.connections[inbound].Add(-1)
 		_ = nc.Close()
-		t.refuse(nc, &refusal{"too_many", fmt.Errorf("%d connections are open", t.cfg.MaxConns)})
+		t.refuse(nc, &refusal{"too_many", fmt.Errorf("connection limit of %d reached", t.cfg.MaxConns)})
 		return
 	}
 	started := t.start(func(ctx context.Context) {
@@ -60,7 +60,8 @@ func (t *Transport) admit(nc net.Conn) {
 func (t *Transport) refuse(nc net.Conn, err error) {
 	reason := handshakeReason(err)
 	t.count.refused.add(reason)
-	t.lines.warn("refused:"+reason, "connection refused", "reason", reason, "from", nc.RemoteAddr().String(), "err", err)
+	t.lines.warn("refused:"+reason, "rejected inbound connection", "reason", reason,
+		"from", nc.RemoteAddr().String(), "err", err)
 }
 
 // serve is the life of an accepted connection.
@@ -110,14 +111,14 @@ func (t *Transport) ended(ctx context.Context, c *conn, err error) {
 		return
 	case errors.As(err, &refused):
 		t.count.refused.add(refused.reason)
-		t.lines.warn("refused:"+refused.reason, "peer refused", "reason", refused.reason, "pod", c.peer.String(),
-			"from", c.RemoteAddr().String(), "err", err)
+		t.lines.warn("refused:"+refused.reason, "peer rejected, closing connection", "reason", refused.reason,
+			"pod", c.peer.String(), "from", c.RemoteAddr().String(), "err", err)
 	case errors.As(err, &bad):
 		t.count.garbage.add(bad.reason)
-		t.lines.warn("garbage:"+bad.reason, "peer sent garbage; connection closed", "reason", bad.reason, "pod", c.peer.String(),
-			"from", c.RemoteAddr().String(), "err", err)
+		t.lines.warn("garbage:"+bad.reason, "peer sent an invalid frame, closing connection", "reason", bad.reason,
+			"pod", c.peer.String(), "from", c.RemoteAddr().String(), "err", err)
 	default: // silent or reset: its own end knows
-		t.cfg.Logger.Debug("connection of a peer ended", "pod", c.peer.String(), "err", err)
+		t.cfg.Logger.Debug("inbound peer connection closed", "pod", c.peer.String(), "err", err)
 		return
 	}
 	c.bye(err.Error())
@@ -194,8 +195,8 @@ const maxRefused = 100
 // skip throws a body away, unread, that the peer had no business to send.
 func (t *Transport) skip(c *conn, r *frameReader, why error) error {
 	t.count.refused.add("not_a_member")
-	t.lines.warn("refused:not_a_member", "frame refused", "reason", "not_a_member", "pod", c.peer.String(),
-		"from", c.RemoteAddr().String(), "err", why)
+	t.lines.warn("refused:not_a_member", "discarding frame from unauthorized peer", "reason", "not_a_member",
+		"pod", c.peer.String(), "from", c.RemoteAddr().String(), "err", why)
 	_, err := io.CopyN(io.Discard, r.r, int64(r.left))
 	return truncated(err)
 }

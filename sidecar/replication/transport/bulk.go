@@ -71,7 +71,8 @@ func (t *Transport) Bulk(ctx context.Context, addr string, r Request) (io.ReadCl
 	select {
 	case p.slots <- struct{}{}:
 	case <-ctx.Done():
-		return nil, fmt.Errorf("bulk request to %s: %d are under way: %w", addr, t.cfg.BulkPerPeer, ctx.Err())
+		return nil, fmt.Errorf("bulk request to %s: waiting for one of %d requests in flight to finish: %w",
+			addr, t.cfg.BulkPerPeer, ctx.Err())
 	}
 	a := &answerReader{t: t, p: p, addr: addr, ctx: ctx, request: r}
 	if err := a.ask(); err != nil {
@@ -143,7 +144,7 @@ func (a *answerReader) ask() error {
 func (a *answerReader) first() error {
 	r := a.request
 	if err := a.t.cfg.Handler.Authorize(a.c.peer, r.Group, r.To, r.From); err != nil {
-		return &refusal{"not_a_member", fmt.Errorf("%s is there now: %w", a.c.peer, err)}
+		return &refusal{"not_a_member", fmt.Errorf("the address now belongs to %s: %w", a.c.peer, err)}
 	}
 	if err := a.c.write(appendFrame(nil, Header{r.Kind, r.Group, r.From, r.To, nil}, r.Body)); err != nil {
 		return err
@@ -194,7 +195,7 @@ func (a *answerReader) next() error {
 		return a.broken(byeError(a.c.r))
 	}
 	if h.Group != a.request.Group || h.From != a.request.To || h.To != a.request.From {
-		return a.broken(&garbage{"answer", "an answer to another request"})
+		return a.broken(&garbage{"answer", "received a response to another request"})
 	}
 	body, err := a.c.r.body(a.buf)
 	if err != nil {
@@ -209,7 +210,7 @@ func (a *answerReader) next() error {
 		return nil
 	case h.Kind == kindEnd && len(body) == 16:
 		if le.Uint64(body) != a.total || le.Uint32(body[8:]) != a.crc {
-			return a.broken(&garbage{"answer", "the answer is not what its trailer says"})
+			return a.broken(&garbage{"answer", "response length or checksum does not match the trailer"})
 		}
 		return errComplete
 	case h.Kind == kindFailed && len(body) >= 4:
@@ -266,8 +267,8 @@ func (a *answerReader) Close() error {
 }
 
 var (
-	errComplete     = errors.New("the trailer came, and was right")
-	errAnswerClosed = fmt.Errorf("transport: the answer was closed: %w", context.Canceled)
+	errComplete     = errors.New("response complete")
+	errAnswerClosed = fmt.Errorf("transport: response closed before its end: %w", context.Canceled)
 )
 
 // take takes a connection that waits, and that a handshake would make again.

@@ -51,21 +51,21 @@ func TestBulkBroken(t *testing.T) {
 		"good": {[][]byte{part, frame(kindEnd, trailer(4, "part"))}, ""},
 		"good, in parts": {[][]byte{frame(kindData, "pa"), frame(kindData, ""), frame(kindData, "rt"),
 			frame(kindEnd, trailer(4, "part"))}, ""},
-		"closed before":      {nil, "inside a frame"},
-		"closed within":      {[][]byte{part}, "inside a frame"},
-		"closed in a frame":  {[][]byte{part, part[:20]}, "inside a frame"},
-		"too few":            {[][]byte{part, frame(kindEnd, trailer(5, "part"))}, "trailer"},
-		"other bytes":        {[][]byte{part, frame(kindEnd, trailer(4, "tarp"))}, "trailer"},
-		"short trailer":      {[][]byte{part, frame(kindEnd, "")}, "not expected"},
-		"another's answer":   {[][]byte{other}, "another request"},
-		"a frame":            {[][]byte{frame(5, "")}, "not expected"},
-		"bad part":           {[][]byte{bad}, "checksum"},
-		"long part":          {[][]byte{appendHeader(nil, Header{kindData, 7, 2, 1, nil}, partBytes+1, 0)}, "allowed: 65536"},
-		"noise":              {[][]byte{bytes.Repeat([]byte("noise"), 30)}, "no frame of Remora"},
-		"bye":                {[][]byte{part, frame(kindBye, "no\nmore")}, "no more"},
-		"failed":             {[][]byte{part, frame(kindFailed, "\x07\x00\x00\x00it is gone")}, "it is gone"},
-		"failed, short":      {[][]byte{part, frame(kindFailed, "\x07")}, "not expected"},
-		"refused at the top": {[][]byte{frame(kindBye, "you?")}, "you?"},
+		"closed before":       {nil, "in the middle of a frame"},
+		"closed within":       {[][]byte{part}, "in the middle of a frame"},
+		"closed in a frame":   {[][]byte{part, part[:20]}, "in the middle of a frame"},
+		"too few bytes":       {[][]byte{part, frame(kindEnd, trailer(5, "part"))}, "trailer"},
+		"other bytes":         {[][]byte{part, frame(kindEnd, trailer(4, "tarp"))}, "trailer"},
+		"short trailer":       {[][]byte{part, frame(kindEnd, "")}, "unexpected frame kind"},
+		"wrong response":      {[][]byte{other}, "another request"},
+		"a frame":             {[][]byte{frame(5, "")}, "unexpected frame kind"},
+		"bad part":            {[][]byte{bad}, "checksum"},
+		"long part":           {[][]byte{appendHeader(nil, Header{kindData, 7, 2, 1, nil}, partBytes+1, 0)}, "allowed: 65536"},
+		"noise":               {[][]byte{bytes.Repeat([]byte("noise"), 30)}, "bad frame magic"},
+		"bye":                 {[][]byte{part, frame(kindBye, "no\nmore")}, "no more"},
+		"failed":              {[][]byte{part, frame(kindFailed, "\x07\x00\x00\x00it is gone")}, "it is gone"},
+		"failed, short":       {[][]byte{part, frame(kindFailed, "\x07")}, "unexpected frame kind"},
+		"bye before any data": {[][]byte{frame(kindBye, "you?")}, "you?"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := newWorldOf(t, w.ca).peer("db-0")
@@ -219,7 +219,7 @@ func TestBulkAtATime(t *testing.T) {
 	defer cancel()
 	_, err = a.Transport.Bulk(ctx, b.Addr(), ask)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.ErrorContains(t, err, "2 are under way")
+	require.ErrorContains(t, err, "2 requests in flight")
 	require.NoError(t, one.Close())
 	_, err = io.ReadAll(two)
 	require.NoError(t, err)
@@ -239,7 +239,7 @@ func TestBulkAtATime(t *testing.T) {
 	for range 8 {
 		require.NoError(t, <-results)
 	}
-	require.LessOrEqual(t, most.Load(), int64(3), "two, and the one that was closed before its handler noticed")
+	require.LessOrEqual(t, most.Load(), int64(3), "two requests, plus a closed one whose handler is still running")
 }
 
 // TestBulkAfterARestart: a connection that waited, and whose peer is a new process, is no error.

@@ -109,7 +109,7 @@ func (t *Transport) probe(c *conn) {
 func (t *Transport) dialCaller(ctx context.Context, addr, protocol string) (*conn, error) {
 	p := t.callerAt(addr)
 	if p == nil {
-		return nil, errors.New("it is not in touch")
+		return nil, errors.New("peer does not listen and has no callback connection to this process")
 	}
 	back := protoFramesBack
 	if protocol == protoBulk {
@@ -125,11 +125,11 @@ func (t *Transport) dialCaller(ctx context.Context, addr, protocol string) (*con
 	case c := <-p.back[back]:
 		return c, nil
 	case <-p.gone:
-		return nil, errors.New("it is not in touch any more")
+		return nil, errors.New("peer closed its callback connection")
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-time.After(t.cfg.DialTimeout):
-		return nil, fmt.Errorf("it has not called back within %v", t.cfg.DialTimeout)
+		return nil, fmt.Errorf("peer did not dial back within %v", t.cfg.DialTimeout)
 	}
 }
 
@@ -159,7 +159,7 @@ func (t *Transport) KeepInTouch(addrs []string) {
 	}
 	for _, addr := range addrs {
 		if t.callers.calling[addr] == nil {
-			k := &touch{stop: make(chan struct{}), failing: time.Now(), err: errors.New("no answer from " + addr)}
+			k := &touch{stop: make(chan struct{}), failing: time.Now(), err: errors.New("no response from " + addr)}
 			t.callers.calling[addr] = k
 			t.start(func(ctx context.Context) { t.keepInTouch(ctx, addr, k) })
 		}

@@ -121,7 +121,8 @@ func (t *Transport) handshake(ctx context.Context, nc net.Conn, server bool, pro
 	defer cancel()
 	if err := c.HandshakeContext(ctx); err != nil {
 		if c.foreign != "" {
-			return nil, &refusal{"protocol", fmt.Errorf("the peer speaks %s, and here it is %s: run the same version at both ends; %w",
+			return nil, &refusal{"protocol", fmt.Errorf(
+				"protocol mismatch: the peer offers %s, this process supports %s; run the same version at both ends: %w",
 				c.foreign, strings.Join(protocols, ", "), err)}
 		}
 		return nil, err

@@ -104,7 +104,7 @@ func TestDrained(t *testing.T) {
 		}
 	}
 	require.Equal(t, frames+1, total)
-	require.Less(t, calls, frames/4, "not one by one")
+	require.Less(t, calls, frames/4, "Drained must cover batches of frames")
 }
 
 // TestFlushNeverBlocks: what the socket does not take goes out when it does, nothing of it is lost or out of order, and nobody waits.
@@ -125,7 +125,7 @@ func TestFlushNeverBlocks(t *testing.T) {
 			behind = true // the link's goroutine waits in a write
 		}
 	}
-	require.True(t, behind, "the sockets took everything: the test proves nothing")
+	require.True(t, behind, "the socket buffers never filled up, so the test proves nothing")
 	release()
 	for i, f := range b.frames(t, frames+1)[1:] {
 		require.Equal(t, uint64(i), binary.LittleEndian.Uint64(f.Body))

@@ -40,12 +40,12 @@ type garbage struct {
 func (g *garbage) Error() string { return g.text }
 
 var (
-	errMagic     = &garbage{"magic", "these bytes are no frame of Remora: something else talks to this port, or a peer of another version"}
-	errHeaderCRC = &garbage{"header_checksum", "the header's checksum is wrong"}
-	errReserved  = &garbage{"reserved", "reserved bytes are not zero: the peer is of a newer version"}
-	errBodyCRC   = &garbage{"body_checksum", "the body's checksum is wrong"}
-	errTruncated = &garbage{"truncated", "the connection ended inside a frame"}
-	errKind      = &garbage{"kind", "a frame of this kind is not expected here"}
+	errMagic     = &garbage{"magic", "bad frame magic: the peer is not Remora or runs another version"}
+	errHeaderCRC = &garbage{"header_checksum", "frame header checksum mismatch"}
+	errReserved  = &garbage{"reserved", "reserved frame bytes are not zero: the peer runs a newer version"}
+	errBodyCRC   = &garbage{"body_checksum", "frame body checksum mismatch"}
+	errTruncated = &garbage{"truncated", "connection closed in the middle of a frame"}
+	errKind      = &garbage{"kind", "unexpected frame kind"}
 )
 
 // appendHeader appends the header of a frame with such a body.
@@ -95,7 +95,7 @@ func decodeHeader(b []byte, maxBody int) (h Header, bodyBytes int, bodyCRC uint3
 		return Header{}, 0, 0, errKind
 	}
 	if n := le.Uint32(b[12:]); uint64(n) > uint64(maxBody) {
-		return Header{}, 0, 0, &garbage{"too_long", fmt.Sprintf("a frame of %d bytes; allowed: %d", n, maxBody)}
+		return Header{}, 0, 0, &garbage{"too_long", fmt.Sprintf("frame too large: %d bytes; allowed: %d", n, maxBody)}
 	}
 	h = Header{Kind: b[8], Group: le.Uint64(b[16:]), From: le.Uint64(b[24:]), To: le.Uint64(b[32:])}
 	return h, int(le.Uint32(b[12:])), le.Uint32(b[40:]), nil
@@ -158,7 +158,7 @@ func room(n int) []byte {
 // text reads a body that is text for people, of a peer that may write anything.
 func (r *frameReader) text() (string, error) {
 	if r.left > maxText {
-		return "", &garbage{"too_long", fmt.Sprintf("a message of %d bytes; allowed: %d", r.left, maxText)}
+		return "", &garbage{"too_long", fmt.Sprintf("text message too large: %d bytes; allowed: %d", r.left, maxText)}
 	}
 	b, err := r.body(nil)
 	return printable(b), err

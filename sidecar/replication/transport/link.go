@@ -79,7 +79,7 @@ func (l *link) run(ctx context.Context) {
 const grace = 500 * time.Millisecond
 
 // errIdle ends a link that nothing was sent to.
-var errIdle = errors.New("idle")
+var errIdle = errors.New("link is idle")
 
 // failed empties the queue and keeps it so for a while: what waits for a peer that is away is old when it comes back.
 func (l *link) failed(ctx context.Context, err error) {
@@ -91,12 +91,13 @@ func (l *link) failed(ctx context.Context, err error) {
 	l.failures++
 	n := l.q.drop(time.Now().Add(pause))
 	l.t.count.dropped[dropUnreachable].Add(uint64(n))
-	l.t.lines.warn("dial:"+l.addr, "peer cannot be reached: what was to be sent is dropped", "peer", l.addr, "again", pause, "err", err)
+	l.t.lines.warn("dial:"+l.addr, "peer is unreachable, dropping queued frames",
+		"peer", l.addr, "again", pause, "err", err)
 }
 
 func (l *link) lost(ctx context.Context, err error) {
 	if ctx.Err() == nil {
-		l.t.lines.warn("lost:"+l.addr, "connection to a peer lost; connecting again", "peer", l.addr, "err", err)
+		l.t.lines.warn("lost:"+l.addr, "lost connection to peer, reconnecting", "peer", l.addr, "err", err)
 	}
 }
 
@@ -125,7 +126,7 @@ func (l *link) connect(ctx context.Context) (*outgoing, error) {
 		})()
 		o.err = readPongs(r)
 		if netErr := net.Error(nil); errors.As(o.err, &netErr) && netErr.Timeout() {
-			o.err = fmt.Errorf("nothing was heard for %v: %w", l.t.cfg.DeadAfter, o.err)
+			o.err = fmt.Errorf("no response from the peer for %v: %w", l.t.cfg.DeadAfter, o.err)
 		}
 		_ = c.sock.Close() // a writer that waits is let go
 	}) {
@@ -164,7 +165,7 @@ func (t *Transport) dial(ctx context.Context, addr, protocol string) (*conn, err
 func readHello(r *frameReader) error {
 	h, err := r.next()
 	if err != nil {
-		return fmt.Errorf("the peer did not accept this process (the peer's log says why): %w", err)
+		return fmt.Errorf("the peer did not accept the connection (see the peer's log for the reason): %w", err)
 	}
 	if h.Kind == kindBye {
 		return byeError(r)
@@ -195,7 +196,7 @@ func byeError(r *frameReader) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("the peer closed: %s", text)
+	return fmt.Errorf("the peer closed the connection: %s", text)
 }
 
 // serve sends what is queued over a connection, until it breaks. It moves on to a new one in time.
@@ -306,7 +307,7 @@ func (l *link) renew(ctx context.Context) chan *outgoing {
 	if !l.t.start(func(context.Context) {
 		o, err := l.connect(ctx)
 		if err != nil && ctx.Err() == nil {
-			l.t.lines.warn("renew:"+l.addr, "no new connection to a peer beside the old one, which goes on until a certificate ends",
+			l.t.lines.warn("renew:"+l.addr, "cannot renew peer connection, using the old one until a certificate expires",
 				"peer", l.addr, "err", err)
 		}
 		next <- o
@@ -336,7 +337,7 @@ func (l *link) send(c *outgoing, write func(...[]byte) error) error {
 		if err := l.t.cfg.Handler.Authorize(c.peer, f.h.Group, f.h.To, f.h.From); err != nil {
 			count.dropped[dropRefused].Add(1)
 			c.refused.Store(true)
-			l.t.lines.warn("refused:"+l.addr, "frames for a peer dropped: whoever is at its address may not have them",
+			l.t.lines.warn("refused:"+l.addr, "dropping frames: the pod at the peer address is not authorized for them",
 				"peer", l.addr, "pod", c.peer.String(), "err", err)
 			chunk = -1
 			continue

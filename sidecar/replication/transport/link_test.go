@@ -65,7 +65,7 @@ func TestPeerComesBack(t *testing.T) {
 	})
 	require.Less(t, a.count.dials.get("connect"), a.count.dropped[dropUnreachable].Load(), "not a connection for each frame")
 	again := w.peer("db-1", func(c *Config) { c.Listen = b.Addr() })
-	eventually(t, "and arrives again", func() bool {
+	eventually(t, "frames arrive again", func() bool {
 		a.Send(b.Addr(), Header{1, 7, 1, 2, nil})
 		again.mu.Lock()
 		defer again.mu.Unlock()
@@ -77,18 +77,18 @@ func TestPeerComesBack(t *testing.T) {
 func TestHalfOpen(t *testing.T) {
 	short := func(c *Config) { c.DeadAfter, c.DialTimeout = 100*time.Millisecond, patience }
 	w := newWorld(t)
-	t.Run("a server that answers no ping", func(t *testing.T) {
+	t.Run("a server that ignores pings", func(t *testing.T) {
 		a := newWorldOf(t, w.ca).peer("db-0", short)
 		addr, got := fakeServer(t, clientConfig(w.issue(member("db-1")), protoFrames))
 		require.True(t, a.Send(addr, Header{1, 7, 1, 2, nil}))
 		require.GreaterOrEqual(t, len(<-got), headerBytes, "the frame, perhaps pings, and then we closed")
-		a.says(t, "nothing was heard")
+		a.says(t, "no response from the peer")
 	})
 	t.Run("a client that does not ping", func(t *testing.T) {
 		b := newWorldOf(t, w.ca).peer("db-1", short)
 		conn, _ := w.dialAs(member("db-0"), b.Addr(), protoFrames)
 		_, err := io.Copy(io.Discard, conn)
-		require.False(t, isTimeout(err), "closed, well before our own patience")
+		require.False(t, isTimeout(err), "the server must close the connection before the client times out")
 		eventually(t, "gone", func() bool { return b.count.connections[inbound].Load() == 0 })
 	})
 	t.Run("a client without a handshake", func(t *testing.T) {
@@ -327,7 +327,7 @@ func TestPong(t *testing.T) {
 	_, err := conn.Write(appendFrame(nil, Header{1, 7, 1, 2, nil}, make([]byte, pongEvery)))
 	require.NoError(t, err)
 	h, err := r.next()
-	require.NoError(t, err, "and to much without a ping")
+	require.NoError(t, err, "a large frame must trigger a pong without a ping")
 	require.Equal(t, Header{Kind: kindPong}, h)
 }
 
@@ -360,13 +360,13 @@ func TestExpiry(t *testing.T) {
 				return a.count.dropped[dropUnreachable].Load() > 3
 			})
 			require.Len(t, b.frames(t, 1), had, "nothing arrived")
-			eventually(t, "said", func() bool { return strings.Contains(a.log.String()+b.log.String(), "expired") })
+			eventually(t, "expiry is logged", func() bool { return strings.Contains(a.log.String()+b.log.String(), "expired") })
 
 			clockA.offset.Store(0) // as if both had been issued anew
 			clockB.offset.Store(0)
 			credsA.renew()
 			credsB.renew()
-			eventually(t, "and again", func() bool {
+			eventually(t, "frames arrive after renewal", func() bool {
 				a.Send(b.Addr(), Header{1, 7, 1, 2, nil})
 				b.mu.Lock()
 				defer b.mu.Unlock()

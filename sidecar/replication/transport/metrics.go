@@ -92,16 +92,19 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 var (
 	framesDesc  = describe("frames_total", "Frames sent to and received from peers.", "direction")
 	bytesDesc   = describe("bytes_total", "Bytes of frames sent to and received from peers, headers included, before encryption.", "direction")
-	bulkDesc    = describe("bulk_bytes_total", "Bytes of bulk answers (metadata, content, digests) sent to and received from peers.", "direction")
-	connsDesc   = describe("connections", "Open connections: out for frames to peers, in all that were accepted.", "direction")
+	bulkDesc    = describe("bulk_bytes_total", "Bytes of bulk responses (metadata, content, digests) sent to and received from peers.", "direction")
+	connsDesc   = describe("connections", "Open connections: out counts frame connections to peers, in counts all accepted connections.", "direction")
 	droppedDesc = describe("dropped_frames_total",
-		"Frames not sent: queue_full, unreachable, refused (the wrong peer is there), broken, too_long, closed.", "reason")
-	refusedDesc = describe("refused_total", "Connections refused: the certificate is not good, or the peer is no member of the volume's group.", "reason")
-	garbageDesc = describe("garbage_total", "Connections closed because something else than a frame came.", "reason")
+		"Frames dropped instead of sent, by reason: queue_full, unreachable, "+
+			"refused (unauthorized peer at the address), broken, too_long, closed.", "reason")
+	refusedDesc = describe("refused_total",
+		"Connections refused because the certificate is invalid or the peer is not in the volume's replica group.", "reason")
+	garbageDesc = describe("garbage_total", "Connections closed because the peer sent an invalid frame.", "reason")
 	dialsDesc   = describe("dials_total", "Attempts to connect to a peer, by result.", "result")
-	answersDesc = describe("bulk_answers_total", "Bulk requests of peers that were answered, by result.", "result")
+	answersDesc = describe("bulk_answers_total", "Bulk requests from peers that this process served, by result.", "result")
 	asksDesc    = describe("bulk_requests_total", "Bulk requests to peers, by result.", "result")
-	expiryDesc  = describe("certificate_expiry_timestamp_seconds", "When this process's certificate ends; 0: it has none that is good.")
+	expiryDesc  = describe("certificate_expiry_timestamp_seconds",
+		"Expiry time of this process's certificate, or 0 if it has no valid certificate.")
 )
 
 // Describe sends every description.

@@ -41,7 +41,7 @@ func TestBuffersAreUsedAgain(t *testing.T) {
 		push(round, 2) // each in a buffer of its own
 		push(round, 5)
 		for _, f := range taken {
-			require.Equal(t, bytes.Repeat([]byte{round - 1}, len(f.b)-headerBytes), f.b[headerBytes:], "what is being sent")
+			require.Equal(t, bytes.Repeat([]byte{round - 1}, len(f.b)-headerBytes), f.b[headerBytes:], "frames in flight must not be overwritten")
 		}
 		taken = q.take(taken)
 		require.Len(t, taken, 2)
@@ -101,7 +101,7 @@ func TestQueue(t *testing.T) {
 	require.True(t, bytes.Equal(want, got))
 	require.Zero(t, q.bytes)
 
-	require.Equal(t, dropNone, q.push(time.Now(), Header{Kind: 1}, true, make([]byte, 5<<20)), "one that is longer than the limit, alone")
+	require.Equal(t, dropNone, q.push(time.Now(), Header{Kind: 1}, true, make([]byte, 5<<20)), "an empty queue accepts a frame above the limit")
 	require.Equal(t, dropQueueFull, q.push(time.Now(), Header{Kind: 1}, true))
 	require.Equal(t, 1, q.drop(time.Now().Add(time.Hour)))
 	require.Equal(t, dropUnreachable, q.push(time.Now(), Header{Kind: 1}, true))
@@ -112,15 +112,15 @@ func TestLines(t *testing.T) {
 	var b strings.Builder
 	l := newLines(slog.New(slog.NewTextHandler(&b, nil)), time.Hour)
 	for i := range 1000 {
-		l.warn("same", "said", "i", i)
+		l.warn("same", "message", "i", i)
 	}
 	require.Equal(t, 1, strings.Count(b.String(), "\n"))
 	l.every = 0
-	l.warn("same", "said")
+	l.warn("same", "message")
 	require.Contains(t, b.String(), "more=999")
 	l.every = time.Hour
 	for i := range 10 * maxLines {
-		l.warn(fmt.Sprint("peer ", i), "said")
+		l.warn(fmt.Sprint("peer ", i), "message")
 	}
 	require.LessOrEqual(t, len(l.last), maxLines)
 }

@@ -88,12 +88,12 @@ func (w *world) refusals() map[string]struct {
 	tls12 := clientConfig(w.issue(member("db-9")), protoFrames)
 	tls12.MaxVersion = tls.VersionTLS12
 	return map[string]c{
-		"no certificate":    {clientConfig(nil, protoFrames), "handshake"},
-		"foreign authority": {clientConfig(newWorld(w.t).issue(member("db-9")), protoFrames), "unknown_authority"},
-		"expired":           {odd(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }), "expired"},
-		"not yet valid":     {odd(func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Minute) }), "expired"},
-		"another tenant":    {clientConfig(w.issue(Identity{Tenant: "bank", Pod: "db-9"}), protoFrames), "tenant"},
-		"no names":          {odd(func(c *x509.Certificate) { c.URIs = nil }), "identity"},
+		"no certificate": {clientConfig(nil, protoFrames), "handshake"},
+		"untrusted CA":   {clientConfig(newWorld(w.t).issue(member("db-9")), protoFrames), "unknown_authority"},
+		"expired":        {odd(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }), "expired"},
+		"not yet valid":  {odd(func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Minute) }), "expired"},
+		"another tenant": {clientConfig(w.issue(Identity{Tenant: "bank", Pod: "db-9"}), protoFrames), "tenant"},
+		"no names":       {odd(func(c *x509.Certificate) { c.URIs = nil }), "identity"},
 		"two tenants": {odd(func(c *x509.Certificate) {
 			c.URIs = append(c.URIs, &url.URL{Scheme: "remora", Host: "bank", Path: "/volume/data"})
 		}), "identity"},
@@ -119,7 +119,7 @@ func TestRefusedAtTheHandshake(t *testing.T) {
 			require.Error(t, err)
 			eventually(t, "it is counted", func() bool { return b.count.refused.get(c.reason) == 1 })
 			require.NoError(t, b.Close())
-			require.Contains(t, b.log.String(), "connection refused")
+			require.Contains(t, b.log.String(), "rejected inbound connection")
 			require.Empty(t, b.got)
 		})
 	}
@@ -143,7 +143,7 @@ func TestGarbageOnThePort(t *testing.T) {
 		require.NoError(t, c.Close())
 		eventually(t, "counted", func() bool { return b.count.refused.get("not_tls") == uint64(i+1) })
 	}
-	require.Equal(t, 1, strings.Count(b.log.String(), "connection refused"), "one line for many:\n%s", b.log)
+	require.Equal(t, 1, strings.Count(b.log.String(), "rejected inbound connection"), "rate-limited to one line:\n%s", b.log)
 	require.True(t, a.Send(b.Addr(), Header{Kind: 1}, []byte("still here")))
 	b.frames(t, 1)
 }
@@ -193,10 +193,10 @@ func TestGarbageFromAMember(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, conn.CloseWrite())
 			said := readPongs(r)
-			require.ErrorContains(t, said, "the peer closed: ", "it says why")
+			require.ErrorContains(t, said, "the peer closed the connection: ", "the peer reports the reason")
 			require.EqualValues(t, 1, b.count.garbage.get(c.reason), "counted")
-			require.Len(t, b.frames(t, 1), 1, "what was good before arrived, and nothing else")
-			b.says(t, "peer sent garbage")
+			require.Len(t, b.frames(t, 1), 1, "only the preceding valid frame arrives")
+			b.says(t, "peer sent an invalid frame")
 		})
 	}
 }
@@ -258,7 +258,7 @@ func TestNotAMember(t *testing.T) {
 		require.Equal(t, "the member", string(f.Body))
 	}
 	require.EqualValues(t, 1, a.count.dials.get("ok"))
-	b.says(t, "peer refused")
+	b.says(t, "peer rejected")
 }
 
 // TestWrongPodAtAnAddress: frames for a replica do not go to whoever has its address now.
@@ -274,7 +274,7 @@ func TestWrongPodAtAnAddress(t *testing.T) {
 	stranger := w.peer("web-0")
 	a.Send(stranger.Addr(), Header{1, 7, 1, 2, nil}, []byte("secret"))
 	eventually(t, "dropped", func() bool { return a.count.dropped[dropRefused].Load() == 1 })
-	a.says(t, "may not have them")
+	a.says(t, "not authorized for them")
 	_, err := a.Transport.Bulk(t.Context(), stranger.Addr(), Request{1, 7, 1, 2, []byte("secret")})
 	require.ErrorContains(t, err, "replica 2 is not there")
 
@@ -301,7 +301,7 @@ func TestServersThatAreNotTrusted(t *testing.T) {
 			require.True(t, a.Send(addr, Header{1, 7, 1, 2, nil}, []byte("secret")))
 			eventually(t, "dropped", func() bool { return a.count.dropped[dropUnreachable].Load() == 1 })
 			require.NoError(t, a.Close())
-			require.Contains(t, a.log.String(), "peer cannot be reached")
+			require.Contains(t, a.log.String(), "peer is unreachable")
 			require.Empty(t, <-got)
 		})
 	}

@@ -60,10 +60,10 @@ func (t *Transport) tlsConfig(c *conn, server bool, protocols []string) *tls.Con
 // verify is the whole check of a peer at the handshake: a chain to our roots, in its time, for this use, of this tenant.
 func (t *Transport) verify(c *conn, s tls.ConnectionState, usage x509.ExtKeyUsage) error {
 	if s.NegotiatedProtocol == "" {
-		return &refusal{"protocol", errors.New("the peer speaks TLS, and no protocol of Remora")}
+		return &refusal{"protocol", errors.New("the peer negotiated TLS without a Remora protocol (ALPN)")}
 	}
 	if len(s.PeerCertificates) == 0 {
-		return &refusal{"no_certificate", errors.New("the peer shows no certificate")}
+		return &refusal{"no_certificate", errors.New("the peer presented no certificate")}
 	}
 	c.leaf, c.chain = s.PeerCertificates[0], s.PeerCertificates
 	node, err := t.verifyChain(c, c.roots, usage)
@@ -75,7 +75,8 @@ func (t *Transport) verify(c *conn, s tls.ConnectionState, usage x509.ExtKeyUsag
 		return &refusal{"identity", err}
 	}
 	if peer.Tenant != t.cfg.Self.Tenant {
-		return &refusal{"tenant", fmt.Errorf("the peer is %s, and only those of tenant %s are talked to", peer, t.cfg.Self.Tenant)}
+		return &refusal{"tenant", fmt.Errorf("peer %s belongs to another tenant; only tenant %s is allowed",
+			peer, t.cfg.Self.Tenant)}
 	}
 	c.peer, c.peer.Node = peer, node
 	return nil
@@ -94,11 +95,12 @@ func (t *Transport) verifyChain(c *conn, roots *x509.CertPool, usage x509.ExtKey
 	}
 	var invalid x509.CertificateInvalidError
 	if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
-		return "", &refusal{"expired", fmt.Errorf("the peer's certificate is not in its time: %w; its issuer must run, and clocks must agree", err)}
+		return "", &refusal{"expired", fmt.Errorf("the peer's certificate is expired or not yet valid: %w; "+
+			"its issuer must be running, and node clocks must agree", err)}
 	}
 	var unknown x509.UnknownAuthorityError
 	if errors.As(err, &unknown) {
-		return "", &refusal{"unknown_authority", fmt.Errorf("the peer's certificate is of an authority that is not trusted here: %w", err)}
+		return "", &refusal{"unknown_authority", fmt.Errorf("the peer's certificate is signed by an untrusted CA: %w", err)}
 	}
 	return "", &refusal{"certificate", err}
 }

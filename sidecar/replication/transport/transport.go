@@ -44,7 +44,7 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 		listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cfg.Listen)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("transport: %w; choose another address, or port 0 for any", err)
+		return nil, fmt.Errorf("transport: %w; choose another address, or port 0 for any free port", err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	t := &Transport{cfg: cfg, listener: listener, cancel: cancel, lines: newLines(cfg.Logger, cfg.LogEvery),

@@ -266,11 +266,11 @@ func TestBulk(t *testing.T) {
 	require.Equal(t, RemoteError{b.Addr(), 404, "no such blob"}, *remote)
 
 	r, err := a.Transport.Bulk(t.Context(), b.Addr(), Request{Kind: 9, Group: 7, From: 1, To: 1, Body: body})
-	require.NoError(t, err, "the answer began before it failed")
+	require.NoError(t, err, "the response started before the handler failed")
 	got, err := io.ReadAll(r)
 	require.ErrorAs(t, err, &remote)
 	require.Less(t, len(got), len(body)+1)
-	require.EqualValues(t, 1, b.count.connections[inbound].Load(), "a failed answer leaves the connection usable")
+	require.EqualValues(t, 1, b.count.connections[inbound].Load(), "a failed request leaves the connection usable")
 }
 
 type coded struct {
