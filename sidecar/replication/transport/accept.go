@@ -74,16 +74,16 @@ func (t *Transport) serve(ctx context.Context, nc net.Conn) {
 		_ = nc.Close()
 		return
 	}
-	t.hear(c.peer)
+	t.markSeen(c.peer)
 	if protocol := c.ConnectionState().NegotiatedProtocol; protocol != protoFramesBack && protocol != protoBulkBack {
-		t.converse(ctx, c)
+		t.serveConn(ctx, c)
 	} else if !t.calledBack(c, protocol) {
 		_ = nc.Close()
 	}
 }
 
 // converse says hello, and takes what the other end sends.
-func (t *Transport) converse(ctx context.Context, c *conn) {
+func (t *Transport) serveConn(ctx context.Context, c *conn) {
 	defer c.sock.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.sock.Close() })()
 	err := c.write(appendFrame(nil, Header{Kind: kindHello}))
@@ -146,7 +146,7 @@ func (t *Transport) receive(c *conn) error {
 		}
 	}()
 	pong := appendFrame(nil, Header{Kind: kindPong})
-	unanswered, refused := 0, 0
+	sincePong, refused := 0, 0
 	for {
 		h, err := r.next()
 		if err != nil {
@@ -156,11 +156,11 @@ func (t *Transport) receive(c *conn) error {
 			if h.Kind != kindPing || r.left != 0 {
 				return errKind
 			}
-			if err := t.still(c); err != nil {
+			if err := t.recheckPeer(c); err != nil {
 				return err
 			}
-			t.hear(c.peer)
-			unanswered = pongEvery
+			t.markSeen(c.peer)
+			sincePong = pongEvery
 		} else if err := t.cfg.Handler.Authorize(c.peer, h.Group, h.From, h.To); err != nil {
 			if refused++; refused > maxRefused {
 				return &refusal{"not_a_member", err}
@@ -174,13 +174,13 @@ func (t *Transport) receive(c *conn) error {
 				return err
 			}
 			undrained += headerBytes + r.left
-			if drainer != nil && (undrained > drainEvery || buffer.Buffered() == 0 && !c.sock.more()) {
+			if drainer != nil && (undrained > drainEvery || buffer.Buffered() == 0 && !c.sock.hasUnread()) {
 				undrained = 0
 				drainer.Drained()
 			}
 		}
-		if unanswered += headerBytes + r.left; unanswered >= pongEvery {
-			unanswered = 0
+		if sincePong += headerBytes + r.left; sincePong >= pongEvery {
+			sincePong = 0
 			if err := c.write(pong); err != nil {
 				return err
 			}
@@ -214,7 +214,7 @@ func (t *Transport) take(c *conn, r *frameReader, h Header) error {
 }
 
 // still says whether a peer that was good at the handshake is so now: its certificate may have ended, or its root be gone.
-func (t *Transport) still(c *conn) error {
+func (t *Transport) recheckPeer(c *conn) error {
 	if t.cfg.Now().After(c.ends) {
 		return &refusal{"expired", fmt.Errorf("a certificate of this connection expired at %v", c.ends.UTC().Format(time.RFC3339))}
 	}

@@ -74,8 +74,8 @@ func (t *Transport) Bulk(ctx context.Context, addr string, r Request) (io.ReadCl
 		return nil, fmt.Errorf("bulk request to %s: waiting for one of %d requests in flight to finish: %w",
 			addr, t.cfg.BulkPerPeer, ctx.Err())
 	}
-	a := &answerReader{t: t, p: p, addr: addr, ctx: ctx, request: r}
-	if err := a.ask(); err != nil {
+	a := &responseReader{t: t, p: p, addr: addr, ctx: ctx, request: r}
+	if err := a.sendRequest(); err != nil {
 		a.end(err)
 		if !errors.Is(err, errComplete) {
 			return nil, fmt.Errorf("bulk request to %s: %w", addr, err)
@@ -99,7 +99,7 @@ func (t *Transport) bulkPeer(addr string) (*bulkPeer, error) {
 }
 
 // answerReader is an answer on its way.
-type answerReader struct {
+type responseReader struct {
 	t       *Transport
 	p       *bulkPeer
 	addr    string
@@ -117,7 +117,7 @@ type answerReader struct {
 
 // ask sends the request and waits for the first frame of the answer. A connection that waited may have been closed by the peer, or be
 // from before the peer's certificate named this volume: then another is tried.
-func (a *answerReader) ask() error {
+func (a *responseReader) sendRequest() error {
 	for {
 		c := a.p.take(a.t)
 		reused := c != nil
@@ -141,7 +141,7 @@ func (a *answerReader) ask() error {
 	}
 }
 
-func (a *answerReader) first() error {
+func (a *responseReader) first() error {
 	r := a.request
 	if err := a.t.cfg.Handler.Authorize(a.c.peer, r.Group, r.To, r.From); err != nil {
 		return &refusal{"not_a_member", fmt.Errorf("the address now belongs to %s: %w", a.c.peer, err)}
@@ -171,7 +171,7 @@ func (t *Transport) dialBulk(ctx context.Context, addr string) (*bulkConn, error
 }
 
 // Read reads the answer.
-func (a *answerReader) Read(p []byte) (int, error) {
+func (a *responseReader) Read(p []byte) (int, error) {
 	for len(a.part) == 0 && a.err == nil {
 		if err := a.next(); err != nil {
 			a.end(err)
@@ -186,7 +186,7 @@ func (a *answerReader) Read(p []byte) (int, error) {
 }
 
 // next reads a frame of the answer.
-func (a *answerReader) next() error {
+func (a *responseReader) next() error {
 	h, err := a.c.r.next()
 	if err != nil {
 		return a.broken(truncated(err))
@@ -220,7 +220,7 @@ func (a *answerReader) next() error {
 }
 
 // broken counts garbage, and puts the reason for which we closed before what came of it.
-func (a *answerReader) broken(err error) error {
+func (a *responseReader) broken(err error) error {
 	var bad *garbage
 	if errors.As(err, &bad) {
 		a.t.count.garbage.add(bad.reason)
@@ -232,8 +232,8 @@ func (a *answerReader) broken(err error) error {
 }
 
 // end keeps the connection if the answer came to its end, and closes it otherwise.
-func (a *answerReader) end(err error) {
-	a.t.count.asked(err)
+func (a *responseReader) end(err error) {
+	a.t.count.requested(err)
 	if a.err, a.request.Body = err, nil; errors.Is(err, errComplete) {
 		a.err = io.EOF
 	}
@@ -250,7 +250,7 @@ func (a *answerReader) end(err error) {
 	<-a.p.slots
 }
 
-func (a *answerReader) drop() {
+func (a *responseReader) drop() {
 	a.unwatch()
 	a.t.unwatch(a.c)
 	_ = a.c.sock.Close()
@@ -258,17 +258,17 @@ func (a *answerReader) drop() {
 }
 
 // Close ends an answer that was not read to its end.
-func (a *answerReader) Close() error {
+func (a *responseReader) Close() error {
 	if a.err == nil {
-		a.end(errAnswerClosed)
+		a.end(errResponseClosed)
 	}
 	a.part = nil
 	return nil
 }
 
 var (
-	errComplete     = errors.New("response complete")
-	errAnswerClosed = fmt.Errorf("transport: response closed before its end: %w", context.Canceled)
+	errComplete       = errors.New("response complete")
+	errResponseClosed = fmt.Errorf("transport: response closed before its end: %w", context.Canceled)
 )
 
 // take takes a connection that waits, and that a handshake would make again.
@@ -311,21 +311,21 @@ func (t *Transport) watch(c *bulkConn) bool {
 	if t.closed {
 		return false
 	}
-	t.asking[c] = struct{}{}
+	t.inFlight[c] = struct{}{}
 	return true
 }
 
 func (t *Transport) unwatch(c *bulkConn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.asking, c)
+	delete(t.inFlight, c)
 }
 
 // closeBulk closes every connection that was dialled for requests.
 func (t *Transport) closeBulk() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for c := range t.asking {
+	for c := range t.inFlight {
 		_ = c.sock.Close()
 	}
 	for _, p := range t.bulk {

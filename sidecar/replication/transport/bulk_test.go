@@ -25,7 +25,7 @@ func endless(w io.Writer) error {
 	}
 }
 
-var ask = Request{Kind: 1, Group: 7, From: 1, To: 2, Body: []byte("what?")}
+var testRequest = Request{Kind: 1, Group: 7, From: 1, To: 2, Body: []byte("what?")}
 
 // TestBulkBroken: whatever ends an answer before its trailer, the reader does not see io.EOF.
 func TestBulkBroken(t *testing.T) {
@@ -71,7 +71,7 @@ func TestBulkBroken(t *testing.T) {
 			a := newWorldOf(t, w.ca).peer("db-0")
 			addr := bulkServer(t, clientConfig(w.issue(member("db-1")), protoBulk), c.frames)
 			var got []byte
-			r, err := a.Transport.Bulk(t.Context(), addr, ask)
+			r, err := a.Transport.Bulk(t.Context(), addr, testRequest)
 			if err == nil {
 				got, err = io.ReadAll(r)
 				require.NoError(t, r.Close())
@@ -101,7 +101,7 @@ func bulkServer(t testing.TB, config *tls.Config, frames [][]byte) string {
 			return
 		}
 		defer nc.Close()
-		_ = nc.SetDeadline(time.Now().Add(patience))
+		_ = nc.SetDeadline(time.Now().Add(waitTimeout))
 		c := tls.Server(nc, config)
 		_, _ = c.Write(appendFrame(nil, Header{Kind: kindHello}))
 		r := &frameReader{r: c, maxBody: 1 << 20}
@@ -122,7 +122,7 @@ func bulkServer(t testing.TB, config *tls.Config, frames [][]byte) string {
 }
 
 // TestBulkIsGivenUp: a reader that closes, or whose context ends, ends the handler at the other end.
-func TestBulkIsGivenUp(t *testing.T) {
+func TestBulkCancellation(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0"), w.peer("db-1")
 	ended := make(chan error, 2)
@@ -162,7 +162,7 @@ func TestBulkIsGivenUp(t *testing.T) {
 func TestBulkWaits(t *testing.T) {
 	w := newWorld(t)
 	stall := func(c *Config) { c.BulkStall = 400 * time.Millisecond }
-	a, b := w.peer("db-0", func(c *Config) { c.BulkStall = patience }), w.peer("db-1", stall)
+	a, b := w.peer("db-0", func(c *Config) { c.BulkStall = waitTimeout }), w.peer("db-1", stall)
 	release := make(chan struct{})
 	b.bulk = func(_ context.Context, _ Request, w io.Writer) error {
 		_, err := w.Write([]byte("at once, "))
@@ -170,7 +170,7 @@ func TestBulkWaits(t *testing.T) {
 		_, err2 := w.Write([]byte("and later"))
 		return errors.Join(err, err2)
 	}
-	r, err := a.Transport.Bulk(t.Context(), b.Addr(), ask)
+	r, err := a.Transport.Bulk(t.Context(), b.Addr(), testRequest)
 	require.NoError(t, err)
 	first := make([]byte, 9)
 	_, err = io.ReadFull(r, first) // only a sign of life brings it: the part is not full
@@ -183,7 +183,7 @@ func TestBulkWaits(t *testing.T) {
 
 	c := w.peer("db-2", stall) // a server that says nothing at all
 	l := silentServer(t, clientConfig(w.issue(member("db-1")), protoBulk))
-	_, err = c.Transport.Bulk(t.Context(), l, ask)
+	_, err = c.Transport.Bulk(t.Context(), l, testRequest)
 	require.Error(t, err)
 	require.True(t, isTimeout(errors.Unwrap(err)), "%v", err)
 }
@@ -196,7 +196,7 @@ func silentServer(t testing.TB, config *tls.Config) string {
 }
 
 // TestBulkAtATime: so many answers are open at a time; who waits may give up.
-func TestBulkAtATime(t *testing.T) {
+func TestBulkConcurrencyLimit(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0", func(c *Config) { c.BulkPerPeer = 2 }), w.peer("db-1")
 	var open, most atomic.Int64
@@ -211,13 +211,13 @@ func TestBulkAtATime(t *testing.T) {
 		_, err := w.Write(bytes.Repeat([]byte("x"), 300<<10))
 		return err
 	}
-	one, err := a.Transport.Bulk(t.Context(), b.Addr(), ask)
+	one, err := a.Transport.Bulk(t.Context(), b.Addr(), testRequest)
 	require.NoError(t, err)
-	two, err := a.Transport.Bulk(t.Context(), b.Addr(), ask)
+	two, err := a.Transport.Bulk(t.Context(), b.Addr(), testRequest)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	_, err = a.Transport.Bulk(ctx, b.Addr(), ask)
+	_, err = a.Transport.Bulk(ctx, b.Addr(), testRequest)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorContains(t, err, "2 requests in flight")
 	require.NoError(t, one.Close())
@@ -226,7 +226,7 @@ func TestBulkAtATime(t *testing.T) {
 	results := make(chan error)
 	for range 8 {
 		go func() {
-			r, err := a.Transport.Bulk(t.Context(), b.Addr(), ask)
+			r, err := a.Transport.Bulk(t.Context(), b.Addr(), testRequest)
 			if err == nil {
 				var n int64
 				if n, err = io.Copy(io.Discard, r); err == nil && n != 300<<10 {
@@ -249,7 +249,7 @@ func TestBulkAfterARestart(t *testing.T) {
 	hello := func(_ context.Context, r Request, w io.Writer) error { _, err := w.Write(r.Body); return err }
 	b.bulk = hello
 	get := func() {
-		r, err := a.Transport.Bulk(t.Context(), b.Addr(), ask)
+		r, err := a.Transport.Bulk(t.Context(), b.Addr(), testRequest)
 		require.NoError(t, err)
 		got, err := io.ReadAll(r)
 		require.NoError(t, err)
@@ -261,7 +261,7 @@ func TestBulkAfterARestart(t *testing.T) {
 	get()
 	require.EqualValues(t, 2, a.count.dials.get("ok"))
 	require.NoError(t, again.Close())
-	_, err := a.Transport.Bulk(t.Context(), b.Addr(), ask)
+	_, err := a.Transport.Bulk(t.Context(), b.Addr(), testRequest)
 	require.Error(t, err)
 }
 

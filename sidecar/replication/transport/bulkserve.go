@@ -17,7 +17,7 @@ func (t *Transport) serveBulk(ctx context.Context, c *conn) error {
 	c.setTimeout(t.cfg.BulkStall)
 	peek := bufio.NewReaderSize(c, 4096)
 	r := &frameReader{r: peek, maxBody: t.cfg.MaxFrame}
-	w := &answer{c: c}
+	w := &responseWriter{c: c}
 	for {
 		c.sock.dead, c.sock.last = t.cfg.IdleAfter, time.Time{}
 		h, err := r.next()
@@ -27,7 +27,7 @@ func (t *Transport) serveBulk(ctx context.Context, c *conn) error {
 		if h.Kind >= firstOwnKind {
 			return errKind
 		}
-		if err := t.still(c); err != nil {
+		if err := t.recheckPeer(c); err != nil {
 			return err
 		}
 		if err := t.cfg.Handler.Authorize(c.peer, h.Group, h.From, h.To); err != nil {
@@ -37,14 +37,14 @@ func (t *Transport) serveBulk(ctx context.Context, c *conn) error {
 		if err != nil {
 			return err
 		}
-		if err := t.answer(ctx, c, peek, w, Request{h.Kind, h.Group, h.From, h.To, body}); err != nil {
+		if err := t.serveRequest(ctx, c, peek, w, Request{h.Kind, h.Group, h.From, h.To, body}); err != nil {
 			return err
 		}
 	}
 }
 
 // answer answers one request. Meanwhile somebody looks whether the one who asked is still there: it sends nothing before the end.
-func (t *Transport) answer(ctx context.Context, c *conn, peek *bufio.Reader, w *answer, r Request) error {
+func (t *Transport) serveRequest(ctx context.Context, c *conn, peek *bufio.Reader, w *responseWriter, r Request) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.sock.dead = 0
@@ -59,18 +59,18 @@ func (t *Transport) answer(ctx context.Context, c *conn, peek *bufio.Reader, w *
 		}
 	}()
 	w.begin(Header{Group: r.Group, From: r.To, To: r.From})
-	signs := time.NewTicker(t.cfg.BulkStall / 4)
+	keepAlive := time.NewTicker(t.cfg.BulkStall / 4)
 	stop := make(chan struct{})
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		w.signs(signs.C, stop)
+		w.keepAlive(keepAlive.C, stop)
 	}()
 	err := t.cfg.Handler.Bulk(ctx, c.peer, r, w)
-	signs.Stop()
+	keepAlive.Stop()
 	close(stop)
 	<-stopped
-	t.count.answered(err)
+	t.count.served(err)
 	if err := w.end(err); err != nil {
 		_ = c.sock.Close()
 		<-gone
@@ -83,7 +83,7 @@ func (t *Transport) answer(ctx context.Context, c *conn, peek *bufio.Reader, w *
 }
 
 // answer is what a handler writes its answer to. It cuts it into frames.
-type answer struct {
+type responseWriter struct {
 	c *conn
 	h Header
 
@@ -95,7 +95,7 @@ type answer struct {
 	err   error
 }
 
-func (a *answer) begin(h Header) {
+func (a *responseWriter) begin(h Header) {
 	a.h, a.total, a.crc, a.err = h, 0, 0, nil
 	if a.buf == nil {
 		a.buf = make([]byte, 0, headerBytes+partBytes)
@@ -104,7 +104,7 @@ func (a *answer) begin(h Header) {
 }
 
 // Write takes a part of the answer.
-func (a *answer) Write(p []byte) (n int, err error) {
+func (a *responseWriter) Write(p []byte) (n int, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for len(p) > 0 && a.err == nil {
@@ -119,7 +119,7 @@ func (a *answer) Write(p []byte) (n int, err error) {
 }
 
 // part sends what is in the buffer.
-func (a *answer) part() {
+func (a *responseWriter) part() {
 	body := a.buf[headerBytes:]
 	crc := crc32.Checksum(body, castagnoli)
 	a.total += uint64(len(body))
@@ -133,7 +133,7 @@ func (a *answer) part() {
 }
 
 // signs sends what there is, or a sign of life, whenever nothing was sent since the last tick.
-func (a *answer) signs(tick <-chan time.Time, stop <-chan struct{}) {
+func (a *responseWriter) keepAlive(tick <-chan time.Time, stop <-chan struct{}) {
 	for {
 		select {
 		case <-stop:
@@ -150,7 +150,7 @@ func (a *answer) signs(tick <-chan time.Time, stop <-chan struct{}) {
 }
 
 // end sends the rest, and the trailer.
-func (a *answer) end(failed error) error {
+func (a *responseWriter) end(failed error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if failed == nil && len(a.buf) > headerBytes {

@@ -44,13 +44,13 @@ type callers struct {
 	mu      sync.RWMutex
 	present map[callerKey]string // addresses
 	byAddr  map[string]*caller
-	calling map[string]*touch
+	calling map[string]*callbackTarget
 }
 
 type callerKey struct{ node, pod string }
 
 // touch is the other end: a process that this one keeps in touch with.
-type touch struct {
+type callbackTarget struct {
 	stop    chan struct{}
 	failing time.Time // since when there is no connection; zero: there is one
 	err     error
@@ -159,7 +159,7 @@ func (t *Transport) KeepInTouch(addrs []string) {
 	}
 	for _, addr := range addrs {
 		if t.callers.calling[addr] == nil {
-			k := &touch{stop: make(chan struct{}), failing: time.Now(), err: errors.New("no response from " + addr)}
+			k := &callbackTarget{stop: make(chan struct{}), failing: time.Now(), err: errors.New("no response from " + addr)}
 			t.callers.calling[addr] = k
 			t.start(func(ctx context.Context) { t.keepInTouch(ctx, addr, k) })
 		}
@@ -179,7 +179,7 @@ func (t *Transport) Isolated(since time.Duration) (err error) {
 	return err
 }
 
-func (t *Transport) keepInTouch(life context.Context, addr string, k *touch) {
+func (t *Transport) keepInTouch(life context.Context, addr string, k *callbackTarget) {
 	ctx, cancel := context.WithCancel(life)
 	var calling sync.WaitGroup
 	defer calling.Wait()
@@ -234,7 +234,7 @@ func (t *Transport) call(ctx context.Context, addr string, accepted func()) erro
 		}
 		t.start(func(ctx context.Context) {
 			if c, err := t.dial(ctx, addr, protocol); err == nil { // else the other end asks again
-				t.converse(ctx, c)
+				t.serveConn(ctx, c)
 			}
 		})
 	}

@@ -13,12 +13,12 @@ import (
 
 // onNodes are a process that listens on n2, and one on n1 that does not, whose clock is ahead.
 func onNodes(t *testing.T, ahead time.Duration) (listening, calling *peer) {
-	authorityOf := func(node string, by time.Duration) *identity.CA {
+	caOf := func(node string, by time.Duration) *identity.CA {
 		ca, err := identity.OpenNodeCA(t.TempDir(), node, func() time.Time { return time.Now().Add(by) })
 		require.NoError(t, err)
 		return ca
 	}
-	n1, n2 := authorityOf("n1", ahead), authorityOf("n2", 0)
+	n1, n2 := caOf("n1", ahead), caOf("n2", 0)
 	on := func(own, other *identity.CA, otherNode, pod, listen string) *peer {
 		issued, err := own.Issue(member(pod), 0)
 		require.NoError(t, err)
@@ -33,7 +33,7 @@ func onNodes(t *testing.T, ahead time.Duration) (listening, calling *peer) {
 	return listening, calling
 }
 
-func TestWhoDoesNotListenIsReached(t *testing.T) {
+func TestCallbackReachesNonListeningPeer(t *testing.T) {
 	listening, calling := onNodes(t, 4*time.Minute)
 	eventually(t, "the call", func() bool {
 		return listening.Caller("n1", "db-0", calling.id.Volumes[0]) != "" && calling.Isolated(0) == nil
@@ -58,7 +58,7 @@ func TestWhoDoesNotListenIsReached(t *testing.T) {
 
 func TestClocksTooFarApart(t *testing.T) {
 	listening, calling := onNodes(t, 6*time.Minute)
-	listening.says(t, "clocks must agree")
+	listening.waitForLog(t, "clocks must agree")
 	require.Regexp(t, `current time \S+ is before \S+`, listening.log.String())
 	require.Error(t, calling.Isolated(0))
 }

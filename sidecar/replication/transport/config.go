@@ -97,18 +97,18 @@ func (c Config) withDefaults() (Config, error) {
 	if err := c.Self.Validate(); err != nil {
 		errs = append(errs, err)
 	}
-	fill(&c.MaxFrame, 32<<20)
-	fill(&c.QueueBytes, 16<<20)
-	fill(&c.DialTimeout, 5*time.Second)
-	fill(&c.DeadAfter, 5*time.Second)
-	fill(&c.Tick, c.DeadAfter/4)
-	fill(&c.BackoffMin, 50*time.Millisecond)
-	fill(&c.BackoffMax, 500*time.Millisecond)
-	fill(&c.IdleAfter, 5*time.Minute)
-	fill(&c.BulkPerPeer, 4)
-	fill(&c.BulkStall, 30*time.Second)
-	fill(&c.MaxConns, 1024)
-	fill(&c.LogEvery, 10*time.Second)
+	setDefault(&c.MaxFrame, 32<<20)
+	setDefault(&c.QueueBytes, 16<<20)
+	setDefault(&c.DialTimeout, 5*time.Second)
+	setDefault(&c.DeadAfter, 5*time.Second)
+	setDefault(&c.Tick, c.DeadAfter/4)
+	setDefault(&c.BackoffMin, 50*time.Millisecond)
+	setDefault(&c.BackoffMax, 500*time.Millisecond)
+	setDefault(&c.IdleAfter, 5*time.Minute)
+	setDefault(&c.BulkPerPeer, 4)
+	setDefault(&c.BulkStall, 30*time.Second)
+	setDefault(&c.MaxConns, 1024)
+	setDefault(&c.LogEvery, 10*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -125,7 +125,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-func fill[T comparable](field *T, value T) {
+func setDefault[T comparable](field *T, value T) {
 	var zero T
 	if *field == zero {
 		*field = value

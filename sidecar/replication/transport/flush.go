@@ -28,19 +28,19 @@ func (l *link) flush() {
 			return // who writes looks again
 		}
 		c := l.c
-		if c == nil || c.sock.behind() || !l.ready(c) {
+		if c == nil || c.sock.hasPending() || !l.ready(c) {
 			l.mu.Unlock()
 			l.q.nudge()
 			return
 		}
 		err := l.send(c, c.writeDirect)
-		behind := c.sock.behind()
+		hasPending := c.sock.hasPending()
 		l.mu.Unlock()
 		if err != nil {
 			_ = c.sock.Close() // its reader ends, and with it the connection
 			return
 		}
-		if behind {
+		if hasPending {
 			l.q.nudge()
 			return
 		}
@@ -63,13 +63,13 @@ func (l *link) use(c *outgoing) {
 	l.c = c
 	l.mu.Unlock()
 	if c != nil {
-		l.q.again()
+		l.q.wakeIfPending()
 	}
 }
 
 // sendAll is what the link's goroutine does.
 func (l *link) sendAll(c *outgoing) error {
-	defer l.q.again()
+	defer l.q.wakeIfPending()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := c.sock.flush(); err != nil {
@@ -116,7 +116,7 @@ func (s *socket) direct() {
 }
 
 // more tells that more has come than was read.
-func (s *socket) more() bool {
+func (s *socket) hasUnread() bool {
 	if s.raw == nil {
 		return false
 	}
@@ -141,7 +141,7 @@ func (s *socket) tryFlush() error {
 }
 
 // behind tells that something is left in the buffer.
-func (s *socket) behind() bool {
+func (s *socket) hasPending() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.buf) > 0

@@ -15,10 +15,10 @@ import (
 // direct is a handler that lets Flush write, and counts.
 type direct struct {
 	Handler
-	refuse  atomic.Bool
-	asked   atomic.Int64
-	drained chan int // how many frames a Drained was for
-	frames  atomic.Int64
+	refuse    atomic.Bool
+	requested atomic.Int64
+	drained   chan int // how many frames a Drained was for
+	frames    atomic.Int64
 }
 
 func directly(d *direct) func(*Config) {
@@ -27,7 +27,7 @@ func directly(d *direct) func(*Config) {
 }
 
 func (d *direct) Allows(Identity, uint64, uint64, uint64) bool {
-	d.asked.Add(1)
+	d.requested.Add(1)
 	return !d.refuse.Load()
 }
 
@@ -50,7 +50,7 @@ func connected(t *testing.T, a, b *peer) *link {
 		defer l.mu.Unlock()
 		n, _ := l.q.waiting(nil)
 		return l.c != nil && n == 0 && len(l.q.wake) == 0
-	}, patience, time.Millisecond)
+	}, waitTimeout, time.Millisecond)
 	return l
 }
 
@@ -59,7 +59,7 @@ func numbered(n uint64, size int) []byte {
 }
 
 // TestFlushWritesHere: what is queued stays until Flush, wakes nobody, and is written by who calls it, in order.
-func TestFlushWritesHere(t *testing.T) {
+func TestFlushWritesSynchronously(t *testing.T) {
 	w, mine, theirs := newWorld(t), &direct{}, &direct{}
 	quiet := func(c *Config) { c.DeadAfter = time.Hour } // a ping has the link look at its queue
 	a, b := w.peer("db-0", directly(mine), quiet), w.peer("db-1", directly(theirs), quiet)
@@ -78,7 +78,7 @@ func TestFlushWritesHere(t *testing.T) {
 	for i, f := range b.frames(t, 301)[1:] {
 		require.Equal(t, numbered(uint64(i), 4096), f.Body)
 	}
-	require.Positive(t, mine.asked.Load())
+	require.Positive(t, mine.requested.Load())
 	a.Flush("127.0.0.1:1") // nobody
 }
 
@@ -93,7 +93,7 @@ func TestDrained(t *testing.T) {
 		require.True(t, a.Queue(b.Addr(), Header{Kind: 1, Group: 7, From: 1, To: 2}, numbered(1, 100)))
 	}
 	a.Flush(b.Addr())
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	for total < frames+1 { // one of connected
 		select {
 		case n := <-theirs.drained:
@@ -114,18 +114,18 @@ func TestFlushNeverBlocks(t *testing.T) {
 	l := connected(t, a, b)
 	release := b.holds(t)
 	const size, frames = 60 << 10, 400 // more than the buffers of both sockets
-	behind := false
+	hasPending := false
 	for i := range uint64(frames) {
 		require.True(t, a.Queue(b.Addr(), Header{Kind: 1, Group: 7, From: 1, To: 2}, numbered(i, size)))
 		a.Flush(b.Addr())
 		if l.mu.TryLock() {
-			behind = behind || l.c.sock.behind()
+			hasPending = hasPending || l.c.sock.hasPending()
 			l.mu.Unlock()
 		} else {
-			behind = true // the link's goroutine waits in a write
+			hasPending = true // the link's goroutine waits in a write
 		}
 	}
-	require.True(t, behind, "the socket buffers never filled up, so the test proves nothing")
+	require.True(t, hasPending, "the socket buffers never filled up, so the test proves nothing")
 	release()
 	for i, f := range b.frames(t, frames+1)[1:] {
 		require.Equal(t, uint64(i), binary.LittleEndian.Uint64(f.Body))
@@ -134,7 +134,7 @@ func TestFlushNeverBlocks(t *testing.T) {
 }
 
 // TestWhatIsLeftGoesFirst: whoever writes next, a sign of life or the end of the connection.
-func TestWhatIsLeftGoesFirst(t *testing.T) {
+func TestPendingBytesAreWrittenFirst(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer listener.Close()
@@ -145,10 +145,10 @@ func TestWhatIsLeftGoesFirst(t *testing.T) {
 	defer far.Close()
 	s := &socket{Conn: near, buf: []byte("left ")}
 	s.direct()
-	require.True(t, s.behind())
+	require.True(t, s.hasPending())
 	_, err = s.Write([]byte("behind"))
 	require.NoError(t, err)
-	require.False(t, s.behind())
+	require.False(t, s.hasPending())
 	s.hold()
 	_, err = s.Write([]byte(" held"))
 	require.NoError(t, err)
@@ -164,7 +164,7 @@ func TestWhatIsLeftGoesFirst(t *testing.T) {
 }
 
 // TestFlushLeavesDoubtToTheLink: what is not allowed for sure is left to who may wait for an answer.
-func TestFlushLeavesDoubtToTheLink(t *testing.T) {
+func TestFlushDefersUnconfirmedFrames(t *testing.T) {
 	w, mine := newWorld(t), &direct{}
 	a, b := w.peer("db-0", directly(mine)), w.peer("db-1")
 	connected(t, a, b)
@@ -175,7 +175,7 @@ func TestFlushLeavesDoubtToTheLink(t *testing.T) {
 }
 
 // TestManyFlush: frames of many goroutines, with pings between them and connections that are renewed, come once and in each one's order.
-func TestManyFlush(t *testing.T) {
+func TestConcurrentFlush(t *testing.T) {
 	w, theirs := newWorld(t), &direct{}
 	a := w.peer("db-0", directly(&direct{}), func(c *Config) { c.Tick = 2 * time.Millisecond })
 	b := w.peer("db-1", directly(theirs))

@@ -71,7 +71,7 @@ func readAll(t *testing.T, b []byte, maxBody int) (again []byte) {
 }
 
 // FuzzAnswer: whatever a peer sends in place of an answer, only a right trailer ends it well.
-func FuzzAnswer(f *testing.F) {
+func FuzzResponse(f *testing.F) {
 	part := appendFrame(nil, Header{kindData, 7, 2, 1, nil}, []byte("part"))
 	le := binary.LittleEndian
 	trailer := le.AppendUint32(le.AppendUint32(le.AppendUint64(nil, 4), crcOf([]byte("part"))), 0)
@@ -79,7 +79,7 @@ func FuzzAnswer(f *testing.F) {
 	f.Add(appendFrame(bytes.Clone(part), Header{kindFailed, 7, 2, 1, nil}, []byte("\x01\x00\x00\x00no")))
 	f.Add(appendFrame(nil, Header{Kind: kindBye}, []byte("why\nnot")))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		a := &answerReader{t: &Transport{}, addr: "peer", ctx: t.Context(), request: ask,
+		a := &responseReader{t: &Transport{}, addr: "peer", ctx: t.Context(), request: testRequest,
 			c: &bulkConn{r: &frameReader{r: bytes.NewReader(b), maxBody: partBytes}}}
 		var got []byte
 		for {

@@ -130,7 +130,7 @@ func (r *frameReader) body(buf []byte) ([]byte, error) {
 		return buf[:0], nil
 	}
 	if cap(buf) < r.left {
-		buf = room(r.left)
+		buf = alignedBuffer(r.left)
 	}
 	buf = buf[:r.left]
 	if _, err := io.ReadFull(r.r, buf); err != nil {
@@ -147,7 +147,7 @@ const page = 4 << 10
 
 // room is memory for n bytes. Where they are many, it ends with a page: whole blocks at the end of a frame are aligned then, as a disk needs
 // them that is written past the page cache.
-func room(n int) []byte {
+func alignedBuffer(n int) []byte {
 	if n < chunkBytes {
 		return make([]byte, n)
 	}

@@ -5,11 +5,11 @@ import (
 )
 
 // hear notes a sign of life of a peer's node.
-func (t *Transport) hear(peer Identity) { t.heard.Store(peer.Node, time.Now()) }
+func (t *Transport) markSeen(peer Identity) { t.lastSeen.Store(peer.Node, time.Now()) }
 
 // Silence is for how long no process of a node has connected or pinged; at most since this transport was
 // opened.
 func (t *Transport) Silence(node string) time.Duration {
-	last, _ := t.heard.LoadOrStore(node, t.opened)
+	last, _ := t.lastSeen.LoadOrStore(node, t.opened)
 	return time.Since(last.(time.Time))
 }

@@ -56,7 +56,7 @@ func (l *link) run(ctx context.Context) {
 			l.failed(ctx, err)
 			continue
 		}
-		l.q.again() // what woke us still waits
+		l.q.wakeIfPending() // what woke us still waits
 		began := time.Now()
 		err = l.serve(ctx, c)
 		if errors.Is(err, errIdle) {
@@ -68,7 +68,7 @@ func (l *link) run(ctx context.Context) {
 		if time.Since(began) > l.t.cfg.BackoffMax {
 			l.failures = 0
 			l.lost(ctx, err)
-			l.q.again()
+			l.q.wakeIfPending()
 		} else { // a peer that accepts and refuses is not to be asked in a loop
 			l.failed(ctx, err)
 		}
@@ -231,7 +231,7 @@ func (l *link) serve(ctx context.Context, c *outgoing) error {
 			l.use(c)
 		case <-l.q.wake:
 			if err := l.sendAll(c); err != nil {
-				return c.why(err)
+				return c.cause(err)
 			}
 		case o := <-next:
 			next = nil
@@ -246,7 +246,7 @@ func (l *link) serve(ctx context.Context, c *outgoing) error {
 		case <-tick.C:
 			tick.Reset(l.t.untilTick())
 			if err := l.tick(c); err != nil {
-				return c.why(err)
+				return c.cause(err)
 			}
 			if next == nil && l.stale(c) {
 				next = l.renew(ctx)
@@ -256,7 +256,7 @@ func (l *link) serve(ctx context.Context, c *outgoing) error {
 }
 
 // why is the reason for which a write failed, as the reader knows it: perhaps the peer said it, or was silent for too long.
-func (c *outgoing) why(err error) error {
+func (c *outgoing) cause(err error) error {
 	if errors.Is(err, errIdle) {
 		return err
 	}
@@ -286,8 +286,8 @@ func (l *link) tick(c *outgoing) error {
 		l.finish(c, grace)
 		return errIdle
 	}
-	l.q.forget() // what a burst needed
-	defer l.q.again()
+	l.q.dropSpare() // what a burst needed
+	defer l.q.wakeIfPending()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.control = appendFrame(l.control[:0], Header{Kind: kindPing})

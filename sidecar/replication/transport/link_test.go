@@ -75,14 +75,14 @@ func TestPeerComesBack(t *testing.T) {
 
 // TestHalfOpen: ends that say nothing are not waited for.
 func TestHalfOpen(t *testing.T) {
-	short := func(c *Config) { c.DeadAfter, c.DialTimeout = 100*time.Millisecond, patience }
+	short := func(c *Config) { c.DeadAfter, c.DialTimeout = 100*time.Millisecond, waitTimeout }
 	w := newWorld(t)
 	t.Run("a server that ignores pings", func(t *testing.T) {
 		a := newWorldOf(t, w.ca).peer("db-0", short)
 		addr, got := fakeServer(t, clientConfig(w.issue(member("db-1")), protoFrames))
 		require.True(t, a.Send(addr, Header{1, 7, 1, 2, nil}))
 		require.GreaterOrEqual(t, len(<-got), headerBytes, "the frame, perhaps pings, and then we closed")
-		a.says(t, "no response from the peer")
+		a.waitForLog(t, "no response from the peer")
 	})
 	t.Run("a client that does not ping", func(t *testing.T) {
 		b := newWorldOf(t, w.ca).peer("db-1", short)
@@ -96,7 +96,7 @@ func TestHalfOpen(t *testing.T) {
 		conn, err := net.Dial("tcp", b.Addr())
 		require.NoError(t, err)
 		defer conn.Close()
-		require.NoError(t, conn.SetReadDeadline(time.Now().Add(patience)))
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(waitTimeout)))
 		_, err = conn.Read(make([]byte, 1))
 		require.ErrorIs(t, err, io.EOF)
 		eventually(t, "counted", func() bool { return b.count.refused.get("timeout") == 1 })
@@ -292,7 +292,7 @@ func TestPings(t *testing.T) {
 			return
 		}
 		defer nc.Close()
-		_ = nc.SetDeadline(time.Now().Add(patience))
+		_ = nc.SetDeadline(time.Now().Add(waitTimeout))
 		c := tls.Server(nc, config)
 		_, _ = c.Write(appendFrame(nil, Header{Kind: kindHello}))
 		r := &frameReader{r: c, maxBody: 100}
@@ -377,7 +377,7 @@ func TestExpiry(t *testing.T) {
 }
 
 // TestRootTakenAway: a root that is not trusted any more ends the connections that it vouched for.
-func TestRootTakenAway(t *testing.T) {
+func TestRootRemoved(t *testing.T) {
 	w := newWorld(t)
 	first, second := w.issue(member("db-1")), newWorld(t).issue(member("db-1"))
 	var gone atomic.Bool
@@ -413,7 +413,7 @@ func TestIdleLinkIsForgotten(t *testing.T) {
 }
 
 // TestNothingIsLeft: after Close no goroutine of the transport runs, whatever was under way.
-func TestNothingIsLeft(t *testing.T) {
+func TestCloseLeaksNoGoroutines(t *testing.T) {
 	w := newWorld(t)
 	forever := func(c *Config) { c.DeadAfter, c.DialTimeout = time.Hour, time.Hour } // Close waits for none of these
 	a, b := w.peer("db-0", forever), w.peer("db-1", forever)
@@ -444,7 +444,7 @@ func TestNothingIsLeft(t *testing.T) {
 		dump := make([]byte, 1<<20)
 		dump = dump[:runtime.Stack(dump, true)]
 		for _, g := range bytes.Split(dump, []byte("\n\n")) {
-			if bytes.Contains(g, []byte("transport.(*")) && !bytes.Contains(g, []byte("TestNothingIsLeft")) {
+			if bytes.Contains(g, []byte("transport.(*")) && !bytes.Contains(g, []byte("TestCloseLeaksNoGoroutines")) {
 				return false
 			}
 		}

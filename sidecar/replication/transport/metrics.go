@@ -41,13 +41,13 @@ type counters struct {
 	connections              [2]atomic.Int64
 	dropped                  [numDropReasons]atomic.Uint64
 	refused, garbage, dials  byReason
-	answers, asks            byReason
+	responses, requests      byReason
 }
 
 func (c *counters) dial(result string) { c.dials.add(result) }
 
-func (c *counters) answered(err error) { c.answers.add(result(err)) }
-func (c *counters) asked(err error)    { c.asks.add(result(err)) }
+func (c *counters) served(err error)    { c.responses.add(result(err)) }
+func (c *counters) requested(err error) { c.requests.add(result(err)) }
 
 func result(err error) string {
 	var remote *RemoteError
@@ -99,18 +99,18 @@ var (
 			"refused (unauthorized peer at the address), broken, too_long, closed.", "reason")
 	refusedDesc = describe("refused_total",
 		"Connections refused because the certificate is invalid or the peer is not in the volume's replica group.", "reason")
-	garbageDesc = describe("garbage_total", "Connections closed because the peer sent an invalid frame.", "reason")
-	dialsDesc   = describe("dials_total", "Attempts to connect to a peer, by result.", "result")
-	answersDesc = describe("bulk_answers_total", "Bulk requests from peers that this process served, by result.", "result")
-	asksDesc    = describe("bulk_requests_total", "Bulk requests to peers, by result.", "result")
-	expiryDesc  = describe("certificate_expiry_timestamp_seconds",
+	garbageDesc   = describe("garbage_total", "Connections closed because the peer sent an invalid frame.", "reason")
+	dialsDesc     = describe("dials_total", "Attempts to connect to a peer, by result.", "result")
+	responsesDesc = describe("bulk_answers_total", "Bulk requests from peers that this process served, by result.", "result")
+	requestsDesc  = describe("bulk_requests_total", "Bulk requests to peers, by result.", "result")
+	expiryDesc    = describe("certificate_expiry_timestamp_seconds",
 		"Expiry time of this process's certificate, or 0 if it has no valid certificate.")
 )
 
 // Describe sends every description.
 func (t *Transport) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{framesDesc, bytesDesc, bulkDesc, connsDesc, droppedDesc, refusedDesc, garbageDesc, dialsDesc,
-		answersDesc, asksDesc, expiryDesc} {
+		responsesDesc, requestsDesc, expiryDesc} {
 		ch <- d
 	}
 }
@@ -133,8 +133,8 @@ func (t *Transport) Collect(ch chan<- prometheus.Metric) {
 	c.refused.collect(ch, refusedDesc)
 	c.garbage.collect(ch, garbageDesc)
 	c.dials.collect(ch, dialsDesc)
-	c.answers.collect(ch, answersDesc)
-	c.asks.collect(ch, asksDesc)
+	c.responses.collect(ch, responsesDesc)
+	c.requests.collect(ch, requestsDesc)
 	expiry := 0.0
 	if own, _, err := t.cfg.TLS(); err == nil && own.Leaf != nil {
 		expiry = float64(own.Leaf.NotAfter.Unix())

@@ -16,17 +16,17 @@ const keptBytes = 1 << 20
 type queue struct {
 	wake chan struct{} // has an element when there may be something; the link alone receives
 
-	mu      sync.Mutex // guards what follows
-	limit   int
-	bytes   int
-	frames  []queued
-	chunk   []byte    // the last of using, with what is in it; nil before the first frame of a batch
-	using   [][]byte  // buffers of the frames that wait
-	lent    [][]byte  // of those that were taken: until the next take
-	spare   [][]byte  // buffers that were lent, to be used again
-	chunks  int       // counts buffers, so that two frames are known to touch
-	away    time.Time // until then the peer is known to be away
-	touched time.Time // when something was pushed last
+	mu        sync.Mutex // guards what follows
+	limit     int
+	bytes     int
+	frames    []queued
+	chunk     []byte    // the last of using, with what is in it; nil before the first frame of a batch
+	using     [][]byte  // buffers of the frames that wait
+	lent      [][]byte  // of those that were taken: until the next take
+	spare     [][]byte  // buffers that were lent, to be used again
+	chunks    int       // counts buffers, so that two frames are known to touch
+	downUntil time.Time // until then the peer is known to be away
+	touched   time.Time // when something was pushed last
 }
 
 // queued is one frame in a queue.
@@ -112,7 +112,7 @@ func (q *queue) push(now time.Time, h Header, wake bool, parts ...[]byte) (why d
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.touched = now
-	if now.Before(q.away) {
+	if now.Before(q.downUntil) {
 		return dropUnreachable
 	}
 	if q.bytes > 0 && q.bytes+size > q.limit {
@@ -207,23 +207,23 @@ func (q *queue) take(used []queued) []queued {
 }
 
 // forget gives back the memory of spare buffers.
-func (q *queue) forget() {
+func (q *queue) dropSpare() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.spare = nil
 }
 
 // drop empties the queue of a peer that is away until then.
-func (q *queue) drop(away time.Time) (frames int) {
+func (q *queue) drop(downUntil time.Time) (frames int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	frames = len(q.frames)
-	q.frames, q.bytes, q.chunk, q.using, q.away = nil, 0, nil, nil, away // the buffers of frames that were not taken go
+	q.frames, q.bytes, q.chunk, q.using, q.downUntil = nil, 0, nil, nil, downUntil // the buffers of frames that were not taken go
 	return frames
 }
 
 // again wakes the link if something is left.
-func (q *queue) again() {
+func (q *queue) wakeIfPending() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.frames) > 0 {

@@ -26,7 +26,7 @@ func split(r *rand.Rand, body []byte) (parts [][]byte) {
 func bodyOf(f queued) int { return int(binary.LittleEndian.Uint32(f.b[12:])) }
 
 // TestBuffersAreUsedAgain sends frames that are longer than a buffer, again and again: they go into the same memory, once nobody reads it.
-func TestBuffersAreUsedAgain(t *testing.T) {
+func TestBuffersAreReused(t *testing.T) {
 	q := newQueue(64<<20, time.Now())
 	push := func(round byte, n int) {
 		parts := make([][]byte, n)
@@ -50,7 +50,7 @@ func TestBuffersAreUsedAgain(t *testing.T) {
 		}
 	}
 	require.LessOrEqual(t, len(seen), 4, "buffers for frames of two lengths, of which one each is being sent")
-	q.forget()
+	q.dropSpare()
 	require.Empty(t, q.spare)
 	push(0, 100) // more than is kept
 	q.take(q.take(taken))
@@ -108,7 +108,7 @@ func TestQueue(t *testing.T) {
 	require.Equal(t, dropNone, q.push(time.Now().Add(2*time.Hour), Header{Kind: 1}, true))
 }
 
-func TestLines(t *testing.T) {
+func TestLogRateLimit(t *testing.T) {
 	var b strings.Builder
 	l := newLines(slog.New(slog.NewTextHandler(&b, nil)), time.Hour)
 	for i := range 1000 {

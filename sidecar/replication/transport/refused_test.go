@@ -27,12 +27,12 @@ import (
 // rogue dials a peer with any certificate, and checks nothing.
 func rogue(t testing.TB, addr string, config *tls.Config) (*tls.Conn, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	nc, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = nc.Close() })
-	require.NoError(t, nc.SetDeadline(time.Now().Add(patience)))
+	require.NoError(t, nc.SetDeadline(time.Now().Add(waitTimeout)))
 	c := tls.Client(nc, config)
 	return c, c.HandshakeContext(ctx)
 }
@@ -137,7 +137,7 @@ func TestGarbageOnThePort(t *testing.T) {
 		require.NoError(t, err)
 		_, err = c.Write(garbage)
 		require.NoError(t, err)
-		require.NoError(t, c.SetReadDeadline(time.Now().Add(patience)))
+		require.NoError(t, c.SetReadDeadline(time.Now().Add(waitTimeout)))
 		_, err = io.Copy(io.Discard, c)
 		require.False(t, errors.Is(err, os.ErrDeadlineExceeded), "it is closed")
 		require.NoError(t, c.Close())
@@ -161,7 +161,7 @@ func TestGarbageFromAMember(t *testing.T) {
 	reserved := func(at int) []byte { // with a good checksum
 		b := appendFrame(nil, h, []byte("a good frame"))
 		b[at] = 1
-		return sealHeader(b)
+		return fixHeaderCRC(b)
 	}
 	long := func(n int) []byte { return appendHeader(nil, h, n, 0) }
 	for name, c := range map[string]struct {
@@ -192,17 +192,17 @@ func TestGarbageFromAMember(t *testing.T) {
 			_, err := conn.Write(append(append([]byte{}, good...), c.bytes...))
 			require.NoError(t, err)
 			require.NoError(t, conn.CloseWrite())
-			said := readPongs(r)
-			require.ErrorContains(t, said, "the peer closed the connection: ", "the peer reports the reason")
+			closeErr := readPongs(r)
+			require.ErrorContains(t, closeErr, "the peer closed the connection: ", "the peer reports the reason")
 			require.EqualValues(t, 1, b.count.garbage.get(c.reason), "counted")
 			require.Len(t, b.frames(t, 1), 1, "only the preceding valid frame arrives")
-			b.says(t, "peer sent an invalid frame")
+			b.waitForLog(t, "peer sent an invalid frame")
 		})
 	}
 }
 
 // sealHeader makes the checksum of a header right.
-func sealHeader(b []byte) []byte {
+func fixHeaderCRC(b []byte) []byte {
 	h := Header{Kind: b[8]}
 	fresh := appendHeader(nil, h, 0, 0)
 	copy(fresh[8:], b[8:headerBytes])
@@ -258,7 +258,7 @@ func TestNotAMember(t *testing.T) {
 		require.Equal(t, "the member", string(f.Body))
 	}
 	require.EqualValues(t, 1, a.count.dials.get("ok"))
-	b.says(t, "peer rejected")
+	b.waitForLog(t, "peer rejected")
 }
 
 // TestWrongPodAtAnAddress: frames for a replica do not go to whoever has its address now.
@@ -271,11 +271,11 @@ func TestWrongPodAtAnAddress(t *testing.T) {
 		}
 		return nil
 	}
-	stranger := w.peer("web-0")
-	a.Send(stranger.Addr(), Header{1, 7, 1, 2, nil}, []byte("secret"))
+	otherPod := w.peer("web-0")
+	a.Send(otherPod.Addr(), Header{1, 7, 1, 2, nil}, []byte("secret"))
 	eventually(t, "dropped", func() bool { return a.count.dropped[dropRefused].Load() == 1 })
-	a.says(t, "not authorized for them")
-	_, err := a.Transport.Bulk(t.Context(), stranger.Addr(), Request{1, 7, 1, 2, []byte("secret")})
+	a.waitForLog(t, "not authorized for them")
+	_, err := a.Transport.Bulk(t.Context(), otherPod.Addr(), Request{1, 7, 1, 2, []byte("secret")})
 	require.ErrorContains(t, err, "replica 2 is not there")
 
 	require.True(t, a.Send(b.Addr(), Header{1, 7, 1, 3, nil}, []byte("for another")))
@@ -285,7 +285,7 @@ func TestWrongPodAtAnAddress(t *testing.T) {
 	got := b.frames(t, 2)
 	require.Equal(t, "for it", string(got[0].Body))
 	require.Equal(t, "again", string(got[1].Body))
-	require.Empty(t, stranger.got)
+	require.Empty(t, otherPod.got)
 }
 
 // TestServersThatAreNotTrusted: the one who dials checks, too, and nothing is sent.
@@ -323,7 +323,7 @@ func fakeServer(t testing.TB, config *tls.Config) (addr string, got chan []byte)
 			return
 		}
 		defer nc.Close()
-		_ = nc.SetDeadline(time.Now().Add(patience))
+		_ = nc.SetDeadline(time.Now().Add(waitTimeout))
 		c := tls.Server(nc, config)
 		_, _ = c.Write(appendFrame(nil, Header{Kind: kindHello}))
 		b, _ := io.ReadAll(c)

@@ -43,9 +43,9 @@ func TestSums(t *testing.T) {
 }
 
 // TestRoom: what a large frame ends with can be written past the page cache as it is.
-func TestRoom(t *testing.T) {
+func TestAlignedBuffer(t *testing.T) {
 	for _, n := range []int{0, 1, 100, chunkBytes, chunkBytes + 1, 1<<20 + 12345, 4 << 20} {
-		b := room(n)
+		b := alignedBuffer(n)
 		require.Len(t, b, n)
 		if n >= chunkBytes {
 			require.Zero(t, (uintptr(unsafe.Pointer(&b[0]))+uintptr(n))%page, "%d bytes", n)

@@ -17,17 +17,17 @@ type Transport struct {
 	lines    *lines
 	callers  callers
 	opened   time.Time
-	heard    sync.Map // time.Time by node
+	lastSeen sync.Map // time.Time by node
 
 	spawn  func(func(ctx context.Context)) bool // as start, for who holds mu
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu     sync.RWMutex // guards what follows; Send holds it for reading over a push, so that no link is forgotten meanwhile
-	closed bool
-	links  map[string]*link
-	bulk   map[string]*bulkPeer
-	asking map[*bulkConn]struct{} // requests under way
+	mu       sync.RWMutex // guards what follows; Send holds it for reading over a push, so that no link is forgotten meanwhile
+	closed   bool
+	links    map[string]*link
+	bulk     map[string]*bulkPeer
+	inFlight map[*bulkConn]struct{} // requests under way
 }
 
 // Open listens, and answers peers from then on. ctx ends the transport as Close does, but only Close waits.
@@ -49,8 +49,8 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	t := &Transport{cfg: cfg, listener: listener, cancel: cancel, lines: newLines(cfg.Logger, cfg.LogEvery),
 		links: map[string]*link{}, bulk: map[string]*bulkPeer{},
-		asking: map[*bulkConn]struct{}{}, opened: time.Now(),
-		callers: callers{present: map[callerKey]string{}, byAddr: map[string]*caller{}, calling: map[string]*touch{}}}
+		inFlight: map[*bulkConn]struct{}{}, opened: time.Now(),
+		callers: callers{present: map[callerKey]string{}, byAddr: map[string]*caller{}, calling: map[string]*callbackTarget{}}}
 	t.spawn = func(f func(context.Context)) bool {
 		if t.closed {
 			return false

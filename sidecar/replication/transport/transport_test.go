@@ -22,7 +22,7 @@ import (
 )
 
 // patience is how long a test waits for what must happen; the machine may be busy.
-const patience = 60 * time.Second
+const waitTimeout = 60 * time.Second
 
 // peer is a process of a test: a transport, and what arrived there.
 type peer struct {
@@ -84,7 +84,7 @@ func (p *peer) holds(t testing.TB) (release func()) {
 // frames waits until n frames arrived.
 func (p *peer) frames(t testing.TB, n int) []Frame {
 	t.Helper()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(waitTimeout)
 	defer timer.Stop()
 	for {
 		p.mu.Lock()
@@ -195,11 +195,11 @@ func (w *world) peer(pod string, change ...func(*Config)) *peer {
 // eventually polls until ok, with a deadline that a busy machine keeps.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	require.Eventually(t, ok, patience, 2*time.Millisecond, what)
+	require.Eventually(t, ok, waitTimeout, 2*time.Millisecond, what)
 }
 
 // says waits for a line in the log.
-func (p *peer) says(t testing.TB, text string) {
+func (p *peer) waitForLog(t testing.TB, text string) {
 	t.Helper()
 	eventually(t, text, func() bool { return strings.Contains(p.log.String(), text) })
 }
