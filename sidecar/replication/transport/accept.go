@@ -11,10 +11,11 @@ import (
 	"time"
 )
 
-// pongEvery so many bytes: a sign of life to a sender whose ping waits behind much.
+// pongEvery is the number of received bytes after which an unsolicited pong is sent. It keeps the
+// connection alive while the sender's ping is queued behind a lot of data.
 const pongEvery = 256 << 10
 
-// accept takes connections until the listener is closed.
+// accept accepts connections until the listener is closed.
 func (t *Transport) accept(ctx context.Context) {
 	defer context.AfterFunc(ctx, func() { _ = t.listener.Close() })()
 	pause := 5 * time.Millisecond
@@ -23,7 +24,7 @@ func (t *Transport) accept(ctx context.Context) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // too many files: it passes
+		if err != nil { // usually temporary, such as too many open files
 			t.lines.warn("accept", "cannot accept connections, retrying", "err", err)
 			select {
 			case <-ctx.Done():
@@ -38,7 +39,7 @@ func (t *Transport) accept(ctx context.Context) {
 	}
 }
 
-// admit starts a goroutine for a connection, if there are not too many.
+// admit starts a goroutine to serve a connection, unless Config.MaxConns is reached.
 func (t *Transport) admit(nc net.Conn) {
 	if t.count.connections[inbound].Add(1) > int64(t.cfg.MaxConns) {
 		t.count.connections[inbound].Add(-1)
@@ -56,7 +57,7 @@ func (t *Transport) admit(nc net.Conn) {
 	}
 }
 
-// refuse counts and logs a peer that did not become one.
+// refuse counts and logs a connection that was rejected before or during the handshake.
 func (t *Transport) refuse(nc net.Conn, err error) {
 	reason := handshakeReason(err)
 	t.count.refused.add(reason)
@@ -64,7 +65,7 @@ func (t *Transport) refuse(nc net.Conn, err error) {
 		"from", nc.RemoteAddr().String(), "err", err)
 }
 
-// serve is the life of an accepted connection.
+// serve performs the handshake on an accepted connection and then serves the negotiated protocol.
 func (t *Transport) serve(ctx context.Context, nc net.Conn) {
 	c, err := t.handshake(ctx, nc, true, protoFrames, protoBulk, protoCaller, protoFramesBack, protoBulkBack)
 	if err != nil {
@@ -82,13 +83,13 @@ func (t *Transport) serve(ctx context.Context, nc net.Conn) {
 	}
 }
 
-// converse says hello, and takes what the other end sends.
+// serveConn sends the hello frame and then serves the connection until it ends.
 func (t *Transport) serveConn(ctx context.Context, c *conn) {
 	defer c.sock.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.sock.Close() })()
 	err := c.write(appendFrame(nil, Header{Kind: kindHello}))
 	if err != nil {
-		return // gone already
+		return // the peer has already disconnected
 	}
 	switch c.ConnectionState().NegotiatedProtocol {
 	case protoBulk, protoBulkBack:
@@ -101,7 +102,8 @@ func (t *Transport) serveConn(ctx context.Context, c *conn) {
 	t.ended(ctx, c, err)
 }
 
-// ended tells and counts why an accepted connection was closed.
+// ended counts and logs the reason why a served connection ended, and sends protocol and
+// authorization errors to the peer.
 func (t *Transport) ended(ctx context.Context, c *conn, err error) {
 	var refused *refusal
 	var bad *garbage
@@ -117,23 +119,25 @@ func (t *Transport) ended(ctx context.Context, c *conn, err error) {
 		t.count.garbage.add(bad.reason)
 		t.lines.warn("garbage:"+bad.reason, "peer sent an invalid frame, closing connection", "reason", bad.reason,
 			"pod", c.peer.String(), "from", c.RemoteAddr().String(), "err", err)
-	default: // silent or reset: its own end knows
+	default: // timeout or reset; the peer detects this itself
 		t.cfg.Logger.Debug("inbound peer connection closed", "pod", c.peer.String(), "err", err)
 		return
 	}
 	c.bye(err.Error())
 }
 
-// drainEvery so many bytes a Drainer is told although more has come.
+// drainEvery is the number of received bytes after which Drained is called even if more data is
+// waiting.
 const drainEvery = 256 << 10
 
-// Drainer is a Handler that has something to do for many frames together: Drained is called when those that have come over a connection
-// are handed over, by the goroutine that calls Receive. Where the rest of a frame is yet to come it is called after that.
+// Drainer is an optional interface for a Handler that processes frames in batches. Drained is
+// called once all frames that have arrived on a connection were passed to Receive, from the same
+// goroutine. If part of a frame has arrived, Drained is called after that frame is complete.
 type Drainer interface {
 	Drained()
 }
 
-// receive reads frames until the connection ends. io.EOF is a good end.
+// receive reads frames until the connection ends. It returns io.EOF after a clean shutdown.
 func (t *Transport) receive(c *conn) error {
 	c.sock.dead = t.cfg.DeadAfter
 	buffer := bufio.NewReaderSize(c, 32<<10)
@@ -188,11 +192,12 @@ func (t *Transport) receive(c *conn) error {
 	}
 }
 
-// maxRefused frames in a row end a connection. One does not: the connection carries frames of all groups between two processes, and
-// while the members of one change, the others must not suffer.
+// maxRefused is the number of consecutive unauthorized frames that a connection tolerates. A single
+// one must not close it: the connection carries all replica groups between two processes, and a
+// membership change in one group must not disrupt the others.
 const maxRefused = 100
 
-// skip throws a body away, unread, that the peer had no business to send.
+// skip discards the body of an unauthorized frame without inspecting it.
 func (t *Transport) skip(c *conn, r *frameReader, why error) error {
 	t.count.refused.add("not_a_member")
 	t.lines.warn("refused:not_a_member", "discarding frame from unauthorized peer", "reason", "not_a_member",
@@ -201,7 +206,7 @@ func (t *Transport) skip(c *conn, r *frameReader, why error) error {
 	return truncated(err)
 }
 
-// take reads one frame's body and hands it on.
+// take reads the body of one frame and passes the frame to the handler.
 func (t *Transport) take(c *conn, r *frameReader, h Header) error {
 	body, err := r.body(nil)
 	if err != nil {
@@ -213,13 +218,15 @@ func (t *Transport) take(c *conn, r *frameReader, h Header) error {
 	return nil
 }
 
-// still says whether a peer that was good at the handshake is so now: its certificate may have ended, or its root be gone.
+// recheckPeer verifies that a peer that was valid at the handshake is still valid. A certificate
+// may have expired since, or the peer's root CA may no longer be trusted.
 func (t *Transport) recheckPeer(c *conn) error {
 	if t.cfg.Now().After(c.ends) {
 		return &refusal{"expired", fmt.Errorf("a certificate of this connection expired at %v", c.ends.UTC().Format(time.RFC3339))}
 	}
 	_, roots, err := t.cfg.TLS()
-	if err != nil || roots == c.roots { // without a certificate of our own, the first case comes soon
+	// If our own certificate cannot be loaded, the expiry check above soon ends the connection.
+	if err != nil || roots == c.roots {
 		return nil
 	}
 	c.roots = roots

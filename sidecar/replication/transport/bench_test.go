@@ -14,8 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BenchmarkRoundTrip sends bodies of 4 KiB and gets 48 bytes back for each, over loopback: this transport, and bare crypto/tls, where
-// one goroutine at each end reads and writes. cpu-us/op is of the whole process: both ends.
+// BenchmarkRoundTrip sends 4 KiB bodies over loopback and receives 48 bytes for each. It compares
+// this transport with bare crypto/tls, where one goroutine at each end reads and writes. The
+// cpu-us/op metric covers the whole process, so both ends.
 func BenchmarkRoundTrip(b *testing.B) {
 	for _, depth := range []int{1, 16} {
 		b.Run(fmt.Sprintf("bare/depth=%d", depth), func(b *testing.B) { benchBare(b, depth) })
@@ -96,10 +97,10 @@ func benchBare(b *testing.B, depth int) {
 	})
 }
 
-// trip keeps depth requests under way, and reports trips and CPU.
+// trip keeps depth requests in flight and reports the round-trip rate and CPU time.
 func trip(b *testing.B, depth int, send, receive func()) {
 	send()
-	receive() // connected
+	receive() // the connection is now established
 	before := cpu()
 	b.ResetTimer()
 	start, under := time.Now(), 0

@@ -13,16 +13,16 @@ import (
 	"time"
 )
 
-// bulkIdle is how long a connection waits for the next request.
+// bulkIdle is how long an idle bulk connection is kept for reuse.
 const bulkIdle = 30 * time.Second
 
-// ErrClosed: the transport was closed.
+// ErrClosed is returned by calls on a closed transport.
 var ErrClosed = errors.New("transport: closed")
 
 // RemoteError is the error with which a peer's handler ended a bulk request.
 type RemoteError struct {
 	Addr string
-	Code uint32 // of a handler's error that has a method Code() uint32; else 0
+	Code uint32 // result of the handler error's Code() uint32 method, or 0 if it has none
 	Text string
 }
 
@@ -39,11 +39,11 @@ func code(err error) uint32 {
 	return 0
 }
 
-// bulkPeer are the connections for requests to one address.
+// bulkPeer is the pool of bulk connections to one address.
 type bulkPeer struct {
-	slots chan struct{} // one for each request under way
+	slots chan struct{} // semaphore with one element per request in flight
 
-	mu     sync.Mutex // guards what follows; Transport.mu may be held before it
+	mu     sync.Mutex // guards the fields below; taken after Transport.mu
 	idle   []*bulkConn
 	closed bool
 }
@@ -52,13 +52,16 @@ type bulkPeer struct {
 type bulkConn struct {
 	*conn
 	r      *frameReader
-	expire *time.Timer // closes it while it is idle
+	expire *time.Timer // closes the connection after bulkIdle without a request
 }
 
-// Bulk asks the process at addr, and answers when the answer begins. What it returns must be read by one goroutine, to its end or
-// closed; it ends with io.EOF only after everything came and was right, and otherwise with an error: a *RemoteError if the peer's
-// handler said no. ctx ends it, until the end is read. A request may be carried out twice, when a connection breaks before the answer.
-// At most Config.BulkPerPeer answers of a peer are open at a time; more wait here.
+// Bulk sends a request to the process at addr and returns when the response starts. The caller must
+// read the response from one goroutine, either to its end or until it calls Close. The reader
+// returns io.EOF only after the complete response was verified, and a *RemoteError if the peer's
+// handler failed. ctx can cancel the request until the end of the response has been read.
+//
+// A request may be executed twice if a connection breaks before the response starts. At most
+// Config.BulkPerPeer responses per peer are open at a time; further calls block.
 func (t *Transport) Bulk(ctx context.Context, addr string, r Request) (io.ReadCloser, error) {
 	if len(r.Body) > t.cfg.MaxFrame || r.Kind == 0 || r.Kind >= firstOwnKind {
 		return nil, fmt.Errorf("bulk request to %s: kind %d with %d bytes; allowed: 1 to %d, and at most %d bytes",
@@ -98,25 +101,26 @@ func (t *Transport) bulkPeer(addr string) (*bulkPeer, error) {
 	return p, nil
 }
 
-// answerReader is an answer on its way.
+// responseReader reads the response to one bulk request.
 type responseReader struct {
 	t       *Transport
 	p       *bulkPeer
 	addr    string
-	ctx     context.Context // of this one request, not longer than a call would have it
+	ctx     context.Context // scoped to this one request
 	request Request
 
-	c       *bulkConn // nil after the end
+	c       *bulkConn // nil after the response has ended
 	unwatch func() bool
 	buf     []byte
-	part    []byte // of buf, not yet read
+	part    []byte // unread part of buf
 	total   uint64
 	crc     uint32
-	err     error // the end; io.EOF is the good one
+	err     error // why the response ended; io.EOF on success
 }
 
-// ask sends the request and waits for the first frame of the answer. A connection that waited may have been closed by the peer, or be
-// from before the peer's certificate named this volume: then another is tried.
+// sendRequest sends the request and waits for the first frame of the response. If a pooled
+// connection fails, it retries on another one, because the peer may have closed the connection, or
+// the connection may predate a certificate that adds this volume.
 func (a *responseReader) sendRequest() error {
 	for {
 		c := a.p.take(a.t)
@@ -170,7 +174,7 @@ func (t *Transport) dialBulk(ctx context.Context, addr string) (*bulkConn, error
 	return b, nil
 }
 
-// Read reads the answer.
+// Read implements io.Reader.
 func (a *responseReader) Read(p []byte) (int, error) {
 	for len(a.part) == 0 && a.err == nil {
 		if err := a.next(); err != nil {
@@ -185,7 +189,7 @@ func (a *responseReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next reads a frame of the answer.
+// next reads the next frame of the response.
 func (a *responseReader) next() error {
 	h, err := a.c.r.next()
 	if err != nil {
@@ -219,7 +223,8 @@ func (a *responseReader) next() error {
 	return a.broken(errKind)
 }
 
-// broken counts garbage, and puts the reason for which we closed before what came of it.
+// broken counts protocol errors. If the context was canceled, it returns the context's cause
+// instead of the resulting read error.
 func (a *responseReader) broken(err error) error {
 	var bad *garbage
 	if errors.As(err, &bad) {
@@ -231,7 +236,8 @@ func (a *responseReader) broken(err error) error {
 	return err
 }
 
-// end keeps the connection if the answer came to its end, and closes it otherwise.
+// end finishes the request. It returns the connection to the pool if the response ended with a
+// trailer or a remote error, and closes the connection otherwise.
 func (a *responseReader) end(err error) {
 	a.t.count.requested(err)
 	if a.err, a.request.Body = err, nil; errors.Is(err, errComplete) {
@@ -257,7 +263,7 @@ func (a *responseReader) drop() {
 	a.c = nil
 }
 
-// Close ends an answer that was not read to its end.
+// Close aborts the response if it has not been read to its end.
 func (a *responseReader) Close() error {
 	if a.err == nil {
 		a.end(errResponseClosed)
@@ -271,7 +277,8 @@ var (
 	errResponseClosed = fmt.Errorf("transport: response closed before its end: %w", context.Canceled)
 )
 
-// take takes a connection that waits, and that a handshake would make again.
+// take returns an idle connection whose certificates and roots are still current, or nil if there
+// is none.
 func (p *bulkPeer) take(t *Transport) *bulkConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -287,7 +294,7 @@ func (p *bulkPeer) take(t *Transport) *bulkConn {
 	return nil
 }
 
-// keep keeps a connection for the next request.
+// keep returns a connection to the idle pool.
 func (p *bulkPeer) keep(c *bulkConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -304,7 +311,8 @@ func (p *bulkPeer) keep(c *bulkConn) {
 	p.idle = append(p.idle, c)
 }
 
-// watch lets Close end a request under way; false: it is closed.
+// watch registers a request in flight so that Close can abort it. It returns false if the transport
+// is already closed.
 func (t *Transport) watch(c *bulkConn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -321,7 +329,7 @@ func (t *Transport) unwatch(c *bulkConn) {
 	delete(t.inFlight, c)
 }
 
-// closeBulk closes every connection that was dialled for requests.
+// closeBulk closes all outbound bulk connections.
 func (t *Transport) closeBulk() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -27,7 +27,8 @@ func endless(w io.Writer) error {
 
 var testRequest = Request{Kind: 1, Group: 7, From: 1, To: 2, Body: []byte("what?")}
 
-// TestBulkBroken: whatever ends an answer before its trailer, the reader does not see io.EOF.
+// TestBulkBroken checks that the reader never returns io.EOF for a response that ends without a
+// valid trailer.
 func TestBulkBroken(t *testing.T) {
 	w := newWorld(t)
 	answer := Header{Group: 7, From: 2, To: 1}
@@ -46,7 +47,7 @@ func TestBulkBroken(t *testing.T) {
 	bad[headerBytes] ^= 1
 	for name, c := range map[string]struct {
 		frames [][]byte
-		want   string // in the error; empty: it is good
+		want   string // expected error text; empty for success
 	}{
 		"good": {[][]byte{part, frame(kindEnd, trailer(4, "part"))}, ""},
 		"good, in parts": {[][]byte{frame(kindData, "pa"), frame(kindData, ""), frame(kindData, "rt"),
@@ -87,7 +88,7 @@ func TestBulkBroken(t *testing.T) {
 	}
 }
 
-// bulkServer answers one request with these bytes, and closes.
+// bulkServer responds to one request with the given bytes and then closes the connection.
 func bulkServer(t testing.TB, config *tls.Config, frames [][]byte) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -121,7 +122,8 @@ func bulkServer(t testing.TB, config *tls.Config, frames [][]byte) string {
 	return l.Addr().String()
 }
 
-// TestBulkIsGivenUp: a reader that closes, or whose context ends, ends the handler at the other end.
+// TestBulkCancellation checks that closing the reader or canceling its context stops the peer's
+// handler.
 func TestBulkCancellation(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0"), w.peer("db-1")
@@ -131,7 +133,7 @@ func TestBulkCancellation(t *testing.T) {
 		if r.Kind == 1 {
 			err = endless(w)
 		} else {
-			_, _ = w.Write(make([]byte, partBytes)) // so that the answer begins
+			_, _ = w.Write(make([]byte, partBytes)) // a full part starts the response
 			<-ctx.Done()
 			err = ctx.Err()
 		}
@@ -158,7 +160,8 @@ func TestBulkCancellation(t *testing.T) {
 	}
 }
 
-// TestBulkWaits: a handler that thinks for longer than a stall may last is waited for, because signs of life come.
+// TestBulkWaits checks that keepalives prevent a timeout while the handler pauses, and that a
+// silent server causes a timeout.
 func TestBulkWaits(t *testing.T) {
 	w := newWorld(t)
 	stall := func(c *Config) { c.BulkStall = 400 * time.Millisecond }
@@ -173,7 +176,7 @@ func TestBulkWaits(t *testing.T) {
 	r, err := a.Transport.Bulk(t.Context(), b.Addr(), testRequest)
 	require.NoError(t, err)
 	first := make([]byte, 9)
-	_, err = io.ReadFull(r, first) // only a sign of life brings it: the part is not full
+	_, err = io.ReadFull(r, first) // the part is not full, so only the keepalive sends it
 	require.NoError(t, err)
 	require.Equal(t, "at once, ", string(first))
 	close(release)
@@ -181,21 +184,22 @@ func TestBulkWaits(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "and later", string(rest))
 
-	c := w.peer("db-2", stall) // a server that says nothing at all
+	c := w.peer("db-2", stall) // client of a server that never responds
 	l := silentServer(t, clientConfig(w.issue(member("db-1")), protoBulk))
 	_, err = c.Transport.Bulk(t.Context(), l, testRequest)
 	require.Error(t, err)
 	require.True(t, isTimeout(errors.Unwrap(err)), "%v", err)
 }
 
-// silentServer says hello, and no more.
+// silentServer starts a server that sends the hello frame and nothing else.
 func silentServer(t testing.TB, config *tls.Config) string {
 	t.Helper()
 	addr, _ := fakeServer(t, config)
 	return addr
 }
 
-// TestBulkAtATime: so many answers are open at a time; who waits may give up.
+// TestBulkConcurrencyLimit checks that at most BulkPerPeer responses are open at a time, and that a
+// waiting request can be canceled.
 func TestBulkConcurrencyLimit(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0", func(c *Config) { c.BulkPerPeer = 2 }), w.peer("db-1")
@@ -242,7 +246,8 @@ func TestBulkConcurrencyLimit(t *testing.T) {
 	require.LessOrEqual(t, most.Load(), int64(3), "two requests, plus a closed one whose handler is still running")
 }
 
-// TestBulkAfterARestart: a connection that waited, and whose peer is a new process, is no error.
+// TestBulkAfterARestart checks that a request succeeds although the peer has restarted since the
+// pooled connection was made.
 func TestBulkAfterARestart(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0"), w.peer("db-1")

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// partBytes of an answer travel in one frame.
+// partBytes is the maximum number of response bytes in one frame.
 const partBytes = 64 << 10
 
-// serveBulk answers requests, one after the other, until the connection ends.
+// serveBulk serves bulk requests one at a time until the connection ends.
 func (t *Transport) serveBulk(ctx context.Context, c *conn) error {
 	c.setTimeout(t.cfg.BulkStall)
 	peek := bufio.NewReaderSize(c, 4096)
@@ -43,7 +43,8 @@ func (t *Transport) serveBulk(ctx context.Context, c *conn) error {
 	}
 }
 
-// answer answers one request. Meanwhile somebody looks whether the one who asked is still there: it sends nothing before the end.
+// serveRequest serves one bulk request. The client sends nothing until the response ends, so a
+// goroutine reads from the connection in order to cancel the handler if the client disconnects.
 func (t *Transport) serveRequest(ctx context.Context, c *conn, peek *bufio.Reader, w *responseWriter, r Request) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -82,14 +83,16 @@ func (t *Transport) serveRequest(ctx context.Context, c *conn, peek *bufio.Reade
 	return nil
 }
 
-// answer is what a handler writes its answer to. It cuts it into frames.
+// responseWriter splits the response that a handler writes into frames.
 type responseWriter struct {
 	c *conn
 	h Header
 
-	mu    sync.Mutex // guards what follows; held over writes to the network: who waits for it waits for the same network
-	buf   []byte     // room for a header, and a part
-	sent  bool       // since the last tick
+	// mu guards the fields below. It is held during network writes, which is harmless because every
+	// waiter needs the same connection.
+	mu    sync.Mutex
+	buf   []byte // space for a frame header, followed by buffered response data
+	sent  bool   // a frame was sent since the last keepalive tick
 	total uint64
 	crc   uint32
 	err   error
@@ -103,7 +106,7 @@ func (a *responseWriter) begin(h Header) {
 	a.buf = a.buf[:headerBytes]
 }
 
-// Write takes a part of the answer.
+// Write buffers response data and sends a frame whenever the buffer is full.
 func (a *responseWriter) Write(p []byte) (n int, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -118,7 +121,7 @@ func (a *responseWriter) Write(p []byte) (n int, err error) {
 	return n, a.err
 }
 
-// part sends what is in the buffer.
+// part sends the buffered data as one frame.
 func (a *responseWriter) part() {
 	body := a.buf[headerBytes:]
 	crc := crc32.Checksum(body, castagnoli)
@@ -132,7 +135,8 @@ func (a *responseWriter) part() {
 	a.buf, a.sent = a.buf[:headerBytes], true
 }
 
-// signs sends what there is, or a sign of life, whenever nothing was sent since the last tick.
+// keepAlive sends the buffered data, or an empty data frame, on each tick if nothing was sent since
+// the previous tick.
 func (a *responseWriter) keepAlive(tick <-chan time.Time, stop <-chan struct{}) {
 	for {
 		select {
@@ -149,7 +153,7 @@ func (a *responseWriter) keepAlive(tick <-chan time.Time, stop <-chan struct{}) 
 	}
 }
 
-// end sends the rest, and the trailer.
+// end sends the remaining data and the trailer, or the handler's error if it failed.
 func (a *responseWriter) end(failed error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

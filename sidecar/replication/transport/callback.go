@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// A process that does not listen is reached all the same:
+// A process that does not listen on a port is reached through callbacks:
 //
-//  1. It keeps a connection to each process that may want it (KeepInTouch). There it is a caller, with an
-//     address of its own (Caller).
-//  2. To dial that address is to ask over this connection for another one.
-//  3. The caller dials, with a protocol that says so, and from the hello on both ends do as if the other had
-//     dialled.
+//  1. The process keeps a connection open to each peer that may need it (KeepInTouch). The peer
+//     knows it as a caller and gives it a pseudo address (Caller).
+//  2. Dialing that address sends a callback request over the open connection.
+//  3. The caller dials a new connection with a callback protocol. From the hello frame on, both
+//     ends behave as if the peer had dialed.
 
-// The protocols of these connections.
+// These are the ALPN protocol names of callback connections.
 const (
 	protoCaller     = "remora-caller/1"
 	protoFramesBack = "remora-frames-back/1"
@@ -27,36 +27,39 @@ const (
 
 const callerPrefix = "caller:"
 
-// CallerAddr is the address of a pod's process, whether it keeps in touch or not.
+// CallerAddr returns the pseudo address of a non-listening pod, whether or not the pod is
+// connected.
 func CallerAddr(node, pod string) string { return callerPrefix + node + "/" + pod }
 
-// caller is a peer that keeps in touch.
+// caller is a non-listening peer that keeps a callback connection to this process.
 type caller struct {
-	back map[string]chan *conn // what it has dialled, by the protocol that was asked for
+	back map[string]chan *conn // connections that the caller dialed back, by protocol
 	gone chan struct{}
 
-	mu sync.Mutex // held over a write
+	mu sync.Mutex // serializes writes to c
 	c  *conn
 }
 
-// callers are both ends' state.
+// callers holds the callback state for both roles: callers connected to this process, and peers
+// that this process calls.
 type callers struct {
 	mu      sync.RWMutex
-	present map[callerKey]string // addresses
+	present map[callerKey]string // pseudo addresses of connected callers
 	byAddr  map[string]*caller
 	calling map[string]*callbackTarget
 }
 
 type callerKey struct{ node, pod string }
 
-// touch is the other end: a process that this one keeps in touch with.
+// callbackTarget is a peer to which this process keeps a callback connection.
 type callbackTarget struct {
 	stop    chan struct{}
-	failing time.Time // since when there is no connection; zero: there is one
+	failing time.Time // when the connection was lost; zero while connected
 	err     error
 }
 
-// Caller is the address of a pod's process while it keeps in touch, if it has the volume; else "".
+// Caller returns the pseudo address of a pod if the pod has a callback connection and its
+// certificate names the volume. Otherwise, it returns "".
 func (t *Transport) Caller(node, pod, volume string) string {
 	t.callers.mu.RLock()
 	defer t.callers.mu.RUnlock()
@@ -72,7 +75,7 @@ func (t *Transport) callerAt(addr string) *caller {
 	return t.callers.byAddr[addr]
 }
 
-// serveCaller counts a peer as present until its connection ends, or a newer one takes its place.
+// serveCaller registers a caller until its connection ends or is replaced by a newer one.
 func (t *Transport) serveCaller(c *conn) error {
 	key, addr := callerKey{c.peer.Node, c.peer.Pod}, CallerAddr(c.peer.Node, c.peer.Pod)
 	this := &caller{c: c, gone: make(chan struct{}),
@@ -85,7 +88,7 @@ func (t *Transport) serveCaller(c *conn) error {
 	t.callers.present[key], t.callers.byAddr[addr] = addr, this
 	t.callers.mu.Unlock()
 
-	_, err := c.Read(make([]byte, 1)) // it sends nothing
+	_, err := c.Read(make([]byte, 1)) // callers send nothing, so this blocks until the connection ends
 
 	close(this.gone)
 	t.callers.mu.Lock()
@@ -97,15 +100,15 @@ func (t *Transport) serveCaller(c *conn) error {
 	return err
 }
 
-// probe has the kernel find out that the other end of a silent connection is gone.
+// probe enables TCP keepalives, so that the kernel detects a dead peer on an idle connection.
 func (t *Transport) probe(c *conn) {
 	if tcp, ok := c.sock.Conn.(*net.TCPConn); ok {
-		// It fails for a closed socket, which the next read says.
+		// This fails only on a closed socket, which the next read reports.
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: t.cfg.DeadAfter / 2, Interval: time.Second})
 	}
 }
 
-// dialCaller has a caller dial.
+// dialCaller asks a caller to dial back and returns the resulting connection.
 func (t *Transport) dialCaller(ctx context.Context, addr, protocol string) (*conn, error) {
 	p := t.callerAt(addr)
 	if p == nil {
@@ -133,7 +136,8 @@ func (t *Transport) dialCaller(ctx context.Context, addr, protocol string) (*con
 	}
 }
 
-// calledBack hands a connection to who has asked for it; false if nobody waits.
+// calledBack passes a dialed-back connection to the waiting dialCaller. It returns false if no dial
+// is waiting.
 func (t *Transport) calledBack(c *conn, protocol string) bool {
 	p := t.callerAt(CallerAddr(c.peer.Node, c.peer.Pod))
 	if p == nil {
@@ -147,7 +151,8 @@ func (t *Transport) calledBack(c *conn, protocol string) bool {
 	}
 }
 
-// KeepInTouch lets the processes at these addresses, and no others, reach this one.
+// KeepInTouch maintains callback connections to exactly the given addresses, so that those
+// processes can reach this one although it does not listen.
 func (t *Transport) KeepInTouch(addrs []string) {
 	t.callers.mu.Lock()
 	defer t.callers.mu.Unlock()
@@ -166,7 +171,8 @@ func (t *Transport) KeepInTouch(addrs []string) {
 	}
 }
 
-// Isolated tells why none of them has been reached for so long; nil if one was.
+// Isolated returns a connection error if every KeepInTouch address has been unreachable for at
+// least the given duration. Otherwise, it returns nil.
 func (t *Transport) Isolated(since time.Duration) (err error) {
 	t.callers.mu.RLock()
 	defer t.callers.mu.RUnlock()
@@ -210,7 +216,7 @@ func (t *Transport) keepInTouch(life context.Context, addr string, k *callbackTa
 	}
 }
 
-// call is the life of one connection of a caller.
+// call opens one callback connection and serves its dial-back requests until the connection ends.
 func (t *Transport) call(ctx context.Context, addr string, accepted func()) error {
 	c, err := t.dial(ctx, addr, protoCaller)
 	if err != nil {
@@ -233,7 +239,7 @@ func (t *Transport) call(ctx context.Context, addr string, accepted func()) erro
 			return errors.Join(err, errKind)
 		}
 		t.start(func(ctx context.Context) {
-			if c, err := t.dial(ctx, addr, protocol); err == nil { // else the other end asks again
+			if c, err := t.dial(ctx, addr, protocol); err == nil { // on failure, the peer repeats its request
 				t.serveConn(ctx, c)
 			}
 		})

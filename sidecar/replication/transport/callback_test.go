@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/internal/identity"
 )
 
-// onNodes are a process that listens on n2, and one on n1 that does not, whose clock is ahead.
+// onNodes returns a listening peer on node n2 and a non-listening peer on node n1, whose CA's clock
+// runs ahead by the given duration.
 func onNodes(t *testing.T, ahead time.Duration) (listening, calling *peer) {
 	caOf := func(node string, by time.Duration) *identity.CA {
 		ca, err := identity.OpenNodeCA(t.TempDir(), node, func() time.Time { return time.Now().Add(by) })

@@ -14,79 +14,89 @@ import (
 	"github.com/remora-storage/remora/internal/identity"
 )
 
-// Identity is who a peer's certificate says it is.
+// Identity is the identity in a peer's certificate.
 type Identity = identity.Identity
 
-// Header says what a frame is, and between which replicas of which group. Kinds 1 to 239 are the caller's.
+// Header identifies the kind of a frame, its replica group, and the sending and receiving replicas.
+// Kinds 1 to 239 are available to users of this package.
 type Header struct {
 	Kind            uint8
 	Group, From, To uint64
-	// Sums are of the parts that are sent, where they are known; to send what is queued later nobody needs them.
+	// Sums optionally holds known block checksums for each part of the body. It is used only while
+	// the frame is being queued and is not retained.
 	Sums []Sum
 }
 
-// Frame is what Receive gets.
+// Frame is a received frame, as passed to Handler.Receive.
 type Frame struct {
 	Kind            uint8
 	Group, From, To uint64
 	Body            []byte
 }
 
-// Request is what Bulk asks.
+// Request is a bulk request.
 type Request struct {
 	Kind            uint8
 	Group, From, To uint64
 	Body            []byte
 }
 
-// Handler is what the transport needs to know. It is called by many goroutines at once, and the transport holds no lock meanwhile.
+// Handler authorizes peers and processes their frames and requests. Its methods are called
+// concurrently from many goroutines.
 type Handler interface {
-	// Authorize says whether a peer may speak, and be spoken to, as replica from of the group, with this process's replica to. It is
-	// called for each frame and request before its body is read, and for each that is sent, so it must be quick. An error refuses:
-	// the body is thrown away unread, or the frame that was to be sent is dropped. A request's connection is closed, and one on
-	// which a hundred frames in a row were refused; the peer is told the error's text.
+	// Authorize checks whether a peer may act as replica from of the group toward this process's
+	// replica to. It is called for every outgoing frame and request, and for every incoming one
+	// before the body is read, so it must be fast.
+	//
+	// An error drops an outgoing frame and discards an incoming body. The connection is closed
+	// after a rejected bulk request or after 100 consecutive rejected frames, and the error text is
+	// sent to the peer.
 	Authorize(peer Identity, group, from, to uint64) error
-	// Receive takes a frame, in the order of its connection. It must not block for long: the connection waits. The body is its own.
+	// Receive handles a frame. Frames arrive in the order of their connection. Receive must not
+	// block for long, because it stalls the connection. The handler owns the body.
 	Receive(peer Identity, f Frame)
-	// Bulk answers a request by what it writes to w. An error reaches the one who asked as a *RemoteError, in place of the end. ctx is
-	// done when nobody listens any more. The body is the callee's own.
+	// Bulk handles a request by writing the response to w. An error reaches the client as a
+	// *RemoteError instead of io.EOF. ctx is canceled when the client disconnects. The handler owns
+	// the request body.
 	Bulk(ctx context.Context, peer Identity, r Request, w io.Writer) error
 }
 
-// Config of a Transport.
+// Config configures a Transport.
 type Config struct {
-	// Listen is the address to listen at, HOST:PORT; port 0 is any. Without it and Listener, this process is
-	// reached through KeepInTouch alone.
+	// Listen is the HOST:PORT to listen on; port 0 selects a free port. If neither Listen nor
+	// Listener is set, peers can reach this process only through KeepInTouch.
 	Listen string
-	// Listener is one that is open already.
+	// Listener is an already open listener, used if Listen is empty.
 	Listener net.Listener
-	// TLS answers this process's certificate, and the roots that it trusts. It is called often: it must be cheap, and answer the
-	// same pointers while nothing changed (identity.Files does).
+	// TLS returns this process's certificate and its trusted roots. It is called often, so it must
+	// be cheap, and it must return the same pointers until something changes (as identity.Files
+	// does).
 	TLS     func() (*tls.Certificate, *x509.CertPool, error)
-	Self    Identity // who this process is; its tenant is the only one that it talks to
+	Self    Identity // identity of this process; only peers of the same tenant are allowed
 	Handler Handler
 	Logger  *slog.Logger // required
-	// Lost is told, if it is set, that a connection to an address has ended: most often because the process there has.
+	// Lost, if set, is called when an outbound frame connection ends, usually because the peer
+	// process has exited.
 	Lost func(addr string)
 
-	MaxFrame    int           // bytes of a body, at most; 0: 32 MiB. The same at all peers
-	QueueBytes  int           // bytes that wait for a peer, at most, but for a single frame; 0: 16 MiB
-	DialTimeout time.Duration // for a connection with its handshake, at either end; 0: 5 s
-	DeadAfter   time.Duration // without any sign of life the connection is closed; 0: 5 s
-	Tick        time.Duration // between two pings, and looks at certificates; 0: a quarter of DeadAfter
-	BackoffMin  time.Duration // after the first failure to reach a peer; doubles up to BackoffMax; 0: 50 ms
-	BackoffMax  time.Duration // 0: 500 ms
-	IdleAfter   time.Duration // a peer that nothing was sent to is forgotten; 0: 5 min
-	BulkPerPeer int           // bulk requests to a peer at one time, more wait; 0: 4
-	BulkStall   time.Duration // a bulk answer that does not go on is given up; 0: 30 s
-	MaxConns    int           // that are accepted at one time; 0: 1024
-	LogEvery    time.Duration // at most one line for each reason; 0: 10 s
+	MaxFrame    int           // maximum body size, the same on all peers; 0 means 32 MiB
+	QueueBytes  int           // queue limit per peer, which a single frame may exceed; 0 means 16 MiB
+	DialTimeout time.Duration // timeout for connecting and for the handshake; 0 means 5 s
+	DeadAfter   time.Duration // silence after which a connection is closed; 0 means 5 s
+	Tick        time.Duration // interval of pings and certificate checks; 0 means DeadAfter/4
+	BackoffMin  time.Duration // first retry delay, doubled up to BackoffMax; 0 means 50 ms
+	BackoffMax  time.Duration // maximum retry delay; 0 means 500 ms
+	IdleAfter   time.Duration // idle time after which a link is removed; 0 means 5 min
+	BulkPerPeer int           // maximum concurrent bulk requests per peer; 0 means 4
+	BulkStall   time.Duration // timeout for a stalled bulk response; 0 means 30 s
+	MaxConns    int           // maximum number of accepted connections; 0 means 1024
+	LogEvery    time.Duration // minimum interval between warnings of one kind; 0 means 10 s
 	Now         func() time.Time
 }
 
 const (
 	maxMaxFrame = 1 << 30
-	minDead     = 20 * time.Millisecond // of tests
+	minDead     = 20 * time.Millisecond // lower bound of DeadAfter, small for tests
 )
 
 func (c Config) withDefaults() (Config, error) {

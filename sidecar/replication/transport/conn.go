@@ -15,24 +15,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// flushBytes of ciphertext are written at once.
+// flushBytes is the amount of buffered ciphertext that triggers a write.
 const flushBytes = 256 << 10
 
-// socket is what TLS writes to and reads from. TLS writes records of 16 KiB; between hold and flush they are gathered into one write.
-// Reads fail when the peer is silent for longer than dead.
+// socket is the connection underneath TLS. TLS writes records of 16 KiB; between hold and flush,
+// socket combines them into one write. Reads fail if the peer is silent for longer than dead.
 type socket struct {
 	net.Conn
-	dead time.Duration // 0: reads wait for ever
-	last time.Time     // when the deadline of reads was set; of the reader alone
+	dead time.Duration // read timeout; 0 means none
+	last time.Time     // when the read deadline was last set; used only by the reader
 
-	look   func(fd uintptr) // of more, and what it found; of the reader alone
+	look   func(fd uintptr) // sets unread for hasUnread; used only by the reader
 	unread int
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	holding bool
-	buf     []byte // that is not written yet: while holding, or because tryFlush could not
+	buf     []byte // data not yet written, while holding or after a partial tryFlush
 
-	raw     syscall.RawConn // of tryFlush, with what follows; nil: it does nothing
+	raw     syscall.RawConn // used by tryFlush with the fields below; nil disables tryFlush
 	attempt func(fd uintptr) bool
 	rest    []byte
 	failed  error
@@ -40,7 +40,8 @@ type socket struct {
 
 func (s *socket) Read(b []byte) (int, error) {
 	if s.dead > 0 {
-		if now := time.Now(); now.Sub(s.last) > s.dead/8 { // not for each read: it costs a third of one
+		// Do not set the deadline on every read, because that adds a third to the cost of a read.
+		if now := time.Now(); now.Sub(s.last) > s.dead/8 {
 			s.last = now
 			if err := s.SetReadDeadline(now.Add(s.dead)); err != nil {
 				return 0, err
@@ -90,18 +91,18 @@ type conn struct {
 	*tls.Conn
 	sock    *socket
 	peer    Identity
-	leaf    *x509.Certificate // the peer's
+	leaf    *x509.Certificate // the peer's certificate
 	chain   []*x509.Certificate
-	own     *tls.Certificate // that was shown
-	roots   *x509.CertPool   // that the peer was checked with
-	foreign string           // what a peer offers that speaks none of our protocols
-	ends    time.Time        // when the first of both certificates does
-	renew   time.Time        // when a link moves on
-	timeout time.Duration    // of a write
-	wrote   time.Time        // when the deadline of writes was set
+	own     *tls.Certificate // the certificate that this process presented
+	roots   *x509.CertPool   // the roots against which the peer was verified
+	foreign string           // the protocols that the peer offered, if none is supported
+	ends    time.Time        // when the first of the two certificates expires
+	renew   time.Time        // when a link replaces this connection
+	timeout time.Duration    // write timeout
+	wrote   time.Time        // when the write deadline was last set
 }
 
-// handshake makes a conn of a socket, within the configured time.
+// handshake performs the TLS handshake on nc within Config.DialTimeout.
 func (t *Transport) handshake(ctx context.Context, nc net.Conn, server bool, protocols ...string) (*conn, error) {
 	sock := &socket{Conn: nc}
 	own, roots, err := t.cfg.TLS()
@@ -136,7 +137,8 @@ func (t *Transport) handshake(ctx context.Context, nc net.Conn, server bool, pro
 	return c, nil
 }
 
-// setTimeout says how long a write may take, and has the kernel end the connection when the other end acknowledges nothing for so long.
+// setTimeout sets the write timeout. It also sets TCP_USER_TIMEOUT, so that the kernel closes the
+// connection if sent data stays unacknowledged for that long.
 func (c *conn) setTimeout(d time.Duration) {
 	c.timeout = d
 	tcp, ok := c.sock.Conn.(*net.TCPConn)
@@ -145,14 +147,15 @@ func (c *conn) setTimeout(d time.Duration) {
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
-		return // closed: the next call says so
+		return // the socket is closed, which the next call reports
 	}
-	_ = raw.Control(func(fd uintptr) { // a kernel that refuses leaves what pings find
+	_ = raw.Control(func(fd uintptr) { // if this fails, pings still detect a dead peer
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(max(d, time.Second).Milliseconds()))
 	})
 }
 
-// write writes all of it with one write of the socket, or few. A write that does not go on within the timeout fails.
+// write sends all parts with as few socket writes as possible. It fails if it makes no progress
+// within the timeout.
 func (c *conn) write(parts ...[]byte) error {
 	if len(parts) > 1 || len(parts[0]) > 16<<10 {
 		c.sock.hold()
@@ -164,7 +167,7 @@ func (c *conn) encrypt(parts [][]byte) (err error) {
 	for _, p := range parts {
 		for len(p) > 0 && err == nil {
 			n := min(len(p), chunkBytes)
-			if now := time.Now(); now.Sub(c.wrote) > c.timeout/8 { // not for each: see Read
+			if now := time.Now(); now.Sub(c.wrote) > c.timeout/8 { // rate-limited, as in socket.Read
 				c.wrote = now
 				err = c.SetWriteDeadline(now.Add(c.timeout))
 			}
@@ -177,14 +180,15 @@ func (c *conn) encrypt(parts [][]byte) (err error) {
 	return err
 }
 
-// bye tells the peer why, if it still listens, and closes.
+// bye sends the reason for closing to the peer and closes the connection.
 func (c *conn) bye(text string) {
 	c.timeout, c.wrote = min(c.timeout, grace), time.Time{}
-	_ = c.write(appendFrame(nil, Header{Kind: kindBye}, []byte(clip(text)))) // it may be gone
+	_ = c.write(appendFrame(nil, Header{Kind: kindBye}, []byte(clip(text)))) // the peer may be gone
 	c.linger()
 }
 
-// linger closes so that the peer reads what was written: a socket that is closed over unread bytes throws it away.
+// linger drains the socket before closing it. Closing a socket with unread data resets the
+// connection, and the peer could lose what was last written.
 func (c *conn) linger() {
 	limit := time.AfterFunc(grace, func() { _ = c.sock.Close() })
 	defer limit.Stop()

@@ -1,30 +1,51 @@
-// Package transport carries frames and bulk requests between sidecars: mutual TLS 1.3, one connection for what a process sends to a
-// peer, of all groups, and others for bulk.
+// Package transport carries frames and bulk requests between sidecars over mutual TLS 1.3.
 //
-// It promises: what Receive gets is what an authorised peer of this tenant sent, whole and unchanged; Send never blocks and never
-// grows beyond its bound; a frame may be lost, and frames of one connection are never reordered; nothing that arrives makes it
-// panic, allocate without bound or leave a goroutine behind. It does not promise delivery: who needs it sends again (Raft and the
-// owner's stream do). It does not know what frames mean, nor who the members of a group are: Handler says so.
+// A frame is a one-way message between two replicas. A link is the sending side for one peer
+// address: a queue, a goroutine and one connection that carries the frames of all replica groups. A
+// bulk request has a streamed response and uses a separate connection.
 //
-// The path of a frame:
+// The package guarantees that:
+//   - Receive gets only complete, unmodified frames from an authorized peer of the same tenant.
+//   - Send never blocks, and its queue is bounded.
+//   - Frames on one connection are never reordered.
+//   - No input causes a panic, unbounded allocation or a goroutine leak.
 //
-//  1. Send copies it, with header and checksum, into the queue of the peer's link (queue.go). A full queue, or a peer that is known to
-//     be away, drops it and says so.
-//  2. The link's goroutine takes the whole queue (link.go). Without a connection it dials: TLS 1.3, both certificates, the same
-//     tenant (tls.go), and the peer's hello. A peer that cannot be reached costs the queue, and a back-off.
-//     Queue leaves the goroutine asleep, and Flush writes in the caller's, where that needs no waiting (flush.go).
-//  3. For each frame Handler.Authorize is asked whether the peer at the other end may be the replica that the frame is for: an address
-//     that another pod has now gets nothing. Then everything goes out in one write of the socket (conn.go).
-//  4. The other end reads the header of 48 bytes (accept.go), and refuses garbage and what is too long. Handler.Authorize says
-//     whether this peer may be the replica that the frame is from; if not, the body is thrown away. Only then it is read, checked, and
-//     given to Receive. When no more has come, Drained is called.
+// Delivery is not guaranteed. Callers that need it must retransmit, as Raft and the owner's record
+// stream do. The package does not interpret frames or know the members of a replica group; the
+// Handler does both.
 //
-// Garbage ends the connection. What is wrong is counted by reason, and a line in the log, at most one in ten seconds for each reason.
+// # Path of a frame
 //
-// Half-open: the sender pings, the receiver answers pings and every 256 KiB; a sender that hears nothing, and a receiver that
-// hears nothing, for Config.DeadAfter close. Certificates: a link moves to a new connection when the process's own certificate
-// changed, and when half of what was left of either end's time has passed; it finishes the old one first, so nothing is lost or reordered.
-// A connection ends when a certificate of either end does, or when its peer's root is no longer trusted.
+//  1. Send copies the frame, with header and checksum, into the queue of the peer's link
+//     (queue.go). If the queue is full or the peer is known to be unreachable, Send drops the frame
+//     and returns false.
+//  2. The link's goroutine takes the whole queue (link.go). If there is no connection, it dials,
+//     verifies the peer's certificate and tenant (tls.go), and waits for the peer's hello frame. If
+//     the peer is unreachable, the link drops the queue and backs off. Alternatively, Queue does
+//     not wake the goroutine, and Flush writes from the caller's goroutine if that cannot block
+//     (flush.go).
+//  3. For each frame, Handler.Authorize checks that the peer may be the destination replica, so
+//     that a pod that has taken over the address receives nothing. All frames are then sent in one
+//     socket write (conn.go).
+//  4. The receiver reads the 48-byte header (accept.go) and rejects invalid and oversized frames.
+//     Handler.Authorize checks that the peer may be the source replica; if not, the body is
+//     discarded. Otherwise, the body is read, verified and passed to Receive. Drained is called
+//     when no more data is waiting.
 //
-// FORMAT.md is the layout on the wire.
+// An invalid frame closes the connection. Errors are counted by reason and logged at most once
+// every ten seconds per reason.
+//
+// # Half-open connections
+//
+// The sender sends pings. The receiver sends a pong for each ping and for every 256 KiB received.
+// Either side closes the connection after receiving nothing for Config.DeadAfter.
+//
+// # Certificate rotation
+//
+// A link switches to a new connection when this process's certificate changes, and when half of the
+// remaining validity of either certificate has passed. It drains the old connection first, so that
+// no frame is lost or reordered. A connection is closed when either certificate expires or the
+// peer's root is no longer trusted.
+//
+// FORMAT.md specifies the wire format.
 package transport

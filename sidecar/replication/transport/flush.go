@@ -9,23 +9,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A frame that goes through the link's goroutine costs a wake-up, which on a busy machine is most of what a small frame costs. So whoever
-// has queued frames may write them: where the connection is there, nobody else writes, and the socket has room. What the socket does not
-// take at once is left to the link's goroutine, which may wait.
+// Waking the link's goroutine dominates the cost of a small frame on a busy machine. The goroutine
+// that queued the frames may therefore write them itself, if the link is connected, no other
+// goroutine is writing, and the socket buffer has space. Whatever the socket does not accept
+// immediately is left to the link's goroutine, which may block.
 
-// directBytes are as much as somebody else than the link's goroutine writes.
+// directBytes is the most that Flush writes from the caller's goroutine.
 const directBytes = 128 << 10
 
-// Allower is a Handler that can tell without waiting whether Authorize would allow a frame. Flush sends nothing by itself that it does not allow.
+// Allower is an optional interface for a Handler that can report, without blocking, that Authorize
+// would allow a frame. Flush writes directly only if all queued frames are allowed.
 type Allower interface {
 	Allows(peer Identity, group, from, to uint64) bool
 }
 
-// flush writes what is queued, or has the link's goroutine do it.
+// flush writes the queued frames directly if possible, and otherwise wakes the link's goroutine.
 func (l *link) flush() {
 	for {
 		if n, _ := l.q.waiting(nil); n == 0 || !l.mu.TryLock() {
-			return // who writes looks again
+			return // the current writer rechecks the queue after unlocking
 		}
 		c := l.c
 		if c == nil || c.sock.hasPending() || !l.ready(c) {
@@ -37,7 +39,7 @@ func (l *link) flush() {
 		hasPending := c.sock.hasPending()
 		l.mu.Unlock()
 		if err != nil {
-			_ = c.sock.Close() // its reader ends, and with it the connection
+			_ = c.sock.Close() // stops the connection's reader, which makes the link reconnect
 			return
 		}
 		if hasPending {
@@ -47,7 +49,8 @@ func (l *link) flush() {
 	}
 }
 
-// ready tells whether all that waits is little, and may be sent for sure.
+// ready reports whether the queued frames are small enough to write directly and are all known to
+// be authorized.
 func (l *link) ready(c *outgoing) bool {
 	allower, ok := l.t.cfg.Handler.(Allower)
 	if !ok {
@@ -57,7 +60,7 @@ func (l *link) ready(c *outgoing) bool {
 	return all && bytes <= directBytes
 }
 
-// use says what others may write to.
+// use sets the connection to which flush may write.
 func (l *link) use(c *outgoing) {
 	l.mu.Lock()
 	l.c = c
@@ -67,7 +70,8 @@ func (l *link) use(c *outgoing) {
 	}
 }
 
-// sendAll is what the link's goroutine does.
+// sendAll sends any buffered data and all queued frames. It may block and runs on the link's
+// goroutine.
 func (l *link) sendAll(c *outgoing) error {
 	defer l.q.wakeIfPending()
 	l.mu.Lock()
@@ -78,13 +82,14 @@ func (l *link) sendAll(c *outgoing) error {
 	return l.send(c, c.write)
 }
 
-// writeDirect is write without waiting: what the socket does not take stays in its buffer, and behind tells it.
+// writeDirect is a non-blocking write. Data that the socket does not accept stays buffered, which
+// hasPending reports.
 func (c *conn) writeDirect(parts ...[]byte) error {
 	c.sock.hold()
 	return errors.Join(c.encrypt(parts), c.sock.tryFlush())
 }
 
-// direct lets tryFlush write, and more look.
+// direct sets up the raw socket access that tryFlush and hasUnread need.
 func (s *socket) direct() {
 	tcp, ok := s.Conn.(*net.TCPConn)
 	if !ok {
@@ -92,7 +97,7 @@ func (s *socket) direct() {
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
-		return // closed: the next call says so
+		return // the socket is closed, which the next call reports
 	}
 	s.raw = raw
 	s.look = func(fd uintptr) { s.unread, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) }
@@ -115,17 +120,17 @@ func (s *socket) direct() {
 	}
 }
 
-// more tells that more has come than was read.
+// hasUnread reports whether the kernel holds received data that has not been read yet.
 func (s *socket) hasUnread() bool {
 	if s.raw == nil {
 		return false
 	}
 	s.unread = 0
-	_ = s.raw.Control(s.look) // closed: the next read says so
+	_ = s.raw.Control(s.look) // fails on a closed socket, which the next read reports
 	return s.unread > 0
 }
 
-// tryFlush writes of the buffer what the socket takes.
+// tryFlush writes as much buffered data as the socket accepts without blocking.
 func (s *socket) tryFlush() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -140,7 +145,7 @@ func (s *socket) tryFlush() error {
 	return errors.Join(err, s.failed)
 }
 
-// behind tells that something is left in the buffer.
+// hasPending reports whether the buffer holds unwritten data.
 func (s *socket) hasPending() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

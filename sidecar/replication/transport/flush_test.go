@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// direct is a handler that lets Flush write, and counts.
+// direct wraps a Handler to implement Allower and Drainer, and counts the calls.
 type direct struct {
 	Handler
 	refuse    atomic.Bool
 	requested atomic.Int64
-	drained   chan int // how many frames a Drained was for
+	drained   chan int // number of frames that each Drained call covered
 	frames    atomic.Int64
 }
 
@@ -40,7 +40,7 @@ func (d *direct) Drained() {
 	d.drained <- int(d.frames.Swap(0))
 }
 
-// connected sends a frame, and answers the link when it is known to be up.
+// connected sends one frame from a to b and returns the link once it is connected and idle.
 func connected(t *testing.T, a, b *peer) *link {
 	require.True(t, a.Send(b.Addr(), Header{Kind: 1, Group: 7, From: 1, To: 2}))
 	b.frames(t, 1)
@@ -58,10 +58,11 @@ func numbered(n uint64, size int) []byte {
 	return binary.LittleEndian.AppendUint64(make([]byte, 0, size), n)[:size]
 }
 
-// TestFlushWritesHere: what is queued stays until Flush, wakes nobody, and is written by who calls it, in order.
+// TestFlushWritesSynchronously checks that queued frames wait for Flush, and that Flush writes them
+// in order without waking the link's goroutine.
 func TestFlushWritesSynchronously(t *testing.T) {
 	w, mine, theirs := newWorld(t), &direct{}, &direct{}
-	quiet := func(c *Config) { c.DeadAfter = time.Hour } // a ping has the link look at its queue
+	quiet := func(c *Config) { c.DeadAfter = time.Hour } // a ping would make the link check its queue
 	a, b := w.peer("db-0", directly(mine), quiet), w.peer("db-1", directly(theirs), quiet)
 	l := connected(t, a, b)
 	sent := a.count.frames[outbound].Load()
@@ -79,10 +80,11 @@ func TestFlushWritesSynchronously(t *testing.T) {
 		require.Equal(t, numbered(uint64(i), 4096), f.Body)
 	}
 	require.Positive(t, mine.requested.Load())
-	a.Flush("127.0.0.1:1") // nobody
+	a.Flush("127.0.0.1:1") // an address without a link is ignored
 }
 
-// TestDrained: after the frames that came together, and each frame is followed by one.
+// TestDrained checks that Drained is called once per batch of frames and eventually covers every
+// frame.
 func TestDrained(t *testing.T) {
 	w, theirs := newWorld(t), &direct{}
 	a, b := w.peer("db-0", directly(&direct{})), w.peer("db-1", directly(theirs))
@@ -94,7 +96,7 @@ func TestDrained(t *testing.T) {
 	}
 	a.Flush(b.Addr())
 	deadline := time.After(waitTimeout)
-	for total < frames+1 { // one of connected
+	for total < frames+1 { // connected sent one more frame
 		select {
 		case n := <-theirs.drained:
 			require.Positive(t, n)
@@ -107,13 +109,14 @@ func TestDrained(t *testing.T) {
 	require.Less(t, calls, frames/4, "Drained must cover batches of frames")
 }
 
-// TestFlushNeverBlocks: what the socket does not take goes out when it does, nothing of it is lost or out of order, and nobody waits.
+// TestFlushNeverBlocks checks that Flush returns when the socket buffers are full, and that all
+// frames are later delivered in order.
 func TestFlushNeverBlocks(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0", directly(&direct{}), func(c *Config) { c.QueueBytes = 64 << 20 }), w.peer("db-1")
 	l := connected(t, a, b)
 	release := b.holds(t)
-	const size, frames = 60 << 10, 400 // more than the buffers of both sockets
+	const size, frames = 60 << 10, 400 // more than both socket buffers hold
 	hasPending := false
 	for i := range uint64(frames) {
 		require.True(t, a.Queue(b.Addr(), Header{Kind: 1, Group: 7, From: 1, To: 2}, numbered(i, size)))
@@ -122,7 +125,7 @@ func TestFlushNeverBlocks(t *testing.T) {
 			hasPending = hasPending || l.c.sock.hasPending()
 			l.mu.Unlock()
 		} else {
-			hasPending = true // the link's goroutine waits in a write
+			hasPending = true // the link's goroutine is blocked in a write
 		}
 	}
 	require.True(t, hasPending, "the socket buffers never filled up, so the test proves nothing")
@@ -133,7 +136,8 @@ func TestFlushNeverBlocks(t *testing.T) {
 	}
 }
 
-// TestWhatIsLeftGoesFirst: whoever writes next, a sign of life or the end of the connection.
+// TestPendingBytesAreWrittenFirst checks that buffered data is sent before any later write, such as
+// a ping or the TLS close notification.
 func TestPendingBytesAreWrittenFirst(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -163,7 +167,8 @@ func TestPendingBytesAreWrittenFirst(t *testing.T) {
 	require.Error(t, s.tryFlush(), "a connection that is closed")
 }
 
-// TestFlushLeavesDoubtToTheLink: what is not allowed for sure is left to who may wait for an answer.
+// TestFlushDefersUnconfirmedFrames checks that a frame that Allows rejects is left to the link's
+// goroutine, which can wait for Authorize.
 func TestFlushDefersUnconfirmedFrames(t *testing.T) {
 	w, mine := newWorld(t), &direct{}
 	a, b := w.peer("db-0", directly(mine)), w.peer("db-1")
@@ -171,10 +176,11 @@ func TestFlushDefersUnconfirmedFrames(t *testing.T) {
 	mine.refuse.Store(true)
 	require.True(t, a.Queue(b.Addr(), Header{Kind: 1, Group: 7, From: 1, To: 2}))
 	a.Flush(b.Addr())
-	b.frames(t, 2) // Authorize allows it
+	b.frames(t, 2) // Authorize allows the frame
 }
 
-// TestManyFlush: frames of many goroutines, with pings between them and connections that are renewed, come once and in each one's order.
+// TestConcurrentFlush checks that frames from many goroutines arrive exactly once and in per-sender
+// order, despite pings and connection renewals.
 func TestConcurrentFlush(t *testing.T) {
 	w, theirs := newWorld(t), &direct{}
 	a := w.peer("db-0", directly(&direct{}), func(c *Config) { c.Tick = 2 * time.Millisecond })
@@ -192,7 +198,7 @@ func TestConcurrentFlush(t *testing.T) {
 				if i%100 == 50 {
 					l.mu.Lock()
 					if l.c != nil {
-						l.c.refused.Store(true) // renew it at the next tick
+						l.c.refused.Store(true) // renew the connection at the next tick
 					}
 					l.mu.Unlock()
 				}

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestGoldenBytes holds FORMAT.md.
+// TestGoldenBytes compares encoded frames with golden bytes that follow FORMAT.md.
 func TestGoldenBytes(t *testing.T) {
 	for name, c := range map[string]struct {
 		h    Header
@@ -33,7 +33,8 @@ func TestGoldenBytes(t *testing.T) {
 	require.Equal(t, "remora-frames/1 remora-bulk/1", protoFrames+" "+protoBulk)
 }
 
-// FuzzFrames: any bytes are frames or an error; what is read is what appendFrame writes; nothing is longer than allowed.
+// FuzzFrames checks that any input yields frames or an error, that decoded frames re-encode to the
+// same bytes, and that no body exceeds the size limit.
 func FuzzFrames(f *testing.F) {
 	f.Add(appendFrame(appendFrame(nil, Header{1, 7, 1, 2, nil}, []byte("one")), Header{Kind: kindPing}), uint16(100))
 	f.Add(appendFrame(nil, Header{239, 1 << 63, 1, 2, nil}, make([]byte, 200)), uint16(199))
@@ -42,7 +43,7 @@ func FuzzFrames(f *testing.F) {
 		again := readAll(t, b, int(maxBody))
 		require.True(t, bytes.HasPrefix(b, again))
 
-		// The same bytes behind a header that verifies: the body's checksum alone is left to find them.
+		// Put the input after a valid header, so that only the body checksum can reject it.
 		h := appendHeader(nil, Header{1, 7, 1, 2, nil}, len(b), 0)
 		require.Equal(t, len(b) == 0, len(readAll(t, append(h, b...), 1<<20)) > 0 || crcOf(b) == 0)
 		good := appendFrame(nil, Header{1, 7, 1, 2, nil}, b)
@@ -50,7 +51,7 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// readAll reads frames, and answers those that were good as appendFrame writes them.
+// readAll decodes frames until the first error and returns the valid ones re-encoded.
 func readAll(t *testing.T, b []byte, maxBody int) (again []byte) {
 	r := &frameReader{r: bytes.NewReader(b), maxBody: maxBody}
 	for {
@@ -70,7 +71,7 @@ func readAll(t *testing.T, b []byte, maxBody int) (again []byte) {
 	}
 }
 
-// FuzzAnswer: whatever a peer sends in place of an answer, only a right trailer ends it well.
+// FuzzResponse checks that a bulk response succeeds only if it ends with a matching trailer.
 func FuzzResponse(f *testing.F) {
 	part := appendFrame(nil, Header{kindData, 7, 2, 1, nil}, []byte("part"))
 	le := binary.LittleEndian

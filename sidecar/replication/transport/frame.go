@@ -8,32 +8,33 @@ import (
 	"io"
 )
 
-// headerBytes of a frame; FORMAT.md is the layout.
+// headerBytes is the size of a frame header; see FORMAT.md for the layout.
 const headerBytes = 48
 
 const frameMagic = 0x46544D52 // "RMTF"
 
-// Kinds from firstOwnKind on are the transport's. Numbers are never used again.
+// Frame kinds from firstOwnKind up are reserved for the transport. Kind numbers are never reused.
 const (
 	firstOwnKind uint8 = 240
 
-	kindCallBack uint8 = 248 // to a caller: dial, with this protocol: text
-	kindFailed   uint8 = 249 // bulk: the end of an answer that failed: code u32, text
-	kindEnd      uint8 = 250 // bulk: the end of an answer: bytes u64, CRC of them u32, reserved u32
-	kindData     uint8 = 251 // bulk: a part of an answer; an empty one is a sign of life
-	kindBye      uint8 = 252 // the reason for which the sender of it closes: text
+	kindCallBack uint8 = 248 // asks a caller to dial back; the body is the protocol name
+	kindFailed   uint8 = 249 // ends a failed bulk response: code u32, text
+	kindEnd      uint8 = 250 // ends a bulk response: length u64, CRC u32, reserved u32
+	kindData     uint8 = 251 // part of a bulk response; an empty one is a keepalive
+	kindBye      uint8 = 252 // announces a close; the body is the reason as text
 	kindPong     uint8 = 253
 	kindPing     uint8 = 254
-	kindHello    uint8 = 255 // what an accepted connection begins with: both ends know and accept each other
+	kindHello    uint8 = 255 // first frame from the accepting side, which has verified its peer
 )
 
-const maxText = 1024 // of kindBye and kindFailed
+const maxText = 1024 // maximum body size of kindBye and kindFailed
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// garbage is why bytes are no frame. The connection cannot go on.
+// garbage is the error for received bytes that are not a valid frame. The connection must be
+// closed.
 type garbage struct {
-	reason string // of the counter: one of a few
+	reason string // metric label, from a small fixed set
 	text   string
 }
 
@@ -48,7 +49,7 @@ var (
 	errKind      = &garbage{"kind", "unexpected frame kind"}
 )
 
-// appendHeader appends the header of a frame with such a body.
+// appendHeader appends the header of a frame whose body has the given length and checksum.
 func appendHeader(dst []byte, h Header, bodyBytes int, bodyCRC uint32) []byte {
 	le := binary.LittleEndian
 	at := len(dst)
@@ -65,7 +66,7 @@ func appendHeader(dst []byte, h Header, bodyBytes int, bodyCRC uint32) []byte {
 	return dst
 }
 
-// appendFrame appends a frame whose body is the parts.
+// appendFrame appends a frame whose body is the concatenation of parts.
 func appendFrame(dst []byte, h Header, parts ...[]byte) []byte {
 	size, crc := 0, uint32(0)
 	for _, p := range parts {
@@ -79,7 +80,7 @@ func appendFrame(dst []byte, h Header, parts ...[]byte) []byte {
 	return dst
 }
 
-// decodeHeader reads a header; the body may be as long as maxBody.
+// decodeHeader decodes and verifies a frame header. It rejects a body length above maxBody.
 func decodeHeader(b []byte, maxBody int) (h Header, bodyBytes int, bodyCRC uint32, err error) {
 	le := binary.LittleEndian
 	if le.Uint32(b) != frameMagic {
@@ -101,16 +102,17 @@ func decodeHeader(b []byte, maxBody int) (h Header, bodyBytes int, bodyCRC uint3
 	return h, int(le.Uint32(b[12:])), le.Uint32(b[40:]), nil
 }
 
-// frameReader reads frames: a header, and when the caller has looked at it, the body.
+// frameReader reads frames in two steps, so that the caller can inspect the header before it reads
+// the body.
 type frameReader struct {
 	r       io.Reader
 	maxBody int
 	header  [headerBytes]byte
-	left    int // of the body
+	left    int // body length of the current frame
 	crc     uint32
 }
 
-// next reads a header. io.EOF is the end between two frames.
+// next reads the next frame header. It returns io.EOF only if the stream ends between two frames.
 func (r *frameReader) next() (Header, error) {
 	n, err := io.ReadFull(r.r, r.header[:])
 	if errors.Is(err, io.EOF) && n == 0 {
@@ -124,7 +126,8 @@ func (r *frameReader) next() (Header, error) {
 	return h, err
 }
 
-// body reads the body into buf if it has room, or into memory of its own.
+// body reads and verifies the frame's body. It uses buf if buf is large enough, and allocates
+// otherwise.
 func (r *frameReader) body(buf []byte) ([]byte, error) {
 	if r.left == 0 && r.crc == 0 {
 		return buf[:0], nil
@@ -142,11 +145,11 @@ func (r *frameReader) body(buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-// page is what Go aligns large memory to, at least.
+// page is the minimum alignment of large allocations in Go.
 const page = 4 << 10
 
-// room is memory for n bytes. Where they are many, it ends with a page: whole blocks at the end of a frame are aligned then, as a disk needs
-// them that is written past the page cache.
+// alignedBuffer allocates n bytes. A large buffer ends on a page boundary, so that whole blocks at
+// the end of a frame are aligned for direct I/O.
 func alignedBuffer(n int) []byte {
 	if n < chunkBytes {
 		return make([]byte, n)
@@ -155,7 +158,8 @@ func alignedBuffer(n int) []byte {
 	return make([]byte, whole)[whole-n:]
 }
 
-// text reads a body that is text for people, of a peer that may write anything.
+// text reads a body that holds a human-readable message, and sanitizes it because the peer is not
+// trusted to do so.
 func (r *frameReader) text() (string, error) {
 	if r.left > maxText {
 		return "", &garbage{"too_long", fmt.Sprintf("text message too large: %d bytes; allowed: %d", r.left, maxText)}
@@ -164,7 +168,7 @@ func (r *frameReader) text() (string, error) {
 	return printable(b), err
 }
 
-// truncated is what an end of the connection is inside a frame.
+// truncated converts an EOF in the middle of a frame to errTruncated.
 func truncated(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errTruncated
@@ -172,7 +176,7 @@ func truncated(err error) error {
 	return err
 }
 
-// printable is text without control characters, for logs.
+// printable replaces control characters with spaces, so that the text is safe to log.
 func printable(b []byte) string {
 	runes := []rune(string(b))
 	for i, r := range runes {
@@ -183,5 +187,5 @@ func printable(b []byte) string {
 	return string(runes)
 }
 
-// clip is a text that fits kindBye and kindFailed.
+// clip truncates text to fit into a kindBye or kindFailed frame.
 func clip(text string) string { return text[:min(len(text), maxText-8)] }

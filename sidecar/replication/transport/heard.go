@@ -4,11 +4,11 @@ import (
 	"time"
 )
 
-// hear notes a sign of life of a peer's node.
+// markSeen records that a process on the peer's node has just connected or pinged.
 func (t *Transport) markSeen(peer Identity) { t.lastSeen.Store(peer.Node, time.Now()) }
 
-// Silence is for how long no process of a node has connected or pinged; at most since this transport was
-// opened.
+// Silence returns the time since any process on the node last connected or pinged. If none has, it
+// returns the time since the transport was opened.
 func (t *Transport) Silence(node string) time.Duration {
 	last, _ := t.lastSeen.LoadOrStore(node, t.opened)
 	return time.Since(last.(time.Time))

@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// link sends the frames for one address. Its goroutine makes the connections and ends them; who calls Flush may write, too.
+// link sends the frames for one address. Its goroutine opens and closes the connections. Callers of
+// Flush may also write to the current connection.
 type link struct {
 	t    *Transport
 	addr string
@@ -22,21 +23,22 @@ type link struct {
 	failures int
 	control  []byte
 
-	mu    sync.Mutex // held by who writes; whoever gives it back looks again whether something was queued meanwhile
-	c     *outgoing  // that others may write to; nil while there is none
-	batch []queued   // what was taken last, for the queue to use again
+	mu    sync.Mutex // held while writing; the writer rechecks the queue after unlocking
+	c     *outgoing  // the connection that flush may write to; nil while disconnected
+	batch []queued   // the last batch taken from the queue, kept for reuse
 	parts [][]byte
 }
 
-// outgoing is a connection that a link writes to. Its reader hears pongs, and why the peer closes.
+// outgoing is a connection that a link writes to. Its reader goroutine receives pongs and the
+// peer's reason for closing.
 type outgoing struct {
 	*conn
 	dead    chan struct{} // closed when the reader ends
-	err     error         // why; to be read after dead is closed
-	refused atomic.Bool   // a frame was not sent: the peer's certificate may have been issued anew since, and name more
+	err     error         // why the reader ended; valid after dead is closed
+	refused atomic.Bool   // a frame was unauthorized; the peer's certificate may have been renewed since
 }
 
-// run waits for frames, connects, and sends, until the link is idle or the transport closed.
+// run waits for frames, connects and sends them, until the link is idle or the transport is closed.
 func (l *link) run(ctx context.Context) {
 	idle := time.NewTicker(l.t.cfg.IdleAfter/2 + 1)
 	defer idle.Stop()
@@ -56,7 +58,7 @@ func (l *link) run(ctx context.Context) {
 			l.failed(ctx, err)
 			continue
 		}
-		l.q.wakeIfPending() // what woke us still waits
+		l.q.wakeIfPending() // the frames that woke the link are still queued
 		began := time.Now()
 		err = l.serve(ctx, c)
 		if errors.Is(err, errIdle) {
@@ -69,25 +71,26 @@ func (l *link) run(ctx context.Context) {
 			l.failures = 0
 			l.lost(ctx, err)
 			l.q.wakeIfPending()
-		} else { // a peer that accepts and refuses is not to be asked in a loop
+		} else { // back off from a peer that accepts and then quickly closes connections
 			l.failed(ctx, err)
 		}
 	}
 }
 
-// grace is how long a connection may take to end well.
+// grace is the time allowed for closing a connection cleanly.
 const grace = 500 * time.Millisecond
 
-// errIdle ends a link that nothing was sent to.
+// errIdle ends a link that has been unused for Config.IdleAfter.
 var errIdle = errors.New("link is idle")
 
-// failed empties the queue and keeps it so for a while: what waits for a peer that is away is old when it comes back.
+// failed drops the queue and rejects new frames for a backoff period. Frames for an unreachable
+// peer would be stale by the time the peer returns.
 func (l *link) failed(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
 	pause := min(l.t.cfg.BackoffMin<<min(l.failures, 16), l.t.cfg.BackoffMax)
-	pause = pause/2 + rand.N(pause/2+1) // or all come back at once
+	pause = pause/2 + rand.N(pause/2+1) // jitter, so that senders do not all retry at once
 	l.failures++
 	n := l.q.drop(time.Now().Add(pause))
 	l.t.count.dropped[dropUnreachable].Add(uint64(n))
@@ -101,7 +104,8 @@ func (l *link) lost(ctx context.Context, err error) {
 	}
 }
 
-// connect dials, once, and waits for the peer's hello: only then the peer has accepted our certificate.
+// connect dials once and waits for the peer's hello frame, which confirms that the peer has
+// accepted this process's certificate.
 func (l *link) connect(ctx context.Context) (*outgoing, error) {
 	c, err := l.t.dial(ctx, l.addr, protoFrames)
 	if err != nil {
@@ -121,14 +125,14 @@ func (l *link) connect(ctx context.Context) (*outgoing, error) {
 	if !l.t.start(func(ctx context.Context) {
 		defer l.t.count.connections[outbound].Add(-1)
 		defer close(o.dead)
-		defer context.AfterFunc(ctx, func() { // a write under way does not keep Close waiting
+		defer context.AfterFunc(ctx, func() { // a blocked write must not delay Close
 			time.AfterFunc(grace, func() { _ = c.sock.Close() })
 		})()
 		o.err = readPongs(r)
 		if netErr := net.Error(nil); errors.As(o.err, &netErr) && netErr.Timeout() {
 			o.err = fmt.Errorf("no response from the peer for %v: %w", l.t.cfg.DeadAfter, o.err)
 		}
-		_ = c.sock.Close() // a writer that waits is let go
+		_ = c.sock.Close() // unblocks a waiting writer
 	}) {
 		_ = c.sock.Close()
 		close(o.dead)
@@ -137,9 +141,9 @@ func (l *link) connect(ctx context.Context) (*outgoing, error) {
 	return o, nil
 }
 
-// dial connects to a peer, with the handshake.
+// dial connects to a peer and performs the TLS handshake.
 func (t *Transport) dial(ctx context.Context, addr, protocol string) (*conn, error) {
-	if _, _, err := t.cfg.TLS(); err != nil { // the peer is not to be bothered
+	if _, _, err := t.cfg.TLS(); err != nil { // do not contact the peer without a certificate
 		t.count.dial("own_certificate")
 		return nil, err
 	}
@@ -176,7 +180,7 @@ func readHello(r *frameReader) error {
 	return nil
 }
 
-// readPongs reads until the connection ends, and answers why.
+// readPongs reads pongs until the connection ends, and returns the reason.
 func readPongs(r *frameReader) error {
 	for {
 		h, err := r.next()
@@ -199,13 +203,14 @@ func byeError(r *frameReader) error {
 	return fmt.Errorf("the peer closed the connection: %s", text)
 }
 
-// serve sends what is queued over a connection, until it breaks. It moves on to a new one in time.
+// serve sends queued frames over a connection until the connection breaks. It switches to a new
+// connection when the current one becomes stale.
 func (l *link) serve(ctx context.Context, c *outgoing) error {
 	defer func() { l.use(nil); _ = c.sock.Close(); <-c.dead }()
 	l.use(c)
 	tick := time.NewTimer(l.t.untilTick())
 	defer tick.Stop()
-	var next chan *outgoing // while a new connection is made
+	var next chan *outgoing // non-nil while a replacement connection is being dialed
 	defer func() {
 		if next != nil {
 			if o := <-next; o != nil {
@@ -255,7 +260,8 @@ func (l *link) serve(ctx context.Context, c *outgoing) error {
 	}
 }
 
-// why is the reason for which a write failed, as the reader knows it: perhaps the peer said it, or was silent for too long.
+// cause returns the most informative reason for a failed write. The reader's error is preferred,
+// because it may hold the peer's close message or a timeout.
 func (c *outgoing) cause(err error) error {
 	if errors.Is(err, errIdle) {
 		return err
@@ -271,12 +277,14 @@ func (c *outgoing) cause(err error) error {
 	return c.err
 }
 
-// untilTick has all links tick at the same moments, so that an idle process wakes once for them.
+// untilTick returns the time until the next tick. Ticks are aligned across links, so that an idle
+// process wakes only once for all of them.
 func (t *Transport) untilTick() time.Duration {
 	return t.cfg.Tick - time.Duration(time.Now().UnixNano())%t.cfg.Tick
 }
 
-// tick says a sign of life, and ends what has to end.
+// tick sends a ping. It ends the connection instead if a certificate has expired or the link is
+// idle.
 func (l *link) tick(c *outgoing) error {
 	if now := l.t.cfg.Now(); now.After(c.ends) {
 		return fmt.Errorf("a certificate of this connection expired at %v", c.ends)
@@ -286,7 +294,7 @@ func (l *link) tick(c *outgoing) error {
 		l.finish(c, grace)
 		return errIdle
 	}
-	l.q.dropSpare() // what a burst needed
+	l.q.dropSpare() // free the buffers of an earlier burst
 	defer l.q.wakeIfPending()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -294,14 +302,14 @@ func (l *link) tick(c *outgoing) error {
 	return c.write(l.control)
 }
 
-// stale says whether it is time to move to a new connection: the certificate or the roots changed, half of the time is over, or the
-// peer may have another certificate by now.
+// stale reports whether the connection should be replaced: the local certificate or roots have
+// changed, half of the remaining validity has passed, or the peer may have a new certificate.
 func (l *link) stale(c *outgoing) bool {
 	own, roots, err := l.t.cfg.TLS()
 	return err == nil && (own != c.own || roots != c.roots || c.refused.Load() || l.t.cfg.Now().After(c.renew))
 }
 
-// renew connects beside the connection in use; nil comes out when it did not work.
+// renew dials a replacement for the current connection. The channel delivers nil if dialing fails.
 func (l *link) renew(ctx context.Context) chan *outgoing {
 	next := make(chan *outgoing, 1)
 	if !l.t.start(func(context.Context) {
@@ -317,17 +325,19 @@ func (l *link) renew(ctx context.Context) chan *outgoing {
 	return next
 }
 
-// finish ends a connection after the peer has read everything: it closes when it has.
+// finish half-closes a connection and waits, up to limit, until the peer has read everything and
+// closed its side.
 func (l *link) finish(c *outgoing, limit time.Duration) {
 	timer := time.AfterFunc(limit, func() { _ = c.sock.Close() })
 	defer timer.Stop()
-	if c.CloseWrite() != nil { // broken
+	if c.CloseWrite() != nil { // the connection is already broken
 		_ = c.sock.Close()
 	}
 	<-c.dead
 }
 
-// send writes everything that waits, but what the peer at the other end may not have. l.mu is held.
+// send writes all queued frames, except those that the connected peer is not authorized to receive.
+// l.mu must be held.
 func (l *link) send(c *outgoing, write func(...[]byte) error) error {
 	frames := l.q.take(l.batch)
 	l.batch = frames
@@ -342,7 +352,7 @@ func (l *link) send(c *outgoing, write func(...[]byte) error) error {
 			chunk = -1
 			continue
 		}
-		if f.chunk == chunk { // it follows in the same buffer
+		if f.chunk == chunk { // contiguous with the previous frame in the same buffer
 			last := parts[len(parts)-1]
 			parts[len(parts)-1] = last[:len(last)+len(f.b)]
 		} else {

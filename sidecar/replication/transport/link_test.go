@@ -22,7 +22,8 @@ import (
 	"github.com/remora-storage/remora/internal/identity"
 )
 
-// TestSlowReader: a peer that does not read costs a bounded queue, and nothing of what was taken is lost.
+// TestSlowReader checks that the queue stays bounded while a peer does not read, and that no
+// accepted frame is lost.
 func TestSlowReader(t *testing.T) {
 	w := newWorld(t)
 	const limit = 256 << 10
@@ -52,7 +53,8 @@ func TestSlowReader(t *testing.T) {
 	}
 }
 
-// TestPeerComesBack: at the same address, after a while without it.
+// TestPeerComesBack checks that frames are dropped while a peer is down, and delivered again after
+// the peer restarts at the same address.
 func TestPeerComesBack(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0"), w.peer("db-1")
@@ -73,7 +75,7 @@ func TestPeerComesBack(t *testing.T) {
 	})
 }
 
-// TestHalfOpen: ends that say nothing are not waited for.
+// TestHalfOpen checks that connections to silent clients and servers time out.
 func TestHalfOpen(t *testing.T) {
 	short := func(c *Config) { c.DeadAfter, c.DialTimeout = 100*time.Millisecond, waitTimeout }
 	w := newWorld(t)
@@ -102,13 +104,14 @@ func TestHalfOpen(t *testing.T) {
 		eventually(t, "counted", func() bool { return b.count.refused.get("timeout") == 1 })
 	})
 	t.Run("a server without a handshake", func(t *testing.T) {
-		l, err := net.Listen("tcp", "127.0.0.1:0") // the kernel connects, and nobody accepts
+		l, err := net.Listen("tcp", "127.0.0.1:0") // the kernel completes the connection, but Accept is never called
 		require.NoError(t, err)
 		defer l.Close()
 		a := newWorldOf(t, w.ca).peer("db-0", func(c *Config) { c.DialTimeout = 50 * time.Millisecond })
 		require.True(t, a.Send(l.Addr().String(), Header{1, 7, 1, 2, nil}))
 		eventually(t, "dropped", func() bool { return a.count.dropped[dropUnreachable].Load() == 1 })
-		require.EqualValues(t, 1, a.count.dials.get("timeout")+a.count.dials.get("connect")) // the latter on a busy machine
+		// On a busy machine the TCP connect may time out before the handshake does.
+		require.EqualValues(t, 1, a.count.dials.get("timeout")+a.count.dials.get("connect"))
 	})
 }
 
@@ -117,7 +120,8 @@ func isTimeout(err error) bool {
 	return ok && t.Timeout()
 }
 
-// TestManyConnections: more than may be are refused, and those that are there go on.
+// TestManyConnections checks that connections beyond MaxConns are rejected while existing ones keep
+// working.
 func TestManyConnections(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0"), w.peer("db-1", func(c *Config) { c.MaxConns = 2 })
@@ -133,7 +137,7 @@ func TestManyConnections(t *testing.T) {
 	b.frames(t, 2)
 }
 
-// credentials are files of a pod that a test writes anew.
+// credentials holds a pod's certificate files, which a test can reissue.
 type credentials struct {
 	w     *world
 	dir   string
@@ -158,7 +162,8 @@ func (c *credentials) renew() {
 	require.NoError(c.w.t, identity.Write(c.dir, creds))
 }
 
-// TestRotationUnderLoad: certificates and roots change while frames flow; each arrives, once, in order.
+// TestRotationUnderLoad rotates certificates and roots while frames are sent, and checks that each
+// frame arrives exactly once and in order.
 func TestRotationUnderLoad(t *testing.T) {
 	w := newWorld(t)
 	credsA, cfgA := w.credentials("db-0", nil)
@@ -197,7 +202,9 @@ func TestRotationUnderLoad(t *testing.T) {
 		if round%2 == 0 {
 			credsA.renew()
 		}
-		credsB.renew() // its roots; who dials takes it as a reason only when its own certificate or roots change
+		// Update the receiver's roots. The sender reconnects only when its own certificate or roots
+		// change.
+		credsB.renew()
 		if round%2 == 1 {
 			credsA.renew()
 		}
@@ -214,7 +221,8 @@ func TestRotationUnderLoad(t *testing.T) {
 	require.Len(t, got, int(n))
 }
 
-// TestNewConnectionWaitsForTheOld: what was sent over the old one is received first, however slow the peer is.
+// TestNewConnectionWaitsForTheOld checks that frames sent on the old connection are received before
+// frames on its replacement, even if the peer is slow.
 func TestNewConnectionWaitsForTheOld(t *testing.T) {
 	w := newWorld(t)
 	creds, cfg := w.credentials("db-0", nil)
@@ -237,7 +245,8 @@ func TestNewConnectionWaitsForTheOld(t *testing.T) {
 	}
 }
 
-// TestPeerIsGivenMoreVolumes: a peer whose new certificate names more is known to have it, over connections that were made before.
+// TestPeerIsGivenMoreVolumes checks that a volume added to a peer's certificate becomes usable
+// although connections with the old certificate exist.
 func TestPeerIsGivenMoreVolumes(t *testing.T) {
 	w := newWorld(t)
 	creds, cfg := w.credentials("db-1", nil)
@@ -275,7 +284,7 @@ func TestPeerIsGivenMoreVolumes(t *testing.T) {
 	})
 }
 
-// TestPings: who sends pings, so that a receiver knows that it is there.
+// TestPings checks that an idle sender sends pings.
 func TestPings(t *testing.T) {
 	w := newWorld(t)
 	pings := make(chan error, 1)
@@ -312,7 +321,7 @@ func TestPings(t *testing.T) {
 	require.NoError(t, <-pings)
 }
 
-// TestPong: the answer to a ping is a pong, at once.
+// TestPong checks that a receiver sends a pong for each ping and after pongEvery bytes.
 func TestPong(t *testing.T) {
 	w := newWorld(t)
 	b := w.peer("db-1")
@@ -331,12 +340,13 @@ func TestPong(t *testing.T) {
 	require.Equal(t, Header{Kind: kindPong}, h)
 }
 
-// wallClock is a clock that a test moves.
+// wallClock is a clock that a test can shift.
 type wallClock struct{ offset atomic.Int64 }
 
 func (c *wallClock) now() time.Time { return time.Now().Add(time.Duration(c.offset.Load())) }
 
-// TestExpiry: connections end when a certificate does, and come back with a new one.
+// TestExpiry checks that connections close when a certificate expires and are reestablished after
+// renewal.
 func TestExpiry(t *testing.T) {
 	for _, late := range []string{"both", "receiver"} {
 		t.Run(late, func(t *testing.T) {
@@ -362,7 +372,7 @@ func TestExpiry(t *testing.T) {
 			require.Len(t, b.frames(t, 1), had, "nothing arrived")
 			eventually(t, "expiry is logged", func() bool { return strings.Contains(a.log.String()+b.log.String(), "expired") })
 
-			clockA.offset.Store(0) // as if both had been issued anew
+			clockA.offset.Store(0) // simulate the renewal of both certificates
 			clockB.offset.Store(0)
 			credsA.renew()
 			credsB.renew()
@@ -376,7 +386,8 @@ func TestExpiry(t *testing.T) {
 	}
 }
 
-// TestRootTakenAway: a root that is not trusted any more ends the connections that it vouched for.
+// TestRootRemoved checks that removing a trusted root closes the connections that were verified
+// with it.
 func TestRootRemoved(t *testing.T) {
 	w := newWorld(t)
 	first, second := w.issue(member("db-1")), newWorld(t).issue(member("db-1"))
@@ -412,12 +423,14 @@ func TestIdleLinkIsForgotten(t *testing.T) {
 	require.Zero(t, a.count.dropped[dropUnreachable].Load())
 }
 
-// TestNothingIsLeft: after Close no goroutine of the transport runs, whatever was under way.
+// TestCloseLeaksNoGoroutines checks that Close stops all goroutines, even with dials, writes and
+// requests in flight.
 func TestCloseLeaksNoGoroutines(t *testing.T) {
 	w := newWorld(t)
-	forever := func(c *Config) { c.DeadAfter, c.DialTimeout = time.Hour, time.Hour } // Close waits for none of these
+	// Close must not wait for either timeout.
+	forever := func(c *Config) { c.DeadAfter, c.DialTimeout = time.Hour, time.Hour }
 	a, b := w.peer("db-0", forever), w.peer("db-1", forever)
-	l, err := net.Listen("tcp", "127.0.0.1:0") // nobody accepts
+	l, err := net.Listen("tcp", "127.0.0.1:0") // Accept is never called
 	require.NoError(t, err)
 	defer l.Close()
 	release := b.holds(t)

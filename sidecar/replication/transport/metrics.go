@@ -20,16 +20,16 @@ const (
 
 var directionNames = [2]string{"out", "in"}
 
-// dropReason is why a frame that was to be sent was not.
+// dropReason is the reason why an outgoing frame was dropped.
 type dropReason uint8
 
 const (
 	dropNone        dropReason = iota
-	dropQueueFull              // too much waits for that peer
-	dropUnreachable            // the peer could not be reached, a moment ago
-	dropRefused                // whoever is at the address may not have it
-	dropBroken                 // the connection broke while it was written: it may have arrived
-	dropTooLong                // longer than MaxFrame, or of a kind that is the transport's own
+	dropQueueFull              // the peer's queue is full
+	dropUnreachable            // the peer was recently unreachable
+	dropRefused                // the process at the address is not authorized
+	dropBroken                 // the write failed; the frame may still have arrived
+	dropTooLong                // the frame exceeds MaxFrame or has a reserved kind
 	dropClosed                 // the transport was closed
 	numDropReasons
 )
@@ -62,7 +62,8 @@ func result(err error) string {
 	return "error"
 }
 
-// byReason counts by one of a few reasons, all of them constants of this package.
+// byReason is a set of counters keyed by a reason. The reasons are constants of this package, so
+// the set stays small.
 type byReason struct {
 	mu sync.Mutex // guards n
 	n  map[string]uint64
@@ -107,7 +108,7 @@ var (
 		"Expiry time of this process's certificate, or 0 if it has no valid certificate.")
 )
 
-// Describe sends every description.
+// Describe implements prometheus.Collector.
 func (t *Transport) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{framesDesc, bytesDesc, bulkDesc, connsDesc, droppedDesc, refusedDesc, garbageDesc, dialsDesc,
 		responsesDesc, requestsDesc, expiryDesc} {
@@ -115,7 +116,7 @@ func (t *Transport) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect sends a snapshot of every metric; a Transport is a prometheus.Collector.
+// Collect implements prometheus.Collector.
 func (t *Transport) Collect(ch chan<- prometheus.Metric) {
 	c := &t.count
 	for i, name := range directionNames {
@@ -142,12 +143,13 @@ func (t *Transport) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(expiryDesc, prometheus.GaugeValue, expiry)
 }
 
-// lines are log lines of which each kind comes at most once in a while: whoever can reach the port must not fill the disk.
+// lines rate-limits warnings by kind, so that anyone who can reach the port cannot fill the disk
+// with logs.
 type lines struct {
 	logger *slog.Logger
 	every  time.Duration
 
-	mu   sync.Mutex // guards what follows
+	mu   sync.Mutex // guards last
 	last map[string]line
 }
 
@@ -160,7 +162,8 @@ func newLines(logger *slog.Logger, every time.Duration) *lines {
 	return &lines{logger: logger, every: every, last: map[string]line{}}
 }
 
-// maxLines kinds are remembered; addresses of peers are among them, and peers come and go.
+// maxLines bounds the number of warning kinds that are tracked. Kinds include peer addresses, which
+// change over time.
 const maxLines = 256
 
 func (l *lines) warn(kind, message string, args ...any) {

@@ -6,41 +6,43 @@ import (
 	"time"
 )
 
-// chunkBytes is the least of a queue's buffers: many frames share one, a longer frame has one that is as many times as long.
+// chunkBytes is the minimum size of a queue buffer. Small frames share a buffer; a larger frame
+// gets a buffer whose size is a multiple of chunkBytes.
 const chunkBytes = 64 << 10
 
-// keptBytes of buffers that were sent are kept for the next frames, until forget.
+// keptBytes is the total size of sent buffers that are kept for reuse, until dropSpare frees them.
 const keptBytes = 1 << 20
 
-// queue holds the frames that wait for a link. Its buffers are written once: they go to the link as they are.
+// queue holds the frames that wait to be sent on a link. Frames are encoded once, and the link
+// writes the buffers without copying them.
 type queue struct {
-	wake chan struct{} // has an element when there may be something; the link alone receives
+	wake chan struct{} // signals that frames may be queued; only the link receives from it
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	limit     int
 	bytes     int
 	frames    []queued
-	chunk     []byte    // the last of using, with what is in it; nil before the first frame of a batch
-	using     [][]byte  // buffers of the frames that wait
-	lent      [][]byte  // of those that were taken: until the next take
-	spare     [][]byte  // buffers that were lent, to be used again
-	chunks    int       // counts buffers, so that two frames are known to touch
-	downUntil time.Time // until then the peer is known to be away
-	touched   time.Time // when something was pushed last
+	chunk     []byte    // the partly filled last buffer of using; nil at the start of a batch
+	using     [][]byte  // buffers of the queued frames
+	lent      [][]byte  // buffers of the batch being sent, until the next take
+	spare     [][]byte  // sent buffers available for reuse
+	chunks    int       // buffer counter, used to detect contiguous frames
+	downUntil time.Time // the peer is considered unreachable until this time
+	touched   time.Time // time of the last push
 }
 
 // queued is one frame in a queue.
 type queued struct {
 	h     Header
-	b     []byte   // header and body; of a frame that shares parts the header and the parts up to the first of these
-	more  [][]byte // the rest of such a frame
-	chunk int      // buffers with the same number are one, in order
+	b     []byte   // the whole frame, or the bytes before its first shared part
+	more  [][]byte // the remaining pieces of a frame with shared parts
+	chunk int      // consecutive frames with the same number are contiguous in memory
 }
 
-// lentBytes is how long a part of a large frame is that is not copied.
+// lentBytes is the minimum length of a part that is shared with the caller instead of copied.
 const lentBytes = 32 << 10
 
-// shares tells whether a frame has parts that are not copied.
+// shares reports whether a frame has parts that are shared instead of copied.
 func shares(parts [][]byte) bool {
 	for i, p := range parts {
 		if i > 0 && len(p) >= lentBytes {
@@ -50,8 +52,8 @@ func shares(parts [][]byte) bool {
 	return false
 }
 
-// sharing makes a frame that shares its long parts, all but the first, with who sends it: a copy of each 1 MiB for each peer costs as much
-// as its encryption.
+// sharing builds a frame that shares its long parts, except the first part, with the caller.
+// Copying 1 MiB for each peer would cost as much as encrypting it.
 func sharing(h Header, parts [][]byte) queued {
 	size, crc, copied := 0, uint32(0), headerBytes
 	for i, p := range parts {
@@ -65,7 +67,7 @@ func sharing(h Header, parts [][]byte) queued {
 			copied += len(p)
 		}
 	}
-	h.Sums = nil // they are the caller's
+	h.Sums = nil // owned by the caller; must not be retained
 	b := appendHeader(make([]byte, 0, copied), h, size, crc)
 	f, at := queued{h: h}, 0
 	for i, p := range parts {
@@ -90,7 +92,7 @@ func (f *queued) add(b []byte) {
 	}
 }
 
-// size is the length of the whole frame.
+// size returns the length of the whole frame.
 func (f *queued) size() int {
 	n := len(f.b)
 	for _, b := range f.more {
@@ -103,7 +105,8 @@ func newQueue(limit int, now time.Time) *queue {
 	return &queue{wake: make(chan struct{}, 1), limit: limit, touched: now}
 }
 
-// push puts a frame into the queue, copied but for what large says. why is empty, or the reason for which it was dropped.
+// push adds a frame to the queue, copying all parts that are not shared. It returns dropNone, or
+// the reason why the frame was dropped.
 func (q *queue) push(now time.Time, h Header, wake bool, parts ...[]byte) (why dropReason) {
 	size := headerBytes
 	for _, p := range parts {
@@ -133,7 +136,8 @@ func (q *queue) nudge() {
 	}
 }
 
-// waiting tells how much waits, and whether all of it is allowed. q.mu is held over allowed.
+// waiting returns the number of queued bytes and whether allowed accepts every queued frame.
+// allowed may be nil and is called with q.mu held.
 func (q *queue) waiting(allowed func(Header) bool) (bytes int, all bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -162,11 +166,12 @@ func (q *queue) append(h Header, size int, parts [][]byte) {
 	}
 	at := len(q.chunk)
 	q.chunk = appendFrame(q.chunk, h, parts...)
-	h.Sums = nil // likewise
+	h.Sums = nil // owned by the caller; must not be retained
 	q.frames = append(q.frames, queued{h: h, b: q.chunk[at:], chunk: q.chunks})
 }
 
-// buffer is an empty one with room for so much: the smallest of the spare ones that has it, or a new one.
+// buffer returns an empty buffer with a capacity of at least size: the smallest spare buffer that
+// fits, or a new one.
 func (q *queue) buffer(size int) []byte {
 	best := -1
 	for i, b := range q.spare {
@@ -183,7 +188,8 @@ func (q *queue) buffer(size int) []byte {
 	return b
 }
 
-// take takes everything. What was taken before is given back with it: nobody may look at those frames any more.
+// take removes and returns all queued frames. It also recycles the previous batch, whose frames the
+// caller must no longer use.
 func (q *queue) take(used []queued) []queued {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -206,23 +212,25 @@ func (q *queue) take(used []queued) []queued {
 	return frames
 }
 
-// forget gives back the memory of spare buffers.
+// dropSpare frees the spare buffers.
 func (q *queue) dropSpare() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.spare = nil
 }
 
-// drop empties the queue of a peer that is away until then.
+// drop empties the queue and rejects new frames until downUntil. It returns the number of dropped
+// frames.
 func (q *queue) drop(downUntil time.Time) (frames int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	frames = len(q.frames)
-	q.frames, q.bytes, q.chunk, q.using, q.downUntil = nil, 0, nil, nil, downUntil // the buffers of frames that were not taken go
+	// Release the buffers of the dropped frames, too.
+	q.frames, q.bytes, q.chunk, q.using, q.downUntil = nil, 0, nil, nil, downUntil
 	return frames
 }
 
-// again wakes the link if something is left.
+// wakeIfPending wakes the link if frames are queued.
 func (q *queue) wakeIfPending() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -231,7 +239,7 @@ func (q *queue) wakeIfPending() {
 	}
 }
 
-// idle says that nothing was pushed since then, and nothing waits.
+// idle reports whether the queue is empty and nothing was pushed since the given time.
 func (q *queue) idle(since time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// split cuts a body into parts, as records are: some are long, some empty.
+// split cuts a body into parts of random length, which may be empty.
 func split(r *rand.Rand, body []byte) (parts [][]byte) {
 	for range r.IntN(5) {
 		n := r.IntN(len(body) + 1)
@@ -25,7 +25,8 @@ func split(r *rand.Rand, body []byte) (parts [][]byte) {
 
 func bodyOf(f queued) int { return int(binary.LittleEndian.Uint32(f.b[12:])) }
 
-// TestBuffersAreUsedAgain sends frames that are longer than a buffer, again and again: they go into the same memory, once nobody reads it.
+// TestBuffersAreReused repeatedly sends large frames and checks that their buffers are reused, but
+// only after the frames were sent.
 func TestBuffersAreReused(t *testing.T) {
 	q := newQueue(64<<20, time.Now())
 	push := func(round byte, n int) {
@@ -38,7 +39,7 @@ func TestBuffersAreReused(t *testing.T) {
 	var taken []queued
 	seen := map[*byte]bool{}
 	for round := byte(1); round < 20; round++ {
-		push(round, 2) // each in a buffer of its own
+		push(round, 2) // each frame gets its own buffer
 		push(round, 5)
 		for _, f := range taken {
 			require.Equal(t, bytes.Repeat([]byte{round - 1}, len(f.b)-headerBytes), f.b[headerBytes:], "frames in flight must not be overwritten")
@@ -52,14 +53,14 @@ func TestBuffersAreReused(t *testing.T) {
 	require.LessOrEqual(t, len(seen), 4, "buffers for frames of two lengths, of which one each is being sent")
 	q.dropSpare()
 	require.Empty(t, q.spare)
-	push(0, 100) // more than is kept
+	push(0, 100) // more than keptBytes
 	q.take(q.take(taken))
 	for _, b := range q.spare {
 		require.LessOrEqual(t, cap(b), keptBytes)
 	}
 }
 
-// TestQueue pushes and takes at random, and compares with a list.
+// TestQueue pushes and takes random frames and compares the output with a simple model.
 func TestQueue(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

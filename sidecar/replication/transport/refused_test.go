@@ -24,7 +24,7 @@ import (
 	"github.com/remora-storage/remora/internal/identity"
 )
 
-// rogue dials a peer with any certificate, and checks nothing.
+// rogue dials a peer with an arbitrary TLS configuration.
 func rogue(t testing.TB, addr string, config *tls.Config) (*tls.Conn, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -46,7 +46,7 @@ func clientConfig(cert func() (*tls.Certificate, *x509.CertPool, error), protoco
 	return config
 }
 
-// dialAs is a rogue that a peer accepts.
+// dialAs opens a raw connection with a valid certificate for id and reads the hello frame.
 func (w *world) dialAs(id Identity, addr, protocol string) (*tls.Conn, *frameReader) {
 	w.t.Helper()
 	c, err := rogue(w.t, addr, clientConfig(w.issue(id), protocol))
@@ -56,7 +56,7 @@ func (w *world) dialAs(id Identity, addr, protocol string) (*tls.Conn, *frameRea
 	return c, r
 }
 
-// odd makes a certificate that CA.Issue would not.
+// odd creates a certificate that CA.Issue would never issue.
 func (w *world) odd(change func(*x509.Certificate)) func() (*tls.Certificate, *x509.CertPool, error) {
 	w.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -75,7 +75,7 @@ func (w *world) odd(change func(*x509.Certificate)) func() (*tls.Certificate, *x
 	return fixed(w.t, &identity.Credentials{Chain: []*x509.Certificate{cert}, Key: key, Roots: []*x509.Certificate{root}})
 }
 
-// refusals are the certificates and protocols that nobody may be let in with, and the reason that is counted.
+// refusals returns TLS configurations that must be rejected, each with the expected metric reason.
 func (w *world) refusals() map[string]struct {
 	config *tls.Config
 	reason string
@@ -110,7 +110,7 @@ func TestRefusedAtTheHandshake(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newWorldOf(t, w.ca).peer("db-1")
 			conn, err := rogue(t, b.Addr(), c.config)
-			if err == nil { // a client's handshake ends before the server has looked
+			if err == nil { // in TLS 1.3, the client finishes before the server verifies its certificate
 				_, err = conn.Write(appendFrame(nil, Header{Kind: 1, Group: 7, From: 9, To: 2}, []byte("let me in")))
 				if err == nil {
 					_, err = io.ReadAll(conn)
@@ -125,13 +125,14 @@ func TestRefusedAtTheHandshake(t *testing.T) {
 	}
 }
 
-// TestGarbageOnThePort: bytes of something else.
+// TestGarbageOnThePort checks that connections that do not use TLS are closed, counted and logged
+// only once.
 func TestGarbageOnThePort(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0"), w.peer("db-1", func(c *Config) { c.LogEvery = time.Hour })
 	random := make([]byte, 4096)
 	_, _ = mathrand.NewChaCha8([32]byte{1}).Read(random)
-	random[0] = 0x80 // no record of TLS begins so
+	random[0] = 0x80 // no TLS record starts with this byte
 	for i, garbage := range [][]byte{[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"), random, appendFrame(nil, Header{Kind: 1}, random)} {
 		c, err := net.Dial("tcp", b.Addr())
 		require.NoError(t, err)
@@ -148,7 +149,8 @@ func TestGarbageOnThePort(t *testing.T) {
 	b.frames(t, 1)
 }
 
-// TestGarbageFromAMember: a peer that may speak, and sends what is no frame.
+// TestGarbageFromAMember checks that an invalid frame from an authorized peer closes the connection
+// with a reason.
 func TestGarbageFromAMember(t *testing.T) {
 	w := newWorld(t)
 	h := Header{Kind: 1, Group: 7, From: 1, To: 2}
@@ -158,7 +160,7 @@ func TestGarbageFromAMember(t *testing.T) {
 		b[at] ^= 4
 		return b
 	}
-	reserved := func(at int) []byte { // with a good checksum
+	reserved := func(at int) []byte { // sets a reserved byte and keeps the checksum valid
 		b := appendFrame(nil, h, []byte("a good frame"))
 		b[at] = 1
 		return fixHeaderCRC(b)
@@ -201,7 +203,7 @@ func TestGarbageFromAMember(t *testing.T) {
 	}
 }
 
-// sealHeader makes the checksum of a header right.
+// fixHeaderCRC recomputes the checksum of a frame header.
 func fixHeaderCRC(b []byte) []byte {
 	h := Header{Kind: b[8]}
 	fresh := appendHeader(nil, h, 0, 0)
@@ -211,7 +213,8 @@ func fixHeaderCRC(b []byte) []byte {
 	return b
 }
 
-// TestNotAMember: the right tenant, and not of this group. The body is not read, and other groups go on.
+// TestNotAMember checks that frames from a peer of the same tenant but outside the replica group
+// are discarded unread, and that other groups are unaffected.
 func TestNotAMember(t *testing.T) {
 	w := newWorld(t)
 	b := w.peer("db-1")
@@ -232,14 +235,14 @@ func TestNotAMember(t *testing.T) {
 	} {
 		before := b.count.refused.get("not_a_member")
 		conn, r := w.dialAs(f.id, b.Addr(), protoBulk)
-		_, err := conn.Write(appendHeader(nil, f.h, 1<<20, 0)) // the body does not come, and is not waited for
+		_, err := conn.Write(appendHeader(nil, f.h, 1<<20, 0)) // the server must not wait for the missing body
 		require.NoError(t, err)
 		require.ErrorContains(t, readPongs(r), "who is that?", name)
 		eventually(t, name, func() bool { return b.count.refused.get("not_a_member") == before+1 })
 
 		conn, r = w.dialAs(f.id, b.Addr(), protoFrames)
 		wrong := appendFrame(nil, f.h, []byte("body"))
-		wrong[len(wrong)-1]++ // nobody looks at the body
+		wrong[len(wrong)-1]++ // the body must not be verified
 		for range maxRefused + 1 {
 			_, err = conn.Write(wrong)
 			require.NoError(t, err)
@@ -249,7 +252,9 @@ func TestNotAMember(t *testing.T) {
 		require.Zero(t, b.count.garbage.get("body_checksum"))
 		require.Empty(t, b.got)
 	}
-	a := w.peer("db-0") // some of its frames are good, some are not: the good ones arrive, over one connection
+	// Mix authorized and unauthorized frames. The authorized ones must arrive over a single
+	// connection.
+	a := w.peer("db-0")
 	for range 2 * maxRefused {
 		require.True(t, a.Send(b.Addr(), Header{1, 8, 1, 2, nil}, make([]byte, 1000)))
 		require.True(t, a.Send(b.Addr(), Header{1, 7, 1, 2, nil}, []byte("the member")))
@@ -261,7 +266,8 @@ func TestNotAMember(t *testing.T) {
 	b.waitForLog(t, "peer rejected")
 }
 
-// TestWrongPodAtAnAddress: frames for a replica do not go to whoever has its address now.
+// TestWrongPodAtAnAddress checks that frames for a replica are not sent to another pod that has
+// taken over its address.
 func TestWrongPodAtAnAddress(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0"), w.peer("db-1")
@@ -288,7 +294,8 @@ func TestWrongPodAtAnAddress(t *testing.T) {
 	require.Empty(t, otherPod.got)
 }
 
-// TestServersThatAreNotTrusted: the one who dials checks, too, and nothing is sent.
+// TestServersThatAreNotTrusted checks that the client verifies the server and sends nothing to an
+// untrusted one.
 func TestServersThatAreNotTrusted(t *testing.T) {
 	w := newWorld(t)
 	for name, c := range w.refusals() {
@@ -307,7 +314,8 @@ func TestServersThatAreNotTrusted(t *testing.T) {
 	}
 }
 
-// fakeServer accepts one connection with a configuration, and answers what it read.
+// fakeServer accepts one connection with the given TLS configuration and delivers everything that
+// it read on got.
 func fakeServer(t testing.TB, config *tls.Config) (addr string, got chan []byte) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -318,7 +326,7 @@ func fakeServer(t testing.TB, config *tls.Config) (addr string, got chan []byte)
 	go func() {
 		defer close(got)
 		nc, err := l.Accept()
-		_ = l.Close() // one is enough
+		_ = l.Close() // accept only one connection
 		if err != nil {
 			return
 		}

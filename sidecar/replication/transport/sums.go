@@ -5,11 +5,13 @@ import (
 	"sync"
 )
 
-// Sum tells the CRC32C of each block of 4 KiB of a part that is nothing else: to look at each 1 MiB again, for each peer, takes a fifth of its
-// encryption. nil: it is not known.
+// Sum returns the CRC-32C of one 4 KiB block of a part that consists of whole blocks. Reusing known
+// checksums avoids rereading the part for each peer, which costs a fifth as much as encrypting it.
+// A nil Sum means that the checksums are unknown.
 type Sum = func(block int) uint32
 
-// extend is the CRC32C of what has crc, and so many blocks behind it.
+// extend returns the CRC-32C of data with checksum crc followed by the given number of blocks,
+// whose checksums s provides.
 func extend(crc uint32, s Sum, blocks int) uint32 {
 	t := shift4K()
 	for i := range blocks {
@@ -20,8 +22,10 @@ func extend(crc uint32, s Sum, blocks int) uint32 {
 
 const sumBlock = 4 << 10
 
-// shifts says what a CRC becomes when zeros follow, without the inversions at both ends: that is linear, so each byte of it adds its own part.
-// (CRC(AB) is then that of A, shifted by the length of B, and the CRC of B: zlib's crc32_combine has the proof.)
+// shifts is a lookup table for how a CRC changes when zeros are appended to the data, ignoring the
+// initial and final inversion. The operation is linear, so each byte of the CRC contributes
+// independently. CRC(AB) is then CRC(A), shifted by the length of B, XOR CRC(B), as in zlib's
+// crc32_combine.
 type shifts [4][256]uint32
 
 func (t *shifts) shift(crc uint32) uint32 {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestSums: a frame has the same bytes whether the checksums of its parts are known or not.
+// TestSums checks that a frame is encoded identically with and without precomputed block checksums.
 func TestSums(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -42,7 +42,7 @@ func TestSums(t *testing.T) {
 	}
 }
 
-// TestRoom: what a large frame ends with can be written past the page cache as it is.
+// TestAlignedBuffer checks that a large frame body ends on a page boundary, as direct I/O requires.
 func TestAlignedBuffer(t *testing.T) {
 	for _, n := range []int{0, 1, 100, chunkBytes, chunkBytes + 1, 1<<20 + 12345, 4 << 20} {
 		b := alignedBuffer(n)

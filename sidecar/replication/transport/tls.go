@@ -11,26 +11,28 @@ import (
 	"github.com/remora-storage/remora/internal/identity"
 )
 
-// Protocols (ALPN). A version that changes what is on the wire has a new name, and an end that knows both offers both.
+// These are the ALPN protocol names. A change to the wire format gets a new name, and a process
+// that supports both versions offers both.
 const (
 	protoFrames = "remora-frames/1"
 	protoBulk   = "remora-bulk/1"
 )
 
-// Protocols are those that this program speaks.
+// Protocols returns the ALPN protocols that this binary supports.
 func Protocols() []string { return []string{protoFrames, protoBulk} }
 
-// refusal is why a peer is not talked to.
+// refusal is the error for a rejected peer.
 type refusal struct {
-	reason string // of the counter: one of a few
+	reason string // metric label, from a small fixed set
 	err    error
 }
 
 func (r *refusal) Error() string { return r.err.Error() }
 func (r *refusal) Unwrap() error { return r.err }
 
-// tlsConfig of one handshake. The peer is checked by verify alone, in the same way at both ends: an address says nothing of who is
-// there, so a client has no server's name to compare, and crypto/tls is told to leave the chain to us.
+// tlsConfig returns the configuration for one handshake. Both ends check the peer only through
+// verify. An address does not identify a pod, so a client has no server name to compare, and the
+// built-in verification of crypto/tls is disabled.
 func (t *Transport) tlsConfig(c *conn, server bool, protocols []string) *tls.Config {
 	usage := x509.ExtKeyUsageServerAuth
 	if server {
@@ -40,24 +42,25 @@ func (t *Transport) tlsConfig(c *conn, server bool, protocols []string) *tls.Con
 		if !slices.ContainsFunc(hello.SupportedProtos, func(p string) bool { return slices.Contains(protocols, p) }) {
 			c.foreign = printable([]byte(fmt.Sprintf("%.200q", hello.SupportedProtos)))
 		}
-		return nil, nil // crypto/tls refuses it, with the right alert; or verify does
+		return nil, nil // crypto/tls or verify then rejects the peer with the proper alert
 	}
 	return &tls.Config{
 		GetConfigForClient:          look,
-		ServerName:                  t.cfg.Self.Tenant, // by which a node's keeper finds the tenant's process
+		ServerName:                  t.cfg.Self.Tenant, // lets a keeper route to the tenant's process
 		MinVersion:                  tls.VersionTLS13,
 		Certificates:                []tls.Certificate{*c.own},
 		ClientAuth:                  tls.RequireAnyClientCert,
-		InsecureSkipVerify:          true, // see above
+		InsecureSkipVerify:          true, // VerifyConnection checks the chain instead
 		VerifyConnection:            func(s tls.ConnectionState) error { return t.verify(c, s, usage) },
 		NextProtos:                  protocols,
-		SessionTicketsDisabled:      true, // each connection shows its certificates
-		DynamicRecordSizingDisabled: true, // it saves the first bytes of a web page a round trip, and costs calls
+		SessionTicketsDisabled:      true, // every connection must present certificates
+		DynamicRecordSizingDisabled: true, // small records only add system calls here
 		Time:                        t.cfg.Now,
 	}
 }
 
-// verify is the whole check of a peer at the handshake: a chain to our roots, in its time, for this use, of this tenant.
+// verify performs all checks of a peer during the handshake. The certificate must chain to a
+// trusted root, be within its validity period, allow the key usage and belong to this tenant.
 func (t *Transport) verify(c *conn, s tls.ConnectionState, usage x509.ExtKeyUsage) error {
 	if s.NegotiatedProtocol == "" {
 		return &refusal{"protocol", errors.New("the peer negotiated TLS without a Remora protocol (ALPN)")}
@@ -82,7 +85,8 @@ func (t *Transport) verify(c *conn, s tls.ConnectionState, usage x509.ExtKeyUsag
 	return nil
 }
 
-// verifyChain returns the node whose root vouches for the peer.
+// verifyChain verifies the peer's certificate chain and returns the name of the node whose root CA
+// signed it.
 func (t *Transport) verifyChain(c *conn, roots *x509.CertPool, usage x509.ExtKeyUsage) (node string, _ error) {
 	between := x509.NewCertPool()
 	for _, cert := range c.chain[1:] {
@@ -105,7 +109,7 @@ func (t *Transport) verifyChain(c *conn, roots *x509.CertPool, usage x509.ExtKey
 	return "", &refusal{"certificate", err}
 }
 
-// handshakeReason names what ended a handshake.
+// handshakeReason returns the metric label for a handshake error.
 func handshakeReason(err error) string {
 	var refused *refusal
 	var notTLS tls.RecordHeaderError

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Transport sends and receives. Safe for concurrent use.
+// Transport sends and receives frames and bulk requests. It is safe for concurrent use.
 type Transport struct {
 	cfg      Config
 	listener net.Listener
@@ -17,20 +17,23 @@ type Transport struct {
 	lines    *lines
 	callers  callers
 	opened   time.Time
-	lastSeen sync.Map // time.Time by node
+	lastSeen sync.Map // node name to time.Time; see Silence
 
-	spawn  func(func(ctx context.Context)) bool // as start, for who holds mu
+	spawn  func(func(ctx context.Context)) bool // like start, but mu must be held
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu       sync.RWMutex // guards what follows; Send holds it for reading over a push, so that no link is forgotten meanwhile
+	// mu guards the fields below. Send holds a read lock during a push, so that the link cannot be
+	// retired concurrently.
+	mu       sync.RWMutex
 	closed   bool
 	links    map[string]*link
 	bulk     map[string]*bulkPeer
-	inFlight map[*bulkConn]struct{} // requests under way
+	inFlight map[*bulkConn]struct{} // connections with a bulk request in flight
 }
 
-// Open listens, and answers peers from then on. ctx ends the transport as Close does, but only Close waits.
+// Open starts a transport and, if configured, its listener. Canceling ctx stops the transport like
+// Close, but only Close waits for the goroutines.
 func Open(ctx context.Context, cfg Config) (*Transport, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -65,17 +68,17 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 	return t, nil
 }
 
-// start starts a goroutine that Close waits for; false: closed.
+// start runs f in a goroutine that Close waits for. It returns false if the transport is closed.
 func (t *Transport) start(f func(context.Context)) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.spawn(f)
 }
 
-// Addr is where it listens, with the port.
+// Addr returns the listening address, including the port.
 func (t *Transport) Addr() string { return t.listener.Addr().String() }
 
-// Close ends every connection and waits for every goroutine. What waits to be sent is lost.
+// Close closes all connections and waits for all goroutines. Queued frames are lost.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	if t.closed {
@@ -90,27 +93,32 @@ func (t *Transport) Close() error {
 	if t.listener != nil {
 		err = t.listener.Close()
 	}
-	if errors.Is(err, net.ErrClosed) { // ctx was done
+	if errors.Is(err, net.ErrClosed) { // the context was already canceled
 		err = nil
 	}
 	t.wg.Wait()
 	return err
 }
 
-// Send queues a frame for the process at addr, and never blocks. False: it was dropped, because too much waits for that peer, the peer
-// cannot be reached, the frame is too long, or the transport is closed. True says nothing of its arrival. The parts, which become the
-// body, are copied, but for those of lentBytes and more behind the first: nobody may change them any more.
+// Send queues a frame for the process at addr and never blocks. It returns false if the frame was
+// dropped because the peer's queue is full, the peer is unreachable, the frame is too long, or the
+// transport is closed. A true result does not guarantee delivery.
+//
+// The parts are concatenated to form the body. They are copied, except for parts after the first
+// that have at least lentBytes (32 KiB); the caller must never modify those again.
 func (t *Transport) Send(addr string, h Header, parts ...[]byte) bool {
 	return t.queue(addr, h, true, parts)
 }
 
-// Queue is Send of a frame that may wait until Flush is called for that address, in this goroutine or another, or somebody uses Send.
+// Queue is like Send, but the frame may stay queued until any goroutine calls Flush or Send for the
+// same address.
 func (t *Transport) Queue(addr string, h Header, parts ...[]byte) bool {
 	return t.queue(addr, h, false, parts)
 }
 
-// Flush sends what is queued for an address, in the caller's goroutine where that is possible at once (flush.go), else as Send does. It
-// never blocks. Nobody is woken then, and frames that were queued one after the other go out together.
+// Flush sends the frames queued for addr and never blocks. If possible, it writes them from the
+// caller's goroutine, which avoids a wake-up and combines them into one write (flush.go).
+// Otherwise, it wakes the link, as Send does.
 func (t *Transport) Flush(addr string) {
 	t.mu.RLock()
 	l := t.links[addr]
@@ -158,7 +166,7 @@ func (t *Transport) push(addr string, h Header, wake bool, parts [][]byte) dropR
 	return l.q.push(now, h, wake, parts...)
 }
 
-// retire forgets a link that nobody uses; false: somebody does after all.
+// retire removes an idle link. It returns false if the link is still in use.
 func (t *Transport) retire(l *link) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

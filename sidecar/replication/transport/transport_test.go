@@ -21,21 +21,22 @@ import (
 	"github.com/remora-storage/remora/internal/identity"
 )
 
-// patience is how long a test waits for what must happen; the machine may be busy.
+// waitTimeout is how long a test waits for an expected event. It is generous because the machine
+// may be busy.
 const waitTimeout = 60 * time.Second
 
-// peer is a process of a test: a transport, and what arrived there.
+// peer is a test transport with a Handler that records the received frames.
 type peer struct {
 	*Transport
 	id  Identity
 	log *logBuffer
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	authorize func(peer Identity, group, from, to uint64) error
 	got       []Frame
 	from      []Identity
-	arrived   chan struct{} // closed and made again by each frame
-	hold      chan struct{} // Receive waits until it is closed
+	arrived   chan struct{} // closed and replaced when a frame arrives
+	hold      chan struct{} // if set, Receive blocks until this channel is closed
 	bulk      func(ctx context.Context, r Request, w io.Writer) error
 }
 
@@ -70,7 +71,7 @@ func (p *peer) Bulk(ctx context.Context, _ Identity, r Request, w io.Writer) err
 	return f(ctx, r, w)
 }
 
-// holds has Receive wait until the test releases it, or ends.
+// holds blocks Receive until release is called or the test ends.
 func (p *peer) holds(t testing.TB) (release func()) {
 	hold := make(chan struct{})
 	p.mu.Lock()
@@ -81,7 +82,7 @@ func (p *peer) holds(t testing.TB) (release func()) {
 	return release
 }
 
-// frames waits until n frames arrived.
+// frames waits until at least n frames have arrived and returns them.
 func (p *peer) frames(t testing.TB, n int) []Frame {
 	t.Helper()
 	timer := time.NewTimer(waitTimeout)
@@ -101,7 +102,7 @@ func (p *peer) frames(t testing.TB, n int) []Frame {
 	}
 }
 
-// logBuffer keeps log lines.
+// logBuffer collects log output and is safe for concurrent use.
 type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -119,14 +120,14 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// world makes peers with certificates of one authority.
+// world creates peers whose certificates are issued by one CA.
 type world struct {
 	t   testing.TB
-	dir string // of the authority
+	dir string // directory of the CA
 	ca  *identity.CA
 }
 
-// root reads the authority's root and key from its file.
+// root reads the CA's root certificate and key from its file.
 func (w *world) root() (*x509.Certificate, crypto.Signer) {
 	w.t.Helper()
 	b, err := os.ReadFile(filepath.Join(w.dir, "ca.pem"))
@@ -143,10 +144,10 @@ func newWorld(t testing.TB) *world {
 	return &world{t, dir, ca}
 }
 
-// newWorldOf is the same authority, for a test inside a test.
+// newWorldOf returns a world that reuses an existing CA, for use in a subtest.
 func newWorldOf(t testing.TB, ca *identity.CA) *world { return &world{t: t, ca: ca} }
 
-// fixed is credentials that do not change.
+// fixed returns a Config.TLS function that always returns the same credentials.
 func fixed(t testing.TB, c *identity.Credentials) func() (*tls.Certificate, *x509.CertPool, error) {
 	cert := &tls.Certificate{PrivateKey: c.Key, Leaf: c.Chain[0]}
 	for _, x := range c.Chain {
@@ -170,7 +171,7 @@ func member(pod string) Identity {
 	return Identity{Tenant: "shop", Pod: pod, Volumes: []string{"data-db-0"}}
 }
 
-// peer opens a transport of pod; change may alter its configuration.
+// peer opens a transport for pod. The change functions can modify its configuration.
 func (w *world) peer(pod string, change ...func(*Config)) *peer {
 	w.t.Helper()
 	p := &peer{id: member(pod), log: new(logBuffer), arrived: make(chan struct{})}
@@ -182,7 +183,7 @@ func (w *world) peer(pod string, change ...func(*Config)) *peer {
 	for _, c := range change {
 		c(&cfg)
 	}
-	eventually(w.t, "open", func() bool { // an address that was used before may have been given to somebody for a moment
+	eventually(w.t, "open", func() bool { // a reused port may briefly be taken by another socket
 		var err error
 		p.Transport, err = Open(w.t.Context(), cfg)
 		require.True(w.t, err == nil || cfg.Listen != "127.0.0.1:0", "%v", err)
@@ -192,13 +193,13 @@ func (w *world) peer(pod string, change ...func(*Config)) *peer {
 	return p
 }
 
-// eventually polls until ok, with a deadline that a busy machine keeps.
+// eventually polls until ok returns true, for at most waitTimeout.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	require.Eventually(t, ok, waitTimeout, 2*time.Millisecond, what)
 }
 
-// says waits for a line in the log.
+// waitForLog waits until the peer's log contains text.
 func (p *peer) waitForLog(t testing.TB, text string) {
 	t.Helper()
 	eventually(t, text, func() bool { return strings.Contains(p.log.String(), text) })
