@@ -70,7 +70,7 @@ func (c *content) read(id record.BlobID, first, n uint32, buf []byte) error {
 func (c *content) means(id record.BlobID, err error) string {
 	file := ""
 	if o := c.owners[id]; o != nil {
-		file = fmt.Sprintf("; reading them in %s, chunk %d, is EIO", inoName(o.ino), o.index)
+		file = fmt.Sprintf("; reading these blocks of %s, chunk %d, fails with EIO", inoName(o.ino), o.index)
 	}
 	if errors.Is(err, store.ErrStale) {
 		return "checksum mismatch" + file

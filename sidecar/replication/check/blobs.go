@@ -54,9 +54,10 @@ func (c *content) chunk(k meta.Key, value []byte) error {
 	case ch.Blob == 0:
 		c.find(c.path, "chunk", where, "has no blob")
 	case n == 0:
-		c.find(c.path, "chunk", where, "has no block")
+		c.find(c.path, "chunk", where, "has no blocks")
 	case after(ch.Birth, ch.Last):
-		c.find(c.path, "chunk", where, "was born at %d/%d and last changed before, at %d/%d", ch.Birth.Epoch, ch.Birth.Seq, ch.Last.Epoch, ch.Last.Seq)
+		c.find(c.path, "chunk", where, "creation position %d/%d is after its last change %d/%d",
+			ch.Birth.Epoch, ch.Birth.Seq, ch.Last.Epoch, ch.Last.Seq)
 	}
 	in := c.inodes[k.Ino]
 	if in == nil {
@@ -69,7 +70,7 @@ func (c *content) chunk(k meta.Key, value []byte) error {
 
 func (c *content) chunkOfFile(k meta.Key, ch *meta.Chunk, in *inode, where string) {
 	if in.format() != syscall.S_IFREG || in.inlined {
-		c.find(c.path, "chunk", where, "the inode (mode %o) keeps no content in blocks", in.mode)
+		c.find(c.path, "chunk", where, "belongs to an inode (mode %o) that does not store content in blocks", in.mode)
 		return
 	}
 	// Orphans come later in the scan: what is behind the end of a file that is being truncated is decided then.
@@ -99,7 +100,8 @@ func (c *content) residency(r *store.Residency) {
 	c.blobs[r.Blob] = &blob{slot: r.Slot, last: r.Last, here: r.Here}
 	c.lastBlob = max(c.lastBlob, r.Blob)
 	if other, taken := c.slots[r.Slot]; taken {
-		c.find(c.path, "residency", fmt.Sprintf("%s slot %d", blobName(r.Blob), r.Slot), "%s has the same slot: each overwrites the other", blobName(other))
+		c.find(c.path, "residency", fmt.Sprintf("%s slot %d", blobName(r.Blob), r.Slot),
+			"%s has the same slot, so the two blobs overwrite each other", blobName(other))
 	}
 	c.slots[r.Slot] = r.Blob
 }
@@ -108,14 +110,14 @@ func (c *content) seals(s *store.Seals) {
 	b := c.blobs[s.Blob]
 	where := fmt.Sprintf("%s blocks %d to %d", blobName(s.Blob), s.First, int(s.First)+len(s.Seals)-1)
 	if b == nil {
-		c.find(c.path, "seals", where, "are of a blob that is not here")
+		c.find(c.path, "seals", where, "checksums belong to a blob that this replica does not have")
 		return
 	}
 	for i := range s.Seals {
 		seal, block := &s.Seals[i], s.First+uint32(i)
 		switch {
 		case !seal.IsZero() && !b.here.Has(block):
-			c.find(c.path, "seals", fmt.Sprintf("%s block %d", blobName(s.Blob), block), "has a seal, and is a hole")
+			c.find(c.path, "seals", fmt.Sprintf("%s block %d", blobName(s.Blob), block), "is a hole but has a checksum")
 		case !seal.IsZero():
 			b.sealed.Set(block)
 		}
@@ -126,24 +128,25 @@ func (c *content) seals(s *store.Seals) {
 func (c *content) checkBlobs() {
 	for _, b := range c.behind {
 		if in := c.inodes[b.ino]; in.orphan == 0 {
-			c.find(c.path, "chunk", b.where, "has blocks behind the end of the file, at %d", in.size)
+			c.find(c.path, "chunk", b.where, "has blocks beyond the end of the file (size %d)", in.size)
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.owners)) {
 		if c.blobs[id] == nil && c.partial {
 			c.absent++
 		} else if o := c.owners[id]; c.blobs[id] == nil && !o.blocks.IsZero() {
-			c.find(c.path, "residency", blobName(id), "is not here, and %s chunk %d needs it", inoName(o.ino), o.index)
+			c.find(c.path, "residency", blobName(id), "is missing, but %s chunk %d references it", inoName(o.ino), o.index)
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.blobs)) {
 		c.checkBlob(id, c.blobs[id], c.owners[id])
 	}
 	if n := c.store.Counts().EvictedBytes; n > 0 {
-		c.note(c.path, "residency", "", "%d bytes are evicted: remora bucket verify checks them", n)
+		c.note(c.path, "residency", "", "%d bytes are evicted to the bucket; check them with remora bucket verify", n)
 	}
 	if c.absent > 0 {
-		c.note(c.path, "residency", "", "content of %s is not here yet, or not all of it: the replica was being filled by its peers or the bucket", count(c.absent, "chunk"))
+		c.note(c.path, "residency", "", "content of %s is missing or incomplete because the replica was "+
+			"still being rebuilt from its peers or the bucket", count(c.absent, "chunk"))
 	}
 }
 
@@ -151,19 +154,22 @@ func (c *content) checkBlob(id record.BlobID, b *blob, o *chunk) {
 	where := fmt.Sprintf("%s slot %d", blobName(id), b.slot)
 	switch {
 	case o == nil:
-		c.find(c.path, "residency", where, "no chunk has this blob: its slot would never come back")
+		c.find(c.path, "residency", where, "no chunk references this blob, so its arena slot is leaked")
 	case o.last != b.last:
-		c.find(c.path, "residency", where, "the content here is of change %d/%d, and the newest is %d/%d", b.last.Epoch, b.last.Seq, o.last.Epoch, o.last.Seq)
+		c.find(c.path, "residency", where, "the local content is from change %d/%d, but the latest change is %d/%d",
+			b.last.Epoch, b.last.Seq, o.last.Epoch, o.last.Seq)
 	case c.partial && isPart(&b.here, &o.blocks):
 		if b.here != o.blocks {
 			c.absent++
 		}
 	case o.blocks != b.here:
-		c.find(c.path, "residency", where, "here are %d blocks, and the chunk has %d, or others", blockCount(&b.here), blockCount(&o.blocks))
+		c.find(c.path, "residency", where, "the %d local blocks do not match the chunk's %d blocks",
+			blockCount(&b.here), blockCount(&o.blocks))
 	}
 	for i := range uint32(record.ChunkBlocks) {
 		if b.here.Has(i) && !b.sealed.Has(i) {
-			c.find(c.path, "seals", fmt.Sprintf("%s block %d", blobName(id), i), "is missing: reading the block is EIO")
+			c.find(c.path, "seals", fmt.Sprintf("%s block %d", blobName(id), i),
+				"checksum is missing, so reading the block fails with EIO")
 		}
 	}
 }

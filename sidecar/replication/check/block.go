@@ -22,11 +22,11 @@ func (r *replicaCheck) fileSystem(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 	case err == nil:
-		r.note(r.path, what, fsType, "clean after the replay of its journal")
+		r.note(r.path, what, fsType, "clean after journal replay")
 	case errors.As(err, new(*store.AbsentError)):
-		r.note(r.path, what, fsType, "not checked: this replica has not all content")
+		r.note(r.path, what, fsType, "not checked: this replica does not have all blocks locally")
 	case block.Is(err, block.Damaged):
-		r.find(r.path, what, fsType, "damaged (docs/block.md says how to repair it): %v", err)
+		r.find(r.path, what, fsType, "corrupt (see docs/block.md for how to repair it): %v", err)
 	default:
 		r.find(r.path, what, fsType, "not checked: %v", err)
 	}

@@ -34,7 +34,8 @@ func (c Config) withDefaults() Config {
 }
 
 // ErrNotOurs: the directory holds nothing of Remora.
-var ErrNotOurs = errors.New("not a directory of Remora: want a replica's, a disk directory (disk-N), a tenant's, a node's, or a remora dev directory")
+var ErrNotOurs = errors.New("not a Remora directory: expected a disk directory (disk-N) or the directory " +
+	"of a replica, tenant, node or remora dev")
 
 type checker struct {
 	cfg Config
@@ -88,9 +89,10 @@ func (c *checker) compare() {
 		}
 		s := c.scope(r.Path)
 		if r.Digest != other.Digest {
-			s.find(r.Path, "digest", fmt.Sprintf("index %d", r.Index), "differs from that of %s: of the two copies of volume %s one is wrong", other.Path, r.Volume)
+			s.find(r.Path, "digest", fmt.Sprintf("index %d", r.Index),
+				"differs from that of %s: one of these two replicas of volume %s is wrong", other.Path, r.Volume)
 		} else {
-			s.note(r.Path, "digest", fmt.Sprintf("index %d", r.Index), "is that of %s", other.Path)
+			s.note(r.Path, "digest", fmt.Sprintf("index %d", r.Index), "matches that of %s", other.Path)
 		}
 	}
 }

@@ -21,8 +21,8 @@ import (
 )
 
 var (
-	seeds = flag.Int("seeds", 3, "random histories")
-	seed  = flag.Uint64("seed", 0, "run this one alone")
+	seeds = flag.Int("seeds", 3, "number of random histories")
+	seed  = flag.Uint64("seed", 0, "run only this seed")
 )
 
 // eachSeed runs a test for random seeds, and prints them.
@@ -134,7 +134,7 @@ func TestCleanHistories(t *testing.T) {
 		}
 		r := requireClean(t, wreck(t, h, faultfs.LoseAll), h.Root())
 		require.Len(t, r.Replicas, 1)
-		t.Logf("%d wrecks; the last has %+v", wrecks, r.Replicas[0])
+		t.Logf("%d crash images; the last has %+v", wrecks, r.Replicas[0])
 	})
 }
 

@@ -48,7 +48,7 @@ func (r *replicaCheck) content(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if err != nil {
-		r.find(c.path, "metadata", "", "the scan ends after %s: %v", count(c.keys, "key"), err)
+		r.find(c.path, "metadata", "", "scan failed after %s: %v", count(c.keys, "key"), err)
 		return nil // what was not seen is not missing
 	}
 	c.endNames()
@@ -137,11 +137,11 @@ func (c *content) checkApplied() {
 	switch at := c.store.Position(); {
 	case c.applied == nil:
 		if at.Index > 0 {
-			c.find(c.path, "metadata", "applied index", "is missing, and the checkpoint is at index %d", at.Index)
+			c.find(c.path, "metadata", "applied index", "is missing, but the checkpoint is at index %d", at.Index)
 		}
 	case c.replayed && *c.applied != at:
-		c.find(c.path, "metadata", "applied index", "is %d (%+v), and the log leads to %d (%+v)", c.applied.Index, c.applied.Acceptance,
-			at.Index, at.Acceptance)
+		c.find(c.path, "metadata", "applied index", "is %d (%+v), but replaying the log ends at %d (%+v)",
+			c.applied.Index, c.applied.Acceptance, at.Index, at.Acceptance)
 	}
 }
 
@@ -149,24 +149,24 @@ func (c *content) checkApplied() {
 func (c *content) checkCounters() {
 	n := c.counters
 	if n == nil {
-		c.find(c.path, "metadata", "key counters", "is missing: the volume has no file system for its owner")
+		c.find(c.path, "metadata", "key counters", "is missing: the volume has no file system that could be mounted")
 		return
 	}
 	below := func(what string, next, last uint64) {
 		if next <= last {
-			c.find(c.path, "counters", "next "+what, "is %d, and %d is in use: numbers would be given twice", next, last)
+			c.find(c.path, "counters", "next "+what, "is %d, but %d is in use: numbers would be allocated twice", next, last)
 		}
 	}
 	below("inode", n.NextIno, uint64(c.lastIno))
 	below("blob", n.NextBlob, uint64(c.lastBlob))
 	below("cookie", n.NextCookie, max(c.lastCookie, 2))
 	if n.NextCookie >= 1<<63 {
-		c.find(c.path, "counters", "next cookie", "is %d: cookies have 63 bits", n.NextCookie)
+		c.find(c.path, "counters", "next cookie", "is %d, which exceeds the 63 bits of a readdir cookie", n.NextCookie)
 	}
 	if n.Used != c.used {
-		c.find(c.path, "counters", "used", "are %d bytes, and files have %d", n.Used, c.used)
+		c.find(c.path, "counters", "used", "the counter is %d bytes, but files use %d", n.Used, c.used)
 	}
 	if n.Inodes != uint64(len(c.inodes)) {
-		c.find(c.path, "counters", "inodes", "are %d, and there are %d", n.Inodes, len(c.inodes))
+		c.find(c.path, "counters", "inodes", "the counter is %d, but %d inodes exist", n.Inodes, len(c.inodes))
 	}
 }

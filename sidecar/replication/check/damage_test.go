@@ -106,8 +106,8 @@ var semantic = []struct {
 	want string
 }{
 	{"a name is gone", func(k keys) { key, _ := k.find(meta.KeyDirent, anyKey); k.delete(key) }, "no name has this cookie"},
-	{"a listed entry is gone", func(k keys) { key, _ := k.find(meta.KeyCookie, anyKey); k.delete(key) }, "has a name and is not listed"},
-	{"a name leads nowhere", func(k keys) {
+	{"a listed entry is gone", func(k keys) { key, _ := k.find(meta.KeyCookie, anyKey); k.delete(key) }, "has a name but is missing from the readdir index"},
+	{"a name refers to a missing inode", func(k keys) {
 		key, v := k.find(meta.KeyDirent, anyKey)
 		put64(v, 1<<40)
 		k.set(key, v)
@@ -116,49 +116,49 @@ var semantic = []struct {
 		key, v := k.find(meta.KeyDirent, anyKey)
 		v[8] ^= 1
 		k.set(key, v)
-	}, "says type"},
+	}, "has file type"},
 	{"a listed entry has another name", func(k keys) {
 		key, v := k.find(meta.KeyCookie, anyKey)
 		k.set(key, append(v, 'x'))
-	}, "is listed with another name"},
+	}, "disagree on name"},
 	{"an inode is gone", func(k keys) { key, _ := k.find(meta.KeyInode, isFormat(syscall.S_IFREG)); k.delete(key) }, "which does not exist"},
 	{"the root is gone", func(k keys) { k.delete(meta.InodeKey(meta.Root)) }, "the root directory is missing"},
-	{"a file's link count", func(k keys) { k.inode(syscall.S_IFREG, func(in *meta.Inode) { in.Nlink++ }) }, "names lead to it"},
+	{"a file's link count", func(k keys) { k.inode(syscall.S_IFREG, func(in *meta.Inode) { in.Nlink++ }) }, "directory entries refer to it"},
 	{"a directory's link count", func(k keys) { k.inode(syscall.S_IFDIR, func(in *meta.Inode) { in.Nlink++ }) }, "subdirectories it must be"},
-	{"a directory's size", func(k keys) { k.inode(syscall.S_IFDIR, func(in *meta.Inode) { in.Size++ }) }, "entries, and has"},
+	{"a directory's size", func(k keys) { k.inode(syscall.S_IFDIR, func(in *meta.Inode) { in.Size++ }) }, "entries, but it has"},
 	{"a directory's parent", func(k keys) { k.inode(syscall.S_IFDIR, func(in *meta.Inode) { in.Parent += 1000 }) }, "its parent is"},
 	{"a file's blocks", func(k keys) { k.inode(syscall.S_IFREG, func(in *meta.Inode) { in.Blocks++ }) }, "its chunks have"},
-	{"a file that is none", func(k keys) { k.inode(syscall.S_IFREG, func(in *meta.Inode) { in.Mode &^= syscall.S_IFMT }) }, "of no type"},
+	{"an inode without a file type", func(k keys) { k.inode(syscall.S_IFREG, func(in *meta.Inode) { in.Mode &^= syscall.S_IFMT }) }, "no valid file type"},
 	{"inline content is gone", func(k keys) { key, _ := k.find(meta.KeyInline, anyKey); k.delete(key) }, "is missing"},
 	{"inline content is longer", func(k keys) {
 		key, v := k.find(meta.KeyInline, anyKey)
 		k.set(key, append(v, 0))
-	}, "bytes, and its content has"},
-	{"an orphan without inode", func(k keys) { k.set(meta.OrphanKey(1<<40), []byte{1}) }, "marks an inode that does not exist"},
+	}, "bytes, but its inline content has"},
+	{"an orphan without inode", func(k keys) { k.set(meta.OrphanKey(1<<40), []byte{1}) }, "orphan marker refers to an inode that does not exist"},
 	{"an orphan with a name", func(k keys) {
 		key, _ := k.find(meta.KeyInode, isFormat(syscall.S_IFREG))
 		k.set(meta.OrphanKey(meta.Ino(binary.BigEndian.Uint64(key[1:]))), []byte{1})
 	}, "is marked as unlinked"},
 	{"an attribute without inode", func(k keys) { k.set(meta.XattrKey(1<<40, "user.x"), nil) }, "belongs to an inode that does not exist"},
-	{"a flag without ACL", func(k keys) { k.inode(syscall.S_IFREG, func(in *meta.Inode) { in.Flags |= meta.FlagAccessACL }) }, "and no ACL"},
+	{"a flag without ACL", func(k keys) { k.inode(syscall.S_IFREG, func(in *meta.Inode) { in.Flags |= meta.FlagAccessACL }) }, "but no ACL"},
 	{"an ACL without flag", func(k keys) {
 		key, _ := k.find(meta.KeyInode, isFormat(syscall.S_IFREG))
 		k.set(meta.XattrKey(meta.Ino(binary.BigEndian.Uint64(key[1:])), meta.XattrAccessACL), someACL.Append(nil))
-	}, "no flag that says so"},
+	}, "ACL flag is not set"},
 	{"an ACL for another mode", func(k keys) {
 		key, _ := k.find(meta.KeyInode, isFormat(syscall.S_IFREG))
 		k.set(meta.XattrKey(meta.Ino(binary.BigEndian.Uint64(key[1:])), meta.XattrAccessACL), someACL.Append(nil))
 		k.inode(syscall.S_IFREG, func(in *meta.Inode) { in.Flags |= meta.FlagAccessACL })
-	}, "and the inode has mode"},
-	{"used bytes", func(k keys) { k.counters(func(c *meta.Counters) { c.Used += 4096 }) }, "used: are"},
-	{"number of inodes", func(k keys) { k.counters(func(c *meta.Counters) { c.Inodes-- }) }, "inodes: are"},
-	{"next inode", func(k keys) { k.counters(func(c *meta.Counters) { c.NextIno = 2 }) }, "numbers would be given twice"},
-	{"next blob", func(k keys) { k.counters(func(c *meta.Counters) { c.NextBlob = 1 }) }, "numbers would be given twice"},
-	{"next cookie", func(k keys) { k.counters(func(c *meta.Counters) { c.NextCookie = 3 }) }, "numbers would be given twice"},
+	}, "but the inode has mode"},
+	{"used bytes", func(k keys) { k.counters(func(c *meta.Counters) { c.Used += 4096 }) }, "used: the counter is"},
+	{"number of inodes", func(k keys) { k.counters(func(c *meta.Counters) { c.Inodes-- }) }, "inodes: the counter is"},
+	{"next inode", func(k keys) { k.counters(func(c *meta.Counters) { c.NextIno = 2 }) }, "numbers would be allocated twice"},
+	{"next blob", func(k keys) { k.counters(func(c *meta.Counters) { c.NextBlob = 1 }) }, "numbers would be allocated twice"},
+	{"next cookie", func(k keys) { k.counters(func(c *meta.Counters) { c.NextCookie = 3 }) }, "numbers would be allocated twice"},
 	{"no counters", func(k keys) { k.delete(meta.CountersKey()) }, "the volume has no file system"},
-	{"a chunk is gone", func(k keys) { key, _ := k.find(meta.KeyChunk, anyKey); k.delete(key) }, "no chunk has this blob"},
-	{"a chunk has another blob", func(k keys) { k.chunk(func(c *meta.Chunk) { c.Blob += 1 << 30 }) }, "is not here"},
-	{"a chunk has a block more", func(k keys) {
+	{"a chunk is gone", func(k keys) { key, _ := k.find(meta.KeyChunk, anyKey); k.delete(key) }, "no chunk references this blob"},
+	{"a chunk has another blob", func(k keys) { k.chunk(func(c *meta.Chunk) { c.Blob += 1 << 30 }) }, "is missing, but"},
+	{"a chunk has an extra block", func(k keys) {
 		k.chunk(func(c *meta.Chunk) {
 			for i := range uint32(record.ChunkBlocks) {
 				if !c.Blocks.Has(i) {
@@ -167,27 +167,27 @@ var semantic = []struct {
 				}
 			}
 		})
-	}, "blocks, and the chunk has"},
-	{"a chunk of nobody", func(k keys) {
+	}, "local blocks do not match the chunk's"},
+	{"a chunk of a missing inode", func(k keys) {
 		_, v := k.find(meta.KeyChunk, anyKey)
 		k.set(meta.ChunkKey(1<<40, 0), v)
 	}, "has the same blob"},
-	{"a chunk behind the end", func(k keys) {
+	{"a chunk beyond the end", func(k keys) {
 		key, v := k.find(meta.KeyChunk, anyKey)
 		k.delete(key)
 		k.set(meta.ChunkKey(meta.Ino(binary.BigEndian.Uint64(key[1:])), 1<<20), v)
-	}, "behind the end of the file"},
-	{"a chunk changed later", func(k keys) { k.chunk(func(c *meta.Chunk) { c.Last.Seq++ }) }, "and the newest is"},
+	}, "beyond the end of the file"},
+	{"a chunk changed later", func(k keys) { k.chunk(func(c *meta.Chunk) { c.Last.Seq++ }) }, "but the latest change is"},
 	{"two blobs on one slot", func(k keys) { k.residency(2, func(b [][2][]byte) { put64(b[0][1], u64(b[1][1])) }) }, "has the same slot"},
-	{"a blob is not here", func(k keys) {
+	{"a blob is missing", func(k keys) {
 		k.delete(k.locals(func(l store.Local) bool { return l.Residency != nil })[0][0])
-	}, "is not here, and"},
-	{"seals are gone", func(k keys) { k.delete(k.locals(func(l store.Local) bool { return l.Seals != nil })[0][0]) }, "reading the block is EIO"},
-	{"seals of nothing", func(k keys) {
+	}, "is missing, but"},
+	{"seals are gone", func(k keys) { k.delete(k.locals(func(l store.Local) bool { return l.Seals != nil })[0][0]) }, "reading the block fails with EIO"},
+	{"seals of a missing blob", func(k keys) {
 		s := k.locals(func(l store.Local) bool { return l.Seals != nil })[0]
 		s[0][1] = 0x7f
 		k.set(s[0], s[1])
-	}, "are of a blob that is not here"},
+	}, "belong to a blob that this replica does not have"},
 	{"the applied index", func(k keys) {
 		a := k.locals(func(l store.Local) bool { return l.Applied != nil })[0]
 		put64(a[1], u64(a[1])+1000)
@@ -200,7 +200,7 @@ var semantic = []struct {
 	}, "behind the checkpoint"},
 	{"a key of a newer version", func(k keys) { k.set([]byte("\x42what"), nil) }, "unknown prefix"},
 	{"a local key of a newer version", func(k keys) { k.set([]byte("\xfewhat"), nil) }, "not a key of a store"},
-	{"a value that is cut", func(k keys) {
+	{"a truncated value", func(k keys) {
 		key, v := k.find(meta.KeyDirent, anyKey)
 		k.set(key, v[:5])
 	}, "malformed metadata"},
@@ -249,8 +249,8 @@ func TestFileDamage(t *testing.T) {
 		do   func(t *testing.T, s, other *specimen)
 		want string
 	}{
-		{"a table is missing", func(t *testing.T, s, _ *specimen) { require.NoError(t, s.fs.Remove(s.files["sst"][0])) }, "the store does not open"},
-		{"the manifest is missing", func(t *testing.T, s, _ *specimen) { require.NoError(t, s.fs.Remove(s.files["manifest"][0])) }, "the store does not open"},
+		{"a table is missing", func(t *testing.T, s, _ *specimen) { require.NoError(t, s.fs.Remove(s.files["sst"][0])) }, "cannot open the store"},
+		{"the manifest is missing", func(t *testing.T, s, _ *specimen) { require.NoError(t, s.fs.Remove(s.files["manifest"][0])) }, "cannot open the store"},
 		{"the metadata is missing", func(t *testing.T, s, _ *specimen) {
 			require.NoError(t, s.fs.RemoveAll(filepath.Join(s.h.ReplicaDir(), "meta")))
 		}, "the directory is missing"},
@@ -258,11 +258,11 @@ func TestFileDamage(t *testing.T) {
 			m := filepath.Join(s.h.ReplicaDir(), "meta")
 			require.NoError(t, s.fs.RemoveAll(m))
 			require.NoError(t, s.fs.MkdirAll(m, 0o700))
-		}, "the store does not open"},
+		}, "cannot open the store"},
 		{"the arena is missing", func(t *testing.T, s, _ *specimen) {
 			require.NoError(t, s.fs.Remove(filepath.Join(s.h.ReplicaDir(), "arena")))
 		}, "the content of all files is lost"},
-		{"the arena is cut", func(t *testing.T, s, _ *specimen) {
+		{"the arena is truncated", func(t *testing.T, s, _ *specimen) {
 			path := filepath.Join(s.h.ReplicaDir(), "arena")
 			b := read(t, s.fs, path)
 			last := int64(0)
@@ -271,15 +271,15 @@ func TestFileDamage(t *testing.T) {
 			}
 			write(t, s.fs, path, b[:last+100])
 		}, "arena"},
-		{"the arena of another", func(t *testing.T, s, other *specimen) {
+		{"the arena of another replica", func(t *testing.T, s, other *specimen) {
 			write(t, s.fs, filepath.Join(s.h.ReplicaDir(), "arena"), read(t, other.fs, filepath.Join(other.h.ReplicaDir(), "arena")))
 		}, "arena"},
-		{"the metadata of another", func(t *testing.T, s, other *specimen) {
+		{"the metadata of another replica", func(t *testing.T, s, other *specimen) {
 			m := filepath.Join(s.h.ReplicaDir(), "meta")
 			require.NoError(t, s.fs.RemoveAll(m))
 			copyTree(t, other.fs, filepath.Join(other.h.ReplicaDir(), "meta"), s.fs, m)
 		}, ""},
-		{"the journal of another", func(t *testing.T, s, other *specimen) {
+		{"the journal of another disk", func(t *testing.T, s, other *specimen) {
 			j := filepath.Join(s.h.DiskDir(), "journal")
 			require.NoError(t, s.fs.RemoveAll(j))
 			copyTree(t, other.fs, filepath.Join(other.h.DiskDir(), "journal"), s.fs, j)
@@ -302,23 +302,23 @@ func TestFileDamage(t *testing.T) {
 		{"the superblock of the disk is missing", func(t *testing.T, s, _ *specimen) {
 			require.NoError(t, s.fs.Remove(filepath.Join(s.h.DiskDir(), "superblock")))
 		}, "no replica in it can be opened"},
-		{"the superblock of the disk is another's", func(t *testing.T, s, other *specimen) {
+		{"the superblock of another disk", func(t *testing.T, s, other *specimen) {
 			write(t, s.fs, filepath.Join(s.h.DiskDir(), "superblock"), read(t, other.fs, filepath.Join(other.h.DiskDir(), "superblock")))
 		}, ""},
 		{"a superblock copy is older", func(t *testing.T, s, _ *specimen) {
 			path := filepath.Join(s.h.ReplicaDir(), "superblock")
 			b := read(t, s.fs, path)
 			write(t, s.fs, path, append(append([]byte{}, b[:4096]...), b[:4096]...))
-		}, "a write went astray"},
+		}, "a write was misdirected"},
 		{"a wrong key", func(t *testing.T, s, _ *specimen) {
 			if s.h.Key() == nil {
-				t.Skip("this volume is not sealed")
+				t.Skip("this volume is not encrypted")
 			}
 			write(t, s.fs, "keys/v.key", []byte(strings.Repeat("ab", 32)))
 		}, "probably the key of another volume"},
 		{"no key", func(t *testing.T, s, _ *specimen) {
 			if s.h.Key() == nil {
-				t.Skip("this volume is not sealed")
+				t.Skip("this volume is not encrypted")
 			}
 			require.NoError(t, s.fs.Remove("keys/v.key"))
 		}, "there is no key file"},

@@ -77,7 +77,8 @@ func (d *diskCheck) superblock(used bool) (bool, error) {
 	s, err := diskdir.InspectSuper(d.cfg.FS, d.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		if used {
-			d.find(path, "superblock", "", "the file is missing: nobody can say whose directory this is, and no replica in it can be opened")
+			d.find(path, "superblock", "", "the file is missing: the disk directory cannot be identified, "+
+				"and no replica in it can be opened")
 		} else {
 			d.note(d.dir, "disk directory", "", "empty")
 		}
@@ -87,7 +88,7 @@ func (d *diskCheck) superblock(used bool) (bool, error) {
 		return false, err
 	}
 	if !used && s.Copies[0].Blank && s.Copies[1].Blank {
-		d.note(path, "superblock", "", "not written yet: its sidecar died while it made the directory")
+		d.note(path, "superblock", "", "not written yet: the sidecar exited while creating the directory")
 		return false, nil
 	}
 	if d.info, err = s.Disk(); err != nil {
@@ -100,7 +101,7 @@ func (d *diskCheck) superblock(used bool) (bool, error) {
 		return false, nil
 	}
 	if d.info.SegmentBytes <= 0 {
-		d.find(path, "superblock", "", "says that journal segments have %d bytes", d.info.SegmentBytes)
+		d.find(path, "superblock", "", "invalid journal segment size of %d bytes", d.info.SegmentBytes)
 		return false, nil
 	}
 	return true, nil
@@ -123,9 +124,9 @@ func (d *diskCheck) copies(path string, s *diskdir.Super, young bool) {
 			d.findWith(adviceRedundant, path, "superblock", where, "%v: the other copy, of generation %d, is valid and is used",
 				c.Err, other.Generation)
 		case c.Generation%2 != uint64(i):
-			d.find(path, "superblock", where, "generation %d belongs to the other copy's place: a write went astray", c.Generation)
+			d.find(path, "superblock", where, "generation %d belongs in the other copy: a write was misdirected", c.Generation)
 		case i == 1 && other.Err == nil && c.Generation != other.Generation+1 && other.Generation != c.Generation+1:
-			d.find(path, "superblock", "both copies", "generations %d and %d do not follow each other: a synced write is missing",
+			d.find(path, "superblock", "both copies", "generations %d and %d are not consecutive: a synced write is missing",
 				other.Generation, c.Generation)
 		}
 	}
@@ -165,8 +166,8 @@ func (d *diskCheck) journal(ctx context.Context, replicas []diskdir.ID) error {
 		}
 	}
 	if d.sum.Stray > 0 {
-		d.note(dir, "journal", fmt.Sprintf("LSN %d", d.sum.End), "%s behind the end of the log: what a power cut left of writes that "+
-			"nobody was told of", count(d.sum.Stray, "frame"))
+		d.note(dir, "journal", fmt.Sprintf("LSN %d", d.sum.End), "%s after the end of the log: the remains of "+
+			"unacknowledged writes after a power cut", count(d.sum.Stray, "frame"))
 	}
 	d.strangers(dir, replicas)
 	return nil
@@ -178,8 +179,8 @@ func (d *diskCheck) journalFinding(dir string, err error) {
 	switch {
 	case errors.As(err, &damage):
 		d.find(filepath.Join(dir, damage.File), "journal", fmt.Sprintf("offset %d (LSN %d)", damage.Offset, uint64(damage.LSN)),
-			"%s, and the log was synced up to LSN %d: records that were acknowledged are lost or changed; no replica of this directory "+
-				"may be served from it", damage.Reason, uint64(damage.SyncedEnd))
+			"%s, but the log was synced up to LSN %d: acknowledged records are lost or corrupt, so no replica "+
+				"in this directory may be served", damage.Reason, uint64(damage.SyncedEnd))
 	case errors.As(err, &mismatch):
 		d.findWith(noAdvice, filepath.Join(dir, mismatch.File), "journal", mismatch.What, "is %s, expected %s: %s", mismatch.Found, mismatch.Expected, mismatch.Fix)
 	default:
@@ -197,6 +198,7 @@ func (d *diskCheck) strangers(dir string, replicas []diskdir.ID) {
 	}
 	slices.Sort(lost)
 	for _, id := range lost {
-		d.find(filepath.Join(d.dir, "replicas", id.String()), "replica", "", "the journal in %s has frames of it and its directory is missing", dir)
+		d.find(filepath.Join(d.dir, "replicas", id.String()), "replica", "",
+			"the journal in %s has frames of this replica, but its directory is missing", dir)
 	}
 }

@@ -44,7 +44,7 @@ func TestDump(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, text, "key inode(1) mode=40777 ")
 		require.Regexp(t, regexp.MustCompile(`(?m)^local applied index=\d+ `), text)
-		require.NotRegexp(t, regexp.MustCompile(`\bn\d+\b`), text, "no names that users gave")
+		require.NotRegexp(t, regexp.MustCompile(`\bn\d+\b`), text, "file names are hidden by default")
 		require.NotRegexp(t, regexp.MustCompile(`(?m)^(key|local).* # `), text, "everything decodes")
 		text, err = dump(t, s, check.DumpConfig{Meta: true, Names: true})
 		require.NoError(t, err)

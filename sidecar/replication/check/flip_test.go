@@ -24,7 +24,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-var flips = flag.Int("flips", 12, "bits to flip in each disk, of each kind of file")
+var flips = flag.Int("flips", 12, "number of bits to flip per disk and kind of file")
 
 // must says what a check has to say of a flipped bit.
 type must int
@@ -234,10 +234,11 @@ func TestFlips(t *testing.T) {
 					require.True(t, r.Bad(), "%s: bit %#x at %d is not found (closed: %v, end %d, synced %d)", path, bit, off, s.clean, s.sum.End, s.sum.SyncedEnd)
 				}
 				if want == mustNotFind {
-					require.Empty(t, r.Findings, "%s: bit %#x at %d means nothing", path, bit, off)
+					require.Empty(t, r.Findings, "%s: bit %#x at %d is unused and must not be reported", path, bit, off)
 				}
 			}
-			t.Logf("%-10s (closed: %v, sealed: %v): %4d flips, %4d of them where they count, %4d found, %4d silent", kind, s.clean, s.h.Key() != nil, tried, had, found, silent)
+			t.Logf("%-10s (closed: %v, encrypted: %v): %4d flips, %4d must be found, %4d found, %4d silent",
+				kind, s.clean, s.h.Key() != nil, tried, had, found, silent)
 		}
 	})
 }

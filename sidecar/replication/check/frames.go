@@ -32,11 +32,11 @@ func (c *frameCheck) visit(f journal.Frame) {
 	file, where := c.place(f.LSN)
 	h, err := record.DecodeHeader(p.Record)
 	if err != nil {
-		c.find(file, "record", where, "%d/%d/%d does not decode: %v", p.Epoch, p.Incarnation, p.Seq, err)
+		c.find(file, "record", where, "cannot decode record %d/%d/%d: %v", p.Epoch, p.Incarnation, p.Seq, err)
 		return
 	}
 	if want := (record.Name{Epoch: record.Epoch(p.Epoch), Incarnation: record.Incarnation(p.Incarnation), Seq: record.Seq(p.Seq)}); h.Name != want {
-		c.find(file, "record", where, "is %v in a frame of %v", h.Name, want)
+		c.find(file, "record", where, "record ID %v does not match the frame's ID %v", h.Name, want)
 	}
 }
 
@@ -44,7 +44,7 @@ func (c *frameCheck) visit(f journal.Frame) {
 func (c *frameCheck) record(at journal.LSN, r *record.Record, err error) {
 	file, where := c.place(at)
 	if err != nil {
-		c.find(file, "record", where, "does not decode: %v", err)
+		c.find(file, "record", where, "cannot decode: %v", err)
 		return
 	}
 	for i := range r.Muts {
@@ -63,7 +63,7 @@ func (c *frameCheck) blocks(file, where string, n record.Name, o *record.BlockOp
 	}
 	for i := range o.Seals {
 		if record.Checksum(o.Data[i*record.BlockSize:(i+1)*record.BlockSize]) != o.Seals[i].CRC {
-			c.find(file, "record", where, "%v: blob %d block %d does not fit its seal", n, o.Blob, o.First+uint32(i))
+			c.find(file, "record", where, "%v: checksum mismatch in blob %d block %d", n, o.Blob, o.First+uint32(i))
 		}
 	}
 }

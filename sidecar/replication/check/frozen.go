@@ -10,7 +10,7 @@ import (
 
 // frozen reads the snapshots that wait for the bucket.
 func (r *replicaCheck) frozen(ctx context.Context) error {
-	const lost = "%v: this snapshot is lost; the volume does not need it"
+	const lost = "%v: this snapshot is lost; the volume is not affected"
 	unreadable := r.store.UnreadableFrozen()
 	for _, dir := range slices.Sorted(maps.Keys(unreadable)) {
 		r.find(dir, "snapshot", "", lost, unreadable[dir])
@@ -27,10 +27,10 @@ func (r *replicaCheck) frozen(ctx context.Context) error {
 		case err != nil:
 			r.find(f.Dir(), "snapshot", f.Name, lost, err)
 		case bad > 0:
-			r.find(f.Dir(), "snapshot", f.Name, "lacks %s: it is given up, unless a peer or an earlier snapshot "+
-				"has the content", count(bad, "block"))
+			r.find(f.Dir(), "snapshot", f.Name, "is missing %s: the snapshot will be dropped unless a peer or an "+
+				"earlier snapshot has the content", count(bad, "block"))
 		default:
-			r.note(f.Dir(), "snapshot", f.Name, "waits for the bucket, with %s of cold data", count(cold, "block"))
+			r.note(f.Dir(), "snapshot", f.Name, "waiting for upload to the bucket, with %s of cold data", count(cold, "block"))
 		}
 	}
 	return nil

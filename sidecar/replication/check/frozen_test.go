@@ -35,7 +35,7 @@ func TestFrozenStates(t *testing.T) {
 			require.NoError(t, fs.Flip(dir+file, at, 0))
 		}
 		report := run(t, fs, h.Root())
-		require.Contains(t, fmt.Sprint(report.Notes), "second: waits for the bucket")
+		require.Contains(t, fmt.Sprint(report.Notes), "second: waiting for upload to the bucket")
 		if file == "" {
 			require.Empty(t, report.Findings)
 			continue

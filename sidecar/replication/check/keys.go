@@ -32,7 +32,8 @@ func (d *diskCheck) keys(volume, replicaPath string) (*seal.Keys, error) {
 	}
 	sealed, err := d.sealed(filepath.Join(replicaPath, "meta"))
 	if err == nil && sealed {
-		err = fmt.Errorf("is sealed, and there is no key file; looked for %s: name the directory of the keys with --keys", strings.Join(looked, " and "))
+		err = fmt.Errorf("the replica is encrypted, but there is no key file; looked for %s: "+
+			"pass the key directory with --keys", strings.Join(looked, " and "))
 	}
 	return nil, err
 }

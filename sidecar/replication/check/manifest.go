@@ -36,10 +36,11 @@ func (r *replicaCheck) manifest() error {
 	case err != nil:
 		r.find(path, "metadata", "manifest", "%v", err)
 	case changed:
-		r.find(path, "metadata", fmt.Sprintf("manifest, offset %d", end), "a record does not verify, and a later one does: the list of files that "+
-			"counts is older than the newest one")
+		r.find(path, "metadata", fmt.Sprintf("manifest, offset %d", end), "a corrupt record is followed by a valid one, "+
+			"so the store would use an outdated list of files")
 	case end < size:
-		r.note(path, "metadata", fmt.Sprintf("manifest, offset %d", end), "the end is torn: what a power cut left of a change that was not synced")
+		r.note(path, "metadata", fmt.Sprintf("manifest, offset %d", end),
+			"the end is torn: the remains of an unsynced change after a power cut")
 	}
 	return nil
 }

@@ -56,7 +56,7 @@ func (c *content) inline(ino meta.Ino, value []byte) error {
 	c.used += uint64(len(value))
 	in := c.inodes[ino]
 	if in == nil {
-		return errors.New("content of an inode that does not exist")
+		return errors.New("inline content belongs to an inode that does not exist")
 	}
 	in.hasInline, in.inlineSize = true, len(value)
 	return nil
@@ -79,7 +79,7 @@ func (c *content) dirent(k meta.Key, value []byte) error {
 	c.names[d.Cookie], c.nameSums[d.Cookie] = d, k.Name
 	c.lastCookie = max(c.lastCookie, d.Cookie)
 	if k.Name == "." || k.Name == ".." || len(k.Name) > 255 || strings.ContainsAny(k.Name, "/\x00") {
-		c.find(c.path, "directory", where, "its name is not one")
+		c.find(c.path, "directory", where, "invalid file name")
 	}
 	dir, in := c.inodes[k.Ino], c.inodes[d.Ino]
 	if dir == nil || !dir.isDir() {
@@ -88,7 +88,7 @@ func (c *content) dirent(k meta.Key, value []byte) error {
 		dir.entries++
 	}
 	if in == nil {
-		c.find(c.path, "directory", where, "leads to %s, which does not exist: whoever opens it gets ESTALE", inoName(d.Ino))
+		c.find(c.path, "directory", where, "refers to %s, which does not exist: opening it fails with ESTALE", inoName(d.Ino))
 		return nil
 	}
 	in.names, in.in = in.names+1, k.Ino
@@ -96,7 +96,7 @@ func (c *content) dirent(k meta.Key, value []byte) error {
 		dir.subdirs++
 	}
 	if want := uint8(in.mode >> 12 & 15); d.Type != want {
-		c.find(c.path, "directory", where, "says type %d, and %s has type %d", d.Type, inoName(d.Ino), want)
+		c.find(c.path, "directory", where, "has file type %d, but %s has type %d", d.Type, inoName(d.Ino), want)
 	}
 	return nil
 }
@@ -115,19 +115,21 @@ func (c *content) endNames() {
 		d, ok := c.names[e.Cookie]
 		switch {
 		case !ok:
-			c.find(c.path, "directory", where, "is listed, and no name has this cookie")
+			c.find(c.path, "directory", where, "is in the readdir index, but no name has this cookie")
 		case d.Ino != e.Ino || d.Type != e.Type || c.nameSums[e.Cookie] != e.Name:
-			c.find(c.path, "directory", where, "is listed with another name, inode (%d) or type than its name has (%d)", e.Ino, d.Ino)
+			c.find(c.path, "directory", where, "the readdir index (inode %d) and the name index (inode %d) "+
+				"disagree on name, inode or type", e.Ino, d.Ino)
 		}
 		delete(c.names, e.Cookie)
 		return nil
 	})
 	if err != nil {
-		c.find(c.path, "directory", inoName(c.dir), "listing it: %v", err)
+		c.find(c.path, "directory", inoName(c.dir), "cannot list the directory: %v", err)
 		return
 	}
 	for _, cookie := range slices.Sorted(maps.Keys(c.names)) {
-		c.find(c.path, "directory", fmt.Sprintf("entry of %s with cookie %d", inoName(c.dir), cookie), "has a name and is not listed")
+		c.find(c.path, "directory", fmt.Sprintf("entry of %s with cookie %d", inoName(c.dir), cookie),
+			"has a name but is missing from the readdir index")
 	}
 	c.dir = 0
 }
@@ -140,7 +142,7 @@ func (c *content) cookie(k meta.Key, value []byte) error {
 	}
 	c.lastCookie = max(c.lastCookie, k.Number)
 	if dir := c.inodes[k.Ino]; dir == nil || dir.entries == 0 {
-		return errors.New("is listed, and no name has this cookie")
+		return errors.New("is in the readdir index, but no name has this cookie")
 	}
 	return nil
 }
@@ -151,7 +153,7 @@ func (c *content) orphan(ino meta.Ino, value []byte) error {
 	}
 	in := c.inodes[ino]
 	if in == nil {
-		return errors.New("marks an inode that does not exist")
+		return errors.New("orphan marker refers to an inode that does not exist")
 	}
 	in.orphan = meta.OrphanKind(value[0])
 	return nil
@@ -163,7 +165,7 @@ func (c *content) xattr(k meta.Key, value []byte) error {
 		return errors.New("belongs to an inode that does not exist")
 	}
 	if in.plain {
-		return errors.New("is an attribute, and the inode says that it never had one: it cannot be seen")
+		return errors.New("extended attribute is invisible because the inode is flagged as having none")
 	}
 	switch k.Name {
 	case meta.XattrAccessACL:
@@ -172,7 +174,7 @@ func (c *content) xattr(k meta.Key, value []byte) error {
 		return in.acl(meta.FlagDefaultACL, value)
 	}
 	if len(k.Name) > 255 || len(value) > 64<<10 {
-		return fmt.Errorf("attribute with a name of %d and a value of %d bytes", len(k.Name), len(value))
+		return fmt.Errorf("extended attribute too large: name of %d bytes, value of %d bytes", len(k.Name), len(value))
 	}
 	return nil
 }
@@ -180,7 +182,7 @@ func (c *content) xattr(k meta.Key, value []byte) error {
 // acl takes an ACL of the inode.
 func (i *inode) acl(flag uint32, value []byte) error {
 	if i.acls&flag == 0 {
-		return errors.New("is an ACL, and the inode has no flag that says so")
+		return errors.New("ACL exists, but the inode's ACL flag is not set")
 	}
 	i.acls &^= flag
 	a, err := meta.DecodeACL(value)
@@ -188,7 +190,7 @@ func (i *inode) acl(flag uint32, value []byte) error {
 		return err
 	}
 	if perm, _ := a.Mode(); flag == meta.FlagAccessACL && perm != i.mode&0o777 {
-		return fmt.Errorf("is an ACL for mode %o, and the inode has mode %o", perm, i.mode)
+		return fmt.Errorf("ACL implies mode %o, but the inode has mode %o", perm, i.mode)
 	}
 	return nil
 }
@@ -207,16 +209,16 @@ func (c *content) checkInodes() {
 		case syscall.S_IFREG, syscall.S_IFLNK, syscall.S_IFCHR, syscall.S_IFBLK, syscall.S_IFIFO, syscall.S_IFSOCK:
 			in.checkFile(what)
 		default:
-			what("mode %o is of no type", in.mode)
+			what("mode %o has no valid file type", in.mode)
 		}
 		if in.acls != 0 {
-			what("has flags %#x, and no ACL", in.acls)
+			what("has ACL flags %#x but no ACL", in.acls)
 		}
 		if in.orphan == meta.OrphanUnlinked && in.nlink > 0 {
-			what("is marked as unlinked and has link count %d", in.nlink)
+			what("is marked as unlinked but has link count %d", in.nlink)
 		}
 		if in.nlink == 0 && in.orphan != meta.OrphanUnlinked {
-			what("has no name and is not marked for removal: its space would never come back")
+			what("has no links but is not marked for removal, so its space is leaked")
 		}
 	}
 }
@@ -227,28 +229,28 @@ func (i *inode) checkDir(ino meta.Ino, what func(string, ...any)) {
 	case ino == meta.Root:
 		i.in = meta.Root
 		if i.names != 0 {
-			what("the root directory has a name")
+			what("a directory entry refers to the root directory")
 		}
 	case i.names == 0:
 		want = 0
 	case i.names > 1:
-		what("a directory with %d names", i.names)
+		what("directory has %d names; at most 1 is allowed", i.names)
 	}
 	if i.nlink != want {
-		what("link count is %d, and with %d names and %d subdirectories it must be %d", i.nlink, i.names, i.subdirs, want)
+		what("link count is %d, but with %d names and %d subdirectories it must be %d", i.nlink, i.names, i.subdirs, want)
 	}
 	if want > 0 && i.parent != i.in {
-		what("its parent is %s, and its name is in %s", inoName(i.parent), inoName(i.in))
+		what("its parent is %s, but its directory entry is in %s", inoName(i.parent), inoName(i.in))
 	}
 	if i.size != uint64(i.entries) {
-		what("says %d entries, and has %d", i.size, i.entries)
+		what("directory size is %d entries, but it has %d", i.size, i.entries)
 	}
 	i.checkNoContent(what)
 }
 
 func (i *inode) checkFile(what func(string, ...any)) {
 	if i.nlink != i.names {
-		what("link count is %d, and %d names lead to it", i.nlink, i.names)
+		what("link count is %d, but %d directory entries refer to it", i.nlink, i.names)
 	}
 	if i.format() != syscall.S_IFREG && i.format() != syscall.S_IFLNK {
 		i.checkNoContent(what)
@@ -259,19 +261,19 @@ func (i *inode) checkFile(what func(string, ...any)) {
 	}
 	switch {
 	case i.inlined && !i.hasInline:
-		what("its content should be in the metadata and is missing")
+		what("inline content is missing from the metadata")
 	case i.inlined && uint64(i.inlineSize) != i.size:
-		what("says %d bytes, and its content has %d", i.size, i.inlineSize)
+		what("size is %d bytes, but its inline content has %d", i.size, i.inlineSize)
 	case !i.inlined && i.hasInline:
-		what("has content in the metadata, and says that it is in blocks")
+		what("has inline content but is flagged as storing its content in blocks")
 	}
 	if i.blocks != i.found {
-		what("says %d blocks, and its chunks have %d", i.blocks, i.found)
+		what("block count is %d, but its chunks have %d", i.blocks, i.found)
 	}
 }
 
 func (i *inode) checkNoContent(what func(string, ...any)) {
 	if i.inlined || i.hasInline || i.blocks != 0 || i.found != 0 {
-		what("has content, and is no file")
+		what("has content but is not a regular file or symbolic link")
 	}
 }

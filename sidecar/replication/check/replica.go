@@ -49,7 +49,7 @@ func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 	defer func() {
 		// What is damaged must not stop the check of the other replicas, even where a library's invariant breaks.
 		if p := recover(); p != nil {
-			r.find(r.path, "replica", "", "reading it ended in a panic: %v", p)
+			r.find(r.path, "replica", "", "panic while reading the replica: %v", p)
 			err = nil
 		}
 	}()
@@ -60,15 +60,15 @@ func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 	r.result.Group, r.result.Volume, r.result.VolumeUID = r.state.Group, r.state.Volume, r.state.VolumeUID
 	r.result.Checkpoint, r.result.Index = r.state.Checkpoint.Index, r.state.Checkpoint.Index
 	if journal.LSN(r.state.JournalFrom) < r.disk.sum.From && diskdir.IsRetired(r.disk.cfg.FS, r.path) {
-		r.note(r.path, "replica", "", "it has left its volume's group, and the journal has gone on without it")
+		r.note(r.path, "replica", "", "removed from its replica group; the journal no longer retains its records")
 		return nil
 	}
 	if r.state.Witness {
-		r.note(r.path, "replica", "", "a witness: it has records in the journal, which were checked with it, and nothing else")
+		r.note(r.path, "replica", "", "a witness: it stores only journal records, which were checked with the journal")
 		return nil
 	}
 	if r.state.GroupState.Installing {
-		r.note(r.path, "replica", "", "it is being caught up by a copy of a peer's state: there is nothing to check until that is done")
+		r.note(r.path, "replica", "", "not checked: a state transfer from a peer is in progress")
 		return nil
 	}
 	if !r.files() {
@@ -129,7 +129,7 @@ func (r *replicaCheck) superblock(id diskdir.ID) (bool, error) {
 		return false, err
 	}
 	if !used && (missing || s.Copies[0].Blank && s.Copies[1].Blank) {
-		r.note(path, "superblock", "", "not written yet: its sidecar died while it made the replica, which is nobody's")
+		r.note(path, "superblock", "", "not written yet: the sidecar exited while creating this replica, which is unused")
 		return false, nil
 	}
 	if missing {
@@ -142,8 +142,9 @@ func (r *replicaCheck) superblock(id diskdir.ID) (bool, error) {
 	}
 	r.disk.copies(path, &s, !used)
 	if r.state.Replica != id || r.state.DiskID != r.disk.info.DiskID {
-		r.find(path, "superblock", "", "this is a copy of replica %v of disk %s, in the place of replica %v of disk %s: a replica cannot be copied, "+
-			"a new one is filled by its peers", r.state.Replica, r.state.DiskID, id, r.disk.info.DiskID)
+		r.find(path, "superblock", "", "found replica %v of disk %s, expected replica %v of disk %s: "+
+			"a replica cannot be copied; a new one must be rebuilt from its peers",
+			r.state.Replica, r.state.DiskID, id, r.disk.info.DiskID)
 		return false, nil
 	}
 	return true, nil
@@ -153,7 +154,7 @@ func (r *replicaCheck) superblock(id diskdir.ID) (bool, error) {
 func (r *replicaCheck) files() bool {
 	on, begun := r.disk.cfg.FS, r.state.JournalFrom != 0
 	if !begun && !isDir(on, filepath.Join(r.path, "meta")) {
-		r.note(r.path, "replica", "", "made, and never opened")
+		r.note(r.path, "replica", "", "created but never opened")
 		return false
 	}
 	if begun && !isDir(on, filepath.Join(r.path, "meta")) {
@@ -173,18 +174,20 @@ func (r *replicaCheck) journal() bool {
 	from, sum := journal.LSN(r.state.JournalFrom), d.sum
 	switch {
 	case d.broken:
-		r.note(r.path, "replica", "", "the journal is damaged: the metadata is checked as of its last flush, the arena is not")
+		r.note(r.path, "replica", "", "the journal is corrupt: checking the metadata as of its last flush and skipping the arena")
 		return false
 	case from == 0:
 	case sum.Segments+sum.Free == 0:
-		r.find(path, "journal", "", "is empty: what this replica's last checkpoint (index %d) left to the journal is lost", r.state.Checkpoint.Index)
+		r.find(path, "journal", "", "is empty: the records after this replica's last checkpoint (index %d) are lost",
+			r.state.Checkpoint.Index)
 		return false
 	case from < sum.From:
-		r.find(path, "journal", fmt.Sprintf("LSN %d", from), "replica %v needs the journal from here on, and it starts at %d", r.state.Replica, sum.From)
+		r.find(path, "journal", fmt.Sprintf("LSN %d", from),
+			"replica %v needs the journal from this position, but the journal starts at %d", r.state.Replica, sum.From)
 		return false
 	case from > sum.End && from != sum.Next:
-		r.find(path, "journal", fmt.Sprintf("LSN %d", sum.End), "ends here, and the checkpoint of replica %v had seen it synced up to %d",
-			r.state.Replica, from)
+		r.find(path, "journal", fmt.Sprintf("LSN %d", sum.End),
+			"ends here, but the checkpoint of replica %v recorded it as synced up to %d", r.state.Replica, from)
 		return false
 	}
 	return true
@@ -212,12 +215,14 @@ func (r *replicaCheck) names(path string) {
 			break
 		}
 		if !a.Step(e.Record.Kind, e.Record.Name) {
-			r.find(path, "log", fmt.Sprintf("index %d (LSN %d)", e.Index, uint64(e.LSN)), "record %v does not follow %d/%d/%d: it does not count",
+			r.find(path, "log", fmt.Sprintf("index %d (LSN %d)", e.Index, uint64(e.LSN)),
+				"record %v does not follow %d/%d/%d, so it is not accepted",
 				e.Record.Name, a.Epoch, a.Incarnation, a.Last)
 		}
 	}
 	if r.result.Unbound = len(r.log.Unbound); r.result.Unbound > 0 {
-		r.note(path, "log", "replica "+r.state.Replica.String(), "%s answered and not committed: the next owner proposes them again",
+		r.note(path, "log", "replica "+r.state.Replica.String(),
+			"%s acknowledged to the application but not committed: the next owner proposes them again",
 			count(r.result.Unbound, "record"))
 	}
 }
@@ -238,14 +243,14 @@ func (r *replicaCheck) open(ctx context.Context) error {
 	meta := filepath.Join(r.path, "meta")
 	switch {
 	case r.keyIsWrong():
-		r.find(r.path, "key", "", "the key opens no file of the metadata, so it is probably the key of another volume named %s: "+
+		r.find(r.path, "key", "", "the key decrypts no metadata file, so it is probably the key of another volume named %s: "+
 			"pass the directory with this volume's key to --keys", r.state.Volume)
 		return r.overlay.close()
 	case !errors.Is(err, store.ErrDamaged): // a newer format, or an error of the operating system
 		r.findWith(noAdvice, meta, "metadata", "", "not checked: %v", err)
 		return r.overlay.close()
 	}
-	r.find(meta, "metadata", "", "the store does not open: %v", err)
+	r.find(meta, "metadata", "", "cannot open the store: %v", err)
 	return errors.Join(r.blame(ctx, cfg), ctx.Err(), r.overlay.close())
 }
 
@@ -280,7 +285,7 @@ func (r *replicaCheck) close() error {
 func (r *replicaCheck) tables(ctx context.Context) error {
 	meta := filepath.Join(r.path, "meta")
 	err := r.store.VerifyTables(ctx, func(file string, err error) {
-		r.find(filepath.Join(meta, file), "metadata", "table", "%v: what it holds is lost or changed", err)
+		r.find(filepath.Join(meta, file), "metadata", "table", "%v: the table's contents are lost or corrupt", err)
 	})
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -294,7 +299,7 @@ func (r *replicaCheck) tables(ctx context.Context) error {
 // replay applies the log above the checkpoint, as recovery does.
 func (r *replicaCheck) replay(ctx context.Context) bool {
 	if err := r.store.Adopt(recovery.StoreEntries(slices.Concat(r.log.Bound, r.log.Open, r.log.Unbound))); err != nil {
-		r.find(r.path, "log", "", "recovery cannot apply it: %v", err)
+		r.find(r.path, "log", "", "recovery cannot apply the log: %v", err)
 		return false
 	}
 	if !r.apply(ctx, r.log.Bound) || !r.replayPending(ctx) {
@@ -302,7 +307,7 @@ func (r *replicaCheck) replay(ctx context.Context) bool {
 	}
 	at, err := r.store.EndReplay()
 	if err != nil {
-		r.find(r.path, "log", fmt.Sprintf("index %d", r.log.Last), "recovery does not end: %v", err)
+		r.find(r.path, "log", fmt.Sprintf("index %d", r.log.Last), "cannot finish recovery: %v", err)
 		return false
 	}
 	r.replayed, r.result.Index = true, at.Index
@@ -317,7 +322,7 @@ func (r *replicaCheck) apply(ctx context.Context, entries []recovery.Entry) bool
 			return false
 		}
 		if err != nil {
-			r.find(r.path, "log", fmt.Sprintf("indexes %d to %d", batch[0].Index, batch[len(batch)-1].Index), "recovery cannot apply it: %v", err)
+			r.find(r.path, "log", fmt.Sprintf("indexes %d to %d", batch[0].Index, batch[len(batch)-1].Index), "recovery cannot apply the log: %v", err)
 			return false
 		}
 	}
