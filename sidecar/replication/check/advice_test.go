@@ -47,7 +47,7 @@ func TestAdviceForBlocks(t *testing.T) {
 			require.NoError(t, h.Volume().SetXattr(caller, meta.Root, meta.XattrDisk, []byte(meta.DiskUnformatted), 0))
 		}
 		h.Stop()
-		fs := wreck(t, h, faultfs.Killed)
+		fs := crashImage(t, h, faultfs.Killed)
 		require.NoError(t, fs.Flip(filepath.Join(h.ReplicaDir(), "arena"), 0, 0))
 		report := run(t, fs, h.Root())
 		require.Len(t, report.Advice(), 1)

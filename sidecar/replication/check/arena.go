@@ -42,7 +42,7 @@ func (c *content) run(id record.BlobID, b *blob, first, n uint32, buf []byte) {
 	flush := func(to uint32) {
 		if cause != nil {
 			c.findWith(c.adviceForBlocks(), filepath.Join(c.replicaCheck.path, "arena"), "arena", fmt.Sprintf("offset %d, slot %d: %s blocks %d to %d",
-				store.BlockOffset(b.slot, from), b.slot, blobName(id), from, to-1), "%s", c.means(id, cause))
+				store.BlockOffset(b.slot, from), b.slot, blobName(id), from, to-1), "%s", c.explain(id, cause))
 		}
 		cause = nil
 	}
@@ -67,7 +67,7 @@ func (c *content) read(id record.BlobID, first, n uint32, buf []byte) error {
 }
 
 // means says what a bad block is to the application.
-func (c *content) means(id record.BlobID, err error) string {
+func (c *content) explain(id record.BlobID, err error) string {
 	file := ""
 	if o := c.owners[id]; o != nil {
 		file = fmt.Sprintf("; reading these blocks of %s, chunk %d, fails with EIO", inoName(o.ino), o.index)

@@ -75,12 +75,12 @@ func (c *content) chunkOfFile(k meta.Key, ch *meta.Chunk, in *inode, where strin
 	}
 	// Orphans come later in the scan: what is behind the end of a file that is being truncated is decided then.
 	if last := lastBlock(&ch.Blocks); k.Number*record.ChunkSize+uint64(last)*record.BlockSize >= in.size && !ch.Blocks.IsZero() {
-		c.behind = append(c.behind, behind{k.Ino, where})
+		c.beyondEOF = append(c.beyondEOF, beyondEOF{k.Ino, where})
 	}
 }
 
 // behind is a chunk with blocks behind the end of its file.
-type behind struct {
+type beyondEOF struct {
 	ino   meta.Ino
 	where string
 }
@@ -126,7 +126,7 @@ func (c *content) seals(s *store.Seals) {
 
 // checkBlobs compares what the volume says with what this replica has.
 func (c *content) checkBlobs() {
-	for _, b := range c.behind {
+	for _, b := range c.beyondEOF {
 		if in := c.inodes[b.ino]; in.orphan == 0 {
 			c.find(c.path, "chunk", b.where, "has blocks beyond the end of the file (size %d)", in.size)
 		}
@@ -158,7 +158,7 @@ func (c *content) checkBlob(id record.BlobID, b *blob, o *chunk) {
 	case o.last != b.last:
 		c.find(c.path, "residency", where, "the local content is from change %d/%d, but the latest change is %d/%d",
 			b.last.Epoch, b.last.Seq, o.last.Epoch, o.last.Seq)
-	case c.partial && isPart(&b.here, &o.blocks):
+	case c.partial && isSubset(&b.here, &o.blocks):
 		if b.here != o.blocks {
 			c.absent++
 		}
@@ -175,7 +175,7 @@ func (c *content) checkBlob(id record.BlobID, b *blob, o *chunk) {
 }
 
 // isPart tells whether all of a is in b.
-func isPart(a, b *meta.Bitmap) bool {
+func isSubset(a, b *meta.Bitmap) bool {
 	for i := range a {
 		if a[i]&^b[i] != 0 {
 			return false

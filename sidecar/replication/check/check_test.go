@@ -99,7 +99,7 @@ func requireClean(t testing.TB, fs disk.FS, dir string) check.Report {
 }
 
 // wreck is what a crash leaves of a history's disk, with the volume's key beside it.
-func wreck(t testing.TB, h *replicationtest.History, cut faultfs.Cut) *faultfs.FS {
+func crashImage(t testing.TB, h *replicationtest.History, cut faultfs.Cut) *faultfs.FS {
 	fs := h.Wreck(cut)
 	if key := h.Key(); key != nil {
 		require.NoError(t, fs.MkdirAll("keys", 0o700))
@@ -121,25 +121,25 @@ func TestCleanHistories(t *testing.T) {
 	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
 		h := replicationtest.NewMemHistory(t, rng)
 		defer func() { h.Stop() }()
-		wrecks := 0
+		images := 0
 		for range 3 {
 			for range 30 + rng.IntN(60) {
 				h.Step()
 				if rng.IntN(12) == 0 {
-					requireClean(t, wreck(t, h, replicationtest.AnyCut(rng)), h.Root())
-					wrecks++
+					requireClean(t, crashImage(t, h, replicationtest.AnyCut(rng)), h.Root())
+					images++
 				}
 			}
 			h.CrashAndCheck()
 		}
-		r := requireClean(t, wreck(t, h, faultfs.LoseAll), h.Root())
+		r := requireClean(t, crashImage(t, h, faultfs.LoseAll), h.Root())
 		require.Len(t, r.Replicas, 1)
-		t.Logf("%d crash images; the last has %+v", wrecks, r.Replicas[0])
+		t.Logf("%d crash images; the last has %+v", images, r.Replicas[0])
 	})
 }
 
 // TestServed: a disk that somebody serves is not looked at.
-func TestServed(t *testing.T) {
+func TestDirectoryInUseIsSkipped(t *testing.T) {
 	h := replicationtest.NewMemHistory(t, rand.New(rand.NewPCG(1, 1)))
 	defer h.Stop()
 	r := run(t, h.FS(), h.Root())

@@ -31,7 +31,7 @@ type content struct {
 	names    map[uint64]meta.Dirent // of dir, by cookie
 	nameSums map[uint64]string      // of dir, by cookie
 
-	behind []behind
+	beyondEOF []beyondEOF
 
 	used       uint64 // bytes of blocks and of inline content
 	lastIno    meta.Ino

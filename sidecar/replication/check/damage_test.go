@@ -207,7 +207,7 @@ var semantic = []struct {
 }
 
 // TestSemanticDamage changes the metadata in ways that no checksum knows.
-func TestSemanticDamage(t *testing.T) {
+func TestSemanticCorruption(t *testing.T) {
 	whole := makeSpecimen(t, rand.New(rand.NewPCG(11, 7)), true)
 	for _, test := range semantic {
 		t.Run(strings.ReplaceAll(test.name, " ", "-"), func(t *testing.T) {
@@ -241,7 +241,7 @@ func copyTree(t testing.TB, from vfs.FS, src string, to vfs.FS, dst string) {
 }
 
 // TestFileDamage takes whole files away, cuts them, and exchanges them.
-func TestFileDamage(t *testing.T) {
+func TestFileCorruption(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 9))
 	whole, other := makeSpecimen(t, rng, true), makeSpecimen(t, rng, true)
 	for _, test := range []struct {

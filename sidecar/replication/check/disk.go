@@ -95,7 +95,7 @@ func (d *diskCheck) superblock(used bool) (bool, error) {
 		d.findWith(adviceForSuperblock(&s), path, "superblock", "both copies", "%v: no replica in this directory can be opened", err)
 		return false, nil
 	}
-	d.copies(path, &s, !used)
+	d.superblockCopies(path, &s, !used)
 	if _, err := d.info.Identity(); err != nil {
 		d.find(path, "superblock", "", "%v", err)
 		return false, nil
@@ -108,12 +108,12 @@ func (d *diskCheck) superblock(used bool) (bool, error) {
 }
 
 // copies looks for a copy that does not count beside one that does. Of a superblock that is being made there may be one alone.
-func (d *diskCheck) copies(path string, s *diskdir.Super, young bool) {
+func (d *diskCheck) superblockCopies(path string, s *diskdir.Super, creating bool) {
 	for i := range s.Copies {
 		c, other := &s.Copies[i], &s.Copies[1-i]
 		where := fmt.Sprintf("copy at offset %d", c.Offset)
 		switch {
-		case c.Err != nil && c.Blank && young && other.Err == nil && other.Generation == 1:
+		case c.Err != nil && c.Blank && creating && other.Err == nil && other.Generation == 1:
 			d.note(path, "superblock", where, "not written yet")
 		case c.IsOtherVersion():
 			d.findWith(noAdvice, path, "superblock", where, "%v", c.Err)
@@ -169,7 +169,7 @@ func (d *diskCheck) journal(ctx context.Context, replicas []diskdir.ID) error {
 		d.note(dir, "journal", fmt.Sprintf("LSN %d", d.sum.End), "%s after the end of the log: the remains of "+
 			"unacknowledged writes after a power cut", count(d.sum.Stray, "frame"))
 	}
-	d.strangers(dir, replicas)
+	d.missingReplicas(dir, replicas)
 	return nil
 }
 
@@ -189,7 +189,7 @@ func (d *diskCheck) journalFinding(dir string, err error) {
 }
 
 // strangers looks for replicas that the journal knows and that have no directory.
-func (d *diskCheck) strangers(dir string, replicas []diskdir.ID) {
+func (d *diskCheck) missingReplicas(dir string, replicas []diskdir.ID) {
 	var lost []diskdir.ID
 	for key := range d.logs {
 		if !slices.Contains(replicas, key.Replica) {

@@ -58,7 +58,7 @@ func TestDump(t *testing.T) {
 }
 
 // TestDumpOfDamage: everything before the damage is printed, and a line says where it is.
-func TestDumpOfDamage(t *testing.T) {
+func TestDumpOfCorruptJournal(t *testing.T) {
 	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
 		s := makeSpecimen(t, rng, true)
 		whole, err := dump(t, s, check.DumpConfig{Journal: true, Records: true})

@@ -50,7 +50,7 @@ func TestEveryDirectory(t *testing.T) {
 }
 
 // TestYoungDirectories: what was made and never used is no finding.
-func TestYoungDirectories(t *testing.T) {
+func TestUnusedDirectories(t *testing.T) {
 	fs := vfs.NewMem()
 	require.NoError(t, fs.MkdirAll("dev/nodes", 0o700))
 	require.Empty(t, run(t, fs, "dev").Findings)

@@ -27,10 +27,10 @@ import (
 var flips = flag.Int("flips", 12, "number of bits to flip per disk and kind of file")
 
 // must says what a check has to say of a flipped bit.
-type must int
+type expectation int
 
 const (
-	mayFind must = iota // rot in the last batch, or of what nobody reads
+	mayFind expectation = iota // rot in the last batch, or of what nobody reads
 	mustFind
 	mustNotFind
 )
@@ -59,15 +59,15 @@ func makeSpecimen(t testing.TB, rng *rand.Rand, clean bool) *specimen {
 	s := &specimen{h: h, clean: clean, files: map[string][]string{}}
 	if clean {
 		h.Stop()
-		s.fs = wreck(t, h, faultfs.Killed)
+		s.fs = crashImage(t, h, faultfs.Killed)
 	} else {
 		for range 20 {
 			h.Step()
 		}
-		s.fs = wreck(t, h, faultfs.SomeSectors)
+		s.fs = crashImage(t, h, faultfs.SomeSectors)
 		h.Stop()
 	}
-	s.look(t)
+	s.survey(t)
 	requireClean(t, s.fs, h.Root())
 	return s
 }
@@ -79,7 +79,7 @@ func (s *specimen) copy() *specimen {
 	return &c
 }
 
-func (s *specimen) look(t testing.TB) {
+func (s *specimen) survey(t testing.TB) {
 	used := live(t, s.fs, s.h)
 	for path, print := range tree(t, s.fs, s.h.Root()) {
 		name := filepath.Base(path)
@@ -124,7 +124,7 @@ func (s *specimen) look(t testing.TB) {
 }
 
 // expect says what must be found when a byte is another.
-func (s *specimen) expect(t testing.TB, kind, path string, off int64) must {
+func (s *specimen) expect(t testing.TB, kind, path string, off int64) expectation {
 	switch kind {
 	case "superblock":
 		page := off % 4096
@@ -150,7 +150,7 @@ func (s *specimen) expect(t testing.TB, kind, path string, off int64) must {
 	return mayFind
 }
 
-func (s *specimen) expectJournal(path string, off int64) must {
+func (s *specimen) expectJournal(path string, off int64) expectation {
 	seq, ok := segmentOf(path)
 	if !ok {
 		return mustNotFind

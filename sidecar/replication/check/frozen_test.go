@@ -30,7 +30,7 @@ func TestFrozenStates(t *testing.T) {
 	write(3)
 	require.NoError(t, h.Sync())
 	for file, at := range map[string]int64{"": 0, "/header": 20, "/undo": 5000} {
-		fs := wreck(t, h, faultfs.Killed)
+		fs := crashImage(t, h, faultfs.Killed)
 		if file != "" {
 			require.NoError(t, fs.Flip(dir+file, at, 0))
 		}

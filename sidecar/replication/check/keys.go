@@ -30,8 +30,8 @@ func (d *diskCheck) keys(volume, replicaPath string) (*seal.Keys, error) {
 		}
 		return seal.New(key, d.info.Tenant)
 	}
-	sealed, err := d.sealed(filepath.Join(replicaPath, "meta"))
-	if err == nil && sealed {
+	encrypted, err := d.encrypted(filepath.Join(replicaPath, "meta"))
+	if err == nil && encrypted {
 		err = fmt.Errorf("the replica is encrypted, but there is no key file; looked for %s: "+
 			"pass the key directory with --keys", strings.Join(looked, " and "))
 	}
@@ -58,7 +58,7 @@ func (d *diskCheck) readFile(path string) ([]byte, error) {
 }
 
 // sealed tells whether the metadata is sealed, by its manifests.
-func (d *diskCheck) sealed(meta string) (bool, error) {
+func (d *diskCheck) encrypted(meta string) (bool, error) {
 	names, err := d.cfg.FS.List(meta)
 	if err != nil {
 		return false, err
@@ -88,7 +88,7 @@ func (r *replicaCheck) keyIsWrong() bool {
 	unopened := 0
 	for _, name := range names {
 		path := filepath.Join(dir, name)
-		if sealed, err := sealfs.Sealed(on, path); err != nil || !sealed {
+		if encrypted, err := sealfs.Sealed(on, path); err != nil || !encrypted {
 			continue
 		}
 		f, err := sealfs.New(on, r.keys, nil).Open(path)

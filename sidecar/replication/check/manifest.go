@@ -64,7 +64,7 @@ func (r *replicaCheck) manifestEnd(path string) (end, size int64, changed bool, 
 		return 0, 0, false, err
 	}
 	end = goodRecords(b)
-	return end, st.Size(), recordBehind(b[end:]), nil
+	return end, st.Size(), hasLaterRecord(b[end:]), nil
 }
 
 // goodRecords returns where the last good record ends, or a little behind it.
@@ -93,7 +93,7 @@ const (
 )
 
 // recordBehind tells whether a record starts anywhere behind the first byte of b.
-func recordBehind(b []byte) bool {
+func hasLaterRecord(b []byte) bool {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	for at := 1; at+chunkHeader < len(b); at++ {
 		n, kind := int(binary.LittleEndian.Uint16(b[at+4:])), b[at+6]

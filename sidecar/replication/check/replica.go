@@ -98,7 +98,7 @@ func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 	if err := r.content(ctx); err != nil || !r.replayed {
 		return err
 	}
-	if err := errors.Join(r.fileSystem(ctx), r.frozen(ctx)); err != nil || !r.several() {
+	if err := errors.Join(r.fileSystem(ctx), r.frozen(ctx)); err != nil || !r.isReplicated() {
 		return err
 	}
 	return r.digest(ctx)
@@ -140,7 +140,7 @@ func (r *replicaCheck) superblock(id diskdir.ID) (bool, error) {
 		r.findWith(adviceForSuperblock(&s), path, "superblock", "both copies", "%v: the replica cannot be opened", err)
 		return false, nil
 	}
-	r.disk.copies(path, &s, !used)
+	r.disk.superblockCopies(path, &s, !used)
 	if r.state.Replica != id || r.state.DiskID != r.disk.info.DiskID {
 		r.find(path, "superblock", "", "found replica %v of disk %s, expected replica %v of disk %s: "+
 			"a replica cannot be copied; a new one must be rebuilt from its peers",
@@ -211,7 +211,7 @@ func (r *replicaCheck) history() bool {
 func (r *replicaCheck) names(path string) {
 	a := r.state.Checkpoint.Acceptance
 	for _, e := range r.log.Bound {
-		if r.several() { // what does not count is in its log, too
+		if r.isReplicated() { // what does not count is in its log, too
 			break
 		}
 		if !a.Step(e.Record.Kind, e.Record.Name) {
@@ -228,7 +228,7 @@ func (r *replicaCheck) names(path string) {
 }
 
 // several tells whether the replica is or was one of several: then its log may end in what was never committed.
-func (r *replicaCheck) several() bool { return r.state.GroupState.Members != nil }
+func (r *replicaCheck) isReplicated() bool { return r.state.GroupState.Members != nil }
 
 // open opens the store on an overlay; r.store stays nil if it cannot be.
 func (r *replicaCheck) open(ctx context.Context) error {
@@ -251,11 +251,11 @@ func (r *replicaCheck) open(ctx context.Context) error {
 		return r.overlay.close()
 	}
 	r.find(meta, "metadata", "", "cannot open the store: %v", err)
-	return errors.Join(r.blame(ctx, cfg), ctx.Err(), r.overlay.close())
+	return errors.Join(r.findCorruptTables(ctx, cfg), ctx.Err(), r.overlay.close())
 }
 
 // blame looks for the tables that keep a store from being opened. Some may be such as nobody needs any more.
-func (r *replicaCheck) blame(ctx context.Context, cfg store.Config) error {
+func (r *replicaCheck) findCorruptTables(ctx context.Context, cfg store.Config) error {
 	names, err := r.disk.cfg.FS.List(filepath.Join(r.path, "meta"))
 	if err != nil {
 		return err
@@ -340,7 +340,7 @@ type replicaLog struct {
 // readLog reads it as recovery does.
 func (r *replicaCheck) readLog(h *recovery.History) error {
 	from, commit := r.state.Checkpoint, h.Last
-	if r.several() { // what the store has applied was committed
+	if r.isReplicated() { // what the store has applied was committed
 		commit = max(from.Index, r.store.Opened(), record.Index(h.Hard.Commit))
 	}
 	log, answered, err := h.Log(from, commit, r.keys)
