@@ -7,10 +7,10 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// Advice for each class of finding. None of it deletes data that can still be read.
-// e2e/checkadvice_test.go follows each piece, and docs/check.md has the details.
+// These constants hold the advice for each class of finding. No advice deletes data that can still
+// be read. e2e/checkadvice_test.go follows each piece of advice, and docs/check.md has the details.
 const (
-	// noAdvice is for a finding that is no corruption, or whose own text includes the fix.
+	// noAdvice is used for a finding that is not corruption, or whose own text includes the fix.
 	noAdvice = ""
 
 	adviceRedundant = "One of two redundant copies is corrupt. Start the volume: Remora rewrites it."

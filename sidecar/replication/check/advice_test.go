@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestNewerFormat: a replica that needs a newer binary gets no advice to restore it.
+// TestNewerFormat checks that a replica that needs a newer binary gets no advice to restore it.
 func TestNewerFormat(t *testing.T) {
 	s := makeSpecimen(t, rand.New(rand.NewPCG(1, 1)), true)
 	for _, dir := range []string{s.h.DiskDir(), s.h.ReplicaDir()} {
@@ -35,7 +35,8 @@ func TestNewerFormat(t *testing.T) {
 	}
 }
 
-// TestAdviceForBlocks: only a volume of files gets the advice to look for an inode.
+// TestAdviceForBlocks checks that only file system volumes, not block volumes, get the advice to
+// search for an inode.
 func TestAdviceForBlocks(t *testing.T) {
 	for _, isBlock := range []bool{false, true} {
 		h, caller := replicationtest.NewMemHistory(t, rand.New(rand.NewPCG(1, 1))), &cachefs.Caller{}

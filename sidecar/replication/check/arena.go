@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// arena compares every block in use with its seal, by the product's own read path. Slots and blocks that nobody uses may hold anything.
+// arena verifies the checksum of every block in use through the store's normal read path. Unused
+// slots and blocks may hold anything.
 func (c *content) arena() error {
 	if !c.replayed {
 		return nil
@@ -29,7 +30,7 @@ func (c *content) arena() error {
 	return nil
 }
 
-// run checks a run of blocks: as a whole, and block by block if that fails.
+// run verifies a run of consecutive blocks with one read, and block by block if that read fails.
 func (c *content) run(id record.BlobID, b *blob, first, n uint32, buf []byte) {
 	c.result.Blocks += int(n)
 	for i := first; c.disk.cfg.OnBlock != nil && i < first+n; i++ {
@@ -66,7 +67,7 @@ func (c *content) read(id record.BlobID, first, n uint32, buf []byte) error {
 	return err
 }
 
-// means says what a bad block is to the application.
+// explain describes how a corrupt block affects the application.
 func (c *content) explain(id record.BlobID, err error) string {
 	file := ""
 	if o := c.owners[id]; o != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// chunk is what the volume says of a blob.
+// chunk is the replicated metadata about a blob: the file position that it backs and the blocks
+// that it should have.
 type chunk struct {
 	ino    meta.Ino
 	index  uint64
@@ -21,7 +22,7 @@ type chunk struct {
 	blocks meta.Bitmap
 }
 
-// blob is what this replica has of a blob.
+// blob is the local state of a blob on this replica.
 type blob struct {
 	slot    uint32
 	last    meta.Change
@@ -73,13 +74,14 @@ func (c *content) chunkOfFile(k meta.Key, ch *meta.Chunk, in *inode, where strin
 		c.find(c.path, "chunk", where, "belongs to an inode (mode %o) that does not store content in blocks", in.mode)
 		return
 	}
-	// Orphans come later in the scan: what is behind the end of a file that is being truncated is decided then.
+	// Blocks beyond the end of the file are valid during a truncation. Orphan markers come later in
+	// the scan, so checkBlobs makes that decision.
 	if last := lastBlock(&ch.Blocks); k.Number*record.ChunkSize+uint64(last)*record.BlockSize >= in.size && !ch.Blocks.IsZero() {
 		c.beyondEOF = append(c.beyondEOF, beyondEOF{k.Ino, where})
 	}
 }
 
-// behind is a chunk with blocks behind the end of its file.
+// beyondEOF identifies a chunk that has blocks beyond the end of its file.
 type beyondEOF struct {
 	ino   meta.Ino
 	where string
@@ -124,7 +126,7 @@ func (c *content) seals(s *store.Seals) {
 	}
 }
 
-// checkBlobs compares what the volume says with what this replica has.
+// checkBlobs compares the replicated chunk metadata with the blobs that this replica stores.
 func (c *content) checkBlobs() {
 	for _, b := range c.beyondEOF {
 		if in := c.inodes[b.ino]; in.orphan == 0 {
@@ -174,7 +176,7 @@ func (c *content) checkBlob(id record.BlobID, b *blob, o *chunk) {
 	}
 }
 
-// isPart tells whether all of a is in b.
+// isSubset reports whether every block in a is also in b.
 func isSubset(a, b *meta.Bitmap) bool {
 	for i := range a {
 		if a[i]&^b[i] != 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// fileSystem runs the check of the file system on the disk of a block volume.
+// fileSystem checks the ext4 or XFS file system inside a block volume.
 func (r *replicaCheck) fileSystem(ctx context.Context) error {
 	const what = "file system"
 	fsType, disk, err := cachefs.ViewDisk(r.store, r.keys)

@@ -13,13 +13,18 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// Config of a check.
+// Config configures a check.
 type Config struct {
-	FS          disk.FS            // nil: the real one
-	Dir         string             // of a replica, a disk directory, a tenant on a node, a node, or remora dev
-	KeyDir      string             // of key files, KeyDir/<tenant>/<volume>.key or KeyDir/<volume>.key; empty: that of the remora dev directory
-	OnBlock     func(offset int64) // is told of every block in use, by its place in the arena; may be nil
-	MaxFindings int                // of a replica or disk directory, beyond which they are only counted; 0 means 1000
+	FS disk.FS // nil means the operating system's file system
+	// Dir is a disk directory, or the directory of a replica, a tenant, a node or remora dev.
+	Dir string
+	// KeyDir holds the key files, as <tenant>/<volume>.key or <volume>.key. If it is empty, the
+	// keys of the remora dev directory are used.
+	KeyDir  string
+	OnBlock func(offset int64) // if set, called with the arena offset of every block in use
+	// MaxFindings limits the findings per replica or disk directory; further findings are only
+	// counted. 0 means 1000.
+	MaxFindings int
 }
 
 func (c Config) withDefaults() Config {
@@ -33,7 +38,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// ErrNotOurs: the directory holds nothing of Remora.
+// ErrNotOurs means that the directory holds no Remora data.
 var ErrNotOurs = errors.New("not a Remora directory: expected a disk directory (disk-N) or the directory " +
 	"of a replica, tenant, node or remora dev")
 
@@ -41,11 +46,12 @@ type checker struct {
 	cfg Config
 	out *Report
 
-	fromMemory atomic.Pointer[string] // why the disk itself cannot be read
+	fromMemory atomic.Pointer[string] // why reads could not bypass the page cache, if so
 }
 
-// Run checks every replica below a directory and changes nothing. What is wrong with them is in the report; an error means that the
-// check could not be made: ErrNotOurs, ctx's, or one of reading.
+// Run checks every replica below a directory without modifying anything. Problems with the replicas
+// are returned in the report. An error means that the check itself failed; it is ErrNotOurs, the
+// context's error, or an I/O error.
 func Run(ctx context.Context, cfg Config) (Report, error) {
 	c := &checker{cfg: cfg.withDefaults(), out: &Report{Replicas: []Replica{}, Findings: []Finding{}, Notes: []Finding{}}}
 	c.cfg.FS = disk.MediumFS(c.cfg.FS, c.cached)
@@ -66,14 +72,15 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	return *c.out, nil
 }
 
-// cached is told of files that cannot be read from the disk itself. Keys may lie anywhere.
+// cached is called for files whose reads cannot bypass the page cache. It ignores files outside the
+// checked directory, such as key files.
 func (c *checker) cached(path, why string) {
 	if strings.HasPrefix(path, c.cfg.Dir) {
 		c.fromMemory.CompareAndSwap(nil, &why)
 	}
 }
 
-// compare looks for replicas of a volume that differ although they are at the same index.
+// compare reports replicas of the same volume whose digests differ at the same log index.
 func (c *checker) compare() {
 	first := map[string]*Replica{}
 	for i := range c.out.Replicas {
@@ -97,10 +104,11 @@ func (c *checker) compare() {
 	}
 }
 
-// quietLogger drops what the product's code logs: it says the same by its errors.
+// quietLogger discards the store's log output, because the returned errors carry the same
+// information.
 func quietLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// disk checks a disk directory and the replicas of it that were asked for.
+// disk checks a disk directory and the selected replicas in it.
 func (c *checker) disk(ctx context.Context, t target) error {
 	d := &diskCheck{checker: c, scope: c.scope(t.dir), dir: t.dir}
 	lock, err := disk.LockShared(c.cfg.FS, filepath.Join(t.dir, "lock"))

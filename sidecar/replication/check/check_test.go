@@ -25,7 +25,8 @@ var (
 	seed  = flag.Uint64("seed", 0, "run only this seed")
 )
 
-// eachSeed runs a test for random seeds, and prints them.
+// eachSeed runs test as a subtest for each of the seeds 1 to n, or only for the seed given by
+// -seed.
 func eachSeed(t *testing.T, n int, test func(t *testing.T, rng *rand.Rand)) {
 	for i := range n {
 		s := uint64(i + 1)
@@ -39,7 +40,7 @@ func eachSeed(t *testing.T, n int, test func(t *testing.T, rng *rand.Rand)) {
 	}
 }
 
-// tree is a fingerprint of every file below a directory.
+// tree returns a fingerprint of every file below a directory.
 func tree(t testing.TB, fs disk.FS, dir string) map[string]string {
 	found := map[string]string{}
 	var walk func(path string)
@@ -98,7 +99,7 @@ func requireClean(t testing.TB, fs disk.FS, dir string) check.Report {
 	return r
 }
 
-// wreck is what a crash leaves of a history's disk, with the volume's key beside it.
+// crashImage returns the disk image that a crash would leave, with the volume's key file added.
 func crashImage(t testing.TB, h *replicationtest.History, cut faultfs.Cut) *faultfs.FS {
 	fs := h.Wreck(cut)
 	if key := h.Key(); key != nil {
@@ -116,7 +117,8 @@ func write(t testing.TB, fs disk.FS, path string, b []byte) {
 	require.NoError(t, f.Close())
 }
 
-// TestCleanHistories: there is nothing to find in what the product wrote, wherever it was when the power went.
+// TestCleanHistories checks that a disk written by Remora has no findings, wherever a crash
+// interrupts it.
 func TestCleanHistories(t *testing.T) {
 	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
 		h := replicationtest.NewMemHistory(t, rng)
@@ -138,7 +140,8 @@ func TestCleanHistories(t *testing.T) {
 	})
 }
 
-// TestServed: a disk that somebody serves is not looked at.
+// TestDirectoryInUseIsSkipped checks that a disk directory that a sidecar is serving is reported
+// and not read.
 func TestDirectoryInUseIsSkipped(t *testing.T) {
 	h := replicationtest.NewMemHistory(t, rand.New(rand.NewPCG(1, 1)))
 	defer h.Stop()

@@ -6,7 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestCompare: two copies of a volume that differ at the same index are a finding; at different ones, or of different volumes, they may.
+// TestCompare checks that different digests are a finding only for replicas of the same volume at
+// the same index.
 func TestCompare(t *testing.T) {
 	c := &checker{out: &Report{}, cfg: Config{}.withDefaults()}
 	c.out.Replicas = []Replica{

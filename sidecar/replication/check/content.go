@@ -11,12 +11,12 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// content is everything that the metadata says, collected in one scan in the order of the keys: inodes first, then names, cookies,
-// chunks, orphans, attributes, counters, and the replica's own keys.
+// content collects a replica's metadata in one scan in key order: inodes, names, readdir cookies,
+// chunks, orphans, extended attributes, counters, and finally the replica's local keys.
 type content struct {
 	*replicaCheck
 	ctx      context.Context
-	path     string // of the metadata
+	path     string // the metadata directory
 	inodes   map[meta.Ino]*inode
 	owners   map[record.BlobID]*chunk
 	blobs    map[record.BlobID]*blob
@@ -24,12 +24,12 @@ type content struct {
 	counters *meta.Counters
 	applied  *store.Checkpoint
 	keys     int
-	partial  bool // content may be absent: it comes from peers
-	absent   int  // chunks with absent blocks
+	partial  bool // the replica is being rebuilt, so blocks may be missing
+	absent   int  // number of chunks with missing blocks
 
-	dir      meta.Ino               // whose names are being scanned
-	names    map[uint64]meta.Dirent // of dir, by cookie
-	nameSums map[uint64]string      // of dir, by cookie
+	dir      meta.Ino               // the directory whose names are being scanned
+	names    map[uint64]meta.Dirent // entries of dir, by cookie
+	nameSums map[uint64]string      // file names in dir, by cookie
 
 	beyondEOF []beyondEOF
 
@@ -49,7 +49,7 @@ func (r *replicaCheck) content(ctx context.Context) error {
 	}
 	if err != nil {
 		r.find(c.path, "metadata", "", "scan failed after %s: %v", count(c.keys, "key"), err)
-		return nil // what was not seen is not missing
+		return nil // keys that were not scanned must not be reported as missing
 	}
 	c.endNames()
 	r.result.Inodes, r.result.Blobs = len(c.inodes), len(c.blobs)
@@ -65,7 +65,7 @@ func (r *replicaCheck) content(ctx context.Context) error {
 	return c.arena()
 }
 
-// key takes the next key.
+// key processes the next key of the scan.
 func (c *content) key(key, value []byte) error {
 	if c.keys++; c.keys%4096 == 0 && c.ctx.Err() != nil {
 		return c.ctx.Err()
@@ -83,7 +83,8 @@ func (c *content) key(key, value []byte) error {
 	return nil
 }
 
-// replicated takes a key of the volume. An error says why it does not decode.
+// replicated processes a key that is the same on all replicas. It returns an error if the entry is
+// invalid.
 func (c *content) replicated(k meta.Key, value []byte) error {
 	switch k.Kind {
 	case meta.KeyInode:
@@ -112,7 +113,7 @@ func (c *content) replicated(k meta.Key, value []byte) error {
 	return nil
 }
 
-// local takes a key of the replica.
+// local processes a key that is specific to this replica.
 func (c *content) local(key, value []byte) error {
 	l, err := store.DecodeLocal(key, value)
 	switch {
@@ -132,7 +133,8 @@ func (c *content) local(key, value []byte) error {
 	return nil
 }
 
-// checkApplied compares the position that is in the metadata with where the log has led.
+// checkApplied compares the applied index in the metadata with the position that replaying the log
+// reached.
 func (c *content) checkApplied() {
 	switch at := c.store.Position(); {
 	case c.applied == nil:
@@ -145,7 +147,7 @@ func (c *content) checkApplied() {
 	}
 }
 
-// checkCounters compares the volume's counters with what is there.
+// checkCounters compares the volume's counters with the scanned metadata.
 func (c *content) checkCounters() {
 	n := c.counters
 	if n == nil {

@@ -19,13 +19,13 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// keys are the metadata of a specimen, to be changed.
+// keys gives a test direct access to a specimen's metadata in order to corrupt it.
 type keys struct {
 	t  testing.TB
 	db *pebble.DB
 }
 
-// all returns the first key of a kind that pick likes.
+// find returns the first key of the given kind that pick accepts, and its value.
 func (k keys) find(kind meta.KeyKind, pick func(k meta.Key, value []byte) bool) (key, value []byte) {
 	it, err := k.db.NewIter(nil)
 	require.NoError(k.t, err)
@@ -206,7 +206,8 @@ var semantic = []struct {
 	}, "malformed metadata"},
 }
 
-// TestSemanticDamage changes the metadata in ways that no checksum knows.
+// TestSemanticCorruption makes the metadata inconsistent in ways that checksums cannot detect, and
+// expects a finding for each.
 func TestSemanticCorruption(t *testing.T) {
 	whole := makeSpecimen(t, rand.New(rand.NewPCG(11, 7)), true)
 	for _, test := range semantic {
@@ -233,14 +234,14 @@ func requireFinding(t testing.TB, on disk.FS, dir, want string) {
 	require.NotContains(t, all, "panic")
 }
 
-// copyTree copies a directory, from one disk in memory to another or the same.
+// copyTree copies a directory within or between in-memory file systems.
 func copyTree(t testing.TB, from vfs.FS, src string, to vfs.FS, dst string) {
 	ok, err := vfs.Clone(from, to, src, dst)
 	require.NoError(t, err)
 	require.True(t, ok)
 }
 
-// TestFileDamage takes whole files away, cuts them, and exchanges them.
+// TestFileCorruption deletes, truncates and swaps whole files, and expects a finding for each case.
 func TestFileCorruption(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 9))
 	whole, other := makeSpecimen(t, rng, true), makeSpecimen(t, rng, true)
@@ -331,5 +332,5 @@ func TestFileCorruption(t *testing.T) {
 	}
 }
 
-// someACL is for mode 0111.
+// someACL is an ACL that corresponds to mode 0111.
 var someACL = meta.ACL{{Tag: meta.ACLUserObj, Perm: 1}, {Tag: meta.ACLGroupObj, Perm: 1}, {Tag: meta.ACLMask, Perm: 1}, {Tag: meta.ACLOther, Perm: 1}}

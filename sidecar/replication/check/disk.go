@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
-// diskCheck is the check of one disk directory.
+// diskCheck holds the state for checking one disk directory.
 type diskCheck struct {
 	*checker
 	*scope
@@ -22,7 +22,7 @@ type diskCheck struct {
 
 	logs   recovery.Histories
 	sum    journal.Summary
-	broken bool // the journal cannot be applied
+	broken bool // the journal is corrupt and cannot be replayed
 }
 
 func (d *diskCheck) run(ctx context.Context, only []diskdir.ID) error {
@@ -51,7 +51,7 @@ func (d *diskCheck) run(ctx context.Context, only []diskdir.ID) error {
 	return nil
 }
 
-// list returns the replicas that have a directory here.
+// list returns the IDs of the replicas in the disk directory.
 func (d *diskCheck) list() ([]diskdir.ID, error) {
 	names, err := d.cfg.FS.List(filepath.Join(d.dir, "replicas"))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -70,7 +70,8 @@ func (d *diskCheck) list() ([]diskdir.ID, error) {
 	return ids, nil
 }
 
-// superblock checks the disk directory's own; false if nothing below it can be understood.
+// superblock checks the disk directory's superblock. It returns false if the rest of the directory
+// cannot be checked.
 func (d *diskCheck) superblock(used bool) (bool, error) {
 	path := filepath.Join(d.dir, "superblock")
 	used = used || isDir(d.cfg.FS, filepath.Join(d.dir, "journal"))
@@ -107,7 +108,8 @@ func (d *diskCheck) superblock(used bool) (bool, error) {
 	return true, nil
 }
 
-// copies looks for a copy that does not count beside one that does. Of a superblock that is being made there may be one alone.
+// superblockCopies checks that both copies of a superblock are valid and consistent. A superblock
+// that is still being created may have only one copy.
 func (d *diskCheck) superblockCopies(path string, s *diskdir.Super, creating bool) {
 	for i := range s.Copies {
 		c, other := &s.Copies[i], &s.Copies[1-i]
@@ -132,7 +134,7 @@ func (d *diskCheck) superblockCopies(path string, s *diskdir.Super, creating boo
 	}
 }
 
-// journal reads every frame. Records are decoded on the way.
+// journal scans all frames of the journal and checks their record headers.
 func (d *diskCheck) journal(ctx context.Context, replicas []diskdir.ID) error {
 	d.logs = recovery.Histories{}
 	id, err := d.info.Identity()
@@ -141,7 +143,7 @@ func (d *diskCheck) journal(ctx context.Context, replicas []diskdir.ID) error {
 	}
 	dir := filepath.Join(d.dir, "journal")
 	if !isDir(d.cfg.FS, dir) {
-		return nil // whether that matters, each replica's superblock says
+		return nil // each replica's superblock determines whether a journal is required
 	}
 	frames := &frameCheck{scope: d.scope, dir: dir, segmentBytes: d.info.SegmentBytes}
 	d.sum, err = journal.Scan(journal.Options{FS: d.cfg.FS, Dir: dir, DiskID: id, SegmentBytes: d.info.SegmentBytes,
@@ -188,7 +190,7 @@ func (d *diskCheck) journalFinding(dir string, err error) {
 	}
 }
 
-// strangers looks for replicas that the journal knows and that have no directory.
+// missingReplicas reports replicas that have frames in the journal but no directory.
 func (d *diskCheck) missingReplicas(dir string, replicas []diskdir.ID) {
 	var lost []diskdir.ID
 	for key := range d.logs {

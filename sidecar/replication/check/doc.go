@@ -1,20 +1,29 @@
-// Package check looks at replicas that nobody serves and says what is wrong with them, and prints what they hold. It uses the product's
-// own decoders and its own recovery, and promises not to change a byte: recovery runs on an overlay whose writes stay in memory.
+// Package check implements `remora check` and `remora dump`, which verify and print replicas that
+// are not being served. It uses the same decoders and recovery code as the sidecar, but never
+// modifies the disk: recovery runs on an in-memory copy-on-write file system (type overlay).
 //
-// # The path of a check
+// A finding is a problem that the check detected. A note is informational. A chunk is a 1 MiB range
+// of a file, and a blob is the content of a chunk, stored in one slot of the arena. A seal is a
+// block's nonce, authentication tag and checksum.
 //
-//  1. find: the directory that was named leads to disk directories, and in each to its replicas.
-//  2. The disk directory's lock is taken, shared: a sidecar cannot start meanwhile. One that is served is a finding and not read.
-//  3. Superblocks: both copies of the disk's and of each replica's.
-//  4. Journal: every frame (journal.Scan), every record in it, by which replica it is.
-//  5. For each replica: the store is opened on the overlay, every block of its metadata files is read, and the log above the checkpoint
-//     is applied, as recovery does. The last checkpoint alone is not the state: the arena may be ahead of the metadata.
-//     After a crash the arena may also be ahead of the journal's commit index: see replayPending.
-//  6. Metadata: every key decodes, and the file system is what its counts and references say (names, files).
-//  7. Blobs and arena: each blob's slot, residency and seals, and every block in use against its seal.
+// # Steps of a check
 //
-// Where the journal is damaged, step 5 cannot apply it: the metadata is checked as of the last flush, which is consistent in itself,
-// and the arena's blocks are not compared.
+//  1. Find the disk directories below the given directory, and the replicas in each.
+//  2. Take a shared lock on the disk directory, so that no sidecar can start. A directory that is
+//     being served is reported as a finding and not read.
+//  3. Check both copies of the superblock of the disk directory and of each replica.
+//  4. Scan every frame of the journal (journal.Scan) and group the records by replica.
+//  5. For each replica, open the store on the overlay, read every block of its metadata files, and
+//     apply the log after the checkpoint, as recovery does. The checkpoint alone is not a
+//     consistent state, because the arena may be ahead of the metadata. After a crash, the arena
+//     may also be ahead of the journal's commit index; see replayPending.
+//  6. Check that every metadata key decodes and that the file system's counts and references are
+//     consistent.
+//  7. Check each blob's slot, residency and seals, and verify every block in use against its seal.
 //
-// Memory: about 150 bytes for an inode and 150 for a chunk, and the part of the journal that is above the checkpoint.
+// If the journal is corrupt, step 5 cannot apply the log. The metadata is then checked as of its
+// last flush, which is self-consistent, and the arena's blocks are not verified.
+//
+// A check needs about 150 bytes of memory per inode and per chunk, plus the part of the journal
+// after the checkpoint.
 package check

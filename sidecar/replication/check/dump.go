@@ -16,18 +16,19 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
-// DumpConfig says what to print. Without a part, superblocks, journal and records are printed.
+// DumpConfig selects what Dump prints. If no part is selected, Dump prints the superblocks, the
+// journal and the records.
 type DumpConfig struct {
-	FS      disk.FS    // nil: the real one
-	Dir     string     // as Config's
-	KeyDir  string     // as Config's
-	Replica diskdir.ID // 0: all
-	Names   bool       // print the names that users gave to files
+	FS      disk.FS    // nil means the operating system's file system
+	Dir     string     // see Config.Dir
+	KeyDir  string     // see Config.KeyDir
+	Replica diskdir.ID // the only replica to print; 0 means all
+	Names   bool       // also print file names, which are hidden by default
 
 	Superblock, Journal, Records, Meta bool
 }
 
-// dumper prints the disk directories below a directory.
+// dumper prints one disk directory.
 type dumper struct {
 	cfg DumpConfig
 	out *bufio.Writer
@@ -35,14 +36,15 @@ type dumper struct {
 	indexes map[bound]uint64
 }
 
-// bound names a record of a replica that has an index.
+// bound identifies a replica's record that has been assigned a log index.
 type bound struct {
 	replica    diskdir.ID
 	epoch, seq uint64
 }
 
-// Dump prints what is in the disk directories below a directory as text, a line for each thing, and changes nothing. What cannot be
-// read is said in the text, where it is; then the error at the end says that something is missing.
+// Dump prints the contents of the disk directories below a directory, one item per line, without
+// modifying anything. If a part cannot be read, Dump reports that at the corresponding place in the
+// output, continues, and returns an error at the end.
 func Dump(ctx context.Context, cfg DumpConfig, w io.Writer) error {
 	c := &checker{cfg: Config{FS: cfg.FS, Dir: cfg.Dir, KeyDir: cfg.KeyDir}.withDefaults(), out: &Report{}}
 	if !cfg.Superblock && !cfg.Journal && !cfg.Records && !cfg.Meta {
@@ -66,7 +68,7 @@ func Dump(ctx context.Context, cfg DumpConfig, w io.Writer) error {
 
 func (d *dumper) print(format string, args ...any) { fmt.Fprintf(d.out, format+"\n", args...) }
 
-// stop prints why a part ends early, and returns it.
+// stop prints the error that ends a part of the dump, and returns that error.
 func (d *dumper) stop(what string, err error) error {
 	if err == nil {
 		return nil
@@ -178,7 +180,7 @@ func (d *dumper) frames(ctx context.Context, only []diskdir.ID) error {
 	return nil
 }
 
-// frame is a line for a frame, and notes which indexes it gives.
+// frame formats a journal frame as one line and records the log indexes that the frame assigns.
 func (d *dumper) frame(f journal.Frame) string {
 	line := fmt.Sprintf("frame %d %s group=%v replica=%v synced=%d", f.LSN, f.Kind, diskdir.ID(f.Group), diskdir.ID(f.Replica), f.SyncedEnd)
 	var err error
@@ -216,7 +218,8 @@ func (d *dumper) frame(f journal.Frame) string {
 	return line
 }
 
-// replica prints the records and the metadata of a replica. What needs a key that is not there is printed as far as it goes without.
+// replica prints the records and the metadata of a replica. If the volume key is missing, it prints
+// what can be decoded without the key.
 func (d *dumper) replica(ctx context.Context, id diskdir.ID) error {
 	if !d.cfg.Records && !d.cfg.Meta {
 		return nil
@@ -234,7 +237,7 @@ func (d *dumper) replica(ctx context.Context, id diskdir.ID) error {
 	var keyErr error
 	if r.keys, keyErr = d.keys(r.state.Volume, path); keyErr != nil {
 		d.print("# no key: %s", oneLine(keyErr.Error()))
-	} else if err := r.open(ctx); err != nil { // the salts of old incarnations are in the metadata
+	} else if err := r.open(ctx); err != nil { // the metadata holds the salts of earlier incarnations
 		return d.stop(path, err)
 	}
 	if d.cfg.Records && d.logs != nil {

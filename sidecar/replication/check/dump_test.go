@@ -57,7 +57,8 @@ func TestDump(t *testing.T) {
 	})
 }
 
-// TestDumpOfDamage: everything before the damage is printed, and a line says where it is.
+// TestDumpOfCorruptJournal checks that Dump prints all frames before the corruption and one line
+// that locates it.
 func TestDumpOfCorruptJournal(t *testing.T) {
 	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
 		s := makeSpecimen(t, rng, true)
@@ -79,7 +80,8 @@ func TestDumpOfCorruptJournal(t *testing.T) {
 	})
 }
 
-// TestDumpNeverPanics: whatever the bytes are, there is text and perhaps an error.
+// TestDumpNeverPanics flips random bits and checks that Dump always produces output and never
+// panics.
 func TestDumpNeverPanics(t *testing.T) {
 	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
 		s := makeSpecimen(t, rng, true)

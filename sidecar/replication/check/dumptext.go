@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// record prints the records of a replica, a line each.
+// record returns a function that prints one record of the replica per line.
 func (d *dumper) record(replica diskdir.ID) func(journal.LSN, *record.Record, error) {
 	return func(at journal.LSN, r *record.Record, err error) {
 		if err != nil {
@@ -56,7 +56,7 @@ func (d *dumper) record(replica diskdir.ID) func(journal.LSN, *record.Record, er
 	}
 }
 
-// key describes a key, with the name in it if that was asked for.
+// key formats a metadata key. It includes the file name only if DumpConfig.Names is set.
 func (d *dumper) key(key []byte) string {
 	s := strings.ReplaceAll(meta.Describe(key), ", ", ",")
 	if k, err := meta.ParseKey(key); err == nil && k.Name != "" && d.cfg.Names {
@@ -76,7 +76,7 @@ func (d *dumper) meta(r *replicaCheck) error {
 	}))
 }
 
-// entry is the line of a key with its value.
+// entry formats a metadata key and its value as one line.
 func (d *dumper) entry(key, value []byte) string {
 	if key[0] >= meta.LocalPrefix {
 		return localEntry(key, value)
@@ -151,7 +151,7 @@ func localEntry(key, value []byte) string {
 	return fmt.Sprintf("local answers bytes=%d", len(value))
 }
 
-// ranges prints the set bits of a bitmap: 0-3,7.
+// ranges formats the set bits of a bitmap, for example as "0-3,7".
 func ranges(m *meta.Bitmap) string {
 	var parts []string
 	for i := uint32(0); i < record.ChunkBlocks; i++ {

@@ -10,13 +10,13 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// target is a disk directory and which of its replicas to look at.
+// target is a disk directory and the replicas to check in it.
 type target struct {
 	dir      string
-	replicas []diskdir.ID // nil: all
+	replicas []diskdir.ID // nil means all
 }
 
-// find returns the disk directories that dir is, or holds.
+// find returns the disk directories that dir is, contains or belongs to.
 func find(on disk.FS, dir string) ([]target, error) {
 	if _, err := on.Stat(dir); err != nil {
 		return nil, fmt.Errorf("%s: %w", dir, err)
@@ -33,14 +33,14 @@ func find(on disk.FS, dir string) ([]target, error) {
 	if nodes := filepath.Join(dir, "nodes"); isDir(on, nodes) { // remora dev: nodes/<node>/<namespace>/disk-N
 		return below(on, nodes, 2)
 	}
-	found, err := below(on, dir, 1) // a tenant's directory, or a node's
+	found, err := below(on, dir, 1) // dir may be the directory of a tenant or a node
 	if err == nil && len(found) == 0 {
 		err = fmt.Errorf("%s: %w", dir, ErrNotOurs)
 	}
 	return found, err
 }
 
-// below collects the disk directories in dir and, depth levels further, in its directories.
+// below returns the disk directories in dir and in up to depth levels of subdirectories.
 func below(on disk.FS, dir string, depth int) ([]target, error) {
 	names, err := on.List(dir)
 	if err != nil {
@@ -65,7 +65,8 @@ func below(on disk.FS, dir string, depth int) ([]target, error) {
 	return found, nil
 }
 
-// isReplica goes by place and name, and then by what is in it: its superblock may be what is wrong.
+// isReplica recognizes a replica directory by its path and the files in it. It does not read the
+// superblock, which may be corrupt.
 func isReplica(on disk.FS, dir string) (diskdir.ID, bool) {
 	id, err := diskdir.ParseID(filepath.Base(dir))
 	if err != nil || filepath.Base(filepath.Dir(dir)) != "replicas" {

@@ -16,7 +16,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestEveryDirectory: the directory of a replica, and each above it, on a real disk; keys are found where remora dev has them.
+// TestEveryDirectory runs the check on a real disk, starting from the replica's directory and from
+// each directory above it. The key must be found in its remora dev location.
 func TestEveryDirectory(t *testing.T) {
 	dev := t.TempDir()
 	root := filepath.Join(dev, "nodes", "node-0", "tenant")
@@ -49,7 +50,7 @@ func TestEveryDirectory(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-// TestYoungDirectories: what was made and never used is no finding.
+// TestUnusedDirectories checks that directories that were created but never used have no findings.
 func TestUnusedDirectories(t *testing.T) {
 	fs := vfs.NewMem()
 	require.NoError(t, fs.MkdirAll("dev/nodes", 0o700))
@@ -63,7 +64,8 @@ func TestUnusedDirectories(t *testing.T) {
 	requireFinding(t, fs, "dev", "no replica in this directory can be opened")
 }
 
-// TestManyFindings: what is beyond the limit is counted; a check ends when it is told to.
+// TestManyFindings checks that findings beyond MaxFindings are only counted, and that a canceled
+// context stops the check.
 func TestManyFindings(t *testing.T) {
 	s := makeSpecimen(t, rand.New(rand.NewPCG(5, 9)), true)
 	path := filepath.Join(s.h.ReplicaDir(), "arena")

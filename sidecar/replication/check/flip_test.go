@@ -26,28 +26,28 @@ import (
 
 var flips = flag.Int("flips", 12, "number of bits to flip per disk and kind of file")
 
-// must says what a check has to say of a flipped bit.
+// expectation states whether the check must report a flipped bit.
 type expectation int
 
 const (
-	mayFind expectation = iota // rot in the last batch, or of what nobody reads
+	mayFind expectation = iota // the bit is in the last batch or in data that may never be read
 	mustFind
 	mustNotFind
 )
 
-// specimen is a disk that is as it should be, and what its bytes are.
+// specimen is an intact disk image with a map of which bytes are in use.
 type specimen struct {
 	fs      *faultfs.FS
 	h       *replicationtest.History
-	clean   bool                // closed, not crashed
-	files   map[string][]string // by kind
-	frames  []journal.Frame     // without bodies
+	clean   bool                // the replica was closed cleanly instead of crashed
+	files   map[string][]string // file paths by kind
+	frames  []journal.Frame     // journal frames, without their bodies
 	sum     journal.Summary
 	segment int64
-	inUse   map[int64]bool // pages of the arena
+	inUse   map[int64]bool // offsets of the arena blocks in use
 }
 
-// makeSpecimen runs a history and closes it, or cuts its power.
+// makeSpecimen runs a random history and then either closes the replica or simulates a power cut.
 func makeSpecimen(t testing.TB, rng *rand.Rand, clean bool) *specimen {
 	h := replicationtest.NewMemHistory(t, rng)
 	for range 3 {
@@ -72,7 +72,7 @@ func makeSpecimen(t testing.TB, rng *rand.Rand, clean bool) *specimen {
 	return s
 }
 
-// copy is the same specimen on a disk of its own, to be changed.
+// copy returns a specimen with its own copy of the disk, which a test can modify.
 func (s *specimen) copy() *specimen {
 	c := *s
 	c.fs = s.fs.Image(rand.New(rand.NewPCG(1, 1)), faultfs.Killed, nil)
@@ -123,7 +123,7 @@ func (s *specimen) survey(t testing.TB) {
 	require.Empty(t, r.Findings)
 }
 
-// expect says what must be found when a byte is another.
+// expect returns whether the check must report a change to the given byte.
 func (s *specimen) expect(t testing.TB, kind, path string, off int64) expectation {
 	switch kind {
 	case "superblock":
@@ -143,7 +143,7 @@ func (s *specimen) expect(t testing.TB, kind, path string, off int64) expectatio
 		switch {
 		case !s.inUse[off/record.BlockSize*record.BlockSize]:
 			return mustNotFind
-		case s.clean: // else the log may write the block again
+		case s.clean: // after a crash, log replay may overwrite the block
 			return mustFind
 		}
 	}
@@ -172,9 +172,9 @@ func (s *specimen) expectJournal(path string, off int64) expectation {
 		}
 	}
 	if at < s.sum.End {
-		return mustNotFind // between frames
+		return mustNotFind // padding between frames
 	}
-	return mayFind // behind the end: most often zeros, but for what an earlier life left there
+	return mayFind // after the end of the log: zeros or stale frames
 }
 
 func segmentOf(path string) (seq int64, ok bool) {
@@ -197,8 +197,9 @@ func flip(t testing.TB, fs disk.FS, path string, off int64, bit byte) {
 	require.NoError(t, f.Close())
 }
 
-// TestFlips: a bit that flips in what counts is found; one that flips in what does not is not reported, but for places where nobody
-// can know.
+// TestFlips flips random bits and checks that flips in live data are reported and flips in unused
+// bytes are not. Either result is allowed where corruption cannot be distinguished from a torn
+// write.
 func TestFlips(t *testing.T) {
 	longtest.Skip(t)
 	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
@@ -243,7 +244,7 @@ func TestFlips(t *testing.T) {
 	})
 }
 
-// offset picks a byte, most often one that means something.
+// offset picks a random byte of a file, preferring bytes that are in use.
 func (s *specimen) offset(t testing.TB, rng *rand.Rand, kind, path string) int64 {
 	st, err := s.fs.Stat(path)
 	require.NoError(t, err)
@@ -254,7 +255,7 @@ func (s *specimen) offset(t testing.TB, rng *rand.Rand, kind, path string) int64
 	case kind == "arena" && len(s.inUse) > 0 && rng.IntN(4) > 0:
 		pages := slices.Sorted(maps.Keys(s.inUse))
 		at := pages[rng.IntN(len(pages))] + int64(rng.IntN(record.BlockSize))
-		return min(at, int64(size)-1) // a page that the log will write may be behind the end still
+		return min(at, int64(size)-1) // a block that log replay writes may lie beyond the end of the file
 	case kind == "journal" && rng.IntN(5) > 0:
 		if seq, ok := segmentOf(path); ok {
 			var here []journal.Frame

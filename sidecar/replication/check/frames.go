@@ -9,21 +9,21 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// frameCheck looks into the frames of a journal, each by itself.
+// frameCheck checks individual frames of a journal.
 type frameCheck struct {
 	*scope
 	dir          string
 	segmentBytes int64
 }
 
-// place is where a frame is.
+// place returns the segment file and a description of the frame's position in that file.
 func (c *frameCheck) place(at journal.LSN) (file, where string) {
 	seq := uint64(at) / uint64(c.segmentBytes)
 	return filepath.Join(c.dir, fmt.Sprintf("%016x.seg", seq)), fmt.Sprintf("offset %d (LSN %d)", uint64(at)%uint64(c.segmentBytes), uint64(at))
 }
 
-// visit notes what is wrong with a frame, as far as that can be told without the volume's key. A body that does not decode is found by
-// recovery.Histories, which ends the scan.
+// visit reports the problems of a frame that can be detected without the volume key. A body that
+// cannot be decoded is reported by recovery.Histories, which ends the scan.
 func (c *frameCheck) visit(f journal.Frame) {
 	p, ok, err := journal.PayloadOf(f)
 	if !ok || err != nil {
@@ -40,7 +40,7 @@ func (c *frameCheck) visit(f journal.Frame) {
 	}
 }
 
-// record notes what is wrong with a record.
+// record reports the problems of a decoded record.
 func (c *frameCheck) record(at journal.LSN, r *record.Record, err error) {
 	file, where := c.place(at)
 	if err != nil {
@@ -59,7 +59,7 @@ func (c *frameCheck) record(at journal.LSN, r *record.Record, err error) {
 
 func (c *frameCheck) blocks(file, where string, n record.Name, o *record.BlockOp) {
 	if o.Data == nil {
-		return // it is in the arena, and compared there while a blob has it
+		return // placed content is in the arena and is verified there while a blob uses it
 	}
 	for i := range o.Seals {
 		if record.Checksum(o.Data[i*record.BlockSize:(i+1)*record.BlockSize]) != o.Seals[i].CRC {

@@ -8,7 +8,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// frozen reads the snapshots that wait for the bucket.
+// frozen verifies the frozen states, which are snapshots that have not yet been uploaded to the
+// bucket.
 func (r *replicaCheck) frozen(ctx context.Context) error {
 	const lost = "%v: this snapshot is lost; the volume is not affected"
 	unreadable := r.store.UnreadableFrozen()

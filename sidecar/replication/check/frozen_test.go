@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestFrozenStates: a snapshot that waits is a note, and damage to it a finding that names it.
+// TestFrozenStates checks that a snapshot waiting for upload yields a note, and that corrupting the
+// snapshot yields a finding that names it.
 func TestFrozenStates(t *testing.T) {
 	h := replicationtest.NewMemHistory(t, rand.New(rand.NewPCG(1, 1)))
 	defer h.Stop()

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal/sealfs"
 )
 
-// keys returns what opens a volume's replica: nil if it is not sealed. An error says what is missing.
+// keys returns the keys that decrypt a volume's replica, or nil if the replica is not encrypted. It
+// returns an error if a required key file is missing or invalid.
 func (d *diskCheck) keys(volume, replicaPath string) (*seal.Keys, error) {
 	var looked []string
 	for _, path := range d.keyFiles(volume) {
@@ -38,13 +39,15 @@ func (d *diskCheck) keys(volume, replicaPath string) (*seal.Keys, error) {
 	return nil, err
 }
 
-// keyFiles is where the key of a volume may be: below Config.KeyDir, or where remora dev has it.
+// keyFiles returns the possible paths of a volume's key file: below Config.KeyDir, or else in the
+// remora dev directory.
 func (d *diskCheck) keyFiles(volume string) []string {
 	file := volume + ".key"
 	if dir := d.cfg.KeyDir; dir != "" {
 		return []string{filepath.Join(dir, d.info.Tenant, file), filepath.Join(dir, file)}
 	}
-	// DIR/nodes/<node>/<tenant>/disk-N and DIR/keys/<tenant>
+	// The disk directory is DIR/nodes/<node>/<tenant>/disk-N, and its keys are in
+	// DIR/keys/<tenant>.
 	return []string{filepath.Join(d.dir, "..", "..", "..", "..", "keys", d.info.Tenant, file)}
 }
 
@@ -57,7 +60,7 @@ func (d *diskCheck) readFile(path string) ([]byte, error) {
 	return b, errors.Join(err, f.Close())
 }
 
-// sealed tells whether the metadata is sealed, by its manifests.
+// encrypted reports whether the metadata is encrypted, based on its MANIFEST files.
 func (d *diskCheck) encrypted(meta string) (bool, error) {
 	names, err := d.cfg.FS.List(meta)
 	if err != nil {
@@ -74,8 +77,8 @@ func (d *diskCheck) encrypted(meta string) (bool, error) {
 	return false, nil
 }
 
-// keyIsWrong reports whether the metadata has several encrypted files, and the key opens the start of
-// none. Corruption rarely hits the first bytes of every file.
+// keyIsWrong reports whether the metadata has multiple encrypted files and the key decrypts the
+// start of none of them. Corruption rarely hits the first bytes of every file.
 func (r *replicaCheck) keyIsWrong() bool {
 	if r.keys == nil {
 		return false
@@ -94,7 +97,7 @@ func (r *replicaCheck) keyIsWrong() bool {
 		f, err := sealfs.New(on, r.keys, nil).Open(path)
 		if err == nil {
 			_, err = f.Read(make([]byte, 1))
-			_ = f.Close() // it was only read
+			_ = f.Close() // the file was only read
 		}
 		if err == nil {
 			return false

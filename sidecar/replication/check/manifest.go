@@ -15,8 +15,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal/sealfs"
 )
 
-// manifest reads the list of the metadata's files strictly. Pebble takes its first bad record for the torn end of the file, and goes on
-// from an older list: right after a power cut, and not if a good record follows, because each is synced before the next is written.
+// manifest checks Pebble's MANIFEST more strictly than Pebble does. Pebble treats the first invalid
+// record as a torn tail and uses the older list of files. That is correct after a power cut, but
+// not if a valid record follows, because each record is synced before the next is written.
 func (r *replicaCheck) manifest() error {
 	meta := filepath.Join(r.path, "meta")
 	names, err := r.disk.cfg.FS.List(meta)
@@ -25,7 +26,7 @@ func (r *replicaCheck) manifest() error {
 	}
 	marker, name, err := atomicfs.LocateMarkerInListing(r.disk.cfg.FS, meta, "manifest", names)
 	if err != nil {
-		return nil //nolint:nilerr // opening the store says so
+		return nil //nolint:nilerr // opening the store reports this error
 	}
 	if err := marker.Close(); err != nil || name == "" {
 		return err
@@ -45,7 +46,8 @@ func (r *replicaCheck) manifest() error {
 	return nil
 }
 
-// manifestEnd returns where the last good record ends, the size of the file, and whether a good record is behind the end.
+// manifestEnd returns the end of the valid records, the file size, and whether another valid record
+// follows the first invalid one.
 func (r *replicaCheck) manifestEnd(path string) (end, size int64, changed bool, err error) {
 	st, err := r.disk.cfg.FS.Stat(path)
 	if err != nil {
@@ -67,7 +69,7 @@ func (r *replicaCheck) manifestEnd(path string) (end, size int64, changed bool, 
 	return end, st.Size(), hasLaterRecord(b[end:]), nil
 }
 
-// goodRecords returns where the last good record ends, or a little behind it.
+// goodRecords returns an offset at or slightly after the end of the last valid record.
 func goodRecords(b []byte) int64 {
 	rr, end := pebblerecord.NewReader(bytes.NewReader(b), 0), int64(0)
 	for {
@@ -85,14 +87,15 @@ func goodRecords(b []byte) int64 {
 	}
 }
 
-// Pebble's record format (the LevelDB log format): checksum u32, length u16, type u8 of a chunk.
+// These constants describe a chunk header in Pebble's record format (the LevelDB log format):
+// checksum u32, length u16, type u8.
 const (
 	chunkHeader = 7
 	chunkFull   = 1
 	chunkFirst  = 2
 )
 
-// recordBehind tells whether a record starts anywhere behind the first byte of b.
+// hasLaterRecord reports whether a valid record starts anywhere after the first byte of b.
 func hasLaterRecord(b []byte) bool {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	for at := 1; at+chunkHeader < len(b); at++ {

@@ -11,24 +11,24 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// inode is what is known of an inode: what it says, and what was found.
+// inode holds the stored fields of an inode and what the scan found for that inode.
 type inode struct {
 	mode, nlink uint32
-	inlined     bool   // says so
-	acls        uint32 // flags of ACLs that it says it has and that were not found yet
+	inlined     bool   // the inode has FlagInline
+	acls        uint32 // ACL flags of the inode for which no ACL has been found yet
 	hasInline   bool
 	size        uint64
 	blocks      uint64
 	parent      meta.Ino
 
-	names      uint32 // that lead here
+	names      uint32 // number of directory entries that refer to the inode
 	in         meta.Ino
 	subdirs    uint32
 	entries    uint32
 	inlineSize int
-	found      uint64 // blocks of its chunks
+	found      uint64 // number of blocks in the inode's chunks
 	orphan     meta.OrphanKind
-	plain      bool // says that it has no extended attribute
+	plain      bool // the inode is flagged as having no extended attributes
 }
 
 const aclFlags = meta.FlagAccessACL | meta.FlagDefaultACL
@@ -62,7 +62,8 @@ func (c *content) inline(ino meta.Ino, value []byte) error {
 	return nil
 }
 
-// dirent takes a name. What its cookie says is compared when the directory is complete.
+// dirent processes a directory entry. endNames compares the entry with the readdir index once the
+// whole directory is scanned.
 func (c *content) dirent(k meta.Key, value []byte) error {
 	d, err := meta.DecodeDirent(value)
 	if err != nil {
@@ -101,7 +102,7 @@ func (c *content) dirent(k meta.Key, value []byte) error {
 	return nil
 }
 
-// endNames compares the names of a directory with what readdir would list.
+// endNames compares the names in the current directory with its readdir index.
 func (c *content) endNames() {
 	if c.dir == 0 {
 		return
@@ -109,7 +110,7 @@ func (c *content) endNames() {
 	err := c.store.Scan(meta.CookieKey(c.dir, 0), meta.CookieKey(c.dir+1, 0), func(key, value []byte) error {
 		e, err := meta.DecodeCookieEntry(key, value)
 		if err != nil {
-			return nil //nolint:nilerr // the scan of all keys says so
+			return nil //nolint:nilerr // the scan of all keys reports this error
 		}
 		where := fmt.Sprintf("entry of %s with cookie %d", inoName(c.dir), e.Cookie)
 		d, ok := c.names[e.Cookie]
@@ -134,7 +135,8 @@ func (c *content) endNames() {
 	c.dir = 0
 }
 
-// cookie takes an entry of readdir. Those of directories that have names were compared.
+// cookie processes an entry of the readdir index. endNames has already compared the entries of
+// directories that contain names.
 func (c *content) cookie(k meta.Key, value []byte) error {
 	_, err := meta.DecodeCookieEntry(meta.CookieKey(k.Ino, k.Number), value)
 	if err != nil {
@@ -179,7 +181,7 @@ func (c *content) xattr(k meta.Key, value []byte) error {
 	return nil
 }
 
-// acl takes an ACL of the inode.
+// acl checks an ACL against the inode's flags and mode.
 func (i *inode) acl(flag uint32, value []byte) error {
 	if i.acls&flag == 0 {
 		return errors.New("ACL exists, but the inode's ACL flag is not set")
@@ -195,7 +197,7 @@ func (i *inode) acl(flag uint32, value []byte) error {
 	return nil
 }
 
-// checkInodes compares what inodes say with what was found.
+// checkInodes compares the stored fields of each inode with what the scan found.
 func (c *content) checkInodes() {
 	if c.inodes[meta.Root] == nil {
 		c.find(c.path, "inode", inoName(meta.Root), "the root directory is missing")

@@ -12,22 +12,23 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// overlay is a file system whose writes stay in memory: base is only ever opened for reading, listed and looked at. So the product's
-// own code can recover a replica without changing it. Names must be written in one way (no links, no "..").
+// overlay is a copy-on-write file system that keeps all writes in memory and only reads from base.
+// It lets the normal recovery code run on a replica without modifying the replica. Each file must
+// always be accessed by the same path (no symbolic links, no "..").
 type overlay struct {
 	base disk.FS
 
 	mu    sync.Mutex
-	files map[string]*copied // made or changed here
-	gone  map[string]bool    // removed here
-	dirs  map[string]bool    // made here
+	files map[string]*copied // files created or modified in the overlay
+	gone  map[string]bool    // files removed in the overlay
+	dirs  map[string]bool    // directories created in the overlay
 }
 
 func newOverlay(base disk.FS) *overlay {
 	return &overlay{base: base, files: map[string]*copied{}, gone: map[string]bool{}, dirs: map[string]bool{}}
 }
 
-// close gives back the files of base that were copied.
+// close closes the base files that the overlay has opened.
 func (o *overlay) close() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -40,7 +41,7 @@ func (o *overlay) close() error {
 
 func notExist(op, name string) error { return &fs.PathError{Op: op, Path: name, Err: fs.ErrNotExist} }
 
-// find returns the copy of a file, made of base's file if need be.
+// find returns the overlay's version of a file, creating it from the base file if necessary.
 func (o *overlay) find(op, name string) (*copied, error) {
 	if c := o.files[name]; c != nil {
 		return c, nil
@@ -173,7 +174,7 @@ func (o *overlay) MkdirAll(dir string, _ fs.FileMode) error {
 	return nil
 }
 
-// Lock implements vfs.FS: nobody else sees this file system.
+// Lock implements vfs.FS. It does nothing, because no other process can see the overlay.
 func (o *overlay) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 
 // List implements vfs.FS.

@@ -19,7 +19,7 @@ type copied struct {
 	name string
 
 	mu    sync.Mutex
-	base  vfs.File // what it was; nil: it was made here
+	base  vfs.File // the original file; nil for a file created in the overlay
 	size  int64
 	pages map[int64]*page
 }
@@ -97,7 +97,7 @@ func (c *copied) writeAt(b []byte, off int64) (int, error) {
 	return len(b), nil
 }
 
-// page returns the copy of the page at the given offset. c.mu is held.
+// page returns the in-memory copy of the page at the given offset. c.mu must be held.
 func (c *copied) page(at int64) (*page, error) {
 	if p := c.pages[at]; p != nil {
 		return p, nil

@@ -20,7 +20,7 @@ type quiet struct{ testing.TB }
 
 func (quiet) Infof(string, ...any) {}
 
-// openMeta opens the metadata of a replica as a program that knows nothing of it.
+// openMeta opens a replica's metadata directly with Pebble, bypassing the store.
 func openMeta(t testing.TB, fs vfs.FS, h *replicationtest.History, readOnly bool) *pebble.DB {
 	if h.Key() != nil {
 		keys, err := seal.New(h.Key(), "tenant")
@@ -33,7 +33,7 @@ func openMeta(t testing.TB, fs vfs.FS, h *replicationtest.History, readOnly bool
 	return db
 }
 
-// live are the metadata's files that count.
+// live returns the paths of the MANIFEST and table files that Pebble currently uses.
 func live(t testing.TB, fs vfs.FS, h *replicationtest.History) map[string]bool {
 	meta := filepath.Join(h.ReplicaDir(), "meta")
 	names, err := fs.List(meta)

@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
-// replicaCheck is the check of one replica.
+// replicaCheck holds the state for checking one replica.
 type replicaCheck struct {
 	*scope
 	disk  *diskCheck
@@ -47,7 +47,8 @@ func (d *diskCheck) replica(ctx context.Context, id diskdir.ID) error {
 
 func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 	defer func() {
-		// What is damaged must not stop the check of the other replicas, even where a library's invariant breaks.
+		// Corrupt data may make a library panic, which must not stop the check of the other
+		// replicas.
 		if p := recover(); p != nil {
 			r.find(r.path, "replica", "", "panic while reading the replica: %v", p)
 			err = nil
@@ -87,7 +88,7 @@ func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 		return err
 	}
 	if replay && !(r.history() && r.replay(ctx)) {
-		// What was applied before the error is nobody's state: look at the last flush instead.
+		// A partially applied log is not a valid state. Check the last flush instead.
 		if err := errors.Join(ctx.Err(), r.close()); err != nil {
 			return err
 		}
@@ -104,7 +105,7 @@ func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 	return r.digest(ctx)
 }
 
-// digest is what is compared with that of other replicas of the volume.
+// digest computes the content digest that is compared with other replicas of the volume.
 func (r *replicaCheck) digest(ctx context.Context) error {
 	d, err := r.store.Digest(ctx)
 	switch {
@@ -119,7 +120,8 @@ func (r *replicaCheck) digest(ctx context.Context) error {
 	return nil
 }
 
-// superblock checks the replica's own, and that it belongs here; false if there is nothing more to check.
+// superblock checks the replica's superblock and that the replica belongs in this directory. It
+// returns false if the rest of the replica cannot be checked.
 func (r *replicaCheck) superblock(id diskdir.ID) (bool, error) {
 	on, path := r.disk.cfg.FS, filepath.Join(r.path, "superblock")
 	used := isDir(on, filepath.Join(r.path, "meta")) || exists(on, filepath.Join(r.path, "arena"))
@@ -150,7 +152,8 @@ func (r *replicaCheck) superblock(id diskdir.ID) (bool, error) {
 	return true, nil
 }
 
-// files tells whether the replica has its parts; false if there is nothing more to check.
+// files checks that the replica's metadata directory and arena exist. It returns false if the rest
+// of the replica cannot be checked.
 func (r *replicaCheck) files() bool {
 	on, begun := r.disk.cfg.FS, r.state.JournalFrom != 0
 	if !begun && !isDir(on, filepath.Join(r.path, "meta")) {
@@ -167,7 +170,8 @@ func (r *replicaCheck) files() bool {
 	return true
 }
 
-// journal checks that the journal has what the last checkpoint left to it; false if the log cannot be applied.
+// journal checks that the journal covers everything after the replica's last checkpoint. It returns
+// false if the log cannot be applied.
 func (r *replicaCheck) journal() bool {
 	d := r.disk
 	path := filepath.Join(d.dir, "journal")
@@ -193,7 +197,8 @@ func (r *replicaCheck) journal() bool {
 	return true
 }
 
-// history decodes the replica's records in the journal; false if the log cannot be applied.
+// history decodes the replica's records in the journal. It returns false if the log cannot be
+// applied.
 func (r *replicaCheck) history() bool {
 	d, path := r.disk, filepath.Join(r.disk.dir, "journal")
 	frames := &frameCheck{scope: r.scope, dir: path, segmentBytes: d.info.SegmentBytes}
@@ -207,11 +212,12 @@ func (r *replicaCheck) history() bool {
 	return true
 }
 
-// names checks that each record of the log is the next one: a replica that is alone has no other owner whose records would not count.
+// names checks that the records in the log are consecutive. A volume with a single replica has no
+// competing owner, so every record in its log must be accepted.
 func (r *replicaCheck) names(path string) {
 	a := r.state.Checkpoint.Acceptance
 	for _, e := range r.log.Bound {
-		if r.isReplicated() { // what does not count is in its log, too
+		if r.isReplicated() { // the log of a replica group may also hold rejected records
 			break
 		}
 		if !a.Step(e.Record.Kind, e.Record.Name) {
@@ -227,10 +233,11 @@ func (r *replicaCheck) names(path string) {
 	}
 }
 
-// several tells whether the replica is or was one of several: then its log may end in what was never committed.
+// isReplicated reports whether the replica has or had peers. If so, its log may end with entries
+// that were never committed.
 func (r *replicaCheck) isReplicated() bool { return r.state.GroupState.Members != nil }
 
-// open opens the store on an overlay; r.store stays nil if it cannot be.
+// open opens the store on an overlay. If that fails, it reports a finding and leaves r.store nil.
 func (r *replicaCheck) open(ctx context.Context) error {
 	r.overlay, r.store = newOverlay(r.disk.cfg.FS), nil
 	cfg := store.Config{FS: r.overlay, Dir: r.path, Checkpoint: r.state.Checkpoint, Keys: r.keys, Rand: rand.Reader,
@@ -254,7 +261,8 @@ func (r *replicaCheck) open(ctx context.Context) error {
 	return errors.Join(r.findCorruptTables(ctx, cfg), ctx.Err(), r.overlay.close())
 }
 
-// blame looks for the tables that keep a store from being opened. Some may be such as nobody needs any more.
+// findCorruptTables verifies each table file to find out why the store cannot be opened. It may
+// also report obsolete tables.
 func (r *replicaCheck) findCorruptTables(ctx context.Context, cfg store.Config) error {
 	names, err := r.disk.cfg.FS.List(filepath.Join(r.path, "meta"))
 	if err != nil {
@@ -296,7 +304,8 @@ func (r *replicaCheck) tables(ctx context.Context) error {
 	return nil
 }
 
-// replay applies the log above the checkpoint, as recovery does.
+// replay applies the log after the checkpoint, as recovery does, and reports whether that
+// succeeded.
 func (r *replicaCheck) replay(ctx context.Context) bool {
 	if err := r.store.Adopt(recovery.StoreEntries(slices.Concat(r.log.Bound, r.log.Open, r.log.Unbound))); err != nil {
 		r.find(r.path, "log", "", "recovery cannot apply the log: %v", err)
@@ -329,18 +338,18 @@ func (r *replicaCheck) apply(ctx context.Context, entries []recovery.Entry) bool
 	return true
 }
 
-// replicaLog is what the journal has of a replica above its checkpoint.
+// replicaLog holds a replica's journal entries after its checkpoint.
 type replicaLog struct {
-	Bound   []recovery.Entry // the log as far as it is committed: what recovery applies
-	Open    []recovery.Entry // the log behind it: a group of several may still decide otherwise
-	Unbound []recovery.Entry // what an owner had answered: the next one proposes it again
+	Bound   []recovery.Entry // committed entries, which recovery applies
+	Open    []recovery.Entry // later entries, which the replica group may still discard
+	Unbound []recovery.Entry // acknowledged records without an index, which the next owner proposes again
 	Last    record.Index
 }
 
-// readLog reads it as recovery does.
+// readLog builds r.log from the replica's journal history, as recovery does.
 func (r *replicaCheck) readLog(h *recovery.History) error {
 	from, commit := r.state.Checkpoint, h.Last
-	if r.isReplicated() { // what the store has applied was committed
+	if r.isReplicated() { // entries that the store has applied are known to be committed
 		commit = max(from.Index, r.store.Opened(), record.Index(h.Hard.Commit))
 	}
 	log, answered, err := h.Log(from, commit, r.keys)
@@ -352,5 +361,5 @@ func (r *replicaCheck) readLog(h *recovery.History) error {
 	return err
 }
 
-// blobName is how findings name blobs.
+// blobName formats a blob ID for a finding.
 func blobName(id record.BlobID) string { return fmt.Sprintf("blob %d", id) }

@@ -8,17 +8,17 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Finding is one thing that is not as it should be.
+// Finding describes one problem, or one informational note.
 type Finding struct {
 	Path  string `json:"path"`            // file or directory
-	What  string `json:"what"`            // the structure: superblock, journal, record, metadata, inode, arena, ...
-	Where string `json:"where,omitempty"` // in it: offset, key, inode, blob, block
+	What  string `json:"what"`            // the affected structure: superblock, journal, inode, arena, ...
+	Where string `json:"where,omitempty"` // location in the structure: offset, key, inode, blob or block
 	Means string `json:"means"`
 	// Advice is what to do about the finding. It is empty in notes, and where Means includes the fix.
 	Advice string `json:"advice,omitempty"`
 }
 
-// String is the finding's line.
+// String formats the finding as one line.
 func (f Finding) String() string {
 	if f.Where == "" {
 		return fmt.Sprintf("%s: %s: %s", f.Path, f.What, f.Means)
@@ -26,7 +26,7 @@ func (f Finding) String() string {
 	return fmt.Sprintf("%s: %s: %s: %s", f.Path, f.What, f.Where, f.Means)
 }
 
-// Replica is a replica that was checked.
+// Replica summarizes a checked replica.
 type Replica struct {
 	Path       string       `json:"path"`
 	ID         diskdir.ID   `json:"id"`
@@ -34,26 +34,28 @@ type Replica struct {
 	Volume     string       `json:"volume"`
 	VolumeUID  string       `json:"volumeUID"`
 	Checkpoint record.Index `json:"checkpoint"`
-	Index      record.Index `json:"index"`            // up to which the log was applied
-	Inodes     int          `json:"inodes"`           // found
-	Blobs      int          `json:"blobs"`            // found
-	Blocks     int          `json:"blocks"`           // of 4 KiB, compared with their seals
-	Unbound    int          `json:"unbound"`          // records that were answered and have no index yet
-	Digest     string       `json:"digest,omitempty"` // of its logical content at Index; empty: it is not one of several, or not all content is here
+	Index      record.Index `json:"index"`   // last log index that was applied
+	Inodes     int          `json:"inodes"`  // number of inodes found
+	Blobs      int          `json:"blobs"`   // number of blobs found
+	Blocks     int          `json:"blocks"`  // number of 4 KiB blocks verified
+	Unbound    int          `json:"unbound"` // acknowledged records without a log index
+	// Digest is a hash of the logical content at Index. It is empty if the replica has no peers or
+	// does not have all content locally.
+	Digest string `json:"digest,omitempty"`
 }
 
-// Report is what a check found.
+// Report is the result of a check.
 type Report struct {
 	Replicas []Replica `json:"replicas"`
 	Findings []Finding `json:"findings"`
-	Omitted  int       `json:"omitted"` // findings beyond Config.MaxFindings of a replica
-	Notes    []Finding `json:"notes"`   // worth knowing, and as it should be
+	Omitted  int       `json:"omitted"` // number of findings beyond Config.MaxFindings
+	Notes    []Finding `json:"notes"`   // informational; not problems
 }
 
-// Bad tells whether something is wrong.
+// Bad reports whether the check found a problem.
 func (r *Report) Bad() bool { return len(r.Findings) > 0 }
 
-// Summary is the last line of the output.
+// Summary returns the last line of the check's output.
 func (r *Report) Summary() string {
 	return fmt.Sprintf("checked %s: %s", count(len(r.Replicas), "replica"), count(len(r.Findings)+r.Omitted, "finding"))
 }
@@ -65,10 +67,10 @@ func count(n int, noun string) string {
 	return fmt.Sprintf("%d %s", n, noun)
 }
 
-// oneLine keeps a finding on its line.
+// oneLine collapses whitespace, so that a finding fits on one line.
 func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
 
-// scope is where findings of one disk directory or replica go.
+// scope collects the findings of one disk directory or replica and limits their number.
 type scope struct {
 	report *Report
 	dir    string

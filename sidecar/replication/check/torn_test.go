@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// TestTornSuperblock: a power cut between the sectors of a checkpoint's superblock is no finding.
+// TestTornSuperblock checks that a superblock torn by a power cut during a checkpoint is not a
+// finding.
 func TestTornSuperblock(t *testing.T) {
 	s := makeSpecimen(t, rand.New(rand.NewPCG(1, 1)), true)
 	path := filepath.Join(s.h.ReplicaDir(), "superblock")
@@ -41,7 +42,8 @@ func TestTornSuperblock(t *testing.T) {
 	}
 }
 
-// TestLostHeaderCopy: a power cut that keeps a segment's header and loses its copy is no finding.
+// TestLostHeaderCopy checks that a segment whose header copy was lost in a power cut is not a
+// finding.
 func TestLostHeaderCopy(t *testing.T) {
 	s := makeSpecimen(t, rand.New(rand.NewPCG(1, 1)), true)
 	for _, path := range s.files["journal"] {
