@@ -183,7 +183,7 @@ func (r *crashes) goOn(g int, img image) bool {
 		h.frozen.goOn(h.group.Store())
 	})
 	if err != nil {
-		r.violation(fmt.Sprintf("generation %d goes on: %s: %s", g, img.at, brief(err)))
+		r.violation(fmt.Sprintf("generation %d: cannot continue from the crash: %s: %s", g, img.at, brief(err)))
 	}
 	return err == nil
 }
@@ -311,9 +311,9 @@ func (h *History) recoverAndFind() error {
 		}
 	}
 	if i := slices.Index(h.states, got); i >= 0 {
-		return fmt.Errorf("%w: it has state %d", errWrongState, i)
+		return fmt.Errorf("%w: found state %d", errWrongState, i)
 	}
 	return errWrongState
 }
 
-var errWrongState = errors.New("the volume has no state that it may have")
+var errWrongState = errors.New("the recovered volume matches no allowed state")

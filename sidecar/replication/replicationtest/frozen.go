@@ -71,7 +71,7 @@ func (m *Machine) DescribeFrozen(f *store.Frozen) (state string) {
 func (h *History) freezeOrDrop() {
 	s := h.group.Store()
 	all := s.Frozen()
-	require.Len(h.t, all, len(h.frozen.durable), "a frozen state was given up")
+	require.Len(h.t, all, len(h.frozen.durable), "a frozen state was dropped unexpectedly")
 	if h.rng.IntN(store.MaxFrozen) < len(all) {
 		f := pick(h.rng, all)
 		h.frozen.goOn(s, f)

@@ -123,5 +123,5 @@ func Eventually(t testing.TB, what string, is func() bool) {
 		}
 		time.Sleep(10 * time.Millisecond) // the disk has no event for it
 	}
-	require.Fail(t, fmt.Sprintf("not within a minute: %s", what))
+	require.Fail(t, fmt.Sprintf("timed out after a minute waiting for: %s", what))
 }

@@ -112,7 +112,7 @@ func AnyCut(rng *rand.Rand) faultfs.Cut {
 func (h *History) Check(all bool) {
 	got := DescribeFS(h.t, h.vol)
 	if all {
-		require.Equal(h.t, h.states[len(h.states)-1], got, "the process died: everything answered must be there")
+		require.Equal(h.t, h.states[len(h.states)-1], got, "a process crash must not lose any completed operation")
 	} else {
 		h.findState(got)
 	}
@@ -131,7 +131,8 @@ func (h *History) findState(got string) {
 			return
 		}
 	}
-	require.Equal(h.t, h.states[h.synced], got, "the disk has no state of the history since the last fsync (%d to %d)", h.synced, len(h.states)-1)
+	require.Equal(h.t, h.states[h.synced], got, "the volume matches no state since the last fsync (%d to %d)",
+		h.synced, len(h.states)-1)
 }
 
 // rebuild reads the model from the volume, after operations were lost.

@@ -32,7 +32,7 @@ func (m *Machine) ReplicaDir() string {
 // Wreck is what a crash at this moment would leave of a disk in memory. The machine goes on.
 func (m *Machine) Wreck(cut faultfs.Cut) *faultfs.FS {
 	mem, ok := m.fs.(*faultfs.FS)
-	require.True(m.t, ok, "only a disk in memory can be crashed here")
+	require.True(m.t, ok, "only an in-memory disk can be crashed")
 	return mem.Image(rand.New(rand.NewPCG(m.rng.Uint64(), 1)), cut, nil)
 }
 

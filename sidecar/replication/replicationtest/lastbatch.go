@@ -113,7 +113,7 @@ func (b *batches) rot(fs *faultfs.FS) {
 
 // judge looks for the state that a volume has. Of files that are EIO their size alone is known, so several may fit.
 func (b *batches) judge(at, got string, unreadable map[string]bool) string {
-	last, wrong := len(b.models)-1, "it has no state of the history since the fsync before"
+	last, wrong := len(b.models)-1, "the volume matches no state since the previous fsync"
 	for k := last; k >= 0; k-- {
 		if b.models[k].without(unreadable) != got {
 			continue
@@ -121,7 +121,8 @@ func (b *batches) judge(at, got string, unreadable map[string]bool) string {
 		spoilt := b.spoilt(k, unreadable)
 		switch {
 		case spoilt != "":
-			wrong = fmt.Sprintf("at most %d operations of %d are lost, and none of them wrote to %s, which is EIO", last-k, last, spoilt)
+			wrong = fmt.Sprintf("at most %d of %d operations are lost and none of them wrote to %s, "+
+				"but reading it fails with EIO", last-k, last, spoilt)
 		case k == last:
 			return "everything is there"
 		case len(unreadable) > 0:
@@ -135,7 +136,7 @@ func (b *batches) judge(at, got string, unreadable map[string]bool) string {
 }
 
 func (b *batches) violation(at, what string) {
-	b.found.Violations = append(b.found.Violations, fmt.Sprintf("seed %d: a bit of %s was turned over: %s", b.Seed, at, what))
+	b.found.Violations = append(b.found.Violations, fmt.Sprintf("seed %d: after a bit flip in %s: %s", b.Seed, at, what))
 }
 
 // spoilt is an unreadable file of state k to which nothing wrote until it was removed, or at all; "" if there is none.

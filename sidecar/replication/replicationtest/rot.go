@@ -27,7 +27,7 @@ func (r *crashes) rot(h *History, fs *faultfs.FS, rng *rand.Rand) (done bool, er
 	if !errors.Is(err, errWrongState) {
 		return true, nil
 	}
-	return true, fmt.Errorf("a bit of %s at %d was turned over: %w", name, off, err)
+	return true, fmt.Errorf("after a bit flip in %s at offset %d: %w", name, off, err)
 }
 
 // syncedByte picks a byte of the journal below the highest synced end that a frame names.
