@@ -86,7 +86,7 @@ func (c *collector) take(op *faultfs.Op, when string, cuts ...faultfs.Cut) {
 }
 
 // see says how far the history is.
-func (h *History) see(begun, answered, durable int) {
+func (h *History) setProgress(begun, answered, durable int) {
 	h.seen.begun.Store(int64(begun))
 	h.seen.answered.Store(int64(answered))
 	h.seen.durable.Store(int64(durable))

@@ -152,7 +152,7 @@ func (r *crashes) generation(g int) bool {
 	r.h.Stop()
 	fs.Watch(nil)
 	if err != nil {
-		r.violation(fmt.Sprintf("generation %d: a step failed: %s", g, brief(err)))
+		r.violation(fmt.Sprintf("generation %d: a step failed: %s", g, summarize(err)))
 		return false
 	}
 	if len(col.images) == 0 {
@@ -161,11 +161,11 @@ func (r *crashes) generation(g int) bool {
 	next := col.images[r.rng.IntN(len(col.images))]
 	next.fs = next.fs.Image(r.rng, faultfs.Killed, nil)
 	r.verifyAll(g, col.images)
-	return r.left() > 0 && r.goOn(g, next)
+	return r.left() > 0 && r.resumeFrom(g, next)
 }
 
 // goOn takes the history back to a crash.
-func (r *crashes) goOn(g int, img image) bool {
+func (r *crashes) resumeFrom(g int, img image) bool {
 	h := r.h
 	h.states = h.states[:img.hi+1]
 	h.synced = img.lo
@@ -180,10 +180,10 @@ func (r *crashes) goOn(g int, img image) bool {
 	err := h.try(func(h *History) {
 		h.Move(img.fs, "node")
 		h.Check(false)
-		h.frozen.goOn(h.group.Store())
+		h.frozen.markDurable(h.group.Store())
 	})
 	if err != nil {
-		r.violation(fmt.Sprintf("generation %d: cannot continue from the crash: %s: %s", g, img.at, brief(err)))
+		r.violation(fmt.Sprintf("generation %d: cannot continue from the crash: %s: %s", g, img.at, summarize(err)))
 	}
 	return err == nil
 }
@@ -195,7 +195,7 @@ func (r *crashes) violation(v string) {
 }
 
 // brief is what an assertion said, without the stack and the whole of two volumes.
-func brief(err error) string {
+func summarize(err error) string {
 	s := err.Error()
 	if _, after, ok := strings.Cut(s, "Error:"); ok {
 		s = after
@@ -237,7 +237,7 @@ func (r *crashes) verify(g int, img image, n uint64) {
 	rng := rand.New(rand.NewPCG(r.Seed<<20^uint64(g)<<16^n, 14))
 	h := &History{Machine: &Machine{t: r.t, fs: img.fs, root: "node", rng: rng, replica: r.h.replica, key: r.h.key, tuning: r.Tuning,
 		ledger: r.h.ledger}, states: r.h.states[:img.hi+1], synced: img.lo, frozen: r.h.frozen}
-	h.see(img.hi, img.lo, img.synced)
+	h.setProgress(img.hi, img.lo, img.synced)
 	var col *collector
 	if !img.nested && rng.IntN(nestedEvery) == 0 {
 		col = &collector{fs: img.fs, lie: r.Lie, rng: rand.New(rand.NewPCG(rng.Uint64(), 15)), nested: true, most: 60, other: 20, h: h}
@@ -260,7 +260,7 @@ func (r *crashes) verify(g int, img image, n uint64) {
 	}
 	r.point(fmt.Sprintf("%s in %s", img.cut, where))
 	if err != nil {
-		r.violation(fmt.Sprintf("generation %d: %s: states %d to %d: %s", g, img.at, img.lo, img.hi, brief(err)))
+		r.violation(fmt.Sprintf("generation %d: %s: states %d to %d: %s", g, img.at, img.lo, img.hi, summarize(err)))
 	}
 	if diagnosis != nil {
 		r.violation(fmt.Sprintf("generation %d: %s: %v", g, img.at, diagnosis))
@@ -306,7 +306,7 @@ func (h *History) recoverAndFind() error {
 	}
 	for i := len(h.states) - 1; i >= h.synced; i-- {
 		if h.states[i] == got {
-			h.see(i, i, i)
+			h.setProgress(i, i, i)
 			return nil
 		}
 	}

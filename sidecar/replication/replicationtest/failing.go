@@ -47,7 +47,7 @@ func (h *History) RestartFrom(fs *faultfs.FS, seed uint64) error {
 		}
 		n.Stop()
 		if err != nil {
-			return fmt.Errorf("%v, states %d to %d: %s", cut, n.synced, len(n.states)-1, brief(err))
+			return fmt.Errorf("%v, states %d to %d: %s", cut, n.synced, len(n.states)-1, summarize(err))
 		}
 	}
 	return nil

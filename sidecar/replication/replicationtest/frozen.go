@@ -35,7 +35,7 @@ func (fs *frozenStates) during(image func()) []string {
 }
 
 // goOn notes that a store's frozen states are durable, but for some.
-func (fs *frozenStates) goOn(s *store.Store, but ...*store.Frozen) {
+func (fs *frozenStates) markDurable(s *store.Store, but ...*store.Frozen) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	fs.durable = nil
@@ -74,7 +74,7 @@ func (h *History) freezeOrDrop() {
 	require.Len(h.t, all, len(h.frozen.durable), "a frozen state was dropped unexpectedly")
 	if h.rng.IntN(store.MaxFrozen) < len(all) {
 		f := pick(h.rng, all)
-		h.frozen.goOn(s, f)
+		h.frozen.markDurable(s, f)
 		f.Drop()
 		return
 	}
@@ -82,7 +82,7 @@ func (h *History) freezeOrDrop() {
 	name := fmt.Sprint(h.frozen.taken)
 	h.frozen.models.Store(name, h.Now())
 	h.Freeze(name)
-	h.frozen.goOn(s)
+	h.frozen.markDurable(s)
 }
 
 // checkFrozen requires some states, and that all are of their moments. It returns how many there are.

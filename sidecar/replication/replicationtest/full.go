@@ -42,7 +42,7 @@ func (h *History) FullStep() (full bool, err error) {
 	}
 	last := len(h.states) - 1
 	h.states[last] = before
-	h.see(last, last, int(h.seen.durable.Load()))
+	h.setProgress(last, last, int(h.seen.durable.Load()))
 	return true, nil
 }
 
@@ -79,7 +79,7 @@ func (h *History) RemoveAll() {
 		delete(h.model.nodes, p)
 		h.noteState(h.model.String())
 		last := len(h.states) - 1
-		h.see(last, last, int(h.seen.durable.Load()))
+		h.setProgress(last, last, int(h.seen.durable.Load()))
 		h.vol.Forget(ino, 1<<40)
 	}
 }

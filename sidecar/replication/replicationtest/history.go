@@ -34,7 +34,7 @@ type History struct {
 
 // NewHistory starts with an empty volume on a new node in the directory root of fs.
 func NewHistory(t testing.TB, rng *rand.Rand, fs disk.FS, root string) *History {
-	return newHistory(t, rng, fs, root, usual)
+	return newHistory(t, rng, fs, root, defaultTuning)
 }
 
 func newHistory(t testing.TB, rng *rand.Rand, fs disk.FS, root string, tuning Tuning) *History {

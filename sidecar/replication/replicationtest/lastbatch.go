@@ -103,26 +103,26 @@ func (b *batches) rot(fs *faultfs.FS) {
 	at := fmt.Sprintf("%s at %d", name, off)
 	switch {
 	case err == nil:
-		b.found.kind(b.judge(at, got, unreadable), 1)
+		b.found.kind(b.classify(at, got, unreadable), 1)
 	case strings.Contains(err.Error(), store.ErrDamaged.Error()), strings.Contains(err.Error(), cachefs.ErrNotFormatted.Error()):
 		b.found.kind("refused", 1)
 	default:
-		b.violation(at, brief(err))
+		b.violation(at, summarize(err))
 	}
 }
 
 // judge looks for the state that a volume has. Of files that are EIO their size alone is known, so several may fit.
-func (b *batches) judge(at, got string, unreadable map[string]bool) string {
+func (b *batches) classify(at, got string, unreadable map[string]bool) string {
 	last, wrong := len(b.models)-1, "the volume matches no state since the previous fsync"
 	for k := last; k >= 0; k-- {
 		if b.models[k].without(unreadable) != got {
 			continue
 		}
-		spoilt := b.spoilt(k, unreadable)
+		unexplainedEIO := b.unexplainedEIO(k, unreadable)
 		switch {
-		case spoilt != "":
+		case unexplainedEIO != "":
 			wrong = fmt.Sprintf("at most %d of %d operations are lost and none of them wrote to %s, "+
-				"but reading it fails with EIO", last-k, last, spoilt)
+				"but reading it fails with EIO", last-k, last, unexplainedEIO)
 		case k == last:
 			return "everything is there"
 		case len(unreadable) > 0:
@@ -140,7 +140,7 @@ func (b *batches) violation(at, what string) {
 }
 
 // spoilt is an unreadable file of state k to which nothing wrote until it was removed, or at all; "" if there is none.
-func (b *batches) spoilt(k int, unreadable map[string]bool) string {
+func (b *batches) unexplainedEIO(k int, unreadable map[string]bool) string {
 	for path := range unreadable {
 		if !b.written(b.models[k].nodes[path], b.models[k+1:]) {
 			return path

@@ -51,7 +51,7 @@ type Tuning struct {
 }
 
 // usual is what most histories run with.
-var usual = Tuning{SegmentBytes: 1 << 20, CheckpointBytes: 1 << 20, MemTableBytes: 64 << 10, MaxDelay: time.Millisecond}
+var defaultTuning = Tuning{SegmentBytes: 1 << 20, CheckpointBytes: 1 << 20, MemTableBytes: 64 << 10, MaxDelay: time.Millisecond}
 
 // ledger is what all machines of a history share, whichever crash they go on from: no epoch and no nonce is used twice.
 type ledger struct {

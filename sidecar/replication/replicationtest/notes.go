@@ -125,7 +125,7 @@ const End = math.MaxInt64
 
 // History is the history as it was at a position. It is not started: Recover does that.
 func (n *Notes) History(t testing.TB, rng *rand.Rand, at int64) *History {
-	h := &History{Machine: &Machine{t: t, rng: rng, tuning: usual, ledger: newLedger(t)}, model: newModel()}
+	h := &History{Machine: &Machine{t: t, rng: rng, tuning: defaultTuning, ledger: newLedger(t)}, model: newModel()}
 	for _, x := range n.notes {
 		switch {
 		case x.At > at:

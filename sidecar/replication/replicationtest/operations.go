@@ -34,7 +34,7 @@ type volume interface {
 
 func (h *History) on() volume {
 	if h.planning {
-		return nowhere{}
+		return noopVolume{}
 	}
 	if h.devices {
 		return devices{h.vol}
@@ -62,12 +62,12 @@ func split(path string) (dir, name string) {
 func pick[T any](r *rand.Rand, s []T) T { return s[r.IntN(len(s))] }
 
 // somewhere is a path in a directory that exists; it may be taken.
-func (h *History) somewhere() string {
+func (h *History) randomPath() string {
 	return fmt.Sprintf("%s/n%d", pick(h.rng, h.model.dirs()), h.rng.IntN(12))
 }
 
 func (h *History) create(mode uint32) {
-	path := h.somewhere()
+	path := h.randomPath()
 	dir, name := split(path)
 	n := cachefs.Node{Mode: mode}
 	if mode&syscall.S_IFMT == syscall.S_IFLNK {
@@ -173,7 +173,7 @@ func (h *History) punch() {
 }
 
 func (h *History) remove() {
-	path := h.somewhere()
+	path := h.randomPath()
 	dir, name := split(path)
 	n := h.model.nodes[path]
 	isDir := n != nil && n.mode&syscall.S_IFMT == syscall.S_IFDIR
@@ -199,7 +199,7 @@ func (h *History) remove() {
 }
 
 func (h *History) rename() {
-	from, to := h.somewhere(), h.somewhere()
+	from, to := h.randomPath(), h.randomPath()
 	if to == from || strings.HasPrefix(to, from+"/") || strings.HasPrefix(from, to+"/") {
 		return // the kernel's to refuse
 	}
@@ -227,7 +227,7 @@ func (h *History) rename() {
 
 func (h *History) link() {
 	path, n := h.file()
-	to := h.somewhere()
+	to := h.randomPath()
 	if n == nil || h.model.nodes[to] != nil {
 		return
 	}

@@ -94,42 +94,44 @@ func (m *model) clone() *model {
 }
 
 // nowhere is a volume that takes everything and keeps nothing.
-type nowhere struct{}
+type noopVolume struct{}
 
-func (nowhere) Lookup(meta.Ino, string) (a cachefs.Attr, err error) { return a, nil }
+func (noopVolume) Lookup(meta.Ino, string) (a cachefs.Attr, err error) { return a, nil }
 
-func (nowhere) Create(*cachefs.Caller, meta.Ino, string, cachefs.Node) (a cachefs.Attr, err error) {
+func (noopVolume) Create(*cachefs.Caller, meta.Ino, string, cachefs.Node) (a cachefs.Attr, err error) {
 	return a, nil
 }
 
-func (nowhere) Link(*cachefs.Caller, meta.Ino, meta.Ino, string) (a cachefs.Attr, err error) {
+func (noopVolume) Link(*cachefs.Caller, meta.Ino, meta.Ino, string) (a cachefs.Attr, err error) {
 	return a, nil
 }
 
-func (nowhere) Unlink(*cachefs.Caller, meta.Ino, string) error { return nil }
+func (noopVolume) Unlink(*cachefs.Caller, meta.Ino, string) error { return nil }
 
-func (nowhere) Rmdir(*cachefs.Caller, meta.Ino, string) error { return nil }
+func (noopVolume) Rmdir(*cachefs.Caller, meta.Ino, string) error { return nil }
 
-func (nowhere) Rename(*cachefs.Caller, meta.Ino, string, meta.Ino, string, uint32) error { return nil }
+func (noopVolume) Rename(*cachefs.Caller, meta.Ino, string, meta.Ino, string, uint32) error {
+	return nil
+}
 
-func (nowhere) Forget(meta.Ino, uint64) {}
+func (noopVolume) Forget(meta.Ino, uint64) {}
 
-func (nowhere) Write(_ *cachefs.Caller, _ meta.Ino, _ uint64, data []byte, _ bool) (int, error) {
+func (noopVolume) Write(_ *cachefs.Caller, _ meta.Ino, _ uint64, data []byte, _ bool) (int, error) {
 	return len(data), nil
 }
 
-func (nowhere) SetAttr(*cachefs.Caller, meta.Ino, cachefs.SetAttr) (a cachefs.Attr, err error) {
+func (noopVolume) SetAttr(*cachefs.Caller, meta.Ino, cachefs.SetAttr) (a cachefs.Attr, err error) {
 	return a, nil
 }
 
-func (nowhere) Fallocate(*cachefs.Caller, meta.Ino, uint32, uint64, uint64) error { return nil }
+func (noopVolume) Fallocate(*cachefs.Caller, meta.Ino, uint32, uint64, uint64) error { return nil }
 
-func (nowhere) CopyRange(_ *cachefs.Caller, _ meta.Ino, _ uint64, _ meta.Ino, _, n uint64) (int, error) {
+func (noopVolume) CopyRange(_ *cachefs.Caller, _ meta.Ino, _ uint64, _ meta.Ino, _, n uint64) (int, error) {
 	return int(n), nil
 }
 
-func (nowhere) SetXattr(*cachefs.Caller, meta.Ino, string, []byte, uint32) error { return nil }
+func (noopVolume) SetXattr(*cachefs.Caller, meta.Ino, string, []byte, uint32) error { return nil }
 
-func (nowhere) RemoveXattr(*cachefs.Caller, meta.Ino, string) error { return nil }
+func (noopVolume) RemoveXattr(*cachefs.Caller, meta.Ino, string) error { return nil }
 
-func (nowhere) Sync(context.Context, *cachefs.Caller) error { return nil }
+func (noopVolume) Sync(context.Context, *cachefs.Caller) error { return nil }

@@ -37,13 +37,13 @@ func (h *History) syncedByte(fs *faultfs.FS, rng *rand.Rand) (name string, off i
 
 // verifyRot does it again with a bit of the journal turned over.
 func (r *crashes) verifyRot(g int, h *History, img image, fs *faultfs.FS, rng *rand.Rand) {
-	h.see(img.hi, img.lo, img.synced)
+	h.setProgress(img.hi, img.lo, img.synced)
 	h.fs = fs
 	done, err := r.rot(h, fs, rng)
 	if done {
 		r.point("rot in the journal")
 	}
 	if err != nil {
-		r.violation(fmt.Sprintf("generation %d: %s: states %d to %d: %s", g, img.at, img.lo, img.hi, brief(err)))
+		r.violation(fmt.Sprintf("generation %d: %s: states %d to %d: %s", g, img.at, img.lo, img.hi, summarize(err)))
 	}
 }
