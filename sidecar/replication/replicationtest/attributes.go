@@ -11,8 +11,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// All ACLs of a history have the same entries: owner, user 5 (who may do all), group (who may do nothing), mask, others. So a mode tells
-// the whole of one.
+// aclOf returns the ACL for a mode. All ACLs in a history have the same entries: owner, user 5 (all
+// permissions), group (no permissions), mask and others. The mode therefore determines the whole
+// ACL.
 func aclOf(mode uint32) string {
 	perm := func(shift int) uint16 { return uint16(mode >> shift & 7) }
 	const nobody = 0xffffffff
@@ -20,7 +21,7 @@ func aclOf(mode uint32) string {
 		{Tag: meta.ACLMask, Perm: perm(3), ID: nobody}, {Tag: meta.ACLOther, Perm: perm(0), ID: nobody}}.Append(nil))
 }
 
-// modeOf is the mode of which aclOf made an ACL.
+// modeOf is the inverse of aclOf.
 func modeOf(acl string) uint32 { return uint32(acl[6])<<6 | uint32(acl[30])<<3 | uint32(acl[38]) }
 
 // setMode changes the permissions, and the ACL if there is one.
@@ -31,20 +32,20 @@ func (n *modelNode) setMode(perm uint32) {
 	}
 }
 
-// inherit gives a new node what the default ACL of its directory says.
+// inherit applies the default ACL of the parent directory to a new node.
 func (n *modelNode) inherit(dir *modelNode) {
 	acl, ok := dir.xattrs[meta.XattrDefaultACL]
 	if !ok || n.target != "" {
 		return
 	}
-	n.xattrs[meta.XattrAccessACL] = acl // any; setMode says which
+	n.xattrs[meta.XattrAccessACL] = acl // placeholder that setMode replaces
 	n.setMode(n.mode & 0o777 & modeOf(acl))
 	if n.mode&syscall.S_IFMT == syscall.S_IFDIR {
 		n.xattrs[meta.XattrDefaultACL] = acl
 	}
 }
 
-// other is a file or a directory, not the root.
+// other picks a random file or directory other than the root.
 func (h *History) other() (string, *modelNode) {
 	if dirs := h.model.dirs(); len(dirs) > 1 && h.rng.IntN(2) == 0 {
 		path := pick(h.rng, dirs[1:])
@@ -86,7 +87,8 @@ func (h *History) acl() {
 	}
 }
 
-// copyRange copies bytes that are known to be in one segment of data, so that it is one record.
+// copyRange copies a range that lies within one data extent, so that the copy produces a single
+// record.
 func (h *History) copyRange() {
 	from, src := h.file()
 	to, dst := h.file()
@@ -118,7 +120,8 @@ func (h *History) zero() {
 	if h.rng.IntN(2) == 0 {
 		mode |= cachefs.FallocKeepSize
 	} else if off < len(n.data) {
-		count = min(count, len(n.data)-off) // zeros and a new size are two records, of which a crash may leave one
+		// Zeroing and extending a file are two records, and a crash could keep only one of them.
+		count = min(count, len(n.data)-off)
 	}
 	require.NoError(h.t, h.on().Fallocate(h.caller(), h.ino(path), mode, uint64(off), uint64(count)))
 	size := 0

@@ -8,24 +8,24 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 )
 
-// image is a disk after a crash, and what must be on it.
+// image is a disk image after a simulated crash, with the states that recovery may produce.
 type image struct {
 	fs     *faultfs.FS
 	cut    faultfs.Cut
 	at     string
-	lo, hi int // states of the history
-	synced int // the state that was durable
+	lo, hi int // range of allowed history states
+	synced int // last state that was durable
 	nested bool
-	frozen []string // states that were durable
+	frozen []string // names of the frozen states that must survive
 }
 
-// collector takes images while something runs on a disk.
+// collector takes crash images while a workload runs on a disk.
 type collector struct {
 	fs     *faultfs.FS
 	lie    func(*faultfs.Op) bool
-	h      *History // whose states count
+	h      *History // the history whose progress defines the allowed states
 	nested bool
-	other  int // one of so many calls that are no syncs is a point, too; 0: none
+	other  int // also take an image at one in this many non-sync calls; 0 means never
 	hold   hold
 
 	mu     sync.Mutex
@@ -66,7 +66,7 @@ func (c *collector) chance() bool {
 	return c.other > 0 && c.rng.IntN(c.other) == 0
 }
 
-// take takes one image, cut in one of the given ways.
+// take takes one crash image, with a crash type chosen at random from cuts.
 func (c *collector) take(op *faultfs.Op, when string, cuts ...faultfs.Cut) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,7 +74,8 @@ func (c *collector) take(op *faultfs.Op, when string, cuts ...faultfs.Cut) {
 		return
 	}
 	cut := pick(c.rng, cuts)
-	// Before the image: what is answered later need not be in it.
+	// Read the progress before taking the image, because operations that complete later need not be
+	// in it.
 	img := image{cut: cut, lo: int(c.h.seen.answered.Load()), synced: int(c.h.seen.durable.Load()), nested: c.nested}
 	if cut.Power() {
 		img.lo = img.synced
@@ -85,7 +86,7 @@ func (c *collector) take(op *faultfs.Op, when string, cuts ...faultfs.Cut) {
 	c.images = append(c.images, img)
 }
 
-// see says how far the history is.
+// setProgress publishes the latest states that have begun, have completed and are durable.
 func (h *History) setProgress(begun, answered, durable int) {
 	h.seen.begun.Store(int64(begun))
 	h.seen.answered.Store(int64(answered))

@@ -17,42 +17,48 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 )
 
-// Small is a tuning for histories of some dozen steps: segments are recycled, checkpoints made, slots reused and metadata files
-// compacted all the time.
+// Small is a tuning for histories of a few dozen steps. It forces frequent segment recycling,
+// checkpoints, slot reuse and metadata compaction.
 var Small = Tuning{SegmentBytes: 64 << 10, CheckpointBytes: 96 << 10, ReserveBytes: 256 << 10, MemTableBytes: 16 << 10, MaxDelay: 200 * time.Microsecond}
 
-// Crashes is an exploration of the crash points of one random history. It runs once for many of them: at every sync, and at some
-// other calls, the disk is asked what a crash would leave at that very moment, while everything goes on. Each image must pass
-// `remora check`. It is recovered and compared with what was answered (the process died) or
-// acknowledged by fsync (power was cut) at that moment, and with the model.
-// Some recoveries are crashed themselves, at each of their syncs. Then the history goes on from one of the images. In half of the
-// generations the applier is held up now and then, so that checkpoints meet a full apply queue.
+// Crashes explores the crash points of one random history.
+//
+// One run covers many crash points: at every sync and at some other disk calls, it takes an image
+// of what a crash at that instant would leave, while the history continues. Each image must pass
+// `remora check`. The image is then recovered and compared with the model. It must contain all
+// completed operations after a process crash, and everything that fsync acknowledged after a power
+// cut.
+//
+// Some recoveries are themselves crashed at each of their syncs. The history then continues from
+// one of the images, which starts a new generation. In half of the generations the apply loop is
+// stalled occasionally, so that checkpoints run with a full apply queue.
 type Crashes struct {
 	Seed        uint64
-	Generations int // times that the history goes on from a crash; 0 means 4
-	Steps       int // in each, at most; 0 means 60
-	Points      int // at most; 0 means no limit
+	Generations int // number of times that the history continues from a crash; 0 means 4
+	Steps       int // maximum steps per generation; 0 means 60
+	Points      int // maximum number of crash points; 0 means no limit
 	Tuning      Tuning
-	// Lie may say that a call is to be answered and not done: a planted bug.
+	// Lie, if set, selects disk calls that report success without taking effect. It is used to
+	// plant bugs.
 	Lie func(*faultfs.Op) bool
-	// StopEarly ends the exploration with the first violation.
+	// StopEarly ends the exploration at the first violation.
 	StopEarly bool
-	// Devices has writes, holes and syncs go through cachefs.Device, as those of a block volume.
+	// Devices routes writes, hole punches and syncs through cachefs.Device, as for a block volume.
 	Devices bool
-	// Snapshots has states frozen and dropped between the steps.
+	// Snapshots creates and drops frozen states between steps.
 	Snapshots bool
 }
 
-// Found is what an exploration found.
+// Found is the result of an exploration.
 type Found struct {
 	Points     int
-	Kinds      map[string]int // points by how the disk was left, and where
+	Kinds      map[string]int // number of crash points by crash type and phase
 	Violations []string
 	Nonces     int
 	Histories  int
 }
 
-// Add adds another exploration.
+// Add adds the results of another exploration to f.
 func (f *Found) Add(o *Found) {
 	f.Points += o.Points
 	f.Nonces += o.Nonces
@@ -76,11 +82,11 @@ type crashes struct {
 	t     testing.TB
 	h     *History
 	found *Found
-	mu    sync.Mutex // found, and rng below
+	mu    sync.Mutex // guards found and rng
 	rng   *rand.Rand
 }
 
-// Run explores.
+// Run runs the exploration and returns its result.
 func (c Crashes) Run(t testing.TB) *Found {
 	if c.Generations == 0 {
 		c.Generations = 4
@@ -99,7 +105,7 @@ func (c Crashes) Run(t testing.TB) *Found {
 	r.h = newHistory(t, rand.New(rand.NewPCG(c.Seed, 0)), fs, "node", c.Tuning)
 	r.h.devices = c.Devices
 	r.h.frozen = &frozenStates{}
-	if c.Snapshots { // the first points have one to keep, too
+	if c.Snapshots { // so that even the first crash points have a frozen state to preserve
 		for range 20 {
 			require.NoError(t, r.h.TryStep())
 		}
@@ -115,7 +121,7 @@ func (c Crashes) Run(t testing.TB) *Found {
 	return r.found
 }
 
-// left is how many more points may be taken.
+// left returns the number of crash points that may still be taken.
 func (r *crashes) left() int {
 	if r.StopEarly && len(r.found.Violations) > 0 {
 		return 0
@@ -126,7 +132,8 @@ func (r *crashes) left() int {
 	return r.Points - r.found.Points
 }
 
-// generation runs the history for a while, verifies what crashes would have left, and goes on from one of them; false at the end.
+// generation runs some steps, verifies the crash images taken meanwhile, and continues the history
+// from one of them. It returns false when the exploration should end.
 func (r *crashes) generation(g int) bool {
 	fs, ok := r.h.FS().(*faultfs.FS)
 	require.True(r.t, ok)
@@ -164,7 +171,7 @@ func (r *crashes) generation(g int) bool {
 	return r.left() > 0 && r.resumeFrom(g, next)
 }
 
-// goOn takes the history back to a crash.
+// resumeFrom rewinds the history to a crash image and restarts the machine on that image.
 func (r *crashes) resumeFrom(g int, img image) bool {
 	h := r.h
 	h.states = h.states[:img.hi+1]
@@ -194,7 +201,8 @@ func (r *crashes) violation(v string) {
 	r.found.Violations = append(r.found.Violations, fmt.Sprintf("seed %d: %s", r.Seed, v))
 }
 
-// brief is what an assertion said, without the stack and the whole of two volumes.
+// summarize shortens an assertion failure by removing the stack trace and truncating the volume
+// listings.
 func summarize(err error) string {
 	s := err.Error()
 	if _, after, ok := strings.Cut(s, "Error:"); ok {
@@ -204,7 +212,7 @@ func summarize(err error) string {
 	return s[:min(len(s), 500)]
 }
 
-// verifyAll recovers images, two at a time.
+// verifyAll verifies the images, two at a time.
 func (r *crashes) verifyAll(g int, images []image) {
 	var wg sync.WaitGroup
 	work := make(chan int)
@@ -229,10 +237,10 @@ func (r *crashes) verifyAll(g int, images []image) {
 	wg.Wait()
 }
 
-// nestedEvery is how many recoveries there are for each that is crashed, too.
+// nestedEvery sets how often a recovery is itself crashed: one in nestedEvery.
 const nestedEvery = 40
 
-// verify recovers an image and looks at what it has.
+// verify recovers an image and checks that the volume is in an allowed state.
 func (r *crashes) verify(g int, img image, n uint64) {
 	rng := rand.New(rand.NewPCG(r.Seed<<20^uint64(g)<<16^n, 14))
 	h := &History{Machine: &Machine{t: r.t, fs: img.fs, root: "node", rng: rng, replica: r.h.replica, key: r.h.key, tuning: r.Tuning,
@@ -278,8 +286,8 @@ func (r *crashes) verify(g int, img image, n uint64) {
 	}
 }
 
-// diagnose runs `remora check` on an image. With a planted lie the image may really be corrupt, and
-// it is recovery that has to show that.
+// diagnose runs `remora check` on an image. It is skipped if Lie is set, because the image may then
+// really be corrupt and recovery must be what detects that.
 func (r *crashes) diagnose(image *faultfs.FS) error {
 	if r.Lie != nil {
 		return nil
@@ -294,7 +302,8 @@ func (r *crashes) point(kind string) {
 	r.found.kind(kind, 1)
 }
 
-// recoverAndFind starts the machine and looks for the state that it has. From then on that one is durable.
+// recoverAndFind starts the machine and finds the history state that the recovered volume matches.
+// That state counts as durable from then on.
 func (h *History) recoverAndFind() error {
 	var got string
 	err := h.try(func(h *History) {

@@ -7,7 +7,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// devices is a volume whose files are changed as disks are, wherever a disk can: within their size.
+// devices wraps a volume so that writes within a file's size, hole punches and syncs use the block
+// device interface.
 type devices struct{ *cachefs.FS }
 
 func (d devices) Write(c *cachefs.Caller, ino meta.Ino, off uint64, data []byte, kill bool) (int, error) {

@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 )
 
-// RunToFailure steps until a step fails because the replica has stopped, or n are done. Any other failure is returned.
+// RunToFailure runs up to n steps and stops when a step fails because the replica has stopped. It
+// returns any other failure.
 func (h *History) RunToFailure(n int) error {
 	for range n {
 		if err := h.TryStep(); err != nil {
@@ -24,8 +25,9 @@ func (h *History) RunToFailure(n int) error {
 	return nil
 }
 
-// RestartFrom starts again on what the disk has after the death of the process and after a power cut, and compares both with what
-// was answered, or acknowledged.
+// RestartFrom recovers the disk after a simulated process crash and after power cuts. It checks
+// that the first keeps all completed operations and that the others keep everything that fsync
+// acknowledged.
 func (h *History) RestartFrom(fs *faultfs.FS, seed uint64) error {
 	rng := rand.New(rand.NewPCG(seed, 16))
 	fs.Watch(nil)
@@ -53,7 +55,8 @@ func (h *History) RestartFrom(fs *faultfs.FS, seed uint64) error {
 	return nil
 }
 
-// ReadAllUnder reads every file while reads may fail, compares what it gets with the model, and returns how many reads failed.
+// ReadAllUnder reads every file while read faults may be injected, compares the data with the
+// model, and returns the number of files that could not be read.
 func (h *History) ReadAllUnder() (failed int) {
 	for _, path := range h.model.files() {
 		err := h.try(func(h *History) {

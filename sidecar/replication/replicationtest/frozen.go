@@ -13,16 +13,16 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// frozenStates are those of a history.
+// frozenStates tracks the frozen states (local snapshots) of a history.
 type frozenStates struct {
-	models sync.Map // what the volume was, by name
+	models sync.Map // expected volume description by name
 	taken  int
 
 	mu      sync.Mutex
-	durable []string // names that were answered, and are not being dropped
+	durable []string // names of states that were created and are not being dropped
 }
 
-// during returns the names that a disk must have whose image is taken by a function.
+// during calls image and returns the names of the frozen states that the image must contain.
 func (fs *frozenStates) during(image func()) []string {
 	if fs == nil {
 		image()
@@ -34,7 +34,8 @@ func (fs *frozenStates) during(image func()) []string {
 	return fs.durable
 }
 
-// goOn notes that a store's frozen states are durable, but for some.
+// markDurable records that all frozen states of the store, except those in but, must survive a
+// crash.
 func (fs *frozenStates) markDurable(s *store.Store, but ...*store.Frozen) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -46,7 +47,7 @@ func (fs *frozenStates) markDurable(s *store.Store, but ...*store.Frozen) {
 	}
 }
 
-// Freeze keeps the state that the volume has now.
+// Freeze syncs the volume and creates a frozen state with the given name.
 func (m *Machine) Freeze(name string) *store.Frozen {
 	require.NoError(m.t, m.vol.Sync(m.t.Context(), &cachefs.Caller{}))
 	f, err := m.group.Freeze(m.t.Context(), func() (store.Label, error) { return store.Label{Name: name}, nil })
@@ -54,7 +55,7 @@ func (m *Machine) Freeze(name string) *store.Frozen {
 	return f
 }
 
-// DescribeFrozen is DescribeFS of a frozen state.
+// DescribeFrozen is like DescribeFS for a frozen state.
 func (m *Machine) DescribeFrozen(f *store.Frozen) (state string) {
 	require.NoError(m.t, f.Use(func(st *store.FrozenState) error {
 		keys := m.keys()
@@ -85,7 +86,8 @@ func (h *History) freezeOrDrop() {
 	h.frozen.markDurable(s)
 }
 
-// checkFrozen requires some states, and that all are of their moments. It returns how many there are.
+// checkFrozen checks that the frozen states named in durable exist, and that every frozen state
+// matches the model at the time of its creation. It returns the number of frozen states.
 func (h *History) checkFrozen(durable []string) int {
 	names := []string{}
 	for _, f := range h.group.Store().Frozen() {

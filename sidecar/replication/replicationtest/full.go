@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 )
 
-// NewDisk makes a disk for the directory "node".
+// NewDisk creates an in-memory disk that contains the directory "node".
 func NewDisk(t testing.TB, seed uint64) *faultfs.FS {
 	fs := faultfs.New(rand.New(rand.NewPCG(seed, 12)))
 	require.NoError(t, fs.MkdirAll("node", 0o755))
@@ -24,13 +24,13 @@ func NewDisk(t testing.TB, seed uint64) *faultfs.FS {
 	return fs
 }
 
-// NewSmallHistory is a history of little work on a disk of its own.
+// NewSmallHistory creates a history with the Small tuning in the directory "node" of fs.
 func NewSmallHistory(t testing.TB, seed uint64, fs disk.FS) *History {
 	return newHistory(t, rand.New(rand.NewPCG(seed, 0)), fs, "node", Small)
 }
 
-// FullStep is Step on a disk that may be full: an operation that is refused with ENOSPC must have changed nothing, and any other error
-// is returned.
+// FullStep is like Step for a disk that may be full. An operation that fails with ENOSPC sets full
+// and is expected to have changed nothing. Any other error is returned.
 func (h *History) FullStep() (full bool, err error) {
 	before := h.states[len(h.states)-1]
 	err = h.TryStep()
@@ -46,19 +46,19 @@ func (h *History) FullStep() (full bool, err error) {
 	return true, nil
 }
 
-// Same compares the volume with the model.
+// Same asserts that the volume matches the model.
 func (h *History) Same() { require.Equal(h.t, h.model.String(), DescribeFS(h.t, h.vol)) }
 
-// Err is why the replica has stopped.
+// Err returns the error that stopped the replica, if any.
 func (h *History) Err() error { return h.group.Status().Err }
 
-// KeepFree has the volume leave bytes of the disk to the node.
+// KeepFree sets how much disk space the volume must leave free for the node.
 func (h *History) KeepFree(bytes int64) { h.disk.KeepFree(bytes) }
 
-// Free is what statfs tells of the disk.
+// Free returns the free disk space that the volume reports through statfs.
 func (h *History) Free() int64 { return h.group.Free() }
 
-// RemoveAll removes every name, as rm -r does, while the disk may be full.
+// RemoveAll removes all files and directories, like rm -r. It must succeed even on a full disk.
 func (h *History) RemoveAll() {
 	var paths []string
 	for p := range h.model.nodes {
@@ -84,7 +84,7 @@ func (h *History) RemoveAll() {
 	}
 }
 
-// Fits writes a file of n bytes and tells whether there was space for it; the file is removed again.
+// Fits reports whether a file of n bytes can be written. It removes the file afterwards.
 func (h *History) Fits(n int) bool {
 	const name = "fits"
 	a, err := h.vol.Create(h.caller(), h.ino(""), name, cachefs.Node{Mode: syscall.S_IFREG | 0o600})
@@ -101,7 +101,8 @@ func (h *History) Fits(n int) bool {
 	return err == nil
 }
 
-// Watch takes images of the disk while it is used, as Crashes does; verify recovers them and returns what is wrong.
+// Watch takes crash images while the disk is in use, as Crashes does. The returned function
+// recovers the images and returns the result.
 func (h *History) Watch(t testing.TB, fs *faultfs.FS, seed uint64, most int) (verify func() *Found) {
 	col := &collector{fs: fs, rng: rand.New(rand.NewPCG(seed, 13)), other: 6, most: most, h: h}
 	fs.Watch(col.hooks())
@@ -114,14 +115,15 @@ func (h *History) Watch(t testing.TB, fs *faultfs.FS, seed uint64, most int) (ve
 	}
 }
 
-// Eventually waits until something is true. Its limit only detects a hang.
+// Eventually polls until the condition is true. Its one-minute timeout serves only to detect a
+// hang.
 func Eventually(t testing.TB, what string, is func() bool) {
 	t.Helper()
 	for range 6000 {
 		if is() {
 			return
 		}
-		time.Sleep(10 * time.Millisecond) // the disk has no event for it
+		time.Sleep(10 * time.Millisecond) // the disk provides no event to wait for
 	}
 	require.Fail(t, fmt.Sprintf("timed out after a minute waiting for: %s", what))
 }

@@ -13,26 +13,27 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 )
 
-// History is a random run of operations on a machine and on a model.
+// History runs the same random operations on a Machine and on a model file system.
 type History struct {
 	*Machine
 	model  *model
 	ids    int
-	states []string // of the model, after each operation
-	synced int      // the state that is known to be durable
+	states []string // description of the model after each operation
+	synced int      // index of the last state that is known to be durable
 
 	syncing      bool // the last step was an fsync
-	acknowledged bool // which returned well
-	planning     bool // there is no machine: see TryStep
+	acknowledged bool // the last step was an fsync that succeeded
+	planning     bool // operations run only on the model; see TryStep
 	devices      bool // see Crashes.Devices
 	notes        *notebook
 	frozen       *frozenStates // see Crashes.Snapshots; may be nil
 
-	// For whoever takes an image of the disk while steps run: states whose operation has begun, is answered, is durable.
+	// seen holds the indexes of the latest states whose operation has begun, has completed and is
+	// durable. It is read by goroutines that take disk images while steps run.
 	seen struct{ begun, answered, durable atomic.Int64 }
 }
 
-// NewHistory starts with an empty volume on a new node in the directory root of fs.
+// NewHistory creates a history with an empty volume on a new node in the directory root of fs.
 func NewHistory(t testing.TB, rng *rand.Rand, fs disk.FS, root string) *History {
 	return newHistory(t, rng, fs, root, defaultTuning)
 }
@@ -43,12 +44,12 @@ func newHistory(t testing.TB, rng *rand.Rand, fs disk.FS, root string, tuning Tu
 	return h
 }
 
-// NewMemHistory is NewHistory on a disk in memory that can be crashed.
+// NewMemHistory is like NewHistory, but uses an in-memory disk that can be crashed.
 func NewMemHistory(t testing.TB, rng *rand.Rand) *History {
 	return NewHistory(t, rng, NewDisk(t, 1), "node")
 }
 
-// Step does one random operation on both and compares what they answer.
+// Step runs one random operation on the volume and the model, and compares the results.
 func (h *History) Step() {
 	h.step()
 	h.states = append(h.states, h.model.String())
@@ -95,20 +96,21 @@ func (h *History) step() {
 	}
 }
 
-// CrashAndCheck crashes a disk in memory and checks what is left.
+// CrashAndCheck crashes the in-memory disk, restarts the machine and checks the recovered volume.
 func (h *History) CrashAndCheck() {
 	cut := AnyCut(h.rng)
 	h.Crash(cut)
 	h.Check(!cut.Power())
 }
 
-// AnyCut draws how a disk is left: as the death of the process leaves it, or a power cut.
+// AnyCut picks a random crash type: a process crash or one of the kinds of power cut.
 func AnyCut(rng *rand.Rand) faultfs.Cut {
 	return pick(rng, []faultfs.Cut{faultfs.Killed, faultfs.LoseAll, faultfs.SomeSectors, faultfs.SomeBlocks})
 }
 
-// Check compares the volume, opened again, with the history: all of it if only the process had died, else a prefix of it that has
-// everything that fsync acknowledged. The history goes on from there.
+// Check compares the reopened volume with the history, and continues the history from the recovered
+// state. If all is set, as after a process crash, the volume must match the latest state.
+// Otherwise, it must match a state that includes everything that fsync acknowledged.
 func (h *History) Check(all bool) {
 	got := DescribeFS(h.t, h.vol)
 	if all {
@@ -119,7 +121,8 @@ func (h *History) Check(all bool) {
 	h.noteFound()
 }
 
-// findState looks for the state of the model that the disk has, not older than what was synced, and goes on from there.
+// findState finds the history state that matches got and is not older than the last synced state,
+// and truncates the history to that state.
 func (h *History) findState(got string) {
 	for i := len(h.states) - 1; i >= h.synced; i-- {
 		if h.states[i] == got {
@@ -135,7 +138,7 @@ func (h *History) findState(got string) {
 		h.synced, len(h.states)-1)
 }
 
-// rebuild reads the model from the volume, after operations were lost.
+// rebuild reloads the model from the volume after a crash has lost operations.
 func (h *History) rebuild() {
 	m := newModel()
 	byIno := map[meta.Ino]*modelNode{}

@@ -9,16 +9,18 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/apply"
 )
 
-// hold keeps the applier of a machine from its work, as a slow disk does: while it is on, its writes to the arena wait. What is
-// committed meanwhile stays in the apply queue, and a checkpoint that the applier makes next finds it there. Nothing that answers
-// an operation waits for the applier, as long as little is in hand. The zero value is off.
+// hold stalls a machine's apply loop, as a slow disk would, by blocking its writes to the arena.
+// Entries committed meanwhile stay in the apply queue, so the next checkpoint runs with a non-empty
+// queue. File system operations do not wait for the apply loop as long as the backlog is small. The
+// zero value does not block.
 type hold struct {
 	mu   sync.Mutex
-	over chan struct{} // closed when the hold is over; nil: there is none
-	left int           // steps
+	over chan struct{} // closed when the stall ends; nil if there is no stall
+	left int           // remaining steps of the stall
 }
 
-// step decides before a step of the history, by chance, whether the applier is held for some steps from here on.
+// step is called before each step of the history. It randomly starts a stall, or counts down the
+// current one.
 func (d *hold) step(intn func(int) int) {
 	switch {
 	case d.left > 0:
@@ -33,7 +35,7 @@ func (d *hold) step(intn func(int) int) {
 	}
 }
 
-// end lets the applier go.
+// end unblocks the apply loop.
 func (d *hold) end() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -43,7 +45,8 @@ func (d *hold) end() {
 	d.over, d.left = nil, 0
 }
 
-// wait is called before each call of the disk.
+// wait is called before each disk operation and blocks arena writes of the apply loop during a
+// stall.
 func (d *hold) wait(op *faultfs.Op) {
 	if op.Kind != faultfs.Write || op.Base() != "arena" {
 		return
@@ -56,10 +59,11 @@ func (d *hold) wait(op *faultfs.Op) {
 	}
 }
 
-// applier is the name of the function that applies in the background.
+// applier is the function name of the apply loop.
 var applier = runtime.FuncForPC(reflect.ValueOf((*apply.Loop).Run).Pointer()).Name()
 
-// applying tells whether the applier is calling: what is placed is written to the arena, too, before an operation is answered.
+// applying reports whether the caller runs in the apply loop. Large writes also go directly to the
+// arena before the operation returns, and those must not be blocked.
 func applying() bool {
 	pcs := make([]uintptr, 64)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])

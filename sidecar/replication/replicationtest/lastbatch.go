@@ -19,13 +19,16 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// LastBatches is an exploration of the one kind of damage that nobody can tell from a crash: rot inside the very last batch of the
-// journal, which was synced, acknowledged and applied, and which no later sync mark covers. The log ends before it
-// then, and below what was applied. The volume must be refused, or be a state of the history that has everything before that batch,
-// and its content must be whole but for the files to which the lost operations had written.
+// LastBatches explores the one kind of corruption that cannot be distinguished from a crash: bit
+// rot in the last batch of the journal. That batch was synced, acknowledged and applied, but no
+// later sync mark covers it, so the recovered log ends before entries that were already applied.
+//
+// Recovery must either reject the volume or produce a state of the history that includes everything
+// before that batch. All content must be readable, except in files that the lost operations wrote
+// to.
 type LastBatches struct {
 	Seed      uint64
-	Batches   int // in the history; 0 means 12
+	Batches   int // number of batches in the history; 0 means 12
 	StopEarly bool
 }
 
@@ -33,12 +36,12 @@ type LastBatches struct {
 type batches struct {
 	LastBatches
 	h      *History
-	models []*model // before the batch, and after each of its operations
+	models []*model // the model before the last batch and after each of its operations
 	found  *Found
 	rng    *rand.Rand
 }
 
-// Run explores.
+// Run runs the exploration and returns its result.
 func (l LastBatches) Run(t testing.TB) *Found {
 	if l.Batches == 0 {
 		l.Batches = 12
@@ -51,7 +54,7 @@ func (l LastBatches) Run(t testing.TB) *Found {
 	defer b.h.Stop()
 	for range l.Batches {
 		b.batch()
-		_, err := b.h.group.Recover(t.Context()) // there is nothing to recover: it waits until all is applied
+		_, err := b.h.group.Recover(t.Context()) // used only to wait until everything is applied
 		require.NoError(t, err)
 		img := fs.Image(b.rng, faultfs.Killed, nil)
 		for range 4 {
@@ -65,7 +68,8 @@ func (l LastBatches) Run(t testing.TB) *Found {
 	return b.found
 }
 
-// batch does operations up to an fsync, or some more that nobody waits for. If they came to nothing, the batch before is still the last.
+// batch runs up to 12 operations, stopping after an fsync. If they changed nothing, the previous
+// batch is still the last one in the journal.
 func (b *batches) batch() {
 	before := b.h.model.clone()
 	later := []*model{}
@@ -82,11 +86,11 @@ func (b *batches) batch() {
 	b.models = append(b.models, later...)
 }
 
-// rot turns one bit of the last batch over, and recovers.
+// rot flips one bit in the last batch, recovers the volume and checks the result.
 func (b *batches) rot(fs *faultfs.FS) {
 	name, off, err := b.h.journalByte(fs, b.rng, func(s journal.Summary) (from, to journal.LSN) { return max(s.SyncedEnd, s.Start), s.End })
 	if err == nil && name == "" {
-		return // a checkpoint came behind it, with a sync mark
+		return // a later checkpoint has covered the batch with a sync mark
 	}
 	require.NoError(b.h.t, err)
 	require.NoError(b.h.t, fs.Flip(name, off, uint(b.rng.IntN(8))))
@@ -111,7 +115,8 @@ func (b *batches) rot(fs *faultfs.FS) {
 	}
 }
 
-// judge looks for the state that a volume has. Of files that are EIO their size alone is known, so several may fit.
+// classify finds the model that matches the recovered volume and returns the kind of outcome. Only
+// the size of an unreadable file is known, so more than one model may match.
 func (b *batches) classify(at, got string, unreadable map[string]bool) string {
 	last, wrong := len(b.models)-1, "the volume matches no state since the previous fsync"
 	for k := last; k >= 0; k-- {
@@ -139,7 +144,8 @@ func (b *batches) violation(at, what string) {
 	b.found.Violations = append(b.found.Violations, fmt.Sprintf("seed %d: after a bit flip in %s: %s", b.Seed, at, what))
 }
 
-// spoilt is an unreadable file of state k to which nothing wrote until it was removed, or at all; "" if there is none.
+// unexplainedEIO returns an unreadable file of state k that no later operation wrote to, or "" if
+// there is none.
 func (b *batches) unexplainedEIO(k int, unreadable map[string]bool) string {
 	for path := range unreadable {
 		if !b.written(b.models[k].nodes[path], b.models[k+1:]) {
@@ -149,7 +155,7 @@ func (b *batches) unexplainedEIO(k int, unreadable map[string]bool) string {
 	return ""
 }
 
-// written tells whether an operation between a file and the later states wrote to it.
+// written reports whether the content of file n changed in any of the later states.
 func (b *batches) written(n *modelNode, later []*model) bool {
 	for _, m := range later {
 		for _, o := range m.nodes {
@@ -161,7 +167,8 @@ func (b *batches) written(n *modelNode, later []*model) bool {
 	return false
 }
 
-// journalByte picks a byte of the journal between two positions that pick chooses; no name if there is none.
+// journalByte picks a random byte of the journal within the range that pick returns. It returns an
+// empty name if the range is empty.
 func (h *History) journalByte(fs disk.FS, rng *rand.Rand, pick func(journal.Summary) (from, to journal.LSN)) (name string, off int64, err error) {
 	copies, err := diskdir.InspectSuper(fs, h.DiskDir())
 	if err != nil {

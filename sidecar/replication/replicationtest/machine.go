@@ -1,5 +1,10 @@
-// Package replicationtest runs random histories of operations on a volume, from cachefs to a disk that can be crashed, and on a
-// model of a file system, and compares the two: what is answered, and what is left after a crash.
+// Package replicationtest tests the storage stack, from cachefs down to a crashable disk, against a
+// model file system. It compares the results of operations and the state that is recovered after a
+// crash.
+//
+// A history is a sequence of random operations, and a state is the description of the file system
+// after one operation. A machine is a node with one replica. An image is the content of a disk
+// after a simulated crash.
 package replicationtest
 
 import (
@@ -24,7 +29,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 )
 
-// Machine is a node with one replica, on a disk that forgets what was not synced.
+// Machine is a node with one replica, usually on a disk that loses unsynced data in a crash.
 type Machine struct {
 	t       testing.TB
 	fs      disk.FS
@@ -32,7 +37,7 @@ type Machine struct {
 	rng     *rand.Rand
 	replica diskdir.ID
 	epoch   record.Epoch
-	key     []byte // of the volume; nil: sealing is off
+	key     []byte // the volume's key; nil disables encryption
 
 	ledger *ledger
 	tuning Tuning
@@ -42,7 +47,8 @@ type Machine struct {
 	vol   *cachefs.FS
 }
 
-// Tuning makes a machine small, so that little work sets everything in motion.
+// Tuning holds a machine's size limits. Small values let short histories trigger checkpoints and
+// segment recycling.
 type Tuning struct {
 	SegmentBytes, CheckpointBytes int64
 	ReserveBytes                  int64
@@ -50,10 +56,11 @@ type Tuning struct {
 	MaxDelay                      time.Duration
 }
 
-// usual is what most histories run with.
+// defaultTuning is the tuning of most histories.
 var defaultTuning = Tuning{SegmentBytes: 1 << 20, CheckpointBytes: 1 << 20, MemTableBytes: 64 << 10, MaxDelay: time.Millisecond}
 
-// ledger is what all machines of a history share, whichever crash they go on from: no epoch and no nonce is used twice.
+// ledger ensures that no epoch and no nonce is used twice. It is shared by all machines of a
+// history, whichever crash image they start from.
 type ledger struct {
 	t      testing.TB
 	mu     sync.Mutex
@@ -63,13 +70,13 @@ type ledger struct {
 
 func newLedger(t testing.TB) *ledger { return &ledger{t: t, nonces: map[usedNonce]bool{}} }
 
-// usedNonce is a nonce and the subkey that it was used with.
+// usedNonce identifies a nonce and the incarnation whose subkey it was used with.
 type usedNonce struct {
 	incarnation record.Incarnation
 	nonce       [12]byte
 }
 
-// next is a new epoch.
+// next returns an unused epoch greater than known.
 func (l *ledger) next(known record.Epoch) record.Epoch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,7 +84,7 @@ func (l *ledger) next(known record.Epoch) record.Epoch {
 	return l.epoch
 }
 
-// use fails the test when a nonce was used before.
+// use records a nonce and fails the test if the nonce was used before.
 func (l *ledger) use(i record.Incarnation, nonce [12]byte) {
 	n := usedNonce{i, nonce}
 	l.mu.Lock()
@@ -88,14 +95,14 @@ func (l *ledger) use(i record.Incarnation, nonce [12]byte) {
 	l.nonces[n] = true
 }
 
-// Nonces is how many nonces were used, each once.
+// Nonces returns the number of distinct nonces used so far.
 func (m *Machine) Nonces() int {
 	m.ledger.mu.Lock()
 	defer m.ledger.mu.Unlock()
 	return len(m.ledger.nonces)
 }
 
-// keys are the volume's, which fail the test when a nonce is used twice.
+// keys returns the volume's keys, set up to fail the test if a nonce is reused.
 func (m *Machine) keys() *seal.Keys {
 	if m.key == nil {
 		return nil
@@ -106,7 +113,7 @@ func (m *Machine) keys() *seal.Keys {
 	return k
 }
 
-// lockedReader is a source of randomness that the background may use too.
+// lockedReader is a random source that is safe for use by background goroutines.
 type lockedReader struct {
 	mu sync.Mutex
 	r  rngReader
@@ -129,10 +136,10 @@ func (r rngReader) Read(b []byte) (int, error) {
 
 const session = 77
 
-// newMachine makes a node in the directory root, which must be there.
+// newMachine creates and starts a node in the existing directory root.
 func newMachine(t testing.TB, rng *rand.Rand, fs disk.FS, root string, tuning Tuning) *Machine {
 	m := &Machine{t: t, fs: fs, root: root, rng: rng, tuning: tuning, ledger: newLedger(t)}
-	if rng.IntN(4) > 0 { // most volumes are sealed
+	if rng.IntN(4) > 0 { // encrypt three out of four volumes
 		m.key = make([]byte, seal.KeySize)
 		_, _ = rngReader{rng}.Read(m.key)
 	}
@@ -140,7 +147,8 @@ func newMachine(t testing.TB, rng *rand.Rand, fs disk.FS, root string, tuning Tu
 	return m
 }
 
-// Start opens everything, as a sidecar does.
+// Start opens the disk directory, the replica and the file system, as a sidecar does. If format is
+// set, it creates a new replica.
 func (m *Machine) Start(format bool) {
 	random := &lockedReader{r: rngReader{rand.New(rand.NewPCG(m.rng.Uint64(), 2))}}
 	logger := slog.New(slog.DiscardHandler)
@@ -156,7 +164,8 @@ func (m *Machine) Start(format bool) {
 		replica, err = dir.OpenReplica(m.replica)
 	}
 	require.NoError(m.t, err)
-	// Histories write little at a time, so that little is placed.
+	// Histories make small writes, so PlaceBytes is low to let some of them go directly to the
+	// arena.
 	m.disk, err = replication.OpenDisk(replication.Config{FS: m.fs, Rand: random, Logger: logger, CheckpointBytes: m.tuning.CheckpointBytes,
 		MaxDelay: m.tuning.MaxDelay, MemTableBytes: m.tuning.MemTableBytes, ReserveBytes: m.tuning.ReserveBytes,
 		PlaceBytes: pick(m.rng, []int64{-1, 4096, 4096, 8192})}, dir)
@@ -178,13 +187,13 @@ func (m *Machine) Start(format bool) {
 	require.NoError(m.t, err)
 }
 
-// Stop ends what runs on the disk that was lost, without looking at errors.
+// Stop shuts the machine down and ignores errors, because the disk may have failed.
 func (m *Machine) Stop() {
 	if m.vol != nil {
 		m.vol.Close()
 	}
 	if m.group != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second) // it may wait for space
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second) // Close may wait for free space
 		_ = m.group.Close(ctx)
 		cancel()
 	}
@@ -194,10 +203,11 @@ func (m *Machine) Stop() {
 	m.vol, m.group, m.disk = nil, nil, nil
 }
 
-// Volume is the file system.
+// Volume returns the machine's file system.
 func (m *Machine) Volume() *cachefs.FS { return m.vol }
 
-// Crash takes a disk in memory as a crash leaves it, and starts again from it.
+// Crash simulates a crash of the in-memory disk, runs `remora check` on the image and restarts from
+// it.
 func (m *Machine) Crash(cut faultfs.Cut) {
 	after := m.Wreck(cut)
 	m.Stop()
@@ -206,7 +216,8 @@ func (m *Machine) Crash(cut faultfs.Cut) {
 	m.Start(false)
 }
 
-// Move starts again from another copy of the node's directory: what a real disk had after a power cut. Stop comes before.
+// Move restarts the machine from another copy of the node's directory, such as a real disk after a
+// power cut. Stop must be called first.
 func (m *Machine) Move(fs disk.FS, root string) {
 	m.fs, m.root = fs, root
 	m.Start(false)

@@ -18,21 +18,21 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// model is what a volume should look like: the simplest file system that is right.
+// model is a minimal in-memory file system that defines the expected state of a volume.
 type model struct {
 	nodes map[string]*modelNode // by path; the root is ""
 }
 
 type modelNode struct {
-	id     int // hard links share it
+	id     int // shared by hard links
 	mode   uint32
 	data   []byte // shared by clones of the model; see grow
 	target string
 	xattrs map[string]string
 
-	content string // data as it is described, once somebody has asked
-	changes int    // of its content, though it may be what it was
-	written [2]int // the last write's range, if nothing has made holes since
+	content string // cached description of data
+	changes int    // number of content changes, even if they left the same bytes
+	written [2]int // range of the last write; reset by operations that create holes
 }
 
 func newModel() *model {
@@ -92,10 +92,10 @@ func (m *model) move(from, to string) {
 	maps.Copy(m.nodes, moved)
 }
 
-// String describes the whole state; two states are the same if their strings are.
+// String describes the whole state. Two states are equal if their descriptions are equal.
 func (m *model) String() string { return m.without(nil) }
 
-// without describes the state as it is read where the content of some files is EIO.
+// without describes the state as it appears if reading the given files fails with EIO.
 func (m *model) without(unreadable map[string]bool) string {
 	var b strings.Builder
 	for _, p := range slices.Sorted(maps.Keys(m.nodes)) {
@@ -112,7 +112,7 @@ func (m *model) without(unreadable map[string]bool) string {
 	return b.String()
 }
 
-// content is how the content of a file is described.
+// content describes the content of a file by its size and checksum.
 func content(data []byte, unreadable bool) string {
 	if unreadable {
 		return fmt.Sprintf("size=%d EIO", len(data))
@@ -134,7 +134,7 @@ func describe(b *strings.Builder, path string, mode uint32, links int, content, 
 	b.WriteByte('\n')
 }
 
-// printable is the value of an attribute as text.
+// printable formats the value of an extended attribute as text.
 func printable(name, value string) string {
 	if strings.HasPrefix(name, "system.") {
 		return fmt.Sprintf("%x", value)
@@ -142,14 +142,14 @@ func printable(name, value string) string {
 	return value
 }
 
-// DescribeFS reads a whole volume in the same words.
+// DescribeFS reads a whole volume and describes it in the same format as the model.
 func DescribeFS(t testing.TB, fs *cachefs.FS) string {
 	s, unreadable := describeFS(t, fs)
 	require.Empty(t, unreadable, "files that cannot be read")
 	return s
 }
 
-// describeFS is DescribeFS, with the files whose content is EIO.
+// describeFS is like DescribeFS, but tolerates files with corrupt content and returns their paths.
 func describeFS(t testing.TB, fs *cachefs.FS) (string, map[string]bool) {
 	lines, unreadable := map[string]string{}, map[string]bool{}
 	var walk func(path string, ino meta.Ino)
@@ -205,7 +205,7 @@ func list(t testing.TB, fs *cachefs.FS, ino meta.Ino) []meta.CookieEntry {
 	for {
 		n := 0
 		require.NoError(t, fs.ReadDir(ino, after, func(e meta.CookieEntry) bool {
-			if n == 3 { // small pages, so that cookies are used
+			if n == 3 { // use small pages to exercise readdir cookies
 				return false
 			}
 			n++
@@ -221,7 +221,7 @@ func list(t testing.TB, fs *cachefs.FS, ino meta.Ino) []meta.CookieEntry {
 	}
 }
 
-// readAll reads a file; with an error, what it has is zeros.
+// readAll reads a whole file. On error, it returns zeros of the file's size.
 func readAll(fs *cachefs.FS, ino meta.Ino, size uint64) ([]byte, error) {
 	b := make([]byte, size)
 	for off := uint64(0); off < size; {

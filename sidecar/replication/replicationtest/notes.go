@@ -17,26 +17,28 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// Notes are what a history writes down while it runs, for others to check what the disk has after its end: a process that died
-// leaves them, and one run is compared with many power cuts. Each note has a position of the disk under the history, such as how
-// much was written to it: a state may be on the disk from the position on at which its operation began, and must be there from
-// the one that was seen after its fsync had returned.
+// Notes is the log that a history writes while it runs. It survives the process, so that another
+// process can check the disk afterwards and compare one run with many power cuts.
+//
+// Each note has a disk position, such as the amount of data written to the disk so far. A state may
+// be on the disk from the position at which its operation began. It must be on the disk from the
+// position that was observed after its fsync returned.
 type Notes struct {
 	notes []note
 }
 
 type note struct {
 	At       int64      `json:"at"`
-	Replica  diskdir.ID `json:"replica,omitempty"` // the machine's
-	Epoch    uint64     `json:"epoch,omitempty"`   // the newest that it may have used
+	Replica  diskdir.ID `json:"replica,omitempty"` // the machine's replica
+	Epoch    uint64     `json:"epoch,omitempty"`   // highest epoch that the machine may have used
 	Key      []byte     `json:"key,omitempty"`
-	State    *string    `json:"state,omitempty"`    // an operation begins that leads to it
-	Answered *int       `json:"answered,omitempty"` // the operation was answered
-	Synced   *int       `json:"synced,omitempty"`   // the state is durable
-	Found    *int       `json:"found,omitempty"`    // the volume was opened again: the states behind this one are gone
+	State    *string    `json:"state,omitempty"`    // an operation that leads to this state has begun
+	Answered *int       `json:"answered,omitempty"` // the operation that leads to this state has completed
+	Synced   *int       `json:"synced,omitempty"`   // this state is durable
+	Found    *int       `json:"found,omitempty"`    // recovery found this state; later states are lost
 }
 
-// notebook is where a history writes its notes.
+// notebook is the destination of a history's notes.
 type notebook struct {
 	w        io.Writer
 	position func() int64
@@ -48,7 +50,7 @@ func (b *notebook) write(t testing.TB, n note) {
 	}
 	line, err := json.Marshal(n)
 	require.NoError(t, err)
-	_, err = b.w.Write(append(line, '\n')) // at once: the death of the process must not lose it
+	_, err = b.w.Write(append(line, '\n')) // unbuffered, so that the note survives a process crash
 	require.NoError(t, err)
 }
 
@@ -59,7 +61,7 @@ func (b *notebook) at() int64 {
 	return b.position()
 }
 
-// ReadNotes reads what a history wrote. A half-written last note is none.
+// ReadNotes reads the notes of a history from a file. It ignores a partially written last note.
 func ReadNotes(file string) (*Notes, error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -80,7 +82,8 @@ func ReadNotes(file string) (*Notes, error) {
 	}
 }
 
-// Started is the position at which the first state was durable: before it there may be no volume. -1 if there is none.
+// Started returns the position at which the first state became durable, or -1 if none did. Before
+// that position, the volume may not exist.
 func (n *Notes) Started() int64 {
 	for _, x := range n.notes {
 		if x.Synced != nil {
@@ -90,7 +93,8 @@ func (n *Notes) Started() int64 {
 	return -1
 }
 
-// Recovered is the position at which the volume was there again, if the history went on from a crash; else 0.
+// Recovered returns the position at which the volume was reopened if the history continued from a
+// crash, and 0 otherwise.
 func (n *Notes) Recovered() int64 {
 	for _, x := range n.notes {
 		if x.Found != nil {
@@ -100,7 +104,8 @@ func (n *Notes) Recovered() int64 {
 	return 0
 }
 
-// Answered is the last state that was answered; it must be there after the death of the process.
+// Answered returns the state after the last completed operation. That state must survive a process
+// crash.
 func (n *Notes) Answered() (state int) {
 	for _, x := range n.notes {
 		if x.Answered != nil {
@@ -120,10 +125,10 @@ func (n *Notes) Syncs() (k int) {
 	return k
 }
 
-// End is a position behind all notes.
+// End is a position after all notes.
 const End = math.MaxInt64
 
-// History is the history as it was at a position. It is not started: Recover does that.
+// History reconstructs the history as it was at a disk position. Call Recover to start its machine.
 func (n *Notes) History(t testing.TB, rng *rand.Rand, at int64) *History {
 	h := &History{Machine: &Machine{t: t, rng: rng, tuning: defaultTuning, ledger: newLedger(t)}, model: newModel()}
 	for _, x := range n.notes {
@@ -144,7 +149,8 @@ func (n *Notes) History(t testing.TB, rng *rand.Rand, at int64) *History {
 	return h
 }
 
-// NoteTo writes notes from here on: first what is known so far, as known at the position from.
+// NoteTo makes the history write notes to w. It first writes everything known so far at position
+// from.
 func (h *History) NoteTo(w io.Writer, position func() int64, from int64) {
 	h.notes = &notebook{w, func() int64 { return from }}
 	h.noteMachine(h.epoch)
@@ -155,20 +161,20 @@ func (h *History) NoteTo(w io.Writer, position func() int64, from int64) {
 	h.notes.position = position
 }
 
-// Recover starts the machine on what a crash left in the directory root of fs, whose notes are still at the position of that
-// crash or have none.
+// Recover starts the machine on what a crash left in the directory root of fs. If the history
+// writes notes, their position must still be that of the crash.
 func (h *History) Recover(fs disk.FS, root string) {
 	h.noteMachine(h.epoch + 1)
 	h.Move(fs, root)
 }
 
-// Expect says that a state must be there: Check refuses an older one.
+// Expect declares a state as durable, so that Check rejects any older state.
 func (h *History) Expect(state int) { h.synced = max(h.synced, state) }
 
-// States returns how many states there are and which of them must be there.
+// States returns the number of states and the index of the last durable state.
 func (h *History) States() (n, synced int) { return len(h.states), h.synced }
 
-// Sync waits until everything that was done is durable.
+// Sync waits until all completed operations are durable.
 func (h *History) Sync() error { return h.vol.Sync(h.t.Context(), h.caller()) }
 
 func (h *History) noteMachine(epoch record.Epoch) {
@@ -181,7 +187,8 @@ func (h *History) noteState(s string) {
 	h.notes.write(h.t, note{At: h.notes.at(), State: &s})
 }
 
-// noteFound says that the volume was opened again and has the last state, and no other behind it.
+// noteFound records that the reopened volume has the last state of the history and that any later
+// states are lost.
 func (h *History) noteFound() {
 	last := len(h.states) - 1
 	h.seen.begun.Store(int64(last))

@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// volume is what operations are done on.
+// volume is the set of file system operations that a history uses.
 type volume interface {
 	Lookup(parent meta.Ino, name string) (cachefs.Attr, error)
 	Create(c *cachefs.Caller, parent meta.Ino, name string, n cachefs.Node) (cachefs.Attr, error)
@@ -61,7 +61,7 @@ func split(path string) (dir, name string) {
 
 func pick[T any](r *rand.Rand, s []T) T { return s[r.IntN(len(s))] }
 
-// somewhere is a path in a directory that exists; it may be taken.
+// randomPath returns a random path in an existing directory. The path may already exist.
 func (h *History) randomPath() string {
 	return fmt.Sprintf("%s/n%d", pick(h.rng, h.model.dirs()), h.rng.IntN(12))
 }
@@ -94,7 +94,8 @@ func (h *History) file() (string, *modelNode) {
 	return path, h.model.nodes[path]
 }
 
-// extent is a range that is often small, often aligned, and sometimes crosses chunks.
+// extent returns a random range that is often small or block-aligned, and sometimes crosses a chunk
+// boundary.
 func (h *History) extent(size int) (off, n int) {
 	switch h.rng.IntN(4) {
 	case 0:
@@ -126,7 +127,8 @@ func (h *History) write() {
 	n.written = [2]int{off, off + count}
 }
 
-// grow gives the file at least size bytes, which may be changed: clones of the model keep those that were there.
+// grow replaces the file's data with a private copy of at least size bytes, so that changes do not
+// affect clones of the model.
 func (n *modelNode) grow(size int) {
 	data := make([]byte, max(size, len(n.data)))
 	copy(data, n.data)
@@ -194,14 +196,14 @@ func (h *History) remove() {
 	default:
 		require.NoError(h.t, err)
 		delete(h.model.nodes, path)
-		h.on().Forget(ino, 1<<40) // nobody has it open
+		h.on().Forget(ino, 1<<40) // no process has the file open
 	}
 }
 
 func (h *History) rename() {
 	from, to := h.randomPath(), h.randomPath()
 	if to == from || strings.HasPrefix(to, from+"/") || strings.HasPrefix(from, to+"/") {
-		return // the kernel's to refuse
+		return // the kernel handles these cases before they reach the file system
 	}
 	fd, fn := split(from)
 	td, tn := split(to)

@@ -14,12 +14,13 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// TryStep is Step on a disk that may fail, with a note of the state that it leads to before it begins. A step that fails may have
-// done its work or not, and the history is at its end.
+// TryStep is like Step for a disk that may fail. It writes a note of the resulting state before the
+// operation begins. A failed step may or may not have taken effect, and ends the history.
 func (h *History) TryStep() (err error) {
 	seed := h.rng.Uint64()
 	plan := &History{Machine: &Machine{t: h.t, rng: stepRand(seed)}, model: h.model.clone(), planning: true}
-	// What a volume refuses, nowhere accepts; then the model has not changed.
+	// Run the step on a clone of the model first. An assertion fails if noopVolume accepts an
+	// operation that a real volume rejects; the model is then unchanged, as it should be.
 	_ = plan.try((*History).step)
 	next := plan.model.String()
 	h.noteState(next)
@@ -41,15 +42,15 @@ func (h *History) TryStep() (err error) {
 	return nil
 }
 
-// FailedSync: the last step was an fsync, and failed.
+// FailedSync reports whether the last step was an fsync that failed.
 func (h *History) FailedSync() bool { return h.syncing && !h.acknowledged }
 
-// NoteSynced notes that a Sync of the caller's, after the last step, has acknowledged all that was answered.
+// NoteSynced records that all completed operations are durable. Call it after a successful Sync.
 func (h *History) NoteSynced() { h.noteSynced(int(h.seen.answered.Load())) }
 
 func stepRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 3)) }
 
-// try runs a part of a history; an assertion that fails is an error and does not end the test.
+// try runs part of a history and returns a failed assertion as an error instead of ending the test.
 func (h *History) try(part func(*History)) (err error) {
 	t := h.t
 	a := &attempt{TB: t}
@@ -67,7 +68,7 @@ func (h *History) try(part func(*History)) (err error) {
 	return a.err
 }
 
-// attempt is a test whose failure is an error.
+// attempt is a testing.TB that records failures in err.
 type attempt struct {
 	testing.TB
 	err error
@@ -93,7 +94,7 @@ func (m *model) clone() *model {
 	return c
 }
 
-// nowhere is a volume that takes everything and keeps nothing.
+// noopVolume is a volume that accepts every operation and stores nothing.
 type noopVolume struct{}
 
 func (noopVolume) Lookup(meta.Ino, string) (a cachefs.Attr, err error) { return a, nil }

@@ -9,11 +9,13 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// rotEvery is how many images there are for each that is tried once more with a bit turned over in the journal.
+// rotEvery sets how often an image is verified a second time with a bit flipped in the journal: one
+// in rotEvery.
 const rotEvery = 8
 
-// rot turns over one bit of the journal that is known to have been synced, and recovers. A refusal is right, and so is a volume that
-// has everything; one that has less took damage for a torn tail. done is false where the journal has no such bit.
+// rot flips one bit in the part of the journal that is known to be synced, and recovers the volume.
+// Recovery may either fail or restore an allowed state. Losing data means that it mistook
+// corruption for a torn tail. done is false if the journal has no synced bytes.
 func (r *crashes) rot(h *History, fs *faultfs.FS, rng *rand.Rand) (done bool, err error) {
 	name, off, err := h.syncedByte(fs, rng)
 	if err != nil || name == "" {
@@ -30,12 +32,12 @@ func (r *crashes) rot(h *History, fs *faultfs.FS, rng *rand.Rand) (done bool, er
 	return true, fmt.Errorf("after a bit flip in %s at offset %d: %w", name, off, err)
 }
 
-// syncedByte picks a byte of the journal below the highest synced end that a frame names.
+// syncedByte picks a random byte of the journal below the highest sync mark.
 func (h *History) syncedByte(fs *faultfs.FS, rng *rand.Rand) (name string, off int64, err error) {
 	return h.journalByte(fs, rng, func(s journal.Summary) (from, to journal.LSN) { return s.Start, s.SyncedEnd })
 }
 
-// verifyRot does it again with a bit of the journal turned over.
+// verifyRot verifies an image again with a bit flipped in the journal.
 func (r *crashes) verifyRot(g int, h *History, img image, fs *faultfs.FS, rng *rand.Rand) {
 	h.setProgress(img.hi, img.lo, img.synced)
 	h.fs = fs
