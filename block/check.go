@@ -31,7 +31,7 @@ func Check(ctx context.Context, fsType string, disk *io.SectionReader) error {
 	v := &view{disk: disk, written: map[int64][]byte{}}
 	unmount, err := v.mount(BackingDir(target))
 	if err != nil {
-		return fmt.Errorf("mount a view of the disk (root and /dev/fuse are needed): %w", err)
+		return fmt.Errorf("mount a copy-on-write view of the disk (requires root and /dev/fuse): %w", err)
 	}
 	defer unmount()
 	h, err := startHelper(job{Request: Request{Op: opCheck, FSType: fsType}, Target: target})

@@ -32,7 +32,7 @@ type Disk struct {
 func Open(target, volume string, log *slog.Logger) (*Disk, error) {
 	const flags = unix.MS_RDONLY | unix.MS_NODEV | unix.MS_NOSUID | unix.MS_NOEXEC
 	if err := unix.Mount(placeholder, target, "tmpfs", flags, "size=4k,mode=0"); err != nil {
-		return nil, fmt.Errorf("cover %s: %w", target, err)
+		return nil, fmt.Errorf("mount a read-only placeholder at %s: %w", target, err)
 	}
 	return newDisk(target, volume, log), nil
 }
@@ -45,7 +45,7 @@ func Adopt(target, volume string, log *slog.Logger) *Disk {
 	go func() {
 		defer func() { <-d.turn }()
 		if err := d.run(Request{Op: Thaw}); err != nil {
-			d.log.Debug("thaw an adopted disk", "err", err)
+			d.log.Debug("cannot thaw the file system of an adopted block volume", "err", err)
 		}
 	}()
 	return d
@@ -129,7 +129,7 @@ func (d *Disk) start(r Request) (*helper, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.helpers == nil {
-		return nil, errors.New("the disk is closed")
+		return nil, errors.New("the block volume is closed")
 	}
 	h, err := startHelper(job{Request: r, Target: d.target})
 	if err == nil {
@@ -148,7 +148,7 @@ func (d *Disk) finish(h *helper) error {
 
 func (d *Disk) trim() {
 	if err := d.run(Request{Op: opTrim}); err != nil {
-		d.log.Warn("the weekly trim failed", "err", err)
+		d.log.Warn("weekly fstrim of the block volume failed", "err", err)
 	}
 }
 

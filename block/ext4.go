@@ -65,7 +65,7 @@ func growExt4(device, root *os.File, blocks uint64) error {
 	}
 	err := ioctl(root, ioctlExt4Resize, &blocks)
 	if err != nil && !mayResizeMounted() {
-		return fmt.Errorf("the kernel wants CAP_SYS_RESOURCE for that: %w", err)
+		return fmt.Errorf("online resize of ext4 requires CAP_SYS_RESOURCE: %w", err)
 	}
 	return err
 }

@@ -47,7 +47,7 @@ func (fs fileSystem) mountUnseen(device *os.File, work func(root int) error) err
 		err = unix.FsconfigSetFlag(config, key)
 	}
 	if err := errors.Join(err, unix.FsconfigSetString(config, "source", device.Name())); err != nil {
-		return fmt.Errorf("options of %s: %w", fs.name, err)
+		return fmt.Errorf("set %s mount options: %w", fs.name, err)
 	}
 	if err := unix.FsconfigCreate(config); err != nil {
 		return fs.mountError(err)
@@ -65,9 +65,9 @@ func (fs fileSystem) mountError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, unix.ENODEV):
-		return fmt.Errorf("this node's kernel has no %s; fix: modprobe %[1]s on the node", fs.name)
+		return fmt.Errorf("this node's kernel does not support %s; fix: modprobe %[1]s on the node", fs.name)
 	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.EUCLEAN), errors.Is(err, unix.EBADMSG):
-		return errorf(Damaged, "the kernel refuses to mount it: %v (dmesg says why)", err)
+		return errorf(Damaged, "the kernel cannot mount the file system: %v (see dmesg for the reason)", err)
 	}
 	return fmt.Errorf("mount %s: %w", fs.name, err)
 }

@@ -37,7 +37,7 @@ type reply struct {
 func RunHelper(in io.Reader, out io.Writer) error {
 	var j job
 	if err := json.NewDecoder(in).Decode(&j); err != nil {
-		return fmt.Errorf("read the request of a holder: %w", err)
+		return fmt.Errorf("read the job from the holder: %w", err)
 	}
 	answers := json.NewEncoder(out)
 	var usage Usage
@@ -92,7 +92,7 @@ func startHelper(j job) (*helper, error) {
 	}
 	if err != nil {
 		cancel()
-		return nil, fmt.Errorf("%s: start a helper: %w", j.Op, err)
+		return nil, fmt.Errorf("%s: start the helper process: %w", j.Op, err)
 	}
 	h := &helper{op: j.Op, input: in, answers: make(chan *Error, 2), cancel: cancel, ended: make(chan struct{})}
 	sent := json.NewEncoder(in).Encode(j) // the pipe takes it at once
@@ -116,7 +116,7 @@ func startHelper(j job) (*helper, error) {
 func (h *helper) answer() error {
 	switch answer, ok := <-h.answers; {
 	case !ok:
-		return errors.Join(fmt.Errorf("%s: the helper ended without an answer", h.op), h.exit)
+		return errors.Join(fmt.Errorf("%s: the helper process exited without a reply", h.op), h.exit)
 	case answer != nil:
 		return answer
 	}

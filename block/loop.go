@@ -51,8 +51,8 @@ func lock(backing *os.File) error {
 		return unix.Flock(int(backing.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	})
 	if err != nil {
-		return fmt.Errorf("%s is attached already, and a second mount would destroy it; fix: restart the pod: %w",
-			backing.Name(), err)
+		return fmt.Errorf("%s is already attached to a loop device, and a second mount would corrupt it; "+
+			"fix: restart the pod: %w", backing.Name(), err)
 	}
 	return nil
 }
@@ -110,7 +110,8 @@ func attach(target string, size int64) (device *os.File, err error) {
 func within(device *os.File, size int64) error {
 	blocks, err := blocksOf(device)
 	if err == nil && size > 0 && blocks > uint64(size)/blockSize {
-		return fmt.Errorf("the disk has %d bytes, and the volume only %d; fix: raise its size", blocks*blockSize, size)
+		return fmt.Errorf("the disk has %d bytes, but the volume size is only %d; fix: increase the volume size",
+			blocks*blockSize, size)
 	}
 	return err
 }
@@ -140,7 +141,7 @@ func configure(device *os.File, config *unix.LoopConfig) error {
 }
 
 func noLoop(err error) error {
-	return fmt.Errorf("this node gives no loop device, which mode block needs: %w; "+
+	return fmt.Errorf("cannot get a loop device on this node, which mode block requires: %w; "+
 		"fix: modprobe loop on the node (Linux 5.8 or newer), or use mode filesystem", err)
 }
 
@@ -162,7 +163,7 @@ func openLoop(name string) (*os.File, error) {
 	}
 	var major, minor uint32
 	if _, err := fmt.Sscanf(string(number), "%d:%d", &major, &minor); err != nil {
-		return nil, fmt.Errorf("number of %s: %w", name, err)
+		return nil, fmt.Errorf("parse the device number of %s: %w", name, err)
 	}
 	return openNode(name, unix.S_IFBLK, unix.Mkdev(major, minor))
 }
@@ -172,7 +173,7 @@ func openLoop(name string) (*os.File, error) {
 func openNode(name string, kind uint32, number uint64) (*os.File, error) {
 	path := "/dev/" + name
 	if err := unix.Mknod(path, kind|0o600, int(number)); err != nil && !errors.Is(err, unix.EEXIST) {
-		return nil, fmt.Errorf("make %s: %w", path, err)
+		return nil, fmt.Errorf("mknod %s: %w", path, err)
 	}
 	return os.Open(path)
 }

@@ -65,7 +65,7 @@ func ifMounted(target string, work func(root *os.File) error) error {
 		return fmt.Errorf("stat %s: %w", target, err)
 	}
 	if st.Dev != unix.Mkdev(loopMajor, uint32(m.Minor)) {
-		return fmt.Errorf("%s is not the mount of %s any more", target, m.Source)
+		return fmt.Errorf("%s is no longer a mount of %s", target, m.Source)
 	}
 	return work(root)
 }
@@ -116,7 +116,7 @@ func freeze(target string, input io.Reader, frozen func() error) error {
 		case err := <-ended:
 			return err
 		case <-time.After(freezeLimit):
-			return fmt.Errorf("the file system was thawed early, after %v", freezeLimit)
+			return fmt.Errorf("the file system was thawed early: the freeze timed out after %v", freezeLimit)
 		}
 	})
 }

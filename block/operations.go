@@ -40,10 +40,10 @@ func (j job) unformatted() error {
 	value := make([]byte, 64)
 	n, err := unix.Getxattr(BackingDir(j.Target), meta.XattrDisk, value)
 	if err != nil {
-		return fmt.Errorf("ask the volume whether it is formatted: %w", err)
+		return fmt.Errorf("check whether the volume is formatted: %w", err)
 	}
 	if have := string(value[:n]); have != meta.DiskUnformatted {
-		return fmt.Errorf("the disk has %q, and is never formatted again", have)
+		return fmt.Errorf("the disk is already formatted as %q and is never formatted again", have)
 	}
 	return nil
 }
@@ -85,13 +85,13 @@ func (j job) mount() error {
 			return fmt.Errorf("fsGroup %d: %w", j.FSGroup, err)
 		}
 		if err := j.grow(fs, device, root); err != nil {
-			return errorf(NotGrown, "%s does not grow to %d bytes in use: %v; fix: restart the pod",
+			return errorf(NotGrown, "cannot grow %s to %d bytes while it is mounted: %v; fix: restart the pod",
 				fs.name, j.Size, err)
 		}
 		if unbounded != nil {
-			return errorf(NoDirtyLimit, "its dirty pages cannot be bounded, and writing may hang at a memory limit that "+
-				"programs share with the sidecar; fix: cgroup v2, a limit for each container, or Linux 6.2 with a /sys "+
-				"that the node plugin may write: %v", unbounded)
+			return errorf(NoDirtyLimit, "cannot limit the volume's dirty pages, so writes may hang at a memory limit "+
+				"that applications share with the sidecar; fix: use cgroup v2, set a memory limit for each container, "+
+				"or use Linux 6.2 with a /sys that the node plugin can write: %v", unbounded)
 		}
 		return nil
 	})
@@ -101,8 +101,8 @@ func (j job) advise(fs fileSystem, err error) error {
 	if !Is(err, Damaged) {
 		return err
 	}
-	return fmt.Errorf("its %s is damaged, and is neither mounted nor made anew; fix: if the volume's state "+
-		"stays Damaged, see `remora check` and docs/block.md, then run `%s %s` and restart the pod: %w",
+	return fmt.Errorf("the %s file system is corrupt and was neither mounted nor reformatted; fix: if the volume's "+
+		"state stays Damaged, see `remora check` and docs/block.md, then run `%s %s` and restart the pod: %w",
 		fs.name, fs.repair, filepath.Join(BackingDir(j.Target), meta.DiskName), err)
 }
 
@@ -154,7 +154,7 @@ func (j job) unmount() error {
 		if err := fs.mount(device, j.Target); err != nil {
 			return err
 		}
-		return errorf(Busy, "%s is mounted elsewhere, too", j.Target)
+		return errorf(Busy, "%s is also mounted elsewhere", j.Target)
 	}
 	return device.Sync()
 }

@@ -50,5 +50,5 @@ func TestUsageIsThatOfTheFileSystem(t *testing.T) {
 	require.NoError(t, do(t, d, Freeze))
 	require.Equal(t, empty, usage(), "without a trim")
 	require.NoError(t, ifMounted(d.target, func(root *os.File) error { return ioctl(root, ioctlThaw, new(int32)) }),
-		"it was still frozen")
+		"Usage must leave the file system frozen")
 }

@@ -28,8 +28,8 @@ func (t tool) run(device string) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("the program %s is missing; fix: apt-get install %s, or in a cluster use the image of "+
-		"`make image`, which has it", args[0], t.debian)
+	return fmt.Errorf("%s is not installed; fix: apt-get install %s, or in a cluster use the image built by "+
+		"`make image`, which includes it", args[0], t.debian)
 }
 
 // head keeps the beginning of what is written to it.
