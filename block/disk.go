@@ -107,7 +107,7 @@ func (d *Disk) do(r Request) error {
 		if err != nil {
 			return err
 		}
-		if err := h.answer(); err != nil {
+		if err := h.nextReply(); err != nil {
 			_ = d.finish(h) // it has no second answer
 			return err
 		}

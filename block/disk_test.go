@@ -55,7 +55,7 @@ func stat(t *testing.T, path string) (st unix.Stat_t) {
 	return st
 }
 
-func TestUnmountLeavesWhatAContainerHas(t *testing.T) {
+func TestUnmountKeepsMountUsedByContainer(t *testing.T) {
 	d, file := mounted(t)
 	root := stat(t, d.target)
 	require.EqualValues(t, unix.S_IFDIR|0o2777, root.Mode)
@@ -116,7 +116,7 @@ func TestWeeklyAcrossRestarts(t *testing.T) {
 	})
 }
 
-func TestDiskIsNoLink(t *testing.T) {
+func TestDiskSymlinkIsRejected(t *testing.T) {
 	target, other := t.TempDir(), filepath.Join(t.TempDir(), "other")
 	require.NoError(t, os.WriteFile(other, nil, 0o600))
 	require.NoError(t, os.Mkdir(BackingDir(target), 0o700))
@@ -132,6 +132,6 @@ func TestDiskIsNoLargerThanItsVolume(t *testing.T) {
 	f, err := os.Open(device.Source)
 	require.NoError(t, err)
 	defer f.Close()
-	require.NoError(t, within(f, 16<<20))
-	require.ErrorContains(t, within(f, 8<<20), "the disk has 16777216 bytes")
+	require.NoError(t, checkSize(f, 16<<20))
+	require.ErrorContains(t, checkSize(f, 8<<20), "the disk has 16777216 bytes")
 }

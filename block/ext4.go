@@ -50,7 +50,7 @@ func preen(command string, device *os.File) error {
 	if code := exitCode(err); code > 0 && code&^corrected == 0 {
 		return nil
 	}
-	return asDamage(err)
+	return asCorruption(err)
 }
 
 func mayResizeMounted() bool {

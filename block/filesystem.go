@@ -35,7 +35,7 @@ func (fs fileSystem) mount(device *os.File, target string) error {
 }
 
 // mountUnseen mounts the device for work alone, at no path: the mount ends with this process at the latest.
-func (fs fileSystem) mountUnseen(device *os.File, work func(root int) error) error {
+func (fs fileSystem) mountDetached(device *os.File, work func(root int) error) error {
 	config, err := unix.Fsopen(fs.name, unix.FSOPEN_CLOEXEC)
 	if err != nil {
 		return fs.mountError(err)

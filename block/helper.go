@@ -39,7 +39,7 @@ func RunHelper(in io.Reader, out io.Writer) error {
 	if err := json.NewDecoder(in).Decode(&j); err != nil {
 		return fmt.Errorf("read the job from the holder: %w", err)
 	}
-	answers := json.NewEncoder(out)
+	replies := json.NewEncoder(out)
 	var usage Usage
 	var err error
 	switch j.Op {
@@ -52,7 +52,7 @@ func RunHelper(in io.Reader, out io.Writer) error {
 	case opCheck:
 		err = j.check()
 	case Freeze:
-		err = freeze(j.Target, in, func() error { return answers.Encode(reply{}) })
+		err = freeze(j.Target, in, func() error { return replies.Encode(reply{}) })
 	case Thaw:
 		err = ifMounted(j.Target, thaw)
 	case Sync:
@@ -64,14 +64,14 @@ func RunHelper(in io.Reader, out io.Writer) error {
 	default:
 		err = fmt.Errorf("unknown operation %q", j.Op)
 	}
-	return answers.Encode(reply{AsError(err), usage})
+	return replies.Encode(reply{AsError(err), usage})
 }
 
 // helper is a running one, in a process group of its own with the tools that it starts.
 type helper struct {
 	op      Op
 	input   io.Closer
-	answers chan *Error // closed when it has ended
+	replies chan *Error // closed when it has ended
 	cancel  context.CancelFunc
 	ended   chan struct{}
 	exit    error // set before answers is closed
@@ -94,31 +94,31 @@ func startHelper(j job) (*helper, error) {
 		cancel()
 		return nil, fmt.Errorf("%s: start the helper process: %w", j.Op, err)
 	}
-	h := &helper{op: j.Op, input: in, answers: make(chan *Error, 2), cancel: cancel, ended: make(chan struct{})}
+	h := &helper{op: j.Op, input: in, replies: make(chan *Error, 2), cancel: cancel, ended: make(chan struct{})}
 	sent := json.NewEncoder(in).Encode(j) // the pipe takes it at once
 	go func() {
 		defer cancel()
 		lines := json.NewDecoder(out)
-		for range cap(h.answers) {
+		for range cap(h.replies) {
 			var r reply
 			if lines.Decode(&r) == nil {
 				h.usage = r.Usage
-				h.answers <- r.Failure
+				h.replies <- r.Failure
 			}
 		}
 		h.exit = errors.Join(sent, cmd.Wait(), ctx.Err())
-		close(h.answers)
+		close(h.replies)
 		close(h.ended)
 	}()
 	return h, nil
 }
 
-func (h *helper) answer() error {
-	switch answer, ok := <-h.answers; {
+func (h *helper) nextReply() error {
+	switch nextReply, ok := <-h.replies; {
 	case !ok:
 		return errors.Join(fmt.Errorf("%s: the helper process exited without a reply", h.op), h.exit)
-	case answer != nil:
-		return answer
+	case nextReply != nil:
+		return nextReply
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (h *helper) answer() error {
 func (h *helper) finish() error {
 	_ = h.input.Close() // it may have ended
 	<-h.ended
-	return h.answer()
+	return h.nextReply()
 }
 
 func (h *helper) kill() {

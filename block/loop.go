@@ -99,7 +99,7 @@ func attach(target string, size int64) (device *os.File, err error) {
 	if err != nil {
 		return nil, noLoop(err)
 	}
-	if err := errors.Join(passFlushes(device), within(device, size)); err != nil {
+	if err := errors.Join(enableFlushes(device), checkSize(device, size)); err != nil {
 		return nil, errors.Join(err, device.Close())
 	}
 	tune(device)
@@ -107,7 +107,7 @@ func attach(target string, size int64) (device *os.File, err error) {
 }
 
 // within keeps the tools from a disk that its sidecar shows larger than the volume may be; size 0 allows any.
-func within(device *os.File, size int64) error {
+func checkSize(device *os.File, size int64) error {
 	blocks, err := blocksOf(device)
 	if err == nil && size > 0 && blocks > uint64(size)/blockSize {
 		return fmt.Errorf("the disk has %d bytes, but the volume size is only %d; fix: increase the volume size",
@@ -147,7 +147,7 @@ func noLoop(err error) error {
 
 // passFlushes undoes "write through", which stays with a loop device from an earlier user. The kernel would
 // drop every flush, and fsync would promise nothing.
-func passFlushes(device *os.File) error {
+func enableFlushes(device *os.File) error {
 	const want = "write back\n"
 	path := queueFile(device, "write_cache")
 	if have, err := os.ReadFile(path); err != nil || string(have) == want {

@@ -19,7 +19,7 @@ func (j job) format() error {
 	if err != nil {
 		return err
 	}
-	if err := j.unformatted(); err != nil {
+	if err := j.requireUnformatted(); err != nil {
 		return err
 	}
 	device, err := attach(j.Target, j.Size)
@@ -31,12 +31,12 @@ func (j job) format() error {
 		return err
 	}
 	// As an emptyDir, which the volume replaces.
-	err = fs.mountUnseen(device, func(root int) error { return unix.Fchmodat(root, ".", 0o777, 0) })
+	err = fs.mountDetached(device, func(root int) error { return unix.Fchmodat(root, ".", 0o777, 0) })
 	return errors.Join(err, device.Sync())
 }
 
 // unformatted asks the volume itself: a request may be that of a sidecar which has died since.
-func (j job) unformatted() error {
+func (j job) requireUnformatted() error {
 	value := make([]byte, 64)
 	n, err := unix.Getxattr(BackingDir(j.Target), meta.XattrDisk, value)
 	if err != nil {
@@ -180,11 +180,11 @@ func (j job) check() error {
 		return err
 	}
 	defer device.Close()
-	replayed := fs.mountUnseen(device, func(int) error { return nil })
+	replayed := fs.mountDetached(device, func(int) error { return nil })
 	if replayed != nil && !Is(replayed, Damaged) {
 		return replayed
 	}
-	if err := AsError(errors.Join(replayed, asDamage(fs.check.run(device.Name())))); err != nil {
+	if err := AsError(errors.Join(replayed, asCorruption(fs.check.run(device.Name())))); err != nil {
 		return &Error{err.Reason, strings.ReplaceAll(err.Message, device.Name(), meta.DiskName)}
 	}
 	return nil

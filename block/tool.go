@@ -49,7 +49,7 @@ func exitCode(err error) int {
 }
 
 // asDamage takes the failure of a checker for its verdict, unless it did not run or was killed.
-func asDamage(err error) error {
+func asCorruption(err error) error {
 	if exitCode(err) > 0 {
 		return &Error{Damaged, err.Error()}
 	}
