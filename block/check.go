@@ -18,9 +18,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// Check runs e2fsck -fn or xfs_repair -n on a disk, which it neither copies nor changes: what the replay of the
-// journal writes stays in memory. An error is Damaged for what they find; any other says that there is no
-// verdict, and wraps that of a read.
+// Check runs e2fsck -fn or xfs_repair -n on a disk without copying or modifying it: writes from
+// journal replay stay in memory. If the tool finds corruption, the error has the reason Damaged.
+// Any other error means that the check could not be completed; a read error from disk is wrapped.
 func Check(ctx context.Context, fsType string, disk *io.SectionReader) error {
 	dir, err := os.MkdirTemp("", "remora-check-")
 	if err != nil {
@@ -42,20 +42,22 @@ func Check(ctx context.Context, fsType string, disk *io.SectionReader) error {
 	err = h.finish()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.disk = io.NewSectionReader(nil, 0, 0) // the caller closes it; udev may still be reading
+	// The caller closes the disk after Check returns, but udev may still be reading the device.
+	v.disk = io.NewSectionReader(nil, 0, 0)
 	if v.readErr != nil {
 		return fmt.Errorf("read the disk: %w", v.readErr)
 	}
 	return err
 }
 
-// view is a disk as a file of FUSE, copy-on-write. Its loop device asks for whole blocks only.
+// view exposes a disk as a copy-on-write FUSE file. The loop device on top of it accesses only
+// whole blocks.
 type view struct {
 	fs.Inode
 
 	mu      sync.Mutex
 	disk    *io.SectionReader
-	written map[int64][]byte // blocks by offset
+	written map[int64][]byte // overwritten blocks by offset
 	readErr error
 }
 
@@ -66,7 +68,7 @@ func (v *view) mount(dir string) (unmount func(), err error) {
 	root := &fs.Inode{}
 	_, err = fs.Mount(dir, root, &fs.Options{
 		MountOptions: fuse.MountOptions{Name: "remora-check", DirectMountStrict: true, MaxWrite: 1 << 20,
-			DisableSplice: true}, // replies are in memory, and 1 MiB of them does not fit in a pipe
+			DisableSplice: true}, // replies are in memory, and 1 MiB does not fit in a pipe
 		AttrTimeout: new(time.Hour),
 		OnAdd: func(ctx context.Context) {
 			root.AddChild(meta.DiskName, root.NewPersistentInode(ctx, v, fs.StableAttr{}), false)
@@ -75,7 +77,7 @@ func (v *view) mount(dir string) (unmount func(), err error) {
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(dir))
 	}
-	return func() { // the server ends with the loop device
+	return func() { // the FUSE server exits once the loop device is detached
 		_ = unix.Unmount(dir, unix.MNT_DETACH)
 		_ = os.Remove(dir)
 	}, nil

@@ -12,23 +12,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Disk is the holder's side of a block volume, for the life of one FUSE connection. It is safe for concurrent
-// use.
+// Disk manages the loop device and file system of a block volume in the holder, for the lifetime of
+// one FUSE connection. It is safe for concurrent use.
 type Disk struct {
 	target string
 	log    *slog.Logger
 
-	turn   chan struct{} // has an element while an operation runs
-	frozen *helper       // keeps the file system frozen; guarded by turn
+	turn   chan struct{} // semaphore that serializes operations
+	frozen *helper       // the helper that keeps the file system frozen; guarded by turn
 
 	released chan struct{}
 	release  func()
 
 	mu      sync.Mutex
-	helpers map[*helper]bool // that run; nil after Close
+	helpers map[*helper]bool // running helpers; nil after Close
 }
 
-// Open covers target, on which nothing is mounted, until the disk is. FUSE belongs at BackingDir(target).
+// Open mounts a read-only placeholder at target, which protects the directory until the disk is
+// mounted there. Nothing may be mounted at target yet. The FUSE mount must be at
+// BackingDir(target).
 func Open(target, volume string, log *slog.Logger) (*Disk, error) {
 	const flags = unix.MS_RDONLY | unix.MS_NODEV | unix.MS_NOSUID | unix.MS_NOEXEC
 	if err := unix.Mount(placeholder, target, "tmpfs", flags, "size=4k,mode=0"); err != nil {
@@ -37,8 +39,8 @@ func Open(target, volume string, log *slog.Logger) (*Disk, error) {
 	return newDisk(target, volume, log), nil
 }
 
-// Adopt takes charge of what an earlier holder has left at target, and thaws it: that one may have been killed
-// with its helpers in a snapshot.
+// Adopt takes over the mounts that a previous holder left at target. It thaws the file system,
+// because that holder and its helpers may have been killed during a snapshot.
 func Adopt(target, volume string, log *slog.Logger) *Disk {
 	d := newDisk(target, volume, log)
 	d.turn <- struct{}{}
@@ -62,8 +64,8 @@ func newDisk(target, volume string, log *slog.Logger) *Disk {
 	return d
 }
 
-// Do carries a request out, after those that came before it. When ctx ends, Do returns and an operation that
-// has begun goes on: a repair or a resize must not be cut short.
+// Do executes a request after all earlier requests. If ctx is canceled, Do returns, but an
+// operation that has started continues, because a repair or resize must not be interrupted.
 func (d *Disk) Do(ctx context.Context, r Request) error {
 	switch r.Op {
 	case Format, Mount, Freeze, Thaw, Sync, Unmount:
@@ -93,7 +95,8 @@ func (d *Disk) inTurn(ctx context.Context, work func() error) error {
 	}
 }
 
-// do thaws before every operation: the Mount of a new sidecar ends the Freeze of a dead one.
+// do executes a request. It first ends any freeze, so that the Mount of a new sidecar ends the
+// Freeze of a crashed one.
 func (d *Disk) do(r Request) error {
 	var thawed error
 	if h := d.frozen; h != nil {
@@ -108,7 +111,7 @@ func (d *Disk) do(r Request) error {
 			return err
 		}
 		if err := h.nextReply(); err != nil {
-			_ = d.finish(h) // it has no second answer
+			_ = d.finish(h) // the helper sends no second reply after a failure
 			return err
 		}
 		d.frozen = h
@@ -154,8 +157,8 @@ func (d *Disk) trim() {
 
 const week = 7 * 24 * time.Hour
 
-// weekly calls work at a time of the week that follows from the name. So a pod that starts again every day has
-// its turn, too, and the volumes of a node have theirs at different times.
+// weekly calls work once a week, at a time derived from name. The fixed time ensures that even a
+// pod that restarts daily gets its turn, and spreads the volumes of a node over the week.
 func weekly(name string, stop <-chan struct{}, work func()) {
 	offset := time.Duration(crc32.ChecksumIEEE([]byte(name))) * time.Second % week
 	for {
@@ -169,10 +172,10 @@ func weekly(name string, stop <-chan struct{}, work func()) {
 	}
 }
 
-// Release leaves everything as it is, for the next holder.
+// Release stops the weekly trim and leaves all mounts in place for the next holder.
 func (d *Disk) Release() { d.release() }
 
-// Close ends the helpers and is Clear. The FUSE connection must have been aborted.
+// Close kills the helpers and calls Clear. The FUSE connection must have been aborted.
 func (d *Disk) Close() error {
 	d.release()
 	d.mu.Lock()

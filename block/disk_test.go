@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 		if err := RunHelper(os.Stdin, os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 		}
-		unix.Exit(0) // os.Exit waits a second under the race detector
+		unix.Exit(0) // os.Exit sleeps for a second under the race detector
 	}
 	os.Exit(m.Run())
 }
@@ -28,7 +28,8 @@ func do(t *testing.T, d *Disk, op Op) error {
 	return d.Do(t.Context(), Request{Op: op, FSType: "ext4", Size: 16 << 20, FSGroup: 1000})
 }
 
-// mounted returns a disk whose file is in a plain directory, and that file.
+// mounted returns a formatted and mounted Disk and its backing file, which is in a plain directory
+// instead of a FUSE mount.
 func mounted(t *testing.T) (*Disk, string) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: it mounts loop devices")
@@ -74,7 +75,7 @@ func TestUnmountKeepsMountUsedByContainer(t *testing.T) {
 
 func TestNothingStaysFrozen(t *testing.T) {
 	d, _ := mounted(t)
-	// tryThaw gives EINVAL unless it was frozen.
+	// tryThaw returns EINVAL if the file system is not frozen.
 	tryThaw := func() error {
 		return ifMounted(d.target, func(root *os.File) error { return ioctl(root, ioctlThaw, new(int32)) })
 	}
@@ -86,7 +87,7 @@ func TestNothingStaysFrozen(t *testing.T) {
 		require.ErrorIs(t, tryThaw(), unix.EINVAL, next)
 	}
 	require.NoError(t, do(t, d, Freeze))
-	d.frozen.kill() // with its holder
+	d.frozen.kill() // simulate killing the holder together with its helper
 	adopted := Adopt(d.target, "data", nil)
 	defer adopted.Release()
 	require.NoError(t, do(t, adopted, Sync))

@@ -1,18 +1,25 @@
-// Package block puts ext4 or XFS on the disk of a block volume: the file `disk` of the volume's FUSE mount,
-// below a loop device. It runs in the holder, which has the rights; the sidecar says when.
+// Package block puts an ext4 or XFS file system on a block volume. The volume's disk is the file
+// `disk` in its FUSE mount, attached to a loop device. The target is the path at which the pod sees
+// the file system. The package runs in the holder, the privileged process that owns the mount; the
+// sidecar requests the operations.
 //
-//  1. Open covers the pod's target with an empty read-only mount: nothing is written to the node by mistake.
-//  2. Format, once in a volume's life, and only while the volume itself says that it is unformatted.
-//  3. Mount attaches the loop device, replays the journal, mounts at the target, and grows what is too small.
-//  4. Freeze and Thaw surround a snapshot. Trim runs once a week.
-//  5. Unmount writes everything back while the sidecar serves. Close removes what is left when none does.
+//  1. Open mounts an empty read-only placeholder at the target, so that nothing is accidentally
+//     written to the node's own file system.
+//  2. Format runs once in a volume's lifetime, and only while the volume is marked as unformatted.
+//  3. Mount attaches the loop device, replays the file system's journal, mounts it at the target,
+//     and grows it if necessary.
+//  4. Freeze and Thaw surround a snapshot. A trim runs once a week.
+//  5. Unmount writes all data back while the sidecar is still serving. Close cleans up when no
+//     sidecar is serving.
 //
-// What must always hold:
+// Invariants:
 //
-//   - A disk has one loop device at most: the device holds a lock on the file. It goes with its last user.
-//   - The holder never waits in the kernel for a sidecar. It keeps the FUSE connection open, so it could not
-//     even be killed then. Each operation runs in a helper process (RunHelper) with a time limit.
-//   - The holder detaches a file system itself only after it has aborted the connection. Before that,
-//     it waits for a write-back for as long as the disk completes requests (UntilStalled).
-//   - All state is the kernel's, so a holder that starts again needs none.
+//   - A disk has at most one loop device, because the device holds a lock on the file. The device
+//     is detached when its last user closes it.
+//   - The holder never blocks in the kernel waiting for a sidecar. It keeps the FUSE connection
+//     open, so it could not even be killed in that state. Each operation runs in a helper process
+//     (RunHelper) with a timeout.
+//   - The holder itself detaches a file system only after it has aborted the FUSE connection. Until
+//     then, it waits for writeback as long as the disk completes requests (UntilStalled).
+//   - All state is in the kernel, so a restarted holder needs no saved state.
 package block

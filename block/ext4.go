@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The features are named, so that every node's kernel mounts what any version of mke2fs makes. Zeroing is a
-// hole in the disk and costs nothing, so none is left to the first minutes of the mount. No blocks are kept for
-// root.
+// mkfsExt4 lists the features explicitly, so that every node's kernel can mount the result
+// regardless of the mke2fs version. Lazy initialization is disabled, because zeroing only punches
+// holes in the disk and is cheap. No blocks are reserved for root.
 const mkfsExt4 = "mke2fs -q -F -t ext4 -T default -b 4096 -I 256 -i 8192 -m 0 " +
 	"-E nodiscard,lazy_itable_init=0,lazy_journal_init=0 " +
 	"-O none,has_journal,ext_attr,resize_inode,dir_index,filetype,extent,64bit,flex_bg,sparse_super," +
@@ -25,8 +25,8 @@ func ext4() fileSystem {
 		check: e2fsprogs("e2fsck -fn"), repair: "e2fsck -f", prepare: prepareExt4, grow: growExt4}
 }
 
-// prepareExt4 replays the journal. It grows the file system only where the kernel will refuse to: resize2fs has
-// no journal.
+// prepareExt4 replays the journal. It grows the file system offline only if the kernel would reject
+// an online resize, because resize2fs is not journaled.
 func prepareExt4(device *os.File) error {
 	if err := preen("e2fsck -p", device); err != nil || mayResizeMounted() {
 		return err
@@ -45,7 +45,7 @@ func prepareExt4(device *os.File) error {
 }
 
 func preen(command string, device *os.File) error {
-	const corrected = 1 | 2 // e2fsck(8)
+	const corrected = 1 | 2 // exit codes for corrected errors; see e2fsck(8)
 	err := e2fsprogs(command).run(device.Name())
 	if code := exitCode(err); code > 0 && code&^corrected == 0 {
 		return nil
@@ -70,8 +70,9 @@ func growExt4(device, root *os.File, blocks uint64) error {
 	return err
 }
 
-// ext4CanGrow reads the superblock (Documentation/filesystems/ext4/super.rst). A new block group is made only if
-// it has room for more than its own tables.
+// ext4CanGrow reads the superblock (Documentation/filesystems/ext4/super.rst) and reports whether
+// the file system can grow to the given number of blocks. A new block group is added only if it is
+// larger than its own metadata.
 func ext4CanGrow(device *os.File, blocks uint64) (bool, error) {
 	const groupBlocks, leastGroup = 8 * blockSize, 16 << 20 / blockSize
 	super := make([]byte, 1024)

@@ -9,15 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileSystem is what differs between ext4 and XFS.
+// fileSystem holds the commands and functions that differ between ext4 and XFS.
 type fileSystem struct {
 	name    string
-	option  string // of its mounts
+	option  string // mount option
 	mkfs    tool
-	check   tool   // changes nothing
-	repair  string // the command for a person
+	check   tool   // read-only check
+	repair  string // repair command to suggest to the administrator
 	prepare func(device *os.File) error
-	grow    func(device, root *os.File, blocks uint64) error // while it is mounted
+	grow    func(device, root *os.File, blocks uint64) error // online resize
 }
 
 func fileSystemOf(name string) (fileSystem, error) {
@@ -34,7 +34,8 @@ func (fs fileSystem) mount(device *os.File, target string) error {
 	return fs.mountError(unix.Mount(device.Name(), target, fs.name, unix.MS_NODEV|unix.MS_NOATIME, fs.option))
 }
 
-// mountUnseen mounts the device for work alone, at no path: the mount ends with this process at the latest.
+// mountDetached mounts the device without attaching it to a path, and calls work with the root
+// directory. The mount disappears at the latest when this process exits.
 func (fs fileSystem) mountDetached(device *os.File, work func(root int) error) error {
 	config, err := unix.Fsopen(fs.name, unix.FSOPEN_CLOEXEC)
 	if err != nil {

@@ -12,16 +12,17 @@ import (
 	"time"
 )
 
-// HelperCommand is the argument with which a program that uses this package must call RunHelper.
+// HelperCommand is the subcommand that runs a helper. A binary that uses this package must call
+// RunHelper when it is started with this argument.
 const HelperCommand = "block-helper"
 
 const (
-	helperLimit = time.Hour       // for one operation; the longest is a full check of a large ext4
-	killLimit   = 5 * time.Second // for the end of a helper that was killed
+	helperLimit = time.Hour       // timeout of one operation; a full check of a large ext4 is the slowest
+	killLimit   = 5 * time.Second // how long to wait for a killed helper to exit
 )
 
-// job is the input of a helper. Its output is a reply as JSON. Freeze replies twice: when
-// the file system is frozen, and when it is thawed after the end of the input.
+// job is the JSON input of a helper, which responds with a reply. Freeze replies twice: once when
+// the file system is frozen, and again when it is thawed after the input is closed.
 type job struct {
 	Request
 	Target string `json:"target"`
@@ -33,7 +34,8 @@ type reply struct {
 	Usage   Usage  `json:"usage,omitzero"`
 }
 
-// RunHelper is the helper process.
+// RunHelper is the main function of a helper process. It reads one job from in, runs it, and writes
+// the result to out.
 func RunHelper(in io.Reader, out io.Writer) error {
 	var j job
 	if err := json.NewDecoder(in).Decode(&j); err != nil {
@@ -67,19 +69,21 @@ func RunHelper(in io.Reader, out io.Writer) error {
 	return replies.Encode(reply{AsError(err), usage})
 }
 
-// helper is a running one, in a process group of its own with the tools that it starts.
+// helper is a running helper process. It has its own process group, shared with the tools that it
+// starts.
 type helper struct {
 	op      Op
 	input   io.Closer
-	replies chan *Error // closed when it has ended
+	replies chan *Error // closed when the process has exited
 	cancel  context.CancelFunc
 	ended   chan struct{}
-	exit    error // set before answers is closed
-	usage   Usage // of opUsage; set before ended is closed
+	exit    error // set before replies is closed
+	usage   Usage // result of opUsage; set before ended is closed
 }
 
 func startHelper(j job) (*helper, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), helperLimit) // it outlives who asks
+	// The helper must outlive the request that started it.
+	ctx, cancel := context.WithTimeout(context.Background(), helperLimit)
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", HelperCommand)
 	cmd.Args[0], cmd.Dir, cmd.Stderr = "remora", "/", os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -95,7 +99,7 @@ func startHelper(j job) (*helper, error) {
 		return nil, fmt.Errorf("%s: start the helper process: %w", j.Op, err)
 	}
 	h := &helper{op: j.Op, input: in, replies: make(chan *Error, 2), cancel: cancel, ended: make(chan struct{})}
-	sent := json.NewEncoder(in).Encode(j) // the pipe takes it at once
+	sent := json.NewEncoder(in).Encode(j) // never blocks, because the job fits in the pipe buffer
 	go func() {
 		defer cancel()
 		lines := json.NewDecoder(out)
@@ -123,9 +127,10 @@ func (h *helper) nextReply() error {
 	return nil
 }
 
-// finish ends the input, and returns the last answer when the helper holds nothing open any more.
+// finish closes the helper's input, waits until the helper has exited and released its files, and
+// returns its last reply.
 func (h *helper) finish() error {
-	_ = h.input.Close() // it may have ended
+	_ = h.input.Close() // the helper may have exited already
 	<-h.ended
 	return h.nextReply()
 }

@@ -15,15 +15,15 @@ import (
 
 const blockSize = 4096
 
-// Device numbers (Documentation/admin-guide/devices.txt).
+// These device numbers are from Documentation/admin-guide/devices.txt.
 const (
 	loopMajor        = 7
 	miscMajor        = 10
 	loopControlMinor = 237
 )
 
-// openBacking opens the disk's file and makes it at least size bytes long. A tenant's sidecar serves the
-// directory, so a link there is never followed.
+// openBacking opens the disk's backing file and extends it to at least size bytes. It never follows
+// a symbolic link, because the directory is served by an untrusted tenant's sidecar.
 func openBacking(target string, size int64) (*os.File, error) {
 	path := filepath.Join(BackingDir(target), meta.DiskName)
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_DIRECT|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
@@ -45,7 +45,8 @@ func openBacking(target string, size int64) (*os.File, error) {
 	return f, nil
 }
 
-// lock takes the lock of a disk's file. It lasts as long as the open file, which a loop device keeps.
+// lock takes an exclusive lock on a disk's backing file. The lock lasts as long as the file is
+// open, and a loop device keeps the file open.
 func lock(backing *os.File) error {
 	err := retry(unix.EWOULDBLOCK, 10*time.Second, func() error {
 		return unix.Flock(int(backing.Fd()), unix.LOCK_EX|unix.LOCK_NB)
@@ -57,7 +58,8 @@ func lock(backing *os.File) error {
 	return nil
 }
 
-// retry waits out what the kernel finishes in the background.
+// retry repeats try for up to limit while it fails with the given error. It is for conditions that
+// the kernel resolves in the background.
 func retry(while error, limit time.Duration, try func() error) error {
 	for deadline := time.Now().Add(limit); ; time.Sleep(5 * time.Millisecond) {
 		if err := try(); !errors.Is(err, while) || time.Now().After(deadline) {
@@ -66,7 +68,8 @@ func retry(while error, limit time.Duration, try func() error) error {
 	}
 }
 
-// attach returns a loop device on the disk of target. It is detached when it is neither open nor mounted.
+// attach attaches a loop device to the disk of target. The kernel detaches the device once it is
+// neither open nor mounted.
 func attach(target string, size int64) (device *os.File, err error) {
 	control, err := openNode("loop-control", unix.S_IFCHR, unix.Mkdev(miscMajor, loopControlMinor))
 	if err != nil {
@@ -83,7 +86,7 @@ func attach(target string, size int64) (device *os.File, err error) {
 	}
 	config := unix.LoopConfig{Fd: uint32(backing.Fd()), Size: blockSize,
 		Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO}}
-	err = retry(unix.EBUSY, 10*time.Second, func() error { // another program may take the free one first
+	err = retry(unix.EBUSY, 10*time.Second, func() error { // another process may take the free device first
 		n, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
 			return err
@@ -106,7 +109,8 @@ func attach(target string, size int64) (device *os.File, err error) {
 	return device, nil
 }
 
-// within keeps the tools from a disk that its sidecar shows larger than the volume may be; size 0 allows any.
+// checkSize returns an error if the device is larger than the volume's size, which protects the
+// file system tools from a sidecar that reports an oversized disk. A size of 0 disables the check.
 func checkSize(device *os.File, size int64) error {
 	blocks, err := blocksOf(device)
 	if err == nil && size > 0 && blocks > uint64(size)/blockSize {
@@ -116,12 +120,15 @@ func checkSize(device *os.File, size int64) error {
 	return err
 }
 
-// tune is for speed alone, so a kernel may refuse any of it.
+// tune adjusts the device's queue for performance. The settings are optional, so errors are
+// ignored.
 func tune(device *os.File) {
 	for _, setting := range [][2]string{
-		{"max_sectors_kb", "1024"}, // one request of FUSE, and one chunk: a whole one is written once
+		{"max_sectors_kb", "1024"}, // one FUSE request and one chunk, which is written only once
 		{"read_ahead_kb", "1024"},
-		{"wbt_lat_usec", "0"}, // it takes a read that waits 2 ms for congestion, and holds writes back
+		// Disable writeback throttling, which treats a read latency of 2 ms as congestion and
+		// delays writes.
+		{"wbt_lat_usec", "0"},
 	} {
 		_ = os.WriteFile(queueFile(device, setting[0]), []byte(setting[1]), 0)
 	}
@@ -131,7 +138,8 @@ func queueFile(device *os.File, name string) string {
 	return filepath.Join("/sys/block", filepath.Base(device.Name()), "queue", name)
 }
 
-// configure opens the device once more, for writing: else it would become read-only.
+// configure sets up the loop device through a second, writable descriptor. With a read-only
+// descriptor, the device would become read-only.
 func configure(device *os.File, config *unix.LoopConfig) error {
 	f, err := os.OpenFile(device.Name(), os.O_RDWR, 0)
 	if err != nil {
@@ -145,8 +153,8 @@ func noLoop(err error) error {
 		"fix: modprobe loop on the node (Linux 5.8 or newer), or use mode filesystem", err)
 }
 
-// passFlushes undoes "write through", which stays with a loop device from an earlier user. The kernel would
-// drop every flush, and fsync would promise nothing.
+// enableFlushes resets a "write through" cache mode that an earlier user of the loop device may
+// have left. In that mode the kernel drops all flushes, so fsync would not be durable.
 func enableFlushes(device *os.File) error {
 	const want = "write back\n"
 	path := queueFile(device, "write_cache")
@@ -168,8 +176,9 @@ func openLoop(name string) (*os.File, error) {
 	return openNode(name, unix.S_IFBLK, unix.Mkdev(major, minor))
 }
 
-// openNode makes the node if it is missing: a container's /dev has only the devices of when it was started.
-// It opens for reading: some kernels mount no device that is open for writing.
+// openNode opens a device node and creates it if it is missing, because a container's /dev has only
+// the devices that existed when the container started. The node is opened read-only, because some
+// kernels do not mount a device that is open for writing.
 func openNode(name string, kind uint32, number uint64) (*os.File, error) {
 	path := "/dev/" + name
 	if err := unix.Mknod(path, kind|0o600, int(number)); err != nil && !errors.Is(err, unix.EEXIST) {

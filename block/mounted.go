@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Requests of linux/fs.h. ext4 and XFS share the one for a shutdown.
+// These ioctl numbers are from linux/fs.h. ext4 and XFS use the same number for shutdown.
 const (
 	ioctlFreeze     = 0xc0045877
 	ioctlThaw       = 0xc0045878
@@ -23,7 +23,8 @@ const (
 	shutdownNoFlush = 2
 )
 
-// placeholder is the source of the mount that covers a target below the disk's.
+// placeholder is the source name of the read-only mount that lies at the target, underneath the
+// disk's mount.
 const placeholder = "remora-placeholder"
 
 func ioctl[T any](f *os.File, request uintptr, arg *T) error {
@@ -37,7 +38,7 @@ func mountsAt(target string) ([]*mountinfo.Info, error) {
 	return mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return m.Mountpoint != target, false })
 }
 
-// mountOf is the disk's mount at target; nil if there is none.
+// mountOf returns the loop device mount at target, or nil if there is none.
 func mountOf(target string) (*mountinfo.Info, error) {
 	mounts, err := mountsAt(target)
 	for _, m := range mounts {
@@ -48,8 +49,9 @@ func mountOf(target string) (*mountinfo.Info, error) {
 	return nil, err
 }
 
-// ifMounted calls work with the root directory of the disk's file system, and never with one of the node's own,
-// which it would freeze or shut down.
+// ifMounted calls work with the root directory of the disk's file system, if it is mounted. It
+// verifies the device first, so that work never freezes or shuts down one of the node's own file
+// systems.
 func ifMounted(target string, work func(root *os.File) error) error {
 	m, err := mountOf(target)
 	if m == nil {
@@ -78,27 +80,29 @@ func trim(root *os.File) error {
 }
 
 func thaw(root *os.File) error {
-	if err := ioctl(root, ioctlThaw, new(int32)); !errors.Is(err, unix.EINVAL) { // not frozen
+	// EINVAL means that the file system is not frozen
+	if err := ioctl(root, ioctlThaw, new(int32)); !errors.Is(err, unix.EINVAL) {
 		return os.NewSyscallError("thaw", err)
 	}
 	return nil
 }
 
-// freezeLimit is how long programs wait for a Thaw that does not come.
+// freezeLimit is the longest that applications stay blocked if no Thaw arrives.
 const freezeLimit = 30 * time.Second
 
-// freeze keeps the file system frozen until the input ends, which it also does with the holder's death.
+// freeze keeps the file system frozen until the input is closed, which also happens when the holder
+// dies.
 func freeze(target string, input io.Reader, frozen func() error) error {
 	if m, err := mountOf(target); m == nil {
 		return errors.Join(errors.New("freeze: the disk is not mounted"), err)
 	}
 	signal.Ignore(unix.SIGPIPE, unix.SIGHUP, unix.SIGINT, unix.SIGTERM)
 	return ifMounted(target, func(root *os.File) (err error) {
-		if err := syncfs(root); err != nil { // most of the work, while programs go on
+		if err := syncfs(root); err != nil { // flush most of the data before applications are blocked
 			return err
 		}
 		switch err := ioctl(root, ioctlFreeze, new(int32)); {
-		case errors.Is(err, unix.EBUSY): // by fsfreeze: who did that thaws it
+		case errors.Is(err, unix.EBUSY): // already frozen with fsfreeze, whose caller will thaw it
 			return frozen()
 		case err != nil:
 			return os.NewSyscallError("freeze", err)
@@ -108,7 +112,7 @@ func freeze(target string, input io.Reader, frozen func() error) error {
 			return err
 		}
 		ended := make(chan error, 1)
-		go func() { // ends with the process
+		go func() { // ends at the latest when the helper process exits
 			_, err := io.Copy(io.Discard, input)
 			ended <- err
 		}()
@@ -121,17 +125,18 @@ func freeze(target string, input io.Reader, frozen func() error) error {
 	})
 }
 
-// Shutdown makes the file system at target fail at once; else programs would write to its cache until the next
-// commit of its journal. The FUSE connection must have been aborted: then nothing here can wait.
+// Shutdown makes all I/O on the file system at target fail immediately. Otherwise, applications
+// would keep writing to its cache until the next journal commit. The FUSE connection must have been
+// aborted, so that nothing here can block.
 func Shutdown(target string) {
-	// An error means that it has shut itself down.
+	// An error means that the file system has already shut itself down.
 	_ = ifMounted(target, func(root *os.File) error {
 		lifted := limitDirty(root, 0)
 		return errors.Join(lifted, ioctl(root, ioctlShutdown, new(uint32(shutdownNoFlush))), thaw(root))
 	})
 }
 
-// Clear is Shutdown, and removes the mounts at target.
+// Clear calls Shutdown and removes all mounts at target.
 func Clear(target string) error {
 	Shutdown(target)
 	mounts, err := mountsAt(target)
@@ -140,6 +145,8 @@ func Clear(target string) error {
 			return fmt.Errorf("unmount %s: %w", target, err)
 		}
 	}
-	_ = unix.Rmdir(BackingDir(target)) // in privileged mode it is in a read-only mount, and goes with that
+	// In privileged mode this fails, because the directory is in a read-only mount. It disappears
+	// with that mount.
+	_ = unix.Rmdir(BackingDir(target))
 	return err
 }

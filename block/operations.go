@@ -30,12 +30,13 @@ func (j job) format() error {
 	if err := fs.mkfs.run(device.Name()); err != nil {
 		return err
 	}
-	// As an emptyDir, which the volume replaces.
+	// Make the root directory world-writable, like the emptyDir that the volume replaces.
 	err = fs.mountDetached(device, func(root int) error { return unix.Fchmodat(root, ".", 0o777, 0) })
 	return errors.Join(err, device.Sync())
 }
 
-// unformatted asks the volume itself: a request may be that of a sidecar which has died since.
+// requireUnformatted returns an error unless the volume is marked as unformatted. The request
+// itself cannot be trusted, because it may come from a sidecar that has since died.
 func (j job) requireUnformatted() error {
 	value := make([]byte, 64)
 	n, err := unix.Getxattr(BackingDir(j.Target), meta.XattrDisk, value)
@@ -78,7 +79,7 @@ func (j job) mount() error {
 	return ifMounted(j.Target, func(root *os.File) error {
 		unbounded := limitDirty(root, j.Dirty)
 		changed, err := fsgroup.Rule{GID: j.FSGroup, Policy: j.FSGroupPolicy}.Apply(int(root.Fd()))
-		if changed && err == nil { // the sidecar will not ask again for this pod
+		if changed && err == nil { // persist now: the sidecar requests this only once per pod
 			err = syncfs(root)
 		}
 		if err != nil {
@@ -106,7 +107,8 @@ func (j job) advise(fs fileSystem, err error) error {
 		fs.name, fs.repair, filepath.Join(BackingDir(j.Target), meta.DiskName), err)
 }
 
-// grow enlarges the file, then the loop device, then the file system. Each step can be done again.
+// grow enlarges the backing file, then the loop device, then the file system. Each step is
+// idempotent.
 func (j job) grow(fs fileSystem, device, root *os.File) error {
 	have, err := blocksOf(device)
 	if err != nil {
@@ -150,7 +152,9 @@ func (j job) unmount() error {
 	} else if err != nil {
 		return fmt.Errorf("unmount %s: %w", j.Target, err)
 	}
-	if mountedElsewhere(device) { // in a container, or as a subPath: it must stay where it can be found
+	// The file system is still mounted in a container or as a subPath. Mount it at the target
+	// again, so that it can be found later.
+	if mountedElsewhere(device) {
 		if err := fs.mount(device, j.Target); err != nil {
 			return err
 		}
@@ -169,7 +173,8 @@ func mountedElsewhere(device *os.File) bool {
 	})
 }
 
-// check replays the journal as a mount would, and runs the file system's own check.
+// check replays the journal by mounting the file system, and then runs the file system's check
+// tool.
 func (j job) check() error {
 	fs, err := fileSystemOf(j.FSType)
 	if err != nil {

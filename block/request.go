@@ -12,10 +12,10 @@ import (
 // Op is an operation on a disk.
 type Op string
 
-// The operations that a sidecar asks for.
+// These are the operations that a sidecar can request.
 const (
 	Format  Op = "format"
-	Mount   Op = "mount" // of a disk that is mounted, it only grows
+	Mount   Op = "mount" // only grows a disk that is already mounted
 	Freeze  Op = "freeze"
 	Thaw    Op = "thaw"
 	Sync    Op = "sync"
@@ -27,31 +27,33 @@ const (
 	opCheck Op = "check"
 )
 
-// Request asks for one operation.
+// Request describes one operation on a disk.
 type Request struct {
 	Op     Op     `json:"op"`
-	FSType string `json:"fsType,omitempty"` // of Format and Mount: ext4 or xfs
-	Size   int64  `json:"size,omitempty"`   // of Format and Mount, bytes; a disk never shrinks
-	Dirty  int64  `json:"dirty,omitempty"`  // of Mount: its part of DirtyLimit, bytes
+	FSType string `json:"fsType,omitempty"` // for Format and Mount: ext4 or xfs
+	Size   int64  `json:"size,omitempty"`   // for Format and Mount, in bytes; a disk never shrinks
+	Dirty  int64  `json:"dirty,omitempty"`  // for Mount: this disk's share of DirtyLimit, in bytes
 
-	// FSGroup and FSGroupPolicy are the fsgroup.Rule that Mount applies. Both zero: none.
+	// FSGroup and FSGroupPolicy form the fsgroup.Rule that Mount applies. If both are zero, no rule
+	// is applied.
 	FSGroup       uint32         `json:"fsGroup,omitempty"`
 	FSGroupPolicy fsgroup.Policy `json:"fsGroupPolicy,omitempty"`
 }
 
-// Reason is the kind of an Error, and the reason of its event in Kubernetes.
+// Reason classifies an Error. It is also the reason of the corresponding Kubernetes event.
 type Reason string
 
-// The reasons.
+// These are the possible reasons of an Error.
 const (
-	Failed       Reason = "DiskFailed"       // another try may succeed
-	Damaged      Reason = "DiskDamaged"      // the file system needs a person
-	Busy         Reason = "DiskBusy"         // of Unmount: all is written back, and it stays mounted
-	NotGrown     Reason = "DiskNotGrown"     // of Mount: it is mounted, with its old size
-	NoDirtyLimit Reason = "DiskNoDirtyLimit" // of Mount: it is mounted, and the kernel cannot bound its dirty pages
+	Failed       Reason = "DiskFailed"       // a retry may succeed
+	Damaged      Reason = "DiskDamaged"      // the file system needs manual repair
+	Busy         Reason = "DiskBusy"         // Unmount wrote all data back, but the disk stays mounted
+	NotGrown     Reason = "DiskNotGrown"     // Mount succeeded, but the disk keeps its old size
+	NoDirtyLimit Reason = "DiskNoDirtyLimit" // Mount succeeded, but dirty pages cannot be limited
 )
 
-// Error is why an operation failed. It travels as JSON, from the helper to the holder and on to the sidecar.
+// Error describes a failed operation. It is passed as JSON from the helper to the holder and on to
+// the sidecar.
 type Error struct {
 	Reason  Reason `json:"reason"`
 	Message string `json:"message"`
@@ -63,7 +65,8 @@ func errorf(reason Reason, format string, args ...any) error {
 	return &Error{reason, fmt.Sprintf(format, args...)}
 }
 
-// AsError gives any error its reason; nil stays nil.
+// AsError converts err to an *Error, with the reason Failed unless err wraps an *Error. It returns
+// nil for nil.
 func AsError(err error) *Error {
 	if err == nil {
 		return nil
@@ -74,18 +77,18 @@ func AsError(err error) *Error {
 	return &Error{Failed, err.Error()}
 }
 
-// Is tells whether err has that reason.
+// Is reports whether err has the given reason.
 func Is(err error, reason Reason) bool { return err != nil && AsError(err).Reason == reason }
 
 const backingSuffix = ".disk"
 
-// BackingDir is where FUSE is mounted for the block volume at target: beside it, under a name that no volume
-// can have.
+// BackingDir returns the FUSE mount point of the block volume at target. It is a sibling of target,
+// with a name that no volume can have.
 func BackingDir(target string) string {
 	return filepath.Join(filepath.Dir(target), "."+filepath.Base(target)+backingSuffix)
 }
 
-// TargetOf is the reverse of BackingDir; false if dir is not such a name.
+// TargetOf is the inverse of BackingDir. It returns false if dir is not a backing directory.
 func TargetOf(dir string) (string, bool) {
 	name := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(dir), "."), backingSuffix)
 	target := filepath.Join(filepath.Dir(dir), name)

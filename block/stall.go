@@ -69,7 +69,7 @@ func completedRequests(device string) string {
 	if device == "" {
 		return ""
 	}
-	text, _ := os.ReadFile(filepath.Join(device, "stat")) // no device, no progress
+	text, _ := os.ReadFile(filepath.Join(device, "stat")) // a missing device counts as no progress
 	fields := strings.Fields(string(text))
 	if len(fields) <= discards {
 		return ""

@@ -15,7 +15,8 @@ import (
 func TestASlowDiskIsNotStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		ctx, stop := untilUnchanged(t.Context(), 10*time.Second, func() string { // a request every 8 s, for an hour
+		// The disk completes one request every 8 s for an hour, and then stalls.
+		ctx, stop := untilUnchanged(t.Context(), 10*time.Second, func() string {
 			return fmt.Sprint(int(min(time.Since(start), time.Hour) / (8 * time.Second)))
 		})
 		defer stop()

@@ -7,10 +7,11 @@ import (
 	"strings"
 )
 
-// tool is a command of e2fsprogs or xfsprogs, without its last argument, the device.
+// tool is a command line of e2fsprogs or xfsprogs without the final device argument, and the Debian
+// package that provides it.
 type tool struct{ debian, command string }
 
-// maxOutput is how much of a tool's output goes into an error.
+// maxOutput is the number of bytes of a tool's output that are included in an error.
 const maxOutput = 600
 
 func (t tool) run(device string) error {
@@ -32,7 +33,7 @@ func (t tool) run(device string) error {
 		"`make image`, which includes it", args[0], t.debian)
 }
 
-// head keeps the beginning of what is written to it.
+// head is an io.Writer that keeps the first maxOutput bytes.
 type head []byte
 
 func (h *head) Write(p []byte) (int, error) {
@@ -40,7 +41,8 @@ func (h *head) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// exitCode is that of a tool which ended by itself with an error; else it is not positive.
+// exitCode returns the exit code of a tool that exited with an error. The result is not positive if
+// the tool succeeded, did not start or was killed.
 func exitCode(err error) int {
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return exit.ExitCode()
@@ -48,7 +50,8 @@ func exitCode(err error) int {
 	return 0
 }
 
-// asDamage takes the failure of a checker for its verdict, unless it did not run or was killed.
+// asCorruption gives the failure of a check tool the reason Damaged, unless the tool did not start
+// or was killed.
 func asCorruption(err error) error {
 	if exitCode(err) > 0 {
 		return &Error{Damaged, err.Error()}

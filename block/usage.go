@@ -17,9 +17,9 @@ type Usage struct {
 	UsedInodes uint64 `json:"usedInodes"`
 }
 
-// Usage measures the file system, or returns the zero Usage if it is not mounted. It runs in turn
-// with other operations, whose unmount would otherwise find the mount busy, and leaves a frozen
-// file system frozen.
+// Usage measures the file system, or returns the zero Usage if it is not mounted. It is serialized
+// with other operations, so that it cannot make an unmount fail as busy. A frozen file system stays
+// frozen.
 func (d *Disk) Usage(ctx context.Context) (Usage, error) {
 	var usage Usage
 	err := d.inTurn(ctx, func() error {
