@@ -104,7 +104,8 @@ func (s *Session) writeBack(p pages) bool {
 		return false
 	}
 	if err != nil {
-		s.cfg.Logger.Warn("the kernel cannot be asked for what programs stored to memory maps", "volume", s.cfg.Volume, "err", err)
+		s.cfg.Logger.Warn("cannot make the kernel write back memory-mapped pages",
+			"volume", s.cfg.Volume, "err", err)
 	}
 	return true
 }

@@ -70,7 +70,7 @@ func TestSuccessorFindsWhatWasPutOff(t *testing.T) {
 	require.LessOrEqual(t, size, 8)
 	last, _ := successor(t, h)
 	last.getattr()
-	require.NoError(t, last.answers(1), "nothing was left, and nothing is asked")
+	require.NoError(t, last.answers(1), "no pending requests remain for the next successor")
 }
 
 // A session that ends serves until the kernel has answered: it waits for what it wants to have written back.
@@ -86,7 +86,7 @@ func TestStopAnswersQuestions(t *testing.T) {
 	}()
 	select {
 	case <-stopped:
-		require.FailNow(t, "stopped while the kernel waits")
+		require.FailNow(t, "Stop returned while a writeback was pending")
 	case <-time.After(100 * time.Millisecond):
 	}
 	k.getattr()
@@ -102,7 +102,7 @@ func TestAskerDies(t *testing.T) {
 	k.seek(k.hole("file"))
 	errno, _ := k.answer()
 	require.Equal(t, unix.ENXIO, errno, "there is no data")
-	require.True(t, exists(dir, "second"), "the kernel was asked")
+	require.True(t, exists(dir, "second"), "a second helper sent the notification")
 }
 
 // A write into the page that a file ends in waits for the kernel, however long the asker takes to start.
@@ -118,5 +118,5 @@ func TestSlowAskerIsWaitedFor(t *testing.T) {
 	const pastTheLimit = 1500 * time.Millisecond
 	time.AfterFunc(pastTheLimit, func() { _ = os.WriteFile(dir+"/gate", []byte("\n"), 0) })
 	require.NoError(t, k.answers(1))
-	require.True(t, exists(dir, "started"), "the write was answered, and the kernel not asked")
+	require.True(t, exists(dir, "started"), "the write completed without waiting for the helper")
 }

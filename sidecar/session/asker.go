@@ -38,7 +38,7 @@ const question = 8 + outHeader + 24
 const deaths = 3
 
 // errClosed: nobody may ask any more.
-var errClosed = errors.New("the session ends")
+var errClosed = errors.New("the FUSE session is stopping")
 
 // ask returns when the kernel has done what msg asks for, when done is closed, or after the limit.
 func (a *asker) ask(msg []byte, done <-chan struct{}, limit time.Duration) error {
@@ -60,7 +60,7 @@ func (a *asker) ask(msg []byte, done <-chan struct{}, limit time.Duration) error
 			return nil
 		}
 	}
-	return fmt.Errorf("%s has ended %d times before it answered", a.program, deaths)
+	return fmt.Errorf("helper %s exited %d times without responding", a.program, deaths)
 }
 
 func (a *asker) put(msg []byte) (<-chan bool, error) {

@@ -85,7 +85,7 @@ func (s *Session) grow() bool {
 		err = s.join(w, nil)
 	}
 	if err != nil {
-		s.cfg.Logger.Error("fuse worker", "volume", s.cfg.Volume, "err", err)
+		s.cfg.Logger.Error("cannot start a FUSE worker", "volume", s.cfg.Volume, "err", err)
 	}
 	return err == nil
 }
@@ -137,7 +137,7 @@ func (s *Session) lendFrom(n int, w *worker) bool {
 		aside, err = s.requests.setAside(w.in.b[:w.size])
 	}
 	if err != nil {
-		s.cfg.Logger.Error("fuse worker", "volume", s.cfg.Volume, "err", err)
+		s.cfg.Logger.Error("cannot start a FUSE worker", "volume", s.cfg.Volume, "err", err)
 		return false
 	}
 	next.in, next.out = w.in, w.out

@@ -75,7 +75,7 @@ func TestWorkersComeAndGo(t *testing.T) {
 		}
 		for range 5 {
 			k.getattr()
-			require.NoError(t, k.answers(1), "beside 7 requests that wait")
+			require.NoError(t, k.answers(1), "served while 7 requests are blocked")
 		}
 		size, _ := s.Workers()
 		require.Equal(t, 8, size)
@@ -117,7 +117,7 @@ func TestWaitingHoldsNoWorker(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		flags uint64
-	}{{"the kernel sends again", allFlags}, {"the holder keeps requests", allFlags &^ fuse.CAP_HAS_RESEND}} {
+	}{{"the kernel resends requests", allFlags}, {"the holder keeps requests", allFlags &^ fuse.CAP_HAS_RESEND}} {
 		t.Run(c.name, func(t *testing.T) {
 			const syncs, writes = 200, 20
 			log := &door{}
@@ -140,7 +140,7 @@ func TestWaitingHoldsNoWorker(t *testing.T) {
 					k.fsync()
 				}
 				k.getattr()
-				require.NoError(t, k.answers(1), "beside %d writes and their fsyncs", n+1)
+				require.NoError(t, k.answers(1), "served while %d writes and their fsyncs are blocked", n+1)
 			}
 			size, _ := s.Workers()
 			require.LessOrEqual(t, size, 8)

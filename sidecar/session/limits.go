@@ -43,8 +43,9 @@ func (s *Session) limit(name string) int {
 // outlast sees to it that the kernel does not end the connection because a request waits.
 func (s *Session) outlast() {
 	if most := s.limit("max_request_timeout"); most > 0 {
-		s.cfg.Logger.Warn("the node's kernel ends this mount when a request waits for so long, as while no sidecar serves or a majority is away; "+
-			"fix: sysctl fs.fuse.max_request_timeout=0 on the node, then restart the pod", "volume", s.cfg.Volume, "seconds", most)
+		s.cfg.Logger.Warn("the node's FUSE request timeout will abort this mount if the sidecar or quorum is unavailable "+
+			"for that long; fix: sysctl fs.fuse.max_request_timeout=0 on the node, then restart the pod",
+			"volume", s.cfg.Volume, "seconds", most)
 	}
 	// Asked for only where it is needed: an older version of the program does not take such a connection over.
 	if s.limit("default_request_timeout") > 0 {

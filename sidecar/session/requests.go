@@ -70,7 +70,7 @@ func (r *requests) slot() (int, error) {
 		return slot, nil
 	}
 	if err := r.file.Truncate(slotAt(r.slots + 1)); err != nil {
-		return 0, fmt.Errorf("file of requests: %w", err)
+		return 0, fmt.Errorf("FUSE request file: %w", err)
 	}
 	r.slots++
 	return r.slots - 1, nil
@@ -80,7 +80,7 @@ func (r *requests) slot() (int, error) {
 func (r *requests) open(slot int) (buffer, error) {
 	b, err := unix.Mmap(int(r.file.Fd()), slotAt(slot), slotSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_POPULATE)
 	if err != nil {
-		return buffer{}, fmt.Errorf("file of requests: %w", err)
+		return buffer{}, fmt.Errorf("FUSE request file: %w", err)
 	}
 	for i := 0; i < len(b); i += pageSize { // MAP_POPULATE only reads what is shared
 		atomic.AddUint32((*uint32)(unsafe.Pointer(&b[i])), 0)
@@ -106,7 +106,7 @@ func (r *requests) setAside(request []byte) (buffer, error) {
 			_, err = r.file.WriteAt(request[:uniqueAt+8], slotAt(b.slot))
 		}
 		if err != nil {
-			return buffer{}, fmt.Errorf("file of requests: %w", err)
+			return buffer{}, fmt.Errorf("FUSE request file: %w", err)
 		}
 	}
 	r.count(&b, 1)
@@ -117,7 +117,7 @@ func (r *requests) setAside(request []byte) (buffer, error) {
 func (r *requests) load(l left) (buffer, error) {
 	b := buffer{b: make([]byte, l.size), slot: l.slot, aside: true}
 	if _, err := r.file.ReadAt(b.b, slotAt(l.slot)); err != nil {
-		return buffer{}, fmt.Errorf("file of requests: %w", err)
+		return buffer{}, fmt.Errorf("FUSE request file: %w", err)
 	}
 	r.count(&b, 1)
 	return b, nil
@@ -144,7 +144,7 @@ func (r *requests) answered(b *buffer) {
 func newBuffer(size int) ([]byte, error) {
 	b, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_POPULATE)
 	if err != nil {
-		return nil, fmt.Errorf("buffer for requests: %w", err)
+		return nil, fmt.Errorf("allocate FUSE request buffer: %w", err)
 	}
 	return b, nil
 }

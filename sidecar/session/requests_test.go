@@ -91,11 +91,11 @@ func (k *kernel) takesOver(n int) map[uint64]unix.Errno {
 		if request := unique &^ 1; unique != request {
 			require.Len(k.t, b, 16)
 			require.Zero(k.t, errno)
-			require.False(k.t, asked[request], "asked twice for %d", request)
+			require.False(k.t, asked[request], "request %d was probed twice", request)
 			asked[request] = true
 			continue
 		}
-		require.True(k.t, asked[unique], "%d is answered, and nobody was asked", unique)
+		require.True(k.t, asked[unique], "request %d got a reply without being probed", unique)
 		require.NotContains(k.t, answers, unique)
 		answers[unique] = errno
 	}
@@ -120,7 +120,7 @@ func TestSuccessorFindsRequests(t *testing.T) {
 
 	last, _ := successor(t, h)
 	last.getattr()
-	require.NoError(t, last.answers(1), "nothing was left, and nothing is asked")
+	require.NoError(t, last.answers(1), "no pending requests remain for the next successor")
 }
 
 // Hundreds of requests may wait for the log when a process dies.
@@ -174,5 +174,5 @@ func TestRequestsFile(t *testing.T) {
 	defer other.Close()
 	_, err = other.WriteString("RMRREQS2, and so on")
 	require.NoError(t, err)
-	require.False(t, session.CanTakeOver(h.reply, other), "of a later version")
+	require.False(t, session.CanTakeOver(h.reply, other), "request file of a later version")
 }

@@ -25,7 +25,7 @@ func newRequestsFile() (*os.File, error) {
 	f := os.NewFile(uintptr(fd), "remora-requests")
 	head := binary.LittleEndian.AppendUint32([]byte(fileMagic), slotSize)
 	if _, err := f.WriteAt(append(head, make([]byte, pageSize-len(head))...), 0); err != nil {
-		return nil, errors.Join(fmt.Errorf("file of requests: %w", err), f.Close())
+		return nil, errors.Join(fmt.Errorf("FUSE request file: %w", err), f.Close())
 	}
 	return f, nil
 }
@@ -49,7 +49,7 @@ func (r *requests) adopt(f *os.File, awaited func(unique uint64) bool) ([]left, 
 	for slot := range slots {
 		head := make([]byte, inHeaderSize)
 		if _, err := f.ReadAt(head, slotAt(slot)); err != nil {
-			return nil, fmt.Errorf("file of requests: %w", err)
+			return nil, fmt.Errorf("FUSE request file: %w", err)
 		}
 		size, unique := leftIn(head)
 		if size > 0 && !seen[unique] && awaited(unique) {
@@ -67,7 +67,7 @@ func (r *requests) adopt(f *os.File, awaited func(unique uint64) bool) ([]left, 
 // empty gives a slot back, and its memory.
 func (r *requests) empty(slot int) error {
 	if err := unix.Fallocate(int(r.file.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, slotAt(slot), slotSize); err != nil {
-		return fmt.Errorf("file of requests: %w", err)
+		return fmt.Errorf("FUSE request file: %w", err)
 	}
 	r.mu.Lock()
 	r.free = append(r.free, slot)
@@ -78,15 +78,16 @@ func (r *requests) empty(slot int) error {
 func countSlots(f *os.File) (int, error) {
 	head := make([]byte, len(fileMagic)+4)
 	if _, err := f.ReadAt(head, 0); err != nil {
-		return 0, fmt.Errorf("file of requests: %w", err)
+		return 0, fmt.Errorf("FUSE request file: %w", err)
 	}
 	size := binary.LittleEndian.Uint32(head[len(fileMagic):])
 	if !bytes.HasPrefix(head, []byte(fileMagic)) || size != slotSize {
-		return 0, fmt.Errorf("file of requests: it begins with %q; known is %s with slots of %d bytes", head, fileMagic, slotSize)
+		return 0, fmt.Errorf("FUSE request file: unsupported header %q; expected %s with slots of %d bytes",
+			head, fileMagic, slotSize)
 	}
 	info, err := f.Stat()
 	if err != nil {
-		return 0, fmt.Errorf("file of requests: %w", err)
+		return 0, fmt.Errorf("FUSE request file: %w", err)
 	}
 	return int((info.Size() - pageSize) / slotSize), nil
 }

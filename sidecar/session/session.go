@@ -116,7 +116,8 @@ func CanTakeOver(reply []byte, requests *os.File) bool {
 }
 
 // ErrOtherFlags: the connection was negotiated by a program that asked for other things. It cannot be taken over, only made anew.
-var ErrOtherFlags = errors.New("the FUSE connection was negotiated by another version of the program: restart the pod to mount anew")
+var ErrOtherFlags = errors.New("the FUSE connection was negotiated by an incompatible version of Remora: " +
+	"restart the pod to remount")
 
 // Start negotiates or takes over the connection and begins to serve it. Call Stop to end it.
 func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
@@ -195,10 +196,10 @@ func (s *Session) negotiate() (*worker, error) {
 	defer freeBuffer(buf)
 	n, err := s.read(buf)
 	if err != nil {
-		return nil, fmt.Errorf("read INIT: %w", err)
+		return nil, fmt.Errorf("read FUSE INIT: %w", err)
 	}
 	if binary.LittleEndian.Uint32(buf[4:]) != opInit {
-		return nil, fmt.Errorf("first request is opcode %d, want INIT", binary.LittleEndian.Uint32(buf[4:]))
+		return nil, fmt.Errorf("first FUSE request has opcode %d, want INIT", binary.LittleEndian.Uint32(buf[4:]))
 	}
 	s.init = bytes.Clone(buf[:n])
 	s.outlast()
@@ -211,11 +212,11 @@ func (s *Session) negotiate() (*worker, error) {
 	s.checkFlags()
 	s.keepRequests()
 	if err := s.cfg.Connection.StoreInit(s.init, reply); err != nil {
-		return nil, fmt.Errorf("store INIT: %w", err)
+		return nil, fmt.Errorf("store FUSE INIT with the holder: %w", err)
 	}
 	s.fs.AskKernel(s.known)
 	if err := s.write(withIDMap(s.init, reply)); err != nil {
-		return nil, fmt.Errorf("answer INIT: %w", err)
+		return nil, fmt.Errorf("reply to FUSE INIT: %w", err)
 	}
 	return w, s.cfg.Connection.Ready()
 }
@@ -239,10 +240,10 @@ func (s *Session) takeOver() (*worker, error) {
 		s.left, err = s.requests.adopt(s.cfg.Requests, s.awaited)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("find what was not answered: %w", err)
+		return nil, fmt.Errorf("recover pending FUSE requests: %w", err)
 	}
 	s.fs.TookOver(s.known)
-	s.cfg.Logger.Info("took over the connection of an earlier process", "volume", s.cfg.Volume)
+	s.cfg.Logger.Info("took over the FUSE connection of the previous sidecar", "volume", s.cfg.Volume)
 	return w, s.cfg.Connection.Ready()
 }
 
@@ -256,8 +257,9 @@ func (s *Session) keepRequests() {
 		err = s.cfg.Connection.KeepRequests(f)
 	}
 	if err != nil {
-		s.cfg.Logger.Warn("when this process dies, the volume is mounted anew, and programs with open files get errors: the kernel cannot send requests "+
-			"again (before Linux 6.9), and the holder of the mount keeps none; upgrade the holder (remora node, remora dev)", "volume", s.cfg.Volume, "err", err)
+		s.cfg.Logger.Warn("a sidecar crash will remount the volume and break open files, because the kernel cannot "+
+			"resend FUSE requests (before Linux 6.9) and the mount holder does not store them; "+
+			"upgrade the holder (remora node, remora dev)", "volume", s.cfg.Volume, "err", err)
 		return
 	}
 	s.requests.file = f
@@ -303,7 +305,7 @@ func (s *Session) checkFlags() {
 	}{
 		{fuse.CAP_HANDLE_KILLPRIV_V2, "HANDLE_KILLPRIV_V2: every write costs one more request"},
 		{fuse.CAP_NO_OPEN_SUPPORT, "NO_OPEN_SUPPORT: every open costs a request"},
-		{fuse.CAP_POSIX_ACL, "POSIX_ACL: setfacl is refused"},
+		{fuse.CAP_POSIX_ACL, "POSIX_ACL: setfacl is not supported"},
 	} {
 		if s.flags&want.flag == 0 {
 			s.cfg.Logger.Warn("the kernel does not offer a FUSE capability", "volume", s.cfg.Volume, "capability", want.what)
@@ -378,6 +380,6 @@ func (s *Session) write(b []byte) error {
 type logWriter struct{ l *slog.Logger }
 
 func (w logWriter) Write(b []byte) (int, error) {
-	w.l.Warn("fuse", "msg", string(bytes.TrimSpace(b)))
+	w.l.Warn("warning from go-fuse", "msg", string(bytes.TrimSpace(b)))
 	return len(b), nil
 }

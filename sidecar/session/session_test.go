@@ -182,8 +182,8 @@ func TestSuccessorAdoptsFlags(t *testing.T) {
 		mode    uint32
 		acl     syscall.Errno
 	}{
-		{"of a version that knew no ACLs", allFlags &^ news, 0o2777, syscall.EOPNOTSUPP}, // the kernel has applied the umask
-		{"of this version", allFlags, 0o2755, 0},
+		{"negotiated by a version without ACLs", allFlags &^ news, 0o2777, syscall.EOPNOTSUPP}, // the kernel has applied the umask
+		{"negotiated by this version", allFlags, 0o2755, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			k, cfg, fs := connect(t)

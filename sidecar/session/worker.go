@@ -50,10 +50,10 @@ func (s *Session) newWorker() (w *worker, reply []byte, err error) {
 	reply = make([]byte, smallReply)
 	n, status := w.server.HandleRequest([][]byte{s.init}, [][]byte{reply})
 	if !status.Ok() || n < outHeader {
-		return nil, nil, fmt.Errorf("INIT: %w", syscall.Errno(status))
+		return nil, nil, fmt.Errorf("handle FUSE INIT: %w", syscall.Errno(status))
 	}
 	if e := int32(binary.LittleEndian.Uint32(reply[4:])); e != 0 {
-		return nil, nil, fmt.Errorf("INIT is refused: %w", syscall.Errno(-e))
+		return nil, nil, fmt.Errorf("FUSE INIT was rejected: %w", syscall.Errno(-e))
 	}
 	return w, reply[:n:n], nil
 }
@@ -109,7 +109,7 @@ func (s *Session) lost() error {
 		return nil
 	}
 	if err := s.cfg.Connection.Lost(); err != nil {
-		s.cfg.Logger.Info("the mount has ended, and so has its holder", "volume", s.cfg.Volume, "err", err)
+		s.cfg.Logger.Info("FUSE connection closed, and the mount holder could not be notified", "volume", s.cfg.Volume, "err", err)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (s *Session) lost() error {
 // serve handles one request and writes its reply.
 func (w *worker) serve() error {
 	if w.size < inHeaderSize {
-		return fmt.Errorf("request of %d bytes", w.size)
+		return fmt.Errorf("FUSE request too short: %d bytes", w.size)
 	}
 	if off, err := w.putOff(); off || err != nil {
 		return err
@@ -157,7 +157,7 @@ func (w *worker) serve() error {
 	}
 	w.caller.IO.End(errno)
 	if err != nil && !errors.Is(err, syscall.ENODEV) {
-		return fmt.Errorf("write reply of opcode %d: %w", opcode, err)
+		return fmt.Errorf("write FUSE reply for opcode %d: %w", opcode, err)
 	}
 	return err
 }

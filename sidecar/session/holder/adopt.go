@@ -15,7 +15,7 @@ import (
 )
 
 // ErrNotMounted: there is no mount of this package to adopt.
-var ErrNotMounted = errors.New("no mount of remora is there")
+var ErrNotMounted = errors.New("no Remora mount at this path")
 
 // Adopt takes charge of a mount that an earlier holder made at target. Its descriptor comes with the offer of the sidecar that serves it;
 // if a sidecar attaches instead, the mount is made anew. It sees by itself whether that is a block volume.
@@ -83,10 +83,10 @@ func (m *Mount) takeBack(fd int, r request) error {
 			unix.Close(fd) // we have it: only the connection to the sidecar was cut
 			return nil
 		}
-		return errors.New("offer: the mount has another connection by now")
+		return errors.New("offer: the mount now has another FUSE connection")
 	}
 	if m.lost {
-		return errors.New("offer: the connection was ended")
+		return errors.New("offer: the FUSE connection was aborted")
 	}
 	if len(r.Init) == 0 || len(r.Reply) == 0 {
 		return errors.New("offer: init and reply must not be empty")
@@ -111,7 +111,7 @@ func checkConnection(fd int, connection uint32) error {
 		return fmt.Errorf("offer: %w", err)
 	}
 	if st.Mode&unix.S_IFMT != unix.S_IFCHR || st.Rdev != fuseDevice {
-		return errors.New("offer: the descriptor is not of /dev/fuse")
+		return errors.New("offer: the descriptor does not refer to /dev/fuse")
 	}
 	info, err := os.ReadFile(fmt.Sprintf("/proc/self/fdinfo/%d", fd))
 	if err != nil {
@@ -120,7 +120,8 @@ func checkConnection(fd int, connection uint32) error {
 	for _, line := range strings.Split(string(info), "\n") {
 		number, ok := strings.CutPrefix(line, "fuse_connection:")
 		if ok && strings.TrimSpace(number) != strconv.FormatUint(uint64(connection), 10) {
-			return fmt.Errorf("offer: the descriptor is of connection %s, not %d", strings.TrimSpace(number), connection)
+			return fmt.Errorf("offer: the descriptor belongs to FUSE connection %s, not %d",
+				strings.TrimSpace(number), connection)
 		}
 	}
 	return nil

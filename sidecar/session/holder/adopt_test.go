@@ -48,7 +48,7 @@ func TestOffer(t *testing.T) {
 	f.stop()
 	<-c.Done()
 	m, events := successor(t, f)
-	require.NoError(t, f.stat(), "it is served all the time")
+	require.NoError(t, f.stat(), "the mount is served without interruption")
 	require.NoError(t, c.Offer(t.Context(), f.socket))
 	require.Equal(t, holder.Attached, (<-events).Kind)
 	require.Equal(t, holder.Serving, (<-events).Kind)
@@ -56,7 +56,7 @@ func TestOffer(t *testing.T) {
 	require.Equal(t, session, m.SessionID())
 	select {
 	case <-c.Done():
-		require.Fail(t, "Done is of the old holder")
+		require.Fail(t, "Done must refer to the new holder")
 	default:
 	}
 
@@ -84,7 +84,7 @@ func TestOfferComesTooLate(t *testing.T) {
 	err = c.Offer(t.Context(), f.socket)
 	var refused *holder.RefusedError
 	require.ErrorAs(t, err, &refused)
-	require.ErrorContains(t, err, "another connection by now")
+	require.ErrorContains(t, err, "now has another FUSE connection")
 	require.NotEqual(t, c.SessionID, m.SessionID())
 	require.NoError(t, c.Close())
 }

@@ -26,16 +26,16 @@ func Call(ctx context.Context, path string, request, reply any) error {
 		return err
 	}
 	if _, err := conn.Write(b); err != nil {
-		return fmt.Errorf("ask %s: %w", path, err)
+		return fmt.Errorf("call %s: %w", path, err)
 	}
 	lines := bufio.NewScanner(conn)
 	lines.Buffer(nil, maxReply)
 	if !lines.Scan() {
-		return fmt.Errorf("ask %s: it closed the connection: %w", path, lines.Err())
+		return fmt.Errorf("call %s: connection closed without a response: %w", path, lines.Err())
 	}
 	var refused answer
 	if err := json.Unmarshal(lines.Bytes(), &refused); err != nil {
-		return fmt.Errorf("ask %s: %w", path, err)
+		return fmt.Errorf("call %s: %w", path, err)
 	}
 	if err := refused.err(); err != nil {
 		return err

@@ -122,7 +122,7 @@ func attach(conn *net.UnixConn, volume string) (*Client, error) {
 	session, err := strconv.ParseUint(a.Session, 16, 64)
 	if err != nil {
 		closeAll(fds)
-		return nil, fmt.Errorf("session: %w", err)
+		return nil, fmt.Errorf("parse session ID: %w", err)
 	}
 	c := &Client{FD: fds[0], SessionID: session, State: a.State, Init: a.Init, Reply: a.Reply}
 	c.namespace = pinMountNamespace()
@@ -255,9 +255,9 @@ func (l *link) answer(op string) error {
 	case a := <-l.answers:
 		return a.err()
 	case <-l.done:
-		return fmt.Errorf("holder: %s: it closed the connection", op)
+		return fmt.Errorf("holder: %s: connection closed without a response", op)
 	case <-time.After(answerTimeout):
-		return fmt.Errorf("holder: %s: no answer within %v", op, answerTimeout)
+		return fmt.Errorf("holder: %s: no response within %v", op, answerTimeout)
 	}
 }
 

@@ -97,7 +97,7 @@ func (m *Mount) diskOf(session string) (*block.Disk, error) {
 	case !m.opts.Block:
 		return nil, errors.New("the volume was mounted in mode filesystem; fix: restart the pod")
 	case m.disk == nil || m.lost || !m.orphan && (m.state != Ready || session != strconv.FormatUint(m.session, 16)):
-		return nil, errors.New("the connection of that session has ended")
+		return nil, errors.New("the FUSE connection with that session ID is no longer active")
 	}
 	return m.disk, nil
 }

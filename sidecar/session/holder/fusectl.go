@@ -84,7 +84,7 @@ func Sweep(dir string, log *slog.Logger) ([]string, error) {
 		if e.fs != fsType || !strings.HasPrefix(e.point, strings.TrimSuffix(dir, "/")+"/") {
 			continue
 		}
-		log.Warn("clearing a mount that a killed supervisor left behind", "mount", e.point)
+		log.Warn("removing a stale FUSE mount left by a killed supervisor", "mount", e.point)
 		errs = append(errs, abortEntry(e), detach(e.point))
 		if target, ok := block.TargetOf(e.point); ok {
 			errs = append(errs, block.Clear(target))

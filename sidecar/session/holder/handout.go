@@ -39,7 +39,7 @@ func (m *Mount) storeInit(init, reply []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.state == Ready {
-		return errors.New("INIT was answered before; adopt the stored reply")
+		return errors.New("FUSE INIT has already been negotiated; use the stored reply")
 	}
 	if len(init) == 0 || len(reply) == 0 {
 		return errors.New("init and reply must not be empty")
@@ -52,7 +52,7 @@ func (m *Mount) setReady() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.state == Fresh {
-		return errors.New("store INIT and the reply to it first")
+		return errors.New("store INIT and its reply before sending ready")
 	}
 	m.state = Ready
 	m.readAhead()

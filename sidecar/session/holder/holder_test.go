@@ -351,7 +351,7 @@ func TestOpenRefuses(t *testing.T) {
 	require.ErrorContains(t, err, "must be a directory")
 	f := newFixture(t)
 	_, err = holder.Open(f.mount.Target(), holder.MountOptions{Volume: "v"})
-	require.ErrorContains(t, err, "mounted there already")
+	require.ErrorContains(t, err, "already mounted there")
 }
 
 func TestSweep(t *testing.T) {

@@ -101,7 +101,7 @@ func newMount(target string, o MountOptions) (*Mount, error) {
 // mount makes a new connection. m.mu is held.
 func (m *Mount) mount() error {
 	if _, mounted, err := topmost(m.target); err != nil || mounted {
-		return errors.Join(err, fmt.Errorf("mount %s: something is mounted there already; fix: umount %[1]s", m.target))
+		return errors.Join(err, fmt.Errorf("mount %s: something is already mounted there; fix: umount %[1]s", m.target))
 	}
 	if err := refuseSymlink(m.target); err != nil {
 		return err
@@ -124,14 +124,14 @@ func (m *Mount) mount() error {
 	}
 	if err := unix.Mount(m.opts.Volume, m.point(), fsType, unix.MS_NODEV, data); err != nil {
 		unix.Close(fd)
-		return fmt.Errorf("mount %s (root is needed): %w", m.target, err)
+		return fmt.Errorf("mount %s (requires root): %w", m.target, err)
 	}
 	m.fd, m.session, m.state, m.handed, m.lost, m.init, m.reply = fd, newSessionID(), Fresh, false, false, nil, nil
 	m.orphan, m.namespace = false, pinMountNamespace()
 	entry, mounted, err := topmost(m.point())
 	if err != nil || !mounted {
 		m.teardown()
-		return errors.Join(err, fmt.Errorf("mount %s: it does not appear in /proc/self/mountinfo", m.target))
+		return errors.Join(err, fmt.Errorf("mount %s: the new mount is missing from /proc/self/mountinfo", m.target))
 	}
 	m.connection = entry.minor
 	m.abort, _ = openAbort(entry.minor) // without it, abortLocked uses MNT_FORCE
@@ -154,7 +154,7 @@ func refuseSymlink(target string) error {
 		return fmt.Errorf("mount %s: %w", target, err)
 	}
 	if st.Mode&unix.S_IFMT != unix.S_IFDIR {
-		return fmt.Errorf("mount %s: it must be a directory (not a link to one); fix: move it away", target)
+		return fmt.Errorf("mount %s: the mount point must be a directory, not a file or symlink; fix: move it away", target)
 	}
 	return nil
 }

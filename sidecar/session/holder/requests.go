@@ -10,7 +10,7 @@ import (
 // keepRequests takes charge of a sidecar's file of requests until the connection ends. fd may be -1.
 func (m *Mount) keepRequests(fd int) error {
 	if fd < 0 {
-		return errors.New("requests: a descriptor must come along")
+		return errors.New("requests: no file descriptor was sent")
 	}
 	if err := checkMemory(fd); err != nil {
 		unix.Close(fd)
@@ -48,7 +48,7 @@ func checkMemory(fd int) error {
 		return err
 	}
 	if a.Dev != b.Dev || b.Mode&unix.S_IFMT != unix.S_IFREG {
-		return errors.New("the descriptor is not of memfd_create")
+		return errors.New("the descriptor was not created by memfd_create")
 	}
 	return nil
 }

@@ -105,7 +105,7 @@ func TestRequestsAreMemory(t *testing.T) {
 	defer other.Close()
 	var refused *holder.RefusedError
 	require.ErrorAs(t, c.KeepRequests(other), &refused)
-	require.ErrorContains(t, refused, "not of memfd_create")
+	require.ErrorContains(t, refused, "not created by memfd_create")
 	require.Nil(t, c.Requests)
 
 	conn, err := holder.Dial(t.Context(), f.socket)

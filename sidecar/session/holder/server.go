@@ -169,7 +169,7 @@ func (s *Server) handle(ctx context.Context, u *net.UnixConn) {
 			return // who asked is gone: every sidecar leaves a watch behind
 		}
 		if err != nil {
-			s.cfg.Log.Warn("holder refused a request", "volume", r.Volume, "pid", c.pid, "err", err)
+			s.cfg.Log.Warn("mount holder rejected a sidecar request", "volume", r.Volume, "pid", c.pid, "err", err)
 			b, _ := line(answer{Error: err.Error()})
 			if _, err := u.Write(b); err != nil {
 				return
@@ -193,7 +193,7 @@ func (s *Server) do(ctx context.Context, c *conn, r request, text []byte) error 
 		return s.doAttached(c, r)
 	}
 	if s.cfg.Other == nil {
-		return fmt.Errorf("unknown op %q; known are attach, offer, disk, usage, init, requests, ready and lost", r.Op)
+		return fmt.Errorf("unknown op %q; allowed: attach, offer, disk, usage, init, requests, ready and lost", r.Op)
 	}
 	a, err := s.cfg.Other(ctx, r.Op, text)
 	if err != nil {
@@ -245,7 +245,7 @@ func (s *Server) mountOf(c *conn) (*Mount, error) {
 func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 	fd := c.rights.take()
 	if fd < 0 {
-		return errors.New("an offer comes with a descriptor")
+		return errors.New("offer: no file descriptor was sent")
 	}
 	m, err := s.claim(ctx, c, r.Volume)
 	if err == nil {
@@ -259,7 +259,8 @@ func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 	}
 	if r.Requests {
 		if err := m.keepRequests(c.rights.take()); err != nil {
-			s.cfg.Log.Warn("the next sidecar will not find the requests of this one", "volume", r.Volume, "pid", c.pid, "err", err)
+			s.cfg.Log.Warn("cannot keep the FUSE request file; the next sidecar will not find pending requests",
+				"volume", r.Volume, "pid", c.pid, "err", err)
 		}
 	}
 	s.cfg.Notify(Event{Kind: Attached, Volume: r.Volume, Target: m.Target(), PID: c.pid})
@@ -278,8 +279,8 @@ func (s *Server) attach(ctx context.Context, c *conn, r request) error {
 	}
 	remade, err := m.send(c.UnixConn, r.Requests)
 	if remade {
-		s.cfg.Log.Info("mounted anew: the last connection was ended from outside, could not be taken over, or its sidecar died before it answered INIT",
-			"volume", volume, "mount", m.Target())
+		s.cfg.Log.Info("remounted the volume: the previous FUSE connection was aborted, could not be taken over, "+
+			"or lost its sidecar during INIT", "volume", volume, "mount", m.Target())
 		s.cfg.Notify(Event{Kind: Remade, Volume: volume, PID: c.pid})
 	}
 	if err != nil {
@@ -327,7 +328,8 @@ func (s *Server) tryClaim(c *conn, volume string) (*Mount, *conn, error) {
 	v, ok := s.mounts[volume]
 	switch {
 	case c.volume != "":
-		return nil, nil, fmt.Errorf("this connection has volume %q already; use another one for %q", c.volume, volume)
+		return nil, nil, fmt.Errorf("this connection is already attached to volume %q; use another one for %q",
+			c.volume, volume)
 	case !ok:
 		return nil, nil, fmt.Errorf("unknown volume %q", volume)
 	case v.owner != nil:

@@ -52,7 +52,7 @@ func Start(c *holder.Client) error {
 		return err
 	}
 	if _, err := unix.Write(c.FD, reply); err != nil {
-		return fmt.Errorf("answer INIT: %w", err)
+		return fmt.Errorf("reply to INIT: %w", err)
 	}
 	return c.Ready()
 }
