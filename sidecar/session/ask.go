@@ -15,7 +15,7 @@ import (
 // none of them may wait for it.
 
 // mineFor is how long a request waits for pages that may be its own. It needs a millisecond where they are not.
-const mineFor = time.Second
+const ownPagesTimeout = time.Second
 
 // pages are a part of a file, in bytes.
 type pages struct {
@@ -23,11 +23,11 @@ type pages struct {
 	from, to uint64
 	// mine: the kernel may keep the request's own pages from everybody until it is answered, and so these. Then it has just made them, and no
 	// program has stored to them.
-	mine bool
+	maybeOwn bool
 }
 
 // hangsOn returns which pages a request must wait for: none if from and to are equal.
-func (w *worker) hangsOn(in []byte) pages {
+func (w *worker) pagesToWriteBack(in []byte) pages {
 	le := binary.LittleEndian
 	p := pages{node: le.Uint64(in[16:])}
 	body := in[inHeaderSize:]
@@ -39,7 +39,7 @@ func (w *worker) hangsOn(in []byte) pages {
 		p.from, p.to = w.fs.Unseen(meta.Ino(p.node), arg(1), uint32(arg(2)))
 	case op == opWrite && len(body) >= 40 && arg(2)>>32&writeCache == 0: // fuse_write_in: fh, offset, size, write_flags
 		p.from, p.to = w.fs.Tail(meta.Ino(p.node), arg(1))
-		p.mine = arg(1) < p.to
+		p.maybeOwn = arg(1) < p.to
 	case op == opFallocate && len(body) >= 32 && arg(3)&cachefs.FallocKeepSize == 0: // fuse_fallocate_in: fh, offset, length, mode
 		p.from, p.to = w.fs.Tail(meta.Ino(p.node), arg(1)+arg(2))
 	case (op == opCopyFileRange || op == opCopyFileRange64) && len(body) >= 56: // fuse_copy_file_range_in: fh, off, and nodeid, fh, off of the other
@@ -50,14 +50,14 @@ func (w *worker) hangsOn(in []byte) pages {
 }
 
 // putOff has the request served later, by a worker of its own, if it must wait for pages.
-func (w *worker) putOff() (bool, error) {
+func (w *worker) deferRequest() (bool, error) {
 	if w.late {
 		return false, nil
 	}
-	if w.s.cfg.Snapshots != nil && ofSnapshots(w.in.b[:w.size]) {
+	if w.s.cfg.Snapshots != nil && targetsSnapshots(w.in.b[:w.size]) {
 		return true, w.toSnapshots()
 	}
-	p := w.hangsOn(w.in.b[:w.size])
+	p := w.pagesToWriteBack(w.in.b[:w.size])
 	if p.from == p.to {
 		return false, nil
 	}
@@ -68,11 +68,11 @@ func (w *worker) putOff() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	w.s.requests.answered(&w.in) // the copy counts from now on
+	w.s.requests.complete(&w.in) // the copy counts from now on
 	later.out, later.size, later.resent = make([]byte, smallReply), w.size, w.resent
 	later.aside, later.late = true, true
 	go func() { // ends with the request, which only the kernel can end
-		for next := p; next.from != next.to && next.from >= p.from; next = later.hangsOn(later.in.b) {
+		for next := p; next.from != next.to && next.from >= p.from; next = later.pagesToWriteBack(later.in.b) {
 			if !w.s.writeBack(next) {
 				return
 			}
@@ -91,15 +91,15 @@ func (s *Session) writeBack(p pages) bool {
 	binary.LittleEndian.PutUint64(out[8:], p.from)
 	binary.LittleEndian.PutUint64(out[16:], p.to-p.from)
 	limit := time.Duration(math.MaxInt64)
-	if p.mine {
+	if p.maybeOwn {
 		// The asker's start, which takes long on a busy node, must not use the limit up: first it answers a
 		// question about no file.
 		if !s.writeBack(pages{}) {
 			return false
 		}
-		limit = mineFor
+		limit = ownPagesTimeout
 	}
-	err := s.asker.ask(notification(notifyInval, out), s.done, limit)
+	err := s.notifier.send(notification(notifyInval, out), s.done, limit)
 	if errors.Is(err, errClosed) {
 		return false
 	}

@@ -10,10 +10,10 @@ import (
 
 // What was allocated behind the end of a small file counts in st_blocks.
 func TestBlocksOfAPreallocatedLog(t *testing.T) {
-	k, _, _, _ := asking(t, allFlags, "cat >/dev/null")
+	k, _, _, _ := startWithHelper(t, allFlags, "cat >/dev/null")
 	node := k.mknod("log")
 	k.write(node, []byte("first line"))
-	require.NoError(t, k.answers(1))
+	require.NoError(t, k.expectReplies(1))
 	errno, _ := k.request(43, node, [4]uint64{2: 1 << 16, 3: unix.FALLOC_FL_KEEP_SIZE}) // FALLOCATE
 	require.Zero(t, errno)
 	errno, out := k.request(3, node, [2]uint64{}) // GETATTR

@@ -12,8 +12,8 @@ const maxWorkers = 8
 // stuckAfter is how long all workers may be busy, and none finish, before somebody looks whether there must be one more. If there cannot be,
 // the next look is after twice the time, and so on up to seldom.
 const (
-	stuckAfter = 500 * time.Microsecond
-	seldom     = 32 * time.Millisecond
+	stuckAfter       = 500 * time.Microsecond
+	maxCheckInterval = 32 * time.Millisecond
 )
 
 // crew is how many workers read requests. The kernel wakes the one that has waited longest: with more of them than are needed, each request
@@ -24,15 +24,15 @@ const (
 // An fsync, and a change that the log does not admit yet, wait as long as a majority is away, and there may be hundreds of them. They hold no
 // worker: while all are busy, the request of one that has waited for two looks is set aside, and its buffers, which are large, go to a new
 // worker (lend). The old one ends with its answer. An fsync that is answered soon pays for none of this.
-type crew struct {
+type pool struct {
 	base    int32        // that always read
 	waiting atomic.Int32 // that wait for a request
 	active  atomic.Int32 // that do not rest; changes under mu
 	served  atomic.Uint64
 
-	mu      sync.Mutex
-	all     []*worker
-	resting []*worker // of them
+	mu     sync.Mutex
+	all    []*worker
+	parked []*worker // of them
 
 	watching atomic.Bool // timer is set
 	seen     atomic.Uint64
@@ -41,8 +41,8 @@ type crew struct {
 }
 
 // took is called by a worker that has read a request.
-func (s *Session) took(opcode uint32) {
-	c := &s.crew
+func (s *Session) onRequest(opcode uint32) {
+	c := &s.pool
 	if c.waiting.Add(-1) > 0 {
 		return
 	}
@@ -63,15 +63,15 @@ func waits(opcode uint32) bool {
 
 // grow has one more worker wait for requests, if none does; false if there cannot be one.
 func (s *Session) grow() bool {
-	c := &s.crew
+	c := &s.pool
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.waiting.Load() > 0 {
 		return true
 	}
-	if n := len(c.resting); n > 0 {
-		w := c.resting[n-1]
-		c.resting = c.resting[:n-1]
+	if n := len(c.parked); n > 0 {
+		w := c.parked[n-1]
+		c.parked = c.parked[:n-1]
 		c.active.Add(1)
 		c.waiting.Add(1)
 		w.wake <- struct{}{}
@@ -91,7 +91,7 @@ func (s *Session) grow() bool {
 }
 
 // join adds a worker; it begins with what is left in a slot, if anything. crew.mu is held.
-func (s *Session) join(w *worker, l *left) (err error) {
+func (s *Session) join(w *worker, l *leftover) (err error) {
 	if l != nil {
 		w.in, err = s.requests.open(l.slot)
 	} else {
@@ -103,9 +103,9 @@ func (s *Session) join(w *worker, l *left) (err error) {
 	if err != nil {
 		return err
 	}
-	s.crew.all = append(s.crew.all, w)
-	s.crew.active.Add(1)
-	s.crew.waiting.Add(1)
+	s.pool.all = append(s.pool.all, w)
+	s.pool.active.Add(1)
+	s.pool.waiting.Add(1)
 	go w.loop()
 	return nil
 }
@@ -113,12 +113,12 @@ func (s *Session) join(w *worker, l *left) (err error) {
 // lend gives the buffers of a worker that has waited for the log since the last look but one to a new worker; false if there is none such.
 // crew.mu is held.
 func (s *Session) lend() bool {
-	for n, w := range s.crew.all {
-		if !w.kit.TryLock() {
+	for n, w := range s.pool.all {
+		if !w.bufMu.TryLock() {
 			continue // it does not wait
 		}
 		lent := w.long && w.looked == w.waits && s.lendFrom(n, w)
-		w.kit.Unlock()
+		w.bufMu.Unlock()
 		if lent {
 			return true
 		}
@@ -141,18 +141,18 @@ func (s *Session) lendFrom(n int, w *worker) bool {
 		return false
 	}
 	next.in, next.out = w.in, w.out
-	s.requests.answered(&next.in) // the copy counts from now on
+	s.requests.complete(&next.in) // the copy counts from now on
 	w.in, w.out, w.aside = aside, make([]byte, smallReply), true
-	s.crew.all[n] = next
-	s.crew.waiting.Add(1)
+	s.pool.all[n] = next
+	s.pool.waiting.Add(1)
 	go next.loop()
 	return true
 }
 
 // goOn is called by a worker that has served a request. It returns when the worker shall read the next one: soon, or, where others wait
 // already, when it is needed again; false when the session has ended.
-func (s *Session) goOn(w *worker) bool {
-	c := &s.crew
+func (s *Session) awaitTurn(w *worker) bool {
+	c := &s.pool
 	c.served.Add(1)
 	if c.active.Load() <= c.base {
 		c.waiting.Add(1)
@@ -165,7 +165,7 @@ func (s *Session) goOn(w *worker) bool {
 		return true
 	}
 	c.active.Add(-1)
-	c.resting = append(c.resting, w)
+	c.parked = append(c.parked, w)
 	c.mu.Unlock()
 	select {
 	case <-w.wake: // and is counted by whoever woke it
@@ -177,7 +177,7 @@ func (s *Session) goOn(w *worker) bool {
 
 // watch looks, a little later, whether all workers are stuck: in what waits for the log, for space or for a peer's content.
 func (s *Session) watch(after time.Duration) {
-	c := &s.crew
+	c := &s.pool
 	if c.watching.Swap(true) {
 		return
 	}
@@ -186,8 +186,8 @@ func (s *Session) watch(after time.Duration) {
 	c.timer.Reset(after)
 }
 
-func (s *Session) look() {
-	c := &s.crew
+func (s *Session) checkStuck() {
+	c := &s.pool
 	c.watching.Store(false) // before the look at waiting: who comes later watches again
 	select {
 	case <-s.done:
@@ -197,34 +197,34 @@ func (s *Session) look() {
 	if c.waiting.Load() > 0 {
 		return
 	}
-	full, hope := s.mark()
+	full, retrySoon := s.mark()
 	if full || c.served.Load() == c.seen.Load() {
-		hope = s.grow() || hope
+		retrySoon = s.grow() || retrySoon
 	}
 	if c.waiting.Load() > 0 {
 		return
 	}
-	if hope {
+	if retrySoon {
 		s.watch(stuckAfter)
 	} else {
-		s.watch(min(2*time.Duration(c.pause.Load()), seldom))
+		s.watch(min(2*time.Duration(c.pause.Load()), maxCheckInterval))
 	}
 }
 
 // mark notes which workers wait for the log, and which of them did so at the last look. It answers whether there are as many workers as there
 // may be, and whether some wait that did not before: these can lend their buffers next time.
 func (s *Session) mark() (full, some bool) {
-	c := &s.crew
+	c := &s.pool
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, w := range c.all {
-		if !w.kit.TryLock() {
+		if !w.bufMu.TryLock() {
 			continue
 		}
 		w.long = w.looked == w.waits
 		w.looked = w.waits
 		some = some || !w.long
-		w.kit.Unlock()
+		w.bufMu.Unlock()
 	}
 	return len(c.all) >= maxWorkers, some
 }

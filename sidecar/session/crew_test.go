@@ -21,23 +21,23 @@ import (
 )
 
 // door is a log that lets nobody through while it is shut.
-type door struct {
+type gatedLog struct {
 	memory
 	open atomic.Pointer[chan struct{}]
 }
 
-func (d *door) shut() (open func()) {
+func (d *gatedLog) shut() (open func()) {
 	c := make(chan struct{})
 	d.open.Store(&c)
 	return func() { close(c) }
 }
 
-func (d *door) Admit() error {
+func (d *gatedLog) Admit() error {
 	<-*d.open.Load()
 	return nil
 }
 
-func (d *door) Wait(context.Context, record.Seq) (telemetry.SpanRef, error) {
+func (d *gatedLog) Wait(context.Context, record.Seq) (telemetry.SpanRef, error) {
 	return telemetry.SpanRef{}, d.Admit()
 }
 
@@ -45,9 +45,9 @@ func (d *door) Wait(context.Context, record.Seq) (telemetry.SpanRef, error) {
 func (k *kernel) getattr() { k.send(3, 1, [4]uint32{}) }
 func (k *kernel) fsync()   { k.send(20, 1, [4]uint32{}) }
 func (k *kernel) chmod()   { k.send(4, 1, [22]uint32{0: 1, 17: syscall.S_IFDIR | 0o755}) }
-func (k *kernel) answers(n int) error { // that none of them failed
+func (k *kernel) expectReplies(n int) error { // that none of them failed
 	for range n {
-		if errno, _ := k.answer(); errno != 0 {
+		if errno, _ := k.readReply(); errno != 0 {
 			return errno
 		}
 	}
@@ -58,14 +58,14 @@ func (k *kernel) answers(n int) error { // that none of them failed
 // are not needed rest, and come back when they are.
 func TestWorkersComeAndGo(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
-	log := &door{}
+	log := &gatedLog{}
 	log.shut()()
 	k, cfg, fs := connectTo(t, log)
 	defer fs.Close()
 	k.init(allFlags)
 	s, err := session.Start(cfg, fs)
 	require.NoError(t, err)
-	require.NoError(t, k.answers(1))
+	require.NoError(t, k.expectReplies(1))
 	size, _ := s.Workers()
 	require.Equal(t, 2, size)
 	for _, stuck := range []func(){k.fsync, k.chmod, k.fsync} {
@@ -75,17 +75,17 @@ func TestWorkersComeAndGo(t *testing.T) {
 		}
 		for range 5 {
 			k.getattr()
-			require.NoError(t, k.answers(1), "served while 7 requests are blocked")
+			require.NoError(t, k.expectReplies(1), "served while 7 requests are blocked")
 		}
 		size, _ := s.Workers()
 		require.Equal(t, 8, size)
 		open()
-		require.NoError(t, k.answers(7))
+		require.NoError(t, k.expectReplies(7))
 		require.Eventually(t, func() bool {
 			k.getattr() // one that rests only when another waits
-			require.NoError(t, k.answers(1))
-			_, resting := s.Workers()
-			return resting == 6
+			require.NoError(t, k.expectReplies(1))
+			_, parked := s.Workers()
+			return parked == 6
 		}, time.Minute, time.Millisecond)
 	}
 	require.NoError(t, unix.Close(k.fd))
@@ -120,14 +120,14 @@ func TestWaitingHoldsNoWorker(t *testing.T) {
 	}{{"the kernel resends requests", allFlags}, {"the holder keeps requests", allFlags &^ fuse.CAP_HAS_RESEND}} {
 		t.Run(c.name, func(t *testing.T) {
 			const syncs, writes = 200, 20
-			log := &door{}
+			log := &gatedLog{}
 			log.shut()()
 			k, cfg, fs := connectTo(t, log)
 			defer fs.Close()
 			k.init(c.flags)
 			s, err := session.Start(cfg, fs)
 			require.NoError(t, err)
-			require.NoError(t, k.answers(1))
+			require.NoError(t, k.expectReplies(1))
 			var files []uint64
 			for n := range writes {
 				files = append(files, k.mknod(strconv.Itoa(n)))
@@ -140,12 +140,12 @@ func TestWaitingHoldsNoWorker(t *testing.T) {
 					k.fsync()
 				}
 				k.getattr()
-				require.NoError(t, k.answers(1), "served while %d writes and their fsyncs are blocked", n+1)
+				require.NoError(t, k.expectReplies(1), "served while %d writes and their fsyncs are blocked", n+1)
 			}
 			size, _ := s.Workers()
 			require.LessOrEqual(t, size, 8)
 			open()
-			require.NoError(t, k.answers(syncs+writes))
+			require.NoError(t, k.expectReplies(syncs+writes))
 			for n, file := range files {
 				require.Equal(t, content(n), k.read(file, 1<<16), n)
 			}

@@ -21,7 +21,7 @@ const (
 
 // longestTimeout is what we ask for where the node's kernel would end a connection whose request is not answered in time: 18 hours. While no
 // sidecar serves, or a majority is away, requests wait; whoever holds the mount decides for how long.
-const longestTimeout = 1<<16 - 1
+const maxTimeoutSeconds = 1<<16 - 1
 
 // limit reads one of the node's limits for FUSE; 0 where there is none.
 func (s *Session) limit(name string) int {
@@ -41,7 +41,7 @@ func (s *Session) limit(name string) int {
 }
 
 // outlast sees to it that the kernel does not end the connection because a request waits.
-func (s *Session) outlast() {
+func (s *Session) avoidRequestTimeout() {
 	if most := s.limit("max_request_timeout"); most > 0 {
 		s.cfg.Logger.Warn("the node's FUSE request timeout will abort this mount if the sidecar or quorum is unavailable "+
 			"for that long; fix: sysctl fs.fuse.max_request_timeout=0 on the node, then restart the pod",
@@ -56,7 +56,7 @@ func (s *Session) outlast() {
 // setTimeout fills in what go-fuse leaves open.
 func setTimeout(reply []byte) {
 	if len(reply) >= replySize && replyFlags(reply)&fuse.CAP_REQUEST_TIMEOUT != 0 {
-		binary.LittleEndian.PutUint16(reply[replyTimeout:], longestTimeout)
+		binary.LittleEndian.PutUint16(reply[replyTimeout:], maxTimeoutSeconds)
 	}
 }
 

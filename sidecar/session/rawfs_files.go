@@ -34,7 +34,7 @@ func (w *worker) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOu
 
 func (w *worker) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	ino := meta.Ino(in.NodeId)
-	if _, ok := w.first(); ok {
+	if _, ok := w.firstReply(); ok {
 		a, err := w.fs.Attr(ino)
 		return w.attr(&a, err, out)
 	}
@@ -94,7 +94,7 @@ func (w *worker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Read
 func (w *worker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), len(data))
 	defer w.demote(in.NodeId)
-	if b, ok := w.first(); ok {
+	if b, ok := w.firstReply(); ok {
 		return uint32(cachefs.AnswerSize(b, len(data))), fuse.OK
 	}
 	w.caller.Stored = in.WriteFlags&writeCache != 0
@@ -123,7 +123,7 @@ func (w *worker) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uin
 	w.caller.IO.SetRange(int64(in.OffIn), int(in.Len))
 	asked := int(min(in.Len, math.MaxInt32))
 	defer w.demote(in.NodeIdOut)
-	if b, ok := w.first(); ok {
+	if b, ok := w.firstReply(); ok {
 		return uint32(cachefs.AnswerSize(b, asked)), fuse.OK
 	}
 	n, err := w.fs.CopyRange(&w.caller, meta.Ino(in.NodeId), in.OffIn, meta.Ino(in.NodeIdOut), in.OffOut, uint64(asked))

@@ -76,7 +76,7 @@ func (w *worker) create(parent uint64, name string, n cachefs.Node, out *fuse.En
 
 // firstEntry answers a re-sent request with the inode that its first run made, and runs any other.
 func (w *worker) firstEntry(run func() (cachefs.Attr, error)) (cachefs.Attr, error) {
-	b, ok := w.first()
+	b, ok := w.firstReply()
 	if !ok {
 		return run()
 	}
@@ -93,7 +93,7 @@ func (w *worker) firstEntry(run func() (cachefs.Attr, error)) (cachefs.Attr, err
 
 // once runs a change without an answer, unless it is re-sent and had its effect already.
 func (w *worker) once(run func() error) fuse.Status {
-	if _, ok := w.first(); ok {
+	if _, ok := w.firstReply(); ok {
 		return fuse.OK
 	}
 	return w.status(run())

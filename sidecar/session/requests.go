@@ -114,7 +114,7 @@ func (r *requests) setAside(request []byte) (buffer, error) {
 }
 
 // load reads a slot of an earlier process.
-func (r *requests) load(l left) (buffer, error) {
+func (r *requests) load(l leftover) (buffer, error) {
 	b := buffer{b: make([]byte, l.size), slot: l.slot, aside: true}
 	if _, err := r.file.ReadAt(b.b, slotAt(l.slot)); err != nil {
 		return buffer{}, fmt.Errorf("FUSE request file: %w", err)
@@ -129,7 +129,7 @@ func (r *requests) count(b *buffer, n int64) {
 }
 
 // answered notes that nobody waits for the request any more.
-func (r *requests) answered(b *buffer) {
+func (r *requests) complete(b *buffer) {
 	if !b.aside {
 		binary.LittleEndian.PutUint64(b.b[uniqueAt:], 0)
 		return

@@ -17,18 +17,18 @@ import (
 )
 
 // dead is a process that has read requests and will not answer them: what it leaves is the file.
-func dead(t *testing.T, requests func(k *kernel)) *holder {
+func crashWithPending(t *testing.T, requests func(k *kernel)) *holder {
 	t.Helper()
-	log := &door{}
+	log := &gatedLog{}
 	log.shut()()
 	k, cfg, fs := connectTo(t, log)
 	t.Cleanup(fs.Close)
 	k.init(allFlags &^ fuse.CAP_HAS_RESEND)
 	s, err := session.Start(cfg, fs)
 	require.NoError(t, err)
-	require.NoError(t, k.answers(1))
+	require.NoError(t, k.expectReplies(1))
 	k.getattr()
-	require.NoError(t, k.answers(1))
+	require.NoError(t, k.expectReplies(1))
 	open := log.shut()
 	t.Cleanup(func() {
 		require.NoError(t, unix.Close(k.fd))
@@ -37,14 +37,14 @@ func dead(t *testing.T, requests func(k *kernel)) *holder {
 	})
 	requests(k)
 	k.getattr()
-	require.NoError(t, k.answers(1))
+	require.NoError(t, k.expectReplies(1))
 	h := cfg.Connection.(*holder)
-	k.rest(h)
+	k.waitIdle(h)
 	return h
 }
 
 // rest returns when the process that serves has read every request, and forgotten those that it has answered.
-func (k *kernel) rest(h *holder) {
+func (k *kernel) waitIdle(h *holder) {
 	k.t.Helper()
 	require.Eventually(k.t, func() bool {
 		if n, err := unix.IoctlGetInt(k.fd, unix.SIOCOUTQ); err != nil || n > 0 {
@@ -56,7 +56,7 @@ func (k *kernel) rest(h *holder) {
 			var head [16]byte
 			_, err := h.requests.ReadAt(head[:], at)
 			require.NoError(k.t, err)
-			if slices.Contains(k.answered, binary.LittleEndian.Uint64(head[8:])) {
+			if slices.Contains(k.replied, binary.LittleEndian.Uint64(head[8:])) {
 				return false
 			}
 		}
@@ -82,9 +82,9 @@ func successor(t *testing.T, h *holder) (*kernel, *session.Session) {
 
 // takesOver reads what a process sends that finds n requests: for each one the question whether somebody waits for it, which is the answer to its
 // INTERRUPT, and later its own answer. In which order those of different requests come is open. It returns each answer's error.
-func (k *kernel) takesOver(n int) map[uint64]unix.Errno {
+func (k *kernel) expectTakeover(n int) map[uint64]unix.Errno {
 	k.t.Helper()
-	asked, answers := map[uint64]bool{}, map[uint64]unix.Errno{}
+	asked, expectReplies := map[uint64]bool{}, map[uint64]unix.Errno{}
 	for range 2 * n {
 		b := k.reply()
 		errno, unique := unix.Errno(-int32(binary.LittleEndian.Uint32(b[4:]))), binary.LittleEndian.Uint64(b[8:])
@@ -96,17 +96,17 @@ func (k *kernel) takesOver(n int) map[uint64]unix.Errno {
 			continue
 		}
 		require.True(k.t, asked[unique], "request %d got a reply without being probed", unique)
-		require.NotContains(k.t, answers, unique)
-		answers[unique] = errno
+		require.NotContains(k.t, expectReplies, unique)
+		expectReplies[unique] = errno
 	}
-	require.Len(k.t, answers, n)
-	return answers
+	require.Len(k.t, expectReplies, n)
+	return expectReplies
 }
 
 // A kernel before 6.9 sends no request again. What a process had read when it died is answered by its successor, once, and what it had
 // answered is not.
 func TestSuccessorFindsRequests(t *testing.T) {
-	h := dead(t, func(k *kernel) {
+	h := crashWithPending(t, func(k *kernel) {
 		k.send(9, 1, uint32(0o755), uint32(0), "a directory")
 		k.fsync()
 		k.chmod()
@@ -114,25 +114,25 @@ func TestSuccessorFindsRequests(t *testing.T) {
 	require.True(t, session.CanTakeOver(h.reply, h.requests))
 	require.False(t, session.CanTakeOver(h.reply, nil))
 	next, _ := successor(t, h)
-	require.Equal(t, map[uint64]unix.Errno{6: 0, 8: 0, 10: 0}, next.takesOver(3))
+	require.Equal(t, map[uint64]unix.Errno{6: 0, 8: 0, 10: 0}, next.expectTakeover(3))
 	next.getattr()
-	require.NoError(t, next.answers(1))
+	require.NoError(t, next.expectReplies(1))
 
 	last, _ := successor(t, h)
 	last.getattr()
-	require.NoError(t, last.answers(1), "no pending requests remain for the next successor")
+	require.NoError(t, last.expectReplies(1), "no pending requests remain for the next successor")
 }
 
 // Hundreds of requests may wait for the log when a process dies.
 func TestSuccessorFindsManyRequests(t *testing.T) {
 	const many = 100
-	next, _ := successor(t, dead(t, func(k *kernel) {
+	next, _ := successor(t, crashWithPending(t, func(k *kernel) {
 		for range many {
 			k.fsync()
 			k.chmod()
 		}
 	}))
-	for unique, errno := range next.takesOver(2 * many) {
+	for unique, errno := range next.expectTakeover(2 * many) {
 		require.Zero(t, errno, unique)
 	}
 }
@@ -146,9 +146,9 @@ func TestHolderKeepsNoRequests(t *testing.T) {
 	k.init(allFlags &^ fuse.CAP_HAS_RESEND)
 	s, err := session.Start(cfg, fs)
 	require.NoError(t, err)
-	require.NoError(t, k.answers(1))
+	require.NoError(t, k.expectReplies(1))
 	k.getattr()
-	require.NoError(t, k.answers(1))
+	require.NoError(t, k.expectReplies(1))
 	require.False(t, session.CanTakeOver(h.reply, h.requests))
 	require.NoError(t, unix.Close(k.fd))
 	<-s.Done()
@@ -157,7 +157,7 @@ func TestHolderKeepsNoRequests(t *testing.T) {
 // TestRequestsFile: its first bytes and its slots are a contract between versions (FORMAT.md).
 func TestRequestsFile(t *testing.T) {
 	var sent []byte
-	h := dead(t, func(k *kernel) {
+	h := crashWithPending(t, func(k *kernel) {
 		k.fsync()
 		sent = binary.LittleEndian.AppendUint64([]byte("\x38\x00\x00\x00\x14\x00\x00\x00"), k.unique)
 	})

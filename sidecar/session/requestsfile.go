@@ -31,30 +31,30 @@ func newRequestsFile() (*os.File, error) {
 }
 
 // left is a request that an earlier process had read.
-type left struct {
+type leftover struct {
 	slot, size int
 	opcode     uint32
 }
 
 // adopt goes on with the file of an earlier process, and returns the requests in it for which somebody waits, once each. Memory of
 // the other slots goes back.
-func (r *requests) adopt(f *os.File, awaited func(unique uint64) bool) ([]left, error) {
+func (r *requests) adopt(f *os.File, awaited func(unique uint64) bool) ([]leftover, error) {
 	slots, err := countSlots(f)
 	if err != nil {
 		return nil, err
 	}
 	r.file, r.slots = f, slots
-	var found []left
+	var found []leftover
 	seen := map[uint64]bool{}
 	for slot := range slots {
 		head := make([]byte, inHeaderSize)
 		if _, err := f.ReadAt(head, slotAt(slot)); err != nil {
 			return nil, fmt.Errorf("FUSE request file: %w", err)
 		}
-		size, unique := leftIn(head)
+		size, unique := parseSlot(head)
 		if size > 0 && !seen[unique] && awaited(unique) {
 			seen[unique] = true
-			found = append(found, left{slot, size, opcode(head)})
+			found = append(found, leftover{slot, size, opcode(head)})
 			continue
 		}
 		if err := r.empty(slot); err != nil {
@@ -93,7 +93,7 @@ func countSlots(f *os.File) (int, error) {
 }
 
 // leftIn is the length and the unique of the request that a slot with that beginning holds; 0 if it has none.
-func leftIn(head []byte) (size int, unique uint64) {
+func parseSlot(head []byte) (size int, unique uint64) {
 	size, unique = int(binary.LittleEndian.Uint32(head)), binary.LittleEndian.Uint64(head[uniqueAt:])
 	if unique == 0 || size < inHeaderSize || size > slotSize {
 		return 0, 0

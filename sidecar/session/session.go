@@ -89,12 +89,12 @@ type Session struct {
 	flags uint64
 
 	requests requests
-	left     []left // requests that an earlier process had read, for the first workers
+	leftover []leftover // requests that an earlier process had read, for the first workers
 
 	snapshotReads chan struct{} // has an element for each
 
-	crew     crew
-	asker    asker
+	pool     pool
+	notifier notifier
 	stopping atomic.Bool
 	inFlight sync.RWMutex // held for reading while a request is served
 	done     chan struct{}
@@ -121,7 +121,7 @@ var ErrOtherFlags = errors.New("the FUSE connection was negotiated by an incompa
 
 // Start negotiates or takes over the connection and begins to serve it. Call Stop to end it.
 func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
-	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), asker: asker{program: cfg.Ask, fd: cfg.FD}}
+	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
 	s.snapshotReads = make(chan struct{}, snapshotReads)
 	s.opts = fuse.MountOptions{
 		MaxWrite: maxRequest, MaxReadAhead: maxRequest, MaxBackground: 64, ExplicitDataCacheControl: true,
@@ -144,16 +144,16 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.crew.base, s.crew.timer = baseWorkers(), time.AfterFunc(time.Hour, s.look)
+	s.pool.base, s.pool.timer = baseWorkers(), time.AfterFunc(time.Hour, s.checkStuck)
 	return s, s.begin(first)
 }
 
 // begin has the first workers read requests, after those that an earlier process had read. Of these, only those hold a worker that held one there:
 // any number may have waited for the log, or been put off.
 func (s *Session) begin(first *worker) error {
-	s.crew.mu.Lock()
-	defer s.crew.mu.Unlock()
-	for n := 0; n < len(s.left) || len(s.crew.all) < 2; n++ {
+	s.pool.mu.Lock()
+	defer s.pool.mu.Unlock()
+	for n := 0; n < len(s.leftover) || len(s.pool.all) < 2; n++ {
 		w := first
 		if n > 0 {
 			var err error
@@ -161,13 +161,13 @@ func (s *Session) begin(first *worker) error {
 				return err
 			}
 		}
-		if n >= len(s.left) {
+		if n >= len(s.leftover) {
 			if err := s.join(w, nil); err != nil {
 				return err
 			}
 			continue
 		}
-		if err := s.resume(w, s.left[n]); err != nil {
+		if err := s.resume(w, s.leftover[n]); err != nil {
 			return err
 		}
 	}
@@ -175,8 +175,8 @@ func (s *Session) begin(first *worker) error {
 }
 
 // resume has w begin with a request that an earlier process had read. crew.mu is held.
-func (s *Session) resume(w *worker, l left) (err error) {
-	w.size, w.left = l.size, true
+func (s *Session) resume(w *worker, l leftover) (err error) {
+	w.size, w.leftover = l.size, true
 	if !syncs(l.opcode) && !changes(l.opcode) && l.opcode != opGetattr && l.opcode != opLseek {
 		return s.join(w, &l)
 	}
@@ -202,7 +202,7 @@ func (s *Session) negotiate() (*worker, error) {
 		return nil, fmt.Errorf("first FUSE request has opcode %d, want INIT", binary.LittleEndian.Uint32(buf[4:]))
 	}
 	s.init = bytes.Clone(buf[:n])
-	s.outlast()
+	s.avoidRequestTimeout()
 	w, reply, err := s.newWorker()
 	if err != nil {
 		return nil, err
@@ -237,7 +237,7 @@ func (s *Session) takeOver() (*worker, error) {
 	if s.flags&fuse.CAP_HAS_RESEND != 0 {
 		err = s.notify(notifyResend, nil)
 	} else {
-		s.left, err = s.requests.adopt(s.cfg.Requests, s.awaited)
+		s.leftover, err = s.requests.adopt(s.cfg.Requests, s.awaited)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("recover pending FUSE requests: %w", err)
@@ -324,7 +324,7 @@ func replyFlags(reply []byte) uint64 {
 
 // Stop lets requests in flight finish and takes no others: those are for a successor. The descriptor stays open.
 func (s *Session) Stop() {
-	s.asker.close()
+	s.notifier.close()
 	s.stopping.Store(true)
 	s.inFlight.Lock()
 	defer s.inFlight.Unlock()
@@ -348,7 +348,7 @@ func (s *Session) end(err error) {
 	s.doneOnce.Do(func() {
 		s.err = err
 		close(s.done)
-		s.crew.timer.Stop()
+		s.pool.timer.Stop()
 	})
 }
 

@@ -63,7 +63,7 @@ type kernel struct {
 	fd     int
 	unique uint64
 
-	answered []uint64 // unique of what was
+	replied []uint64 // unique of what was
 }
 
 // connect makes a connection and a file system for it.
@@ -94,7 +94,7 @@ func connectTo(t *testing.T, v volume) (*kernel, session.Config, *cachefs.FS) {
 func (k *kernel) request(opcode uint32, node uint64, body ...any) (syscall.Errno, []byte) {
 	k.t.Helper()
 	k.send(opcode, node, body...)
-	return k.answer()
+	return k.readReply()
 }
 
 func (k *kernel) send(opcode uint32, node uint64, body ...any) {
@@ -117,7 +117,7 @@ func (k *kernel) send(opcode uint32, node uint64, body ...any) {
 	require.NoError(k.t, err)
 }
 
-func (k *kernel) answer() (syscall.Errno, []byte) {
+func (k *kernel) readReply() (syscall.Errno, []byte) {
 	k.t.Helper()
 	b := k.reply()
 	return syscall.Errno(-int32(binary.LittleEndian.Uint32(b[4:]))), b[16:]
@@ -134,7 +134,7 @@ func (k *kernel) reply() []byte {
 	require.NoError(k.t, err)
 	require.GreaterOrEqual(k.t, n, 16)
 	if unique := binary.LittleEndian.Uint64(buf[8:]); unique != 0 {
-		k.answered = append(k.answered, unique)
+		k.replied = append(k.replied, unique)
 	}
 	return buf[:n]
 }
@@ -190,7 +190,7 @@ func TestSuccessorAdoptsFlags(t *testing.T) {
 			k.init(c.offered) // as if the other version had not asked for the rest
 			first, err := session.Start(cfg, fs)
 			require.NoError(t, err)
-			errno, reply := k.answer()
+			errno, reply := k.readReply()
 			require.Zero(t, errno)
 			require.Equal(t, c.offered&news, uint64(binary.LittleEndian.Uint32(reply[12:]))&news)
 			h := cfg.Connection.(*holder)
@@ -209,7 +209,7 @@ func TestSuccessorAdoptsFlags(t *testing.T) {
 			cfg2.Init, cfg2.Reply = init, h.reply
 			second, err := session.Start(cfg2, fs2)
 			require.NoError(t, err)
-			code, _ := next.answer() // FUSE_NOTIFY_RESEND
+			code, _ := next.readReply() // FUSE_NOTIFY_RESEND
 			require.EqualValues(t, -7, int32(code))
 			ino, mode := next.mkdir("second")
 			require.Equal(t, c.mode, mode&0o7777)
@@ -239,7 +239,7 @@ func TestSuccessorRefusesOtherFlags(t *testing.T) {
 	k.init(allFlags)
 	first, err := session.Start(cfg, fs)
 	require.NoError(t, err)
-	_, _ = k.answer()
+	_, _ = k.readReply()
 	h := cfg.Connection.(*holder)
 	_, cfg2, fs2 := connect(t)
 	defer fs2.Close()
@@ -262,7 +262,7 @@ func TestNoIDMap(t *testing.T) {
 	k.init(allFlags &^ fuse.CAP_ALLOW_IDMAP)
 	s, err := session.Start(cfg, fs)
 	require.NoError(t, err)
-	_, reply := k.answer()
+	_, reply := k.readReply()
 	require.Zero(t, binary.LittleEndian.Uint32(reply[32:])&idMap)
 	require.NoError(t, unix.Close(k.fd))
 	require.Error(t, s.Wait(t.Context()))
@@ -282,7 +282,7 @@ func TestLimitsOfTheNode(t *testing.T) {
 			k.init(allFlags)
 			first, err := session.Start(cfg, fs)
 			require.NoError(t, err)
-			_, reply := k.answer()
+			_, reply := k.readReply()
 			require.Equal(t, c.asked, binary.LittleEndian.Uint16(reply[40:]), "seconds that a request may wait")
 			require.Equal(t, c.asked != 0, binary.LittleEndian.Uint32(reply[32:])&(1<<10) != 0, "FUSE_REQUEST_TIMEOUT")
 
@@ -294,9 +294,9 @@ func TestLimitsOfTheNode(t *testing.T) {
 			binary.LittleEndian.PutUint16(cfg2.Reply[16+28:], 64)
 			second, err := session.Start(cfg2, fs2)
 			require.NoError(t, err)
-			_, _ = next.answer() // FUSE_NOTIFY_RESEND
+			_, _ = next.readReply() // FUSE_NOTIFY_RESEND
 			next.getattr()
-			require.NoError(t, next.answers(1))
+			require.NoError(t, next.expectReplies(1))
 			require.NoError(t, errors.Join(unix.Close(k.fd), unix.Close(next.fd)))
 			<-first.Done()
 			<-second.Done()

@@ -36,7 +36,7 @@ func (w *worker) lookupSnapshots(dir uint64, name string, out *fuse.EntryOut) bo
 }
 
 // ofSnapshots tells whether a request names a node below .snapshots.
-func ofSnapshots(in []byte) bool {
+func targetsSnapshots(in []byte) bool {
 	le, body := binary.LittleEndian, in[inHeaderSize:]
 	nodes := le.Uint64(in[16:])
 	switch op := opcode(in); {
@@ -59,12 +59,12 @@ func (w *worker) toSnapshots() (err error) {
 	s := w.s
 	later := &worker{s: s, fs: s.fs, size: w.size, aside: true, late: true, out: make([]byte, smallReply),
 		server: fuse.NewProtocolServer(s.cfg.Snapshots, &s.opts)}
-	later.kit.Lock()
+	later.bufMu.Lock()
 	later.server.HandleRequest([][]byte{s.init}, [][]byte{later.out}) // as w has
 	if later.in, err = s.requests.setAside(w.in.b[:w.size]); err != nil {
 		return err
 	}
-	s.requests.answered(&w.in) // the copy counts from now on
+	s.requests.complete(&w.in) // the copy counts from now on
 	go func() {
 		if opcode(later.in.b) == opRead {
 			s.snapshotReads <- struct{}{}

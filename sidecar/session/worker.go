@@ -27,12 +27,12 @@ type worker struct {
 	wake               chan struct{} // ends a rest
 
 	// kit is held by the worker, but while it waits for the log: then another may take the buffers (crew.go).
-	kit   sync.Mutex
-	in    buffer
-	out   []byte
-	size  int  // of the request in the buffer
-	left  bool // which an earlier process had read
-	aside bool // in and out are this request's alone, and the worker ends with it
+	bufMu    sync.Mutex
+	in       buffer
+	out      []byte
+	size     int  // of the request in the buffer
+	leftover bool // which an earlier process had read
+	aside    bool // in and out are this request's alone, and the worker ends with it
 	// Of the crew's looks, see mark: how often the worker has waited, as of now and as of the last look, and whether that was the same wait as at
 	// the one before.
 	waits, looked uint64
@@ -45,7 +45,7 @@ const smallReply = 1024
 // newWorker makes a worker without buffers, and replays INIT into it; reply is what it would answer.
 func (s *Session) newWorker() (w *worker, reply []byte, err error) {
 	w = &worker{RawFileSystem: fuse.NewDefaultRawFileSystem(), s: s, fs: s.fs, wake: make(chan struct{}, 1)}
-	w.kit.Lock()
+	w.bufMu.Lock()
 	w.server = fuse.NewProtocolServer(w.handler(), &s.opts)
 	reply = make([]byte, smallReply)
 	n, status := w.server.HandleRequest([][]byte{s.init}, [][]byte{reply})
@@ -64,9 +64,9 @@ func (w *worker) loop() {
 	for {
 		err := w.next()
 		if err == nil && !w.aside {
-			s.took(opcode(w.in.b[:w.size]))
+			s.onRequest(opcode(w.in.b[:w.size]))
 		}
-		if !w.serveOne(err) || w.aside || !s.goOn(w) {
+		if !w.serveOne(err) || w.aside || !s.awaitTurn(w) {
 			return
 		}
 	}
@@ -74,7 +74,7 @@ func (w *worker) loop() {
 
 // next fills w.in.
 func (w *worker) next() (err error) {
-	if w.resent, w.left = w.left, false; !w.resent {
+	if w.resent, w.leftover = w.leftover, false; !w.resent {
 		w.size, err = w.s.read(w.in.b)
 	}
 	return err
@@ -119,7 +119,7 @@ func (w *worker) serve() error {
 	if w.size < inHeaderSize {
 		return fmt.Errorf("FUSE request too short: %d bytes", w.size)
 	}
-	if off, err := w.putOff(); off || err != nil {
+	if off, err := w.deferRequest(); off || err != nil {
 		return err
 	}
 	le, in := binary.LittleEndian, w.in.b
@@ -142,7 +142,7 @@ func (w *worker) serve() error {
 		le.PutUint64(w.out[8:], unique)
 	}
 	if n == 0 { // FORGET
-		w.s.requests.answered(&w.in)
+		w.s.requests.complete(&w.in)
 		w.caller.IO.End(0)
 		return nil
 	}
@@ -150,7 +150,7 @@ func (w *worker) serve() error {
 	w.report(opcode, node, errno)
 	err := w.s.write(w.out[:n])
 	if err == nil {
-		w.s.requests.answered(&w.in) // first: once its answer is forgotten, a change must not be done again
+		w.s.requests.complete(&w.in) // first: once its answer is forgotten, a change must not be done again
 		if w.caller.Changed {
 			w.fs.AnswerWritten(w.caller.Unique)
 		}
@@ -174,19 +174,19 @@ func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done b
 			}
 		}
 		w.waits++
-		w.kit.Unlock()
+		w.bufMu.Unlock()
 		err := w.sync(context.Background())
-		w.kit.Lock()
+		w.bufMu.Lock()
 		return w.status(err), true
 	case changes(opcode):
-		if _, ok := w.first(); ok {
+		if _, ok := w.firstReply(); ok {
 			return fuse.OK, false
 		}
 		w.waits++
-		w.kit.Unlock()
+		w.bufMu.Unlock()
 		w.fs.Throttle(w.caller.IO)
 		err := w.fs.Admit()
-		w.kit.Lock()
+		w.bufMu.Lock()
 		return w.status(err), err != nil
 	}
 	return fuse.OK, false
@@ -216,7 +216,7 @@ func (w *worker) status(err error) fuse.Status {
 }
 
 // first returns the answer that this request got before its sidecar died, if it changed something then.
-func (w *worker) first() ([]byte, bool) {
+func (w *worker) firstReply() ([]byte, bool) {
 	if !w.resent {
 		return nil, false
 	}

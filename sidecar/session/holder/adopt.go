@@ -71,7 +71,7 @@ func (m *Mount) Orphan() bool {
 }
 
 // takeBack makes fd ours, or says why not.
-func (m *Mount) takeBack(fd int, r request) error {
+func (m *Mount) acceptOffer(fd int, r request) error {
 	session, err := strconv.ParseUint(r.Session, 16, 64)
 	if err != nil || session == 0 {
 		return fmt.Errorf("offer: session %q is not a number", r.Session)

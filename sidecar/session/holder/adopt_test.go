@@ -89,7 +89,7 @@ func TestOfferComesTooLate(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-func TestAdoptWhatIsNotThere(t *testing.T) {
+func TestAdoptWithoutMount(t *testing.T) {
 	needFUSE(t)
 	_, err := holder.Adopt(t.TempDir(), holder.MountOptions{})
 	require.ErrorIs(t, err, holder.ErrNotMounted)

@@ -33,7 +33,7 @@ func Call(ctx context.Context, path string, request, reply any) error {
 	if !lines.Scan() {
 		return fmt.Errorf("call %s: connection closed without a response: %w", path, lines.Err())
 	}
-	var refused answer
+	var refused response
 	if err := json.Unmarshal(lines.Bytes(), &refused); err != nil {
 		return fmt.Errorf("call %s: %w", path, err)
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // answerTimeout bounds the wait for an answer of the holder, which needs microseconds.
-const answerTimeout = 10 * time.Second
+const responseTimeout = 10 * time.Second
 
 // Client is a sidecar's hold on one mount. Its exported fields are set by Attach and never change; StoreInit, Ready, Lost and Offer are not
 // safe for concurrent use with each other.
@@ -41,13 +41,13 @@ type Client struct {
 
 // link is one connection to the holder.
 type link struct {
-	conn    *net.UnixConn
-	answers chan answer
-	done    chan struct{} // closed when the holder is gone
+	conn      *net.UnixConn
+	responses chan response
+	done      chan struct{} // closed when the holder is gone
 }
 
 func newLink(conn *net.UnixConn) *link {
-	l := &link{conn: conn, answers: make(chan answer), done: make(chan struct{})}
+	l := &link{conn: conn, responses: make(chan response), done: make(chan struct{})}
 	go l.read()
 	return l
 }
@@ -96,7 +96,7 @@ func (c *Client) Offer(ctx context.Context, path string) error {
 		return fmt.Errorf("offer %s: %w", c.volume, err)
 	}
 	l := newLink(conn)
-	if err := l.answer("offer"); err != nil {
+	if err := l.response("offer"); err != nil {
 		conn.Close()
 		return fmt.Errorf("offer %s: %w", c.volume, err)
 	}
@@ -133,7 +133,7 @@ func attach(conn *net.UnixConn, volume string) (*Client, error) {
 }
 
 // readAttached reads the answer to attach. The holder sends nothing more until it is asked, so nothing is read beyond it.
-func readAttached(conn *net.UnixConn) (a answer, fds []int, err error) {
+func readAttached(conn *net.UnixConn) (a response, fds []int, err error) {
 	var text []byte
 	buf, oob := make([]byte, maxLine), make([]byte, unix.CmsgSpace(2*4))
 	for !bytes.HasSuffix(text, []byte("\n")) && len(text) < maxLine && err == nil {
@@ -192,13 +192,13 @@ func (l *link) read() {
 	lines := bufio.NewScanner(l.conn)
 	lines.Buffer(nil, maxLine)
 	for lines.Scan() {
-		var a answer
+		var a response
 		if err := json.Unmarshal(lines.Bytes(), &a); err != nil {
 			return
 		}
 		select {
-		case l.answers <- a:
-		case <-time.After(answerTimeout): // nobody asked: a broken holder
+		case l.responses <- a:
+		case <-time.After(responseTimeout): // nobody asked: a broken holder
 			return
 		}
 	}
@@ -222,7 +222,7 @@ func (c *Client) KeepRequests(f *os.File) error {
 	if _, _, err := l.conn.WriteMsgUnix(b, unix.UnixRights(int(f.Fd())), nil); err != nil {
 		return fmt.Errorf("holder: requests: %w", err)
 	}
-	if err := l.answer("requests"); err != nil {
+	if err := l.response("requests"); err != nil {
 		return err
 	}
 	c.Requests = f
@@ -246,18 +246,18 @@ func (c *Client) call(r request) error {
 	if _, err := l.conn.Write(b); err != nil {
 		return fmt.Errorf("holder: %s: %w", r.Op, err)
 	}
-	return l.answer(r.Op)
+	return l.response(r.Op)
 }
 
 // answer waits for the answer to a line that was sent.
-func (l *link) answer(op string) error {
+func (l *link) response(op string) error {
 	select {
-	case a := <-l.answers:
+	case a := <-l.responses:
 		return a.err()
 	case <-l.done:
 		return fmt.Errorf("holder: %s: connection closed without a response", op)
-	case <-time.After(answerTimeout):
-		return fmt.Errorf("holder: %s: no response within %v", op, answerTimeout)
+	case <-time.After(responseTimeout):
+		return fmt.Errorf("holder: %s: no response within %v", op, responseTimeout)
 	}
 }
 

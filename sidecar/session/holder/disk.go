@@ -12,16 +12,16 @@ import (
 )
 
 // diskAnswer is the answer to "disk".
-type diskAnswer struct {
+type diskResponse struct {
 	Failure *block.Error `json:"failure,omitempty"`
 }
 
 // Disk asks the holder at path for an operation on the disk of a block volume, which this process must be
 // serving. It is safe for concurrent use. Errors are a *block.Error, or those of Call.
 func (c *Client) Disk(ctx context.Context, path string, r block.Request) error {
-	var a diskAnswer
-	ask := request{Op: "disk", Volume: c.volume, Session: strconv.FormatUint(c.SessionID, 16), Disk: r}
-	if err := Call(ctx, path, ask, &a); err != nil || a.Failure == nil {
+	var a diskResponse
+	req := request{Op: "disk", Volume: c.volume, Session: strconv.FormatUint(c.SessionID, 16), Disk: r}
+	if err := Call(ctx, path, req, &a); err != nil || a.Failure == nil {
 		return err
 	}
 	return a.Failure
@@ -30,8 +30,8 @@ func (c *Client) Disk(ctx context.Context, path string, r block.Request) error {
 // DiskUsage asks the holder at path how full the file system of a block volume is. A holder that
 // predates this request returns a *RefusedError.
 func (c *Client) DiskUsage(ctx context.Context, path string) (usage block.Usage, err error) {
-	ask := request{Op: "usage", Volume: c.volume, Session: strconv.FormatUint(c.SessionID, 16)}
-	err = Call(ctx, path, ask, &usage)
+	req := request{Op: "usage", Volume: c.volume, Session: strconv.FormatUint(c.SessionID, 16)}
+	err = Call(ctx, path, req, &usage)
 	return usage, err
 }
 
@@ -82,7 +82,7 @@ func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
 	if failure != nil && failure.Reason != block.Busy && s.cfg.DiskFailed != nil {
 		s.cfg.DiskFailed(r.Volume, failure)
 	}
-	b, err := line(diskAnswer{failure})
+	b, err := line(diskResponse{failure})
 	if err == nil {
 		_, _ = c.Write(b) // the sidecar may have died meanwhile
 	}

@@ -26,7 +26,7 @@ func (m *Mount) send(u *net.UnixConn, requests bool) (remade bool, err error) {
 	if requests = requests && m.requests >= 0; requests {
 		fds = append(fds, m.requests)
 	}
-	b, err := line(answer{Session: strconv.FormatUint(m.session, 16), State: m.state, Init: m.init, Reply: m.reply, Requests: requests})
+	b, err := line(response{Session: strconv.FormatUint(m.session, 16), State: m.state, Init: m.init, Reply: m.reply, Requests: requests})
 	if err != nil {
 		return remade, err
 	}

@@ -23,7 +23,7 @@ import (
 )
 
 // patience bounds everything that must not hang.
-const patience = 10 * time.Second
+const waitTimeout = 10 * time.Second
 
 // TestMain lets the test binary play the sidecar: HOLDER_SOCKET VOLUME STEP, where STEP is how far it goes before it waits.
 func TestMain(m *testing.M) {
@@ -155,14 +155,14 @@ func (f *fixture) expect(kind holder.Kind) {
 		require.Equal(f.t, kind, e.Kind)
 		require.Equal(f.t, "data", e.Volume)
 		require.NotZero(f.t, e.PID)
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		f.t.Fatalf("no event %q", kind)
 	}
 }
 
 // stat looks at the mount from a process of its own, because the holder must not.
 func (f *fixture) stat() error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "stat", "-c", "%i", f.mount.Target())
 	cmd.Cancel = func() error { // a signal does not wake who waits for a request that was read
@@ -183,7 +183,7 @@ func (f *fixture) within(do func() error) {
 	select {
 	case err := <-done:
 		require.NoError(f.t, err)
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		require.NoError(f.t, f.mount.Abort())
 		f.t.Fatal("hangs")
 	}
@@ -195,8 +195,8 @@ func TestSuccessorGetsTheSameINIT(t *testing.T) {
 	require.NotZero(t, session)
 	require.Equal(t, holder.Fresh, f.mount.State())
 
-	first, said := f.start("serve")
-	require.Equal(t, "serving", said)
+	first, output := f.start("serve")
+	require.Equal(t, "serving", output)
 	f.expect(holder.Attached)
 	f.expect(holder.Serving)
 	require.Equal(t, holder.Ready, f.mount.State())
@@ -212,25 +212,25 @@ func TestSuccessorGetsTheSameINIT(t *testing.T) {
 	require.NotEmpty(t, c.Init)
 	require.NoError(t, c.Close())
 
-	_, said = f.start("serve")
-	require.Equal(t, want, said)
+	_, output = f.start("serve")
+	require.Equal(t, want, output)
 	require.NoError(t, f.stat())
 }
 
-func TestDeathBeforeReadyMountsAnew(t *testing.T) {
+func TestDeathBeforeReadyRemounts(t *testing.T) {
 	f := newFixture(t)
 	session := f.mount.SessionID()
-	first, said := f.start("attach")
-	require.Equal(t, "attached Fresh", said)
+	first, output := f.start("attach")
+	require.Equal(t, "attached Fresh", output)
 	first.kill() // nobody knows whether it had read INIT
 
-	_, said = f.start("serve")
-	require.Equal(t, "serving", said)
+	_, output = f.start("serve")
+	require.Equal(t, "serving", output)
 	require.NotEqual(t, session, f.mount.SessionID())
 	require.NoError(t, f.stat())
 }
 
-func TestDeathBetweenInitAndReadyMountsAnew(t *testing.T) {
+func TestDeathBetweenInitAndReadyRemounts(t *testing.T) {
 	f := newFixture(t)
 	session := f.mount.SessionID()
 	c, err := holder.Attach(t.Context(), f.socket, "data")

@@ -32,9 +32,9 @@ func TestKilledSidecarsAreNotNoticed(t *testing.T) {
 	}
 	for range 200 {
 		p.kill()
-		var said string
-		p, said = f.start("serve")
-		require.Contains(t, said, "serving")
+		var output string
+		p, output = f.start("serve")
+		require.Contains(t, output, "serving")
 	}
 	close(stop)
 	f.within(func() error { lookers.Wait(); return nil })

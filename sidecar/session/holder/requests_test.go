@@ -27,7 +27,7 @@ func memfd(t *testing.T, text string) *os.File {
 }
 
 // says reads a client's file of requests.
-func says(t *testing.T, c *holder.Client) string {
+func requestFileText(t *testing.T, c *holder.Client) string {
 	t.Helper()
 	require.NotNil(t, c.Requests)
 	b, err := io.ReadAll(io.NewSectionReader(c.Requests, 0, 100))
@@ -51,7 +51,7 @@ func TestRequestsAreKept(t *testing.T) {
 	require.NoError(t, c.Close())
 	c = attach()
 	require.Equal(t, holder.Ready, c.State)
-	require.Equal(t, "what was read", says(t, c))
+	require.Equal(t, "what was read", requestFileText(t, c))
 
 	f.stop()
 	<-c.Done()
@@ -59,7 +59,7 @@ func TestRequestsAreKept(t *testing.T) {
 	require.NoError(t, c.Offer(t.Context(), f.socket))
 	require.NoError(t, c.Close())
 	c = attach()
-	require.Equal(t, "what was read", says(t, c))
+	require.Equal(t, "what was read", requestFileText(t, c))
 	require.NoError(t, c.Close())
 	require.NoError(t, m.Remount())
 	c = attach()
@@ -95,7 +95,7 @@ func TestRequestsOfOldSidecars(t *testing.T) {
 }
 
 // TestRequestsAreMemory: the holder keeps no file of a tenant's file systems open, and says so.
-func TestRequestsAreMemory(t *testing.T) {
+func TestRequestFileMustBeMemfd(t *testing.T) {
 	f := newFixture(t)
 	c, err := holder.Attach(t.Context(), f.socket, "data")
 	require.NoError(t, err)

@@ -170,7 +170,7 @@ func (s *Server) handle(ctx context.Context, u *net.UnixConn) {
 		}
 		if err != nil {
 			s.cfg.Log.Warn("mount holder rejected a sidecar request", "volume", r.Volume, "pid", c.pid, "err", err)
-			b, _ := line(answer{Error: err.Error()})
+			b, _ := line(response{Error: err.Error()})
 			if _, err := u.Write(b); err != nil {
 				return
 			}
@@ -227,7 +227,7 @@ func (s *Server) doAttached(c *conn, r request) error {
 	if r.Op == "ready" {
 		s.cfg.Notify(Event{Kind: Serving, Volume: c.volume, PID: c.pid})
 	}
-	b, _ := line(answer{OK: true})
+	b, _ := line(response{OK: true})
 	_, err = c.Write(b)
 	return err
 }
@@ -249,7 +249,7 @@ func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 	}
 	m, err := s.claim(ctx, c, r.Volume)
 	if err == nil {
-		if err = m.takeBack(fd, r); err != nil {
+		if err = m.acceptOffer(fd, r); err != nil {
 			s.unclaim(c) // its place is the real one's
 		}
 	}
@@ -265,7 +265,7 @@ func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 	}
 	s.cfg.Notify(Event{Kind: Attached, Volume: r.Volume, Target: m.Target(), PID: c.pid})
 	s.cfg.Notify(Event{Kind: Serving, Volume: r.Volume, PID: c.pid})
-	b, _ := line(answer{OK: true})
+	b, _ := line(response{OK: true})
 	_, err = c.Write(b)
 	return err
 }

@@ -21,7 +21,7 @@ type request struct {
 }
 
 // answer is a line to a sidecar. The descriptor travels with the answer to attach.
-type answer struct {
+type response struct {
 	OK       bool   `json:"ok,omitempty"`
 	Error    string `json:"error,omitempty"`
 	Session  string `json:"session,omitempty"` // hexadecimal
@@ -31,7 +31,7 @@ type answer struct {
 	Requests bool   `json:"requests,omitempty"` // the file of requests comes behind the descriptor
 }
 
-func (a answer) err() error {
+func (a response) err() error {
 	if a.Error != "" {
 		return &RefusedError{a.Error}
 	}

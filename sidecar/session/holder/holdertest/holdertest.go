@@ -73,7 +73,7 @@ func Serve(c *holder.Client) error {
 		case err != nil:
 			return err
 		}
-		out := answer(buf[:n])
+		out := handle(buf[:n])
 		if out == nil {
 			continue
 		}
@@ -89,7 +89,7 @@ func buffer() ([]byte, error) {
 	return unix.Mmap(-1, 0, 1<<20+4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_POPULATE)
 }
 
-func answer(in []byte) []byte {
+func handle(in []byte) []byte {
 	switch binary.LittleEndian.Uint32(in[4:]) {
 	case opForget, opBatchForget, opInterrupt:
 		return nil
