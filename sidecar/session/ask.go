@@ -10,23 +10,27 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// What a program stores to a shared map is in pages of the kernel, which names them only when it writes them back: by itself up to 30 s later.
-// A request whose answer hangs on them is put off until the kernel was asked for them. It answers with WRITEs, which the workers serve, so that
-// none of them may wait for it.
+// Data that an application stores through a shared memory mapping stays in the kernel's page cache
+// until writeback, which can take up to 30 s. A request whose reply depends on such pages is
+// deferred until the kernel has been made to write them back. The writeback arrives as WRITE
+// requests that the workers must serve, so no pool worker may wait for it.
 
-// mineFor is how long a request waits for pages that may be its own. It needs a millisecond where they are not.
+// ownPagesTimeout limits how long a request waits for pages that the request itself may have
+// locked. For other pages, writeback takes about a millisecond.
 const ownPagesTimeout = time.Second
 
-// pages are a part of a file, in bytes.
+// pages is a byte range of a file.
 type pages struct {
 	node     uint64
 	from, to uint64
-	// mine: the kernel may keep the request's own pages from everybody until it is answered, and so these. Then it has just made them, and no
-	// program has stored to them.
+	// maybeOwn is set if the range overlaps the request's own pages, which the kernel may keep
+	// locked until the reply. In that case the kernel has just created the pages, and no
+	// application has stored to them.
 	maybeOwn bool
 }
 
-// hangsOn returns which pages a request must wait for: none if from and to are equal.
+// pagesToWriteBack returns the range that must be written back before a request is served. The
+// range is empty if from equals to.
 func (w *worker) pagesToWriteBack(in []byte) pages {
 	le := binary.LittleEndian
 	p := pages{node: le.Uint64(in[16:])}
@@ -42,14 +46,16 @@ func (w *worker) pagesToWriteBack(in []byte) pages {
 		p.maybeOwn = arg(1) < p.to
 	case op == opFallocate && len(body) >= 32 && arg(3)&cachefs.FallocKeepSize == 0: // fuse_fallocate_in: fh, offset, length, mode
 		p.from, p.to = w.fs.Tail(meta.Ino(p.node), arg(1)+arg(2))
-	case (op == opCopyFileRange || op == opCopyFileRange64) && len(body) >= 56: // fuse_copy_file_range_in: fh, off, and nodeid, fh, off of the other
+	// fuse_copy_file_range_in: source fh and offset, then destination nodeid, fh and offset
+	case (op == opCopyFileRange || op == opCopyFileRange64) && len(body) >= 56:
 		p.node = arg(2)
 		p.from, p.to = w.fs.Tail(meta.Ino(p.node), arg(4))
 	}
 	return p
 }
 
-// putOff has the request served later, by a worker of its own, if it must wait for pages.
+// deferRequest hands the request to a separate worker if it must wait for writeback or targets
+// .snapshots. It reports whether the request was deferred.
 func (w *worker) deferRequest() (bool, error) {
 	if w.late {
 		return false, nil
@@ -68,10 +74,10 @@ func (w *worker) deferRequest() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	w.s.requests.complete(&w.in) // the copy counts from now on
+	w.s.requests.complete(&w.in) // the copy now represents the request
 	later.out, later.size, later.resent = make([]byte, smallReply), w.size, w.resent
 	later.aside, later.late = true, true
-	go func() { // ends with the request, which only the kernel can end
+	go func() { // ends with the request, which only the kernel can unblock
 		for next := p; next.from != next.to && next.from >= p.from; next = later.pagesToWriteBack(later.in.b) {
 			if !w.s.writeBack(next) {
 				return
@@ -83,8 +89,9 @@ func (w *worker) deferRequest() (bool, error) {
 	return true, nil
 }
 
-// writeBack returns when the kernel has written back what programs stored to pages, and has dropped them from its cache
-// (fuse_notify_inval_inode_out). It is false where the request is for a successor.
+// writeBack makes the kernel write back the given pages and drop them from its cache
+// (fuse_notify_inval_inode_out). It returns false if the session is stopping, in which case the
+// request is left to the next sidecar.
 func (s *Session) writeBack(p pages) bool {
 	out := make([]byte, 24) // ino, off, len
 	binary.LittleEndian.PutUint64(out, p.node)
@@ -92,8 +99,8 @@ func (s *Session) writeBack(p pages) bool {
 	binary.LittleEndian.PutUint64(out[16:], p.to-p.from)
 	limit := time.Duration(math.MaxInt64)
 	if p.maybeOwn {
-		// The asker's start, which takes long on a busy node, must not use the limit up: first it answers a
-		// question about no file.
+		// Starting the helper process can be slow on a busy node and must not consume the timeout.
+		// First send a notification for no file, which only waits for the start.
 		if !s.writeBack(pages{}) {
 			return false
 		}

@@ -14,20 +14,22 @@ import (
 	"github.com/remora-storage/remora/sidecar/session"
 )
 
-// hole makes a file with a hole that the kernel has read, so that it may have content there that nobody else has seen.
+// hole creates a sparse file and reads from it, so that the kernel could hold dirty pages that the
+// file system has not seen.
 func (k *kernel) hole(name string) uint64 {
 	k.t.Helper()
 	node := k.mknod(name)
-	errno, _ := k.request(4, node, [22]uint32{0: 1 << 3, 4: 1 << 20}) // SETATTR of the size
+	errno, _ := k.request(4, node, [22]uint32{0: 1 << 3, 4: 1 << 20}) // SETATTR with a new size
 	require.Zero(k.t, errno)
 	require.Len(k.t, k.read(node, 4096), 4096)
 	return node
 }
 
-// seek looks for data from the beginning on: it is put off until the kernel was asked.
+// seek sends SEEK_DATA from offset 0. The session defers this request until writeback is done.
 func (k *kernel) seek(node uint64) { k.send(46, node, [2]uint64{}, [2]uint32{unix.SEEK_DATA}) }
 
-// asking starts a session whose questions go to a program of the shell, which has a directory for itself as $0.
+// startWithHelper starts a session whose notifier helper is the given shell script. The script gets
+// a scratch directory as $0.
 func startWithHelper(t *testing.T, flags uint64, command string) (*kernel, *session.Session, *holder, string) {
 	t.Helper()
 	k, cfg, fs := connect(t)
@@ -50,16 +52,17 @@ func exists(path ...string) bool {
 	return err == nil
 }
 
-// What was put off when a process died is answered by its successor, once, however much it is; and holds no worker there.
+// TestSuccessorFindsDeferredRequests checks that a successor replies exactly once to each request
+// that a crashed process had deferred, without tying up a worker for each.
 func TestSuccessorFindsDeferredRequests(t *testing.T) {
 	const many = 50
-	k, _, h, dir := startWithHelper(t, allFlags&^fuse.CAP_HAS_RESEND, "cat >$0/questions") // which is never answered
+	k, _, h, dir := startWithHelper(t, allFlags&^fuse.CAP_HAS_RESEND, "cat >$0/questions") // the helper never responds
 	for n := range many {
 		k.seek(k.hole(strconv.Itoa(n)))
 		k.getattr()
 		require.NoError(t, k.expectReplies(1))
 	}
-	require.Eventually(t, func() bool { // a request is put off for good when its question is out
+	require.Eventually(t, func() bool { // a request is fully deferred once its notification is sent
 		info, err := os.Stat(dir + "/questions")
 		return err == nil && info.Size() == many*48
 	}, time.Minute, time.Millisecond)
@@ -73,7 +76,8 @@ func TestSuccessorFindsDeferredRequests(t *testing.T) {
 	require.NoError(t, last.expectReplies(1), "no pending requests remain for the next successor")
 }
 
-// A session that ends serves until the kernel has answered: it waits for what it wants to have written back.
+// TestStopWaitsForWriteback checks that a stopping session keeps serving until pending
+// notifications complete, because the kernel needs the session for the writeback.
 func TestStopWaitsForWriteback(t *testing.T) {
 	k, s, _, dir := startWithHelper(t, allFlags, "head -c 48 >$0/question; read x <$0/gate; head -c 8 $0/question; cat >/dev/null")
 	require.NoError(t, unix.Mkfifo(dir+"/gate", 0o600))
@@ -95,7 +99,8 @@ func TestStopWaitsForWriteback(t *testing.T) {
 	<-stopped
 }
 
-// Where the process that asks dies, another one does.
+// TestNotifierHelperIsRestarted checks that a new helper process sends the notification if the
+// first one exits.
 func TestNotifierHelperIsRestarted(t *testing.T) {
 	k, _, _, dir := startWithHelper(t, allFlags, `if mkdir $0/first; then head -c 48 >/dev/null; exit; fi
 		head -c 48 >$0/question; : >$0/second; head -c 8 $0/question; cat >/dev/null`)
@@ -105,7 +110,8 @@ func TestNotifierHelperIsRestarted(t *testing.T) {
 	require.True(t, exists(dir, "second"), "a second helper sent the notification")
 }
 
-// A write into the page that a file ends in waits for the kernel, however long the asker takes to start.
+// TestWriteWaitsForSlowNotifierHelper checks that a write to the last page of a file waits for
+// writeback, however long the helper takes to start.
 func TestWriteWaitsForSlowNotifierHelper(t *testing.T) {
 	k, _, _, dir := startWithHelper(t, allFlags, `read x <$0/gate; : >$0/started
 		while head -c 48 >$0/question && test -s $0/question; do head -c 8 $0/question; done`)

@@ -12,35 +12,41 @@ import (
 	"time"
 )
 
-// asker asks the kernel to write pages back, in a process of its own. Whoever asks waits in the kernel for requests that this process answers,
-// and no signal ends that: if this process were killed then, it could not end before somebody answers, and its successor not begin.
+// notifier sends writeback notifications to the kernel from a helper process. The sender of a
+// notification blocks uninterruptibly until this process has served the resulting WRITE requests.
+// If the sidecar sent notifications itself and was killed meanwhile, it could never exit, and its
+// successor could never start.
 type notifier struct {
-	command []string // the command line; nil: this process asks
-	fd      int      // of the connection
+	command []string // command line of the helper; nil sends from this process
+	fd      int      // descriptor of the FUSE connection
 
-	mu     sync.Mutex
-	last   uint64
-	waits  map[uint64]chan bool // of the process that runs; get true when the kernel has answered, and are closed when the process has ended
-	in     io.WriteCloser       // its standard input; nil: none runs
+	mu   sync.Mutex
+	last uint64
+	// waits holds the pending notifications of the running helper. A channel receives true on
+	// completion and is closed if the helper exits.
+	waits  map[uint64]chan bool
+	in     io.WriteCloser // standard input of the helper; nil if none is running
 	idle   *time.Timer
 	closed bool
 
-	open sync.WaitGroup // questions
+	open sync.WaitGroup // counts pending notifications
 }
 
-// askerIdle is for how long the process stays when nobody asks.
+// notifierIdle is how long an idle helper process keeps running.
 const notifierIdle = 10 * time.Second
 
-// question is a number, and a message for the connection: a fuse_out_header and fuse_notify_inval_inode_out.
+// messageBytes is the size of a message to the helper: an ID, followed by a fuse_out_header and a
+// fuse_notify_inval_inode_out.
 const messageBytes = 8 + outHeader + 24
 
-// deaths is how many processes may end before they have answered a question.
+// maxAttempts is the number of helper processes that are tried for one notification.
 const maxAttempts = 3
 
-// errClosed: nobody may ask any more.
+// errClosed is returned for notifications after the notifier was closed.
 var errClosed = errors.New("the FUSE session is stopping")
 
-// ask returns when the kernel has done what msg asks for, when done is closed, or after the limit.
+// send sends the notification msg and returns when the kernel has processed it, when done is
+// closed, or after limit.
 func (a *notifier) send(msg []byte, done <-chan struct{}, limit time.Duration) error {
 	late := time.NewTimer(limit)
 	defer late.Stop()
@@ -71,8 +77,8 @@ func (a *notifier) put(msg []byte) (<-chan bool, error) {
 	}
 	wait := make(chan bool, 1)
 	if a.command == nil {
-		a.open.Go(func() { // ends when the kernel has answered
-			_, _ = syscall.Write(a.fd, msg) // as in Ask
+		a.open.Go(func() { // ends when the kernel has processed the notification
+			_, _ = syscall.Write(a.fd, msg) // errors are ignored, as in Ask
 			wait <- true
 		})
 		return wait, nil
@@ -86,12 +92,14 @@ func (a *notifier) put(msg []byte) (<-chan bool, error) {
 	a.waits[a.last] = wait
 	a.open.Add(1)
 	a.idle.Reset(notifierIdle)
-	_, _ = a.in.Write(append(binary.LittleEndian.AppendUint64(nil, a.last), msg...)) // if the process has ended, listen finds out
+	// If the helper has exited, listen detects that.
+	_, _ = a.in.Write(append(binary.LittleEndian.AppendUint64(nil, a.last), msg...))
 	return wait, nil
 }
 
-// close returns when the kernel has answered all questions. There are no others from now on. Whoever waits for an answer in the kernel cannot be
-// killed, and a container with such a process does not end: so this comes before requests are left to a successor, which may be in the next one.
+// close rejects new notifications and waits for the pending ones. A process that is blocked in a
+// notification cannot be killed and keeps its container from stopping. close must therefore run
+// before requests are left to a successor, which may run in the next container.
 func (a *notifier) close() {
 	a.mu.Lock()
 	a.closed = true
@@ -99,7 +107,8 @@ func (a *notifier) close() {
 	a.open.Wait()
 }
 
-// start starts the process. It has nothing of this one but the connection: what else it had would stay open, or locked, after our death.
+// start starts the helper process. The helper inherits only the FUSE connection, because any other
+// descriptor would stay open or locked after the sidecar dies.
 func (a *notifier) start() error {
 	fd, err := syscall.Dup(a.fd)
 	if err != nil {
@@ -123,14 +132,14 @@ func (a *notifier) start() error {
 	waits := map[uint64]chan bool{}
 	a.in, a.waits = in, waits
 	a.idle = time.AfterFunc(notifierIdle, func() { a.stopIfIdle(in) })
-	go func() { // ends with the process
+	go func() { // ends when the helper exits
 		a.listen(out, in, waits)
-		_ = c.Wait() // how it ended says nothing more
+		_ = c.Wait() // the exit status is not needed
 	}()
 	return nil
 }
 
-// rest ends the process, unless somebody waits for it.
+// stopIfIdle stops the helper process unless notifications are pending.
 func (a *notifier) stopIfIdle(in io.WriteCloser) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -144,7 +153,7 @@ func (a *notifier) stopIfIdle(in io.WriteCloser) {
 	}
 }
 
-// listen passes answers on, until the process has ended.
+// listen delivers the helper's completions to their waiters until the helper exits.
 func (a *notifier) listen(out io.Reader, in io.WriteCloser, waits map[uint64]chan bool) {
 	b := make([]byte, 8)
 	for {
@@ -173,23 +182,24 @@ func (a *notifier) listen(out io.Reader, in io.WriteCloser, waits map[uint64]cha
 	}
 }
 
-// Ask is what the process of an asker does: questions come from in, and their numbers go to out when the kernel has done what they ask for. It
-// returns when in ends.
+// Ask is the main function of the notifier's helper process. It reads notifications from in, writes
+// each one to the FUSE descriptor fd, and writes its ID to out once the kernel has processed it.
+// Ask returns at the end of the input.
 func Ask(fd int, in io.Reader, out io.Writer) error {
 	var mu sync.Mutex
 	for {
 		b := make([]byte, messageBytes)
 		if _, err := io.ReadFull(in, b); err != nil {
-			if err == io.EOF { //nolint:errorlint // as ReadFull says it
+			if err == io.EOF { //nolint:errorlint // ReadFull returns io.EOF unwrapped
 				return nil
 			}
 			return err
 		}
-		go func() { // ends when the kernel has answered, or with the process
-			_, _ = syscall.Write(fd, b[8:]) // ENOENT: the kernel has forgotten the file, and has no pages of it
+		go func() { // ends when the kernel returns or the process exits
+			_, _ = syscall.Write(fd, b[8:]) // ENOENT means that the kernel has no cached pages of the file
 			mu.Lock()
 			defer mu.Unlock()
-			_, _ = out.Write(b[:8]) // who does not listen is gone
+			_, _ = out.Write(b[:8]) // fails only if the sidecar has exited
 		}()
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What was allocated behind the end of a small file counts in st_blocks.
+// TestBlocksOfAPreallocatedLog checks that space preallocated beyond the end of a small file counts
+// in st_blocks.
 func TestBlocksOfAPreallocatedLog(t *testing.T) {
 	k, _, _, _ := startWithHelper(t, allFlags, "cat >/dev/null")
 	node := k.mknod("log")

@@ -6,41 +6,48 @@ import (
 	"time"
 )
 
-// maxWorkers bounds the requests that are served at once, beside those that wait for the log.
+// maxWorkers limits the number of requests that are served concurrently, not counting those that
+// wait for the log.
 const maxWorkers = 8
 
-// stuckAfter is how long all workers may be busy, and none finish, before somebody looks whether there must be one more. If there cannot be,
-// the next look is after twice the time, and so on up to seldom.
+// stuckAfter is how long all workers may be busy without progress before the pool tries to add a
+// worker. If it cannot, the interval between checks doubles up to maxCheckInterval.
 const (
 	stuckAfter       = 500 * time.Microsecond
 	maxCheckInterval = 32 * time.Millisecond
 )
 
-// crew is how many workers read requests. The kernel wakes the one that has waited longest: with more of them than are needed, each request
-// finds a thread that sleeps, with cold caches, instead of one that has just finished (8 instead of 2 or 4 workers: half as much again of
-// processor time for 4 jobs of write and fsync). So there are as many as processors, and more only while requests wait for a disk; those
-// that are not needed any more rest.
+// pool manages the workers that read FUSE requests.
 //
-// An fsync, and a change that the log does not admit yet, wait as long as a majority is away, and there may be hundreds of them. They hold no
-// worker: while all are busy, the request of one that has waited for two looks is set aside, and its buffers, which are large, go to a new
-// worker (lend). The old one ends with its answer. An fsync that is answered soon pays for none of this.
+// The kernel wakes the reader that has waited longest. With more workers than necessary, each
+// request therefore goes to a sleeping thread with cold caches instead of one that has just
+// finished. (With 4 jobs of write and fsync, 8 workers use 50% more CPU time than 2 or 4.) The pool
+// keeps one worker per CPU, adds more only while requests wait for a disk, and parks the extra
+// workers afterwards.
+//
+// An fsync, or a change that the log has not admitted yet, blocks for as long as quorum is lost,
+// and there may be hundreds of such requests. They must not occupy the pool. When all workers are
+// busy, a request that has waited through two checks is copied aside, and its worker's large
+// buffers go to a new worker (see lend). The old worker exits after it has replied. An fsync that
+// completes quickly incurs none of this cost.
 type pool struct {
-	base    int32        // that always read
-	waiting atomic.Int32 // that wait for a request
-	active  atomic.Int32 // that do not rest; changes under mu
+	base    int32        // number of workers that are never parked
+	waiting atomic.Int32 // number of workers waiting for a request
+	active  atomic.Int32 // number of workers that are not parked; modified under mu
 	served  atomic.Uint64
 
 	mu     sync.Mutex
 	all    []*worker
-	parked []*worker // of them
+	parked []*worker // the parked subset of all
 
-	watching atomic.Bool // timer is set
+	watching atomic.Bool // timer is armed
 	seen     atomic.Uint64
-	pause    atomic.Int64 // before this look
+	pause    atomic.Int64 // delay before the pending check
 	timer    *time.Timer
 }
 
-// took is called by a worker that has read a request.
+// onRequest is called by a worker that has read a request. If no other worker is left reading, it
+// adds one or schedules a check.
 func (s *Session) onRequest(opcode uint32) {
 	c := &s.pool
 	if c.waiting.Add(-1) > 0 {
@@ -52,7 +59,7 @@ func (s *Session) onRequest(opcode uint32) {
 	s.watch(stuckAfter)
 }
 
-// waits tells which requests often wait for a disk.
+// waits reports whether requests with this opcode often wait for a disk.
 func waits(opcode uint32) bool {
 	switch opcode {
 	case opRead, opFsync, opFsyncdir:
@@ -61,7 +68,8 @@ func waits(opcode uint32) bool {
 	return false
 }
 
-// grow has one more worker wait for requests, if none does; false if there cannot be one.
+// grow makes sure that a worker is waiting for requests, by unparking or starting one. It returns
+// false if that is not possible.
 func (s *Session) grow() bool {
 	c := &s.pool
 	c.mu.Lock()
@@ -90,7 +98,8 @@ func (s *Session) grow() bool {
 	return err == nil
 }
 
-// join adds a worker; it begins with what is left in a slot, if anything. crew.mu is held.
+// join adds a worker to the pool. If l is not nil, the worker first serves that leftover request.
+// pool.mu must be held.
 func (s *Session) join(w *worker, l *leftover) (err error) {
 	if l != nil {
 		w.in, err = s.requests.open(l.slot)
@@ -110,12 +119,12 @@ func (s *Session) join(w *worker, l *leftover) (err error) {
 	return nil
 }
 
-// lend gives the buffers of a worker that has waited for the log since the last look but one to a new worker; false if there is none such.
-// crew.mu is held.
+// lend gives the buffers of a worker that has waited for the log through two checks to a new
+// worker. It returns false if there is no such worker. pool.mu must be held.
 func (s *Session) lend() bool {
 	for n, w := range s.pool.all {
 		if !w.bufMu.TryLock() {
-			continue // it does not wait
+			continue // the worker is not waiting for the log
 		}
 		lent := w.long && w.looked == w.waits && s.lendFrom(n, w)
 		w.bufMu.Unlock()
@@ -126,7 +135,8 @@ func (s *Session) lend() bool {
 	return false
 }
 
-// lendFrom puts a new worker in the place of w. w.kit is held.
+// lendFrom replaces w in the pool with a new worker that takes over its buffers. w.bufMu must be
+// held.
 func (s *Session) lendFrom(n int, w *worker) bool {
 	if s.requests.full(w.size) {
 		return false
@@ -141,7 +151,7 @@ func (s *Session) lendFrom(n int, w *worker) bool {
 		return false
 	}
 	next.in, next.out = w.in, w.out
-	s.requests.complete(&next.in) // the copy counts from now on
+	s.requests.complete(&next.in) // the copy now represents the request
 	w.in, w.out, w.aside = aside, make([]byte, smallReply), true
 	s.pool.all[n] = next
 	s.pool.waiting.Add(1)
@@ -149,8 +159,9 @@ func (s *Session) lendFrom(n int, w *worker) bool {
 	return true
 }
 
-// goOn is called by a worker that has served a request. It returns when the worker shall read the next one: soon, or, where others wait
-// already, when it is needed again; false when the session has ended.
+// awaitTurn is called by a worker that has served a request. It returns true when the worker should
+// read the next request. A surplus worker is parked here until it is needed again. awaitTurn
+// returns false if the session ends meanwhile.
 func (s *Session) awaitTurn(w *worker) bool {
 	c := &s.pool
 	c.served.Add(1)
@@ -168,14 +179,15 @@ func (s *Session) awaitTurn(w *worker) bool {
 	c.parked = append(c.parked, w)
 	c.mu.Unlock()
 	select {
-	case <-w.wake: // and is counted by whoever woke it
+	case <-w.wake: // grow has already updated the counters
 		return true
 	case <-s.done:
 		return false
 	}
 }
 
-// watch looks, a little later, whether all workers are stuck: in what waits for the log, for space or for a peer's content.
+// watch schedules a check for whether all workers are blocked, for example on the log, on free
+// space or on content from a peer.
 func (s *Session) watch(after time.Duration) {
 	c := &s.pool
 	if c.watching.Swap(true) {
@@ -188,7 +200,7 @@ func (s *Session) watch(after time.Duration) {
 
 func (s *Session) checkStuck() {
 	c := &s.pool
-	c.watching.Store(false) // before the look at waiting: who comes later watches again
+	c.watching.Store(false) // before reading waiting, so that a later request schedules a new check
 	select {
 	case <-s.done:
 		return
@@ -211,8 +223,9 @@ func (s *Session) checkStuck() {
 	}
 }
 
-// mark notes which workers wait for the log, and which of them did so at the last look. It answers whether there are as many workers as there
-// may be, and whether some wait that did not before: these can lend their buffers next time.
+// mark records which workers are waiting for the log and which of them were in the same wait at the
+// previous check. It reports whether the pool has reached maxWorkers, and whether some workers are
+// newly waiting and so may lend their buffers at the next check.
 func (s *Session) mark() (full, some bool) {
 	c := &s.pool
 	c.mu.Lock()

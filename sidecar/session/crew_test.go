@@ -20,7 +20,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// door is a log that lets nobody through while it is shut.
+// gatedLog is a log whose Admit and Wait block while the gate is shut.
 type gatedLog struct {
 	memory
 	open atomic.Pointer[chan struct{}]
@@ -41,11 +41,13 @@ func (d *gatedLog) Wait(context.Context, record.Seq) (telemetry.SpanRef, error) 
 	return telemetry.SpanRef{}, d.Admit()
 }
 
-// Requests of the kernel to the root directory.
+// These methods send requests for the root directory.
 func (k *kernel) getattr() { k.send(3, 1, [4]uint32{}) }
 func (k *kernel) fsync()   { k.send(20, 1, [4]uint32{}) }
 func (k *kernel) chmod()   { k.send(4, 1, [22]uint32{0: 1, 17: syscall.S_IFDIR | 0o755}) }
-func (k *kernel) expectReplies(n int) error { // that none of them failed
+
+// expectReplies reads n replies and returns the first error among them.
+func (k *kernel) expectReplies(n int) error {
 	for range n {
 		if errno, _ := k.readReply(); errno != 0 {
 			return errno
@@ -54,8 +56,9 @@ func (k *kernel) expectReplies(n int) error { // that none of them failed
 	return nil
 }
 
-// Requests that wait, for a disk or for the log, do not keep others from being served, as long as there are workers; afterwards those that
-// are not needed rest, and come back when they are.
+// TestWorkersComeAndGo checks that the pool grows while requests wait for a disk or the log, so
+// that other requests are still served. Afterwards, the extra workers must be parked, and reused
+// when needed.
 func TestWorkersComeAndGo(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	log := &gatedLog{}
@@ -82,7 +85,7 @@ func TestWorkersComeAndGo(t *testing.T) {
 		open()
 		require.NoError(t, k.expectReplies(7))
 		require.Eventually(t, func() bool {
-			k.getattr() // one that rests only when another waits
+			k.getattr() // a worker parks only after a request, while another one is reading
 			require.NoError(t, k.expectReplies(1))
 			_, parked := s.Workers()
 			return parked == 6
@@ -92,7 +95,7 @@ func TestWorkersComeAndGo(t *testing.T) {
 	require.Error(t, s.Wait(t.Context()))
 }
 
-// mknod makes a file and returns its inode.
+// mknod creates a file and returns its inode number.
 func (k *kernel) mknod(name string) uint64 {
 	k.t.Helper()
 	errno, out := k.request(8, 1, [4]uint32{syscall.S_IFREG | 0o644}, name)
@@ -111,8 +114,8 @@ func (k *kernel) read(node uint64, size int) []byte {
 	return out
 }
 
-// Any number of requests may wait for the log, and others are served. Those that wait keep what they have: the right content is written
-// when they go on.
+// TestWaitingHoldsNoWorker checks that other requests are served however many wait for the log, and
+// that blocked writes still store the right data when they resume.
 func TestWaitingHoldsNoWorker(t *testing.T) {
 	for _, c := range []struct {
 		name  string

@@ -9,14 +9,14 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// deviceWorker is a worker of a block volume: it gives what the loop device asks of the disk's file to
+// deviceWorker is the worker of a block volume. It routes the loop device's I/O on the disk file to
 // cachefs.Device.
 type deviceWorker struct {
 	*worker
 	device *cachefs.Device
 }
 
-// handler is what serves the worker's requests.
+// handler returns the file system implementation that serves the worker's requests.
 func (w *worker) handler() fuse.RawFileSystem {
 	if w.s.cfg.Device == nil {
 		return w
@@ -24,7 +24,7 @@ func (w *worker) handler() fuse.RawFileSystem {
 	return deviceWorker{w, w.s.cfg.Device}
 }
 
-// sync is fsync, and the flush of a disk.
+// sync serves an fsync, which for a block volume is a flush of the disk.
 func (w *worker) sync(ctx context.Context) error {
 	if d := w.s.cfg.Device; d != nil {
 		return d.Flush(ctx, w.caller.IO)
@@ -52,7 +52,7 @@ func (w deviceWorker) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byt
 	return uint32(len(data)), w.status(w.device.Write(w.caller.IO, in.Offset, data))
 }
 
-// Fallocate is how a loop device discards, and how it writes zeros.
+// Fallocate serves the loop device's discard and write-zeroes operations.
 func (w deviceWorker) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	if meta.Ino(in.NodeId) != w.device.Ino() || in.Mode&(cachefs.FallocPunchHole|cachefs.FallocZeroRange) == 0 {
 		return w.worker.Fallocate(cancel, in)

@@ -1,6 +1,6 @@
 package session
 
-// Workers are how many there are, and how many of them rest.
+// Workers returns the total number of workers and the number of parked ones.
 func (s *Session) Workers() (size, parked int) {
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()

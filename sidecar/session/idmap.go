@@ -7,14 +7,17 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// withIDMap is the reply to INIT that the kernel gets: it also asks for mounts that map user IDs (FUSE_ALLOW_IDMAP, Linux 6.12) where they are
-// offered. The kernel does the mapping. It says who asks only where something is made, as the file system shall store it; everybody else is
-// cachefs.Unknown. It takes the flag only on mounts with default_permissions, which all of the holder's have.
+// withIDMap returns the INIT reply for the kernel, with ID-mapped mounts enabled (FUSE_ALLOW_IDMAP,
+// Linux 6.12) if the kernel offers them. The kernel does the mapping. It passes the caller's mapped
+// IDs only in requests that create an inode; in all others the caller is cachefs.Unknown. The
+// kernel accepts the flag only on mounts with default_permissions, which the holder always sets.
 //
-// The stored reply, to which successors hold their own, lacks the flag: they do the same with and without it, and a version that does not
-// know it could not take over otherwise.
+// The stored reply, which successors compare with their own, omits the flag. The sidecar behaves
+// the same with and without it, and an older version that does not know the flag could otherwise
+// not take over.
 func withIDMap(init, reply []byte) []byte {
-	const offered, asked, idmap = inHeaderSize + 16, outHeader + 32, fuse.CAP_ALLOW_IDMAP >> 32 // flags2 of fuse_init_in and fuse_init_out
+	// offered and asked are the offsets of flags2 in fuse_init_in and fuse_init_out.
+	const offered, asked, idmap = inHeaderSize + 16, outHeader + 32, fuse.CAP_ALLOW_IDMAP >> 32
 	le := binary.LittleEndian
 	if len(init) < offered+4 || len(reply) < asked+4 || le.Uint32(init[offered:])&idmap == 0 {
 		return reply

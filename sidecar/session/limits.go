@@ -11,7 +11,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// Where the limits of a connection are in the reply to INIT (fuse_init_out).
+// These are the offsets of the connection's limits in the INIT reply (fuse_init_out).
 const (
 	replyMaxWrite = outHeader + 20 // u32
 	replyMaxPages = outHeader + 28 // u16
@@ -19,11 +19,12 @@ const (
 	replySize     = outHeader + 64
 )
 
-// longestTimeout is what we ask for where the node's kernel would end a connection whose request is not answered in time: 18 hours. While no
-// sidecar serves, or a majority is away, requests wait; whoever holds the mount decides for how long.
+// maxTimeoutSeconds is the longest FUSE request timeout, about 18 hours. It is requested if the
+// node has a default timeout, after which the kernel would abort the connection. Requests must be
+// able to wait while the sidecar or quorum is unavailable, and the holder decides for how long.
 const maxTimeoutSeconds = 1<<16 - 1
 
-// limit reads one of the node's limits for FUSE; 0 where there is none.
+// limit reads one of the node's fs.fuse sysctls. It returns 0 if the sysctl does not exist.
 func (s *Session) limit(name string) int {
 	dir := s.cfg.Limits
 	if dir == "" {
@@ -31,7 +32,7 @@ func (s *Session) limit(name string) int {
 	}
 	b, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil {
-		return 0 // before Linux 6.15
+		return 0 // the timeout sysctls were added in Linux 6.15
 	}
 	n, err := strconv.Atoi(strings.TrimSpace(string(b)))
 	if err != nil {
@@ -40,28 +41,31 @@ func (s *Session) limit(name string) int {
 	return n
 }
 
-// outlast sees to it that the kernel does not end the connection because a request waits.
+// avoidRequestTimeout keeps the kernel from aborting the connection because of a slow request, and
+// logs a warning if the node's settings make that impossible.
 func (s *Session) avoidRequestTimeout() {
 	if most := s.limit("max_request_timeout"); most > 0 {
 		s.cfg.Logger.Warn("the node's FUSE request timeout will abort this mount if the sidecar or quorum is unavailable "+
 			"for that long; fix: sysctl fs.fuse.max_request_timeout=0 on the node, then restart the pod",
 			"volume", s.cfg.Volume, "seconds", most)
 	}
-	// Asked for only where it is needed: an older version of the program does not take such a connection over.
+	// Request the capability only if necessary, because older versions cannot take over a
+	// connection that has it.
 	if s.limit("default_request_timeout") > 0 {
 		s.opts.ExtraCapabilities |= fuse.CAP_REQUEST_TIMEOUT
 	}
 }
 
-// setTimeout fills in what go-fuse leaves open.
+// setTimeout sets the request timeout in an INIT reply, which go-fuse leaves unset.
 func setTimeout(reply []byte) {
 	if len(reply) >= replySize && replyFlags(reply)&fuse.CAP_REQUEST_TIMEOUT != 0 {
 		binary.LittleEndian.PutUint16(reply[replyTimeout:], maxTimeoutSeconds)
 	}
 }
 
-// canServe tells whether a connection that was answered with reply can be served by who would have answered own. Limits may differ: they
-// are the node's, as they were when the mount was made (fs.fuse.max_pages_limit), and hold for the connection's life.
+// canServe reports whether a process whose INIT reply would be own can serve a connection that was
+// negotiated with reply. The limits may differ: they reflect the node's settings at mount time
+// (fs.fuse.max_pages_limit) and last for the life of the connection.
 func canServe(reply, own []byte) bool {
 	if len(reply) != replySize || len(own) != replySize || binary.LittleEndian.Uint32(reply[replyMaxWrite:]) > maxRequest {
 		return bytes.Equal(reply, own)

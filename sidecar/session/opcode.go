@@ -6,7 +6,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// opOf names the operation of an opcode of linux/fuse.h.
+// opOf returns the telemetry operation for an opcode of linux/fuse.h.
 func opOf(opcode uint32) telemetry.Op {
 	if op, ok := opcodes[opcode]; ok {
 		return op
@@ -27,7 +27,7 @@ var opcodes = map[uint32]telemetry.Op{
 	50: telemetry.OpSyncfs, 51: telemetry.OpTmpfile, 52: telemetry.OpStatx, 53: telemetry.OpCopyFileRange,
 }
 
-// opcode of a request, which may be too short to have one.
+// opcode returns the opcode of a request, or 0 if the request is too short.
 func opcode(in []byte) uint32 {
 	if len(in) < inHeaderSize {
 		return 0
@@ -35,11 +35,12 @@ func opcode(in []byte) uint32 {
 	return binary.LittleEndian.Uint32(in[4:])
 }
 
-// syncs tells which requests wait until the log has everything.
+// syncs reports whether requests with this opcode wait until the log has committed all records.
 func syncs(opcode uint32) bool { return opcode == opFsync || opcode == opFsyncdir }
 
-// changes tells which requests make records: setattr, symlink, mknod, mkdir, unlink, rmdir, rename, link, write, setxattr, removexattr, create,
-// fallocate, rename2, copy_file_range, tmpfile. They wait until the log admits them.
+// changes reports whether requests with this opcode create records and must wait until the log
+// admits them. They are setattr, symlink, mknod, mkdir, unlink, rmdir, rename, link, write,
+// setxattr, removexattr, create, fallocate, rename2, copy_file_range and tmpfile.
 func changes(opcode uint32) bool {
 	const all = 1<<4 | 1<<6 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12 | 1<<13 | 1<<opWrite | 1<<21 | 1<<24 | 1<<35 | 1<<43 | 1<<45 | 1<<47 | 1<<51
 	return opcode < 64 && uint64(all)>>opcode&1 != 0

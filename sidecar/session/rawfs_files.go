@@ -12,9 +12,9 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Flags of requests that go-fuse does not export (linux/fuse.h).
+// These request flags from linux/fuse.h are not exported by go-fuse.
 const (
-	writeCache       = 1 << 0 // from the page cache: stored to a memory map
+	writeCache       = 1 << 0 // the write is page cache writeback of a memory mapping
 	writeKillSuidgid = 1 << 2
 	attrKillSuidgid  = 1 << 11
 )
@@ -46,10 +46,12 @@ func setAttr(in *fuse.SetAttrIn) cachefs.SetAttr {
 	has := func(f uint32) bool { return in.Valid&f != 0 }
 	s := cachefs.SetAttr{
 		AtimeNow: has(fuse.FATTR_ATIME_NOW),
-		// A truncate sets the time even where the size stays, and the kernel leaves that to us.
+		// A truncate updates mtime even if the size is unchanged, and the kernel leaves that to the
+		// file system.
 		MtimeNow: has(fuse.FATTR_MTIME_NOW) || has(fuse.FATTR_SIZE) && !has(fuse.FATTR_MTIME),
-		// A change of the owner always takes the bits away; a chmod in the same call says what they are. A request for nothing comes before
-		// somebody changes content who may not keep them.
+		// Changing the owner always clears the set-ID bits, unless the same call also sets the
+		// mode. The kernel sends an empty SETATTR before a write by a caller that may not preserve
+		// the bits.
 		KillSuidGid: has(attrKillSuidgid) || has(fuse.FATTR_UID|fuse.FATTR_GID) && !has(fuse.FATTR_MODE) || in.Valid&^(fuse.FATTR_FH|fuse.FATTR_LOCKOWNER) == 0,
 	}
 	if has(fuse.FATTR_MODE) {
@@ -76,10 +78,12 @@ func setAttr(in *fuse.SetAttrIn) cachefs.SetAttr {
 	return s
 }
 
-// Open is never asked again after ENOSYS (NO_OPEN_SUPPORT): handles carry no state, and the kernel keeps what it has read.
+// Open returns ENOSYS, after which the kernel stops sending OPEN (NO_OPEN_SUPPORT) and keeps its
+// page cache across opens. File handles carry no state.
 func (w *worker) Open(<-chan struct{}, *fuse.OpenIn, *fuse.OpenOut) fuse.Status { return fuse.ENOSYS }
 
-// Flush has nothing to do: writes are in the journal already. After ENOSYS the kernel does not ask again.
+// Flush returns ENOSYS, after which the kernel stops sending FLUSH. There is nothing to flush,
+// because writes are already in the journal.
 func (w *worker) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.ENOSYS }
 
 func (w *worker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
@@ -102,12 +106,13 @@ func (w *worker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32
 	return uint32(n), w.status(err)
 }
 
-// demote makes the kernel ask for a file's mode again after a change that took set-ID bits away, before that change is answered: it keeps
-// the mode that it knows otherwise, and would start the program that somebody has just changed with its owner's rights (Linux 6.18). An
-// earlier process may have died before it came to that.
+// demote invalidates the kernel's cached attributes of a file after a change that cleared its
+// set-ID bits, before the reply is sent. Otherwise, the kernel would keep the old mode and run the
+// modified binary with its owner's privileges (Linux 6.18). Resent requests are included, because
+// the previous process may have died before this step.
 func (w *worker) demote(node uint64) {
 	if w.caller.Demoted || w.resent {
-		_ = w.s.known(meta.Ino(node)) // asks the kernel to look again
+		_ = w.s.known(meta.Ino(node)) // called for its side effect of invalidating the attributes
 	}
 }
 
@@ -169,7 +174,7 @@ func (w *worker) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dst []byte) (uin
 }
 
 func (w *worker) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
-	if name == telemetry.TraceparentXattr { // no change of the volume: it reaches no log, disk or peer
+	if name == telemetry.TraceparentXattr { // not a change to the volume; never logged or replicated
 		w.caller.IO.LeaveTrace()
 		return w.status(w.s.cfg.Trace.SetTraceparent(in.Pid, in.NodeId, string(data)))
 	}
@@ -190,7 +195,8 @@ func (w *worker) RemoveXAttr(_ <-chan struct{}, h *fuse.InHeader, name string) f
 	return w.once(func() error { return w.fs.RemoveXattr(&w.caller, meta.Ino(h.NodeId), name) })
 }
 
-// refusedACL: an ACL that nobody enforces must not be taken, as on a connection that was negotiated without ACLs.
+// refusedACL reports whether name is an ACL attribute on a connection that was negotiated without
+// ACL support. Such an ACL must be rejected, because the kernel would not enforce it.
 func (w *worker) refusedACL(name string) bool {
 	return (name == meta.XattrAccessACL || name == meta.XattrDefaultACL) && w.s.flags&fuse.CAP_POSIX_ACL == 0
 }

@@ -10,10 +10,11 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// cacheTime is how long the kernel may believe names and attributes. There is one writer, and it is this mount: for ever.
+// cacheTime is how long the kernel may cache names and attributes. This mount is the only writer,
+// so the time is effectively unlimited.
 const cacheTime = 365 * 24 * time.Hour
 
-// attrTime is how long the kernel may believe the attributes of a file.
+// attrTime returns how long the kernel may cache the attributes of a file.
 func attrTime(a *cachefs.Attr) time.Duration {
 	if a.Mapped {
 		return cachefs.MappedFor
@@ -30,9 +31,10 @@ func fillAttr(a *cachefs.Attr, out *fuse.Attr) {
 	}
 	switch {
 	case a.Flags&meta.FlagInline != 0:
-		out.Blocks = max(out.Blocks, (a.Size+511)/512) // it has blocks only by fallocate
+		out.Blocks = max(out.Blocks, (a.Size+511)/512) // an inline file has blocks only after fallocate
 	case a.Blocks == 0 && a.Size > 0 && a.Mode&syscall.S_IFMT == syscall.S_IFREG:
-		// The kernel may have content that we have not (ask.go): tar -S, which takes a file without a block for empty, must look.
+		// The kernel may hold dirty pages that were not written back yet (writeback.go). Report one
+		// block, because tar -S treats a file without blocks as empty.
 		out.Blocks = 1
 	}
 }
@@ -44,7 +46,7 @@ func fillEntry(a *cachefs.Attr, out *fuse.EntryOut) {
 	fillAttr(a, &out.Attr)
 }
 
-// Lookup answers "no such name" as a name of inode 0, which the kernel remembers.
+// Lookup replies to a missing name with node ID 0, which the kernel caches as a negative entry.
 func (w *worker) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	a, err := w.fs.Lookup(meta.Ino(h.NodeId), name)
 	status := w.status(err)
@@ -64,7 +66,7 @@ func (w *worker) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *f
 
 func (w *worker) Forget(node, n uint64) { w.fs.Forget(meta.Ino(node), n) }
 
-// create is what all calls that make an inode share.
+// create implements the operations that create an inode with a name.
 func (w *worker) create(parent uint64, name string, n cachefs.Node, out *fuse.EntryOut) fuse.Status {
 	a, err := w.firstEntry(func() (cachefs.Attr, error) { return w.fs.Create(&w.caller, meta.Ino(parent), name, n) })
 	if err == nil {
@@ -74,7 +76,8 @@ func (w *worker) create(parent uint64, name string, n cachefs.Node, out *fuse.En
 	return w.status(err)
 }
 
-// firstEntry answers a re-sent request with the inode that its first run made, and runs any other.
+// firstEntry calls run, unless the request is resent and has already taken effect. In that case it
+// returns the inode from the first execution.
 func (w *worker) firstEntry(run func() (cachefs.Attr, error)) (cachefs.Attr, error) {
 	b, ok := w.firstReply()
 	if !ok {
@@ -91,7 +94,8 @@ func (w *worker) firstEntry(run func() (cachefs.Attr, error)) (cachefs.Attr, err
 	return a, err
 }
 
-// once runs a change without an answer, unless it is re-sent and had its effect already.
+// once runs a change that returns only a status, unless the request is resent and has already taken
+// effect.
 func (w *worker) once(run func() error) fuse.Status {
 	if _, ok := w.firstReply(); ok {
 		return fuse.OK
@@ -99,7 +103,8 @@ func (w *worker) once(run func() error) fuse.Status {
 	return w.status(run())
 }
 
-// umask is what the kernel has left to us: all of it if it was told not to take it off.
+// umask returns the umask that the file system must apply: the request's umask with FUSE_DONT_MASK,
+// and otherwise 0, because the kernel has already applied it.
 func (w *worker) umask(of uint32) uint32 {
 	if w.s.flags&fuse.CAP_DONT_MASK == 0 {
 		return 0
@@ -175,7 +180,8 @@ func (w *worker) Readlink(_ <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.Sta
 	return b, w.status(err)
 }
 
-// OpenDir is never asked again after ENOSYS (NO_OPENDIR_SUPPORT): handles carry no state, and the kernel may keep what it has read.
+// OpenDir returns ENOSYS, after which the kernel stops sending OPENDIR (NO_OPENDIR_SUPPORT) and may
+// cache directory contents. Directory handles carry no state.
 func (w *worker) OpenDir(<-chan struct{}, *fuse.OpenIn, *fuse.OpenOut) fuse.Status {
 	return fuse.ENOSYS
 }

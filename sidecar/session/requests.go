@@ -14,40 +14,43 @@ import (
 
 const (
 	pageSize = 4096
-	slotSize = maxRequest + pageSize // content, and what the kernel wants to have beside it
-	uniqueAt = 8                     // of a request's header (fuse_in_header)
+	slotSize = maxRequest + pageSize // the largest payload, plus the headroom that the kernel requires
+	uniqueAt = 8                     // offset of unique in fuse_in_header
 )
 
-// requests are the buffers that requests are read into.
+// requests allocates the buffers that FUSE requests are read into.
 //
-// Where the kernel cannot send a request again (before Linux 6.9), they lie in a file in memory that the holder keeps (FORMAT.md): what a
-// process had read and not answered when it died is there for the next one. Else they are this process's alone.
+// If the kernel cannot resend requests (before Linux 6.9), the buffers are slots of a memory file
+// that the holder keeps (FORMAT.md), so that a successor finds the requests that were pending when
+// this process died. Otherwise, the buffers are private memory.
 type requests struct {
-	file *os.File // nil: the kernel sends again what was not answered
+	file *os.File // the request file; nil if the kernel can resend requests
 
 	mu    sync.Mutex
-	slots int   // that the file has
-	free  []int // of them
+	slots int   // number of slots in the file
+	free  []int // unused slots
 
-	asides, asideBytes atomic.Int64 // of requests that are set aside
+	asides, asideBytes atomic.Int64 // number and total size of requests that are set aside
 }
 
-// buffer holds one request. Its pages are all there: the kernel copies requests into them, and if it had to fault a page in while this
-// process is being killed, it would give the request up, and the application would see EIO instead of a pause (tried: 1 in some hundred
-// kills with a buffer of the heap, none in 2,000 with this).
+// buffer holds one request. All its pages are faulted in beforehand. If the kernel had to fault in
+// a page while copying a request to a process that is being killed, it would fail the request, and
+// the application would see EIO instead of a pause. (Measured: one failure in a few hundred kills
+// with a heap buffer, none in 2,000 with a prefaulted one.)
 type buffer struct {
 	b     []byte
-	slot  int  // in the file; -1: in none
-	aside bool // b is a copy of the heap, of what is in the slot if there is one
+	slot  int  // slot in the request file, or -1
+	aside bool // b is a heap copy of the request, which is also in the slot if there is one
 }
 
-// asideLimit bounds the bytes of requests that are set aside, and asideCount how many there are. When there are more, workers wait.
+// asideLimit and asideCount limit the total size and the number of requests that are set aside.
+// Beyond these limits, blocked requests keep their workers.
 const (
 	asideLimit = 16 << 20
 	asideCount = 8192
 )
 
-// buffer makes a buffer that any request fits into.
+// buffer allocates a buffer that is large enough for any request.
 func (r *requests) buffer() (buffer, error) {
 	if r.file == nil {
 		b, err := newBuffer(slotSize)
@@ -60,7 +63,7 @@ func (r *requests) buffer() (buffer, error) {
 	return r.open(slot)
 }
 
-// slot finds a slot that is free.
+// slot returns a free slot of the request file, growing the file if necessary.
 func (r *requests) slot() (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,19 +79,19 @@ func (r *requests) slot() (int, error) {
 	return r.slots - 1, nil
 }
 
-// open maps a slot of the file.
+// open maps a slot of the request file into memory.
 func (r *requests) open(slot int) (buffer, error) {
 	b, err := unix.Mmap(int(r.file.Fd()), slotAt(slot), slotSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_POPULATE)
 	if err != nil {
 		return buffer{}, fmt.Errorf("FUSE request file: %w", err)
 	}
-	for i := 0; i < len(b); i += pageSize { // MAP_POPULATE only reads what is shared
+	for i := 0; i < len(b); i += pageSize { // MAP_POPULATE prefaults shared mappings only for reading
 		atomic.AddUint32((*uint32)(unsafe.Pointer(&b[i])), 0)
 	}
 	return buffer{b: b, slot: slot}, nil
 }
 
-// full tells that a request of that size must not be set aside because others wait for the log.
+// full reports whether setting aside a request of this size would exceed asideCount or asideLimit.
 func (r *requests) full(size int) bool {
 	return r.asides.Load() >= asideCount || r.asideBytes.Load()+int64(size) > asideLimit
 }
@@ -101,7 +104,7 @@ func (r *requests) setAside(request []byte) (buffer, error) {
 		if b.slot, err = r.slot(); err != nil {
 			return buffer{}, err
 		}
-		// The unique comes last: without it there is no request.
+		// Write the header with the unique ID last, because it marks the slot as holding a request.
 		if _, err = r.file.WriteAt(request[uniqueAt+8:], slotAt(b.slot)+uniqueAt+8); err == nil {
 			_, err = r.file.WriteAt(request[:uniqueAt+8], slotAt(b.slot))
 		}
@@ -113,7 +116,7 @@ func (r *requests) setAside(request []byte) (buffer, error) {
 	return b, nil
 }
 
-// load reads a slot of an earlier process.
+// load reads a request that a previous process left in the request file.
 func (r *requests) load(l leftover) (buffer, error) {
 	b := buffer{b: make([]byte, l.size), slot: l.slot, aside: true}
 	if _, err := r.file.ReadAt(b.b, slotAt(l.slot)); err != nil {
@@ -128,7 +131,7 @@ func (r *requests) count(b *buffer, n int64) {
 	r.asideBytes.Add(n * int64(len(b.b)))
 }
 
-// answered notes that nobody waits for the request any more.
+// complete marks the request in b as no longer pending, so that a successor does not serve it.
 func (r *requests) complete(b *buffer) {
 	if !b.aside {
 		binary.LittleEndian.PutUint64(b.b[uniqueAt:], 0)
@@ -136,11 +139,11 @@ func (r *requests) complete(b *buffer) {
 	}
 	r.count(b, -1)
 	if b.slot >= 0 {
-		_ = r.empty(b.slot) // if it stays, the kernel will tell the next process that nobody waits for it
+		_ = r.empty(b.slot) // on failure, a successor learns from the kernel that the request is done
 	}
 }
 
-// newBuffer makes memory whose pages are all there.
+// newBuffer allocates memory whose pages are all faulted in.
 func newBuffer(size int) ([]byte, error) {
 	b, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_POPULATE)
 	if err != nil {
@@ -149,4 +152,5 @@ func newBuffer(size int) ([]byte, error) {
 	return b, nil
 }
 
-func freeBuffer(b []byte) { _ = unix.Munmap(b) } // fails only for what Mmap did not give
+// freeBuffer frees memory from newBuffer. Munmap fails only for memory that Mmap did not return.
+func freeBuffer(b []byte) { _ = unix.Munmap(b) }

@@ -16,7 +16,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/session"
 )
 
-// dead is a process that has read requests and will not answer them: what it leaves is the file.
+// crashWithPending simulates a process that died after reading the given requests. It returns the
+// holder, whose request file contains them.
 func crashWithPending(t *testing.T, requests func(k *kernel)) *holder {
 	t.Helper()
 	log := &gatedLog{}
@@ -43,7 +44,8 @@ func crashWithPending(t *testing.T, requests func(k *kernel)) *holder {
 	return h
 }
 
-// rest returns when the process that serves has read every request, and forgotten those that it has answered.
+// waitIdle waits until the session has read every request and has removed the completed ones from
+// the request file.
 func (k *kernel) waitIdle(h *holder) {
 	k.t.Helper()
 	require.Eventually(k.t, func() bool {
@@ -64,7 +66,7 @@ func (k *kernel) waitIdle(h *holder) {
 	}, time.Minute, time.Millisecond)
 }
 
-// successor takes the connection over with what the holder has.
+// successor starts a session that takes over the connection using the holder's state.
 func successor(t *testing.T, h *holder) (*kernel, *session.Session) {
 	t.Helper()
 	k, cfg, fs := connect(t)
@@ -80,8 +82,9 @@ func successor(t *testing.T, h *holder) (*kernel, *session.Session) {
 	return k, s
 }
 
-// takesOver reads what a process sends that finds n requests: for each one the question whether somebody waits for it, which is the answer to its
-// INTERRUPT, and later its own answer. In which order those of different requests come is open. It returns each answer's error.
+// expectTakeover reads the output of a successor that finds n pending requests. For each request,
+// it expects a probe (a reply to the request's INTERRUPT) and later the real reply. Messages for
+// different requests may come in any order. It returns the errno of each reply.
 func (k *kernel) expectTakeover(n int) map[uint64]unix.Errno {
 	k.t.Helper()
 	asked, expectReplies := map[uint64]bool{}, map[uint64]unix.Errno{}
@@ -103,8 +106,8 @@ func (k *kernel) expectTakeover(n int) map[uint64]unix.Errno {
 	return expectReplies
 }
 
-// A kernel before 6.9 sends no request again. What a process had read when it died is answered by its successor, once, and what it had
-// answered is not.
+// TestSuccessorFindsRequests simulates a kernel before 6.9, which cannot resend requests. The
+// successor must reply exactly once to each pending request, and not to completed ones.
 func TestSuccessorFindsRequests(t *testing.T) {
 	h := crashWithPending(t, func(k *kernel) {
 		k.send(9, 1, uint32(0o755), uint32(0), "a directory")
@@ -123,7 +126,8 @@ func TestSuccessorFindsRequests(t *testing.T) {
 	require.NoError(t, last.expectReplies(1), "no pending requests remain for the next successor")
 }
 
-// Hundreds of requests may wait for the log when a process dies.
+// TestSuccessorFindsManyRequests checks a takeover with hundreds of requests that were waiting for
+// the log.
 func TestSuccessorFindsManyRequests(t *testing.T) {
 	const many = 100
 	next, _ := successor(t, crashWithPending(t, func(k *kernel) {
@@ -137,7 +141,8 @@ func TestSuccessorFindsManyRequests(t *testing.T) {
 	}
 }
 
-// A holder that does not know of the file refuses it: everything goes on, but for a successor.
+// TestHolderKeepsNoRequests checks that a session works with an old holder that rejects the request
+// file, although no successor can then take over.
 func TestHolderKeepsNoRequests(t *testing.T) {
 	k, cfg, fs := connect(t)
 	defer fs.Close()
@@ -154,7 +159,8 @@ func TestHolderKeepsNoRequests(t *testing.T) {
 	<-s.Done()
 }
 
-// TestRequestsFile: its first bytes and its slots are a contract between versions (FORMAT.md).
+// TestRequestsFile checks the header and slot layout of the request file, which must stay
+// compatible across versions (FORMAT.md).
 func TestRequestsFile(t *testing.T) {
 	var sent []byte
 	h := crashWithPending(t, func(k *kernel) {

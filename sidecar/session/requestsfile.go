@@ -10,13 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileMagic begins a file of requests.
+// fileMagic is the magic number at the start of a request file.
 const fileMagic = "RMRREQS1"
 
-// slotAt is where a slot of the file begins.
+// slotAt returns the offset of a slot in the request file.
 func slotAt(slot int) int64 { return pageSize + int64(slot)*slotSize }
 
-// newRequestsFile makes a file of requests without slots.
+// newRequestsFile creates a request file with no slots.
 func newRequestsFile() (*os.File, error) {
 	fd, err := unix.MemfdCreate("remora-requests", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -30,14 +30,14 @@ func newRequestsFile() (*os.File, error) {
 	return f, nil
 }
 
-// left is a request that an earlier process had read.
+// leftover is a pending request that a previous process left in the request file.
 type leftover struct {
 	slot, size int
 	opcode     uint32
 }
 
-// adopt goes on with the file of an earlier process, and returns the requests in it for which somebody waits, once each. Memory of
-// the other slots goes back.
+// adopt takes over the request file of a previous process and returns the requests that are still
+// pending, without duplicates. It frees the memory of all other slots.
 func (r *requests) adopt(f *os.File, awaited func(unique uint64) bool) ([]leftover, error) {
 	slots, err := countSlots(f)
 	if err != nil {
@@ -64,7 +64,7 @@ func (r *requests) adopt(f *os.File, awaited func(unique uint64) bool) ([]leftov
 	return found, nil
 }
 
-// empty gives a slot back, and its memory.
+// empty frees a slot and its memory.
 func (r *requests) empty(slot int) error {
 	if err := unix.Fallocate(int(r.file.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, slotAt(slot), slotSize); err != nil {
 		return fmt.Errorf("FUSE request file: %w", err)
@@ -92,7 +92,8 @@ func countSlots(f *os.File) (int, error) {
 	return int((info.Size() - pageSize) / slotSize), nil
 }
 
-// leftIn is the length and the unique of the request that a slot with that beginning holds; 0 if it has none.
+// parseSlot returns the length and unique ID of the request in a slot that starts with head, or
+// zeros if the slot is empty.
 func parseSlot(head []byte) (size int, unique uint64) {
 	size, unique = int(binary.LittleEndian.Uint32(head)), binary.LittleEndian.Uint64(head[uniqueAt:])
 	if unique == 0 || size < inHeaderSize || size > slotSize {

@@ -21,10 +21,10 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// maxRequest is the content of the largest READ and WRITE.
+// maxRequest is the maximum payload size of a READ or WRITE.
 const maxRequest = 1 << 20
 
-// FUSE protocol numbers that go-fuse does not export (linux/fuse.h).
+// These FUSE protocol constants from linux/fuse.h are not exported by go-fuse.
 const (
 	opGetattr   = 3
 	opRead      = 15
@@ -47,36 +47,41 @@ const (
 	outHeader    = 16
 )
 
-// capabilities that we ask for beyond go-fuse's own.
+// capabilities are the FUSE capabilities that are requested in addition to go-fuse's defaults.
 const capabilities = fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_HAS_RESEND | fuse.CAP_NO_OPENDIR_SUPPORT | fuse.CAP_DIRECT_IO_ALLOW_MMAP |
 	fuse.CAP_POSIX_ACL | fuse.CAP_DONT_MASK | fuse.CAP_SETXATTR_EXT
 
-// Connection is what the holder gives.
+// Connection is the session's interface to the holder of the mount.
 type Connection interface {
-	// StoreInit must have returned before the reply is written to the kernel.
+	// StoreInit stores the INIT request and its reply. It must return before the reply is written
+	// to the kernel.
 	StoreInit(init, reply []byte) error
-	// KeepRequests gives a file to whoever serves the connection next. An error means that there will be none.
+	// KeepRequests stores the request file for a successor. After an error, a successor gets no
+	// such file.
 	KeepRequests(f *os.File) error
-	// Ready says that this process serves.
+	// Ready reports that this process is serving the connection.
 	Ready() error
-	// Lost says that the connection has ended although nobody stopped this process: it cannot be served again.
+	// Lost reports that the kernel closed the connection although the session was not stopped. The
+	// connection cannot be served again.
 	Lost() error
 }
 
-// Config of a session.
+// Config configures a session.
 type Config struct {
-	FD          int // of /dev/fuse, blocking
+	FD          int // blocking descriptor of /dev/fuse
 	Connection  Connection
-	Init, Reply []byte   // of an earlier process; nil if the kernel waits for its first answer
-	Ask         []string // command line of a program that calls Ask with descriptor 3, its input and its output; nil: this process asks the kernel
-	Requests    *os.File // that an earlier process gave to KeepRequests; may be nil
-	NoResend    bool     // do not ask for HAS_RESEND: as on a kernel before 6.9
-	Limits      string   // directory of the node's limits for FUSE; empty means /proc/sys/fs/fuse
-	Volume      string
-	Device      *cachefs.Device // of a block volume; else nil
-	Snapshots   Snapshots       // may be nil
-	Trace       *telemetry.VolumeRecorder
-	Logger      *slog.Logger
+	Init, Reply []byte // INIT exchange of a previous process; nil for a new connection
+	// Ask is the command line of a helper that calls Ask with descriptor 3, stdin and stdout. If it
+	// is nil, this process sends writeback notifications itself.
+	Ask       []string
+	Requests  *os.File // the file that a previous process passed to KeepRequests; may be nil
+	NoResend  bool     // do not request HAS_RESEND, to simulate a kernel before 6.9
+	Limits    string   // directory of the FUSE sysctls; empty means /proc/sys/fs/fuse
+	Volume    string
+	Device    *cachefs.Device // set only for a block volume
+	Snapshots Snapshots       // may be nil
+	Trace     *telemetry.VolumeRecorder
+	Logger    *slog.Logger
 }
 
 // Session serves one FUSE connection.
@@ -85,13 +90,14 @@ type Session struct {
 	fs   *cachefs.FS
 	opts fuse.MountOptions
 	init []byte
-	// flags of the reply to INIT, for the connection's whole life: a successor adopts them. Set before the first request is served.
+	// flags are the flags of the INIT reply. They are set before the first request is served and
+	// last for the life of the connection, so a successor adopts them.
 	flags uint64
 
 	requests requests
-	leftover []leftover // requests that an earlier process had read, for the first workers
+	leftover []leftover // pending requests of a previous process, for the first workers
 
-	snapshotReads chan struct{} // has an element for each
+	snapshotReads chan struct{} // semaphore that limits concurrent reads below .snapshots
 
 	pool     pool
 	notifier notifier
@@ -102,8 +108,9 @@ type Session struct {
 	err      error
 }
 
-// CanTakeOver tells whether a connection whose INIT was answered like that can be served by a successor. If neither the kernel can send
-// again what the predecessor had read, nor its file of requests is there, that would never be answered: the mount must be made anew.
+// CanTakeOver reports whether a successor can serve a connection that was negotiated with the given
+// INIT reply. That requires either a kernel that resends requests or the predecessor's request
+// file. Otherwise, pending requests would hang forever, and the volume must be remounted.
 func CanTakeOver(reply []byte, requests *os.File) bool {
 	if replyFlags(reply)&fuse.CAP_HAS_RESEND != 0 {
 		return true
@@ -115,11 +122,13 @@ func CanTakeOver(reply []byte, requests *os.File) bool {
 	return err == nil
 }
 
-// ErrOtherFlags: the connection was negotiated by a program that asked for other things. It cannot be taken over, only made anew.
+// ErrOtherFlags means that the connection was negotiated by a binary that requested different
+// capabilities. It cannot be taken over, so the volume must be remounted.
 var ErrOtherFlags = errors.New("the FUSE connection was negotiated by an incompatible version of Remora: " +
 	"restart the pod to remount")
 
-// Start negotiates or takes over the connection and begins to serve it. Call Stop to end it.
+// Start negotiates or takes over the connection and begins to serve it. Call Stop to end the
+// session.
 func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
 	s.snapshotReads = make(chan struct{}, snapshotReads)
@@ -128,7 +137,7 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 		ExtraCapabilities: capabilities, EnableSymlinkCaching: true,
 		Logger: log.New(logWriter{cfg.Logger}, "", 0),
 	}
-	if cfg.Device != nil { // without it, a loop device has one request in flight
+	if cfg.Device != nil { // without ASYNC_DIO, a loop device has only one request in flight
 		s.opts.ExtraCapabilities |= fuse.CAP_ASYNC_DIO
 	}
 	if cfg.NoResend {
@@ -148,8 +157,9 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 	return s, s.begin(first)
 }
 
-// begin has the first workers read requests, after those that an earlier process had read. Of these, only those hold a worker that held one there:
-// any number may have waited for the log, or been put off.
+// begin starts the first workers, which serve any leftover requests before they read new ones.
+// Leftover requests that may have been waiting for the log or for writeback run outside the pool,
+// because there can be any number of them.
 func (s *Session) begin(first *worker) error {
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()
@@ -174,7 +184,7 @@ func (s *Session) begin(first *worker) error {
 	return nil
 }
 
-// resume has w begin with a request that an earlier process had read. crew.mu is held.
+// resume starts w on a request that a previous process had read. pool.mu must be held.
 func (s *Session) resume(w *worker, l leftover) (err error) {
 	w.size, w.leftover = l.size, true
 	if !syncs(l.opcode) && !changes(l.opcode) && l.opcode != opGetattr && l.opcode != opLseek {
@@ -187,7 +197,8 @@ func (s *Session) resume(w *worker, l leftover) (err error) {
 	return err
 }
 
-// negotiate answers the kernel's INIT. It is stored first: nobody can tell later whether the kernel has got the answer.
+// negotiate replies to the kernel's INIT request. It stores the exchange with the holder first,
+// because a successor could not determine whether the kernel received the reply.
 func (s *Session) negotiate() (*worker, error) {
 	buf, err := newBuffer(slotSize)
 	if err != nil {
@@ -221,8 +232,8 @@ func (s *Session) negotiate() (*worker, error) {
 	return w, s.cfg.Connection.Ready()
 }
 
-// takeOver goes on where an earlier process died. That may have been another version of the program, which asked for less: then so do
-// we.
+// takeOver continues serving the connection of a previous process. That process may have been an
+// older version that negotiated fewer capabilities, in which case this session uses only those.
 func (s *Session) takeOver() (*worker, error) {
 	s.flags = replyFlags(s.cfg.Reply)
 	s.opts.DisabledCapabilities = ^s.flags
@@ -247,7 +258,7 @@ func (s *Session) takeOver() (*worker, error) {
 	return w, s.cfg.Connection.Ready()
 }
 
-// keepRequests has requests read into a file that the holder keeps, if the kernel could not send them again.
+// keepRequests sets up a request file that the holder keeps, if the kernel cannot resend requests.
 func (s *Session) keepRequests() {
 	if s.flags&fuse.CAP_HAS_RESEND != 0 {
 		return
@@ -265,8 +276,9 @@ func (s *Session) keepRequests() {
 	s.requests.file = f
 }
 
-// awaited asks the kernel whether somebody waits for the answer to a request that was read: it is told that the request's INTERRUPT, which
-// has bit 0 set in its unique, was served, and answers ENOENT where there is no such request.
+// awaited reports whether the kernel is still waiting for the reply to a request. It probes with a
+// reply to the request's INTERRUPT (the unique ID with bit 0 set), which fails with ENOENT if the
+// request does not exist.
 func (s *Session) awaited(unique uint64) bool {
 	out := make([]byte, outHeader)
 	binary.LittleEndian.PutUint32(out, outHeader)
@@ -275,8 +287,9 @@ func (s *Session) awaited(unique uint64) bool {
 	return !errors.Is(err, syscall.ENOENT)
 }
 
-// known asks the kernel whether it knows an inode: it is told to look at the inode's attributes again (fuse_notify_inval_inode_out
-// with a negative offset, which leaves the page cache alone), and answers ENOENT if there is none. Where it does not say, it may.
+// known reports whether the kernel may have the inode cached. It invalidates the inode's attributes
+// (fuse_notify_inval_inode_out with a negative offset, which leaves the page cache alone), which
+// fails with ENOENT for an unknown inode. Any other result counts as known.
 func (s *Session) known(ino meta.Ino) bool {
 	out := make([]byte, 24) // ino, off, len
 	binary.LittleEndian.PutUint64(out, uint64(ino))
@@ -284,7 +297,7 @@ func (s *Session) known(ino meta.Ino) bool {
 	return !errors.Is(s.notify(notifyInval, out), syscall.ENOENT)
 }
 
-// notify sends the kernel what it has not asked for.
+// notify sends a FUSE notification to the kernel.
 func (s *Session) notify(code uint32, body []byte) error {
 	_, err := syscall.Write(s.cfg.FD, notification(code, body))
 	return err
@@ -297,7 +310,8 @@ func notification(code uint32, body []byte) []byte {
 	return append(msg, body...)
 }
 
-// checkFlags says what the kernel lacks; nothing of it is needed for correctness.
+// checkFlags logs a warning for each desired capability that the kernel does not offer. None of
+// them is required for correctness.
 func (s *Session) checkFlags() {
 	for _, want := range []struct {
 		flag uint64
@@ -313,7 +327,8 @@ func (s *Session) checkFlags() {
 	}
 }
 
-// replyFlags reads the flags of an INIT reply: flags at 12 and flags2 at 32 of fuse_init_out.
+// replyFlags returns the flags of an INIT reply, combining flags (offset 12) and flags2 (offset 32)
+// of fuse_init_out.
 func replyFlags(reply []byte) uint64 {
 	if len(reply) < outHeader+36 {
 		return 0
@@ -322,7 +337,8 @@ func replyFlags(reply []byte) uint64 {
 	return uint64(le.Uint32(reply[outHeader+12:])) | uint64(le.Uint32(reply[outHeader+32:]))<<32
 }
 
-// Stop lets requests in flight finish and takes no others: those are for a successor. The descriptor stays open.
+// Stop waits for the requests in flight and leaves all later requests to a successor. The
+// descriptor stays open.
 func (s *Session) Stop() {
 	s.notifier.close()
 	s.stopping.Store(true)
@@ -334,7 +350,7 @@ func (s *Session) Stop() {
 // Done is closed when the connection has ended: unmounted, aborted or stopped.
 func (s *Session) Done() <-chan struct{} { return s.done }
 
-// Wait returns when the connection has ended, with what broke it, if anything.
+// Wait blocks until the connection has ended, and returns the error that ended it, if any.
 func (s *Session) Wait(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -360,14 +376,15 @@ func (s *Session) read(buf []byte) (int, error) {
 		case err == nil:
 			return n, nil
 		case errors.Is(err, syscall.EINTR), errors.Is(err, syscall.EAGAIN), errors.Is(err, syscall.ENOENT):
-			// ENOENT: the request was interrupted before we read it.
+			// ENOENT means that the request was interrupted before it was read.
 		default:
 			return 0, err
 		}
 	}
 }
 
-// write writes a reply. ENOENT means that nobody waits for it any more.
+// write writes a reply to the kernel. It ignores ENOENT, which means that the request is no longer
+// pending.
 func (s *Session) write(b []byte) error {
 	_, err := syscall.Write(s.cfg.FD, b)
 	if errors.Is(err, syscall.ENOENT) {
@@ -376,7 +393,7 @@ func (s *Session) write(b []byte) error {
 	return err
 }
 
-// logWriter passes go-fuse's messages on.
+// logWriter forwards go-fuse's log output to a slog.Logger.
 type logWriter struct{ l *slog.Logger }
 
 func (w logWriter) Write(b []byte) (int, error) {

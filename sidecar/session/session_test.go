@@ -22,7 +22,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// memory is a log that keeps nothing and a state that has nothing: the file system lives in its overlay.
+// memory is a no-op log with an empty state, so the file system exists only in its overlay.
 type memory struct{ cachefs.State }
 
 func (memory) Append(*record.Record, telemetry.SpanRef) error    { return nil }
@@ -36,11 +36,11 @@ func (memory) Wait(context.Context, record.Seq) (telemetry.SpanRef, error) {
 	return telemetry.SpanRef{}, nil
 }
 
-// holder notes what it is told.
+// holder is a fake session.Connection that records what the session stores.
 type holder struct {
 	init, reply []byte
 	requests    *os.File
-	refuses     error // the file of requests
+	refuses     error // if set, KeepRequests fails with this error
 }
 
 func (h *holder) KeepRequests(f *os.File) error {
@@ -57,22 +57,22 @@ func (h *holder) StoreInit(init, reply []byte) error {
 func (h *holder) Ready() error { return nil }
 func (h *holder) Lost() error  { return nil }
 
-// kernel is the other end of a connection.
+// kernel simulates the kernel's end of a FUSE connection.
 type kernel struct {
 	t      *testing.T
 	fd     int
 	unique uint64
 
-	replied []uint64 // unique of what was
+	replied []uint64 // unique IDs of the requests that got a reply
 }
 
-// connect makes a connection and a file system for it.
+// connect creates a fake FUSE connection and a file system to serve on it.
 func connect(t *testing.T) (*kernel, session.Config, *cachefs.FS) {
 	t.Helper()
 	return connectTo(t, memory{})
 }
 
-// volume is a log and a state.
+// volume combines the log and the state that cachefs needs.
 type volume interface {
 	cachefs.Log
 	cachefs.State
@@ -90,7 +90,7 @@ func connectTo(t *testing.T, v volume) (*kernel, session.Config, *cachefs.FS) {
 	return k, session.Config{FD: fds[1], Connection: &holder{}, Volume: "v", Logger: slog.New(slog.DiscardHandler)}, fs
 }
 
-// request sends a request and returns the errno and the body of its answer.
+// request sends a request and returns the errno and body of its reply.
 func (k *kernel) request(opcode uint32, node uint64, body ...any) (syscall.Errno, []byte) {
 	k.t.Helper()
 	k.send(opcode, node, body...)
@@ -123,12 +123,12 @@ func (k *kernel) readReply() (syscall.Errno, []byte) {
 	return syscall.Errno(-int32(binary.LittleEndian.Uint32(b[4:]))), b[16:]
 }
 
-// reply is an answer with its header.
+// reply reads the next reply, including its header.
 func (k *kernel) reply() []byte {
 	k.t.Helper()
 	buf := make([]byte, 1<<16)
 	n, err := unix.Read(k.fd, buf)
-	for errors.Is(err, unix.EINTR) { // a signal of Go's scheduler, and the descriptor has a time limit
+	for errors.Is(err, unix.EINTR) { // with SO_RCVTIMEO, Go's preemption signal interrupts the read
 		n, err = unix.Read(k.fd, buf)
 	}
 	require.NoError(k.t, err)
@@ -153,7 +153,7 @@ func (k *kernel) init(flags uint64) {
 var acl = meta.ACL{{Tag: meta.ACLUserObj, Perm: 7}, {Tag: meta.ACLUser, Perm: 7, ID: 5}, {Tag: meta.ACLGroupObj, Perm: 5}, {Tag: meta.ACLMask, Perm: 5},
 	{Tag: meta.ACLOther, Perm: 1}}.Append(nil)
 
-// setACL sends SETXATTR as the kernel does on a connection with or without SETXATTR_EXT.
+// setACL sends SETXATTR in the kernel's format for a connection with or without SETXATTR_EXT.
 func (k *kernel) setACL(node uint64, extended bool) syscall.Errno {
 	k.t.Helper()
 	body := []any{uint32(len(acl)), uint32(0)}
@@ -164,7 +164,7 @@ func (k *kernel) setACL(node uint64, extended bool) syscall.Errno {
 	return errno
 }
 
-// mkdir makes a directory and returns its inode and mode.
+// mkdir creates a directory and returns its inode number and mode.
 func (k *kernel) mkdir(name string) (uint64, uint32) {
 	k.t.Helper()
 	errno, out := k.request(9, 1, uint32(0o2777), uint32(0o022), name)
@@ -172,8 +172,9 @@ func (k *kernel) mkdir(name string) (uint64, uint32) {
 	return binary.LittleEndian.Uint64(out), binary.LittleEndian.Uint32(out[40+60:])
 }
 
-// TestSuccessorAdoptsFlags: the kernel keeps the flags of the first reply to INIT. A successor that would have asked for more goes on
-// with those: it neither takes ACLs that the kernel would not enforce, nor applies a umask a second time.
+// TestSuccessorAdoptsFlags checks that a successor uses the flags of the first INIT reply, which
+// the kernel keeps, even if it supports more. It must neither accept ACLs that the kernel would not
+// enforce nor apply a umask twice.
 func TestSuccessorAdoptsFlags(t *testing.T) {
 	const news = fuse.CAP_POSIX_ACL | fuse.CAP_DONT_MASK | fuse.CAP_SETXATTR_EXT
 	for _, c := range []struct {
@@ -182,26 +183,28 @@ func TestSuccessorAdoptsFlags(t *testing.T) {
 		mode    uint32
 		acl     syscall.Errno
 	}{
-		{"negotiated by a version without ACLs", allFlags &^ news, 0o2777, syscall.EOPNOTSUPP}, // the kernel has applied the umask
+		// Without DONT_MASK, the session assumes that the kernel has applied the umask.
+		{"negotiated by a version without ACLs", allFlags &^ news, 0o2777, syscall.EOPNOTSUPP},
 		{"negotiated by this version", allFlags, 0o2755, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			k, cfg, fs := connect(t)
-			k.init(c.offered) // as if the other version had not asked for the rest
+			k.init(c.offered) // simulate an older version by offering fewer flags
 			first, err := session.Start(cfg, fs)
 			require.NoError(t, err)
 			errno, reply := k.readReply()
 			require.Zero(t, errno)
 			require.Equal(t, c.offered&news, uint64(binary.LittleEndian.Uint32(reply[12:]))&news)
 			h := cfg.Connection.(*holder)
-			// The kernel is asked for mounts that map IDs. What successors compare does not say so: older ones could not take over.
+			// The reply to the kernel enables ID-mapped mounts. The stored reply must not, or older
+			// versions could not take over.
 			require.EqualValues(t, idMap, binary.LittleEndian.Uint32(reply[32:])&idMap)
 			binary.LittleEndian.PutUint32(reply[32:], binary.LittleEndian.Uint32(reply[32:])&^idMap)
 			require.True(t, bytes.HasSuffix(h.reply, reply))
 			_, mode := k.mkdir("first")
 			require.Equal(t, c.mode, mode&0o7777)
 
-			// The first process dies, and the kernel's INIT is replayed as the holder has it: with all that the kernel offers.
+			// Start a successor with a stored INIT in which the kernel offers all flags.
 			next, cfg2, fs2 := connect(t)
 			init := bytes.Clone(h.init)
 			binary.LittleEndian.PutUint32(init[40+12:], 1<<32-1)
@@ -232,7 +235,8 @@ func TestSuccessorAdoptsFlags(t *testing.T) {
 	}
 }
 
-// TestSuccessorRefusesOtherFlags: a connection with a flag that this version does not know cannot be taken over.
+// TestSuccessorRefusesOtherFlags checks that a connection with an unsupported flag or request size
+// cannot be taken over.
 func TestSuccessorRefusesOtherFlags(t *testing.T) {
 	k, cfg, fs := connect(t)
 	defer fs.Close()
@@ -255,7 +259,8 @@ func TestSuccessorRefusesOtherFlags(t *testing.T) {
 	require.Error(t, first.Wait(t.Context()))
 }
 
-// TestNoIDMap: a kernel that does not offer mounts that map IDs is not asked for them.
+// TestNoIDMap checks that ID-mapped mounts are not requested from a kernel that does not offer
+// them.
 func TestNoIDMap(t *testing.T) {
 	k, cfg, fs := connect(t)
 	defer fs.Close()
@@ -268,7 +273,8 @@ func TestNoIDMap(t *testing.T) {
 	require.Error(t, s.Wait(t.Context()))
 }
 
-// TestLimitsOfTheNode: the sysctls fs.fuse.* may change while a mount is there. Its successors serve it on, with the limits that it has.
+// TestLimitsOfTheNode checks that a successor keeps serving a mount with its original limits, even
+// if the fs.fuse.* sysctls have changed.
 func TestLimitsOfTheNode(t *testing.T) {
 	for _, c := range []struct {
 		name, timeout string
@@ -290,7 +296,8 @@ func TestLimitsOfTheNode(t *testing.T) {
 			next, cfg2, fs2 := connect(t)
 			defer fs2.Close()
 			cfg2.Init, cfg2.Reply = h.init, bytes.Clone(h.reply)
-			binary.LittleEndian.PutUint32(cfg2.Reply[16+20:], 64<<12) // max_write and max_pages, as with fs.fuse.max_pages_limit=64
+			// Set max_write and max_pages as if the mount was made with fs.fuse.max_pages_limit=64.
+			binary.LittleEndian.PutUint32(cfg2.Reply[16+20:], 64<<12)
 			binary.LittleEndian.PutUint16(cfg2.Reply[16+28:], 64)
 			second, err := session.Start(cfg2, fs2)
 			require.NoError(t, err)

@@ -6,14 +6,17 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// Snapshots is the file system below .snapshots. Its node IDs have bit 63, and it needs no FORGET.
+// Snapshots is the file system below .snapshots. Its node IDs have bit 63 set, and it does not need
+// FORGET requests.
 type Snapshots interface {
 	fuse.RawFileSystem
-	// Entry describes that directory, at once; false if it is not there.
+	// Entry fills in the entry of the .snapshots directory without blocking. It returns false if
+	// the directory does not exist.
 	Entry(*fuse.EntryOut) bool
 }
 
-// snapshotsName is found in the root, and not listed there. A file of the volume's own comes first.
+// snapshotsName can be looked up in the root directory but is not listed there. A real file with
+// this name takes precedence.
 const snapshotsName = ".snapshots"
 
 const (
@@ -23,8 +26,8 @@ const (
 	opRename2 = 45
 )
 
-// lookupSnapshots answers for a name that the volume has not; false if it is another. The kernel does not keep
-// the answer.
+// lookupSnapshots handles the lookup of .snapshots after the volume has reported that the name does
+// not exist. It returns false for any other name. The kernel does not cache the reply.
 func (w *worker) lookupSnapshots(dir uint64, name string, out *fuse.EntryOut) bool {
 	if name != snapshotsName || dir != fuse.FUSE_ROOT_ID || w.s.cfg.Snapshots == nil {
 		return false
@@ -35,7 +38,7 @@ func (w *worker) lookupSnapshots(dir uint64, name string, out *fuse.EntryOut) bo
 	return true
 }
 
-// ofSnapshots tells whether a request names a node below .snapshots.
+// targetsSnapshots reports whether a request refers to a node below .snapshots.
 func targetsSnapshots(in []byte) bool {
 	le, body := binary.LittleEndian, in[inHeaderSize:]
 	nodes := le.Uint64(in[16:])
@@ -50,21 +53,22 @@ func targetsSnapshots(in []byte) bool {
 	return nodes>>63 != 0
 }
 
-// snapshotReads are served at once. Each takes a few MiB.
+// snapshotReads is the maximum number of concurrent reads below .snapshots. Each uses a few MiB of
+// memory.
 const snapshotReads = 8
 
-// toSnapshots has the request served beside the crew: it may wait for the bucket, and those of the volume
-// must not wait for it.
+// toSnapshots serves a request for .snapshots outside the worker pool, because the request may wait
+// for the bucket and must not delay requests for the volume.
 func (w *worker) toSnapshots() (err error) {
 	s := w.s
 	later := &worker{s: s, fs: s.fs, size: w.size, aside: true, late: true, out: make([]byte, smallReply),
 		server: fuse.NewProtocolServer(s.cfg.Snapshots, &s.opts)}
 	later.bufMu.Lock()
-	later.server.HandleRequest([][]byte{s.init}, [][]byte{later.out}) // as w has
+	later.server.HandleRequest([][]byte{s.init}, [][]byte{later.out}) // replay INIT, as newWorker does
 	if later.in, err = s.requests.setAside(w.in.b[:w.size]); err != nil {
 		return err
 	}
-	s.requests.complete(&w.in) // the copy counts from now on
+	s.requests.complete(&w.in) // the copy now represents the request
 	go func() {
 		if opcode(later.in.b) == opRead {
 			s.snapshotReads <- struct{}{}
@@ -76,7 +80,7 @@ func (w *worker) toSnapshots() (err error) {
 	return nil
 }
 
-// replyBytes is how much content the answer to a request may have.
+// replyBytes returns the maximum payload size of the reply to a request.
 func replyBytes(in []byte) int {
 	const opGetxattr, opListxattr, opReaddir, opReaddirplus, pathMax = 22, 23, 28, 44, 4096
 	switch op, body := opcode(in), in[inHeaderSize:]; {

@@ -8,17 +8,17 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// entriesAtOnce bounds for how long Entries keeps changes waiting.
+// entriesAtOnce limits the entries per call of Entries, and thus how long the call blocks changes.
 const entriesAtOnce = 128
 
-// Entries implements telemetry.Tree. After Stop there are none.
+// Entries implements telemetry.Tree. It returns nil after Stop.
 func (s *Session) Entries(dir, after uint64) (entries []telemetry.Entry) {
 	s.inFlight.RLock()
 	defer s.inFlight.RUnlock()
 	if s.stopping.Load() {
 		return nil
 	}
-	_ = s.fs.ReadDir(meta.Ino(dir), after, func(e meta.CookieEntry) bool { // it may have been removed
+	_ = s.fs.ReadDir(meta.Ino(dir), after, func(e meta.CookieEntry) bool { // the directory may have been removed
 		entries = append(entries, telemetry.Entry{
 			Name: e.Name, Inode: uint64(e.Ino), Cookie: e.Cookie, IsDir: e.Type == syscall.DT_DIR,
 		})
@@ -27,7 +27,7 @@ func (s *Session) Entries(dir, after uint64) (entries []telemetry.Entry) {
 	return entries
 }
 
-// found tells the metrics to which directory the requests for an inode belong.
+// found tells the metrics recorder to which directory requests for an inode are attributed.
 func (w *worker) found(a *cachefs.Attr, dir uint64) {
 	if a.Mode&syscall.S_IFMT == syscall.S_IFDIR {
 		dir = uint64(a.Ino)

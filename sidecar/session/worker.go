@@ -14,35 +14,38 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// worker serves one request at a time. It is the RawFileSystem of its own ProtocolServer; the fields are of the current request.
+// worker serves one request at a time. It is the RawFileSystem of its own ProtocolServer, so its
+// fields can describe the current request.
 type worker struct {
-	fuse.RawFileSystem // ENOSYS for everything that is not here
+	fuse.RawFileSystem // returns ENOSYS for operations that worker does not implement
 	s                  *Session
 	fs                 *cachefs.FS
 	server             *fuse.ProtocolServer
 	caller             cachefs.Caller
-	resent             bool // a process that died had the request before
-	late               bool // the request was put off
+	resent             bool // a previous process had already read the request
+	late               bool // the request has already been deferred
 	err                error
-	wake               chan struct{} // ends a rest
+	wake               chan struct{} // unparks the worker
 
-	// kit is held by the worker, but while it waits for the log: then another may take the buffers (crew.go).
+	// bufMu guards the fields below. The worker holds it except while waiting for the log, when the
+	// pool may take the buffers (pool.go).
 	bufMu    sync.Mutex
 	in       buffer
 	out      []byte
-	size     int  // of the request in the buffer
-	leftover bool // which an earlier process had read
-	aside    bool // in and out are this request's alone, and the worker ends with it
-	// Of the crew's looks, see mark: how often the worker has waited, as of now and as of the last look, and whether that was the same wait as at
-	// the one before.
+	size     int  // length of the request in the buffer
+	leftover bool // the buffer holds a request from a previous process
+	aside    bool // the worker is outside the pool and exits after this request
+	// waits counts the worker's waits for the log, and looked is its value at the pool's last
+	// check. long is set if that check found the same wait as the check before; see mark.
 	waits, looked uint64
 	long          bool
 }
 
-// smallReply is room for the answer to any request that changes something or was put off, and to INIT.
+// smallReply is a buffer size that fits the reply to INIT and to any change or deferred request.
 const smallReply = 1024
 
-// newWorker makes a worker without buffers, and replays INIT into it; reply is what it would answer.
+// newWorker creates a worker without buffers and replays INIT into its ProtocolServer. It also
+// returns the worker's INIT reply.
 func (s *Session) newWorker() (w *worker, reply []byte, err error) {
 	w = &worker{RawFileSystem: fuse.NewDefaultRawFileSystem(), s: s, fs: s.fs, wake: make(chan struct{}, 1)}
 	w.bufMu.Lock()
@@ -58,7 +61,8 @@ func (s *Session) newWorker() (w *worker, reply []byte, err error) {
 	return w, reply[:n:n], nil
 }
 
-// loop serves requests until the connection ends. It is not waited for: it sits in a read that only the kernel can end.
+// loop serves requests until the connection ends. Nothing waits for this goroutine, because it
+// blocks in a read that only the kernel can end.
 func (w *worker) loop() {
 	s := w.s
 	for {
@@ -72,7 +76,7 @@ func (w *worker) loop() {
 	}
 }
 
-// next fills w.in.
+// next reads the next request into w.in, unless w.in already holds a leftover request.
 func (w *worker) next() (err error) {
 	if w.resent, w.leftover = w.leftover, false; !w.resent {
 		w.size, err = w.s.read(w.in.b)
@@ -80,13 +84,15 @@ func (w *worker) next() (err error) {
 	return err
 }
 
-// serveOne serves the request, unless there was an error before; false if there is to be no other.
+// serveOne serves the current request, or handles err if reading the request failed. It returns
+// false if the worker must exit.
 func (w *worker) serveOne(err error) bool {
 	s := w.s
 	if err == nil {
 		s.inFlight.RLock()
 		if s.stopping.Load() {
-			// Not answered: the successor gets it again, or finds it in the file.
+			// Do not reply. The successor gets the request from the kernel or from the request
+			// file.
 			s.inFlight.RUnlock()
 			return false
 		}
@@ -103,7 +109,7 @@ func (w *worker) serveOne(err error) bool {
 	return false
 }
 
-// lost tells the holder that the connection has ended, unless we are stopping and it knows.
+// lost notifies the holder that the connection has ended, unless the session is stopping.
 func (s *Session) lost() error {
 	if s.stopping.Load() {
 		return nil
@@ -135,13 +141,13 @@ func (w *worker) serve() error {
 		n, status = w.server.HandleRequest([][]byte{w.in.b[:w.size]}, [][]byte{w.out})
 	}
 	if done || !status.Ok() {
-		// Whoever waits must get an answer, or it waits for ever.
+		// Always send a reply, or the application would hang forever.
 		n = outHeader
 		le.PutUint32(w.out, outHeader)
 		le.PutUint32(w.out[4:], uint32(-int32(status)))
 		le.PutUint64(w.out[8:], unique)
 	}
-	if n == 0 { // FORGET
+	if n == 0 { // FORGET has no reply
 		w.s.requests.complete(&w.in)
 		w.caller.IO.End(0)
 		return nil
@@ -150,7 +156,9 @@ func (w *worker) serve() error {
 	w.report(opcode, node, errno)
 	err := w.s.write(w.out[:n])
 	if err == nil {
-		w.s.requests.complete(&w.in) // first: once its answer is forgotten, a change must not be done again
+		// Clear the slot first. Once cachefs has forgotten the saved reply, a successor would
+		// execute the change again.
+		w.s.requests.complete(&w.in)
 		if w.caller.Changed {
 			w.fs.AnswerWritten(w.caller.Unique)
 		}
@@ -162,7 +170,8 @@ func (w *worker) serve() error {
 	return err
 }
 
-// prepare waits for what the request needs before it can be carried out; done if nothing is left to do but to answer.
+// prepare blocks until the request may be executed. It returns done if the request is already
+// finished and only the status must be sent.
 func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done bool) {
 	switch {
 	case opcode == opInterrupt:
@@ -192,14 +201,15 @@ func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done b
 	return fuse.OK, false
 }
 
-// report logs what the application only sees as EIO.
+// report logs the cause of an error that the application sees only as EIO.
 func (w *worker) report(opcode uint32, node uint64, errno int32) {
 	if w.err != nil && errno == int32(syscall.EIO) {
 		w.s.cfg.Logger.Error("request failed", "volume", w.s.cfg.Volume, "op", opOf(opcode).String(), "inode", node, "err", w.err)
 	}
 }
 
-// status maps an error to what the kernel gets: an errno as it is, anything else EIO.
+// status converts an error to a FUSE status. An errno is passed through, and any other error
+// becomes EIO.
 func (w *worker) status(err error) fuse.Status {
 	if err == nil {
 		return fuse.OK
@@ -215,12 +225,13 @@ func (w *worker) status(err error) fuse.Status {
 	return fuse.EIO
 }
 
-// first returns the answer that this request got before its sidecar died, if it changed something then.
+// firstReply returns the saved reply of a resent request that had already changed the volume before
+// the previous sidecar died.
 func (w *worker) firstReply() ([]byte, bool) {
 	if !w.resent {
 		return nil, false
 	}
 	b, ok := w.fs.FirstAnswer(w.caller.Unique)
-	w.caller.Changed = ok // the answer is due again, and its table entry to be dropped
+	w.caller.Changed = ok // makes serve release the saved reply once it is written
 	return b, ok
 }

@@ -14,11 +14,12 @@ import (
 	"github.com/remora-storage/remora/block"
 )
 
-// ErrNotMounted: there is no mount of this package to adopt.
+// ErrNotMounted is returned by Adopt if the target has no Remora mount.
 var ErrNotMounted = errors.New("no Remora mount at this path")
 
-// Adopt takes charge of a mount that an earlier holder made at target. Its descriptor comes with the offer of the sidecar that serves it;
-// if a sidecar attaches instead, the mount is made anew. It sees by itself whether that is a block volume.
+// Adopt takes over a mount that a previous holder created at target, and detects whether it is a
+// block volume. The FUSE descriptor arrives later, when the serving sidecar offers it. If a sidecar
+// attaches instead, the volume is remounted.
 func Adopt(target string, o MountOptions) (*Mount, error) {
 	m, err := newMount(target, o)
 	if err != nil {
@@ -44,7 +45,8 @@ func Adopt(target string, o MountOptions) (*Mount, error) {
 	return m, nil
 }
 
-// Release gives the descriptor away and leaves the mount in the tree: a sidecar that serves it goes on, and the next holder adopts it.
+// Release closes the holder's descriptors but leaves the mount in place. A sidecar that is serving
+// the mount continues, and the next holder can adopt it.
 func (m *Mount) Release() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,14 +65,15 @@ func (m *Mount) Release() {
 	m.fd, m.orphan = -1, false
 }
 
-// Orphan tells whether the descriptor is still missing after Adopt.
+// Orphan reports whether the mount was adopted and no sidecar has offered its descriptor yet.
 func (m *Mount) Orphan() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.orphan
 }
 
-// takeBack makes fd ours, or says why not.
+// acceptOffer takes ownership of the offered FUSE descriptor, or returns the reason for rejecting
+// it.
 func (m *Mount) acceptOffer(fd int, r request) error {
 	session, err := strconv.ParseUint(r.Session, 16, 64)
 	if err != nil || session == 0 {
@@ -80,7 +83,7 @@ func (m *Mount) acceptOffer(fd int, r request) error {
 	defer m.mu.Unlock()
 	if !m.orphan {
 		if m.fd >= 0 && m.session == session && m.state == Ready && !m.lost {
-			unix.Close(fd) // we have it: only the connection to the sidecar was cut
+			unix.Close(fd) // the holder still has the descriptor; only the socket was lost
 			return nil
 		}
 		return errors.New("offer: the mount now has another FUSE connection")
@@ -103,8 +106,10 @@ func (m *Mount) acceptOffer(fd int, r request) error {
 // fuseDevice is the device number of /dev/fuse (Documentation/admin-guide/devices.txt).
 var fuseDevice = unix.Mkdev(10, 229)
 
-// checkConnection refuses what is not a descriptor of that connection, as far as the kernel tells: before Linux 6.18 it does not name a
-// descriptor's connection. A sidecar that lies there gets its own lie back.
+// checkConnection returns an error if fd does not belong to the given FUSE connection. Before Linux
+// 6.18, the kernel does not expose a descriptor's connection, so only the device is checked. A
+// sidecar that offers a wrong descriptor harms only itself, because the descriptor is only handed
+// back to its successor.
 func checkConnection(fd int, connection uint32) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
@@ -127,7 +132,8 @@ func checkConnection(fd int, connection uint32) error {
 	return nil
 }
 
-// rights keeps the two descriptors that came last with a connection's requests; others are closed.
+// rights keeps the last two descriptors received on a connection with SCM_RIGHTS, and closes older
+// ones.
 type rights struct{ fds []int }
 
 func (r *rights) put(fd int) {
@@ -138,7 +144,8 @@ func (r *rights) put(fd int) {
 	r.fds = append(r.fds, fd)
 }
 
-// take returns the last descriptor, which is the caller's from now on, or -1.
+// take returns the most recent descriptor and transfers its ownership to the caller. It returns -1
+// if there is none.
 func (r *rights) take() int {
 	n := len(r.fds)
 	if n == 0 {
@@ -155,7 +162,7 @@ func (r *rights) close() {
 	}
 }
 
-// rightsReader reads a connection and keeps the descriptors that come along.
+// rightsReader reads from a unix socket and collects the descriptors that accompany the data.
 type rightsReader struct {
 	*net.UnixConn
 	rights *rights

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder/holdertest"
 )
 
-// successor is a holder that adopts the fixture's mount, as a node plugin does after its restart; the first one is gone.
+// successor releases the fixture's mount and starts a new holder that adopts it, as a restarted
+// node plugin does.
 func successor(t *testing.T, f *fixture) (*holder.Mount, chan holder.Event) {
 	t.Helper()
 	f.mount.Release()
@@ -35,7 +36,8 @@ func successor(t *testing.T, f *fixture) (*holder.Mount, chan holder.Event) {
 	return m, events
 }
 
-// TestOffer: a sidecar that serves on brings its descriptor to the next holder, which gives it to the next sidecar.
+// TestOffer checks that a running sidecar can hand its descriptor to a restarted holder and keeps
+// exclusive use of the mount.
 func TestOffer(t *testing.T) {
 	f := newFixture(t)
 	c, err := holder.Attach(t.Context(), f.socket, "data")
@@ -66,7 +68,8 @@ func TestOffer(t *testing.T) {
 	require.NoError(t, <-served)
 }
 
-// TestOfferComesTooLate: another sidecar has attached meanwhile, and got a new mount.
+// TestOfferComesTooLate checks that an offer is rejected after another sidecar has attached and
+// caused a remount.
 func TestOfferComesTooLate(t *testing.T) {
 	f := newFixture(t)
 	c, err := holder.Attach(t.Context(), f.socket, "data")
@@ -95,7 +98,8 @@ func TestAdoptWithoutMount(t *testing.T) {
 	require.ErrorIs(t, err, holder.ErrNotMounted)
 }
 
-// TestOther: what is not the holder's to answer goes to its owner.
+// TestOther checks that unknown operations are passed to Config.Other, and that Config.Conns limits
+// the connections.
 func TestOther(t *testing.T) {
 	socket := t.TempDir() + "/s"
 	l, err := holder.Listen(socket)
@@ -117,14 +121,14 @@ func TestOther(t *testing.T) {
 	var refused *holder.RefusedError
 	require.ErrorAs(t, holder.Call(ctx, socket, map[string]string{"op": "bad"}, &a), &refused)
 
-	for range 2 { // they stay open
+	for range 2 { // use up the connection limit
 		c, err := holder.Dial(ctx, socket)
 		require.NoError(t, err)
 		defer c.Close()
 	}
 	deadline, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	for err := error(nil); err == nil; { // until the server has seen both
+	for err := error(nil); err == nil; { // calls fail once the server has accepted both connections
 		require.NoError(t, deadline.Err())
 		err = holder.Call(deadline, socket, map[string]string{"op": "hello"}, &a)
 	}

@@ -8,11 +8,12 @@ import (
 	"time"
 )
 
-// maxReply bounds the answer of a Call, which may have all volumes of a tenant.
+// maxReply limits the size of the response to a Call, which may list all volumes of a tenant.
 const maxReply = 32 << 20
 
-// Call sends one line to the socket at path and reads the answer to it, for what Config.Other answers. A *RefusedError is the other side's
-// word; other errors mean that nobody answered, and the request may have been carried out or not.
+// Call sends one JSON request to the socket at path and decodes the response, typically for an
+// operation that Config.Other handles. A *RefusedError means that the server rejected the request.
+// After any other error, the request may or may not have been executed.
 func Call(ctx context.Context, path string, request, reply any) error {
 	conn, err := Dial(ctx, path)
 	if err != nil {

@@ -16,34 +16,36 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// answerTimeout bounds the wait for an answer of the holder, which needs microseconds.
+// responseTimeout limits the wait for the holder's response, which normally takes microseconds.
 const responseTimeout = 10 * time.Second
 
-// Client is a sidecar's hold on one mount. Its exported fields are set by Attach and never change; StoreInit, Ready, Lost and Offer are not
-// safe for concurrent use with each other.
+// Client is a sidecar's handle to one mount. Its exported fields are set by Attach and do not
+// change, except that KeepRequests sets Requests. StoreInit, Ready, Lost and Offer must not be
+// called concurrently with each other.
 type Client struct {
-	FD        int    // of /dev/fuse, blocking, close-on-exec; belongs to the Client: Close closes it
-	SessionID uint64 // of this mount; `unique` restarts when it changes
-	State     State  // Fresh: read INIT from FD; Ready: adopt Init and Reply
-	Init      []byte // what the kernel sent; nil when Fresh
-	Reply     []byte // what it was answered; nil when Fresh
-	// Requests is the file of requests, see KeepRequests; nil where the holder has none. It is closed by Close.
+	FD        int    // blocking, close-on-exec descriptor of /dev/fuse; closed by Close
+	SessionID uint64 // identifies the FUSE connection; request IDs restart when it changes
+	State     State  // if Fresh, read INIT from FD; if Ready, adopt Init and Reply
+	Init      []byte // the kernel's INIT request; nil if Fresh
+	Reply     []byte // the reply to INIT; nil if Fresh
+	// Requests is the request file (see KeepRequests), or nil if the holder has none. Close closes
+	// it.
 	Requests *os.File
 
 	namespace           *os.File // see pinMountNamespace
 	volume              string
-	sentInit, sentReply []byte // of StoreInit
+	sentInit, sentReply []byte // the arguments of StoreInit, kept for Offer
 	close               sync.Once
 
 	mu   sync.Mutex
-	link *link // to the holder; another one after Offer
+	link *link // connection to the holder; replaced by Offer
 }
 
 // link is one connection to the holder.
 type link struct {
 	conn      *net.UnixConn
 	responses chan response
-	done      chan struct{} // closed when the holder is gone
+	done      chan struct{} // closed when the connection to the holder ends
 }
 
 func newLink(conn *net.UnixConn) *link {
@@ -52,7 +54,8 @@ func newLink(conn *net.UnixConn) *link {
 	return l
 }
 
-// Attach asks the holder that listens at path for the mount of volume. ctx bounds Attach alone.
+// Attach requests the mount of volume from the holder that listens at path. ctx applies only to
+// this call.
 func Attach(ctx context.Context, path, volume string) (*Client, error) {
 	conn, err := Dial(ctx, path)
 	if err != nil {
@@ -72,8 +75,9 @@ func Attach(ctx context.Context, path, volume string) (*Client, error) {
 	return c, nil
 }
 
-// Offer tells the holder that listens at path, one that was started anew, that this process serves the mount, and gives it the descriptor.
-// An error that is a *RefusedError is final: the mount is not ours any more.
+// Offer passes the FUSE descriptor to a restarted holder that listens at path, and registers this
+// process as the mount's server. A *RefusedError is permanent: this process no longer owns the
+// mount.
 func (c *Client) Offer(ctx context.Context, path string) error {
 	init, reply := c.Init, c.Reply
 	if c.sentInit != nil {
@@ -85,7 +89,9 @@ func (c *Client) Offer(ctx context.Context, path string) error {
 	}
 	fds := []int{c.FD}
 	if c.Requests != nil {
-		fds = []int{int(c.Requests.Fd()), c.FD} // a holder that does not know of the file takes the last one
+		// The FUSE descriptor goes last, because a holder that predates request files takes only
+		// the last descriptor.
+		fds = []int{int(c.Requests.Fd()), c.FD}
 	}
 	b, err := line(request{Op: "offer", Volume: c.volume, Session: strconv.FormatUint(c.SessionID, 16), Init: init, Reply: reply, Requests: c.Requests != nil})
 	if err == nil {
@@ -132,7 +138,8 @@ func attach(conn *net.UnixConn, volume string) (*Client, error) {
 	return c, nil
 }
 
-// readAttached reads the answer to attach. The holder sends nothing more until it is asked, so nothing is read beyond it.
+// readAttached reads the response to attach and its descriptors. It cannot read too far, because
+// the holder sends nothing more until the next request.
 func readAttached(conn *net.UnixConn) (a response, fds []int, err error) {
 	var text []byte
 	buf, oob := make([]byte, maxLine), make([]byte, unix.CmsgSpace(2*4))
@@ -186,7 +193,7 @@ func closeAll(fds []int) {
 	}
 }
 
-// read passes answers on until the holder closes the connection.
+// read delivers responses until the holder closes the connection.
 func (l *link) read() {
 	defer close(l.done)
 	lines := bufio.NewScanner(l.conn)
@@ -198,21 +205,22 @@ func (l *link) read() {
 		}
 		select {
 		case l.responses <- a:
-		case <-time.After(responseTimeout): // nobody asked: a broken holder
+		case <-time.After(responseTimeout): // an unsolicited response means that the holder is broken
 			return
 		}
 	}
 }
 
-// StoreInit hands INIT and the reply to it to the holder. The reply must not be written to the kernel before StoreInit has
-// returned nil.
+// StoreInit stores the INIT request and its reply with the holder. The reply must not be written to
+// the kernel before StoreInit has returned nil.
 func (c *Client) StoreInit(init, reply []byte) error {
 	c.sentInit, c.sentReply = bytes.Clone(init), bytes.Clone(reply)
 	return c.call(request{Op: "init", Init: init, Reply: reply})
 }
 
-// KeepRequests gives the holder a file in memory (memfd_create) for whoever serves the mount next, with what that one must know of requests
-// that were read; the holder never looks into it. A *RefusedError: this holder does not know such files. f belongs to the Client afterwards.
+// KeepRequests gives the holder a memory file (memfd_create) in which the next sidecar finds the
+// pending requests. The holder never reads the file. A *RefusedError means that the holder does not
+// support request files. On success, the Client owns f.
 func (c *Client) KeepRequests(f *os.File) error {
 	b, err := line(request{Op: "requests"})
 	if err != nil {
@@ -229,12 +237,13 @@ func (c *Client) KeepRequests(f *os.File) error {
 	return nil
 }
 
-// Ready says that the kernel has the reply to INIT, and that this process serves from now on. On a Fresh mount it must come
-// before the next request is read.
+// Ready tells the holder that the kernel has the INIT reply and that this process is now serving.
+// On a Fresh mount, it must be called before the next request is read.
 func (c *Client) Ready() error { return c.call(request{Op: "ready"}) }
 
-// Lost says that nobody can serve the connection any more: a read of FD gave ENODEV though nobody stopped this process, or the kernel
-// cannot send requests again. Attach again, after Close, to get a new mount; programs see the old one's end.
+// Lost tells the holder that the connection can no longer be served, either because a read of FD
+// unexpectedly returned ENODEV or because pending requests cannot be recovered. Call Close and then
+// Attach to get a new mount. Applications that use the old mount get errors.
 func (c *Client) Lost() error { return c.call(request{Op: "lost"}) }
 
 func (c *Client) call(r request) error {
@@ -249,7 +258,7 @@ func (c *Client) call(r request) error {
 	return l.response(r.Op)
 }
 
-// answer waits for the answer to a line that was sent.
+// response waits for the response to the last request.
 func (l *link) response(op string) error {
 	select {
 	case a := <-l.responses:
@@ -267,11 +276,13 @@ func (c *Client) current() *link {
 	return c.link
 }
 
-// Done is closed when the holder is gone (or after Close). The sidecar must then stop serving and exit, or bring the descriptor to the
-// holder's successor with Offer, after which Done is another channel.
+// Done returns a channel that is closed when the holder is gone or Close is called. The sidecar
+// must then either stop serving and exit, or pass the descriptor to the next holder with Offer,
+// after which Done returns a new channel.
 func (c *Client) Done() <-chan struct{} { return c.current().done }
 
-// Close leaves the mount to a successor. No thread may still be reading from FD.
+// Close closes the client and leaves the mount to the next sidecar. No thread may still be reading
+// from FD.
 func (c *Client) Close() error {
 	var err error
 	c.close.Do(func() { err = errors.Join(c.current().conn.Close(), c.closeFiles()) })

@@ -11,13 +11,14 @@ import (
 	"github.com/remora-storage/remora/block"
 )
 
-// diskAnswer is the answer to "disk".
+// diskResponse is the response to the "disk" operation.
 type diskResponse struct {
 	Failure *block.Error `json:"failure,omitempty"`
 }
 
-// Disk asks the holder at path for an operation on the disk of a block volume, which this process must be
-// serving. It is safe for concurrent use. Errors are a *block.Error, or those of Call.
+// Disk requests an operation on the disk of a block volume from the holder at path. This process
+// must be serving the volume. Disk is safe for concurrent use. It returns a *block.Error or an
+// error of Call.
 func (c *Client) Disk(ctx context.Context, path string, r block.Request) error {
 	var a diskResponse
 	req := request{Op: "disk", Volume: c.volume, Session: strconv.FormatUint(c.SessionID, 16), Disk: r}
@@ -71,13 +72,14 @@ func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
 	if s.cfg.DiskSize != nil {
 		r.Disk.Size = s.cfg.DiskSize(r.Volume)
 	}
-	// A sidecar cannot tell the end of its pod from its own upgrade.
+	// A sidecar cannot distinguish pod termination from its own upgrade, so the holder decides
+	// whether to unmount.
 	if r.Disk.Op == block.Unmount && (s.cfg.Ending == nil || !s.cfg.Ending(ctx)) {
 		r.Disk.Op = block.Sync
 	}
 	failure := block.AsError(disk.Do(ctx, r.Disk))
 	if ctx.Err() != nil {
-		return c.Close() // without an answer, the sidecar asks the next holder
+		return c.Close() // without a response, the sidecar retries with the next holder
 	}
 	if failure != nil && failure.Reason != block.Busy && s.cfg.DiskFailed != nil {
 		s.cfg.DiskFailed(r.Volume, failure)
@@ -89,7 +91,8 @@ func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
 	return err
 }
 
-// diskOf returns the disk to who serves the present connection. Of an orphan, the session is not known yet.
+// diskOf returns the disk if session identifies the current FUSE connection. For an orphan mount,
+// the session ID is not known yet and is not checked.
 func (m *Mount) diskOf(session string) (*block.Disk, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -102,10 +105,10 @@ func (m *Mount) diskOf(session string) (*block.Disk, error) {
 	return m.disk, nil
 }
 
-// Block tells whether it is the mount of a block volume.
+// Block reports whether the mount is for a block volume.
 func (m *Mount) Block() bool { return m.opts.Block }
 
-// point is where FUSE is mounted.
+// point returns the path of the FUSE mount.
 func (m *Mount) point() string {
 	if m.opts.Block {
 		return block.BackingDir(m.target)
@@ -113,7 +116,8 @@ func (m *Mount) point() string {
 	return m.target
 }
 
-// openDisk comes when FUSE is mounted, by which Adopt and Sweep find the rest. m.mu is held.
+// openDisk sets up the disk of a block volume. It must run after FUSE is mounted, because Adopt and
+// Sweep locate the other mounts through the FUSE mount. m.mu must be held.
 func (m *Mount) openDisk() (err error) {
 	if m.opts.Block {
 		m.disk, err = block.Open(m.target, m.opts.Volume, m.opts.Log)
@@ -128,7 +132,8 @@ func (m *Mount) makePoint() error {
 	return refuseSymlink(m.point())
 }
 
-// unmountDisk writes the disk's file system back, and unmounts it unless that is ErrBusy.
+// unmountDisk writes back the disk's file system and unmounts it. It returns ErrBusy if the file
+// system is still in use.
 func (m *Mount) unmountDisk(ctx context.Context) error {
 	m.mu.Lock()
 	disk, lost := m.disk, m.lost
@@ -143,7 +148,7 @@ func (m *Mount) unmountDisk(ctx context.Context) error {
 	return err
 }
 
-// DrainDisk is block.Disk.Drain. It returns nil for a volume of files.
+// DrainDisk calls block.Disk.Drain. It returns nil if the mount is not a block volume.
 func (m *Mount) DrainDisk(served bool, limit time.Duration) error {
 	m.mu.Lock()
 	disk := m.disk

@@ -1,16 +1,20 @@
-// Package holder makes FUSE mounts and keeps what must outlive a sidecar: the descriptor of the connection, the kernel's INIT
-// request and the first reply to it. `remora dev` and the node plugin are holders; a sidecar is a client.
+// Package holder creates FUSE mounts and keeps the state that must outlive a sidecar: the
+// descriptor of the FUSE connection, the kernel's INIT request and the first reply to it. A holder
+// is a process that does this, namely `remora dev` or the node plugin. A sidecar is its client. A
+// session ID identifies one FUSE connection.
 //
-// It promises that a mount survives the death of its sidecar, that at most one sidecar at a time is given a connection, and
-// that no call of it hangs on a mount that nobody serves: nothing here ever looks at a mount with stat, open or readdir, all
-// that is known about one comes from /proc/self/mountinfo. It does not restart anything: its owner does.
+// The package guarantees that a mount survives the death of its sidecar, and that at most one
+// sidecar at a time is given a connection. No call hangs on an unserved mount, because the package
+// never calls stat, open or readdir on a mount and uses only /proc/self/mountinfo. Restarting
+// sidecars is left to the caller.
 //
 // # Protocol
 //
-// JSON lines over a stream socket, one connection per sidecar process and volume. The client speaks first, and every line of it
-// gets one line of answer:
+// The protocol is JSON lines over a unix stream socket, with one connection per sidecar process and
+// volume. The client sends a request line and receives one response line:
 //
-//	{"op":"attach","volume":"data"}     {"session":"<hex>","state":"Fresh","init":"","reply":""} and the descriptor (SCM_RIGHTS)
+//	{"op":"attach","volume":"data"}     {"session":"<hex>","state":"Fresh","init":"","reply":""}
+//	                                    and the descriptor (SCM_RIGHTS)
 //	{"op":"init","init":"<base64>",     {"ok":true}
 //	 "reply":"<base64>"}
 //	{"op":"requests"} and a file        {"ok":true}
@@ -23,31 +27,39 @@
 //	 "session":"<hex>","disk":{..}}
 //	{"op":"usage","volume":"data",      a block.Usage
 //	 "session":"<hex>"}
-//	anything that is refused            {"error":"why"}
+//	any rejected request                {"error":"why"}
 //
-// On a Fresh mount the sidecar reads INIT from the descriptor, sends it and its own reply with "init", writes the reply to the
-// kernel when that is answered, and says "ready" before it reads the next request. On a Ready mount it adopts the stored INIT
-// and reply, and says "ready" when it begins to serve. A closed connection means, in either direction, that the other side is
-// gone. A sidecar whose holder is gone for good must exit: another holder may be about to make the mount anew. The node plugin comes
-// back: after its own restart it knows the mounts (Adopt) but has no descriptors, and sidecars that went on serving bring theirs with
-// "offer". An "attach" before that means that the sidecar died with the holder, and every descriptor of the connection with it: the mount
-// is made anew.
+// On a Fresh mount, the sidecar reads INIT from the descriptor and sends it with its own reply in
+// "init". After the response, it writes the reply to the kernel and sends "ready" before it reads
+// the next request. On a Ready mount, the sidecar adopts the stored INIT and reply, and sends
+// "ready" when it starts serving.
 //
-// A sidecar that dies between "attach" and "ready" on a mount that was not Ready leaves a connection of which nobody knows
-// whether INIT was read or answered. Nobody was served through it either, so the server aborts it and mounts again, with a new
-// session ID, before it answers the next "attach".
+// A closed socket tells either side that the other is gone. If the holder is gone permanently, the
+// sidecar must exit, because another holder may be about to remount the volume. The node plugin
+// does come back: after a restart it knows the mounts (Adopt) but has no descriptors, and sidecars
+// that kept serving pass theirs back with "offer". An "attach" before an offer means that the
+// sidecar died along with the holder and all descriptors of the connection are closed, so the
+// volume is remounted.
 //
-// "lost" says that the connection cannot be served any more: the kernel has ended it (a read gave ENODEV), because somebody unmounted
-// or aborted it, or nobody knows what a predecessor had read and not answered. The next "attach" gets a new mount then, too.
+// If a sidecar dies between "attach" and "ready" on a mount that was not Ready, it is unknown
+// whether INIT was read or replied to. No application was served through that connection, so the
+// server aborts it and remounts with a new session ID before it responds to the next "attach".
 //
-// Before Linux 6.9 the kernel cannot send again what a sidecar had read. There, the sidecar reads requests into a file in memory
-// (memfd_create), and "requests" gives that file to the holder, which keeps it as long as the connection and never looks into it. It goes
-// to each successor that says "requests":true with "attach": as a second descriptor, and the answer says "requests":true, too. It comes
-// back with an offer that says so, before the other descriptor. A side that does not know of the file neither asks for it nor gets it.
+// "lost" reports that the connection can no longer be served. Either the kernel has ended it (a
+// read returned ENODEV) after an unmount or abort, or the predecessor's pending requests cannot be
+// recovered. The next "attach" then also gets a new mount.
 //
-// "disk" is a block.Request for a block volume. It may take long, so it comes on a connection of its own.
+// Before Linux 6.9, the kernel cannot resend requests that a sidecar had read. The sidecar then
+// reads requests into a memory file (memfd_create), the request file, and passes it to the holder
+// with "requests". The holder keeps the file for the life of the connection and never reads it. If
+// an "attach" has "requests":true, the response also has "requests":true and carries the file as a
+// second descriptor. An "offer" with "requests":true carries the file before the FUSE descriptor.
+// An older version that does not know the file neither requests nor receives it.
 //
-// Config.Other answers what else a sidecar asks for on the same socket.
+// "disk" carries a block.Request for a block volume. It may take a long time, so it uses a separate
+// connection.
+//
+// Config.Other handles all other operations on the same socket.
 //
 // Lock order: Server.mu, then Mount.mu.
 package holder

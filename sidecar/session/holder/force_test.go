@@ -19,7 +19,7 @@ func TestAbortWithoutFusectl(t *testing.T) {
 	m.abort = nil
 
 	require.NoError(t, m.Abort())
-	_, err = unix.Read(m.fd, make([]byte, 2<<20)) // would return INIT
+	_, err = unix.Read(m.fd, make([]byte, 2<<20)) // would return INIT if the connection were still open
 	require.ErrorIs(t, err, unix.ENODEV)
 	_, mounted, err := topmost(m.target)
 	require.NoError(t, err)

@@ -17,8 +17,9 @@ import (
 
 const fusectl = "/sys/fs/fuse/connections"
 
-// openAbort opens the file that aborts a connection. An open file stays tied to its connection: after the connection has gone,
-// a write to it does nothing, even when the number is in use again.
+// openAbort opens the fusectl file that aborts a connection. The open file stays tied to that
+// connection: once the connection is gone, writing to the file has no effect, even if the
+// connection number was reused.
 func openAbort(connection uint32) (*os.File, error) {
 	path := filepath.Join(fusectl, strconv.FormatUint(uint64(connection), 10), "abort")
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -57,17 +58,18 @@ func forceAbort(point string, connection uint32) error {
 	return nil
 }
 
-// detach takes a mount out of the tree without looking at it.
+// detach lazily unmounts target without accessing the mounted file system.
 func detach(target string) error {
 	err := unix.Unmount(target, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
-	if err != nil && !errors.Is(err, unix.EINVAL) { // EINVAL: not a mount point
+	if err != nil && !errors.Is(err, unix.EINVAL) { // EINVAL means that target is not a mount point
 		return fmt.Errorf("unmount %s: %w", target, err)
 	}
 	return nil
 }
 
-// Sweep aborts and detaches every mount of this package below dir, left behind by a holder that was killed. The caller must own
-// dir: mounts of a living holder are not spared. It returns the mount points that it cleared.
+// Sweep aborts and detaches every Remora mount below dir, to clean up after a holder that was
+// killed. The caller must own dir, because the mounts of a running holder are removed too. Sweep
+// returns the mount points that it cleared.
 func Sweep(dir string, log *slog.Logger) ([]string, error) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {

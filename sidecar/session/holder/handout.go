@@ -8,8 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// send gives the descriptor and what is stored to a sidecar, on a new connection if the present one is of no use. The file of requests goes
-// to who asks for it: others take one descriptor.
+// send passes the FUSE descriptor and the stored INIT exchange to a sidecar, remounting first if
+// the current connection is unusable. The request file is sent only if the sidecar requested it,
+// because older sidecars expect exactly one descriptor.
 func (m *Mount) send(u *net.UnixConn, requests bool) (remade bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

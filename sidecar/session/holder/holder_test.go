@@ -22,10 +22,11 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder/holdertest"
 )
 
-// patience bounds everything that must not hang.
+// waitTimeout limits every operation that must not hang.
 const waitTimeout = 10 * time.Second
 
-// TestMain lets the test binary play the sidecar: HOLDER_SOCKET VOLUME STEP, where STEP is how far it goes before it waits.
+// TestMain lets the test binary act as a sidecar with the arguments HOLDER_SOCKET VOLUME STEP. STEP
+// selects whether it stops after attaching or serves the mount.
 func TestMain(m *testing.M) {
 	if os.Getenv("HOLDER_TEST_SIDECAR") == "" {
 		os.Exit(m.Run())
@@ -55,19 +56,20 @@ func sidecar(socket, volume, step string) error {
 	return c.Lost()
 }
 
-// fixture is a mount of volume "data", offered on a socket with a long path.
+// fixture is a mount of volume "data" and a server on a socket with a long path.
 type fixture struct {
 	t      *testing.T
 	mount  *holder.Mount
 	socket string
 	events chan holder.Event
-	stop   func() // ends the server
+	stop   func() // stops the server
 }
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	needFUSE(t)
-	// a path with a blank, which mountinfo escapes, and longer than a socket's name may be
+	// The path contains a space, which mountinfo escapes, and exceeds the length limit of a socket
+	// address.
 	dir := filepath.Join(t.TempDir(), "a b", strings.Repeat("long", 30))
 	target := filepath.Join(dir, "mnt")
 	require.NoError(t, os.MkdirAll(target, 0o755))
@@ -103,7 +105,7 @@ func (f *fixture) serve() {
 func (f *fixture) notify(e holder.Event) {
 	select {
 	case f.events <- e:
-	default: // a test that looks at events has few
+	default: // drop the event; tests that check events produce only a few
 	}
 }
 
@@ -117,7 +119,7 @@ func needFUSE(t *testing.T) {
 	}
 }
 
-// process is a sidecar of its own.
+// process is a sidecar that runs as a child process.
 type process struct {
 	*exec.Cmd
 	t   *testing.T
@@ -160,12 +162,13 @@ func (f *fixture) expect(kind holder.Kind) {
 	}
 }
 
-// stat looks at the mount from a process of its own, because the holder must not.
+// stat runs stat on the mount in a child process, because the holder's process must never access
+// the mount.
 func (f *fixture) stat() error {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "stat", "-c", "%i", f.mount.Target())
-	cmd.Cancel = func() error { // a signal does not wake who waits for a request that was read
+	cmd.Cancel = func() error { // a signal does not interrupt a FUSE request that was already read
 		return errors.Join(f.mount.Abort(), cmd.Process.Kill())
 	}
 	out, err := cmd.CombinedOutput()
@@ -175,7 +178,8 @@ func (f *fixture) stat() error {
 	return nil
 }
 
-// within fails the test if do needs longer than patience; the mount is aborted then, so that nothing stays behind.
+// within fails the test if do takes longer than waitTimeout. It then aborts the mount, so that no
+// process stays blocked.
 func (f *fixture) within(do func() error) {
 	f.t.Helper()
 	done := make(chan error, 1)
@@ -222,7 +226,7 @@ func TestDeathBeforeReadyRemounts(t *testing.T) {
 	session := f.mount.SessionID()
 	first, output := f.start("attach")
 	require.Equal(t, "attached Fresh", output)
-	first.kill() // nobody knows whether it had read INIT
+	first.kill() // the holder cannot know whether the sidecar had read INIT
 
 	_, output = f.start("serve")
 	require.Equal(t, "serving", output)
@@ -258,7 +262,7 @@ func TestOneServerPerMount(t *testing.T) {
 	require.ErrorContains(t, c.Ready(), "store INIT")
 	require.NoError(t, c.Close())
 
-	c, err = holder.Attach(t.Context(), f.socket, "data") // the first is gone
+	c, err = holder.Attach(t.Context(), f.socket, "data") // succeeds because the first client is gone
 	require.NoError(t, err)
 	require.NoError(t, c.Close())
 }
@@ -273,13 +277,13 @@ func TestNothingHangsWithoutASidecar(t *testing.T) {
 			}
 			looking := exec.Command("stat", f.mount.Target())
 			require.NoError(t, looking.Start())
-			time.Sleep(50 * time.Millisecond) // let it wait on the mount; a shorter wait only makes the test weaker
+			time.Sleep(50 * time.Millisecond) // let stat block on the mount; too short a sleep only weakens the test
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			f.within(func() error { _ = f.mount.Unmount(ctx); return nil })
 			f.within(f.mount.Close)
 			f.within(func() error { _ = looking.Wait(); return nil })
-			f.within(f.mount.Close) // twice is harmless
+			f.within(f.mount.Close) // closing twice is harmless
 			require.ErrorIs(t, f.mount.Remount(), holder.ErrClosed)
 		})
 	}
@@ -295,7 +299,7 @@ func TestUnmount(t *testing.T) {
 	require.NoError(t, busy.Process.Kill())
 	_ = busy.Wait()
 	f.within(func() error { return f.mount.Unmount(t.Context()) })
-	f.within(p.Wait) // the kernel told it that the mount is gone
+	f.within(p.Wait) // the sidecar exits when the kernel reports the unmount
 	require.NoError(t, f.stat(), "the plain directory below is back")
 	require.NotContains(t, mountinfo(t), f.mount.Target())
 }
@@ -310,7 +314,7 @@ func TestConnectionEndedFromOutside(t *testing.T) {
 		p, _ := f.start("serve")
 		require.NoError(t, f.stat())
 		require.NoError(t, end())
-		f.within(p.Wait) // it exits with code 0
+		f.within(p.Wait) // the sidecar exits with code 0
 	}
 	f.start("serve")
 	require.NoError(t, f.stat())

@@ -8,8 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestKilledSidecarsAreNotNoticed kills sidecars while programs look at the mount: every call waits for the next sidecar, and
-// none fails. It fails if holdertest reads requests into memory that is not populated (see holdertest.buffer).
+// TestKilledSidecarsAreNotNoticed kills sidecars while applications access the mount. Every call
+// must wait for the next sidecar, and none may fail. The test fails if holdertest reads requests
+// into memory that is not prefaulted (see holdertest.buffer).
 func TestKilledSidecarsAreNotNoticed(t *testing.T) {
 	f := newFixture(t)
 	p, _ := f.start("serve")

@@ -16,17 +16,17 @@ import (
 	"github.com/remora-storage/remora/block"
 )
 
-// State says how far a mount has come.
+// State is the progress of a mount's FUSE INIT negotiation.
 type State string
 
-// The states of a mount.
+// These are the states of a mount.
 const (
-	Fresh        State = "Fresh"        // INIT was never answered
-	Initialising State = "Initialising" // INIT and its reply are stored; whether the kernel got the reply is not known
-	Ready        State = "Ready"        // the kernel has the reply; a successor adopts it
+	Fresh        State = "Fresh"        // INIT has not been replied to
+	Initialising State = "Initialising" // INIT and its reply are stored; the kernel may not have the reply
+	Ready        State = "Ready"        // the kernel has the reply, and later sidecars adopt it
 )
 
-// ErrBusy is returned by Unmount while a program has something open on the mount.
+// ErrBusy is returned by Unmount while an application has files open on the mount.
 var ErrBusy = errors.New("the mount is busy")
 
 // ErrClosed is returned by methods of a Mount after Close.
@@ -35,13 +35,15 @@ var ErrClosed = errors.New("the mount is closed")
 // MountOptions are the options of one mount.
 type MountOptions struct {
 	Volume     string // shown as the source of the mount
-	AllowOther bool   // users other than root may use it; permissions are checked by the kernel in any case
-	MaxRead    uint32 // longest READ in bytes; zero means 1 MiB
-	// ReadAhead is how far the kernel reads ahead of sequential reads, and around a fault of a mapped page, in KiB; zero means 1024.
+	AllowOther bool   // allow access by non-root users; the kernel always checks permissions
+	MaxRead    uint32 // maximum size of a READ in bytes; zero means 1 MiB
+	// ReadAhead is the kernel's readahead for sequential reads and page faults, in KiB. Zero means
+	// 1024.
 	ReadAhead uint32
-	// Block: the target gets the file system on the volume's disk, and FUSE is beside it, for root alone.
+	// Block mounts the file system on the volume's disk at the target. FUSE is then mounted next to
+	// the target and is accessible only to root.
 	Block bool
-	Log   *slog.Logger // of the weekly trim of a disk; may be nil
+	Log   *slog.Logger // logs failures of a block volume's weekly trim; may be nil
 }
 
 // Mount is a FUSE mount and its connection. It is safe for concurrent use.
@@ -50,24 +52,25 @@ type Mount struct {
 	opts   MountOptions
 
 	mu         sync.Mutex
-	fd         int      // of /dev/fuse; -1 after Close
-	abort      *os.File // of fusectl; nil where fusectl cannot be mounted
-	namespace  *os.File // open while fd is: see pinMountNamespace
+	fd         int      // descriptor of /dev/fuse; -1 after Close
+	abort      *os.File // the connection's abort file; nil if fusectl is unavailable
+	namespace  *os.File // kept open as long as fd; see pinMountNamespace
 	connection uint32
-	hidden     int // entries of the directory below, when it was mounted over
+	hidden     int // number of entries in the directory underneath the mount
 	session    uint64
 	state      State
-	handed     bool // a sidecar was given the descriptor, so INIT may have been read
+	handed     bool // a sidecar has received the descriptor, so INIT may have been read
 	lost       bool // the kernel has ended the connection
-	orphan     bool // adopted: an earlier holder made the mount, and nobody has brought the descriptor yet
+	orphan     bool // adopted from a previous holder, and the descriptor is still missing
 	init       []byte
 	reply      []byte
-	requests   int         // descriptor of the file of requests; -1: there is none
-	disk       *block.Disk // of a block volume, for this connection
+	requests   int         // descriptor of the request file, or -1
+	disk       *block.Disk // set only for a block volume; replaced with the connection
 }
 
-// Open mounts a new FUSE connection at target, a directory that must exist. Nobody serves it yet: until a sidecar does,
-// every look at target waits. It is nodev, but not nosuid: a pod's volumes are not, and what root puts there is root's choice.
+// Open mounts a new FUSE connection at target, which must be an existing directory. Until a sidecar
+// serves the connection, every access to target blocks. The mount is nodev but not nosuid, like
+// other pod volumes, so root may place setuid files there.
 func Open(target string, o MountOptions) (*Mount, error) {
 	m, err := newMount(target, o)
 	if err != nil {
@@ -78,9 +81,9 @@ func Open(target string, o MountOptions) (*Mount, error) {
 	return m, m.mount()
 }
 
-// newMount is what is known of a mount before it is looked at.
+// newMount returns a Mount with defaults applied, without mounting or accessing target.
 func newMount(target string, o MountOptions) (*Mount, error) {
-	// Only the parent is resolved: target may be a mount that nobody serves.
+	// Resolve only the parent directory, because target may be an unserved mount that would hang.
 	abs, err := filepath.Abs(target)
 	if err != nil {
 		return nil, err
@@ -98,7 +101,7 @@ func newMount(target string, o MountOptions) (*Mount, error) {
 	return &Mount{target: filepath.Join(parent, filepath.Base(abs)), opts: o, fd: -1, requests: -1}, nil
 }
 
-// mount makes a new connection. m.mu is held.
+// mount creates a new FUSE connection and mounts it. m.mu must be held.
 func (m *Mount) mount() error {
 	if _, mounted, err := topmost(m.target); err != nil || mounted {
 		return errors.Join(err, fmt.Errorf("mount %s: something is already mounted there; fix: umount %[1]s", m.target))
@@ -134,22 +137,23 @@ func (m *Mount) mount() error {
 		return errors.Join(err, fmt.Errorf("mount %s: the new mount is missing from /proc/self/mountinfo", m.target))
 	}
 	m.connection = entry.minor
-	m.abort, _ = openAbort(entry.minor) // without it, abortLocked uses MNT_FORCE
+	m.abort, _ = openAbort(entry.minor) // on failure, abortLocked falls back to MNT_FORCE
 	if err := m.openDisk(); err != nil {
 		return errors.Join(err, m.teardown())
 	}
 	return nil
 }
 
-// readAhead sets how far the kernel reads ahead. INIT cannot: the kernel takes at most its own 128 KiB there, which keeps one request in
-// flight where several are faster. Where /sys does not allow it, reads are slower and nothing else. m.mu is held.
+// readAhead sets the kernel's readahead through /sys. INIT cannot raise it above the default of 128
+// KiB, which keeps only one request in flight. If /sys is not writable, reads are merely slower.
+// m.mu must be held.
 func (m *Mount) readAhead() {
 	file := fmt.Sprintf("/sys/class/bdi/0:%d/read_ahead_kb", m.connection)
 	_ = os.WriteFile(file, []byte(fmt.Sprint(m.opts.ReadAhead)), 0)
 }
 
 func refuseSymlink(target string) error {
-	var st unix.Stat_t // safe: mount has seen that nothing is mounted here
+	var st unix.Stat_t // Lstat cannot hang: mount has checked that nothing is mounted here
 	if err := unix.Lstat(target, &st); err != nil {
 		return fmt.Errorf("mount %s: %w", target, err)
 	}
@@ -172,15 +176,16 @@ func newSessionID() uint64 {
 // Target returns the resolved path of the mount point.
 func (m *Mount) Target() string { return m.target }
 
-// Hidden returns how many entries the directory had of its own when it was mounted over: somebody wrote there while nothing was mounted,
-// and sees none of it now.
+// Hidden returns the number of entries that the target directory had when it was mounted over. They
+// were written while nothing was mounted and are now hidden by the mount.
 func (m *Mount) Hidden() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.hidden
 }
 
-// SessionID returns the ID of this connection: random, never zero, new after each Remount.
+// SessionID returns the ID of the FUSE connection. It is random, never zero, and changes with each
+// Remount.
 func (m *Mount) SessionID() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -194,15 +199,16 @@ func (m *Mount) Connection() uint32 {
 	return m.connection
 }
 
-// State returns how far the mount has come.
+// State returns the progress of the mount's INIT negotiation.
 func (m *Mount) State() State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state
 }
 
-// Abort ends the connection: every waiting call of a program gets ECONNABORTED or ENOTCONN, for good. The mount stays in the
-// tree until the next sidecar attaches, which gets a new one.
+// Abort permanently ends the FUSE connection, so that all calls of applications fail with
+// ECONNABORTED or ENOTCONN. The mount stays in place until the next sidecar attaches and gets a new
+// one.
 func (m *Mount) Abort() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -225,21 +231,23 @@ func (m *Mount) abortLocked() error {
 	return nil
 }
 
-// Unmount unmounts as umount(8) does: what programs wrote by mmap reaches the sidecar first, so the sidecar must be serving. It
-// returns ErrBusy while a program has something open, and ctx's error when the sidecar does not answer; the mount may then be
-// half gone and the caller should Close it. The connection stays open until Close.
+// Unmount unmounts like umount(8). Dirty memory-mapped pages are written back first, so the sidecar
+// must be serving. Unmount returns ErrBusy while an application has files open. It returns the
+// context's error if the sidecar does not respond; the mount may then be partially removed, and the
+// caller should call Close. The connection stays open until Close.
 func (m *Mount) Unmount(ctx context.Context) error {
-	if m.opts.Block { // FUSE stays until Close: Adopt and Sweep find the rest by it
+	if m.opts.Block { // keep FUSE mounted until Close, so that Adopt and Sweep can find the disk
 		return m.unmountDisk(ctx)
 	}
 	done := make(chan error, 1)
-	go func() { done <- unix.Unmount(m.target, unix.UMOUNT_NOFOLLOW) }() // ends at the latest when Close aborts
+	// This goroutine ends at the latest when Close aborts the connection.
+	go func() { done <- unix.Unmount(m.target, unix.UMOUNT_NOFOLLOW) }()
 	select {
 	case <-ctx.Done():
 		return fmt.Errorf("unmount %s: %w", m.target, ctx.Err())
 	case err := <-done:
 		switch {
-		case err == nil || errors.Is(err, unix.EINVAL): // EINVAL: not a mount point (any more)
+		case err == nil || errors.Is(err, unix.EINVAL): // EINVAL means that nothing is mounted
 			return nil
 		case errors.Is(err, unix.EBUSY):
 			return fmt.Errorf("unmount %s: %w", m.target, ErrBusy)
@@ -249,8 +257,9 @@ func (m *Mount) Unmount(ctx context.Context) error {
 	}
 }
 
-// Detach takes the mount out of the tree at once; programs that have something open there go on as long as it is served.
-// The file system on a disk stays until Close, which must find it to shut it down.
+// Detach lazily unmounts the volume. Applications with open files keep working as long as the mount
+// is served. A block volume stays mounted until Close, which must be able to find its file system
+// to shut it down.
 func (m *Mount) Detach() error {
 	if m.opts.Block {
 		return nil
@@ -258,7 +267,7 @@ func (m *Mount) Detach() error {
 	return detach(m.target)
 }
 
-// Remount aborts and detaches the mount and makes it anew with another connection and session ID.
+// Remount aborts and detaches the mount, and mounts again with a new connection and session ID.
 func (m *Mount) Remount() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -271,8 +280,8 @@ func (m *Mount) Remount() error {
 	return m.mount()
 }
 
-// Close aborts the connection, detaches the mount and gives the descriptor back. It never waits for a sidecar. Closing twice is
-// harmless.
+// Close aborts the connection, detaches the mount and closes the descriptor. It never waits for a
+// sidecar and is idempotent.
 func (m *Mount) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -282,7 +291,7 @@ func (m *Mount) Close() error {
 	return m.teardown()
 }
 
-// teardown removes all traces of the connection. m.mu is held.
+// teardown aborts the connection and releases its mounts and descriptors. m.mu must be held.
 func (m *Mount) teardown() error {
 	err := errors.Join(m.abortLocked(), detach(m.point()))
 	if m.abort != nil {
@@ -292,7 +301,7 @@ func (m *Mount) teardown() error {
 	m.orphan = false
 	m.dropRequests()
 	if m.fd >= 0 {
-		unix.Close(m.fd) // the last copy of the descriptor aborts the connection by itself
+		unix.Close(m.fd) // closing the last descriptor also aborts the connection
 		m.fd = -1
 	}
 	m.namespace.Close()

@@ -2,17 +2,18 @@ package holder
 
 import "github.com/moby/sys/mountinfo"
 
-// fsType is what mountinfo shows for every mount of this package.
+// fsType is the file system type that mountinfo shows for every mount of this package.
 const fsType = "fuse.remora"
 
-// mountEntry is what one line of mountinfo says about a mount (proc_pid_mountinfo(5)).
+// mountEntry holds the relevant fields of one line of mountinfo (proc_pid_mountinfo(5)).
 type mountEntry struct {
 	point string // resolved path of the mount point
-	fs    string // type, with subtype
-	minor uint32 // of st_dev; for FUSE also the number of the connection in fusectl
+	fs    string // file system type, including the subtype
+	minor uint32 // minor device number; for FUSE, also the connection number in fusectl
 }
 
-// mounts lists the mounts of this mount namespace in the kernel's order: of two on one path, the upper one comes later.
+// mounts lists the mounts of this mount namespace in the kernel's order. If two mounts share a
+// path, the upper one comes later.
 func mounts() ([]mountEntry, error) {
 	table, err := mountinfo.GetMounts(nil)
 	if err != nil {
@@ -25,7 +26,7 @@ func mounts() ([]mountEntry, error) {
 	return entries, nil
 }
 
-// topmost returns the mount that a path lookup of point ends in, if point is a mount point.
+// topmost returns the uppermost mount at point, if point is a mount point.
 func topmost(point string) (entry mountEntry, found bool, err error) {
 	entries, err := mounts()
 	if err != nil {

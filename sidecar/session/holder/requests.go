@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// keepRequests takes charge of a sidecar's file of requests until the connection ends. fd may be -1.
+// keepRequests takes ownership of a sidecar's request file until the connection ends. It returns an
+// error if fd is -1.
 func (m *Mount) keepRequests(fd int) error {
 	if fd < 0 {
 		return errors.New("requests: no file descriptor was sent")
@@ -27,7 +28,7 @@ func (m *Mount) keepRequests(fd int) error {
 	return nil
 }
 
-// dropRequests forgets the file. m.mu is held.
+// dropRequests closes the request file, if there is one. m.mu must be held.
 func (m *Mount) dropRequests() {
 	if m.requests >= 0 {
 		unix.Close(m.requests)
@@ -35,8 +36,9 @@ func (m *Mount) dropRequests() {
 	m.requests = -1
 }
 
-// checkMemory refuses what is not a file of memfd_create: of any other, an open descriptor would keep a tenant's file system from being
-// unmounted. The kernel keeps those files together in a file system of their own.
+// checkMemory returns an error unless fd was created by memfd_create. Keeping any other file open
+// could prevent a tenant's file system from being unmounted. All memfd files are on one internal
+// file system, so comparing device numbers is sufficient.
 func checkMemory(fd int) error {
 	ours, err := unix.MemfdCreate("remora", unix.MFD_CLOEXEC)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder/holdertest"
 )
 
-// memfd makes a file in memory that says text.
+// memfd creates a memory file that contains text.
 func memfd(t *testing.T, text string) *os.File {
 	t.Helper()
 	fd, err := unix.MemfdCreate("test", unix.MFD_CLOEXEC)
@@ -26,7 +26,7 @@ func memfd(t *testing.T, text string) *os.File {
 	return f
 }
 
-// says reads a client's file of requests.
+// requestFileText returns the content of a client's request file.
 func requestFileText(t *testing.T, c *holder.Client) string {
 	t.Helper()
 	require.NotNil(t, c.Requests)
@@ -35,7 +35,8 @@ func requestFileText(t *testing.T, c *holder.Client) string {
 	return string(b)
 }
 
-// TestRequestsAreKept: the file goes to the next sidecar, and over a restart of the holder; a new mount has none.
+// TestRequestsAreKept checks that the request file reaches the next sidecar, survives a restart of
+// the holder, and is dropped by a remount.
 func TestRequestsAreKept(t *testing.T) {
 	f := newFixture(t)
 	attach := func() *holder.Client {
@@ -68,7 +69,8 @@ func TestRequestsAreKept(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-// TestRequestsOfOldSidecars: one that does not ask for the file gets one descriptor, as ever.
+// TestRequestsOfOldSidecars checks that a sidecar that does not request the request file receives
+// exactly one descriptor.
 func TestRequestsOfOldSidecars(t *testing.T) {
 	f := newFixture(t)
 	c, err := holder.Attach(t.Context(), f.socket, "data")
@@ -94,7 +96,8 @@ func TestRequestsOfOldSidecars(t *testing.T) {
 	require.NoError(t, unix.Close(fds[0]))
 }
 
-// TestRequestsAreMemory: the holder keeps no file of a tenant's file systems open, and says so.
+// TestRequestFileMustBeMemfd checks that the holder rejects a request file that is missing or is on
+// a regular file system.
 func TestRequestFileMustBeMemfd(t *testing.T) {
 	f := newFixture(t)
 	c, err := holder.Attach(t.Context(), f.socket, "data")

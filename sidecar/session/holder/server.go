@@ -16,38 +16,41 @@ import (
 	"github.com/remora-storage/remora/block"
 )
 
-// Kind is what happened to a mount's sidecar.
+// Kind is the type of an Event.
 type Kind string
 
-// The kinds of events.
+// These are the kinds of events.
 const (
-	Attached Kind = "attached" // a sidecar has the descriptor
-	Serving  Kind = "serving"  // it answers requests
-	Gone     Kind = "gone"     // its connection is closed
-	Remade   Kind = "remade"   // the mount was made anew; what had it open, or bound it, has the end of the old one
+	Attached Kind = "attached" // a sidecar has received the descriptor
+	Serving  Kind = "serving"  // the sidecar is serving requests
+	Gone     Kind = "gone"     // the sidecar's socket connection has closed
+	Remade   Kind = "remade"   // the volume was remounted; open files and bind mounts of the old mount fail
 )
 
-// Event tells the owner of a Server what a sidecar did.
+// Event reports a change in the state of a mount or its sidecar.
 type Event struct {
 	Kind   Kind
 	Volume string // the name given to Add
 	Target string // the mount point; set for Attached
-	PID    int    // of the sidecar, as the kernel saw it when it connected
+	PID    int    // PID of the sidecar at connection time (SO_PEERCRED)
 }
 
 // Config configures a Server.
 type Config struct {
 	Log    *slog.Logger
-	Notify func(Event)   // may be nil; called in order per volume, must not call back into the Server
-	Grace  time.Duration // how long an attach waits for a predecessor that is just dying; zero means 1 s
-	Conns  int           // how many connections may be open at once; more are closed. Zero means 64
-	// Other answers lines whose op is not of this package; its answer is sent as JSON, its error as a refusal. May be nil.
+	Notify func(Event)   // may be nil; called in order per volume; must not call the Server
+	Grace  time.Duration // how long attach waits for the previous sidecar to exit; zero means 1 s
+	Conns  int           // maximum number of open connections; zero means 64
+	// Other, if set, handles operations that this package does not define. Its result is sent as
+	// JSON, and its error is sent as a rejection.
 	Other func(ctx context.Context, op string, line []byte) (any, error)
-	// Ending tells whether the pod starts no more containers, so that a sidecar may have its disk unmounted. Nil: no.
+	// Ending reports whether the pod is terminating and starts no more containers, in which case a
+	// sidecar may unmount its disk. If Ending is nil, the disk is only synced.
 	Ending func(context.Context) bool
-	// DiskSize is the size that the pod was admitted with for a block volume. Nil: its sidecar says it.
+	// DiskSize returns the size of a block volume as admitted for the pod. If DiskSize is nil, the
+	// size in the sidecar's request is used.
 	DiskSize func(volume string) int64
-	// DiskFailed is told of an operation on a block volume that failed. May be nil.
+	// DiskFailed, if set, is called when an operation on a block volume fails.
 	DiskFailed func(volume string, err *block.Error)
 }
 
@@ -61,7 +64,7 @@ type Server struct {
 	closed bool
 }
 
-// served is a mount and who has it. Its fields are guarded by Server.mu.
+// served is a mount and the connection that currently owns it. Its fields are guarded by Server.mu.
 type served struct {
 	mount *Mount
 	owner *conn
@@ -71,10 +74,10 @@ type served struct {
 type conn struct {
 	*net.UnixConn
 	pid    int
-	volume string        // what it attached; empty before
-	served *served       // of volume
+	volume string        // the attached volume; empty before attach
+	served *served       // the mount of volume
 	gone   chan struct{} // closed when the sidecar is gone
-	rights rights        // descriptors that came with requests
+	rights rights        // descriptors received with requests
 }
 
 // NewServer returns a server without mounts.
@@ -91,14 +94,16 @@ func NewServer(cfg Config) *Server {
 	return &Server{cfg: cfg, mounts: map[string]*served{}, conns: map[*net.UnixConn]struct{}{}}
 }
 
-// Add offers m to the sidecar under the pod's name for the volume. m stays with the caller, who closes it after Serve returned.
+// Add makes m available to the sidecar under the pod's name for the volume. The caller keeps
+// ownership of m and must close it after Serve has returned.
 func (s *Server) Add(volume string, m *Mount) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mounts[volume] = &served{mount: m}
 }
 
-// Remove takes a volume back: no sidecar can attach to it any more. One that has it is cut off.
+// Remove withdraws a volume, so that no sidecar can attach to it. A sidecar that is attached is
+// disconnected.
 func (s *Server) Remove(volume string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,14 +113,15 @@ func (s *Server) Remove(volume string) {
 	delete(s.mounts, volume)
 }
 
-// Serve answers sidecars until ctx is done; then it closes l and every connection, and returns nil when all are gone.
+// Serve serves sidecars until ctx is canceled. It then closes l and all connections, waits for
+// their handlers, and returns nil.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	var handlers sync.WaitGroup
 	defer handlers.Wait()
 	defer s.closeConns()
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
-	defer l.Close() // also waits for the one above
+	defer l.Close() // also waits for a Close that the AfterFunc has started
 	for {
 		c, err := l.Accept()
 		if err != nil {
@@ -136,7 +142,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 func (s *Server) register(u *net.UnixConn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || len(s.conns) >= s.cfg.Conns { // a tenant must not use up its holder's descriptors
+	if s.closed || len(s.conns) >= s.cfg.Conns { // a tenant must not exhaust the holder's descriptors
 		return false
 	}
 	s.conns[u] = struct{}{}
@@ -166,7 +172,7 @@ func (s *Server) handle(ctx context.Context, u *net.UnixConn) {
 			err = s.do(ctx, c, r, lines.Bytes())
 		}
 		if unsent := new(net.OpError); errors.As(err, &unsent) && unsent.Op == "write" && unsent.Net == "unix" {
-			return // who asked is gone: every sidecar leaves a watch behind
+			return // the client is gone; an exiting sidecar always has a watch pending
 		}
 		if err != nil {
 			s.cfg.Log.Warn("mount holder rejected a sidecar request", "volume", r.Volume, "pid", c.pid, "err", err)
@@ -178,7 +184,7 @@ func (s *Server) handle(ctx context.Context, u *net.UnixConn) {
 	}
 }
 
-// do carries one request out and answers it, or returns why it is refused.
+// do executes one request and sends the response, or returns the reason for rejecting the request.
 func (s *Server) do(ctx context.Context, c *conn, r request, text []byte) error {
 	switch r.Op {
 	case "attach":
@@ -241,7 +247,7 @@ func (s *Server) mountOf(c *conn) (*Mount, error) {
 	return c.served.mount, nil
 }
 
-// offer takes the descriptor back from a sidecar that served on while there was no holder.
+// offer accepts the FUSE descriptor from a sidecar that kept serving while no holder was running.
 func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 	fd := c.rights.take()
 	if fd < 0 {
@@ -250,7 +256,7 @@ func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 	m, err := s.claim(ctx, c, r.Volume)
 	if err == nil {
 		if err = m.acceptOffer(fd, r); err != nil {
-			s.unclaim(c) // its place is the real one's
+			s.unclaim(c) // let the rightful sidecar claim the volume
 		}
 	}
 	if err != nil {
@@ -270,7 +276,7 @@ func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 	return err
 }
 
-// attach gives the mount of volume to c, once nobody else has it.
+// attach passes the requested mount to c once no other sidecar owns it.
 func (s *Server) attach(ctx context.Context, c *conn, r request) error {
 	volume := r.Volume
 	m, err := s.claim(ctx, c, volume)
@@ -290,7 +296,8 @@ func (s *Server) attach(ctx context.Context, c *conn, r request) error {
 	return nil
 }
 
-// claim makes c the owner of volume. An owner that was just killed gets Config.Grace to disappear.
+// claim makes c the owner of volume. If the volume has an owner, claim waits up to Config.Grace for
+// it to disconnect, because it may just have been killed.
 func (s *Server) claim(ctx context.Context, c *conn, volume string) (*Mount, error) {
 	grace := time.NewTimer(s.cfg.Grace)
 	defer grace.Stop()
@@ -301,7 +308,7 @@ func (s *Server) claim(ctx context.Context, c *conn, volume string) (*Mount, err
 		}
 		select {
 		case <-owner.gone:
-		case <-time.After(claimPause): // it may have been refused, and stayed
+		case <-time.After(claimPause): // an owner whose offer is rejected gives up its claim but stays connected
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-grace.C:
@@ -311,10 +318,10 @@ func (s *Server) claim(ctx context.Context, c *conn, volume string) (*Mount, err
 	}
 }
 
-// claimPause is between two looks at an owner that is in the way.
+// claimPause is the interval at which claim rechecks the current owner.
 const claimPause = 20 * time.Millisecond
 
-// unclaim takes the volume from a connection that had nothing to offer.
+// unclaim removes the claim of a connection whose offer was rejected.
 func (s *Server) unclaim(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -339,14 +346,14 @@ func (s *Server) tryClaim(c *conn, volume string) (*Mount, *conn, error) {
 	return v.mount, nil, nil
 }
 
-// release forgets a connection whose sidecar is gone.
+// release cleans up after a connection has closed.
 func (s *Server) release(c *conn) {
 	c.Close()
 	s.mu.Lock()
 	delete(s.conns, c.UnixConn)
 	s.mu.Unlock()
 	if c.volume != "" {
-		s.cfg.Notify(Event{Kind: Gone, Volume: c.volume, PID: c.pid}) // before a successor can be announced
+		s.cfg.Notify(Event{Kind: Gone, Volume: c.volume, PID: c.pid}) // must precede the events of the next sidecar
 		s.mu.Lock()
 		c.served.owner = nil
 		s.mu.Unlock()

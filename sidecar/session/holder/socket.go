@@ -12,11 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxSocketName is what fits behind "/proc/self/fd/<N>/" in the 108 bytes of sun_path.
+// maxSocketName is the longest file name that fits after "/proc/self/fd/<N>/" in the 108 bytes of
+// sun_path.
 const maxSocketName = 80
 
-// Listen listens on a unix socket at path, of any length, and removes a socket that is there already: the caller must be the
-// only one that listens there. The socket belongs to this user alone (0600). Closing the listener removes it.
+// Listen listens on a unix socket at path, which may exceed the usual length limit. It replaces an
+// existing socket, so the caller must be the only listener there. The socket has mode 0600 and is
+// removed when the listener is closed.
 func Listen(path string) (net.Listener, error) {
 	dir, addr, err := openSocketDir(path)
 	if err != nil {
@@ -40,7 +42,7 @@ func Listen(path string) (net.Listener, error) {
 	return &listener{UnixListener: l, dir: dir, name: filepath.Base(path)}, nil
 }
 
-// Dial connects to the unix socket at path, of any length.
+// Dial connects to the unix socket at path, which may exceed the usual length limit.
 func Dial(ctx context.Context, path string) (*net.UnixConn, error) {
 	dir, addr, err := openSocketDir(path)
 	if err != nil {
@@ -55,7 +57,8 @@ func Dial(ctx context.Context, path string) (*net.UnixConn, error) {
 	return conn.(*net.UnixConn), nil
 }
 
-// openSocketDir opens the directory of a socket and returns a short name of the socket that is good while it is open.
+// openSocketDir opens the directory of a socket and returns a short address for the socket, which
+// is valid while the directory is open.
 func openSocketDir(path string) (dir int, addr string, err error) {
 	name := filepath.Base(path)
 	if len(name) > maxSocketName {
@@ -79,7 +82,7 @@ type listener struct {
 func (l *listener) Close() error {
 	err := l.UnixListener.Close()
 	l.once.Do(func() {
-		_ = unix.Unlinkat(l.dir, l.name, 0) // already gone is as good
+		_ = unix.Unlinkat(l.dir, l.name, 0) // the socket may already have been removed
 		unix.Close(l.dir)
 	})
 	return err

@@ -6,29 +6,32 @@ import (
 	"github.com/remora-storage/remora/block"
 )
 
-// maxLine bounds a line of the protocol. INIT and its reply have less than 200 bytes each.
+// maxLine limits the length of a protocol line. INIT and its reply are each less than 200 bytes.
 const maxLine = 16 << 10
 
-// request is a line from a sidecar.
+// request is one request line from a sidecar.
 type request struct {
-	Op       string        `json:"op"` // attach, offer, init, requests, ready, lost or disk
-	Volume   string        `json:"volume,omitempty"`
-	Session  string        `json:"session,omitempty"` // hexadecimal; of an offer
-	Init     []byte        `json:"init,omitempty"`
-	Reply    []byte        `json:"reply,omitempty"`
-	Requests bool          `json:"requests,omitempty"` // of attach: take the file of requests, too; of offer: it comes before the descriptor
+	Op      string `json:"op"` // attach, offer, init, requests, ready, lost, disk or usage
+	Volume  string `json:"volume,omitempty"`
+	Session string `json:"session,omitempty"` // hexadecimal session ID, for offer, disk and usage
+	Init    []byte `json:"init,omitempty"`
+	Reply   []byte `json:"reply,omitempty"`
+	// Requests, in an attach, asks for the request file. In an offer, it means that the file
+	// precedes the FUSE descriptor.
+	Requests bool          `json:"requests,omitempty"`
 	Disk     block.Request `json:"disk,omitzero"`
 }
 
-// answer is a line to a sidecar. The descriptor travels with the answer to attach.
+// response is one response line to a sidecar. The response to attach also carries the FUSE
+// descriptor.
 type response struct {
 	OK       bool   `json:"ok,omitempty"`
 	Error    string `json:"error,omitempty"`
-	Session  string `json:"session,omitempty"` // hexadecimal
+	Session  string `json:"session,omitempty"` // hexadecimal session ID
 	State    State  `json:"state,omitempty"`   // Fresh or Ready
 	Init     []byte `json:"init,omitempty"`
 	Reply    []byte `json:"reply,omitempty"`
-	Requests bool   `json:"requests,omitempty"` // the file of requests comes behind the descriptor
+	Requests bool   `json:"requests,omitempty"` // the request file follows the FUSE descriptor
 }
 
 func (a response) err() error {
@@ -38,7 +41,7 @@ func (a response) err() error {
 	return nil
 }
 
-// RefusedError is the holder's answer to what it does not do. Asking again is of no use.
+// RefusedError means that the holder rejected a request. Retrying does not help.
 type RefusedError struct{ Why string }
 
 func (e *RefusedError) Error() string { return "holder: " + e.Why }

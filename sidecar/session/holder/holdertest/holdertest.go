@@ -1,4 +1,5 @@
-// Package holdertest is the smallest sidecar that a test of a holder needs: it answers INIT and shows an empty root directory.
+// Package holdertest provides a minimal sidecar for tests of a holder. It replies to INIT and
+// serves an empty root directory.
 package holdertest
 
 import (
@@ -11,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// Operations, from the kernel's include/uapi/linux/fuse.h.
+// These opcodes are from the kernel's include/uapi/linux/fuse.h.
 const (
 	opForget      = 2
 	opGetattr     = 3
@@ -25,8 +26,8 @@ const (
 
 const headerOut = 16
 
-// Start brings a client to the point where it serves: on a Fresh mount it answers INIT, on a Ready one it asks the kernel to
-// send again what a predecessor had read but not answered.
+// Start prepares a client for serving. On a Fresh mount it replies to INIT. On a Ready mount it
+// asks the kernel to resend the previous sidecar's pending requests.
 func Start(c *holder.Client) error {
 	if c.State == holder.Ready {
 		if err := c.Ready(); err != nil {
@@ -57,7 +58,7 @@ func Start(c *holder.Client) error {
 	return c.Ready()
 }
 
-// Serve answers requests until the mount is gone.
+// Serve serves requests until the mount is gone.
 func Serve(c *holder.Client) error {
 	buf, err := buffer()
 	if err != nil {
@@ -83,8 +84,9 @@ func Serve(c *holder.Client) error {
 	}
 }
 
-// buffer is for one request. Its pages are there from the start: when a sidecar is killed while the kernel copies a request to
-// a page that must be faulted in first, the copy fails and the program gets EIO.
+// buffer allocates a prefaulted buffer for one request. If a sidecar is killed while the kernel
+// copies a request into a page that must first be faulted in, the copy fails and the application
+// gets EIO.
 func buffer() ([]byte, error) {
 	return unix.Mmap(-1, 0, 1<<20+4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_POPULATE)
 }
@@ -113,7 +115,7 @@ func respond(in []byte, errno int32, body []byte) []byte {
 	return append(out, body...)
 }
 
-// notifyResend is a fuse_out_header with unique 0 and the code FUSE_NOTIFY_RESEND (Linux 6.9).
+// notifyResend returns a fuse_out_header with unique 0 and the code FUSE_NOTIFY_RESEND (Linux 6.9).
 func notifyResend() []byte {
 	b := make([]byte, headerOut)
 	binary.LittleEndian.PutUint32(b, headerOut)
@@ -121,7 +123,7 @@ func notifyResend() []byte {
 	return b
 }
 
-// initOut is struct fuse_init_out, version 7.31, without any flag.
+// initOut returns a fuse_init_out for protocol version 7.31 with no flags.
 func initOut() []byte {
 	b := make([]byte, 64)
 	binary.LittleEndian.PutUint32(b, 7)
@@ -131,7 +133,7 @@ func initOut() []byte {
 	return b
 }
 
-// rootAttr is struct fuse_attr_out of an empty directory, not to be cached.
+// rootAttr returns the fuse_attr_out of an empty directory, with caching disabled.
 func rootAttr() []byte {
 	b := make([]byte, 104)
 	binary.LittleEndian.PutUint64(b[16:], 1)                     // ino
