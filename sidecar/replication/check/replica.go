@@ -331,7 +331,8 @@ func (r *replicaCheck) apply(ctx context.Context, entries []recovery.Entry) bool
 			return false
 		}
 		if err != nil {
-			r.find(r.path, "log", fmt.Sprintf("indexes %d to %d", batch[0].Index, batch[len(batch)-1].Index), "recovery cannot apply the log: %v", err)
+			r.find(r.path, "log", fmt.Sprintf("indexes %d to %d", batch[0].Index, batch[len(batch)-1].Index),
+				"recovery cannot apply the log: %v", err)
 			return false
 		}
 	}

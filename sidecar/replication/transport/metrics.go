@@ -91,10 +91,12 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	framesDesc  = describe("frames_total", "Frames sent to and received from peers.", "direction")
-	bytesDesc   = describe("bytes_total", "Bytes of frames sent to and received from peers, headers included, before encryption.", "direction")
-	bulkDesc    = describe("bulk_bytes_total", "Bytes of bulk responses (metadata, content, digests) sent to and received from peers.", "direction")
-	connsDesc   = describe("connections", "Open connections: out counts frame connections to peers, in counts all accepted connections.", "direction")
+	framesDesc = describe("frames_total", "Frames sent to and received from peers.", "direction")
+	bytesDesc  = describe("bytes_total", "Bytes of frames sent to and received from peers, headers included, before encryption.", "direction")
+	bulkDesc   = describe("bulk_bytes_total",
+		"Bytes of bulk responses (metadata, content, digests) sent to and received from peers.", "direction")
+	connsDesc = describe("connections",
+		"Open connections: out counts frame connections to peers, in counts all accepted connections.", "direction")
 	droppedDesc = describe("dropped_frames_total",
 		"Frames dropped instead of sent, by reason: queue_full, unreachable, "+
 			"refused (unauthorized peer at the address), broken, too_long, closed.", "reason")
