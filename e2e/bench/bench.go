@@ -187,7 +187,7 @@ func (b *bench) close() error {
 	mounts, mountErr := fuseMounts(b.dir)
 	err = errors.Join(err, mountErr, b.unmountPeers())
 	if len(mounts) > 0 || b.cfg.Keep {
-		b.logf("left: %s", b.dir)
+		b.logf("keeping directory %s", b.dir)
 		return err
 	}
 	if b.cfg.rival() != "" && len(b.sides) > 1 {
@@ -208,7 +208,7 @@ func (b *bench) idle(ctx context.Context, report *Report, when string) error {
 	return b.resting(ctx, func() error {
 		rss, anonymous, err := memory(ctx, remora)
 		if err != nil {
-			return fmt.Errorf("memory of the sidecar: %w", err)
+			return fmt.Errorf("read the sidecar's memory usage: %w", err)
 		}
 		report.Memory[when+"_mib"] = float64(rss) / mib
 		report.Memory[when+"_anonymous_mib"] = float64(anonymous) / mib

@@ -42,7 +42,7 @@ func TestReportRows(t *testing.T) {
 	r.workloads = []workload{{name: "w", rows: []row{
 		{metric: "iops", title: "writes", unit: "IOPS", goal: 0.6},
 		{metric: "cpu_us", title: "CPU", unit: "us", own: true, most: 50},
-		{metric: "none", title: "nobody measured this"},
+		{metric: "none", title: "never measured"},
 	}}}
 	for i, v := range []float64{100, 300, 200} {
 		r.add("w", "plain", sample{"iops": v})
@@ -78,7 +78,7 @@ func TestAnotherBuild(t *testing.T) {
 	goal, met := r.Rows[0].verdict()
 	require.Equal(t, [2]string{">= 0.97", "no"}, [2]string{goal, met})
 	goal, _ = r.Rows[1].verdict()
-	require.Empty(t, goal, "processor time is not compared")
+	require.Empty(t, goal, "CPU time is not compared")
 }
 
 func TestWorkloadsAreNamedOnce(t *testing.T) {
@@ -168,7 +168,7 @@ func TestCommandsHaveAnEnd(t *testing.T) {
 	b := &bench{logf: func(string, ...any) {}}
 	start := time.Now()
 	_, err := b.run(t.Context(), 50*time.Millisecond, exec.Command("sh", "-c", "sleep 600 & sleep 600"))
-	require.ErrorContains(t, err, "no end within 50ms")
+	require.ErrorContains(t, err, "timed out after 50ms")
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -13,13 +13,14 @@ import (
 func (cfg Config) validateMode() error {
 	switch {
 	case cfg.Mode != "filesystem" && cfg.Mode != "block":
-		return fmt.Errorf("-mode %q: filesystem or block", cfg.Mode)
+		return fmt.Errorf("-mode %q: must be filesystem or block", cfg.Mode)
 	case cfg.FS != "ext4" && (cfg.FS != "xfs" || cfg.Mode != "block"):
-		return fmt.Errorf("-fs %q: ext4, or xfs with -mode block", cfg.FS)
+		return fmt.Errorf("-fs %q: must be ext4, or xfs with -mode block", cfg.FS)
 	case cfg.Mode == "block" && (cfg.Floor || cfg.Target != ""):
-		return errors.New("-mode block: not with -floor or -target")
+		return errors.New("-mode block cannot be combined with -floor or -target")
 	case cfg.Linux == "" && slices.Contains(cfg.Only, "tree"):
-		return errors.New("-only tree: needs -linux FILE; make one: xz -dc /usr/src/linux-source-*.tar.xz >linux.tar")
+		return errors.New("-only tree requires -linux FILE; create the file with: " +
+			"xz -dc /usr/src/linux-source-*.tar.xz >linux.tar")
 	}
 	return nil
 }
@@ -36,7 +37,7 @@ func (b *bench) inMode() (Config, error) {
 	}
 	size := regexp.MustCompile(`(?m)^( +\S+\.remora\.dev/)size:`)
 	if !size.Match(manifest) {
-		return cfg, fmt.Errorf("-mode block: %s needs VOLUME.remora.dev/size on a line of its own", cfg.Volume)
+		return cfg, fmt.Errorf("-mode block: manifest %s must have VOLUME.remora.dev/size on a line of its own", cfg.Volume)
 	}
 	manifest = size.ReplaceAll(manifest, []byte("${1}mode: block\n${1}fs: "+cfg.FS+"\n$0"))
 	cfg.Volume = filepath.Join(b.dir, "block.yaml")

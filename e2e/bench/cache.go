@@ -47,9 +47,10 @@ func (b *bench) forget(ctx context.Context) error {
 // cacheNote says in the report what was done.
 func cacheNote() string {
 	if os.Geteuid() == 0 {
-		return "before each measurement: syncfs of both sides, then drop_caches=1 (page cache of the machine, not dentries)"
+		return "before each measurement: syncfs of both sides, then drop_caches=1 (whole page cache, not dentries)"
 	}
-	return "before each measurement: syncfs of both sides; not root, so the page cache was NOT dropped: cold reads are not cold"
+	return "before each measurement: syncfs of both sides; " +
+		"the page cache was NOT dropped (requires root), so cold reads may hit the cache"
 }
 
 func syncDirs(dirs []string) error {

@@ -37,7 +37,7 @@ func (b *bench) run(ctx context.Context, limit time.Duration, cmd *exec.Cmd) ([]
 		err = ctx.Err()
 	case <-timer.C:
 		b.end(cmd, ended)
-		err = fmt.Errorf("no end within %v", limit)
+		err = fmt.Errorf("timed out after %v", limit)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w%s", filepath.Base(cmd.Path), err, lastLines(stderr.String()+stdout.String()))
@@ -78,7 +78,7 @@ func stop(pid int, sig syscall.Signal, wait <-chan struct{}, limit time.Duration
 	case <-wait:
 		return nil
 	case <-time.After(limit):
-		return fmt.Errorf("process %d: not gone %v after %v", pid, limit, sig)
+		return fmt.Errorf("process %d is still running %v after signal %v", pid, limit, sig)
 	}
 }
 

@@ -35,29 +35,32 @@ type Config struct {
 }
 
 // againsts explains Config.Against.
-const againsts = "plain (a directory), unsealed (a volume without sealing), one (a volume of one replica, against one of three), " +
-	"bare (three processes without a file system: the least that three copies cost, against three), " +
+const againsts = "plain (a plain directory), unsealed (a volume without encryption), " +
+	"one (a one-replica volume, against three replicas), " +
+	"bare (three processes that only replicate a log: the minimum cost of replication, against three replicas), " +
 	"or binary:PATH (the same volume, served by another build of remora)"
 
 func parse(args []string) (Config, error) {
 	cfg := Config{Out: os.Stdout, Log: os.Stderr, Args: args}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	flags.StringVar(&cfg.Remora, "remora", "bin/remora", "the binary to measure")
+	flags.StringVar(&cfg.Remora, "remora", "bin/remora", "path of the remora binary to measure")
 	flags.StringVar(&cfg.Volume, "volume", "e2e/bench/volume.yaml", "manifest with one pod and one volume")
-	flags.StringVar(&cfg.Dir, "dir", "", "folder in which both sides are made (default: a fresh one in /var/tmp)")
-	flags.StringVar(&cfg.Target, "target", "", "measure this existing directory in place of a volume")
-	flags.StringVar(&cfg.Against, "against", "plain", "what the volume is compared with: "+againsts)
-	flags.StringVar(&cfg.Peers, "peers", "disk", "with -against one and bare: where the two other replicas are: disk (all on one), or tmpfs")
-	flags.StringVar(&cfg.Mode, "mode", "filesystem", "of the volumes: filesystem, or block; against plain, block has a volume of files beside it")
-	flags.StringVar(&cfg.FS, "fs", "ext4", "with -mode block: ext4 or xfs")
-	flags.StringVar(&cfg.Linux, "linux", "", "for the workload tree: the sources of Linux as a tar, not compressed")
-	flags.BoolVar(&cfg.Floor, "floor", false, "also measure a file system in memory: the least that a FUSE daemon costs here")
-	only := flags.String("only", "", "workloads, with commas: "+strings.Join(names(), ","))
-	flags.BoolVar(&cfg.All, "all", false, "extra workloads too")
-	flags.IntVar(&cfg.Rounds, "rounds", 3, "measurements of each workload on each side")
-	seconds := flags.Float64("seconds", 4, "seconds of each measurement that is bounded by time")
-	flags.StringVar(&cfg.JSON, "json", "bin/bench.json", "file for the report as JSON; empty: none")
-	flags.BoolVar(&cfg.Keep, "keep", false, "leave the folder and its logs")
+	flags.StringVar(&cfg.Dir, "dir", "", "working directory for both sides (default: a new directory in /var/tmp)")
+	flags.StringVar(&cfg.Target, "target", "", "measure this existing directory instead of a volume")
+	flags.StringVar(&cfg.Against, "against", "plain", "baseline to compare the volume with: "+againsts)
+	flags.StringVar(&cfg.Peers, "peers", "disk",
+		"with -against one or bare, where the two peer replicas store data: disk (the owner's disk) or tmpfs")
+	flags.StringVar(&cfg.Mode, "mode", "filesystem",
+		"volume mode: filesystem or block; with -against plain, block also measures a filesystem-mode volume")
+	flags.StringVar(&cfg.FS, "fs", "ext4", "file system for -mode block: ext4 or xfs")
+	flags.StringVar(&cfg.Linux, "linux", "", "uncompressed tar archive of the Linux source, for the tree workload")
+	flags.BoolVar(&cfg.Floor, "floor", false, "also measure an in-memory file system, to show the minimum cost of FUSE")
+	only := flags.String("only", "", "comma-separated workloads to run: "+strings.Join(names(), ","))
+	flags.BoolVar(&cfg.All, "all", false, "also run the workloads that are skipped by default")
+	flags.IntVar(&cfg.Rounds, "rounds", 3, "number of measurements of each workload on each side")
+	seconds := flags.Float64("seconds", 4, "duration of each timed measurement, in seconds")
+	flags.StringVar(&cfg.JSON, "json", "bin/bench.json", "file to write the JSON report to; empty disables the file")
+	flags.BoolVar(&cfg.Keep, "keep", false, "keep the working directory and its logs after the run")
 	if err := flags.Parse(args); err != nil {
 		return cfg, err
 	}
@@ -99,32 +102,32 @@ func (cfg Config) rival() string {
 
 func (cfg Config) validate(rest []string) error {
 	if len(rest) > 0 {
-		return fmt.Errorf("unexpected argument %q: everything is a flag, see -help", rest[0])
+		return fmt.Errorf("unexpected argument %q: only flags are accepted, see -help", rest[0])
 	}
 	if err := cfg.validateMode(); err != nil {
 		return err
 	}
 	if cfg.Rounds < 1 {
-		return fmt.Errorf("-rounds %d: at least 1", cfg.Rounds)
+		return fmt.Errorf("-rounds %d: must be at least 1", cfg.Rounds)
 	}
 	if !slices.Contains([]string{"plain", "unsealed", "one", "bare"}, cfg.Against) && cfg.rival() == "" && cfg.other() == "" {
-		return fmt.Errorf("-against %q: plain, unsealed, one, bare, dir:PATH or binary:PATH", cfg.Against)
+		return fmt.Errorf("-against %q: must be plain, unsealed, one, bare, dir:PATH or binary:PATH", cfg.Against)
 	}
 	if cfg.Peers != "disk" && (cfg.Peers != "tmpfs" || cfg.Against != "one" && cfg.Against != "bare") {
-		return fmt.Errorf("-peers %q: disk, or tmpfs with -against one or bare", cfg.Peers)
+		return fmt.Errorf("-peers %q: must be disk, or tmpfs with -against one or bare", cfg.Peers)
 	}
 	if cfg.Against == "bare" && !slices.Equal(cfg.Only, []string{"replication"}) {
-		return errors.New("-against bare: only with -only replication: there is no directory for anything else")
+		return errors.New("-against bare requires -only replication: the bare baseline has no file system")
 	}
 	if cfg.Floor && (cfg.Against != "plain" || cfg.Target != "") {
-		return errors.New("-floor: only beside a volume and a plain directory, without -against and -target")
+		return errors.New("-floor requires -against plain and cannot be combined with -target")
 	}
 	if cfg.Timed < time.Second {
-		return fmt.Errorf("-seconds %v: at least 1", cfg.Timed.Seconds())
+		return fmt.Errorf("-seconds %v: must be at least 1", cfg.Timed.Seconds())
 	}
 	for _, name := range cfg.Only {
 		if !slices.Contains(names(), name) {
-			return fmt.Errorf("-only %q: unknown workload; known are %s", name, strings.Join(names(), ", "))
+			return fmt.Errorf("-only %q: unknown workload; must be one of %s", name, strings.Join(names(), ", "))
 		}
 	}
 	return nil

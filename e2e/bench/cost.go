@@ -24,7 +24,7 @@ func (b *bench) spent(ctx context.Context, s side) cost {
 	}
 	pids, err := s.sidecars(ctx)
 	if err != nil {
-		b.logf("cost: %v", err)
+		b.logf("cannot list sidecar processes: %v", err)
 		return cost{}
 	}
 	sum := cost{pids: pids}
@@ -32,7 +32,7 @@ func (b *bench) spent(ctx context.Context, s side) cost {
 		cpu, err := cpuTime(pid)
 		written, ioErr := procNumber(pid, "io", "write_bytes:")
 		if err != nil || ioErr != nil {
-			b.logf("cost of process %d: %v %v", pid, err, ioErr)
+			b.logf("cannot read CPU time or I/O counters of process %d: %v %v", pid, err, ioErr)
 			return cost{}
 		}
 		sum.cpu += cpu
@@ -79,7 +79,7 @@ func memory(ctx context.Context, s side) (rss, anonymous int64, err error) {
 		return 0, 0, err
 	}
 	if len(pids) == 0 {
-		return 0, 0, fmt.Errorf("no sidecar runs")
+		return 0, 0, fmt.Errorf("no sidecar is running")
 	}
 	for _, pid := range pids {
 		all, err := procNumber(pid, "status", "VmRSS:")
@@ -107,7 +107,7 @@ func procNumber(pid int, file, key string) (int64, error) {
 			return strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
 		}
 	}
-	return 0, fmt.Errorf("/proc/%d/%s: no %q", pid, file, key)
+	return 0, fmt.Errorf("/proc/%d</%s: key %q not found", pid, file, key)
 }
 
 // cpuTime is user and system time of a process with its threads. /proc/<pid>/stat counts ticks of 10 ms.
@@ -119,7 +119,7 @@ func cpuTime(pid int) (time.Duration, error) {
 	_, rest, _ := strings.Cut(string(text), ") ") // the name before it may hold anything; remora's holds no ") "
 	fields := strings.Fields(rest)
 	if len(fields) < 13 {
-		return 0, fmt.Errorf("/proc/%d/stat: %d fields", pid, len(fields))
+		return 0, fmt.Errorf("/proc/%d/stat: got %d fields, want at least 13", pid, len(fields))
 	}
 	user, err := strconv.ParseInt(fields[11], 10, 64)
 	if err != nil {

@@ -29,24 +29,28 @@ type failoverConfig struct {
 
 func parseFailover(args []string) (cfg failoverConfig, err error) {
 	flags := flag.NewFlagSet("bench failover", flag.ContinueOnError)
-	flags.StringVar(&cfg.remora, "remora", "bin/remora", "the binary to measure")
-	flags.StringVar(&cfg.dir, "dir", "", "folder for everything (default: a fresh one in /var/tmp); it needs four times -size")
-	flags.IntVar(&cfg.rounds, "rounds", 20, "how many nodes fail")
-	flags.Int64Var(&cfg.sizeMiB, "size", 10, "MiB of content, in one file")
-	flags.IntVar(&cfg.files, "files", 0, "empty files beside it, 1,000 to a directory")
-	flags.Int64Var(&cfg.changed, "changed", 0, "instead of the pod's, another node fails and comes back with its disk; so many MiB of the content change meanwhile")
-	flags.DurationVar(&cfg.timeout, "timeout", 10*time.Minute, "after which a new copy that is not complete fails the run")
+	flags.StringVar(&cfg.remora, "remora", "bin/remora", "path of the remora binary to measure")
+	flags.StringVar(&cfg.dir, "dir", "",
+		"working directory, with free space of four times -size (default: a new directory in /var/tmp)")
+	flags.IntVar(&cfg.rounds, "rounds", 20, "number of node failures to measure")
+	flags.Int64Var(&cfg.sizeMiB, "size", 10, "size of the data file in the volume, in MiB")
+	flags.IntVar(&cfg.files, "files", 0, "number of additional empty files, 1,000 per directory")
+	flags.Int64Var(&cfg.changed, "changed", 0,
+		"if set, a peer's node fails instead of the pod's and returns with its disk after this many MiB have changed")
+	flags.DurationVar(&cfg.timeout, "timeout", 10*time.Minute, "how long to wait for three in-sync replicas before failing")
 	if err := flags.Parse(args); err != nil {
 		return cfg, err
 	}
 	if flags.NArg() > 0 {
-		return cfg, fmt.Errorf("failover: unexpected argument %q: everything is a flag, see -help", flags.Arg(0))
+		return cfg, fmt.Errorf("failover: unexpected argument %q: only flags are accepted, see -help", flags.Arg(0))
 	}
 	if cfg.changed < 0 || cfg.changed > cfg.sizeMiB {
 		return cfg, fmt.Errorf("failover: -changed %d; allowed: 0 to -size, which is %d", cfg.changed, cfg.sizeMiB)
 	}
 	if cfg.rounds < 1 || cfg.sizeMiB < 1 || cfg.files < 0 || cfg.files%1000 != 0 {
-		return cfg, fmt.Errorf("failover: -rounds %d, -size %d, -files %d; allowed: at least 1, at least 1, thousands", cfg.rounds, cfg.sizeMiB, cfg.files)
+		return cfg, fmt.Errorf("failover: -rounds %d, -size %d, -files %d: "+
+			"-rounds and -size must be at least 1, and -files a non-negative multiple of 1000",
+			cfg.rounds, cfg.sizeMiB, cfg.files)
 	}
 	return cfg, nil
 }
@@ -98,8 +102,10 @@ func failover(args []string) (err error) {
 			return fmt.Errorf("round %d: %w", len(rounds)+1, err)
 		}
 		rounds = append(rounds, r)
-		b.logf("round %d/%d: mounted after %v (%v after its start), used after %v, three copies after %v; metadata %.1f MiB in %v", len(rounds), cfg.rounds,
-			ms(r.mounted), ms(r.afterStart), ms(r.used), ms(r.complete), float64(r.metaBytes)/mib, ms(r.metaTook))
+		b.logf("round %d/%d: mounted after %v (%v after pod start), first I/O after %v, "+
+			"three replicas in sync after %v; transferred %.1f MiB of metadata in %v",
+			len(rounds), cfg.rounds, ms(r.mounted), ms(r.afterStart), ms(r.used), ms(r.complete),
+			float64(r.metaBytes)/mib, ms(r.metaTook))
 	}
 	report(cfg, rounds)
 	return nil
@@ -121,7 +127,7 @@ func (b *bench) fillVolume(ctx context.Context, cfg failoverConfig, mount string
 		return err
 	}
 	_, _, err := b.complete(ctx, cfg.timeout)
-	b.logf("filled with %d MiB and %d files in %v", cfg.sizeMiB, cfg.files, ms(time.Since(start)))
+	b.logf("populated the volume with %d MiB and %d files in %v", cfg.sizeMiB, cfg.files, ms(time.Since(start)))
 	return err
 }
 
@@ -148,7 +154,7 @@ func (b *bench) failNode(ctx context.Context, cfg failoverConfig) (r failed, err
 			return r, err
 		}
 	} else {
-		return r, fmt.Errorf("fail-node did not say that the pod is mounted again: %s", out)
+		return r, fmt.Errorf("fail-node output does not report the pod's mount time: %s", out)
 	}
 	mount, err := b.rig.mount(ctx, "data")
 	if err != nil {
@@ -209,7 +215,7 @@ func (b *bench) complete(ctx context.Context, limit time.Duration) (mount, node 
 		}
 		select {
 		case <-ctx.Done():
-			return "", "", fmt.Errorf("three copies: %w; %+v", ctx.Err(), st)
+			return "", "", fmt.Errorf("wait for three in-sync replicas: %w; last status: %+v", ctx.Err(), st)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
@@ -236,7 +242,7 @@ func touch(args touchArgs) (sample, error) {
 		return nil, err
 	}
 	if got, err := os.ReadFile(path); err != nil || !slices.Equal(got, want) {
-		return nil, fmt.Errorf("%q was read where %q was written: %w", got, want, err)
+		return nil, fmt.Errorf("read back %q, want %q: %w", got, want, err)
 	}
 	content, err := os.Open(filepath.Join(args.Mount, "content"))
 	if err != nil {
@@ -249,7 +255,9 @@ func touch(args touchArgs) (sample, error) {
 
 // report prints the table of all rounds.
 func report(cfg failoverConfig, rounds []failed) {
-	fmt.Printf("%d rounds, %d MiB of content, %d files\n\n| seconds from the failure of the node | p50 | p99 | most |\n| --- | --- | --- | --- |\n", len(rounds), cfg.sizeMiB, cfg.files)
+	fmt.Printf("%d rounds, %d MiB of content, %d files\n\n"+
+		"| seconds from the failure of the node | p50 | p99 | most |\n| --- | --- | --- | --- |\n",
+		len(rounds), cfg.sizeMiB, cfg.files)
 	line := func(what string, of func(failed) time.Duration) (p50 float64) {
 		var all []float64
 		for _, r := range rounds {
@@ -261,14 +269,14 @@ func report(cfg failoverConfig, rounds []failed) {
 		return p50
 	}
 	line("mounted on another node", func(r failed) time.Duration { return r.mounted })
-	line("  of these, after the start of the pod there", func(r failed) time.Duration { return r.afterStart })
-	line("a file written, synced and read, and 4 KiB of the content read", func(r failed) time.Duration { return r.used })
-	complete := line("three complete copies", func(r failed) time.Duration { return r.complete })
-	took := line("copy of the metadata (from its request until it is installed)", func(r failed) time.Duration { return r.metaTook })
+	line("  of which, from pod start to mount", func(r failed) time.Duration { return r.afterStart })
+	line("first I/O done (write, fsync, read)", func(r failed) time.Duration { return r.used })
+	complete := line("three replicas in sync", func(r failed) time.Duration { return r.complete })
+	took := line("state transfer, from request to install", func(r failed) time.Duration { return r.metaTook })
 	var bytes []float64
 	for _, r := range rounds {
 		bytes = append(bytes, float64(r.metaBytes)/mib)
 	}
-	fmt.Printf("\nmetadata: %.1f MiB, %.0f MiB/s; content: %.0f MiB/s over all of the time until three copies were complete\n", *median(bytes),
-		*median(bytes)/took, float64(cfg.sizeMiB)/complete)
+	fmt.Printf("\nmetadata: %.1f MiB, %.0f MiB/s; content: %.0f MiB/s, averaged until three replicas were in sync\n",
+		*median(bytes), *median(bytes)/took, float64(cfg.sizeMiB)/complete)
 }

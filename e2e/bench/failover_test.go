@@ -42,7 +42,7 @@ func TestTouch(t *testing.T) {
 	_, err := touch(touchArgs{dir, 16384})
 	require.NoError(t, err)
 	_, err = touch(touchArgs{dir, 1 << 20})
-	require.Error(t, err, "the content is shorter than it should be")
+	require.Error(t, err, "a data file that is too short must cause an error")
 }
 
 func TestCompleteEnds(t *testing.T) {

@@ -59,14 +59,14 @@ func sequentialRead(prefix string, size int64) func(context.Context, *bench, sid
 		read := []string{"--rw=read", "--bs=1M", "--filename_format=" + prefix + "$jobnum", sizeFlag(size)}
 		cold, err := b.fio(ctx, s, 0, append(read, "--invalidate=1")...)
 		if err != nil {
-			return nil, fmt.Errorf("cold: %w", err)
+			return nil, fmt.Errorf("cold read: %w", err)
 		}
 		if _, err := b.fio(ctx, s, 0, append(read, "--invalidate=0")...); err != nil {
-			return nil, fmt.Errorf("warming: %w", err)
+			return nil, fmt.Errorf("warm-up read: %w", err)
 		}
 		hot, err := b.fio(ctx, s, 2*time.Second, append(read, "--invalidate=0", "--time_based")...)
 		if err != nil {
-			return nil, fmt.Errorf("hot: %w", err)
+			return nil, fmt.Errorf("hot read: %w", err)
 		}
 		return sample{"cold_mib_s": cold["mib_s"], "hot_mib_s": hot["mib_s"]}, nil
 	}
@@ -127,10 +127,10 @@ func (b *bench) fio(ctx context.Context, s side, run time.Duration, args ...stri
 	after := b.settled(ctx, s)
 	var report fioReport
 	if err := json.Unmarshal(out, &report); err != nil {
-		return nil, fmt.Errorf("fio's report %.200q: %w", out, err)
+		return nil, fmt.Errorf("parse fio report %.200q: %w", out, err)
 	}
 	if len(report.Jobs) != 1 || report.Jobs[0].Error != 0 {
-		return nil, fmt.Errorf("fio's report %.200q: one job without error expected", out)
+		return nil, fmt.Errorf("fio report %.200q: want exactly one job and no error", out)
 	}
 	job := report.Jobs[0]
 	way := job.Read

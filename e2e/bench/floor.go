@@ -18,7 +18,7 @@ import (
 // serveFloor is `bench floor DIR JOURNAL`: it serves until it is told to end.
 func serveFloor(args []string) error {
 	if len(args) != 2 {
-		return fmt.Errorf("floor: %d arguments, 2 expected: it is started by bench itself", len(args))
+		return fmt.Errorf("floor: got %d arguments, want 2; this subcommand is internal to bench", len(args))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -61,9 +61,9 @@ func (b *bench) startFloor(ctx context.Context) (*floorDaemon, error) {
 		if ok {
 			return d, nil
 		}
-		err = errors.New("floor: it ended before it served")
+		err = errors.New("floor: daemon exited before it was ready")
 	case <-time.After(time.Minute):
-		err = errors.New("floor: it does not serve after a minute")
+		err = errors.New("floor: daemon is not ready after one minute")
 	case <-ctx.Done():
 		err = ctx.Err()
 	}

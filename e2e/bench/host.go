@@ -75,7 +75,7 @@ func (b *bench) host(ctx context.Context) (Host, error) {
 	}
 	h.FileSystem, h.Device = diskOf(string(table), b.sides[0].dir)
 	if h.FileSystem == "tmpfs" {
-		b.logf("WARNING: %s is memory, not a disk; choose another place with -dir", b.dir)
+		b.logf("WARNING: %s is on tmpfs, not on a disk; choose another directory with -dir", b.dir)
 	}
 	return h, nil
 }

@@ -34,16 +34,16 @@ func operations() []operation {
 	attributes := func(dir string, _ int) error { return ls(dir, true) }
 	return []operation{
 		{title: "create, write 1 KiB, close", count: files, do: create},
-		{title: "stat: the first time since it was written", count: files, do: stat},
+		{title: "stat: first time after a write", count: files, do: stat},
 		{title: "stat: again", count: files, do: stat},
-		{title: "stat: the kernel has forgotten it", count: files, forget: true, do: stat},
-		{title: "stat of no file: first time", count: files, do: statNothing},
-		{title: "stat of no file: again", count: files, do: statNothing},
-		{title: "open, read 1 KiB, close: forgotten", count: files, forget: true, do: read},
+		{title: "stat: cold cache", count: files, forget: true, do: stat},
+		{title: "stat of a missing file: first time", count: files, do: statNothing},
+		{title: "stat of a missing file: again", count: files, do: statNothing},
+		{title: "open, read 1 KiB, close: cold cache", count: files, forget: true, do: read},
 		{title: "open, read 1 KiB, close: again", count: files, do: read},
-		{title: "ls of 1,000 names: forgotten", count: 1, forget: true, do: names},
+		{title: "ls of 1,000 names: cold cache", count: 1, forget: true, do: names},
 		{title: "ls of 1,000 names: again", count: 1, do: names},
-		{title: "ls -l of 1,000 names: forgotten", count: 1, forget: true, do: attributes},
+		{title: "ls -l of 1,000 names: cold cache", count: 1, forget: true, do: attributes},
 		{title: "ls -l of 1,000 names: again", count: 1, do: attributes},
 		{title: "open O_TRUNC, write 1 KiB, close", count: files, do: func(dir string, i int) error { return rewrite(file(dir, i), small) }},
 		{title: "chmod", count: files, do: func(dir string, i int) error { return unix.Chmod(file(dir, i), 0o600) }},
@@ -66,7 +66,7 @@ func statNothing(dir string, i int) error {
 	if errors.Is(err, unix.ENOENT) {
 		return nil
 	}
-	return fmt.Errorf("stat of no file: %w", err)
+	return fmt.Errorf("stat of a missing file: want ENOENT, got %w", err)
 }
 
 // readFile is open, read to the end, close.
@@ -164,7 +164,7 @@ func doOperation(args operationArgs) error {
 	op := operations()[args.Index]
 	for i := range op.count {
 		if err := op.do(args.Dir, i); err != nil {
-			return fmt.Errorf("%s, number %d: %w", op.title, i, err)
+			return fmt.Errorf("%s, iteration %d: %w", op.title, i, err)
 		}
 	}
 	return nil

@@ -27,7 +27,7 @@ type postgres struct {
 func newPostgres(b *bench, s side) (*postgres, error) {
 	bins, err := filepath.Glob("/usr/lib/postgresql/*/bin")
 	if err != nil || len(bins) == 0 {
-		return nil, errors.New("no /usr/lib/postgresql/*/bin: run hack/scripts/need bench")
+		return nil, errors.New("PostgreSQL not found in /usr/lib/postgresql/*/bin; run hack/scripts/need bench")
 	}
 	p := &postgres{bench: b, bin: slices.Max(bins), data: filepath.Join(s.dir, "pgdata"), run: filepath.Join(b.dir, "pg-"+s.name)}
 	if os.Geteuid() != 0 {
@@ -78,13 +78,13 @@ func (p *postgres) with(ctx context.Context, do func() error) (err error) {
 		select {
 		case <-gone:
 			text, _ := os.ReadFile(log.Name()) // the error below is the one that matters
-			return fmt.Errorf("postgres ended at its start%s", lastLines(string(text)))
+			return fmt.Errorf("postgres exited during startup%s", lastLines(string(text)))
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(100 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			return errors.New("postgres does not answer after a minute")
+			return errors.New("postgres is not ready after one minute")
 		}
 	}
 }
@@ -147,7 +147,7 @@ func pgBench(clients int) func(context.Context, *bench, side) (sample, error) {
 		}
 		found, done := tps.FindSubmatch(out), transactions.FindSubmatch(out)
 		if found == nil || done == nil {
-			return nil, fmt.Errorf("pgbench: no tps in %.300q", out)
+			return nil, fmt.Errorf("pgbench: no tps or transaction count in output %.300q", out)
 		}
 		value, err := strconv.ParseFloat(string(found[1]), 64)
 		count, countErr := strconv.ParseFloat(string(done[1]), 64)

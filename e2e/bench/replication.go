@@ -68,10 +68,10 @@ func replicationRows() (rows []row) {
 	for _, depth := range replicationDepths {
 		metric := func(name string) string { return fmt.Sprintf("%s_%d", name, depth) }
 		rows = append(rows,
-			row{metric: metric("per_s"), title: fmt.Sprintf("4 KiB write + fdatasync, %d at a time", depth), unit: "1/s"},
-			row{metric: metric("p50_us"), title: "  half of them take at most", unit: "us"},
-			row{metric: metric("p99_us"), title: "  99 of 100 take at most", unit: "us"},
-			row{metric: metric("cpu_us"), title: "  CPU of all replicas' processes for each", unit: "us"})
+			row{metric: metric("per_s"), title: fmt.Sprintf("4 KiB write + fdatasync, concurrency %d", depth), unit: "1/s"},
+			row{metric: metric("p50_us"), title: "  p50 latency", unit: "us"},
+			row{metric: metric("p99_us"), title: "  p99 latency", unit: "us"},
+			row{metric: metric("cpu_us"), title: "  CPU per write, all replica processes", unit: "us"})
 	}
 	return rows
 }
@@ -107,7 +107,7 @@ func micros(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }
 // serveReplica is `bench replica ARGS`: a replica of the bare program.
 func serveReplica(args []string) error {
 	if len(args) != 1 {
-		return fmt.Errorf("replica: %d arguments, 1 expected: it is started by bench itself", len(args))
+		return fmt.Errorf("replica: got %d arguments, want 1; this subcommand is internal to bench", len(args))
 	}
 	var r quorum.ReplicaArgs
 	if err := json.Unmarshal([]byte(args[0]), &r); err != nil {

@@ -161,7 +161,7 @@ func (r *Report) table(out io.Writer) error {
 	for _, when := range []string{"idle", "after"} {
 		if v, ok := r.Memory[when+"_mib"]; ok {
 			row := Result{Medians: [2]*float64{nil, &v}, Most: map[string]float64{"idle": 40}[when]}
-			title := map[string]string{"idle": "memory of an idle sidecar (RSS)", "after": "  the same after all of the above"}[when]
+			title := map[string]string{"idle": "memory of an idle sidecar (RSS)", "after": "  RSS after all workloads"}[when]
 			goal, met := row.verdict()
 			line("memory", title, "MiB", "", number(&v), "", "", goal, met, "", "")
 		}
@@ -172,7 +172,7 @@ func (r *Report) table(out io.Writer) error {
 	if err := r.requestTable(out); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "\n%s\n%d rounds, medians; %.0f s per timed measurement, %.0f s in all; %s\n",
+	_, err := fmt.Fprintf(out, "\n%s\n%d rounds, medians; %.0f s per timed measurement, %.0f s in total; %s\n",
 		r.Host, r.Rounds, r.Seconds, r.Took, r.Cache)
 	return err
 }

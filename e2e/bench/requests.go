@@ -37,7 +37,7 @@ func (b *bench) counted(ctx context.Context, s side) (requests, error) {
 			return now, nil
 		}
 		if time.Now().After(deadline) {
-			return nil, errors.New("requests: the counters of the sidecar do not rest; somebody else uses the volume")
+			return nil, errors.New("FUSE request counters are still changing after 10s; another process is using the volume")
 		}
 		last = now
 		select {
@@ -123,7 +123,7 @@ func (r *rig) requests(ctx context.Context) (requests, error) {
 		}
 	}
 	if len(sum) == 0 {
-		return nil, errors.New("metrics: no sidecar counts requests")
+		return nil, errors.New("no sidecar reports FUSE request metrics")
 	}
 	return sum, nil
 }
@@ -141,7 +141,7 @@ func (r requests) add(text string) error {
 		op, _, closed := strings.Cut(op, `"`)
 		n, err := strconv.ParseFloat(value, 64)
 		if !ok || !found || !closed || err != nil {
-			return fmt.Errorf("unreadable line %q", lines.Text())
+			return fmt.Errorf("cannot parse line %q", lines.Text())
 		}
 		r[op] += n
 	}

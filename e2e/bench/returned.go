@@ -30,11 +30,12 @@ func (b *bench) returns(ctx context.Context, cfg failoverConfig, mount string) e
 			return fmt.Errorf("round %d: %w", len(rounds)+1, err)
 		}
 		rounds = append(rounds, r)
-		b.logf("round %d/%d: three copies %v after the disk came back; %.1f MiB came, of these content %.1f, metadata %.1f", len(rounds), cfg.rounds, ms(r.complete),
-			r.received/mib, r.filled/mib, float64(r.metaBytes)/mib)
+		b.logf("round %d/%d: three replicas in sync %v after the node returned; "+
+			"received %.1f MiB, including %.1f MiB of content and %.1f MiB of metadata",
+			len(rounds), cfg.rounds, ms(r.complete), r.received/mib, r.filled/mib, float64(r.metaBytes)/mib)
 	}
-	fmt.Printf("%d rounds, %d MiB of content, of which %d MiB changed while the disk was away, %d files\n\n| | p50 | most |\n| --- | --- | --- |\n", len(rounds), cfg.sizeMiB,
-		cfg.changed, cfg.files)
+	fmt.Printf("%d rounds, %d MiB of content, of which %d MiB changed while the node was down, %d files\n\n"+
+		"| | p50 | most |\n| --- | --- | --- |\n", len(rounds), cfg.sizeMiB, cfg.changed, cfg.files)
 	line := func(what, format string, of func(returned) float64) {
 		var all []float64
 		for _, r := range rounds {
@@ -43,10 +44,10 @@ func (b *bench) returns(ctx context.Context, cfg failoverConfig, mount string) e
 		slices.Sort(all)
 		fmt.Printf("| %s | "+format+" | "+format+" |\n", what, *median(all), all[len(all)-1])
 	}
-	line("MiB that its process received", "%.1f", func(r returned) float64 { return r.received / mib })
+	line("MiB received by the returning node", "%.1f", func(r returned) float64 { return r.received / mib })
 	line("  content, whole blobs", "%.1f", func(r returned) float64 { return r.filled / mib })
 	line("  metadata", "%.1f", func(r returned) float64 { return float64(r.metaBytes) / mib })
-	line("three complete copies, seconds after its return", "%.2f", func(r returned) float64 { return r.complete.Seconds() })
+	line("seconds until three replicas are in sync", "%.2f", func(r returned) float64 { return r.complete.Seconds() })
 	return nil
 }
 
@@ -106,7 +107,7 @@ func (b *bench) otherNode(ctx context.Context, podsNode string) (string, error) 
 			}
 		}
 	}
-	return "", fmt.Errorf("no copy on another node than %s: %+v", podsNode, st)
+	return "", fmt.Errorf("no replica on a node other than %s; status: %+v", podsNode, st)
 }
 
 // What a process counts since it began: content that its replicas had from peers, and all bytes that came, before encryption.
@@ -135,13 +136,13 @@ func (b *bench) sumOn(ctx context.Context, node string, series ...string) (sum f
 			}
 			n, err := strconv.ParseFloat(line[strings.LastIndex(line, " ")+1:len(line)-1], 64)
 			if err != nil {
-				return 0, fmt.Errorf("metrics of pod %s: unreadable line %q", pod.Name, line)
+				return 0, fmt.Errorf("metrics of pod %s: cannot parse line %q", pod.Name, line)
 			}
 			sum, found = sum+n, found+1
 		}
 	}
 	if found < len(series) {
-		err = fmt.Errorf("the process on %s does not count %q", node, series)
+		err = fmt.Errorf("the process on node %s does not export all of the metrics %q", node, series)
 	}
 	return sum, err
 }

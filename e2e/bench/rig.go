@@ -75,9 +75,9 @@ func (r *rig) ready(ctx context.Context, file string) error {
 		select {
 		case <-time.After(50 * time.Millisecond):
 		case <-r.gone:
-			return errors.New("remora dev ended before its volume served")
+			return errors.New("remora dev exited before its volume was ready")
 		case <-deadline:
-			return errors.New("remora dev: the volume does not serve after a minute")
+			return errors.New("remora dev: the volume is not ready after one minute")
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -150,7 +150,7 @@ func (r *rig) close() error {
 	}
 	mounts, mountErr := fuseMounts(r.dir)
 	for _, m := range mounts {
-		r.logf("unmounting %s, which remora dev left", m.dir)
+		r.logf("unmounting %s, which remora dev left mounted", m.dir)
 		err = errors.Join(err, unix.Unmount(m.dir, unix.MNT_DETACH))
 	}
 	return errors.Join(err, mountErr)
@@ -163,13 +163,13 @@ func abortMounts(dir string, logf func(string, ...any)) {
 	}
 	mounts, err := fuseMounts(dir)
 	if err != nil {
-		logf("abort: %v", err)
+		logf("cannot abort FUSE connection: %v", err)
 	}
 	for _, m := range mounts {
 		logf("aborting FUSE connection %d of %s", m.connection, m.dir)
 		file := fmt.Sprintf("/sys/fs/fuse/connections/%d/abort", m.connection)
 		if err := os.WriteFile(file, []byte("1"), 0); err != nil {
-			logf("abort: %v", err)
+			logf("cannot abort FUSE connection: %v", err)
 		}
 		if err := unix.Unmount(m.dir, unix.MNT_DETACH); err != nil {
 			logf("umount %s: %v", m.dir, err)

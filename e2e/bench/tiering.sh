@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 export LC_ALL=C
 if (($# == 0)); then
-	[[ ${SCALE:=45} =~ ^[1-9][0-9]*$ ]] || { echo "SCALE=$SCALE: want pgbench's scale, such as 45" >&2; exit 2; }
+	[[ ${SCALE:=45} =~ ^[1-9][0-9]*$ ]] || { echo "SCALE=$SCALE: want a pgbench scale factor, such as 45" >&2; exit 2; }
 	dir=$(mktemp -d /var/tmp/remora-tiering-XXXXXX)
 	trap 'rm -rf --one-file-system "$dir"' EXIT
 	chmod 755 "$dir"
@@ -106,12 +106,12 @@ ours=$(measure bin/remora restore data-bench-0 --to data-bench-0 --dir "$dir/new
 theirs=$(measure restic restore latest --target "$dir/restored")
 row 'restore' "$ours" "$theirs"
 synced=$(measure sync -f "$dir/restored") # Remora's has done that
-row 'restore, until it is synced' "$ours" "$(awk '{print $1 + $4, $2 + $5, $3}' <<<"$theirs $synced")"
+row 'restore, including sync' "$ours" "$(awk '{print $1 + $4, $2 + $5, $3}' <<<"$theirs $synced")"
 ours=$(measure bin/remora bucket verify data-bench-0 --dir "$dir/dev")
 theirs=$(measure restic check --read-data)
 row 'verify' "$ours" "$theirs"
 echo "The changed pages are $changed bytes after zstd -1."
-echo "The first snapshot made $objects objects; the sidecar grew from $rest to $peak MiB."
+echo "The first snapshot created $objects objects; the sidecar's RSS grew from $rest to $peak MiB."
 up "$dir/new"
 diff -r "$plain" "$dir/new/pods/bench-0/data/pg"
-echo 'The restored volume is the same as the directory.'
+echo 'The restored volume matches the source directory.'

@@ -9,10 +9,10 @@ import (
 
 func trees() []workload {
 	return []workload{{name: "tree", extra: true, measure: sourceTree, rows: []row{
-		{metric: "untar", title: "untar the sources of Linux", unit: "1/min"},
-		{metric: "synced", title: "  the same, until all is synced", unit: "1/min"},
+		{metric: "untar", title: "untar the Linux source", unit: "1/min"},
+		{metric: "synced", title: "  untar, including syncfs", unit: "1/min"},
 		{metric: "status", title: "  git status, five times", unit: "1/min"},
-		{metric: "make", title: "  make -j2 of its C programs kconfig and dtc", unit: "1/min"},
+		{metric: "make", title: "  make -j2 of kconfig and dtc", unit: "1/min"},
 	}}}
 }
 

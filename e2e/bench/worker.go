@@ -15,7 +15,7 @@ import (
 // mount that nobody serves.
 func worker(args []string) error {
 	if len(args) != 2 {
-		return fmt.Errorf("worker: %d arguments, 2 expected: it is started by bench itself", len(args))
+		return fmt.Errorf("worker: got %d arguments, want 2; this subcommand is internal to bench", len(args))
 	}
 	switch args[0] {
 	case "lay":
@@ -41,7 +41,7 @@ func worker(args []string) error {
 	case "sync":
 		return work(args[1], func(dirs []string) (any, error) { return nil, syncDirs(dirs) })
 	}
-	return fmt.Errorf("worker %q: unknown", args[0])
+	return fmt.Errorf("unknown worker %q", args[0])
 }
 
 // work decodes the arguments and prints the answer, both as JSON.

@@ -42,7 +42,7 @@ func writes() []workload {
 		{name: "w1", prepare: layOut("w1.", 1, 256*mib), measure: randomWrite("w1.", 1, 256*mib), counts: "4 KiB random write, fsync (w1)", rows: []row{
 			{metric: "iops", title: "4 KiB random write + fsync, 1 job", unit: "IOPS", goal: 0.6},
 			{metric: "cpu_us", title: "  CPU of the sidecar per operation", unit: "us", own: true},
-			{metric: "amplification", title: "  bytes to the disk per byte", unit: "x", own: true},
+			{metric: "amplification", title: "  write amplification", unit: "x", own: true},
 		}},
 		{name: "w2", prepare: layOut("w2.", 4, 64*mib), measure: randomWrite("w2.", 4, 64*mib), rows: []row{
 			{metric: "iops", title: "4 KiB random write + fsync, 4 jobs", unit: "IOPS", goal: 0.7},
@@ -50,12 +50,12 @@ func writes() []workload {
 		}},
 		{name: "amp", prepare: layOut("a.", 1, 256*mib), measure: overwrite8k("a.", 256*mib), rows: []row{
 			{metric: "iops", title: "8 KiB random overwrite + fdatasync", unit: "IOPS"},
-			{metric: "amplification", title: "  bytes to the disk per byte", unit: "x", own: true, most: 2.2},
+			{metric: "amplification", title: "  write amplification", unit: "x", own: true, most: 2.2},
 		}},
 		{name: "w4", warm: true, measure: sequentialWrite(512 * mib), rows: []row{
 			{metric: "mib_s", title: "sequential write 1 MiB, fsync at the end", unit: "MiB/s", goal: 0.5},
 			{metric: "cpu_us", title: "  CPU of the sidecar per MiB", unit: "us", own: true},
-			{metric: "amplification", title: "  bytes to the disk per byte", unit: "x", own: true},
+			{metric: "amplification", title: "  write amplification", unit: "x", own: true},
 		}},
 	}
 }
@@ -88,7 +88,7 @@ func metadata() []workload {
 		{name: "w6", warm: true, measure: smallFiles(smallFilesArgs{Files: 10_000, Dirs: 10, Size: 1024}), rows: []row{
 			{metric: "create", title: "create 10,000 files of 1 KiB in 10 directories", unit: "1/s", goal: 0.5},
 			{metric: "cpu_us", title: "  CPU of the sidecar per file created", unit: "us", own: true},
-			{metric: "stat_first", title: "  stat them, the first time since they were written", unit: "1/s"},
+			{metric: "stat_first", title: "  stat them, first time after the write", unit: "1/s"},
 			{metric: "stat", title: "  stat them again: cached entries", unit: "1/s", goal: 0.5},
 			{metric: "rename", title: "  rename them", unit: "1/s"},
 			{metric: "unlink", title: "  unlink them", unit: "1/s"},
@@ -101,7 +101,7 @@ func metadata() []workload {
 			{metric: "ten", title: "list 10 directories of 1,000 names, cold", unit: "names/s"},
 			{metric: "one", title: "list a directory of 10,000 names, cold", unit: "names/s"},
 			{metric: "find", title: "list and stat the 10 directories, cold", unit: "names/s"},
-			{metric: "find_hot", title: "  the same again", unit: "names/s"},
+			{metric: "find_hot", title: "  list and stat them again, cached", unit: "names/s"},
 		}},
 		{name: "requests", measure: countOperations},
 		{name: "million", extra: true, measure: million, rows: []row{
@@ -109,7 +109,7 @@ func metadata() []workload {
 			{metric: "find", title: "  list and stat them, cold", unit: "names/s"},
 			{metric: "created_mib", title: "  memory after creating them (RSS)", unit: "MiB", own: true, most: 120},
 			{metric: "listed_mib", title: "  memory after listing them", unit: "MiB", own: true, most: 120},
-			{metric: "forgotten_mib", title: "  memory when the kernel has forgotten them", unit: "MiB", own: true, most: 120},
+			{metric: "forgotten_mib", title: "  memory after dropping the inode cache", unit: "MiB", own: true, most: 120},
 		}},
 	}
 }

@@ -71,7 +71,7 @@ func parse(text string) (list, error) {
 	for line := range strings.Lines(text) {
 		name, meaning, ok := strings.Cut(strings.TrimSuffix(line, "\n"), " = ")
 		if !ok {
-			return nil, fmt.Errorf("%q is no line of a list: NAME = MEANING", line)
+			return nil, fmt.Errorf("invalid line %q: want NAME = MEANING", line)
 		}
 		l[name] = meaning
 	}

@@ -40,11 +40,11 @@ type typeOf struct {
 func read(root string) (*source, error) {
 	mod, err := os.ReadFile(filepath.Join(root, "go.mod"))
 	if err != nil {
-		return nil, fmt.Errorf("DIR must have the source of a release: %w", err)
+		return nil, fmt.Errorf("DIR must contain the source of a release: %w", err)
 	}
 	name := regexp.MustCompile(`(?m)^module (\S+)`).FindSubmatch(mod)
 	if name == nil {
-		return nil, errors.New("go.mod names no module")
+		return nil, errors.New("go.mod has no module directive")
 	}
 	s := &source{module: string(name[1]), packages: map[string]*pkg{}}
 	return s, filepath.WalkDir(root, func(file string, d fs.DirEntry, err error) error {

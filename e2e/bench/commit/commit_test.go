@@ -31,12 +31,12 @@ import (
 )
 
 var (
-	rounds = flag.Int("rounds", 1, "measurements of each")
-	length = flag.Duration("for", 100*time.Millisecond, "of each measurement")
-	only   = flag.String("only", "", "one of the names in the log; empty: all")
-	depths = flag.String("depths", "1,16", "how many write at a time, with commas")
-	count  = flag.Bool("instructions", false, "count instructions, switches of context and allocations of a volume: that makes it slower")
-	peers  = flag.String("peers", "disk", "where the other two replicas are: disk, or tmpfs (as if each had a disk of its own)")
+	rounds = flag.Int("rounds", 1, "number of measurements of each configuration")
+	length = flag.Duration("for", 100*time.Millisecond, "duration of each measurement")
+	only   = flag.String("only", "", "measure only the configuration with this name, as logged; empty means all")
+	depths = flag.String("depths", "1,16", "comma-separated numbers of concurrent writers")
+	count  = flag.Bool("instructions", false, "count a volume's instructions, context switches and allocations (slower)")
+	peers  = flag.String("peers", "disk", "where the two peer replicas store data: disk, or tmpfs to emulate separate disks")
 )
 
 const (
@@ -95,10 +95,10 @@ func TestCommit(t *testing.T) {
 				require.Positive(t, got.perSecond, name)
 				key := fmt.Sprintf("%s, %d", name, depth)
 				all[key] = append(all[key], got)
-				t.Logf("round %d: %-20s depth %2d: %7.0f/s p50 %5.0f us p99 %6.0f us, CPU %3.0f us owner, %3.0f us a peer",
+				t.Logf("round %d: %-20s depth %2d: %7.0f/s p50 %5.0f us p99 %6.0f us, CPU %3.0f us owner, %3.0f us per peer",
 					round+1, name, depth, got.perSecond, got.p50, got.p99, got.ownerCPU, got.peerCPU)
 				if *count {
-					t.Logf("owner: %v; a peer: %v", got.owner, got.peer)
+					t.Logf("owner: %v; per peer: %v", got.owner, got.peer)
 				}
 			}
 		}
@@ -115,9 +115,9 @@ func TestCommit(t *testing.T) {
 		}{
 			{"1/s", func(f figures) float64 { return f.perSecond }}, {"p50 us", func(f figures) float64 { return f.p50 }},
 			{"p99 us", func(f figures) float64 { return f.p99 }}, {"CPU us, owner", func(f figures) float64 { return f.ownerCPU }},
-			{"CPU us, a peer", func(f figures) float64 { return f.peerCPU }},
+			{"CPU us, per peer", func(f figures) float64 { return f.peerCPU }},
 			{"1,000 instructions, owner", func(f figures) float64 { return f.owner.user + f.owner.kernel }},
-			{"1,000 instructions, a peer", func(f figures) float64 { return f.peer.user + f.peer.kernel }},
+			{"1,000 instructions, per peer", func(f figures) float64 { return f.peer.user + f.peer.kernel }},
 		} {
 			var v [4]float64
 			for i, name := range names {

@@ -17,9 +17,9 @@ import (
 type counts struct{ user, kernel, switches, objects float64 }
 
 func (c counts) String() string {
-	text := fmt.Sprintf("%.1f and %.1f thousand instructions of user and kernel, %.1f switches", c.user, c.kernel, c.switches)
+	text := fmt.Sprintf("%.1fk user and %.1fk kernel instructions, %.1f context switches", c.user, c.kernel, c.switches)
 	if c.objects > 0 {
-		text += fmt.Sprintf(", %.0f objects", c.objects)
+		text += fmt.Sprintf(", %.0f allocations", c.objects)
 	}
 	return text
 }

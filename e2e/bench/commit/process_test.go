@@ -146,7 +146,7 @@ func (m *member) Receive(_ transport.Identity, f transport.Frame) {
 		return // it is sent again
 	}
 	if err := g.Deliver(f.Kind, f.From, f.Body); err != nil {
-		slog.Warn("frame", "err", err)
+		slog.Warn("cannot deliver frame", "err", err)
 	}
 }
 
@@ -159,7 +159,7 @@ func (m *member) Drained() {
 func (m *member) Bulk(ctx context.Context, _ transport.Identity, r transport.Request, w io.Writer) error {
 	g := m.group.Load()
 	if g == nil {
-		return errors.New("not open yet")
+		return errors.New("replica is not open yet")
 	}
 	return g.Bulk(ctx, r.Body, w)
 }

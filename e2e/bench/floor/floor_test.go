@@ -55,7 +55,7 @@ func TestFloor(t *testing.T) {
 		require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 		require.NoError(t, cmd.Wait())
 	}()
-	require.True(t, bufio.NewScanner(out).Scan(), "it ended before it served")
+	require.True(t, bufio.NewScanner(out).Scan(), "the daemon exited before it was ready")
 
 	t.Run("content", func(t *testing.T) { content(t, filepath.Join(dir, "file")) })
 	t.Run("names", func(t *testing.T) { names(t, filepath.Join(dir, "dir")) })

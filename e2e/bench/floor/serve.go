@@ -90,7 +90,7 @@ func (s *server) negotiate() error {
 		return err
 	}
 	if _, err := syscall.Write(s.fd, reply); err != nil {
-		return fmt.Errorf("answer INIT: %w", err)
+		return fmt.Errorf("reply to INIT: %w", err)
 	}
 	s.workers.Add(1)
 	s.waiting.Add(1)

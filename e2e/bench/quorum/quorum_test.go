@@ -67,7 +67,7 @@ func TestThreeProcesses(t *testing.T) {
 				written++
 			}
 		}
-		require.GreaterOrEqual(t, written, 2, "two logs have what was acknowledged")
+		require.GreaterOrEqual(t, written, 2, "acknowledged records must be in at least two logs")
 	}
 }
 
