@@ -52,14 +52,14 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := b.idle(ctx, report, "idle"); err != nil {
+	if err := b.recordIdleMemory(ctx, report, "idle"); err != nil {
 		return err
 	}
 	failed := b.rounds(ctx, report)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if err := b.idle(ctx, report, "after"); err != nil {
+	if err := b.recordIdleMemory(ctx, report, "after"); err != nil {
 		return err
 	}
 	report.Requests = b.requests
@@ -200,12 +200,12 @@ func (b *bench) close() error {
 }
 
 // idle records the memory of the sidecar after it had nothing to do for two seconds.
-func (b *bench) idle(ctx context.Context, report *Report, when string) error {
+func (b *bench) recordIdleMemory(ctx context.Context, report *Report, when string) error {
 	remora := b.sides[1]
 	if remora.sidecars == nil {
 		return nil
 	}
-	return b.resting(ctx, func() error {
+	return b.afterIdle(ctx, func() error {
 		rss, anonymous, err := memory(ctx, remora)
 		if err != nil {
 			return fmt.Errorf("read the sidecar's memory usage: %w", err)
@@ -217,7 +217,7 @@ func (b *bench) idle(ctx context.Context, report *Report, when string) error {
 }
 
 // resting looks at a sidecar that had nothing to do for two seconds.
-func (b *bench) resting(ctx context.Context, look func() error) error {
+func (b *bench) afterIdle(ctx context.Context, look func() error) error {
 	select {
 	case <-time.After(2 * time.Second):
 		return look()
@@ -278,11 +278,11 @@ func (b *bench) measure(ctx context.Context, w workload, s side) (sample, error)
 			return nil, err
 		}
 	}
-	if err := b.clean(ctx); err != nil {
+	if err := b.dropPageCache(ctx); err != nil {
 		return nil, err
 	}
 	var got sample
-	err := b.counting(ctx, s, w.counts, func() (float64, error) {
+	err := b.countRequests(ctx, s, w.counts, func() (float64, error) {
 		var err error
 		got, err = w.measure(ctx, b, s)
 		return got[operationsDone], err

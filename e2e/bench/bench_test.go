@@ -41,7 +41,7 @@ func TestReportRows(t *testing.T) {
 	r := Report{Started: time.Now(), Rounds: 3, Sides: [2]string{"plain", "remora"}, Samples: map[string][]sample{}}
 	r.workloads = []workload{{name: "w", rows: []row{
 		{metric: "iops", title: "writes", unit: "IOPS", goal: 0.6},
-		{metric: "cpu_us", title: "CPU", unit: "us", own: true, most: 50},
+		{metric: "cpu_us", title: "CPU", unit: "us", volumeOnly: true, limit: 50},
 		{metric: "none", title: "never measured"},
 	}}}
 	for i, v := range []float64{100, 300, 200} {
@@ -70,8 +70,8 @@ func TestAnotherBuild(t *testing.T) {
 	require.Equal(t, "/opt/remora", cfg.other())
 	_, err = parse([]string{"-against", "binary:"})
 	require.ErrorContains(t, err, "binary:PATH")
-	r := Report{Rounds: 1, Sides: [2]string{"other", "remora"}, Samples: map[string][]sample{}, least: 0.97}
-	r.workloads = []workload{{name: "w", rows: []row{{metric: "iops", goal: 0.6}, {metric: "cpu_us", own: true, most: 50}}}}
+	r := Report{Rounds: 1, Sides: [2]string{"other", "remora"}, Samples: map[string][]sample{}, minRatio: 0.97}
+	r.workloads = []workload{{name: "w", rows: []row{{metric: "iops", goal: 0.6}, {metric: "cpu_us", volumeOnly: true, limit: 50}}}}
 	r.add("w", "other", sample{"iops": 100, "cpu_us": 60})
 	r.add("w", "remora", sample{"iops": 96, "cpu_us": 60})
 	r.finish()
@@ -81,7 +81,7 @@ func TestAnotherBuild(t *testing.T) {
 	require.Empty(t, goal, "CPU time is not compared")
 }
 
-func TestWorkloadsAreNamedOnce(t *testing.T) {
+func TestWorkloadNamesAreUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for _, name := range names() {
 		require.False(t, seen[name], name)
@@ -104,9 +104,9 @@ remora_fuse_request_duration_seconds_count{op="write",volume="b"} 1e+06
 	require.Equal(t, requests{"write": 1000100, "fsync": 10}, before)
 	row := after.row(before, "three writes", 10)
 	require.Equal(t, RequestRow{Operation: "three writes", Requests: 3, ByOp: map[string]float64{"write": 3}}, row)
-	require.Equal(t, "write 3.00", row.which())
+	require.Equal(t, "write 3.00", row.breakdown())
 	require.Equal(t, "lookup 2.00, create 1.00, write 1.00",
-		RequestRow{ByOp: map[string]float64{"write": 1, "create": 1, "lookup": 2, "forget": 0.001}}.which())
+		RequestRow{ByOp: map[string]float64{"write": 1, "create": 1, "lookup": 2, "forget": 0.001}}.breakdown())
 
 	require.Error(t, requests{}.add(requestCount+`volume="a"} 3`))
 	require.Error(t, requests{}.add(requestCount+`op="write",volume="a"} many`))
@@ -126,8 +126,8 @@ func TestOperations(t *testing.T) {
 }
 
 func TestReadDirs(t *testing.T) {
-	args := fillArgs{Dir: t.TempDir(), Dirs: 3, Each: 5}
-	_, err := fill(args)
+	args := emptyFilesArgs{Dir: t.TempDir(), Dirs: 3, Each: 5}
+	_, err := createEmptyFiles(args)
 	require.NoError(t, err)
 	for _, dir := range args.dirs() {
 		n, err := listDir(dir, true)
@@ -155,16 +155,16 @@ func TestSmallFiles(t *testing.T) {
 	require.NoDirExists(t, dir)
 }
 
-func TestLayWritesEveryByteOnce(t *testing.T) {
+func TestEnsureFileLeavesNoHoles(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "f")
-	require.NoError(t, lay(layArgs{File: file, Size: 2*mib + 5}))
+	require.NoError(t, ensureFile(fileArgs{File: file, Size: 2*mib + 5}))
 	first, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.Len(t, first, 2*mib+5)
 	require.NotContains(t, string(first), string(make([]byte, 64)))
 }
 
-func TestCommandsHaveAnEnd(t *testing.T) {
+func TestCommandTimeoutAndCancellation(t *testing.T) {
 	b := &bench{logf: func(string, ...any) {}}
 	start := time.Now()
 	_, err := b.run(t.Context(), 50*time.Millisecond, exec.Command("sh", "-c", "sleep 600 & sleep 600"))
@@ -181,7 +181,7 @@ func TestCommandsHaveAnEnd(t *testing.T) {
 }
 
 // A supervisor that ends before its volume serves: the error says what it said, and nothing stays.
-func TestSupervisorThatDoesNotServe(t *testing.T) {
+func TestSupervisorExitsEarly(t *testing.T) {
 	dir := t.TempDir()
 	fake := filepath.Join(dir, "remora")
 	require.NoError(t, os.WriteFile(fake, []byte("#!/bin/sh\necho no such class >&2\nexit 1\n"), 0o755))

@@ -74,7 +74,7 @@ func withGoals(cfg Config, all []workload) []workload {
 	}
 	for _, w := range all {
 		for i, r := range w.rows {
-			w.rows[i].goal, w.rows[i].most = goals[w.name+" "+r.metric], 0
+			w.rows[i].goal, w.rows[i].limit = goals[w.name+" "+r.metric], 0
 		}
 	}
 	return all

@@ -13,7 +13,7 @@ import (
 // fadvise on the volume would reach. That takes root, and empties the page cache of the whole machine.
 
 // clean does both; a side is written by syncfs on its disk.
-func (b *bench) clean(ctx context.Context) error {
+func (b *bench) dropPageCache(ctx context.Context) error {
 	var dirs []string
 	for _, s := range b.sides {
 		dirs = append(dirs, s.dir)
@@ -34,8 +34,8 @@ func (b *bench) clean(ctx context.Context) error {
 }
 
 // forget is clean, and the kernel forgets names and inodes, too: the sidecar is asked for everything again.
-func (b *bench) forget(ctx context.Context) error {
-	if err := b.clean(ctx); err != nil || os.Geteuid() != 0 {
+func (b *bench) dropCaches(ctx context.Context) error {
+	if err := b.dropPageCache(ctx); err != nil || os.Geteuid() != 0 {
 		return err
 	}
 	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("2"), 0); err != nil {

@@ -33,10 +33,10 @@ func (b *bench) run(ctx context.Context, limit time.Duration, cmd *exec.Cmd) ([]
 	select {
 	case err = <-ended:
 	case <-ctx.Done():
-		b.end(cmd, ended)
+		b.kill(cmd, ended)
 		err = ctx.Err()
 	case <-timer.C:
-		b.end(cmd, ended)
+		b.kill(cmd, ended)
 		err = fmt.Errorf("timed out after %v", limit)
 	}
 	if err != nil {
@@ -46,7 +46,7 @@ func (b *bench) run(ctx context.Context, limit time.Duration, cmd *exec.Cmd) ([]
 }
 
 // end kills a command's group and waits, in bounds, until it is gone.
-func (b *bench) end(cmd *exec.Cmd, ended <-chan error) {
+func (b *bench) kill(cmd *exec.Cmd, ended <-chan error) {
 	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // gone already: fine
 	select {
 	case <-ended:

@@ -35,7 +35,7 @@ type Config struct {
 }
 
 // againsts explains Config.Against.
-const againsts = "plain (a plain directory), unsealed (a volume without encryption), " +
+const againstHelp = "plain (a plain directory), unsealed (a volume without encryption), " +
 	"one (a one-replica volume, against three replicas), " +
 	"bare (three processes that only replicate a log: the minimum cost of replication, against three replicas), " +
 	"or binary:PATH (the same volume, served by another build of remora)"
@@ -47,7 +47,7 @@ func parse(args []string) (Config, error) {
 	flags.StringVar(&cfg.Volume, "volume", "e2e/bench/volume.yaml", "manifest with one pod and one volume")
 	flags.StringVar(&cfg.Dir, "dir", "", "working directory for both sides (default: a new directory in /var/tmp)")
 	flags.StringVar(&cfg.Target, "target", "", "measure this existing directory instead of a volume")
-	flags.StringVar(&cfg.Against, "against", "plain", "baseline to compare the volume with: "+againsts)
+	flags.StringVar(&cfg.Against, "against", "plain", "baseline to compare the volume with: "+againstHelp)
 	flags.StringVar(&cfg.Peers, "peers", "disk",
 		"with -against one or bare, where the two peer replicas store data: disk (the owner's disk) or tmpfs")
 	flags.StringVar(&cfg.Mode, "mode", "filesystem",

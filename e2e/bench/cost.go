@@ -18,7 +18,7 @@ type cost struct {
 }
 
 // spent reads it; a side without sidecars spends nothing, and so does one whose sidecar is just being restarted.
-func (b *bench) spent(ctx context.Context, s side) cost {
+func (b *bench) readCost(ctx context.Context, s side) cost {
 	if s.sidecars == nil {
 		return cost{}
 	}
@@ -42,8 +42,8 @@ func (b *bench) spent(ctx context.Context, s side) cost {
 }
 
 // settled is spent when the sidecars have written what they had still to write: until nothing new was written for a while.
-func (b *bench) settled(ctx context.Context, s side) cost {
-	last := b.spent(ctx, s)
+func (b *bench) settledCost(ctx context.Context, s side) cost {
+	last := b.readCost(ctx, s)
 	for range 50 {
 		if len(last.pids) == 0 {
 			return last
@@ -53,7 +53,7 @@ func (b *bench) settled(ctx context.Context, s side) cost {
 		case <-ctx.Done():
 			return cost{}
 		}
-		now := b.spent(ctx, s)
+		now := b.readCost(ctx, s)
 		if now.written == last.written {
 			return now
 		}

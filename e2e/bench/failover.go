@@ -56,7 +56,7 @@ func parseFailover(args []string) (cfg failoverConfig, err error) {
 }
 
 // failed is what a round measured.
-type failed struct {
+type failoverResult struct {
 	mounted    time.Duration // from the failure of the node until the pod is mounted on another one
 	afterStart time.Duration // the part of it behind the start of the pod's process there, as the supervisor says
 	used       time.Duration // from the failure until something was written there, synced, and read back
@@ -89,13 +89,13 @@ func failover(args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := b.fillVolume(ctx, cfg, mount); err != nil {
+	if err := b.populateVolume(ctx, cfg, mount); err != nil {
 		return err
 	}
 	if cfg.changed > 0 {
-		return b.returns(ctx, cfg, mount)
+		return b.measureReturns(ctx, cfg, mount)
 	}
-	var rounds []failed
+	var rounds []failoverResult
 	for range cfg.rounds {
 		r, err := b.failNode(ctx, cfg)
 		if err != nil {
@@ -113,20 +113,20 @@ func failover(args []string) (err error) {
 
 func ms(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 
-func (b *bench) fillVolume(ctx context.Context, cfg failoverConfig, mount string) error {
+func (b *bench) populateVolume(ctx context.Context, cfg failoverConfig, mount string) error {
 	start := time.Now()
-	if err := b.longWorker(ctx, "lay", layArgs{filepath.Join(mount, "content"), cfg.sizeMiB * mib}, nil); err != nil {
+	if err := b.longWorker(ctx, "lay", fileArgs{filepath.Join(mount, "content"), cfg.sizeMiB * mib}, nil); err != nil {
 		return err
 	}
 	if cfg.files > 0 {
-		if err := b.longWorker(ctx, "fill", fillArgs{Dir: filepath.Join(mount, "files"), Dirs: cfg.files / 1000, Each: 1000}, nil); err != nil {
+		if err := b.longWorker(ctx, "fill", emptyFilesArgs{Dir: filepath.Join(mount, "files"), Dirs: cfg.files / 1000, Each: 1000}, nil); err != nil {
 			return err
 		}
 	}
 	if err := b.worker(ctx, "sync", []string{mount}, nil); err != nil {
 		return err
 	}
-	_, _, err := b.complete(ctx, cfg.timeout)
+	_, _, err := b.waitInSync(ctx, cfg.timeout)
 	b.logf("populated the volume with %d MiB and %d files in %v", cfg.sizeMiB, cfg.files, ms(time.Since(start)))
 	return err
 }
@@ -134,8 +134,8 @@ func (b *bench) fillVolume(ctx context.Context, cfg failoverConfig, mount string
 var afterStart = regexp.MustCompile(`is mounted again, (\S+) after its start there`)
 
 // failNode has the pod's node fail, and waits until the volume is as before.
-func (b *bench) failNode(ctx context.Context, cfg failoverConfig) (r failed, err error) {
-	_, node, err := b.complete(ctx, cfg.timeout)
+func (b *bench) failNode(ctx context.Context, cfg failoverConfig) (r failoverResult, err error) {
+	_, node, err := b.waitInSync(ctx, cfg.timeout)
 	if err != nil {
 		return r, err
 	}
@@ -164,18 +164,18 @@ func (b *bench) failNode(ctx context.Context, cfg failoverConfig) (r failed, err
 		return r, err
 	}
 	r.used = time.Since(start)
-	if _, _, err := b.complete(ctx, cfg.timeout); err != nil {
+	if _, _, err := b.waitInSync(ctx, cfg.timeout); err != nil {
 		return r, err
 	}
 	r.complete = time.Since(start)
-	r.metaBytes, r.metaTook, err = b.metadata(len(log))
+	r.metaBytes, r.metaTook, err = b.largestStateTransfer(len(log))
 	return r, err
 }
 
 var caughtUp = regexp.MustCompile(`caught up with the group by a copy of its state .*bytes=(\d+) took=(\S+)`)
 
 // metadata is what the supervisor's log says about copies of metadata since: the largest, if there were more.
-func (b *bench) metadata(since int) (bytes int64, took time.Duration, err error) {
+func (b *bench) largestStateTransfer(since int) (bytes int64, took time.Duration, err error) {
 	log, err := os.ReadFile(b.rig.log)
 	if err != nil {
 		return 0, 0, err
@@ -194,7 +194,7 @@ func (b *bench) metadata(since int) (bytes int64, took time.Duration, err error)
 }
 
 // complete waits until the volume is mounted and has three voters that have everything, and answers where.
-func (b *bench) complete(ctx context.Context, limit time.Duration) (mount, node string, err error) {
+func (b *bench) waitInSync(ctx context.Context, limit time.Duration) (mount, node string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
@@ -204,11 +204,11 @@ func (b *bench) complete(ctx context.Context, limit time.Duration) (mount, node 
 		}
 		for _, pod := range st.Pods {
 			for _, v := range pod.Volumes {
-				whole := v.State == "Mounted" && len(v.Replicas) == 3
+				inSync := v.State == "Mounted" && len(v.Replicas) == 3
 				for _, r := range v.Replicas {
-					whole = whole && r.Role == "voter" && r.State == "InSync" && r.Missing == 0
+					inSync = inSync && r.Role == "voter" && r.State == "InSync" && r.Missing == 0
 				}
-				if whole {
+				if inSync {
 					return v.Mount, pod.Node, nil
 				}
 			}
@@ -254,11 +254,11 @@ func touch(args touchArgs) (sample, error) {
 }
 
 // report prints the table of all rounds.
-func report(cfg failoverConfig, rounds []failed) {
+func report(cfg failoverConfig, rounds []failoverResult) {
 	fmt.Printf("%d rounds, %d MiB of content, %d files\n\n"+
 		"| seconds from the failure of the node | p50 | p99 | most |\n| --- | --- | --- | --- |\n",
 		len(rounds), cfg.sizeMiB, cfg.files)
-	line := func(what string, of func(failed) time.Duration) (p50 float64) {
+	line := func(what string, of func(failoverResult) time.Duration) (p50 float64) {
 		var all []float64
 		for _, r := range rounds {
 			all = append(all, of(r).Seconds())
@@ -268,11 +268,11 @@ func report(cfg failoverConfig, rounds []failed) {
 		fmt.Printf("| %s | %.2f | %.2f | %.2f |\n", what, p50, all[(len(all)*99-1)/100], all[len(all)-1])
 		return p50
 	}
-	line("mounted on another node", func(r failed) time.Duration { return r.mounted })
-	line("  of which, from pod start to mount", func(r failed) time.Duration { return r.afterStart })
-	line("first I/O done (write, fsync, read)", func(r failed) time.Duration { return r.used })
-	complete := line("three replicas in sync", func(r failed) time.Duration { return r.complete })
-	took := line("state transfer, from request to install", func(r failed) time.Duration { return r.metaTook })
+	line("mounted on another node", func(r failoverResult) time.Duration { return r.mounted })
+	line("  of which, from pod start to mount", func(r failoverResult) time.Duration { return r.afterStart })
+	line("first I/O done (write, fsync, read)", func(r failoverResult) time.Duration { return r.used })
+	complete := line("three replicas in sync", func(r failoverResult) time.Duration { return r.complete })
+	took := line("state transfer, from request to install", func(r failoverResult) time.Duration { return r.metaTook })
 	var bytes []float64
 	for _, r := range rounds {
 		bytes = append(bytes, float64(r.metaBytes)/mib)

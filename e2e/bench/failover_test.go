@@ -21,7 +21,7 @@ func TestFailoverFlags(t *testing.T) {
 }
 
 // TestWhatProductsSay: the figures come out of lines of the product, which must not be changed without the command.
-func TestWhatProductsSay(t *testing.T) {
+func TestParseRemoraOutput(t *testing.T) {
 	require.Equal(t, "747ms", string(afterStart.FindSubmatch([]byte("node node-0 failed, node node-3 takes its place\npod db-0 is mounted again, 747ms after its start there\n"))[1]))
 	line := func(bytes, took string) string {
 		return "db-0 | 2026-11-22T07:00:24Z INFO  caught up with the group by a copy of its state from=001eb6b957a09224 index=6 bytes=" + bytes + " took=" + took + "\n"
@@ -30,7 +30,7 @@ func TestWhatProductsSay(t *testing.T) {
 	old := line("999999", "9s")
 	require.NoError(t, os.WriteFile(log, []byte(old+line("10", "1ms")+line("1048576", "1.5s")+"something else\n"), 0o600))
 	b := &bench{rig: &rig{log: log}}
-	bytes, took, err := b.metadata(len(old))
+	bytes, took, err := b.largestStateTransfer(len(old))
 	require.NoError(t, err)
 	require.Equal(t, int64(1048576), bytes)
 	require.Equal(t, 1500*time.Millisecond, took)
@@ -45,8 +45,8 @@ func TestTouch(t *testing.T) {
 	require.Error(t, err, "a data file that is too short must cause an error")
 }
 
-func TestCompleteEnds(t *testing.T) {
+func TestWaitInSyncFailsWithoutStatus(t *testing.T) {
 	b := &bench{rig: &rig{binary: "/bin/true", dir: t.TempDir()}}
-	_, _, err := b.complete(context.Background(), time.Second)
+	_, _, err := b.waitInSync(context.Background(), time.Second)
 	require.Error(t, err)
 }

@@ -12,10 +12,10 @@ import (
 
 // layOut writes count files prefix0, prefix1... of size bytes, whole, with 1 MiB writes of noise and an fsync: nothing sparse,
 // nothing merely allocated, and for both sides the same.
-func layOut(prefix string, count int, size int64) func(context.Context, *bench, side) error {
+func prepareFiles(prefix string, count int, size int64) func(context.Context, *bench, side) error {
 	return func(ctx context.Context, b *bench, s side) error {
 		for i := range count {
-			args := layArgs{File: filepath.Join(s.dir, prefix+strconv.Itoa(i)), Size: size}
+			args := fileArgs{File: filepath.Join(s.dir, prefix+strconv.Itoa(i)), Size: size}
 			if err := b.worker(ctx, "lay", args, nil); err != nil {
 				return err
 			}
@@ -42,12 +42,12 @@ func overwrite8k(prefix string, size int64) func(context.Context, *bench, side) 
 // so is that of the page cache.
 func sequentialWrite(size int64) func(context.Context, *bench, side) (sample, error) {
 	return func(ctx context.Context, b *bench, s side) (sample, error) {
-		before := b.spent(ctx, s)
+		before := b.readCost(ctx, s)
 		var got sample
-		if err := b.worker(ctx, "write", layArgs{File: filepath.Join(s.dir, "w4.0"), Size: size}, &got); err != nil {
+		if err := b.worker(ctx, "write", fileArgs{File: filepath.Join(s.dir, "w4.0"), Size: size}, &got); err != nil {
 			return nil, err
 		}
-		b.settled(ctx, s).addTo(got, before, size/mib, size)
+		b.settledCost(ctx, s).addTo(got, before, size/mib, size)
 		return got, nil
 	}
 }
@@ -90,16 +90,16 @@ func sizeFlag(n int64) string { return "--size=" + strconv.FormatInt(n, 10) }
 // fioReport is what bench reads of fio's JSON.
 type fioReport struct {
 	Jobs []struct {
-		Error int    `json:"error"`
-		Read  fioWay `json:"read"`
-		Write fioWay `json:"write"`
+		Error int          `json:"error"`
+		Read  fioDirection `json:"read"`
+		Write fioDirection `json:"write"`
 		Sync  struct {
 			Latency fioLatency `json:"lat_ns"`
 		} `json:"sync"`
 	} `json:"jobs"`
 }
 
-type fioWay struct {
+type fioDirection struct {
 	Bytes    int64      `json:"io_bytes"`
 	Total    int64      `json:"total_ios"`
 	IOPS     float64    `json:"iops"`
@@ -119,12 +119,12 @@ func (b *bench) fio(ctx context.Context, s side, run time.Duration, args ...stri
 	if run > 0 {
 		args = append(args, fmt.Sprintf("--runtime=%dms", run.Milliseconds()))
 	}
-	before := b.spent(ctx, s)
+	before := b.readCost(ctx, s)
 	out, err := b.run(ctx, run+2*time.Minute, exec.Command("fio", args...))
 	if err != nil {
 		return nil, err
 	}
-	after := b.settled(ctx, s)
+	after := b.settledCost(ctx, s)
 	var report fioReport
 	if err := json.Unmarshal(out, &report); err != nil {
 		return nil, fmt.Errorf("parse fio report %.200q: %w", out, err)
@@ -133,17 +133,17 @@ func (b *bench) fio(ctx context.Context, s side, run time.Duration, args ...stri
 		return nil, fmt.Errorf("fio report %.200q: want exactly one job and no error", out)
 	}
 	job := report.Jobs[0]
-	way := job.Read
+	direction := job.Read
 	if job.Write.Total > 0 {
-		way = job.Write
+		direction = job.Write
 	}
-	got := sample{"iops": way.IOPS, "mib_s": way.PerSec / mib, operationsDone: float64(way.Total)}
+	got := sample{"iops": direction.IOPS, "mib_s": direction.PerSec / mib, operationsDone: float64(direction.Total)}
 	for _, p := range []string{"50", "99"} {
-		got["p"+p+"_us"] = way.Complete.Percentile[p+".000000"] / 1e3
+		got["p"+p+"_us"] = direction.Complete.Percentile[p+".000000"] / 1e3
 		if job.Sync.Latency.Percentile != nil {
 			got["sync_p"+p+"_us"] = job.Sync.Latency.Percentile[p+".000000"] / 1e3
 		}
 	}
-	after.addTo(got, before, way.Total, way.Bytes)
+	after.addTo(got, before, direction.Total, direction.Bytes)
 	return got, nil
 }

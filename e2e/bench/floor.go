@@ -28,13 +28,13 @@ func serveFloor(args []string) error {
 
 // floorDaemon is a process that serves a file system in memory: the third side of `bench -floor`.
 type floorDaemon struct {
-	dir  string
-	pid  int
-	gone chan struct{}
+	dir    string
+	pid    int
+	exited chan struct{}
 }
 
 func (b *bench) startFloor(ctx context.Context) (*floorDaemon, error) {
-	d := &floorDaemon{dir: filepath.Join(b.dir, "floor"), gone: make(chan struct{})}
+	d := &floorDaemon{dir: filepath.Join(b.dir, "floor"), exited: make(chan struct{})}
 	if err := os.Mkdir(d.dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (b *bench) startFloor(ctx context.Context) (*floorDaemon, error) {
 		lines := bufio.NewScanner(out)
 		ready <- lines.Scan()
 		_ = cmd.Wait() // its standard error is ours
-		close(d.gone)
+		close(d.exited)
 	}()
 	select {
 	case ok := <-ready:
@@ -72,7 +72,7 @@ func (b *bench) startFloor(ctx context.Context) (*floorDaemon, error) {
 
 // close ends the process, which unmounts; mounts that it left are the business of bench.close.
 func (d *floorDaemon) close() error {
-	return stop(d.pid, syscall.SIGTERM, d.gone, 10*time.Second)
+	return stop(d.pid, syscall.SIGTERM, d.exited, 10*time.Second)
 }
 
 func (d *floorDaemon) sidecars(context.Context) ([]int, error) { return []int{d.pid}, nil }

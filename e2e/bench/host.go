@@ -36,13 +36,13 @@ func (b *bench) describe(ctx context.Context) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	least := 0.0
+	minRatio := 0.0
 	if b.cfg.other() != "" {
-		least = 0.97 // another build may be as much faster as two equal directories differ
+		minRatio = 0.97 // another build may be as much faster as two equal directories differ
 	}
 	return &Report{
-		least:   least,
-		Started: time.Now(), Command: append([]string{"bench"}, b.cfg.Args...), Host: host,
+		minRatio: minRatio,
+		Started:  time.Now(), Command: append([]string{"bench"}, b.cfg.Args...), Host: host,
 		Rounds: b.cfg.Rounds, Seconds: b.cfg.Timed.Seconds(), Cache: cacheNote(),
 		Sides:  [2]string{b.sides[0].name, b.sides[1].name},
 		Memory: map[string]float64{}, Samples: map[string][]sample{}, Failures: []string{},

@@ -14,10 +14,10 @@ import (
 // operation is something that applications do, of which the FUSE requests are counted. They are done in the order of the table,
 // in one directory, so that each finds what those before it have left there: files, and what the kernel remembers of them.
 type operation struct {
-	title  string
-	count  int
-	forget bool                          // the kernel forgets pages, names and inodes before
-	do     func(dir string, i int) error // the i-th time
+	title      string
+	count      int
+	dropCaches bool                          // the kernel forgets pages, names and inodes before
+	do         func(dir string, i int) error // the i-th time
 }
 
 // files is how many there are for the operations.
@@ -36,14 +36,14 @@ func operations() []operation {
 		{title: "create, write 1 KiB, close", count: files, do: create},
 		{title: "stat: first time after a write", count: files, do: stat},
 		{title: "stat: again", count: files, do: stat},
-		{title: "stat: cold cache", count: files, forget: true, do: stat},
-		{title: "stat of a missing file: first time", count: files, do: statNothing},
-		{title: "stat of a missing file: again", count: files, do: statNothing},
-		{title: "open, read 1 KiB, close: cold cache", count: files, forget: true, do: read},
+		{title: "stat: cold cache", count: files, dropCaches: true, do: stat},
+		{title: "stat of a missing file: first time", count: files, do: statMissing},
+		{title: "stat of a missing file: again", count: files, do: statMissing},
+		{title: "open, read 1 KiB, close: cold cache", count: files, dropCaches: true, do: read},
 		{title: "open, read 1 KiB, close: again", count: files, do: read},
-		{title: "ls of 1,000 names: cold cache", count: 1, forget: true, do: names},
+		{title: "ls of 1,000 names: cold cache", count: 1, dropCaches: true, do: names},
 		{title: "ls of 1,000 names: again", count: 1, do: names},
-		{title: "ls -l of 1,000 names: cold cache", count: 1, forget: true, do: attributes},
+		{title: "ls -l of 1,000 names: cold cache", count: 1, dropCaches: true, do: attributes},
 		{title: "ls -l of 1,000 names: again", count: 1, do: attributes},
 		{title: "open O_TRUNC, write 1 KiB, close", count: files, do: func(dir string, i int) error { return rewrite(file(dir, i), small) }},
 		{title: "chmod", count: files, do: func(dir string, i int) error { return unix.Chmod(file(dir, i), 0o600) }},
@@ -60,7 +60,7 @@ func operations() []operation {
 	}
 }
 
-func statNothing(dir string, i int) error {
+func statMissing(dir string, i int) error {
 	var st unix.Stat_t
 	err := unix.Stat(filepath.Join(dir, "none"+strconv.Itoa(i)), &st)
 	if errors.Is(err, unix.ENOENT) {
@@ -180,12 +180,12 @@ func countOperations(ctx context.Context, b *bench, s side) (sample, error) {
 		return nil, err
 	}
 	for i, op := range operations() {
-		if op.forget {
-			if err := b.forget(ctx); err != nil {
+		if op.dropCaches {
+			if err := b.dropCaches(ctx); err != nil {
 				return nil, err
 			}
 		}
-		err := b.counting(ctx, s, op.title, func() (float64, error) {
+		err := b.countRequests(ctx, s, op.title, func() (float64, error) {
 			return float64(op.count), b.worker(ctx, "operation", operationArgs{Index: i, Dir: dir}, nil)
 		})
 		if err != nil {

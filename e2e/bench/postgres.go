@@ -67,16 +67,16 @@ func (p *postgres) with(ctx context.Context, do func() error) (err error) {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	gone := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(gone) }() // its log says why
-	defer func() { err = errors.Join(err, p.stop(cmd.Process.Pid, gone)) }()
+	exited := make(chan struct{})
+	go func() { _ = cmd.Wait(); close(exited) }() // its log says why
+	defer func() { err = errors.Join(err, p.stop(cmd.Process.Pid, exited)) }()
 
 	for deadline := time.Now().Add(time.Minute); ; {
 		if _, err := p.bench.run(ctx, 10*time.Second, p.command("pg_isready", "-q")); err == nil {
 			return do()
 		}
 		select {
-		case <-gone:
+		case <-exited:
 			text, _ := os.ReadFile(log.Name()) // the error below is the one that matters
 			return fmt.Errorf("postgres exited during startup%s", lastLines(string(text)))
 		case <-ctx.Done():
@@ -90,12 +90,12 @@ func (p *postgres) with(ctx context.Context, do func() error) (err error) {
 }
 
 // stop asks for a fast shutdown, then an immediate one, then kills; a server that hangs in a mount takes the mount with it.
-func (p *postgres) stop(pid int, gone <-chan struct{}) error {
-	if stop(pid, syscall.SIGINT, gone, 30*time.Second) == nil || stop(pid, syscall.SIGQUIT, gone, 10*time.Second) == nil {
+func (p *postgres) stop(pid int, exited <-chan struct{}) error {
+	if stop(pid, syscall.SIGINT, exited, 30*time.Second) == nil || stop(pid, syscall.SIGQUIT, exited, 10*time.Second) == nil {
 		return nil
 	}
 	abortMounts(p.bench.dir, p.bench.logf)
-	return fmt.Errorf("postgres had to be killed: %w", errors.Join(stop(pid, syscall.SIGKILL, gone, 10*time.Second)))
+	return fmt.Errorf("postgres had to be killed: %w", errors.Join(stop(pid, syscall.SIGKILL, exited, 10*time.Second)))
 }
 
 // pgInit makes a cluster and pgbench's tables.

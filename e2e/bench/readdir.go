@@ -28,8 +28,8 @@ func runList(args listArgs) (sample, error) {
 }
 
 // fillDirs makes what readDirs reads: ten directories of 1,000 files, and one of 10,000, all empty.
-func fillDirs(ctx context.Context, b *bench, s side) error {
-	for _, args := range []fillArgs{{Dir: filepath.Join(s.dir, "ten"), Dirs: 10, Each: 1000}, {Dir: filepath.Join(s.dir, "one"), Dirs: 1, Each: 10_000}} {
+func prepareDirs(ctx context.Context, b *bench, s side) error {
+	for _, args := range []emptyFilesArgs{{Dir: filepath.Join(s.dir, "ten"), Dirs: 10, Each: 1000}, {Dir: filepath.Join(s.dir, "one"), Dirs: 1, Each: 10_000}} {
 		if err := b.worker(ctx, "fill", args, nil); err != nil {
 			return err
 		}
@@ -37,12 +37,12 @@ func fillDirs(ctx context.Context, b *bench, s side) error {
 	return nil
 }
 
-type fillArgs struct {
+type emptyFilesArgs struct {
 	Dir        string
 	Dirs, Each int // so many files in each of so many directories
 }
 
-func (a fillArgs) dirs() []string {
+func (a emptyFilesArgs) dirs() []string {
 	var dirs []string
 	for d := range a.Dirs {
 		dirs = append(dirs, filepath.Join(a.Dir, fmt.Sprintf("d%04d", d)))
@@ -51,7 +51,7 @@ func (a fillArgs) dirs() []string {
 }
 
 // fill answers files per second.
-func fill(args fillArgs) (sample, error) {
+func createEmptyFiles(args emptyFilesArgs) (sample, error) {
 	start := time.Now()
 	for _, dir := range args.dirs() {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -68,8 +68,8 @@ func fill(args fillArgs) (sample, error) {
 
 // readDirs lists names that the kernel has forgotten, and lists and stats them.
 func readDirs(ctx context.Context, b *bench, s side) (sample, error) {
-	ten := fillArgs{Dir: filepath.Join(s.dir, "ten"), Dirs: 10}.dirs()
-	one := fillArgs{Dir: filepath.Join(s.dir, "one"), Dirs: 1}.dirs()
+	ten := emptyFilesArgs{Dir: filepath.Join(s.dir, "ten"), Dirs: 10}.dirs()
+	one := emptyFilesArgs{Dir: filepath.Join(s.dir, "one"), Dirs: 1}.dirs()
 	got := sample{}
 	for _, step := range []struct {
 		metric string
@@ -82,28 +82,28 @@ func readDirs(ctx context.Context, b *bench, s side) (sample, error) {
 		{"find_hot", listArgs{Dirs: ten, Stat: true}, true},
 	} {
 		if !step.hot {
-			if err := b.forget(ctx); err != nil {
+			if err := b.dropCaches(ctx); err != nil {
 				return nil, err
 			}
 		}
-		var answer sample
-		if err := b.worker(ctx, "list", step.args, &answer); err != nil {
+		var result sample
+		if err := b.worker(ctx, "list", step.args, &result); err != nil {
 			return nil, err
 		}
-		got[step.metric] = answer["names"]
+		got[step.metric] = result["names"]
 	}
 	return got, nil
 }
 
 // million makes a million files and looks at the sidecar's memory. The files go at the end.
 func million(ctx context.Context, b *bench, s side) (sample, error) {
-	args := fillArgs{Dir: filepath.Join(s.dir, "million"), Dirs: 1000, Each: 1000}
+	args := emptyFilesArgs{Dir: filepath.Join(s.dir, "million"), Dirs: 1000, Each: 1000}
 	got := sample{}
-	remember := func(metric string) error {
+	recordMemory := func(metric string) error {
 		if s.sidecars == nil {
 			return nil
 		}
-		return b.resting(ctx, func() error {
+		return b.afterIdle(ctx, func() error {
 			rss, anonymous, err := memory(ctx, s)
 			got[metric+"_mib"], got[metric+"_anonymous_mib"] = float64(rss)/mib, float64(anonymous)/mib
 			return err
@@ -112,10 +112,10 @@ func million(ctx context.Context, b *bench, s side) (sample, error) {
 	if err := b.longWorker(ctx, "fill", args, &got); err != nil {
 		return nil, err
 	}
-	if err := remember("created"); err != nil {
+	if err := recordMemory("created"); err != nil {
 		return nil, err
 	}
-	if err := b.forget(ctx); err != nil {
+	if err := b.dropCaches(ctx); err != nil {
 		return nil, err
 	}
 	var listed sample
@@ -123,13 +123,13 @@ func million(ctx context.Context, b *bench, s side) (sample, error) {
 		return nil, err
 	}
 	got["find"] = listed["names"]
-	if err := remember("listed"); err != nil {
+	if err := recordMemory("listed"); err != nil {
 		return nil, err
 	}
-	if err := b.forget(ctx); err != nil {
+	if err := b.dropCaches(ctx); err != nil {
 		return nil, err
 	}
-	if err := remember("forgotten"); err != nil {
+	if err := recordMemory("forgotten"); err != nil {
 		return nil, err
 	}
 	_, err := b.run(ctx, 20*time.Minute, exec.Command("rm", "-rf", args.Dir))

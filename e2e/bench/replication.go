@@ -43,7 +43,7 @@ func replicated(ctx context.Context, b *bench, s side) (sample, error) {
 	all := sample{}
 	for _, depth := range replicationDepths {
 		got := sample{}
-		before := b.spent(ctx, s)
+		before := b.readCost(ctx, s)
 		var err error
 		if s.name == "bare" {
 			err = b.worker(ctx, "quorum", quorum.Args{
@@ -52,7 +52,7 @@ func replicated(ctx context.Context, b *bench, s side) (sample, error) {
 			}, &got)
 		} else {
 			err = b.worker(ctx, "append", appendArgs{filepath.Join(s.dir, "append"), depth, int(b.cfg.Timed.Milliseconds())}, &got)
-			b.spent(ctx, s).addTo(got, before, int64(got[operationsDone]), int64(got[operationsDone])*recordSize)
+			b.readCost(ctx, s).addTo(got, before, int64(got[operationsDone]), int64(got[operationsDone])*recordSize)
 		}
 		if err != nil {
 			return nil, err

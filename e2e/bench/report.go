@@ -30,7 +30,7 @@ type Report struct {
 	Failures []string            `json:"failures"`
 
 	workloads []workload
-	least     float64 // ratio that every row shall have; 0: each has its own goal
+	minRatio  float64 // ratio that every row shall have; 0: each has its own goal
 }
 
 // Result is one row: medians over rounds, and the ratio of the medians. Values are null where a side has none.
@@ -59,15 +59,15 @@ func (r *Report) finish() {
 	for _, w := range r.workloads {
 		plain, remora := r.Samples[w.name+" "+r.Sides[0]], r.Samples[w.name+" "+r.Sides[1]]
 		for _, row := range w.rows {
-			result := Result{Workload: w.name, Metric: row.metric, Title: row.title, Unit: row.unit, Goal: row.goal, Most: row.most}
-			if r.least > 0 {
-				result.Goal, result.Most = r.least, 0
-				if row.own {
+			result := Result{Workload: w.name, Metric: row.metric, Title: row.title, Unit: row.unit, Goal: row.goal, Most: row.limit}
+			if r.minRatio > 0 {
+				result.Goal, result.Most = r.minRatio, 0
+				if row.volumeOnly {
 					result.Goal = 0
 				}
 			}
 			result.Medians[1] = median(values(remora, row.metric))
-			if !row.own {
+			if !row.volumeOnly {
 				result.Medians[0] = median(values(plain, row.metric))
 				result.compare(values(plain, row.metric), values(remora, row.metric))
 			}
@@ -212,7 +212,7 @@ func (r *Report) requestTable(out io.Writer) error {
 	t := tabwriter.NewWriter(out, 0, 0, 1, ' ', 0)
 	_, _ = fmt.Fprint(t, "\n| operation of an application\t| requests\t| which\t|\n| ---\t| ---\t| ---\t|\n") // errors come back from Flush
 	for _, row := range r.Requests {
-		_, _ = fmt.Fprintf(t, "| %s\t| %.2f\t| %s\t|\n", row.Operation, row.Requests, row.which())
+		_, _ = fmt.Fprintf(t, "| %s\t| %.2f\t| %s\t|\n", row.Operation, row.Requests, row.breakdown())
 	}
 	return t.Flush()
 }

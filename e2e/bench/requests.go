@@ -23,7 +23,7 @@ import (
 type requests map[string]float64
 
 // counted reads the requests that were made on a side; nil for one that nobody serves.
-func (b *bench) counted(ctx context.Context, s side) (requests, error) {
+func (b *bench) readRequests(ctx context.Context, s side) (requests, error) {
 	if s.metrics == nil {
 		return nil, nil
 	}
@@ -56,8 +56,8 @@ type RequestRow struct {
 }
 
 // counting counts what do causes, the first time that it is asked for this title on a side that counts.
-func (b *bench) counting(ctx context.Context, s side, title string, do func() (operations float64, err error)) error {
-	before, err := b.counted(ctx, s)
+func (b *bench) countRequests(ctx context.Context, s side, title string, do func() (operations float64, err error)) error {
+	before, err := b.readRequests(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (b *bench) counting(ctx context.Context, s side, title string, do func() (o
 	if err != nil || before == nil || title == "" || known {
 		return err
 	}
-	after, err := b.counted(ctx, s)
+	after, err := b.readRequests(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (r requests) row(before requests, title string, operations float64) Request
 }
 
 // which is ByOp on one line, the most frequent first, without what happened less than once in 200 operations.
-func (r RequestRow) which() string {
+func (r RequestRow) breakdown() string {
 	ops := slices.SortedFunc(maps.Keys(r.ByOp), func(a, b string) int {
 		return cmp.Or(cmp.Compare(r.ByOp[b], r.ByOp[a]), cmp.Compare(a, b))
 	})
@@ -165,14 +165,14 @@ func (r *rig) get(ctx context.Context, pod, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	answer, err := transport.RoundTrip(request)
+	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = answer.Body.Close() }()
-	text, err := io.ReadAll(answer.Body)
-	if err == nil && answer.StatusCode != http.StatusOK {
-		err = errors.New(answer.Status)
+	defer func() { _ = response.Body.Close() }()
+	text, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = errors.New(response.Status)
 	}
 	return string(text), err
 }

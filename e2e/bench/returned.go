@@ -14,7 +14,7 @@ import (
 )
 
 // returned is what a round measured: a disk was away for a while.
-type returned struct {
+type returnResult struct {
 	filled    float64       // bytes of content that came to the disk from peers, whole blobs
 	received  float64       // bytes of everything that came
 	metaBytes int64         // of a copy of the metadata; 0: the log was enough
@@ -22,8 +22,8 @@ type returned struct {
 }
 
 // returns has a node without the pod fail and come back, again and again.
-func (b *bench) returns(ctx context.Context, cfg failoverConfig, mount string) error {
-	var rounds []returned
+func (b *bench) measureReturns(ctx context.Context, cfg failoverConfig, mount string) error {
+	var rounds []returnResult
 	for range cfg.rounds {
 		r, err := b.returnNode(ctx, cfg, mount)
 		if err != nil {
@@ -36,7 +36,7 @@ func (b *bench) returns(ctx context.Context, cfg failoverConfig, mount string) e
 	}
 	fmt.Printf("%d rounds, %d MiB of content, of which %d MiB changed while the node was down, %d files\n\n"+
 		"| | p50 | most |\n| --- | --- | --- |\n", len(rounds), cfg.sizeMiB, cfg.changed, cfg.files)
-	line := func(what, format string, of func(returned) float64) {
+	line := func(what, format string, of func(returnResult) float64) {
 		var all []float64
 		for _, r := range rounds {
 			all = append(all, of(r))
@@ -44,15 +44,15 @@ func (b *bench) returns(ctx context.Context, cfg failoverConfig, mount string) e
 		slices.Sort(all)
 		fmt.Printf("| %s | "+format+" | "+format+" |\n", what, *median(all), all[len(all)-1])
 	}
-	line("MiB received by the returning node", "%.1f", func(r returned) float64 { return r.received / mib })
-	line("  content, whole blobs", "%.1f", func(r returned) float64 { return r.filled / mib })
-	line("  metadata", "%.1f", func(r returned) float64 { return float64(r.metaBytes) / mib })
-	line("seconds until three replicas are in sync", "%.2f", func(r returned) float64 { return r.complete.Seconds() })
+	line("MiB received by the returning node", "%.1f", func(r returnResult) float64 { return r.received / mib })
+	line("  content, whole blobs", "%.1f", func(r returnResult) float64 { return r.filled / mib })
+	line("  metadata", "%.1f", func(r returnResult) float64 { return float64(r.metaBytes) / mib })
+	line("seconds until three replicas are in sync", "%.2f", func(r returnResult) float64 { return r.complete.Seconds() })
 	return nil
 }
 
-func (b *bench) returnNode(ctx context.Context, cfg failoverConfig, mount string) (r returned, err error) {
-	_, podsNode, err := b.complete(ctx, cfg.timeout)
+func (b *bench) returnNode(ctx context.Context, cfg failoverConfig, mount string) (r returnResult, err error) {
+	_, podsNode, err := b.waitInSync(ctx, cfg.timeout)
 	if err != nil {
 		return r, err
 	}
@@ -78,7 +78,7 @@ func (b *bench) returnNode(ctx context.Context, cfg failoverConfig, mount string
 	if err := dev("return-node", node); err != nil {
 		return r, err
 	}
-	if _, _, err := b.complete(ctx, cfg.timeout); err != nil {
+	if _, _, err := b.waitInSync(ctx, cfg.timeout); err != nil {
 		return r, err
 	}
 	r.complete = time.Since(start)
@@ -88,7 +88,7 @@ func (b *bench) returnNode(ctx context.Context, cfg failoverConfig, mount string
 	if r.received, err = b.sumOn(ctx, node, receivedBytes...); err != nil {
 		return r, err
 	}
-	r.metaBytes, _, err = b.metadata(len(log))
+	r.metaBytes, _, err = b.largestStateTransfer(len(log))
 	return r, err
 }
 

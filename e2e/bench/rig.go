@@ -21,7 +21,7 @@ type rig struct {
 	binary string
 	dir    string // its --dir
 	pid    int
-	gone   chan struct{} // closed when the supervisor has ended
+	exited chan struct{} // closed when the supervisor has ended
 	log    string
 	logf   func(string, ...any)
 }
@@ -44,7 +44,7 @@ type status struct {
 
 // startRig builds nothing: cfg.Remora is there. It answers when the volume serves.
 func startRig(ctx context.Context, cfg Config, dir string, logf func(string, ...any)) (*rig, error) {
-	r := &rig{binary: cfg.Remora, dir: dir, gone: make(chan struct{}), log: dir + ".log", logf: logf}
+	r := &rig{binary: cfg.Remora, dir: dir, exited: make(chan struct{}), log: dir + ".log", logf: logf}
 	out, err := os.Create(r.log)
 	if err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func startRig(ctx context.Context, cfg Config, dir string, logf func(string, ...
 		return nil, err
 	}
 	r.pid = cmd.Process.Pid
-	go func() { _ = cmd.Wait(); close(r.gone) }() // ended by close; its log says why
+	go func() { _ = cmd.Wait(); close(r.exited) }() // ended by close; its log says why
 	if err := r.ready(ctx, ready); err != nil {
 		text, _ := os.ReadFile(r.log) // the error below is the one that matters
 		return nil, errors.Join(fmt.Errorf("%w%s", err, lastLines(string(text))), r.close())
@@ -74,7 +74,7 @@ func (r *rig) ready(ctx context.Context, file string) error {
 		}
 		select {
 		case <-time.After(50 * time.Millisecond):
-		case <-r.gone:
+		case <-r.exited:
 			return errors.New("remora dev exited before its volume was ready")
 		case <-deadline:
 			return errors.New("remora dev: the volume is not ready after one minute")
@@ -143,10 +143,10 @@ func (r *rig) sidecars(ctx context.Context) ([]int, error) {
 
 // close ends the supervisor: SIGTERM, and when it is not gone after 20 s, the hard way. No mount stays in either case.
 func (r *rig) close() error {
-	err := stop(r.pid, syscall.SIGTERM, r.gone, 20*time.Second)
+	err := stop(r.pid, syscall.SIGTERM, r.exited, 20*time.Second)
 	if err != nil {
 		abortMounts(r.dir, r.logf)
-		err = errors.Join(err, stop(r.pid, syscall.SIGKILL, r.gone, 10*time.Second))
+		err = errors.Join(err, stop(r.pid, syscall.SIGKILL, r.exited, 10*time.Second))
 	}
 	mounts, mountErr := fuseMounts(r.dir)
 	for _, m := range mounts {

@@ -10,13 +10,13 @@ import (
 
 const mib = 1 << 20
 
-type layArgs struct {
+type fileArgs struct {
 	File string
 	Size int64
 }
 
 // lay writes a file of noise. A file that is there already with that size is left: rows share files.
-func lay(args layArgs) error {
+func ensureFile(args fileArgs) error {
 	if info, err := os.Stat(args.File); err == nil && info.Size() == args.Size {
 		return nil
 	}
@@ -25,7 +25,7 @@ func lay(args layArgs) error {
 }
 
 // write makes a new file with 1 MiB writes of noise and an fsync, and answers the rate over both, in mib_s.
-func write(args layArgs) (sample, error) {
+func write(args fileArgs) (sample, error) {
 	if err := os.Remove(args.File); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}

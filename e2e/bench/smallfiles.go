@@ -28,12 +28,12 @@ func smallFiles(args smallFilesArgs) func(context.Context, *bench, side) (sample
 		if err := b.shell(ctx, "rm -rf %s", args.Dir); err != nil {
 			return nil, err
 		}
-		before := b.settled(ctx, s)
+		before := b.settledCost(ctx, s)
 		var created, rest sample
 		if err := b.worker(ctx, "small-files", args, &created); err != nil {
 			return nil, err
 		}
-		b.settled(ctx, s).addTo(created, before, int64(args.Files), int64(args.Files*args.Size))
+		b.settledCost(ctx, s).addTo(created, before, int64(args.Files), int64(args.Files*args.Size))
 		args.Rest = true
 		err := b.worker(ctx, "small-files", args, &rest)
 		maps.Copy(created, rest)

@@ -23,12 +23,12 @@ func sqliteCommits(n int) func(context.Context, *bench, side) (sample, error) {
 		}
 		cmd := exec.Command("sqlite3", filepath.Join(dir, "test.db"))
 		cmd.Stdin = strings.NewReader(script.String())
-		before, start := b.settled(ctx, s), time.Now()
+		before, start := b.settledCost(ctx, s), time.Now()
 		if _, err := b.run(ctx, 2*time.Minute, cmd); err != nil {
 			return nil, err
 		}
 		got := sample{"tps": float64(n) / time.Since(start).Seconds(), operationsDone: float64(n)}
-		b.settled(ctx, s).addTo(got, before, int64(n), int64(script.Len()))
+		b.settledCost(ctx, s).addTo(got, before, int64(n), int64(script.Len()))
 		return got, nil
 	}
 }

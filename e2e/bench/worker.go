@@ -19,15 +19,15 @@ func worker(args []string) error {
 	}
 	switch args[0] {
 	case "lay":
-		return work(args[1], func(a layArgs) (any, error) { return nil, lay(a) })
+		return work(args[1], func(a fileArgs) (any, error) { return nil, ensureFile(a) })
 	case "write":
-		return work(args[1], func(a layArgs) (any, error) { return write(a) })
+		return work(args[1], func(a fileArgs) (any, error) { return write(a) })
 	case "small-files":
 		return work(args[1], func(a smallFilesArgs) (any, error) { return runSmallFiles(a) })
 	case "operation":
 		return work(args[1], func(a operationArgs) (any, error) { return nil, doOperation(a) })
 	case "fill":
-		return work(args[1], func(a fillArgs) (any, error) { return fill(a) })
+		return work(args[1], func(a emptyFilesArgs) (any, error) { return createEmptyFiles(a) })
 	case "list":
 		return work(args[1], func(a listArgs) (any, error) { return runList(a) })
 	case "append":
@@ -50,11 +50,11 @@ func work[A any](args string, do func(A) (any, error)) error {
 	if err := json.Unmarshal([]byte(args), &a); err != nil {
 		return err
 	}
-	answer, err := do(a)
+	result, err := do(a)
 	if err != nil {
 		return err
 	}
-	return json.NewEncoder(os.Stdout).Encode(answer)
+	return json.NewEncoder(os.Stdout).Encode(result)
 }
 
 // worker runs one and decodes its answer into got, unless that is nil.

@@ -8,7 +8,7 @@ import (
 )
 
 // sometimes is behind the meaning of a key that is left out when it is empty.
-const sometimes = ", or missing"
+const optionalSuffix = ", or missing"
 
 // keys lists the keys of all JSON: of each struct that is in no other one, with what is in it. Names of Go's types below that may change.
 // With nested, the structs inside others are listed too: a released type may have become part of a
@@ -53,18 +53,18 @@ func jsonTag(f *ast.Field) (string, bool) {
 
 // shape is where a walk through a type is.
 type shape struct {
-	p     *pkg
-	file  *ast.File
-	path  string
-	after string // of the meaning
-	into  list   // may be nil
-	visit func(ast.Expr)
-	above []ast.Expr // structs around this
+	p         *pkg
+	file      *ast.File
+	path      string
+	suffix    string // of the meaning
+	into      list   // may be nil
+	visit     func(ast.Expr)
+	ancestors []ast.Expr // structs around this
 }
 
 func (w shape) is(what string) {
 	if w.into != nil {
-		w.into[w.path] = what + w.after
+		w.into[w.path] = what + w.suffix
 	}
 }
 
@@ -104,11 +104,11 @@ func (s *source) shape(w shape, e ast.Expr) {
 }
 
 func (s *source) named(w shape, name string) {
-	t, ours := w.p.types[name]
+	t, declared := w.p.types[name]
 	switch {
 	case w.p.text[name]:
 		w.is("string")
-	case ours:
+	case declared:
 		w.file = t.file
 		s.shape(w, t.expr)
 	case name == "string" || name == "error":
@@ -123,7 +123,7 @@ func (s *source) named(w shape, name string) {
 }
 
 func (s *source) fields(w shape, e *ast.StructType) {
-	for _, outer := range w.above {
+	for _, outer := range w.ancestors {
 		if outer == e {
 			return
 		}
@@ -131,7 +131,7 @@ func (s *source) fields(w shape, e *ast.StructType) {
 	if w.visit != nil {
 		w.visit(e)
 	}
-	w.above = append(w.above[:len(w.above):len(w.above)], e)
+	w.ancestors = append(w.ancestors[:len(w.ancestors):len(w.ancestors)], e)
 	outer := w.path
 	for _, f := range e.Fields.List {
 		tag, _ := jsonTag(f)
@@ -139,9 +139,9 @@ func (s *source) fields(w shape, e *ast.StructType) {
 		if key == "-" {
 			continue
 		}
-		w.path, w.after = outer, ""
+		w.path, w.suffix = outer, ""
 		if strings.Contains(options, "omit") {
-			w.after = sometimes
+			w.suffix = optionalSuffix
 		}
 		if len(f.Names) == 0 && key == "" { // its fields are ours
 			s.shape(w, f.Type)

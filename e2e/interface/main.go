@@ -98,5 +98,5 @@ func compatible(was, is string) bool {
 		settings := strings.Split(is, ",")
 		return !slices.ContainsFunc(strings.Split(was, ","), func(s string) bool { return !slices.Contains(settings, s) })
 	}
-	return is == was || is == strings.TrimSuffix(was, sometimes) // a key that may be missing may also always be there
+	return is == was || is == strings.TrimSuffix(was, optionalSuffix) // a key that may be missing may also always be there
 }

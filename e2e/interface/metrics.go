@@ -12,19 +12,19 @@ func (s *source) metrics(l list) {
 	for _, p := range s.packages {
 		for _, f := range p.files {
 			for _, d := range f.Decls {
-				s.measured(p, f, d, nil, 0, l)
+				s.findMetrics(p, f, d, nil, 0, l)
 			}
 		}
 	}
 }
 
 // measured looks for calls below n, in which names stand for what in says, and returns the metrics that they make.
-func (s *source) measured(p *pkg, f *ast.File, n ast.Node, in env, depth int, l list) (made []string) {
+func (s *source) findMetrics(p *pkg, f *ast.File, n ast.Node, in env, depth int, l list) (made []string) {
 	ast.Inspect(n, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.ValueSpec: // var x = describe(...)
 			for i, v := range n.Values {
-				for _, metric := range s.measured(p, f, v, in, depth, l) {
+				for _, metric := range s.findMetrics(p, f, v, in, depth, l) {
 					l[metric] = strings.Replace(l[metric], "metric", s.kindOf(p, n.Names[i].Name), 1)
 					made = append(made, metric)
 				}
@@ -37,7 +37,7 @@ func (s *source) measured(p *pkg, f *ast.File, n ast.Node, in env, depth int, l 
 			} else if id, ok := n.Fun.(*ast.Ident); ok && depth < 3 {
 				for i, t := range p.funcs[id.Name] {
 					if inner, ok := s.bind(p, f, t, n.Args, in); ok {
-						made = append(made, s.measured(p, f, p.bodies[id.Name][i], inner, depth+1, l)...)
+						made = append(made, s.findMetrics(p, f, p.bodies[id.Name][i], inner, depth+1, l)...)
 					}
 				}
 			}

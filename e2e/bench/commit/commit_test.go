@@ -213,14 +213,14 @@ func measureVolume(t *testing.T, own string, others []string, depth int) figures
 	before, cpu := make([]time.Duration, len(children)), ownCPU()
 	counting, ownCount := make([]counters, len(children)), countOwn()
 	for i, c := range children {
-		before[i], counting[i] = c.spent(), countProcess(c.cmd.Process.Pid)
+		before[i], counting[i] = c.cpuTime(), countProcess(c.cmd.Process.Pid)
 	}
 	took, elapsed := write(t, fs, files)
 	n := float64(len(took))
 	got := figures{perSecond: n / elapsed.Seconds(), p50: micros(took[len(took)/2]), p99: micros(took[len(took)*99/100]), ownerCPU: micros(ownCPU()-cpu) / n,
 		owner: ownCount.stop(n)}
 	for i, c := range children {
-		got.peerCPU += micros(c.spent()-before[i]) / n / float64(len(children))
+		got.peerCPU += micros(c.cpuTime()-before[i]) / n / float64(len(children))
 		got.peer = got.peer.plus(counting[i].stop(n * float64(len(children))))
 	}
 	return got

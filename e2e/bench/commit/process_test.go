@@ -46,7 +46,7 @@ var members = []uint64{1, 2, 3}
 
 var pods = []string{podOf(0), podOf(1), podOf(2), podOf(3)}
 
-var keep sync.Once
+var tuneHeap sync.Once
 
 const (
 	tenant       = "bench"
@@ -60,7 +60,7 @@ func podOf(id uint64) string { return fmt.Sprintf("db-%d", id) }
 // listen takes an address; open opens the replica when those of the others are known.
 func (m *member) listen(ctx context.Context) error {
 	if os.Getenv("GOGC") == "" {
-		keep.Do(func() { heap.Keep() }) // as a sidecar
+		tuneHeap.Do(func() { heap.Keep() }) // as a sidecar
 	}
 	if m.Identity == "" {
 		return nil
@@ -245,7 +245,7 @@ func ownCPU() time.Duration {
 }
 
 // spent is the processor time of another process so far, in ticks of 10 ms.
-func (c *child) spent() time.Duration {
+func (c *child) cpuTime() time.Duration {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.cmd.Process.Pid))
 	if err != nil {
 		return 0

@@ -16,13 +16,13 @@ type journal struct {
 	size int64
 	zero [headerSize]byte
 
-	mu      sync.Mutex
-	turn    sync.Cond // a sync is over
-	offset  int64     // in the file
-	written int64     // ever
-	synced  int64
-	syncing bool
-	failed  error
+	mu       sync.Mutex
+	syncDone sync.Cond // a sync is over
+	offset   int64     // in the file
+	written  int64     // ever
+	synced   int64
+	syncing  bool
+	failed   error
 }
 
 func openJournal(path string, size int64) (*journal, error) {
@@ -41,7 +41,7 @@ func openJournal(path string, size int64) (*journal, error) {
 	}
 	fd, err := unix.Dup(int(f.Fd()))
 	j := &journal{fd: fd, size: size}
-	j.turn.L = &j.mu
+	j.syncDone.L = &j.mu
 	return j, joinClose(err, f)
 }
 
@@ -73,7 +73,7 @@ func (j *journal) sync() error {
 	defer j.mu.Unlock()
 	for want := j.written; j.synced < want && j.failed == nil; {
 		if j.syncing {
-			j.turn.Wait()
+			j.syncDone.Wait()
 			continue
 		}
 		j.syncing = true
@@ -87,7 +87,7 @@ func (j *journal) sync() error {
 		} else {
 			j.synced = end
 		}
-		j.turn.Broadcast()
+		j.syncDone.Broadcast()
 	}
 	return j.failed
 }

@@ -102,7 +102,7 @@ func Run(ctx context.Context, args Args, command func(ReplicaArgs) *exec.Cmd) (r
 			return result, err
 		}
 		wg.Go(func() { o.end(o.send(i, replicas[i].conn)) })
-		wg.Go(func() { o.end(o.hear(i, replicas[i].conn)) })
+		wg.Go(func() { o.end(o.receiveAcks(i, replicas[i].conn)) })
 	}
 	wg.Go(func() { o.end(o.sync()) })
 	return result, o.measure(args, &result)
@@ -151,14 +151,14 @@ func (o *owner) append(body []byte) error {
 		o.out[i] = append(binary.LittleEndian.AppendUint32(o.out[i], uint32(len(record))), record...)
 	}
 	o.changed.Broadcast()
-	for o.ended == nil && o.second() < n {
+	for o.ended == nil && o.committed() < n {
 		o.changed.Wait()
 	}
 	return o.ended
 }
 
 // second is the last record that two of the three logs have, the own being one.
-func (o *owner) second() uint64 {
+func (o *owner) committed() uint64 {
 	if o.alone {
 		return o.has[0]
 	}
@@ -222,7 +222,7 @@ func (o *owner) send(replica int, c net.Conn) error {
 	}
 }
 
-func (o *owner) hear(replica int, c net.Conn) error {
+func (o *owner) receiveAcks(replica int, c net.Conn) error {
 	var b [header]byte
 	for {
 		if _, err := io.ReadFull(c, b[:]); err != nil {

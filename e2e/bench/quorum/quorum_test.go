@@ -72,13 +72,13 @@ func TestThreeProcesses(t *testing.T) {
 }
 
 // TestSecond: a record counts when the own log and another have it.
-func TestSecond(t *testing.T) {
+func TestCommitted(t *testing.T) {
 	for _, has := range [][3]uint64{{5, 5, 0}, {5, 0, 5}, {5, 9, 9}, {9, 5, 1}, {9, 1, 5}} {
-		require.Equal(t, uint64(5), (&owner{has: has}).second(), "%v", has)
+		require.Equal(t, uint64(5), (&owner{has: has}).committed(), "%v", has)
 	}
 }
 
-func TestAReplicaThatDoesNotStart(t *testing.T) {
+func TestReplicaFailsToStart(t *testing.T) {
 	none := filepath.Join(t.TempDir(), "none")
 	args := Args{Dir: t.TempDir(), Peers: [2]string{t.TempDir(), none}, LogBytes: logBytes, Depth: 1, Size: 1, For: time.Second}
 	_, err := Run(t.Context(), args, self(t))
@@ -86,7 +86,7 @@ func TestAReplicaThatDoesNotStart(t *testing.T) {
 }
 
 // TestALogIsWrittenRoundAndRound: whatever comes at once, it does not become longer.
-func TestALogIsWrittenRoundAndRound(t *testing.T) {
+func TestLogWrapsAround(t *testing.T) {
 	dir := t.TempDir()
 	l, err := openLog(dir, logBytes)
 	require.NoError(t, err)

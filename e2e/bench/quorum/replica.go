@@ -64,7 +64,7 @@ func Replica(ctx context.Context, args ReplicaArgs, in io.Reader, out io.Writer)
 }
 
 // arrived is what was read and is not yet durable.
-type arrived struct {
+type inbox struct {
 	mu      sync.Mutex // guards what follows
 	changed *sync.Cond
 	bytes   []byte
@@ -74,7 +74,7 @@ type arrived struct {
 
 // serve reads in one goroutine, and syncs in another: what arrives during a sync shares the next.
 func serve(c net.Conn, log *logFile) error {
-	a := &arrived{}
+	a := &inbox{}
 	a.changed = sync.NewCond(&a.mu)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -90,7 +90,7 @@ func serve(c net.Conn, log *logFile) error {
 	return err
 }
 
-func (a *arrived) read(r *bufio.Reader) error {
+func (a *inbox) read(r *bufio.Reader) error {
 	var head [4]byte
 	var record []byte
 	for {
@@ -112,7 +112,7 @@ func (a *arrived) read(r *bufio.Reader) error {
 	}
 }
 
-func (a *arrived) sync(c net.Conn, log *logFile) error {
+func (a *inbox) sync(c net.Conn, log *logFile) error {
 	var b []byte
 	for {
 		a.mu.Lock()
