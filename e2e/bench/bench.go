@@ -9,36 +9,42 @@ import (
 	"time"
 )
 
-// side is one of the two directories that are compared.
+// side is one of the directories that a run compares.
 type side struct {
-	name     string
-	dir      string
-	sidecars func(context.Context) ([]int, error)    // nil: nobody serves it
-	metrics  func(context.Context) (requests, error) // nil: nobody counts its requests
+	name string
+	dir  string
+	// sidecars returns the PIDs of the processes that serve dir. It is nil if there are none.
+	sidecars func(context.Context) ([]int, error)
+	// metrics returns the FUSE request counts of those processes. It is nil if they are not
+	// counted.
+	metrics func(context.Context) (requests, error)
 }
 
-// bench is a run in progress.
+// bench holds the state of a benchmark run.
 type bench struct {
-	cfg   Config
-	dir   string       // both sides are below it, on one disk
-	rig   *rig         // nil with -target
-	other *rig         // of -against binary:PATH, or the files beside -mode block; else nil
+	cfg Config
+	dir string // working directory; holds both sides on one disk
+	rig *rig   // nil with -target
+	// other is the second rig of -against binary:PATH or -mode block, and nil otherwise.
+	other *rig
 	floor *floorDaemon // nil without -floor
-	sides []side       // plain, the volume, and with -floor the floor
-	// requests per operation of the volume, in the order in which they were counted
+	// sides holds the baseline, the volume and, with -floor or -mode block, a third side.
+	sides []side
+	// requests holds the volume's FUSE requests per operation, in the order of measurement.
 	requests []RequestRow
 	logf     func(string, ...any)
 }
 
-// Run measures and reports:
+// Run runs the benchmark and writes the report:
 //
-//  1. a folder on the disk, in it the plain directory and the volume of a `remora dev`;
-//  2. the memory of the idle sidecar;
-//  3. the preparation of each workload on both sides, not measured;
-//  4. rounds: every workload on both sides, one after the other, the order of the sides alternating;
-//  5. the memory after all of it, the report; and the end of everything that was started.
+//  1. It creates a working directory with the baseline and the volume of a `remora dev`.
+//  2. It records the memory usage of the idle sidecar.
+//  3. It prepares each workload on both sides, without measuring.
+//  4. In each round, it measures every workload on one side after the other. The order of the sides
+//     alternates between rounds.
+//  5. It records the memory usage again, writes the report and stops everything that it started.
 //
-// A workload that fails is reported and left out; the others go on.
+// A workload that fails is reported and then skipped. The other workloads continue.
 func Run(ctx context.Context, cfg Config) (err error) {
 	b := &bench{cfg: cfg, logf: func(format string, args ...any) { _, _ = fmt.Fprintf(cfg.Log, format+"\n", args...) }}
 	if err := b.makeDir(); err != nil {
@@ -74,7 +80,7 @@ func (b *bench) makeDir() error {
 	if b.cfg.Dir == "" {
 		dir, err := os.MkdirTemp("/var/tmp", "remora-bench-")
 		b.dir = dir
-		return errors.Join(err, os.Chmod(dir, 0o755)) // user postgres passes through
+		return errors.Join(err, os.Chmod(dir, 0o755)) // the postgres user needs search permission
 	}
 	dir, err := filepath.Abs(b.cfg.Dir)
 	if err != nil {
@@ -146,7 +152,7 @@ func (b *bench) makeSides(ctx context.Context) error {
 	return err
 }
 
-// otherBuild is the side on a volume that another build of the binary serves.
+// otherBuild starts the other build of the binary and returns a side on its volume.
 func (b *bench) otherBuild(ctx context.Context) (side, error) {
 	cfg, err := b.inMode()
 	if err != nil {
@@ -161,7 +167,7 @@ func (b *bench) otherBuild(ctx context.Context) (side, error) {
 	return b.volume(ctx, r, "other", "data")
 }
 
-// volume is the side on a volume of a rig.
+// volume returns a side called as, on the named volume of r.
 func (b *bench) volume(ctx context.Context, r *rig, as, name string) (side, error) {
 	mount, err := r.mount(ctx, name)
 	if err != nil {
@@ -172,7 +178,8 @@ func (b *bench) volume(ctx context.Context, r *rig, as, name string) (side, erro
 	return side{name: as, dir: dir, sidecars: r.sidecars, metrics: r.requests}, b.shell(ctx, "mkdir %s", dir)
 }
 
-// close leaves nothing, except with -keep, and except below a mount that could not be taken away.
+// close stops all processes and removes the working directory. It keeps the directory with -keep,
+// or if a FUSE mount below it could not be unmounted.
 func (b *bench) close() error {
 	var err error
 	if b.rig != nil {
@@ -199,7 +206,7 @@ func (b *bench) close() error {
 	return errors.Join(err, os.RemoveAll(b.dir))
 }
 
-// idle records the memory of the sidecar after it had nothing to do for two seconds.
+// recordIdleMemory adds the sidecar's memory usage after two idle seconds to the report.
 func (b *bench) recordIdleMemory(ctx context.Context, report *Report, when string) error {
 	remora := b.sides[1]
 	if remora.sidecars == nil {
@@ -216,7 +223,7 @@ func (b *bench) recordIdleMemory(ctx context.Context, report *Report, when strin
 	})
 }
 
-// resting looks at a sidecar that had nothing to do for two seconds.
+// afterIdle leaves the sidecar idle for two seconds and then calls look.
 func (b *bench) afterIdle(ctx context.Context, look func() error) error {
 	select {
 	case <-time.After(2 * time.Second):
@@ -226,7 +233,7 @@ func (b *bench) afterIdle(ctx context.Context, look func() error) error {
 	}
 }
 
-// rounds prepares and measures every workload.
+// rounds prepares and measures every selected workload.
 func (b *bench) rounds(ctx context.Context, report *Report) error {
 	var failed []error
 	broken := map[string]bool{}
@@ -269,9 +276,12 @@ func (b *bench) rounds(ctx context.Context, report *Report) error {
 	return errors.Join(failed...)
 }
 
-// measure does it once, from a clean page cache. Short workloads run once in vain before: in a virtual machine, memory that the
-// guest uses for the first time costs a fault of the host (512 MiB of page cache: 1.2 GB/s the first time, 5 GB/s after), and
-// the side that comes first would pay for both. The pages that the first run frees are what the second one gets.
+// measure takes one sample of a workload, starting with an empty page cache.
+//
+// Short workloads get a discarded warm-up run. In a virtual machine, the first use of guest memory
+// causes a page fault on the host: 512 MiB of page cache fill at 1.2 GB/s the first time and at 5
+// GB/s afterward. Without the warm-up, only the first side would pay that cost. The measured run
+// reuses the pages that the warm-up run frees.
 func (b *bench) measure(ctx context.Context, w workload, s side) (sample, error) {
 	if w.warm {
 		if _, err := w.measure(ctx, b, s); err != nil {
@@ -290,7 +300,7 @@ func (b *bench) measure(ctx context.Context, w workload, s side) (sample, error)
 	return got, err
 }
 
-// short is a sample on one line.
+// short formats a sample as one line.
 func (w workload) short(got sample) string {
 	text := ""
 	for _, r := range w.rows {

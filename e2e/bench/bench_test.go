@@ -63,7 +63,8 @@ func TestReportRows(t *testing.T) {
 	require.Regexp(t, `<= 50 *\| yes `, out.String())
 }
 
-// TestAnotherBuild: beside another build of the binary every row that both have shall be as good as there.
+// TestAnotherBuild checks that, against another build of the binary, every row with a ratio has the
+// same goal: to match that build.
 func TestAnotherBuild(t *testing.T) {
 	cfg, err := parse([]string{"-against", "binary:/opt/remora"})
 	require.NoError(t, err)
@@ -112,7 +113,8 @@ remora_fuse_request_duration_seconds_count{op="write",volume="b"} 1e+06
 	require.Error(t, requests{}.add(requestCount+`op="write",volume="a"} many`))
 }
 
-// Each operation must work where those before it have been done, and clean up what the next ones do not expect.
+// TestOperations checks that each operation works on the files that the earlier operations leave
+// behind, and removes what later operations do not expect.
 func TestOperations(t *testing.T) {
 	dir, titles := t.TempDir(), map[string]bool{}
 	for i, op := range operations() {
@@ -180,7 +182,8 @@ func TestCommandTimeoutAndCancellation(t *testing.T) {
 	require.ErrorContains(t, err, "why")
 }
 
-// A supervisor that ends before its volume serves: the error says what it said, and nothing stays.
+// TestSupervisorExitsEarly checks that, if `remora dev` exits before the volume is ready, the error
+// includes its output and no files are left behind.
 func TestSupervisorExitsEarly(t *testing.T) {
 	dir := t.TempDir()
 	fake := filepath.Join(dir, "remora")

@@ -25,7 +25,8 @@ func (cfg Config) validateMode() error {
 	return nil
 }
 
-// inMode is the configuration with a manifest whose volumes are of the mode that was asked for.
+// inMode returns the configuration to start `remora dev` with. For -mode block, it writes a version
+// of the manifest in which all volumes are block volumes.
 func (b *bench) inMode() (Config, error) {
 	cfg := b.cfg
 	if cfg.Mode != "block" {
@@ -44,7 +45,7 @@ func (b *bench) inMode() (Config, error) {
 	return cfg, os.WriteFile(cfg.Volume, manifest, 0o644)
 }
 
-// addFiles puts a volume of files beside a block volume.
+// addFiles adds a filesystem-mode volume as a third side when -mode block is set.
 func (b *bench) addFiles(ctx context.Context) (err error) {
 	if b.cfg.Mode != "block" {
 		return nil
@@ -59,7 +60,7 @@ func (b *bench) addFiles(ctx context.Context) (err error) {
 	return err
 }
 
-// withGoals gives the rows the goals of block volumes, where those are measured.
+// withGoals replaces the goals of all rows with those for block volumes when -mode block is set.
 func withGoals(cfg Config, all []workload) []workload {
 	if cfg.Mode != "block" {
 		return all

@@ -8,11 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Before each measurement, dirty pages of both sides are written (so that neither pays for the other), and then clean pages
-// are dropped: the volume's in the kernel's FUSE cache, and those of the sidecar's own files on the disk beneath, which no
-// fadvise on the volume would reach. That takes root, and empties the page cache of the whole machine.
+// Before each measurement, bench flushes the dirty pages of all sides, so that no side pays for the
+// writeback of another. It then drops clean pages: both the volume's pages in the kernel's FUSE
+// cache and the pages of the sidecar's own files, which fadvise on the volume cannot reach.
+// Dropping pages requires root and empties the page cache of the whole machine.
 
-// clean does both; a side is written by syncfs on its disk.
+// dropPageCache calls syncfs on every side and then, if running as root, drops the page cache.
 func (b *bench) dropPageCache(ctx context.Context) error {
 	var dirs []string
 	for _, s := range b.sides {
@@ -33,7 +34,8 @@ func (b *bench) dropPageCache(ctx context.Context) error {
 	return nil
 }
 
-// forget is clean, and the kernel forgets names and inodes, too: the sidecar is asked for everything again.
+// dropCaches drops the page cache and also the dentry and inode caches, so that the kernel must
+// request everything from the sidecar again.
 func (b *bench) dropCaches(ctx context.Context) error {
 	if err := b.dropPageCache(ctx); err != nil || os.Geteuid() != 0 {
 		return err
@@ -44,7 +46,7 @@ func (b *bench) dropCaches(ctx context.Context) error {
 	return nil
 }
 
-// cacheNote says in the report what was done.
+// cacheNote describes for the report how the page cache was handled.
 func cacheNote() string {
 	if os.Geteuid() == 0 {
 		return "before each measurement: syncfs of both sides, then drop_caches=1 (whole page cache, not dentries)"
@@ -60,7 +62,7 @@ func syncDirs(dirs []string) error {
 			return fmt.Errorf("open %s: %w", dir, err)
 		}
 		err = unix.Syncfs(fd)
-		_ = unix.Close(fd) // opened for reading only
+		_ = unix.Close(fd) // fd is read-only, so no data can be lost
 		if err != nil {
 			return fmt.Errorf("syncfs %s: %w", dir, err)
 		}

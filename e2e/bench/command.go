@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// run runs a command with a time limit and answers its standard output. The command gets a process group of its own, so that
-// Ctrl-C reaches bench alone, which then ends everything in order.
+// run runs a command with a timeout and returns its standard output. The command gets its own
+// process group, so that Ctrl-C reaches only bench, which then shuts everything down in order.
 //
-// At the limit the group is killed. A process that waits for a mount nobody serves may not even die of that, so the
-// mount's connection is aborted next.
+// On timeout, run kills the process group. A process that is blocked on an unresponsive FUSE mount
+// may survive SIGKILL, in which case run aborts the FUSE connection.
 func (b *bench) run(ctx context.Context, limit time.Duration, cmd *exec.Cmd) ([]byte, error) {
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -45,9 +45,9 @@ func (b *bench) run(ctx context.Context, limit time.Duration, cmd *exec.Cmd) ([]
 	return stdout.Bytes(), nil
 }
 
-// end kills a command's group and waits, in bounds, until it is gone.
+// kill kills a command's process group and waits a bounded time for the command to exit.
 func (b *bench) kill(cmd *exec.Cmd, ended <-chan error) {
-	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // gone already: fine
+	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the group may have exited already
 	select {
 	case <-ended:
 		return
@@ -68,8 +68,8 @@ func ownGroup(cmd *exec.Cmd) {
 	cmd.SysProcAttr.Setpgid = true
 }
 
-// stop ends a process that was started with Start, by sig, and by SIGKILL when it is not gone after the limit. wait is closed
-// when it was waited for.
+// stop sends sig to a process and returns an error if the process has not exited within limit. The
+// caller closes wait once the process has been reaped.
 func stop(pid int, sig syscall.Signal, wait <-chan struct{}, limit time.Duration) error {
 	if err := syscall.Kill(pid, sig); err != nil && !errors.Is(err, syscall.ESRCH) {
 		return err
@@ -82,7 +82,7 @@ func stop(pid int, sig syscall.Signal, wait <-chan struct{}, limit time.Duration
 	}
 }
 
-// lastLines are the end of a program's output, as the end of an error message.
+// lastLines formats the last ten lines of a command's output as a suffix for an error message.
 func lastLines(text string) string {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	if len(lines) > 10 {

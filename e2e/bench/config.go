@@ -11,30 +11,30 @@ import (
 	"time"
 )
 
-// Config is one run.
+// Config configures a benchmark run.
 type Config struct {
-	Remora  string        // the binary; it is started as `remora dev`
-	Volume  string        // manifest with one pod and one volume
-	Dir     string        // where both sides live: one disk; empty: a fresh folder of /var/tmp
-	Against string        // what it is compared with: see againsts
-	Mode    string        // of the volumes: filesystem or block
-	FS      string        // of block volumes
-	Linux   string        // a tar of the sources of Linux, for the workload tree
-	Peers   string        // with -against one and bare: where the other replicas are: disk, or tmpfs (as if each had a disk of its own)
-	Target  string        // measure this directory in place of a volume; empty: start `remora dev`
-	Floor   bool          // measure package floor, too
-	Only    []string      // names of workloads; empty: those that are not marked extra
-	All     bool          // extra workloads too
-	Rounds  int           // measurements of each workload on each side
-	Timed   time.Duration // of each measurement that is bounded by time
-	JSON    string        // where the report goes; empty: nowhere
-	Keep    bool          // leave the folder and its logs
-	Out     io.Writer     // the table
-	Log     io.Writer     // progress
-	Args    []string      // as given, for the report
+	Remora  string        // path of the binary, which is run as `remora dev`
+	Volume  string        // path of a manifest with one pod and one volume
+	Dir     string        // parent of the working directory; empty means /var/tmp
+	Against string        // baseline to compare the volume with; see againstHelp
+	Mode    string        // volume mode: filesystem or block
+	FS      string        // file system of block volumes
+	Linux   string        // tar archive of the Linux source, for the tree workload
+	Peers   string        // where peers store data: disk, or tmpfs to emulate separate disks
+	Target  string        // directory to measure instead of a volume; empty starts `remora dev`
+	Floor   bool          // whether to measure package floor as a third side
+	Only    []string      // workloads to run; empty means all that are not marked extra
+	All     bool          // whether to run the extra workloads as well
+	Rounds  int           // number of measurements of each workload on each side
+	Timed   time.Duration // duration of each timed measurement
+	JSON    string        // path of the JSON report; empty disables the file
+	Keep    bool          // whether to keep the working directory and its logs
+	Out     io.Writer     // receives the result tables
+	Log     io.Writer     // receives progress messages
+	Args    []string      // command-line arguments, recorded in the report
 }
 
-// againsts explains Config.Against.
+// againstHelp describes values of Config.Against for the flag's help text.
 const againstHelp = "plain (a plain directory), unsealed (a volume without encryption), " +
 	"one (a one-replica volume, against three replicas), " +
 	"bare (three processes that only replicate a log: the minimum cost of replication, against three replicas), " +
@@ -77,12 +77,12 @@ func parse(args []string) (Config, error) {
 	if *only != "" {
 		cfg.Only = strings.Split(*only, ",")
 	} else if cfg.Against == "bare" {
-		cfg.Only = []string{"replication"} // it can do nothing else
+		cfg.Only = []string{"replication"} // the only workload that the bare baseline supports
 	}
 	return cfg, cfg.validate(flags.Args())
 }
 
-// other is another build of the binary that this one is compared with; empty: none.
+// other returns the PATH of -against binary:PATH, which is another build to compare with, or "".
 func (cfg Config) other() string {
 	binary, ok := strings.CutPrefix(cfg.Against, "binary:")
 	if !ok {
@@ -91,7 +91,8 @@ func (cfg Config) other() string {
 	return binary
 }
 
-// rival is the directory of another file system that three replicas are compared with; empty: none.
+// rival returns the PATH of -against dir:PATH, or "". PATH is a directory on another file system
+// that a three-replica volume is compared with.
 func (cfg Config) rival() string {
 	dir, ok := strings.CutPrefix(cfg.Against, "dir:")
 	if !ok {

@@ -10,14 +10,17 @@ import (
 	"time"
 )
 
-// cost is what the sidecars of a volume have spent since they started.
+// cost is the cumulative resource usage of a volume's sidecars since they started.
 type cost struct {
-	pids    []int
-	cpu     time.Duration
-	written int64 // bytes that they caused to be written to the disk; never too few, but a folio of the page cache counts as a whole
+	pids []int
+	cpu  time.Duration
+	// written is the number of bytes that the sidecars caused to be written to disk. It is an upper
+	// bound, because the kernel counts a dirty page cache folio in full.
+	written int64
 }
 
-// spent reads it; a side without sidecars spends nothing, and so does one whose sidecar is just being restarted.
+// readCost returns the current cost of a side. The cost is zero if the side has no sidecars or if a
+// sidecar is restarting.
 func (b *bench) readCost(ctx context.Context, s side) cost {
 	if s.sidecars == nil {
 		return cost{}
@@ -41,7 +44,8 @@ func (b *bench) readCost(ctx context.Context, s side) cost {
 	return sum
 }
 
-// settled is spent when the sidecars have written what they had still to write: until nothing new was written for a while.
+// settledCost returns the cost of a side once its sidecars have finished their background writes.
+// It polls until the written bytes stop growing, for at most ten seconds.
 func (b *bench) settledCost(ctx context.Context, s side) cost {
 	last := b.readCost(ctx, s)
 	for range 50 {
@@ -62,8 +66,8 @@ func (b *bench) settledCost(ctx context.Context, s side) cost {
 	return last
 }
 
-// addTo puts what was spent since before into a sample, per operation and per byte of the application. It adds nothing where
-// there is no sidecar, or another one by now.
+// addTo adds the cost since before to a sample, as CPU time per operation and as write
+// amplification. It adds nothing if there is no sidecar or if a sidecar restarted in between.
 func (c cost) addTo(got sample, before cost, operations, size int64) {
 	if len(c.pids) == 0 || !slices.Equal(c.pids, before.pids) || operations == 0 || size == 0 {
 		return
@@ -72,7 +76,8 @@ func (c cost) addTo(got sample, before cost, operations, size int64) {
 	got["amplification"] = float64(c.written-before.written) / float64(size)
 }
 
-// memory is the sum of the sidecars' resident bytes: all of it, and without the pages of the binary.
+// memory returns the total resident bytes of a side's sidecars, and the anonymous part of those
+// bytes, which excludes the pages of the binary.
 func memory(ctx context.Context, s side) (rss, anonymous int64, err error) {
 	pids, err := s.sidecars(ctx)
 	if err != nil {
@@ -96,7 +101,7 @@ func memory(ctx context.Context, s side) (rss, anonymous int64, err error) {
 	return rss, anonymous, nil
 }
 
-// procNumber is the number behind a key in a file of /proc/<pid>.
+// procNumber returns the number that follows key in the file /proc/<pid>/<file>.
 func procNumber(pid int, file, key string) (int64, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
@@ -110,13 +115,15 @@ func procNumber(pid int, file, key string) (int64, error) {
 	return 0, fmt.Errorf("/proc/%d</%s: key %q not found", pid, file, key)
 }
 
-// cpuTime is user and system time of a process with its threads. /proc/<pid>/stat counts ticks of 10 ms.
+// cpuTime returns the user and system CPU time of all threads of a process. /proc/<pid>/stat counts
+// in ticks of 10 ms.
 func cpuTime(pid int) (time.Duration, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, err
 	}
-	_, rest, _ := strings.Cut(string(text), ") ") // the name before it may hold anything; remora's holds no ") "
+	// Skip the command name. In general it may contain ") ", but the name of remora does not.
+	_, rest, _ := strings.Cut(string(text), ") ")
 	fields := strings.Fields(rest)
 	if len(fields) < 13 {
 		return 0, fmt.Errorf("/proc/%d/stat: got %d fields, want at least 13", pid, len(fields))

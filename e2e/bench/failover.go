@@ -17,14 +17,15 @@ import (
 	"time"
 )
 
-// failoverConfig of `bench failover`: how long a volume of three copies is away when its pod's node fails, again and again.
+// failoverConfig configures `bench failover`, which repeatedly fails the node of a pod and measures
+// how long the pod's three-replica volume is unavailable.
 type failoverConfig struct {
 	remora, dir string
 	rounds      int
 	sizeMiB     int64
 	files       int
-	changed     int64         // MiB; 0: nodes fail for good
-	timeout     time.Duration // for the copy to be complete again
+	changed     int64         // MiB to change while a peer is down; 0 fails nodes permanently
+	timeout     time.Duration // how long to wait for three in-sync replicas
 }
 
 func parseFailover(args []string) (cfg failoverConfig, err error) {
@@ -55,17 +56,17 @@ func parseFailover(args []string) (cfg failoverConfig, err error) {
 	return cfg, nil
 }
 
-// failed is what a round measured.
+// failoverResult holds the measurements of one failover round.
 type failoverResult struct {
-	mounted    time.Duration // from the failure of the node until the pod is mounted on another one
-	afterStart time.Duration // the part of it behind the start of the pod's process there, as the supervisor says
-	used       time.Duration // from the failure until something was written there, synced, and read back
-	complete   time.Duration // from the failure until three voters have everything
-	metaBytes  int64         // of the copy of the metadata
+	mounted    time.Duration // from the node failure to the mount on another node
+	afterStart time.Duration // from the pod's start on the new node to the mount
+	used       time.Duration // from the node failure to the first write, fsync and read
+	complete   time.Duration // from the node failure until three voters are in sync
+	metaBytes  int64         // size of the metadata sent in the state transfer
 	metaTook   time.Duration
 }
 
-// failover is `bench failover`.
+// failover runs the subcommand `bench failover`.
 func failover(args []string) (err error) {
 	cfg, err := parseFailover(args)
 	if errors.Is(err, flag.ErrHelp) {
@@ -133,7 +134,7 @@ func (b *bench) populateVolume(ctx context.Context, cfg failoverConfig, mount st
 
 var afterStart = regexp.MustCompile(`is mounted again, (\S+) after its start there`)
 
-// failNode has the pod's node fail, and waits until the volume is as before.
+// failNode fails the pod's node and waits until the volume has three in-sync replicas again.
 func (b *bench) failNode(ctx context.Context, cfg failoverConfig) (r failoverResult, err error) {
 	_, node, err := b.waitInSync(ctx, cfg.timeout)
 	if err != nil {
@@ -174,7 +175,8 @@ func (b *bench) failNode(ctx context.Context, cfg failoverConfig) (r failoverRes
 
 var caughtUp = regexp.MustCompile(`caught up with the group by a copy of its state .*bytes=(\d+) took=(\S+)`)
 
-// metadata is what the supervisor's log says about copies of metadata since: the largest, if there were more.
+// largestStateTransfer returns the size and duration of the largest state transfer that the
+// supervisor logged after byte offset since.
 func (b *bench) largestStateTransfer(since int) (bytes int64, took time.Duration, err error) {
 	log, err := os.ReadFile(b.rig.log)
 	if err != nil {
@@ -193,7 +195,8 @@ func (b *bench) largestStateTransfer(since int) (bytes int64, took time.Duration
 	return bytes, took, nil
 }
 
-// complete waits until the volume is mounted and has three voters that have everything, and answers where.
+// waitInSync waits until the volume is mounted and has three in-sync voters without missing blocks.
+// It returns the mount point and the pod's node.
 func (b *bench) waitInSync(ctx context.Context, limit time.Duration) (mount, node string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -223,10 +226,11 @@ func (b *bench) waitInSync(ctx context.Context, limit time.Duration) (mount, nod
 
 type touchArgs struct {
 	Mount string
-	Size  int64 // of the file
+	Size  int64 // size of the data file in bytes
 }
 
-// touch uses a volume as a program would that has just started: it writes a file and syncs it, and reads somewhere in the large one.
+// touch imitates an application that has just started: it writes, syncs and reads back a small
+// file, and reads 4 KiB from the middle of the data file.
 func touch(args touchArgs) (sample, error) {
 	want := []byte(rand.Text())
 	path := filepath.Join(args.Mount, "touched")
@@ -253,7 +257,7 @@ func touch(args touchArgs) (sample, error) {
 	return sample{}, err
 }
 
-// report prints the table of all rounds.
+// report prints a table that summarizes all failover rounds.
 func report(cfg failoverConfig, rounds []failoverResult) {
 	fmt.Printf("%d rounds, %d MiB of content, %d files\n\n"+
 		"| seconds from the failure of the node | p50 | p99 | most |\n| --- | --- | --- | --- |\n",

@@ -1,4 +1,4 @@
-# The volume that `bench failover` takes the node away from.
+# The three-replica volume whose node `bench failover` fails.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -20,7 +20,8 @@ func TestFailoverFlags(t *testing.T) {
 	}
 }
 
-// TestWhatProductsSay: the figures come out of lines of the product, which must not be changed without the command.
+// TestParseRemoraOutput checks the parsing of the remora output lines that `bench failover` takes
+// its figures from. If those lines change, the patterns in failover.go must change too.
 func TestParseRemoraOutput(t *testing.T) {
 	require.Equal(t, "747ms", string(afterStart.FindSubmatch([]byte("node node-0 failed, node node-3 takes its place\npod db-0 is mounted again, 747ms after its start there\n"))[1]))
 	line := func(bytes, took string) string {

@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// layOut writes count files prefix0, prefix1... of size bytes, whole, with 1 MiB writes of noise and an fsync: nothing sparse,
-// nothing merely allocated, and for both sides the same.
+// prepareFiles returns a function that creates count files of size bytes, named prefix0, prefix1
+// and so on. Each file is written in full with 1 MiB writes of random data and then synced, so that
+// both sides get the same layout without holes or unwritten extents.
 func prepareFiles(prefix string, count int, size int64) func(context.Context, *bench, side) error {
 	return func(ctx context.Context, b *bench, s side) error {
 		for i := range count {
@@ -38,8 +39,9 @@ func overwrite8k(prefix string, size int64) func(context.Context, *bench, side) 
 	}
 }
 
-// sequentialWrite makes a new file each time. It is not fio's: the rate that fio reports leaves the fsync of --end_fsync out, and
-// so is that of the page cache.
+// sequentialWrite returns a measurement that writes a new file each time. It does not use fio,
+// because the rate that fio reports excludes the fsync of --end_fsync and so measures only the page
+// cache.
 func sequentialWrite(size int64) func(context.Context, *bench, side) (sample, error) {
 	return func(ctx context.Context, b *bench, s side) (sample, error) {
 		before := b.readCost(ctx, s)
@@ -52,8 +54,8 @@ func sequentialWrite(size int64) func(context.Context, *bench, side) (sample, er
 	}
 }
 
-// sequentialRead reads the file once after the page cache was dropped, once more to be sure that it is hot, and then for two
-// seconds.
+// sequentialRead returns a measurement that reads a file once with a cold page cache, once more to
+// warm the cache, and then repeatedly for two seconds.
 func sequentialRead(prefix string, size int64) func(context.Context, *bench, side) (sample, error) {
 	return func(ctx context.Context, b *bench, s side) (sample, error) {
 		read := []string{"--rw=read", "--bs=1M", "--filename_format=" + prefix + "$jobnum", sizeFlag(size)}
@@ -87,7 +89,7 @@ func randomRead(prefix string, size int64, direct bool, depth int) func(context.
 
 func sizeFlag(n int64) string { return "--size=" + strconv.FormatInt(n, 10) }
 
-// fioReport is what bench reads of fio's JSON.
+// fioReport is the subset of fio's JSON output that bench uses.
 type fioReport struct {
 	Jobs []struct {
 		Error int          `json:"error"`
@@ -111,8 +113,9 @@ type fioLatency struct {
 	Percentile map[string]float64 `json:"percentile"`
 }
 
-// fio runs one job group in the side's directory. Its sample has iops, mib_s, latencies, and for a volume what its sidecar
-// spent per operation. run 0: until the size is done.
+// fio runs one fio job group in the side's directory. The sample contains iops, mib_s, latencies
+// and, for a volume, the sidecar's cost per operation. If run is 0, the job runs until it has
+// transferred its full size.
 func (b *bench) fio(ctx context.Context, s side, run time.Duration, args ...string) (sample, error) {
 	args = append([]string{"--name=bench", "--directory=" + s.dir, "--ioengine=psync", "--group_reporting",
 		"--output-format=json"}, args...)

@@ -15,18 +15,20 @@ import (
 	"github.com/remora-storage/remora/e2e/bench/floor"
 )
 
-// serveFloor is `bench floor DIR JOURNAL`: it serves until it is told to end.
+// serveFloor runs the subcommand `bench floor DIR JOURNAL`, which serves the floor file system
+// until it receives SIGINT or SIGTERM.
 func serveFloor(args []string) error {
 	if len(args) != 2 {
 		return fmt.Errorf("floor: got %d arguments, want 2; this subcommand is internal to bench", len(args))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	const size = 1024 * mib // more than a measurement writes, so that no page of it is written twice
+	// The journal is larger than what one measurement writes, so no page is written twice.
+	const size = 1024 * mib
 	return floor.Serve(ctx, args[0], args[1], size, func() { fmt.Println("ready") })
 }
 
-// floorDaemon is a process that serves a file system in memory: the third side of `bench -floor`.
+// floorDaemon is the process that serves the in-memory file system of `bench -floor`.
 type floorDaemon struct {
 	dir    string
 	pid    int
@@ -53,7 +55,7 @@ func (b *bench) startFloor(ctx context.Context) (*floorDaemon, error) {
 	go func() {
 		lines := bufio.NewScanner(out)
 		ready <- lines.Scan()
-		_ = cmd.Wait() // its standard error is ours
+		_ = cmd.Wait() // the daemon prints its errors to the shared stderr
 		close(d.exited)
 	}()
 	select {
@@ -70,7 +72,7 @@ func (b *bench) startFloor(ctx context.Context) (*floorDaemon, error) {
 	return nil, errors.Join(err, d.close())
 }
 
-// close ends the process, which unmounts; mounts that it left are the business of bench.close.
+// close stops the daemon, which unmounts on exit. bench.close checks for leftover mounts.
 func (d *floorDaemon) close() error {
 	return stop(d.pid, syscall.SIGTERM, d.exited, 10*time.Second)
 }

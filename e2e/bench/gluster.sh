@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
-# Measures a volume of three replicas against GlusterFS with replica 3, three local bricks, all on one disk, in the same run:
-#     sudo e2e/bench/gluster.sh [flags of bench]
-# Everything is below one folder of /var/tmp and ends with the script. It needs Debian's glusterfs-server (installed if it is missing).
+# Compares a three-replica volume with GlusterFS (replica 3, three local bricks) on the same disk,
+# in the same run:
+#     sudo e2e/bench/gluster.sh [bench flags]
+# All data is in one directory under /var/tmp, which the script removes on exit. The script requires
+# Debian's glusterfs-server package and installs it if it is missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 command -v glusterd >/dev/null || apt-get install -y --no-install-recommends glusterfs-server >/dev/null

@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Host is where and with what a run was made.
+// Host describes the machine and the software versions of a run.
 type Host struct {
 	Kernel     string  `json:"kernel"`
 	CPUs       int     `json:"cpus"`
 	MemoryGiB  float64 `json:"memoryGiB"`
-	FileSystem string  `json:"fileSystem"` // of the plain directory
+	FileSystem string  `json:"fileSystem"` // file system of the baseline directory
 	Device     string  `json:"device"`
 	Go         string  `json:"go"`
 	Fio        string  `json:"fio"`
@@ -30,7 +30,7 @@ func (h Host) String() string {
 		h.Device, h.Go, h.Fio, h.Remora)
 }
 
-// describe begins the report.
+// describe returns a new report that holds the run's settings and host details.
 func (b *bench) describe(ctx context.Context) (*Report, error) {
 	host, err := b.host(ctx)
 	if err != nil {
@@ -38,7 +38,7 @@ func (b *bench) describe(ctx context.Context) (*Report, error) {
 	}
 	minRatio := 0.0
 	if b.cfg.other() != "" {
-		minRatio = 0.97 // another build may be as much faster as two equal directories differ
+		minRatio = 0.97 // two identical directories differ by about this ratio
 	}
 	return &Report{
 		minRatio: minRatio,
@@ -80,7 +80,7 @@ func (b *bench) host(ctx context.Context) (Host, error) {
 	return h, nil
 }
 
-// version is the commit of the checkout that bench runs in, "unknown" outside of one.
+// version returns the commit of the checkout that bench runs in, or "unknown" outside a checkout.
 func (b *bench) version(ctx context.Context) string {
 	out, err := b.run(ctx, 10*time.Second, exec.Command("git", "describe", "--always", "--dirty", "--abbrev=12"))
 	if err != nil {
@@ -89,8 +89,9 @@ func (b *bench) version(ctx context.Context) string {
 	return strings.TrimSpace(string(out))
 }
 
-// diskOf is the file system and device of the mount that dir is in: the longest mount point that is a prefix of it, the last
-// one where several are stacked. Paths are escaped there with \ooo; see proc_pid_mountinfo(5).
+// diskOf returns the file system type and device of the mount that contains dir. That mount has the
+// longest mount point that is a prefix of dir; among stacked mounts, the last wins. table is in the
+// format of proc_pid_mountinfo(5), which escapes characters in paths as \ooo.
 func diskOf(table, dir string) (fileSystem, device string) {
 	longest := -1
 	for line := range strings.Lines(table) {

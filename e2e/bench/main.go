@@ -1,11 +1,21 @@
-// Command bench is `make bench`: it measures a Remora volume side by side with a plain directory of the same disk, in the same
-// run, and prints ratios of medians. It knows nothing but the binary: it starts `remora dev` with one volume, and ends it.
+// Command bench implements `make bench`. It measures a Remora volume and a plain directory on the
+// same disk in the same run, and prints the ratios of their medians. It treats Remora as a black
+// box: it starts `remora dev` with one volume and stops it afterward.
 //
-// What it promises: both sides get the same calls, files laid out the same way, and the same page cache before each
-// measurement (see cache.go); the order of the sides alternates by round; every command that it starts has a time limit; and
-// whatever happens, no process, mount or file of it stays (see rig.go). What it does not: a quiet machine. Trust ratios.
+// Terms:
 //
-// workloads.go is the table of everything that is measured. A new one is one more entry there.
+//   - A side is one of the directories that are compared: the baseline or the volume.
+//   - A rig is a running `remora dev` instance, whose main process is the supervisor.
+//   - The floor (package floor) shows the minimum cost of a FUSE daemon.
+//   - The bare baseline (package quorum) shows the minimum cost of replication.
+//
+// Both sides get the same system calls, the same file layout and the same page cache state before
+// each measurement (see cache.go). The order of the sides alternates between rounds. Every command
+// that bench starts has a timeout, and bench cleans up its processes, mounts and files even after a
+// failure (see rig.go). It cannot ensure that the machine is otherwise idle, so rely on the ratios
+// rather than on absolute values.
+//
+// workloads.go lists all workloads. To add a workload, add an entry there.
 package main
 
 import (

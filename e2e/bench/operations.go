@@ -11,16 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// operation is something that applications do, of which the FUSE requests are counted. They are done in the order of the table,
-// in one directory, so that each finds what those before it have left there: files, and what the kernel remembers of them.
+// operation is a typical application action whose FUSE requests are counted. Operations run in
+// table order in one directory, so each operation sees the files and the kernel cache state that
+// the earlier operations left.
 type operation struct {
 	title      string
 	count      int
-	dropCaches bool                          // the kernel forgets pages, names and inodes before
-	do         func(dir string, i int) error // the i-th time
+	dropCaches bool                          // drop the page, dentry and inode caches first
+	do         func(dir string, i int) error // runs iteration i
 }
 
-// files is how many there are for the operations.
+// files is the number of files that the operations work on.
 const files = 1000
 
 func operations() []operation {
@@ -69,7 +70,7 @@ func statMissing(dir string, i int) error {
 	return fmt.Errorf("stat of a missing file: want ENOENT, got %w", err)
 }
 
-// readFile is open, read to the end, close.
+// readFile opens a file, reads it to the end and closes it.
 func readFile(path string) error {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -84,7 +85,7 @@ func readFile(path string) error {
 	}
 }
 
-// ls lists the operations' directory, and is sure that it has seen all of it.
+// ls lists the operations' directory and checks the number of entries.
 func ls(dir string, stat bool) error {
 	n, err := listDir(dir, stat)
 	if err == nil && n != files {
@@ -93,7 +94,7 @@ func ls(dir string, stat bool) error {
 	return err
 }
 
-// rewrite gives a file new content in place.
+// rewrite truncates a file and writes new content in place.
 func rewrite(path string, content []byte) error {
 	fd, err := unix.Open(path, unix.O_WRONLY|unix.O_TRUNC|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -103,7 +104,7 @@ func rewrite(path string, content []byte) error {
 	return errors.Join(err, unix.Close(fd))
 }
 
-// replace gives a name new content the safe way.
+// replace atomically replaces a file by writing, syncing and renaming a temporary file.
 func replace(path string, content []byte) error {
 	if err := createFile(path+".new", content, true); err != nil {
 		return err
@@ -111,7 +112,8 @@ func replace(path string, content []byte) error {
 	return unix.Rename(path+".new", path)
 }
 
-// writeSync writes to a file that it opens the first time, and makes if it is to append, and syncs it.
+// writeSync returns an operation that writes content to a log file and syncs the file. The first
+// iteration opens the file, and creates it if appends is set.
 func writeSync(content []byte, appends bool) func(dir string, i int) error {
 	fd, flags := -1, unix.O_WRONLY|unix.O_CLOEXEC
 	if appends {
@@ -130,7 +132,8 @@ func writeSync(content []byte, appends bool) func(dir string, i int) error {
 	}
 }
 
-// listDir reads a directory, and with stat asks for the attributes of every name. It answers how many there are.
+// listDir reads a directory and returns the number of entries. If stat is set, it also calls lstat
+// on every entry.
 func listDir(dir string, stat bool) (int, error) {
 	names, err := readNames(dir)
 	if err != nil || !stat {
@@ -150,16 +153,16 @@ func readNames(dir string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // read only
+	defer func() { _ = f.Close() }() // f is read-only, so no data can be lost
 	return f.Readdirnames(-1)
 }
 
 type operationArgs struct {
-	Index int // in the table
+	Index int // index into operations()
 	Dir   string
 }
 
-// doOperation is what a worker does.
+// doOperation runs all iterations of one operation. It runs in a worker process.
 func doOperation(args operationArgs) error {
 	op := operations()[args.Index]
 	for i := range op.count {
@@ -170,7 +173,8 @@ func doOperation(args operationArgs) error {
 	return nil
 }
 
-// countOperations does every operation in a process of its own, and counts the requests that it causes. It measures no time.
+// countOperations runs each operation in its own process and counts the resulting FUSE requests. It
+// does not measure time.
 func countOperations(ctx context.Context, b *bench, s side) (sample, error) {
 	if s.metrics == nil {
 		return sample{}, nil

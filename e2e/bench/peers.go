@@ -9,16 +9,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// peerNodes are the nodes that `remora dev` gives to the replicas beside the pod's: it numbers them.
+// peerNodes are the nodes on which `remora dev` places the two peer replicas. It numbers its nodes
+// sequentially.
 var peerNodes = []string{"node-1", "node-2"}
 
-// mountPeers puts the peers' disks on file systems in memory, so that their flushes cost the owner's disk nothing: as if each had its own.
+// mountPeers puts the peers' data directories on tmpfs when -peers tmpfs is set. Their flushes then
+// do not load the owner's disk, as if each peer had its own disk.
 func (b *bench) mountPeers() error {
 	if b.cfg.Peers != "tmpfs" {
 		return nil
 	}
 	for _, dir := range b.peerDirs() {
-		if err := os.MkdirAll(dir, 0o755); err != nil { // user postgres passes through the folders above
+		// The postgres user needs search permission on the parent directories.
+		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return err
 		}
 		if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=6g,mode=0700"); err != nil {
@@ -28,7 +31,7 @@ func (b *bench) mountPeers() error {
 	return nil
 }
 
-// peerDirs are those of the volume's peers, and of the bare program's.
+// peerDirs returns the data directories of the peers of both the volume and the bare baseline.
 func (b *bench) peerDirs() []string {
 	dirs := []string{b.bareDir(0), b.bareDir(1)}
 	for _, node := range peerNodes {
@@ -37,7 +40,7 @@ func (b *bench) peerDirs() []string {
 	return dirs
 }
 
-// unmountPeers is called when nobody uses them any more.
+// unmountPeers undoes mountPeers. Call it after the peer processes have exited.
 func (b *bench) unmountPeers() error {
 	if b.cfg.Peers != "tmpfs" {
 		return nil

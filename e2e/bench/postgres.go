@@ -15,12 +15,13 @@ import (
 	"time"
 )
 
-// postgres is a server with its data on a side. PostgreSQL refuses root, so root starts it as user postgres.
+// postgres is a PostgreSQL server whose data directory is on a side. PostgreSQL refuses to run as
+// root, so if bench is root, it starts the server as the postgres user.
 type postgres struct {
 	bench *bench
 	bin   string
 	data  string
-	run   string // socket and log, on neither side
+	run   string // directory for the socket and log, outside both sides
 	cred  *syscall.Credential
 }
 
@@ -54,7 +55,7 @@ func (p *postgres) command(name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// with runs do while the server serves, and always ends the server.
+// with starts the server, calls do once the server is ready, and always stops the server.
 func (p *postgres) with(ctx context.Context, do func() error) (err error) {
 	log, err := os.Create(filepath.Join(p.run, "log"))
 	if err != nil {
@@ -68,7 +69,7 @@ func (p *postgres) with(ctx context.Context, do func() error) (err error) {
 		return err
 	}
 	exited := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(exited) }() // its log says why
+	go func() { _ = cmd.Wait(); close(exited) }() // the server log records the exit reason
 	defer func() { err = errors.Join(err, p.stop(cmd.Process.Pid, exited)) }()
 
 	for deadline := time.Now().Add(time.Minute); ; {
@@ -77,7 +78,7 @@ func (p *postgres) with(ctx context.Context, do func() error) (err error) {
 		}
 		select {
 		case <-exited:
-			text, _ := os.ReadFile(log.Name()) // the error below is the one that matters
+			text, _ := os.ReadFile(log.Name()) // best effort: only adds detail to the error below
 			return fmt.Errorf("postgres exited during startup%s", lastLines(string(text)))
 		case <-ctx.Done():
 			return ctx.Err()
@@ -89,7 +90,8 @@ func (p *postgres) with(ctx context.Context, do func() error) (err error) {
 	}
 }
 
-// stop asks for a fast shutdown, then an immediate one, then kills; a server that hangs in a mount takes the mount with it.
+// stop tries a fast shutdown, then an immediate shutdown, then SIGKILL. Before SIGKILL, it aborts
+// the FUSE connections, because the server may be blocked on a mount.
 func (p *postgres) stop(pid int, exited <-chan struct{}) error {
 	if stop(pid, syscall.SIGINT, exited, 30*time.Second) == nil || stop(pid, syscall.SIGQUIT, exited, 10*time.Second) == nil {
 		return nil
@@ -98,7 +100,7 @@ func (p *postgres) stop(pid int, exited <-chan struct{}) error {
 	return fmt.Errorf("postgres had to be killed: %w", errors.Join(stop(pid, syscall.SIGKILL, exited, 10*time.Second)))
 }
 
-// pgInit makes a cluster and pgbench's tables.
+// pgInit returns a function that creates a database cluster and the pgbench tables.
 func pgInit(scale int) func(context.Context, *bench, side) error {
 	return func(ctx context.Context, b *bench, s side) error {
 		p, err := newPostgres(b, s)
@@ -129,7 +131,8 @@ var (
 	transactions = regexp.MustCompile(`(?m)^number of transactions actually processed: ([0-9]+)`)
 )
 
-// pgBench starts the server anew each time: an idle one of the other side would write behind our back.
+// pgBench returns a measurement that runs pgbench. It starts and stops the server for each sample,
+// because background writes of the other side's idle server would distort the result.
 func pgBench(clients int) func(context.Context, *bench, side) (sample, error) {
 	return func(ctx context.Context, b *bench, s side) (sample, error) {
 		p, err := newPostgres(b, s)

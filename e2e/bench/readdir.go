@@ -11,10 +11,10 @@ import (
 
 type listArgs struct {
 	Dirs []string
-	Stat bool // every entry, as find -size or ls -l do
+	Stat bool // also stat every entry, as find -size and ls -l do
 }
 
-// runList reads directories and answers names per second.
+// runList reads directories and returns the rate in names per second.
 func runList(args listArgs) (sample, error) {
 	names, start := 0, time.Now()
 	for _, dir := range args.Dirs {
@@ -27,7 +27,8 @@ func runList(args listArgs) (sample, error) {
 	return sample{"names": float64(names) / time.Since(start).Seconds()}, nil
 }
 
-// fillDirs makes what readDirs reads: ten directories of 1,000 files, and one of 10,000, all empty.
+// prepareDirs creates the input of readDirs: ten directories with 1,000 empty files each and one
+// directory with 10,000.
 func prepareDirs(ctx context.Context, b *bench, s side) error {
 	for _, args := range []emptyFilesArgs{{Dir: filepath.Join(s.dir, "ten"), Dirs: 10, Each: 1000}, {Dir: filepath.Join(s.dir, "one"), Dirs: 1, Each: 10_000}} {
 		if err := b.worker(ctx, "fill", args, nil); err != nil {
@@ -39,7 +40,7 @@ func prepareDirs(ctx context.Context, b *bench, s side) error {
 
 type emptyFilesArgs struct {
 	Dir        string
-	Dirs, Each int // so many files in each of so many directories
+	Dirs, Each int // number of directories, and of files in each
 }
 
 func (a emptyFilesArgs) dirs() []string {
@@ -50,7 +51,7 @@ func (a emptyFilesArgs) dirs() []string {
 	return dirs
 }
 
-// fill answers files per second.
+// createEmptyFiles creates directories of empty files and returns the rate in files per second.
 func createEmptyFiles(args emptyFilesArgs) (sample, error) {
 	start := time.Now()
 	for _, dir := range args.dirs() {
@@ -66,7 +67,8 @@ func createEmptyFiles(args emptyFilesArgs) (sample, error) {
 	return sample{"create": float64(args.Dirs*args.Each) / time.Since(start).Seconds()}, nil
 }
 
-// readDirs lists names that the kernel has forgotten, and lists and stats them.
+// readDirs measures listing directories, with and without a stat of each entry. All steps but the
+// last start with cold dentry and inode caches.
 func readDirs(ctx context.Context, b *bench, s side) (sample, error) {
 	ten := emptyFilesArgs{Dir: filepath.Join(s.dir, "ten"), Dirs: 10}.dirs()
 	one := emptyFilesArgs{Dir: filepath.Join(s.dir, "one"), Dirs: 1}.dirs()
@@ -95,7 +97,8 @@ func readDirs(ctx context.Context, b *bench, s side) (sample, error) {
 	return got, nil
 }
 
-// million makes a million files and looks at the sidecar's memory. The files go at the end.
+// million creates and lists a million files, records the sidecar's memory usage after each step,
+// and then deletes the files.
 func million(ctx context.Context, b *bench, s side) (sample, error) {
 	args := emptyFilesArgs{Dir: filepath.Join(s.dir, "million"), Dirs: 1000, Each: 1000}
 	got := sample{}

@@ -22,13 +22,13 @@ import (
 const (
 	depths     = 2
 	recordSize = 4096
-	// quorumHeaders is what a record of 4 KiB has beside its content in Remora's journal and on its wire, about: the bare program
-	// carries as much.
+	// quorumHeaders is the approximate overhead of a 4 KiB record in Remora's journal and on the
+	// wire. The bare baseline pads its records by this amount.
 	quorumHeaders = 160
 	quorumLog     = 64 * mib
 )
 
-// replicationDepths are how many writers there are.
+// replicationDepths lists the numbers of concurrent writers to measure.
 var replicationDepths = [depths]int{1, 16}
 
 type appendArgs struct {
@@ -37,8 +37,8 @@ type appendArgs struct {
 	Millis int
 }
 
-// replicated measures 4 KiB write + fdatasync of one writer and of sixteen; on the side "bare" it is package quorum, without any
-// file system.
+// replicated measures 4 KiB write + fdatasync with one writer and with sixteen. On the side "bare",
+// it measures package quorum, which has no file system layer.
 func replicated(ctx context.Context, b *bench, s side) (sample, error) {
 	all := sample{}
 	for _, depth := range replicationDepths {
@@ -76,19 +76,19 @@ func replicationRows() (rows []row) {
 	return rows
 }
 
-// bareDir is where a replica of the bare program has its log.
+// bareDir returns the log directory of peer i of the bare baseline.
 func (b *bench) bareDir(i int) string { return filepath.Join(b.dir, fmt.Sprintf("bare-%d", i+1)) }
 
-// bare is the side without a file system.
+// bare creates the directories of the bare baseline and returns its side.
 func (b *bench) bare() (side, error) {
 	s := side{name: "bare", dir: filepath.Join(b.dir, "bare")}
 	return s, errors.Join(os.MkdirAll(s.dir, 0o755), os.MkdirAll(b.bareDir(0), 0o755), os.MkdirAll(b.bareDir(1), 0o755))
 }
 
-// runQuorum is a worker: the owner of the bare program.
+// runQuorum runs the owner of the bare baseline. It runs in a worker process.
 func runQuorum(args quorum.Args) (sample, error) {
 	got, err := quorum.Run(context.Background(), args, func(r quorum.ReplicaArgs) *exec.Cmd {
-		encoded, _ := json.Marshal(r) // strings and a number
+		encoded, _ := json.Marshal(r) // cannot fail for strings and a number
 		return exec.Command("/proc/self/exe", "replica", string(encoded))
 	})
 	if err != nil {
@@ -104,7 +104,7 @@ func runQuorum(args quorum.Args) (sample, error) {
 
 func micros(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }
 
-// serveReplica is `bench replica ARGS`: a replica of the bare program.
+// serveReplica runs the subcommand `bench replica ARGS`, which is a peer of the bare baseline.
 func serveReplica(args []string) error {
 	if len(args) != 1 {
 		return fmt.Errorf("replica: got %d arguments, want 1; this subcommand is internal to bench", len(args))
@@ -118,10 +118,12 @@ func serveReplica(args []string) error {
 	return quorum.Replica(ctx, r, os.Stdin, os.Stdout)
 }
 
-// appendBytes of each writer's file, which is written before, and then over and over from its beginning.
+// appendBytes is the size of each writer's file. The file is written in full before the measurement
+// and then overwritten cyclically.
 const appendBytes = 4 * mib
 
-// runAppend is a worker: so many writers, each with a file of its own.
+// runAppend measures args.Depth concurrent writers, each with its own file. It runs in a worker
+// process.
 func runAppend(args appendArgs) (sample, error) {
 	if err := os.MkdirAll(args.Dir, 0o755); err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-# The two volumes that `bench -against one` compares: one replica, and three.
+# The two volumes that `bench -against one` compares, with one and with three replicas.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

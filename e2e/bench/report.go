@@ -13,47 +13,52 @@ import (
 	"time"
 )
 
-// Report is the JSON of a run.
+// Report is the result of a run, as written to the JSON file.
 type Report struct {
-	Started  time.Time           `json:"started"`
-	Took     float64             `json:"seconds"`
-	Command  []string            `json:"command"`
-	Host     Host                `json:"host"`
-	Rounds   int                 `json:"rounds"`
-	Seconds  float64             `json:"secondsPerMeasurement"`
-	Cache    string              `json:"pageCache"`
-	Sides    [2]string           `json:"sides"`
-	Memory   map[string]float64  `json:"sidecarMemory"` // idle_mib: RSS before any load; after_mib: after all of it; without the binary's pages: anonymous
-	Rows     []Result            `json:"rows"`          // of the table
-	Requests []RequestRow        `json:"requestsPerOperation"`
-	Samples  map[string][]sample `json:"samples"` // by "workload side", in order of rounds, with what the table does not show
+	Started time.Time `json:"started"`
+	Took    float64   `json:"seconds"`
+	Command []string  `json:"command"`
+	Host    Host      `json:"host"`
+	Rounds  int       `json:"rounds"`
+	Seconds float64   `json:"secondsPerMeasurement"`
+	Cache   string    `json:"pageCache"`
+	Sides   [2]string `json:"sides"`
+	// Memory holds the sidecar's RSS before any load (idle_mib) and after all workloads
+	// (after_mib). The keys with "anonymous" exclude the pages of the binary.
+	Memory   map[string]float64 `json:"sidecarMemory"`
+	Rows     []Result           `json:"rows"` // rows of the result table
+	Requests []RequestRow       `json:"requestsPerOperation"`
+	// Samples holds the raw samples in round order, keyed by "workload side". It includes metrics
+	// that the table omits.
+	Samples  map[string][]sample `json:"samples"`
 	Failures []string            `json:"failures"`
 
 	workloads []workload
-	minRatio  float64 // ratio that every row shall have; 0: each has its own goal
+	minRatio  float64 // goal ratio for all rows; if 0, each row has its own goal
 }
 
-// Result is one row: medians over rounds, and the ratio of the medians. Values are null where a side has none.
+// Result is one row of the table: the median of each side over all rounds, and the ratio of those
+// medians. A value is null if the side has no such metric.
 type Result struct {
 	Workload string      `json:"workload"`
 	Metric   string      `json:"metric"`
 	Title    string      `json:"title"`
 	Unit     string      `json:"unit"`
-	Medians  [2]*float64 `json:"medians"`         // plain, remora
-	Ratio    *float64    `json:"ratio"`           // remora / plain
-	Floor    *float64    `json:"floor"`           // median of -floor
-	Files    *float64    `json:"files,omitempty"` // median of the volume of files beside -mode block
+	Medians  [2]*float64 `json:"medians"`         // baseline, volume
+	Ratio    *float64    `json:"ratio"`           // volume / baseline
+	Floor    *float64    `json:"floor"`           // median of the -floor side
+	Files    *float64    `json:"files,omitempty"` // median of the filesystem-mode side of -mode block
 	Low      *float64    `json:"lowestRatio"`
-	High     *float64    `json:"highestRatio"` // of single rounds
-	Goal     float64     `json:"goal"`         // least ratio; 0: none
-	Most     float64     `json:"most"`         // largest value of the volume; 0: none
+	High     *float64    `json:"highestRatio"` // Low and High bound the per-round ratios
+	Goal     float64     `json:"goal"`         // minimum ratio; 0 means no goal
+	Most     float64     `json:"most"`         // maximum value for the volume; 0 means no limit
 }
 
 func (r *Report) add(workload, side string, got sample) {
 	r.Samples[workload+" "+side] = append(r.Samples[workload+" "+side], got)
 }
 
-// finish turns samples into rows.
+// finish computes the rows from the samples.
 func (r *Report) finish() {
 	r.Took = time.Since(r.Started).Seconds()
 	for _, w := range r.workloads {
@@ -80,7 +85,7 @@ func (r *Report) finish() {
 	}
 }
 
-// compare fills in the ratio of medians, and the range of the ratios of single rounds.
+// compare sets the ratio of the medians and the range of the per-round ratios.
 func (r *Result) compare(plain, remora []float64) {
 	if r.Medians[0] == nil || r.Medians[1] == nil || *r.Medians[0] == 0 {
 		return
@@ -107,7 +112,7 @@ func values(samples []sample, metric string) []float64 {
 	return values
 }
 
-// median is nil for no values.
+// median returns the median of values, or nil if there are none.
 func median(values []float64) *float64 {
 	if len(values) == 0 {
 		return nil
@@ -131,7 +136,7 @@ func (r *Report) write(cfg Config) error {
 	return os.WriteFile(cfg.JSON, append(out, '\n'), 0o644)
 }
 
-// table is Markdown that also reads well on a terminal.
+// table writes the report as Markdown tables, aligned so that they are readable in a terminal.
 func (r *Report) table(out io.Writer) error {
 	t := tabwriter.NewWriter(out, 0, 0, 1, ' ', 0)
 	columns, third := 9, "floor"
@@ -143,7 +148,7 @@ func (r *Report) table(out io.Writer) error {
 	}
 	line := func(cells ...string) {
 		for _, cell := range cells[:columns] {
-			_, _ = fmt.Fprintf(t, "| %s\t", cell) // an error of out comes back from Flush
+			_, _ = fmt.Fprintf(t, "| %s\t", cell) // Flush reports write errors
 		}
 		_, _ = fmt.Fprintln(t, "|")
 	}
@@ -177,7 +182,8 @@ func (r *Report) table(out io.Writer) error {
 	return err
 }
 
-// thirdRatio is files / plain, or floor / plain: the ratio that no FUSE daemon of this kind can pass.
+// thirdRatio returns the ratio of the third side (floor or files) to the baseline. The floor's
+// ratio is an upper bound for any FUSE daemon of this design.
 func (r *Result) thirdRatio() *float64 {
 	third := cmp.Or(r.Floor, r.Files)
 	if third == nil || r.Medians[0] == nil || *r.Medians[0] == 0 {
@@ -187,7 +193,7 @@ func (r *Result) thirdRatio() *float64 {
 	return &q
 }
 
-// verdict is the goal of a row, and whether it was met.
+// verdict returns the row's goal and whether it was met, formatted for the table.
 func (r *Result) verdict() (goal, met string) {
 	ok := false
 	switch {
@@ -204,13 +210,14 @@ func (r *Result) verdict() (goal, met string) {
 	return goal, "no"
 }
 
-// requestTable is the second table: what one operation of an application asks of the sidecar.
+// requestTable writes the second table, which shows the FUSE requests per application operation.
 func (r *Report) requestTable(out io.Writer) error {
 	if len(r.Requests) == 0 {
 		return nil
 	}
 	t := tabwriter.NewWriter(out, 0, 0, 1, ' ', 0)
-	_, _ = fmt.Fprint(t, "\n| operation of an application\t| requests\t| which\t|\n| ---\t| ---\t| ---\t|\n") // errors come back from Flush
+	// Flush reports write errors.
+	_, _ = fmt.Fprint(t, "\n| operation of an application\t| requests\t| which\t|\n| ---\t| ---\t| ---\t|\n")
 	for _, row := range r.Requests {
 		_, _ = fmt.Fprintf(t, "| %s\t| %.2f\t| %s\t|\n", row.Operation, row.Requests, row.breakdown())
 	}

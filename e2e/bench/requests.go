@@ -18,11 +18,13 @@ import (
 	"time"
 )
 
-// requests are FUSE requests by operation, as the sidecars have counted them since they started. The kernel may have more to ask
-// when a call has returned (RELEASE, FORGET), so they are read until they rest.
+// requests maps each FUSE operation to the number of requests that the sidecars have counted since
+// they started.
 type requests map[string]float64
 
-// counted reads the requests that were made on a side; nil for one that nobody serves.
+// readRequests returns the request counts of a side, or nil if the side has no metrics. The kernel
+// may send RELEASE and FORGET after a system call has returned, so readRequests polls until the
+// counts stop changing.
 func (b *bench) readRequests(ctx context.Context, s side) (requests, error) {
 	if s.metrics == nil {
 		return nil, nil
@@ -48,14 +50,16 @@ func (b *bench) readRequests(ctx context.Context, s side) (requests, error) {
 	}
 }
 
-// RequestRow says what one operation of an application costs: FUSE requests, by operation of the protocol.
+// RequestRow is the average number of FUSE requests that one application operation causes, in total
+// and by FUSE operation.
 type RequestRow struct {
 	Operation string             `json:"operation"`
 	Requests  float64            `json:"requests"`
 	ByOp      map[string]float64 `json:"byOp"`
 }
 
-// counting counts what do causes, the first time that it is asked for this title on a side that counts.
+// countRequests calls do and records the FUSE requests that it causes under title. It records
+// nothing if the side has no metrics or if title is empty or already recorded.
 func (b *bench) countRequests(ctx context.Context, s side, title string, do func() (operations float64, err error)) error {
 	before, err := b.readRequests(ctx, s)
 	if err != nil {
@@ -74,7 +78,7 @@ func (b *bench) countRequests(ctx context.Context, s side, title string, do func
 	return nil
 }
 
-// row is what was asked since before, for one operation of the application each.
+// row returns the requests since before, divided by the number of application operations.
 func (r requests) row(before requests, title string, operations float64) RequestRow {
 	row := RequestRow{Operation: title, ByOp: map[string]float64{}}
 	for op, n := range r {
@@ -86,7 +90,8 @@ func (r requests) row(before requests, title string, operations float64) Request
 	return row
 }
 
-// which is ByOp on one line, the most frequent first, without what happened less than once in 200 operations.
+// breakdown formats ByOp as one line, most frequent first. It omits requests that occur less than
+// once per 200 operations.
 func (r RequestRow) breakdown() string {
 	ops := slices.SortedFunc(maps.Keys(r.ByOp), func(a, b string) int {
 		return cmp.Or(cmp.Compare(r.ByOp[b], r.ByOp[a]), cmp.Compare(a, b))
@@ -100,10 +105,11 @@ func (r RequestRow) breakdown() string {
 	return strings.Join(words, ", ")
 }
 
-// requestCount is the counter of requests in a sidecar's metrics: the histogram of their durations has one.
+// requestCount is the prefix of the metric series that count FUSE requests: the count of the
+// sidecar's request duration histogram.
 const requestCount = "remora_fuse_request_duration_seconds_count{"
 
-// requests asks every sidecar's /metrics.
+// requests returns the sum of the request counts in the /metrics of all sidecars.
 func (r *rig) requests(ctx context.Context) (requests, error) {
 	st, err := r.status(ctx)
 	if err != nil {
@@ -128,7 +134,7 @@ func (r *rig) requests(ctx context.Context) (requests, error) {
 	return sum, nil
 }
 
-// add reads Prometheus's text form.
+// add adds the request counts from metrics in the Prometheus text format.
 func (r requests) add(text string) error {
 	lines := bufio.NewScanner(strings.NewReader(text))
 	for lines.Scan() {
@@ -148,7 +154,8 @@ func (r requests) add(text string) error {
 	return lines.Err()
 }
 
-// get asks a sidecar over its socket. It is dialled below a descriptor of its directory: a socket's path holds 108 bytes at most.
+// get sends an HTTP GET request to a sidecar's Unix socket and returns the response body. It dials
+// through a descriptor of the socket's directory, because a socket path is limited to 108 bytes.
 func (r *rig) get(ctx context.Context, pod, path string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

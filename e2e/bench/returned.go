@@ -13,15 +13,16 @@ import (
 	"time"
 )
 
-// returned is what a round measured: a disk was away for a while.
+// returnResult holds the measurements of one round in which a node fails and returns with its disk.
 type returnResult struct {
-	filled    float64       // bytes of content that came to the disk from peers, whole blobs
-	received  float64       // bytes of everything that came
-	metaBytes int64         // of a copy of the metadata; 0: the log was enough
-	complete  time.Duration // from the node's return until three voters have everything
+	filled    float64       // content bytes backfilled from peers, in whole blobs
+	received  float64       // total bytes received from peers
+	metaBytes int64         // size of the state transfer; 0 if log replay was enough
+	complete  time.Duration // from the node's return until three voters are in sync
 }
 
-// returns has a node without the pod fail and come back, again and again.
+// measureReturns repeatedly fails and restores a node that has a replica but not the pod, and
+// prints the cost of catching up.
 func (b *bench) measureReturns(ctx context.Context, cfg failoverConfig, mount string) error {
 	var rounds []returnResult
 	for range cfg.rounds {
@@ -92,7 +93,7 @@ func (b *bench) returnNode(ctx context.Context, cfg failoverConfig, mount string
 	return r, err
 }
 
-// otherNode is a node that has a copy, and not the pod.
+// otherNode returns a node that has a replica but does not run the pod.
 func (b *bench) otherNode(ctx context.Context, podsNode string) (string, error) {
 	st, err := b.rig.status(ctx)
 	if err != nil {
@@ -110,12 +111,13 @@ func (b *bench) otherNode(ctx context.Context, podsNode string) (string, error) 
 	return "", fmt.Errorf("no replica on a node other than %s; status: %+v", podsNode, st)
 }
 
-// What a process counts since it began: content that its replicas had from peers, and all bytes that came, before encryption.
+// filledBytes and receivedBytes select counters that start at zero with the process: the content
+// that its replicas backfilled from peers, and all bytes received, excluding encryption overhead.
 const filledBytes = "remora_replica_filled_bytes_total{"
 
 var receivedBytes = []string{`remora_transport_bytes_total{direction="in"}`, `remora_transport_bulk_bytes_total{direction="in"}`}
 
-// sumOn is the sum of the series with such beginnings, of the process on a node.
+// sumOn returns the sum of the metric series with the given prefixes for the process on node.
 func (b *bench) sumOn(ctx context.Context, node string, series ...string) (sum float64, err error) {
 	st, err := b.rig.status(ctx)
 	if err != nil {
@@ -149,16 +151,16 @@ func (b *bench) sumOn(ctx context.Context, node string, series ...string) (sum f
 
 type changeArgs struct {
 	File          string
-	Size, Changed int64 // MiB
+	Size, Changed int64 // file size and amount to overwrite, in MiB
 }
 
-// change writes Changed whole MiB of the file anew, at equal distances.
+// change overwrites args.Changed evenly spaced 1 MiB ranges of the file.
 func change(args changeArgs) error {
 	f, err := os.OpenFile(args.File, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	defer f.Close() // synced below
+	defer f.Close() // Sync below reports write errors
 	noise := make([]byte, mib)
 	_, _ = rand.Read(noise)
 	for n := range args.Changed {

@@ -16,17 +16,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rig is a running `remora dev` with one pod and one volume.
+// rig is a running `remora dev` instance with one pod and its volumes.
 type rig struct {
 	binary string
-	dir    string // its --dir
+	dir    string // value of --dir
 	pid    int
-	exited chan struct{} // closed when the supervisor has ended
+	exited chan struct{} // closed when the supervisor has exited
 	log    string
 	logf   func(string, ...any)
 }
 
-// status is what bench reads of `remora status -o json`.
+// status is the subset of `remora status -o json` that bench uses.
 type status struct {
 	Pods []struct {
 		Name, Node string
@@ -42,7 +42,8 @@ type status struct {
 	}
 }
 
-// startRig builds nothing: cfg.Remora is there. It answers when the volume serves.
+// startRig starts `remora dev` and returns once the volume is ready. The binary cfg.Remora must
+// already be built.
 func startRig(ctx context.Context, cfg Config, dir string, logf func(string, ...any)) (*rig, error) {
 	r := &rig{binary: cfg.Remora, dir: dir, exited: make(chan struct{}), log: dir + ".log", logf: logf}
 	out, err := os.Create(r.log)
@@ -58,9 +59,9 @@ func startRig(ctx context.Context, cfg Config, dir string, logf func(string, ...
 		return nil, err
 	}
 	r.pid = cmd.Process.Pid
-	go func() { _ = cmd.Wait(); close(r.exited) }() // ended by close; its log says why
+	go func() { _ = cmd.Wait(); close(r.exited) }() // the supervisor's log records the exit reason
 	if err := r.ready(ctx, ready); err != nil {
-		text, _ := os.ReadFile(r.log) // the error below is the one that matters
+		text, _ := os.ReadFile(r.log) // best effort: only adds detail to the error below
 		return nil, errors.Join(fmt.Errorf("%w%s", err, lastLines(string(text))), r.close())
 	}
 	return r, nil
@@ -84,7 +85,7 @@ func (r *rig) ready(ctx context.Context, file string) error {
 	}
 }
 
-// status asks the supervisor.
+// status returns the output of `remora status` for the rig.
 func (r *rig) status(ctx context.Context) (status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -96,7 +97,8 @@ func (r *rig) status(ctx context.Context) (status, error) {
 	return st, json.Unmarshal(out, &st)
 }
 
-// mount is where the volume of that name is. It refuses anything but a volume: two plain directories compare well.
+// mount returns the mount point of the named volume. It checks that the path really is a mounted
+// volume, because accidentally comparing two plain directories would give good-looking results.
 func (r *rig) mount(ctx context.Context, name string) (string, error) {
 	st, err := r.status(ctx)
 	if err != nil {
@@ -113,7 +115,8 @@ func (r *rig) mount(ctx context.Context, name string) (string, error) {
 	if dir == "" {
 		return "", fmt.Errorf("remora status: no volume %q in %+v", name, st)
 	}
-	if block { // where its disk is not mounted, nothing can be written
+	// A block volume needs no check: its mount point is not writable while the disk is unmounted.
+	if block {
 		return dir, nil
 	}
 	var fs unix.Statfs_t
@@ -126,7 +129,7 @@ func (r *rig) mount(ctx context.Context, name string) (string, error) {
 	return dir, nil
 }
 
-// sidecars are the processes that serve the volume now.
+// sidecars returns the PIDs of the processes that currently serve the volume.
 func (r *rig) sidecars(ctx context.Context) ([]int, error) {
 	st, err := r.status(ctx)
 	if err != nil {
@@ -141,7 +144,8 @@ func (r *rig) sidecars(ctx context.Context) ([]int, error) {
 	return pids, nil
 }
 
-// close ends the supervisor: SIGTERM, and when it is not gone after 20 s, the hard way. No mount stays in either case.
+// close stops the supervisor with SIGTERM. If the supervisor has not exited after 20 s, close
+// aborts its FUSE connections and sends SIGKILL. In both cases, it unmounts any leftover mounts.
 func (r *rig) close() error {
 	err := stop(r.pid, syscall.SIGTERM, r.exited, 20*time.Second)
 	if err != nil {
@@ -156,7 +160,8 @@ func (r *rig) close() error {
 	return errors.Join(err, mountErr)
 }
 
-// abortMounts ends the FUSE connections of all mounts below dir: every call on them returns ENOTCONN.
+// abortMounts aborts the FUSE connections of all mounts below dir and unmounts them. Every later
+// call on those mounts returns ENOTCONN.
 func abortMounts(dir string, logf func(string, ...any)) {
 	if dir == "" {
 		return
@@ -178,11 +183,12 @@ func abortMounts(dir string, logf func(string, ...any)) {
 }
 
 type fuseMount struct {
-	connection uint64 // minor number of the mount's device
+	connection uint64 // minor device number of the mount
 	dir        string
 }
 
-// fuseMounts are the FUSE mounts below dir. It reads the mount table and touches no mount.
+// fuseMounts returns the FUSE mounts below dir. It reads only the mount table, so an unresponsive
+// mount cannot block it.
 func fuseMounts(dir string) ([]fuseMount, error) {
 	table, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
@@ -191,7 +197,9 @@ func fuseMounts(dir string) ([]fuseMount, error) {
 	return parseMounts(string(table), dir), nil
 }
 
-// parseMounts reads mountinfo; see proc_pid_mountinfo(5). The dir is made by us and has no characters that are escaped there.
+// parseMounts returns the FUSE mounts below dir from a table in the format of
+// proc_pid_mountinfo(5). It assumes that dir, which bench creates, has no characters that the table
+// escapes.
 func parseMounts(table, dir string) []fuseMount {
 	var mounts []fuseMount
 	for line := range strings.Lines(table) {

@@ -1,4 +1,4 @@
-# The two volumes that `make bench` compares to show what sealing costs.
+# The two volumes that `make bench` compares to show the cost of encryption.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata:

@@ -15,7 +15,8 @@ type fileArgs struct {
 	Size int64
 }
 
-// lay writes a file of noise. A file that is there already with that size is left: rows share files.
+// ensureFile writes a file of random data unless the file already exists with the right size.
+// Several workloads share files.
 func ensureFile(args fileArgs) error {
 	if info, err := os.Stat(args.File); err == nil && info.Size() == args.Size {
 		return nil
@@ -24,7 +25,8 @@ func ensureFile(args fileArgs) error {
 	return err
 }
 
-// write makes a new file with 1 MiB writes of noise and an fsync, and answers the rate over both, in mib_s.
+// write creates a file with 1 MiB writes of random data and a final fsync. It returns the
+// throughput, including the fsync, as mib_s.
 func write(args fileArgs) (sample, error) {
 	if err := os.Remove(args.File); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -33,8 +35,8 @@ func write(args fileArgs) (sample, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // synced below
-	noise := make([]byte, 16*mib)    // made before the clock starts
+	defer func() { _ = f.Close() }() // Sync below reports write errors
+	noise := make([]byte, 16*mib)    // generated before the timer starts
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	start := time.Now()
 	for done := int64(0); done < args.Size; {

@@ -12,15 +12,16 @@ import (
 )
 
 type smallFilesArgs struct {
-	Dir   string // filled in per side
+	Dir   string // set separately for each side
 	Files int
 	Dirs  int
 	Size  int
-	Fsync bool // each file, before it is closed
-	Rest  bool // do not create: what comes after it
+	Fsync bool // sync each file before closing it
+	Rest  bool // run the phases after creation (stat, rename, unlink) instead
 }
 
-// smallFiles creates files, and then does the rest, in two processes: what the sidecar spends on the first is a sample of its own.
+// smallFiles returns a measurement that creates files in one worker process and stats, renames and
+// unlinks them in another, so that the sidecar's cost of creation is measured separately.
 func smallFiles(args smallFilesArgs) func(context.Context, *bench, side) (sample, error) {
 	return func(ctx context.Context, b *bench, s side) (sample, error) {
 		args := args
@@ -41,8 +42,8 @@ func smallFiles(args smallFilesArgs) func(context.Context, *bench, side) (sample
 	}
 }
 
-// runSmallFiles creates files, or stats, renames and unlinks them, directory by directory, and answers operations per second of each.
-// Nothing is synced in between unless Fsync says so.
+// runSmallFiles either creates files or stats, renames and unlinks them, directory by directory. It
+// returns the operations per second of each phase. It syncs nothing unless args.Fsync is set.
 func runSmallFiles(args smallFilesArgs) (sample, error) {
 	var paths, renamed []string
 	for d := range args.Dirs {
@@ -68,7 +69,7 @@ func runSmallFiles(args smallFilesArgs) (sample, error) {
 	phases := []phase{{"create", func(i int) error { return createFile(paths[i], content, args.Fsync) }}}
 	if args.Rest {
 		phases = []phase{
-			{"stat_first", stat}, // what was written has attributes that the kernel does not know yet
+			{"stat_first", stat}, // the kernel has no cached attributes after a write
 			{"stat", stat},
 			{"rename", func(i int) error { return unix.Rename(paths[i], renamed[i]) }},
 			{"unlink", func(i int) error { return unix.Unlink(renamed[i]) }},
@@ -89,7 +90,8 @@ func runSmallFiles(args smallFilesArgs) (sample, error) {
 	return got, os.RemoveAll(args.Dir)
 }
 
-// createFile is open, write, close, and nothing that Go's os package adds.
+// createFile creates a file with raw open, write and close calls, avoiding the extra system calls
+// of package os.
 func createFile(path string, content []byte, fsync bool) error {
 	fd, err := unix.Open(path, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o644)
 	if err != nil {

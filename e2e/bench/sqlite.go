@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// sqliteCommits inserts n rows, a transaction each, into a new database in WAL mode that syncs at every commit.
+// sqliteCommits returns a measurement that inserts n rows into a new database, one per transaction.
+// The database is in WAL mode and syncs at every commit.
 func sqliteCommits(n int) func(context.Context, *bench, side) (sample, error) {
 	var script strings.Builder
 	script.WriteString(".bail on\nPRAGMA journal_mode=WAL;\nPRAGMA synchronous=FULL;\nCREATE TABLE t(k INTEGER PRIMARY KEY, v TEXT);\n")
@@ -33,7 +34,7 @@ func sqliteCommits(n int) func(context.Context, *bench, side) (sample, error) {
 	}
 }
 
-// shell runs a command line; its arguments are quoted.
+// shell runs a shell command line, built from format and the shell-quoted args.
 func (b *bench) shell(ctx context.Context, format string, args ...any) error {
 	for i, arg := range args {
 		args[i] = "'" + strings.ReplaceAll(fmt.Sprint(arg), "'", `'\''`) + "'"

@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# Measures snapshots beside restic: the same PostgreSQL directory, the same bucket, one after the other.
+# Compares Remora snapshots with restic. Each backs up the same PostgreSQL data directory to the same
+# bucket, one after the other.
 #     make bench-tiering SCALE=45
-# restic reads a plain directory, Remora a sealed volume of one copy. Processor time is that of the command
-# and of the sidecar, without the bucket's. Everything is below one folder of /var/tmp and ends with the script.
+# restic reads a plain directory, and Remora an encrypted one-replica volume. CPU time covers the
+# command and the sidecar, but not the S3 server. All data is in one directory under /var/tmp, which
+# the script removes on exit.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export LC_ALL=C
@@ -30,7 +32,8 @@ end() {
 }
 trap end EXIT
 
-up() { # DIR of remora dev
+# up DIR restarts remora dev in DIR and waits until the volume is mounted.
+up() {
 	down
 	bin/remora dev --dir "$1" --bucket "$url/remora" -f e2e/bench/volume.yaml >>"$dir/log" 2>&1 &
 	dev=$!
@@ -43,7 +46,9 @@ ticks() { awk '{print $14 + $15}' "/proc/$sidecar/stat"; }
 stored() { find "$dir/bucket/objects" -type f -printf '%s\n' | awk '{n += $1} END {printf "%.0f", n}'; }
 memory() { awk -v key="$1:" '$1 == key {print int($2 / 1024)}' "/proc/$sidecar/status"; }
 
-measure() { # COMMAND...; prints wall and processor seconds, and the MB that the bucket has more
+# measure COMMAND... prints the command's wall time and CPU time in seconds, and the bucket's growth
+# in MB.
+measure() {
 	local bytes before took TIMEFORMAT='%R %U %S'
 	bytes=$(stored) before=$(ticks)
 	took=$({ time "$@" >>"$dir/log" 2>&1; } 2>&1) || return
@@ -51,7 +56,8 @@ measure() { # COMMAND...; prints wall and processor seconds, and the MB that the
 	awk '{print $1, $2 + $3 + $4 / 100, $5 / 1e6}' <<<"$took $(($(ticks) - before)) $(($(stored) - bytes))"
 }
 
-row() { # TITLE, and what measure has printed for Remora and for restic
+# row TITLE REMORA RESTIC prints a table row from two outputs of measure.
+row() {
 	awk -v title="$1" '{
 		printf "%-28s", title
 		for (i = 1; i <= 3; i++)
@@ -60,13 +66,15 @@ row() { # TITLE, and what measure has printed for Remora and for restic
 	}' <<<"$2 $3"
 }
 
-both() { # TITLE
+# both TITLE takes a snapshot with Remora and with restic, and prints the table row.
+both() {
 	ours=$(measure bin/remora snapshot create data-bench-0 --dir "$dir/dev")
 	theirs=$(measure restic backup "$plain")
 	row "$1" "$ours" "$theirs"
 }
 
-change() { # DIR; writes 1 % of the pages of tables and indexes with 16 other bytes, and prints these pages
+# change DIR overwrites 16 bytes in 1% of the table and index pages, and prints the changed pages.
+change() {
 	find "$1/base" -type f | sort | perl -ne 'BEGIN { srand 1 } chomp; open my $f, "+<", $_ or die $!;
 		for my $n (0 .. (-s $f) / 8192 - 1) {
 			next if rand() >= 0.01;
@@ -84,14 +92,14 @@ pg pgbench -h "$dir/plain" -i -q -s "$scale"
 pg pg_ctl -D "$plain" -t 600 stop
 up "$dir/dev"
 cp -a "$plain" "$volume"
-up "$dir/dev" # a sidecar that has nothing else to do
+up "$dir/dev" # restart, so that the sidecar has no background work left
 restic init >>"$dir/log"
 
 echo "$(du -sb "$plain" | cut -f1) bytes in $(find "$plain" -type f | wc -l) files; $(restic version)"
 printf '%-28s  %21s  %21s  %21s\n' '' 'wall, s' 'processor, s' 'sent, MB'
 printf '%-28s%s\n' '' "$(printf '   Remora  restic ratio%.0s' 1 2 3)"
 rest=$(memory VmRSS)
-echo 5 >"/proc/$sidecar/clear_refs" # the peak so far is that of its start
+echo 5 >"/proc/$sidecar/clear_refs" # reset the peak RSS, which so far reflects startup
 both 'first snapshot'
 peak=$(memory VmHWM) objects=$(find "$dir/bucket/objects/volumes/remora" -type f | wc -l)
 both 'nothing changed'
@@ -105,7 +113,7 @@ ours=$(measure bin/remora restore data-bench-0 --to data-bench-0 --dir "$dir/new
 	--key "$dir/dev/keys/default/data-bench-0.key")
 theirs=$(measure restic restore latest --target "$dir/restored")
 row 'restore' "$ours" "$theirs"
-synced=$(measure sync -f "$dir/restored") # Remora's has done that
+synced=$(measure sync -f "$dir/restored") # Remora's restore already includes a sync
 row 'restore, including sync' "$ours" "$(awk '{print $1 + $4, $2 + $5, $3}' <<<"$theirs $synced")"
 ours=$(measure bin/remora bucket verify data-bench-0 --dir "$dir/dev")
 theirs=$(measure restic check --read-data)

@@ -16,7 +16,8 @@ func trees() []workload {
 	}}}
 }
 
-// sourceTree is what a developer does. The repository gets no blobs, which git status does not read.
+// sourceTree measures a developer's workflow on the Linux source: untar, git status and make. The
+// Git repository is created without blobs, because git status does not read them.
 func sourceTree(ctx context.Context, b *bench, s side) (sample, error) {
 	linux, err := filepath.Abs(b.cfg.Linux)
 	if err != nil {
@@ -24,7 +25,8 @@ func sourceTree(ctx context.Context, b *bench, s side) (sample, error) {
 	}
 	got := sample{}
 	for _, step := range []struct{ metric, script string }{
-		{"", `cat "$1" >/dev/null; cp "$1" warm; rm warm`}, // fresh memory is slow: see bench.measure
+		// Warm up guest memory, which is slow on first use; see bench.measure.
+		{"", `cat "$1" >/dev/null; cp "$1" warm; rm warm`},
 		{"untar", `tar -xf "$1" --strip-components=1`},
 		{"synced", `sync -f .`},
 		{"", `git init -q; git ls-files -oz | git update-index --add --info-only -z --stdin

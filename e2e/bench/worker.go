@@ -11,8 +11,9 @@ import (
 	"github.com/remora-storage/remora/e2e/bench/quorum"
 )
 
-// A worker is this binary again, doing one thing on a side: a process that can be killed, where bench itself would hang in a
-// mount that nobody serves.
+// worker runs the subcommand `bench worker NAME ARGS`, which performs one task on a side. Tasks run
+// in a child process so that bench can kill them and does not itself block on an unresponsive
+// mount.
 func worker(args []string) error {
 	if len(args) != 2 {
 		return fmt.Errorf("worker: got %d arguments, want 2; this subcommand is internal to bench", len(args))
@@ -44,7 +45,7 @@ func worker(args []string) error {
 	return fmt.Errorf("unknown worker %q", args[0])
 }
 
-// work decodes the arguments and prints the answer, both as JSON.
+// work decodes args as JSON, calls do and prints the result as JSON.
 func work[A any](args string, do func(A) (any, error)) error {
 	var a A
 	if err := json.Unmarshal([]byte(args), &a); err != nil {
@@ -57,12 +58,13 @@ func work[A any](args string, do func(A) (any, error)) error {
 	return json.NewEncoder(os.Stdout).Encode(result)
 }
 
-// worker runs one and decodes its answer into got, unless that is nil.
+// worker runs the named task in a worker process with a timeout of three minutes. It decodes the
+// result into got unless got is nil.
 func (b *bench) worker(ctx context.Context, name string, args, got any) error {
 	return b.workerWithin(ctx, 3*time.Minute, name, args, got)
 }
 
-// longWorker may take twenty minutes.
+// longWorker is like worker, but with a timeout of twenty minutes.
 func (b *bench) longWorker(ctx context.Context, name string, args, got any) error {
 	return b.workerWithin(ctx, 20*time.Minute, name, args, got)
 }

@@ -5,34 +5,43 @@ import (
 	"slices"
 )
 
-// workload is one thing to measure on both sides.
+// workload is one benchmark that runs on every side.
 type workload struct {
-	name    string
-	extra   bool                                                // only with -all or by name
-	warm    bool                                                // measured twice, the first time in vain: see bench.measure
-	prepare func(context.Context, *bench, side) error           // once per side, not measured; nil: nothing
-	measure func(context.Context, *bench, side) (sample, error) // once per round and side, from a clean page cache
-	rows    []row                                               // what the table shows of a sample
-	counts  string                                              // the operation of which FUSE requests are counted; its sample has operationsDone
+	name string
+	// extra workloads run only with -all or when named in -only.
+	extra bool
+	// warm requests a discarded warm-up run before each measurement; see bench.measure.
+	warm bool
+	// prepare, if not nil, runs once per side and is not measured.
+	prepare func(context.Context, *bench, side) error
+	// measure runs once per round and side, starting with an empty page cache.
+	measure func(context.Context, *bench, side) (sample, error)
+	// rows selects the metrics that the table shows.
+	rows []row
+	// counts, if set, is the title under which the workload's FUSE requests are reported. The
+	// sample must then include operationsDone.
+	counts string
 }
 
-// operationsDone is the metric that says how often the application did what a workload counts.
+// operationsDone is the metric that holds the number of application operations in a sample.
 const operationsDone = "operations"
 
-// sample is one measurement: values by metric. Those without a row are in the JSON only.
+// sample maps metric names to the values of one measurement. Metrics without a row appear only in
+// the JSON report.
 type sample map[string]float64
 
-// row is one line of the table.
+// row describes one line of the result table.
 type row struct {
 	metric     string
 	title      string
 	unit       string
-	goal       float64 // the ratio that is wanted; 0: none. docs/benchmarks.md says why some are missed
-	limit      float64 // or the largest value of the volume itself
-	volumeOnly bool    // the plain directory has no such value
+	goal       float64 // minimum ratio; 0 means no goal (see docs/benchmarks.md)
+	limit      float64 // maximum value for the volume, as an alternative to goal
+	volumeOnly bool    // the baseline has no such metric
 }
 
-// workloads is everything that bench can measure. Sizes are chosen so that a run of the default set takes seven minutes.
+// workloads returns all workloads. Their sizes are chosen so that the default set takes seven
+// minutes.
 func workloads() []workload {
 	return slices.Concat(writes(), replication(), reads(), metadata(), databases(), trees())
 }
@@ -134,7 +143,7 @@ func names() []string {
 	return names
 }
 
-// chosen are the workloads of a run, in the order of the table.
+// chosen returns the workloads that cfg selects, in table order.
 func chosen(cfg Config) []workload {
 	return slices.DeleteFunc(withGoals(cfg, workloads()), func(w workload) bool {
 		if len(cfg.Only) > 0 {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// manifest is a pod with a volume and one annotation of it.
+// manifest returns a pod manifest with one volume and the given annotation.
 func manifest(attribute, value string) string {
 	others, volumes := "", ""
 	if attribute != "size" {
@@ -29,7 +29,7 @@ spec:
 %s`, others, key(attribute), value, volumes)
 }
 
-// replaceable has volume sources for values of the annotation replaces.
+// replaceable maps each value of the replaces annotation to a matching volume source.
 var replaceable = map[string]string{
 	"hostPath": "hostPath: {path: /srv/data}",
 	"nfs":      "nfs: {server: nfs.example, path: /data}",
@@ -42,7 +42,7 @@ func key(attribute string) string {
 	return "data.remora.dev/" + attribute
 }
 
-// annotations lists the annotations with values that are taken.
+// annotations lists the annotations together with sample values that `remora inject` accepts.
 func (a asker) annotations() error {
 	values := map[string][]string{
 		"remora.dev/inject": {"true", "false"},
@@ -78,7 +78,7 @@ spec:
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 2Gi}}}
 `
 
-// classes lists settings of a VolumeClass that are accepted, with the volume that each one gives.
+// classes lists accepted VolumeClass settings together with the volume that each setting produces.
 func (a asker) classes() error {
 	for _, spec := range []string{
 		"replicas: 1", "replicas: 3", "replicas: 5", "replicas: 2, witness: true", `sealing: "off"`, "engine: local",
@@ -96,7 +96,8 @@ func (a asker) classes() error {
 	return nil
 }
 
-// inject lists what `remora inject` makes of a manifest, in each mode that accepts it.
+// inject lists the volume that `remora inject` produces for a manifest, in each mode that accepts
+// the manifest.
 func (a asker) inject(name, manifest string) error {
 	for _, mode := range []string{"node", "dev"} {
 		out, code, err := a.run(manifest, "remora", "inject", "--mode", mode, "-f", "-")
@@ -110,7 +111,7 @@ func (a asker) inject(name, manifest string) error {
 	return nil
 }
 
-// volumeArgument is what the injector made of the volume: the sidecar's argument for it.
+// volumeArgument returns the value of the sidecar's --volume argument in an injected manifest.
 func volumeArgument(manifest string) string {
 	for line := range strings.Lines(manifest) {
 		if _, arg, ok := strings.Cut(line, "--volume="); ok {

@@ -17,7 +17,7 @@ func isPublic(dir string) bool {
 }
 
 // exports lists the exported names of the public packages, with their types. Each field and method
-// has its own line, so that new ones change nothing.
+// has its own line, so that adding a member changes no existing line.
 func (s *source) exports(l list) {
 	for dir, p := range s.packages {
 		if !isPublic(dir) {

@@ -7,12 +7,13 @@ import (
 	"strings"
 )
 
-// sometimes is behind the meaning of a key that is left out when it is empty.
+// optionalSuffix is appended to the meaning of a JSON key that is omitted when empty.
 const optionalSuffix = ", or missing"
 
-// keys lists the keys of all JSON: of each struct that is in no other one, with what is in it. Names of Go's types below that may change.
-// With nested, the structs inside others are listed too: a released type may have become part of a
-// new one.
+// keys lists the JSON keys of every top-level struct with JSON tags, including the keys of the
+// structs nested in it. Nested structs are identified by key path, so their Go names may change. If
+// nested is set, nested structs are also listed under their own names, because a released top-level
+// type may have become part of a new type.
 func (s *source) keys(l list, nested bool) {
 	inner := map[ast.Expr]bool{}
 	for _, p := range s.packages {
@@ -51,15 +52,15 @@ func jsonTag(f *ast.Field) (string, bool) {
 	return reflect.StructTag(text).Lookup("json")
 }
 
-// shape is where a walk through a type is.
+// shape is the state of a recursive walk through a type.
 type shape struct {
 	p         *pkg
 	file      *ast.File
 	path      string
-	suffix    string // of the meaning
-	into      list   // may be nil
+	suffix    string // appended to the meaning
+	into      list   // receives the keys; may be nil
 	visit     func(ast.Expr)
-	ancestors []ast.Expr // structs around this
+	ancestors []ast.Expr // enclosing structs, to stop at recursive types
 }
 
 func (w shape) is(what string) {
@@ -143,7 +144,7 @@ func (s *source) fields(w shape, e *ast.StructType) {
 		if strings.Contains(options, "omit") {
 			w.suffix = optionalSuffix
 		}
-		if len(f.Names) == 0 && key == "" { // its fields are ours
+		if len(f.Names) == 0 && key == "" { // JSON flattens an embedded struct
 			s.shape(w, f.Type)
 			continue
 		}

@@ -36,10 +36,10 @@ func main() {
 	fmt.Print(l)
 }
 
-// list is what each thing means, by its name.
+// list maps each name in the interface to its meaning, such as a type or a default value.
 type list map[string]string
 
-// of lists what the source in a directory offers. For nested, see keys.
+// of returns the interface of the source tree in dir. See source.keys for nested.
 func of(dir string, nested bool) (list, error) {
 	l := list{}
 	s, err := read(dir)
@@ -57,7 +57,7 @@ func of(dir string, nested bool) (list, error) {
 	return l, programs(dir, s, l)
 }
 
-// String has a line for each: name = meaning.
+// String returns one sorted "name = meaning" line per entry.
 func (l list) String() string {
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(l)) {
@@ -78,7 +78,7 @@ func parse(text string) (list, error) {
 	return l, nil
 }
 
-// broken says what of a release is gone, or means something else.
+// broken describes each entry of the released list l that is missing or incompatible in now.
 func (l list) broken(now list) (found []string) {
 	for _, name := range slices.Sorted(maps.Keys(l)) {
 		was := l[name]
@@ -98,5 +98,6 @@ func compatible(was, is string) bool {
 		settings := strings.Split(is, ",")
 		return !slices.ContainsFunc(strings.Split(was, ","), func(s string) bool { return !slices.Contains(settings, s) })
 	}
-	return is == was || is == strings.TrimSuffix(was, optionalSuffix) // a key that may be missing may also always be there
+	// An optional JSON key may become a key that is always present.
+	return is == was || is == strings.TrimSuffix(was, optionalSuffix)
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// metrics lists what the programs measure, with kinds and labels: each call of the Prometheus library that names one, also where a function of the
-// package puts the name together.
+// metrics lists the exported metrics with their types and labels. It finds each Prometheus library
+// call that defines a metric, even if a helper function in the package builds the name.
 func (s *source) metrics(l list) {
 	for _, p := range s.packages {
 		for _, f := range p.files {
@@ -18,11 +18,12 @@ func (s *source) metrics(l list) {
 	}
 }
 
-// measured looks for calls below n, in which names stand for what in says, and returns the metrics that they make.
+// findMetrics adds the metrics that calls below n define to l and returns their names. in holds the
+// values of the enclosing function's parameters.
 func (s *source) findMetrics(p *pkg, f *ast.File, n ast.Node, in env, depth int, l list) (made []string) {
 	ast.Inspect(n, func(n ast.Node) bool {
 		switch n := n.(type) {
-		case *ast.ValueSpec: // var x = describe(...)
+		case *ast.ValueSpec: // for example, var x = describe(...)
 			for i, v := range n.Values {
 				for _, metric := range s.findMetrics(p, f, v, in, depth, l) {
 					l[metric] = strings.Replace(l[metric], "metric", s.kindOf(p, n.Names[i].Name), 1)
@@ -47,7 +48,8 @@ func (s *source) findMetrics(p *pkg, f *ast.File, n ast.Node, in env, depth int,
 	return made
 }
 
-// bind is what the parameters of a function stand for in a call with at least one string.
+// bind maps a function's parameters to the constant strings that a call passes. It returns false if
+// no parameter has a known value.
 func (s *source) bind(p *pkg, f *ast.File, t *ast.FuncType, args []ast.Expr, in env) (env, bool) {
 	inner, known := env{}, false
 	i := 0
@@ -74,7 +76,7 @@ func (s *source) bind(p *pkg, f *ast.File, t *ast.FuncType, args []ast.Expr, in 
 	return inner, known
 }
 
-// metric is the one that a call of the Prometheus library describes.
+// metric returns the name, type and labels of the metric that a Prometheus library call defines.
 func (s *source) metric(p *pkg, f *ast.File, c *ast.CallExpr, in env) (name, meaning string, ok bool) {
 	sel, isSel := c.Fun.(*ast.SelectorExpr)
 	if !isSel || len(c.Args) == 0 {
@@ -117,8 +119,9 @@ func (s *source) metric(p *pkg, f *ast.File, c *ast.CallExpr, in env) (name, mea
 	return "metric " + names[0], kind + " {" + strings.Join(by, ",") + "}", true
 }
 
-// kindOf is of which kind the values are that are sent with the description in a variable: where it is used, prometheus.CounterValue or the like
-// is in the same call, in the function that is called, or around it.
+// kindOf returns the type of the metric whose descriptor is in the named variable. Where the
+// variable is used, it looks for a marker such as prometheus.CounterValue in the same call, in the
+// called function, or in the enclosing function.
 func (s *source) kindOf(p *pkg, variable string) string {
 	found := "metric"
 	uses := func(n ast.Node) bool {
@@ -174,7 +177,7 @@ func contains(n ast.Node, is func(ast.Node) bool) (found bool) {
 	return found
 }
 
-// kindIn is the only kind that is named below n; empty if there are none or several.
+// kindIn returns the metric type that is referenced below n, or "" unless there is exactly one.
 func kindIn(n ast.Node) (kind string) {
 	for _, k := range [][2]string{{"CounterValue", "counter"}, {"GaugeValue", "gauge"}, {"MustNewConstHistogram", "histogram"}} {
 		if contains(n, func(n ast.Node) bool { id, ok := n.(*ast.Ident); return ok && id.Name == k[0] }) {

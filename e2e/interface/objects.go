@@ -9,7 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// schema is what a CustomResourceDefinition says of a field.
+// schema is the OpenAPI schema of a field in a CustomResourceDefinition.
 type schema struct {
 	Type       string            `yaml:"type"`
 	IntOrText  bool              `yaml:"x-kubernetes-int-or-string"`
@@ -20,7 +20,7 @@ type schema struct {
 	Additional any               `yaml:"additionalProperties"`
 }
 
-// objects lists the fields of the Kubernetes objects, and the values that they take.
+// objects lists the fields of the custom resources and their allowed values.
 func objects(dir string, l list) error {
 	files, err := filepath.Glob(filepath.Join(dir, "manifests", "base", "crd-*.yaml"))
 	if err != nil || len(files) == 0 {

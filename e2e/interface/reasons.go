@@ -9,8 +9,9 @@ import (
 // upperCamelCase is how Kubernetes spells a reason. Reasons in metrics and errors are lowercase.
 var upperCamelCase = regexp.MustCompile(`^([A-Z][a-z0-9]+)+$`)
 
-// reasons lists the reasons of events and conditions: constant strings that are passed or assigned
-// to a parameter or field named reason, and constants of that name or type that are in use.
+// reasons lists the reasons of events and conditions. These are the constant strings that are
+// passed or assigned to a parameter or field named reason, and the used constants whose type is
+// named reason or whose name starts with "reason".
 func (s *source) reasons(l list) {
 	uses := map[string]int{}
 	s.inspect(func(_ *pkg, _ *ast.File, n ast.Node) {

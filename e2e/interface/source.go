@@ -15,20 +15,20 @@ import (
 	"strings"
 )
 
-// source is a module as it is written: nothing of it is compiled, so any commit can be read.
+// source is a parsed Go module. It is not compiled or type-checked, so any commit can be read.
 type source struct {
 	module   string
-	packages map[string]*pkg // by directory
+	packages map[string]*pkg // keyed by directory
 }
 
 type pkg struct {
 	dir    string
 	files  []*ast.File
 	types  map[string]typeOf
-	values map[string]ast.Expr        // constants and variables of the package
-	funcs  map[string][]*ast.FuncType // by name, methods and closures in variables too
+	values map[string]ast.Expr        // package-level constants and variables
+	funcs  map[string][]*ast.FuncType // functions, methods and named closures, by name
 	bodies map[string][]*ast.BlockStmt
-	text   map[string]bool // types that are text in JSON, whatever they are in Go
+	text   map[string]bool // types with a custom marshaler, assumed to be JSON strings
 }
 
 type typeOf struct {
@@ -36,7 +36,7 @@ type typeOf struct {
 	expr ast.Expr
 }
 
-// read parses what the programs are made of.
+// read parses the module at root, excluding tests, test helpers and e2e.
 func read(root string) (*source, error) {
 	mod, err := os.ReadFile(filepath.Join(root, "go.mod"))
 	if err != nil {
@@ -132,7 +132,8 @@ func typeName(e ast.Expr) string {
 	return ""
 }
 
-// imported is the package that a file calls by a name; nil for one that is not in the module, with its path.
+// imported returns the package that f imports under name, and its import path. The package is nil
+// if it is outside the module.
 func (s *source) imported(f *ast.File, name string) (*pkg, string) {
 	for _, i := range f.Imports {
 		full, err := strconv.Unquote(i.Path.Value)
@@ -150,10 +151,11 @@ func (s *source) imported(f *ast.File, name string) (*pkg, string) {
 	return nil, name
 }
 
-// env is what names stand for in a function that was called.
+// env maps the parameters of a called function to their string values.
 type env map[string][]string
 
-// eval returns the strings that an expression stands for; false if that is not known before the program runs.
+// eval returns the string values of an expression, or false if they cannot be determined
+// statically.
 func (s *source) eval(p *pkg, f *ast.File, e ast.Expr, in env) ([]string, bool) {
 	switch e := e.(type) {
 	case *ast.BasicLit:
@@ -184,7 +186,7 @@ func (s *source) eval(p *pkg, f *ast.File, e ast.Expr, in env) ([]string, bool) 
 				return s.eval(other, f, other.values[e.Sel.Name], nil)
 			}
 		}
-	case *ast.CompositeLit: // []string
+	case *ast.CompositeLit: // a []string literal
 		all := []string{}
 		for _, x := range e.Elts {
 			one, ok := s.eval(p, f, x, in)
@@ -227,8 +229,8 @@ var (
 	family   = regexp.MustCompile(`^[A-Z][A-Z0-9]*(_[A-Z0-9]+)*_$`)
 )
 
-// variables lists the environment variables of a file that builds their names from a family's prefix
-// and a suffix.
+// variables lists the environment variables of a file that builds variable names from a common
+// prefix, which ends in an underscore, and a suffix.
 func variables(f *ast.File, l list) {
 	var names, families []string
 	ast.Inspect(f, func(n ast.Node) bool {
@@ -257,12 +259,12 @@ var (
 	labelKey = regexp.MustCompile(`^remora\.dev/[a-z-]+$`)
 )
 
-// named lists what a constant string names.
+// named lists the HTTP route, label key or socket names in a constant string.
 func (p *pkg) named(text string, l list) {
 	switch {
 	case route.MatchString(text):
 		l["http "+p.dir+" "+text] = "answered"
-	case labelKey.MatchString(text): // of a label, annotation, finalizer or taint
+	case labelKey.MatchString(text): // label, annotation, finalizer or taint key
 		l["key "+text] = "known"
 	case !strings.Contains(text, " "):
 		for _, name := range socketName.FindAllString(text, -1) {

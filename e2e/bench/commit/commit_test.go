@@ -41,13 +41,14 @@ var (
 
 const (
 	recordBytes = 4096
-	// headers is what a record of 4 KiB has beside its content in Remora's journal and on its wire, about: the bare program carries as much.
+	// headers is the approximate overhead of a 4 KiB record in Remora's journal and on the wire.
+	// The bare baseline pads its records by this amount.
 	headers  = 160
 	logBytes = 64 << 20
 	fileSize = 4 << 20
 )
 
-// TestMain is also the other two, when it is started as one.
+// TestMain runs the tests or, if the environment marks this process as a child, a peer replica.
 func TestMain(m *testing.M) {
 	slog.SetDefault(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})))
 	var err error
@@ -67,13 +68,13 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// figures of one measurement; times in microseconds.
+// figures holds the results of one measurement. Times are in microseconds.
 type figures struct {
 	perSecond, p50, p99, ownerCPU, peerCPU float64
 	owner, peer                            counts
 }
 
-// TestCommit measures everything in turns, and prints medians.
+// TestCommit measures all configurations in turn in each round and prints the medians.
 func TestCommit(t *testing.T) {
 	longtest.Skip(t)
 	flag.Parse()
@@ -123,7 +124,7 @@ func TestCommit(t *testing.T) {
 			for i, name := range names {
 				v[i] = median(all[fmt.Sprintf("%s, %d", name, depth)], line.of)
 			}
-			if v[3] == 0 { // not counted
+			if v[3] == 0 { // instruction counting is off or unavailable
 				continue
 			}
 			fmt.Printf("| %d | %s | %.0f | %.0f | %s | %.0f | %.0f | %s | %s |\n", depth, line.what, v[0], v[1], ratio(v[1], v[0]), v[2], v[3], ratio(v[3], v[2]), ratio(v[3], v[1]))
@@ -131,7 +132,8 @@ func TestCommit(t *testing.T) {
 	}
 }
 
-// ratio is empty where the other one was not counted, or has no such process.
+// ratio formats a/b. It returns "" if b is 0, which means that the value was not counted or that
+// the configuration has no peers.
 func ratio(a, b float64) string {
 	if b == 0 {
 		return ""
@@ -185,7 +187,8 @@ func measureBare(t *testing.T, own string, others [2]string, depth int, alone bo
 
 func micros(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }
 
-// measureVolume opens a volume, here and in a process for each of the others, and writes.
+// measureVolume opens a volume with one replica in this process and one in a child process for each
+// directory in others, and measures writes to the volume.
 func measureVolume(t *testing.T, own string, others []string, depth int) figures {
 	key := make([]byte, seal.KeySize)
 	_, err := rand.Read(key)
@@ -226,7 +229,8 @@ func measureVolume(t *testing.T, own string, others []string, depth int) figures
 	return got
 }
 
-// startOthers makes certificates, starts the processes of the others, and tells all where each listens.
+// startOthers issues certificates, starts the peer processes and distributes the addresses of all
+// members.
 func startOthers(t *testing.T, m *member, dirs []string) (children []*child) {
 	root := t.TempDir()
 	ca, err := identity.OpenCA(filepath.Join(root, "ca"), nil)
@@ -259,7 +263,7 @@ func startOthers(t *testing.T, m *member, dirs []string) (children []*child) {
 	return children
 }
 
-// format makes the file system, as the first owner.
+// format creates the file system as the volume's first owner.
 func format(t *testing.T, m *member) *cachefs.FS {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -278,7 +282,7 @@ func format(t *testing.T, m *member) *cachefs.FS {
 	return fs
 }
 
-// newFile is one that was written before.
+// newFile creates a file and writes it in full, so that the measurement only overwrites.
 func newFile(t *testing.T, fs *cachefs.FS, name string) meta.Ino {
 	caller := &cachefs.Caller{}
 	a, err := fs.Create(caller, meta.Root, name, cachefs.Node{Mode: syscall.S_IFREG | 0o600})
@@ -291,7 +295,8 @@ func newFile(t *testing.T, fs *cachefs.FS, name string) meta.Ino {
 	return a.Ino
 }
 
-// write writes 4 KiB and syncs, in a goroutine for each file, and answers how long each took, sorted.
+// write repeatedly writes 4 KiB and syncs, in one goroutine per file. It returns the sorted
+// latencies and the total duration.
 func write(t *testing.T, fs *cachefs.FS, files []meta.Ino) (took []time.Duration, elapsed time.Duration) {
 	var done sync.WaitGroup
 	each, errs := make([][]time.Duration, len(files)), make([]error, len(files))

@@ -1,7 +1,10 @@
-// Package commit measures what a commit costs without the kernel: a volume of three replicas, each in a process of its own with a disk
-// directory of its own, to which the owner writes 4 KiB and syncs, beside package quorum, which only appends the same bytes to three logs.
-// Both are also measured with one copy, so that two ratios can be compared: of the volume, and of the floor on the same machine.
+// Package commit measures the cost of a commit without FUSE. The owner of a three-replica volume
+// writes 4 KiB and syncs; each replica has its own process and disk directory. The baseline, called
+// bare, is package quorum, which only appends the same bytes to three logs. Both are also measured
+// with a single replica, so that the volume's replication overhead can be compared with the minimum
+// on the same machine.
 //
-// There is nothing but a test, because programs of e2e know the binary alone. `make bench-commit` runs it in full; in `make test` it is
-// short and looks only whether it works.
+// The package contains only a test, because commands under e2e may use Remora only through its
+// binary. `make bench-commit` runs the full benchmark. `make test` runs a short version as a smoke
+// test.
 package commit

@@ -12,8 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// counts for one write: thousands of instructions, switches of context, and objects that were allocated. They hardly depend on what else the
-// machine does, as times do.
+// counts holds the per-write numbers of user and kernel instructions (in thousands), context
+// switches and heap allocations. Unlike timings, these counts barely depend on other load on the
+// machine.
 type counts struct{ user, kernel, switches, objects float64 }
 
 func (c counts) String() string {
@@ -28,14 +29,15 @@ func (c counts) plus(o counts) counts {
 	return counts{c.user + o.user, c.kernel + o.kernel, c.switches + o.switches, c.objects + o.objects}
 }
 
-// counters of a process; none where the machine has no such counter, or does not let us: then the counts are 0.
+// counters holds the open perf counters of a process. If the machine does not have a counter or
+// denies access to it, the corresponding count is 0.
 type counters struct {
-	fds     [3][]int // by field of counts
-	objects uint64   // of this process, when it began
+	fds     [3][]int // perf event descriptors for user, kernel and switches
+	objects uint64   // allocations of this process when counting started
 	own     bool
 }
 
-// countProcess begins to count for all threads that a process has, and for those that these make.
+// countProcess starts counting for all threads of a process, including threads created later.
 func countProcess(pid int) (c counters) {
 	if !*count {
 		return c
@@ -45,7 +47,7 @@ func countProcess(pid int) (c counters) {
 		{Type: unix.PERF_TYPE_HARDWARE, Config: unix.PERF_COUNT_HW_INSTRUCTIONS, Bits: unix.PerfBitInherit | unix.PerfBitExcludeUser},
 		{Type: unix.PERF_TYPE_SOFTWARE, Config: unix.PERF_COUNT_SW_CONTEXT_SWITCHES, Bits: unix.PerfBitInherit},
 	}
-	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid)) // none: 0
+	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid)) // on error, the counts stay 0
 	for _, dir := range tasks {
 		tid, err := strconv.Atoi(filepath.Base(dir))
 		if err != nil {
@@ -61,7 +63,7 @@ func countProcess(pid int) (c counters) {
 	return c
 }
 
-// stop answers what there was for each of n writes.
+// stop closes the counters and returns the average counts per write, given n writes.
 func (c counters) stop(n float64) counts {
 	var sums [3]float64
 	for i, fds := range c.fds {

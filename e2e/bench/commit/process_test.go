@@ -29,15 +29,15 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 )
 
-// member is a replica in its process, with what a sidecar has around it.
+// member is a replica together with the disk, keys and transport that a sidecar would provide.
 type member struct {
 	ID        uint64
-	Dir       string // of its disk directory
-	Identity  string // of its certificate; empty: a group of one
+	Dir       string // parent of the disk directory
+	Identity  string // certificate directory; empty for a single-replica volume
 	Key       []byte
-	addresses sync.Map // of the others, by ID
+	addresses sync.Map // peer addresses by replica ID
 	disk      *replication.Disk
-	group     atomic.Pointer[replication.Group] // nil until it is open
+	group     atomic.Pointer[replication.Group] // nil until the replica is open
 	keys      *seal.Keys
 	net       *transport.Transport
 }
@@ -57,10 +57,10 @@ const (
 
 func podOf(id uint64) string { return fmt.Sprintf("db-%d", id) }
 
-// listen takes an address; open opens the replica when those of the others are known.
+// listen starts the transport. Call open afterward, once the peers' addresses are known.
 func (m *member) listen(ctx context.Context) error {
 	if os.Getenv("GOGC") == "" {
-		tuneHeap.Do(func() { heap.Keep() }) // as a sidecar
+		tuneHeap.Do(func() { heap.Keep() }) // use the sidecar's GC settings
 	}
 	if m.Identity == "" {
 		return nil
@@ -128,7 +128,7 @@ func (m *member) fetch(ctx context.Context, from uint64, request []byte) (io.Rea
 	return m.net.Bulk(ctx, m.address(from), transport.Request{Kind: h.Kind, Group: h.Group, From: h.From, To: h.To, Body: request})
 }
 
-// Authorize, and what follows, is what a sidecar answers its transport.
+// Authorize and the methods below implement the transport's handler, as a sidecar does.
 func (m *member) Authorize(p transport.Identity, g, from, to uint64) error {
 	if !m.Allows(p, g, from, to) {
 		return fmt.Errorf("%s is not replica %d", p, from)
@@ -143,7 +143,7 @@ func (m *member) Allows(p transport.Identity, _, from, _ uint64) bool {
 func (m *member) Receive(_ transport.Identity, f transport.Frame) {
 	g := m.group.Load()
 	if g == nil {
-		return // it is sent again
+		return // the sender retransmits the frame
 	}
 	if err := g.Deliver(f.Kind, f.From, f.Body); err != nil {
 		slog.Warn("cannot deliver frame", "err", err)
@@ -164,7 +164,7 @@ func (m *member) Bulk(ctx context.Context, _ transport.Identity, r transport.Req
 	return g.Bulk(ctx, r.Body, w)
 }
 
-// child is another process with a member.
+// child is a child process that runs a member.
 type child struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
@@ -197,15 +197,16 @@ func startChild(m *member) (*child, string, error) {
 	return c, addr, json.Unmarshal(line, &addr)
 }
 
-// close ends the process.
+// close stops the child process and waits for it to exit.
 func (c *child) close() error {
-	_ = c.in.Close() // it ends then
+	_ = c.in.Close() // EOF on stdin makes the child exit
 	kill := time.AfterFunc(time.Minute, func() { _ = c.cmd.Process.Kill() })
 	defer kill.Stop()
 	return c.cmd.Wait()
 }
 
-// serveChild is the life of such a process: it says where it listens, hears where the others do, and serves until its standard input ends.
+// serveChild is the main function of a child process. It prints its listen address, reads the
+// addresses of all members, and serves until its standard input is closed.
 func serveChild(encoded string) error {
 	m := &member{}
 	if err := json.Unmarshal([]byte(encoded), m); err != nil {
@@ -240,11 +241,11 @@ func serveChild(encoded string) error {
 
 func ownCPU() time.Duration {
 	var u unix.Rusage
-	_ = unix.Getrusage(unix.RUSAGE_SELF, &u) // it does not fail
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &u) // cannot fail with valid arguments
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// spent is the processor time of another process so far, in ticks of 10 ms.
+// cpuTime returns the CPU time that the child has used so far, with a resolution of 10 ms.
 func (c *child) cpuTime() time.Duration {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.cmd.Process.Pid))
 	if err != nil {

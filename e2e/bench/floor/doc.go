@@ -1,11 +1,14 @@
-// Package floor is the least that a FUSE daemon in Go can cost on this machine: what `bench -floor` compares with.
+// Package floor shows the minimum cost of a FUSE daemon written in Go on the current machine.
+// `bench -floor` measures it next to a volume.
 //
-// It is a file system in memory, with the read loop, the buffers and the capabilities of sidecar/session: requests look the same to
-// the kernel. All it does besides is what no daemon can leave out that keeps Remora's word: every change is appended to a file
-// of zeros with one write (so that it survives the process), and fsync waits for one fdatasync of that file, which all that wait
-// share. It seals nothing, has no metadata store, applies nothing, makes no checkpoint, and cannot be opened again: it
-// measures, it stores nothing.
+// It is an in-memory file system with the same read loop, buffers and FUSE capabilities as
+// sidecar/session, so the kernel sends it the same requests. Beyond that, it does only the work
+// that Remora's durability guarantees force on any daemon. It appends each change to a zero-filled
+// file with one write, so that the change would survive a process crash. An fsync waits for one
+// fdatasync of that file, which concurrent callers share. There is no encryption, metadata store,
+// apply step or checkpoint, and the file system cannot be reopened: it exists only to be measured.
 //
-// Kernel passthrough and FUSE over io_uring would cost less. Remora can use neither: passthrough needs a privileged sidecar, and it would not
-// see the writes; a request that was read through io_uring is aborted when its process dies, and no successor can answer it.
+// Kernel passthrough and FUSE over io_uring would cost less, but Remora can use neither.
+// Passthrough requires a privileged sidecar and hides writes from the sidecar. A request read
+// through io_uring is aborted when the daemon dies, so a restarted daemon cannot reply to it.
 package floor

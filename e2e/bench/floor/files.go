@@ -6,7 +6,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// Read copies into the worker's buffer, as the sidecar does.
+// Read copies file content into the worker's buffer, as the sidecar does.
 func (fs *fileSystem) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	return fuse.ReadResultData(buf[:fs.node(in.NodeId).read(buf, in.Offset)]), fuse.OK
 }
@@ -47,7 +47,8 @@ func (fs *fileSystem) FsyncDir(<-chan struct{}, *fuse.FsyncIn) fuse.Status {
 	return fuse.ToStatus(fs.journal.sync())
 }
 
-// GetXAttr: there are none, but the kernel goes on asking for security.capability, as it does with a file system that has some.
+// GetXAttr returns ENODATA rather than ENOSYS, so that the kernel keeps requesting
+// security.capability, as it does on a file system with extended attributes.
 func (fs *fileSystem) GetXAttr(<-chan struct{}, *fuse.InHeader, string, []byte) (uint32, fuse.Status) {
 	return 0, fuse.ENODATA
 }
@@ -74,7 +75,8 @@ func dirEntry(e *entry, cookie uint64) fuse.DirEntry {
 	return fuse.DirEntry{Mode: e.node.attr.Mode, Name: e.name, Ino: e.node.attr.Ino, Off: cookie}
 }
 
-// list calls add with the names behind the cookie that the kernel has, until it says no. "." and ".." are left out, as in Remora.
+// list calls add for each entry after the request's readdir cookie until add returns false. Like
+// Remora, it omits "." and "..".
 func (fs *fileSystem) list(in *fuse.ReadIn, add func(*entry, uint64) bool) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()

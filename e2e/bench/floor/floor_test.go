@@ -20,8 +20,9 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestMain serves when it is told to. A process that uses the mount that it serves itself can hang: Go adds files to its poller while
-// it holds a processor, and the kernel asks the daemon about that.
+// TestMain runs the tests or, with the argument "serve", the FUSE daemon. The daemon needs its own
+// process, because a Go process that uses its own mount can deadlock: the runtime adds a file to
+// its poller while holding a scheduler P, and the kernel forwards that poll to the daemon.
 func TestMain(m *testing.M) {
 	if len(os.Args) != 4 || os.Args[1] != "serve" {
 		os.Exit(m.Run())
@@ -35,7 +36,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// What is measured must be a file system: content, names and attributes come back as they were written.
+// TestFloor checks that the floor is a working file system: content, names and attributes read back
+// as they were written.
 func TestFloor(t *testing.T) {
 	longtest.Skip(t)
 	if os.Geteuid() != 0 {
@@ -46,7 +48,8 @@ func TestFloor(t *testing.T) {
 	require.NoError(t, os.Mkdir(dir, 0o755))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "/proc/self/exe", "serve", dir, filepath.Join(base, "journal")) // killed at the end: the kernel aborts the connection
+	// If the timeout kills the daemon, the kernel aborts the FUSE connection.
+	cmd := exec.CommandContext(ctx, "/proc/self/exe", "serve", dir, filepath.Join(base, "journal"))
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
@@ -61,7 +64,8 @@ func TestFloor(t *testing.T) {
 	t.Run("names", func(t *testing.T) { names(t, filepath.Join(dir, "dir")) })
 }
 
-// content compares random writes and cuts with a model, across the chunks of a file.
+// content applies random writes and truncations across the chunks of a file and compares the result
+// with a model.
 func content(t *testing.T, path string) {
 	f, err := os.Create(path)
 	require.NoError(t, err)
@@ -83,7 +87,8 @@ func content(t *testing.T, path string) {
 		copy(model[offset:], data)
 	}
 	require.NoError(t, f.Sync())
-	require.NoError(t, os.WriteFile("/proc/sys/vm/drop_caches", []byte("1"), 0)) // ask the daemon, not the kernel
+	// Drop the page cache so that the read reaches the daemon.
+	require.NoError(t, os.WriteFile("/proc/sys/vm/drop_caches", []byte("1"), 0))
 	got, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(model, got), "%d bytes, want %d", len(got), len(model))

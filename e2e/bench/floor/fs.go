@@ -8,15 +8,18 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// cacheTime and the answers ENOSYS are those of sidecar/session.
+// cacheTime is the timeout for cached entries and attributes. This value and the set of operations
+// that return ENOSYS match sidecar/session.
 const cacheTime = 365 * 24 * time.Hour
 
-// fileSystem answers from memory. The tree has one lock, each file's content its own.
+// fileSystem serves FUSE requests from memory. One lock guards the directory tree, and each file
+// has its own lock for its content.
 type fileSystem struct {
-	fuse.RawFileSystem // ENOSYS for everything that is not here
+	fuse.RawFileSystem // returns ENOSYS for unimplemented operations
 	journal            *journal
 
-	mu    sync.RWMutex // names and nodes, attributes of directories; before any node's
+	// mu guards nodes, directory entries and directory attributes. Acquire it before any node.mu.
+	mu    sync.RWMutex
 	nodes map[uint64]*node
 	last  uint64
 }
@@ -35,7 +38,7 @@ func (fs *fileSystem) node(ino uint64) *node {
 	return fs.nodes[ino]
 }
 
-// changed makes a change's record, without content.
+// changed appends a journal record without content, for a metadata change.
 func (fs *fileSystem) changed() fuse.Status { return fuse.ToStatus(fs.journal.append(nil)) }
 
 func fillEntry(n *node, out *fuse.EntryOut) {
@@ -60,7 +63,7 @@ func (fs *fileSystem) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, o
 	return fuse.OK
 }
 
-// Forget comes when the kernel lets an inode go; what has no name then is gone.
+// Forget is called when the kernel evicts an inode. It deletes the node if no links remain.
 func (fs *fileSystem) Forget(ino, _ uint64) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -183,7 +186,8 @@ func (fs *fileSystem) Rmdir(_ <-chan struct{}, h *fuse.InHeader, name string) fu
 	return fs.drop(dir, name)
 }
 
-// drop removes a name; fs.mu is held. A node without a name is there until the kernel forgets it.
+// drop removes a directory entry. An unlinked node stays until the kernel sends FORGET. The caller
+// must hold fs.mu.
 func (fs *fileSystem) drop(dir *node, name string) fuse.Status {
 	e, ok := dir.entries[name]
 	if !ok {

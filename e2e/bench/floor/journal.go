@@ -8,18 +8,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const headerSize = 64 // of a record
+const headerSize = 64 // size of a record header in bytes
 
-// journal is a file of zeros that is written from its start to its end, and again.
+// journal is a zero-filled file that is overwritten cyclically.
 type journal struct {
 	fd   int
 	size int64
 	zero [headerSize]byte
 
 	mu       sync.Mutex
-	syncDone sync.Cond // a sync is over
-	offset   int64     // in the file
-	written  int64     // ever
+	syncDone sync.Cond // signaled when an fdatasync finishes
+	offset   int64     // file offset of the next record
+	written  int64     // total bytes appended
 	synced   int64
 	syncing  bool
 	failed   error
@@ -52,7 +52,7 @@ func joinClose(err error, f *os.File) error {
 	return err
 }
 
-// append writes a record, as one write.
+// append writes a record with a single system call.
 func (j *journal) append(content []byte) error {
 	n := int64(headerSize + len(content))
 	j.mu.Lock()
@@ -67,7 +67,8 @@ func (j *journal) append(content []byte) error {
 	return err
 }
 
-// sync waits until all that was appended before is on the disk. Whoever comes first does it for all.
+// sync waits until all records appended so far are durable. The first caller runs fdatasync on
+// behalf of all waiters.
 func (j *journal) sync() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -83,7 +84,7 @@ func (j *journal) sync() error {
 		j.mu.Lock()
 		j.syncing = false
 		if err != nil {
-			j.failed = err // never tried again
+			j.failed = err // a failed fdatasync is never retried
 		} else {
 			j.synced = end
 		}

@@ -13,17 +13,17 @@ const chunkSize = 1 << 20
 
 // node is a file, a directory or a symbolic link.
 type node struct {
-	mu      sync.RWMutex // content and attributes
+	mu      sync.RWMutex // guards content and attributes
 	attr    fuse.Attr
-	chunks  [][]byte // nil: zeros
+	chunks  [][]byte // file content; a nil chunk reads as zeros
 	target  []byte
 	entries map[string]*entry
-	listed  []*entry // in the order of their cookies; those of removed names stay, without a node
+	listed  []*entry // entries in readdir cookie order, including removed entries
 }
 
 type entry struct {
 	name string
-	node *node // nil: removed
+	node *node // nil if the entry was removed
 }
 
 func newNode(ino uint64, mode uint32, owner fuse.Owner) *node {
@@ -36,7 +36,7 @@ func newNode(ino uint64, mode uint32, owner fuse.Owner) *node {
 	return n
 }
 
-// touch sets mtime and ctime to now.
+// touch sets mtime and ctime to the current time.
 func (n *node) touch() {
 	now := time.Now()
 	n.attr.Mtime, n.attr.Mtimensec = uint64(now.Unix()), uint32(now.Nanosecond())
@@ -45,7 +45,7 @@ func (n *node) touch() {
 
 func (n *node) isDir() bool { return n.entries != nil }
 
-// add gives a directory a name.
+// add adds an entry to a directory.
 func (n *node) add(name string, child *node) {
 	e := &entry{name: name, node: child}
 	n.entries[name] = e
@@ -53,7 +53,8 @@ func (n *node) add(name string, child *node) {
 	n.touch()
 }
 
-// remove takes a name away. What was listed begins anew when nothing is left, so that a directory in long use stays small.
+// remove removes an entry from a directory. It resets listed when the directory becomes empty, so
+// that a long-lived directory does not accumulate removed entries.
 func (n *node) remove(name string) {
 	n.entries[name].node = nil
 	delete(n.entries, name)
@@ -63,7 +64,7 @@ func (n *node) remove(name string) {
 	n.touch()
 }
 
-// read fills buf from offset and answers how much there was.
+// read copies the content at offset into buf and returns the number of bytes read.
 func (n *node) read(buf []byte, offset uint64) int {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
@@ -84,7 +85,7 @@ func (n *node) read(buf []byte, offset uint64) int {
 	return len(buf)
 }
 
-// write puts data at offset; small files have small chunks, which grow.
+// write stores data at offset. A small file starts with a small chunk, which grows on demand.
 func (n *node) write(data []byte, offset uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -104,7 +105,8 @@ func (n *node) write(data []byte, offset uint64) {
 	n.touch()
 }
 
-// grow gives a chunk at least so many bytes, in whole blocks: the first one as many as are needed, any other all of them.
+// grow extends a chunk to at least size bytes. Up to 64 KiB, the first chunk grows in 4 KiB blocks.
+// In all other cases, grow allocates the full chunkSize.
 func (n *node) grow(chunk, size int) {
 	have := n.chunks[chunk]
 	switch {
@@ -118,7 +120,8 @@ func (n *node) grow(chunk, size int) {
 	}
 }
 
-// truncate cuts, and clears what a longer file would show again.
+// truncate sets the file size. When shrinking, it zeroes the rest of the last chunk so that old
+// data does not reappear if the file grows again.
 func (n *node) truncate(size uint64) {
 	if size < n.attr.Size {
 		whole := int((size + chunkSize - 1) / chunkSize)

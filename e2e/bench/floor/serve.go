@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The numbers of sidecar/session.
+// These constants match those of sidecar/session.
 const (
 	maxRequest   = 1 << 20
 	maxWorkers   = 8
@@ -22,7 +22,7 @@ const (
 	capabilities = fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_HAS_RESEND | fuse.CAP_NO_OPENDIR_SUPPORT | fuse.CAP_DIRECT_IO_ALLOW_MMAP
 )
 
-// server is the read loop of sidecar/session without what makes it survive.
+// server is the read loop of sidecar/session without its crash recovery.
 type server struct {
 	fd   int
 	fs   *fileSystem
@@ -34,8 +34,9 @@ type server struct {
 	ended            chan error
 }
 
-// Serve mounts an empty file system of memory at dir, with its journal in a new file of that size (in whole MiB, and more than what
-// is written between two syncs), and calls ready. It ends with the context, or when somebody unmounts.
+// Serve mounts an empty in-memory file system at dir, calls ready, and serves until ctx is canceled
+// or the file system is unmounted. It creates journalFile with the given size, which must be a
+// multiple of 1 MiB and larger than the amount written between two syncs.
 func Serve(ctx context.Context, dir, journalFile string, size int64, ready func()) (err error) {
 	j, err := openJournal(journalFile, size)
 	if err != nil {
@@ -67,7 +68,7 @@ func Serve(ctx context.Context, dir, journalFile string, size int64, ready func(
 	}
 }
 
-// unmount is fine with a mount that is gone.
+// unmount lazily unmounts dir. It succeeds if dir is already unmounted.
 func unmount(dir string) error {
 	if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
 		return fmt.Errorf("unmount %s: %w", dir, err)
@@ -138,7 +139,7 @@ func (s *server) spawn() {
 	go w.loop()
 }
 
-// loop ends with the connection, which only the kernel ends.
+// loop serves requests until the kernel closes the FUSE connection.
 func (w *worker) loop() {
 	s := w.s
 	for {
@@ -173,7 +174,7 @@ func (w *worker) serve(in []byte) error {
 		le.PutUint32(w.out[4:], uint32(-int32(status)))
 		le.PutUint64(w.out[8:], le.Uint64(in[8:]))
 	}
-	if n == 0 { // FORGET
+	if n == 0 { // FORGET has no reply
 		return nil
 	}
 	if _, err := syscall.Write(w.s.fd, w.out[:n]); err != nil && !errors.Is(err, syscall.ENOENT) {

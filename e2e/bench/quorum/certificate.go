@@ -15,7 +15,8 @@ import (
 
 const serverName = "quorum"
 
-// makeCertificate writes a certificate, which is its own authority, and its key into a file for all three processes.
+// makeCertificate writes a self-signed certificate and its key to a file that all three processes
+// share, and returns the TLS configuration.
 func makeCertificate(path string) (*tls.Config, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -43,7 +44,7 @@ func makeCertificate(path string) (*tls.Config, error) {
 	return readCertificate(path)
 }
 
-// readCertificate is the configuration of each of the three: mutual TLS 1.3.
+// readCertificate loads the shared certificate and returns a mutual TLS 1.3 configuration.
 func readCertificate(path string) (*tls.Config, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {

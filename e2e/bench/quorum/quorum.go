@@ -1,11 +1,15 @@
-// Package quorum is the least that replication costs here: three processes append the same records to files that are fdatasync'ed,
-// over mutual TLS 1.3, and a record counts when two of the three logs have it, the owner's being one. (Two replicas in memory would
-// make a majority that waits for no disk at all: a figure of nothing.) No file system, no Raft, no seals, no checksums, no
-// recovery: only what no design of three synchronous copies can leave out. `make bench BENCH='-only replication'` compares a volume
-// with it.
+// Package quorum shows the minimum cost of three-way synchronous replication on the current
+// machine. Three processes, connected by mutual TLS 1.3, append the same records to log files and
+// call fdatasync. There is no file system, Raft, encryption at rest, checksum or recovery. `make
+// bench BENCH='-against bare'` compares a volume with this baseline.
 //
-// The owner (Run) keeps one log itself and starts the two others as processes (Replica). Whatever arrives during one fdatasync shares
-// the next, at each of the three, and sending does not wait for the owner's own.
+// The owner (Run) writes one log itself and starts the two replicas (Replica) as child processes. A
+// record is committed once it is durable in the owner's log and in at least one other log. The
+// owner's log is required because two replicas on tmpfs would otherwise form a quorum that waits
+// for no disk, which would make the result meaningless.
+//
+// In each process, the records that arrive during one fdatasync share the next fdatasync. The owner
+// sends records without waiting for its own fdatasync.
 package quorum
 
 import (
@@ -29,45 +33,46 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Args of one measurement.
+// Args configures one measurement.
 type Args struct {
-	Dir      string        // the owner's log, and the certificate's file
-	Peers    [2]string     // directories of the other two logs
-	LogBytes int64         // of each log, which is written round and round
-	Alone    bool          // the own log only: what the other two cost is the difference
-	Depth    int           // records under way
-	Size     int           // bytes of a record
-	For      time.Duration // how long
+	Dir      string        // directory for the owner's log and the certificate
+	Peers    [2]string     // directories for the two replicas' logs
+	LogBytes int64         // size of each log, which is overwritten cyclically
+	Alone    bool          // write only the owner's log, as a baseline without replication
+	Depth    int           // number of records in flight
+	Size     int           // record size in bytes
+	For      time.Duration // duration of the measurement
 }
 
-// Result of one measurement.
+// Result holds the results of one measurement.
 type Result struct {
 	Records    int
 	PerSecond  float64
-	P50, P99   time.Duration // from the hand-over of a record until two logs had it, the own being one
-	OwnerCPU   time.Duration // of all records
-	ReplicaCPU time.Duration // of all records, both replicas
+	P50, P99   time.Duration // latency from submitting a record until it is committed
+	OwnerCPU   time.Duration // total CPU time of the owner
+	ReplicaCPU time.Duration // total CPU time of both replicas
 }
 
-// header of a record on the wire, and of an answer: its number.
+// header is the size of the record number, which starts each record and forms each acknowledgment.
 const header = 8
 
-// owner is the process that records come from.
+// owner is the state of the process that produces the records.
 type owner struct {
 	log   *logFile
 	alone bool
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	changed *sync.Cond
-	next    uint64    // number of the next record; they count from 1
-	own     []byte    // for the own log, not yet taken
-	out     [2][]byte // for each replica, not yet taken
-	has     [3]uint64 // the last record that is durable in each log
+	next    uint64    // number of the next record, starting at 1
+	own     []byte    // records queued for the owner's log
+	out     [2][]byte // records queued for each replica
+	has     [3]uint64 // last durable record of each log; index 0 is the owner's
 	ended   error
 }
 
-// Run starts two replicas, keeps Depth records under way, and answers what it measured. command makes the command of a replica, which
-// runs Replica with these arguments; its standard input and output are the package's.
+// Run starts two replicas, keeps args.Depth records in flight and returns the measurements. command
+// must return a command that calls Replica with the given arguments. Run uses that command's
+// standard input and output.
 func Run(ctx context.Context, args Args, command func(ReplicaArgs) *exec.Cmd) (result Result, err error) {
 	pem := filepath.Join(args.Dir, "quorum.pem")
 	config, err := makeCertificate(pem)
@@ -108,7 +113,7 @@ func Run(ctx context.Context, args Args, command func(ReplicaArgs) *exec.Cmd) (r
 	return result, o.measure(args, &result)
 }
 
-// measure keeps records under way for the time, and fills the result.
+// measure keeps args.Depth records in flight for args.For and stores the measurements in result.
 func (o *owner) measure(args Args, result *Result) error {
 	var wg sync.WaitGroup
 	took := make([][]time.Duration, args.Depth)
@@ -135,7 +140,7 @@ func (o *owner) measure(args Args, result *Result) error {
 	return errors.Join(errs...)
 }
 
-// append hands a record over and waits until two logs have it.
+// append submits a record and waits until the record is committed.
 func (o *owner) append(body []byte) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -157,7 +162,8 @@ func (o *owner) append(body []byte) error {
 	return o.ended
 }
 
-// second is the last record that two of the three logs have, the own being one.
+// committed returns the last record that is durable in the owner's log and, unless the owner runs
+// alone, in at least one replica's log.
 func (o *owner) committed() uint64 {
 	if o.alone {
 		return o.has[0]
@@ -174,7 +180,8 @@ func (o *owner) end(err error) {
 	o.changed.Broadcast()
 }
 
-// take waits for something in a buffer and takes it.
+// take waits until the queue *b is not empty, swaps it with the empty buffer, and returns the
+// queued bytes and the number of the last record.
 func (o *owner) take(b *[]byte, empty []byte) (full []byte, last uint64, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -185,7 +192,7 @@ func (o *owner) take(b *[]byte, empty []byte) (full []byte, last uint64, err err
 	return full, o.next - 1, o.ended
 }
 
-// sync appends to the own log.
+// sync writes queued records to the owner's log until the run ends.
 func (o *owner) sync() error {
 	var b []byte
 	for {
@@ -208,7 +215,7 @@ func (o *owner) durable(log int, last uint64) {
 	o.changed.Broadcast()
 }
 
-// send sends to a replica, and hear hears what it has.
+// send writes queued records to a replica's connection until the run ends.
 func (o *owner) send(replica int, c net.Conn) error {
 	var b []byte
 	for {
@@ -232,10 +239,10 @@ func (o *owner) receiveAcks(replica int, c net.Conn) error {
 	}
 }
 
-// replicaProcess is a replica, seen from the owner.
+// replicaProcess is the owner's handle for a replica's process.
 type replicaProcess struct {
 	cmd  *exec.Cmd
-	in   io.Closer // it ends when this is closed
+	in   io.Closer // closing stdin makes the replica exit
 	out  *bufio.Reader
 	conn net.Conn
 }
@@ -266,9 +273,9 @@ func startReplica(ctx context.Context, cmd *exec.Cmd, config *tls.Config) (*repl
 	return r, nil
 }
 
-// close ends the process, and adds what it spent.
+// close stops the replica and adds its CPU time to result, unless result is nil.
 func (r *replicaProcess) close(result *Result) error {
-	_ = r.in.Close() // the replica closes the connection, and ends
+	_ = r.in.Close() // makes the replica close the connection and exit
 	if r.conn != nil {
 		defer r.conn.Close()
 	}
@@ -284,6 +291,6 @@ func (r *replicaProcess) close(result *Result) error {
 
 func ownCPU() time.Duration {
 	var u unix.Rusage
-	_ = unix.Getrusage(unix.RUSAGE_SELF, &u) // it does not fail
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &u) // cannot fail with valid arguments
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

@@ -17,7 +17,7 @@ import (
 
 const logBytes = 1 << 20
 
-// TestMain is also the replica, when it is started as one.
+// TestMain runs the tests or, if QUORUM_REPLICA is set, a replica.
 func TestMain(m *testing.M) {
 	if text := os.Getenv("QUORUM_REPLICA"); text != "" {
 		var args ReplicaArgs
@@ -63,7 +63,8 @@ func TestThreeProcesses(t *testing.T) {
 			b, err := os.ReadFile(filepath.Join(dir, "quorum.log"))
 			require.NoError(t, err)
 			require.Equal(t, logBytes, len(b))
-			if !bytes.Equal(b, make([]byte, logBytes)) { // the number of a record
+			// Record numbers are the only nonzero bytes in a log.
+			if !bytes.Equal(b, make([]byte, logBytes)) {
 				written++
 			}
 		}
@@ -71,7 +72,7 @@ func TestThreeProcesses(t *testing.T) {
 	}
 }
 
-// TestSecond: a record counts when the own log and another have it.
+// TestCommitted checks that a record is committed once the owner's log and one other log have it.
 func TestCommitted(t *testing.T) {
 	for _, has := range [][3]uint64{{5, 5, 0}, {5, 0, 5}, {5, 9, 9}, {9, 5, 1}, {9, 1, 5}} {
 		require.Equal(t, uint64(5), (&owner{has: has}).committed(), "%v", has)
@@ -85,7 +86,7 @@ func TestReplicaFailsToStart(t *testing.T) {
 	require.ErrorContains(t, err, "replica")
 }
 
-// TestALogIsWrittenRoundAndRound: whatever comes at once, it does not become longer.
+// TestLogWrapsAround checks that the log file never grows, whatever the size of an append.
 func TestLogWrapsAround(t *testing.T) {
 	dir := t.TempDir()
 	l, err := openLog(dir, logBytes)

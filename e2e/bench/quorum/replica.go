@@ -17,15 +17,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ReplicaArgs of a replica.
+// ReplicaArgs configures a replica.
 type ReplicaArgs struct {
-	Dir      string // its log
-	PEM      string // file of the certificate
+	Dir      string // directory for the replica's log
+	PEM      string // path of the certificate file
 	LogBytes int64
 }
 
-// Replica serves one owner: it prints its address, appends what comes, and says which record is durable, until its standard input or
-// the connection is closed. Last, it prints the CPU time that it spent.
+// Replica serves one owner. It prints its listen address to out, then appends the records that it
+// receives and acknowledges the last durable record, until in or the connection is closed. Finally,
+// it prints the CPU time that it used.
 func Replica(ctx context.Context, args ReplicaArgs, in io.Reader, out io.Writer) error {
 	config, err := readCertificate(args.PEM)
 	if err != nil {
@@ -42,7 +43,7 @@ func Replica(ctx context.Context, args ReplicaArgs, in io.Reader, out io.Writer)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { // ends with the process
+	go func() { // this goroutine may run until the process exits
 		_, _ = io.Copy(io.Discard, in)
 		cancel()
 	}()
@@ -63,16 +64,17 @@ func Replica(ctx context.Context, args ReplicaArgs, in io.Reader, out io.Writer)
 	return errors.Join(err, json.NewEncoder(out).Encode(ownCPU()-before))
 }
 
-// arrived is what was read and is not yet durable.
+// inbox holds the records that were received but are not yet written to the log.
 type inbox struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	changed *sync.Cond
 	bytes   []byte
 	last    uint64
 	ended   error
 }
 
-// serve reads in one goroutine, and syncs in another: what arrives during a sync shares the next.
+// serve reads records in one goroutine and syncs them in another, so that the records that arrive
+// during one sync share the next sync.
 func serve(c net.Conn, log *logFile) error {
 	a := &inbox{}
 	a.changed = sync.NewCond(&a.mu)
@@ -134,8 +136,8 @@ func (a *inbox) sync(c net.Conn, log *logFile) error {
 	}
 }
 
-// logFile is written full of zeros before, and then round and round: fdatasync then writes no metadata, as with the segments of Remora's
-// journal.
+// logFile is a log that is first filled with zeros and then overwritten cyclically. As with the
+// segments of Remora's journal, fdatasync then has no metadata to write.
 type logFile struct {
 	fd       int
 	at, size int64
@@ -174,7 +176,8 @@ func (l *logFile) write(b []byte) error {
 		if l.at == l.size {
 			l.at = 0
 		}
-		n, err := unix.Pwrite(l.fd, b[:min(int64(len(b)), l.size-l.at)], l.at) // what a replica that was behind gets may be more than the log
+		// A lagging replica may receive a batch that is larger than the whole log.
+		n, err := unix.Pwrite(l.fd, b[:min(int64(len(b)), l.size-l.at)], l.at)
 		if errors.Is(err, unix.EINTR) {
 			continue
 		}
