@@ -72,7 +72,9 @@ func TestAnotherBuild(t *testing.T) {
 	_, err = parse([]string{"-against", "binary:"})
 	require.ErrorContains(t, err, "binary:PATH")
 	r := Report{Rounds: 1, Sides: [2]string{"other", "remora"}, Samples: map[string][]sample{}, minRatio: 0.97}
-	r.workloads = []workload{{name: "w", rows: []row{{metric: "iops", goal: 0.6}, {metric: "cpu_us", volumeOnly: true, limit: 50}}}}
+	r.workloads = []workload{{name: "w", rows: []row{
+		{metric: "iops", goal: 0.6}, {metric: "cpu_us", volumeOnly: true, limit: 50},
+	}}}
 	r.add("w", "other", sample{"iops": 100, "cpu_us": 60})
 	r.add("w", "remora", sample{"iops": 96, "cpu_us": 60})
 	r.finish()

@@ -120,7 +120,8 @@ func (b *bench) populateVolume(ctx context.Context, cfg failoverConfig, mount st
 		return err
 	}
 	if cfg.files > 0 {
-		if err := b.longWorker(ctx, "fill", emptyFilesArgs{Dir: filepath.Join(mount, "files"), Dirs: cfg.files / 1000, Each: 1000}, nil); err != nil {
+		args := emptyFilesArgs{Dir: filepath.Join(mount, "files"), Dirs: cfg.files / 1000, Each: 1000}
+		if err := b.longWorker(ctx, "fill", args, nil); err != nil {
 			return err
 		}
 	}

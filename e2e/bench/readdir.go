@@ -30,7 +30,10 @@ func runList(args listArgs) (sample, error) {
 // prepareDirs creates the input of readDirs: ten directories with 1,000 empty files each and one
 // directory with 10,000.
 func prepareDirs(ctx context.Context, b *bench, s side) error {
-	for _, args := range []emptyFilesArgs{{Dir: filepath.Join(s.dir, "ten"), Dirs: 10, Each: 1000}, {Dir: filepath.Join(s.dir, "one"), Dirs: 1, Each: 10_000}} {
+	for _, args := range []emptyFilesArgs{
+		{Dir: filepath.Join(s.dir, "ten"), Dirs: 10, Each: 1000},
+		{Dir: filepath.Join(s.dir, "one"), Dirs: 1, Each: 10_000},
+	} {
 		if err := b.worker(ctx, "fill", args, nil); err != nil {
 			return err
 		}

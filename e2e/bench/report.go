@@ -64,7 +64,9 @@ func (r *Report) finish() {
 	for _, w := range r.workloads {
 		plain, remora := r.Samples[w.name+" "+r.Sides[0]], r.Samples[w.name+" "+r.Sides[1]]
 		for _, row := range w.rows {
-			result := Result{Workload: w.name, Metric: row.metric, Title: row.title, Unit: row.unit, Goal: row.goal, Most: row.limit}
+			result := Result{
+				Workload: w.name, Metric: row.metric, Title: row.title, Unit: row.unit, Goal: row.goal, Most: row.limit,
+			}
 			if r.minRatio > 0 {
 				result.Goal, result.Most = r.minRatio, 0
 				if row.volumeOnly {
