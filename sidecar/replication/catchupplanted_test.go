@@ -19,7 +19,7 @@ func TestPlantedInCatchUp(t *testing.T) {
 			edit{core + "recordlog/applied.go", "\tl.Retained.evict(base, term, entries)\n", "\t_ = term\n"}},
 		{"no log is retained during a state transfer", "TestOneStateTransferUnderLoad",
 			edit{core + "recordlog/retained.go", "match < start && holding {", "match < start && holding && false {"}},
-		{"nothing slows the owner", "TestFlowControl",
+		{"the owner is never throttled", "TestFlowControl",
 			edit{core + "recordlog/owner.go", "\tl.Throttle.charge(it.Size())\n", ""}},
 		{"the owner waits for a very slow follower", "TestFlowControl",
 			edit{core + "internal/flow/flow.go", "\tif f.ignored {\n", "\tif false {\n"}},

@@ -10,8 +10,8 @@ import (
 )
 
 var (
-	seeds = flag.Int("seeds", 4, "random histories")
-	seed  = flag.Uint64("seed", 0, "run this history alone")
+	seeds = flag.Int("seeds", 4, "number of random histories")
+	seed  = flag.Uint64("seed", 0, "run only the history with this seed")
 )
 
 // TestCrashes runs random histories, crashes the disk again and again, and checks what is left: after the death of the process,

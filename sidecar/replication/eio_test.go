@@ -40,7 +40,7 @@ func TestFailedWrites(t *testing.T) {
 		if h.Err() != nil {
 			stopped[failed.Kind]++
 			require.Error(t, h.Sync(), "seed %d: acknowledged after a failed %v of %s", s, failed.Kind, failed.Path)
-			require.Error(t, h.Sync(), "seed %d: acknowledged by the second try", s)
+			require.Error(t, h.Sync(), "seed %d: a retried fsync was acknowledged", s)
 		}
 		require.NoError(t, h.RestartFrom(fs, s), "seed %d: %v of %s, call %d", s, failed.Kind, failed.Path, failed.Call-first)
 	}
@@ -85,7 +85,7 @@ func TestFailedListOfFiles(t *testing.T) {
 		fs.Watch(failOnce(n, &fired))
 		require.NoError(t, h.RunToFailure(400), "change %d", n)
 		op := fired.Load()
-		require.NotNil(t, op, "change %d did not come", n)
+		require.NotNil(t, op, "manifest change %d never happened", n)
 		require.Error(t, h.Err(), "change %d: %v of %s", n, op.Kind, op.Path)
 		kinds[fmt.Sprint(op.Kind, " ", strings.TrimRight(op.Base(), "0123456789-."))]++
 		require.NoError(t, h.RestartFrom(fs, s), "change %d: %v of %s", n, op.Kind, op.Path)

@@ -158,7 +158,7 @@ func TestReplayPunchesFirst(t *testing.T) {
 					punched[off] = true
 				case faultfs.Write:
 					written++
-					assert.True(t, punched[off], "block at %d is written again over what may be there", off)
+					assert.True(t, punched[off], "replay rewrote the block at %d without punching it first", off)
 				}
 			}
 			return nil

@@ -79,7 +79,7 @@ func TestVerifyTrio(t *testing.T) {
 	c.lose(3)
 	v, err := n.group.Verify(t.Context(), false)
 	require.NoError(t, err)
-	require.False(t, v.Same, "one has not answered")
+	require.False(t, v.Same, "one replica did not respond")
 }
 
 // rot turns a bit over in so many blocks of a node's arena that are in use.
@@ -224,10 +224,10 @@ func TestACopyWaitsForTheObject(t *testing.T) {
 	}
 	o.start(nil)
 	require.Eventually(t, func() bool { return o.group.Unfilled() }, time.Minute, time.Millisecond)
-	require.False(t, o.group.Status().Replaced, "it has taken a copy although the object calls it filled")
+	require.False(t, o.group.Status().Replaced, "state transfer while the Volume object lists the learner as rebuilt")
 	require.False(t, o.group.Filled())
 	says(false)
 	require.Eventually(t, func() bool { return o.group.Filled() && !o.group.Unfilled() }, time.Minute, 5*time.Millisecond)
-	require.True(t, o.group.Status().Replaced, "the log was enough: this shows nothing")
+	require.True(t, o.group.Status().Replaced, "the test needs a state transfer, but the log was enough")
 	c.agree()
 }

@@ -41,7 +41,7 @@ func TestFullDisk(t *testing.T) {
 				}
 				h.Same()
 				h.RemoveAll()
-				replicationtest.Eventually(t, "space comes back", func() bool { return h.Fits(150 << 10) })
+				replicationtest.Eventually(t, "space is reclaimed", func() bool { return h.Fits(150 << 10) })
 				require.NoError(t, h.Sync())
 				require.NoError(t, h.Err())
 			}
@@ -89,7 +89,7 @@ func TestFullDiskGoesOn(t *testing.T) {
 	}
 	require.NoError(t, vol.Unlink(caller, meta.Root, "large"))
 	vol.Forget(large, 1)
-	replicationtest.Eventually(t, "space comes back", func() bool { return h.Fits(150 << 10) })
+	replicationtest.Eventually(t, "space is reclaimed", func() bool { return h.Fits(150 << 10) })
 	require.NoError(t, h.Sync())
 	require.NoError(t, h.Err())
 }
@@ -127,7 +127,7 @@ func TestNodeNeedsFreeSpace(t *testing.T) {
 	used := fs.Used()
 	require.NoError(t, vol.Unlink(caller, meta.Root, "file"))
 	vol.Forget(a.Ino, 1)
-	replicationtest.Eventually(t, "space comes back", func() bool { return !h.Fits(4096) && fs.Used() < used-512<<10 })
+	replicationtest.Eventually(t, "space is reclaimed", func() bool { return !h.Fits(4096) && fs.Used() < used-512<<10 })
 	h.KeepFree(1 << 20)
 	require.True(t, h.Fits(32<<10))
 	require.NoError(t, h.Err())
@@ -163,7 +163,7 @@ func TestNoSpaceFromCall(t *testing.T) {
 		}
 		h.Same()
 		fs.Watch(nil)
-		replicationtest.Eventually(t, "everything goes on", func() bool { return h.Fits(100<<10) && h.Sync() == nil })
+		replicationtest.Eventually(t, "writes and fsync succeed again", func() bool { return h.Fits(100<<10) && h.Sync() == nil })
 		require.NoError(t, h.Err())
 		h.Same()
 		last, _ := fs.Calls()

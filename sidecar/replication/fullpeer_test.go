@@ -117,7 +117,7 @@ func TestWritesContinueWithoutAFullReplica(t *testing.T) {
 
 			owner.file("large", 8<<20)
 			st := owner.fs1.Statfs()
-			require.Equal(t, st.Size-st.Used, st.Avail, "only the volume's size limits it")
+			require.Equal(t, st.Size-st.Used, st.Avail, "only the volume's size may limit the available space")
 			require.Less(t, received.Load(), int64(2<<20), "the leader sent records that the replica cannot store")
 			require.Less(t, full.group.Status().Applied, applied+4, "only entries of elections are applied")
 			require.False(t, full.group.Status().Replaced, "the state was dropped although the new one does not fit")
@@ -125,7 +125,7 @@ func TestWritesContinueWithoutAFullReplica(t *testing.T) {
 			full.freeDisk()
 			full.await("the replica is rebuilt", func() bool { return full.group.Status().Replaced && full.group.Filled() })
 			c.agree()
-			full.await("the replica counts again", func() bool { return !full.group.Status().Space.Excluded })
+			full.await("the replica is no longer excluded", func() bool { return !full.group.Status().Space.Excluded })
 			c.lose(1)
 			full.own(false)
 			full.check("large", 8<<20)
@@ -211,7 +211,7 @@ func TestAWitnessGivesUpAFullReplica(t *testing.T) {
 	owner.file("first", 1000)
 	c.nodes[2].fillDisk()
 	owner.file("large", 4<<20)
-	owner.awaitGroup("the full replica is no voter", func(s *consensus.Status) bool { return len(s.Voters) == 1 })
+	owner.awaitGroup("the full replica is removed", func(s *consensus.Status) bool { return len(s.Voters) == 1 })
 }
 
 // TestReadsAvoidAHungPeer: a replica that is being rebuilt reads from another peer when the first

@@ -244,7 +244,7 @@ func TestPowerCutWhileAppendsAreHeld(t *testing.T) {
 				c := &cuts[tr.cut]
 				switch tr.variant {
 				case 0:
-					t.Run(fmt.Sprintf("all come back, %d: %s", tr.cut, c.what), func(t *testing.T) {
+					t.Run(fmt.Sprintf("all nodes restart, %d: %s", tr.cut, c.what), func(t *testing.T) {
 						c.comesBack(t, g, map[uint64]*faultfs.FS{1: c.power[1], 2: c.stays, 3: c.power[3]}, 2)
 					})
 				case 1:
@@ -257,8 +257,8 @@ func TestPowerCutWhileAppendsAreHeld(t *testing.T) {
 					})
 				}
 			}
-			t.Logf("%d moments, %d of %d trials", len(cuts), tried, len(trials))
-			require.Zero(t, g.told, "3 got something while it was to get nothing: little is shown of what it lacks")
+			t.Logf("%d crash points, %d of %d trials", len(cuts), tried, len(trials))
+			require.Zero(t, g.told, "the test needs node 3 to receive nothing while its appends are delayed")
 		})
 	}
 }

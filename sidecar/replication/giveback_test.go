@@ -100,11 +100,11 @@ func TestGivesBackBetweenBatches(t *testing.T) {
 		mu.Lock()
 		p, k, r := punches, kept, rest
 		mu.Unlock()
-		require.GreaterOrEqual(t, r, 50*time.Millisecond, "between two punches of 10 ms")
-		require.Zero(t, k, "punches that did not wait for a batch that was there before the one before them")
+		require.GreaterOrEqual(t, r, 50*time.Millisecond, "shortest pause between two punches of 10 ms")
+		require.Zero(t, k, "a batch that was ready at one punch must be applied before the next punch")
 		if p >= chunks-warm {
 			return
 		}
-		require.True(t, time.Now().Before(end), "%d slots were given back of %d", p, chunks-warm)
+		require.True(t, time.Now().Before(end), "only %d of %d slots were released", p, chunks-warm)
 	}
 }

@@ -33,14 +33,14 @@ func bareNode(t *testing.T) *trio {
 	last := away.group.Status().Group.Last
 	away.crash()
 	for i := 0; i < 20 || n.group.LogBase() <= last; i++ {
-		require.Less(t, i, 5000, "the log is kept for ever")
+		require.Less(t, i, 5000, "the log is never compacted")
 		n.file(fmt.Sprintf("away-%d", i), 4000)
 	}
 	away.start(nil)
 	require.Eventually(t, func() bool {
 		st := away.group.Status()
 		return st.Replaced && !st.ReplacingState && st.Applied >= n.group.Status().Applied
-	}, time.Minute, time.Millisecond, "it is not caught up by a copy of the state")
+	}, time.Minute, time.Millisecond, "node 2 did not catch up by state transfer")
 	require.False(t, away.group.FillStatus().Complete)
 	return c
 }
@@ -48,7 +48,7 @@ func bareNode(t *testing.T) *trio {
 // TestWhoLeavesStays: a replica leaves for a new one. What was committed by it and the leader just before, the third one has got without content,
 // and the new one not yet: as long as that is so, the one that leaves stays, and the loss of another disk costs nothing.
 func TestWhoLeavesStays(t *testing.T) {
-	for _, end := range []string{"the new one comes along", "the third one is filled"} {
+	for _, end := range []string{"the new replica catches up", "the third replica is rebuilt"} {
 		t.Run(end, func(t *testing.T) {
 			c := bareNode(t)
 			n := c.nodes[1]
@@ -66,14 +66,14 @@ func TestWhoLeavesStays(t *testing.T) {
 			alone(true)
 			n.file("without it", 4000)
 			status := func() bool { return n.group.Status().Group.Joint }
-			require.Eventually(t, status, time.Minute, time.Millisecond, "the change does not begin")
+			require.Eventually(t, status, time.Minute, time.Millisecond, "the membership change did not begin")
 			for i := range 50 { // whatever is asked for here is committed behind the end of the change, if it ends
 				n.file(fmt.Sprintf("meanwhile-%d", i), 1000)
 			}
-			require.True(t, status(), "who has the content has left: %+v", n.group.Status().Group)
+			require.True(t, status(), "the replica with the content was removed too early: %+v", n.group.Status().Group)
 
 			left := uint64(2)
-			if end == "the new one comes along" {
+			if end == "the new replica catches up" {
 				alone(false)
 				left = 4
 			} else {
@@ -85,7 +85,7 @@ func TestWhoLeavesStays(t *testing.T) {
 				c.hears(o) // it may have to be caught up by a copy
 				s := n.group.Status().Group
 				return !s.Joint && slices.Equal([]uint64{1, 2, 4}, slices.Sorted(slices.Values(s.Voters)))
-			}, time.Minute, time.Millisecond, "the change does not end")
+			}, time.Minute, time.Millisecond, "the membership change did not complete")
 			c.lose(3)
 			alone(false)
 			defer c.keepsHearing(o)() // it takes no copy while the object calls it a filled learner
@@ -120,17 +120,17 @@ func TestTheOnlyCopyMoves(t *testing.T) {
 		c.cut[[2]uint64{1, 4}], c.cut[[2]uint64{4, 1}] = cut, cut
 	}
 	apart(true)
-	require.Eventually(t, func() bool { return !n.group.Status().Group.Peers[4].Active }, time.Minute, time.Millisecond, "it is there")
+	require.Eventually(t, func() bool { return !n.group.Status().Group.Peers[4].Active }, time.Minute, time.Millisecond, "node 4 still counts as active")
 	last := n.group.Status().Group.Last
 	for i := range 30 { // few enough that its turn comes, and more than is kept for it
 		n.file(fmt.Sprintf("away-%d", i), 4000)
 		require.Eventually(t, func() bool { return n.group.Status().Applied == n.group.Status().Committed }, time.Minute, time.Millisecond)
 	}
-	require.Greater(t, n.group.LogBase(), last, "the log is kept")
+	require.Greater(t, n.group.LogBase(), last, "the log was not compacted")
 	c.mu.Lock()
 	c.filled[4] = true
 	c.mu.Unlock()
-	require.Eventually(t, func() bool { return n.group.Status().Group.Joint }, time.Minute, time.Millisecond, "its turn does not come")
+	require.Eventually(t, func() bool { return n.group.Status().Group.Joint }, time.Minute, time.Millisecond, "the promotion of node 4 did not begin")
 	c.mu.Lock()
 	c.bare = 4
 	c.mu.Unlock()
@@ -138,13 +138,13 @@ func TestTheOnlyCopyMoves(t *testing.T) {
 	require.Eventually(t, func() bool {
 		c.hears(o)
 		return !o.group.Status().ReplacingState && o.group.Status().Applied >= n.group.Status().Applied && n.group.Status().Group.Peers[4].Match == n.group.Status().Group.Last
-	}, time.Minute, time.Millisecond, "it is not caught up")
+	}, time.Minute, time.Millisecond, "node 4 did not catch up")
 	require.False(t, o.group.FillStatus().Complete)
 	require.Eventually(t, func() bool { // and now it leads, and who leaves is nobody that it would ask otherwise
 		n.group.HandOver(4)
 		return o.group.Status().Group.Leads
 	}, time.Minute, 10*time.Millisecond)
-	require.True(t, o.group.Status().Group.Joint, "who has the content has left")
+	require.True(t, o.group.Status().Group.Joint, "the replica with the content was removed too early")
 	c.mu.Lock()
 	c.bare = 0
 	c.mu.Unlock()
@@ -152,7 +152,7 @@ func TestTheOnlyCopyMoves(t *testing.T) {
 		c.hears(o)
 		s := o.group.Status().Group
 		return !s.Joint && slices.Equal([]uint64{4}, s.Voters)
-	}, time.Minute, 5*time.Millisecond, "it does not move")
+	}, time.Minute, 5*time.Millisecond, "node 4 did not become the only voter")
 	c.lose(1)
 	o.own(false)
 	o.check("first", 3<<20)
@@ -202,7 +202,7 @@ func TestWhoLeavesLeadsOnForWhomItServes(t *testing.T) {
 	for i := range 20 {
 		n.file(fmt.Sprintf("served-%d", i), 1000)
 	}
-	require.Equal(t, term, n.group.Status().Group.Term, "it has handed on")
+	require.Equal(t, term, n.group.Status().Group.Term, "leadership was transferred during the state transfer")
 	done()
 	require.Eventually(t, func() bool {
 		n.group.Review()

@@ -53,7 +53,7 @@ func TestOneIsCaughtUpForLong(t *testing.T) {
 		c.agree()
 	case <-time.After(5 * time.Minute): // it takes 4 s; with the race detector on a busy machine, 50
 		close(slow)
-		require.FailNow(t, "the group stands still", "%+v", o.group.Status().Group)
+		require.FailNow(t, "the group makes no progress", "%+v", o.group.Status().Group)
 	}
 }
 
@@ -77,5 +77,5 @@ func TestALeaderWithAStateIsNotCaughtUp(t *testing.T) {
 	require.Eventually(t, func() bool { return !n.group.Unfilled() }, time.Minute, time.Millisecond)
 	s := n.group.Status().Group
 	require.True(t, s.Leads)
-	require.Equal(t, term, s.Term, "it has handed on")
+	require.Equal(t, term, s.Term, "the leader stepped down")
 }

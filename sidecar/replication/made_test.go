@@ -54,13 +54,13 @@ func TestMakerDies(t *testing.T) {
 			return
 		}
 		_, j, _, err := openJournal(left)
-		require.NoError(t, err, "death at call %d", at)
+		require.NoError(t, err, "crash at call %d", at)
 		_, err = j.AppendHardState(1, 2, journal.HardState{Term: 3})
 		require.NoError(t, err)
 		_, err = j.SyncTo(j.End())
 		require.NoError(t, err)
 		_, _, frames, err := openJournal(left.Image(rng, faultfs.LoseAll, nil))
-		require.NoError(t, err, "death at call %d", at)
-		require.Equal(t, 1, frames, "death at call %d", at)
+		require.NoError(t, err, "crash at call %d", at)
+		require.Equal(t, 1, frames, "crash at call %d", at)
 	}
 }

@@ -19,10 +19,11 @@ import (
 
 // ErrOpenedBefore: the replica was opened before by this process, which has its journal's history no more.
 var ErrOpenedBefore = errors.New(
-	"the replica was opened before by this process: only a new process can open it again")
+	"this process has already opened the replica once; restart the process to reopen it")
 
 // ErrNeedsPeers: the replica is one of several, and GroupConfig.Peers is nil.
-var ErrNeedsPeers = errors.New("the replica has or had peers: it cannot be opened without a way to them")
+var ErrNeedsPeers = errors.New(
+	"the replica has or had peers, so it cannot be opened without a peer configuration")
 
 // PeersConfig is how a replica reaches others, and learns of them.
 type PeersConfig = local.PeersConfig
@@ -112,7 +113,7 @@ func (g *Group) stalled() {
 func (g *Group) replay() error {
 	from, start, end := g.replica.JournalFrom(), g.disk.journal.Start(), g.disk.journal.End()
 	if from != 0 && (from < start || from > end) {
-		return fmt.Errorf("%w: the replica needs the journal from %d on, and it has %d to %d",
+		return fmt.Errorf("%w: the replica needs the journal from position %d, but the journal covers only %d to %d",
 			store.ErrDamaged, from, start, end)
 	}
 	return g.apply.Replay(g.disk.attach(g))

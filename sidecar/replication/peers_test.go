@@ -261,7 +261,7 @@ func (n *node) fetch(ctx context.Context, from uint64, request []byte) (io.ReadC
 	defer c.mu.Unlock()
 	peer := c.nodes[from]
 	if peer == nil || peer.group == nil || c.cut[[2]uint64{n.id, from}] || n.id == c.bare && asksForContent(request) {
-		return nil, fmt.Errorf("%d does not answer", from)
+		return nil, fmt.Errorf("node %d is unreachable", from)
 	}
 	g, slow := peer.group, c.slow
 	r, w := io.Pipe()

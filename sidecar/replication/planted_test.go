@@ -33,30 +33,30 @@ func TestPlantedBugs(t *testing.T) {
 		{"recovery starts from the store's index, not from the checkpoint", points, []edit{
 			{core + "recordlog/load.go", "\tfrom := l.replica.Dir.Checkpoint()\n", "\tfrom := l.replica.Store().Position()\n"},
 			{store + "store.go", "\ts.position = s.cfg.Checkpoint\n\tif b, ok, err = s.Get(answersKey)", "\ts.position.Index = s.opened\n\tif b, ok, err = s.Get(answersKey)"}}},
-		{"a damaged acknowledged record is cut off like a torn tail", points, []edit{
+		{"a corrupt acknowledged record is truncated like a torn tail", points, []edit{
 			{journal + "syncmark.go", "\tif w.syncMark <= at {\n", "\tif true {\n"}}},
 		{"the checkpoint is saved before the metadata is flushed", points, []edit{
 			{store + "apply.go", "\tcase <-flushed:\n", "\tcase <-flushed:\n\tdefault:\n"}}},
-		{"a checkpoint gives back journal whose records are not applied yet", points, []edit{
+		{"a checkpoint releases journal segments with unapplied records", points, []edit{
 			{core + "apply/checkpoint.go", "\tneeded := a.log.Retention.NeededFrom()\n", "\tneeded := a.cfg.JournalEnd()\n"}}},
 		{"a freed slot is reused before the checkpoint", rot, []edit{
 			{store + "apply.go", "s.arena.freed = append(s.arena.freed, freed{at: at, slot: b.slot, count: record.ChunkBlocks})", "s.arena.release(b.slot)"}}},
-		{"the journal is not hardened after the death of the process", points, []edit{
+		{"the journal is not synced after a process crash", points, []edit{
 			{journal + "open.go", "\treturn f.SyncData()\n", "\treturn nil\n"}}},
-		{"the journal is synced without the content that its frames name", points, []edit{
+		{"the journal is synced without the arena content that its frames refer to", points, []edit{
 			{core + "recordlog/placer.go", "\tif err := l.replica.Store().SyncPlaced(); err != nil {\n", "\tif err := error(nil); err != nil {\n"}}},
-		{"recovery takes the content that frames name for good", points, []edit{
+		{"recovery does not verify the arena content that frames refer to", points, []edit{
 			{journal + "walk.go", "; err != nil || !good {\n", "; err != nil || !good && false {\n"}}},
 		{"placed content is changed before its frame has a sync mark", points, []edit{
 			{core + "recordlog/placer.go", "\treturn l.writeSyncMark()\n", "\treturn nil\n"}}},
-		{"blocks with acknowledged content are taken for fresh", points, []edit{
+		{"blocks with acknowledged content are treated as fresh", points, []edit{
 			{fs + "fresh.go", "\treturn known && first >= top\n", "\treturn known || first >= top\n"}}},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			out := runPlanted(t, ".", bug.test, bug.edits, "-points", "20000")
-			require.Contains(t, out, "violations: ", "it does not build or does not end")
+			require.Contains(t, out, "violations: ", "the test with the planted bug did not build or did not finish")
 			if strings.Contains(out, "violations: 0") {
-				t.Errorf("not found: %s", regexp.MustCompile(`seeds .*`).FindString(out))
+				t.Errorf("the planted bug was not found: %s", regexp.MustCompile(`seeds .*`).FindString(out))
 				return
 			}
 			first := regexp.MustCompile(`(?s)(seeds \d+ to \d+: \d+ crash points).*?(seed \d+: [^\n]*)`).FindStringSubmatch(out)

@@ -120,12 +120,12 @@ func TestSentWhileItSyncs(t *testing.T) {
 	done := make(chan error, 1)
 	n.unsynced("second", 3000)
 	go func() { done <- n.fs1.Sync(t.Context(), &cachefs.Caller{}) }()
-	require.Eventually(t, func() bool { return w.gates[1].holds() > 0 }, time.Minute, time.Millisecond, "its sync is under way")
+	require.Eventually(t, func() bool { return w.gates[1].holds() > 0 }, time.Minute, time.Millisecond, "the leader's sync did not begin")
 	last := n.group.Status().Group.Last
 	for _, id := range []uint64{2, 3} {
 		require.Eventually(t, func() bool { return w.nodes[id].group.Status().Group.Last >= last }, time.Minute, time.Millisecond, "node %d", id)
 	}
-	require.Positive(t, w.gates[1].holds(), "and still is")
+	require.Positive(t, w.gates[1].holds(), "the leader's sync must still be in progress")
 	w.gates[1].release()
 	require.NoError(t, <-done)
 	w.agree()
@@ -244,9 +244,9 @@ func TestChangesWaitWithoutAMajority(t *testing.T) {
 		}
 		return time.Since(quiet) > 2*time.Second
 	}, time.Minute, 10*time.Millisecond)
-	require.LessOrEqual(t, seen, int64(17<<20), "16 MiB, and what one program may bring")
+	require.LessOrEqual(t, seen, int64(17<<20), "the limit is 16 MiB plus one write")
 	_, err = n.fs1.Lookup(meta.Root, "file")
-	require.NoError(t, err, "reads go on")
+	require.NoError(t, err, "reads must work without a quorum")
 	heal()
 	require.Eventually(t, func() bool { return answered.Load() > seen+(1<<20) }, time.Minute, 10*time.Millisecond)
 	end()

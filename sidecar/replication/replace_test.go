@@ -205,18 +205,18 @@ func TestDamagedAfterACopy(t *testing.T) {
 	n.own(false)
 	keeps := func() bool { return min(n.group.LogBase(), c.nodes[2].group.LogBase()) <= last }
 	for i := 0; i < 60 || keeps(); i++ { // until whoever leads calls it away, and has forgotten what it lacks
-		require.Less(t, i, 5000, "the log is kept for ever")
+		require.Less(t, i, 5000, "the log is never compacted")
 		n.file(fmt.Sprintf("away-%d", i), 4000)
 	}
 	require.Eventually(t, func() bool { // what is not applied, the leader's log still has
 		one, two := n.group.Status(), c.nodes[2].group.Status()
 		return one.Applied == one.Committed && two.Applied == two.Committed && one.Committed == two.Committed
-	}, time.Minute, time.Millisecond, "the others do not apply what they have")
+	}, time.Minute, time.Millisecond, "the other replicas did not apply their committed entries")
 	away.start(nil)
 	require.Eventually(t, func() bool {
 		st := away.group.Status()
 		return st.Replaced && !st.ReplacingState
-	}, time.Minute, time.Millisecond, "it is not caught up by a copy of the state")
+	}, time.Minute, time.Millisecond, "node 3 did not catch up by state transfer")
 	n.file("behind", 1000) // of an incarnation whose salt the copy has brought
 	c.agree()
 	away.crash()
@@ -259,7 +259,7 @@ func TestDamagedLeads(t *testing.T) {
 	require.Eventually(t, func() bool {
 		n.group.Lead()
 		return n.group.Status().Group.Leads
-	}, time.Minute, 100*time.Millisecond, "it has most")
+	}, time.Minute, 100*time.Millisecond, "node 1 has the longest log and must be elected")
 	require.True(t, n.group.Status().ReplacingState)
 	c.mu.Lock()
 	clear(c.cut)

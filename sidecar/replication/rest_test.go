@@ -45,12 +45,12 @@ func (c *trio) sentWithin(d time.Duration) map[pb.MessageType]int {
 func TestIdleGroupRests(t *testing.T) {
 	restingTrio(t, func(t *testing.T, c *trio) {
 		sent := c.sentWithin(time.Minute)
-		require.InDelta(t, 60, sent[pb.MsgHeartbeat], 2, "one to each follower in 2 s")
+		require.InDelta(t, 60, sent[pb.MsgHeartbeat], 2, "expected one heartbeat per follower every 2 s")
 		require.Zero(t, sent[pb.MsgPreVote])
 
 		start := time.Now()
 		c.nodes[1].file("after", 100)
-		require.Less(t, time.Since(start), 50*time.Millisecond, "a write waits for no tick")
+		require.Less(t, time.Since(start), 50*time.Millisecond, "a write must not wait for a tick")
 		require.InDelta(t, 40, c.sentWithin(2 * time.Second)[pb.MsgHeartbeat], 2)
 		c.agree()
 	})

@@ -40,7 +40,7 @@ func (g *Group) Room(n int64) error {
 		return nil
 	}
 	g.warnFull(least)
-	return fmt.Errorf("%w: replica %016x has room for %d bytes", syscall.ENOSPC, least.Replica, least.Bytes)
+	return fmt.Errorf("%w: replica %016x has only %d bytes of free space", syscall.ENOSPC, least.Replica, least.Bytes)
 }
 
 // Free is about how many bytes Room would take now. The caller holds no lock.
@@ -112,6 +112,6 @@ func (g *Group) warnFull(room wire.Room) {
 	if nodeOf := g.replica.Peers.Node; nodeOf != nil {
 		node = nodeOf(room.Replica)
 	}
-	g.replica.Logger.Warn("the disk of a replica is nearly full: programs get ENOSPC until it has room",
+	g.replica.Logger.Warn("the disk of a replica is nearly full; applications get ENOSPC until space is freed",
 		"replica", local.Name(room.Replica), "node", node, "room_bytes", room.Bytes)
 }

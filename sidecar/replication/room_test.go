@@ -45,8 +45,8 @@ func TestRoomBelowAQuota(t *testing.T) {
 		require.Greater(t, kept, needs)
 		return room
 	}
-	require.Greater(t, room(150<<30), int64(9<<30), "the quota is what is left")
-	require.Less(t, room(495<<30), int64(5<<30), "the node's disk is what is left")
+	require.Greater(t, room(150<<30), int64(9<<30), "the quota limits the free space")
+	require.Less(t, room(495<<30), int64(5<<30), "the node's disk limits the free space")
 	require.Zero(t, room(600<<30))
 }
 
@@ -101,7 +101,7 @@ func TestOlderLeader(t *testing.T) {
 		nobody, room := echoed, told
 		mu.Unlock()
 		require.Zero(t, nobody)
-		require.Equal(t, n != 0, room > 0, "%d answers with the room", room)
+		require.Equal(t, n != 0, room > 0, "%d responses reported free space", room)
 	}
 	set(-1)
 	n.file("second", 300_000)

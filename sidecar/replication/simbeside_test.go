@@ -17,7 +17,7 @@ func (s *sim) putBeside(n *simNode, dir *diskdir.Dir) {
 		err = r.Close()
 	}
 	if err != nil {
-		s.violate("node %d: make a replica: %v", n.id, err)
+		s.violate("node %d: create the neighbor replica: %v", n.id, err)
 	}
 	s.besideSoon(n)
 }
@@ -78,7 +78,7 @@ func (s *sim) shutBeside(l *simLife) {
 		err := b.group.Close(context.Background())
 		b.shut = true
 		if err != nil && !l.dead.Load() && !l.hasFailed() {
-			s.violate("node %d: close what is beside: %v", l.n.id, err)
+			s.violate("node %d: close the neighbor group: %v", l.n.id, err)
 		}
 		l.applying.Store(false)
 	})

@@ -376,13 +376,13 @@ func (s *sim) unsettled() string {
 	o := &s.object
 	switch {
 	case o.pending || o.survivor != 0:
-		return "the loss of a majority is not over"
+		return "recovery from quorum loss is incomplete"
 	case len(o.members) != o.copies:
-		return "the number of copies is another one"
+		return "the number of replicas differs from the desired number"
 	}
 	for _, n := range s.nodes {
 		if n.life != nil && n.life.alone && o.several {
-			return "a replica is alone"
+			return "a replica still runs without peers"
 		}
 	}
 	return ""

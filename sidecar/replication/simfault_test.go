@@ -248,10 +248,10 @@ func (s *sim) heal() {
 		why := s.unwell(from)
 		switch {
 		case why == "":
-			s.worked("groups well after", 1)
+			s.worked("groups healthy at the end", 1)
 			s.ended = true
 		case time.Since(began) > simPatience:
-			s.violate("the group is not well %v after the last fault: %s", simPatience, why)
+			s.violate("the group is still unhealthy %v after the last fault: %s", simPatience, why)
 			s.asideAll()
 		default:
 			s.after(100*time.Millisecond, wait)
@@ -279,11 +279,11 @@ func (s *sim) unwell(from record.Name) string {
 	losing := s.object.pending || s.object.survivor != 0 // then what is acknowledged now may go with the majority, and the owner must go on
 	s.mu.Unlock()
 	if losing {
-		return "the loss of a majority is not over"
+		return "recovery from quorum loss is incomplete"
 	}
 	now := s.ackedUpTo()
 	if now.Epoch == from.Epoch && now.Seq <= from.Seq {
-		return "nothing was acknowledged since"
+		return "no write was acknowledged since the faults ended"
 	}
 	s.plan.writeEvery = time.Hour // enough
 	s.mu.Lock()
@@ -298,10 +298,10 @@ func (s *sim) unwell(from record.Name) string {
 			continue
 		}
 		if l == nil || !l.opened.Load() {
-			return "a node does not run"
+			return "a node is not running"
 		}
 		if l.applying.Load() {
-			return "a node applies"
+			return "a node is still applying"
 		}
 		if l.beside != nil && l.beside.opened.Load() {
 			s.verify(l.beside)
@@ -313,10 +313,10 @@ func (s *sim) unwell(from record.Name) string {
 			continue
 		}
 		if l.group.replica.ReplacingState() || !l.group.Store().Complete() {
-			return "a replica is not filled"
+			return "a replica is not fully rebuilt"
 		}
 		if n.rotten {
-			return "bad content is not healed"
+			return "corrupt content is not repaired"
 		}
 	}
 	for _, n := range s.nodes {

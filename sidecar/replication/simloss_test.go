@@ -70,7 +70,7 @@ func (s *sim) acceptLoss() {
 		}
 	}
 	if !best.whole() { // what it lacks is nowhere any more
-		s.worked("volumes of which nobody had all", 1)
+		s.worked("volumes without a complete survivor", 1)
 		s.ended = true
 		return
 	}
@@ -161,7 +161,9 @@ func (o *simOracle) keeps(index record.Index, e simEntry) {
 		return
 	}
 	if had, ok := o.loss.log[index]; ok && (had.term != e.term || had.name != e.name) {
-		o.s.violateLocked("node %d commits %v of term %d at index %d, where its log had %v of term %d when it went on alone", e.node, e.name, e.term, index, had.name, had.term)
+		o.s.violateLocked("node %d commits %v of term %d at index %d, "+
+			"but its log had %v of term %d there when it became the only member",
+			e.node, e.name, e.term, index, had.name, had.term)
 	}
 	o.loss.over = o.loss.over || index >= o.loss.end
 }

@@ -48,7 +48,7 @@ func (l *simLife) changed(index uint64, voters, learners []uint64, leads bool) {
 	s.object.members = slices.DeleteFunc(s.object.members, func(m members.Member) bool {
 		gone := m.Role != members.Learner && !slices.Contains(voters, m.ID) && !slices.Contains(learners, m.ID)
 		if gone && m.Role == members.Voter {
-			s.work["replicas given up"]++
+			s.work["replicas evicted"]++
 		}
 		return gone
 	})
@@ -169,7 +169,7 @@ func (s *sim) membersSoon() {
 		}
 		s.mu.Unlock()
 		if s.note("node %d is filled: %v", n.id, filled); !filled {
-			s.work["learners that were filled, and are not"]++
+			s.work["learners that lost their rebuilt status"]++
 		}
 	}
 }
@@ -183,7 +183,7 @@ func (s *sim) hasAll(l *simLife) {
 	if err != nil {
 		s.violate("node %d: %v", l.n.id, err)
 	} else if st.absent > 0 {
-		s.violate("node %d says that it has everything, and %d blocks are absent", l.n.id, st.absent)
+		s.violate("node %d reports a complete rebuild, but %d blocks are missing", l.n.id, st.absent)
 	}
 }
 

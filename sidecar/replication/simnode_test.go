@@ -195,7 +195,7 @@ func (l *simProcess) caught() {
 		return
 	}
 	if l.dead.Load() {
-		l.s.worked("panics of the dead", 1)
+		l.s.worked("panics in crashed processes", 1)
 		return
 	}
 	l.s.violate("node %d: panic: %v", l.n.id, r)
@@ -522,7 +522,7 @@ func (s *sim) ticks(n *simNode) {
 func (s *sim) tick(n *simNode) {
 	if l := n.life; l != nil && !l.alone && l.opened.Load() && !l.closing.Load() && n.thaws() <= 0 {
 		if l.group.log.Rest.Resting() {
-			s.worked("ticks at rest", 1)
+			s.worked("ticks while quiesced", 1)
 			if l.rested++; l.rested%restFactor != 0 {
 				return
 			}

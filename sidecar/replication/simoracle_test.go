@@ -106,7 +106,7 @@ func (o *simOracle) unwrite(n record.Name) {
 // write notes a record before it is appended.
 func (o *simOracle) write(n record.Name, r *simRecord) {
 	if o.records[n] != nil {
-		o.s.violateLocked("the name %v is given twice", n)
+		o.s.violateLocked("the record name %v is used twice", n)
 	}
 	o.records[n] = r
 }
@@ -117,7 +117,7 @@ func (o *simOracle) commit(index record.Index, term uint64, r *record.Record, no
 	if r != nil {
 		e.name = r.Name
 		if o.records[r.Name] == nil {
-			o.s.violateLocked("node %d committed record %v, which nobody has written", node, r.Name)
+			o.s.violateLocked("node %d committed record %v, which no owner has written", node, r.Name)
 			return
 		}
 	}
@@ -205,7 +205,7 @@ func (o *simOracle) ascends(l *simLife) {
 	}
 	for _, e := range core.Entries() {
 		if e.Term < term {
-			o.s.violate("node %d starts with an entry of term %d at index %d, behind one of term %d", l.n.id, e.Term, e.Index, term)
+			o.s.violate("node %d starts with an entry of term %d at index %d, after an entry of term %d", l.n.id, e.Term, e.Index, term)
 		}
 		term = e.Term
 	}
@@ -256,10 +256,10 @@ type simState struct {
 // check compares a store's state with what it must be at its index.
 func (o *simOracle) check(st *simState) error {
 	if st.index >= o.next {
-		return fmt.Errorf("it has applied index %d, and the group has committed up to %d", st.index, o.next-1)
+		return fmt.Errorf("the replica has applied index %d, but the group has committed only up to %d", st.index, o.next-1)
 	}
 	if want := o.at[st.index]; st.acceptance != want {
-		return fmt.Errorf("its acceptance at index %d is %+v, not %+v", st.index, st.acceptance, want)
+		return fmt.Errorf("the replica's acceptance state at index %d is %+v, not %+v", st.index, st.acceptance, want)
 	}
 	n := 0
 	for _, key := range slices.Sorted(maps.Keys(o.keys)) {
@@ -273,7 +273,7 @@ func (o *simOracle) check(st *simState) error {
 		}
 	}
 	if n != len(st.keys) {
-		return fmt.Errorf("at index %d it has %d keys, not %d", st.index, len(st.keys), n)
+		return fmt.Errorf("at index %d the replica has %d keys, not %d", st.index, len(st.keys), n)
 	}
 	for b, got := range st.blocks {
 		if want := at(o.blocks[b], st.index).stamp; want == 0 || !bytes.Equal(got, simContent(want)) {

@@ -20,7 +20,7 @@ func TestPlantedInGroups(t *testing.T) {
 		{"nothing is planted", nil},
 		{"fsync is acknowledged before a majority has the record", []edit{
 			{core + "recordlog/wait.go", "\tdefault:\n\t\tdone = false\n", "\tdefault:\n\t\tdone = tried\n"}}},
-		{"an fsync takes another owner's record for its own", []edit{
+		{"an fsync mistakes another owner's record for its own", []edit{
 			{core + "recordlog/wait.go", " && a.Epoch == o.name.Epoch && a.Incarnation == o.name.Incarnation\n", "\n"},
 			{core + "recordlog/epoch.go", unfenced, "\treturn false\n"},
 			{core + "recordlog/wait.go", "\tcase o.log.acceptance.Epoch > o.name.Epoch:\n", "\tcase false:\n"},
@@ -35,7 +35,7 @@ func TestPlantedInGroups(t *testing.T) {
 			{consensus + "retain.go", "func (c *Core) compact(upTo uint64) {\n", "func (c *Core) compact(upTo uint64) {\n\tif !c.Alone() {\n\t\tupTo = min(upTo, c.raw.BasicStatus().Applied)\n\t}\n"}}},
 		{"the journal is not synced", []edit{
 			{core + "commit.go", "\tlsn, err := d.Sync()\n", "\tlsn, err := d.journal.End(), error(nil)\n"}}},
-		{"a follower answers before its journal is synced", []edit{
+		{"a follower acknowledges before its journal is synced", []edit{
 			{consensus + "core.go", "\tout.Writes = append(out.Writes, w)\n", "\tout.Writes = append(out.Writes, w)\n" +
 				"\tfor i := range w.responses {\n\t\tif r := &w.responses[i]; r.To != c.id {\n" +
 				"\t\t\tout.Messages = append(out.Messages, Message{To: r.To, From: c.id, Raft: r})\n\t\t}\n\t}\n"}}},
@@ -43,7 +43,7 @@ func TestPlantedInGroups(t *testing.T) {
 			{record + "acceptance.go", "\t\tif n.Epoch != a.Epoch || n.Incarnation != a.Incarnation || n.Seq != a.Last+1 {\n", "\t\tif n.Seq != a.Last+1 {\n"}}},
 		{"an older owner opens its epoch after a newer one", []edit{
 			{record + "acceptance.go", "\t\tif n.Epoch <= a.Epoch || n.Seq != 0 {\n", "\t\tif n.Epoch == a.Epoch || n.Seq != 0 {\n"}}},
-		{"the end of the log that a new leader has replaced is what it was before, after a restart", []edit{
+		{"a restart restores log entries that a new leader had overwritten", []edit{
 			{core + "recovery/history.go", "\th.void(record.Index(b.Index))\n", "\tif b.Count == 0 {\n\t\th.void(record.Index(b.Index))\n\t}\n"},
 			{core + "recovery/history.go", "\t\th.Last = record.Index(b.Index) + record.Index(k)\n",
 				"\t\tat := record.Index(b.Index) + record.Index(k)\n\t\th.Last = max(h.Last, at)\n\t\tif _, ok := h.bindings[at]; ok {\n\t\t\tcontinue\n\t\t}\n"},
@@ -57,26 +57,26 @@ func TestPlantedInGroups(t *testing.T) {
 			{core + "recordlog/load.go", "HardState(h.Hard)", "HardState{Term: h.Hard.Term, Commit: h.Hard.Commit}"}}},
 		{"the hard state is not written", []edit{
 			{core + "recordlog/batch.go", "\tif w.Hard != nil {\n", "\tif false {\n"}}},
-		{"a checkpoint gives back journal that the log needs", []edit{
+		{"a checkpoint releases journal segments that the log needs", []edit{
 			{core + "apply/checkpoint.go", "\tneeded := a.log.Retention.NeededFrom()\n", "\tneeded := a.cfg.JournalEnd()\n"}}},
 		{"a state is replaced without a durable mark", []edit{
 			{core + "catchup/install.go", "\treturn in.Replica.SaveGroupState(state)\n", "\treturn nil\n"}}},
-		{"a replica that was alone becomes one of several without a durable mark", []edit{
+		{"a single replica gains peers without a durable mark", []edit{
 			{core + "recordlog/retention.go", "\tif !r.log.Membership.recorded.Load() {\n", "\tif len(r.log.Status().Voters) < 2 {\n"},
 			{core + "recordlog/membership.go", "\tif !l.core.Alone() || ", "\tif !m.recorded.Load() || !l.core.Alone() || "},
 			{core + "apply/checkpoint.go", " || !hasMembers {\n", " || !hasMembers && false {\n"}}},
-		{"a learner becomes a voter before its content is here", []edit{
+		{"a learner becomes a voter before its rebuild is complete", []edit{
 			{core + "catchup/filler.go", " && !f.Log.Restore.Incomplete()\n", " && !r.ReplacingState()\n"}}},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			out := runPlanted(t, ".", "TestSimulation", bug.edits, "-sim", "1000", "-sim-stop")
-			require.Contains(t, out, "violations: ", "it does not build or does not end")
+			require.Contains(t, out, "violations: ", "the test with the planted bug did not build or did not finish")
 			first := regexp.MustCompile(`seed (\d+): VIOLATION [^\n]*`).FindString(out)
 			if len(bug.edits) == 0 {
-				require.Empty(t, first, "what is open without a plant proves no plant")
+				require.Empty(t, first, "the simulation fails without a planted bug, so the other results prove nothing")
 				return
 			}
-			require.NotEmpty(t, first, "not found")
+			require.NotEmpty(t, first, "the planted bug was not found")
 			t.Logf("found: %s", first)
 		})
 	}

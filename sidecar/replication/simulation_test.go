@@ -25,14 +25,14 @@ import (
 )
 
 var (
-	simSeeds   = flag.Int("sim", 5, "simulated groups")
+	simSeeds   = flag.Int("sim", 5, "number of replica groups to simulate")
 	simFirst   = flag.Uint64("sim-from", 1, "the first seed")
-	simSeed    = flag.Uint64("sim-seed", 0, "simulate this group alone, and tell its story")
+	simSeed    = flag.Uint64("sim-seed", 0, "simulate only this seed, and print its story (the event trace)")
 	simStop    = flag.Bool("sim-stop", false, "end at the first violation")
-	simSkip    = flag.Uint64("sim-skip", 0, "leave this seed out: a violation that is known")
-	simDisks   = flag.Int("sim-disks", 0, "1: bits that turn over, too; 2: and disks that are full")
-	simTwice   = flag.Bool("sim-twice", false, "run every seed twice, and compare the stories: of each event, and each byte of each message")
-	simStories = flag.Bool("sim-stories", false, "print the checksum of every story: a change that only moves code changes none")
+	simSkip    = flag.Uint64("sim-skip", 0, "skip this seed, for example because of a known violation")
+	simDisks   = flag.Int("sim-disks", 0, "additional disk faults: 1 for bit rot, 2 for bit rot and full disks")
+	simTwice   = flag.Bool("sim-twice", false, "run every seed twice and compare the stories, which cover every event and message")
+	simStories = flag.Bool("sim-stories", false, "print the checksum of every story; a pure refactoring must not change any")
 )
 
 // TestSimulation runs groups of replicas in one process, each from a seed: nodes with disks that forget what was not synced, a network
@@ -83,7 +83,7 @@ func (total *simTotal) runAs(t *testing.T, seed uint64, tell, all bool) {
 	s.checkImages()
 	if *simTwice {
 		again := simulate(t, seed, out, all)
-		require.Equal(t, s.story.Sum64(), again.story.Sum64(), "seed %d is two stories: %s", seed, firstDifference(s.lines, again.lines))
+		require.Equal(t, s.story.Sum64(), again.story.Sum64(), "seed %d is not deterministic: %s", seed, firstDifference(s.lines, again.lines))
 	}
 	total.seeds++
 	total.simulated += s.lasted
@@ -109,7 +109,7 @@ func firstDifference(a, b []string) string {
 			return fmt.Sprintf("line %d\n%s\n\nor\n\n%s", i, strings.Join(a[max(0, i-3):min(len(a), i+3)], "\n"), strings.Join(b[max(0, i-3):min(len(b), i+3)], "\n"))
 		}
 	}
-	return "one goes on"
+	return "one story is a prefix of the other"
 }
 
 func (total *simTotal) print(start time.Time) {

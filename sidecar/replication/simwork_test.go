@@ -24,7 +24,7 @@ func (s *sim) look() {
 		}
 		if n.damaged.Load() && l.opened.Load() && !l.dead.Load() && l.group.replacedBy() { // the dead go on in memory
 			n.damaged.Store(false)
-			s.worked("damaged metadata replaced", 1)
+			s.worked("corrupt metadata replaced", 1)
 		}
 		if l.healed.Swap(false) {
 			n.rotten = false
@@ -185,9 +185,9 @@ func (l *simLife) catchUp() {
 	l.applying.Store(true)
 	l.run(func() {
 		if err := l.group.installer.Attempt(l.group.ctx); err == nil {
-			l.s.worked("copies of the state", 1)
+			l.s.worked("state transfers", 1)
 		} else {
-			l.s.worked("copies that failed", 1)
+			l.s.worked("state transfers that failed", 1)
 			l.s.aside("node %d is not caught up: %v", l.n.id, err)
 			time.Sleep(catchup.InstallPause)
 			l.group.log.Restore.Request() // again
@@ -210,10 +210,10 @@ func (s *sim) fillSoon(n *simNode) {
 	l.filling.Store(true)
 	l.run(func() {
 		if err := l.group.filler.Attempt(l.group.ctx); err != nil {
-			l.s.worked("fillings that failed", 1)
-			s.aside("node %d is not filled: %v", n.id, err)
+			l.s.worked("rebuilds that failed", 1)
+			s.aside("node %d: rebuild incomplete: %v", n.id, err)
 		} else {
-			l.s.worked("fillings", 1)
+			l.s.worked("rebuilds", 1)
 		}
 		l.filling.Store(false)
 	})

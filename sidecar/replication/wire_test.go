@@ -52,15 +52,15 @@ func TestMessagesThatAreNone(t *testing.T) {
 	}
 	records := 0
 	for _, l := range letters {
-		refused(l, 200, l.from, l.body, "of a kind that nobody knows")
-		refused(l, l.kind, l.from, append(slices.Clone(l.body), 0), "one byte more")
+		refused(l, 200, l.from, l.body, "unknown frame kind")
+		refused(l, l.kind, l.from, append(slices.Clone(l.body), 0), "one extra byte")
 		for cut := 0; cut < len(l.body); cut += 1 + len(l.body)/500 {
-			refused(l, l.kind, l.from, l.body[:cut], "cut off")
+			refused(l, l.kind, l.from, l.body[:cut], "truncated")
 		}
 		if l.kind == wire.FrameRaft {
-			refused(l, l.kind, l.from+100, l.body, "not from who it says")
-			refused(l, l.kind, l.from, withEntry(t, l.body, 7), "an entry of a type that nobody knows")
-			refused(l, l.kind, l.from, withEntry(t, l.body, -1), "an entry of a type that is none")
+			refused(l, l.kind, l.from+100, l.body, "wrong sender")
+			refused(l, l.kind, l.from, withEntry(t, l.body, 7), "unknown entry type")
+			refused(l, l.kind, l.from, withEntry(t, l.body, -1), "negative entry type")
 		}
 		behind := behindNames(l)
 		if behind == 0 || behind >= len(l.body) || records >= 20 { // no record
@@ -75,14 +75,14 @@ func TestMessagesThatAreNone(t *testing.T) {
 		for at := behind + 8; at < behind+8+size-content; at++ {
 			damaged := slices.Clone(l.body)
 			damaged[at] ^= 1 << (at % 8)
-			refused(l, l.kind, l.from, damaged, fmt.Sprintf("damaged at %d of a record at %d", at, behind))
+			refused(l, l.kind, l.from, damaged, fmt.Sprintf("bit flipped at %d in the record at %d", at, behind))
 		}
 		long := slices.Clone(l.body)
 		binary.LittleEndian.PutUint32(long[behind:], 1<<31)
 		refused(l, l.kind, l.from, long, "a record of 2 GiB")
 		many := slices.Clone(l.body)
 		binary.LittleEndian.PutUint32(many[behind+4:], 1<<30)
-		refused(l, l.kind, l.from, many, "a thousand million operations")
+		refused(l, l.kind, l.from, many, "a billion operations")
 	}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
@@ -96,7 +96,7 @@ func TestMessagesThatAreNone(t *testing.T) {
 		}
 		refused(l, l.kind, l.from, l.body, "random bytes")
 	}
-	require.NotZero(t, records, "no frame had a record: this shows nothing")
+	require.NotZero(t, records, "the test needs at least one frame with a record")
 
 	n.file("after", 20_000)
 	c.agree()

@@ -73,11 +73,11 @@ func TestWitnessBringsUpToDate(t *testing.T) {
 		o.check(fmt.Sprintf("without-%d", i), 1<<20)
 	}
 	o.file("after", 1<<20)
-	require.False(t, o.group.Status().Replaced, "its state was never given up")
-	o.awaitGroup("who has content leads", func(s *consensus.Status) bool { return s.Leader == 2 })
+	require.False(t, o.group.Status().Replaced, "the replica must catch up without a state transfer")
+	o.awaitGroup("the replica with content leads", func(s *consensus.Status) bool { return s.Leader == 2 })
 	c.replace(1, 4)
 	p := c.add(4, nil)
-	o.awaitGroup("the lost one is replaced, and the object says so: until then it counts, and another loss blocks", func(*consensus.Status) bool {
+	o.awaitGroup("the Volume object shows that the lost replica is replaced", func(*consensus.Status) bool {
 		return !slices.ContainsFunc(c.members(), func(m members.Member) bool { return m.ID == 1 || m.Role != members.Voter })
 	})
 	c.lose(2)
@@ -101,7 +101,7 @@ func TestWitnessInsteadOfCopy(t *testing.T) {
 	}
 	c.nodes[2].start(nil)
 	c.agree()
-	require.False(t, c.nodes[2].group.Status().Replaced, "its state was never given up")
+	require.False(t, c.nodes[2].group.Status().Replaced, "the replica must catch up without a state transfer")
 	c.nodes[3].crash() // a new one cannot know what the old one kept, and begins where the leader is
 	n.file("more", 1<<20)
 	c.nodes[3].start(nil)
@@ -127,7 +127,7 @@ func TestWitnessTruncates(t *testing.T) {
 	for i := range 6 {
 		n.file(fmt.Sprintf("file-%d", i), 1<<20)
 	}
-	require.Eventually(t, func() bool { return kept().From > 1 && kept().Bytes <= 1<<20 }, time.Minute, 5*time.Millisecond, "both have checkpoints")
+	require.Eventually(t, func() bool { return kept().From > 1 && kept().Bytes <= 1<<20 }, time.Minute, 5*time.Millisecond, "the witness must truncate its log once both replicas have checkpoints")
 	c.keep = 64 << 20 // and longer than that it waits
 	c.nodes[3].crash()
 	c.nodes[3].start(nil)
@@ -138,7 +138,7 @@ func TestWitnessTruncates(t *testing.T) {
 	c.nodes[3].crash()
 	c.nodes[3].start(nil)
 	n.file("more", 1<<20)
-	require.Greater(t, kept().Bytes, int64(8<<20), "nothing of what node 2 lacks is gone")
+	require.Greater(t, kept().Bytes, int64(8<<20), "the witness must keep all records that node 2 is missing")
 	c.nodes[2].start(nil)
 	c.agree()
 	c.nodes[3].stop()
@@ -168,7 +168,7 @@ func TestOneCopy(t *testing.T) {
 	for i := range 6 {
 		n.file(fmt.Sprintf("without-%d", i), 1<<20)
 	}
-	n.awaitGroup("one copy", func(s *consensus.Status) bool { return slices.Equal(s.Voters, []uint64{1}) && !s.Joint })
+	n.awaitGroup("one voter is left", func(s *consensus.Status) bool { return slices.Equal(s.Voters, []uint64{1}) && !s.Joint })
 	require.Equal(t, []uint64{3}, n.group.Status().Group.Learners)
 	c.nodes[3].stop() // it does not need anybody
 	n.file("alone", 1<<20)
@@ -177,7 +177,7 @@ func TestOneCopy(t *testing.T) {
 	c.object = append(c.object, members.Member{ID: 4, Role: members.Learner})
 	c.mu.Unlock()
 	c.add(4, nil)
-	n.awaitGroup("three again", func(s *consensus.Status) bool { return slices.Equal(sorted(s.Voters), []uint64{1, 3, 4}) && !s.Joint })
+	n.awaitGroup("there are three voters again", func(s *consensus.Status) bool { return slices.Equal(sorted(s.Voters), []uint64{1, 3, 4}) && !s.Joint })
 	n.file("after", 1<<20)
 	c.agree()
 	c.lose(1)
@@ -202,7 +202,7 @@ func TestWitnessReplaced(t *testing.T) {
 	c.object = append(c.object, members.Member{ID: 4, Role: members.Learner, Witness: true})
 	c.mu.Unlock()
 	c.add(4, nil)
-	n.awaitGroup("another witness", func(s *consensus.Status) bool { return slices.Equal(sorted(s.Voters), []uint64{1, 2, 4}) && !s.Joint })
+	n.awaitGroup("the new witness votes", func(s *consensus.Status) bool { return slices.Equal(sorted(s.Voters), []uint64{1, 2, 4}) && !s.Joint })
 	c.nodes[2].crash()
 	n.file("with", 3<<20)
 	c.lose(1)
@@ -249,7 +249,7 @@ func TestWitnessKnowsNothing(t *testing.T) {
 		}
 	}
 	walk("disk-0")
-	require.Greater(t, found, 3<<20, "the records are there")
+	require.Greater(t, found, 3<<20, "the witness must have stored the records")
 	_, err := c.nodes[3].fs.Stat("disk-0/replicas/0000000000000003/meta")
 	require.Error(t, err)
 }
@@ -262,7 +262,7 @@ func TestWitnessDoesNotLead(t *testing.T) {
 	for i := range 5 {
 		n.file(fmt.Sprintf("file-%d", i), 100_000)
 		c.nodes[3].group.Lead()
-		n.awaitGroup("one with content leads", func(s *consensus.Status) bool { return s.Leader == 1 || s.Leader == 2 })
+		n.awaitGroup("a replica with content leads", func(s *consensus.Status) bool { return s.Leader == 1 || s.Leader == 2 })
 	}
 	n.check("file-3", 100_000)
 	c.agree()

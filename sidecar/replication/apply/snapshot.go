@@ -11,7 +11,7 @@ import (
 )
 
 // ErrPassed: the store has more than the index that was asked for.
-var ErrPassed = errors.New("the index has passed")
+var ErrPassed = errors.New("the replica has already applied entries after the index that was requested")
 
 // snapshotRequest is an index at which somebody wants a snapshot.
 type snapshotRequest struct {

@@ -57,7 +57,7 @@ func (c *Config) ask(ctx context.Context, peer uint64, request []byte, size, lim
 		return nil, err
 	}
 	if answer.Len() == 0 {
-		return nil, fmt.Errorf("%w: an empty answer", wire.ErrMessage)
+		return nil, fmt.Errorf("%w: empty response to a bulk request", wire.ErrMessage)
 	}
 	return answer.Bytes(), nil
 }

@@ -22,11 +22,11 @@ const (
 )
 
 // ErrNoPeers: there is no other replica.
-var ErrNoPeers = errors.New("the volume has one replica")
+var ErrNoPeers = errors.New("the volume has only one replica")
 
 var (
-	errLacks = errors.New("it does not have good content either")
-	errLater = errors.New("one of us has not applied enough yet")
+	errLacks = errors.New("the peer has no valid data for these blocks either")
+	errLater = errors.New("the peer or this replica has not yet applied the latest write to these blocks")
 )
 
 // Fetch implements cachefs.Source: it brings content that is absent, or bad, from a peer or the tier.
@@ -125,10 +125,10 @@ func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) err
 				return nil
 			}
 			again = again || !errors.Is(err, errLacks)
-			errs = append(errs, fmt.Errorf("%016x: %w", peer, err))
+			errs = append(errs, fmt.Errorf("peer %016x: %w", peer, err))
 		}
 		if !again || ctx.Err() != nil {
-			return fmt.Errorf("content of inode %d, chunk %d: %w", want.Ino, want.Chunk,
+			return fmt.Errorf("fetch content of inode %d, chunk %d: %w", want.Ino, want.Chunk,
 				errors.Join(append(errs, ctx.Err())...))
 		}
 		sleep(ctx, pause)
@@ -162,7 +162,7 @@ func (f *Filler) storeContent(s *store.Store, peer uint64, b []byte) error {
 	case errors.Is(err, store.ErrBehind):
 		return nil // it has changed: look again
 	case errors.Is(err, store.ErrForged):
-		f.Replica.Logger.Error("content from a peer was refused", "peer", local.Name(peer), "err", err)
+		f.Replica.Logger.Error("rejected content from a peer that failed verification", "peer", local.Name(peer), "err", err)
 		return fmt.Errorf("%w: %w", errLacks, err)
 	case err != nil:
 		return err

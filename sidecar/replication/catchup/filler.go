@@ -54,7 +54,7 @@ func (f *Filler) Run(ctx context.Context) {
 		if errors.Is(err, errNoSpace) {
 			pause = f.spaceRetryDelay()
 		} else if err != nil && ctx.Err() == nil && !errors.Is(err, local.ErrUnavailable) {
-			f.Replica.Logger.Warn("content is not filled yet; it is tried again", "err", err)
+			f.Replica.Logger.Warn("rebuild incomplete, retrying", "err", err)
 		}
 		var unfinished <-chan time.Time
 		if f.Log.Restore.Incomplete() {

@@ -38,9 +38,9 @@ const InstallPause = 200 * time.Millisecond
 
 // Why an attempt comes too early; that passes by itself.
 var (
-	errNoLeader       = errors.New("nobody leads the group")
-	errUnapplied      = errors.New("what this replica has of the group's log is applied first")
-	errCountsAsFilled = errors.New("the object says that this replica has everything")
+	errNoLeader       = errors.New("the replica group has no leader that can provide a state transfer")
+	errUnapplied      = errors.New("the replica must apply its committed log entries before a state transfer")
+	errCountsAsFilled = errors.New("the Volume object still lists this learner as fully rebuilt")
 )
 
 // Run catches the replica up whenever there is a reason, until the context ends.
@@ -64,7 +64,7 @@ func (in *Installer) Run(ctx context.Context) {
 			early := errors.Is(err, errNoLeader) || errors.Is(err, errUnapplied) ||
 				errors.Is(err, errCountsAsFilled)
 			if ctx.Err() == nil && !early {
-				in.Replica.Logger.Warn("this replica is not caught up yet; it is tried again", "err", err)
+				in.Replica.Logger.Warn("replica failed to catch up with the leader, retrying", "err", err)
 			}
 			if !sleep(ctx, InstallPause) {
 				return
@@ -135,7 +135,7 @@ func (in *Installer) copyState(ctx context.Context, leader uint64) error {
 	start := time.Now()
 	r, err := in.Replica.Peers.Fetch(ctx, leader, wire.Request(wire.BulkState))
 	if err != nil {
-		return fmt.Errorf("fetch the state of %016x: %w", leader, err)
+		return fmt.Errorf("request state transfer from replica %016x: %w", leader, err)
 	}
 	defer r.Close()
 	answer := &counted{r: r}
@@ -160,8 +160,8 @@ func (in *Installer) copyState(ctx context.Context, leader uint64) error {
 		case <-in.Log.Restore.Requests(): // a reminder from meanwhile; the leader repeats one that still holds
 		default:
 		}
-		in.Replica.Logger.Info("caught up with the group by a copy of its state", "from", local.Name(leader),
-			"index", state.Index, "bytes", answer.bytes, "took", time.Since(start))
+		in.Replica.Logger.Info("state transfer complete: caught up with the group by a copy of its state",
+			"from", local.Name(leader), "index", state.Index, "bytes", answer.bytes, "took", time.Since(start))
 	}
 	return err
 }
@@ -170,7 +170,7 @@ func (in *Installer) checkMember(leader uint64, state consensus.State) error {
 	if members.In(state.Members, in.Replica.ID) {
 		return nil
 	}
-	return fmt.Errorf("%016x at index %d does not know this replica as a member", leader, state.Index)
+	return fmt.Errorf("leader %016x does not list this replica as a member at index %d", leader, state.Index)
 }
 
 // found takes over who the founders are, from a state at the beginning of the log.

@@ -186,7 +186,7 @@ func readSized(r io.Reader, body *bytes.Buffer) error {
 		return err
 	}
 	if size == 0 || size > store.MaxContent+1 {
-		return fmt.Errorf("%w: content of %d bytes", wire.ErrMessage, size)
+		return fmt.Errorf("%w: invalid content size of %d bytes in a batch response", wire.ErrMessage, size)
 	}
 	body.Reset()
 	body.Grow(int(size) + bytes.MinRead)
@@ -197,7 +197,7 @@ func readSized(r io.Reader, body *bytes.Buffer) error {
 // sendContents responds to BulkContents.
 func (s *Server) sendContents(ctx context.Context, request []byte, w io.Writer) error {
 	if len(request)%store.WantSize != 0 {
-		return fmt.Errorf("%w: a batch request of %d bytes", wire.ErrMessage, len(request))
+		return fmt.Errorf("%w: invalid batch request size of %d bytes", wire.ErrMessage, len(request))
 	}
 	var buf []byte
 	for want := range slices.Chunk(request, store.WantSize) {

@@ -81,8 +81,8 @@ func (f *Filler) Scrub(ctx context.Context, rate int64) (Scrubbed, error) {
 	})
 	r.Bytes = s.Counts().ScrubbedBytes - before.ScrubbedBytes
 	if r.Cached = s.Cached(); r.Cached != "" {
-		f.Replica.Logger.Warn("the scrub has read through the page cache: "+
-			"what memory holds may hide what the disk has lost", "why", r.Cached)
+		f.Replica.Logger.Warn("scrub could not bypass the page cache; "+
+			"cached data may hide corruption on disk", "why", r.Cached)
 	}
 	if r.Healed > 0 && err == nil { // it is healed when a power cut does not bring back what was there
 		err = f.Apply.AwaitCheckpoint(ctx)

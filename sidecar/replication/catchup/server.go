@@ -21,13 +21,13 @@ type Server struct {
 }
 
 // errWitness: a witness has no state to give.
-var errWitness = errors.New("a witness keeps records and no state")
+var errWitness = errors.New("a witness stores only the log and cannot serve volume state")
 
 // Serve answers one.
 func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 	switch {
 	case s.Log.Alone() || len(request) == 0:
-		return fmt.Errorf("%w: an empty bulk request, or one to a replica without peers", wire.ErrMessage)
+		return fmt.Errorf("%w: the bulk request is empty, or this replica has no peers", wire.ErrMessage)
 	case request[0] == wire.BulkPosition:
 		return s.sendPosition(w)
 	case request[0] == wire.BulkLog:
@@ -59,7 +59,7 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 	case wire.BulkScrub:
 		return json.NewEncoder(w).Encode(s.Verifier.scrubOf(ctx, s.Replica.ID))
 	}
-	return fmt.Errorf("%w: a bulk request of kind %d, which this version does not know",
+	return fmt.Errorf("%w: unknown bulk request kind %d; the peer may run a newer version",
 		wire.ErrMessage, request[0])
 }
 

@@ -26,7 +26,7 @@ type Verifier struct {
 }
 
 // errAhead: a replica has not come to the index in time. Perhaps nobody writes.
-var errAhead = errors.New("the index is not reached")
+var errAhead = errors.New("timed out waiting for the replica to apply the index that was requested")
 
 // digestErrors are what the first byte of an answer without a digest means.
 var digestErrors = map[byte]error{
@@ -63,7 +63,7 @@ const (
 // every replica also reads all of its content and heals what does not fit them.
 func (v *Verifier) Verify(ctx context.Context, scrub bool) (verdict Verdict, err error) {
 	if v.Log.Alone() {
-		return verdict, fmt.Errorf("%w: there is nothing to compare it with; remora check reads it",
+		return verdict, fmt.Errorf("%w, so there is nothing to compare; use remora check to verify a single replica",
 			ErrNoPeers)
 	}
 	step := record.Index(0)
@@ -136,7 +136,7 @@ func (v *Verifier) digestOf(ctx context.Context, member uint64, index record.Ind
 	case len(b) == 1 && digestErrors[b[0]] != nil:
 		return nil, digestErrors[b[0]]
 	case len(b) != 33 || b[0] != wire.DigestHere:
-		return nil, fmt.Errorf("%w: digest of %d bytes", wire.ErrMessage, len(b))
+		return nil, fmt.Errorf("%w: invalid digest response of %d bytes", wire.ErrMessage, len(b))
 	}
 	return b[1:], nil
 }

@@ -27,7 +27,7 @@ func (in *Installer) copyPosition(ctx context.Context, leader uint64) error {
 	if err := in.Log.Witness.BeginAt(state); err != nil {
 		return in.Log.Fail(err)
 	}
-	in.Replica.Logger.Info("this witness goes on where the leader is",
+	in.Replica.Logger.Info("witness restarted its log at the leader's index",
 		"from", local.Name(leader), "index", state.Index)
 	return nil
 }
@@ -35,7 +35,7 @@ func (in *Installer) copyPosition(ctx context.Context, leader uint64) error {
 func (in *Installer) fetchPosition(ctx context.Context, peer uint64) (consensus.State, error) {
 	r, err := in.Replica.Peers.Fetch(ctx, peer, wire.Request(wire.BulkPosition))
 	if err != nil {
-		return consensus.State{}, fmt.Errorf("fetch the position of %016x: %w", peer, err)
+		return consensus.State{}, fmt.Errorf("fetch the log position of replica %016x: %w", peer, err)
 	}
 	defer r.Close()
 	return wire.ReadPosition(r)
@@ -74,10 +74,10 @@ func (in *Installer) copyWitnessLog(ctx context.Context, leader uint64) bool {
 		}
 		n, err := in.fetchLog(ctx, m.ID, at)
 		if err != nil {
-			in.Replica.Logger.Warn("the witness' log did not do", "err", err, "entries", n)
+			in.Replica.Logger.Warn("cannot catch up from the witness's log", "err", err, "entries", n)
 		}
 		if n > 0 {
-			in.Replica.Logger.Info("caught up with the group by the log of its witness",
+			in.Replica.Logger.Info("caught up from the witness's log",
 				"from", local.Name(m.ID), "index", at, "entries", n)
 			return true
 		}

@@ -13,7 +13,7 @@ import (
 // AloneTerm is the term of a group that has always had one member.
 const AloneTerm = 1
 
-var errAlone = errors.New("the group has no other member")
+var errAlone = errors.New("the replica group has only one member")
 
 // Alone tells that the group has no other member, and never had.
 func (c *Core) Alone() bool { return c.raw == nil }

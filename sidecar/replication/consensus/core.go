@@ -112,7 +112,7 @@ func (c *Core) startRaft() error {
 }
 
 // ErrLost: the disk has lost what it had synced. Whoever has lost what it acknowledged must not vote: the replica stops.
-var ErrLost = errors.New("the disk has lost a part of the log that was synced")
+var ErrLost = errors.New("the disk has lost Raft log entries that were already synced")
 
 // Step takes a message from a peer. Errors are of messages that mean nothing here any more.
 func (c *Core) Step(m Message) error {
@@ -121,13 +121,14 @@ func (c *Core) Step(m Message) error {
 		return errAlone
 	case m.Raft != nil:
 		if t := m.Raft.Type; t < 0 || raft.IsLocalMsg(t) || t == pb.MsgProp {
-			return fmt.Errorf("a %s never comes from a peer", t)
+			return fmt.Errorf("a Raft message of type %s is not allowed from a peer", t)
 		}
 		c.hints.hear(c, m.Raft)
 		c.presentUntil[m.Raft.From] = c.ticks + presentTicks
 		// A leader names in a heartbeat what this replica has acknowledged, at most.
 		if last := c.log.last(); m.Raft.Type == pb.MsgHeartbeat && m.Raft.Term >= c.term && m.Raft.Commit > last {
-			c.failed = fmt.Errorf("%w: the log ends at %d, and this replica has acknowledged %d", ErrLost, last, m.Raft.Commit)
+			c.failed = fmt.Errorf("%w: the log ends at index %d, but this replica has acknowledged index %d",
+				ErrLost, last, m.Raft.Commit)
 			return c.failed
 		}
 		if m.Raft.From == c.leader {
@@ -145,7 +146,7 @@ func (c *Core) Step(m Message) error {
 		c.stream.acked(m.From, *m.Ack, c)
 		return nil
 	}
-	return errors.New("an empty message")
+	return errors.New("empty message from a peer")
 }
 
 // Write is what must become durable, in the order in which Ready gives it.
@@ -308,7 +309,7 @@ func (c *Core) commitAll(entries []pb.Entry, out *Output) bool {
 		e := &entries[i]
 		done := Committed{Index: e.Index, Term: e.Term}
 		if err := c.commitOne(e, &done); err != nil {
-			c.failed = fmt.Errorf("entry %d: %w", e.Index, err)
+			c.failed = fmt.Errorf("commit log entry %d: %w", e.Index, err)
 			return false
 		}
 		c.delivered = done.Index
@@ -325,7 +326,7 @@ func (c *Core) commitOne(e *pb.Entry, done *Committed) error {
 			return nil
 		}
 		if c.Alone() {
-			return errors.New("a change of members, in the log of a replica whose checkpoint knows of no others")
+			return errors.New("the log contains a membership change, but the checkpoint records no other members")
 		}
 		change, err := confChange(e)
 		if err != nil {

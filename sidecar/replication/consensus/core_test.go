@@ -185,7 +185,7 @@ func TestMessagesOfABatch(t *testing.T) {
 		_, mine := lead.Delivered()
 		require.Equal(t, first+7, mine.Last)
 		_, theirs := c.cores[quick].Delivered()
-		require.Equal(t, first-1, theirs.Last, "what it knows to be committed")
+		require.Equal(t, first-1, theirs.Last, "the follower's commit index lags by one batch")
 		require.Equal(t, quick, lead.delayed.quick)
 	}
 	require.True(t, lead.HasLate())
@@ -196,7 +196,7 @@ func TestMessagesOfABatch(t *testing.T) {
 	require.Equal(t, 1, sent)
 	require.Equal(t, 1, answers)
 	require.EqualValues(t, c.cores[1].log.last(), c.cores[other].log.last())
-	require.Equal(t, quick, lead.delayed.quick, "its answers were the first")
+	require.Equal(t, quick, lead.delayed.quick, "the fastest follower must not change")
 	lead.Tick()
 	c.ready(1)
 	c.settle()
@@ -234,7 +234,7 @@ func TestTheQuickFollowerIsSilent(t *testing.T) {
 		drop()
 		c.settle()
 		_, a = lead.Delivered()
-		require.Equal(t, s, a.Last, "without waiting for Late")
+		require.Equal(t, s, a.Last, "the record must commit without a call of Late")
 	}
 }
 
@@ -311,7 +311,7 @@ func TestNothingIsLateInAChange(t *testing.T) {
 	c.settle()
 	c.append(1, 1)
 	sent, _ := c.settle()
-	require.Equal(t, 2, sent, "the quick one and the learner")
+	require.Equal(t, 2, sent, "only the fastest follower and the learner get the append")
 	require.NoError(t, lead.Change([]pb.ConfChangeSingle{{Type: pb.ConfChangeAddNode, NodeID: 4}, {Type: pb.ConfChangeRemoveNode, NodeID: 3}}))
 	c.ready(1)
 	require.True(t, lead.delayed.late(lead, 5-lead.delayed.quick), "the change is not committed")
@@ -342,14 +342,14 @@ func TestAnOwnerElsewhereIsToldAtOnce(t *testing.T) {
 
 // TestAsk: who is asked leads if it has as much as a majority without the one that asks, however much that one has.
 func TestAsk(t *testing.T) {
-	for _, asked := range []string{"who has what is committed", "who lacks it"} {
+	for _, asked := range []string{"target has all committed entries", "target is missing committed entries"} {
 		t.Run(asked, func(t *testing.T) {
 			c := leading(t)
 			lead := c.cores[1]
 			c.append(0, 1)
 			c.settle()
 			to, may := lead.delayed.quick, true
-			if asked == "who lacks it" {
+			if asked == "target is missing committed entries" {
 				to, may = 5-to, false // what it is to get is held
 			} else {
 				lead.Tick() // it hears what is committed: a candidate that only hears it with a vote begins anew
@@ -366,12 +366,13 @@ func TestAsk(t *testing.T) {
 			require.Equal(t, may, c.cores[to].Leads())
 			require.False(t, lead.Leads())
 			if may {
-				require.Equal(t, last+1, c.cores[to].log.last(), "its own first entry is in that place, and behind it the record, which its owner has proposed again")
+				require.Equal(t, last+1, c.cores[to].log.last(),
+					"the new leader's empty entry takes that index, followed by the record that the owner proposed again")
 				require.Equal(t, last+1, lead.log.last())
 			}
 			lead.Ask(to)
 			c.ready(1)
-			require.Empty(t, c.wires, "who does not lead asks nobody")
+			require.Empty(t, c.wires, "only a leader can force an election")
 		})
 	}
 }

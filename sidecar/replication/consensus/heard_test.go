@@ -29,7 +29,7 @@ func TestWhoWasAwayKnowsWhatItLacks(t *testing.T) {
 		require.NoError(t, err)
 		c.cores[3], c.disks[3] = again, nil
 		c.ready(3)
-		require.False(t, again.Status().Known, "nobody has said anything")
+		require.False(t, again.Status().Known, "no message from the leader has arrived yet")
 	}
 	heartbeat := func() {
 		for range HeartbeatTicks {
@@ -60,7 +60,7 @@ func TestWhoWasAwayKnowsWhatItLacks(t *testing.T) {
 		c.deliverOnce()
 		if s := c.cores[3].Status(); s.Known {
 			require.GreaterOrEqual(t, s.Target, lead.Commit)
-			require.False(t, first && s.Last >= s.Target, "it has everything at the first word: this shows nothing")
+			require.False(t, first && s.Last >= s.Target, "the test needs a replica that lags at the first message")
 			first = false
 		}
 	}
@@ -120,7 +120,7 @@ func TestSettled(t *testing.T) {
 	for range 3 {
 		spell(false)
 	}
-	require.Less(t, c.cores[3].delivered, c.cores[3].Status().Settled, "it has stood still")
+	require.Less(t, c.cores[3].delivered, c.cores[3].Status().Settled, "replica 3 has stalled and must be behind")
 	require.GreaterOrEqual(t, c.cores[2].delivered, c.cores[2].Status().Settled)
 	c.settle()
 	require.GreaterOrEqual(t, c.cores[3].delivered, c.cores[3].Status().Settled)
@@ -157,7 +157,7 @@ func TestARefusalTellsWhatIsCommitted(t *testing.T) {
 	c.settle()
 	asks := c.cores[2]
 	at, _ := c.cores[1].Delivered()
-	require.Less(t, asks.delivered, at, "it knows that all is committed: this shows nothing")
+	require.Less(t, asks.delivered, at, "the test needs a candidate whose commit index lags")
 	term := c.cores[1].term
 	require.NoError(t, asks.raw.ForgetLeader())
 	c.ready(2)
@@ -172,10 +172,10 @@ func TestARefusalTellsWhatIsCommitted(t *testing.T) {
 	}
 	require.NoError(t, asks.Step(Message{From: 1, To: 2, Raft: answer(1)}))
 	c.ready(2)
-	require.Less(t, asks.delivered, at, "the log has another term there")
+	require.Less(t, asks.delivered, at, "a hint with a different term must be ignored")
 	require.NoError(t, asks.Step(Message{From: 1, To: 2, Raft: answer(0)}))
 	c.ready(2)
 	require.Equal(t, at, asks.delivered)
 	leader, _ := asks.Leader()
-	require.Zero(t, leader, "who refuses a vote does not lead")
+	require.Zero(t, leader, "the voter that sent the hint must not be taken for the leader")
 }

@@ -48,7 +48,7 @@ func (c *Core) Joint() bool { return len(c.Members().VotersOutgoing) > 0 }
 // Found makes a replica without a log, and without members, one of the founders. The driver has made them durable.
 func (c *Core) Found(members *pb.ConfState) error {
 	if c.Alone() || !c.Empty() || len(c.Members().Voters) > 0 {
-		return errors.New("a replica with a log or members is no founder any more")
+		return errors.New("cannot bootstrap a replica that already has a log or members")
 	}
 	for _, id := range members.Voters {
 		add := []pb.ConfChangeSingle{{Type: pb.ConfChangeAddNode, NodeID: id}}

@@ -39,5 +39,5 @@ func TestTheLogIsKeptWhileAPeerCopiesTheState(t *testing.T) {
 	require.LessOrEqual(t, leader.Base(), copied)
 
 	write(2*presentTicks, away)
-	require.Greater(t, leader.Base(), copied, "nothing is kept for one that has gone")
+	require.Greater(t, leader.Base(), copied, "the log must not be retained for an unavailable peer")
 }

@@ -32,7 +32,8 @@ func (e Entry) AppendTo(b []byte) []byte {
 // DecodeName reads what Encode wrote.
 func DecodeName(b []byte) (record.Kind, record.Name, error) {
 	if len(b) != EntrySize || b[0] != 1 || b[2]|b[3] != 0 {
-		return 0, record.Name{}, fmt.Errorf("%d bytes are not the name of a record, or one of a newer version", len(b))
+		return 0, record.Name{}, fmt.Errorf(
+			"invalid record name of %d bytes in a log entry; it may be from a newer version", len(b))
 	}
 	le := binary.LittleEndian
 	return record.Kind(b[1]), record.Name{Epoch: record.Epoch(le.Uint64(b[4:])), Incarnation: record.Incarnation(le.Uint32(b[12:])), Seq: record.Seq(le.Uint64(b[16:]))}, nil

@@ -30,7 +30,7 @@ func TestLearn(t *testing.T) {
 	terms := leader.Terms(15)
 	require.Equal(t, []TermStart{{5, 2}, {10, 4}, {14, 7}}, terms)
 	leader.Forget(14)
-	require.Equal(t, terms, leader.Terms(15), "what is forgotten of the log is not forgotten of its terms")
+	require.Equal(t, terms, leader.Terms(15), "compaction must keep the term history")
 	require.Equal(t, terms[:2], leader.Terms(13))
 
 	for _, have := range []struct {
@@ -40,11 +40,11 @@ func TestLearn(t *testing.T) {
 		want     uint64
 		follower bool
 	}{
-		{"all of it", []uint64{2, 2, 2, 4, 4}, 15, 11, true},
-		{"the end is of a leader that the group has left", []uint64{2, 2, 2, 3, 3}, 15, 9, true},
-		{"of one that has the same term at no index", []uint64{3, 3, 3, 3, 3}, 15, 6, true},
-		{"not behind the state", []uint64{2, 2, 2, 4, 4}, 10, 10, true},
-		{"nobody leads", []uint64{2, 2, 2, 4, 4}, 15, 6, false},
+		{"the whole log matches", []uint64{2, 2, 2, 4, 4}, 15, 11, true},
+		{"the tail is from a deposed leader", []uint64{2, 2, 2, 3, 3}, 15, 9, true},
+		{"no index has a matching term", []uint64{3, 3, 3, 3, 3}, 15, 6, true},
+		{"commit stops at the index of the state", []uint64{2, 2, 2, 4, 4}, 10, 10, true},
+		{"no leader", []uint64{2, 2, 2, 4, 4}, 15, 6, false},
 	} {
 		t.Run(have.name, func(t *testing.T) {
 			c := open(2, 6, 2, nil, entries(7, have.terms...))

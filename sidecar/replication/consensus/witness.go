@@ -26,7 +26,7 @@ func (c *Core) hasty() bool {
 func (c *Core) Behind(m *pb.Message) error {
 	n := len(m.Entries)
 	if c.leader == 0 || c.leads || n == 0 {
-		return fmt.Errorf("%d entries of the log, and nobody leads", n)
+		return fmt.Errorf("cannot append %d committed entries: need at least one entry and a remote leader", n)
 	}
 	hard := c.raw.BasicStatus().HardState
 	app := pb.Message{Type: pb.MsgApp, To: c.id, From: c.leader, Term: hard.Term,

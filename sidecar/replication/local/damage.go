@@ -35,7 +35,7 @@ func (r *Replica) MarkIfDamaged(err error) error {
 	if saveErr := r.Dir.SaveGroupCheckpoint(r.Dir.Checkpoint(), r.Dir.JournalFrom(), state); saveErr != nil {
 		return errors.Join(err, saveErr)
 	}
-	r.Logger.Error("the state of this replica is damaged; it is replaced by a peer's",
+	r.Logger.Error("the state of this replica is corrupt; replacing it by state transfer from a peer",
 		"replica", Name(r.ID), "err", err)
 	return fmt.Errorf("%w: %w", ErrReplace, err)
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // ErrUnavailable: this replica cannot answer now.
-var ErrUnavailable = errors.New("this replica is being caught up itself")
+var ErrUnavailable = errors.New("the replica is unavailable: it is catching up, has no leader or has stopped")
 
 // Config of a Replica.
 type Config struct {

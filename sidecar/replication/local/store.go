@@ -47,7 +47,7 @@ func (r *Replica) DropStore() {
 	r.EndHolds()
 	if s := r.store.Swap(nil); s != nil {
 		if err := s.Close(); err != nil {
-			r.Logger.Warn("the old state did not close well", "err", err)
+			r.Logger.Warn("cannot close the old store before a state transfer", "err", err)
 		}
 	}
 	r.replaced.Store(true)

@@ -86,7 +86,7 @@ func (b *batch) entry(e *pb.Entry) error {
 func (b *batch) record(n record.Name, index uint64) error {
 	it := b.log.table.records[n]
 	if it == nil {
-		return fmt.Errorf("record %v has an index and no payload", n)
+		return fmt.Errorf("record %v has a log index, but its payload is missing", n)
 	}
 	if it.lsn != 0 && !it.applied {
 		b.number(it, index)

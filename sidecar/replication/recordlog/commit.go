@@ -159,7 +159,7 @@ func (l *Log) itemsOf(done []consensus.Committed) (items []Item, own accepted, e
 		if c.Record {
 			have := l.table.records[c.Name]
 			if have == nil {
-				err = fmt.Errorf("record %v is committed at %d, and its payload is not here", c.Name, c.Index)
+				err = fmt.Errorf("record %v is committed at index %d, but its payload is missing", c.Name, c.Index)
 				return nil, own, err
 			}
 			it = *have

@@ -11,7 +11,7 @@ import (
 )
 
 // errNoContent: LoadPlaced has not brought it.
-var errNoContent = errors.New("its content is in the arena alone, and was not read")
+var errNoContent = errors.New("the record's content is only in the arena and has not been loaded into memory")
 
 // LoadPlaced reads into memory what records behind an index have in the arena alone, because they come from
 // the journal of an earlier process: whoever sends them holds the lock, and must not wait for the disk. What
@@ -31,7 +31,7 @@ func (l *Log) LoadPlaced(behind record.Index) {
 		if r, err := withContent(l.replica.Store(), e); err == nil {
 			loaded[r.Name] = r
 		} else {
-			l.replica.Logger.Warn("the content of a record that is not applied cannot be read", "err", err)
+			l.replica.Logger.Warn("cannot read the content of an unapplied record from the arena", "err", err)
 		}
 	}
 

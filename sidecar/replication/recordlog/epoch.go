@@ -62,7 +62,7 @@ func (o *Owner) BeginEpoch(ctx context.Context, owner *record.Record) error {
 		return err
 	}
 	if a := o.log.Position().Acceptance; a.Epoch != owner.Name.Epoch {
-		return fmt.Errorf("epoch %d is refused: the log is at epoch %d", owner.Name.Epoch, a.Epoch)
+		return fmt.Errorf("cannot begin owner epoch %d: the log is already at epoch %d", owner.Name.Epoch, a.Epoch)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (o *Owner) checkFence() {
 	for _, it := range l.table.records {
 		o.withdraw(it)
 	}
-	l.replica.Logger.Error("another owner has taken over: what was answered here and not accepted is lost",
+	l.replica.Logger.Error("fenced by a new volume owner; writes that had not reached a quorum are lost",
 		"records", o.lost)
 }
 

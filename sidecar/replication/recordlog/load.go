@@ -106,8 +106,8 @@ func coreConfig(r *local.Replica, from store.Checkpoint, h *recovery.History) (c
 		cfg.Hard.Commit = max(cfg.Hard.Commit, uint64(s.Opened()))
 	}
 	if r.Peers.Force {
-		r.Logger.Error("this replica is the only member from here on: "+
-			"the loss of what the others had was accepted", "replica", local.Name(r.ID))
+		r.Logger.Error("forcing this replica to be the only member after quorum loss; "+
+			"writes that only other replicas had are lost", "replica", local.Name(r.ID))
 		cfg.Alone, cfg.Members, cfg.Ignore = false, &pb.ConfState{Voters: []uint64{r.ID}}, uint64(h.Last)
 	}
 	return cfg, nil

@@ -70,13 +70,13 @@ func (m *Membership) take(v *members.View, step members.Step) {
 		l.applier.RequestCheckpoint() // which ends with OpenToOthers
 	case members.GiveUp:
 		r := step.Report
-		logger.Error("a replica has been away for too long: "+
-			"the witness keeps no more for it, and it is no member any more",
+		logger.Error("removing an unavailable replica from the group: "+
+			"the log that the witness retains for it exceeds the limit",
 			"replica", local.Name(r.Laggard), "kept", r.Bytes, "limit", r.Limit, "voters", len(v.Voters))
 		fallthrough
 	case members.Change:
 		if err := l.core.Change(step.Changes); err != nil {
-			logger.Warn("a change of members was not taken; it is tried again", "err", err)
+			logger.Warn("cannot propose a membership change, retrying", "err", err)
 			return
 		}
 		m.planner.Proposed(v.Last + 1)
@@ -84,13 +84,13 @@ func (m *Membership) take(v *members.View, step members.Step) {
 	case members.LeaveJoint:
 		index, err := l.core.Leave()
 		if err != nil {
-			logger.Warn("a change of members was not ended; it is tried again", "err", err)
+			logger.Warn("cannot leave joint consensus to complete a membership change, retrying", "err", err)
 			return
 		}
 		m.planner.Leaving(index)
 		l.process()
 	case members.WarnSlow:
-		logger.Warn("those who leave the group stay until a majority of the others has everything",
+		logger.Warn("membership change is waiting for a quorum of the new voters to have all data",
 			"without", fmt.Sprintf("%016x", step.Lacking), "voters", len(v.Voters))
 	case members.Transfer:
 		l.core.Transfer(step.To)

@@ -26,8 +26,8 @@ type Restore struct {
 }
 
 // ErrMounted: the state cannot be replaced under a file system.
-var ErrMounted = errors.New("the replica has fallen behind the group's log while its file system is open: " +
-	"it must start again to be caught up")
+var ErrMounted = errors.New("the replica fell behind the leader's log while its file system is mounted; " +
+	"it must restart to receive a state transfer")
 
 // neededFor tells whether a message of the leader means nothing without a copy of its state.
 func (r *Restore) neededFor(m *pb.Message) bool {
@@ -121,7 +121,7 @@ func (r *Restore) Begin(at record.Index) (bool, error) {
 		// What was applied to the store that is gone does not come out of Raft again. A leader comes that
 		// far, too.
 		return false, fmt.Errorf(
-			"the leader's state at index %d is older than what this replica had applied, %d", at, applied)
+			"the leader's state at index %d is older than this replica's applied index %d", at, applied)
 	case l.replica.ReplacingState():
 		return true, nil
 	case at <= applied:
@@ -160,7 +160,7 @@ func (r *Restore) rewritePlaced() error {
 	defer l.mu.Unlock()
 	for _, it := range l.placedItems() {
 		if it.lacksContent() {
-			l.replica.Logger.Warn("the content of a record that is not applied cannot be kept",
+			l.replica.Logger.Warn("cannot preserve the content of an unapplied record before a state transfer",
 				"record", it.Record.Name)
 			continue
 		}
@@ -267,7 +267,7 @@ func (l *Log) restoreRaft(state consensus.State) error {
 	if l.process(); l.matches(state) {
 		return nil
 	}
-	return errors.Join(fmt.Errorf("raft did not take the state at index %d", state.Index), err)
+	return errors.Join(fmt.Errorf("raft rejected the transferred state at index %d", state.Index), err)
 }
 
 // tablePause is between two looks whether the table takes more.

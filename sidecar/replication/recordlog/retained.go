@@ -64,7 +64,7 @@ func (m payloadMap) Payload(n record.Name) (wire.Payload, error) {
 }
 
 // ErrNotRetained means that a follower lacks entries that the leader no longer has.
-var ErrNotRetained = errors.New("the leader has not retained the log that this replica lacks")
+var ErrNotRetained = errors.New("the leader has not retained the log entries that this replica is missing")
 
 const (
 	// holdTicks is how long the log is retained after a state transfer, for its receiver to ask.
@@ -167,7 +167,7 @@ func (r *Retained) flush() {
 	r.spool.DropThrough(needed)
 	if budget := r.budget.Load(); err == nil && r.spool.Bytes() > budget {
 		r.spool.Shrink(budget)
-		err = fmt.Errorf("it exceeds the %d bytes of disk space that it may use", budget)
+		err = fmt.Errorf("the retained log exceeds its disk space limit of %d bytes", budget)
 	}
 	if err != nil {
 		l.replica.Logger.Warn("dropped the log retained for a follower, which now needs a state transfer", "err", err)

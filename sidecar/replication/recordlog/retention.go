@@ -63,7 +63,7 @@ func (r *Retention) GroupState(at record.Index) (diskdir.GroupState, error) {
 	}
 	state, err := r.log.StateAt(at)
 	if err != nil {
-		return diskdir.GroupState{}, fmt.Errorf("term of index %d: %w", at, err)
+		return diskdir.GroupState{}, fmt.Errorf("look up the term of index %d: %w", at, err)
 	}
 	return local.EncodeState(state)
 }

@@ -88,7 +88,7 @@ func (s *sender) giveUp(err error) {
 		l.fail(err)
 		return
 	}
-	l.replica.Logger.Warn("a peer needs a record that is not here any more: it will be caught up by a copy",
+	l.replica.Logger.Warn("a peer needs a record that is no longer available; falling back to a state transfer",
 		"err", err)
 	s.cannotSend = l.replica.ReplacingState()
 	l.forget(min(record.Index(missing.Index), l.replica.Applied()))
@@ -99,7 +99,7 @@ func (s *sender) sendPropose(to uint64, entries []consensus.Entry) {
 	for len(entries) > 0 {
 		var err error
 		if entries, err = s.encoder.Propose(entries, s); err != nil {
-			s.log.replica.Logger.Error("a record of the stream is not here", "err", err)
+			s.log.replica.Logger.Error("cannot forward a record to the leader: its payload is missing", "err", err)
 			return
 		}
 		s.sendFrame(to, wire.FramePropose, s.encoder.Sums(), s.encoder.Parts()...)
@@ -125,7 +125,7 @@ func (s *sender) sendFrame(to uint64, kind uint8, sums []func(block int) uint32,
 func (s *sender) Payload(n record.Name) (p wire.Payload, err error) {
 	it := s.log.table.records[n]
 	if it == nil {
-		return p, fmt.Errorf("record %v is not here", n)
+		return p, fmt.Errorf("the payload of record %v is missing", n)
 	}
 	p = wire.Payload{Record: it.Record, Sealed: it.sealed}
 	switch {
@@ -148,7 +148,7 @@ func (s *sender) readUnopened(it *Item) ([]byte, error) {
 	}
 	p, _, err := journal.PayloadOf(f)
 	if n := it.Record.Name; err == nil && (record.Epoch(p.Epoch) != n.Epoch || record.Seq(p.Seq) != n.Seq) {
-		err = fmt.Errorf("%w: the frame at %d has record %d/%d", store.ErrDamaged, it.lsn, p.Epoch, p.Seq)
+		err = fmt.Errorf("%w: the journal frame at %d contains the wrong record, %d/%d", store.ErrDamaged, it.lsn, p.Epoch, p.Seq)
 	}
 	return p.Record, err
 }

@@ -15,7 +15,7 @@ func TestWokeSeveral(t *testing.T) {
 	o := &Owner{log: l, name: record.Name{Epoch: 1, Incarnation: 1}}
 	accepted := func(seq record.Seq) { l.acceptance.Last = seq; o.wakeReached() }
 	accepted(1)
-	require.False(t, o.wokeSeveral.Load(), "nobody has waited")
+	require.False(t, o.wokeSeveral.Load(), "there were no waiters")
 	for seq := record.Seq(2); seq <= 4; seq++ {
 		o.waiters = append(o.waiters, &waiter{seq: seq, wake: make(chan struct{}, 1)})
 	}
@@ -24,9 +24,9 @@ func TestWokeSeveral(t *testing.T) {
 	require.Equal(t, all[2:], o.waiters)
 	require.True(t, o.wokeSeveral.Load())
 	accepted(3)
-	require.True(t, o.wokeSeveral.Load(), "nobody was woken since")
+	require.True(t, o.wokeSeveral.Load(), "a commit that wakes no waiter must leave the flag unchanged")
 	accepted(4)
-	require.False(t, o.wokeSeveral.Load(), "one alone")
+	require.False(t, o.wokeSeveral.Load(), "only one waiter was woken")
 	for _, w := range all {
 		require.Len(t, w.wake, 1)
 	}

@@ -163,7 +163,7 @@ func (w *Witness) BeginAt(state consensus.State) error {
 	defer l.unlock()
 	l.beginAt(at.Index)
 	if err := l.restoreRaft(state); err != nil {
-		l.replica.Logger.Warn("the position is asked for again", "err", err)
+		l.replica.Logger.Warn("witness cannot restart its log at the leader's index, retrying", "err", err)
 	}
 	l.process()
 	l.cfg.Disk.RequestCommit(true)
@@ -183,7 +183,7 @@ func (w *Witness) LogBehind(index, peer uint64) (message []byte, n int, err erro
 	}
 	m := pb.Message{Type: pb.MsgApp, From: l.replica.ID, To: peer, Index: index}
 	if m.LogTerm, m.Entries, err = l.core.Log(index, logEntries); err != nil {
-		return nil, 0, fmt.Errorf("the witness' log begins later: %w", err)
+		return nil, 0, fmt.Errorf("the witness's log does not contain the requested index: %w", err)
 	}
 	if message, n, err = l.sender.encoder.LogMessage(m, &l.sender); err != nil {
 		l.fail(err)

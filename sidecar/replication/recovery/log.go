@@ -67,7 +67,7 @@ func (h *History) entries(behind record.Index, decode func(*payload) (Entry, err
 	for i := behind + 1; i <= h.Last; i++ {
 		b, ok := h.bindings[i]
 		if !ok {
-			return nil, fmt.Errorf("%w: the journal has no binding for index %d, and one for %d",
+			return nil, fmt.Errorf("%w: the journal has no binding for log index %d, although the log continues to index %d",
 				store.ErrDamaged, i, h.Last)
 		}
 		e := Entry{LSN: b.lsn, Raft: b.entry}
@@ -87,11 +87,11 @@ func (h *History) entries(behind record.Index, decode func(*payload) (Entry, err
 func (h *History) read(n name, decode func(*payload) (Entry, error)) (Entry, error) {
 	k, ok := h.byName[n]
 	if !ok {
-		return Entry{}, fmt.Errorf("the journal has no payload %d/%d", n.epoch, n.seq)
+		return Entry{}, fmt.Errorf("the journal has no payload for record %d/%d", n.epoch, n.seq)
 	}
 	e, err := decode(&h.payloads[k])
 	if err == nil && nameOf(e.Record.Name) != n {
-		err = fmt.Errorf("payload %d/%d holds record %v", n.epoch, n.seq, e.Record.Name)
+		err = fmt.Errorf("the payload frame for record %d/%d contains record %v instead", n.epoch, n.seq, e.Record.Name)
 	}
 	return e, err
 }

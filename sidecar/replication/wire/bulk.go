@@ -55,7 +55,7 @@ func Request(kind byte, args ...uint64) []byte {
 // ScanRequest reads the arguments of such a request.
 func ScanRequest(request []byte, args ...*uint64) error {
 	if len(request) != 1+8*len(args) {
-		return malformed("a bulk request of %d bytes, not %d", len(request), 1+8*len(args))
+		return malformed("bulk request has %d bytes, expected %d", len(request), 1+8*len(args))
 	}
 	for i, arg := range args {
 		*arg = le.Uint64(request[1+8*i:])
@@ -81,11 +81,11 @@ func EncodeStateHeader(state consensus.State) ([]byte, error) {
 func ReadStateHeader(r io.Reader) (consensus.State, error) {
 	read := func(n uint32) ([]byte, error) {
 		if n > 64<<10 {
-			return nil, malformed("a state that begins with %d bytes", n)
+			return nil, malformed("state transfer header field of %d bytes exceeds 64 KiB", n)
 		}
 		b := make([]byte, n)
 		if _, err := io.ReadFull(r, b); err != nil {
-			return nil, fmt.Errorf("read a state: %w", err)
+			return nil, fmt.Errorf("read state transfer header: %w", err)
 		}
 		return b, nil
 	}
@@ -106,7 +106,7 @@ func ReadStateHeader(r io.Reader) (consensus.State, error) {
 	}
 	n := le.Uint32(b)
 	if n > 4<<10 {
-		return s, malformed("%d terms", n)
+		return s, malformed("state transfer header lists %d terms, more than the limit of 4096", n)
 	}
 	if b, err = read(16 * n); err != nil {
 		return s, err
@@ -134,7 +134,7 @@ func ReadPosition(r io.Reader) (consensus.State, error) {
 	}
 	b := make([]byte, 8+record.AcceptanceSize)
 	if _, err := io.ReadFull(r, b); err != nil {
-		return state, fmt.Errorf("read a position: %w", err)
+		return state, fmt.Errorf("read log position: %w", err)
 	}
 	state.Index = le.Uint64(b)
 	state.Acceptance, err = record.DecodeAcceptance(b[8:])
@@ -182,7 +182,7 @@ func ReadLogMessage(r io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	if size > logMessage {
-		return nil, malformed("%d bytes of a log", size)
+		return nil, malformed("log message of %d bytes exceeds 8 MiB", size)
 	}
 	body := make([]byte, size)
 	_, err := io.ReadFull(r, body)

@@ -27,10 +27,10 @@ func (d Decoder) Decode(kind uint8, from uint64, body []byte) (consensus.Message
 	case FrameAck:
 		m.Ack = r.ack()
 	default:
-		r.err = malformed("a frame of kind %d, which this version does not know", kind)
+		r.err = malformed("unknown frame kind %d; the peer may run a newer version", kind)
 	}
 	if r.err == nil && len(r.b) > 0 {
-		r.err = malformed("%d bytes left over", len(r.b))
+		r.err = malformed("%d unexpected bytes at the end of the frame", len(r.b))
 	}
 	if r.err != nil {
 		return consensus.Message{}, nil, r.err
@@ -62,14 +62,14 @@ func (r *reader) raft(from uint64) *pb.Message {
 		return nil
 	}
 	if m.From != from || m.To != r.Self {
-		r.err = malformed("from %x to %x in a frame from %x to %x", m.From, m.To, from, r.Self)
+		r.err = malformed("a Raft message from %x to %x arrived in a frame from %x to %x", m.From, m.To, from, r.Self)
 		return nil
 	}
 	r.expect(len(m.Entries))
 	for i := 0; i < len(m.Entries) && r.err == nil; i++ {
 		switch e := &m.Entries[i]; {
 		case e.Type < pb.EntryNormal || e.Type > pb.EntryConfChangeV2:
-			r.err = malformed("an entry of type %d, which this version does not know", e.Type)
+			r.err = malformed("unknown log entry type %d; the peer may run a newer version", e.Type)
 		case namesRecord(e):
 			r.record(e.Data)
 		}
@@ -86,7 +86,7 @@ func (r *reader) propose() *consensus.Propose {
 	p := &consensus.Propose{}
 	names := r.bytes(int(r.u32()) * consensus.EntrySize)
 	if r.err == nil && len(names) == 0 {
-		r.err = malformed("a proposal of nothing")
+		r.err = malformed("proposal contains no records")
 	}
 	r.expect(len(names) / consensus.EntrySize)
 	for ; len(names) > 0 && r.err == nil; names = names[consensus.EntrySize:] {
@@ -98,7 +98,7 @@ func (r *reader) propose() *consensus.Propose {
 func (r *reader) ack() *consensus.Ack {
 	b := r.bytes(1 + record.AcceptanceSize)
 	if r.err == nil && b[0] > 1 {
-		r.err = malformed("an acknowledgement that begins with %d", b[0])
+		r.err = malformed("acknowledgment has leader flag %d, expected 0 or 1", b[0])
 	}
 	if r.err != nil {
 		return nil
@@ -122,7 +122,7 @@ func (r *reader) record(name []byte) (e consensus.Entry) {
 	}
 	size, count := int(r.u32()), int(r.u32())
 	if size > maxRecord {
-		r.err = malformed("a record of %d bytes, at most %d", size, maxRecord)
+		r.err = malformed("record of %d bytes exceeds the limit of %d", size, maxRecord)
 	}
 	fresh, b := r.bytes(4*count), r.bytes(size)
 	if r.err != nil {
@@ -159,7 +159,7 @@ func (r *reader) open(e consensus.Entry, b, fresh []byte) (Payload, error) {
 	for ; len(fresh) > 0; fresh = fresh[4:] {
 		i := int(le.Uint32(fresh))
 		if i >= len(rec.Ops) || rec.Ops[i].Kind != record.WriteBlocks {
-			return Payload{}, malformed("operation %d of %v has no content", i, e.Name)
+			return Payload{}, malformed("operation %d of record %v is marked fresh but writes no blocks", i, e.Name)
 		}
 		rec.Ops[i].Fresh = true
 	}
@@ -177,7 +177,7 @@ func unopened(e consensus.Entry, b []byte) (Payload, error) {
 
 func checkName(h *record.Header, announced consensus.Entry) error {
 	if h.Name != announced.Name || h.Kind != announced.Kind {
-		return malformed("record %v came as %v", h.Name, announced.Name)
+		return malformed("payload contains record %v, but the message announced record %v", h.Name, announced.Name)
 	}
 	return nil
 }
@@ -185,7 +185,7 @@ func checkName(h *record.Header, announced consensus.Entry) error {
 func (r *reader) bytes(n int) []byte {
 	if n < 0 || n > len(r.b) {
 		if r.err == nil {
-			r.err = malformed("%d bytes expected, %d are there", n, len(r.b))
+			r.err = malformed("frame is truncated: expected %d more bytes, found %d", n, len(r.b))
 		}
 		r.b = nil
 		return nil

@@ -109,7 +109,7 @@ func (e *Encoder) message(m *pb.Message) error {
 	head := e.head(4 + m.Size())
 	le.PutUint32(head, uint32(len(head)-4))
 	if _, err := m.MarshalTo(head[4:]); err != nil {
-		return fmt.Errorf("encode a message: %w", err)
+		return fmt.Errorf("encode Raft message: %w", err)
 	}
 	e.parts[0] = head
 	return nil

@@ -23,7 +23,7 @@ func EncodeReport(r members.Report) []byte {
 // DecodeReport reads it.
 func DecodeReport(b []byte) (members.Report, error) {
 	if len(b) != reportBytes || b[0] > 1 {
-		return members.Report{}, malformed("a report of %d bytes", len(b))
+		return members.Report{}, malformed("invalid member report of %d bytes", len(b))
 	}
 	r := members.Report{Witness: b[0] == 1, Index: le.Uint64(b[1:])}
 	if r.Witness {

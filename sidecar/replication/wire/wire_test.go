@@ -27,7 +27,7 @@ func (s source) Payload(n record.Name) (wire.Payload, error) {
 	if p, ok := s[n]; ok {
 		return p, nil
 	}
-	return wire.Payload{}, errors.New("not here")
+	return wire.Payload{}, errors.New("record not found")
 }
 
 func bodyOf(e *wire.Encoder) []byte { return slices.Concat(e.Parts()...) }
@@ -113,7 +113,7 @@ func TestThroughAWitness(t *testing.T) {
 	require.Equal(t, bytes.Repeat([]byte{1}, record.BlockSize), got[1].Record.Ops[0].Data)
 
 	_, err = wire.ReadLogMessage(bytes.NewReader(answer[:4]))
-	require.ErrorIs(t, err, io.ErrUnexpectedEOF, "an answer that breaks off has not ended")
+	require.ErrorIs(t, err, io.ErrUnexpectedEOF, "a truncated response must not look like a clean end")
 }
 
 // The bytes that FORMAT.md describes.
