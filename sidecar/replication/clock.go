@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	restFactor  = 20  // times slower runs the clock of a group that rests
-	aloneTicks  = 10  // are done at once where nobody else goes by this replica's clock
-	lookTicks   = 8   // between two looks at the disk's room
-	reloadTicks = 200 // after which placed content that could not be read is tried again
+	quiesceFactor = 20  // times slower runs the clock of a group that rests
+	aloneTicks    = 10  // are done at once where nobody else goes by this replica's clock
+	sampleTicks   = 8   // between two looks at the disk's room
+	reloadTicks   = 200 // after which placed content that could not be read is tried again
 )
 
 // hasClock tells whether the group goes on by itself.
@@ -18,8 +18,8 @@ func (g *Group) hasClock() bool { return g.replica.Peers.Tick > 0 }
 
 // tick advances the group's clock.
 func (g *Group) tick() {
-	if g.ticks++; g.ticks%lookTicks == 1 {
-		g.lookForRoom()
+	if g.ticks++; g.ticks%sampleTicks == 1 {
+		g.sampleFreeSpace()
 		g.trimRetained()
 		g.sampleProgress()
 	}
@@ -37,7 +37,7 @@ func (g *Group) pace() (time.Duration, int) {
 	switch tick := g.replica.Peers.Tick; {
 	case g.log.Rest.Resting():
 		// All leaders at one moment and all followers at another, so that a process wakes twice for all of them.
-		period, now := restFactor*consensus.HeartbeatTicks*tick, time.Duration(time.Now().UnixNano())
+		period, now := quiesceFactor*consensus.HeartbeatTicks*tick, time.Duration(time.Now().UnixNano())
 		if !g.log.Status().Leads {
 			now += period / 2
 		}

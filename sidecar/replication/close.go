@@ -11,7 +11,7 @@ import (
 func (g *Group) Close(ctx context.Context) error {
 	r := g.replica
 	defer context.AfterFunc(ctx, r.ReleaseStore)()
-	err := g.leave(ctx)
+	err := g.prepareClose(ctx)
 	if err != nil {
 		r.ReleaseStore()
 	}
@@ -29,14 +29,14 @@ func (g *Group) Close(ctx context.Context) error {
 
 // leaveTime bounds how long a replica that stops tries to leave nothing behind: what it has answered is in
 // its journal.
-const leaveTime = 2 * time.Second
+const closeTimeout = 2 * time.Second
 
 // leave settles what this owner has answered, as far as the others are there, and hands leadership on.
-func (g *Group) leave(ctx context.Context) error {
+func (g *Group) prepareClose(ctx context.Context) error {
 	if g.log.Alone() {
 		return g.log.Owner.Settle(ctx)
 	}
-	ctx, cancel := context.WithTimeout(ctx, leaveTime)
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	_ = g.log.Owner.Settle(ctx) // the next owner here proposes again what is not accepted
 	g.log.Membership.Resign(ctx)

@@ -54,7 +54,7 @@ func (d *Disk) Sync() (journal.LSN, error) {
 }
 
 // turns are how often somebody commits for others, before the background does.
-const turns = 4
+const maxCommitRounds = 4
 
 // CommitOrLeave commits what was appended before the call, or leaves it to who is in a sync now: that one
 // commits once more. The caller is told by its group when it is done.
@@ -66,7 +66,7 @@ func (d *Disk) CommitOrLeave() {
 		return
 	}
 	d.committing = true
-	for turn := 0; turn == 0 || d.wanted && (turn < turns || d.cfg.Manual); turn++ {
+	for turn := 0; turn == 0 || d.wanted && (turn < maxCommitRounds || d.cfg.Manual); turn++ {
 		d.wanted = false
 		d.commitLocked()
 	}
@@ -118,7 +118,7 @@ const slowSync = int64(2 * time.Millisecond)
 // Commit makes durable what was delivered (Group.Deliver), and answers for it. It does so here, or, where the
 // disk is slow, has the background do it: signs of life of a peer must not wait for a disk.
 func (d *Disk) Commit() {
-	if !d.owed.Swap(false) {
+	if !d.commitOwed.Swap(false) {
 		return
 	}
 	if d.slow.Load() {

@@ -72,13 +72,13 @@ type Disk struct {
 	closed     map[recovery.Key]journal.LSN // from where on replicas that are not open need it
 	taken      map[recovery.Key]bool        // replicas that were opened: the journal is read once
 
-	owed  atomic.Bool   // something was delivered since Commit
-	slow  atomic.Bool   // the last sync was not done at once
-	armed atomic.Bool   // the background will commit soon
-	kick  chan struct{} // it shall
-	now   chan struct{} // much was appended
-	done  chan struct{}
-	wg    sync.WaitGroup
+	commitOwed atomic.Bool   // something was delivered since Commit
+	slow       atomic.Bool   // the last sync was not done at once
+	armed      atomic.Bool   // the background will commit soon
+	kick       chan struct{} // it shall
+	now        chan struct{} // much was appended
+	done       chan struct{}
+	wg         sync.WaitGroup
 }
 
 // OpenDisk opens the journal of a directory and reads it. Closing the Disk closes the directory.

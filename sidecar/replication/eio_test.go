@@ -49,7 +49,7 @@ func TestFailedWrites(t *testing.T) {
 }
 
 // listOfFiles tells a change of what Pebble finds its files by: it would end the process where one fails.
-func listOfFiles(op *faultfs.Op) bool {
+func changesManifest(op *faultfs.Op) bool {
 	switch op.Kind {
 	case faultfs.Read, faultfs.Open, faultfs.Remove, faultfs.Mkdir:
 		return false
@@ -64,7 +64,7 @@ func listOfFiles(op *faultfs.Op) bool {
 func failOnce(n int, fired *atomic.Pointer[faultfs.Op]) *faultfs.Hooks {
 	var seen atomic.Int64
 	return &faultfs.Hooks{Before: func(op *faultfs.Op) error {
-		if listOfFiles(op) && seen.Add(1) == int64(n) {
+		if changesManifest(op) && seen.Add(1) == int64(n) {
 			op.Part = op.Len / 3
 			fired.Store(op)
 			return fmt.Errorf("%s: %w", op.Path, syscall.EIO)
@@ -75,7 +75,7 @@ func failOnce(n int, fired *atomic.Pointer[faultfs.Op]) *faultfs.Hooks {
 
 // TestFailedListOfFiles: a failed change of Pebble's list of files stops the replica, not the process; nothing is written after it, reads
 // go on, and after a restart everything acknowledged is there.
-func TestFailedListOfFiles(t *testing.T) {
+func TestFailedManifestWrite(t *testing.T) {
 	kinds := map[string]int{}
 	for n := 1; n <= *seeds; n++ {
 		s := uint64(n)

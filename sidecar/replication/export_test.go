@@ -8,7 +8,7 @@ import (
 )
 
 // replacedBy tells that a peer's state has taken the place of the one that was opened.
-func (g *Group) replacedBy() bool { st := g.Status(); return st.Replaced && !st.ReplacingState }
+func (g *Group) stateReplaced() bool { st := g.Status(); return st.Replaced && !st.ReplacingState }
 
 // core is the protocol, for a simulation in which nothing else runs meanwhile.
 func (g *Group) core() (core *consensus.Core) {

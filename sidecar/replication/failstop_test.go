@@ -23,46 +23,46 @@ import (
 var errDisk = errors.New("input/output error")
 
 // fickleFS asks a function before each sync.
-type fickleFS struct {
+type syncHookFS struct {
 	disk.FS
 	sync atomic.Pointer[func(name string, sync func() error) error]
 }
 
-type fickleFile struct {
+type syncHookFile struct {
 	disk.File
-	fs   *fickleFS
+	fs   *syncHookFS
 	name string
 }
 
-func (f *fickleFS) wrap(name string, file disk.File, err error) (disk.File, error) {
+func (f *syncHookFS) wrap(name string, file disk.File, err error) (disk.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &fickleFile{file, f, filepath.Base(name)}, nil
+	return &syncHookFile{file, f, filepath.Base(name)}, nil
 }
 
-func (f *fickleFS) Create(name string, c vfs.DiskWriteCategory) (disk.File, error) {
+func (f *syncHookFS) Create(name string, c vfs.DiskWriteCategory) (disk.File, error) {
 	file, err := f.FS.Create(name, c)
 	return f.wrap(name, file, err)
 }
 
-func (f *fickleFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (disk.File, error) {
+func (f *syncHookFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (disk.File, error) {
 	file, err := f.FS.OpenReadWrite(name, c, opts...)
 	return f.wrap(name, file, err)
 }
 
-func (f *fickleFile) sync(sync func() error) error {
+func (f *syncHookFile) sync(sync func() error) error {
 	if hook := f.fs.sync.Load(); hook != nil {
 		return (*hook)(f.name, sync)
 	}
 	return sync()
 }
 
-func (f *fickleFile) Sync() error     { return f.sync(f.File.Sync) }
-func (f *fickleFile) SyncData() error { return f.sync(f.File.SyncData) }
+func (f *syncHookFile) Sync() error     { return f.sync(f.File.Sync) }
+func (f *syncHookFile) SyncData() error { return f.sync(f.File.SyncData) }
 
-func newFickleHistory(t *testing.T, seed uint64) (*replicationtest.History, *fickleFS) {
-	fs := &fickleFS{FS: replicationtest.NewDisk(t, seed)}
+func newSyncHookHistory(t *testing.T, seed uint64) (*replicationtest.History, *syncHookFS) {
+	fs := &syncHookFS{FS: replicationtest.NewDisk(t, seed)}
 	h := replicationtest.NewHistory(t, rand.New(rand.NewPCG(seed, 0)), fs, "node")
 	return h, fs
 }
@@ -80,7 +80,7 @@ func runUntilFailure(h *replicationtest.History) (err error) {
 // that succeeds after one of the journal has failed proves nothing, and a checkpoint that came of it would keep the next start
 // from writing again what is lost.
 func TestNoCheckpointAfterAFailedSync(t *testing.T) {
-	h, fs := newFickleHistory(t, 5)
+	h, fs := newSyncHookHistory(t, 5)
 	var failed atomic.Bool
 	var after atomic.Int32 // superblocks written after the failure
 	atArena, proceed := make(chan struct{}), make(chan struct{})
@@ -119,7 +119,7 @@ func TestNoCheckpointAfterAFailedSync(t *testing.T) {
 
 // TestStopWhenMetadataCannotBeFlushed: Pebble tries a flush again for ever.
 func TestStopWhenMetadataCannotBeFlushed(t *testing.T) {
-	h, fs := newFickleHistory(t, 6)
+	h, fs := newSyncHookHistory(t, 6)
 	hook := func(name string, sync func() error) error {
 		if strings.HasSuffix(name, ".sst") {
 			return errDisk

@@ -195,7 +195,7 @@ func TestCheckTrio(t *testing.T) {
 
 // TestACopyWaitsForTheObject: a learner that the object calls filled, and that needs a copy of the state, which may have less, takes none before
 // the object has that back: it could be made a voter meanwhile.
-func TestACopyWaitsForTheObject(t *testing.T) {
+func TestStateTransferWaitsForVolumeUpdate(t *testing.T) {
 	c := newTrio(t)
 	c.log = 32 << 10
 	for id := range uint64(3) {
@@ -212,12 +212,12 @@ func TestACopyWaitsForTheObject(t *testing.T) {
 	c.mu.Unlock()
 	o := c.add(4, nil)
 	require.Eventually(t, func() bool { return o.group.Filled() && !o.group.Unfilled() }, time.Minute, 5*time.Millisecond)
-	says := func(filled bool) {
+	setFilled := func(filled bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.filled[4] = filled
 	}
-	says(true)
+	setFilled(true)
 	o.stop()
 	for i := range 40 {
 		n.file(fmt.Sprintf("away-%d", i), 100_000)
@@ -226,7 +226,7 @@ func TestACopyWaitsForTheObject(t *testing.T) {
 	require.Eventually(t, func() bool { return o.group.Unfilled() }, time.Minute, time.Millisecond)
 	require.False(t, o.group.Status().Replaced, "state transfer while the Volume object lists the learner as rebuilt")
 	require.False(t, o.group.Filled())
-	says(false)
+	setFilled(false)
 	require.Eventually(t, func() bool { return o.group.Filled() && !o.group.Unfilled() }, time.Minute, 5*time.Millisecond)
 	require.True(t, o.group.Status().Replaced, "the test needs a state transfer, but the log was enough")
 	c.agree()

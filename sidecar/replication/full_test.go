@@ -56,7 +56,7 @@ func TestFullDisk(t *testing.T) {
 
 // TestFullDiskGoesOn: what does not make the volume larger goes on for as long as one likes while the disk is full: the journal of it is
 // given back, and the reserve does not run out.
-func TestFullDiskGoesOn(t *testing.T) {
+func TestMetadataOperationsOnFullDisk(t *testing.T) {
 	fs := replicationtest.NewDisk(t, 1)
 	h := replicationtest.NewSmallHistory(t, 1, fs)
 	defer func() { h.Stop() }()

@@ -65,7 +65,7 @@ func (c *trio) countBytesTo(id uint64) *atomic.Int64 {
 	var bytes atomic.Int64
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.tap = func(l letter) {
+	c.tap = func(l sentFrame) {
 		if l.to == id {
 			bytes.Add(int64(len(l.body)))
 		}
@@ -148,7 +148,7 @@ func TestNoSpaceWithoutAQuorum(t *testing.T) {
 		c.makeLeader(leader)
 		owner.await("the owner learns of the full disks", func() bool { return owner.fs1.Statfs().Avail == 0 })
 		require.ErrorIs(t, owner.overwrite("first"), syscall.ENOSPC)
-		require.True(t, owner.said.has("node=node-2") || owner.said.has("node=node-3"), "the log names a full node")
+		require.True(t, owner.logs.has("node=node-2") || owner.logs.has("node=node-3"), "the log names a full node")
 		owner.unlink("doomed")
 
 		c.nodes[3].freeDisk()
@@ -175,12 +175,12 @@ func TestDeletesBringBackAFullReplica(t *testing.T) {
 	owner.file("after", 1000)
 	small.await("the replica is rebuilt", func() bool { return small.group.Status().Replaced && small.group.Filled() })
 	c.agree()
-	require.False(t, small.said.has("changes wait for space"), "the replica exhausted its reserve")
+	require.False(t, small.logs.has("changes wait for space"), "the replica exhausted its reserve")
 }
 
 // TestAFullReplicaStandsInForALostOne: when the other follower is lost, the full one rejoins the
 // quorum. The volume then reports ENOSPC and allows deletes, instead of blocking.
-func TestAFullReplicaStandsInForALostOne(t *testing.T) {
+func TestFullReplicaRejoinsQuorumAfterLoss(t *testing.T) {
 	longtest.Skip(t)
 	c := newTrio(t, 1, 2, 3)
 	owner, full := c.nodes[1], c.nodes[3]
@@ -197,7 +197,7 @@ func TestAFullReplicaStandsInForALostOne(t *testing.T) {
 
 // TestAWitnessGivesUpAFullReplica: the witness must not keep records without bound for a replica
 // that responds, but stores nothing.
-func TestAWitnessGivesUpAFullReplica(t *testing.T) {
+func TestFullReplicaIsEvictedAtWitnessLimit(t *testing.T) {
 	c := newTrio(t)
 	c.keep = 1 << 20
 	for id := range uint64(3) {

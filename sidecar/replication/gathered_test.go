@@ -19,7 +19,7 @@ import (
 
 // gathered is a group of which 1 leads and owns, 2 answers first, and what 3 is to get is gathered (docs/decisions/0024) until the test lets it go.
 // Before each sync of each journal and arena it takes what a power cut of all three would leave at that moment.
-type gathered struct {
+type delayedTrio struct {
 	*trio
 	disks   map[uint64]*faultfs.FS
 	slow    uint64 // whose disk takes its time
@@ -31,7 +31,7 @@ type gathered struct {
 	watches bool
 	holds   bool
 	due     []func() // what the group's clock is to call
-	told    int      // frames that 3 got while it was to get none
+	leaked  int      // frames that 3 got while it was to get none
 	acked   []string // files
 	cuts    []cut
 }
@@ -44,17 +44,17 @@ type cut struct {
 	stays *faultfs.FS            // of 2, whose process goes on
 }
 
-const gatheredSize = 3000
+const smallFileSize = 3000
 
-func newGathered(t *testing.T, slow, seed uint64) *gathered {
+func newDelayedTrio(t *testing.T, slow, seed uint64) *delayedTrio {
 	c := newSlowTrio(t, -1)
-	g := &gathered{trio: c, disks: map[uint64]*faultfs.FS{}, slow: slow, rng: rand.New(rand.NewPCG(seed, slow))}
+	g := &delayedTrio{trio: c, disks: map[uint64]*faultfs.FS{}, slow: slow, rng: rand.New(rand.NewPCG(seed, slow))}
 	c.after = g.after
-	c.tap = func(l letter) {
+	c.tap = func(l sentFrame) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if g.holds && l.to == 3 {
-			g.told++
+			g.leaked++
 		}
 	}
 	for id := uint64(1); id <= 3; id++ {
@@ -73,7 +73,7 @@ func newGathered(t *testing.T, slow, seed uint64) *gathered {
 	c.mu.Lock()
 	c.cut[[2]uint64{3, 1}] = true // so 2 is the first to answer
 	c.mu.Unlock()
-	g.write("first", gatheredSize)
+	g.write("first", smallFileSize)
 	c.mu.Lock()
 	clear(c.cut)
 	c.mu.Unlock()
@@ -85,7 +85,7 @@ func newGathered(t *testing.T, slow, seed uint64) *gathered {
 }
 
 // after is the group's clock for what is gathered.
-func (g *gathered) after(_ time.Duration, f func()) {
+func (g *delayedTrio) after(_ time.Duration, f func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.holds {
@@ -96,7 +96,7 @@ func (g *gathered) after(_ time.Duration, f func()) {
 }
 
 // tick has time pass.
-func (g *gathered) tick() {
+func (g *delayedTrio) tick() {
 	stop := make(chan struct{})
 	g.ticking = stop
 	g.ticker.Go(func() {
@@ -113,13 +113,13 @@ func (g *gathered) tick() {
 	})
 }
 
-func (g *gathered) stopTicks() {
+func (g *delayedTrio) stopTicks() {
 	close(g.ticking)
 	g.ticker.Wait()
 }
 
 // watch has every moment looked at from here on.
-func (g *gathered) watch() {
+func (g *delayedTrio) watch() {
 	g.mu.Lock()
 	g.watches = true
 	g.mu.Unlock()
@@ -131,7 +131,7 @@ func (g *gathered) watch() {
 			g.mu.Lock() // also of other calls: what an image that is being taken does not have, nobody may answer for
 			defer g.mu.Unlock()
 			if op.Kind == faultfs.Sync && (strings.Contains(op.Path, "/journal/") || op.Base() == "arena") {
-				g.look(fmt.Sprintf("before a sync of %s of %d", op.Base(), id))
+				g.capture(fmt.Sprintf("before a sync of %s of %d", op.Base(), id))
 			}
 			return nil
 		}})
@@ -139,7 +139,7 @@ func (g *gathered) watch() {
 }
 
 // look takes what the disks have. g.mu is held.
-func (g *gathered) look(what string) {
+func (g *delayedTrio) capture(what string) {
 	if !g.watches {
 		return
 	}
@@ -153,30 +153,30 @@ func (g *gathered) look(what string) {
 }
 
 // write writes a file, syncs it, and notes that it is acknowledged.
-func (g *gathered) write(name string, size int) {
+func (g *delayedTrio) write(name string, size int) {
 	g.nodes[1].file(name, size)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.acked = append(g.acked, name)
-	g.look("after " + name)
+	g.capture("after " + name)
 }
 
 func sizeOf(name string) int {
 	if strings.HasPrefix(name, "large") {
 		return 300_000 // in slots of the arenas
 	}
-	return gatheredSize
+	return smallFileSize
 }
 
 // run writes while what 3 is to get is held, then lets it go, and returns the moments.
-func (g *gathered) run() []cut {
+func (g *delayedTrio) run() []cut {
 	g.stopTicks() // a tick lets go, too
 	g.mu.Lock()
 	g.holds = true
 	g.mu.Unlock()
 	g.watch()
 	for i := range 5 {
-		g.write(fmt.Sprintf("held-%d", i), gatheredSize)
+		g.write(fmt.Sprintf("held-%d", i), smallFileSize)
 	}
 	g.write("large-held", 300_000)
 	g.mu.Lock()
@@ -200,7 +200,7 @@ func (g *gathered) run() []cut {
 }
 
 // comesBack starts what a moment has left of some nodes, and looks for all that was acknowledged.
-func (c *cut) comesBack(t *testing.T, of *gathered, disks map[uint64]*faultfs.FS, owner uint64) {
+func (c *cut) restartAndCheck(t *testing.T, of *delayedTrio, disks map[uint64]*faultfs.FS, owner uint64) {
 	n := newSlowTrio(t, 5*time.Millisecond)
 	n.key, n.epoch, n.object = of.key, of.epoch, of.members()
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -216,7 +216,7 @@ func (c *cut) comesBack(t *testing.T, of *gathered, disks map[uint64]*faultfs.FS
 	for _, name := range c.acked {
 		o.check(name, sizeOf(name))
 	}
-	o.file("after", gatheredSize)
+	o.file("after", smallFileSize)
 	n.agree()
 }
 
@@ -228,7 +228,7 @@ func TestPowerCutWhileAppendsAreHeld(t *testing.T) {
 	t.Logf("-seed=%d", seed)
 	for slow, name := range []string{"all disks are fast", "the leader's disk is slow", "the first follower's disk is slow"} {
 		t.Run(name, func(t *testing.T) {
-			g := newGathered(t, uint64(slow), seed)
+			g := newDelayedTrio(t, uint64(slow), seed)
 			cuts := g.run()
 			rng := rand.New(rand.NewPCG(seed, 3))
 			type trial struct{ cut, variant int }
@@ -245,20 +245,20 @@ func TestPowerCutWhileAppendsAreHeld(t *testing.T) {
 				switch tr.variant {
 				case 0:
 					t.Run(fmt.Sprintf("all nodes restart, %d: %s", tr.cut, c.what), func(t *testing.T) {
-						c.comesBack(t, g, map[uint64]*faultfs.FS{1: c.power[1], 2: c.stays, 3: c.power[3]}, 2)
+						c.restartAndCheck(t, g, map[uint64]*faultfs.FS{1: c.power[1], 2: c.stays, 3: c.power[3]}, 2)
 					})
 				case 1:
 					t.Run(fmt.Sprintf("the first follower is lost, %d: %s", tr.cut, c.what), func(t *testing.T) {
-						c.comesBack(t, g, map[uint64]*faultfs.FS{1: c.power[1], 3: c.power[3]}, 3)
+						c.restartAndCheck(t, g, map[uint64]*faultfs.FS{1: c.power[1], 3: c.power[3]}, 3)
 					})
 				case 2:
 					t.Run(fmt.Sprintf("the leader is lost, %d: %s", tr.cut, c.what), func(t *testing.T) {
-						c.comesBack(t, g, map[uint64]*faultfs.FS{2: c.power[2], 3: c.power[3]}, 3)
+						c.restartAndCheck(t, g, map[uint64]*faultfs.FS{2: c.power[2], 3: c.power[3]}, 3)
 					})
 				}
 			}
 			t.Logf("%d crash points, %d of %d trials", len(cuts), tried, len(trials))
-			require.Zero(t, g.told, "the test needs node 3 to receive nothing while its appends are delayed")
+			require.Zero(t, g.leaked, "the test needs node 3 to receive nothing while its appends are delayed")
 		})
 	}
 }

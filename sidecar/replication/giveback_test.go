@@ -45,7 +45,7 @@ func (f punchFile) PunchHole(_, n int64) error {
 // TestGivesBackBetweenBatches: a large file is deleted on a disk that is slow to take blocks back. What is written meanwhile is applied between
 // two punches, and the disk is left alone for most of the time. (It stood still for the time of all of them: 16 s for 336 MiB where ext4 discards
 // what it frees; and each sync for up to 30 ms, when they came one after the other.)
-func TestGivesBackBetweenBatches(t *testing.T) {
+func TestSlotsAreReleasedBetweenBatches(t *testing.T) {
 	longtest.Skip(t)
 	c := newTrio(t)
 	n := c.emptyOn(vfs.NewMem(), 1) // no crash, and so no copy of all that is synced

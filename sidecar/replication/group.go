@@ -103,7 +103,7 @@ func (g *Group) Deliver(kind uint8, from uint64, body []byte) error {
 	switch {
 	case unsynced && g.log.IsLarge(len(body)):
 		g.disk.RequestCommit(true)
-	case unsynced && !g.disk.owed.Swap(true):
+	case unsynced && !g.disk.commitOwed.Swap(true):
 		g.disk.RequestCommit(false) // whatever becomes of the caller
 	}
 	return err

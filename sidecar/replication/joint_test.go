@@ -14,9 +14,9 @@ import (
 )
 
 // bareNode starts a trio that small logs make copy states: node 1 leads and owns, and node 2 has been away and has no content of that time.
-func bareNode(t *testing.T) *trio {
+func newTrioWithIncompleteNode(t *testing.T) *trio {
 	c := newTrio(t)
-	c.log, c.bare = 16<<10, 2
+	c.log, c.noContent = 16<<10, 2
 	for id := range uint64(3) {
 		c.object = append(c.object, members.Member{ID: id + 1, Role: members.Voter})
 	}
@@ -47,10 +47,10 @@ func bareNode(t *testing.T) *trio {
 
 // TestWhoLeavesStays: a replica leaves for a new one. What was committed by it and the leader just before, the third one has got without content,
 // and the new one not yet: as long as that is so, the one that leaves stays, and the loss of another disk costs nothing.
-func TestWhoLeavesStays(t *testing.T) {
+func TestOutgoingVoterStaysUntilDataIsSafe(t *testing.T) {
 	for _, end := range []string{"the new replica catches up", "the third replica is rebuilt"} {
 		t.Run(end, func(t *testing.T) {
-			c := bareNode(t)
+			c := newTrioWithIncompleteNode(t)
 			n := c.nodes[1]
 			c.replace(3, 4)
 			o := c.add(4, nil)
@@ -78,17 +78,17 @@ func TestWhoLeavesStays(t *testing.T) {
 				left = 4
 			} else {
 				c.mu.Lock()
-				c.bare = 0
+				c.noContent = 0
 				c.mu.Unlock()
 			}
 			require.Eventually(t, func() bool {
-				c.hears(o) // it may have to be caught up by a copy
+				c.reportFilled(o) // it may have to be caught up by a copy
 				s := n.group.Status().Group
 				return !s.Joint && slices.Equal([]uint64{1, 2, 4}, slices.Sorted(slices.Values(s.Voters)))
 			}, time.Minute, time.Millisecond, "the membership change did not complete")
 			c.lose(3)
 			alone(false)
-			defer c.keepsHearing(o)() // it takes no copy while the object calls it a filled learner
+			defer c.keepReportingFilled(o)() // it takes no copy while the object calls it a filled learner
 			if left == 4 {
 				c.agree()
 			}
@@ -104,7 +104,7 @@ func TestWhoLeavesStays(t *testing.T) {
 
 // TestTheOnlyCopyMoves: a volume of one copy moves to a new replica, which was away for a moment when its turn came, and is caught up by a copy of
 // the metadata. The content of that moment is with the one that leaves, which stays until the new one has got it there.
-func TestTheOnlyCopyMoves(t *testing.T) {
+func TestMoveSingleReplica(t *testing.T) {
 	c := newTrio(t)
 	c.log, c.copies = 16<<10, 1
 	c.object = []members.Member{{ID: 1, Role: members.Voter}}
@@ -132,11 +132,11 @@ func TestTheOnlyCopyMoves(t *testing.T) {
 	c.mu.Unlock()
 	require.Eventually(t, func() bool { return n.group.Status().Group.Joint }, time.Minute, time.Millisecond, "the promotion of node 4 did not begin")
 	c.mu.Lock()
-	c.bare = 4
+	c.noContent = 4
 	c.mu.Unlock()
 	apart(false)
 	require.Eventually(t, func() bool {
-		c.hears(o)
+		c.reportFilled(o)
 		return !o.group.Status().ReplacingState && o.group.Status().Applied >= n.group.Status().Applied && n.group.Status().Group.Peers[4].Match == n.group.Status().Group.Last
 	}, time.Minute, time.Millisecond, "node 4 did not catch up")
 	require.False(t, o.group.FillStatus().Complete)
@@ -146,10 +146,10 @@ func TestTheOnlyCopyMoves(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 	require.True(t, o.group.Status().Group.Joint, "the replica with the content was removed too early")
 	c.mu.Lock()
-	c.bare = 0
+	c.noContent = 0
 	c.mu.Unlock()
 	require.Eventually(t, func() bool {
-		c.hears(o)
+		c.reportFilled(o)
 		s := o.group.Status().Group
 		return !s.Joint && slices.Equal([]uint64{4}, s.Voters)
 	}, time.Minute, 5*time.Millisecond, "node 4 did not become the only voter")
@@ -160,7 +160,7 @@ func TestTheOnlyCopyMoves(t *testing.T) {
 }
 
 // hears has the object hear that a learner lacks something.
-func (c *trio) hears(n *node) {
+func (c *trio) reportFilled(n *node) {
 	unfilled := n.group.Unfilled()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -168,12 +168,12 @@ func (c *trio) hears(n *node) {
 }
 
 // keepsHearing is hears until stop is called, as a replica's host does it.
-func (c *trio) keepsHearing(n *node) (stop func()) {
+func (c *trio) keepReportingFilled(n *node) (stop func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var ended sync.WaitGroup
 	ended.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
-			c.hears(n)
+			c.reportFilled(n)
 		}
 	})
 	return func() { cancel(); ended.Wait() }
@@ -181,7 +181,7 @@ func (c *trio) keepsHearing(n *node) (stop func()) {
 
 // TestWhoLeavesLeadsOnForWhomItServes: a leader that is to leave hands leadership on; not while a peer fetches its state, which might be the only one
 // that stays, and would have to begin again each time.
-func TestWhoLeavesLeadsOnForWhomItServes(t *testing.T) {
+func TestOutgoingLeaderWaitsForStateTransfer(t *testing.T) {
 	c := newSlowTrio(t, time.Minute, 1, 2, 3) // nobody is elected by itself
 	n := c.nodes[1]
 	n.own(true)

@@ -12,7 +12,7 @@ import (
 
 // TestOneIsCaughtUpForLong: what is kept for a replica that is being caught up is bounded, and a leader whose bound is reached goes on with
 // the others. It once took nothing more from an owner elsewhere, so that nothing was applied, and nothing ever forgotten.
-func TestOneIsCaughtUpForLong(t *testing.T) {
+func TestSlowCatchUpDoesNotBlockWrites(t *testing.T) {
 	c := newTrio(t)
 	c.log = 32 << 10
 	for id := range uint64(3) {
@@ -59,7 +59,7 @@ func TestOneIsCaughtUpForLong(t *testing.T) {
 
 // TestALeaderWithAStateIsNotCaughtUp: a replica that was told that it lacks a part of the log, and is elected before it has asked for it, has it
 // all by then. It must not hand leadership on to be caught up: where the others are to leave, they would hand it back, for ever.
-func TestALeaderWithAStateIsNotCaughtUp(t *testing.T) {
+func TestLeaderIgnoresStaleCatchUpRequest(t *testing.T) {
 	c := newSlowTrio(t, time.Minute, 1, 2, 3) // nobody is elected for want of a heartbeat
 	n := c.nodes[1]
 	n.own(true)

@@ -15,12 +15,12 @@ import (
 
 // TestLargeRecordsGoAtOnce: a record with much content is on its way to a peer when the write is answered, and does not wait for a commit:
 // the peers' disks are to be busy while the owner's is.
-func TestLargeRecordsGoAtOnce(t *testing.T) {
+func TestLargeRecordsAreSentImmediately(t *testing.T) {
 	c := newSlowTrio(t, 200*time.Millisecond, 1, 2, 3) // ticks send, too
 	var sent atomic.Int64
 	c.mu.Lock()
 	c.batched = true
-	c.tap = func(l letter) {
+	c.tap = func(l sentFrame) {
 		if l.from == 1 && len(l.body) > 1<<20 {
 			sent.Add(1)
 		}

@@ -28,7 +28,7 @@ func openJournal(fs disk.FS) (dir *diskdir.Dir, j *journal.Journal, frames int, 
 
 // TestMakerDies: a process dies at any call of the disk while it makes a directory and its journal. What the next process writes there, and
 // syncs, survives the loss of power, however little of the directory itself the first one had made durable.
-func TestMakerDies(t *testing.T) {
+func TestCrashWhileCreatingDiskDirectory(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	for at := 1; ; at++ {
 		fs := faultfs.New(rng)

@@ -12,7 +12,7 @@ import (
 )
 
 // A replica of a group of several that is opened as a group of one would commit alone, and forget who the members are with its next checkpoint.
-func TestOneOfSeveralNeedsPeers(t *testing.T) {
+func TestGroupMemberNeedsPeersConfig(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	n := c.nodes[1]
 	n.stop()

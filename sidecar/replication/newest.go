@@ -12,12 +12,12 @@ import (
 // heard from a leader what was committed. It stands for election meanwhile where nobody leads: peers that
 // were not open at the first try may be by now.
 func (g *Group) AwaitNewestEpoch(ctx context.Context) (record.Epoch, error) {
-	const look, firstCampaign = 5 * time.Millisecond, 100 * time.Millisecond
+	const pollInterval, firstCampaign = 5 * time.Millisecond, 100 * time.Millisecond
 	var goal, term uint64
 	for began, campaign := time.Now(), firstCampaign; ; {
 		st := g.Status()
-		if of := st.Group; of.Known && of.LastTerm == of.Term && of.Term != term {
-			goal, term = max(of.Target, of.Last), of.Term
+		if raft := st.Group; raft.Known && raft.LastTerm == raft.Term && raft.Term != term {
+			goal, term = max(raft.Target, raft.Last), raft.Term
 		}
 		if st.Err != nil || g.log.Alone() || term != 0 && uint64(st.Committed) >= goal {
 			return st.Acceptance.Epoch, st.Err
@@ -29,7 +29,7 @@ func (g *Group) AwaitNewestEpoch(ctx context.Context) (record.Epoch, error) {
 		select {
 		case <-ctx.Done():
 			return 0, ctx.Err()
-		case <-time.After(min(look+time.Since(began)/20, time.Second)):
+		case <-time.After(min(pollInterval+time.Since(began)/20, time.Second)):
 		}
 	}
 }

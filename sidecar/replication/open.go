@@ -94,7 +94,7 @@ func (d *Disk) newGroup(cfg GroupConfig) *Group {
 		Replica: g.replica, Log: g.log, JournalEnd: d.journal.End, DiskRoom: d.spare,
 		OnOpened: g.startCatchUp, Delay: d.cfg.ApplyDelay, CheckpointBytes: d.cfg.CheckpointBytes,
 	})
-	parts := catchup.Config{Replica: g.replica, Log: g.log, Apply: g.apply, FreeSpace: d.left, TakeSpace: d.takeRoom,
+	parts := catchup.Config{Replica: g.replica, Log: g.log, Apply: g.apply, FreeSpace: d.left, TakeSpace: d.takeSpace,
 		Received: g.countReceived}
 	g.filler = catchup.NewFiller(parts)
 	g.installer = &catchup.Installer{Config: parts, Filler: g.filler}

@@ -40,21 +40,21 @@ type trio struct {
 	nodes map[uint64]*node
 	cut   map[[2]uint64]bool // from, to
 
-	object   []members.Member // what the Volume object says
-	at       uint64
-	filled   map[uint64]bool
-	copies   int                 // 0: three
-	tick     time.Duration       // 0: 10 ms
-	log      int64               // bytes of the log that are kept for those who are away; 0: 16 MiB
-	forge    func(letter) []byte // what arrives of a frame instead; nil: what was sent
-	tap      func(letter)        // sees every frame that arrives; nil: nobody does
-	keep     int64               // bytes that a witness keeps for a member that is away; 0: 256 MiB
-	slow     chan struct{}       // bulk requests are answered when it is closed; nil: at once
-	fillRate int64               // bytes a second; 0: as usual
-	bare     uint64              // this node is given no content that it asks for
-	after    func(time.Duration, func())
-	unsummed atomic.Int64 // parts of much content whose checksums are not known
-	batched  bool         // frames are delivered as the transport does it
+	object    []members.Member // what the Volume object says
+	at        uint64
+	filled    map[uint64]bool
+	copies    int                    // 0: three
+	tick      time.Duration          // 0: 10 ms
+	log       int64                  // bytes of the log that are kept for those who are away; 0: 16 MiB
+	forge     func(sentFrame) []byte // what arrives of a frame instead; nil: what was sent
+	tap       func(sentFrame)        // sees every frame that arrives; nil: nobody does
+	keep      int64                  // bytes that a witness keeps for a member that is away; 0: 256 MiB
+	slow      chan struct{}          // bulk requests are answered when it is closed; nil: at once
+	fillRate  int64                  // bytes a second; 0: as usual
+	noContent uint64                 // this node is given no content that it asks for
+	after     func(time.Duration, func())
+	unsummed  atomic.Int64 // parts of much content whose checksums are not known
+	batched   bool         // frames are delivered as the transport does it
 
 	retain int64 // bytes of log that a leader retains on disk; 0 means none, so that state transfers happen
 	// holdState, if it is set, has every state transfer call stateBegan, and then wait until it is closed.
@@ -69,7 +69,7 @@ type node struct {
 	trio  *trio
 	id    uint64
 	fs    disk.FS
-	said  sayings
+	logs  logBuffer
 	inbox chan func(g *replication.Group)
 	disk  *replication.Disk
 	dir   *diskdir.Dir
@@ -135,7 +135,7 @@ func (n *node) start(founders []uint64) {
 // tryStart returns why the replica cannot be opened.
 func (n *node) tryStart(founders []uint64) error {
 	t := n.trio.t
-	log := slog.New(slog.NewTextHandler(testWriter{t, n.id, &n.said}, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	log := slog.New(slog.NewTextHandler(testWriter{t, n.id, &n.logs}, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	dir, err := diskdir.Open(n.fs, "disk-0", "tenant", 4<<20, rand.Reader)
 	require.NoError(t, err)
 	n.dir = dir
@@ -225,10 +225,10 @@ func (n *node) send(to uint64, kind uint8, parts ...[]byte) {
 		return
 	}
 	if c.forge != nil {
-		body = c.forge(letter{n.id, to, kind, body})
+		body = c.forge(sentFrame{n.id, to, kind, body})
 	}
 	if c.tap != nil {
-		c.tap(letter{n.id, to, kind, bytes.Clone(body)})
+		c.tap(sentFrame{n.id, to, kind, bytes.Clone(body)})
 	}
 	batched := c.batched
 	select {
@@ -260,7 +260,7 @@ func (n *node) fetch(ctx context.Context, from uint64, request []byte) (io.ReadC
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	peer := c.nodes[from]
-	if peer == nil || peer.group == nil || c.cut[[2]uint64{n.id, from}] || n.id == c.bare && asksForContent(request) {
+	if peer == nil || peer.group == nil || c.cut[[2]uint64{n.id, from}] || n.id == c.noContent && asksForContent(request) {
 		return nil, fmt.Errorf("node %d is unreachable", from)
 	}
 	g, slow := peer.group, c.slow
@@ -414,25 +414,25 @@ type testWriter struct {
 	t  *testing.T
 	id uint64
 	// said is all of it.
-	said *sayings
+	logs *logBuffer
 }
 
 // sayings is what a process has logged.
-type sayings struct {
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (s *sayings) has(text string) bool {
+func (s *logBuffer) has(text string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return bytes.Contains(s.b.Bytes(), []byte(text))
 }
 
 func (w testWriter) Write(b []byte) (int, error) {
-	w.said.mu.Lock()
-	w.said.b.Write(b)
-	w.said.mu.Unlock()
+	w.logs.mu.Lock()
+	w.logs.b.Write(b)
+	w.logs.mu.Unlock()
 	if w.t.Context().Err() == nil {
 		w.t.Logf("%d: %s", w.id, bytes.TrimSpace(b))
 	}

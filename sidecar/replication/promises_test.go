@@ -111,7 +111,7 @@ func (w *watched) leads() *node {
 }
 
 // TestSentWhileItSyncs: the others get a record, and have it in their journals, while the leader's own sync is still under way.
-func TestSentWhileItSyncs(t *testing.T) {
+func TestLeaderSendsDuringItsSync(t *testing.T) {
 	w := newWatched(t)
 	n := w.leads()
 	n.own(true)
@@ -257,7 +257,7 @@ func TestChangesWaitWithoutAMajority(t *testing.T) {
 }
 
 // TestFillIsSlow: content is filled in the background no faster than its rate, and what is read is fetched at once.
-func TestFillIsSlow(t *testing.T) {
+func TestRebuildIsRateLimited(t *testing.T) {
 	w := newWatched(t)
 	w.fillRate = 1 << 20
 	n := w.leads()

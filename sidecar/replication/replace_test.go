@@ -45,7 +45,7 @@ func (n *node) rotMeta(ending string) (files int) {
 }
 
 // written is a trio whose first node owns a volume with some files.
-func written(t *testing.T) *trio {
+func newWrittenTrio(t *testing.T) *trio {
 	c := newTrio(t, 1, 2, 3)
 	n := c.nodes[1]
 	n.own(true)
@@ -65,10 +65,10 @@ func (n *node) full() {
 
 // TestDamagedMetadata: a replica whose metadata is not what it wrote has it replaced by a peer's when it is opened, as the member that it was:
 // its term and its log are those of before. Then it has everything: it can go on without the others' content.
-func TestDamagedMetadata(t *testing.T) {
+func TestCorruptMetadata(t *testing.T) {
 	for _, files := range []string{".sst", "MANIFEST-000001"} {
 		t.Run(files, func(t *testing.T) {
-			c := written(t)
+			c := newWrittenTrio(t)
 			n := c.nodes[3]
 			n.stop()
 			n.start(nil)
@@ -97,8 +97,8 @@ func TestDamagedMetadata(t *testing.T) {
 }
 
 // TestDamageFoundInUse: what is found later stops the replica; a new process has its state replaced. The others go on meanwhile.
-func TestDamageFoundInUse(t *testing.T) {
-	c := written(t)
+func TestCorruptionFoundWhileRunning(t *testing.T) {
+	c := newWrittenTrio(t)
 	n := c.nodes[2]
 	n.stop() // its metadata is in files then
 	n.start(nil)
@@ -121,8 +121,8 @@ func TestDamageFoundInUse(t *testing.T) {
 }
 
 // TestDamagedOwner: what the owner had answered is in its journal, and nothing of it is lost with its metadata.
-func TestDamagedOwner(t *testing.T) {
-	c := written(t)
+func TestCorruptOwner(t *testing.T) {
+	c := newWrittenTrio(t)
 	n := c.nodes[1]
 	n.file("last", 100_000)
 	n.stop()
@@ -138,7 +138,7 @@ func TestDamagedOwner(t *testing.T) {
 }
 
 // TestDamagedOnlyCopy: where nobody else has the state, it stays as it is, and so does the refusal.
-func TestDamagedOnlyCopy(t *testing.T) {
+func TestCorruptOnlyReplica(t *testing.T) {
 	c := newTrio(t, 1)
 	n := c.nodes[1]
 	n.own(true)
@@ -154,8 +154,8 @@ func TestDamagedOnlyCopy(t *testing.T) {
 
 // TestDamagedLastOne: the checkpoint of the last replica still knows the others, which have left since. What they have is older, or nowhere any
 // more, so the damaged state is not given up for theirs.
-func TestDamagedLastOne(t *testing.T) {
-	c := written(t)
+func TestCorruptLastReplica(t *testing.T) {
+	c := newWrittenTrio(t)
 	n := c.nodes[1]
 	c.mu.Lock()
 	c.copies = 1
@@ -171,9 +171,9 @@ func TestDamagedLastOne(t *testing.T) {
 	n.crash() // before the next checkpoint
 	require.NotZero(t, n.rotMeta(""))
 	object := c.members()
-	for _, told := range []bool{true, false} { // also where the object has not heard yet that they are gone
+	for _, updated := range []bool{true, false} { // also where the object has not heard yet that they are gone
 		c.mu.Lock()
-		if c.object = object; !told {
+		if c.object = object; !updated {
 			c.object = []members.Member{{ID: 1, Role: members.Voter}, {ID: 2, Role: members.Leaving}, {ID: 3, Role: members.Leaving}}
 		}
 		c.mu.Unlock()
@@ -185,7 +185,7 @@ func TestDamagedLastOne(t *testing.T) {
 
 // TestDamagedAfterACopy: the metadata of a replica that was just caught up by a copy of the state is damaged before it has made a checkpoint of
 // its own. What opens its journal, the salts of owners that came while it was away, must be in the file by then, or it could not start.
-func TestDamagedAfterACopy(t *testing.T) {
+func TestCorruptionAfterStateTransfer(t *testing.T) {
 	c := newTrio(t)
 	c.log = 16 << 10
 	for id := range uint64(3) {
@@ -234,8 +234,8 @@ func TestDamagedAfterACopy(t *testing.T) {
 // TestDamagedLeads: a replica has records in its log, and their content in its arena, that it has sent to nobody; then its metadata is damaged, and it
 // is elected, because it has most. It can give the others nothing of that without a state, and nobody gives a leader one: so it asks the others to
 // lead, and does not lead for ever. What it has answered it proposes again, when it has a state.
-func TestDamagedLeads(t *testing.T) {
-	c := written(t)
+func TestCorruptLeader(t *testing.T) {
+	c := newWrittenTrio(t)
 	n := c.nodes[1]
 	require.Eventually(t, func() bool {
 		n.group.Lead()

@@ -13,7 +13,7 @@ import (
 )
 
 // restingTrio is a group whose owner, 1, leads and has written nothing for long. Time is simulated.
-func restingTrio(t *testing.T, test func(*testing.T, *trio)) {
+func withQuiescedTrio(t *testing.T, test func(*testing.T, *trio)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newSlowTrio(t, 50*time.Millisecond, 1, 2, 3)
 		c.nodes[1].own(true)
@@ -28,7 +28,7 @@ func restingTrio(t *testing.T, test func(*testing.T, *trio)) {
 func (c *trio) sentWithin(d time.Duration) map[pb.MessageType]int {
 	sent := map[pb.MessageType]int{}
 	c.mu.Lock()
-	c.tap = func(l letter) {
+	c.tap = func(l sentFrame) {
 		m, _, err := wire.Decoder{Self: l.to}.Decode(l.kind, l.from, l.body)
 		if err == nil && m.Raft != nil {
 			sent[m.Raft.Type]++
@@ -42,8 +42,8 @@ func (c *trio) sentWithin(d time.Duration) map[pb.MessageType]int {
 	return sent
 }
 
-func TestIdleGroupRests(t *testing.T) {
-	restingTrio(t, func(t *testing.T, c *trio) {
+func TestIdleGroupQuiesces(t *testing.T) {
+	withQuiescedTrio(t, func(t *testing.T, c *trio) {
 		sent := c.sentWithin(time.Minute)
 		require.InDelta(t, 60, sent[pb.MsgHeartbeat], 2, "expected one heartbeat per follower every 2 s")
 		require.Zero(t, sent[pb.MsgPreVote])
@@ -58,7 +58,7 @@ func TestIdleGroupRests(t *testing.T) {
 
 // A follower that wakes for a reason of its own does not take the leader for dead.
 func TestFollowerWakesTheLeader(t *testing.T) {
-	restingTrio(t, func(t *testing.T, c *trio) {
+	withQuiescedTrio(t, func(t *testing.T, c *trio) {
 		for i := range 8 { // at any time between two heartbeats
 			c.nodes[2].group.Wake()
 			require.Zero(t, c.sentWithin(10*time.Second + time.Duration(i)*250*time.Millisecond)[pb.MsgPreVote])
@@ -66,9 +66,9 @@ func TestFollowerWakesTheLeader(t *testing.T) {
 	})
 }
 
-func TestLeaderIsLostAtRest(t *testing.T) {
+func TestLeaderIsLostWhileQuiesced(t *testing.T) {
 	for woken, limit := range map[bool]time.Duration{false: 8 * time.Second, true: 3 * time.Second} {
-		restingTrio(t, func(t *testing.T, c *trio) {
+		withQuiescedTrio(t, func(t *testing.T, c *trio) {
 			c.nodes[1].crash()
 			if woken {
 				c.nodes[2].group.Wake()
@@ -82,10 +82,10 @@ func TestLeaderIsLostAtRest(t *testing.T) {
 }
 
 // A replica of an older version never says that it is idle, and needs its heartbeats.
-func TestNoRestBesideAnOlderVersion(t *testing.T) {
-	restingTrio(t, func(t *testing.T, c *trio) {
+func TestNoQuiescenceWithOlderVersion(t *testing.T) {
+	withQuiescedTrio(t, func(t *testing.T, c *trio) {
 		c.mu.Lock()
-		c.forge = func(l letter) []byte {
+		c.forge = func(l sentFrame) []byte {
 			m, _, err := wire.Decoder{Self: l.to}.Decode(l.kind, l.from, l.body)
 			if err != nil || l.from != 3 || m.Raft == nil || m.Raft.Type != pb.MsgHeartbeatResp {
 				return l.body

@@ -69,7 +69,7 @@ func TestCatchUpFromTheRetainedLog(t *testing.T) {
 
 // TestRetainedLogIsGivenUp: the retained log never exceeds its limit, and yields to the volume when
 // the disk is short. The follower then takes a state transfer.
-func TestRetainedLogIsGivenUp(t *testing.T) {
+func TestRetainedLogIsDropped(t *testing.T) {
 	for name, test := range map[string]struct {
 		retain  int64
 		shorten func(*node)
@@ -85,7 +85,7 @@ func TestRetainedLogIsGivenUp(t *testing.T) {
 			test.shorten(owner)
 			owner.file("last", 3<<20)
 			owner.await("the retained log is freed", func() bool { return owner.group.RetainedBytes() == 0 })
-			require.True(t, owner.said.has("dropped the log retained for a follower"))
+			require.True(t, owner.logs.has("dropped the log retained for a follower"))
 
 			follower.start(nil)
 			follower.await("the rebuild", func() bool { return follower.group.Status().Replaced && follower.group.Filled() })

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	overhead  = 16 << 10    // the metadata of one operation
-	scarce    = 64 << 20    // so little room makes a replica give back what is freed soon
-	warnEvery = time.Minute // at least between two lines in the log about a full disk
+	overhead    = 16 << 10    // the metadata of one operation
+	scarceBytes = 64 << 20    // so little room makes a replica give back what is freed soon
+	warnEvery   = time.Minute // at least between two lines in the log about a full disk
 )
 
 // Room reserves n bytes for an operation that makes the volume larger. It returns ENOSPC unless this disk and
@@ -23,7 +23,7 @@ const (
 // The caller holds no lock.
 func (g *Group) Room(n int64) error {
 	for {
-		ok, err := g.disk.takeRoom(n + overhead)
+		ok, err := g.disk.takeSpace(n + overhead)
 		if err != nil {
 			return err
 		}
@@ -59,12 +59,12 @@ func (g *Group) RoomHere() (bytes int64, known bool) { return g.log.Room.Here() 
 // full disk, a fast writer would otherwise exhaust the reserve between two samples of the clock.
 func (g *Group) countReceived(bytes int) {
 	if g.untilSample.Add(-int64(bytes)) < 0 {
-		g.lookForRoom()
+		g.sampleFreeSpace()
 	}
 }
 
 // lookForRoom samples the free space of the disk.
-func (g *Group) lookForRoom() {
+func (g *Group) sampleFreeSpace() {
 	spare := g.disk.spare
 	if g.hasClock() && g.log.Rest.Resting() {
 		spare = g.disk.recentSpare
@@ -76,10 +76,10 @@ func (g *Group) lookForRoom() {
 	case err != nil:
 		return
 	}
-	g.untilSample.Store(max(free/8, lookEvery))
+	g.untilSample.Store(max(free/8, sampleBytes))
 	g.log.Room.SetHere(free)
 	g.budgetRetained(free)
-	if s := g.Store(); free <= scarce && s != nil && s.Freed() {
+	if s := g.Store(); free <= scarceBytes && s != nil && s.Freed() {
 		g.apply.RequestSpace()
 	}
 }
@@ -98,8 +98,8 @@ func (g *Group) freesSegment() bool { return g.apply.SinceCheckpoint() > g.disk.
 func (g *Group) reclaim() bool {
 	unaccepted := g.log.Owner.Unaccepted() // before the queue, which they go to
 	queued, _ := g.apply.Pending()
-	promising := unaccepted+queued > 0 || g.freesSegment() || g.Store().Freed()
-	return promising && !g.replica.Stalled() && g.apply.AwaitSpace()
+	mayFreeSpace := unaccepted+queued > 0 || g.freesSegment() || g.Store().Freed()
+	return mayFreeSpace && !g.replica.Stalled() && g.apply.AwaitSpace()
 }
 
 // warnFull logs, now and then, whose disk is why programs get ENOSPC.

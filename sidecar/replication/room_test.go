@@ -21,9 +21,9 @@ import (
 )
 
 // limited is a disk with a project quota: statfs of a directory tells what that leaves, and of a file what the file system has.
-type limited struct{ disk.FS }
+type quotaFS struct{ disk.FS }
 
-func (limited) GetDiskUsage(path string) (vfs.DiskUsage, error) {
+func (quotaFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	if filepath.Base(path) == "superblock" {
 		return vfs.DiskUsage{AvailBytes: 500 << 30, TotalBytes: 1 << 40}, nil
 	}
@@ -31,8 +31,8 @@ func (limited) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 }
 
 // TestRoomBelowAQuota: what the node needs free is asked of its file system, not of the quota of a disk directory, which is much smaller.
-func TestRoomBelowAQuota(t *testing.T) {
-	fs := limited{replicationtest.NewDisk(t, 1)}
+func TestFreeSpaceWithProjectQuota(t *testing.T) {
+	fs := quotaFS{replicationtest.NewDisk(t, 1)}
 	dir, err := diskdir.Open(fs, "node/disk-0", "tenant", 1<<20, rand.Reader)
 	require.NoError(t, err)
 	d, err := replication.OpenDisk(replication.Config{FS: fs, Rand: rand.Reader, Logger: slog.New(slog.DiscardHandler)}, dir)
@@ -54,11 +54,11 @@ func TestRoomBelowAQuota(t *testing.T) {
 // add come back to it.
 func TestOlderLeader(t *testing.T) {
 	var mu sync.Mutex
-	extra, answers, told, echoed := -1, 0, 0, 0
-	set := func(n int) { mu.Lock(); extra, answers, told, echoed = n, 0, 0, 0; mu.Unlock() }
+	extra, responses, reported, echoed := -1, 0, 0, 0
+	set := func(n int) { mu.Lock(); extra, responses, reported, echoed = n, 0, 0, 0; mu.Unlock() }
 	c := newTrio(t, 1, 2, 3)
 	c.mu.Lock()
-	c.forge = func(l letter) []byte {
+	c.forge = func(l sentFrame) []byte {
 		if l.kind != wire.FrameRaft {
 			return l.body
 		}
@@ -69,8 +69,8 @@ func TestOlderLeader(t *testing.T) {
 		defer mu.Unlock()
 		switch {
 		case m.Type == pb.MsgHeartbeatResp:
-			answers++
-			told += gauge(len(m.Context) == 8)
+			responses++
+			reported += gauge(len(m.Context) == 8)
 			echoed += gauge(len(m.Context) > 8)
 			return l.body
 		case m.Type != pb.MsgHeartbeat || extra < 0:
@@ -89,18 +89,18 @@ func TestOlderLeader(t *testing.T) {
 	n.own(true)
 	n.file("first", 300_000)
 	seen := func(ok func() bool) {
-		require.Eventually(t, func() bool { mu.Lock(); defer mu.Unlock(); return answers > 20 && ok() }, time.Minute, time.Millisecond)
+		require.Eventually(t, func() bool { mu.Lock(); defer mu.Unlock(); return responses > 20 && ok() }, time.Minute, time.Millisecond)
 	}
-	seen(func() bool { return told > 0 })
+	seen(func() bool { return reported > 0 })
 	for _, n := range []int{0, 5} {
 		set(n)
 		seen(func() bool { return true }) // those under way among them
 		set(n)
 		seen(func() bool { return true })
 		mu.Lock()
-		nobody, room := echoed, told
+		echoes, room := echoed, reported
 		mu.Unlock()
-		require.Zero(t, nobody)
+		require.Zero(t, echoes)
 		require.Equal(t, n != 0, room > 0, "%d responses reported free space", room)
 	}
 	set(-1)

@@ -19,7 +19,7 @@ import (
 func (s *sim) changeMembers(n *simNode) {
 	switch s.rng.IntN(9) {
 	case 0, 1:
-		s.exchange(n)
+		s.replaceNode(n)
 	case 2, 3:
 		if s.plan.witness { // the number of copies stays
 			s.changePlaces(n)
@@ -28,7 +28,7 @@ func (s *sim) changeMembers(n *simNode) {
 		}
 	case 4:
 		if s.plan.witness {
-			s.exchange(n)
+			s.replaceNode(n)
 		} else {
 			s.shrink()
 		}
@@ -189,7 +189,7 @@ func (n *simNode) serves() bool {
 
 // spare tells whether the group can spare a node's disk, whatever the object has heard of the members: nobody else is lost or away, all who may
 // be voters have everything, and there are two of them at least.
-func (s *sim) spare(n *simNode, named []members.Member) bool {
+func (s *sim) canLose(n *simNode, named []members.Member) bool {
 	others, copies, voters := 0, 0, 0
 	for _, m := range named {
 		x := s.node(m.ID)
@@ -202,7 +202,7 @@ func (s *sim) spare(n *simNode, named []members.Member) bool {
 			return false
 		case x.alone(n.id):
 			return false
-		case x.mourns():
+		case x.hasLostVoter():
 			return false
 		case s.outvoted(x, n.id): // the object may take for a voter who is none yet
 			return false
@@ -241,7 +241,7 @@ func (s *sim) outvoted(x *simNode, id uint64) bool {
 }
 
 // mourns tells that a node knows a voter that is lost already, whatever the object says of it.
-func (n *simNode) mourns() bool {
+func (n *simNode) hasLostVoter() bool {
 	l := n.life
 	if l == nil || !l.opened.Load() || l.alone {
 		return false
@@ -285,7 +285,7 @@ func (s *sim) lostInTheMiddle(n *simNode) {
 	named, copies := slices.Clone(o.members), o.copies
 	s.mu.Unlock()
 	role := named[i].Role
-	if n.mayVote(named[i]) && (!s.spare(n, named) || copies < 3 && role != members.Leaving) {
+	if n.mayVote(named[i]) && (!s.canLose(n, named) || copies < 3 && role != members.Leaving) {
 		return
 	}
 	s.mu.Lock()
@@ -305,7 +305,7 @@ func (s *sim) damageMetadata(n *simNode) {
 	named := slices.Clone(s.object.members)
 	may := s.settled() && s.object.copies > 2 // while members change, it may be the only one with what is committed
 	s.mu.Unlock()
-	if !may || !n.whole() || n.life.alone || !s.spare(n, named) || !n.life.group.replica.OthersVote() {
+	if !may || !n.whole() || n.life.alone || !s.canLose(n, named) || !n.life.group.replica.OthersVote() {
 		return // who has never heard of others is given up: package sidecar
 	}
 	s.fault("metadata damaged", "node %d", n.id)
@@ -325,7 +325,7 @@ func (s *sim) damageMetadata(n *simNode) {
 }
 
 // fewEnough adds empty nodes where the object names too few, and has the process end that serves a replica alone which is to have others.
-func (s *sim) fewEnough() {
+func (s *sim) addMissingReplicas() {
 	s.mu.Lock()
 	o := &s.object
 	var join []members.Member
@@ -365,7 +365,7 @@ func (s *sim) fewEnough() {
 }
 
 // unsettled is why the members are not yet what they are to be, at the end.
-func (s *sim) unsettled() string {
+func (s *sim) whyUnsettled() string {
 	for _, m := range s.members() {
 		if m.Role != members.Voter {
 			return fmt.Sprintf("replica %d is a %s", m.ID, m.Role)

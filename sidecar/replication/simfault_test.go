@@ -17,10 +17,10 @@ type simPlan struct {
 	duration, faultEvery        time.Duration
 	tick, latency, lag          time.Duration
 	applyLag, restart, syncTime time.Duration
-	writeEvery, impatience      time.Duration
+	writeEvery, openTimeout     time.Duration
 	fsync                       float64
 	loss, repeat, late          float64
-	reorder, exchange           bool  // of replicas
+	reorder, replaceNode        bool  // of replicas
 	witness                     bool  // the last node has no state
 	keepBytes                   int64 // PeersConfig.KeepBytes
 	logBytes                    int64 // PeersConfig.LogBytes
@@ -43,7 +43,7 @@ func drawPlan(rng *mrand.Rand) simPlan {
 	some := func(of ...float64) float64 { return of[rng.IntN(len(of))] }
 	p := simPlan{retainBytes: -1, nodes: []int{3, 3, 3, 3, 3, 3, 5, 2}[rng.IntN(8)], duration: ms(3000, 4000, 6000), faultEvery: ms(150, 300, 500, 800), tick: ms(10),
 		latency: ms(1, 1, 3, 10), lag: ms(1, 1, 10), applyLag: ms(1, 5, 5, 50, 500), restart: ms(10, 100, 500, 1000), syncTime: ms(1, 1, 2, 10),
-		writeEvery: ms(10, 20, 50), impatience: ms(1000, 2000), fsync: some(0.05, 0.3, 0.7, 1), loss: some(0, 0, 0.01, 0.1), repeat: some(0, 0, 0.05),
+		writeEvery: ms(10, 20, 50), openTimeout: ms(1000, 2000), fsync: some(0.05, 0.3, 0.7, 1), loss: some(0, 0, 0.01, 0.1), repeat: some(0, 0, 0.05),
 		late: some(0, 0, 0.01, 0.1), reorder: rng.IntN(2) == 0, checkpointBytes: int64(64+rng.IntN(500)) << 10, placeBytes: []int64{-1, 4096, 4096, 8192}[rng.IntN(4)]}
 	for _, k := range simKinds {
 		if rng.IntN(5) < 2 {
@@ -61,15 +61,15 @@ func drawPlan(rng *mrand.Rand) simPlan {
 func (p *simPlan) drawLater(seed uint64) {
 	p.witness = mix(seed, 8)%3 == 0 && p.nodes == 3
 	if p.changes = mix(seed, 8)%2 == 0 && !p.witness; p.changes {
-		p.exchange = true
+		p.replaceNode = true
 		if mix(seed, 9)%3 == 0 {
 			p.nodes = 1
 		}
 	}
 	if p.witness && mix(seed, 14)%2 == 0 {
-		p.changes, p.exchange = true, true
+		p.changes, p.replaceNode = true, true
 	}
-	if p.witness && p.exchange && mix(seed, 12)%2 == 0 { // who is away for a while is given up
+	if p.witness && p.replaceNode && mix(seed, 12)%2 == 0 { // who is away for a while is given up
 		p.keepBytes = int64(4+mix(seed, 13)%60) << 10
 	}
 	p.retainBytes = []int64{-1, -1, 0, 48 << 10}[mix(seed, 31)%4] // without a retained log, state transfers happen
@@ -101,11 +101,11 @@ func (s *sim) faultSoon() {
 	if o := s.owner; o != nil && s.chance(0.3) {
 		n = o.l.n
 	}
-	if s.plan.exchange && s.chance(0.2) {
+	if s.plan.replaceNode && s.chance(0.2) {
 		if s.plan.changes {
 			s.changeMembers(n)
 		} else {
-			s.exchange(n)
+			s.replaceNode(n)
 		}
 		return
 	}
@@ -219,7 +219,7 @@ func (s *sim) partition(kind string, id uint64) {
 }
 
 // simPatience is how long a group may take to be well when all faults are over.
-const simPatience = 2 * time.Minute
+const simRecoveryTimeout = 2 * time.Minute
 
 // heal ends the faults, and looks that the group comes to agree, with a new owner's work in it.
 func (s *sim) heal() {
@@ -245,13 +245,13 @@ func (s *sim) heal() {
 	began, from := time.Now(), s.ackedUpTo()
 	var wait func()
 	wait = func() {
-		why := s.unwell(from)
+		why := s.whyUnhealthy(from)
 		switch {
 		case why == "":
 			s.worked("groups healthy at the end", 1)
 			s.ended = true
-		case time.Since(began) > simPatience:
-			s.violate("the group is still unhealthy %v after the last fault: %s", simPatience, why)
+		case time.Since(began) > simRecoveryTimeout:
+			s.violate("the group is still unhealthy %v after the last fault: %s", simRecoveryTimeout, why)
 			s.asideAll()
 		default:
 			s.after(100*time.Millisecond, wait)
@@ -274,7 +274,7 @@ func (s *sim) ackedUpTo() record.Name {
 }
 
 // unwell is what the group still lacks, at the end.
-func (s *sim) unwell(from record.Name) string {
+func (s *sim) whyUnhealthy(from record.Name) string {
 	s.mu.Lock()
 	losing := s.object.pending || s.object.survivor != 0 // then what is acknowledged now may go with the majority, and the owner must go on
 	s.mu.Unlock()
@@ -289,7 +289,7 @@ func (s *sim) unwell(from record.Name) string {
 	s.mu.Lock()
 	last := s.oracle.next - 1
 	s.mu.Unlock()
-	if why := s.unsettled(); why != "" {
+	if why := s.whyUnsettled(); why != "" {
 		return why
 	}
 	for _, n := range s.nodes {

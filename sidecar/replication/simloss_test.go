@@ -131,7 +131,7 @@ func (o *simOracle) forced(l *simLife) {
 }
 
 // parts tells whether an index may be another entry's than it was: the loss of what was there is accepted. Then the history begins anew there.
-func (o *simOracle) parts(index record.Index, node uint64) bool {
+func (o *simOracle) diverges(index record.Index, node uint64) bool {
 	if o.loss == nil || o.loss.over || node != o.loss.node || index <= o.loss.above {
 		return false
 	}
@@ -156,7 +156,7 @@ func (o *simOracle) parts(index record.Index, node uint64) bool {
 }
 
 // keeps checks what the survivor of a loss commits.
-func (o *simOracle) keeps(index record.Index, e simEntry) {
+func (o *simOracle) checkSurvivor(index record.Index, e simEntry) {
 	if o.loss == nil || e.node != o.loss.node {
 		return
 	}

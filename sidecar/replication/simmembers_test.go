@@ -64,7 +64,7 @@ func (l *simLife) changed(index uint64, voters, learners []uint64, leads bool) {
 }
 
 // exchange takes a voter away, with its disk or in good order, and puts an empty node in its place.
-func (s *sim) exchange(n *simNode) {
+func (s *sim) replaceNode(n *simNode) {
 	s.mu.Lock()
 	i := slices.IndexFunc(s.object.members, func(m members.Member) bool { return m.ID == n.id })
 	if i < 0 || !s.settled() || !s.object.several || s.object.losses == s.plan.losses() {
@@ -76,7 +76,7 @@ func (s *sim) exchange(n *simNode) {
 	id, copies := uint64(len(s.nodes))+1, s.object.copies
 	s.object.members = append(s.object.members, members.Member{ID: id, Role: members.Learner, Witness: n.witness})
 	s.mu.Unlock()
-	fails := copies > 2 && s.chance(0.5) && s.spares(n)
+	fails := copies > 2 && s.chance(0.5) && s.canLoseForReplacement(n)
 	switch {
 	case fails && s.plan.changes && s.chance(0.4):
 		s.fault("node away", "node %d, whose disk comes back, and node %d comes", n.id, id)
@@ -117,7 +117,7 @@ func (s *sim) join(id uint64, witness bool) {
 // spares tells whether a node may be lost with its disk. Of two replicas beside a witness, the other one must have all of its state: to be in
 // the middle of a copy is a failure of its own, of which there may be one. So is damaged metadata: what is in that replica's log alone, and in its
 // arena, nobody can be given until it has a state again, so the witness stays that long.
-func (s *sim) spares(lost *simNode) bool {
+func (s *sim) canLoseForReplacement(lost *simNode) bool {
 	for _, n := range s.nodes {
 		if n != lost && !n.gone && n.damaged.Load() {
 			return false
@@ -140,7 +140,7 @@ func (s *sim) spares(lost *simNode) bool {
 func (s *sim) membersSoon() {
 	s.after(50*time.Millisecond, s.membersSoon)
 	if s.plan.changes || s.plan.witness { // a witness gives up who is away for too long
-		s.fewEnough()
+		s.addMissingReplicas()
 	}
 	named := s.members()
 	for _, n := range s.nodes {

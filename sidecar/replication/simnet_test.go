@@ -94,14 +94,14 @@ func (s *sim) deliver(from, to uint64, kind uint8, body []byte) {
 // fetch asks a peer on the second connection.
 func (l *simLife) fetch(ctx context.Context, from uint64, request []byte) (io.ReadCloser, error) {
 	s := l.s
-	answer, err := s.ask(l.n.id, from, request)
+	response, err := s.ask(l.n.id, from, request)
 	switch {
 	case l.dead.Load():
 		return nil, errSimDeath
 	case err != nil:
 		return nil, err
 	}
-	return io.NopCloser(answer), nil
+	return io.NopCloser(response), nil
 }
 
 // ask has a peer answer a request. The answer may break off.
@@ -123,8 +123,8 @@ func (s *sim) ask(by, of uint64, request []byte) (io.Reader, error) {
 	if cut || life == nil || life.alone || !life.opened.Load() || life.closing.Load() || n.thaws() > 0 {
 		return nil, errors.New("no connection")
 	}
-	var answer bytes.Buffer
-	if err := life.group.Bulk(life.group.ctx, request, &answer); err != nil {
+	var response bytes.Buffer
+	if err := life.group.Bulk(life.group.ctx, request, &response); err != nil {
 		return nil, err
 	}
 	time.Sleep(s.plan.latency/2 + time.Duration(rng.Int64N(int64(s.plan.latency))))
@@ -132,7 +132,7 @@ func (s *sim) ask(by, of uint64, request []byte) (io.Reader, error) {
 	defer s.mu.Unlock()
 	if life.dead.Load() || back.cut || !s.healing && rng.Float64() < s.plan.loss {
 		s.faults["bulk answer broken off"]++
-		return io.MultiReader(bytes.NewReader(answer.Bytes()[:rng.IntN(answer.Len()+1)]), iotest.ErrReader(io.ErrUnexpectedEOF)), nil
+		return io.MultiReader(bytes.NewReader(response.Bytes()[:rng.IntN(response.Len()+1)]), iotest.ErrReader(io.ErrUnexpectedEOF)), nil
 	}
-	return &answer, nil
+	return &response, nil
 }

@@ -121,7 +121,7 @@ func (s *sim) setup() {
 	s.after(50*time.Millisecond, s.owners)
 	s.after(s.plan.faultEvery, s.faultSoon)
 	s.after(time.Second, s.verifySoon)
-	if s.plan.exchange {
+	if s.plan.replaceNode {
 		s.after(time.Second, s.membersSoon)
 	}
 	if s.plan.disks > 0 {
@@ -207,7 +207,7 @@ func (l *simLife) open() error {
 	n, s := l.n, l.s
 	random := &simReader{r: mrand.New(mrand.NewPCG(s.seed, n.id<<32|uint64(n.lives)<<1|1))}
 	log := slog.New(slog.DiscardHandler)
-	if s.tell != nil {
+	if s.trace != nil {
 		log = slog.New(slog.NewTextHandler(simLog{s, n.id}, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	}
 	dir, err := diskdir.Open(n.fs, "disk-0", "tenant", simSegment, random)
@@ -236,7 +236,7 @@ func (l *simLife) peers() *PeersConfig {
 	s.mu.Lock()
 	several, force := s.object.several, s.object.survivor == n.id
 	s.mu.Unlock()
-	if !several && (!s.plan.exchange || mix(s.seed, n.id, uint64(n.lives), 3)%3 == 0) { // as where there is no way to others
+	if !several && (!s.plan.replaceNode || mix(s.seed, n.id, uint64(n.lives), 3)%3 == 0) { // as where there is no way to others
 		l.alone = true
 		return nil
 	}
@@ -244,7 +244,7 @@ func (l *simLife) peers() *PeersConfig {
 	if mix(s.seed, 0, 0, 11)%2 == 0 { // or no group would rest between its faults
 		peers.IdleTicks = 1
 	}
-	if s.plan.exchange || s.plan.witness {
+	if s.plan.replaceNode || s.plan.witness {
 		peers.Members, peers.Copies, peers.Changed = s.members, s.copies, l.changed
 	}
 	if !several {
@@ -282,7 +282,7 @@ func (l *simLife) openGroup(peers *PeersConfig, log *slog.Logger) (err error) {
 	}
 	l.group = g
 	if peers != nil {
-		l.part.oracle.ascends(l)
+		l.part.oracle.checkTermsAscend(l)
 	}
 	if peers != nil && peers.Force {
 		s.mu.Lock()
@@ -298,7 +298,7 @@ type simLog struct {
 }
 
 func (w simLog) Write(b []byte) (int, error) {
-	fmt.Fprintf(w.s.tell, "%12v      log of %d: %s", time.Since(w.s.begin), w.id, b)
+	fmt.Fprintf(w.s.trace, "%12v      log of %d: %s", time.Since(w.s.begin), w.id, b)
 	return len(b), nil
 }
 
@@ -417,11 +417,11 @@ func (s *sim) crashNow(l *simLife, cut faultfs.Cut) {
 // kill ends a process.
 func (s *sim) kill(l *simLife) {
 	l.dead.Store(true)
-	s.bury(l.n.life)
+	s.reap(l.n.life)
 }
 
 // bury lets what is left of a process end: nobody hears of it any more.
-func (s *sim) bury(l *simLife) {
+func (s *sim) reap(l *simLife) {
 	s.mu.Lock()
 	l.n.life = nil
 	s.mu.Unlock()
@@ -434,8 +434,8 @@ func (s *sim) bury(l *simLife) {
 		}
 		l.wg.Wait() // the opening, too
 		if !l.closing.Load() {
-			l.letGo()
-			l.beside.letGo()
+			l.closeFiles()
+			l.beside.closeFiles()
 		}
 		if l.disk != nil && !l.closing.Load() {
 			_ = l.disk.Close()
@@ -453,7 +453,7 @@ func (l *simLife) fail() {
 }
 
 // letGo closes what a dead process has open.
-func (l *simLife) letGo() {
+func (l *simLife) closeFiles() {
 	l.fail()
 	if l == nil || l.group == nil || l.shut {
 		return
@@ -523,7 +523,7 @@ func (s *sim) tick(n *simNode) {
 	if l := n.life; l != nil && !l.alone && l.opened.Load() && !l.closing.Load() && n.thaws() <= 0 {
 		if l.group.log.Rest.Resting() {
 			s.worked("ticks while quiesced", 1)
-			if l.rested++; l.rested%restFactor != 0 {
+			if l.rested++; l.rested%quiesceFactor != 0 {
 				return
 			}
 		}

@@ -122,14 +122,14 @@ func (o *simOracle) commit(index record.Index, term uint64, r *record.Record, no
 		}
 	}
 	if have, ok := o.log[index]; ok {
-		if (have.term != e.term || have.name != e.name) && !o.parts(index, node) {
+		if (have.term != e.term || have.name != e.name) && !o.diverges(index, node) {
 			o.s.violateLocked("at index %d node %d committed %v of term %d, and node %d %v of term %d", index, have.node, have.name, have.term, node, e.name, e.term)
 		}
 		if _, still := o.log[index]; still {
 			return
 		}
 	}
-	o.keeps(index, e)
+	o.checkSurvivor(index, e)
 	o.log[index] = e
 	o.stepAll()
 }
@@ -197,7 +197,7 @@ func (o *simOracle) led(term, node uint64) {
 }
 
 // ascends checks that a replica's log, as its journal has it when it starts, is one that Raft can have written: terms never fall.
-func (o *simOracle) ascends(l *simLife) {
+func (o *simOracle) checkTermsAscend(l *simLife) {
 	core := l.group.core()
 	term, _, err := core.At(core.Base())
 	if err != nil {

@@ -92,7 +92,7 @@ func (o *simOwner) open() error {
 		return err
 	}
 	r := &record.Record{Header: record.Header{Kind: record.Owner, Name: o.name}, Muts: []record.Mutation{{Key: meta.SaltKey(uint32(o.name.Incarnation)), Value: o.salt}}}
-	o.tell(r, nil)
+	o.recordInOracle(r, nil)
 	if err := g.BeginEpoch(ctx, r); err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (o *simOwner) open() error {
 func simIsChunk(key []byte) bool { return len(key) == 17 && key[0] == meta.ChunkKey(1, 1)[0] }
 
 // tell notes a record before it is appended.
-func (o *simOwner) tell(r *record.Record, blocks []simWrite) {
+func (o *simOwner) recordInOracle(r *record.Record, blocks []simWrite) {
 	s := o.l.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,7 +148,7 @@ func (o *simOwner) write(seed uint64) {
 		s.violate("node %d: seal: %v", o.l.n.id, o.err)
 		return
 	}
-	o.tell(r, c.writes)
+	o.recordInOracle(r, c.writes)
 	s.mu.Lock()
 	o.l.part.oracle.newest = nil
 	s.mu.Unlock()
@@ -320,7 +320,7 @@ func (s *sim) owners() {
 		s.verify(o.l)
 	}
 	switch {
-	case o == nil || o.l.dead.Load() || o.ended.Load() || o.l.closing.Load() || !o.opened.Load() && time.Since(o.begun) > s.plan.impatience:
+	case o == nil || o.l.dead.Load() || o.ended.Load() || o.l.closing.Load() || !o.opened.Load() && time.Since(o.begun) > s.plan.openTimeout:
 		if s.chance(0.1) {
 			s.takeOver()
 		}

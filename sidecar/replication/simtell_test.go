@@ -10,14 +10,14 @@ import (
 
 // aside says something to who reads the story that is no part of it: it may come from any goroutine.
 func (s *sim) aside(format string, args ...any) {
-	if s.tell != nil {
-		fmt.Fprintf(s.tell, "%12v      "+format+"\n", append([]any{time.Since(s.begin)}, args...)...)
+	if s.trace != nil {
+		fmt.Fprintf(s.trace, "%12v      "+format+"\n", append([]any{time.Since(s.begin)}, args...)...)
 	}
 }
 
 // asideFrame says what a message is, for who reads the story.
 func (s *sim) asideFrame(l *simLife, kind uint8, from uint64, body []byte) {
-	if s.tell == nil {
+	if s.trace == nil {
 		return
 	}
 	m, items, err := wire.Decoder{Self: l.group.replica.ID, Keys: l.keys, Witness: l.n.witness}.Decode(kind, from, body)
@@ -35,7 +35,7 @@ func (s *sim) asideFrame(l *simLife, kind uint8, from uint64, body []byte) {
 
 // asideAll says how each replica stands: at the end of a group that is not well.
 func (s *sim) asideAll() {
-	if s.tell == nil {
+	if s.trace == nil {
 		return
 	}
 	s.aside("the object: %+v", s.members())

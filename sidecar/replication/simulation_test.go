@@ -70,13 +70,13 @@ type simTotal struct {
 	violations   []string
 }
 
-func (total *simTotal) run(t *testing.T, seed uint64, tell bool) {
-	total.runAs(t, seed, tell, true)
+func (total *simTotal) run(t *testing.T, seed uint64, trace bool) {
+	total.runAs(t, seed, trace, true)
 }
 
-func (total *simTotal) runAs(t *testing.T, seed uint64, tell, all bool) {
+func (total *simTotal) runAs(t *testing.T, seed uint64, trace, all bool) {
 	var out io.Writer
-	if tell {
+	if trace {
 		out = os.Stdout
 	}
 	s := simulate(t, seed, out, all)
@@ -97,7 +97,7 @@ func (total *simTotal) runAs(t *testing.T, seed uint64, tell, all bool) {
 	for _, v := range s.violations {
 		total.violations = append(total.violations, fmt.Sprintf("seed %d: %s", seed, v))
 	}
-	if len(s.violations) > 0 || tell || *simStories {
+	if len(s.violations) > 0 || trace || *simStories {
 		fmt.Printf("seed %d: %d violations, story %016x, faults %s\n", seed, len(s.violations), s.story.Sum64(), countsOf(s.faults))
 	}
 }
@@ -140,7 +140,7 @@ type sim struct {
 	begin time.Time
 	nodes []*simNode
 	story hash.Hash64
-	tell  io.Writer
+	trace io.Writer
 	lines []string // of the story, if it is to be compared
 	count int
 
@@ -171,7 +171,7 @@ type sim struct {
 }
 
 // simulate runs a seed. all: with what came later than the seeds of simMended; without, their stories stay what they were.
-func simulate(t *testing.T, seed uint64, tell io.Writer, all bool) (s *sim) {
+func simulate(t *testing.T, seed uint64, trace io.Writer, all bool) (s *sim) {
 	old := rand.Reader
 	rand.Reader = &simReader{r: mrand.New(mrand.NewPCG(seed, 99))} // Raft draws its election timeouts from it
 	defer func() {
@@ -182,11 +182,11 @@ func simulate(t *testing.T, seed uint64, tell io.Writer, all bool) (s *sim) {
 		}
 	}()
 	synctest.Test(t, func(t *testing.T) {
-		s = &sim{t: t, seed: seed, rng: mrand.New(mrand.NewPCG(seed, 1)), begin: time.Now(), story: fnv.New64a(), tell: tell,
+		s = &sim{t: t, seed: seed, rng: mrand.New(mrand.NewPCG(seed, 1)), begin: time.Now(), story: fnv.New64a(), trace: trace,
 			wake: make(chan struct{}, 1), links: map[[2]uint64]*simLink{}, faults: map[string]int{}, work: map[string]int{}}
 		s.oracle = newSimOracle(s)
 		s.plan = drawPlan(s.rng)
-		s.plan.exchange = mix(seed, 5)%3 == 0
+		s.plan.replaceNode = mix(seed, 5)%3 == 0
 		s.plan.logBytes = []int64{0, 4 << 10, 64 << 10}[mix(seed, 6)%3] // a small log: who was away is caught up by a copy of the state
 		if s.plan.disks = *simDisks; all {
 			s.plan.drawLater(seed)
@@ -262,9 +262,9 @@ func (s *sim) note(format string, args ...any) {
 	if *simTwice {
 		s.lines = append(s.lines, fmt.Sprintf("%v "+format, append([]any{time.Since(s.begin)}, args...)...))
 	}
-	if s.tell != nil {
-		fmt.Fprintf(s.tell, "%12v ", time.Since(s.begin))
-		fmt.Fprintf(s.tell, format+"\n", args...)
+	if s.trace != nil {
+		fmt.Fprintf(s.trace, "%12v ", time.Since(s.begin))
+		fmt.Fprintf(s.trace, format+"\n", args...)
 	}
 }
 
@@ -360,23 +360,23 @@ func mix(parts ...uint64) uint64 {
 
 // TestSimulationAgain runs groups that were not well once: each for a reason that was mended. A story changes with the code, so that a seed may
 // prove nothing any more. `make test-all` runs them.
-func TestSimulationAgain(t *testing.T) {
+func TestSimulationRegressions(t *testing.T) {
 	longtest.Skip(t)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	total := &simTotal{faults: map[string]int{}, work: map[string]int{}}
-	for _, seed := range simMended {
+	for _, seed := range simRegressionSeeds {
 		total.runAs(t, seed, false, false)
 	}
-	for _, seed := range simMendedLater {
+	for _, seed := range simLaterRegressionSeeds {
 		total.run(t, seed, false)
 	}
 	require.Empty(t, total.violations)
 }
 
 // simMended are seeds that have found a bug.
-var simMended = []uint64{360, 539, 5077, 11308, 12133, 12262, 12469, 12987, 13309, 13520, 13655, 22120, 38080, 70089, 71580, 201054}
+var simRegressionSeeds = []uint64{360, 539, 5077, 11308, 12133, 12262, 12469, 12987, 13309, 13520, 13655, 22120, 38080, 70089, 71580, 201054}
 
 // simMendedLater are seeds that found something since groups grow and shrink in the simulation, with a disk that is shared and bits that turn over.
-var simMendedLater = []uint64{60, 800217, 800477, 800495, 810078, 820135, 840037, 700517, 902217, 902716, 906437, 906568, 768, 1002918, 1002952, 1003055,
+var simLaterRegressionSeeds = []uint64{60, 800217, 800477, 800495, 810078, 820135, 840037, 700517, 902217, 902716, 906437, 906568, 768, 1002918, 1002952, 1003055,
 	4003038, 5000194, 37, 530, 7000346, 7001610, 8000316, 8001433, 80001428, 80001980, 70002874,
 	91001524, 91004787, 92000115, 80021361}

@@ -22,7 +22,7 @@ func (s *sim) look() {
 		if l == nil {
 			continue
 		}
-		if n.damaged.Load() && l.opened.Load() && !l.dead.Load() && l.group.replacedBy() { // the dead go on in memory
+		if n.damaged.Load() && l.opened.Load() && !l.dead.Load() && l.group.stateReplaced() { // the dead go on in memory
 			n.damaged.Store(false)
 			s.worked("corrupt metadata replaced", 1)
 		}
@@ -35,7 +35,7 @@ func (s *sim) look() {
 			s.note("node %d: crashed at call %d of its life, %v", n.id, l.ops, l.crashCut)
 			n.fs = l.image
 			s.keepImage(n)
-			s.bury(l)
+			s.reap(l)
 			s.restart(n)
 		case l.ended.Load() && l.closing.Load(): // as it was asked to
 			s.note("node %d: stopped: %v", n.id, l.err)

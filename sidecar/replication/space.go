@@ -23,27 +23,27 @@ import (
 // What a node must keep free to evict no pod (KeepFree) is refused by Room, too, and is no reserve: deletes
 // and the like go on at full speed in it, and so does what applies them.
 type space struct {
-	mu     sync.Mutex
-	budget int64       // bytes that may be taken before the next look at the disk
-	tight  bool        // a part of the reserve is in use
-	look   journal.LSN // of the journal's end, for tight
+	mu         sync.Mutex
+	budget     int64       // bytes that may be taken before the next look at the disk
+	tight      bool        // a part of the reserve is in use
+	nextSample journal.LSN // of the journal's end, for tight
 
-	recent atomic.Pointer[sighting]
+	recent atomic.Pointer[spaceSample]
 }
 
-type sighting struct {
+type spaceSample struct {
 	spare int64
 	at    time.Time
 }
 
 // lookEvery is how many bytes are taken between two looks at the disk, at most.
-const lookEvery = 1 << 20
+const sampleBytes = 1 << 20
 
 // compaction bounds what Pebble may need beside the metadata that it has.
 const compaction = 64 << 20
 
 // takeRoom takes n bytes, or tells that the disk has them not.
-func (d *Disk) takeRoom(n int64) (bool, error) {
+func (d *Disk) takeSpace(n int64) (bool, error) {
 	d.space.mu.Lock()
 	defer d.space.mu.Unlock()
 	if n <= d.space.budget {
@@ -52,7 +52,7 @@ func (d *Disk) takeRoom(n int64) (bool, error) {
 	}
 	free, err := d.left()
 	if errors.Is(err, vfs.ErrUnsupported) {
-		d.space.budget = lookEvery
+		d.space.budget = sampleBytes
 		return true, nil
 	}
 	if err != nil {
@@ -62,7 +62,7 @@ func (d *Disk) takeRoom(n int64) (bool, error) {
 		d.space.budget = 0
 		return false, nil
 	}
-	d.space.budget = min((free-n)/4, lookEvery)
+	d.space.budget = min((free-n)/4, sampleBytes)
 	return true, nil
 }
 
@@ -72,10 +72,10 @@ func (d *Disk) tight() bool {
 	end := d.journal.End()
 	d.space.mu.Lock()
 	defer d.space.mu.Unlock()
-	if !d.space.tight && end < d.space.look {
+	if !d.space.tight && end < d.space.nextSample {
 		return false
 	}
-	d.space.look = end + journal.LSN(d.dir.SegmentBytes()/2)
+	d.space.nextSample = end + journal.LSN(d.dir.SegmentBytes()/2)
 	usage, err := d.fs.GetDiskUsage(d.dir.Path())
 	d.space.tight = err == nil && int64(min(usage.AvailBytes, 1<<62)) < d.reserve()*3/4
 	return d.space.tight
@@ -111,7 +111,7 @@ func (d *Disk) recentSpare() (int64, error) {
 	}
 	spare, err := d.spare()
 	if err == nil {
-		d.space.recent.Store(&sighting{spare, time.Now()})
+		d.space.recent.Store(&spaceSample{spare, time.Now()})
 	}
 	return spare, err
 }

@@ -53,7 +53,7 @@ func coldTrio(t *testing.T, evicting uint64, tier lostTier) (*trio, []store.Want
 	return c, chunks
 }
 
-func TestPeersAreAskedWhatIsHot(t *testing.T) {
+func TestPeersReportHotChunks(t *testing.T) {
 	c, chunks := coldTrio(t, 1, lostTier{})
 	require.Empty(t, c.nodes[2].group.PeersHot(t.Context()))
 	c.nodes[3].group.AttachTier(lostTier{hot: chunks})
@@ -85,7 +85,7 @@ func TestTheLastReplicaWaitsForNoPeer(t *testing.T) {
 	require.ErrorIs(t, c.nodes[1].group.Fetch(t.Context(), chunks[0].Ino, 0, 0, 2), catchup.ErrNoPeers)
 }
 
-func TestFillingGoesOnBehindALostPack(t *testing.T) {
+func TestRebuildContinuesAfterLostPack(t *testing.T) {
 	c, chunks := coldTrio(t, 3, lostTier{})
 	c.replace(3, 4)
 	g := c.add(4, nil).group

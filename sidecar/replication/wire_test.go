@@ -17,7 +17,7 @@ import (
 )
 
 // letter is a frame as one replica sent it to another.
-type letter struct {
+type sentFrame struct {
 	from, to uint64
 	kind     uint8
 	body     []byte
@@ -25,16 +25,16 @@ type letter struct {
 
 // TestMessagesThatAreNone: frames that a member sends and that are cut off, longer than they say, damaged, of a kind or with a kind of record
 // that a newer version may have, or from somebody else than they say, are refused as a whole, whatever is behind the place; the group goes on.
-func TestMessagesThatAreNone(t *testing.T) {
+func TestMalformedFramesAreRejected(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	var mu sync.Mutex
-	var letters []letter
+	var sentFrames []sentFrame
 	c.mu.Lock()
-	c.tap = func(l letter) {
+	c.tap = func(l sentFrame) {
 		mu.Lock()
 		defer mu.Unlock()
-		if len(l.body) < 64<<10 && len(letters) < 1000 {
-			letters = append(letters, l)
+		if len(l.body) < 64<<10 && len(sentFrames) < 1000 {
+			sentFrames = append(sentFrames, l)
 		}
 	}
 	c.mu.Unlock()
@@ -46,12 +46,12 @@ func TestMessagesThatAreNone(t *testing.T) {
 	c.mu.Unlock()
 
 	// All to a replica that is none of these: it would refuse what is meant for another, too, but later.
-	refused := func(l letter, kind uint8, from uint64, body []byte, what string) {
+	refused := func(l sentFrame, kind uint8, from uint64, body []byte, what string) {
 		t.Helper()
 		require.Error(t, c.nodes[l.to].group.Receive(kind, from, slices.Clone(body)), "a frame of %d bytes, kind %d: %s", len(l.body), l.kind, what)
 	}
 	records := 0
-	for _, l := range letters {
+	for _, l := range sentFrames {
 		refused(l, 200, l.from, l.body, "unknown frame kind")
 		refused(l, l.kind, l.from, append(slices.Clone(l.body), 0), "one extra byte")
 		for cut := 0; cut < len(l.body); cut += 1 + len(l.body)/500 {
@@ -62,7 +62,7 @@ func TestMessagesThatAreNone(t *testing.T) {
 			refused(l, l.kind, l.from, withEntry(t, l.body, 7), "unknown entry type")
 			refused(l, l.kind, l.from, withEntry(t, l.body, -1), "negative entry type")
 		}
-		behind := behindNames(l)
+		behind := firstRecordOffset(l)
 		if behind == 0 || behind >= len(l.body) || records >= 20 { // no record
 			continue
 		}
@@ -86,7 +86,7 @@ func TestMessagesThatAreNone(t *testing.T) {
 	}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
-		l := letter{2, 3, uint8(1 + random.UintN(3)), make([]byte, 4+random.IntN(300))}
+		l := sentFrame{2, 3, uint8(1 + random.UintN(3)), make([]byte, 4+random.IntN(300))}
 		for i := range l.body {
 			l.body[i] = byte(random.Uint32())
 		}
@@ -118,7 +118,7 @@ func withEntry(t *testing.T, body []byte, of pb.EntryType) []byte {
 }
 
 // behindNames is where the first record of a frame begins; 0 if it can have none.
-func behindNames(l letter) int {
+func firstRecordOffset(l sentFrame) int {
 	first := int(binary.LittleEndian.Uint32(l.body))
 	switch l.kind {
 	case wire.FrameRaft:

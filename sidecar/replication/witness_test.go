@@ -89,7 +89,7 @@ func TestWitnessBringsUpToDate(t *testing.T) {
 func sorted(ids []uint64) []uint64 { return slices.Sorted(slices.Values(ids)) }
 
 // TestWitnessInsteadOfCopy: a replica that is too far behind for the leader's log gets the records from the witness, and keeps its state.
-func TestWitnessInsteadOfCopy(t *testing.T) {
+func TestWitnessLogAvoidsStateTransfer(t *testing.T) {
 	c := newWitnessed(t)
 	n := c.nodes[1]
 	n.own(true)
@@ -153,7 +153,7 @@ func TestWitnessTruncates(t *testing.T) {
 
 // TestOneCopy: at the witness' limit a replica that is away is given up, and the volume goes on with one copy, alone; the next replica that is
 // filled brings the witness' vote back.
-func TestOneCopy(t *testing.T) {
+func TestDegradeToOneReplicaAtWitnessLimit(t *testing.T) {
 	longtest.Skip(t)
 	c := newWitnessed(t)
 	c.keep = 4 << 20
@@ -214,7 +214,7 @@ func TestWitnessReplaced(t *testing.T) {
 }
 
 // TestWitnessKnowsNothing: on its disk is no key, no plaintext, and no state.
-func TestWitnessKnowsNothing(t *testing.T) {
+func TestWitnessStoresNoSecrets(t *testing.T) {
 	c := newWitnessed(t)
 	n := c.nodes[1]
 	n.own(true)

@@ -143,10 +143,10 @@ func (a *Loop) AwaitNewCheckpoint(ctx context.Context) error {
 // space.
 func (a *Loop) AwaitSpace() bool { return a.await(a.request(true), a.replica.Stalled) }
 
-func (a *Loop) await(before int, giveUp func() bool) (done bool) {
+func (a *Loop) await(before int, abort func() bool) (done bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for a.checkpoints == before && !a.replica.Stopped() && !giveUp() {
+	for a.checkpoints == before && !a.replica.Stopped() && !abort() {
 		a.changed.Wait()
 	}
 	return a.checkpoints > before

@@ -10,11 +10,11 @@ const busyBatches = 32
 const (
 	// giveBackRest is at least how long the disk is left alone between two slots' blocks that it gets back,
 	// and giveBackPart how many times as long as one has taken.
-	giveBackRest = 50 * time.Millisecond
-	giveBackPart = 9
+	giveBackPause  = 50 * time.Millisecond
+	giveBackFactor = 9
 	// ample is how much room a disk must have for that. Where there is less, others may wait for those
 	// blocks.
-	ample = 4 << 30
+	ampleSpace = 4 << 30
 )
 
 // GiveBack gives the disk one freed slot's blocks back, if there is one. One at a time: where the disk
@@ -35,7 +35,7 @@ func (a *Loop) surplus() bool {
 
 func (a *Loop) surplusLocked() bool {
 	s := a.replica.Store()
-	return s != nil && !a.diskRests && !a.replica.ReplacingState() && s.Surplus()
+	return s != nil && !a.giveBackPaused && !a.replica.ReplacingState() && s.Surplus()
 }
 
 // giveBackOne is GiveBack, and then lets the disk rest. a.applying is held.
@@ -47,17 +47,17 @@ func (a *Loop) giveBackOne() error {
 	if err := a.replica.Store().GiveBack(); err != nil {
 		return err
 	}
-	rest := max(giveBackRest, giveBackPart*time.Since(start))
-	if free, err := a.cfg.DiskRoom(); err == nil && free < ample {
+	pause := max(giveBackPause, giveBackFactor*time.Since(start))
+	if free, err := a.cfg.DiskRoom(); err == nil && free < ampleSpace {
 		return nil
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.diskRests = true
-	time.AfterFunc(rest, func() {
+	a.giveBackPaused = true
+	time.AfterFunc(pause, func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.diskRests = false
+		a.giveBackPaused = false
 		a.work.Signal()
 	})
 	return nil

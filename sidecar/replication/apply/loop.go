@@ -60,7 +60,7 @@ type Loop struct {
 	checkpoints      int         // so far
 	checkpointing    bool        // one is under way
 	checkpointedAt   journal.LSN // where the journal ended at the last
-	diskRests        bool        // nothing is given back to it for a while
+	giveBackPaused   bool        // nothing is given back to it for a while
 
 	snapshots  []snapshotRequest
 	applyingTo record.Index // the last index that the store was given, or is being given
@@ -155,7 +155,7 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	if err := a.applyWithSnapshots(items); err != nil {
 		return err
 	}
-	a.tellReader(items)
+	a.notifyReader(items)
 	a.log.Applied(items[len(items)-1].Index, items)
 	a.log.Retained.Flush()
 	clear(items) // the queue's memory must not keep records alive
@@ -195,9 +195,9 @@ func (a *Loop) reader() func([]*record.Record) {
 	return a.onApplied
 }
 
-func (a *Loop) tellReader(items []recordlog.Item) {
-	tell := a.reader()
-	if tell == nil {
+func (a *Loop) notifyReader(items []recordlog.Item) {
+	notify := a.reader()
+	if notify == nil {
 		return
 	}
 	records := make([]*record.Record, 0, len(items))
@@ -206,7 +206,7 @@ func (a *Loop) tellReader(items []recordlog.Item) {
 			records = append(records, r)
 		}
 	}
-	tell(records)
+	notify(records)
 }
 
 // Pause returns when no batch and no checkpoint is under way, and lets none begin until resume is called.

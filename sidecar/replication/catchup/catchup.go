@@ -46,20 +46,20 @@ func (c *Config) peers() []uint64 {
 }
 
 // ask returns the answer of a peer, which is expected to have about size bytes, and is cut at limit.
-func (c *Config) ask(ctx context.Context, peer uint64, request []byte, size, limit int64) ([]byte, error) {
+func (c *Config) bulkRequest(ctx context.Context, peer uint64, request []byte, size, limit int64) ([]byte, error) {
 	r, err := c.Replica.Peers.Fetch(ctx, peer, request)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
-	answer := bytes.NewBuffer(make([]byte, 0, size))
-	if _, err := answer.ReadFrom(io.LimitReader(r, limit)); err != nil {
+	response := bytes.NewBuffer(make([]byte, 0, size))
+	if _, err := response.ReadFrom(io.LimitReader(r, limit)); err != nil {
 		return nil, err
 	}
-	if answer.Len() == 0 {
+	if response.Len() == 0 {
 		return nil, fmt.Errorf("%w: empty response to a bulk request", wire.ErrMessage)
 	}
-	return answer.Bytes(), nil
+	return response.Bytes(), nil
 }
 
 // sleep waits for a while; false if the context has ended.

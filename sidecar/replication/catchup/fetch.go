@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	fetchTime  = 10 * time.Second // for one fetch, after which the reader gets an error
-	peerTime   = time.Second      // for one peer at first, if another one can be asked; it doubles
-	retryFetch = 5 * time.Millisecond
-	retryMost  = 100 * time.Millisecond
+	fetchTimeout  = 10 * time.Second // for one fetch, after which the reader gets an error
+	peerTimeout   = time.Second      // for one peer at first, if another one can be asked; it doubles
+	minRetryDelay = 5 * time.Millisecond
+	maxRetryDelay = 100 * time.Millisecond
 )
 
 // ErrNoPeers: there is no other replica.
 var ErrNoPeers = errors.New("the volume has only one replica")
 
 var (
-	errLacks = errors.New("the peer has no valid data for these blocks either")
-	errLater = errors.New("the peer or this replica has not yet applied the latest write to these blocks")
+	errNoValidContent = errors.New("the peer has no valid data for these blocks either")
+	errRetryLater     = errors.New("the peer or this replica has not yet applied the latest write to these blocks")
 )
 
 // Fetch implements cachefs.Source: it brings content that is absent, or bad, from a peer or the tier.
@@ -69,7 +69,7 @@ func (f *Filler) fetchWithin(ctx context.Context, s *store.Store, want store.Wan
 	if f.Log.Alone() {
 		return ErrNoPeers
 	}
-	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	key := chunkID{want.Ino, want.Chunk}
 	f.mu.Lock()
@@ -98,15 +98,15 @@ func (f *Filler) fetchWithin(ctx context.Context, s *store.Store, want store.Wan
 // it not. A peer that cannot be reached, or has not applied enough yet, is asked again. A peer with a
 // slow disk gets only a part of the time, so that it does not hide one that would respond.
 func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) error {
-	timeout := peerTime
-	for pause := retryFetch; ; pause = min(2*pause, retryMost) {
+	timeout := peerTimeout
+	for pause := minRetryDelay; ; pause = min(2*pause, maxRetryDelay) {
 		var errs []error
 		others := f.peers()
 		if i := slices.Index(others, f.slowPeer.Load()); i >= 0 {
 			others = slices.Concat(others[:i], others[i+1:], others[i:i+1])
 		}
 		if len(others) == 1 {
-			timeout = fetchTime
+			timeout = fetchTimeout
 		}
 		again := len(others) == 0 // a new replica does not know them yet
 		if again && f.Log.Status().Leader == f.Replica.ID && len(f.Log.Status().Voters) == 1 {
@@ -124,7 +124,7 @@ func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) err
 				telemetry.FetchedFrom(ctx, peer)
 				return nil
 			}
-			again = again || !errors.Is(err, errLacks)
+			again = again || !errors.Is(err, errNoValidContent)
 			errs = append(errs, fmt.Errorf("peer %016x: %w", peer, err))
 		}
 		if !again || ctx.Err() != nil {
@@ -138,7 +138,7 @@ func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) err
 // fetchFrom asks one peer. With nil there is reason to look again.
 func (f *Filler) fetchFrom(ctx context.Context, s *store.Store, peer uint64, want store.Want) error {
 	request := want.Append(wire.Request(wire.BulkContent))
-	b, err := f.ask(ctx, peer, request, want.Bytes()+32<<10, store.MaxContent+2)
+	b, err := f.bulkRequest(ctx, peer, request, want.Bytes()+32<<10, store.MaxContent+2)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (f *Filler) fetchFrom(ctx context.Context, s *store.Store, peer uint64, wan
 func (f *Filler) storeContent(s *store.Store, peer uint64, b []byte) error {
 	switch b[0] {
 	case wire.ContentBehind:
-		return errLater
+		return errRetryLater
 	case wire.ContentGone:
 		return nil // so it will be here
 	}
@@ -163,15 +163,15 @@ func (f *Filler) storeContent(s *store.Store, peer uint64, b []byte) error {
 		return nil // it has changed: look again
 	case errors.Is(err, store.ErrForged):
 		f.Replica.Logger.Error("rejected content from a peer that failed verification", "peer", local.Name(peer), "err", err)
-		return fmt.Errorf("%w: %w", errLacks, err)
+		return fmt.Errorf("%w: %w", errNoValidContent, err)
 	case err != nil:
 		return err
 	case filled.Blocks+filled.Healed > 0:
 		return nil
 	case filled.Newer > 0:
-		return errLater
+		return errRetryLater
 	case c.Blocks.IsZero():
-		return errLacks
+		return errNoValidContent
 	}
 	return nil // somebody else has brought it
 }

@@ -14,10 +14,10 @@ const maxHot = 32 << 10
 
 // PeersHot asks the peers what their programs use; only the owner has an answer.
 func (f *Filler) PeersHot(ctx context.Context) (hot []store.Want) {
-	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	for _, peer := range f.peers() {
-		b, err := f.ask(ctx, peer, wire.Request(wire.BulkHot), 0, maxHot*store.WantSize)
+		b, err := f.bulkRequest(ctx, peer, wire.Request(wire.BulkHot), 0, maxHot*store.WantSize)
 		if err != nil {
 			continue // it has none, is away, or is of a release that does not evict
 		}

@@ -98,7 +98,7 @@ func (in *Installer) commitInstalled(state consensus.State, salts local.Salts) e
 	if err != nil {
 		return err
 	}
-	if err = s.Adopt(restore.PlacedBehind(index)); err == nil {
+	if err = s.Adopt(restore.PlacedAfter(index)); err == nil {
 		_, err = s.EndReplay()
 	}
 	if err == nil {

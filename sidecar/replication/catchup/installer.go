@@ -106,10 +106,10 @@ func (in *Installer) catchUp(ctx context.Context) error {
 	}
 	switch {
 	case r.IsWitness():
-		return in.copyPosition(ctx, leader)
+		return in.adoptPosition(ctx, leader)
 	case r.Wanted().IsWitness(leader): // it hands on soon
-		return in.copyFounders(ctx, leader)
-	case !in.Log.Room.Status().Low && in.copyWitnessLog(ctx, leader):
+		return in.adoptFounders(ctx, leader)
+	case !in.Log.Room.Status().Low && in.replayWitnessLog(ctx, leader):
 		return nil
 	}
 	// A learner that counts as filled may be made a voter any time, which it must not be without its content.
@@ -119,7 +119,7 @@ func (in *Installer) catchUp(ctx context.Context) error {
 	if self != nil && self.Role == members.Learner && self.Filled {
 		return errCountsAsFilled
 	}
-	if err := in.copyState(ctx, leader); err != nil {
+	if err := in.transferState(ctx, leader); err != nil {
 		return err
 	}
 	// Without this, what was written during the transfer would wait for the leader's next reminder.
@@ -131,19 +131,19 @@ func (in *Installer) catchUp(ctx context.Context) error {
 }
 
 // copyState fetches and installs the leader's state.
-func (in *Installer) copyState(ctx context.Context, leader uint64) error {
+func (in *Installer) transferState(ctx context.Context, leader uint64) error {
 	start := time.Now()
 	r, err := in.Replica.Peers.Fetch(ctx, leader, wire.Request(wire.BulkState))
 	if err != nil {
 		return fmt.Errorf("request state transfer from replica %016x: %w", leader, err)
 	}
 	defer r.Close()
-	answer := &counted{r: r}
-	state, err := wire.ReadStateHeader(answer)
+	response := &countingReader{r: r}
+	state, err := wire.ReadStateHeader(response)
 	if err != nil {
 		return err
 	}
-	rows, err := store.ReadSnapshot(answer)
+	rows, err := store.ReadSnapshot(response)
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (in *Installer) copyState(ctx context.Context, leader uint64) error {
 		return err
 	}
 	if state.Index == 0 {
-		return in.found(state)
+		return in.bootstrap(state)
 	}
 	replaced, err := in.replaceState(rows, state)
 	if replaced && err == nil {
@@ -161,7 +161,7 @@ func (in *Installer) copyState(ctx context.Context, leader uint64) error {
 		default:
 		}
 		in.Replica.Logger.Info("state transfer complete: caught up with the group by a copy of its state",
-			"from", local.Name(leader), "index", state.Index, "bytes", answer.bytes, "took", time.Since(start))
+			"from", local.Name(leader), "index", state.Index, "bytes", response.bytes, "took", time.Since(start))
 	}
 	return err
 }
@@ -174,18 +174,18 @@ func (in *Installer) checkMember(leader uint64, state consensus.State) error {
 }
 
 // found takes over who the founders are, from a state at the beginning of the log.
-func (in *Installer) found(state consensus.State) error {
+func (in *Installer) bootstrap(state consensus.State) error {
 	defer in.Apply.Pause()()
-	return in.Log.Restore.Found(state.Members)
+	return in.Log.Restore.Bootstrap(state.Members)
 }
 
 // counted is a reader that knows how much came.
-type counted struct {
+type countingReader struct {
 	r     io.Reader
 	bytes int64
 }
 
-func (c *counted) Read(b []byte) (int, error) {
+func (c *countingReader) Read(b []byte) (int, error) {
 	n, err := c.r.Read(b)
 	c.bytes += int64(n)
 	return n, err

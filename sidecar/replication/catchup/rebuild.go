@@ -35,10 +35,10 @@ type rebuild struct {
 	started time.Time
 	bytes   int64 // requested so far
 
-	mu      sync.Mutex
-	turn    int
-	useless map[uint64]bool // peers that failed, or lack content themselves
-	lacking error
+	mu         sync.Mutex
+	turn       int
+	useless    map[uint64]bool // peers that failed, or lack content themselves
+	missingErr error
 }
 
 func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
@@ -58,7 +58,7 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 	if failed := workers.Wait(); failed != nil {
 		return failed
 	}
-	return errors.Join(err, r.lacking)
+	return errors.Join(err, r.missingErr)
 }
 
 // eachBatch lists what is absent, at the rate and within the space that a rebuild may use.
@@ -138,9 +138,9 @@ func (r *rebuild) fillBatch(ctx context.Context, wants []store.Want) error {
 		tried, wants = append(tried, peer), left
 	}
 	for _, want := range wants {
-		if err := r.fetchWithin(ctx, r.store, want); errors.Is(err, errLacks) && r.Tier() != nil {
+		if err := r.fetchWithin(ctx, r.store, want); errors.Is(err, errNoValidContent) && r.Tier() != nil {
 			r.mu.Lock()
-			r.lacking = err // all peers share the bucket: what it has lost must not hold up the rest
+			r.missingErr = err // all peers share the bucket: what it has lost must not hold up the rest
 			r.mu.Unlock()
 		} else if err != nil {
 			return err
@@ -151,7 +151,7 @@ func (r *rebuild) fillBatch(ctx context.Context, wants []store.Want) error {
 
 // fillFrom requests a batch from one peer, and returns the chunks that another peer may have.
 func (r *rebuild) fillFrom(ctx context.Context, peer uint64, wants []store.Want) (left []store.Want, err error) {
-	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	request := wire.Request(wire.BulkContents)
 	for i := range wants {
@@ -169,9 +169,9 @@ func (r *rebuild) fillFrom(ctx context.Context, peer uint64, wants []store.Want)
 			return append(left, wants[i:]...), err
 		}
 		switch err := r.storeContent(r.store, peer, body.Bytes()); {
-		case errors.Is(err, errLacks) || body.Bytes()[0] == wire.ContentBehind:
+		case errors.Is(err, errNoValidContent) || body.Bytes()[0] == wire.ContentBehind:
 			left = append(left, want)
-		case err != nil && !errors.Is(err, errLater):
+		case err != nil && !errors.Is(err, errRetryLater):
 			return append(left, wants[i:]...), err
 		}
 	}

@@ -69,7 +69,7 @@ func (s *Server) sendState(ctx context.Context, w io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
-	s.Log.Restore.Gave(snapshot.Position().Index)
+	s.Log.Restore.SentState(snapshot.Position().Index)
 	head, err := wire.EncodeStateHeader(state)
 	if err != nil {
 		return err
@@ -134,14 +134,14 @@ func (s *Server) sendDigest(ctx context.Context, request []byte, w io.Writer) er
 		return err
 	}
 	d, err := s.Verifier.digestHere(ctx, record.Index(index))
-	answer := append([]byte{wire.DigestHere}, d.Sum[:]...)
+	response := append([]byte{wire.DigestHere}, d.Sum[:]...)
 	for code, meaning := range digestErrors {
 		if errors.Is(err, meaning) {
-			answer, err = []byte{code}, nil
+			response, err = []byte{code}, nil
 		}
 	}
 	if err == nil {
-		_, err = w.Write(answer)
+		_, err = w.Write(response)
 	}
 	return err
 }
@@ -151,27 +151,27 @@ func (s *Server) sendPosition(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	answer, err := wire.EncodePosition(state)
+	response, err := wire.EncodePosition(state)
 	if err == nil {
-		_, err = w.Write(answer)
+		_, err = w.Write(response)
 	}
 	return err
 }
 
 func (s *Server) sendLog(ctx context.Context, request []byte, w io.Writer) error {
-	var behind, peer uint64
-	if err := wire.ScanRequest(request, &behind, &peer); err != nil {
+	var after, peer uint64
+	if err := wire.ScanRequest(request, &after, &peer); err != nil {
 		return err
 	}
 	for ctx.Err() == nil {
-		message, n, err := s.Log.Witness.LogBehind(behind, peer)
+		message, n, err := s.Log.Witness.LogAfter(after, peer)
 		if err != nil || n == 0 {
 			return err
 		}
 		if _, err := w.Write(message); err != nil {
 			return err
 		}
-		behind += uint64(n)
+		after += uint64(n)
 	}
 	return ctx.Err()
 }

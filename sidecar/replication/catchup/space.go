@@ -35,9 +35,9 @@ func (in *Installer) checkSpace(ctx context.Context, leader uint64) error {
 	case in.Replica.IsWitness():
 		return errNoSpace
 	}
-	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	response, err := in.ask(ctx, leader, wire.Request(wire.BulkFootprint), 8, 8)
+	response, err := in.bulkRequest(ctx, leader, wire.Request(wire.BulkFootprint), 8, 8)
 	if err != nil || len(response) != 8 { // the leader may be an older version
 		if status.Low {
 			return errNoSpace

@@ -63,7 +63,7 @@ func (f *Filler) export(ctx context.Context, want store.Want) (store.Content, er
 		return c, err
 	}
 	// While the bucket is away, the asker must have time left for each of up to four peers.
-	ctx, cancel := context.WithTimeout(ctx, fetchTime*3/10)
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout*3/10)
 	defer cancel()
 	for first, n := range want.Blocks.Without(c.Blocks).Runs() {
 		if _, err := f.fetchCold(ctx, want.Ino, want.Chunk, first, n); err != nil {

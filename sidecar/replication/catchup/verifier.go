@@ -71,9 +71,9 @@ func (v *Verifier) Verify(ctx context.Context, scrub bool) (verdict Verdict, err
 		if verdict = v.digestAll(ctx, v.Log.Position().Committed+step); ctx.Err() != nil {
 			return verdict, ctx.Err()
 		}
-		if verdict.met(errAhead) { // nobody writes: all come to where one of them is
+		if verdict.hasError(errAhead) { // nobody writes: all come to where one of them is
 			step = 0
-		} else if verdict.met(apply.ErrPassed) { // somebody writes: all have a later index before them
+		} else if verdict.hasError(apply.ErrPassed) { // somebody writes: all have a later index before them
 			step = max(16, 2*step)
 		} else {
 			break
@@ -95,15 +95,15 @@ func (v *Verifier) Verify(ctx context.Context, scrub bool) (verdict Verdict, err
 }
 
 // met tells whether a replica has answered with an error.
-func (v *Verdict) met(err error) bool {
+func (v *Verdict) hasError(err error) bool {
 	return slices.ContainsFunc(v.Replicas, func(r ReplicaDigest) bool { return errors.Is(r.err, err) })
 }
 
 // forAll asks all replicas at once.
-func (v *Verdict) forAll(ask func(*ReplicaDigest)) {
+func (v *Verdict) forAll(visit func(*ReplicaDigest)) {
 	var wg sync.WaitGroup
 	for i := range v.Replicas {
-		wg.Go(func() { ask(&v.Replicas[i]) })
+		wg.Go(func() { visit(&v.Replicas[i]) })
 	}
 	wg.Wait()
 }
@@ -129,7 +129,7 @@ func (v *Verifier) digestOf(ctx context.Context, member uint64, index record.Ind
 		d, err := v.digestHere(ctx, index)
 		return d.Sum[:], err
 	}
-	b, err := v.ask(ctx, member, wire.Request(wire.BulkDigest, uint64(index)), 0, 64)
+	b, err := v.bulkRequest(ctx, member, wire.Request(wire.BulkDigest, uint64(index)), 0, 64)
 	switch {
 	case err != nil:
 		return nil, err
@@ -173,7 +173,7 @@ func (v *Verifier) scrubOf(ctx context.Context, member uint64) (s scrubAnswer) {
 	var err error
 	if member == v.Replica.ID {
 		s.Scrubbed, err = v.Filler.Scrub(ctx, v.Replica.RebuildRate())
-	} else if b, err = v.ask(ctx, member, wire.Request(wire.BulkScrub), 0, 1<<20); err == nil {
+	} else if b, err = v.bulkRequest(ctx, member, wire.Request(wire.BulkScrub), 0, 1<<20); err == nil {
 		err = json.Unmarshal(b, &s)
 	}
 	if err != nil {

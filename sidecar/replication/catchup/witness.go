@@ -12,7 +12,7 @@ import (
 )
 
 // copyPosition has this witness go on where the leader is.
-func (in *Installer) copyPosition(ctx context.Context, leader uint64) error {
+func (in *Installer) adoptPosition(ctx context.Context, leader uint64) error {
 	state, err := in.fetchPosition(ctx, leader)
 	if err == nil {
 		err = in.checkMember(leader, state)
@@ -21,7 +21,7 @@ func (in *Installer) copyPosition(ctx context.Context, leader uint64) error {
 		return err
 	}
 	if state.Index == 0 {
-		return in.found(state)
+		return in.bootstrap(state)
 	}
 	defer in.Apply.Pause()()
 	if err := in.Log.Witness.BeginAt(state); err != nil {
@@ -44,7 +44,7 @@ func (in *Installer) fetchPosition(ctx context.Context, peer uint64) (consensus.
 // copyFounders has a founder that has nothing take over who the founders are from a witness, whose log goes
 // back to the beginning and brings the rest. Nobody else can be asked where the other one with content is
 // lost.
-func (in *Installer) copyFounders(ctx context.Context, witness uint64) error {
+func (in *Installer) adoptFounders(ctx context.Context, witness uint64) error {
 	if len(in.Log.Status().Voters) > 0 {
 		return errNoLeader
 	}
@@ -52,13 +52,13 @@ func (in *Installer) copyFounders(ctx context.Context, witness uint64) error {
 	if err != nil || state.Index != 0 {
 		return errNoLeader
 	}
-	return in.found(state)
+	return in.bootstrap(state)
 }
 
 // copyWitnessLog takes what this replica lacks from a witness, if there is one that has it; false if nothing
 // came. A copy of the leader's state would do, too, but for one thing: while a state is being replaced there
 // is none, and if the leader's disk is lost then, everything is.
-func (in *Installer) copyWitnessLog(ctx context.Context, leader uint64) bool {
+func (in *Installer) replayWitnessLog(ctx context.Context, leader uint64) bool {
 	var at uint64
 	in.Log.Inspect(func(core *consensus.Core) {
 		if len(core.Members().Voters) > 0 {
@@ -86,8 +86,8 @@ func (in *Installer) copyWitnessLog(ctx context.Context, leader uint64) bool {
 }
 
 // fetchLog returns how many entries came that this replica lacked.
-func (in *Installer) fetchLog(ctx context.Context, witness, behind uint64) (n int, err error) {
-	r, err := in.Replica.Peers.Fetch(ctx, witness, wire.Request(wire.BulkLog, behind, in.Replica.ID))
+func (in *Installer) fetchLog(ctx context.Context, witness, after uint64) (n int, err error) {
+	r, err := in.Replica.Peers.Fetch(ctx, witness, wire.Request(wire.BulkLog, after, in.Replica.ID))
 	if err != nil {
 		return 0, err
 	}
@@ -100,8 +100,8 @@ func (in *Installer) fetchLog(ctx context.Context, witness, behind uint64) (n in
 		if err != nil {
 			return n, err
 		}
-		came, err := in.Log.Restore.AppendFromWitness(ctx, witness, body)
-		if n += came; err != nil {
+		appended, err := in.Log.Restore.AppendFromWitness(ctx, witness, body)
+		if n += appended; err != nil {
 			return n, err
 		}
 	}

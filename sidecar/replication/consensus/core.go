@@ -59,18 +59,18 @@ type Core struct {
 	proposals proposals
 	delayed   delayed
 
-	stream   stream
-	out      []Message
-	output   Output    // what Ready gave last
-	answers  []Message // what Wrote gave last
-	ignore   uint64
-	persist  bool // a change of members was committed, and no HardState written since
-	ticks    uint64
-	campaign uint64 // tick at which to ask to lead; 0: none
-	witness  bool
-	alive    uint64 // tick of the leader's last message
-	failed   error
-	logger   *slog.Logger
+	stream    stream
+	out       []Message
+	output    Output    // what Ready gave last
+	responses []Message // what Wrote gave last
+	ignore    uint64
+	persist   bool // a change of members was committed, and no HardState written since
+	ticks     uint64
+	campaign  uint64 // tick at which to ask to lead; 0: none
+	witness   bool
+	alive     uint64 // tick of the leader's last message
+	failed    error
+	logger    *slog.Logger
 
 	presentUntil map[uint64]uint64 // a tick, by peer
 
@@ -85,7 +85,7 @@ func New(cfg Config) (*Core, error) {
 	c := &Core{id: cfg.ID, acceptance: cfg.Acceptance, delivered: cfg.Index, ignore: cfg.Ignore, witness: cfg.Witness, members: []membership{{cfg.Index, cfg.Members}},
 		history: cfg.Terms, logger: cfg.Logger}
 	c.delayed = delayed{held: map[uint64]*pb.Message{}, owners: map[uint64]uint64{}}
-	c.hints.asked, c.presentUntil = map[uint64]uint64{}, map[uint64]uint64{}
+	c.hints.candidateLast, c.presentUntil = map[uint64]uint64{}, map[uint64]uint64{}
 	c.log = memory{initial: cfg.Members, base: cfg.Index, term: cfg.Term, entries: cfg.Entries, snapshot: c.snapshot}
 	hard := cfg.Hard
 	hard.Commit = min(max(hard.Commit, cfg.Index), c.log.last())
@@ -123,7 +123,7 @@ func (c *Core) Step(m Message) error {
 		if t := m.Raft.Type; t < 0 || raft.IsLocalMsg(t) || t == pb.MsgProp {
 			return fmt.Errorf("a Raft message of type %s is not allowed from a peer", t)
 		}
-		c.hints.hear(c, m.Raft)
+		c.hints.observe(c, m.Raft)
 		c.presentUntil[m.Raft.From] = c.ticks + presentTicks
 		// A leader names in a heartbeat what this replica has acknowledged, at most.
 		if last := c.log.last(); m.Raft.Type == pb.MsgHeartbeat && m.Raft.Term >= c.term && m.Raft.Commit > last {
@@ -135,7 +135,7 @@ func (c *Core) Step(m Message) error {
 			c.alive = c.ticks
 		}
 		if m.Raft.Type == pb.MsgAppResp {
-			c.delayed.answer(c, m.Raft)
+			c.delayed.observeAck(c, m.Raft)
 		}
 		return c.raw.Step(*m.Raft)
 	case m.Propose != nil:
@@ -183,19 +183,19 @@ func (c *Core) Ready() (Output, error) {
 		return Output{}, c.failed
 	}
 	out := &c.output
-	out.begin()
-	c.give(out) // before what follows: an append that overtakes another one is refused
+	out.reset()
+	c.drainOutbox(out) // before what follows: an append that overtakes another one is refused
 	if c.Alone() {
 		return *out, c.readyAlone(out)
 	}
 	for {
 		for c.busy() && c.failed == nil {
-			c.take(out)
+			c.handleReady(out)
 		}
 		if c.failed != nil {
 			return *out, c.failed
 		}
-		c.proposals.answer(c)
+		c.proposals.processWaiting(c)
 		c.flush()
 		if !c.busy() {
 			break
@@ -206,32 +206,32 @@ func (c *Core) Ready() (Output, error) {
 		out.Writes = append(out.Writes, Write{Hard: &h, Urgent: true})
 		c.persist = false
 	}
-	c.give(out)
+	c.drainOutbox(out)
 	return *out, nil
 }
 
 // give has Ready give what was put aside for it.
-func (c *Core) give(out *Output) {
+func (c *Core) drainOutbox(out *Output) {
 	out.Messages = append(out.Messages, c.out...)
 	clear(c.out)
 	c.out = c.out[:0]
 }
 
 // begin lets go of what was given last.
-func (o *Output) begin() {
+func (o *Output) reset() {
 	clear(o.Writes)
 	clear(o.Messages)
 	o.Writes, o.Messages, o.Committed = o.Writes[:0], o.Messages[:0], o.Committed[:0]
 }
 
-func (c *Core) take(out *Output) {
+func (c *Core) handleReady(out *Output) {
 	rd := c.raw.Ready()
 	if rd.SoftState != nil {
 		c.leader, c.leads = rd.SoftState.Lead, rd.SoftState.RaftState == raft.StateLeader
 		c.stream.next = 0 // to the new leader, everything
 		c.proposals.proposer = 0
 		clear(c.delayed.held)
-		c.delayed.quick, c.delayed.answered = 0, 0
+		c.delayed.fastest, c.delayed.maxAcked = 0, 0
 	}
 	for i := range rd.Messages {
 		m := &rd.Messages[i] // Raft has let go of it
@@ -241,7 +241,7 @@ func (c *Core) take(out *Output) {
 		case raft.LocalApplyThread:
 			c.commit(m, out)
 		default:
-			if c.hints.tell(c, m); !c.delayed.hold(c, m, out) {
+			if c.hints.annotate(c, m); !c.delayed.hold(c, m, out) {
 				out.Messages = append(out.Messages, Message{To: m.To, From: c.id, Raft: m})
 			}
 		}
@@ -279,18 +279,18 @@ func (c *Core) Wrote(w Write) []Message {
 		c.wroteAlone(w)
 		return nil
 	}
-	clear(c.answers)
-	send := c.answers[:0]
+	clear(c.responses)
+	send := c.responses[:0]
 	for i := range w.responses {
 		m := &w.responses[i]
 		if m.To == c.id {
 			_ = c.raw.Step(*m) // of a term that is over: means nothing any more
 		} else {
-			c.hints.tell(c, m)
+			c.hints.annotate(c, m)
 			send = append(send, Message{To: m.To, From: c.id, Raft: m})
 		}
 	}
-	c.answers = send
+	c.responses = send
 	return send
 }
 

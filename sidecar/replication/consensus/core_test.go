@@ -125,7 +125,7 @@ func leading(t *testing.T, learners ...uint64) *cluster {
 }
 
 // settle delivers everything and makes it durable, without a tick, and answers how many messages went from the leader.
-func (c *cluster) settle() (sent, answers int) {
+func (c *cluster) settle() (sent, responses int) {
 	for busy := true; busy; {
 		busy = false
 		for id := uint64(1); id <= uint64(len(c.cores)); id++ {
@@ -146,14 +146,14 @@ func (c *cluster) settle() (sent, answers int) {
 			if m.From == 1 {
 				sent++
 			} else {
-				answers++
+				responses++
 			}
 			_ = c.cores[m.To].Step(m)
 			c.ready(m.To)
 			busy = true
 		}
 	}
-	return sent, answers
+	return sent, responses
 }
 
 func (c *cluster) append(first, n record.Seq) {
@@ -174,29 +174,29 @@ func TestMessagesOfABatch(t *testing.T) {
 	c.append(0, 1)
 	c.settle()
 	lead := c.cores[1]
-	quick := lead.delayed.quick
-	other := 5 - quick
-	require.Contains(t, []uint64{2, 3}, quick)
+	fastest := lead.delayed.fastest
+	other := 5 - fastest
+	require.Contains(t, []uint64{2, 3}, fastest)
 	for first := record.Seq(1); first < 40; first += 8 {
 		c.append(first, 8)
-		sent, answers := c.settle()
+		sent, responses := c.settle()
 		require.Equal(t, 1, sent)
-		require.Equal(t, 1, answers)
+		require.Equal(t, 1, responses)
 		_, mine := lead.Delivered()
 		require.Equal(t, first+7, mine.Last)
-		_, theirs := c.cores[quick].Delivered()
+		_, theirs := c.cores[fastest].Delivered()
 		require.Equal(t, first-1, theirs.Last, "the follower's commit index lags by one batch")
-		require.Equal(t, quick, lead.delayed.quick)
+		require.Equal(t, fastest, lead.delayed.fastest)
 	}
 	require.True(t, lead.HasLate())
 	lead.Late()
 	c.ready(1)
 	require.False(t, lead.HasLate())
-	sent, answers := c.settle()
+	sent, responses := c.settle()
 	require.Equal(t, 1, sent)
-	require.Equal(t, 1, answers)
+	require.Equal(t, 1, responses)
 	require.EqualValues(t, c.cores[1].log.last(), c.cores[other].log.last())
-	require.Equal(t, quick, lead.delayed.quick, "the fastest follower must not change")
+	require.Equal(t, fastest, lead.delayed.fastest, "the fastest follower must not change")
 	lead.Tick()
 	c.ready(1)
 	c.settle()
@@ -207,12 +207,12 @@ func TestMessagesOfABatch(t *testing.T) {
 }
 
 // TestTheQuickFollowerIsSilent: the other one answers, and is the one that gets everything at once from then on.
-func TestTheQuickFollowerIsSilent(t *testing.T) {
+func TestFastestFollowerStopsResponding(t *testing.T) {
 	c := leading(t)
 	c.append(0, 1)
 	c.settle()
 	lead := c.cores[1]
-	silent := lead.delayed.quick
+	silent := lead.delayed.fastest
 	other := 5 - silent
 	drop := func() {
 		c.wires = slices.DeleteFunc(c.wires, func(m Message) bool { return m.To == silent || m.From == silent })
@@ -228,7 +228,7 @@ func TestTheQuickFollowerIsSilent(t *testing.T) {
 	c.settle()
 	_, a = lead.Delivered()
 	require.Equal(t, record.Seq(1), a.Last)
-	require.Equal(t, other, lead.delayed.quick)
+	require.Equal(t, other, lead.delayed.fastest)
 	for s := record.Seq(2); s < 10; s++ {
 		c.append(s, 1)
 		drop()
@@ -239,7 +239,7 @@ func TestTheQuickFollowerIsSilent(t *testing.T) {
 }
 
 // TestADiskThatLost: a replica that comes back with less than it has acknowledged stops, with an error that says so.
-func TestADiskThatLost(t *testing.T) {
+func TestLostEntriesStopTheReplica(t *testing.T) {
 	c := leading(t)
 	c.append(0, 3)
 	c.settle()
@@ -265,12 +265,12 @@ func TestADiskThatLost(t *testing.T) {
 }
 
 // TestALearnerAnswersFirst: that says nothing of the voters.
-func TestALearnerAnswersFirst(t *testing.T) {
+func TestLearnerRespondsFirst(t *testing.T) {
 	c := leading(t, 4)
 	lead := c.cores[1]
 	c.append(0, 1)
 	c.settle()
-	silent := lead.delayed.quick
+	silent := lead.delayed.fastest
 	other := 5 - silent
 	for s := record.Seq(1); s < 4; s++ {
 		c.append(s, 1)
@@ -279,19 +279,19 @@ func TestALearnerAnswersFirst(t *testing.T) {
 		lead.Late()
 		c.ready(1)
 		c.settle()
-		require.Equal(t, other, lead.delayed.quick)
+		require.Equal(t, other, lead.delayed.fastest)
 		_, a := lead.Delivered()
 		require.Equal(t, s, a.Last)
 	}
 }
 
 // TestManyLate: what waits for Late is bounded, and goes in order.
-func TestManyLate(t *testing.T) {
+func TestDelayedAppendsAreBounded(t *testing.T) {
 	c := leading(t)
 	c.append(0, 1)
 	c.settle()
 	lead := c.cores[1]
-	other := 5 - lead.delayed.quick
+	other := 5 - lead.delayed.fastest
 	for s := record.Seq(1); s < 5*maxLate; s++ {
 		c.append(s, 1)
 		c.settle()
@@ -304,7 +304,7 @@ func TestManyLate(t *testing.T) {
 }
 
 // TestNothingIsLateInAChange: while members change, and of groups of other sizes, everybody gets everything at once.
-func TestNothingIsLateInAChange(t *testing.T) {
+func TestNoDelayInJointConsensus(t *testing.T) {
 	c := leading(t, 4)
 	lead := c.cores[1]
 	c.append(0, 1)
@@ -314,7 +314,7 @@ func TestNothingIsLateInAChange(t *testing.T) {
 	require.Equal(t, 2, sent, "only the fastest follower and the learner get the append")
 	require.NoError(t, lead.Change([]pb.ConfChangeSingle{{Type: pb.ConfChangeAddNode, NodeID: 4}, {Type: pb.ConfChangeRemoveNode, NodeID: 3}}))
 	c.ready(1)
-	require.True(t, lead.delayed.late(lead, 5-lead.delayed.quick), "the change is not committed")
+	require.True(t, lead.delayed.late(lead, 5-lead.delayed.fastest), "the change is not committed")
 	for n := 0; len(lead.Members().VotersOutgoing) == 0; n++ {
 		require.Less(t, n, 100)
 		c.deliverOnce()
@@ -325,7 +325,7 @@ func TestNothingIsLateInAChange(t *testing.T) {
 }
 
 // TestAnOwnerElsewhereIsToldAtOnce: it waits for the commit index.
-func TestAnOwnerElsewhereIsToldAtOnce(t *testing.T) {
+func TestRemoteOwnerGetsCommitIndexImmediately(t *testing.T) {
 	c := leading(t)
 	for s := record.Seq(0); s < 10; s++ {
 		e := Entry{record.Change, record.Name{Epoch: 1, Incarnation: 1, Seq: s}}
@@ -341,14 +341,14 @@ func TestAnOwnerElsewhereIsToldAtOnce(t *testing.T) {
 }
 
 // TestAsk: who is asked leads if it has as much as a majority without the one that asks, however much that one has.
-func TestAsk(t *testing.T) {
+func TestForceCampaign(t *testing.T) {
 	for _, asked := range []string{"target has all committed entries", "target is missing committed entries"} {
 		t.Run(asked, func(t *testing.T) {
 			c := leading(t)
 			lead := c.cores[1]
 			c.append(0, 1)
 			c.settle()
-			to, may := lead.delayed.quick, true
+			to, may := lead.delayed.fastest, true
 			if asked == "target is missing committed entries" {
 				to, may = 5-to, false // what it is to get is held
 			} else {
@@ -360,7 +360,7 @@ func TestAsk(t *testing.T) {
 			c.wires = nil // the leader alone has it
 			c.settle()
 			last := lead.log.last()
-			lead.Ask(to)
+			lead.ForceCampaign(to)
 			c.ready(1)
 			c.settle()
 			require.Equal(t, may, c.cores[to].Leads())
@@ -370,7 +370,7 @@ func TestAsk(t *testing.T) {
 					"the new leader's empty entry takes that index, followed by the record that the owner proposed again")
 				require.Equal(t, last+1, lead.log.last())
 			}
-			lead.Ask(to)
+			lead.ForceCampaign(to)
 			c.ready(1)
 			require.Empty(t, c.wires, "only a leader can force an election")
 		})

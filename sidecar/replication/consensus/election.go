@@ -14,7 +14,7 @@ import (
 func (c *Core) Tick() {
 	c.ticks++
 	c.delayed.release(c, nil)
-	if !c.Alone() && c.hasty() {
+	if !c.Alone() && c.shouldTickRaft() {
 		c.raw.Tick()
 	}
 	if c.campaign != 0 && c.ticks >= c.campaign {
@@ -23,7 +23,7 @@ func (c *Core) Tick() {
 		}
 	}
 	c.stream.tick(c)
-	c.hints.look(c)
+	c.hints.sample(c)
 }
 
 // Campaign asks to lead now, if this replica may: for a group that was just started, whose owner is here.
@@ -44,7 +44,7 @@ func (c *Core) Gone(peer uint64) {
 		return
 	}
 	if c.raw.ForgetLeader() == nil {
-		c.campaign = c.ticks + patience(c.Members().Voters, c.id)
+		c.campaign = c.ticks + campaignDelay(c.Members().Voters, c.id)
 		if c.witness {
 			c.campaign += 2 * ElectionTicks
 		}
@@ -52,7 +52,7 @@ func (c *Core) Gone(peer uint64) {
 }
 
 // patience is after how many ticks a voter asks to lead when the leader is gone: not all at once.
-func patience(voters []uint64, id uint64) uint64 {
+func campaignDelay(voters []uint64, id uint64) uint64 {
 	rank := 0
 	for _, v := range voters {
 		if v < id {
@@ -70,7 +70,7 @@ func (c *Core) Transfer(to uint64) {
 }
 
 // Ask has a voter ask to lead now, whatever it has: the others decide whether it may. For a leader that cannot give them what it has more.
-func (c *Core) Ask(to uint64) {
+func (c *Core) ForceCampaign(to uint64) {
 	if c.leads {
 		c.out = append(c.out, Message{To: to, From: c.id, Raft: &pb.Message{Type: pb.MsgTimeoutNow, To: to, From: c.id, Term: c.term}})
 	}
@@ -90,7 +90,7 @@ func (c *Core) Transferring() bool {
 
 // AskAgain has those peers asked again, where this replica leads, that were told to fetch the state and have not said that they have it: the
 // message may be lost, or their answer.
-func (c *Core) AskAgain() {
+func (c *Core) RetryStateTransfers() {
 	if !c.leads || c.Alone() {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 
 // TestBytesOfOthers: what versions wrote that were built with Raft 3.7, which leaves out what is zero, reads as what it was. Such bytes are in
 // superblocks and journals, and come from peers.
-func TestBytesOfOthers(t *testing.T) {
+func TestDecodesRaft37Encoding(t *testing.T) {
 	bytes := func(text string) []byte {
 		b, err := hex.DecodeString(text)
 		require.NoError(t, err)

@@ -12,17 +12,17 @@ import (
 
 // commitHints is what replicas tell each other of the commit index, beyond what Raft does.
 type commitHints struct {
-	heard heard
-	spell spell
-	asked map[uint64]uint64 // last index of a peer that asked for a vote
+	leaderCommit  leaderCommit
+	period        period
+	candidateLast map[uint64]uint64 // last index of a peer that asked for a vote
 }
 
 // heard is what a leader has said of its commit index.
-type heard struct{ from, term, commit uint64 }
+type leaderCommit struct{ from, term, commit uint64 }
 
 // spell is a stretch of ElectionTicks: what was committed when the one before it began, and when it did. A replica under load is always a
 // moment behind its leader. What it is to have applied, to be in sync, is what was committed a moment ago.
-type spell struct{ leader, term, before, began, at uint64 }
+type period struct{ leader, term, before, began, at uint64 }
 
 const commitBytes = 8
 
@@ -31,7 +31,7 @@ const commitBytes = 8
 //
 // Without that a group may stand still for ever: a leader that has left takes no part any more as soon as it knows so. If nobody else does, they
 // need its vote by the old members, which it refuses where its log is longer, and it does not ask for theirs.
-func (k *commitHints) tell(c *Core, m *pb.Message) {
+func (k *commitHints) annotate(c *Core, m *pb.Message) {
 	le := binary.LittleEndian
 	switch m.Type {
 	case pb.MsgHeartbeat:
@@ -39,7 +39,7 @@ func (k *commitHints) tell(c *Core, m *pb.Message) {
 			m.Context = le.AppendUint64(make([]byte, 0, commitBytes), c.raw.BasicStatus().HardState.Commit)
 		}
 	case pb.MsgVoteResp, pb.MsgPreVoteResp:
-		index := min(c.delivered, k.asked[m.To])
+		index := min(c.delivered, k.candidateLast[m.To])
 		if term, err := c.log.Term(index); m.Reject && err == nil && len(m.Context) == 0 {
 			m.Context = le.AppendUint64(le.AppendUint64(make([]byte, 0, 2*commitBytes), index), term)
 		}
@@ -47,7 +47,7 @@ func (k *commitHints) tell(c *Core, m *pb.Message) {
 }
 
 // hear takes what others say, and takes it off where it is not Raft's.
-func (k *commitHints) hear(c *Core, m *pb.Message) {
+func (k *commitHints) observe(c *Core, m *pb.Message) {
 	commit := m.Commit
 	switch m.Type {
 	case pb.MsgApp:
@@ -60,28 +60,28 @@ func (k *commitHints) hear(c *Core, m *pb.Message) {
 		m.Context = nil // Raft would look for a question of its own that it answers
 		return
 	case pb.MsgVote, pb.MsgPreVote:
-		k.asked[m.From] = m.Index
+		k.candidateLast[m.From] = m.Index
 		return
 	case pb.MsgVoteResp, pb.MsgPreVoteResp:
 		if len(m.Context) == 2*commitBytes {
 			index, term := binary.LittleEndian.Uint64(m.Context), binary.LittleEndian.Uint64(m.Context[commitBytes:])
 			m.Context = nil
-			k.believe(c, m.From, index, term)
+			k.adoptCommit(c, m.From, index, term)
 		}
 		return
 	default:
 		return
 	}
-	switch h := &k.heard; {
+	switch h := &k.leaderCommit; {
 	case m.Term > h.term:
-		*h = heard{m.From, m.Term, commit}
+		*h = leaderCommit{m.From, m.Term, commit}
 	case m.Term == h.term:
 		h.commit = max(h.commit, commit)
 	}
 }
 
 // believe takes the word of a peer that an index with this term is committed. Two logs that have the same term at an index are alike up to it.
-func (k *commitHints) believe(c *Core, from, index, term uint64) {
+func (k *commitHints) adoptCommit(c *Core, from, index, term uint64) {
 	s := c.raw.BasicStatus()
 	have, err := c.log.Term(index)
 	if s.Lead != raft.None || index <= s.HardState.Commit || err != nil || have != term {
@@ -97,17 +97,17 @@ func (k *commitHints) target(c *Core) (commit uint64, known bool) {
 	if c.leads {
 		return c.log.hard.Commit, true
 	}
-	return k.heard.commit, c.leader != raft.None && k.heard.from == c.leader && k.heard.term == c.term
+	return k.leaderCommit.commit, c.leader != raft.None && k.leaderCommit.from == c.leader && k.leaderCommit.term == c.term
 }
 
 // look notes at each tick what is committed.
-func (k *commitHints) look(c *Core) {
+func (k *commitHints) sample(c *Core) {
 	commit, known := k.target(c)
-	switch s := &k.spell; {
+	switch s := &k.period; {
 	case !known:
-		*s = spell{}
+		*s = period{}
 	case s.leader != c.leader || s.term != c.term:
-		*s = spell{c.leader, c.term, commit, commit, c.ticks}
+		*s = period{c.leader, c.term, commit, commit, c.ticks}
 	case c.ticks-s.at >= ElectionTicks:
 		s.before, s.began, s.at = s.began, commit, c.ticks
 	}
@@ -115,8 +115,8 @@ func (k *commitHints) look(c *Core) {
 
 // settled is what the present leader had committed one to two spells ago, or when it said so first.
 func (k *commitHints) settled(c *Core) uint64 {
-	if commit, known := k.target(c); !known || k.spell.leader != c.leader || k.spell.term != c.term {
+	if commit, known := k.target(c); !known || k.period.leader != c.leader || k.period.term != c.term {
 		return commit
 	}
-	return k.spell.before
+	return k.period.before
 }

@@ -13,7 +13,7 @@ import (
 
 // TestWhoWasAwayKnowsWhatItLacks: a replica that comes back knows from the first word of its leader that it is behind, however much of its
 // own log it has applied; and when it is not behind any more, and when it never was.
-func TestWhoWasAwayKnowsWhatItLacks(t *testing.T) {
+func TestRestartedReplicaKnowsItsLag(t *testing.T) {
 	c := leading(t)
 	c.append(0, 10)
 	c.settle()
@@ -84,7 +84,7 @@ func TestWhoWasAwayKnowsWhatItLacks(t *testing.T) {
 func TestSettled(t *testing.T) {
 	c := leading(t)
 	at := record.Seq(0)
-	spell := func(with bool) {
+	period := func(with bool) {
 		for range ElectionTicks {
 			c.append(at, 3)
 			at += 3
@@ -104,9 +104,9 @@ func TestSettled(t *testing.T) {
 			}
 		}
 	}
-	spell(true)
+	period(true)
 	for range 3 {
-		spell(true)
+		period(true)
 		c.append(at, 3) // the newest is nowhere yet but at the leader
 		at += 3
 		for id := uint64(1); id <= 3; id++ {
@@ -118,18 +118,18 @@ func TestSettled(t *testing.T) {
 		c.settle()
 	}
 	for range 3 {
-		spell(false)
+		period(false)
 	}
 	require.Less(t, c.cores[3].delivered, c.cores[3].Status().Settled, "replica 3 has stalled and must be behind")
 	require.GreaterOrEqual(t, c.cores[2].delivered, c.cores[2].Status().Settled)
 	c.settle()
 	require.GreaterOrEqual(t, c.cores[3].delivered, c.cores[3].Status().Settled)
 
-	c.cores[3].hints.spell = spell0(c.cores[3]) // as if another had led until now
+	c.cores[3].hints.period = periodOfOtherLeader(c.cores[3]) // as if another had led until now
 	require.Equal(t, c.cores[3].Status().Target, c.cores[3].Status().Settled)
 }
 
-func spell0(c *Core) spell { return spell{leader: c.leader + 1, term: c.term} }
+func periodOfOtherLeader(c *Core) period { return period{leader: c.leader + 1, term: c.term} }
 
 // deliverOnce makes one write durable, or delivers one message.
 func (c *cluster) deliverOnce() {
@@ -151,31 +151,31 @@ func (c *cluster) deliverOnce() {
 }
 
 // TestARefusalTellsWhatIsCommitted: who asks for a vote, and is refused, learns which part of its log is committed; of another log, nothing.
-func TestARefusalTellsWhatIsCommitted(t *testing.T) {
+func TestVoteRejectionCarriesCommitHint(t *testing.T) {
 	c := leading(t)
 	c.append(0, 10)
 	c.settle()
-	asks := c.cores[2]
+	candidate := c.cores[2]
 	at, _ := c.cores[1].Delivered()
-	require.Less(t, asks.delivered, at, "the test needs a candidate whose commit index lags")
+	require.Less(t, candidate.delivered, at, "the test needs a candidate whose commit index lags")
 	term := c.cores[1].term
-	require.NoError(t, asks.raw.ForgetLeader())
+	require.NoError(t, candidate.raw.ForgetLeader())
 	c.ready(2)
-	refuses := &Core{raw: c.cores[1].raw, delivered: at, log: c.cores[1].log, hints: commitHints{asked: map[uint64]uint64{}}}
-	refuses.hints.hear(refuses, &pb.Message{Type: pb.MsgPreVote, From: 2, Index: at + 7})
-	answer := func(add uint64) *pb.Message {
+	voter := &Core{raw: c.cores[1].raw, delivered: at, log: c.cores[1].log, hints: commitHints{candidateLast: map[uint64]uint64{}}}
+	voter.hints.observe(voter, &pb.Message{Type: pb.MsgPreVote, From: 2, Index: at + 7})
+	rejection := func(add uint64) *pb.Message {
 		m := &pb.Message{Type: pb.MsgPreVoteResp, From: 1, To: 2, Term: term, Reject: true}
-		refuses.hints.tell(refuses, m)
+		voter.hints.annotate(voter, m)
 		require.Len(t, m.Context, 16)
 		binary.LittleEndian.PutUint64(m.Context[8:], binary.LittleEndian.Uint64(m.Context[8:])+add)
 		return m
 	}
-	require.NoError(t, asks.Step(Message{From: 1, To: 2, Raft: answer(1)}))
+	require.NoError(t, candidate.Step(Message{From: 1, To: 2, Raft: rejection(1)}))
 	c.ready(2)
-	require.Less(t, asks.delivered, at, "a hint with a different term must be ignored")
-	require.NoError(t, asks.Step(Message{From: 1, To: 2, Raft: answer(0)}))
+	require.Less(t, candidate.delivered, at, "a hint with a different term must be ignored")
+	require.NoError(t, candidate.Step(Message{From: 1, To: 2, Raft: rejection(0)}))
 	c.ready(2)
-	require.Equal(t, at, asks.delivered)
-	leader, _ := asks.Leader()
+	require.Equal(t, at, candidate.delivered)
+	leader, _ := candidate.Leader()
 	require.Zero(t, leader, "the voter that sent the hint must not be taken for the leader")
 }

@@ -19,8 +19,8 @@ import (
 // delayed are the appends that a leader holds back.
 type delayed struct {
 	held     map[uint64]*pb.Message // by peer
-	quick    uint64                 // the follower that answered first; 0: not known
-	answered uint64                 // the newest index that a follower has
+	fastest  uint64                 // the follower that answered first; 0: not known
+	maxAcked uint64                 // the newest index that a follower has
 	owners   map[uint64]uint64      // tick at which a peer proposed last
 }
 
@@ -47,20 +47,20 @@ func (d *delayed) hold(c *Core, m *pb.Message, out *Output) bool {
 			both.Commit = max(h.Commit, m.Commit)
 			m = &both
 		} else {
-			d.letGo(c, m.To, out)
+			d.sendHeld(c, m.To, out)
 		}
 		d.held[m.To] = m
 		if len(m.Entries) >= maxLate {
-			d.letGo(c, m.To, out)
+			d.sendHeld(c, m.To, out)
 		}
 		return true
 	}
-	d.letGo(c, m.To, out)
+	d.sendHeld(c, m.To, out)
 	return false
 }
 
 // letGo sends what was held for a peer. A commit index alone is left out: something else is on its way.
-func (d *delayed) letGo(c *Core, to uint64, out *Output) {
+func (d *delayed) sendHeld(c *Core, to uint64, out *Output) {
 	if h := d.held[to]; h != nil && len(h.Entries) > 0 {
 		out.Messages = append(out.Messages, Message{To: to, From: c.id, Raft: h})
 	}
@@ -70,8 +70,8 @@ func (d *delayed) letGo(c *Core, to uint64, out *Output) {
 // late tells whether a follower's answer is not needed, because another one answers sooner.
 func (d *delayed) late(c *Core, to uint64) bool {
 	m := c.Members()
-	return c.leads && d.quick != 0 && to != d.quick && len(m.Voters) == 3 && len(m.VotersOutgoing) == 0 &&
-		slices.Contains(m.Voters, to) && slices.Contains(m.Voters, d.quick) && !d.ownerElsewhere(c, to)
+	return c.leads && d.fastest != 0 && to != d.fastest && len(m.Voters) == 3 && len(m.VotersOutgoing) == 0 &&
+		slices.Contains(m.Voters, to) && slices.Contains(m.Voters, d.fastest) && !d.ownerElsewhere(c, to)
 }
 
 // ownerElsewhere tells whether the owner of the records is at a peer.
@@ -81,15 +81,15 @@ func (d *delayed) ownerElsewhere(c *Core, peer uint64) bool {
 }
 
 // answer notes which voter answers first: a learner gets everything at once, and its answers count for nothing.
-func (d *delayed) answer(c *Core, m *pb.Message) {
-	if !c.leads || m.Reject || m.Term != c.term || m.Index <= d.answered || !slices.Contains(c.Members().Voters, m.From) {
+func (d *delayed) observeAck(c *Core, m *pb.Message) {
+	if !c.leads || m.Reject || m.Term != c.term || m.Index <= d.maxAcked || !slices.Contains(c.Members().Voters, m.From) {
 		return
 	}
-	d.answered = m.Index
-	if m.From == d.quick {
+	d.maxAcked = m.Index
+	if m.From == d.fastest {
 		return
 	}
-	d.quick = m.From
+	d.fastest = m.From
 	if h := d.held[m.From]; h != nil && len(h.Entries) > 0 {
 		c.out = append(c.out, Message{To: m.From, From: c.id, Raft: h})
 		delete(d.held, m.From)

@@ -46,7 +46,7 @@ func (c *Core) Leave() (index uint64, err error) {
 func (c *Core) Joint() bool { return len(c.Members().VotersOutgoing) > 0 }
 
 // Found makes a replica without a log, and without members, one of the founders. The driver has made them durable.
-func (c *Core) Found(members *pb.ConfState) error {
+func (c *Core) Bootstrap(members *pb.ConfState) error {
 	if c.Alone() || !c.Empty() || len(c.Members().Voters) > 0 {
 		return errors.New("cannot bootstrap a replica that already has a log or members")
 	}

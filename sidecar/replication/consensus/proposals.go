@@ -17,7 +17,7 @@ type proposals struct {
 }
 
 // answer takes what owners elsewhere have proposed. All of the log is written: what continues it can be told.
-func (p *proposals) answer(c *Core) {
+func (p *proposals) processWaiting(c *Core) {
 	for _, m := range p.waiting {
 		ack := p.proposed(c, m.From, m.Propose.Entries)
 		c.out = append(c.out, Message{To: m.From, From: c.id, Ack: &ack})
@@ -51,12 +51,12 @@ func (p *proposals) proposed(c *Core, from uint64, entries []Entry) Ack {
 }
 
 // namesAtOnce are as many as memory is taken for at once: for each of its own it would be an object a record.
-const namesAtOnce = 64
+const namesPerAlloc = 64
 
 // name encodes an entry.
 func (p *proposals) name(e Entry) []byte {
 	if len(p.names) < EntrySize {
-		p.names = make([]byte, namesAtOnce*EntrySize)
+		p.names = make([]byte, namesPerAlloc*EntrySize)
 	}
 	b := e.AppendTo(p.names[:0:EntrySize])
 	p.names = p.names[EntrySize:]

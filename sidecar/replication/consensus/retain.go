@@ -60,22 +60,22 @@ const presentTicks = 4 * ElectionTicks
 // Compact forgets the log up to an index that is applied, as far as no peer needs it. most bounds how many entries are kept for peers that
 // are away. One that is there and lags, or is being caught up, holds what it will need next, until somebody calls Forget.
 func (c *Core) Compact(applied uint64, most int) {
-	away, there := applied, applied
+	absent, present := applied, applied
 	if c.leads && !c.Alone() {
 		c.raw.WithProgress(func(id uint64, _ raft.ProgressType, p raftProgress) {
 			switch {
 			case id == c.id:
 			case c.ticks < c.presentUntil[id]: // if it copies a state, that may be of any index in this log
-				there = min(there, p.Match)
+				present = min(present, p.Match)
 			default:
-				away = min(away, p.Match)
+				absent = min(absent, p.Match)
 			}
 		})
 	}
 	if last := c.log.last(); last > uint64(most) {
-		away = max(away, min(applied, last-uint64(most)))
+		absent = max(absent, min(applied, last-uint64(most)))
 	}
-	c.Forget(min(away, there))
+	c.Forget(min(absent, present))
 }
 
 // Forget drops the log up to an index that is applied, whoever needs it: what is in it cannot be sent any more.

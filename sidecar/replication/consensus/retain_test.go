@@ -11,7 +11,7 @@ import (
 
 // A large state takes many election timeouts to copy. Without the log from its index on, the peer would need
 // another copy, and so on for as long as the volume is written.
-func TestTheLogIsKeptWhileAPeerCopiesTheState(t *testing.T) {
+func TestLogIsRetainedDuringStateTransfer(t *testing.T) {
 	c := leading(t)
 	leader, seq := c.cores[1], record.Seq(0)
 	write := func(ticks int, lost func(Message) bool) {
@@ -25,19 +25,19 @@ func TestTheLogIsKeptWhileAPeerCopiesTheState(t *testing.T) {
 			c.settle()
 		}
 	}
-	away := func(m Message) bool { return m.To == 3 }
+	absent := func(m Message) bool { return m.To == 3 }
 	copying := func(m Message) bool { return m.To == 3 && m.Raft.Type == pb.MsgSnap }
 
-	write(2*presentTicks, away)
+	write(2*presentTicks, absent)
 	write(ElectionTicks, copying)
 	require.True(t, leader.Status().Peers[3].Lagging)
 	copied := leader.delivered
 	for range 3 {
 		write(presentTicks, copying)
-		leader.AskAgain()
+		leader.RetryStateTransfers()
 	}
 	require.LessOrEqual(t, leader.Base(), copied)
 
-	write(2*presentTicks, away)
+	write(2*presentTicks, absent)
 	require.Greater(t, leader.Base(), copied, "the log must not be retained for an unavailable peer")
 }

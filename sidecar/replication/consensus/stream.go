@@ -66,7 +66,7 @@ type stream struct {
 	next    int     // entries[:next] were proposed to the present leader
 	moved   uint64  // tick of the last progress
 	again   uint64  // tick of the last proposal of everything
-	old     bool    // something of the stream can never be accepted
+	fenced  bool    // something of the stream can never be accepted
 }
 
 // Append puts a record of the owner at the end of its stream. Ready proposes it.
@@ -76,7 +76,7 @@ func (c *Core) Append(e Entry) {
 	}
 	c.stream.push(e)
 	if a := c.acceptance; e.Name.Epoch < a.Epoch || e.Name.Epoch == a.Epoch && e.Name.Incarnation != a.Incarnation {
-		c.stream.old = true // its owner does not know yet that another one has taken over
+		c.stream.fenced = true // its owner does not know yet that another one has taken over
 	}
 }
 
@@ -135,7 +135,7 @@ func (s *stream) skip(a record.Acceptance) {
 func (s *stream) review(a record.Acceptance) {
 	for _, e := range s.entries {
 		if e.Name.Epoch < a.Epoch || e.Name.Epoch == a.Epoch && (e.Name.Incarnation != a.Incarnation || e.Name.Seq <= a.Last) {
-			s.old = true
+			s.fenced = true
 		}
 	}
 }
@@ -163,7 +163,7 @@ func (s *stream) acked(from uint64, a Ack, c *Core) {
 }
 
 // Unaccepted is how many records of the owner wait for acceptance, and for how many ticks nothing has moved.
-func (c *Core) Unaccepted() (n int, still uint64) {
+func (c *Core) Unaccepted() (n int, elapsed uint64) {
 	if len(c.stream.entries) == 0 {
 		return 0, 0
 	}
@@ -171,7 +171,7 @@ func (c *Core) Unaccepted() (n int, still uint64) {
 }
 
 // Fenced tells that another owner has taken over: a part of the stream can never be accepted.
-func (c *Core) Fenced() bool { return c.stream.old }
+func (c *Core) Fenced() bool { return c.stream.fenced }
 
 // Drop forgets the stream: what is in it was answered by an owner that is fenced.
 func (c *Core) Drop() int {

@@ -38,7 +38,7 @@ func (c *Core) Terms(upTo uint64) []TermStart {
 
 // Learn takes the terms of the group's log up to an index at which all is committed, and has Ready give as committed what of this replica's log
 // is part of it.
-func (c *Core) Learn(terms []TermStart, upTo uint64) error {
+func (c *Core) CommitMatching(terms []TermStart, upTo uint64) error {
 	if c.leader == 0 || c.leads {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // TestLearn: a replica that does not know how much of its log is committed finds it by the terms of a log of which all is.
-func TestLearn(t *testing.T) {
+func TestCommitMatching(t *testing.T) {
 	entries := func(from uint64, terms ...uint64) (es []pb.Entry) {
 		for k, term := range terms {
 			i := from + uint64(k)
@@ -53,7 +53,7 @@ func TestLearn(t *testing.T) {
 			}
 			_, err := c.Ready()
 			require.NoError(t, err)
-			require.NoError(t, c.Learn(terms, have.upTo))
+			require.NoError(t, c.CommitMatching(terms, have.upTo))
 			_, err = c.Ready()
 			require.NoError(t, err)
 			at, _ := c.Delivered()

@@ -11,19 +11,19 @@ const witnessTicks = 8
 
 // hasty tells whether Raft's clock goes on with this tick. That of a witness slows down when the leader is silent: the others ask to lead
 // first. It lets them: after ElectionTicks it does not believe in the old leader any more than they do.
-func (c *Core) hasty() bool {
+func (c *Core) shouldTickRaft() bool {
 	if !c.witness || c.leads {
 		return true
 	}
-	still := c.ticks - c.alive
-	if still == ElectionTicks-1 && c.leader != 0 {
+	elapsed := c.ticks - c.alive
+	if elapsed == ElectionTicks-1 && c.leader != 0 {
 		_ = c.raw.ForgetLeader() // a candidate knows none
 	}
-	return still < ElectionTicks-1 || still%witnessTicks == 0
+	return elapsed < ElectionTicks-1 || elapsed%witnessTicks == 0
 }
 
 // Behind gives entries of the group's log that are committed, from whoever has them, to this replica, as if the leader had sent them.
-func (c *Core) Behind(m *pb.Message) error {
+func (c *Core) AppendCommitted(m *pb.Message) error {
 	n := len(m.Entries)
 	if c.leader == 0 || c.leads || n == 0 {
 		return fmt.Errorf("cannot append %d committed entries: need at least one entry and a remote leader", n)
@@ -39,10 +39,10 @@ func (c *Core) Behind(m *pb.Message) error {
 }
 
 // Log returns the committed entries behind an index that are in memory, at most so many, with the index's term.
-func (c *Core) Log(behind uint64, most int) (term uint64, entries []pb.Entry, err error) {
-	if term, err = c.log.Term(behind); err != nil || behind >= c.delivered {
+func (c *Core) Log(after uint64, most int) (term uint64, entries []pb.Entry, err error) {
+	if term, err = c.log.Term(after); err != nil || after >= c.delivered {
 		return term, nil, err
 	}
-	to := min(c.delivered, behind+uint64(most))
-	return term, c.log.entries[behind-c.log.base : to-c.log.base], nil
+	to := min(c.delivered, after+uint64(most))
+	return term, c.log.entries[after-c.log.base : to-c.log.base], nil
 }

@@ -26,7 +26,7 @@ func (r *Replica) SaveGroupState(state diskdir.GroupState) error {
 func (r *Replica) JournalFrom() journal.LSN { return journal.LSN(r.Dir.JournalFrom()) }
 
 // fullPause is between two tries on a full disk: no event tells of space there.
-const fullPause = 20 * time.Millisecond
+const fullRetryDelay = 20 * time.Millisecond
 
 // RetryWhileFull calls save until it meets something else than a full disk, or the replica stops. What was
 // saved before counts until then.
@@ -35,7 +35,7 @@ func (r *Replica) RetryWhileFull(save func() error) error {
 		if err := save(); !IsNoSpace(err) || r.Stopped() {
 			return err
 		}
-		time.Sleep(fullPause)
+		time.Sleep(fullRetryDelay)
 	}
 }
 

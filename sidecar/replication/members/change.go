@@ -35,20 +35,20 @@ func nextChange(v *View, want Wanted) []pb.ConfChangeSingle {
 		if slices.ContainsFunc(v.Voters, want.IsWitness) { // one is enough
 			ready = slices.DeleteFunc(ready, want.IsWitness)
 		}
-		return added(ready, len(v.Voters), v.Copies)
+		return promotions(ready, len(v.Voters), v.Copies)
 	}
 	// Those that have least go first.
 	leaving := slices.DeleteFunc(slices.Clone(v.Voters), func(id uint64) bool { return !want.leaves(id) })
 	slices.SortStableFunc(leaving, func(a, b uint64) int { return cmp.Compare(v.match(a), v.match(b)) })
-	if changes := exchanged(v, ready, leaving); changes != nil {
+	if changes := replacement(v, ready, leaving); changes != nil {
 		return changes
 	}
-	return removed(leaving, surplus)
+	return removals(leaving, surplus)
 }
 
 // exchanged has a witness replace a witness, or a copy a copy, so that there is never a majority without
 // content.
-func exchanged(v *View, ready, leaving []uint64) []pb.ConfChangeSingle {
+func replacement(v *View, ready, leaving []uint64) []pb.ConfChangeSingle {
 	witness := v.Wanted.IsWitness
 	// A voter that the object does not name was the witness, if there is to be one and no other voter is.
 	vacant := !slices.ContainsFunc(v.Voters, witness) &&
@@ -56,10 +56,10 @@ func exchanged(v *View, ready, leaving []uint64) []pb.ConfChangeSingle {
 	wasWitness := func(id uint64) bool { return witness(id) || vacant && v.Wanted.Find(id) == nil }
 	// Where a volume of one copy got two new ones before its witness was back, the witness replaces the old
 	// copy.
-	enoughCopies := !slices.ContainsFunc(v.Voters, wasWitness) && len(v.Voters)-len(leaving) >= v.Copies-1
+	enoughReplicas := !slices.ContainsFunc(v.Voters, wasWitness) && len(v.Voters)-len(leaving) >= v.Copies-1
 	for _, in := range ready {
 		for _, out := range leaving {
-			if witness(in) == wasWitness(out) || witness(in) && enoughCopies {
+			if witness(in) == wasWitness(out) || witness(in) && enoughReplicas {
 				return []pb.ConfChangeSingle{addVoter(in), remove(out)}
 			}
 		}
@@ -69,7 +69,7 @@ func exchanged(v *View, ready, leaving []uint64) []pb.ConfChangeSingle {
 
 // added has learners become voters where there are too few: so many at once that the number is odd, because
 // an even one survives no more losses, and more of them can happen.
-func added(ready []uint64, voters, copies int) (changes []pb.ConfChangeSingle) {
+func promotions(ready []uint64, voters, copies int) (changes []pb.ConfChangeSingle) {
 	n := min(len(ready), copies-voters)
 	if (voters+n)%2 == 0 {
 		n--
@@ -82,7 +82,7 @@ func added(ready []uint64, voters, copies int) (changes []pb.ConfChangeSingle) {
 
 // removed has as many of those that leave go as there are too many, all in one joint change: between two
 // changes of one each, a smaller group might wait for one that is away.
-func removed(leaving []uint64, surplus int) (changes []pb.ConfChangeSingle) {
+func removals(leaving []uint64, surplus int) (changes []pb.ConfChangeSingle) {
 	for _, id := range leaving[:min(surplus, len(leaving))] {
 		changes = append(changes, remove(id))
 	}

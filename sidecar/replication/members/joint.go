@@ -17,12 +17,12 @@ type joint struct {
 	term, changed uint64
 	last          uint64 // end of the log when it was seen: the old members alone committed no more
 	tick          int    // when it was seen
-	asked         uint64 // index of the entry that is to end it; 0: none
+	leaveIndex    uint64 // index of the entry that is to end it; 0: none
 	slow          bool   // the log has said so
 }
 
 // Leaving notes the index of the entry that ends the change under way.
-func (p *Planner) Leaving(index uint64) { p.joint.asked = index }
+func (p *Planner) Leaving(index uint64) { p.joint.leaveIndex = index }
 
 // endJoint ends a change of voters when the new ones have everything that the old ones have committed.
 func (p *Planner) endJoint(v *View) Step {
@@ -30,7 +30,7 @@ func (p *Planner) endJoint(v *View) Step {
 	if j.term != v.Term || j.changed != v.Changed {
 		*j = joint{term: v.Term, changed: v.Changed, last: v.Last, tick: v.Tick}
 	}
-	if j.asked > v.Delivered || v.AutoLeave {
+	if j.leaveIndex > v.Delivered || v.AutoLeave {
 		return Step{}
 	}
 	ready := func(id uint64) bool { return v.votes(id) && p.hasAll(v, id) }
@@ -64,5 +64,5 @@ func (p *Planner) hasAll(v *View, id uint64) bool {
 			return !m.Witness && m.Role != Leaving && v.votes(m.ID) && v.Peers[m.ID].Match < r.Index
 		})
 	}
-	return r.Complete && r.Applied >= p.gave
+	return r.Complete && r.Applied >= p.sentState
 }

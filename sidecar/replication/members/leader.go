@@ -11,8 +11,8 @@ func Successor(v *View, may func(id uint64) bool) Step {
 	var step Step
 	for _, id := range slices.Concat(v.Voters, v.Outgoing) {
 		peer, best := v.Peers[id], v.Peers[step.To]
-		away := peer.Lagging || !peer.Active && peer.Match < v.Last
-		if id == v.ID || !may(id) || v.Wanted.IsWitness(id) || away {
+		unavailable := peer.Lagging || !peer.Active && peer.Match < v.Last
+		if id == v.ID || !may(id) || v.Wanted.IsWitness(id) || unavailable {
 			continue
 		}
 		better := peer.Active && !best.Active || peer.Active == best.Active && peer.Match > best.Match
@@ -55,8 +55,8 @@ func (p *Planner) StepDown(v *View, cannotSend bool) Step {
 	})
 	hasLog := func(id uint64) bool { return v.Peers[id].Match >= v.Last }
 	if cannotSend && len(others) > 0 && !slices.ContainsFunc(others, hasLog) {
-		to := others[p.asks%len(others)]
-		p.asks++
+		to := others[p.forcedElections%len(others)]
+		p.forcedElections++
 		return Step{Action: AskToLead, To: to}
 	}
 	var witness, most uint64

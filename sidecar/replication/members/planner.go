@@ -8,15 +8,15 @@ import (
 
 // Planner remembers what members have said and what the leader has begun. It is not safe for concurrent use.
 type Planner struct {
-	reports map[uint64]received
-	heard   map[uint64]int // tick of a peer's last message
-	joined  map[uint64]int // tick at which this witness has heard of a learner
+	reports  map[uint64]received
+	lastSeen map[uint64]int // tick of a peer's last message
+	joined   map[uint64]int // tick at which this witness has heard of a learner
 
-	proposed uint64 // index of the change that was proposed last
-	joint    joint
-	gave     uint64 // the newest index of which a copy of the state was given away
-	followed int    // tick at which the owner was asked to lead
-	asks     int    // how often others were asked to stand for election
+	proposed        uint64 // index of the change that was proposed last
+	joint           joint
+	sentState       uint64 // the newest index of which a copy of the state was given away
+	followed        int    // tick at which the owner was asked to lead
+	forcedElections int    // how often others were asked to stand for election
 }
 
 // received is a report, and the tick at which it came.
@@ -27,21 +27,21 @@ type received struct {
 
 // NewPlanner has heard of nobody.
 func NewPlanner() *Planner {
-	return &Planner{reports: map[uint64]received{}, heard: map[uint64]int{}, joined: map[uint64]int{}}
+	return &Planner{reports: map[uint64]received{}, lastSeen: map[uint64]int{}, joined: map[uint64]int{}}
 }
 
 // Heard notes a sign of life.
-func (p *Planner) Heard(from uint64, tick int) { p.heard[from] = tick }
+func (p *Planner) Heard(from uint64, tick int) { p.lastSeen[from] = tick }
 
 // Reported takes a member's report.
 func (p *Planner) Reported(from uint64, r Report, tick int) {
 	// A durable checkpoint does not go back, nor does the start of a witness' log: such a report is late.
 	r.Index = max(r.Index, p.reports[from].Index)
-	p.reports[from], p.heard[from] = received{r, tick}, tick
+	p.reports[from], p.lastSeen[from] = received{r, tick}, tick
 }
 
 // GaveState notes that a peer gets a copy of the state at an index, which brings no content.
-func (p *Planner) GaveState(index uint64) { p.gave = max(p.gave, index) }
+func (p *Planner) GaveState(index uint64) { p.sentState = max(p.sentState, index) }
 
 // Proposed notes the index of a change.
 func (p *Planner) Proposed(index uint64) { p.proposed = index }
@@ -66,9 +66,9 @@ func (p *Planner) Next(v *View) Step {
 
 // change is the next change of members, or what must happen before it.
 func (p *Planner) change(v *View) Step {
-	step := Step{Action: Change, Changes: nextChange(v, p.covered(v))}
+	step := Step{Action: Change, Changes: nextChange(v, p.limitByWitness(v))}
 	if len(step.Changes) == 0 && !v.Incomplete { // else who is away may be the only one with a state
-		step = p.giveUp(v)
+		step = p.evictLaggard(v)
 	}
 	if len(step.Changes) == 0 {
 		return p.followOwner(v)
@@ -82,7 +82,7 @@ func (p *Planner) change(v *View) Step {
 			return first
 		}
 	}
-	if losesCopy(v, step.Changes) && (!stays(v.ID) || v.Incomplete) {
+	if losesReplica(v, step.Changes) && (!stays(v.ID) || v.Incomplete) {
 		return Step{} // who stays may lack content that only those have who go: it is filled first
 	}
 	return step
@@ -98,7 +98,7 @@ func (v *View) unannounced() bool {
 }
 
 // losesCopy tells whether voters with content go for whom nobody comes who has content, too.
-func losesCopy(v *View, changes []pb.ConfChangeSingle) bool {
+func losesReplica(v *View, changes []pb.ConfChangeSingle) bool {
 	goes, comes := false, false
 	for _, c := range changes {
 		if !v.Wanted.IsWitness(c.NodeID) {

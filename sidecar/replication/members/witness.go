@@ -52,7 +52,7 @@ func (p *Planner) Unneeded(v *View) (upTo, laggard uint64) {
 
 // covered takes back of members that they are filled, where that would leave a voter with content that has
 // not come to the start of the witness' log.
-func (p *Planner) covered(v *View) Wanted {
+func (p *Planner) limitByWitness(v *View) Wanted {
 	want := slices.Clone(v.Wanted)
 	for _, w := range want {
 		if !w.Witness || !v.votes(w.ID) {
@@ -83,14 +83,14 @@ func (p *Planner) covered(v *View) Wanted {
 
 // giveUp takes a member out for which the witness keeps more than it may, and which has been silent for long
 // or is out of space. The witness gives up its vote, too, where it would be one of two.
-func (p *Planner) giveUp(v *View) Step {
+func (p *Planner) evictLaggard(v *View) Step {
 	for _, m := range v.Wanted {
 		r := p.reports[m.ID]
 		if !m.Witness || !r.Witness || v.Tick-r.tick > freshTicks || r.Bytes <= r.Limit || !v.votes(m.ID) {
 			continue
 		}
 		id := r.Laggard
-		responds := v.Tick-p.heard[id] < absentTicks || v.Peers[id].Active
+		responds := v.Tick-p.lastSeen[id] < absentTicks || v.Peers[id].Active
 		present := responds && !slices.Contains(v.OutOfSpace, id)
 		if id == v.ID || id == m.ID || !v.votes(id) || present {
 			continue

@@ -35,7 +35,7 @@ func (b *batch) write(l *Log, w *consensus.Write) error {
 	defer b.bodies.reset()
 	defer b.reset() // an error leaves pieces that are not written
 	if w.Restored {
-		b.add(journal.KindBinding, voidBehind(w.Start).AppendTo)
+		b.add(journal.KindBinding, voidAfter(w.Start).AppendTo)
 	}
 	for i := range w.Entries {
 		if err := b.entry(&w.Entries[i]); err != nil {
@@ -50,7 +50,7 @@ func (b *batch) write(l *Log, w *consensus.Write) error {
 }
 
 // voidBehind is a binding of no records, which takes back the log behind an index.
-func voidBehind(index uint64) journal.Binding { return journal.Binding{Index: index + 1, Term: 1} }
+func voidAfter(index uint64) journal.Binding { return journal.Binding{Index: index + 1, Term: 1} }
 
 func (b *batch) entry(e *pb.Entry) error {
 	if e.Type != pb.EntryNormal || len(e.Data) == 0 {

@@ -58,13 +58,13 @@ func (l *Log) OnlyMember() bool {
 
 // lateness is for how long appends to the follower that the majority does not need are gathered (consensus:
 // hold.go).
-const lateness = time.Millisecond
+const appendDelay = time.Millisecond
 
 // scheduleLate has sendLate called if there is a reason.
 func (l *Log) scheduleLate() {
 	if !l.lateSoon && l.core.HasLate() {
 		l.lateSoon = true
-		l.replica.Peers.After(lateness, l.sendLate)
+		l.replica.Peers.After(appendDelay, l.sendLate)
 	}
 }
 

@@ -31,7 +31,7 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err 
 		return false, nil
 	}
 	l.Membership.planner.Heard(from, l.ticks)
-	l.Rest.hear(m)
+	l.Rest.observe(m)
 	if len(items) > 0 && m.Raft != nil && l.Room.refuses(m.Raft) {
 		return false, nil
 	}
@@ -44,7 +44,7 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err 
 			l.Restore.Request()
 			return false, nil
 		}
-		l.spans.answered(m.Raft, l.committed)
+		l.spans.responded(m.Raft, l.committed)
 		l.Room.observe(m.Raft)
 		l.Throttle.observe(m.Raft)
 		l.sender.acknowledged(m.Raft)
@@ -76,9 +76,9 @@ func (l *Log) Synced(lsn journal.LSN, start, end int64) {
 		if h := unsynced[n].write.Hard; h != nil {
 			l.placer.commitIsDurable(h.Commit)
 		}
-		answers := l.core.Wrote(unsynced[n].write)
-		addSyncTimes(answers, unsynced[n].since, start, end)
-		l.sender.send(answers)
+		responses := l.core.Wrote(unsynced[n].write)
+		addSyncTimes(responses, unsynced[n].since, start, end)
+		l.sender.send(responses)
 	}
 	l.writer.unsynced = slices.Delete(unsynced, 0, n)
 	if n > 0 {

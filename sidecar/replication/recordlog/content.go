@@ -16,18 +16,18 @@ var errNoContent = errors.New("the record's content is only in the arena and has
 // LoadPlaced reads into memory what records behind an index have in the arena alone, because they come from
 // the journal of an earlier process: whoever sends them holds the lock, and must not wait for the disk. What
 // cannot be read stays as it is. The caller keeps the store open.
-func (l *Log) LoadPlaced(behind record.Index) {
-	var lacking []store.Entry
+func (l *Log) LoadPlaced(after record.Index) {
+	var unloaded []store.Entry
 	l.mu.Lock()
 	for _, it := range l.placedItems() {
-		if it.isBehind(behind) && it.lacksContent() {
-			lacking = append(lacking, it.Entry)
+		if it.isAfter(after) && it.lacksContent() {
+			unloaded = append(unloaded, it.Entry)
 		}
 	}
 	l.mu.Unlock()
 
 	loaded := map[record.Name]*record.Record{}
-	for _, e := range lacking {
+	for _, e := range unloaded {
 		if r, err := withContent(l.replica.Store(), e); err == nil {
 			loaded[r.Name] = r
 		} else {

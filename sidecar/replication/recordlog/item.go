@@ -38,7 +38,7 @@ func (it *Item) memory() int64 {
 }
 
 // isBehind tells whether the item comes after an index, or has none yet.
-func (it *Item) isBehind(index record.Index) bool { return it.Index == 0 || it.Index > index }
+func (it *Item) isAfter(index record.Index) bool { return it.Index == 0 || it.Index > index }
 
 // isPlaced tells whether the content of an operation is in the arena, and not in the frame.
 func (it *Item) isPlaced(op int) bool {

@@ -21,17 +21,17 @@ func (l *Log) Load(h *recovery.History, applier Applier) error {
 	if err != nil {
 		return err
 	}
-	var log, answered []recovery.Entry
+	var log, acked []recovery.Entry
 	if l.replica.IsWitness() {
 		log, err = h.UnopenedLog(from)
 	} else {
-		log, answered, err = h.Log(from, record.Index(cfg.Hard.Commit), l.replica.Keys)
+		log, acked, err = h.Log(from, record.Index(cfg.Hard.Commit), l.replica.Keys)
 	}
 	if err != nil {
 		return err
 	}
 	if s := l.replica.Store(); s != nil {
-		if err := s.Adopt(recovery.StoreEntries(slices.Concat(log, answered))); err != nil {
+		if err := s.Adopt(recovery.StoreEntries(slices.Concat(log, acked))); err != nil {
 			return fmt.Errorf("replay: %w", err)
 		}
 	}
@@ -41,7 +41,7 @@ func (l *Log) Load(h *recovery.History, applier Applier) error {
 	for _, e := range log {
 		cfg.Entries = append(cfg.Entries, l.loadEntry(e))
 	}
-	for _, e := range answered {
+	for _, e := range acked {
 		l.Owner.recovered = append(l.Owner.recovered, recovered(e))
 	}
 	core, err := consensus.New(cfg)

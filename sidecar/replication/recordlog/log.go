@@ -128,10 +128,10 @@ func (l *Log) unlock() {
 }
 
 // Inspect calls look with the protocol standing still. look changes nothing, and does not call the log.
-func (l *Log) Inspect(look func(*consensus.Core)) {
+func (l *Log) Inspect(visit func(*consensus.Core)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	look(l.core)
+	visit(l.core)
 }
 
 // Step calls change, unless the replica has stopped, and then does what the protocol wants done.

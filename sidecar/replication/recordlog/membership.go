@@ -97,7 +97,7 @@ func (m *Membership) take(v *members.View, step members.Step) {
 		l.process()
 	case members.AskToLead:
 		l.sender.cannotSend = false
-		l.core.Ask(step.To)
+		l.core.ForceCampaign(step.To)
 		l.process()
 	}
 }

@@ -31,11 +31,11 @@ type Owner struct {
 
 	// These need no lock.
 	idleWaiters sync.Pool
-	wokeSeveral atomic.Bool // with the last commit
+	wokeMany    atomic.Bool // with the last commit
 }
 
 // patience is how many ticks a change may be unaccepted before new ones wait unanswered.
-const patience = 20
+const stallTicks = 20
 
 // Admit waits while too much is unaccepted or unapplied, but not for space on the disk: deletes must pass.
 func (o *Owner) Admit() error {
@@ -59,8 +59,8 @@ func (o *Owner) Admit() error {
 // congested tells that too much is under way, or that the group makes no progress.
 func (o *Owner) congested() bool {
 	l := o.log
-	_, still := l.core.Unaccepted()
-	return o.unaccepted > l.cfg.MaxUnaccepted || l.unapplied > l.cfg.MaxUnapplied || still >= patience
+	_, stalledTicks := l.core.Unaccepted()
+	return o.unaccepted > l.cfg.MaxUnaccepted || l.unapplied > l.cfg.MaxUnapplied || stalledTicks >= stallTicks
 }
 
 // Append writes the record's payload frame to the journal: it survives the death of the process. Calls come

@@ -30,7 +30,7 @@ type Rest struct {
 }
 
 // restSilence is for how many ticks the word of a peer counts: two heartbeats.
-const restSilence = 2 * consensus.HeartbeatTicks
+const idleMarkTicks = 2 * consensus.HeartbeatTicks
 
 // Resting tells whether the clock may run slower, until Woken has an element.
 func (r *Rest) Resting() bool {
@@ -40,7 +40,7 @@ func (r *Rest) Resting() bool {
 }
 
 // resting: a leader has first said so twice, at the usual pace.
-func (r *Rest) resting() bool { return r.agreed > restSilence || r.agreed > 0 && !r.log.core.Leads() }
+func (r *Rest) resting() bool { return r.agreed > idleMarkTicks || r.agreed > 0 && !r.log.core.Leads() }
 
 // Woken has an element when a rest has ended.
 func (r *Rest) Woken() <-chan struct{} { return r.woken }
@@ -91,8 +91,8 @@ func (r *Rest) tick() {
 
 func (r *Rest) othersAgree(leader uint64) bool {
 	silent := func(id uint64) bool {
-		at, said := r.idleAt[id]
-		return id != r.log.replica.ID && (!said || r.log.ticks-at > restSilence)
+		at, reported := r.idleAt[id]
+		return id != r.log.replica.ID && (!reported || r.log.ticks-at > idleMarkTicks)
 	}
 	if r.log.core.Leads() {
 		return !slices.ContainsFunc(r.log.core.Members().Voters, silent)
@@ -101,14 +101,14 @@ func (r *Rest) othersAgree(leader uint64) bool {
 }
 
 // tell marks a heartbeat or its answer.
-func (r *Rest) tell(m *pb.Message) {
+func (r *Rest) annotate(m *pb.Message) {
 	if m.Type == pb.MsgHeartbeat && r.agreed > 0 || m.Type == pb.MsgHeartbeatResp && r.idle() {
 		wire.MarkIdle(m)
 	}
 }
 
 // hear takes a peer's message.
-func (r *Rest) hear(m consensus.Message) {
+func (r *Rest) observe(m consensus.Message) {
 	switch {
 	case m.Raft == nil || m.Raft.Type != pb.MsgHeartbeat && m.Raft.Type != pb.MsgHeartbeatResp:
 		r.wake()

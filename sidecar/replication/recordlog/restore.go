@@ -18,11 +18,11 @@ import (
 // Restore is the log's part when a state is copied from one replica to another. Package catchup has the order
 // of the steps.
 type Restore struct {
-	log      *Log
-	requests chan struct{}
-	copying  bool // a copy of the state is to be fetched, or being installed
-	serving  int  // peers that fetch the state
-	served   int  // tick of the last one's end
+	log        *Log
+	requests   chan struct{}
+	inTransfer bool // a copy of the state is to be fetched, or being installed
+	serving    int  // peers that fetch the state
+	served     int  // tick of the last one's end
 }
 
 // ErrMounted: the state cannot be replaced under a file system.
@@ -49,10 +49,10 @@ func (r *Restore) Request() { wake(r.requests) }
 
 // SetCopying says whether a copy of the state is about to be fetched, which may leave the replica with less
 // content than it has.
-func (r *Restore) SetCopying(copying bool) {
+func (r *Restore) SetCopying(inTransfer bool) {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
-	r.copying = copying
+	r.inTransfer = inTransfer
 }
 
 // Incomplete tells whether the replica lacks content, or is about to.
@@ -64,12 +64,12 @@ func (r *Restore) Incomplete() bool {
 
 func (r *Restore) incomplete() bool {
 	s := r.log.replica.Store()
-	return r.copying || r.log.replica.ReplacingState() || s == nil || !s.Complete()
+	return r.inTransfer || r.log.replica.ReplacingState() || s == nil || !s.Complete()
 }
 
 // Found takes over who the founders are, if this replica has nothing. The leader's group has committed
 // nothing that it knows of, so there is no state to take; its log begins where that of every founder does.
-func (r *Restore) Found(founders *pb.ConfState) (err error) {
+func (r *Restore) Bootstrap(founders *pb.ConfState) (err error) {
 	l := r.log
 	l.mu.Lock()
 	empty := l.memberless() && l.core.Empty() && !l.replica.ReplacingState()
@@ -86,7 +86,7 @@ func (r *Restore) Found(founders *pb.ConfState) (err error) {
 	}
 	l.mu.Lock()
 	defer l.unlock()
-	if err := l.core.Found(founders); err != nil {
+	if err := l.core.Bootstrap(founders); err != nil {
 		l.fail(err)
 		return err
 	}
@@ -103,7 +103,7 @@ func (r *Restore) CommitShared(state consensus.State) (unapplied bool, err error
 	if l.replica.ReplacingState() || record.Index(state.Index) <= l.replica.Applied() {
 		return false, nil
 	}
-	if err := l.core.Learn(state.Terms, state.Index); err != nil {
+	if err := l.core.CommitMatching(state.Terms, state.Index); err != nil {
 		return false, err
 	}
 	l.process()
@@ -191,7 +191,7 @@ func (r *Restore) VoidConflicting(state consensus.State) error {
 	if matches {
 		return nil
 	}
-	_, err := l.cfg.Journal.AppendBinding(l.replica.Group, l.replica.ID, voidBehind(state.Index))
+	_, err := l.cfg.Journal.AppendBinding(l.replica.Group, l.replica.ID, voidAfter(state.Index))
 	if err == nil {
 		_, err = l.cfg.Disk.Sync()
 	}
@@ -218,11 +218,11 @@ func checkpointOf(state consensus.State) store.Checkpoint {
 
 // PlacedBehind are the records behind an index that still have content in the arena alone: where the metadata
 // was damaged, nobody could move it to the journal.
-func (r *Restore) PlacedBehind(index record.Index) (placed []store.Entry) {
+func (r *Restore) PlacedAfter(index record.Index) (placed []store.Entry) {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	for _, it := range r.log.placedItems() {
-		if it.isBehind(index) {
+		if it.isAfter(index) {
 			placed = append(placed, it.Entry)
 		}
 	}
@@ -240,7 +240,7 @@ func (r *Restore) Finish(state consensus.State) error {
 		if at.Acceptance.Includes(n) {
 			l.Owner.withdraw(it)
 			it.applied = true
-		} else if !it.isBehind(at.Index) {
+		} else if !it.isAfter(at.Index) {
 			it.applied = true
 		}
 	}
@@ -304,7 +304,7 @@ func (r *Restore) appendCommitted(ctx context.Context, decoder wire.Decoder, fro
 	}
 	before := l.core.Hard().Commit
 	l.table.putAll(received(payloads, false))
-	if err := l.core.Behind(m.Raft); err != nil {
+	if err := l.core.AppendCommitted(m.Raft); err != nil {
 		return 0, err
 	}
 	l.process()

@@ -33,7 +33,7 @@ type Room struct {
 	// taken counts the bytes that Take has admitted, and takenAt is its value at recent ticks.
 	// Reports do not reflect the newest writes yet.
 	taken   int64
-	takenAt [roomTicks]int64
+	takenAt [reportLagTicks]int64
 }
 
 // spaceReport is a value that a peer sent, and the tick at which it arrived.
@@ -44,7 +44,7 @@ type spaceReport struct {
 
 // roomTicks is how long an admitted write may take to show in reports: a replication round, a
 // sample of the disk, and a heartbeat. A report expires after the same time.
-const roomTicks = 24
+const reportLagTicks = 24
 
 // SetHere sets the free space of this replica's disk.
 func (r *Room) SetHere(bytes int64) {
@@ -90,7 +90,7 @@ func (r *Room) Take(n int64) (limit wire.Room, ok bool) {
 			r.taken += n
 			return limit, true
 		}
-		if l.ticks-first > roomTicks || l.Owner.err() != nil || l.replica.Closing() {
+		if l.ticks-first > reportLagTicks || l.Owner.err() != nil || l.replica.Closing() {
 			return limit, false
 		}
 		l.Rest.wake()
@@ -98,7 +98,7 @@ func (r *Room) Take(n int64) (limit wire.Room, ok bool) {
 }
 
 func (r *Room) tick() {
-	r.takenAt[r.log.ticks%roomTicks] = r.taken
+	r.takenAt[r.log.ticks%reportLagTicks] = r.taken
 	if r.log.core.Leads() {
 		r.replan()
 		r.handOverIfFull()
@@ -109,10 +109,10 @@ func (r *Room) tick() {
 }
 
 // recent returns the bytes that were admitted during the last roomTicks.
-func (r *Room) recent() int64 { return r.taken - r.takenAt[r.log.ticks%roomTicks] }
+func (r *Room) recent() int64 { return r.taken - r.takenAt[r.log.ticks%reportLagTicks] }
 
 func (r *Room) isFresh(report spaceReport) bool {
-	return report.Replica != 0 && r.log.ticks-report.tick < roomTicks
+	return report.Replica != 0 && r.log.ticks-report.tick < reportLagTicks
 }
 
 // limit returns the free space of the quorum, and the replica that determines it.

@@ -46,7 +46,7 @@ func (s *sender) sendRaft(to uint64, m *pb.Message) {
 	}
 	s.log.Room.annotate(m)
 	s.log.Throttle.annotate(m)
-	s.log.Rest.tell(m)
+	s.log.Rest.annotate(m)
 	if m.Type == pb.MsgApp {
 		s.sendAppend(m)
 	} else {
@@ -62,7 +62,7 @@ func (s *sender) sendFrames(m *pb.Message, w *window) bool {
 	for m != nil && (len(m.Entries) == 0 || w.bytes < s.windowBytes()) {
 		first, rest, err := s.encoder.Raft(m, s)
 		if err != nil {
-			s.giveUp(err)
+			s.handleMissing(err)
 			return false
 		}
 		if n := len(first.Entries); n > 0 {
@@ -81,7 +81,7 @@ func (s *sender) sendFrames(m *pb.Message, w *window) bool {
 
 // giveUp shortens the log, so that Raft has a peer fetch the state for which a record is missing. A witness
 // has no state.
-func (s *sender) giveUp(err error) {
+func (s *sender) handleMissing(err error) {
 	l := s.log
 	missing, ok := errors.AsType[*wire.MissingError](err)
 	if !ok || l.replica.IsWitness() {

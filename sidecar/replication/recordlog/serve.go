@@ -41,7 +41,7 @@ func (r *Restore) Serve() (done func()) {
 }
 
 // Gave notes the index of the state that it gets.
-func (r *Restore) Gave(index record.Index) {
+func (r *Restore) SentState(index record.Index) {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	r.log.Membership.planner.GaveState(uint64(index))
@@ -53,7 +53,7 @@ const remindTicks = 100
 func (r *Restore) remindLagging() {
 	if l := r.log; r.serving == 0 && l.ticks-r.served >= remindTicks {
 		r.served = l.ticks
-		l.core.AskAgain()
+		l.core.RetryStateTransfers()
 		l.process()
 	}
 }

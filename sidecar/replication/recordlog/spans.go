@@ -57,8 +57,8 @@ func (s *spans) synced(start, end int64, alone bool) {
 }
 
 // addSyncTimes tells the leader of that sync, in the answers that have waited for it since a time.
-func addSyncTimes(answers []consensus.Message, since, start, end int64) {
-	for _, m := range answers {
+func addSyncTimes(responses []consensus.Message, since, start, end int64) {
+	for _, m := range responses {
 		if m.Raft.Type == pb.MsgAppResp && !m.Raft.Reject {
 			wire.SetSyncTimes(m.Raft, start-since, end-start)
 		}
@@ -67,7 +67,7 @@ func addSyncTimes(answers []consensus.Message, since, start, end int64) {
 
 // answered makes a span of the time that a peer took. One that was not needed for the commit comes late, and
 // is a child of that commit all the same; of the newest one, where the peer catches up.
-func (s *spans) answered(m *pb.Message, committed record.Index) {
+func (s *spans) responded(m *pb.Message, committed record.Index) {
 	if m.Type != pb.MsgAppResp || m.Reject {
 		return
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-func TestLateAnswerGoesToItsOwnCommit(t *testing.T) {
+func TestLateResponseGoesToItsOwnCommit(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "spans")
 	r, err := telemetry.New(telemetry.Config{Service: "s", Endpoint: "file:" + file})
 	require.NoError(t, err)
@@ -28,7 +28,7 @@ func TestLateAnswerGoesToItsOwnCommit(t *testing.T) {
 		s.committed([]Item{it}, accepted{bytes: 1}, false)
 		commits[i] = s.newest.SpanID()
 	}
-	s.answered(&pb.Message{Type: pb.MsgAppResp, From: 7, Index: 2}, 3)
+	s.responded(&pb.Message{Type: pb.MsgAppResp, From: 7, Index: 2}, 3)
 	require.NoError(t, r.Close(t.Context()))
 	exported, err := os.ReadFile(file)
 	require.NoError(t, err)

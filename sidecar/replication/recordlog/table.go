@@ -130,14 +130,14 @@ func (t *table) sweep(log []pb.Entry, backlog []consensus.Write) {
 
 // neededFrom is from where on the journal is needed for what is behind an index and not applied; end if
 // nothing before that is.
-func (t *table) neededFrom(behind record.Index, end journal.LSN) journal.LSN {
+func (t *table) neededFrom(after record.Index, end journal.LSN) journal.LSN {
 	for i, lsn := range t.frames {
-		if i > behind {
+		if i > after {
 			end = min(end, lsn)
 		}
 	}
 	for _, it := range t.records {
-		if it.lsn != 0 && !it.applied && it.isBehind(behind) {
+		if it.lsn != 0 && !it.applied && it.isAfter(after) {
 			end = min(end, it.lsn)
 		}
 	}

@@ -29,18 +29,18 @@ func (o *Owner) Wait(seq record.Seq) (telemetry.SpanRef, error) {
 	case <-w.wake: // it was meant for who had it before
 	default:
 	}
-	ref, done, err := o.look(w, false)
+	ref, done, err := o.check(w, false)
 	if done {
 		return ref, err
 	}
 	if o.log.Alone() { // the sync is all that it waits for, so it makes no further one for others
 		for !o.log.cfg.Disk.CommitOrJoin() {
-			if ref, done, err := o.look(w, false); done {
+			if ref, done, err := o.check(w, false); done {
 				return ref, err
 			}
 		}
 	} else {
-		if o.wokeSeveral.Load() {
+		if o.wokeMany.Load() {
 			// Those who were woken with this one have their next records soon: one sync and one message serve
 			// all of them.
 			runtime.Gosched()
@@ -48,7 +48,7 @@ func (o *Owner) Wait(seq record.Seq) (telemetry.SpanRef, error) {
 		o.log.cfg.Disk.CommitOrLeave()
 	}
 	for {
-		if ref, done, err := o.look(w, true); done {
+		if ref, done, err := o.check(w, true); done {
 			return ref, err
 		}
 		<-w.wake
@@ -57,7 +57,7 @@ func (o *Owner) Wait(seq record.Seq) (telemetry.SpanRef, error) {
 
 // look tells whether a waiter has waited for long enough; if not, it will be woken. tried: its record was
 // given to the journal, if that had space. It takes the lock.
-func (o *Owner) look(w *waiter, tried bool) (ref telemetry.SpanRef, done bool, err error) {
+func (o *Owner) check(w *waiter, tried bool) (ref telemetry.SpanRef, done bool, err error) {
 	o.log.mu.Lock()
 	defer o.log.mu.Unlock()
 	done = true
@@ -99,7 +99,7 @@ func (o *Owner) wakeReached() {
 		return true
 	})
 	if woken := before - len(o.waiters); woken > 0 {
-		o.wokeSeveral.Store(woken > 1)
+		o.wokeMany.Store(woken > 1)
 	}
 }
 

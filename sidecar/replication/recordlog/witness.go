@@ -122,7 +122,7 @@ func (w *Witness) moveFloor(at store.Checkpoint, needed journal.LSN, state diskd
 	l.core.Forget(uint64(at.Index))
 	l.table.dropFrames(at.Index)
 	for _, it := range l.table.records {
-		if !it.isBehind(at.Index) {
+		if !it.isAfter(at.Index) {
 			l.table.drop(it)
 		}
 	}
@@ -140,7 +140,7 @@ func (w *Witness) BeginAt(state consensus.State) error {
 		return nil
 	}
 	if l.matches(state) { // it is all here, and only not known to be committed
-		err := l.core.Learn(state.Terms, state.Index)
+		err := l.core.CommitMatching(state.Terms, state.Index)
 		l.process()
 		l.unlock()
 		return err
@@ -174,7 +174,7 @@ func (w *Witness) BeginAt(state consensus.State) error {
 const logEntries = 64
 
 // LogBehind is a message for a peer with the next n committed entries behind an index.
-func (w *Witness) LogBehind(index, peer uint64) (message []byte, n int, err error) {
+func (w *Witness) LogAfter(index, peer uint64) (message []byte, n int, err error) {
 	l := w.log
 	l.mu.Lock()
 	defer l.mu.Unlock()

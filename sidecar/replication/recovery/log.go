@@ -23,7 +23,7 @@ type Entry struct {
 // Log returns the log above a checkpoint, which is committed up to commit. answered are the gap-free records
 // behind what is committed: an owner that died had answered them. Errors wrap store.ErrDamaged.
 func (h *History) Log(from store.Checkpoint, commit record.Index, keys *seal.Keys) (
-	log, answered []Entry, err error,
+	log, acked []Entry, err error,
 ) {
 	if log, err = h.entries(from.Index, func(p *payload) (Entry, error) { return p.open(keys) }); err != nil {
 		return nil, nil, err
@@ -39,13 +39,13 @@ func (h *History) Log(from store.Checkpoint, commit record.Index, keys *seal.Key
 		if err == nil && acceptance.Step(head.Kind, head.Name) {
 			var e Entry
 			e, err = h.read(nameOf(head.Name), func(p *payload) (Entry, error) { return p.open(keys) })
-			answered = append(answered, e)
+			acked = append(acked, e)
 		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("%w: payload at %d: %w", store.ErrDamaged, p.lsn, err)
 		}
 	}
-	return log, answered, nil
+	return log, acked, nil
 }
 
 // UnopenedLog is the log of a witness, which has no keys: names, and where the records are.
@@ -62,9 +62,9 @@ func (h *History) Records(keys *seal.Keys, visit func(journal.LSN, *record.Recor
 }
 
 // entries reads the log behind an index.
-func (h *History) entries(behind record.Index, decode func(*payload) (Entry, error)) ([]Entry, error) {
+func (h *History) entries(after record.Index, decode func(*payload) (Entry, error)) ([]Entry, error) {
 	var log []Entry
-	for i := behind + 1; i <= h.Last; i++ {
+	for i := after + 1; i <= h.Last; i++ {
 		b, ok := h.bindings[i]
 		if !ok {
 			return nil, fmt.Errorf("%w: the journal has no binding for log index %d, although the log continues to index %d",

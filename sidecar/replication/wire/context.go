@@ -10,19 +10,19 @@ import (
 
 // SetSyncTimes adds to the answer to an append how long its records waited for the sync of the journal, and
 // how long that took, in nanoseconds.
-func SetSyncTimes(answer *pb.Message, waited, synced int64) {
+func SetSyncTimes(response *pb.Message, waited, synced int64) {
 	b := le.AppendUint32(make([]byte, 0, 8), nanoseconds(waited))
-	answer.Context = le.AppendUint32(b, nanoseconds(synced))
+	response.Context = le.AppendUint32(b, nanoseconds(synced))
 }
 
 func nanoseconds(d int64) uint32 { return uint32(min(max(d, 0), math.MaxUint32)) }
 
 // SyncTimes reads them; both are 0 where the peer says nothing.
-func SyncTimes(answer *pb.Message) (waited, synced int64) {
-	if len(answer.Context) != 8 {
+func SyncTimes(response *pb.Message) (waited, synced int64) {
+	if len(response.Context) != 8 {
 		return 0, 0
 	}
-	return int64(le.Uint32(answer.Context)), int64(le.Uint32(answer.Context[4:]))
+	return int64(le.Uint32(response.Context)), int64(le.Uint32(response.Context[4:]))
 }
 
 // Unlimited is the room of a disk that cannot tell.

@@ -49,12 +49,12 @@ type reader struct {
 }
 
 // leastEntry is less than an entry that names a record takes in a message of Raft.
-const leastEntry = consensus.EntrySize + 2
+const minEntryBytes = consensus.EntrySize + 2
 
 func (r *reader) raft(from uint64) *pb.Message {
 	m := &pb.Message{}
 	message := r.bytes(int(r.u32()))
-	if n := len(message) / leastEntry; n > 1 {
+	if n := len(message) / minEntryBytes; n > 1 {
 		m.Entries = make([]pb.Entry, 0, n)
 	}
 	if err := m.Unmarshal(message); err != nil {

@@ -49,7 +49,7 @@ func (e *Encoder) Reset() {
 // Raft encodes a FrameRaft. Where the records are too large for one, it encodes the first ones as a message
 // of their own, and returns the rest as another. A record that is not there is a *MissingError.
 func (e *Encoder) Raft(m *pb.Message, records Source) (first, rest *pb.Message, err error) {
-	n, err := e.fill(len(m.Entries), func(i int) (int, error) { return e.entry(&m.Entries[i], records) })
+	n, err := e.addRecords(len(m.Entries), func(i int) (int, error) { return e.entry(&m.Entries[i], records) })
 	if err != nil {
 		return nil, nil, &MissingError{m.Entries[n].Index, err}
 	}
@@ -65,7 +65,7 @@ func (e *Encoder) Raft(m *pb.Message, records Source) (first, rest *pb.Message, 
 
 // Propose encodes a FramePropose of as many entries as it takes, and returns the others.
 func (e *Encoder) Propose(entries []consensus.Entry, records Source) (rest []consensus.Entry, err error) {
-	n, err := e.fill(len(entries), func(i int) (int, error) { return e.record(entries[i].Name, records) })
+	n, err := e.addRecords(len(entries), func(i int) (int, error) { return e.record(entries[i].Name, records) })
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func EncodeAck(a consensus.Ack) []byte {
 }
 
 // fill begins a frame, adds up to count records until it is full, and returns how many it has.
-func (e *Encoder) fill(count int, add func(i int) (size int, err error)) (n int, err error) {
+func (e *Encoder) addRecords(count int, add func(i int) (size int, err error)) (n int, err error) {
 	e.Reset()
 	for total := 0; n < count; n++ {
 		before := len(e.parts)

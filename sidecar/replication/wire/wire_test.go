@@ -103,16 +103,16 @@ func TestThroughAWitness(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, kept[1].Record.Ops)
 
-	answer, n, err := e.LogMessage(*m, source{kept[0].Record.Name: kept[0], kept[1].Record.Name: kept[1]})
+	response, n, err := e.LogMessage(*m, source{kept[0].Record.Name: kept[0], kept[1].Record.Name: kept[1]})
 	require.NoError(t, err)
 	require.Equal(t, 2, n)
-	body, err := wire.ReadLogMessage(bytes.NewReader(answer))
+	body, err := wire.ReadLogMessage(bytes.NewReader(response))
 	require.NoError(t, err)
 	_, got, err := wire.Decoder{Self: 2}.Decode(wire.FrameRaft, 1, body)
 	require.NoError(t, err)
 	require.Equal(t, bytes.Repeat([]byte{1}, record.BlockSize), got[1].Record.Ops[0].Data)
 
-	_, err = wire.ReadLogMessage(bytes.NewReader(answer[:4]))
+	_, err = wire.ReadLogMessage(bytes.NewReader(response[:4]))
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF, "a truncated response must not look like a clean end")
 }
 
