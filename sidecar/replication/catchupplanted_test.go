@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPlantedInCatchUp removes one mechanism of catching up at a time; the named test must notice.
+// TestPlantedInCatchUp disables one catch-up mechanism at a time, and checks that the named test
+// fails.
 func TestPlantedInCatchUp(t *testing.T) {
 	const core = "sidecar/replication/"
 	for _, bug := range []struct {

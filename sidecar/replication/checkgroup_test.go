@@ -22,7 +22,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 )
 
-// aheadOfCommit is in the note about entries that a replica had applied beyond its commit index.
+// aheadOfCommit is part of the note that `remora check` prints when a replica has applied entries
+// beyond its stored commit index.
 const aheadOfCommit = "beyond the journal's last commit index"
 
 // groupImages collects crash images of a group's disks: at every sync, and after every write to an
@@ -52,8 +53,8 @@ func (g *groupImages) watch(n *node) {
 	}})
 }
 
-// checkpointedFile starts three replicas with a file of 64 blocks that a checkpoint of each contains.
-// The journal no longer restores those blocks.
+// checkpointedFile starts three replicas with a file of 64 blocks that is included in each
+// replica's checkpoint. A journal replay therefore no longer restores those blocks.
 func checkpointedFile(t *testing.T) (*trio, meta.Ino) {
 	c := newTrio(t, 1, 2, 3)
 	owner := c.nodes[1]
@@ -76,8 +77,9 @@ func (n *node) overwriteBlocks(ino meta.Ino, first, count int) {
 	require.NoError(t, n.fs1.Sync(t.Context(), caller))
 }
 
-// TestCrashPointsOfGroups runs `remora check` on crash images of the three replicas of a volume whose
-// blocks are overwritten in place. The check must find nothing, and the same digest at each index.
+// TestCrashPointsOfGroups runs `remora check` on crash images of the three replicas of a volume
+// whose blocks are overwritten in place. The check must report no findings, and the digests at each
+// index must agree.
 func TestCrashPointsOfGroups(t *testing.T) {
 	longtest.Skip(t)
 	s := max(*seed, 1)
@@ -123,8 +125,8 @@ func TestCrashPointsOfGroups(t *testing.T) {
 	t.Logf("%d images, %d of them ahead of their commit index", checked, ahead)
 }
 
-// TestCheckFindsCorruptionBesidePendingEntries: an entry beyond the commit index excuses only a block
-// that it has really overwritten.
+// TestCheckFindsCorruptionBesidePendingEntries checks that an entry beyond the commit index
+// explains a checksum mismatch only in a block that the entry really overwrote.
 func TestCheckFindsCorruptionBesidePendingEntries(t *testing.T) {
 	c, ino := checkpointedFile(t)
 	arena := diskdir.ArenaPath("disk-0", 1)
@@ -133,7 +135,7 @@ func TestCheckFindsCorruptionBesidePendingEntries(t *testing.T) {
 		require.NoError(t, err)
 		return report
 	}
-	// Images of the owner's disk just before and just after it applies a write of one block.
+	// Take images of the owner's disk just before and just after it applies a write of one block.
 	type images struct{ before, after *faultfs.FS }
 	var (
 		fs    = c.nodes[1].fs.(*faultfs.FS)
@@ -165,7 +167,8 @@ func TestCheckFindsCorruptionBesidePendingEntries(t *testing.T) {
 	require.Len(t, other.Findings, 1, "a block that no pending entry writes")
 	require.Contains(t, other.Findings[0].Where, "blocks 63 to 63")
 
-	// The first byte differs from the pending entry's, or the block could be a short write.
+	// Make the block's first byte differ from the pending entry's, or the block could pass as a
+	// torn write.
 	unreached := corrupt(found.before, block)
 	first := store.BlockOffset(0, uint32(block))
 	if byteAt(t, unreached, arena, first) == byteAt(t, found.after, arena, first) {

@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	quiesceFactor = 20  // times slower runs the clock of a group that rests
-	aloneTicks    = 10  // are done at once where nobody else goes by this replica's clock
-	sampleTicks   = 8   // between two looks at the disk's room
-	reloadTicks   = 200 // after which placed content that could not be read is tried again
+	quiesceFactor = 20  // slowdown of the clock of a quiesced group
+	aloneTicks    = 10  // ticks that a single-member group runs per wakeup
+	sampleTicks   = 8   // ticks between two samples of the disk's free space
+	reloadTicks   = 200 // ticks between two attempts to load placed content
 )
 
-// hasClock tells whether the group goes on by itself.
+// hasClock reports whether the group runs its own clock. Otherwise the caller drives the ticks.
 func (g *Group) hasClock() bool { return g.replica.Peers.Tick > 0 }
 
 // tick advances the group's clock.
@@ -32,11 +32,12 @@ func (g *Group) tick() {
 	g.log.Tick()
 }
 
-// pace is after how long the clock advances, and by how many ticks.
+// pace returns the delay until the clock next advances, and the number of ticks to run then.
 func (g *Group) pace() (time.Duration, int) {
 	switch tick := g.replica.Peers.Tick; {
 	case g.log.Rest.Resting():
-		// All leaders at one moment and all followers at another, so that a process wakes twice for all of them.
+		// Align all quiesced leaders to one instant and all quiesced followers to another, so that
+		// the process wakes only twice per period for all of its groups.
 		period, now := quiesceFactor*consensus.HeartbeatTicks*tick, time.Duration(time.Now().UnixNano())
 		if !g.log.Status().Leads {
 			now += period / 2

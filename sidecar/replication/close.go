@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Close applies what is accepted, makes a checkpoint, and closes the store. Where the disk is full it leaves
-// that to the next start.
+// Close applies the accepted records, takes a checkpoint and closes the store. If the disk is full,
+// it leaves the remaining work to the next start.
 func (g *Group) Close(ctx context.Context) error {
 	r := g.replica
 	defer context.AfterFunc(ctx, r.ReleaseStore)()
@@ -27,18 +27,20 @@ func (g *Group) Close(ctx context.Context) error {
 	return errors.Join(err, r.CloseStore(), r.Dir.Close())
 }
 
-// leaveTime bounds how long a replica that stops tries to leave nothing behind: what it has answered is in
-// its journal.
+// closeTimeout limits how long a closing replica waits for its peers. Timing out is safe, because
+// every write that the replica acknowledged is in its journal.
 const closeTimeout = 2 * time.Second
 
-// leave settles what this owner has answered, as far as the others are there, and hands leadership on.
+// prepareClose waits for the owner's outstanding records to be applied, and transfers leadership to
+// a peer. A replica with peers waits at most closeTimeout.
 func (g *Group) prepareClose(ctx context.Context) error {
 	if g.log.Alone() {
 		return g.log.Owner.Settle(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
-	_ = g.log.Owner.Settle(ctx) // the next owner here proposes again what is not accepted
+	// On failure, the next owner on this node proposes the unaccepted records again.
+	_ = g.log.Owner.Settle(ctx)
 	g.log.Membership.Resign(ctx)
 	return nil
 }

@@ -8,9 +8,10 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// A commit has every group propose what it has, syncs the journal once, and tells them. What arrives
-// meanwhile shares the next one. Whoever waits for a record makes the commit, and the background where nobody
-// does.
+// commitOnce runs one group commit: every group proposes its new records, the journal is synced
+// once, and the groups receive the result. Records that arrive during the sync share the next
+// commit. A goroutine that waits for a record runs the commit itself; the background goroutine
+// commits the records that have no waiter.
 
 func (d *Disk) commitOnce(groups []*Group) {
 	var due []*Group
@@ -30,7 +31,8 @@ func (d *Disk) commitOnce(groups []*Group) {
 		d.cfg.OnSync(time.Duration(end - start))
 	}
 	for _, g := range due {
-		if err != nil { // it is not tried again: it may succeed without the data
+		// A failed fsync is never retried: the retry could succeed although the data is lost.
+		if err != nil {
 			_ = g.log.Fail(err)
 		} else {
 			g.log.Synced(lsn, start, end)
@@ -38,8 +40,8 @@ func (d *Disk) commitOnce(groups []*Group) {
 	}
 }
 
-// Sync makes everything durable that was appended before the call: first the content that it left in arenas,
-// then the journal.
+// Sync makes everything durable that was appended before the call. It first syncs the content that
+// was placed directly in arenas, and then the journal.
 func (d *Disk) Sync() (journal.LSN, error) {
 	end := d.journal.End()
 	d.mu.Lock()
@@ -53,11 +55,13 @@ func (d *Disk) Sync() (journal.LSN, error) {
 	return d.journal.SyncTo(end)
 }
 
-// turns are how often somebody commits for others, before the background does.
+// maxCommitRounds limits the consecutive commits that one caller of CommitOrLeave runs on behalf of
+// others. The background goroutine runs any further commits.
 const maxCommitRounds = 4
 
-// CommitOrLeave commits what was appended before the call, or leaves it to who is in a sync now: that one
-// commits once more. The caller is told by its group when it is done.
+// CommitOrLeave commits everything that was appended before the call. If another goroutine is
+// already committing, CommitOrLeave asks it to run one more commit and returns immediately. The
+// caller learns the result through its group.
 func (d *Disk) CommitOrLeave() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -73,14 +77,16 @@ func (d *Disk) CommitOrLeave() {
 	d.endLocked()
 }
 
-// CommitAndWait commits what was appended before the call, after the commit that is under way.
+// CommitAndWait waits for any commit in progress, and then commits everything that was appended
+// before the call.
 func (d *Disk) CommitAndWait() {
 	for !d.CommitOrJoin() {
 	}
 }
 
-// CommitOrJoin commits what was appended before the call. If a commit is under way, which may or may not have
-// that, it only waits for its end and returns false.
+// CommitOrJoin commits everything that was appended before the call. If a commit is already in
+// progress, CommitOrJoin only waits for that commit and returns false; that commit may not include
+// the caller's records.
 func (d *Disk) CommitOrJoin() (committed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -94,7 +100,7 @@ func (d *Disk) CommitOrJoin() (committed bool) {
 	return true
 }
 
-// commitLocked gives back d.mu meanwhile.
+// commitLocked runs one commit. The caller holds d.mu, which is released during the commit.
 func (d *Disk) commitLocked() {
 	groups := d.groups
 	d.mu.Unlock()
@@ -102,7 +108,8 @@ func (d *Disk) commitLocked() {
 	d.commitOnce(groups)
 }
 
-// endLocked lets others commit, and has it done if somebody relies on it. d.mu is held.
+// endLocked allows the next commit to begin, and schedules one if it was requested in the meantime.
+// The caller holds d.mu.
 func (d *Disk) endLocked() {
 	d.committing = false
 	d.ended.Broadcast()
@@ -112,11 +119,13 @@ func (d *Disk) endLocked() {
 	}
 }
 
-// slowSync, in nanoseconds, is from when on a sync is left to the background by who has other frames to read.
+// slowSync is the sync duration, in nanoseconds, above which Commit leaves syncs to the background
+// goroutine, so that the transport can keep reading frames.
 const slowSync = int64(2 * time.Millisecond)
 
-// Commit makes durable what was delivered (Group.Deliver), and answers for it. It does so here, or, where the
-// disk is slow, has the background do it: signs of life of a peer must not wait for a disk.
+// Commit syncs and acknowledges the frames that were passed to Group.Deliver. It runs in the
+// calling goroutine, unless the disk is slow: then the background goroutine commits, because
+// heartbeats from a peer must not queue behind a disk sync.
 func (d *Disk) Commit() {
 	if !d.commitOwed.Swap(false) {
 		return
@@ -128,9 +137,9 @@ func (d *Disk) Commit() {
 	d.CommitOrLeave()
 }
 
-// RequestCommit has the background commit soon; at once if much waits. It wakes nobody where that is arranged
-// already: most records are committed by whoever waits for them, and a goroutine woken for each would cost
-// more than the record.
+// RequestCommit schedules a background commit, either after Config.MaxDelay or immediately. It does
+// not wake the background goroutine if a commit is already scheduled: most records are committed by
+// their waiter, and a wakeup per record would cost more than the record itself.
 func (d *Disk) RequestCommit(atOnce bool) {
 	if !d.armed.Swap(true) {
 		wake(d.kick)
@@ -147,13 +156,13 @@ func wake(c chan struct{}) {
 	}
 }
 
-// background commits what nobody waits for, and keeps the journal's next segment ready.
+// background commits the records that have no waiter, and preallocates the journal's next segment.
 func (d *Disk) background() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		if err := d.journal.Prepare(); err != nil && !errors.Is(err, journal.ErrNoSpace) {
-			return // the journal has failed: every Append and Wait says so
+			return // the journal has failed; every Append and Wait reports the error
 		}
 		select {
 		case <-d.done:
@@ -167,7 +176,9 @@ func (d *Disk) background() {
 		case <-timer.C:
 		case <-d.now:
 		}
-		d.armed.Store(false) // before the commit: what is appended from here on may miss it
+		// Clear the flag before the commit, because records appended from now on may miss this
+		// commit.
+		d.armed.Store(false)
 		d.CommitAndWait()
 	}
 }

@@ -14,8 +14,9 @@ var (
 	seed  = flag.Uint64("seed", 0, "run only the history with this seed")
 )
 
-// TestCrashes runs random histories, crashes the disk again and again, and checks what is left: after the death of the process,
-// everything that was answered; after a power cut, a prefix of the history that has everything that fsync acknowledged.
+// TestCrashes runs random histories with repeated crashes. After a process crash, every
+// acknowledged operation must survive. After a power failure, a prefix of the history must survive
+// that includes everything fsync acknowledged.
 func TestCrashes(t *testing.T) {
 	for i := range *seeds {
 		s := uint64(i + 1)

@@ -14,7 +14,8 @@ import (
 
 var points = flag.Int("points", 300, "crash points of TestCrashPoints")
 
-// TestCrashPoints crashes random histories at every sync and at many calls between, and recoveries too.
+// TestCrashPoints crashes random histories at every sync and at many other disk calls, including
+// during recovery.
 func TestCrashPoints(t *testing.T) {
 	first := uint64(1)
 	if *seed != 0 {
@@ -31,7 +32,7 @@ func TestCrashPoints(t *testing.T) {
 	report(t, found, first, s-1, start)
 }
 
-// report prints what was found, and fails the test if anything was.
+// report logs the results of a crash test, and fails the test if there are violations.
 func report(t *testing.T, found *replicationtest.Found, first, last uint64, start time.Time) {
 	t.Logf("seeds %d to %d: %d crash points of %d histories in %v, %d nonces used once", first, last, found.Points, found.Histories,
 		time.Since(start).Round(time.Second), found.Nonces)
@@ -45,8 +46,8 @@ func report(t *testing.T, found *replicationtest.Found, first, last uint64, star
 	require.Empty(t, found.Violations)
 }
 
-// TestRotInTheLastBatch turns bits over in the batch that was synced last, which looks like a torn end: what it had is lost, and
-// nothing else.
+// TestRotInTheLastBatch flips bits in the last synced journal batch, which then looks like a torn
+// tail. Only the records in that batch may be lost.
 func TestRotInTheLastBatch(t *testing.T) {
 	first, want := uint64(1), *points/4
 	if *seed != 0 {

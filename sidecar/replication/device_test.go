@@ -8,7 +8,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestCrashPointsOfDevices is TestCrashPoints for the write path of block volumes, at a quarter of the points.
+// TestCrashPointsOfDevices is TestCrashPoints for the write path of block volumes, with a quarter
+// as many crash points.
 func TestCrashPointsOfDevices(t *testing.T) {
 	longtest.Skip(t)
 	first, want := max(*seed, 1), *points/4

@@ -18,28 +18,28 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
-// Config of a disk directory and its groups.
+// Config configures a disk directory and the replica groups in it.
 type Config struct {
 	FS     disk.FS
 	Rand   io.Reader
 	Logger *slog.Logger
 
-	MaxDelay   time.Duration // after which a record is committed although nobody waits; 0 means 10 ms
-	ApplyDelay time.Duration // that an accepted record may wait for others to be applied with; 0 means 20 ms
+	MaxDelay   time.Duration // until a record without a waiter is committed; 0 means 10 ms
+	ApplyDelay time.Duration // batching delay before accepted records are applied; 0 means 20 ms
 
-	MaxUnaccepted   int64  // bytes of one group beyond which Admit waits; 0 means 16 MiB
-	MaxUnapplied    int64  // bytes of one group beyond which Admit waits; 0 means 32 MiB
-	CheckpointBytes int64  // of journal between checkpoints; 0 means 32 MiB
-	MemTableBytes   uint64 // of metadata that is in memory only; 0 means 4 MiB
-	// PlaceBytes of new content are written once, into the arena, and not into the journal; 0 means 128 KiB,
-	// less than 0 that nothing is.
+	MaxUnaccepted   int64  // unaccepted bytes per group above which Admit blocks; 0 means 16 MiB
+	MaxUnapplied    int64  // unapplied bytes per group above which Admit blocks; 0 means 32 MiB
+	CheckpointBytes int64  // journal growth between checkpoints; 0 means 32 MiB
+	MemTableBytes   uint64 // size of the metadata store's memtable; 0 means 4 MiB
+	// PlaceBytes is the size from which new content is written directly to the arena instead of
+	// through the journal. 0 means 128 KiB, and a negative value disables direct placement.
 	PlaceBytes int64
-	// ReserveBytes of the disk stay free of what makes volumes larger, beside two segments and what is being
-	// applied; 0 means 16 MiB.
+	// ReserveBytes is the disk space that operations that grow a volume may not use, in addition to
+	// two journal segments and the space needed to apply pending records. 0 means 16 MiB.
 	ReserveBytes int64
-	// OnSync is told how long the sync of each commit took; it may be nil.
+	// OnSync, if set, receives the duration of each commit's sync.
 	OnSync func(time.Duration)
-	// Manual is for simulations: nothing happens in the background.
+	// Manual disables the background goroutines, so that a simulation can drive all work.
 	Manual bool
 }
 
@@ -54,7 +54,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Disk is an open disk directory: one journal for all groups with a replica in it. It implements
+// Disk is an open disk directory. All replicas in the directory share its journal. Disk implements
 // recordlog.Disk.
 type Disk struct {
 	cfg        Config
@@ -62,26 +62,26 @@ type Disk struct {
 	fs         *failstop.FS
 	journal    *journal.Journal
 	space      space
-	nodeNeeds  atomic.Int64 // see KeepFree
+	nodeNeeds  atomic.Int64 // bytes that the node needs free; see KeepFree
 	mu         sync.Mutex
-	ended      *sync.Cond // a commit has ended
-	committing bool       // somebody is in the journal's sync
-	wanted     bool       // there is something that the sync under way may not have
+	ended      *sync.Cond // signaled when a commit ends
+	committing bool       // a commit is in progress
+	wanted     bool       // another commit was requested during the current one
 	groups     []*Group
-	found      recovery.Histories           // what the journal had, until the groups have taken it
-	closed     map[recovery.Key]journal.LSN // from where on replicas that are not open need it
-	taken      map[recovery.Key]bool        // replicas that were opened: the journal is read once
+	found      recovery.Histories           // journal contents of replicas that were not opened yet
+	closed     map[recovery.Key]journal.LSN // first journal position that each closed replica needs
+	taken      map[recovery.Key]bool        // replicas opened so far; their history cannot be read twice
 
-	commitOwed atomic.Bool   // something was delivered since Commit
-	slow       atomic.Bool   // the last sync was not done at once
-	armed      atomic.Bool   // the background will commit soon
-	kick       chan struct{} // it shall
-	now        chan struct{} // much was appended
+	commitOwed atomic.Bool   // frames were delivered since the last call of Commit
+	slow       atomic.Bool   // the last sync took longer than slowSync
+	armed      atomic.Bool   // a background commit is scheduled
+	kick       chan struct{} // schedules a background commit
+	now        chan struct{} // starts the scheduled commit without delay
 	done       chan struct{}
 	wg         sync.WaitGroup
 }
 
-// OpenDisk opens the journal of a directory and reads it. Closing the Disk closes the directory.
+// OpenDisk opens and reads the journal of a disk directory. Closing the Disk also closes dir.
 func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
 	d := &Disk{cfg: cfg.withDefaults(), dir: dir, found: recovery.Histories{},
 		kick: make(chan struct{}, 1), now: make(chan struct{}, 1), done: make(chan struct{})}
@@ -107,7 +107,8 @@ func keyOf(info diskdir.ReplicaInfo) recovery.Key {
 	return recovery.Key{Group: info.Group, Replica: info.Replica}
 }
 
-// findClosed learns what the directory's replicas need of the journal, before any of them is open.
+// findClosed reads from each replica's superblock the first journal position that the replica
+// needs. It runs before any replica is opened.
 func (d *Disk) findClosed() error {
 	d.closed, d.taken = map[recovery.Key]journal.LSN{}, map[recovery.Key]bool{}
 	infos, err := d.dir.Replicas()
@@ -135,8 +136,7 @@ func (d *Disk) wasTaken(key recovery.Key) bool {
 	return d.taken[key]
 }
 
-// attach hands over what the journal has of a group's replica, and counts the group among those that are
-// committed for.
+// attach adds a group to the disk's commits, and returns the journal history of its replica.
 func (d *Disk) attach(g *Group) *recovery.History {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -153,7 +153,8 @@ func (d *Disk) attach(g *Group) *recovery.History {
 	return h
 }
 
-// detach ends that. The journal keeps what the replica's superblock names.
+// detach removes a group from the disk's commits. The journal is still retained from the position
+// in the replica's superblock.
 func (d *Disk) detach(g *Group) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -166,8 +167,9 @@ func (d *Disk) detach(g *Group) {
 	}
 }
 
-// Forget says that a replica in the directory that is not open will never be opened again: the journal keeps
-// nothing for it. It does so also with an error, which is of the mark that tells a check why.
+// Forget declares that a closed replica will never be opened again, so that the journal retains
+// nothing for it. It also marks the replica as retired for `remora check`. An error means only that
+// writing this mark failed; the replica is forgotten regardless.
 func (d *Disk) Forget(info diskdir.ReplicaInfo) error {
 	err := d.dir.Retire(info.Replica)
 	d.mu.Lock()
@@ -177,8 +179,8 @@ func (d *Disk) Forget(info diskdir.ReplicaInfo) error {
 	return err
 }
 
-// Release gives back the journal's segments below a position that no group needs. What it has of a replica
-// that is not open is kept.
+// Release frees the journal segments below a position, except those that an open or closed replica
+// still needs.
 func (d *Disk) Release(below journal.LSN) error {
 	d.mu.Lock()
 	for _, h := range d.found {
@@ -186,7 +188,8 @@ func (d *Disk) Release(below journal.LSN) error {
 	}
 	for _, g := range d.groups {
 		below = min(below, g.log.Retention.Kept())
-		if g.apply.SinceCheckpoint() > 2*d.cfg.CheckpointBytes { // it is idle, and would keep the others' journal for ever
+		// Without a checkpoint, an idle group would pin the shared journal forever.
+		if g.apply.SinceCheckpoint() > 2*d.cfg.CheckpointBytes {
 			g.apply.RequestCheckpoint()
 		}
 	}
@@ -197,7 +200,8 @@ func (d *Disk) Release(below journal.LSN) error {
 	return d.journal.Release(below)
 }
 
-// Close stops the background and closes journal and directory. The groups must be closed before.
+// Close stops the background goroutine and closes the journal and the directory. All groups must
+// already be closed.
 func (d *Disk) Close() error {
 	close(d.done)
 	d.wg.Wait()

@@ -13,8 +13,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestFailedWrites fails one write or sync at a time, once: the replica stops and acknowledges nothing more, although the disk works
-// again; after a restart nothing acknowledged is missing, whether the cache survives or not.
+// TestFailedWrites injects a single failed write or sync per run. The replica must stop and
+// acknowledge nothing more, even though the disk works again. After a restart, no acknowledged data
+// may be missing, whether or not the page cache survived.
 func TestFailedWrites(t *testing.T) {
 	stopped, tried := map[faultfs.Kind]int{}, 0
 	for s := uint64(1); s <= uint64(*seeds)*4; s++ {
@@ -48,7 +49,8 @@ func TestFailedWrites(t *testing.T) {
 	t.Logf("%d failed calls, replicas stopped by kind of call: %v", tried, stopped)
 }
 
-// listOfFiles tells a change of what Pebble finds its files by: it would end the process where one fails.
+// changesManifest reports whether op changes Pebble's MANIFEST, its marker files or their
+// directory. Pebble would exit the process if such an operation failed.
 func changesManifest(op *faultfs.Op) bool {
 	switch op.Kind {
 	case faultfs.Read, faultfs.Open, faultfs.Remove, faultfs.Mkdir:
@@ -60,7 +62,7 @@ func changesManifest(op *faultfs.Op) bool {
 	}
 }
 
-// failOnce fails the nth change of the list of files.
+// failOnce returns hooks that fail the nth operation that changesManifest matches.
 func failOnce(n int, fired *atomic.Pointer[faultfs.Op]) *faultfs.Hooks {
 	var seen atomic.Int64
 	return &faultfs.Hooks{Before: func(op *faultfs.Op) error {
@@ -73,8 +75,9 @@ func failOnce(n int, fired *atomic.Pointer[faultfs.Op]) *faultfs.Hooks {
 	}}
 }
 
-// TestFailedListOfFiles: a failed change of Pebble's list of files stops the replica, not the process; nothing is written after it, reads
-// go on, and after a restart everything acknowledged is there.
+// TestFailedManifestWrite checks that a failed change to Pebble's MANIFEST stops the replica but
+// not the process. Nothing is written afterward, reads keep working, and all acknowledged data
+// survives a restart.
 func TestFailedManifestWrite(t *testing.T) {
 	kinds := map[string]int{}
 	for n := 1; n <= *seeds; n++ {
@@ -93,7 +96,8 @@ func TestFailedManifestWrite(t *testing.T) {
 	t.Logf("%v", kinds)
 }
 
-// TestFailedReads fails reads: the reader gets an error, never other bytes, and the next read is right.
+// TestFailedReads injects read errors. The reader must get an error, never wrong data, and later
+// reads must succeed.
 func TestFailedReads(t *testing.T) {
 	reads, errors := 0, 0
 	for s := uint64(1); s <= uint64(*seeds); s++ {
@@ -112,7 +116,8 @@ func TestFailedReads(t *testing.T) {
 		fs.Watch(nil)
 		reads += int(n.Load())
 		errors += bad
-		h.ReadAllUnder() // may still share what a compaction, say, began to read before
+		// This pass may still share a failed read that began earlier, for example in a compaction.
+		h.ReadAllUnder()
 		h.Same()
 		h.Stop()
 	}

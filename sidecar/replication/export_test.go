@@ -7,47 +7,47 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 )
 
-// replacedBy tells that a peer's state has taken the place of the one that was opened.
+// stateReplaced reports whether a state transfer has completed since the replica was opened.
 func (g *Group) stateReplaced() bool { st := g.Status(); return st.Replaced && !st.ReplacingState }
 
-// core is the protocol, for a simulation in which nothing else runs meanwhile.
+// core returns the Raft core without locking. It is safe only in a simulation, where nothing runs
+// concurrently.
 func (g *Group) core() (core *consensus.Core) {
 	g.log.Inspect(func(c *consensus.Core) { core = c })
 	return core
 }
 
-// BoundTable has the replica take fewer bytes of records from others.
+// BoundTable limits the bytes of records from peers that the replica holds in memory.
 func (g *Group) BoundTable(bytes int64) { g.log.LimitTable(bytes) }
 
-// Lead has the replica ask to lead.
+// Lead makes the replica campaign.
 func (g *Group) Lead() { g.log.Step((*consensus.Core).Campaign) }
 
-// HandOver has the leader, if this replica is it, hand over.
+// HandOver transfers leadership to another replica, if this replica is the leader.
 func (g *Group) HandOver(to uint64) { g.log.Step(func(core *consensus.Core) { core.Transfer(to) }) }
 
-// LogBase is the index before the first entry that the replica has in memory.
+// LogBase returns the index before the first entry that the replica has in memory.
 func (g *Group) LogBase() (base uint64) {
 	g.log.Inspect(func(core *consensus.Core) { base = core.Base() })
 	return base
 }
 
-// Tick advances the clock of a replica whose caller ticks.
+// Tick advances the clock of a replica that has no clock of its own.
 func (g *Group) Tick() { g.tick() }
 
-// BeCaughtUp has the replica try to be caught up by a copy of the leader's state, as if it had just been told
-// that it lacks something.
+// BeCaughtUp makes the replica attempt a state transfer, as if it had just received a MsgSnap.
 func (g *Group) BeCaughtUp() {
 	g.log.Restore.SetCopying(true)
 	g.log.Restore.Request()
 }
 
-// Serve is as if a peer began to fetch the state; the function that it returns ends that.
+// Serve simulates a state transfer to a peer, which lasts until done is called.
 func (g *Group) Serve() (done func()) { return g.log.Restore.Serve() }
 
-// Review has the leader look at the members now.
+// Review makes the leader review the membership now.
 func (g *Group) Review() { g.log.Membership.Review() }
 
-// Scrub reads all content of this replica, and heals what is bad.
+// Scrub reads all content of this replica, and repairs corrupt blocks.
 func (g *Group) Scrub(ctx context.Context, rate int64) (catchup.Scrubbed, error) {
 	return g.filler.Scrub(ctx, rate)
 }

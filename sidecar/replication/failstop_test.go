@@ -22,7 +22,7 @@ import (
 
 var errDisk = errors.New("input/output error")
 
-// fickleFS asks a function before each sync.
+// syncHookFS passes every file sync through a hook.
 type syncHookFS struct {
 	disk.FS
 	sync atomic.Pointer[func(name string, sync func() error) error]
@@ -76,9 +76,9 @@ func runUntilFailure(h *replicationtest.History) (err error) {
 	return nil
 }
 
-// TestNoCheckpointAfterAFailedSync: a disk that cannot flush has lost what was in its cache, of whichever file. A sync of the arena
-// that succeeds after one of the journal has failed proves nothing, and a checkpoint that came of it would keep the next start
-// from writing again what is lost.
+// TestNoCheckpointAfterAFailedSync checks that no checkpoint follows a failed sync. A disk that
+// fails a flush may have lost the cached data of any file, so a later successful sync of the arena
+// proves nothing. A checkpoint based on it would stop the next start from replaying the lost data.
 func TestNoCheckpointAfterAFailedSync(t *testing.T) {
 	h, fs := newSyncHookHistory(t, 5)
 	var failed atomic.Bool
@@ -87,7 +87,7 @@ func TestNoCheckpointAfterAFailedSync(t *testing.T) {
 	var once, fail sync.Once
 	hook := func(name string, sync func() error) error {
 		switch {
-		case name == "arena": // a checkpoint is on its way; now the journal meets the bad disk
+		case name == "arena": // a checkpoint is in progress; let the next journal sync fail
 			once.Do(func() { close(atArena) })
 			<-proceed
 		case strings.HasSuffix(name, ".tmp"), strings.HasSuffix(name, ".seg"):
@@ -100,7 +100,8 @@ func TestNoCheckpointAfterAFailedSync(t *testing.T) {
 			fail.Do(func() {
 				err = errDisk
 				failed.Store(true)
-				time.AfterFunc(20*time.Millisecond, func() { close(proceed) }) // the journal is told meanwhile
+				// Give the journal time to see the error before the checkpoint continues.
+				time.AfterFunc(20*time.Millisecond, func() { close(proceed) })
 			})
 			if err != nil {
 				return err
@@ -117,7 +118,8 @@ func TestNoCheckpointAfterAFailedSync(t *testing.T) {
 	require.Zero(t, after.Load(), "a checkpoint was made after a sync had failed")
 }
 
-// TestStopWhenMetadataCannotBeFlushed: Pebble tries a flush again for ever.
+// TestStopWhenMetadataCannotBeFlushed checks that the replica stops, although Pebble itself would
+// retry a failed flush forever.
 func TestStopWhenMetadataCannotBeFlushed(t *testing.T) {
 	h, fs := newSyncHookHistory(t, 6)
 	hook := func(name string, sync func() error) error {
@@ -131,8 +133,9 @@ func TestStopWhenMetadataCannotBeFlushed(t *testing.T) {
 	h.Stop()
 }
 
-// TestReplayPunchesFirst: ext4 keeps pages over blocks whose first write has failed, and syncs what is written there again to nowhere.
-// e2e/powercut has the kernel's side of it.
+// TestReplayPunchesFirst checks that replay punches each block before rewriting it. After the first
+// write to a block has failed, ext4 keeps the cached page, and later writes to that page sync
+// successfully without reaching the disk. e2e/powercut tests this against the kernel.
 func TestReplayPunchesFirst(t *testing.T) {
 	written := 0
 	for s := uint64(1); s <= 6; s++ {
@@ -142,12 +145,13 @@ func TestReplayPunchesFirst(t *testing.T) {
 		after := fs.Image(rand.New(rand.NewPCG(s, 1)), faultfs.Killed, nil)
 		h.Stop()
 		var mu sync.Mutex           // Pebble works in the background
-		punched := map[int64]bool{} // blocks
+		punched := map[int64]bool{} // keyed by block offset
 		slot, replayed := int64(-1), false
 		after.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
 			mu.Lock()
 			defer mu.Unlock()
-			// Who reads the replica's superblock writes it again in its place; the first save, in the other one, ends replay.
+			// Opening a replica rewrites its superblock in place. The first write to the other
+			// superblock slot marks the end of replay.
 			if op.Base() == "superblock" && op.Kind == faultfs.Write && strings.Contains(op.Path, "/replicas/") {
 				replayed = replayed || slot >= 0 && op.Off != slot
 				slot = op.Off

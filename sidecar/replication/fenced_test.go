@@ -11,8 +11,9 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// TestIdleOwnerIsFenced: an owner that has nothing unaccepted is fenced, too, before it can write another record. It would put content into
-// blocks of the arena that it takes for fresh, and that the next owner has written meanwhile.
+// TestIdleOwnerIsFenced checks that an owner without unaccepted records is also fenced before it
+// can write another record. It could otherwise place content in arena blocks that it considers
+// fresh, but that the new owner has already written.
 func TestIdleOwnerIsFenced(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	old, next := c.nodes[1], c.nodes[2]

@@ -24,7 +24,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// TestVerifyTrio: the digests of all replicas are compared at one index, while somebody writes, too.
+// TestVerifyTrio checks that Verify compares the digests of all replicas at one index, also during
+// writes.
 func TestVerifyTrio(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	n := c.nodes[1]
@@ -65,7 +66,9 @@ func TestVerifyTrio(t *testing.T) {
 		v, err := n.group.Verify(t.Context(), false)
 		require.NoError(t, err)
 		digest := ""
-		for _, r := range v.Replicas { // a busy machine may be past every index that is tried; another answer is wrong
+		// On a busy machine, a replica may miss every index that Verify tries. Any other error is a
+		// failure.
+		for _, r := range v.Replicas {
 			if r.Err != "" {
 				require.Contains(t, r.Err, "the index")
 				continue
@@ -82,7 +85,8 @@ func TestVerifyTrio(t *testing.T) {
 	require.False(t, v.Same, "one replica did not respond")
 }
 
-// rot turns a bit over in so many blocks of a node's arena that are in use.
+// rot flips one bit in each of up to most used blocks of a node's arena, and returns the number of
+// blocks.
 func (n *node) rot(most int) (count int) {
 	t := n.trio.t
 	path := diskdir.ArenaPath("disk-0", diskdir.ID(n.id))
@@ -106,7 +110,8 @@ func (n *node) rot(most int) (count int) {
 	return count
 }
 
-// TestScrubTrio: bits that turn over in an arena are found by a scrub, and by reads, and healed from a peer; nobody else notices.
+// TestScrubTrio checks that scrubs and reads detect flipped bits in an arena and repair them from a
+// peer, without errors for the application.
 func TestScrubTrio(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	n := c.nodes[1]
@@ -140,7 +145,7 @@ func TestScrubTrio(t *testing.T) {
 	require.EqualValues(t, bad, n.group.FillStatus().HealedBlocks)
 	require.Zero(t, n.group.FillStatus().Unhealed)
 
-	// Nobody has it: the scrub says so, and ends.
+	// If no peer can provide the block, the scrub reports an error and returns.
 	c.nodes[2].stop()
 	c.nodes[3].stop()
 	n.rot(1)
@@ -160,8 +165,8 @@ func TestScrubTrio(t *testing.T) {
 	require.Zero(t, s.Healed)
 }
 
-// TestCheckTrio: remora check finds nothing wrong with the replicas of a group that has stopped, and the same digest for all that are at the
-// same index.
+// TestCheckTrio checks that `remora check` reports no findings for the replicas of a stopped group,
+// and equal digests for replicas at the same index.
 func TestCheckTrio(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	n := c.nodes[1]
@@ -193,8 +198,9 @@ func TestCheckTrio(t *testing.T) {
 	}
 }
 
-// TestACopyWaitsForTheObject: a learner that the object calls filled, and that needs a copy of the state, which may have less, takes none before
-// the object has that back: it could be made a voter meanwhile.
+// TestStateTransferWaitsForVolumeUpdate checks that a learner delays a state transfer until the
+// Volume object no longer lists it as filled. Otherwise it could be promoted to voter while it is
+// missing content.
 func TestStateTransferWaitsForVolumeUpdate(t *testing.T) {
 	c := newTrio(t)
 	c.log = 32 << 10

@@ -7,18 +7,22 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// Freeze is apply.Loop.Freeze. Programs do not wait meanwhile. The caller holds the store.
+// Freeze creates a frozen state of the store; see apply.Loop.Freeze. Applications can keep writing
+// meanwhile. The caller must hold the store (see Hold).
 func (g *Group) Freeze(ctx context.Context, fixed func() (store.Label, error)) (*store.Frozen, error) {
 	return g.apply.Freeze(ctx, fixed)
 }
 
-// GiveBack has the slots of a frozen state that was dropped go back to the disk, also while nothing is written.
+// GiveBack wakes the apply loop, so that the arena slots of a dropped frozen state are returned to
+// the disk even if the volume is idle.
 func (g *Group) GiveBack() { g.apply.Wake() }
 
-// Attach runs work beside a replica that was just opened. Its context ends when the group is closed.
+// Attach runs work in the background for a newly opened replica. The context of work is canceled
+// when the group is closed.
 func (g *Group) Attach(work func(context.Context)) { g.running.Go(func() { work(g.ctx) }) }
 
-// yieldFrozen gives up a frozen state of any replica here, so that a write need not fail; false if none helps.
+// yieldFrozen drops a frozen state of any replica on this disk, so that a write need not fail with
+// ENOSPC. It returns false if no frozen state was dropped.
 func (d *Disk) yieldFrozen() bool {
 	var groups []*Group
 	d.mu.Lock()

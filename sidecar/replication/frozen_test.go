@@ -8,8 +8,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestCrashPointsOfSnapshots is TestCrashPoints with frozen states, of files and of block volumes in turn: each
-// that was answered is there after the crash, and is the volume at its moment.
+// TestCrashPointsOfSnapshots is TestCrashPoints with frozen states, alternating between file system
+// and block volumes. Every acknowledged frozen state must survive the crash and match the volume at
+// the point in time when it was taken.
 func TestCrashPointsOfSnapshots(t *testing.T) {
 	longtest.Skip(t)
 	first, want := max(*seed, 1), *points/2

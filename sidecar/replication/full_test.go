@@ -15,8 +15,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestFullDisk fills a small disk again and again: what is refused changes nothing, reading and deleting go on, space comes back
-// without a restart, and crashes at any moment lose nothing.
+// TestFullDisk repeatedly fills a small disk. Rejected operations must change nothing, reads and
+// deletes must keep working, space must be reclaimed without a restart, and a crash at any point
+// must lose nothing.
 func TestFullDisk(t *testing.T) {
 	longtest.Skip(t)
 	refused, images := 0, 0
@@ -54,8 +55,8 @@ func TestFullDisk(t *testing.T) {
 	t.Logf("%d operations refused, %d crash points", refused, images)
 }
 
-// TestFullDiskGoesOn: what does not make the volume larger goes on for as long as one likes while the disk is full: the journal of it is
-// given back, and the reserve does not run out.
+// TestMetadataOperationsOnFullDisk checks that operations that do not grow the volume can continue
+// indefinitely on a full disk: their journal segments are released, so the reserve never runs out.
 func TestMetadataOperationsOnFullDisk(t *testing.T) {
 	fs := replicationtest.NewDisk(t, 1)
 	h := replicationtest.NewSmallHistory(t, 1, fs)
@@ -94,8 +95,9 @@ func TestMetadataOperationsOnFullDisk(t *testing.T) {
 	require.NoError(t, h.Err())
 }
 
-// TestNodeNeedsFreeSpace: a node evicts its pods when its disk has less free than it wants, long before the disk is full. Then programs get
-// ENOSPC, and df says so; but reads, deletes and the like go on, and give space back.
+// TestNodeNeedsFreeSpace checks the kubelet's eviction threshold, which is reached long before the
+// disk is full. At the threshold, applications get ENOSPC and df shows no free space, but reads and
+// deletes keep working and free space again.
 func TestNodeNeedsFreeSpace(t *testing.T) {
 	fs := replicationtest.NewDisk(t, 1)
 	h := replicationtest.NewSmallHistory(t, 1, fs)
@@ -133,8 +135,9 @@ func TestNodeNeedsFreeSpace(t *testing.T) {
 	require.NoError(t, h.Err())
 }
 
-// TestNoSpaceFromCall fills the disk from one outside at each of many calls, for a while: what needs new space fails, wherever it
-// is, on a disk that copies on write that is nearly everything. When there is space again everything goes on without a restart.
+// TestNoSpaceFromCall simulates another process filling the disk for a while, starting at each of
+// many disk calls. Every call that needs new space then fails, which on a copy-on-write file system
+// is nearly every write. Once there is space again, the volume must recover without a restart.
 func TestNoSpaceFromCall(t *testing.T) {
 	longtest.Skip(t)
 	fs := replicationtest.NewDisk(t, 1)
@@ -149,7 +152,7 @@ func TestNoSpaceFromCall(t *testing.T) {
 		first, _ := fs.Calls()
 		fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
 			if op.Grows && full(op.Call-first) {
-				op.Part = op.Len / 2 // a part may have been written
+				op.Part = op.Len / 2 // simulate a partial write
 				return syscall.ENOSPC
 			}
 			return nil

@@ -20,14 +20,16 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// limitDisk leaves so many bytes free for volumes, beside the reserve of the disk directory.
+// limitDisk limits the node's disk so that free bytes are available to volumes, in addition to the
+// reserve.
 func (n *node) limitDisk(free int64) {
 	fs := n.fs.(*faultfs.FS)
 	_, reserve, _ := n.disk.Room()
 	fs.Limit(fs.Used() + reserve + free)
 }
 
-// fillDisk has something else fill the disk up to the reserve, and waits until the replica notices.
+// fillDisk simulates another process filling the disk into the reserve, and waits until the replica
+// notices.
 func (n *node) fillDisk() {
 	n.limitDisk(-1 << 20)
 	n.await("the replica notices its full disk", func() bool { return n.group.Status().Space.Low })
@@ -40,7 +42,8 @@ func (n *node) await(what string, done func() bool) {
 	require.Eventually(n.trio.t, done, 2*time.Minute, 5*time.Millisecond, what)
 }
 
-// overwrite writes one block to an existing file, so that only free space can make it fail.
+// overwrite writes one block to an existing file, so that only a lack of free space can make it
+// fail.
 func (n *node) overwrite(name string) error {
 	a, err := n.fs1.Lookup(meta.Root, name)
 	if err == nil {
@@ -84,8 +87,8 @@ func (c *trio) makeLeader(id uint64) {
 	})
 }
 
-// newSmallLogTrio returns a group in which a follower leaves the leader's log after 1 MiB.
-// Its clock is slow, so that a busy machine causes no elections.
+// newSmallLogTrio returns a group in which a follower that lags by 1 MiB falls out of the leader's
+// log. Its clock is slow, so that a busy machine causes no elections.
 func newSmallLogTrio(t *testing.T) *trio {
 	c := newSlowTrio(t, 100*time.Millisecond)
 	c.log = 256 << 10
@@ -98,9 +101,9 @@ func newSmallLogTrio(t *testing.T) *trio {
 	return c
 }
 
-// TestWritesContinueWithoutAFullReplica: a full disk on a follower, or on a leader that is not the
-// owner, causes no ENOSPC. The replica keeps its state and its reserve, receives next to nothing,
-// and catches up when it has space.
+// TestWritesContinueWithoutAFullReplica checks that a full disk on a follower, or on a leader that
+// is not the owner, causes no ENOSPC. The replica keeps its state and its reserve, receives almost
+// no data, and catches up when it has space again.
 func TestWritesContinueWithoutAFullReplica(t *testing.T) {
 	longtest.Skip(t)
 	for _, leader := range []uint64{1, 3} {
@@ -159,8 +162,8 @@ func TestNoSpaceWithoutAQuorum(t *testing.T) {
 	c.agree()
 }
 
-// TestDeletesBringBackAFullReplica: the volume itself fills the smallest disk. After a delete, the
-// replica there recovers by itself, although the records that it missed do not fit.
+// TestDeletesBringBackAFullReplica lets the volume itself fill the smallest disk. After a delete,
+// the replica on that disk recovers automatically, although the records that it missed do not fit.
 func TestDeletesBringBackAFullReplica(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	owner, small := c.nodes[1], c.nodes[3]
@@ -178,8 +181,9 @@ func TestDeletesBringBackAFullReplica(t *testing.T) {
 	require.False(t, small.logs.has("changes wait for space"), "the replica exhausted its reserve")
 }
 
-// TestAFullReplicaStandsInForALostOne: when the other follower is lost, the full one rejoins the
-// quorum. The volume then reports ENOSPC and allows deletes, instead of blocking.
+// TestFullReplicaRejoinsQuorumAfterLoss checks that a follower with a full disk rejoins the quorum
+// when the other follower is lost. The volume then reports ENOSPC and allows deletes, instead of
+// blocking.
 func TestFullReplicaRejoinsQuorumAfterLoss(t *testing.T) {
 	longtest.Skip(t)
 	c := newTrio(t, 1, 2, 3)
@@ -195,8 +199,8 @@ func TestFullReplicaRejoinsQuorumAfterLoss(t *testing.T) {
 	c.agree()
 }
 
-// TestAWitnessGivesUpAFullReplica: the witness must not keep records without bound for a replica
-// that responds, but stores nothing.
+// TestFullReplicaIsEvictedAtWitnessLimit checks that the witness does not retain records without
+// limit for a replica that responds but stores nothing because its disk is full.
 func TestFullReplicaIsEvictedAtWitnessLimit(t *testing.T) {
 	c := newTrio(t)
 	c.keep = 1 << 20

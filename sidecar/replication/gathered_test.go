@@ -17,31 +17,33 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// gathered is a group of which 1 leads and owns, 2 answers first, and what 3 is to get is gathered (docs/decisions/0024) until the test lets it go.
-// Before each sync of each journal and arena it takes what a power cut of all three would leave at that moment.
+// delayedTrio is a group in which node 1 is the leader and owner, node 2 is the fastest follower,
+// and appends to node 3 are delayed (docs/decisions/0024) until the test releases them. Before
+// every sync of a journal or an arena, it captures the disk images that a power failure of all
+// three nodes would leave.
 type delayedTrio struct {
 	*trio
 	disks   map[uint64]*faultfs.FS
-	slow    uint64 // whose disk takes its time
+	slow    uint64 // the node whose disk is slow; 0 for none
 	ticking chan struct{}
 	ticker  sync.WaitGroup
 
-	mu      sync.Mutex // held while a moment is looked at: nobody begins a call of a disk meanwhile
+	mu      sync.Mutex // held while images are captured, so that no disk call starts meanwhile
 	rng     *rand.Rand
 	watches bool
 	holds   bool
-	due     []func() // what the group's clock is to call
-	leaked  int      // frames that 3 got while it was to get none
-	acked   []string // files
+	due     []func() // timer callbacks that are being held back
+	leaked  int      // frames that node 3 received while its appends were delayed
+	acked   []string // names of the files that fsync has acknowledged
 	cuts    []cut
 }
 
-// cut is a moment: what an fsync had acknowledged, and what the disks had.
+// cut is one crash point: the files that fsync had acknowledged, and the disk images at that time.
 type cut struct {
 	what  string
 	acked []string
-	power map[uint64]*faultfs.FS // after the loss of power
-	stays *faultfs.FS            // of 2, whose process goes on
+	power map[uint64]*faultfs.FS // each node's disk after a power failure
+	stays *faultfs.FS            // the disk of node 2 without a power failure
 }
 
 const smallFileSize = 3000
@@ -71,20 +73,22 @@ func newDelayedTrio(t *testing.T, slow, seed uint64) *delayedTrio {
 	}, time.Minute, 20*time.Millisecond)
 	c.nodes[1].own(true)
 	c.mu.Lock()
-	c.cut[[2]uint64{3, 1}] = true // so 2 is the first to answer
+	c.cut[[2]uint64{3, 1}] = true // make node 2 the fastest follower
 	c.mu.Unlock()
 	g.write("first", smallFileSize)
 	c.mu.Lock()
 	clear(c.cut)
 	c.mu.Unlock()
-	require.Eventually(t, func() bool { // has all of the log, and has said so
+	// Wait until node 3 has acknowledged the whole log.
+	require.Eventually(t, func() bool {
 		s := c.nodes[1].group.Status().Group
 		return s.Leads && s.Peers[3].Match == s.Last && s.Peers[3].Active
 	}, time.Minute, time.Millisecond)
 	return g
 }
 
-// after is the group's clock for what is gathered.
+// after implements PeersConfig.After. It holds back the timers of delayed appends while g.holds is
+// set.
 func (g *delayedTrio) after(_ time.Duration, f func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -95,7 +99,7 @@ func (g *delayedTrio) after(_ time.Duration, f func()) {
 	go f()
 }
 
-// tick has time pass.
+// tick starts ticking the clocks of all nodes in the background.
 func (g *delayedTrio) tick() {
 	stop := make(chan struct{})
 	g.ticking = stop
@@ -118,7 +122,7 @@ func (g *delayedTrio) stopTicks() {
 	g.ticker.Wait()
 }
 
-// watch has every moment looked at from here on.
+// watch starts capturing a crash point before every sync of a journal or an arena.
 func (g *delayedTrio) watch() {
 	g.mu.Lock()
 	g.watches = true
@@ -126,9 +130,11 @@ func (g *delayedTrio) watch() {
 	for id, fs := range g.disks {
 		fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
 			if op.Kind == faultfs.Sync && g.slow == id {
-				time.Sleep(2 * time.Millisecond) // as slow disks do: the others are done meanwhile
+				time.Sleep(2 * time.Millisecond) // let the other nodes finish their syncs first
 			}
-			g.mu.Lock() // also of other calls: what an image that is being taken does not have, nobody may answer for
+			// Block all disk calls during a capture, so that no node acknowledges data that the
+			// image lacks.
+			g.mu.Lock()
 			defer g.mu.Unlock()
 			if op.Kind == faultfs.Sync && (strings.Contains(op.Path, "/journal/") || op.Base() == "arena") {
 				g.capture(fmt.Sprintf("before a sync of %s of %d", op.Base(), id))
@@ -138,7 +144,7 @@ func (g *delayedTrio) watch() {
 	}
 }
 
-// look takes what the disks have. g.mu is held.
+// capture records a crash point with images of all disks. The caller holds g.mu.
 func (g *delayedTrio) capture(what string) {
 	if !g.watches {
 		return
@@ -152,7 +158,7 @@ func (g *delayedTrio) capture(what string) {
 	g.cuts = append(g.cuts, c)
 }
 
-// write writes a file, syncs it, and notes that it is acknowledged.
+// write writes and syncs a file, and records it as acknowledged.
 func (g *delayedTrio) write(name string, size int) {
 	g.nodes[1].file(name, size)
 	g.mu.Lock()
@@ -163,14 +169,15 @@ func (g *delayedTrio) write(name string, size int) {
 
 func sizeOf(name string) int {
 	if strings.HasPrefix(name, "large") {
-		return 300_000 // in slots of the arenas
+		return 300_000 // large enough to be placed directly in the arena
 	}
 	return smallFileSize
 }
 
-// run writes while what 3 is to get is held, then lets it go, and returns the moments.
+// run writes files while the appends to node 3 are delayed, then releases the appends, and returns
+// the captured crash points.
 func (g *delayedTrio) run() []cut {
-	g.stopTicks() // a tick lets go, too
+	g.stopTicks() // a tick would also release the delayed appends
 	g.mu.Lock()
 	g.holds = true
 	g.mu.Unlock()
@@ -199,14 +206,16 @@ func (g *delayedTrio) run() []cut {
 	return g.cuts
 }
 
-// comesBack starts what a moment has left of some nodes, and looks for all that was acknowledged.
+// restartAndCheck starts nodes from the given disk images, and checks that all acknowledged files
+// are intact.
 func (c *cut) restartAndCheck(t *testing.T, of *delayedTrio, disks map[uint64]*faultfs.FS, owner uint64) {
 	n := newSlowTrio(t, 5*time.Millisecond)
 	n.key, n.epoch, n.object = of.key, of.epoch, of.members()
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, id := range slices.Sorted(maps.Keys(disks)) {
 		require.NoError(t, checktest.Intact(disks[id], "disk-0", of.key))
-		n.nodes[id] = &node{trio: n, id: id, fs: disks[id].Image(rng, faultfs.Killed, nil)} // a copy: another variant uses it, too
+		// Copy the image, because other variants of the test use it too.
+		n.nodes[id] = &node{trio: n, id: id, fs: disks[id].Image(rng, faultfs.Killed, nil)}
 	}
 	for _, id := range slices.Sorted(maps.Keys(disks)) {
 		n.nodes[id].start(nil)
@@ -220,9 +229,11 @@ func (c *cut) restartAndCheck(t *testing.T, of *delayedTrio, disks map[uint64]*f
 	n.agree()
 }
 
-// TestPowerCutWhileAppendsAreHeld: what leader and first follower have acknowledged, while the other one's appends are gathered, is there after the power of
-// all is cut at any moment: where all come back, the first follower perhaps without a cut, and where it, or the leader, is lost with its disk
-// just then, and the one comes back that had been told of nothing. -points=25000 tries all of it.
+// TestPowerCutWhileAppendsAreHeld cuts the power at random points while the appends to the slower
+// follower are delayed. All data that the leader and the fastest follower acknowledged must
+// survive. The variants are: all nodes restart, the fastest follower without a power failure; the
+// fastest follower's disk is lost; and the leader's disk is lost. With -points=25000, the test
+// tries every combination.
 func TestPowerCutWhileAppendsAreHeld(t *testing.T) {
 	seed := max(*seed, 1)
 	t.Logf("-seed=%d", seed)

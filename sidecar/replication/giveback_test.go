@@ -16,7 +16,8 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// punchFS tells when a punch of a slot begins and ends, and takes its time for it, as a disk does that discards what is freed.
+// punchFS makes punching an arena slot slow, like a disk that discards freed blocks, and calls
+// hooks before and after each punch.
 type punchFS struct {
 	disk.FS
 	begins, ends func()
@@ -33,7 +34,7 @@ type punchFile struct {
 }
 
 func (f punchFile) PunchHole(_, n int64) error {
-	if n < record.ChunkSize { // zeros that were written
+	if n < record.ChunkSize { // a small punch for written zeros, not the release of a slot
 		return nil
 	}
 	f.fs.begins()
@@ -42,24 +43,27 @@ func (f punchFile) PunchHole(_, n int64) error {
 	return nil
 }
 
-// TestGivesBackBetweenBatches: a large file is deleted on a disk that is slow to take blocks back. What is written meanwhile is applied between
-// two punches, and the disk is left alone for most of the time. (It stood still for the time of all of them: 16 s for 336 MiB where ext4 discards
-// what it frees; and each sync for up to 30 ms, when they came one after the other.)
+// TestSlotsAreReleasedBetweenBatches deletes a large file on a disk that discards slowly.
+// Concurrent writes must be applied between two punches, and the disk must be idle most of the
+// time. On ext4 with discard, releasing 336 MiB at once stalls the group for 16 s, and back-to-back
+// punches delay each sync by up to 30 ms.
 func TestSlotsAreReleasedBetweenBatches(t *testing.T) {
 	longtest.Skip(t)
 	c := newTrio(t)
-	n := c.emptyOn(vfs.NewMem(), 1) // no crash, and so no copy of all that is synced
+	n := c.emptyOn(vfs.NewMem(), 1) // no crash is simulated, so synced data needs no second copy
 	const batch, chunks, warm = 128, 80, 64
 	var mu sync.Mutex
 	var punches, kept int
 	var ended time.Time
-	var rest = time.Hour          // the shortest one
-	var applied, due record.Index // when the last punch began; due: a whole batch was waiting then
+	var rest = time.Hour // shortest pause between two punches
+	// applied is the index at the last punch. due is the next index if a full batch was waiting
+	// then.
+	var applied, due record.Index
 	n.fs = punchFS{n.fs, func() {
 		n.trio.mu.Lock()
 		g := n.group
 		n.trio.mu.Unlock()
-		if g == nil { // it is being opened, or closed
+		if g == nil { // the group is being opened or closed
 			return
 		}
 		st := g.Status()

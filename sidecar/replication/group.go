@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Group is a volume's log and this node's replica of it.
+// Group is this node's replica of a volume, together with its view of the volume's replicated log.
 type Group struct {
 	key  recovery.Key
 	disk *Disk
@@ -32,24 +32,25 @@ type Group struct {
 	verifier  *catchup.Verifier
 	server    *catchup.Server
 
-	ctx     context.Context // of its goroutines
+	ctx     context.Context // canceled to stop the group's goroutines
 	stop    context.CancelFunc
 	running sync.WaitGroup
-	ticks   int                       // used by who ticks
-	warned  atomic.Pointer[time.Time] // when the log said last that a disk is full
+	ticks   int                       // used only by the goroutine that calls tick
+	warned  atomic.Pointer[time.Time] // time of the last full-disk warning
 
 	progress    progressMeter
-	trimming    atomic.Bool  // trimRetained is at work
+	trimming    atomic.Bool  // trimRetained is running
 	untilSample atomic.Int64 // bytes that peers may send before the disk is sampled again
 }
 
-// For the owner: cachefs.Log and cachefs.Source.
+// The following methods serve the owner. They implement cachefs.Log and cachefs.Source.
 
-// Recover proposes again what an earlier owner process here had answered, and returns how many records that
-// were.
+// Recover proposes again the records that an earlier owner process on this node acknowledged to the
+// application but left unaccepted. It returns the number of these records.
 func (g *Group) Recover(ctx context.Context) (int, error) { return g.log.Owner.Recover(ctx) }
 
-// LostAnswers is how many records were answered here and can never be accepted.
+// LostAnswers returns the number of records that were acknowledged to the application on this node
+// but can never be accepted.
 func (g *Group) LostAnswers() int { return g.log.Owner.LostAnswers() }
 
 // BeginEpoch appends the Owner record that opens an epoch, and returns when it is applied.
@@ -57,34 +58,36 @@ func (g *Group) BeginEpoch(ctx context.Context, owner *record.Record) error {
 	return g.log.Owner.BeginEpoch(ctx, owner)
 }
 
-// Admit waits while too much is unaccepted or unapplied, or the journal too long for a disk that is nearly
-// full. The caller holds no lock.
+// Admit blocks while too much data is unaccepted or unapplied, or while the journal is too long for
+// a nearly full disk. The caller must hold no lock.
 func (g *Group) Admit() error {
 	g.shortenJournal()
 	return g.log.Owner.Admit()
 }
 
-// Append writes the next record to the journal, unsynced.
+// Append writes the next record to the journal, without syncing it.
 func (g *Group) Append(r *record.Record, span telemetry.SpanRef) error {
 	return g.log.Owner.Append(r, span)
 }
 
-// Wait returns when every record of this owner up to seq is accepted, with the group commit that did it.
+// Wait blocks until all records of this owner up to seq are accepted. It returns the span of the
+// latest group commit.
 func (g *Group) Wait(_ context.Context, seq record.Seq) (telemetry.SpanRef, error) {
 	return g.log.Owner.Wait(seq)
 }
 
-// OnApplied names who is told which records the store has.
+// OnApplied registers a callback that receives each batch of records after the store has applied
+// it.
 func (g *Group) OnApplied(applied func([]*record.Record)) { g.apply.OnApplied(applied) }
 
-// Fetch brings content that is absent, or bad, from a peer.
+// Fetch retrieves missing or corrupt content from a peer or from the tier.
 func (g *Group) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) error {
 	return g.filler.Fetch(ctx, ino, chunk, first, n)
 }
 
-// For the transport.
+// The following methods serve the transport.
 
-// Receive takes a frame of a peer of the group. The body belongs to the group.
+// Receive processes a frame from a peer. The group takes ownership of body.
 func (g *Group) Receive(kind uint8, from uint64, body []byte) error {
 	g.countReceived(len(body))
 	unsynced, err := g.log.Receive(kind, from, body)
@@ -94,9 +97,9 @@ func (g *Group) Receive(kind uint8, from uint64, body []byte) error {
 	return err
 }
 
-// Deliver is Receive for who calls Disk.Commit when no more frames are there to be delivered: one sync serves
-// all of them, in the goroutine that brought them. What takes long to be synced is left to the background:
-// the goroutine has the next frame to read.
+// Deliver is like Receive, but the caller must call Disk.Commit once it has no more frames to
+// deliver. One sync in the calling goroutine then covers all delivered frames. Large frames are
+// synced in the background instead, so that the caller can read the next frame.
 func (g *Group) Deliver(kind uint8, from uint64, body []byte) error {
 	g.countReceived(len(body))
 	unsynced, err := g.log.Receive(kind, from, body)
@@ -104,75 +107,78 @@ func (g *Group) Deliver(kind uint8, from uint64, body []byte) error {
 	case unsynced && g.log.IsLarge(len(body)):
 		g.disk.RequestCommit(true)
 	case unsynced && !g.disk.commitOwed.Swap(true):
-		g.disk.RequestCommit(false) // whatever becomes of the caller
+		g.disk.RequestCommit(false) // fallback in case the caller never calls Commit
 	}
 	return err
 }
 
-// Bulk answers a request of a peer.
+// Bulk serves a bulk request from a peer, and writes the response to w.
 func (g *Group) Bulk(ctx context.Context, request []byte, w io.Writer) error {
 	return g.server.Serve(ctx, request, w)
 }
 
-// Gone says that the process that served a peer has ended, or that its connection was closed.
+// Gone reports that a peer's process has exited or that its connection was closed.
 func (g *Group) Gone(peer uint64) { g.log.Step(func(core *consensus.Core) { core.Gone(peer) }) }
 
-// For who reads the store.
+// The following methods serve readers of the store.
 
-// Store is the replica's state; nil while it is being replaced.
+// Store returns the replica's store. It returns nil for a witness and during a state transfer.
 func (g *Group) Store() *store.Store { return g.replica.Store() }
 
-// Hold keeps the store from being closed or replaced until release is called. The context ends when either
-// waits for that.
+// Hold prevents the store from being closed or replaced until release is called. The returned
+// context is canceled as soon as a close or a state transfer is waiting for the release.
 func (g *Group) Hold(ctx context.Context) (held context.Context, release func(), err error) {
 	return g.replica.Hold(ctx)
 }
 
-// Still calls work while the store stands still: it has everything that was committed here before the call,
-// and nothing is applied to it until work returns. Programs do not wait meanwhile; what they write is in the
-// journal and the overlay.
+// Still calls work while applying is paused. The store contains everything that this replica had
+// committed before the call, and no record is applied until work returns. Applications can keep
+// writing meanwhile; their writes stay in the journal and the overlay.
 func (g *Group) Still(ctx context.Context, work func(*store.Store) error) error {
 	return g.apply.Still(ctx, work)
 }
 
-// Verify compares the digests of all members; with scrub, each also reads and heals its content.
+// Verify compares the digests of all members. If scrub is set, each member also reads all of its
+// content and repairs any corruption.
 func (g *Group) Verify(ctx context.Context, scrub bool) (catchup.Verdict, error) {
 	return g.verifier.Verify(ctx, scrub)
 }
 
-// For who keeps the Volume object true.
+// The following methods serve the code that reconciles the Volume object.
 
-// Wake says that the object has changed: a group that rests looks at it soon.
+// Wake reports that the Volume object has changed, so that a quiesced group soon rereads it.
 func (g *Group) Wake() { g.log.Rest.Wake() }
 
-// Status is where the log is.
+// Status describes the log position and the health of a replica.
 type Status struct {
 	recordlog.Position
 	Space          recordlog.SpaceStatus
-	Err            error // why the replica has stopped
-	ReplacingState bool  // by a peer's
-	Replaced       bool  // it was, or is being, since the replica was opened
+	Err            error // why the replica has stopped; nil while it runs
+	ReplacingState bool  // a state transfer is in progress
+	Replaced       bool  // a state transfer has begun since the replica was opened
 	Group          *consensus.Status
-	Witness        *recordlog.WitnessStatus // of a witness
+	Witness        *recordlog.WitnessStatus // nil unless the replica is a witness
 }
 
-// Status returns where the log is.
+// Status returns the replica's current status.
 func (g *Group) Status() Status {
 	r := g.replica
 	return Status{Replaced: r.Replaced(), ReplacingState: r.ReplacingState(), Position: g.log.Position(),
 		Err: r.Err(), Group: new(g.log.Status()), Witness: g.log.Witness.Status(), Space: g.log.Room.Status()}
 }
 
-// FillStatus is how far this replica is with content that it did not have.
+// FillStatus returns the progress of the replica's rebuild.
 func (g *Group) FillStatus() catchup.FillStatus { return g.filler.Status() }
 
-// Filled tells whether this replica has everything, so that it may become a voter.
+// Filled reports whether this replica is fully rebuilt, so that it may become a voter.
 func (g *Group) Filled() bool { return g.filler.Filled() }
 
-// Unfilled tells whether this replica lacks content, or is about to: the object must not call it filled.
+// Unfilled reports whether this replica is missing content or is about to begin a state transfer.
+// In either case the Volume object must not list it as filled.
 func (g *Group) Unfilled() bool {
 	return !g.log.Alone() && !g.replica.IsWitness() && g.log.Restore.Incomplete()
 }
 
-// WentAlone tells that a replica that was opened with PeersConfig.Force needs that no more.
+// WentAlone reports whether a replica that was opened with PeersConfig.Force has durably become the
+// only member, so that Force is no longer needed.
 func (g *Group) WentAlone() bool { return g.log.Membership.WentAlone() }

@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// bareNode starts a trio that small logs make copy states: node 1 leads and owns, and node 2 has been away and has no content of that time.
+// newTrioWithIncompleteNode starts a group in which node 1 is the leader and owner. Node 2 has
+// caught up by state transfer, and cannot fetch the content that was written while it was down.
 func newTrioWithIncompleteNode(t *testing.T) *trio {
 	c := newTrio(t)
 	c.log, c.noContent = 16<<10, 2
@@ -45,8 +46,10 @@ func newTrioWithIncompleteNode(t *testing.T) *trio {
 	return c
 }
 
-// TestWhoLeavesStays: a replica leaves for a new one. What was committed by it and the leader just before, the third one has got without content,
-// and the new one not yet: as long as that is so, the one that leaves stays, and the loss of another disk costs nothing.
+// TestOutgoingVoterStaysUntilDataIsSafe replaces a voter while some committed content exists only
+// on that voter and the leader: the third voter has only the metadata, and the new replica has not
+// received it. The outgoing voter must stay until the content is safe, so that losing another disk
+// loses no data.
 func TestOutgoingVoterStaysUntilDataIsSafe(t *testing.T) {
 	for _, end := range []string{"the new replica catches up", "the third replica is rebuilt"} {
 		t.Run(end, func(t *testing.T) {
@@ -55,7 +58,7 @@ func TestOutgoingVoterStaysUntilDataIsSafe(t *testing.T) {
 			c.replace(3, 4)
 			o := c.add(4, nil)
 			require.Eventually(t, func() bool { return o.group.Status().Err == nil && o.group.Filled() }, time.Minute, time.Millisecond)
-			alone := func(cut bool) { // whoever leads
+			alone := func(cut bool) { // partitions node 4 from all other nodes
 				c.mu.Lock()
 				defer c.mu.Unlock()
 				for id := range uint64(3) {
@@ -67,7 +70,8 @@ func TestOutgoingVoterStaysUntilDataIsSafe(t *testing.T) {
 			n.file("without it", 4000)
 			status := func() bool { return n.group.Status().Group.Joint }
 			require.Eventually(t, status, time.Minute, time.Millisecond, "the membership change did not begin")
-			for i := range 50 { // whatever is asked for here is committed behind the end of the change, if it ends
+			// If joint consensus ended too early, it would end before these writes are committed.
+			for i := range 50 {
 				n.file(fmt.Sprintf("meanwhile-%d", i), 1000)
 			}
 			require.True(t, status(), "the replica with the content was removed too early: %+v", n.group.Status().Group)
@@ -82,13 +86,14 @@ func TestOutgoingVoterStaysUntilDataIsSafe(t *testing.T) {
 				c.mu.Unlock()
 			}
 			require.Eventually(t, func() bool {
-				c.reportFilled(o) // it may have to be caught up by a copy
+				c.reportFilled(o) // node 4 may need a state transfer
 				s := n.group.Status().Group
 				return !s.Joint && slices.Equal([]uint64{1, 2, 4}, slices.Sorted(slices.Values(s.Voters)))
 			}, time.Minute, time.Millisecond, "the membership change did not complete")
 			c.lose(3)
 			alone(false)
-			defer c.keepReportingFilled(o)() // it takes no copy while the object calls it a filled learner
+			// Node 4 starts no state transfer while the Volume object lists it as a filled learner.
+			defer c.keepReportingFilled(o)()
 			if left == 4 {
 				c.agree()
 			}
@@ -102,8 +107,10 @@ func TestOutgoingVoterStaysUntilDataIsSafe(t *testing.T) {
 	}
 }
 
-// TestTheOnlyCopyMoves: a volume of one copy moves to a new replica, which was away for a moment when its turn came, and is caught up by a copy of
-// the metadata. The content of that moment is with the one that leaves, which stays until the new one has got it there.
+// TestMoveSingleReplica moves a volume's only replica to a new node, which is briefly unreachable
+// just before its promotion and then catches up by state transfer. The old replica has the only
+// copy of the content written meanwhile, so it must stay until the new replica has fetched that
+// content.
 func TestMoveSingleReplica(t *testing.T) {
 	c := newTrio(t)
 	c.log, c.copies = 16<<10, 1
@@ -122,7 +129,9 @@ func TestMoveSingleReplica(t *testing.T) {
 	apart(true)
 	require.Eventually(t, func() bool { return !n.group.Status().Group.Peers[4].Active }, time.Minute, time.Millisecond, "node 4 still counts as active")
 	last := n.group.Status().Group.Last
-	for i := range 30 { // few enough that its turn comes, and more than is kept for it
+	// Write few enough records that node 4 is still promoted, but more than the leader retains for
+	// it.
+	for i := range 30 {
 		n.file(fmt.Sprintf("away-%d", i), 4000)
 		require.Eventually(t, func() bool { return n.group.Status().Applied == n.group.Status().Committed }, time.Minute, time.Millisecond)
 	}
@@ -140,7 +149,8 @@ func TestMoveSingleReplica(t *testing.T) {
 		return !o.group.Status().ReplacingState && o.group.Status().Applied >= n.group.Status().Applied && n.group.Status().Group.Peers[4].Match == n.group.Status().Group.Last
 	}, time.Minute, time.Millisecond, "node 4 did not catch up")
 	require.False(t, o.group.FillStatus().Complete)
-	require.Eventually(t, func() bool { // and now it leads, and who leaves is nobody that it would ask otherwise
+	// Make node 4 the leader. It must still fetch the content from the outgoing voter.
+	require.Eventually(t, func() bool {
 		n.group.HandOver(4)
 		return o.group.Status().Group.Leads
 	}, time.Minute, 10*time.Millisecond)
@@ -159,7 +169,7 @@ func TestMoveSingleReplica(t *testing.T) {
 	o.check("away-29", 4000)
 }
 
-// hears has the object hear that a learner lacks something.
+// reportFilled updates a learner's Filled flag in the simulated Volume object.
 func (c *trio) reportFilled(n *node) {
 	unfilled := n.group.Unfilled()
 	c.mu.Lock()
@@ -167,7 +177,7 @@ func (c *trio) reportFilled(n *node) {
 	c.filled[n.id] = !unfilled
 }
 
-// keepsHearing is hears until stop is called, as a replica's host does it.
+// keepReportingFilled calls reportFilled repeatedly until stop is called, as the sidecar does.
 func (c *trio) keepReportingFilled(n *node) (stop func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var ended sync.WaitGroup
@@ -179,10 +189,11 @@ func (c *trio) keepReportingFilled(n *node) (stop func()) {
 	return func() { cancel(); ended.Wait() }
 }
 
-// TestWhoLeavesLeadsOnForWhomItServes: a leader that is to leave hands leadership on; not while a peer fetches its state, which might be the only one
-// that stays, and would have to begin again each time.
+// TestOutgoingLeaderWaitsForStateTransfer checks that a leader that is being removed keeps its
+// leadership while it sends a state transfer. The recipient may be the only remaining member, and
+// would have to restart the transfer after every change of leader.
 func TestOutgoingLeaderWaitsForStateTransfer(t *testing.T) {
-	c := newSlowTrio(t, time.Minute, 1, 2, 3) // nobody is elected by itself
+	c := newSlowTrio(t, time.Minute, 1, 2, 3) // the slow clock prevents spontaneous elections
 	n := c.nodes[1]
 	n.own(true)
 	for i := 0; !n.group.Status().Group.Leads; i++ {

@@ -10,8 +10,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// TestOneIsCaughtUpForLong: what is kept for a replica that is being caught up is bounded, and a leader whose bound is reached goes on with
-// the others. It once took nothing more from an owner elsewhere, so that nothing was applied, and nothing ever forgotten.
+// TestSlowCatchUpDoesNotBlockWrites checks that the leader bounds the log it keeps for a replica
+// that is catching up, and continues with the other replicas at that bound. Otherwise it would stop
+// taking records from a remote owner, so nothing would be applied or compacted again.
 func TestSlowCatchUpDoesNotBlockWrites(t *testing.T) {
 	c := newTrio(t)
 	c.log = 32 << 10
@@ -29,12 +30,12 @@ func TestSlowCatchUpDoesNotBlockWrites(t *testing.T) {
 	c.mu.Lock()
 	c.object = append(c.object, members.Member{ID: 4, Role: members.Learner})
 	c.mu.Unlock()
-	o := c.add(4, nil) // an owner that cannot lead
+	o := c.add(4, nil) // the owner is on a learner, which cannot become the leader
 	o.own(false)
 	c.nodes[3].crash()
 	slow := make(chan struct{})
 	written := make(chan struct{})
-	go func() { // none of this ends where the leader takes nothing any more
+	go func() { // these writes block forever if the leader stops taking records
 		defer close(written)
 		for i := range 40 {
 			o.file(fmt.Sprintf("away-%d", i), 4000)
@@ -51,16 +52,17 @@ func TestSlowCatchUpDoesNotBlockWrites(t *testing.T) {
 	case <-written:
 		close(slow)
 		c.agree()
-	case <-time.After(5 * time.Minute): // it takes 4 s; with the race detector on a busy machine, 50
+	case <-time.After(5 * time.Minute): // normally 4 s; 50 s with the race detector on a busy machine
 		close(slow)
 		require.FailNow(t, "the group makes no progress", "%+v", o.group.Status().Group)
 	}
 }
 
-// TestALeaderWithAStateIsNotCaughtUp: a replica that was told that it lacks a part of the log, and is elected before it has asked for it, has it
-// all by then. It must not hand leadership on to be caught up: where the others are to leave, they would hand it back, for ever.
+// TestLeaderIgnoresStaleCatchUpRequest checks a replica that is elected after it was told to fetch
+// a state transfer. As the leader it has all committed entries, so it must not step down. If the
+// other members were leaving, they would transfer leadership back, forever.
 func TestLeaderIgnoresStaleCatchUpRequest(t *testing.T) {
-	c := newSlowTrio(t, time.Minute, 1, 2, 3) // nobody is elected for want of a heartbeat
+	c := newSlowTrio(t, time.Minute, 1, 2, 3) // the slow clock prevents election timeouts
 	n := c.nodes[1]
 	n.own(true)
 	n.file("first", 1000)

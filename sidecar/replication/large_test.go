@@ -13,10 +13,11 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// TestLargeRecordsGoAtOnce: a record with much content is on its way to a peer when the write is answered, and does not wait for a commit:
-// the peers' disks are to be busy while the owner's is.
+// TestLargeRecordsAreSentImmediately checks that a large record is sent to a peer before the write
+// returns, without waiting for a commit, so that the peers' disks work in parallel with the
+// owner's.
 func TestLargeRecordsAreSentImmediately(t *testing.T) {
-	c := newSlowTrio(t, 200*time.Millisecond, 1, 2, 3) // ticks send, too
+	c := newSlowTrio(t, 200*time.Millisecond, 1, 2, 3) // use a slow clock, because ticks also send records
 	var sent atomic.Int64
 	c.mu.Lock()
 	c.batched = true

@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// openJournal opens a disk directory and its journal, and makes them if they are not there.
+// openJournal opens a disk directory and its journal, and creates them if necessary.
 func openJournal(fs disk.FS) (dir *diskdir.Dir, j *journal.Journal, frames int, err error) {
 	random := bytes.NewReader(bytes.Repeat([]byte{7}, 1<<10))
 	if dir, err = diskdir.Open(fs, "node/disk-0", "tenant", 128<<10, random); err != nil {
@@ -26,8 +26,9 @@ func openJournal(fs disk.FS) (dir *diskdir.Dir, j *journal.Journal, frames int, 
 	return dir, j, frames, err
 }
 
-// TestMakerDies: a process dies at any call of the disk while it makes a directory and its journal. What the next process writes there, and
-// syncs, survives the loss of power, however little of the directory itself the first one had made durable.
+// TestCrashWhileCreatingDiskDirectory kills the process at every disk call while it creates a disk
+// directory and its journal. Data that the next process syncs there must survive a power failure,
+// however little of the directory the first process had made durable.
 func TestCrashWhileCreatingDiskDirectory(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	for at := 1; ; at++ {

@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication"
 )
 
-// A replica of a group of several that is opened as a group of one would commit alone, and forget who the members are with its next checkpoint.
+// If a member of a larger group could be opened without peers, it would commit on its own and lose
+// the membership at its next checkpoint.
 func TestGroupMemberNeedsPeersConfig(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	n := c.nodes[1]

@@ -8,9 +8,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 )
 
-// AwaitNewestEpoch returns the epoch of the newest owner that the group has accepted, once this replica has
-// heard from a leader what was committed. It stands for election meanwhile where nobody leads: peers that
-// were not open at the first try may be by now.
+// AwaitNewestEpoch returns the newest owner epoch that the group has accepted. It first waits until
+// this replica has caught up with a leader's commit index. While there is no leader it campaigns
+// repeatedly, because peers that were closed at the first attempt may have opened since.
 func (g *Group) AwaitNewestEpoch(ctx context.Context) (record.Epoch, error) {
 	const pollInterval, firstCampaign = 5 * time.Millisecond, 100 * time.Millisecond
 	var goal, term uint64

@@ -17,32 +17,34 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// ErrOpenedBefore: the replica was opened before by this process, which has its journal's history no more.
+// ErrOpenedBefore means that this process has already opened the replica once, and no longer has
+// the replica's journal history.
 var ErrOpenedBefore = errors.New(
 	"this process has already opened the replica once; restart the process to reopen it")
 
-// ErrNeedsPeers: the replica is one of several, and GroupConfig.Peers is nil.
+// ErrNeedsPeers means that the replica has recorded its group's membership, but GroupConfig.Peers
+// is nil.
 var ErrNeedsPeers = errors.New(
 	"the replica has or had peers, so it cannot be opened without a peer configuration")
 
-// PeersConfig is how a replica reaches others, and learns of them.
+// PeersConfig configures how a replica discovers and reaches its peers.
 type PeersConfig = local.PeersConfig
 
-// GroupConfig of a group.
+// GroupConfig configures one replica and its group.
 type GroupConfig struct {
 	Replica *diskdir.Replica
-	Keys    *seal.Keys // of the volume; nil: sealing is off
+	Keys    *seal.Keys // the volume's keys; nil disables encryption
 	Trace   *telemetry.VolumeRecorder
 	Logger  *slog.Logger
-	Peers   *PeersConfig // nil: the replica is alone, and gets no peers while it is open
-	// Committed is told of every entry that the group has committed, in order, with its record (nil: an entry
-	// of Raft's own); after a restart again of those behind the checkpoint. It must not call the group. For
-	// simulations; may be nil.
+	Peers   *PeersConfig // if nil, the replica is alone and cannot gain peers while it is open
+	// Committed, if set, is called in order for every committed entry. The record is nil for Raft's
+	// internal entries. After a restart, the entries after the checkpoint are reported again. The
+	// callback must not call the group. It is intended for simulations.
 	Committed func(index record.Index, term uint64, r *record.Record)
 }
 
-// OpenGroup opens the replica's store and applies the log to its end. It returns when the store is as new as
-// the log and the checkpoint that ends replay is durable.
+// OpenGroup opens the replica's store and replays the committed log. It returns once the store is
+// up to date and the checkpoint that ends the replay is durable.
 func (d *Disk) OpenGroup(cfg GroupConfig) (*Group, error) {
 	info := cfg.Replica.Info()
 	if d.wasTaken(keyOf(info)) {
@@ -78,7 +80,7 @@ func (d *Disk) OpenGroup(cfg GroupConfig) (*Group, error) {
 	return g, nil
 }
 
-// newGroup wires the parts.
+// newGroup creates and connects the components of a replica.
 func (d *Disk) newGroup(cfg GroupConfig) *Group {
 	g := &Group{key: keyOf(cfg.Replica.Info()), disk: d}
 	g.replica = local.New(local.Config{
@@ -103,13 +105,15 @@ func (d *Disk) newGroup(cfg GroupConfig) *Group {
 	return g
 }
 
-// stalled tells those who wait for the store that it waits for space.
+// stalled wakes all goroutines that wait for the store, so that they notice that the store is
+// blocked on disk space.
 func (g *Group) stalled() {
 	g.apply.Wake()
-	go g.log.Wake() // the log may be who has called the store
+	go g.log.Wake() // asynchronous, because the store's caller may hold the log's lock
 }
 
-// replay refuses a journal that lacks what the last checkpoint left to it, and applies any other.
+// replay applies the journal to the store. It fails if the journal does not contain the position
+// from which the last checkpoint needs it.
 func (g *Group) replay() error {
 	from, start, end := g.replica.JournalFrom(), g.disk.journal.Start(), g.disk.journal.End()
 	if from != 0 && (from < start || from > end) {
@@ -119,7 +123,7 @@ func (g *Group) replay() error {
 	return g.apply.Replay(g.disk.attach(g))
 }
 
-// startCatchUp starts what only a replica with peers does in the background.
+// startCatchUp starts the background goroutines that only a replica with peers needs.
 func (g *Group) startCatchUp() {
 	if !g.hasClock() {
 		return

@@ -31,40 +31,42 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// trio is a group in one process: nodes with a disk in memory each, and a network that can be cut.
+// trio is a replica group in one process, usually of three nodes. Each node has an in-memory disk,
+// and the network can be partitioned.
 type trio struct {
 	t     *testing.T
 	key   []byte
 	epoch record.Epoch
 	mu    sync.Mutex
 	nodes map[uint64]*node
-	cut   map[[2]uint64]bool // from, to
+	cut   map[[2]uint64]bool // blocked links, keyed by sender and receiver
 
-	object    []members.Member // what the Volume object says
+	object    []members.Member // the members in the simulated Volume object
 	at        uint64
 	filled    map[uint64]bool
-	copies    int                    // 0: three
-	tick      time.Duration          // 0: 10 ms
-	log       int64                  // bytes of the log that are kept for those who are away; 0: 16 MiB
-	forge     func(sentFrame) []byte // what arrives of a frame instead; nil: what was sent
-	tap       func(sentFrame)        // sees every frame that arrives; nil: nobody does
-	keep      int64                  // bytes that a witness keeps for a member that is away; 0: 256 MiB
-	slow      chan struct{}          // bulk requests are answered when it is closed; nil: at once
-	fillRate  int64                  // bytes a second; 0: as usual
-	noContent uint64                 // this node is given no content that it asks for
+	copies    int                    // desired number of voters; 0 means 3
+	tick      time.Duration          // 0 means 10 ms
+	log       int64                  // PeersConfig.LogBytes
+	forge     func(sentFrame) []byte // if set, returns the body to deliver instead
+	tap       func(sentFrame)        // if set, observes every delivered frame
+	keep      int64                  // PeersConfig.KeepBytes
+	slow      chan struct{}          // if set, bulk requests block until it is closed
+	fillRate  int64                  // PeersConfig.FillRate
+	noContent uint64                 // the node whose content requests all fail
 	after     func(time.Duration, func())
-	unsummed  atomic.Int64 // parts of much content whose checksums are not known
-	batched   bool         // frames are delivered as the transport does it
+	unsummed  atomic.Int64 // number of large parts that were sent without checksums
+	batched   bool         // deliver frames with Deliver and Commit, like the transport
 
 	retain int64 // bytes of log that a leader retains on disk; 0 means none, so that state transfers happen
-	// holdState, if it is set, has every state transfer call stateBegan, and then wait until it is closed.
+	// If holdState is set, every state transfer calls stateBegan and then waits until holdState is
+	// closed.
 	holdState  chan struct{}
 	stateBegan func()
 	// intercept may delay or fail a bulk request; nil lets all pass.
 	intercept func(ctx context.Context, peer uint64, request []byte) error
 }
 
-// node is a replica of a trio.
+// node is one replica of a trio.
 type node struct {
 	trio  *trio
 	id    uint64
@@ -76,16 +78,16 @@ type node struct {
 	group *replication.Group
 	keys  *seal.Keys
 	fs1   *cachefs.FS
-	alone bool // a group of one
-	dead  bool // since its power cut
+	alone bool // open the replica without a peer configuration
+	dead  bool // the node has lost power and sends nothing
 	ended sync.WaitGroup
 
-	linkRate atomic.Int64 // bytes per second at which frames arrive; 0: at once
+	linkRate atomic.Int64 // bytes per second at which frames arrive; 0 means unlimited
 }
 
 func newTrio(t *testing.T, founders ...uint64) *trio { return newSlowTrio(t, 0, founders...) }
 
-// newSlowTrio has a clock of its own.
+// newSlowTrio is like newTrio, with a custom tick duration.
 func newSlowTrio(t *testing.T, tick time.Duration, founders ...uint64) *trio {
 	c := &trio{t: t, tick: tick, key: make([]byte, seal.KeySize), nodes: map[uint64]*node{}, cut: map[[2]uint64]bool{}, filled: map[uint64]bool{}}
 	_, _ = rand.Read(c.key)
@@ -109,7 +111,7 @@ func (c *trio) add(id uint64, founders []uint64) *node {
 	return n
 }
 
-// empty makes a node with an empty replica.
+// empty creates a node with an empty replica.
 func (c *trio) empty(id uint64) *node {
 	return c.emptyOn(faultfs.New(mrand.New(mrand.NewPCG(id, 1))), id)
 }
@@ -132,7 +134,7 @@ func (n *node) start(founders []uint64) {
 	require.NoError(n.trio.t, n.tryStart(founders))
 }
 
-// tryStart returns why the replica cannot be opened.
+// tryStart starts the node, and returns the error if its replica cannot be opened.
 func (n *node) tryStart(founders []uint64) error {
 	t := n.trio.t
 	log := slog.New(slog.NewTextHandler(testWriter{t, n.id, &n.logs}, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -188,23 +190,25 @@ func (n *node) stop() {
 	_ = n.disk.Close()
 }
 
-// crash is a power cut.
+// crash simulates a power failure of the node.
 func (n *node) crash() {
 	n.trio.mu.Lock()
-	n.dead = true // what it syncs from here on, nobody hears of
+	n.dead = true // later syncs must not be acknowledged to peers
 	n.trio.mu.Unlock()
 	after := n.fs.(*faultfs.FS).Image(mrand.New(mrand.NewPCG(n.id, 2)), faultfs.LoseAll, nil)
 	n.stop()
 	n.fs = after
 }
 
-// sendSummed is send that looks at the checksums, too: a frame of which they are wrong ends the connection to the peer.
+// sendSummed is like send, but also verifies the checksums. In production, a wrong checksum would
+// close the connection to the peer.
 func (n *node) sendSummed(to uint64, kind uint8, sums []func(int) uint32, parts ...[]byte) {
 	for i, p := range parts {
 		if i < len(sums) && sums[i] != nil {
 			for k := range len(p) / record.BlockSize {
 				if record.Checksum(p[k*record.BlockSize:][:record.BlockSize]) != sums[i](k) {
-					n.trio.t.Errorf("the checksum of block %d of part %d of a frame of kind %d is wrong", k, i, kind) // under locks: the test goes on
+					// Use Errorf instead of a fatal assertion, because the caller holds locks.
+					n.trio.t.Errorf("the checksum of block %d of part %d of a frame of kind %d is wrong", k, i, kind)
 					break
 				}
 			}
@@ -249,7 +253,7 @@ func (n *node) send(to uint64, kind uint8, parts ...[]byte) {
 	}
 }
 
-// fetch answers bulk requests.
+// fetch sends a bulk request to another node.
 func (n *node) fetch(ctx context.Context, from uint64, request []byte) (io.ReadCloser, error) {
 	c := n.trio
 	if c.intercept != nil {
@@ -301,14 +305,14 @@ func (r *heldReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// wanted is how many copies there shall be.
+// wanted returns the desired number of voters.
 func (c *trio) wanted() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return cmp.Or(c.copies, 3)
 }
 
-// members is what the Volume object would say.
+// members returns the members in the simulated Volume object.
 func (c *trio) members() []members.Member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -321,7 +325,7 @@ func (c *trio) members() []members.Member {
 	return all
 }
 
-// changed makes the object what the group is.
+// changed updates the simulated Volume object with the membership that the leader reports.
 func (c *trio) changed(index uint64, voters, learners []uint64, leads bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -346,7 +350,7 @@ func (c *trio) isWitness(id uint64) bool {
 	return slices.ContainsFunc(c.members(), func(m members.Member) bool { return m.ID == id && m.Witness })
 }
 
-// replace has a voter leave for a new replica.
+// replace marks a voter as leaving, and adds a learner to replace it.
 func (c *trio) replace(old, by uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -358,7 +362,7 @@ func (c *trio) replace(old, by uint64) {
 	c.object = append(c.object, members.Member{ID: by, Role: members.Learner})
 }
 
-// own opens an epoch and the file system at a node.
+// own makes the node the owner: it begins a new epoch and opens the file system.
 func (n *node) own(format bool) {
 	t := n.trio.t
 	_, err := n.group.Recover(t.Context())
@@ -377,7 +381,7 @@ func (n *node) own(format bool) {
 	require.NoError(t, err)
 }
 
-// state is what all replicas must have alike: the replicated keys.
+// state returns the replicated metadata keys, which must be equal on all replicas.
 func (n *node) state() map[string]string {
 	all := map[string]string{}
 	require.NoError(n.trio.t, n.group.Store().Scan([]byte{0}, []byte{meta.LocalPrefix}, func(k, v []byte) error {
@@ -387,7 +391,8 @@ func (n *node) state() map[string]string {
 	return all
 }
 
-// agree waits until all nodes have applied the same, and compares them.
+// agree waits until all nodes have applied the committed log, and checks that their states are
+// equal.
 func (c *trio) agree() {
 	var last record.Index
 	for _, n := range c.nodes {
@@ -413,11 +418,11 @@ func (c *trio) agree() {
 type testWriter struct {
 	t  *testing.T
 	id uint64
-	// said is all of it.
+	// logs collects everything that is written.
 	logs *logBuffer
 }
 
-// sayings is what a process has logged.
+// logBuffer holds the log output of a node.
 type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -476,12 +481,12 @@ func TestThreeReplicas(t *testing.T) {
 	}
 	n.file("large", 5<<20)
 	c.agree()
-	c.nodes[3].crash() // a follower goes, and comes back
+	c.nodes[3].crash() // a follower crashes and restarts
 	n.file("without", 300_000)
 	c.nodes[3].start(nil)
 	n.file("with", 300_000)
 	c.agree()
-	n.crash() // the owner goes, and node 2 takes over
+	n.crash() // the owner crashes, and node 2 takes over
 	o := c.nodes[2]
 	o.own(false)
 	for i := range 20 {
@@ -495,8 +500,8 @@ func TestThreeReplicas(t *testing.T) {
 	c.agree()
 }
 
-// TestMovedOwner: the owner's node is lost with its disk. A new, empty replica elsewhere owns the volume at once, as a learner; it is
-// filled, becomes a voter in the place of the lost one, and has everything then.
+// TestMovedOwner loses the owner's node with its disk. A new, empty replica on another node
+// immediately owns the volume, as a learner. It is then rebuilt and replaces the lost voter.
 func TestMovedOwner(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	n := c.nodes[1]
@@ -513,15 +518,18 @@ func TestMovedOwner(t *testing.T) {
 	o.check("large", 9<<20)
 	o.file("after", 3<<20)
 	require.Eventually(t, func() bool {
-		filled := o.group.Filled() // not with c.mu: the group sends with its own lock held
+		// Call Filled without holding c.mu, because the group acquires c.mu in send while holding
+		// its own lock.
+		filled := o.group.Filled()
 		c.mu.Lock()
 		c.filled[4] = filled
 		c.mu.Unlock()
 		s := o.group.Status().Group
-		return slices.Contains(s.Voters, 4) && !slices.Contains(s.Voters, 1) && !s.Joint // until then the lost one counts, and another loss blocks
+		// Until the lost voter is removed, a second loss would cost the quorum.
+		return slices.Contains(s.Voters, 4) && !slices.Contains(s.Voters, 1) && !s.Joint
 	}, time.Minute, 10*time.Millisecond, "%+v", o.group.Status().Group)
 	c.agree()
-	c.lose(2) // what 4 has is a copy like any other
+	c.lose(2) // node 4 is now a complete replica, so another node can be lost
 	o.file("later", 1<<20)
 	c.lose(3)
 	o.check("large", 9<<20)
@@ -529,7 +537,7 @@ func TestMovedOwner(t *testing.T) {
 	o.check("later", 1<<20)
 }
 
-// lose ends a node for good.
+// lose removes a node permanently.
 func (c *trio) lose(id uint64) {
 	n := c.nodes[id]
 	n.stop()

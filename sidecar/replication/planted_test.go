@@ -12,18 +12,18 @@ import (
 	"github.com/remora-storage/remora/internal/planted"
 )
 
-// edit changes one place of the source.
+// edit replaces one unique piece of text in a source file.
 type edit struct{ file, old, new string }
 
-// TestPlantedBugs plants bugs in the code, each in a copy of a file that only one build sees (go test -overlay), and a test of crash
-// points must find every one within 20,000 points (of rot in the last batch: 5,000). It builds this package once for each bug, which
-// takes minutes, so it has a build tag: `make planted` runs it.
+// TestPlantedBugs injects bugs into the code, one per build (go test -overlay). The crash tests
+// must find each bug within 20,000 crash points, or 5,000 for TestRotInTheLastBatch. Building the
+// package once per bug takes minutes, so the test has a build tag; `make planted` runs it.
 func TestPlantedBugs(t *testing.T) {
 	const points, rot = "TestCrashPoints", "TestRotInTheLastBatch"
 	const core, journal, store, fs = "sidecar/replication/", "sidecar/replication/journal/", "cachefs/store/", "cachefs/"
 	for _, bug := range []struct {
 		name  string
-		test  string // that must find it
+		test  string // the test that must find the bug
 		edits []edit
 	}{
 		{"records are committed before the journal is synced", points, []edit{
@@ -66,15 +66,16 @@ func TestPlantedBugs(t *testing.T) {
 	}
 }
 
-// TestPlantedInJournal plants a bug that needs the death of a process and then a power cut, both at rare
-// moments. Random crash points find it only at times; the journal's own test always does.
+// TestPlantedInJournal injects a bug that shows only after a process crash followed by a power
+// failure, both with rare timing. Random crash points find it only occasionally, whereas the
+// journal's own test always does.
 func TestPlantedInJournal(t *testing.T) {
 	notHardened := edit{"sidecar/replication/journal/open.go",
 		"\t\t\terr = w.o.Arena.Harden(f.Group, f.Replica, p.Placed)\n", "\t\t\t_ = p\n"}
 	require.Contains(t, runPlanted(t, "./journal", "TestPlaced", []edit{notHardened}), "--- FAIL: TestPlaced")
 }
 
-// runPlanted runs a test with the edits made.
+// runPlanted runs a test with the edits applied, and returns its output.
 func runPlanted(t *testing.T, pkg, test string, edits []edit, args ...string) string {
 	var all []planted.Edit
 	for _, e := range edits {

@@ -12,8 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestPlantedLies: a disk, or a program, that says synced and did not is found by the crash points. `make planted` puts bugs into the
-// code itself.
+// TestPlantedLies checks that the crash tests detect a sync that reports success without syncing.
+// `make planted` also injects bugs into the code itself.
 func TestPlantedLies(t *testing.T) {
 	longtest.Skip(t)
 	file := func(pattern string) func(*faultfs.Op) bool {
@@ -28,7 +28,7 @@ func TestPlantedLies(t *testing.T) {
 	for _, plant := range []struct {
 		name   string
 		lie    func(*faultfs.Op) bool
-		within int // crash points
+		within int // maximum number of crash points
 	}{
 		{"fdatasync of segments is skipped", file("*.seg"), 1000},
 		{"fdatasync of the arena is skipped", file("arena"), 2000},

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// Progress is how fast a replica catches up.
+// Progress describes how fast a replica is catching up.
 type Progress struct {
-	Remaining int64         // bytes of absent content, and an estimate of the log that it lacks
-	Rate      int64         // bytes per second that it receives
+	Remaining int64         // bytes of missing content, plus an estimate of the missing log
+	Rate      int64         // bytes received per second
 	ETA       time.Duration // 0 while Remaining is not shrinking
 }
 
-// progressSamples are kept: with one every lookTicks, about five seconds.
+// progressSamples is the number of samples kept. At one sample every sampleTicks, they cover about
+// five seconds.
 const progressSamples = 12
 
 // progressMeter derives Progress from periodic samples.
@@ -23,12 +24,12 @@ type progressMeter struct {
 
 type progressSample struct {
 	at                  time.Time
-	filled, absent      int64  // bytes of content
-	logBytes            int64  // of the records that were committed here
-	committed, leaderAt uint64 // log indexes
+	filled, absent      int64  // bytes of content rebuilt so far, and still missing
+	logBytes            int64  // total size of the records that this replica has committed
+	committed, leaderAt uint64 // commit indexes of this replica and of the leader
 }
 
-// sampleProgress is called by the group's clock.
+// sampleProgress records one progress sample. The group's clock calls it periodically.
 func (g *Group) sampleProgress() {
 	status, position := g.log.Status(), g.log.Position()
 	if !status.Known || uint64(position.Applied) >= status.Settled && !g.Unfilled() {
@@ -40,8 +41,8 @@ func (g *Group) sampleProgress() {
 		logBytes: position.CommittedBytes, committed: uint64(position.Committed), leaderAt: status.Target})
 }
 
-// Progress returns how fast the replica catches up; ok is false if it is in sync, or that is not
-// known yet.
+// Progress returns how fast the replica is catching up. ok is false if the replica is in sync or
+// there are too few samples.
 func (g *Group) Progress() (p Progress, ok bool) { return g.progress.estimate() }
 
 func (m *progressMeter) reset() {
@@ -53,7 +54,8 @@ func (m *progressMeter) reset() {
 func (m *progressMeter) add(s progressSample) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// A state transfer makes the content absent at once, and restarts the count of filled bytes.
+	// A state transfer increases the missing content abruptly and resets the count of rebuilt
+	// bytes, which invalidates the earlier samples.
 	if n := len(m.samples); n > 0 && (s.absent > m.samples[n-1].absent || s.filled < m.samples[n-1].filled) {
 		m.samples = nil
 	}

@@ -20,19 +20,20 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// watched is a group of three whose disks are counted, and may be held.
+// watched is a group of three whose disk operations are counted, and whose journal syncs can be
+// blocked.
 type watched struct {
 	*trio
-	syncs   map[uint64]*atomic.Int64 // of journals
-	journal map[uint64]*atomic.Int64 // bytes written
+	syncs   map[uint64]*atomic.Int64 // number of journal syncs
+	journal map[uint64]*atomic.Int64 // bytes written to the journal
 	arena   map[uint64]*atomic.Int64
 	gates   map[uint64]*gate
 }
 
-// gate holds the syncs of a journal while it is shut.
+// gate blocks the syncs of a journal while it is shut.
 type gate struct {
 	mu      sync.Mutex
-	open    chan struct{} // closed when it is
+	open    chan struct{} // non-nil while the gate is shut; closed to open it
 	waiting int
 }
 
@@ -60,7 +61,7 @@ func (g *gate) release() {
 	}
 }
 
-// holds tells how many syncs wait at it.
+// holds returns the number of syncs that are blocked at the gate.
 func (g *gate) holds() int { g.mu.Lock(); defer g.mu.Unlock(); return g.waiting }
 
 func newWatched(t *testing.T) *watched {
@@ -74,7 +75,7 @@ func newWatched(t *testing.T) *watched {
 	for _, id := range founders {
 		w.on(id, rand.New(rand.NewPCG(seed, id))).start(founders)
 	}
-	t.Cleanup(func() { // before the nodes are stopped
+	t.Cleanup(func() { // runs before the nodes are stopped
 		for _, g := range w.gates {
 			g.release()
 		}
@@ -82,7 +83,7 @@ func newWatched(t *testing.T) *watched {
 	return w
 }
 
-// on makes an empty node whose disk is watched.
+// on creates an empty node with an instrumented disk.
 func (w *watched) on(id uint64, rng *rand.Rand) *node {
 	w.syncs[id], w.journal[id], w.arena[id], w.gates[id] = &atomic.Int64{}, &atomic.Int64{}, &atomic.Int64{}, &gate{}
 	syncs, journal, arena, gate := w.syncs[id], w.journal[id], w.arena[id], w.gates[id]
@@ -103,14 +104,15 @@ func (w *watched) on(id uint64, rng *rand.Rand) *node {
 	return w.emptyOn(fs, id)
 }
 
-// leads waits until node 1 leads.
+// leads makes node 1 the leader and returns it.
 func (w *watched) leads() *node {
 	n := w.nodes[1]
 	require.Eventually(w.t, func() bool { n.group.Lead(); return n.group.Status().Group.Leads }, time.Minute, 20*time.Millisecond)
 	return n
 }
 
-// TestSentWhileItSyncs: the others get a record, and have it in their journals, while the leader's own sync is still under way.
+// TestLeaderSendsDuringItsSync checks that the followers receive and store a record while the
+// leader's own sync is still in progress.
 func TestLeaderSendsDuringItsSync(t *testing.T) {
 	w := newWatched(t)
 	n := w.leads()
@@ -131,7 +133,8 @@ func TestLeaderSendsDuringItsSync(t *testing.T) {
 	w.agree()
 }
 
-// TestOneSyncForAllGroups: what waits for a disk while a sync of it is under way shares the next one, whichever group it is of.
+// TestOneSyncForAllGroups checks that all records that arrive during a sync share the next sync,
+// regardless of their group.
 func TestOneSyncForAllGroups(t *testing.T) {
 	w := newWatched(t)
 	n := w.leads()
@@ -143,7 +146,7 @@ func TestOneSyncForAllGroups(t *testing.T) {
 		all = append(all, w.beside(n, diskdir.ID(70+id)))
 	}
 
-	// One sync is held; a program of each group writes and waits meanwhile.
+	// Block one sync, and meanwhile write and fsync in every group.
 	w.gates[1].shut()
 	done := make(chan error, len(all)+1)
 	n.unsynced("before", 3000)
@@ -162,7 +165,7 @@ func TestOneSyncForAllGroups(t *testing.T) {
 	require.Less(t, w.syncs[1].Load()-before, int64(groups/2), "syncs for %d groups that waited", len(all))
 }
 
-// beside is a group of one, of another volume, on the disk of a node.
+// beside opens a single-member group for another volume on a node's disk.
 func (w *watched) beside(n *node, id diskdir.ID) *node {
 	t := w.t
 	other := &node{trio: w.trio, id: n.id, fs: n.fs, disk: n.disk, keys: n.keys}
@@ -175,7 +178,8 @@ func (w *watched) beside(n *node, id diskdir.ID) *node {
 	return other
 }
 
-// TestWholeChunksAreWrittenOnce: the content of whole chunks goes to the arena of each replica once, and not through its journal.
+// TestWholeChunksAreWrittenOnce checks that whole chunks are written once to each replica's arena,
+// bypassing its journal.
 func TestWholeChunksAreWrittenOnce(t *testing.T) {
 	w := newWatched(t)
 	n := w.leads()
@@ -195,7 +199,8 @@ func TestWholeChunksAreWrittenOnce(t *testing.T) {
 	}
 }
 
-// TestChangesWaitWithoutAMajority: an owner that is alone answers no more than its bound, and what waits is answered when the others are back.
+// TestChangesWaitWithoutAMajority checks that an owner without a quorum acknowledges writes only up
+// to its limit, and that blocked writes complete when the quorum returns.
 func TestChangesWaitWithoutAMajority(t *testing.T) {
 	w := newWatched(t)
 	n := w.leads()
@@ -238,7 +243,7 @@ func TestChangesWaitWithoutAMajority(t *testing.T) {
 		}()
 	})
 	quiet, seen := time.Now(), int64(-1)
-	require.Eventually(t, func() bool { // nothing for a while: it waits
+	require.Eventually(t, func() bool { // wait until the writer has been blocked for 2 s
 		if now := answered.Load(); now != seen {
 			quiet, seen = time.Now(), now
 		}
@@ -256,7 +261,7 @@ func TestChangesWaitWithoutAMajority(t *testing.T) {
 	w.agree()
 }
 
-// TestFillIsSlow: content is filled in the background no faster than its rate, and what is read is fetched at once.
+// TestRebuildIsRateLimited checks that the background rebuild does not exceed its configured rate.
 func TestRebuildIsRateLimited(t *testing.T) {
 	w := newWatched(t)
 	w.fillRate = 1 << 20
@@ -274,7 +279,8 @@ func TestRebuildIsRateLimited(t *testing.T) {
 	require.Eventually(t, func() bool { return n4.group.FillStatus().FilledBytes >= 4<<20 }, time.Minute, time.Millisecond)
 	st := n4.group.FillStatus()
 	took := time.Since(began)
-	// A chunk is on its way before it is waited for, so one more than the rate allows; a busy machine only makes it slower.
+	// A batch is requested before its delay is applied, so allow slightly more than the rate. A
+	// busy machine only makes the rebuild slower.
 	require.LessOrEqual(t, float64(st.FilledBytes), took.Seconds()*float64(w.fillRate)+float64(2<<20), "after %v", took)
 	require.False(t, n4.group.Filled(), "after %v", took)
 }

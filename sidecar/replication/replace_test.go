@@ -16,7 +16,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// rotMeta flips a bit in every 512th byte of the files of a node's metadata with an ending, and tells how many files there were.
+// rotMeta flips a bit in every 512th byte of the node's metadata files whose names have the given
+// suffix, and returns the number of files.
 func (n *node) rotMeta(ending string) (files int) {
 	t := n.trio.t
 	dir := fmt.Sprintf("disk-0/replicas/%016x/meta", n.id)
@@ -44,7 +45,7 @@ func (n *node) rotMeta(ending string) (files int) {
 	return files
 }
 
-// written is a trio whose first node owns a volume with some files.
+// newWrittenTrio returns a trio whose first node owns a volume with some files.
 func newWrittenTrio(t *testing.T) *trio {
 	c := newTrio(t, 1, 2, 3)
 	n := c.nodes[1]
@@ -57,14 +58,15 @@ func newWrittenTrio(t *testing.T) *trio {
 	return c
 }
 
-// full waits until a node's replica has everything.
+// full waits until the node's replica is fully rebuilt.
 func (n *node) full() {
 	n.trio.t.Helper()
 	require.Eventually(n.trio.t, func() bool { return n.group.Status().Err == nil && n.group.Filled() }, time.Minute, 5*time.Millisecond, "node %d: %+v", n.id, n.group.Status())
 }
 
-// TestDamagedMetadata: a replica whose metadata is not what it wrote has it replaced by a peer's when it is opened, as the member that it was:
-// its term and its log are those of before. Then it has everything: it can go on without the others' content.
+// TestCorruptMetadata checks that a replica with corrupt metadata receives a state transfer when it
+// is opened, and keeps its membership, term and log. After the rebuild it can serve all content
+// itself.
 func TestCorruptMetadata(t *testing.T) {
 	for _, files := range []string{".sst", "MANIFEST-000001"} {
 		t.Run(files, func(t *testing.T) {
@@ -72,11 +74,12 @@ func TestCorruptMetadata(t *testing.T) {
 			n := c.nodes[3]
 			n.stop()
 			n.start(nil)
-			c.nodes[1].file("behind the checkpoint", 3000) // of an incarnation whose salt is not in the journal behind it
+			// The salt for this record is not in the journal after the checkpoint.
+			c.nodes[1].file("behind the checkpoint", 3000)
 			c.agree()
 			n.crash()
 			if files != ".sst" {
-				files = "" // all of them
+				files = "" // corrupt all files
 			}
 			require.NotZero(t, n.rotMeta(files))
 			c.nodes[1].file("meanwhile", 300_000)
@@ -96,11 +99,12 @@ func TestCorruptMetadata(t *testing.T) {
 	}
 }
 
-// TestDamageFoundInUse: what is found later stops the replica; a new process has its state replaced. The others go on meanwhile.
+// TestCorruptionFoundWhileRunning checks that corruption found at run time stops the replica, and
+// that the next process replaces its state. The other replicas keep working meanwhile.
 func TestCorruptionFoundWhileRunning(t *testing.T) {
 	c := newWrittenTrio(t)
 	n := c.nodes[2]
-	n.stop() // its metadata is in files then
+	n.stop() // flush the metadata to files
 	n.start(nil)
 	n.full()
 	require.NotZero(t, n.rotMeta(".sst"))
@@ -120,7 +124,8 @@ func TestCorruptionFoundWhileRunning(t *testing.T) {
 	require.NoError(t, scan())
 }
 
-// TestDamagedOwner: what the owner had answered is in its journal, and nothing of it is lost with its metadata.
+// TestCorruptOwner checks that corrupt metadata on the owner's replica loses no acknowledged
+// writes, because they are in its journal.
 func TestCorruptOwner(t *testing.T) {
 	c := newWrittenTrio(t)
 	n := c.nodes[1]
@@ -137,7 +142,8 @@ func TestCorruptOwner(t *testing.T) {
 	c.agree()
 }
 
-// TestDamagedOnlyCopy: where nobody else has the state, it stays as it is, and so does the refusal.
+// TestCorruptOnlyReplica checks that a corrupt replica without peers is left untouched, and fails
+// to open on every attempt.
 func TestCorruptOnlyReplica(t *testing.T) {
 	c := newTrio(t, 1)
 	n := c.nodes[1]
@@ -152,8 +158,9 @@ func TestCorruptOnlyReplica(t *testing.T) {
 	}
 }
 
-// TestDamagedLastOne: the checkpoint of the last replica still knows the others, which have left since. What they have is older, or nowhere any
-// more, so the damaged state is not given up for theirs.
+// TestCorruptLastReplica checks a replica whose checkpoint still lists members that have since
+// left. Their state is outdated or deleted, so the corrupt state must not be discarded in favor of
+// a state transfer.
 func TestCorruptLastReplica(t *testing.T) {
 	c := newWrittenTrio(t)
 	n := c.nodes[1]
@@ -168,10 +175,11 @@ func TestCorruptLastReplica(t *testing.T) {
 	n.file("shrinks", 3000)
 	c.voters(n, 1)
 	n.file("one", 3000)
-	n.crash() // before the next checkpoint
+	n.crash() // crash before the next checkpoint
 	require.NotZero(t, n.rotMeta(""))
 	object := c.members()
-	for _, updated := range []bool{true, false} { // also where the object has not heard yet that they are gone
+	// Also test a Volume object that still lists the removed members as leaving.
+	for _, updated := range []bool{true, false} {
 		c.mu.Lock()
 		if c.object = object; !updated {
 			c.object = []members.Member{{ID: 1, Role: members.Voter}, {ID: 2, Role: members.Leaving}, {ID: 3, Role: members.Leaving}}
@@ -183,8 +191,9 @@ func TestCorruptLastReplica(t *testing.T) {
 	}
 }
 
-// TestDamagedAfterACopy: the metadata of a replica that was just caught up by a copy of the state is damaged before it has made a checkpoint of
-// its own. What opens its journal, the salts of owners that came while it was away, must be in the file by then, or it could not start.
+// TestCorruptionAfterStateTransfer corrupts a replica's metadata after a state transfer but before
+// its first checkpoint. The salts of the owners that started while the replica was down must
+// already be in the salts file, or the replica could not decrypt its journal and start.
 func TestCorruptionAfterStateTransfer(t *testing.T) {
 	c := newTrio(t)
 	c.log = 16 << 10
@@ -204,11 +213,13 @@ func TestCorruptionAfterStateTransfer(t *testing.T) {
 	n.start(nil)
 	n.own(false)
 	keeps := func() bool { return min(n.group.LogBase(), c.nodes[2].group.LogBase()) <= last }
-	for i := 0; i < 60 || keeps(); i++ { // until whoever leads calls it away, and has forgotten what it lacks
+	// Write until every possible leader has compacted the entries that node 3 is missing.
+	for i := 0; i < 60 || keeps(); i++ {
 		require.Less(t, i, 5000, "the log is never compacted")
 		n.file(fmt.Sprintf("away-%d", i), 4000)
 	}
-	require.Eventually(t, func() bool { // what is not applied, the leader's log still has
+	// Wait until everything is applied, because unapplied entries stay in the leader's log.
+	require.Eventually(t, func() bool {
 		one, two := n.group.Status(), c.nodes[2].group.Status()
 		return one.Applied == one.Committed && two.Applied == two.Committed && one.Committed == two.Committed
 	}, time.Minute, time.Millisecond, "the other replicas did not apply their committed entries")
@@ -217,7 +228,7 @@ func TestCorruptionAfterStateTransfer(t *testing.T) {
 		st := away.group.Status()
 		return st.Replaced && !st.ReplacingState
 	}, time.Minute, time.Millisecond, "node 3 did not catch up by state transfer")
-	n.file("behind", 1000) // of an incarnation whose salt the copy has brought
+	n.file("behind", 1000) // the salt for this record arrived with the state transfer
 	c.agree()
 	away.crash()
 	require.NotZero(t, away.rotMeta(""))
@@ -231,9 +242,10 @@ func TestCorruptionAfterStateTransfer(t *testing.T) {
 	away.check("behind", 1000)
 }
 
-// TestDamagedLeads: a replica has records in its log, and their content in its arena, that it has sent to nobody; then its metadata is damaged, and it
-// is elected, because it has most. It can give the others nothing of that without a state, and nobody gives a leader one: so it asks the others to
-// lead, and does not lead for ever. What it has answered it proposes again, when it has a state.
+// TestCorruptLeader checks a replica that has unsent records with placed content, then suffers
+// metadata corruption, and is elected because it has the longest log. Without a store it cannot
+// send those records, and a leader cannot receive a state transfer, so it must make another voter
+// campaign. Once it has a state again, it proposes its acknowledged records again.
 func TestCorruptLeader(t *testing.T) {
 	c := newWrittenTrio(t)
 	n := c.nodes[1]
@@ -247,7 +259,7 @@ func TestCorruptLeader(t *testing.T) {
 	}
 	c.mu.Unlock()
 	last := n.group.Status().Group.Last
-	n.unsynced("answered", 300_000) // in a slot of the arena
+	n.unsynced("answered", 300_000) // large enough to be placed directly in the arena
 	require.Eventually(t, func() bool { return n.group.Status().Group.Last >= last+2 }, time.Minute, time.Millisecond)
 	n.stop()
 	require.NotZero(t, n.rotMeta(""))

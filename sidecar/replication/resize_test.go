@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// TestGrowAndShrink: a group of one becomes one of three, and one of one again, while it is written to and its processes die.
+// TestGrowAndShrink grows a group from one replica to three and back to one, during writes and
+// crashes.
 func TestGrowAndShrink(t *testing.T) {
 	c := newTrio(t)
 	c.object = []members.Member{{ID: 1, Role: members.Voter}}
@@ -35,7 +36,7 @@ func TestGrowAndShrink(t *testing.T) {
 	for id := uint64(2); id <= 3; id++ {
 		c.add(id, nil)
 		n.file(fmt.Sprintf("grows-%d", id), 100_000)
-		n.crash() // in the middle
+		n.crash() // crash in the middle of the membership change
 		n.start(nil)
 		n.own(false)
 	}
@@ -43,7 +44,7 @@ func TestGrowAndShrink(t *testing.T) {
 	c.agree()
 	n.file("three", 300_000)
 	n.crash()
-	o := c.nodes[2] // it needs nobody's permission
+	o := c.nodes[2] // node 2 takes over without the crashed node
 	o.own(false)
 	for _, name := range []string{"alone", "three"} {
 		o.check(name, 300_000)
@@ -51,7 +52,7 @@ func TestGrowAndShrink(t *testing.T) {
 	o.check("large", 3<<20)
 	n.start(nil)
 	c.agree()
-	n.own(false) // an owner's replica is never one of those that leave
+	n.own(false) // move the owner to node 1, because the owner's replica is never removed
 
 	c.mu.Lock()
 	c.copies = 1
@@ -73,11 +74,12 @@ func TestGrowAndShrink(t *testing.T) {
 		n.check(name, 300_000)
 	}
 	n.stop()
-	n.alone = true // what it has voted for must not be forgotten
+	n.alone = true // the replica has recorded votes, so it must refuse to open without peers
 	require.ErrorIs(t, n.tryStart(nil), replication.ErrNeedsPeers)
 }
 
-// TestGrowsWhileOpen: others join a replica that is open and alone, and leave it, while it is written to. It is opened once.
+// TestGrowsWhileOpen adds and removes peers of a single replica during writes, without reopening
+// that replica.
 func TestGrowsWhileOpen(t *testing.T) {
 	c := newTrio(t)
 	c.object = []members.Member{{ID: 1, Role: members.Voter}}
@@ -130,7 +132,8 @@ func TestGrowsWhileOpen(t *testing.T) {
 	n.check("large", 3<<20)
 }
 
-// voters waits until a node knows these as the group's voters, and fills learners meanwhile.
+// voters waits until a node sees exactly the wanted voters. Meanwhile it marks rebuilt learners as
+// filled.
 func (c *trio) voters(n *node, want ...uint64) {
 	c.t.Helper()
 	require.Eventually(c.t, func() bool {
@@ -151,7 +154,8 @@ func (c *trio) voters(n *node, want ...uint64) {
 	}, time.Minute, 10*time.Millisecond, "%+v", n.group.Status().Group)
 }
 
-// TestTheOwnerLeads: leadership goes to where the owner is, when that is a voter and writes.
+// TestTheOwnerLeads checks that leadership moves to the owner's replica if that replica is a voter
+// and the owner writes.
 func TestTheOwnerLeads(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	for _, id := range []uint64{1, 2, 3, 1} {
@@ -171,7 +175,8 @@ func TestTheOwnerLeads(t *testing.T) {
 	}
 }
 
-// TestPlannedHandOver: a leader that is stopped in order hands leadership on. The clock is so slow that nobody would be elected otherwise.
+// TestPlannedHandOver checks that a leader transfers leadership on a graceful shutdown. The clock
+// is too slow for an election timeout to elect a new leader.
 func TestPlannedHandOver(t *testing.T) {
 	c := newSlowTrio(t, time.Minute, 1, 2, 3)
 	c.nodes[1].own(true)
@@ -183,7 +188,7 @@ func TestPlannedHandOver(t *testing.T) {
 					continue
 				}
 				s := n.group.Status().Group
-				heard := 0 // of those who are there: nobody else is asked to lead
+				heard := 0 // up-to-date active followers, the only candidates for a transfer
 				for id, peer := range s.Peers {
 					if id != n.id && peer.Active && peer.Match == s.Last {
 						heard++

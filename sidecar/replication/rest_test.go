@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// restingTrio is a group whose owner, 1, leads and has written nothing for long. Time is simulated.
+// withQuiescedTrio runs test in simulated time on a quiesced group, in which node 1 is the leader
+// and owner.
 func withQuiescedTrio(t *testing.T, test func(*testing.T, *trio)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newSlowTrio(t, 50*time.Millisecond, 1, 2, 3)
@@ -24,7 +25,7 @@ func withQuiescedTrio(t *testing.T, test func(*testing.T, *trio)) {
 	})
 }
 
-// sentWithin counts the messages of Raft that pass in a while, by type.
+// sentWithin counts the Raft messages that are sent during d, by type.
 func (c *trio) sentWithin(d time.Duration) map[pb.MessageType]int {
 	sent := map[pb.MessageType]int{}
 	c.mu.Lock()
@@ -56,10 +57,11 @@ func TestIdleGroupQuiesces(t *testing.T) {
 	})
 }
 
-// A follower that wakes for a reason of its own does not take the leader for dead.
+// A follower that leaves quiescence on its own must not mistake the quiesced leader for a failed
+// one.
 func TestFollowerWakesTheLeader(t *testing.T) {
 	withQuiescedTrio(t, func(t *testing.T, c *trio) {
-		for i := range 8 { // at any time between two heartbeats
+		for i := range 8 { // try different offsets between two heartbeats
 			c.nodes[2].group.Wake()
 			require.Zero(t, c.sentWithin(10*time.Second + time.Duration(i)*250*time.Millisecond)[pb.MsgPreVote])
 		}
@@ -81,7 +83,8 @@ func TestLeaderIsLostWhileQuiesced(t *testing.T) {
 	}
 }
 
-// A replica of an older version never says that it is idle, and needs its heartbeats.
+// A replica of an older version never reports that it is idle, and needs heartbeats at the normal
+// rate.
 func TestNoQuiescenceWithOlderVersion(t *testing.T) {
 	withQuiescedTrio(t, func(t *testing.T, c *trio) {
 		c.mu.Lock()

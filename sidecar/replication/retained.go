@@ -1,12 +1,13 @@
 package replication
 
-// minRetained is the least to which the retained log is limited by the size of a volume.
+// minRetained is the lower bound of the default limit on the retained log.
 const minRetained = 4 << 30
 
-// budgetRetained sets the disk space that the log for absent followers may use, given the free
-// space. It gets at most half of what would be free without it, so it shrinks to nothing before
-// volumes run out. By default it is also limited to a quarter of the volume's content: replaying
-// much more than that costs more than a rebuild.
+// budgetRetained sets the disk space that the log retained for unavailable followers may use, given
+// the free space. The retained log gets at most half of the space that would be free without it, so
+// it shrinks to nothing before volumes run out of space. By default it is also limited to a quarter
+// of the volume's content, or minRetained if that is more: replaying a much longer log costs more
+// than a rebuild.
 func (g *Group) budgetRetained(free int64) {
 	limit, used := g.replica.Peers.RetainBytes, g.log.Retained.Bytes()
 	if limit == 0 {
@@ -18,8 +19,8 @@ func (g *Group) budgetRetained(free int64) {
 	g.log.Retained.SetBudget(max(min(limit, (free+used)/2), 0))
 }
 
-// trimRetained frees what is no longer needed while nothing is applied. Closing large files takes
-// too long for the goroutine that ticks.
+// trimRetained frees the unneeded part of the retained log even when no records are being applied.
+// It uses a separate goroutine, because closing large files would delay the clock.
 func (g *Group) trimRetained() {
 	if g.hasClock() && g.log.Retained.Bytes() > 0 && g.trimming.CompareAndSwap(false, true) {
 		g.running.Go(func() {

@@ -16,8 +16,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// newRetainingTrio returns a group with 1 MiB of log in memory and so many bytes on disk, whose
-// owner is node 1. Its clock is slow, so that a busy machine causes no elections. requests counts the bulk requests by kind.
+// newRetainingTrio returns a group, owned by node 1, with 1 MiB of log in memory and retain bytes
+// on disk. Its clock is slow, so that a busy machine causes no elections. requests counts the bulk
+// requests by kind.
 func newRetainingTrio(t *testing.T, retain int64) (c *trio, requests *[256]atomic.Int64) {
 	c, requests = newSlowTrio(t, 100*time.Millisecond), new([256]atomic.Int64)
 	c.log, c.retain = 256<<10, retain
@@ -67,8 +68,8 @@ func TestCatchUpFromTheRetainedLog(t *testing.T) {
 	follower.check("during-9", 200_000)
 }
 
-// TestRetainedLogIsGivenUp: the retained log never exceeds its limit, and yields to the volume when
-// the disk is short. The follower then takes a state transfer.
+// TestRetainedLogIsDropped checks that the retained log is dropped when it exceeds its limit, or
+// when the volume needs the disk space. The follower then receives a state transfer.
 func TestRetainedLogIsDropped(t *testing.T) {
 	for name, test := range map[string]struct {
 		retain  int64
@@ -94,8 +95,8 @@ func TestRetainedLogIsDropped(t *testing.T) {
 	}
 }
 
-// TestOneStateTransferUnderLoad: far more than the log in memory is written between the state that
-// a new replica receives and the end of that transfer.
+// TestOneStateTransferUnderLoad checks that one state transfer is enough, even if far more data is
+// written during the transfer than the in-memory log holds.
 func TestOneStateTransferUnderLoad(t *testing.T) {
 	c, requests := newRetainingTrio(t, 64<<20)
 	owner := c.nodes[1]
@@ -158,14 +159,14 @@ func TestASlowFollowerIsNotFlooded(t *testing.T) {
 	c.agree()
 }
 
-// TestKeptContentIsNotReadFirst: after a state transfer, a replica is in sync before it has read the
-// content that it kept. The scrub reads that afterwards.
+// TestKeptContentIsNotReadFirst checks that after a state transfer, a replica is in sync before it
+// has verified the content that it kept. A scrub verifies that content afterward.
 func TestKeptContentIsNotReadFirst(t *testing.T) {
-	const kept = 16 << 20 // which takes a scrub a second of simulated time
+	const kept = 16 << 20 // scrubbing this much takes one second of simulated time
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newRetainingTrio(t, -1)
 		owner, follower := c.nodes[1], c.nodes[3]
-		for i := range kept >> 18 { // in steps that the small log holds
+		for i := range kept >> 18 { // write in steps that fit into the small log
 			owner.file(fmt.Sprint("kept-", i), 1<<18)
 			c.agree()
 		}

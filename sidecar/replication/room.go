@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	overhead    = 16 << 10    // the metadata of one operation
-	scarceBytes = 64 << 20    // so little room makes a replica give back what is freed soon
-	warnEvery   = time.Minute // at least between two lines in the log about a full disk
+	overhead    = 16 << 10    // allowance for the metadata of one operation
+	scarceBytes = 64 << 20    // free space below which freed space is reclaimed early
+	warnEvery   = time.Minute // minimum interval between two full-disk warnings
 )
 
-// Room reserves n bytes for an operation that makes the volume larger. It returns ENOSPC unless this disk and
-// those of a quorum have them. While something that was freed here is on its way back to the disk, it waits for that.
-// The caller holds no lock.
+// Room reserves n bytes for an operation that grows the volume. It returns ENOSPC unless this disk
+// and the disks of a quorum have enough free space. If freed space on this disk can be reclaimed,
+// Room waits for that first. The caller must hold no lock.
 func (g *Group) Room(n int64) error {
 	for {
 		ok, err := g.disk.takeSpace(n + overhead)
@@ -43,16 +43,17 @@ func (g *Group) Room(n int64) error {
 	return fmt.Errorf("%w: replica %016x has only %d bytes of free space", syscall.ENOSPC, least.Replica, least.Bytes)
 }
 
-// Free is about how many bytes Room would take now. The caller holds no lock.
+// Free returns approximately how many bytes Room could reserve now. The caller must hold no lock.
 func (g *Group) Free() int64 {
 	free := g.log.Room.AtPeers()
-	if here, err := g.disk.spare(); err == nil { // else Room will say it
+	if here, err := g.disk.spare(); err == nil { // on error, the next call of Room reports it
 		free = min(free, here)
 	}
 	return max(free-overhead, 0)
 }
 
-// RoomHere is what the disk may still take, as the peers are told; false where that is not known.
+// RoomHere returns the usable free space of this disk, as reported to the peers. known is false if
+// the disk cannot report its free space.
 func (g *Group) RoomHere() (bytes int64, known bool) { return g.log.Room.Here() }
 
 // countReceived samples the disk when peers have sent an eighth of what was free. On a nearly
@@ -63,7 +64,7 @@ func (g *Group) countReceived(bytes int) {
 	}
 }
 
-// lookForRoom samples the free space of the disk.
+// sampleFreeSpace measures the free space of the disk and updates the limits that depend on it.
 func (g *Group) sampleFreeSpace() {
 	spare := g.disk.spare
 	if g.hasClock() && g.log.Rest.Resting() {
@@ -84,7 +85,8 @@ func (g *Group) sampleFreeSpace() {
 	}
 }
 
-// shortenJournal waits for a checkpoint while the reserve is in use, as soon as that frees a segment.
+// shortenJournal waits for a checkpoint if the disk's reserve is in use and a checkpoint would free
+// a journal segment.
 func (g *Group) shortenJournal() {
 	if g.disk.tight() && g.freesSegment() {
 		g.disk.CommitAndWait()
@@ -94,15 +96,16 @@ func (g *Group) shortenJournal() {
 
 func (g *Group) freesSegment() bool { return g.apply.SinceCheckpoint() > g.disk.dir.SegmentBytes() }
 
-// reclaim waits for a checkpoint that gives space back; false if there is nothing to give.
+// reclaim waits for a checkpoint that frees disk space. It returns false if there is nothing to
+// free.
 func (g *Group) reclaim() bool {
-	unaccepted := g.log.Owner.Unaccepted() // before the queue, which they go to
+	unaccepted := g.log.Owner.Unaccepted() // read before the apply queue, because records move there
 	queued, _ := g.apply.Pending()
 	mayFreeSpace := unaccepted+queued > 0 || g.freesSegment() || g.Store().Freed()
 	return mayFreeSpace && !g.replica.Stalled() && g.apply.AwaitSpace()
 }
 
-// warnFull logs, now and then, whose disk is why programs get ENOSPC.
+// warnFull logs which replica's disk causes ENOSPC, at most once per warnEvery.
 func (g *Group) warnFull(room wire.Room) {
 	last, now := g.warned.Load(), time.Now()
 	if last != nil && now.Sub(*last) < warnEvery || !g.warned.CompareAndSwap(last, &now) {

@@ -20,7 +20,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// limited is a disk with a project quota: statfs of a directory tells what that leaves, and of a file what the file system has.
+// quotaFS simulates a project quota: statfs on a directory reports the remaining quota, and statfs
+// on a file reports the whole file system.
 type quotaFS struct{ disk.FS }
 
 func (quotaFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
@@ -30,7 +31,8 @@ func (quotaFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: 10 << 30, TotalBytes: 20 << 30}, nil
 }
 
-// TestRoomBelowAQuota: what the node needs free is asked of its file system, not of the quota of a disk directory, which is much smaller.
+// TestFreeSpaceWithProjectQuota checks that the free space that the node needs is compared with the
+// whole file system, not with the much smaller quota of the disk directory.
 func TestFreeSpaceWithProjectQuota(t *testing.T) {
 	fs := quotaFS{replicationtest.NewDisk(t, 1)}
 	dir, err := diskdir.Open(fs, "node/disk-0", "tenant", 1<<20, rand.Reader)
@@ -50,8 +52,9 @@ func TestFreeSpaceWithProjectQuota(t *testing.T) {
 	require.Zero(t, room(600<<30))
 }
 
-// TestOlderLeader: a leader that says nothing of room in its heartbeats is told nothing, for it would die of that; nor does what a newer one may
-// add come back to it.
+// TestOlderLeader checks that a follower sends no free space report to a leader whose heartbeats
+// carry none, because an older leader would panic. The follower must also not echo context that a
+// newer leader adds.
 func TestOlderLeader(t *testing.T) {
 	var mu sync.Mutex
 	extra, responses, reported, echoed := -1, 0, 0, 0
@@ -75,9 +78,9 @@ func TestOlderLeader(t *testing.T) {
 			return l.body
 		case m.Type != pb.MsgHeartbeat || extra < 0:
 			return l.body
-		case extra == 0: // as before there was any
+		case extra == 0: // an older leader sends no context
 			m.Context = nil
-		default: // of a newer version, in front
+		default: // a newer leader prepends unknown context
 			m.Context = append(make([]byte, extra), m.Context...)
 		}
 		b, err := m.Marshal()
@@ -94,7 +97,7 @@ func TestOlderLeader(t *testing.T) {
 	seen(func() bool { return reported > 0 })
 	for _, n := range []int{0, 5} {
 		set(n)
-		seen(func() bool { return true }) // those under way among them
+		seen(func() bool { return true }) // let the responses that were already in flight pass
 		set(n)
 		seen(func() bool { return true })
 		mu.Lock()

@@ -6,10 +6,11 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 )
 
-// A group of one beside the replica, on the same disk and in the same journal, on every node: what one of the two gives back of the journal
-// must not be what the other one needs, also while the other one is not open. It has an oracle of its own.
+// On every node, a neighbor group with a single member can share the disk and the journal with the
+// simulated replica. Neither group may release journal segments that the other needs, even while
+// the other is closed. The neighbor group has its own oracle. Identifiers call it "beside".
 
-// putBeside makes it.
+// putBeside creates the neighbor group's replica on a node.
 func (s *sim) putBeside(n *simNode, dir *diskdir.Dir) {
 	n.beside = &simPart{oracle: newSimOracle(s), replica: diskdir.ID(1000 + n.id)}
 	r, err := dir.CreateReplica(diskdir.ReplicaInfo{Replica: n.beside.replica, Group: diskdir.ID(100 + n.id), VolumeUID: "beside", Volume: "beside"})
@@ -29,10 +30,10 @@ func (n *simNode) ownerBeside() *simOwner {
 	return n.beside.owner
 }
 
-// servesBeside draws whether a process serves it.
+// servesBeside randomly decides whether a process opens the neighbor group.
 func (l *simProcess) servesBeside() bool { return l.rng.IntN(5) > 0 }
 
-// besideSoon has its owner write now and then.
+// besideSoon makes the neighbor group's owner write periodically.
 func (s *sim) besideSoon(n *simNode) {
 	if n.gone {
 		return
@@ -67,12 +68,12 @@ func (s *sim) besideSoon(n *simNode) {
 	}
 }
 
-// shutBeside closes it, and the process goes on.
+// shutBeside closes the neighbor group while its process keeps running.
 func (s *sim) shutBeside(l *simLife) {
 	s.fault("closed beside", "node %d", l.n.id)
 	b := l.beside
 	b.opened.Store(false)
-	l.applying.Store(true) // its syncs are not slow: they hold locks
+	l.applying.Store(true) // disable slow syncs, because these syncs hold locks
 	l.run(func() {
 		b.drain()
 		err := b.group.Close(context.Background())
@@ -84,7 +85,7 @@ func (s *sim) shutBeside(l *simLife) {
 	})
 }
 
-// verifyBeside compares it with its oracle's.
+// verifyBeside compares the neighbor group's store with its oracle.
 func (s *sim) verifyBeside(l *simLife) {
 	if b := l.beside; b != nil && b.opened.Load() && !l.applying.Load() {
 		s.worked("stores compared beside", 1)

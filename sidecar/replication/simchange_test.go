@@ -12,16 +12,17 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// Another number of copies in the middle of everything else, nodes that are away for long and come back with what they had, and nodes that are
-// lost while members change: what `remora dev replicas`, `return-node` and `fail-node` do to the Volume object.
+// This file simulates changes to the number of replicas, nodes that return with their old disk
+// after a long outage, and nodes that are lost during a membership change. It updates the Volume
+// object as `remora dev replicas`, `return-node` and `fail-node` do.
 
-// changeMembers begins a change of members, or disturbs one.
+// changeMembers starts a random membership change, or injects a fault into one.
 func (s *sim) changeMembers(n *simNode) {
 	switch s.rng.IntN(9) {
 	case 0, 1:
 		s.replaceNode(n)
 	case 2, 3:
-		if s.plan.witness { // the number of copies stays
+		if s.plan.witness { // with a witness, the number of replicas is fixed
 			s.changePlaces(n)
 		} else {
 			s.grow()
@@ -44,7 +45,8 @@ func (s *sim) changeMembers(n *simNode) {
 	s.disturb()
 }
 
-// changePlaces has a copy be where the witness was, and the witness elsewhere: the pod was started on its node. Nobody fails.
+// changePlaces simulates a pod starting on the witness's node: a new full replica and a new witness
+// replace node n and the old witness. No node fails.
 func (s *sim) changePlaces(n *simNode) {
 	s.mu.Lock()
 	o := &s.object
@@ -65,7 +67,7 @@ func (s *sim) changePlaces(n *simNode) {
 	s.join(id+1, true)
 }
 
-// disturb has somebody crash soon, perhaps.
+// disturb may schedule a crash of a random node.
 func (s *sim) disturb() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	switch s.rng.IntN(4) {
@@ -82,7 +84,7 @@ func (s *sim) disturb() {
 	}
 }
 
-// begins counts a change of members, if one may begin. s.mu is held.
+// begins reports whether a membership change may start, and counts it if so. The caller holds s.mu.
 func (s *sim) begins() bool {
 	if !s.settled() || s.object.losses >= s.plan.losses() {
 		return false
@@ -91,7 +93,7 @@ func (s *sim) begins() bool {
 	return true
 }
 
-// grow has the volume have more copies. The empty nodes come by themselves: fewEnough.
+// grow increases the desired number of replicas. addMissingReplicas then adds the empty nodes.
 func (s *sim) grow() {
 	s.mu.Lock()
 	before := s.object.copies
@@ -108,7 +110,8 @@ func (s *sim) grow() {
 	s.fault("grows", "from %d to %d copies", before, n)
 }
 
-// shrink has it have fewer: the owner's stays, and others that have everything.
+// shrink reduces the desired number of replicas. It keeps fully rebuilt replicas, the owner's
+// first.
 func (s *sim) shrink() {
 	var whole []uint64
 	for _, n := range s.nodes {
@@ -142,7 +145,7 @@ func (s *sim) shrink() {
 	s.fault("shrinks", "from %d to %d copies: %v", before, n, whole[:n])
 }
 
-// awayForLong takes a node away, which comes back with its old disk.
+// awayForLong starts a long outage of a node, which later returns with its old disk.
 func (s *sim) awayForLong(n *simNode) {
 	s.mu.Lock()
 	may := s.object.copies > 2 && !n.gone && n.life != nil && s.begins()
@@ -153,7 +156,7 @@ func (s *sim) awayForLong(n *simNode) {
 	}
 }
 
-// goAway ends a node for a while.
+// goAway crashes a node and schedules its return.
 func (s *sim) goAway(n *simNode) {
 	n.away = true
 	if n.life != nil {
@@ -162,7 +165,7 @@ func (s *sim) goAway(n *simNode) {
 	s.after(s.between(300*time.Millisecond, 4*time.Second), func() { s.comeBack(n) })
 }
 
-// comeBack brings a node back, as old as it is.
+// comeBack restarts a node after an outage, with its outdated disk.
 func (s *sim) comeBack(n *simNode) {
 	if n.away {
 		n.away = false
@@ -171,7 +174,7 @@ func (s *sim) comeBack(n *simNode) {
 	}
 }
 
-// whole tells that a node's replica has everything that it knows of.
+// whole reports whether the node's replica is running and has all content, without corruption.
 func (n *simNode) whole() bool {
 	l := n.life
 	if n.gone || l == nil || !l.opened.Load() || l.closing.Load() || n.rotten || n.damaged.Load() || l.group.replica.ReplacingState() {
@@ -181,14 +184,15 @@ func (n *simNode) whole() bool {
 	return st != nil && st.Complete()
 }
 
-// serves tells that a witness runs and has its place in the group's log.
+// serves reports whether the node is a running witness that has joined the group.
 func (n *simNode) serves() bool {
 	l := n.life
 	return n.witness && !n.gone && l != nil && l.opened.Load() && !l.closing.Load() && l.group.Filled()
 }
 
-// spare tells whether the group can spare a node's disk, whatever the object has heard of the members: nobody else is lost or away, all who may
-// be voters have everything, and there are two of them at least.
+// canLose reports whether the group survives the loss of a node's disk, even if the Volume object
+// is outdated: no other node is lost or down, all possible voters are complete, and at least two of
+// them remain.
 func (s *sim) canLose(n *simNode, named []members.Member) bool {
 	others, copies, voters := 0, 0, 0
 	for _, m := range named {
@@ -204,7 +208,7 @@ func (s *sim) canLose(n *simNode, named []members.Member) bool {
 			return false
 		case x.hasLostVoter():
 			return false
-		case s.outvoted(x, n.id): // the object may take for a voter who is none yet
+		case s.outvoted(x, n.id): // the Volume object may list a voter that Raft has not promoted yet
 			return false
 		case x == n || !votes:
 		case !x.whole() && !x.serves():
@@ -214,11 +218,11 @@ func (s *sim) canLose(n *simNode, named []members.Member) bool {
 			copies += x.copies()
 		}
 	}
-	return others > 1 && copies > 0 && voters != 2 // two can spare nobody
+	return others > 1 && copies > 0 && voters != 2 // a group of two voters tolerates no loss
 }
 
-// outvoted tells whether those who are left without a node's disk could decide nothing, among the voters that another node knows, or among those
-// that they replace.
+// outvoted reports whether losing node id would cost the quorum of the incoming or the outgoing
+// voters, as node x knows them.
 func (s *sim) outvoted(x *simNode, id uint64) bool {
 	l := x.life
 	if l == nil || !l.opened.Load() || l.alone {
@@ -240,7 +244,8 @@ func (s *sim) outvoted(x *simNode, id uint64) bool {
 	return false
 }
 
-// mourns tells that a node knows a voter that is lost already, whatever the object says of it.
+// hasLostVoter reports whether the node's Raft membership includes a voter that is already lost,
+// regardless of the Volume object.
 func (n *simNode) hasLostVoter() bool {
 	l := n.life
 	if l == nil || !l.opened.Load() || l.alone {
@@ -250,12 +255,13 @@ func (n *simNode) hasLostVoter() bool {
 	return of != nil && slices.ContainsFunc(of.Voters, func(id uint64) bool { return n.s.node(id).gone })
 }
 
-// mayVote tells whether a member may be a voter: a learner that was filled once may be one before the object hears of it.
+// mayVote reports whether a member may be a voter. A learner that was ever filled may have been
+// promoted before the Volume object shows it.
 func (n *simNode) mayVote(m members.Member) bool {
 	return m.Role != members.Learner || m.Filled || n.filled
 }
 
-// copies is 1 if a node has a copy, and 0 if it is a witness.
+// copies returns 1 for a full replica and 0 for a witness.
 func (n *simNode) copies() int {
 	if n.witness {
 		return 0
@@ -263,7 +269,8 @@ func (n *simNode) copies() int {
 	return 1
 }
 
-// alone tells whether a node knows of a change after which another one is the only voter: the object may not have heard of it yet.
+// alone reports whether this node's Raft membership has node id as the only voter. The Volume
+// object may not show that yet.
 func (n *simNode) alone(id uint64) bool {
 	l := n.life
 	if l == nil || !l.opened.Load() || l.alone {
@@ -273,7 +280,8 @@ func (n *simNode) alone(id uint64) bool {
 	return of != nil && len(of.Voters) == 1 && of.Voters[0] == id
 }
 
-// lostInTheMiddle loses a node with its disk while members change: a learner that was never filled; or another, if it can be spared.
+// lostInTheMiddle loses a node with its disk during a membership change. The node is either a
+// learner that was never filled, or one whose loss the group survives.
 func (s *sim) lostInTheMiddle(n *simNode) {
 	s.mu.Lock()
 	o := &s.object
@@ -299,14 +307,15 @@ func (s *sim) lostInTheMiddle(n *simNode) {
 	s.lose(n)
 }
 
-// damageMetadata has a bit turn over in each block of a replica's metadata, while it does not run.
+// damageMetadata crashes a node and flips a bit in every block of its metadata.
 func (s *sim) damageMetadata(n *simNode) {
 	s.mu.Lock()
 	named := slices.Clone(s.object.members)
-	may := s.settled() && s.object.copies > 2 // while members change, it may be the only one with what is committed
+	// During a membership change, this node may have the only copy of committed data.
+	may := s.settled() && s.object.copies > 2
 	s.mu.Unlock()
 	if !may || !n.whole() || n.life.alone || !s.canLose(n, named) || !n.life.group.replica.OthersVote() {
-		return // who has never heard of others is given up: package sidecar
+		return // package sidecar, not a state transfer, replaces a replica that knows no other voters
 	}
 	s.fault("metadata damaged", "node %d", n.id)
 	s.crashNow(n.life, simCut(s.rng))
@@ -324,7 +333,8 @@ func (s *sim) damageMetadata(n *simNode) {
 	}
 }
 
-// fewEnough adds empty nodes where the object names too few, and has the process end that serves a replica alone which is to have others.
+// addMissingReplicas adds empty nodes if the Volume object lists too few members. It also restarts
+// any process that opened its replica without peers, once the volume needs peers.
 func (s *sim) addMissingReplicas() {
 	s.mu.Lock()
 	o := &s.object
@@ -364,7 +374,8 @@ func (s *sim) addMissingReplicas() {
 	}
 }
 
-// unsettled is why the members are not yet what they are to be, at the end.
+// whyUnsettled returns why the membership does not yet match the desired one at the end of a run,
+// or "" if it does.
 func (s *sim) whyUnsettled() string {
 	for _, m := range s.members() {
 		if m.Role != members.Voter {

@@ -15,12 +15,12 @@ import (
 // simImage is a node's disk as a crash left it.
 type simImage struct {
 	fs      *faultfs.FS
-	origin  string // node and time
+	origin  string // the node and the time of the crash
 	witness bool
 }
 
 // keepImage saves a copy of the disk of a node that has just crashed, unless the simulation has
-// corrupted that disk on purpose. It draws no random number of the simulation.
+// corrupted that disk on purpose. It does not use the simulation's random number generator.
 func (s *sim) keepImage(n *simNode) {
 	if n.rotten || n.damaged.Load() {
 		return

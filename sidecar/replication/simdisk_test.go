@@ -11,9 +11,10 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// Faults of disks that work (-sim-disks): one bit of content turns over, and scrubs find it and heal it; and a disk is full for a while.
+// This file simulates faults of running disks (-sim-disks): bit rot in content, which scrubs must
+// find and repair, and disks that are temporarily full.
 
-// disks begins them.
+// disks schedules the disk faults.
 func (s *sim) disks() {
 	if mix(s.seed, 6)%2 == 0 {
 		s.after(time.Second, s.rotSoon)
@@ -24,15 +25,19 @@ func (s *sim) disks() {
 	s.after(time.Second, s.scrubSoon)
 }
 
-// rotSoon turns a bit over where everybody has everything, so that it can be healed.
+// rotSoon periodically flips a bit of content, but only while all replicas are complete, so that
+// the block can be repaired.
 func (s *sim) rotSoon() {
 	if s.healing {
 		return
 	}
 	s.after(s.between(500*time.Millisecond, 2*time.Second), s.rotSoon)
 	s.mu.Lock()
-	may := !s.plan.changes && !s.plan.witness || s.settled() && s.object.copies > 1 // others must be there to heal it
-	may = may && s.plan.keepBytes == 0                                              // and stay: a witness that keeps little gives up who is away
+	// Peers must exist to repair the block.
+	may := !s.plan.changes && !s.plan.witness || s.settled() && s.object.copies > 1
+	// The peers must also stay: a witness with a low limit causes unavailable members to be
+	// evicted.
+	may = may && s.plan.keepBytes == 0
 	s.mu.Unlock()
 	if !may {
 		return
@@ -46,7 +51,8 @@ func (s *sim) rotSoon() {
 		if l == nil || l.alone || !l.opened.Load() || l.closing.Load() || l.applying.Load() || n.rotten || l.group.replica.ReplacingState() || !l.group.Store().Complete() {
 			return
 		}
-		if s.plan.witness && l.group.Status().Applied < s.committed() { // of two copies, the other one would be all that there is
+		// With only two full replicas, a lagging one would leave a single valid copy of the data.
+		if s.plan.witness && l.group.Status().Applied < s.committed() {
 			return
 		}
 		all = append(all, n)
@@ -61,14 +67,15 @@ func (s *sim) rotSoon() {
 	}
 }
 
-// committed is the newest index that the group has committed.
+// committed returns the last index that the group has committed.
 func (s *sim) committed() record.Index {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.oracle.next - 1
 }
 
-// durableBlock draws a block of content that is not in the journal alone. (Rot of what is looks like a torn write: docs/semantics.md, "What remains".)
+// durableBlock picks a random block of content that a checkpoint covers. Bit rot in newer content
+// is indistinguishable from a torn write (see docs/semantics.md).
 func (s *sim) durableBlock(l *simLife) (at int64, ok bool) {
 	saved := l.group.replica.Dir.Checkpoint().Acceptance
 	var places []int64
@@ -92,7 +99,7 @@ func (s *sim) durableBlock(l *simLife) (at int64, ok bool) {
 	return places[s.rng.IntN(len(places))], true
 }
 
-// scrubSoon scrubs where content is bad, until all of it is healed.
+// scrubSoon periodically scrubs the nodes with bit rot, until all corruption is repaired.
 func (s *sim) scrubSoon() {
 	s.after(200*time.Millisecond, s.scrubSoon)
 	for _, n := range s.nodes {
@@ -103,7 +110,9 @@ func (s *sim) scrubSoon() {
 		l.scrubbing.Store(true)
 		l.run(func() {
 			done, err := l.group.Scrub(l.group.ctx, 0)
-			if err == nil { // what has changed while it was being healed is looked at again: it is well when a scrub finds nothing
+			// A block that changed during its repair must be checked again, so a node counts as
+			// repaired only when a scrub finds nothing.
+			if err == nil {
 				s.worked("blocks healed", int(done.Healed))
 				l.healed.Store(done.Bad == 0)
 			}
@@ -112,7 +121,7 @@ func (s *sim) scrubSoon() {
 	}
 }
 
-// fullSoon makes a disk full, for a while.
+// fullSoon periodically makes a random disk full for a while.
 func (s *sim) fullSoon() {
 	if s.healing {
 		return
@@ -130,7 +139,7 @@ func (s *sim) fullSoon() {
 	s.after(s.between(100*time.Millisecond, time.Second), func() { s.space(n) })
 }
 
-// space ends that.
+// space removes the space limit from a node's disk.
 func (s *sim) space(n *simNode) {
 	n.fs.Limit(0)
 	if l := n.life; l != nil && l.opened.Load() {
@@ -138,5 +147,5 @@ func (s *sim) space(n *simNode) {
 	}
 }
 
-// isFull tells whether an error is that of a full disk.
+// isFull reports whether err means that the disk is full.
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }

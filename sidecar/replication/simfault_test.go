@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 )
 
-// simPlan is what a seed decides in advance: not every group meets every fault, so that none hides another.
+// simPlan holds the parameters that a seed determines in advance. Each run gets only some kinds of
+// faults, so that one kind does not mask another.
 type simPlan struct {
 	nodes                       int
 	duration, faultEvery        time.Duration
@@ -20,14 +21,15 @@ type simPlan struct {
 	writeEvery, openTimeout     time.Duration
 	fsync                       float64
 	loss, repeat, late          float64
-	reorder, replaceNode        bool  // of replicas
-	witness                     bool  // the last node has no state
+	reorder, replaceNode        bool  // reorder messages; replace replicas
+	witness                     bool  // the last node is a witness
 	keepBytes                   int64 // PeersConfig.KeepBytes
 	logBytes                    int64 // PeersConfig.LogBytes
 	retainBytes                 int64 // PeersConfig.RetainBytes
-	disks                       int   // 1: bits turn over; 2: disks are full, too
-	changes                     bool  // of the number of copies, if there is no witness; and the loss of a majority, damage, disks that come back
-	beside                      bool  // a group of one shares each node's disk
+	disks                       int   // 1: bit rot; 2: bit rot and full disks
+	// resize the group (without a witness), lose quorum, corrupt metadata, return old disks
+	changes                     bool
+	beside                      bool // a single-member neighbor group shares each node's disk
 	kinds                       []string
 	key                         []byte
 	checkpointBytes, placeBytes int64
@@ -57,7 +59,8 @@ func drawPlan(rng *mrand.Rand) simPlan {
 	return p
 }
 
-// drawLater decides what came into the simulation later: by the seed itself, so that the rest of a plan stays what it was.
+// drawLater chooses further parameters by hashing the seed instead of using the random number
+// generator, so that the other parameters of existing seeds stay the same.
 func (p *simPlan) drawLater(seed uint64) {
 	p.witness = mix(seed, 8)%3 == 0 && p.nodes == 3
 	if p.changes = mix(seed, 8)%2 == 0 && !p.witness; p.changes {
@@ -69,7 +72,8 @@ func (p *simPlan) drawLater(seed uint64) {
 	if p.witness && mix(seed, 14)%2 == 0 {
 		p.changes, p.replaceNode = true, true
 	}
-	if p.witness && p.replaceNode && mix(seed, 12)%2 == 0 { // who is away for a while is given up
+	// A low witness limit causes the eviction of members that are down for a while.
+	if p.witness && p.replaceNode && mix(seed, 12)%2 == 0 {
 		p.keepBytes = int64(4+mix(seed, 13)%60) << 10
 	}
 	p.retainBytes = []int64{-1, -1, 0, 48 << 10}[mix(seed, 31)%4] // without a retained log, state transfers happen
@@ -79,7 +83,7 @@ func (p *simPlan) drawLater(seed uint64) {
 	}
 }
 
-// losses is how many changes of members are begun.
+// losses returns the maximum number of membership changes in a run.
 func (p *simPlan) losses() int {
 	if p.changes {
 		return 8
@@ -87,7 +91,7 @@ func (p *simPlan) losses() int {
 	return 3
 }
 
-// faultSoon brings one fault after the other.
+// faultSoon injects a random fault and schedules the next one.
 func (s *sim) faultSoon() {
 	if s.healing {
 		return
@@ -133,7 +137,7 @@ func (s *sim) faultSoon() {
 	}
 }
 
-// faultAt is a fault of a running process.
+// faultAt injects a fault into a running process.
 func (s *sim) faultAt(kind string, n *simNode, l *simLife) {
 	switch kind {
 	case "crash", "kill":
@@ -171,7 +175,7 @@ func (s *sim) faultAt(kind string, n *simNode, l *simLife) {
 	}
 }
 
-// crashAll cuts the power of all, or kills all processes.
+// crashAll simulates a power failure or a process crash on all nodes at once.
 func (s *sim) crashAll() {
 	cut := simCut(s.rng)
 	s.fault("all crash: "+cut.String(), "")
@@ -183,7 +187,7 @@ func (s *sim) crashAll() {
 	}
 }
 
-// partition cuts links for a while.
+// partition blocks some network links for a while.
 func (s *sim) partition(kind string, id uint64) {
 	s.fault(kind, "node %d", id)
 	side := map[uint64]bool{id: true}
@@ -218,10 +222,10 @@ func (s *sim) partition(kind string, id uint64) {
 	})
 }
 
-// simPatience is how long a group may take to be well when all faults are over.
+// simRecoveryTimeout is how long a group may take to become healthy after the last fault.
 const simRecoveryTimeout = 2 * time.Minute
 
-// heal ends the faults, and looks that the group comes to agree, with a new owner's work in it.
+// heal ends all faults, and checks that the group then acknowledges new writes and converges.
 func (s *sim) heal() {
 	s.note("all faults are over")
 	s.mu.Lock()
@@ -260,7 +264,7 @@ func (s *sim) heal() {
 	wait()
 }
 
-// ackedUpTo is the newest record that was acknowledged.
+// ackedUpTo returns the last record that fsync has acknowledged.
 func (s *sim) ackedUpTo() record.Name {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -273,10 +277,12 @@ func (s *sim) ackedUpTo() record.Name {
 	return newest
 }
 
-// unwell is what the group still lacks, at the end.
+// whyUnhealthy returns why the group is not yet healthy at the end of a run, or "" if it is.
 func (s *sim) whyUnhealthy(from record.Name) string {
 	s.mu.Lock()
-	losing := s.object.pending || s.object.survivor != 0 // then what is acknowledged now may go with the majority, and the owner must go on
+	// During a quorum loss, newly acknowledged writes may still be lost, so the owner must keep
+	// writing.
+	losing := s.object.pending || s.object.survivor != 0
 	s.mu.Unlock()
 	if losing {
 		return "recovery from quorum loss is incomplete"
@@ -285,7 +291,7 @@ func (s *sim) whyUnhealthy(from record.Name) string {
 	if now.Epoch == from.Epoch && now.Seq <= from.Seq {
 		return "no write was acknowledged since the faults ended"
 	}
-	s.plan.writeEvery = time.Hour // enough
+	s.plan.writeEvery = time.Hour // stop writing, so that the replicas can converge
 	s.mu.Lock()
 	last := s.oracle.next - 1
 	s.mu.Unlock()

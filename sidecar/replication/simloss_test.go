@@ -13,10 +13,11 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// The loss of a majority, and somebody who accepts it: `remora dev accept-loss --accept-data-loss`. The volume goes on with what one replica
-// has. From there on its history is another one, of which the old one is a prefix up to the first index that the survivor lacked.
+// This file simulates the loss of quorum, and an operator who accepts it with `remora dev
+// accept-loss --accept-data-loss`. The volume continues with the data of one replica, the survivor.
+// The new history diverges from the old one at the first index that the survivor was missing.
 
-// loseMajority loses so many voters with their disks that the others can decide nothing. n stays.
+// loseMajority destroys enough voters and their disks that the group loses quorum. Node n survives.
 func (s *sim) loseMajority(n *simNode) {
 	s.mu.Lock()
 	named := slices.Clone(s.object.members)
@@ -31,7 +32,7 @@ func (s *sim) loseMajority(n *simNode) {
 	if !may || len(voters) < 3 || s.copies() < 3 || !slices.Contains(voters, n.id) || !n.whole() {
 		return
 	}
-	stay := 1 + s.rng.IntN(len(voters)/2) // less than a majority; n is one of them
+	stay := 1 + s.rng.IntN(len(voters)/2) // fewer than a quorum, including n
 	stays := []uint64{n.id}
 	for _, id := range voters {
 		if len(stays) < stay && id != n.id && s.node(id).whole() {
@@ -52,7 +53,7 @@ func (s *sim) loseMajority(n *simNode) {
 	s.after(s.between(100*time.Millisecond, 1500*time.Millisecond), s.acceptLoss)
 }
 
-// acceptLoss has the volume go on with one replica of those that are left: the one with the longest log.
+// acceptLoss continues the volume with the surviving replica that has the most up-to-date log.
 func (s *sim) acceptLoss() {
 	var best *simNode
 	for _, m := range s.members() {
@@ -61,7 +62,8 @@ func (s *sim) acceptLoss() {
 			continue
 		}
 		l := n.life
-		if n.away || l == nil || !l.opened.Load() || l.closing.Load() || l.applying.Load() || n.thaws() > 0 { // all of them must answer
+		// Wait until every surviving voter responds.
+		if n.away || l == nil || !l.opened.Load() || l.closing.Load() || l.applying.Load() || n.thaws() > 0 {
 			s.after(100*time.Millisecond, s.acceptLoss)
 			return
 		}
@@ -69,7 +71,7 @@ func (s *sim) acceptLoss() {
 			best = n
 		}
 	}
-	if !best.whole() { // what it lacks is nowhere any more
+	if !best.whole() { // the missing content no longer exists anywhere
 		s.worked("volumes without a complete survivor", 1)
 		s.ended = true
 		return
@@ -97,21 +99,22 @@ func (s *sim) acceptLoss() {
 	s.restart(best)
 }
 
-// longer tells whether a log is longer than another one, as Raft sees it.
+// longer reports whether the log of a is more up to date than that of b, by Raft's definition.
 func longer(a, b Status) bool {
 	return cmp.Or(cmp.Compare(a.Group.LastTerm, b.Group.LastTerm), cmp.Compare(a.Group.Last, b.Group.Last)) > 0
 }
 
-// simLoss is the loss of a majority that was accepted.
+// simLoss describes an accepted loss of quorum.
 type simLoss struct {
 	node  uint64
-	above record.Index              // what this node knew to be committed stays
+	above record.Index              // the survivor's commit index; entries up to it must survive
 	end   record.Index              // the first index that the group had not committed
-	log   map[record.Index]simEntry // what this node has, committed or not: it stays
+	log   map[record.Index]simEntry // the survivor's entries, committed or not; all must survive
 	over  bool
 }
 
-// forced notes what the log of the survivor has when it starts: all of that stays. s.mu is held.
+// forced records the survivor's log when it restarts as the only member. All of those entries must
+// survive. The caller holds s.mu.
 func (o *simOracle) forced(l *simLife) {
 	if o.loss == nil || o.loss.over || o.loss.node != l.n.id {
 		return
@@ -130,7 +133,8 @@ func (o *simOracle) forced(l *simLife) {
 	}
 }
 
-// parts tells whether an index may be another entry's than it was: the loss of what was there is accepted. Then the history begins anew there.
+// diverges reports whether an accepted data loss allows an index to hold a different entry than
+// before. If so, it truncates the oracle's history at that index.
 func (o *simOracle) diverges(index record.Index, node uint64) bool {
 	if o.loss == nil || o.loss.over || node != o.loss.node || index <= o.loss.above {
 		return false
@@ -155,7 +159,7 @@ func (o *simOracle) diverges(index record.Index, node uint64) bool {
 	return true
 }
 
-// keeps checks what the survivor of a loss commits.
+// checkSurvivor checks that the survivor of a quorum loss commits the entries that were in its log.
 func (o *simOracle) checkSurvivor(index record.Index, e simEntry) {
 	if o.loss == nil || e.node != o.loss.node {
 		return

@@ -9,18 +9,18 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// simObject is the Volume object, as far as it names members. Guarded by sim.mu.
+// simObject is the membership part of the simulated Volume object. It is guarded by sim.mu.
 type simObject struct {
-	index    uint64 // of the newest change that a leader has told
+	index    uint64 // index of the last membership change that a leader reported
 	members  []members.Member
-	copies   int    // wanted
-	several  bool   // it has several copies, or had
-	survivor uint64 // that goes on alone; 0: none
-	pending  bool   // a majority is lost, and nobody has accepted that yet
-	losses   int    // so far
+	copies   int    // desired number of voters
+	several  bool   // the volume has or had more than one replica
+	survivor uint64 // the replica that is being forced to be the only member; 0 if none
+	pending  bool   // quorum is lost, and the loss has not been accepted yet
+	losses   int    // number of membership changes started so far
 }
 
-// members is what the replicas read of the object.
+// members returns the members that the replicas see in the Volume object.
 func (s *sim) members() []members.Member {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -36,7 +36,7 @@ func (s *sim) copies() int {
 	return s.object.copies
 }
 
-// changed is what a leader's process writes into the object.
+// changed updates the Volume object with the membership that a leader reports.
 func (l *simLife) changed(index uint64, voters, learners []uint64, leads bool) {
 	s := l.s
 	s.mu.Lock()
@@ -63,7 +63,7 @@ func (l *simLife) changed(index uint64, voters, learners []uint64, leads bool) {
 	}
 }
 
-// exchange takes a voter away, with its disk or in good order, and puts an empty node in its place.
+// replaceNode replaces a voter with an empty node. The voter either fails or leaves gracefully.
 func (s *sim) replaceNode(n *simNode) {
 	s.mu.Lock()
 	i := slices.IndexFunc(s.object.members, func(m members.Member) bool { return m.ID == n.id })
@@ -90,14 +90,16 @@ func (s *sim) replaceNode(n *simNode) {
 	s.join(id, n.witness)
 }
 
-// settled tells that all members are what they are to be. s.mu is held.
+// settled reports whether the membership matches the desired one and no node is down or corrupt.
+// The caller holds s.mu.
 func (s *sim) settled() bool {
 	o := &s.object
 	return s.ready && !slices.ContainsFunc(o.members, func(m members.Member) bool { return m.Role != members.Voter }) && len(o.members) == o.copies && o.survivor == 0 && !o.pending &&
-		!slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.rotten || n.away }) // who is rotten needs its peers to be healed
+		// a node with bit rot needs its peers for repair
+		!slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.rotten || n.away })
 }
 
-// lose takes a node away with its disk.
+// lose removes a node and its disk permanently.
 func (s *sim) lose(n *simNode) {
 	n.gone = true
 	if n.life != nil {
@@ -105,7 +107,7 @@ func (s *sim) lose(n *simNode) {
 	}
 }
 
-// join starts an empty node, which the object names already.
+// join starts an empty node that the Volume object already lists.
 func (s *sim) join(id uint64, witness bool) {
 	fresh := s.addNode(id)
 	fresh.witness = witness
@@ -114,15 +116,18 @@ func (s *sim) join(id uint64, witness bool) {
 	s.fillSoon(fresh)
 }
 
-// spares tells whether a node may be lost with its disk. Of two replicas beside a witness, the other one must have all of its state: to be in
-// the middle of a copy is a failure of its own, of which there may be one. So is damaged metadata: what is in that replica's log alone, and in its
-// arena, nobody can be given until it has a state again, so the witness stays that long.
+// canLoseForReplacement reports whether a node may be lost with its disk. With two full replicas
+// and a witness, the other full replica must be complete, because an unfinished rebuild is already
+// the one failure that the group tolerates. The same holds for corrupt metadata: that replica
+// cannot send its placed content until it has a state again, so the witness must stay until then.
 func (s *sim) canLoseForReplacement(lost *simNode) bool {
 	for _, n := range s.nodes {
 		if n != lost && !n.gone && n.damaged.Load() {
 			return false
 		}
-		if s.plan.witness && n.changes() { // it may be the other one that is being given up: the object has not heard of it
+		// The other replica may be in the process of being evicted, which the Volume object does
+		// not show yet.
+		if s.plan.witness && n.changes() {
 			return false
 		}
 		if !s.plan.witness || n == lost || n.witness || n.gone || lost.witness && !n.damaged.Load() {
@@ -136,10 +141,11 @@ func (s *sim) canLoseForReplacement(lost *simNode) bool {
 	return true
 }
 
-// membersSoon looks after the object: it says who is filled, and ends the processes of who is no member any more.
+// membersSoon periodically reconciles the Volume object: it updates the Filled flags and stops the
+// nodes that are no longer members.
 func (s *sim) membersSoon() {
 	s.after(50*time.Millisecond, s.membersSoon)
-	if s.plan.changes || s.plan.witness { // a witness gives up who is away for too long
+	if s.plan.changes || s.plan.witness { // a witness can cause the eviction of a member that is down for too long
 		s.addMissingReplicas()
 	}
 	named := s.members()
@@ -174,7 +180,7 @@ func (s *sim) membersSoon() {
 	}
 }
 
-// hasAll checks that a replica which says that it is filled is.
+// hasAll checks that a replica that reports a complete rebuild has no missing blocks.
 func (s *sim) hasAll(l *simLife) {
 	if l.n.rotten || l.n.damaged.Load() || l.group.replica.ReplacingState() {
 		return
@@ -187,7 +193,8 @@ func (s *sim) hasAll(l *simLife) {
 	}
 }
 
-// changes tells whether a node's log has a change of members that it does not know to be committed, or that has left one voter.
+// changes reports whether the node's log has a membership change that is not known to be committed,
+// or that has left only one voter.
 func (n *simNode) changes() bool {
 	l := n.life
 	if l == nil || l.alone || !l.opened.Load() {

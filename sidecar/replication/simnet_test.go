@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// simLink is the way from one node to another.
+// simLink is a one-way network link between two nodes.
 type simLink struct {
 	cut         bool
 	sent, asked uint64
 	last        time.Time
 }
 
-// link returns a link. s.mu is held.
+// link returns the link between two nodes, and creates it if necessary. The caller holds s.mu.
 func (s *sim) link(from, to uint64) *simLink {
 	l := s.links[[2]uint64{from, to}]
 	if l == nil {
@@ -28,7 +28,7 @@ func (s *sim) link(from, to uint64) *simLink {
 	return l
 }
 
-// send puts a message on its way.
+// send schedules the delivery of a message, which may be dropped, delayed, duplicated or reordered.
 func (l *simLife) send(to uint64, kind uint8, parts ...[]byte) {
 	if l.dead.Load() {
 		return
@@ -91,7 +91,7 @@ func (s *sim) deliver(from, to uint64, kind uint8, body []byte) {
 	}
 }
 
-// fetch asks a peer on the second connection.
+// fetch sends a bulk request to a peer.
 func (l *simLife) fetch(ctx context.Context, from uint64, request []byte) (io.ReadCloser, error) {
 	s := l.s
 	response, err := s.ask(l.n.id, from, request)
@@ -104,7 +104,7 @@ func (l *simLife) fetch(ctx context.Context, from uint64, request []byte) (io.Re
 	return io.NopCloser(response), nil
 }
 
-// ask has a peer answer a request. The answer may break off.
+// ask makes a peer serve a bulk request. The response may be truncated.
 func (s *sim) ask(by, of uint64, request []byte) (io.Reader, error) {
 	s.mu.Lock()
 	there, back := s.link(by, of), s.link(of, by)

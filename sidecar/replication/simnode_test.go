@@ -24,54 +24,54 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// simNode is a node of a simulated group: a disk, and perhaps a process.
+// simNode is a node of a simulated group: a disk and at most one running process.
 type simNode struct {
 	s         *sim
 	id        uint64
 	fs        *faultfs.FS
 	founder   bool
 	witness   bool
-	gone      bool     // for good, with its disk
-	filled    bool     // the object has said so of its replica, once
-	rotten    bool     // a bit of its content has turned over, and is not healed
-	life      *simLife // nil: no process; s.mu is held where it changes
+	gone      bool     // permanently lost, with its disk
+	filled    bool     // the Volume object has listed the replica as filled at some time
+	rotten    bool     // the node has bit rot that is not repaired yet
+	life      *simLife // nil if no process is running; changed only with s.mu held
 	lives     int
-	away      bool     // for a while, with its disk
-	forgotten bool     // the others hear nothing of it any more
-	part      *simPart // of the group
-	beside    *simPart // of the group of one that shares its disk; nil: there is none
-	clock     float64  // its speed
+	away      bool     // temporarily down; its disk is preserved
+	forgotten bool     // messages from this node are dropped
+	part      *simPart // the node's replica of the simulated group
+	beside    *simPart // the replica of the neighbor group; nil if there is none
+	clock     float64  // relative speed of the node's clock
 	slow      atomic.Int64
-	frozen    atomic.Int64 // until then
-	damaged   atomic.Bool  // its metadata is, and the state of a peer has not come yet
+	frozen    atomic.Int64 // time until which the node is frozen, in Unix nanoseconds
+	damaged   atomic.Bool  // the metadata is corrupt and has not been replaced yet
 }
 
-// simPart is a node's part in a group, over all of its processes.
+// simPart is the state of a node's replica that outlives its processes.
 type simPart struct {
-	oracle    *simOracle   // of the group
-	replica   diskdir.ID   // here
-	committed record.Index // the newest that any of its processes knew to be
-	owner     *simOwner    // the newest one, where the group is of one and shares the disk
-	epoch     uint64       // of that
+	oracle    *simOracle // the oracle of the replica's group
+	replica   diskdir.ID
+	committed record.Index // highest commit index that any of the replica's processes saw
+	owner     *simOwner    // neighbor group only: the latest owner
+	epoch     uint64       // neighbor group only: the latest owner's epoch
 }
 
-// simLife is a replica in a process: while that lives.
+// simLife is a replica during the lifetime of one process.
 type simLife struct {
 	*simProcess
-	rested int // ticks
+	rested int // number of ticks while quiesced
 	part   *simPart
 	group  *Group
 	keys   *seal.Keys
-	beside *simLife // in the same process, of the other group; nil: not served
+	beside *simLife // the neighbor group's replica in this process; nil if not opened
 
 	opened             atomic.Bool
 	filling            atomic.Bool
 	scrubbing, healed  atomic.Bool
 	applyDue, catchDue atomic.Bool
-	owned              bool // it has or had the owner
-	alone              bool // a group of one
-	wasAlone           bool // when the simulation looked last
-	shut               bool // closed, while the process goes on
+	owned              bool // this process has or had the owner
+	alone              bool // opened without a peer configuration
+	wasAlone           bool // result of Log.Alone at the last check
+	shut               bool // closed while the process keeps running
 }
 
 // simProcess is one process on a node.
@@ -79,32 +79,32 @@ type simProcess struct {
 	n    *simNode
 	s    *sim
 	disk *Disk
-	done chan struct{} // closed when it dies
+	done chan struct{} // closed when the process dies
 	wg   sync.WaitGroup
 	dead atomic.Bool
 
 	ended, closing       atomic.Bool
 	committing, applying atomic.Bool
 	commitDue            bool
-	err                  error        // of the opening or the end
-	syncing              atomic.Int32 // slow ones
+	err                  error        // error from opening or closing
+	syncing              atomic.Int32 // number of slow syncs in progress
 
-	mu       sync.Mutex // of the hooks
+	mu       sync.Mutex // guards the state of the disk hooks below
 	rng      *mrand.Rand
 	ops      int
-	crashAt  int // which call of the disk is the last; 0: none
+	crashAt  int // number of the disk call at which to crash; 0 for none
 	crashCut faultfs.Cut
-	after    bool // when that call is done
-	failIn   int  // the how many-th sync fails
+	after    bool // crash after that disk call instead of before it
+	failIn   int  // number of syncs until one fails; 0 for none
 	injected bool
-	image    *faultfs.FS // what the crash left
+	image    *faultfs.FS // the disk as the crash left it
 }
 
 var errSimDeath = errors.New("the process is dead")
 
 const simSegment = 128 << 10
 
-// setup makes the nodes with their replicas.
+// setup creates the nodes and their replicas, and schedules the first events.
 func (s *sim) setup() {
 	for id := uint64(1); id <= uint64(s.plan.nodes); id++ {
 		n := s.addNode(id)
@@ -159,7 +159,7 @@ func (s *sim) startNode(n *simNode) {
 	s.mu.Lock()
 	n.life = l
 	s.mu.Unlock()
-	if !s.healing && l.rng.IntN(4) == 0 && s.plan.has("crash at a call") { // in its recovery
+	if !s.healing && l.rng.IntN(4) == 0 && s.plan.has("crash at a call") { // crash during recovery
 		l.crashAt, l.crashCut, l.after = 1+l.rng.IntN(60), simCut(l.rng), l.rng.IntN(2) == 0
 	}
 	n.fs.Watch(&faultfs.Hooks{Before: l.before, After: l.afterCall})
@@ -171,16 +171,17 @@ func (s *sim) startNode(n *simNode) {
 		}
 		l.opened.Store(true)
 	})
-	synctest.Wait() // one after the other: on a loaded machine the scheduler may change the order
+	// Start processes one at a time, because the scheduler could reorder them on a loaded machine.
+	synctest.Wait()
 }
 
-// freeze stops a node's processes for a while.
+// freeze suspends the node's process for d.
 func (n *simNode) freeze(d time.Duration) { n.frozen.Store(time.Now().Add(d).UnixNano()) }
 
-// thaws tells in how long it is over.
+// thaws returns the remaining duration of the freeze, which is not positive if the node is running.
 func (n *simNode) thaws() time.Duration { return time.Until(time.Unix(0, n.frozen.Load())) }
 
-// run has something done in a goroutine of the process.
+// run calls f in a new goroutine that belongs to the process.
 func (l *simProcess) run(f func()) {
 	l.wg.Go(func() {
 		defer l.caught()
@@ -188,7 +189,7 @@ func (l *simProcess) run(f func()) {
 	})
 }
 
-// caught turns a panic into a violation, unless the process is dead already.
+// caught turns a panic into a violation, unless the process has already crashed.
 func (l *simProcess) caught() {
 	r := recover()
 	if r == nil {
@@ -200,7 +201,7 @@ func (l *simProcess) caught() {
 	}
 	l.s.violate("node %d: panic: %v", l.n.id, r)
 	fmt.Printf("%s\nviolations: 1\n", debug.Stack())
-	os.Exit(1) // locks may be held for ever
+	os.Exit(1) // the panicking goroutine may have left locks held
 }
 
 func (l *simLife) open() error {
@@ -230,18 +231,19 @@ func (l *simLife) open() error {
 	return l.openGroup(l.peers(), log)
 }
 
-// peers is how the replica takes part in its group; nil: it is alone, and gets no others while it is open.
+// peers returns the replica's peer configuration, or nil to open the replica without peers.
 func (l *simLife) peers() *PeersConfig {
 	n, s := l.n, l.s
 	s.mu.Lock()
 	several, force := s.object.several, s.object.survivor == n.id
 	s.mu.Unlock()
-	if !several && (!s.plan.replaceNode || mix(s.seed, n.id, uint64(n.lives), 3)%3 == 0) { // as where there is no way to others
+	// Sometimes open a single replica as if it had no transport.
+	if !several && (!s.plan.replaceNode || mix(s.seed, n.id, uint64(n.lives), 3)%3 == 0) {
 		l.alone = true
 		return nil
 	}
 	peers := &PeersConfig{Tick: -1, After: l.later, Send: l.send, Fetch: l.fetch, LogBytes: s.plan.logBytes, RetainBytes: s.plan.retainBytes, Force: force, Witness: n.witness, KeepBytes: s.plan.keepBytes}
-	if mix(s.seed, 0, 0, 11)%2 == 0 { // or no group would rest between its faults
+	if mix(s.seed, 0, 0, 11)%2 == 0 { // otherwise no group would quiesce between faults
 		peers.IdleTicks = 1
 	}
 	if s.plan.replaceNode || s.plan.witness {
@@ -257,7 +259,7 @@ func (l *simLife) peers() *PeersConfig {
 	return peers
 }
 
-// openGroup opens the replica's part of its group.
+// openGroup opens the replica in its process.
 func (l *simLife) openGroup(peers *PeersConfig, log *slog.Logger) (err error) {
 	s := l.s
 	if s.plan.key != nil && (!l.n.witness || l.part == l.n.beside) {
@@ -302,7 +304,7 @@ func (w simLog) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// committed tells the oracle.
+// committed reports a committed entry to the oracle.
 func (l *simLife) committed(index record.Index, term uint64, r *record.Record) {
 	if l.dead.Load() {
 		return
@@ -313,14 +315,16 @@ func (l *simLife) committed(index record.Index, term uint64, r *record.Record) {
 	l.part.oracle.commit(index, term, r, l.n.id)
 }
 
-// before is called before each call of the disk.
+// before is the hook that runs before each disk call. It injects crashes, errors and delays.
 func (l *simProcess) before(op *faultfs.Op) error {
 	meta := strings.Contains(op.Path+"/", "/meta/")
 	if op.Kind == faultfs.Remove && meta {
-		if l.n.damaged.Load() { // all of it goes
+		if l.n.damaged.Load() { // a state transfer deletes all corrupt metadata files
 			return nil
 		}
-		return faultfs.ErrPretend // Pebble removes in the background: when would depend on the scheduler
+		// Skip the removal: Pebble deletes files in the background, so the timing would depend on
+		// the scheduler.
+		return faultfs.ErrPretend
 	}
 	if op.Kind == faultfs.Read || op.Kind == faultfs.Open || l.dead.Load() {
 		return nil
@@ -358,12 +362,12 @@ func (l *simProcess) before(op *faultfs.Op) error {
 	if slow > 0 && first {
 		l.sleep(slow)
 	} else if slow > 0 {
-		op.Part = -int(slow) // afterwards
+		op.Part = -int(slow) // a negative Part makes afterCall sleep
 	}
 	return nil
 }
 
-// replacingState tells that the state of its replica is being replaced.
+// replacingState reports whether the node's replica is receiving a state transfer.
 func (n *simNode) replacingState() bool {
 	n.s.mu.Lock()
 	defer n.s.mu.Unlock()
@@ -379,7 +383,7 @@ func (l *simProcess) sleep(d time.Duration) {
 	}
 }
 
-// afterCall is called when a call of the disk is done.
+// afterCall is the hook that runs after each disk call.
 func (l *simProcess) afterCall(op *faultfs.Op) {
 	if l.dead.Load() {
 		return
@@ -394,7 +398,8 @@ func (l *simProcess) afterCall(op *faultfs.Op) {
 	}
 }
 
-// crash takes what is left at this call. What the process does afterwards nobody sees. l.mu is held.
+// crash captures the disk image at the current call and marks the process as dead, so that its
+// later actions have no effect. The caller holds l.mu.
 func (l *simProcess) crash(op *faultfs.Op) {
 	l.image = l.n.fs.Image(l.rng, l.crashCut, op)
 	l.dead.Store(true)
@@ -405,7 +410,7 @@ func (l *simProcess) crash(op *faultfs.Op) {
 
 func simCut(rng *mrand.Rand) faultfs.Cut { return faultfs.Cut(rng.IntN(int(faultfs.Cuts))) }
 
-// crashNow ends a process, and leaves its disk as the cut says.
+// crashNow kills a process, and replaces its disk with the crash image for the given kind of cut.
 func (s *sim) crashNow(l *simLife, cut faultfs.Cut) {
 	n := l.n
 	img := n.fs.Image(l.rng, cut, nil)
@@ -414,13 +419,14 @@ func (s *sim) crashNow(l *simLife, cut faultfs.Cut) {
 	s.keepImage(n)
 }
 
-// kill ends a process.
+// kill ends a process and leaves its disk unchanged.
 func (s *sim) kill(l *simLife) {
 	l.dead.Store(true)
 	s.reap(l.n.life)
 }
 
-// bury lets what is left of a process end: nobody hears of it any more.
+// reap detaches a dead process from its node, and cleans up its goroutines and files in the
+// background.
 func (s *sim) reap(l *simLife) {
 	s.mu.Lock()
 	l.n.life = nil
@@ -432,7 +438,7 @@ func (s *sim) reap(l *simLife) {
 			l.fail()
 			l.beside.fail()
 		}
-		l.wg.Wait() // the opening, too
+		l.wg.Wait() // also waits for an open that is in progress
 		if !l.closing.Load() {
 			l.closeFiles()
 			l.beside.closeFiles()
@@ -443,7 +449,7 @@ func (s *sim) reap(l *simLife) {
 	})
 }
 
-// fail has everybody return who waits for the group of a dead process.
+// fail unblocks all goroutines that wait on the group of a dead process.
 func (l *simLife) fail() {
 	if l == nil || l.group == nil {
 		return
@@ -452,7 +458,7 @@ func (l *simLife) fail() {
 	l.group.stop()
 }
 
-// letGo closes what a dead process has open.
+// closeFiles closes the store and the directory of a dead process's replica.
 func (l *simLife) closeFiles() {
 	l.fail()
 	if l == nil || l.group == nil || l.shut {
@@ -463,19 +469,19 @@ func (l *simLife) closeFiles() {
 	_ = l.group.replica.Dir.Close()
 }
 
-// restart starts a node again after a while.
+// restart starts a node again after a random delay.
 func (s *sim) restart(n *simNode) {
 	s.after(s.between(0, s.plan.restart), func() { s.startNode(n) })
 }
 
-// stop ends a process in good order.
+// stop shuts a process down gracefully.
 func (s *sim) stop(l *simLife) {
 	if l.dead.Load() || l.syncing.Load() > 0 || l.applying.Load() || l.committing.Load() || s.opens(l) {
 		return
 	}
 	s.fault("orderly stop", "node %d", l.n.id)
 	l.closing.Store(true)
-	l.applying.Store(true) // its syncs are not slow: they hold locks
+	l.applying.Store(true) // disable slow syncs, because these syncs hold locks
 	l.run(func() {
 		if l.beside != nil && l.beside.opened.Load() {
 			l.beside.drain()
@@ -487,7 +493,8 @@ func (s *sim) stop(l *simLife) {
 	})
 }
 
-// opens tells that an owner of a group of one in the process is about to read its store.
+// opens reports whether the owner of a single-member group in this process is about to read its
+// store.
 func (s *sim) opens(l *simLife) bool {
 	for _, o := range []*simOwner{s.owner, l.n.ownerBeside()} {
 		if o != nil && o.l.group.log.Alone() && (o.l == l || o.l == l.beside) && !o.opened.Load() && !o.ended.Load() {
@@ -497,7 +504,7 @@ func (s *sim) opens(l *simLife) bool {
 	return false
 }
 
-// drain applies all that a group of one has, before it is closed.
+// drain applies all pending records of a single-member group before it is closed.
 func (l *simLife) drain() {
 	if !l.group.log.Alone() {
 		return
@@ -511,7 +518,7 @@ func (l *simLife) drain() {
 	}
 }
 
-// ticks is the clock of a node.
+// ticks schedules a node's clock ticks.
 func (s *sim) ticks(n *simNode) {
 	s.after(time.Duration(float64(s.plan.tick)/n.clock*(0.9+0.2*s.rng.Float64())), func() {
 		s.tick(n)
@@ -531,7 +538,7 @@ func (s *sim) tick(n *simNode) {
 	}
 }
 
-// after is a timer of a process.
+// later implements PeersConfig.After on the node's simulated clock.
 func (l *simLife) later(d time.Duration, f func()) {
 	l.s.after(time.Duration(float64(d)/l.n.clock), func() {
 		if l.dead.Load() {
@@ -556,7 +563,7 @@ func (s *sim) node(id uint64) *simNode {
 	return nil
 }
 
-// verifySoon compares the stores of nodes with the oracle's, again and again.
+// verifySoon periodically compares a random node's store with the oracle.
 func (s *sim) verifySoon() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	if l := n.life; l != nil && l.opened.Load() && !l.closing.Load() && !l.applying.Load() && !l.group.replica.ReplacingState() {
@@ -567,7 +574,8 @@ func (s *sim) verifySoon() {
 }
 
 func (s *sim) verify(l *simLife) bool {
-	if l.part == l.n.part && (l.n.witness || l.n.rotten || l.n.damaged.Load()) { // it has none, or knows it, or will find it: scrubSoon
+	// Skip witnesses, which have no store, and nodes with injected corruption (see scrubSoon).
+	if l.part == l.n.part && (l.n.witness || l.n.rotten || l.n.damaged.Load()) {
 		return true
 	}
 	st, err := l.stateOf()

@@ -12,22 +12,23 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// simOracle knows what was written, what the group has committed, and what a replica must have at any index. It uses nothing of the
-// product's rules: it has its own of what is accepted. Guarded by sim.mu.
+// simOracle tracks which records were written and committed, and computes the state that a replica
+// must have at any index. It implements the acceptance rule independently of the product code. It
+// is guarded by sim.mu.
 type simOracle struct {
 	s       *sim
 	records map[record.Name]*simRecord
 	nonces  map[simNonce]bool
-	newest  []simNonce // since unwrite
+	newest  []simNonce // nonces used by the current append; see unwrite
 	log     map[record.Index]simEntry
-	next    record.Index // the first that is not known
+	next    record.Index // first index whose entry is not known yet
 	at      []record.Acceptance
 	opened  map[uint64]simEpoch
 	acked   map[uint64]record.Seq
-	leaders map[uint64]uint64 // of a term
+	leaders map[uint64]uint64 // the leader of each term
 	keys    map[string][]simVersion
 	blocks  map[simBlock][]simVersion
-	loss    *simLoss // that was accepted, and not seen in the log yet
+	loss    *simLoss // the last accepted quorum loss; nil if there was none
 }
 
 type simNonce struct {
@@ -35,7 +36,7 @@ type simNonce struct {
 	nonce       [12]byte
 }
 
-// simRecord is what a record does.
+// simRecord describes the effects of a record.
 type simRecord struct {
 	kind   record.Kind
 	muts   []record.Mutation
@@ -47,22 +48,22 @@ type simBlock struct {
 	block uint32
 }
 
-// simWrite puts content, told by a stamp, into a block; 0: a hole.
+// simWrite is a write to one block. The stamp determines the content, and 0 means a hole.
 type simWrite struct {
 	simBlock
 	stamp uint64
 }
 
-// simVersion is what a key or a block is from an index on.
+// simVersion is the value of a key or a block from an index on.
 type simVersion struct {
 	from  record.Index
-	value []byte // nil: nothing
+	value []byte // nil if the key is deleted
 	stamp uint64
 }
 
 type simEntry struct {
 	term uint64
-	name record.Name // zero: an entry of Raft's own
+	name record.Name // zero for an internal Raft entry
 	node uint64
 }
 
@@ -84,7 +85,7 @@ func newSimOracle(s *sim) *simOracle {
 		keys: map[string][]simVersion{}, blocks: map[simBlock][]simVersion{}}
 }
 
-// nonce is used for the first time, or it is a violation.
+// nonce records the use of a nonce, and reports a violation if it was used before.
 func (o *simOracle) nonce(i record.Incarnation, nonce [12]byte) {
 	n := simNonce{i, nonce}
 	if o.nonces[n] {
@@ -95,7 +96,8 @@ func (o *simOracle) nonce(i record.Incarnation, nonce [12]byte) {
 	o.s.work["nonces"]++
 }
 
-// unwrite forgets a record for which the disk had no space, and the nonces since the last call: the journal has written nothing of it.
+// unwrite forgets a record that failed with ENOSPC, and the nonces of its append. None of it
+// reached the journal.
 func (o *simOracle) unwrite(n record.Name) {
 	delete(o.records, n)
 	for _, n := range o.newest {
@@ -103,7 +105,7 @@ func (o *simOracle) unwrite(n record.Name) {
 	}
 }
 
-// write notes a record before it is appended.
+// write registers a record before it is appended.
 func (o *simOracle) write(n record.Name, r *simRecord) {
 	if o.records[n] != nil {
 		o.s.violateLocked("the record name %v is used twice", n)
@@ -111,7 +113,7 @@ func (o *simOracle) write(n record.Name, r *simRecord) {
 	o.records[n] = r
 }
 
-// commit takes what a replica says is committed.
+// commit records an entry that a replica has committed, and checks it against the other replicas.
 func (o *simOracle) commit(index record.Index, term uint64, r *record.Record, node uint64) {
 	e := simEntry{term: term, node: node}
 	if r != nil {
@@ -134,7 +136,7 @@ func (o *simOracle) commit(index record.Index, term uint64, r *record.Record, no
 	o.stepAll()
 }
 
-// stepAll goes through what is known of the log.
+// stepAll processes the known log entries in order, up to the first gap.
 func (o *simOracle) stepAll() {
 	for {
 		e, ok := o.log[o.next]
@@ -146,7 +148,7 @@ func (o *simOracle) stepAll() {
 	}
 }
 
-// step decides whether the next entry of the log counts, and notes what it changes.
+// step decides whether the next log entry is accepted, and records its effects.
 func (o *simOracle) step(index record.Index, e simEntry) {
 	a := o.at[index-1]
 	r := o.records[e.name]
@@ -180,7 +182,7 @@ func (o *simOracle) change(index record.Index, r *simRecord) {
 	}
 }
 
-// ack checks that what an fsync acknowledged is accepted.
+// ack checks that a record that fsync acknowledged is accepted.
 func (o *simOracle) ack(a simAck) {
 	if e, ok := o.opened[a.epoch]; !ok || e.last < a.seq {
 		o.s.violateLocked("node %d acknowledged record %d of epoch %d, of which the group has accepted up to %d", a.node, a.seq, a.epoch, e.last)
@@ -188,7 +190,7 @@ func (o *simOracle) ack(a simAck) {
 	o.acked[a.epoch] = max(o.acked[a.epoch], a.seq)
 }
 
-// led checks that a term has one leader.
+// led checks that a term has only one leader.
 func (o *simOracle) led(term, node uint64) {
 	if have, ok := o.leaders[term]; ok && have != node {
 		o.s.violateLocked("nodes %d and %d lead in term %d", have, node, term)
@@ -196,7 +198,8 @@ func (o *simOracle) led(term, node uint64) {
 	o.leaders[term] = node
 }
 
-// ascends checks that a replica's log, as its journal has it when it starts, is one that Raft can have written: terms never fall.
+// checkTermsAscend checks that the terms in a replica's recovered log never decrease, as Raft
+// guarantees.
 func (o *simOracle) checkTermsAscend(l *simLife) {
 	core := l.group.core()
 	term, _, err := core.At(core.Base())
@@ -211,8 +214,9 @@ func (o *simOracle) checkTermsAscend(l *simLife) {
 	}
 }
 
-// ahead tells whether an earlier process of the node may have written a newer block than its metadata has: it knew that the record was
-// committed, and this one does not know that yet.
+// ahead reports whether a block may legitimately be newer than the replica's metadata. That happens
+// if an earlier process applied a committed record that the current process does not yet know to be
+// committed.
 func (o *simOracle) ahead(b simBlock, index record.Index, n *simPart) bool {
 	o.s.mu.Lock()
 	defer o.s.mu.Unlock()
@@ -225,7 +229,7 @@ func (o *simOracle) ahead(b simBlock, index record.Index, n *simPart) bool {
 	return false
 }
 
-// writers are the records that changed a block.
+// writers lists the records that changed a block.
 func (o *simOracle) writers(b simBlock) (names string) {
 	o.s.mu.Lock()
 	defer o.s.mu.Unlock()
@@ -250,10 +254,10 @@ type simState struct {
 	acceptance record.Acceptance
 	keys       map[string]string
 	blocks     map[simBlock][]byte
-	absent     int // blocks that are still to come
+	absent     int // number of blocks that are not rebuilt yet
 }
 
-// check compares a store's state with what it must be at its index.
+// check compares a store's state with the expected state at its index.
 func (o *simOracle) check(st *simState) error {
 	if st.index >= o.next {
 		return fmt.Errorf("the replica has applied index %d, but the group has committed only up to %d", st.index, o.next-1)
@@ -283,7 +287,7 @@ func (o *simOracle) check(st *simState) error {
 	return nil
 }
 
-// simContent is what a block with a stamp holds.
+// simContent returns the content of a block with the given stamp.
 func simContent(stamp uint64) []byte {
 	b := make([]byte, record.BlockSize)
 	for i := 0; i < len(b); i += 8 {
@@ -295,7 +299,8 @@ func simContent(stamp uint64) []byte {
 	return b
 }
 
-// stateOf reads all that a replica must have alike with the others.
+// stateOf reads the replica's replicated state, which must be equal on all replicas at the same
+// index.
 func (l *simLife) stateOf() (*simState, error) {
 	pos := l.group.Store().Position()
 	st := &simState{index: pos.Index, acceptance: pos.Acceptance, keys: map[string]string{}, blocks: map[simBlock][]byte{}}

@@ -21,29 +21,32 @@ import (
 const (
 	simFiles  = 5
 	simChunks = 2
-	simBlocks = 12 // of a chunk
+	simBlocks = 12 // blocks used per chunk
 )
 
-// simOwner makes records as cachefs does: mutations, blocks, punches, and chunk rows that say which blocks there are.
+// simOwner generates records as cachefs does: metadata mutations, block writes, punches, and chunk
+// rows that list the existing blocks.
 type simOwner struct {
 	l     *simLife
-	name  record.Name // its newest record
+	name  record.Name // name of the owner's last record
 	salt  []byte
 	begun time.Time
-	// nonces were used for the next record, which the disk had no space for.
+	// nonces counts the nonces that failed attempts to append the next record have used up.
 	nonces uint16
 	work   chan func()
 
-	// Of its goroutine, and of the main one between events:
+	// The following fields are used by the owner's goroutine, and by the main goroutine between
+	// events.
 	opened, ended, busy atomic.Bool
 	checked             bool
 	err                 error
 	counters            meta.Counters
 	chunks              map[string]meta.Chunk
-	tops                map[record.BlobID]uint32 // of blobs of its own that it has only written to
+	// first fresh block of each blob that this owner created and never punched
+	tops map[record.BlobID]uint32
 }
 
-// own starts an owner on a node, with an epoch that may be somebody's already.
+// own starts an owner on a node. Another owner may already use the same epoch.
 func (s *sim) own(l *simLife, epoch uint64) {
 	s.epoch = max(s.epoch, epoch)
 	s.owner = s.newOwner(l, epoch)
@@ -51,7 +54,7 @@ func (s *sim) own(l *simLife, epoch uint64) {
 	l.run(s.owner.run)
 }
 
-// newOwner makes an owner.
+// newOwner creates an owner with a new incarnation.
 func (s *sim) newOwner(l *simLife, epoch uint64) *simOwner {
 	l.owned = true
 	o := &simOwner{l: l, begun: time.Now(), work: make(chan func(), 1), chunks: map[string]meta.Chunk{}, tops: map[record.BlobID]uint32{}}
@@ -96,7 +99,7 @@ func (o *simOwner) open() error {
 	if err := g.BeginEpoch(ctx, r); err != nil {
 		return err
 	}
-	g.OnApplied(func([]*record.Record) {}) // from here on a file system is open
+	g.OnApplied(func([]*record.Record) {}) // simulate a mounted file system from here on
 	st := g.Store()
 	if st == nil {
 		return local.ErrUnavailable
@@ -105,7 +108,7 @@ func (o *simOwner) open() error {
 		switch {
 		case bytes.Equal(k, meta.CountersKey()):
 			o.counters, err = meta.DecodeCounters(v)
-			o.counters.NextBlob = max(o.counters.NextBlob, cachefs.FirstBlob(o.name.Epoch)) // as cachefs does
+			o.counters.NextBlob = max(o.counters.NextBlob, cachefs.FirstBlob(o.name.Epoch)) // like cachefs
 		case simIsChunk(k):
 			o.chunks[string(k)], err = meta.DecodeChunk(v)
 		}
@@ -115,7 +118,7 @@ func (o *simOwner) open() error {
 
 func simIsChunk(key []byte) bool { return len(key) == 17 && key[0] == meta.ChunkKey(1, 1)[0] }
 
-// tell notes a record before it is appended.
+// recordInOracle registers a record with the oracle before it is appended.
 func (o *simOwner) recordInOracle(r *record.Record, blocks []simWrite) {
 	s := o.l.s
 	s.mu.Lock()
@@ -125,12 +128,12 @@ func (o *simOwner) recordInOracle(r *record.Record, blocks []simWrite) {
 	}
 }
 
-// do has the owner do something, if it is not in the middle of something else.
+// do runs work in the owner's goroutine, unless the owner is busy or not running.
 func (o *simOwner) do(work func()) {
 	if o.opened.Load() && !o.ended.Load() && !o.busy.Load() && !o.l.dead.Load() && !o.l.closing.Load() && o.l.n.thaws() <= 0 {
 		o.busy.Store(true)
 		o.work <- work
-		synctest.Wait() // one owner after the other
+		synctest.Wait() // run one owner at a time
 	}
 }
 
@@ -153,7 +156,7 @@ func (o *simOwner) write(seed uint64) {
 	o.l.part.oracle.newest = nil
 	s.mu.Unlock()
 	o.err = g.Append(r, telemetry.SpanRef{})
-	if s.plan.disks > 1 && isFull(o.err) { // its program is told
+	if s.plan.disks > 1 && isFull(o.err) { // the application gets ENOSPC, and the owner continues
 		s.worked("records without space", 1)
 		s.mu.Lock()
 		o.l.part.oracle.unwrite(r.Name)
@@ -184,7 +187,7 @@ func (o *simOwner) write(seed uint64) {
 	s.worked("records", 1)
 }
 
-// sync is an fsync of everything so far, which waits in a goroutine of its own.
+// sync simulates an fsync of all records so far. It waits in a separate goroutine.
 func (o *simOwner) sync() {
 	l, s, name := o.l, o.l.s, o.name
 	if name.Seq == 0 {
@@ -202,13 +205,13 @@ func (o *simOwner) sync() {
 	})
 }
 
-// simChange is a record in the making.
+// simChange builds one record.
 type simChange struct {
 	o        *simOwner
 	rng      *mrand.Rand
 	name     record.Name
 	counters meta.Counters
-	chunks   map[string]*meta.Chunk // nil: gone
+	chunks   map[string]*meta.Chunk // changed chunks; nil means deleted
 	made     map[record.BlobID]bool
 	writes   []simWrite
 	ops      []record.BlockOp
@@ -291,7 +294,7 @@ func (c *simChange) punch(key []byte, ch meta.Chunk, first, count uint32) {
 	c.set(key, ch.Append(nil))
 }
 
-// seal seals the blocks, each with a nonce of its own.
+// seal encrypts the record's blocks, each with a unique nonce.
 func (c *simChange) seal(r *record.Record) error {
 	n := c.o.nonces
 	for i := range r.Ops {
@@ -305,11 +308,12 @@ func (c *simChange) seal(r *record.Record) error {
 			}
 		}
 	}
-	c.o.nonces = n // of this name, until a record has it
+	c.o.nonces = n // a retry under the same record name must not reuse these nonces
 	return nil
 }
 
-// owners looks after the volume: where it has no owner, one begins, sooner or later; the one that is there writes.
+// owners periodically makes the current owner write, or eventually starts a new owner if the volume
+// has none.
 func (s *sim) owners() {
 	s.after(s.between(s.plan.writeEvery/2, s.plan.writeEvery*3/2), s.owners)
 	o := s.owner
@@ -341,7 +345,7 @@ func (s *sim) owners() {
 			}
 		})
 	}
-	for _, old := range s.stale { // they do not know
+	for _, old := range s.stale { // replaced owners keep writing until they are fenced
 		seed := s.rng.Uint64()
 		old.do(func() {
 			old.write(seed)
@@ -353,14 +357,14 @@ func (s *sim) owners() {
 	s.stale = slices.DeleteFunc(s.stale, func(o *simOwner) bool { return o.ended.Load() || o.l.dead.Load() })
 }
 
-// takeOver starts an owner of the next epoch somewhere.
+// takeOver starts an owner with the next epoch on a random node.
 func (s *sim) takeOver() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	l := n.life
 	if l == nil || !l.opened.Load() || l.closing.Load() || n.thaws() > 0 || n.witness {
 		return
 	}
-	if l.owned { // a fenced owner aborts; another one is another process
+	if l.owned { // a process hosts only one owner, so restart it first
 		s.note("node %d: its process gives way to another, for another owner", n.id)
 		s.crashNow(l, 0)
 		s.after(time.Millisecond, func() { s.startNode(n) })

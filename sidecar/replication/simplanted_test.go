@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPlantedInGroups plants bugs in the code of groups, one at a time, and the simulation must find each within 1,000 seeds.
+// TestPlantedInGroups injects bugs into the replication code, one at a time. The simulation must
+// find each bug within 1,000 seeds.
 func TestPlantedInGroups(t *testing.T) {
 	const core, consensus, record = "sidecar/replication/", "sidecar/replication/consensus/", "cachefs/record/"
 	const unfenced = "\treturn o.name.Epoch != 0 && o.log.acceptance.Epoch > o.name.Epoch\n"
@@ -25,8 +26,8 @@ func TestPlantedInGroups(t *testing.T) {
 			{core + "recordlog/epoch.go", unfenced, "\treturn false\n"},
 			{core + "recordlog/wait.go", "\tcase o.log.acceptance.Epoch > o.name.Epoch:\n", "\tcase false:\n"},
 			{core + "recordlog/wait.go", "\tover := o.log.acceptance.Epoch > o.name.Epoch\n", "\tover := false\n"},
-			{consensus + "stream.go", "\t\tc.stream.old = true // its owner", "\t\t_ = a // its owner"},
-			{consensus + "stream.go", "\t\t\ts.old = true\n", "\t\t\t_ = s\n"}}},
+			{consensus + "stream.go", "\t\tc.stream.fenced = true", "\t\t_ = a"},
+			{consensus + "stream.go", "\t\t\ts.fenced = true\n", "\t\t\t_ = s\n"}}},
 		{"records are applied before they are committed", []edit{
 			{consensus + "core.go", "\tout.Writes = append(out.Writes, w)\n",
 				"\tout.Writes = append(out.Writes, w)\n\tc.commit(&pb.Message{Entries: w.Entries}, out)\n"},

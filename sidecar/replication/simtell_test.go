@@ -8,14 +8,15 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// aside says something to who reads the story that is no part of it: it may come from any goroutine.
+// aside prints a debugging line that is not part of the story's checksum, so any goroutine may call
+// it.
 func (s *sim) aside(format string, args ...any) {
 	if s.trace != nil {
 		fmt.Fprintf(s.trace, "%12v      "+format+"\n", append([]any{time.Since(s.begin)}, args...)...)
 	}
 }
 
-// asideFrame says what a message is, for who reads the story.
+// asideFrame prints a decoded frame for debugging.
 func (s *sim) asideFrame(l *simLife, kind uint8, from uint64, body []byte) {
 	if s.trace == nil {
 		return
@@ -33,7 +34,7 @@ func (s *sim) asideFrame(l *simLife, kind uint8, from uint64, body []byte) {
 	}
 }
 
-// asideAll says how each replica stands: at the end of a group that is not well.
+// asideAll prints the status of every replica, when the group fails to become healthy.
 func (s *sim) asideAll() {
 	if s.trace == nil {
 		return

@@ -35,11 +35,14 @@ var (
 	simStories = flag.Bool("sim-stories", false, "print the checksum of every story; a pure refactoring must not change any")
 )
 
-// TestSimulation runs groups of replicas in one process, each from a seed: nodes with disks that forget what was not synced, a network
-// that loses, delays, repeats and reorders, clocks that jump, owners that come, go and come back (docs/testing.md). It is the real code
-// from the owner's Append down to the calls of the disk; only time, randomness, network and disk are simulated.
+// TestSimulation runs replica groups in one process, each determined by a seed (see
+// docs/testing.md). Disks lose unsynced data; the network drops, delays, duplicates and reorders
+// messages; clocks jump; and owners start, crash and restart. The real code runs from the owner's
+// Append down to the disk calls. Only time, randomness, the network and the disk are simulated.
+//
+// The story of a run is its trace of events. The same seed must always produce the same story.
 func TestSimulation(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // who is woken first runs first
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // goroutines run in the order in which they are woken
 	start, total := time.Now(), &simTotal{faults: map[string]int{}, work: map[string]int{}}
 	if *simSeed != 0 {
 		total.run(t, *simSeed, true)
@@ -61,7 +64,7 @@ func TestSimulation(t *testing.T) {
 	require.Empty(t, total.violations)
 }
 
-// simTotal is the sum of many simulations.
+// simTotal accumulates the statistics of many simulations.
 type simTotal struct {
 	seeds        int
 	simulated    time.Duration
@@ -102,7 +105,7 @@ func (total *simTotal) runAs(t *testing.T, seed uint64, trace, all bool) {
 	}
 }
 
-// firstDifference is where two stories part.
+// firstDifference describes the first line in which two stories differ.
 func firstDifference(a, b []string) string {
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {
@@ -127,26 +130,27 @@ func countsOf(m map[string]int) string {
 	return strings.TrimSuffix(b.String(), ", ")
 }
 
-// sim is one simulated group.
+// sim is one simulated replica group.
 //
-// One goroutine, the main one, takes events in the order of time and runs them: the arrival of a message, a tick, a commit, a batch to apply,
-// a write of the owner, a fault. What may wait (an fsync of the owner, a commit on a slow disk) runs in a goroutine of its own, in a
-// testing/synctest bubble: after each event the main one waits until all others wait, and only then goes on, so there is one order.
+// The main goroutine runs events in time order: a message delivery, a tick, a commit, a batch to
+// apply, a write by the owner, or a fault. Work that may block, such as an fsync or a commit on a
+// slow disk, runs in its own goroutine inside a testing/synctest bubble. After each event the main
+// goroutine waits until all other goroutines are blocked, which makes the order deterministic.
 type sim struct {
 	t     *testing.T
 	seed  uint64
-	rng   *mrand.Rand // of the main goroutine
+	rng   *mrand.Rand // used only by the main goroutine
 	plan  simPlan
 	begin time.Time
 	nodes []*simNode
 	story hash.Hash64
 	trace io.Writer
-	lines []string // of the story, if it is to be compared
+	lines []string // the story's lines, kept only for -sim-twice
 	count int
 
-	images []simImage // of the main goroutine
+	images []simImage // used only by the main goroutine
 
-	mu         sync.Mutex // below every lock of the product
+	mu         sync.Mutex // acquired after any lock of the product code
 	events     simQueue
 	order      uint64
 	wake       chan struct{}
@@ -161,7 +165,7 @@ type sim struct {
 	healing bool
 	ended   bool
 	lasted  time.Duration
-	owner   *simOwner // the newest
+	owner   *simOwner // the latest owner
 	epoch   uint64
 	ready   bool // an owner has opened the volume
 	stale   []*simOwner
@@ -170,13 +174,15 @@ type sim struct {
 	incarnations uint32
 }
 
-// simulate runs a seed. all: with what came later than the seeds of simMended; without, their stories stay what they were.
+// simulate runs one seed. If all is false, it omits the features that simPlan.drawLater selects, so
+// that the seeds in simRegressionSeeds keep their stories.
 func simulate(t *testing.T, seed uint64, trace io.Writer, all bool) (s *sim) {
 	old := rand.Reader
 	rand.Reader = &simReader{r: mrand.New(mrand.NewPCG(seed, 99))} // Raft draws its election timeouts from it
 	defer func() {
 		rand.Reader = old
-		// An Open of Pebble that fails leaves a goroutine behind; here a disk that has failed a sync fails it.
+		// A failed pebble.Open leaks a goroutine. An injected fsync error can cause such a failure,
+		// so tolerate the leak in that case.
 		if r := recover(); r != nil && (s == nil || s.faults["fsync error"] == 0 || !strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
 			panic(r)
 		}
@@ -187,7 +193,8 @@ func simulate(t *testing.T, seed uint64, trace io.Writer, all bool) (s *sim) {
 		s.oracle = newSimOracle(s)
 		s.plan = drawPlan(s.rng)
 		s.plan.replaceNode = mix(seed, 5)%3 == 0
-		s.plan.logBytes = []int64{0, 4 << 10, 64 << 10}[mix(seed, 6)%3] // a small log: who was away is caught up by a copy of the state
+		// A small log forces state transfers after outages.
+		s.plan.logBytes = []int64{0, 4 << 10, 64 << 10}[mix(seed, 6)%3]
 		if s.plan.disks = *simDisks; all {
 			s.plan.drawLater(seed)
 		}
@@ -218,7 +225,7 @@ func (s *sim) run() {
 		if wait := s.events[0].at.Sub(now); wait > 0 {
 			s.mu.Unlock()
 			timer.Reset(wait)
-			select { // what runs meanwhile may cause an earlier event
+			select { // other goroutines may schedule an earlier event in the meantime
 			case <-timer.C:
 			case <-s.wake:
 			}
@@ -231,7 +238,7 @@ func (s *sim) run() {
 	}
 }
 
-// end stops everything.
+// end kills all processes and waits for their goroutines.
 func (s *sim) end() {
 	s.ended = true
 	for _, n := range s.nodes {
@@ -242,7 +249,7 @@ func (s *sim) end() {
 	s.wg.Wait()
 }
 
-// violate notes that something that must hold does not.
+// violate records the violation of an invariant.
 func (s *sim) violate(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -255,7 +262,8 @@ func (s *sim) violateLocked(format string, args ...any) {
 	fmt.Printf("seed %d: VIOLATION %s\n", s.seed, v)
 }
 
-// note adds to the story. Only the main goroutine tells it.
+// note appends a line to the story. Only the main goroutine may call it. Changing the text of a
+// note changes the story checksums.
 func (s *sim) note(format string, args ...any) {
 	fmt.Fprintf(s.story, "%d ", time.Since(s.begin))
 	fmt.Fprintf(s.story, format, args...)
@@ -281,7 +289,7 @@ func (s *sim) worked(kind string, n int) {
 	s.mu.Unlock()
 }
 
-// after runs something after a while.
+// after schedules run as an event after the simulated delay d.
 func (s *sim) after(d time.Duration, run func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -289,7 +297,7 @@ func (s *sim) after(d time.Duration, run func()) {
 	s.push(&simEvent{at: time.Now().Add(d), key: s.order, run: run})
 }
 
-// push adds an event. s.mu is held.
+// push adds an event to the queue. The caller holds s.mu.
 func (s *sim) push(e *simEvent) {
 	heap.Push(&s.events, e)
 	select {
@@ -298,7 +306,7 @@ func (s *sim) push(e *simEvent) {
 	}
 }
 
-// between draws a duration.
+// between returns a random duration from least to most.
 func (s *sim) between(least, most time.Duration) time.Duration {
 	return least + time.Duration(s.rng.Int64N(int64(most-least)+1))
 }
@@ -307,7 +315,7 @@ func (s *sim) chance(p float64) bool { return s.rng.Float64() < p }
 
 type simEvent struct {
 	at  time.Time
-	key uint64 // of those at one time, the order
+	key uint64 // orders events that have the same time
 	run func()
 }
 
@@ -331,7 +339,7 @@ func (q *simQueue) Pop() any {
 	return e
 }
 
-// simReader is a source of randomness from a seed.
+// simReader is a deterministic source of random bytes.
 type simReader struct {
 	mu sync.Mutex
 	r  *mrand.Rand
@@ -346,7 +354,7 @@ func (r *simReader) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// mix is a number that depends on all of its arguments.
+// mix hashes its arguments into one number.
 func mix(parts ...uint64) uint64 {
 	x := uint64(0x9e3779b97f4a7c15)
 	for _, p := range parts {
@@ -358,8 +366,8 @@ func mix(parts ...uint64) uint64 {
 	return x
 }
 
-// TestSimulationAgain runs groups that were not well once: each for a reason that was mended. A story changes with the code, so that a seed may
-// prove nothing any more. `make test-all` runs them.
+// TestSimulationRegressions reruns the seeds that once found a bug. A story changes with the code,
+// so a seed may no longer exercise that bug. `make test-all` runs this test.
 func TestSimulationRegressions(t *testing.T) {
 	longtest.Skip(t)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
@@ -373,10 +381,11 @@ func TestSimulationRegressions(t *testing.T) {
 	require.Empty(t, total.violations)
 }
 
-// simMended are seeds that have found a bug.
+// simRegressionSeeds found bugs without the features that simPlan.drawLater selects.
 var simRegressionSeeds = []uint64{360, 539, 5077, 11308, 12133, 12262, 12469, 12987, 13309, 13520, 13655, 22120, 38080, 70089, 71580, 201054}
 
-// simMendedLater are seeds that found something since groups grow and shrink in the simulation, with a disk that is shared and bits that turn over.
+// simLaterRegressionSeeds found bugs with the features that simPlan.drawLater selects, such as
+// resizing, shared disks and bit rot.
 var simLaterRegressionSeeds = []uint64{60, 800217, 800477, 800495, 810078, 820135, 840037, 700517, 902217, 902716, 906437, 906568, 768, 1002918, 1002952, 1003055,
 	4003038, 5000194, 37, 530, 7000346, 7001610, 8000316, 8001433, 80001428, 80001980, 70002874,
 	91001524, 91004787, 92000115, 80021361}

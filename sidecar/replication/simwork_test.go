@@ -13,16 +13,17 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 )
 
-// What a group does in the background, as events of the simulation.
+// This file runs a group's background work as simulation events.
 
-// look sees what has happened to all nodes, and arranges what follows.
+// look checks the state of all nodes after an event, and schedules the follow-up events.
 func (s *sim) look() {
 	for _, n := range s.nodes {
 		l := n.life
 		if l == nil {
 			continue
 		}
-		if n.damaged.Load() && l.opened.Load() && !l.dead.Load() && l.group.stateReplaced() { // the dead go on in memory
+		// Ignore a crashed process, whose goroutines may still complete the transfer in memory.
+		if n.damaged.Load() && l.opened.Load() && !l.dead.Load() && l.group.stateReplaced() {
 			n.damaged.Store(false)
 			s.worked("corrupt metadata replaced", 1)
 		}
@@ -37,7 +38,7 @@ func (s *sim) look() {
 			s.keepImage(n)
 			s.reap(l)
 			s.restart(n)
-		case l.ended.Load() && l.closing.Load(): // as it was asked to
+		case l.ended.Load() && l.closing.Load(): // a graceful shutdown has completed
 			s.note("node %d: stopped: %v", n.id, l.err)
 			s.crashNow(l, faultfs.Killed)
 			s.restart(n)
@@ -45,7 +46,9 @@ func (s *sim) look() {
 			s.note("node %d: did not start: %v", n.id, l.err)
 			s.crashNow(l, simCut(s.rng))
 			s.restart(n)
-		case l.ended.Load() && n.damaged.Load() && errors.Is(l.err, store.ErrDamaged): // who else has the content is to leave: it waits
+		// The only other replica with the content is leaving, so the corrupt replica cannot be
+		// replaced yet.
+		case l.ended.Load() && n.damaged.Load() && errors.Is(l.err, store.ErrDamaged):
 			s.note("node %d: did not start: %v", n.id, l.err)
 			s.crashNow(l, faultfs.Killed)
 			s.restart(n)
@@ -60,7 +63,8 @@ func (s *sim) look() {
 	s.mu.Lock()
 	acks := s.acks
 	s.acks = nil
-	slices.SortFunc(acks, func(a, b simAck) int { // who of several waits is woken first depends on the scheduler
+	// Sort the acknowledgments, because the order in which waiters wake depends on the scheduler.
+	slices.SortFunc(acks, func(a, b simAck) int {
 		return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.part.replica, b.part.replica), cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.seq, b.seq))
 	})
 	for _, a := range acks {
@@ -146,7 +150,7 @@ func (l *simLife) apply() {
 		l.s.after(time.Millisecond, l.apply)
 		return
 	}
-	if l.group.replica.ReplacingState() { // it would wait for what waits for it
+	if l.group.replica.ReplacingState() { // applying would deadlock with the state transfer
 		l.applyDue.Store(false)
 		return
 	}
@@ -161,14 +165,14 @@ func (l *simLife) apply() {
 	})
 }
 
-// hasFailed tells whether a sync of it was made to fail.
+// hasFailed reports whether an fsync error was injected into the process.
 func (l *simProcess) hasFailed() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.injected
 }
 
-// catchUp is one attempt of catchup.Installer.Run.
+// catchUp runs one iteration of catchup.Installer.Run.
 func (l *simLife) catchUp() {
 	if l.dead.Load() || l.closing.Load() {
 		return
@@ -190,14 +194,14 @@ func (l *simLife) catchUp() {
 			l.s.worked("state transfers that failed", 1)
 			l.s.aside("node %d is not caught up: %v", l.n.id, err)
 			time.Sleep(catchup.InstallPause)
-			l.group.log.Restore.Request() // again
+			l.group.log.Restore.Request() // retry
 		}
 		l.applying.Store(false)
 		l.catchDue.Store(false)
 	})
 }
 
-// fillSoon fills what is absent, again and again.
+// fillSoon periodically runs a rebuild attempt while the node is missing content.
 func (s *sim) fillSoon(n *simNode) {
 	s.after(s.between(catchup.FillPause, 2*catchup.FillPause), func() { s.fillSoon(n) })
 	l := n.life

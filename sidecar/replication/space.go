@@ -11,22 +11,24 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// space decides whether what makes a volume larger is taken while the disk is nearly full.
+// space decides whether operations that grow a volume are admitted on a nearly full disk.
 //
-// What was acknowledged must be applied, and applying needs space: for the blocks, for Pebble's files, for
-// the next segments of the journal. So a reserve is kept, into which only deletes, truncates and the like may
-// go: Room refuses the rest. Space comes back with the checkpoint, which the apply loop makes early while
-// Room refuses and something is freed. Should others fill the disk all the same, the store waits for space,
-// and goes on when there is some. What Room does not refuse makes the journal longer, too: when a part of the
-// reserve is in use, Admit has it wait for the checkpoint that makes the journal shorter again.
+// Acknowledged records must be applied, and applying needs space for blocks, for Pebble's files and
+// for the next journal segments. The disk therefore keeps a reserve that only deletes, truncates
+// and similar operations may use; Group.Room rejects all others. Freed space is reclaimed at a
+// checkpoint, which the apply loop takes early while Room is rejecting operations. If other
+// processes fill the disk anyway, the store blocks until there is space again. The operations that
+// are still admitted also grow the journal, so while part of the reserve is in use, Admit makes
+// them wait for a checkpoint that shortens the journal.
 //
-// What a node must keep free to evict no pod (KeepFree) is refused by Room, too, and is no reserve: deletes
-// and the like go on at full speed in it, and so does what applies them.
+// Room also protects the space that the node needs free to avoid evicting pods (KeepFree). That
+// space is not part of the reserve: deletes and similar operations use it, and are applied, at full
+// speed.
 type space struct {
 	mu         sync.Mutex
-	budget     int64       // bytes that may be taken before the next look at the disk
-	tight      bool        // a part of the reserve is in use
-	nextSample journal.LSN // of the journal's end, for tight
+	budget     int64       // bytes that may be reserved before the disk is sampled again
+	tight      bool        // part of the reserve is in use
+	nextSample journal.LSN // journal position at which tight is next recomputed
 
 	recent atomic.Pointer[spaceSample]
 }
@@ -36,13 +38,13 @@ type spaceSample struct {
 	at    time.Time
 }
 
-// lookEvery is how many bytes are taken between two looks at the disk, at most.
+// sampleBytes is the maximum number of bytes reserved between two samples of the disk's free space.
 const sampleBytes = 1 << 20
 
-// compaction bounds what Pebble may need beside the metadata that it has.
+// compaction is the upper bound on the temporary space that is reserved for Pebble's compactions.
 const compaction = 64 << 20
 
-// takeRoom takes n bytes, or tells that the disk has them not.
+// takeSpace reserves n bytes, and reports whether the disk has that much usable free space.
 func (d *Disk) takeSpace(n int64) (bool, error) {
 	d.space.mu.Lock()
 	defer d.space.mu.Unlock()
@@ -66,8 +68,8 @@ func (d *Disk) takeSpace(n int64) (bool, error) {
 	return true, nil
 }
 
-// tight tells whether a quarter of the reserve is in use. It looks at the disk for each half segment of
-// journal, and for each call while it is.
+// tight reports whether at least a quarter of the reserve is in use. It samples the disk once per
+// half segment of journal growth, and on every call while the last result was true.
 func (d *Disk) tight() bool {
 	end := d.journal.End()
 	d.space.mu.Lock()
@@ -81,8 +83,8 @@ func (d *Disk) tight() bool {
 	return d.space.tight
 }
 
-// KeepFree says how many bytes of the disk stay free beside the reserve, whoever fills it: a node that has
-// less evicts its pods. 0: none.
+// KeepFree sets how many bytes must stay free on the disk in addition to the reserve, regardless of
+// which process fills the disk. A node with less free space evicts its pods. 0 keeps nothing extra.
 func (d *Disk) KeepFree(bytes int64) {
 	if d.nodeNeeds.Swap(bytes) == bytes {
 		return
@@ -92,19 +94,21 @@ func (d *Disk) KeepFree(bytes int64) {
 	d.space.budget = 0
 }
 
-// Room is how many bytes the disk may still take, and how many it leaves free; false where it cannot tell.
+// Room returns the disk's usable free space and the space that it keeps free. known is false if the
+// disk cannot report its free space.
 func (d *Disk) Room() (room, keptFree int64, known bool) {
 	room, err := d.spare()
 	return room, d.reserve() + d.nodeNeeds.Load(), err == nil
 }
 
-// spare is what the disk may still take, beside what must stay free for what was taken.
+// spare returns the disk's usable free space: the result of left, but never negative.
 func (d *Disk) spare() (int64, error) {
 	left, err := d.left()
 	return max(left, 0), err
 }
 
-// recentSpare is spare for groups that rest: one look asks every store of the directory, so they share it.
+// recentSpare is a cached version of spare for quiesced groups. They share one sample, because each
+// sample queries every store in the directory.
 func (d *Disk) recentSpare() (int64, error) {
 	if last := d.space.recent.Load(); last != nil && time.Since(last.at) < 10*time.Second {
 		return last.spare, nil
@@ -116,9 +120,10 @@ func (d *Disk) recentSpare() (int64, error) {
 	return spare, err
 }
 
-// left is what the disk has beside all that must stay free; less than nothing where others have filled it. A
-// directory with a project quota shows what the quota leaves, and a file in it what the whole file system
-// has, which is what the node looks at.
+// left returns the disk's free space minus all space that must stay free. The result is negative if
+// other processes have filled the disk. With a project quota, statfs on the directory reports the
+// remaining quota, whereas statfs on a file in it reports the whole file system, which is what the
+// kubelet monitors.
 func (d *Disk) left() (int64, error) {
 	reserve := d.reserve()
 	usage, err := d.fs.GetDiskUsage(d.dir.Path())
@@ -135,17 +140,18 @@ func (d *Disk) left() (int64, error) {
 	return left, nil
 }
 
-// reserve is what must stay free for everything that was taken.
+// reserve returns the space that must stay free so that all admitted records can be applied.
 func (d *Disk) reserve() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	need := d.cfg.ReserveBytes + 2*d.dir.SegmentBytes()
 	for _, g := range d.groups {
 		unapplied := g.log.Position().UnappliedBytes
-		need += 2 * unapplied // blocks or metadata, and slack for what is not full
+		need += 2 * unapplied // blocks or metadata, plus slack for partly used space
 		if s := g.Store(); s != nil {
 			need += min(s.MetadataBytes(), compaction)
-			need += int64(len(s.Frozen())) * unapplied // what they keep of the blocks that are overwritten
+			// Each frozen state may keep the old version of every overwritten block.
+			need += int64(len(s.Frozen())) * unapplied
 		}
 	}
 	return need

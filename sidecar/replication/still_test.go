@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestStill: what is written while the store stands still is answered and durable, and in the store afterwards.
+// TestStill checks that writes and fsync complete while applying is paused, and reach the store
+// afterward.
 func TestStill(t *testing.T) {
 	h := replicationtest.NewMemHistory(t, rand.New(rand.NewPCG(1, 1)))
 	defer h.Stop()
@@ -26,7 +27,7 @@ func TestStill(t *testing.T) {
 			require.NoError(t, err)
 			require.True(t, there)
 			at := s.Position()
-			for range 1000 { // more than the apply loop waits for
+			for range 1000 { // more records than one apply batch
 				mode := uint32(0o600)
 				_, err := h.Volume().SetAttr(c, meta.Root, cachefs.SetAttr{Mode: &mode})
 				require.NoError(t, err)

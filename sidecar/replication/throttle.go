@@ -2,8 +2,8 @@ package replication
 
 import "time"
 
-// Throttle waits while flow control holds the owner back for a follower that lags, and reports
-// whether it waited. It is called before Admit. The caller holds no lock.
+// Throttle blocks while flow control slows the owner down for a lagging follower, and reports
+// whether it blocked. It is called before Admit. The caller must hold no lock.
 func (g *Group) Throttle() (waited bool) {
 	if !g.log.Throttle.Limited() || !g.hasClock() {
 		return false

@@ -24,9 +24,9 @@ const (
 )
 
 type pacedResult struct {
-	share     float64 // of ownerRate
-	throttled int     // writes
-	maxBehind int     // records that the follower had not applied
+	share     float64 // achieved fraction of ownerRate
+	throttled int     // number of throttled writes
+	maxBehind int     // maximum number of records that the follower had not applied
 }
 
 func (w pacedWriter) run(d time.Duration, follower *node) (r pacedResult) {

@@ -8,23 +8,25 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/local"
 )
 
-// AttachTier gives a replica that was just opened its tier, which runs until the group is closed.
+// AttachTier connects a newly opened replica to its tier, and runs the tier until the group is
+// closed.
 func (g *Group) AttachTier(t catchup.Tier) {
 	g.filler.SetTier(t)
 	g.running.Go(func() { t.Run(g.ctx) })
 }
 
-// Tier is what was attached; nil if nothing was.
+// Tier returns the attached tier, or nil if there is none.
 func (g *Group) Tier() catchup.Tier { return g.filler.Tier() }
 
-// Checkpoint makes durable what the store had at the call.
+// Checkpoint makes durable everything that the store contained at the time of the call.
 func (g *Group) Checkpoint(ctx context.Context) error {
 	ctx, release, err := g.Hold(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	// Most is synced here, while records are applied. An error has stopped the store, and fails the checkpoint.
+	// Sync most of the data now, while records are still being applied. A sync error stops the
+	// store, so the checkpoint below fails too.
 	_ = g.Store().SyncPlaced()
 	if err := g.apply.AwaitNewCheckpoint(ctx); err != nil {
 		return err
@@ -35,7 +37,8 @@ func (g *Group) Checkpoint(ctx context.Context) error {
 	return nil
 }
 
-// Settle returns when all that is committed is applied. Without a leader it is not known what that is.
+// Settle waits until all committed records are applied. It fails if there is no leader, because the
+// commit index is then unknown.
 func (g *Group) Settle(ctx context.Context) error {
 	if g.log.Status().Leader == 0 {
 		return local.ErrUnavailable
@@ -43,7 +46,7 @@ func (g *Group) Settle(ctx context.Context) error {
 	return g.log.AwaitApplied(ctx)
 }
 
-// DiskRoom is how many bytes the disk may still take; very many where it cannot tell.
+// DiskRoom returns the disk's usable free space, or a very large number if that is unknown.
 func (g *Group) DiskRoom() int64 {
 	if room, err := g.disk.spare(); err == nil {
 		return room
@@ -51,13 +54,14 @@ func (g *Group) DiskRoom() int64 {
 	return 1 << 62
 }
 
-// PeersRoom is the same of the fullest disk of the other voters.
+// PeersRoom returns the usable free space of the fullest disk among the other voters.
 func (g *Group) PeersRoom() int64 { return g.log.Room.AtFullestPeer() }
 
-// PeersHot lists the chunks that programs use at another replica.
+// PeersHot lists the chunks that applications use frequently at another replica.
 func (g *Group) PeersHot(ctx context.Context) []store.Want { return g.filler.PeersHot(ctx) }
 
-// evict waits for cold content to leave the disk; false if n bytes will not fit.
+// evict waits for the tier to evict cold content from the disk, and reports whether n bytes then
+// fit.
 func (g *Group) evict(n int64) bool {
 	t := g.Tier()
 	return t != nil && !g.replica.Stalled() && t.MakeRoom(g.ctx, n)

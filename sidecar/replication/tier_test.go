@@ -16,11 +16,11 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// lostTier is a bucket that gives nothing back.
+// lostTier is a tier whose bucket has lost all content.
 type lostTier struct {
 	catchup.Tier
 	hot   []store.Want
-	asked func(context.Context) // may be nil
+	asked func(context.Context) // if set, called on every Fetch
 }
 
 func (lostTier) Run(context.Context)                         {}
@@ -33,7 +33,7 @@ func (l lostTier) Fetch(ctx context.Context, _ meta.Ino, _ uint64, _, _ uint32) 
 	return true, errors.New("the bucket has lost it")
 }
 
-// coldTrio has two files; so many of its replicas have evicted the first.
+// coldTrio returns a trio with two files. The first evicting replicas have evicted the first file.
 func coldTrio(t *testing.T, evicting uint64, tier lostTier) (*trio, []store.Want) {
 	c := newTrio(t, 1, 2, 3)
 	c.nodes[1].own(true)
@@ -60,7 +60,8 @@ func TestPeersReportHotChunks(t *testing.T) {
 	require.Equal(t, chunks, c.nodes[2].group.PeersHot(t.Context()))
 }
 
-// TestColdReadAsksEveryPeer: one that waits for the bucket itself leaves time for the one that has the content.
+// TestColdReadAsksEveryPeer checks that a peer that is itself waiting for the bucket times out
+// early enough for the reader to try the peer that has the content.
 func TestColdReadAsksEveryPeer(t *testing.T) {
 	waits := make(chan time.Duration, 100)
 	c, chunks := coldTrio(t, 2, lostTier{asked: func(ctx context.Context) {

@@ -16,15 +16,16 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// letter is a frame as one replica sent it to another.
+// sentFrame is a frame that one replica sent to another.
 type sentFrame struct {
 	from, to uint64
 	kind     uint8
 	body     []byte
 }
 
-// TestMessagesThatAreNone: frames that a member sends and that are cut off, longer than they say, damaged, of a kind or with a kind of record
-// that a newer version may have, or from somebody else than they say, are refused as a whole, whatever is behind the place; the group goes on.
+// TestMalformedFramesAreRejected sends frames that are truncated, too long, corrupt, of an unknown
+// kind, with an unknown entry type, or from the wrong sender. Each frame must be rejected as a
+// whole, and the group must keep working.
 func TestMalformedFramesAreRejected(t *testing.T) {
 	c := newTrio(t, 1, 2, 3)
 	var mu sync.Mutex
@@ -45,7 +46,8 @@ func TestMalformedFramesAreRejected(t *testing.T) {
 	c.tap = nil
 	c.mu.Unlock()
 
-	// All to a replica that is none of these: it would refuse what is meant for another, too, but later.
+	// Deliver each modified frame to its original recipient, so that the modification is the only
+	// reason to reject it.
 	refused := func(l sentFrame, kind uint8, from uint64, body []byte, what string) {
 		t.Helper()
 		require.Error(t, c.nodes[l.to].group.Receive(kind, from, slices.Clone(body)), "a frame of %d bytes, kind %d: %s", len(l.body), l.kind, what)
@@ -63,14 +65,14 @@ func TestMalformedFramesAreRejected(t *testing.T) {
 			refused(l, l.kind, l.from, withEntry(t, l.body, -1), "negative entry type")
 		}
 		behind := firstRecordOffset(l)
-		if behind == 0 || behind >= len(l.body) || records >= 20 { // no record
+		if behind == 0 || behind >= len(l.body) || records >= 20 { // the frame has no record, or enough were tested
 			continue
 		}
 		if l.body[behind+8+5] != byte(record.Change) || binary.LittleEndian.Uint32(l.body[behind+4:]) != 0 {
-			continue // an Owner record is not sealed: what guards it on its way is the frame's checksum, and TLS
+			continue // Owner records are not encrypted; only the frame checksum and TLS protect them
 		}
 		records++
-		// Every block of content has a checksum of its own, which is looked at when it is read, and by the scrub.
+		// Skip the content: each block has its own checksum, which reads and scrubs verify.
 		size, content := int(binary.LittleEndian.Uint32(l.body[behind:])), int(binary.LittleEndian.Uint32(l.body[behind+8+80:]))
 		for at := behind + 8; at < behind+8+size-content; at++ {
 			damaged := slices.Clone(l.body)
@@ -90,7 +92,7 @@ func TestMalformedFramesAreRejected(t *testing.T) {
 		for i := range l.body {
 			l.body[i] = byte(random.Uint32())
 		}
-		binary.LittleEndian.PutUint32(l.body, random.Uint32N(uint32(len(l.body)))) // a length that is possible
+		binary.LittleEndian.PutUint32(l.body, random.Uint32N(uint32(len(l.body)))) // use a plausible length prefix
 		if l.kind == wire.FrameAck && len(l.body) == 21 {
 			l.body[0] = 2
 		}
@@ -106,7 +108,7 @@ func TestMalformedFramesAreRejected(t *testing.T) {
 	require.Eventually(t, func() bool { return n.group.Status().Group.Leader != 0 }, time.Minute, time.Millisecond)
 }
 
-// withEntry is a message of Raft to which an entry without data is added, of some type.
+// withEntry returns the body of a Raft frame with an additional empty entry of the given type.
 func withEntry(t *testing.T, body []byte, of pb.EntryType) []byte {
 	size := binary.LittleEndian.Uint32(body)
 	var m pb.Message
@@ -117,7 +119,8 @@ func withEntry(t *testing.T, body []byte, of pb.EntryType) []byte {
 	return append(append(binary.LittleEndian.AppendUint32(nil, uint32(len(b))), b...), body[4+size:]...)
 }
 
-// behindNames is where the first record of a frame begins; 0 if it can have none.
+// firstRecordOffset returns the offset of the first record in a frame, or 0 if frames of its kind
+// have no records.
 func firstRecordOffset(l sentFrame) int {
 	first := int(binary.LittleEndian.Uint32(l.body))
 	switch l.kind {

@@ -19,7 +19,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 )
 
-// newWitnessed is a group of two replicas and a witness, 3. Who is away for more than a little is too far behind for the leader's log.
+// newWitnessed returns a group of two full replicas and a witness, node 3. The leader's log is
+// small, so a replica falls out of it after a short outage.
 func newWitnessed(t *testing.T) *trio {
 	c := newTrio(t)
 	c.log = 64 << 10
@@ -32,7 +33,7 @@ func newWitnessed(t *testing.T) *trio {
 	return c
 }
 
-// awaitGroup waits until a node sees the group as it should be.
+// awaitGroup waits until the node's view of the group satisfies a condition.
 func (n *node) awaitGroup(what string, is func(*consensus.Status) bool) {
 	n.trio.t.Helper()
 	require.Eventually(n.trio.t, func() bool {
@@ -44,7 +45,7 @@ func (n *node) awaitGroup(what string, is func(*consensus.Status) bool) {
 			}
 		}
 		n.trio.mu.Unlock()
-		for id, g := range groups { // which asks for the members
+		for id, g := range groups { // without holding trio.mu, because Filled reads the members
 			filled := g.Filled()
 			n.trio.mu.Lock()
 			n.trio.filled[id] = filled
@@ -54,8 +55,9 @@ func (n *node) awaitGroup(what string, is func(*consensus.Status) bool) {
 	}, time.Minute, 5*time.Millisecond, "%s: %+v", what, n.group.Status().Group)
 }
 
-// TestWitnessBringsUpToDate: while one replica is away, the other one and the witness acknowledge; then the other one is lost for good. The
-// witness has what the first one lacks, and gives it, and somebody with content leads again.
+// TestWitnessBringsUpToDate lets one replica and the witness acknowledge writes while the other
+// replica is down, and then loses the up-to-date replica permanently. The witness must supply the
+// missing records, and the remaining replica must become the leader.
 func TestWitnessBringsUpToDate(t *testing.T) {
 	c := newWitnessed(t)
 	c.nodes[1].own(true)
@@ -88,7 +90,8 @@ func TestWitnessBringsUpToDate(t *testing.T) {
 
 func sorted(ids []uint64) []uint64 { return slices.Sorted(slices.Values(ids)) }
 
-// TestWitnessInsteadOfCopy: a replica that is too far behind for the leader's log gets the records from the witness, and keeps its state.
+// TestWitnessLogAvoidsStateTransfer checks that a replica that has fallen out of the leader's log
+// catches up from the witness's log, and keeps its state.
 func TestWitnessLogAvoidsStateTransfer(t *testing.T) {
 	c := newWitnessed(t)
 	n := c.nodes[1]
@@ -102,7 +105,9 @@ func TestWitnessLogAvoidsStateTransfer(t *testing.T) {
 	c.nodes[2].start(nil)
 	c.agree()
 	require.False(t, c.nodes[2].group.Status().Replaced, "the replica must catch up without a state transfer")
-	c.nodes[3].crash() // a new one cannot know what the old one kept, and begins where the leader is
+	// The witness misses records while it is down, and may have to restart its log at the leader's
+	// index.
+	c.nodes[3].crash()
 	n.file("more", 1<<20)
 	c.nodes[3].start(nil)
 	n.file("with", 1<<20)
@@ -114,10 +119,11 @@ func TestWitnessLogAvoidsStateTransfer(t *testing.T) {
 	c.nodes[2].check("with", 1<<20)
 }
 
-// TestWitnessTruncates: it keeps what somebody lacks a checkpoint of, over a restart, and no more.
+// TestWitnessTruncates checks that a witness retains exactly the records that some replica has not
+// checkpointed, also across restarts.
 func TestWitnessTruncates(t *testing.T) {
 	c := newWitnessed(t)
-	c.keep = 4 << 20 // from 1 MiB on it asks for checkpoints
+	c.keep = 4 << 20 // replicas take a checkpoint once the witness retains 1 MiB for them
 	c.nodes[3].stop()
 	c.nodes[3].start(nil)
 	n := c.nodes[1]
@@ -128,7 +134,7 @@ func TestWitnessTruncates(t *testing.T) {
 		n.file(fmt.Sprintf("file-%d", i), 1<<20)
 	}
 	require.Eventually(t, func() bool { return kept().From > 1 && kept().Bytes <= 1<<20 }, time.Minute, 5*time.Millisecond, "the witness must truncate its log once both replicas have checkpoints")
-	c.keep = 64 << 20 // and longer than that it waits
+	c.keep = 64 << 20 // a higher limit, so that node 2 is not evicted
 	c.nodes[3].crash()
 	c.nodes[3].start(nil)
 	c.nodes[2].crash()
@@ -144,15 +150,16 @@ func TestWitnessTruncates(t *testing.T) {
 	c.nodes[3].stop()
 	c.keep = 4 << 20
 	c.nodes[3].start(nil)
-	for i := range 4 { // it makes checkpoints again
+	for i := range 4 { // node 2 takes checkpoints again
 		n.file(fmt.Sprintf("with-%d", i), 1<<20)
 	}
 	require.Eventually(t, func() bool { return kept().Bytes <= 1<<20 }, time.Minute, 5*time.Millisecond)
 	c.agree()
 }
 
-// TestOneCopy: at the witness' limit a replica that is away is given up, and the volume goes on with one copy, alone; the next replica that is
-// filled brings the witness' vote back.
+// TestDegradeToOneReplicaAtWitnessLimit checks that an unavailable replica is evicted at the
+// witness's limit, and that the volume continues with a single voter. The witness votes again once
+// a new replica is rebuilt.
 func TestDegradeToOneReplicaAtWitnessLimit(t *testing.T) {
 	longtest.Skip(t)
 	c := newWitnessed(t)
@@ -170,7 +177,7 @@ func TestDegradeToOneReplicaAtWitnessLimit(t *testing.T) {
 	}
 	n.awaitGroup("one voter is left", func(s *consensus.Status) bool { return slices.Equal(s.Voters, []uint64{1}) && !s.Joint })
 	require.Equal(t, []uint64{3}, n.group.Status().Group.Learners)
-	c.nodes[3].stop() // it does not need anybody
+	c.nodes[3].stop() // the remaining voter does not need the witness
 	n.file("alone", 1<<20)
 	c.nodes[3].start(nil)
 	c.mu.Lock()
@@ -189,7 +196,8 @@ func TestDegradeToOneReplicaAtWitnessLimit(t *testing.T) {
 	c.nodes[4].check("after", 1<<20)
 }
 
-// TestWitnessReplaced: the witness is lost with its disk, and another one takes its place; it never takes that of a replica.
+// TestWitnessReplaced checks that a witness that is lost with its disk is replaced by a new
+// witness, and that the new witness does not replace a full replica.
 func TestWitnessReplaced(t *testing.T) {
 	c := newWitnessed(t)
 	n := c.nodes[1]
@@ -213,7 +221,8 @@ func TestWitnessReplaced(t *testing.T) {
 	}
 }
 
-// TestWitnessKnowsNothing: on its disk is no key, no plaintext, and no state.
+// TestWitnessStoresNoSecrets checks that the witness's disk contains no key, no plaintext and no
+// volume state.
 func TestWitnessStoresNoSecrets(t *testing.T) {
 	c := newWitnessed(t)
 	n := c.nodes[1]
@@ -254,7 +263,7 @@ func TestWitnessStoresNoSecrets(t *testing.T) {
 	require.Error(t, err)
 }
 
-// TestWitnessDoesNotLead: elected, it hands on.
+// TestWitnessDoesNotLead checks that an elected witness transfers leadership to a full replica.
 func TestWitnessDoesNotLead(t *testing.T) {
 	c := newWitnessed(t)
 	n := c.nodes[1]

@@ -9,8 +9,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// Checkpoint makes what is applied durable in the store, moves the superblock to it, and lets the journal go
-// that it made superfluous: in this order. The caller has paused the loop, or the loop does not run.
+// Checkpoint makes the applied state durable in the store, then records the checkpoint in the
+// superblock, and then releases the journal segments that are no longer needed. The loop must be
+// paused or not running.
 func (a *Loop) Checkpoint() error {
 	if a.replica.IsWitness() {
 		return a.truncateWitness()
@@ -26,8 +27,8 @@ func (a *Loop) Checkpoint() error {
 	return a.saveCheckpoint(at, needed)
 }
 
-// saveCheckpoint makes the position of a durable store durable, with from where on the journal is needed, and
-// then gives back slots and segments.
+// saveCheckpoint records the position of a durable store and the first needed journal position in
+// the superblock. It then frees arena slots and journal segments.
 func (a *Loop) saveCheckpoint(at store.Checkpoint, needed journal.LSN) error {
 	hasMembers, err := a.saveSuperblock(at, needed)
 	if err != nil {
@@ -59,7 +60,8 @@ func (a *Loop) saveSuperblock(at store.Checkpoint, needed journal.LSN) (hasMembe
 		return false, err
 	}
 	state, err := a.log.Retention.GroupState(at.Index)
-	if err == nil && state.Members != nil { // else nobody could replace the store
+	// Only a replica with peers can have its store replaced, so only it needs the salts file.
+	if err == nil && state.Members != nil {
 		err = a.replica.SaveSalts(nil)
 	}
 	if err != nil {
@@ -68,7 +70,7 @@ func (a *Loop) saveSuperblock(at store.Checkpoint, needed journal.LSN) (hasMembe
 	return state.Members != nil, a.replica.SaveSuperblock(at, from, state)
 }
 
-// truncateWitness is the checkpoint of a replica without a store.
+// truncateWitness takes the checkpoint of a witness, which has no store, by truncating its log.
 func (a *Loop) truncateWitness() error {
 	a.mu.Lock()
 	a.checkpointWanted = false
@@ -80,7 +82,8 @@ func (a *Loop) truncateWitness() error {
 	return a.releaseJournal(index)
 }
 
-// releaseJournal ends a checkpoint at an index.
+// releaseJournal completes the checkpoint at an index: it frees journal segments and wakes the
+// waiters.
 func (a *Loop) releaseJournal(index record.Index) error {
 	err := a.log.Retention.Release()
 	a.replica.SetCheckpointed(index)
@@ -94,7 +97,8 @@ func (a *Loop) releaseJournal(index record.Index) error {
 	return err
 }
 
-// SinceCheckpoint is by how many bytes the journal has grown since the last one.
+// SinceCheckpoint returns the number of bytes by which the journal has grown since the last
+// checkpoint.
 func (a *Loop) SinceCheckpoint() int64 {
 	end := a.cfg.JournalEnd()
 	a.mu.Lock()
@@ -102,13 +106,13 @@ func (a *Loop) SinceCheckpoint() int64 {
 	return int64(end) - int64(a.checkpointedAt)
 }
 
-// RequestCheckpoint has one made when the queue is empty.
+// RequestCheckpoint schedules a checkpoint for when the apply queue is empty.
 func (a *Loop) RequestCheckpoint() { a.request(false) }
 
-// RequestSpace has one made that gives all freed space back to the disk at once.
+// RequestSpace schedules a checkpoint that immediately returns all freed space to the disk.
 func (a *Loop) RequestSpace() { a.request(true) }
 
-// request returns how many checkpoints were made before.
+// request schedules a checkpoint and returns the number of checkpoints completed so far.
 func (a *Loop) request(space bool) (before int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -117,7 +121,7 @@ func (a *Loop) request(space bool) (before int) {
 	return a.checkpoints
 }
 
-// AwaitCheckpoint is RequestCheckpoint, and waits for it.
+// AwaitCheckpoint requests a checkpoint and waits until the next one completes.
 func (a *Loop) AwaitCheckpoint(ctx context.Context) error {
 	defer context.AfterFunc(ctx, a.Wake)()
 	if ctx.Err() == nil {
@@ -126,7 +130,8 @@ func (a *Loop) AwaitCheckpoint(ctx context.Context) error {
 	return errors.Join(a.replica.Err(), ctx.Err())
 }
 
-// AwaitNewCheckpoint is AwaitCheckpoint for one that begins after the call.
+// AwaitNewCheckpoint is like AwaitCheckpoint, but waits for a checkpoint that starts after the
+// call.
 func (a *Loop) AwaitNewCheckpoint(ctx context.Context) error {
 	a.mu.Lock()
 	underWay := a.checkpointing
@@ -139,8 +144,8 @@ func (a *Loop) AwaitNewCheckpoint(ctx context.Context) error {
 	return a.AwaitCheckpoint(ctx)
 }
 
-// AwaitSpace is RequestSpace, and waits for it; false if the replica stops, or the store itself waits for
-// space.
+// AwaitSpace is like RequestSpace, but waits for the checkpoint. It returns false if the replica
+// stops or the store itself is blocked on disk space.
 func (a *Loop) AwaitSpace() bool { return a.await(a.request(true), a.replica.Stalled) }
 
 func (a *Loop) await(before int, abort func() bool) (done bool) {

@@ -4,23 +4,24 @@ import (
 	"time"
 )
 
-// busyBatches are applied for each slot that is given back to the disk while there is always a next batch.
+// busyBatches is the number of batches applied per released arena slot while the queue never runs
+// empty.
 const busyBatches = 32
 
 const (
-	// giveBackRest is at least how long the disk is left alone between two slots' blocks that it gets back,
-	// and giveBackPart how many times as long as one has taken.
+	// After releasing a slot, the loop pauses for giveBackFactor times as long as the release took,
+	// and for at least giveBackPause.
 	giveBackPause  = 50 * time.Millisecond
 	giveBackFactor = 9
-	// ample is how much room a disk must have for that. Where there is less, others may wait for those
-	// blocks.
+	// ampleSpace is the free space below which the pause is skipped, because writers may be waiting
+	// for the released blocks.
 	ampleSpace = 4 << 30
 )
 
-// GiveBack gives the disk one freed slot's blocks back, if there is one. One at a time: where the disk
-// discards what is punched, each can take tens of milliseconds, and a group that gave back a large file at
-// once would stand still for so many seconds. Nor one after the other: each sync of the disk waits for what
-// it discards just then.
+// GiveBack returns the blocks of one freed arena slot to the disk, if there is such a slot. On a
+// disk that discards punched blocks, each slot can take tens of milliseconds, so releasing a large
+// file all at once would stall the group for seconds. Slots are not released back to back either,
+// because every sync on the disk waits for the discard in progress.
 func (a *Loop) GiveBack() {
 	if a.surplus() {
 		a.change(a.giveBackOne)
@@ -38,7 +39,7 @@ func (a *Loop) surplusLocked() bool {
 	return s != nil && !a.giveBackPaused && !a.replica.ReplacingState() && s.Surplus()
 }
 
-// giveBackOne is GiveBack, and then lets the disk rest. a.applying is held.
+// giveBackOne releases one slot and starts the pause before the next. The caller holds a.applying.
 func (a *Loop) giveBackOne() error {
 	if !a.surplus() {
 		return nil

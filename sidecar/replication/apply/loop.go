@@ -1,13 +1,15 @@
-// Package apply gives the committed records of a log to the replica's store, in order and many at a time, and
-// makes the checkpoints after which the journal may go.
+// Package apply applies the committed records of a log to the replica's store, in order and in
+// batches. It also takes checkpoints, which make the store durable up to an index so that the
+// journal can be truncated.
 //
-// Its input is what package recordlog enqueues. It never decides what is committed, and never talks to a
-// peer.
+// Its input is the records that package recordlog enqueues. It never decides what is committed, and
+// never contacts a peer.
 //
 // # Locks
 //
-// Loop.applying is held by whoever changes the store or the superblock, over syncs and calls of the log.
-// Loop.mu guards the queue and is below the log's lock: the log is never called with it.
+// Loop.applying is held for every change to the store or the superblock, including during syncs and
+// calls into the log. Loop.mu guards the queue and is acquired after the log's lock, so the log
+// must never be called while Loop.mu is held.
 package apply
 
 import (
@@ -22,21 +24,22 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 )
 
-// Config of a Loop.
+// Config configures a Loop.
 type Config struct {
 	Replica *local.Replica
 	Log     *recordlog.Log
-	// JournalEnd is where the journal ends now, and DiskRoom what its disk may still take.
+	// JournalEnd returns the current end of the journal, and DiskRoom the usable free space of its
+	// disk.
 	JournalEnd func() journal.LSN
 	DiskRoom   func() (int64, error)
-	// OnOpened is called when a checkpoint has let others join a replica that was alone.
+	// OnOpened is called when a checkpoint has allowed peers to join a replica that was alone.
 	OnOpened func()
 
-	Delay           time.Duration // that a record may wait for others to be applied with
-	CheckpointBytes int64         // of journal between checkpoints
+	Delay           time.Duration // maximum time that a record waits for its batch to fill
+	CheckpointBytes int64         // journal growth between checkpoints
 }
 
-// Loop applies a log. It implements recordlog.Applier.
+// Loop applies the committed records of one replica. It implements recordlog.Applier.
 type Loop struct {
 	cfg     Config
 	replica *local.Replica
@@ -44,26 +47,26 @@ type Loop struct {
 	delay   *time.Timer // calls Flush
 
 	applying sync.Mutex
-	batches  int // applied so far
+	batches  int // number of batches applied so far
 
 	mu        sync.Mutex
-	work      *sync.Cond // Run has something to do
-	changed   *sync.Cond // a checkpoint is done, or see Wake
+	work      *sync.Cond // signaled when Run has work
+	changed   *sync.Cond // signaled when a checkpoint completes, and by Wake
 	queue     []recordlog.Item
-	queued    int64 // bytes
-	due       bool  // the first of the queue has waited for long enough
-	urgent    int   // how many wait for it
+	queued    int64 // size of the queue in bytes
+	due       bool  // the oldest queued record has waited for Config.Delay
+	urgent    int   // number of active ApplyNow calls
 	onApplied func([]*record.Record)
 
 	checkpointWanted bool
-	spaceWanted      bool        // and all the space that it frees
-	checkpoints      int         // so far
-	checkpointing    bool        // one is under way
-	checkpointedAt   journal.LSN // where the journal ended at the last
-	giveBackPaused   bool        // nothing is given back to it for a while
+	spaceWanted      bool        // the requested checkpoint must return all freed space to the disk
+	checkpoints      int         // number of checkpoints completed so far
+	checkpointing    bool        // a checkpoint is in progress
+	checkpointedAt   journal.LSN // end of the journal at the last checkpoint
+	giveBackPaused   bool        // releasing slots is paused; see giveBackOne
 
 	snapshots  []snapshotRequest
-	applyingTo record.Index // the last index that the store was given, or is being given
+	applyingTo record.Index // last index that was applied or is being applied
 }
 
 // New returns a loop that does nothing until Replay and Run are called.
@@ -75,13 +78,13 @@ func New(cfg Config) *Loop {
 	return a
 }
 
-// Run works until the replica has failed, or is closing and has applied all.
+// Run applies records until the replica fails, or until it is closing and the queue is empty.
 func (a *Loop) Run() {
 	for a.awaitWork(); a.Next(); a.awaitWork() {
 	}
 }
 
-// awaitWork returns when Next has something to do. Meanwhile it gives freed blocks back to the disk.
+// awaitWork blocks until Next has work. While it waits, it returns freed blocks to the disk.
 func (a *Loop) awaitWork() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -96,10 +99,12 @@ func (a *Loop) awaitWork() {
 	}
 }
 
-// Next applies the next batch; where there is none, it makes a checkpoint. False: the replica has failed, or
-// is closing and has applied all.
+// Next applies the next batch, or takes a checkpoint if the queue is empty. It returns false if the
+// replica has failed, or is closing and the queue is empty.
 func (a *Loop) Next() bool {
-	closing := a.replica.Closing() // before the look at the queue, which then has all that came until then
+	// Read the closing flag before the queue, so that no record enqueued before the close is
+	// missed.
+	closing := a.replica.Closing()
 	items := a.dequeue()
 	if a.replica.Err() != nil || len(items) == 0 && closing {
 		return false
@@ -112,7 +117,8 @@ func (a *Loop) Next() bool {
 	})
 }
 
-// change calls work with the store to itself, unless the replica stops first. An error stops the replica.
+// change calls work with exclusive access to the store, unless the replica stops first. An error
+// from work stops the replica.
 func (a *Loop) change(work func() error) (ok bool) {
 	if !a.lockStore() {
 		return true
@@ -125,7 +131,8 @@ func (a *Loop) change(work func() error) (ok bool) {
 	return true
 }
 
-// lockStore takes a.applying when the store is there and stays; false if the replica stops before.
+// lockStore waits until no state transfer is in progress and acquires a.applying. It returns false
+// if the replica stops first.
 func (a *Loop) lockStore() bool {
 	for {
 		a.applying.Lock()
@@ -144,7 +151,7 @@ func (a *Loop) lockStore() bool {
 	}
 }
 
-// applyBatch gives a batch to the store. a.applying is held.
+// applyBatch applies a batch to the store. The caller holds a.applying.
 func (a *Loop) applyBatch(items []recordlog.Item) error {
 	if items = a.log.StillToApply(items); len(items) == 0 {
 		return nil
@@ -158,7 +165,7 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	a.notifyReader(items)
 	a.log.Applied(items[len(items)-1].Index, items)
 	a.log.Retained.Flush()
-	clear(items) // the queue's memory must not keep records alive
+	clear(items) // let the garbage collector free the records
 	if a.SinceCheckpoint() >= a.cfg.CheckpointBytes {
 		if err := a.Checkpoint(); err != nil {
 			return err
@@ -170,7 +177,7 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	return nil
 }
 
-// entries are what the store takes.
+// entries converts items to the type that the store applies.
 func entries(items []recordlog.Item) []store.Entry {
 	es := make([]store.Entry, len(items))
 	for i := range items {
@@ -179,14 +186,15 @@ func entries(items []recordlog.Item) []store.Entry {
 	return es
 }
 
-// OnApplied names the reader of the store, who is told which records it has.
+// OnApplied registers the reader of the store, a callback that receives each batch of applied
+// records.
 func (a *Loop) OnApplied(applied func([]*record.Record)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.onApplied = applied
 }
 
-// HasReader tells whether somebody was named.
+// HasReader reports whether OnApplied has registered a reader.
 func (a *Loop) HasReader() bool { return a.reader() != nil }
 
 func (a *Loop) reader() func([]*record.Record) {
@@ -209,13 +217,15 @@ func (a *Loop) notifyReader(items []recordlog.Item) {
 	notify(records)
 }
 
-// Pause returns when no batch and no checkpoint is under way, and lets none begin until resume is called.
+// Pause waits for the current batch or checkpoint to finish, and blocks further ones until resume
+// is called.
 func (a *Loop) Pause() (resume func()) {
 	a.applying.Lock()
 	return a.applying.Unlock
 }
 
-// Still calls work while the store stands still, with everything that was committed here before the call.
+// Still calls work while applying is paused. The store contains everything that this replica
+// committed before the call.
 func (a *Loop) Still(ctx context.Context, work func(*store.Store) error) error {
 	if err := a.log.AwaitApplied(ctx); err != nil {
 		return err
@@ -227,7 +237,7 @@ func (a *Loop) Still(ctx context.Context, work func(*store.Store) error) error {
 	return work(a.replica.Store())
 }
 
-// Wake has everybody who waits look again at the replica, and at their contexts.
+// Wake makes all waiters recheck the replica's state and their contexts.
 func (a *Loop) Wake() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

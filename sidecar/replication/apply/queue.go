@@ -8,12 +8,13 @@ import (
 )
 
 const (
-	batchRecords = 512     // go into the store at once, at most
-	batchBytes   = 1 << 20 // are applied without waiting for more
+	batchRecords = 512     // maximum number of records in one batch
+	batchBytes   = 1 << 20 // queue size at which a batch is applied without further delay
 )
 
-// Enqueue takes committed records. They may wait a little: reads find them in the overlay, and one batch of
-// many costs the store less than many of one, above all where they change the same keys.
+// Enqueue queues committed records. Delaying them briefly is harmless, because reads find them in
+// the overlay. One large batch costs the store less than many small ones, especially if the records
+// change the same keys.
 func (a *Loop) Enqueue(items []recordlog.Item) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -27,13 +28,13 @@ func (a *Loop) Enqueue(items []recordlog.Item) {
 	}
 }
 
-// batchIsDue tells whether there is a batch to apply now. a.mu is held.
+// batchIsDue reports whether a batch should be applied now. The caller holds a.mu.
 func (a *Loop) batchIsDue() bool {
 	return len(a.queue) >= batchRecords || a.queued >= batchBytes ||
 		len(a.queue) > 0 && (a.due || a.urgent > 0)
 }
 
-// Flush has what is queued wait no longer.
+// Flush ends the batching delay of the queued records.
 func (a *Loop) Flush() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -41,7 +42,7 @@ func (a *Loop) Flush() {
 	a.work.Signal()
 }
 
-// ApplyNow has everything applied at once until done is called.
+// ApplyNow disables the batching delay until done is called.
 func (a *Loop) ApplyNow() (done func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -54,14 +55,14 @@ func (a *Loop) ApplyNow() (done func()) {
 	}
 }
 
-// Pending is how many entries are queued, and whether somebody wants a checkpoint.
+// Pending returns the number of queued entries, and whether a checkpoint is requested.
 func (a *Loop) Pending() (queued int, checkpoint bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return len(a.queue), a.checkpointWanted
 }
 
-// dequeue takes the next batch; none while the state is being replaced.
+// dequeue removes and returns the next batch. It returns nil during a state transfer.
 func (a *Loop) dequeue() []recordlog.Item {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -75,7 +76,7 @@ func (a *Loop) dequeue() []recordlog.Item {
 	return items
 }
 
-// Discard drops what a peer's state has brought, and returns its size.
+// Discard drops the queued entries up to the index of a transferred state, and returns their size.
 func (a *Loop) Discard(upTo record.Index) (bytes int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

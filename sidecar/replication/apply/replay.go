@@ -7,14 +7,15 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
-// Replay loads the log from what the journal had, applies what is committed of it, and makes the checkpoint
-// that ends replay.
+// Replay loads the log from the replica's journal history, applies the committed entries, and takes
+// the checkpoint that ends the replay.
 func (a *Loop) Replay(h *recovery.History) error {
 	end := a.cfg.JournalEnd()
 	if err := a.log.Load(h, a); err != nil || a.replica.ReplacingState() {
 		return err
 	}
-	if a.replica.IsWitness() { // with who the members are, or the next start takes it for a group of one
+	// A witness must save the membership, or its next start would assume a single-member group.
+	if a.replica.IsWitness() {
 		_, err := a.saveSuperblock(a.replica.Dir.Checkpoint(), a.log.Retention.Kept())
 		return err
 	}

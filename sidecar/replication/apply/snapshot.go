@@ -10,10 +10,10 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 )
 
-// ErrPassed: the store has more than the index that was asked for.
+// ErrPassed means that the store has already applied entries after the requested index.
 var ErrPassed = errors.New("the replica has already applied entries after the index that was requested")
 
-// snapshotRequest is an index at which somebody wants a snapshot.
+// snapshotRequest is a pending request for a store snapshot at an index.
 type snapshotRequest struct {
 	index record.Index
 	taken chan snapshotResult
@@ -24,8 +24,9 @@ type snapshotResult struct {
 	err      error
 }
 
-// SnapshotAt returns the state at an index, when that is applied; ErrPassed if it was before. The caller
-// holds the store (local.Replica.Hold).
+// SnapshotAt waits until an index is applied and returns a read-only view of the store at that
+// index. It returns ErrPassed if the store is already past the index. The caller must hold the
+// store (see local.Replica.Hold).
 func (a *Loop) SnapshotAt(ctx context.Context, index record.Index) (*store.Snapshot, error) {
 	request := snapshotRequest{index, make(chan snapshotResult, 1)}
 	a.mu.Lock()
@@ -42,7 +43,7 @@ func (a *Loop) SnapshotAt(ctx context.Context, index record.Index) (*store.Snaps
 		return r.snapshot, r.err
 	case <-ctx.Done():
 	}
-	if !a.withdraw(request) { // it comes in the last moment
+	if !a.withdraw(request) { // the snapshot is already being taken and must be closed
 		if r := <-request.taken; r.err == nil {
 			return nil, errors.Join(ctx.Err(), r.snapshot.Close())
 		}
@@ -61,7 +62,7 @@ func (a *Loop) snapshotIfAt(index record.Index) (*store.Snapshot, error) {
 	return s, err
 }
 
-// withdraw takes a request back; false if it is being answered.
+// withdraw cancels a request. It returns false if the request is already being served.
 func (a *Loop) withdraw(request snapshotRequest) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -72,8 +73,8 @@ func (a *Loop) withdraw(request snapshotRequest) bool {
 	return i >= 0
 }
 
-// applyWithSnapshots gives records to the store, and takes the snapshots that were asked for at their
-// indexes.
+// applyWithSnapshots applies records to the store, and stops at each requested index to take a
+// snapshot.
 func (a *Loop) applyWithSnapshots(items []recordlog.Item) error {
 	for len(items) > 0 {
 		n, due := a.nextSnapshot(items)
@@ -93,7 +94,8 @@ func (a *Loop) applyWithSnapshots(items []recordlog.Item) error {
 	return nil
 }
 
-// nextSnapshot is how many items may be applied before a snapshot is due, and for whom.
+// nextSnapshot returns how many items can be applied before the next requested snapshot, and the
+// requests that are due at that point.
 func (a *Loop) nextSnapshot(items []recordlog.Item) (n int, due []snapshotRequest) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -1,9 +1,14 @@
-// Package catchup makes a replica equal to its peers where the log cannot: the Installer replaces its state,
-// the Filler brings content that is absent or bad, the Verifier compares digests, and the Server answers the
-// same requests of others.
+// Package catchup brings a replica up to date when normal Raft replication cannot.
 //
-// Its inputs are the answers to bulk requests (package wire). It never appends a record, and no fsync waits
-// for it.
+//   - Installer replays a retained log, or performs a state transfer, which replaces the replica's
+//     metadata with the leader's.
+//   - Filler rebuilds missing content and repairs corrupt content. It also runs scrubs, which read
+//     all content and verify its checksums.
+//   - Verifier compares the digests of all replicas.
+//   - Server serves the corresponding requests of peers.
+//
+// The inputs are the responses to bulk requests (package wire). The package never proposes a
+// record, and no fsync waits for it.
 package catchup
 
 import (
@@ -20,7 +25,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Config is the replica that is worked on.
+// Config holds the components of the replica that this package operates on.
 type Config struct {
 	Replica *local.Replica
 	Log     *recordlog.Log
@@ -29,11 +34,12 @@ type Config struct {
 	FreeSpace func() (int64, error)
 	// TakeSpace reserves n of those bytes, and reports whether they were available.
 	TakeSpace func(n int64) (bool, error)
-	// Received is told the size of log messages that did not come through the group's transport.
+	// Received is called with the size of each log message that bypassed the group's frame
+	// transport.
 	Received func(bytes int)
 }
 
-// peers are the other members that have content, the leader first.
+// peers returns the other members except witnesses, with the leader first.
 func (c *Config) peers() []uint64 {
 	s, wanted := c.Log.Status(), c.Replica.Wanted()
 	var peers []uint64
@@ -45,7 +51,8 @@ func (c *Config) peers() []uint64 {
 	return peers
 }
 
-// ask returns the answer of a peer, which is expected to have about size bytes, and is cut at limit.
+// bulkRequest sends a request to a peer and returns at most limit bytes of the response. size is
+// the expected length of the response.
 func (c *Config) bulkRequest(ctx context.Context, peer uint64, request []byte, size, limit int64) ([]byte, error) {
 	r, err := c.Replica.Peers.Fetch(ctx, peer, request)
 	if err != nil {
@@ -62,7 +69,7 @@ func (c *Config) bulkRequest(ctx context.Context, peer uint64, request []byte, s
 	return response.Bytes(), nil
 }
 
-// sleep waits for a while; false if the context has ended.
+// sleep waits for d, and returns false if the context is done.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

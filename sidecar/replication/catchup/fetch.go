@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	fetchTimeout  = 10 * time.Second // for one fetch, after which the reader gets an error
-	peerTimeout   = time.Second      // for one peer at first, if another one can be asked; it doubles
+	fetchTimeout  = 10 * time.Second // for a whole fetch; the reader then gets an error
+	peerTimeout   = time.Second      // initial timeout per peer if there are several; doubles on expiry
 	minRetryDelay = 5 * time.Millisecond
 	maxRetryDelay = 100 * time.Millisecond
 )
 
-// ErrNoPeers: there is no other replica.
+// ErrNoPeers means that the volume has no other replica.
 var ErrNoPeers = errors.New("the volume has only one replica")
 
 var (
@@ -29,7 +29,8 @@ var (
 	errRetryLater     = errors.New("the peer or this replica has not yet applied the latest write to these blocks")
 )
 
-// Fetch implements cachefs.Source: it brings content that is absent, or bad, from a peer or the tier.
+// Fetch retrieves missing or corrupt content from a peer or from the tier. It implements
+// cachefs.Source.
 func (f *Filler) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) error {
 	if f.Log.Alone() && f.Tier() == nil {
 		return ErrNoPeers
@@ -51,7 +52,8 @@ func (f *Filler) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n
 	if !cold {
 		return f.heal(ctx, s, want)
 	}
-	want.Blocks = want.Blocks.And(meta.BitmapOf(first, n)) // a peer may have evicted the rest, too
+	// Request only the blocks that are needed, because the peer may also have evicted the others.
+	want.Blocks = want.Blocks.And(meta.BitmapOf(first, n))
 	if err := f.fetchWithin(ctx, s, want); err != nil {
 		return errors.Join(errCold, err)
 	}
@@ -63,8 +65,8 @@ type chunkID struct {
 	chunk uint64
 }
 
-// fetchWithin fetches content in bounded time. Who comes while the same chunk is being fetched waits for
-// that, and looks again.
+// fetchWithin fetches content from peers within fetchTimeout. If the same chunk is already being
+// fetched, it waits for that fetch and returns nil, and the caller must check the store again.
 func (f *Filler) fetchWithin(ctx context.Context, s *store.Store, want store.Want) error {
 	if f.Log.Alone() {
 		return ErrNoPeers
@@ -94,9 +96,10 @@ func (f *Filler) fetchWithin(ctx context.Context, s *store.Store, want store.Wan
 	return f.fetch(ctx, s, want)
 }
 
-// fetch asks the peers in turn, the leader first, until one has the content, or all have said that they have
-// it not. A peer that cannot be reached, or has not applied enough yet, is asked again. A peer with a
-// slow disk gets only a part of the time, so that it does not hide one that would respond.
+// fetch tries the peers in turn, the leader first, until one provides the content or all report
+// that they do not have it. It retries peers that are unreachable or have not applied enough yet.
+// Each peer gets only part of the timeout, so that a peer with a slow disk does not hide a healthy
+// one.
 func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) error {
 	timeout := peerTimeout
 	for pause := minRetryDelay; ; pause = min(2*pause, maxRetryDelay) {
@@ -108,7 +111,7 @@ func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) err
 		if len(others) == 1 {
 			timeout = fetchTimeout
 		}
-		again := len(others) == 0 // a new replica does not know them yet
+		again := len(others) == 0 // a new replica does not know its peers yet
 		if again && f.Log.Status().Leader == f.Replica.ID && len(f.Log.Status().Voters) == 1 {
 			return ErrNoPeers
 		}
@@ -135,7 +138,8 @@ func (f *Filler) fetch(ctx context.Context, s *store.Store, want store.Want) err
 	}
 }
 
-// fetchFrom asks one peer. With nil there is reason to look again.
+// fetchFrom requests content from one peer. If it returns nil, the caller should check the store
+// again.
 func (f *Filler) fetchFrom(ctx context.Context, s *store.Store, peer uint64, want store.Want) error {
 	request := want.Append(wire.Request(wire.BulkContent))
 	b, err := f.bulkRequest(ctx, peer, request, want.Bytes()+32<<10, store.MaxContent+2)
@@ -145,13 +149,13 @@ func (f *Filler) fetchFrom(ctx context.Context, s *store.Store, peer uint64, wan
 	return f.storeContent(s, peer, b)
 }
 
-// storeContent takes a peer's response to one Want, which is not empty.
+// storeContent stores a peer's response to one Want. b must not be empty.
 func (f *Filler) storeContent(s *store.Store, peer uint64, b []byte) error {
 	switch b[0] {
 	case wire.ContentBehind:
 		return errRetryLater
 	case wire.ContentGone:
-		return nil // so it will be here
+		return nil // the content was deleted, and this replica will apply the deletion too
 	}
 	c, err := store.DecodeContent(b[1:])
 	if err != nil {
@@ -160,7 +164,7 @@ func (f *Filler) storeContent(s *store.Store, peer uint64, b []byte) error {
 	filled, err := s.Fill(c)
 	switch {
 	case errors.Is(err, store.ErrBehind):
-		return nil // it has changed: look again
+		return nil // the chunk has changed; the caller checks the store again
 	case errors.Is(err, store.ErrForged):
 		f.Replica.Logger.Error("rejected content from a peer that failed verification", "peer", local.Name(peer), "err", err)
 		return fmt.Errorf("%w: %w", errNoValidContent, err)
@@ -173,5 +177,5 @@ func (f *Filler) storeContent(s *store.Store, peer uint64, b []byte) error {
 	case c.Blocks.IsZero():
 		return errNoValidContent
 	}
-	return nil // somebody else has brought it
+	return nil // another goroutine has already fetched the content
 }

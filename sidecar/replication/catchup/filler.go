@@ -12,28 +12,29 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// Filler brings content from peers: what a reader needs at once, and what is absent or bad in the background.
+// Filler fetches missing and corrupt content from peers: on demand for reads, and in the background
+// for rebuilds and scrubs.
 type Filler struct {
 	Config
-	installed   chan struct{} // has an element when there is a new state
-	scrubWanted chan struct{} // has an element when kept content is to be scrubbed
-	tier        atomic.Value  // Tier
+	installed   chan struct{} // signaled when a transferred state has been installed
+	scrubWanted chan struct{} // signaled to scrub the content that survived a state transfer
+	tier        atomic.Value  // holds a Tier
 	slowPeer    atomic.Uint64 // the peer that timed out last; it is asked after the others
 
 	mu       sync.Mutex
 	progress store.Progress
-	filled   int64                     // bytes, when progress was counted
-	fetching map[chunkID]chan struct{} // closed when the fetch is over
+	filled   int64                     // the store's FilledBytes when progress was computed
+	fetching map[chunkID]chan struct{} // fetches in progress; the channel is closed on completion
 }
 
-// NewFiller returns one that fetches on demand until Run is called.
+// NewFiller returns a Filler. It fetches only on demand until Run starts the background rebuild.
 func NewFiller(cfg Config) *Filler {
 	return &Filler{Config: cfg, installed: make(chan struct{}, 1), scrubWanted: make(chan struct{}, 1),
 		fetching: map[chunkID]chan struct{}{}}
 }
 
-// FillStatus is how far a replica is with content that it did not have, and what it found of its own to be
-// bad.
+// FillStatus describes the progress of a replica's rebuild, and the corruption that it has found in
+// its own content.
 type FillStatus struct {
 	Complete bool
 	store.Progress
@@ -41,13 +42,15 @@ type FillStatus struct {
 }
 
 const (
-	// FillPause is between two attempts.
+	// FillPause is the delay between two rebuild attempts.
 	FillPause = 100 * time.Millisecond
-	// fillUnsaved bytes are filled between two checkpoints: their seals are in memory until then.
+	// fillUnsaved is the number of rebuilt bytes after which a checkpoint is requested. The seals
+	// of those blocks stay in memory until the checkpoint.
 	fillUnsaved = 32 << 20
 )
 
-// Run fills whatever state the replica has or gets, until the context ends.
+// Run rebuilds missing content, at startup and after every state transfer, until the context is
+// done.
 func (f *Filler) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		err, pause := f.Attempt(ctx), FillPause
@@ -77,7 +80,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// Attempt goes once through what is absent.
+// Attempt makes one pass over the missing content and fetches it.
 func (f *Filler) Attempt(ctx context.Context) error {
 	ctx, done, err := f.Replica.Hold(ctx)
 	if err != nil {
@@ -90,12 +93,12 @@ func (f *Filler) Attempt(ctx context.Context) error {
 	}
 	keptContent := s.Counts().ResidentBytes > s.Counts().FilledBytes
 	if free, err := f.FreeSpace(); err == nil && free <= 0 && f.Status().AbsentBytes > 0 {
-		return errNoSpace // without scanning the metadata again
+		return errNoSpace // avoid scanning the metadata again while the disk is full
 	}
 	if err := f.fillAbsent(ctx, s); err != nil {
 		return err
 	}
-	if err := f.Apply.AwaitCheckpoint(ctx); err != nil { // what was filled counts when it is durable
+	if err := f.Apply.AwaitCheckpoint(ctx); err != nil { // rebuilt content counts only once it is durable
 		return err
 	}
 	err = f.countAbsent(ctx, s)
@@ -105,7 +108,7 @@ func (f *Filler) Attempt(ctx context.Context) error {
 	return err
 }
 
-// countAbsent counts what is absent.
+// countAbsent recounts the missing content.
 func (f *Filler) countAbsent(ctx context.Context, s *store.Store) error {
 	filled := s.Counts().FilledBytes
 	progress, err := s.Progress(ctx)
@@ -118,7 +121,8 @@ func (f *Filler) countAbsent(ctx context.Context, s *store.Store) error {
 	return nil
 }
 
-// Status is how far this replica is. Between two counts what was filled is taken off.
+// Status returns the progress of the rebuild. Content fetched since the last full count is
+// subtracted from that count.
 func (f *Filler) Status() FillStatus {
 	s := f.Replica.Store()
 	if s == nil || f.Replica.ReplacingState() {
@@ -134,8 +138,9 @@ func (f *Filler) Status() FillStatus {
 	return st
 }
 
-// Filled tells whether this replica may become a voter: it has all content, and has applied what the group
-// has committed. A witness must only know the group.
+// Filled reports whether this replica may become a voter: it has all content, and has applied
+// nearly everything that the group has committed. A witness only needs to know the leader and the
+// membership.
 func (f *Filler) Filled() bool {
 	r, s := f.Replica, f.Log.Status()
 	if r.IsWitness() {

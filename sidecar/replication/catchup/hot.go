@@ -9,17 +9,18 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// maxHot chunks are named in an answer.
+// maxHot is the maximum number of chunks in a response to BulkHot.
 const maxHot = 32 << 10
 
-// PeersHot asks the peers what their programs use; only the owner has an answer.
+// PeersHot asks the peers which chunks their applications use frequently. Only the owner's replica
+// returns any.
 func (f *Filler) PeersHot(ctx context.Context) (hot []store.Want) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	for _, peer := range f.peers() {
 		b, err := f.bulkRequest(ctx, peer, wire.Request(wire.BulkHot), 0, maxHot*store.WantSize)
 		if err != nil {
-			continue // it has none, is away, or is of a release that does not evict
+			continue // the peer has no hot chunks, is unavailable, or runs a release without eviction
 		}
 		for encoded := range slices.Chunk(b, store.WantSize) {
 			if w, err := store.DecodeWant(encoded); err == nil {

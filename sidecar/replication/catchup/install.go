@@ -9,7 +9,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/local"
 )
 
-// replaceState takes the steps that Installer lists; false if the replica has come as far by its log.
+// replaceState performs the state transfer steps that Installer documents. It returns false if the
+// replica has already reached the state's index through its log.
 func (in *Installer) replaceState(rows *store.SnapshotReader, state consensus.State) (bool, error) {
 	r, index := in.Replica, rows.Position().Index
 	unapplied, err := in.Log.Restore.CommitShared(state)
@@ -25,7 +26,8 @@ func (in *Installer) replaceState(rows *store.SnapshotReader, state consensus.St
 	}
 	defer in.Apply.Pause()()
 	if !r.Dir.GroupState().Installing {
-		if r.Store() != nil && index <= r.Applied() { // by the batch that was under way
+		// The batch that was in progress has brought the store up to the state's index.
+		if r.Store() != nil && index <= r.Applied() {
 			in.Log.Restore.Cancel()
 			return false, nil
 		}
@@ -43,16 +45,16 @@ func (in *Installer) replaceState(rows *store.SnapshotReader, state consensus.St
 	return true, in.Log.Restore.Finish(state)
 }
 
-// markInstalling saves what only the old store has, and says durably that it goes. From there on there is no
-// way back.
+// markInstalling saves the data that only the old store has, and durably marks that store as being
+// replaced. After this point the state transfer cannot be canceled.
 func (in *Installer) markInstalling() error {
-	if err := in.Apply.Checkpoint(); err != nil { // content stays that a checkpoint has
+	if err := in.Apply.Checkpoint(); err != nil { // only checkpointed content survives the transfer
 		return err
 	}
 	if err := in.Log.Restore.MoveContentToJournal(); err != nil {
 		return err
 	}
-	if err := in.Log.ProtectPlaced(nil); err != nil { // slots that frames name may go
+	if err := in.Log.ProtectPlaced(nil); err != nil { // the transfer may free slots that frames refer to
 		return err
 	}
 	if err := in.Replica.SaveSalts(nil); err != nil {
@@ -66,7 +68,8 @@ func (in *Installer) markInstalling() error {
 	return in.Replica.SaveGroupState(state)
 }
 
-// installRows replaces the store's metadata, and returns the salts that are in it. It may be tried again.
+// installRows replaces the store's metadata, and returns the salts in the new metadata. It is safe
+// to retry.
 func (in *Installer) installRows(rows *store.SnapshotReader) (salts local.Salts, err error) {
 	in.Replica.DropStore()
 	err = store.Install(in.Replica.StoreConfig(), rows.Position(), func() (key, value []byte, err error) {
@@ -75,19 +78,20 @@ func (in *Installer) installRows(rows *store.SnapshotReader) (salts local.Salts,
 		}
 		return key, value, err
 	})
-	if failed := in.Replica.FS.Failure(); err != nil && failed != nil { // it will never work in this process
+	// After a disk failure, no retry in this process can succeed.
+	if failed := in.Replica.FS.Failure(); err != nil && failed != nil {
 		_ = in.Log.Fail(failed)
 	}
 	return salts, err
 }
 
-// commitInstalled makes the new state the replica's checkpoint, and opens it.
+// commitInstalled makes the transferred state the replica's checkpoint, and opens the new store.
 func (in *Installer) commitInstalled(state consensus.State, salts local.Salts) error {
 	r, restore, index := in.Replica, &in.Log.Restore, record.Index(state.Index)
 	if err := r.RetryWhileFull(func() error { return restore.VoidConflicting(state) }); err != nil {
 		return err
 	}
-	// Nothing else has them if the new state is damaged before its first checkpoint.
+	// Save the salts now, in case the new store is corrupted before its first checkpoint.
 	if err := r.SaveSalts(salts); err != nil {
 		return err
 	}
@@ -102,7 +106,7 @@ func (in *Installer) commitInstalled(state consensus.State, salts local.Salts) e
 		_, err = s.EndReplay()
 	}
 	if err == nil {
-		err = s.Reclaim(index, false) // that checkpoint is durable: slots may be given out
+		err = s.Reclaim(index, false) // the checkpoint is durable, so freed slots may be reused
 	}
 	if err != nil {
 		return errors.Join(err, s.Close())

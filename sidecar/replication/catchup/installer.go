@@ -14,36 +14,37 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Installer catches up a replica whose log does not meet the leader's, or whose metadata is damaged. Unless the
-// leader (log.go) or a witness has retained the log that it lacks, the leader's state replaces its own:
+// Installer catches up a replica whose log does not overlap the leader's, or whose metadata is
+// corrupt. Unless the leader (see log.go) or a witness has retained the missing entries, it
+// performs a state transfer from the leader:
 //
-//  1. What our log shares with the leader's is applied: what others lack of it stays here.
-//  2. The superblock says that the store is being replaced (Installing), durably, before anything of it
-//     changes. The checkpoint stays, and so does the journal behind it: what this replica has voted for and
-//     acknowledged survives.
-//  3. store.Install takes in the metadata at one index, P. Content that is the same there stays; the rest is
-//     absent until it is filled.
-//  4. Where our log does not have P as the leader has it, what is behind P in it is voided.
-//  5. The superblock gets P as its checkpoint, and the store is opened again. Entries behind P that were
-//     committed meanwhile are applied.
+//  1. The entries that the local log shares with the leader's are applied, so that their content,
+//     which other replicas may be missing, stays on this replica.
+//  2. The superblock is durably marked as Installing before the store changes. The checkpoint and
+//     the journal after it are kept, so this replica's votes and acknowledged entries survive.
+//  3. store.Install imports the leader's metadata at one index, P. Local content that is still
+//     current at P is kept; all other content is missing until it is rebuilt.
+//  4. If the local log does not match the leader's at P, the local entries after P are discarded.
+//  5. The superblock records P as the checkpoint, and the store is reopened. Entries after P that
+//     were committed in the meantime are applied.
 //
-// A crash before 5 finds Installing and begins again at 3.
+// After a crash before step 5, the replica finds the Installing mark and resumes at step 3.
 type Installer struct {
 	Config
 	Filler *Filler
 }
 
-// InstallPause is between two attempts.
+// InstallPause is the delay between two attempts to catch up.
 const InstallPause = 200 * time.Millisecond
 
-// Why an attempt comes too early; that passes by itself.
+// These errors mean that an attempt came too early. They are transient and are not logged.
 var (
 	errNoLeader       = errors.New("the replica group has no leader that can provide a state transfer")
 	errUnapplied      = errors.New("the replica must apply its committed log entries before a state transfer")
 	errCountsAsFilled = errors.New("the Volume object still lists this learner as fully rebuilt")
 )
 
-// Run catches the replica up whenever there is a reason, until the context ends.
+// Run catches the replica up whenever it needs to, until the context is done.
 func (in *Installer) Run(ctx context.Context) {
 	for {
 		var unfinished <-chan time.Time
@@ -74,7 +75,7 @@ func (in *Installer) Run(ctx context.Context) {
 	}
 }
 
-// Attempt tries once to bring the replica to where the leader is.
+// Attempt makes one attempt to catch the replica up with the leader.
 func (in *Installer) Attempt(ctx context.Context) error {
 	err := in.catchUp(ctx)
 	if err == nil {
@@ -89,7 +90,9 @@ func (in *Installer) catchUp(ctx context.Context) error {
 	case r.Stopped():
 		return nil
 	case leader == r.ID && !r.ReplacingState() && !r.IsWitness():
-		return nil // who was elected with a state has what it was told that it lacks
+		// The request is stale: a replica that was elected with an intact store has all committed
+		// entries.
+		return nil
 	case leader == r.ID:
 		in.Log.Membership.StepDown()
 		return errNoLeader
@@ -107,13 +110,14 @@ func (in *Installer) catchUp(ctx context.Context) error {
 	switch {
 	case r.IsWitness():
 		return in.adoptPosition(ctx, leader)
-	case r.Wanted().IsWitness(leader): // it hands on soon
+	case r.Wanted().IsWitness(leader): // a witness soon transfers leadership to a full replica
 		return in.adoptFounders(ctx, leader)
 	case !in.Log.Room.Status().Low && in.replayWitnessLog(ctx, leader):
 		return nil
 	}
-	// A learner that counts as filled may be made a voter any time, which it must not be without its content.
-	// First the object is changed, by whoever sees that it is Incomplete.
+	// A learner that is listed as filled may be promoted at any time, which would be unsafe while
+	// it is missing content. Report the replica as incomplete, and wait until the Volume object
+	// reflects that.
 	self := r.Wanted().Find(r.ID)
 	in.Log.Restore.SetCopying(true)
 	if self != nil && self.Role == members.Learner && self.Filled {
@@ -122,15 +126,17 @@ func (in *Installer) catchUp(ctx context.Context) error {
 	if err := in.transferState(ctx, leader); err != nil {
 		return err
 	}
-	// Without this, what was written during the transfer would wait for the leader's next reminder.
+	// Fetch the retained log now. Otherwise the records written during the transfer would wait for
+	// the leader's next MsgSnap.
 	in.Log.Restore.SetCopying(false)
 	in.Filler.wake()
 	status := in.Log.Status()
-	_, _, _ = in.fetchRetained(ctx, leader, status.Commit, status.Last) // the reminder covers a failure
+	// If this fails, the leader's next MsgSnap triggers a retry.
+	_, _, _ = in.fetchRetained(ctx, leader, status.Commit, status.Last)
 	return nil
 }
 
-// copyState fetches and installs the leader's state.
+// transferState fetches and installs the leader's state.
 func (in *Installer) transferState(ctx context.Context, leader uint64) error {
 	start := time.Now()
 	r, err := in.Replica.Peers.Fetch(ctx, leader, wire.Request(wire.BulkState))
@@ -157,7 +163,9 @@ func (in *Installer) transferState(ctx context.Context, leader uint64) error {
 	replaced, err := in.replaceState(rows, state)
 	if replaced && err == nil {
 		select {
-		case <-in.Log.Restore.Requests(): // a reminder from meanwhile; the leader repeats one that still holds
+		// Drop any request that arrived during the transfer. The leader repeats it if it still
+		// applies.
+		case <-in.Log.Restore.Requests():
 		default:
 		}
 		in.Replica.Logger.Info("state transfer complete: caught up with the group by a copy of its state",
@@ -173,13 +181,13 @@ func (in *Installer) checkMember(leader uint64, state consensus.State) error {
 	return fmt.Errorf("leader %016x does not list this replica as a member at index %d", leader, state.Index)
 }
 
-// found takes over who the founders are, from a state at the beginning of the log.
+// bootstrap adopts the initial membership from a state at index 0.
 func (in *Installer) bootstrap(state consensus.State) error {
 	defer in.Apply.Pause()()
 	return in.Log.Restore.Bootstrap(state.Members)
 }
 
-// counted is a reader that knows how much came.
+// countingReader counts the bytes read from r.
 type countingReader struct {
 	r     io.Reader
 	bytes int64

@@ -22,22 +22,22 @@ const (
 	// A batch is one request for many chunks, so that small files do not cost a round trip each.
 	batchChunks = 256
 	batchBytes  = 4 << 20
-	// batchWorkers batches are in flight. Spread over two peers, they leave half of each peer's
-	// bulk connections to reads of applications.
+	// batchWorkers is the number of batches in flight. Spread over two peers, they leave half of
+	// each peer's bulk connections for application reads.
 	batchWorkers = 4
 )
 
-// rebuild is one pass over the absent content of a store. It requests batches from all peers in
-// turn. Chunks that have changed meanwhile are left to the log and to the next pass.
+// rebuild is one pass over the missing content of a store. It requests batches from all peers in
+// turn. Chunks that change during the pass are left to the log and to the next pass.
 type rebuild struct {
 	*Filler
 	store   *store.Store
 	started time.Time
-	bytes   int64 // requested so far
+	bytes   int64 // size of the last admitted batch
 
 	mu         sync.Mutex
 	turn       int
-	useless    map[uint64]bool // peers that failed, or lack content themselves
+	useless    map[uint64]bool // peers that failed, or that are missing content themselves
 	missingErr error
 }
 
@@ -49,7 +49,7 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 	workers, workCtx := errgroup.WithContext(ctx)
 	workers.SetLimit(batchWorkers)
 	err := r.eachBatch(workCtx, func(batch []store.Want) error {
-		if f.Replica.Peers.Tick < 0 { // a simulation must be repeatable
+		if f.Replica.Peers.Tick < 0 { // run sequentially, to keep simulations deterministic
 			return r.fillBatch(workCtx, batch)
 		}
 		workers.Go(func() error { return r.fillBatch(workCtx, batch) })
@@ -61,7 +61,8 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 	return errors.Join(err, r.missingErr)
 }
 
-// eachBatch lists what is absent, at the rate and within the space that a rebuild may use.
+// eachBatch calls fill for each batch of missing content, within the rebuild's rate and space
+// limits.
 func (r *rebuild) eachBatch(ctx context.Context, fill func([]store.Want) error) error {
 	for after := store.Cursor(nil); ; {
 		wants, next, err := r.store.Missing(ctx, after, batchChunks)
@@ -107,7 +108,7 @@ func (r *rebuild) admit(ctx context.Context, size int64) error {
 	return ctx.Err()
 }
 
-// nextPeer returns the peer whose turn it is; 0 if none is of use.
+// nextPeer returns the next usable peer in round-robin order, or 0 if there is none.
 func (r *rebuild) nextPeer(tried []uint64) uint64 {
 	peers := r.peers()
 	r.mu.Lock()
@@ -120,8 +121,8 @@ func (r *rebuild) nextPeer(tried []uint64) uint64 {
 	return peers[r.turn%len(peers)]
 }
 
-// fillBatch asks the peers for a batch. What none of them provides is requested chunk by chunk,
-// which older versions understand too, and which yields a precise error.
+// fillBatch requests a batch from the peers. Chunks that no peer provides are then requested one by
+// one, which older versions also support and which yields a precise error.
 func (r *rebuild) fillBatch(ctx context.Context, wants []store.Want) error {
 	var tried []uint64
 	for len(wants) > 0 && ctx.Err() == nil {
@@ -140,7 +141,9 @@ func (r *rebuild) fillBatch(ctx context.Context, wants []store.Want) error {
 	for _, want := range wants {
 		if err := r.fetchWithin(ctx, r.store, want); errors.Is(err, errNoValidContent) && r.Tier() != nil {
 			r.mu.Lock()
-			r.missingErr = err // all peers share the bucket: what it has lost must not hold up the rest
+			// All peers share the bucket, so content that the bucket has lost must not block the
+			// remaining rebuild.
+			r.missingErr = err
 			r.mu.Unlock()
 		} else if err != nil {
 			return err

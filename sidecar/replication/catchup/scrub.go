@@ -13,17 +13,19 @@ import (
 // A scrub reads all content from the disk and compares it with its checksums, in the background.
 const (
 	scrubEvery = 24 * time.Hour   // from the start of one scrub to the start of the next
-	scrubFirst = 10 * time.Minute // after the process starts, and after a failed scrub
-	// minScrubRate is in bytes per second. A larger volume is read faster, within scrubWithin.
+	scrubFirst = 10 * time.Minute // delay after the process starts, and after a failed scrub
+	// minScrubRate is in bytes per second. A large volume is read faster, so that its scrub
+	// finishes within scrubWithin.
 	minScrubRate = 16 << 20
 	scrubWithin  = 20 * time.Hour
 )
 
-// scrubRate returns the bytes per second at which so much content is scrubbed.
+// scrubRate returns the scrub rate, in bytes per second, for a given amount of content.
 func scrubRate(content int64) int64 { return max(minScrubRate, content/int64(scrubWithin/time.Second)) }
 
-// RunScrubs scrubs until the context ends. It also scrubs after every state transfer: nothing has
-// read the content that the replica kept since before it was away.
+// RunScrubs scrubs periodically until the context is done. It also scrubs after every state
+// transfer, because the content that the replica kept from before the transfer has not been
+// verified.
 func (f *Filler) RunScrubs(ctx context.Context) {
 	for wait := scrubFirst; ; {
 		select {
@@ -40,25 +42,26 @@ func (f *Filler) RunScrubs(ctx context.Context) {
 		if wait = max(scrubEvery-time.Since(start), scrubFirst); err != nil {
 			wait = scrubFirst
 		}
-		// A state transfer cancels a scrub, and so does the end of the process.
+		// Cancellation by a state transfer or by shutdown is not an error.
 		if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, local.ErrUnavailable) {
 			f.Replica.Logger.Error("scrub ended early, or found corrupt content that no peer could repair", "err", err)
 		}
 	}
 }
 
-// Scrubbed is what a scrub did.
+// Scrubbed is the result of a scrub.
 type Scrubbed struct {
-	Bytes  int64 `json:"bytes"`  // read
-	Bad    int64 `json:"bad"`    // blocks
-	Healed int64 `json:"healed"` // of these, with content from a peer
-	// Cached is why content may have come from memory and not from the disk; empty: it did not.
+	Bytes  int64 `json:"bytes"`  // bytes read
+	Bad    int64 `json:"bad"`    // corrupt blocks found
+	Healed int64 `json:"healed"` // corrupt blocks repaired from a peer or the tier
+	// Cached explains why the scrub may have read the page cache instead of the disk. It is empty
+	// if the scrub read the disk.
 	Cached string `json:"cached,omitempty"`
 }
 
-// Scrub reads all content of this replica from the disk, at most rate bytes a second (0: as fast as it can),
-// compares it with its seals and heals from a peer what does not fit. Where nobody has a good copy, it goes
-// on, and says so at the end.
+// Scrub reads all content of this replica from disk at up to rate bytes per second (0 means
+// unlimited), verifies it against its seals, and repairs corrupt blocks from a peer. If no peer has
+// valid data for a block, the scrub continues and reports the error at the end.
 func (f *Filler) Scrub(ctx context.Context, rate int64) (Scrubbed, error) {
 	r := Scrubbed{}
 	ctx, done, err := f.Replica.Hold(ctx)
@@ -84,7 +87,8 @@ func (f *Filler) Scrub(ctx context.Context, rate int64) (Scrubbed, error) {
 		f.Replica.Logger.Warn("scrub could not bypass the page cache; "+
 			"cached data may hide corruption on disk", "why", r.Cached)
 	}
-	if r.Healed > 0 && err == nil { // it is healed when a power cut does not bring back what was there
+	// Make the repairs durable, so that a power failure cannot bring the corrupt data back.
+	if r.Healed > 0 && err == nil {
 		err = f.Apply.AwaitCheckpoint(ctx)
 	}
 	return r, errors.Join(err, left)

@@ -14,16 +14,16 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Server answers the bulk requests of peers.
+// Server serves the bulk requests of peers.
 type Server struct {
 	Config
 	Verifier *Verifier
 }
 
-// errWitness: a witness has no state to give.
+// errWitness is returned for a request that needs a store, which a witness does not have.
 var errWitness = errors.New("a witness stores only the log and cannot serve volume state")
 
-// Serve answers one.
+// Serve handles one bulk request and writes the response to w.
 func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 	switch {
 	case s.Log.Alone() || len(request) == 0:
@@ -80,8 +80,9 @@ func (s *Server) sendState(ctx context.Context, w io.Writer) (err error) {
 	return snapshot.Send(ctx, w)
 }
 
-// stateNow returns a snapshot, with what Raft must know of its index. It is of no older index than what is
-// committed now: who asks has just become a member, most often, and must find itself there.
+// stateNow returns a store snapshot and the Raft state at its index. The index is at least the
+// current commit index, because the requester has usually just joined and must find itself in the
+// membership.
 func (s *Server) stateNow(ctx context.Context) (*store.Snapshot, consensus.State, error) {
 	if err := s.Log.AwaitApplied(ctx); err != nil {
 		return nil, consensus.State{}, err
@@ -92,10 +93,11 @@ func (s *Server) stateNow(ctx context.Context) (*store.Snapshot, consensus.State
 			return nil, consensus.State{}, err
 		}
 		state, err := s.Log.StateAt(snapshot.Position().Index)
-		if err == nil && (state.Index > 0 || len(state.Members.Voters) > 0) { // at 0, they are the founders
+		// At index 0, the membership must consist of the founders.
+		if err == nil && (state.Index > 0 || len(state.Members.Voters) > 0) {
 			return snapshot, state, nil
 		}
-		// With an error, the log was compacted in between.
+		// An error means that the log was compacted after the snapshot was taken, so retry.
 		if err = errors.Join(err, snapshot.Close()); err == nil || try == 10 {
 			return nil, consensus.State{}, errors.Join(local.ErrUnavailable, err)
 		}

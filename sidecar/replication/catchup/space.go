@@ -31,7 +31,7 @@ func (in *Installer) checkSpace(ctx context.Context, leader uint64) error {
 	case err != nil || status.Required || in.Replica.ReplacingState():
 		return nil
 	case !status.Low && (in.Filler.Tier() != nil || in.Replica.Applied() == 0):
-		return nil // it can evict content, or has no state to lose
+		return nil // the replica can evict content, or has no state to lose
 	case in.Replica.IsWitness():
 		return errNoSpace
 	}

@@ -9,25 +9,26 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Tier has content of a replica that its disk has not: a bucket.
+// Tier is a bucket that holds content that is not on the replica's disk.
 type Tier interface {
-	// Fetch brings the store those of blocks [first, first+n) of a chunk that were left to the tier; false if
-	// none was. The caller holds the store.
+	// Fetch downloads into the store those blocks in [first, first+n) of a chunk that are only in
+	// the tier. It returns false if there are none. The caller must hold the store.
 	Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) (bool, error)
-	// Heal brings it blocks that are bad, likewise.
+	// Heal downloads replacements for corrupt blocks. The caller must hold the store.
 	Heal(ctx context.Context, want store.Want) error
-	// MakeRoom waits until so much content has left a full disk that bytes fit; false if they will not.
+	// MakeRoom waits until enough content is evicted from a full disk for bytes to fit. It returns
+	// false if that is not possible.
 	MakeRoom(ctx context.Context, bytes int64) bool
-	// Hot lists the chunks that programs here use. The caller holds the store.
+	// Hot lists the chunks that local applications use frequently. The caller must hold the store.
 	Hot(ctx context.Context) ([]store.Want, error)
 	// Run works in the background until the context ends.
 	Run(ctx context.Context)
 }
 
-// SetTier gives the replica one.
+// SetTier attaches a tier to the replica.
 func (f *Filler) SetTier(t Tier) { f.tier.Store(t) }
 
-// Tier is the replica's; nil if it has none.
+// Tier returns the replica's tier, or nil if it has none.
 func (f *Filler) Tier() Tier {
 	t, _ := f.tier.Load().(Tier)
 	return t
@@ -44,7 +45,7 @@ func (f *Filler) fetchCold(ctx context.Context, ino meta.Ino, chunk uint64, firs
 	return false, nil
 }
 
-// heal asks the peers, and then the tier.
+// heal fetches valid content from the peers, and falls back to the tier.
 func (f *Filler) heal(ctx context.Context, s *store.Store, want store.Want) error {
 	err := f.fetchWithin(ctx, s, want)
 	if err == nil || f.Tier() == nil {
@@ -56,18 +57,20 @@ func (f *Filler) heal(ctx context.Context, s *store.Store, want store.Want) erro
 	return nil
 }
 
-// export is store.Export with what the tier has. So a peer is filled whether it has a bucket or not.
+// export is like store.Export, but first fetches evicted blocks from the tier. A peer can thus be
+// rebuilt even if it has no access to the bucket.
 func (f *Filler) export(ctx context.Context, want store.Want) (store.Content, error) {
 	c, err := f.Replica.Store().Export(want)
 	if err != nil || c.Blocks == want.Blocks || f.Tier() == nil {
 		return c, err
 	}
-	// While the bucket is away, the asker must have time left for each of up to four peers.
+	// Limit the wait for an unavailable bucket, so that the requester has time to try up to four
+	// peers.
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout*3/10)
 	defer cancel()
 	for first, n := range want.Blocks.Without(c.Blocks).Runs() {
 		if _, err := f.fetchCold(ctx, want.Ino, want.Chunk, first, n); err != nil {
-			break // the peer gets what is here, and asks others for the rest
+			break // send the local blocks; the requester asks other peers for the remainder
 		}
 	}
 	return f.Replica.Store().Export(want)

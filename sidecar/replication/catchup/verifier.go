@@ -17,37 +17,39 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Verifier compares the digests of all replicas at one index: they must be equal. It names an index that the
-// group has committed, or soon will; every replica takes a snapshot of its state when it has applied exactly
-// that. Where one is past it already, another index is tried.
+// Verifier checks that all replicas have the same digest at one index. It chooses an index that the
+// group has committed or soon will, and each replica takes a store snapshot when it has applied
+// exactly that index. If a replica is already past the index, the Verifier retries with another.
 type Verifier struct {
 	Config
 	Filler *Filler
 }
 
-// errAhead: a replica has not come to the index in time. Perhaps nobody writes.
+// errAhead means that a replica did not reach the index in time, possibly because the volume is
+// idle.
 var errAhead = errors.New("timed out waiting for the replica to apply the index that was requested")
 
-// digestErrors are what the first byte of an answer without a digest means.
+// digestErrors maps the status byte of a response without a digest to its error.
 var digestErrors = map[byte]error{
 	wire.DigestPassed:     apply.ErrPassed,
 	wire.DigestAhead:      errAhead,
 	wire.DigestIncomplete: store.ErrIncomplete,
 }
 
-// Verdict is what Verify found.
+// Verdict is the result of Verify.
 type Verdict struct {
 	Index    uint64          `json:"index"`
-	Same     bool            `json:"same"` // every replica has answered, with the same digest
+	Same     bool            `json:"same"` // every replica responded with the same digest
 	Replicas []ReplicaDigest `json:"replicas"`
 }
 
-// ReplicaDigest is what a replica answered.
+// ReplicaDigest is one replica's result in a Verdict.
 type ReplicaDigest struct {
 	Replica string `json:"replica"`
 	Digest  string `json:"digest,omitempty"`
 	Err     string `json:"error,omitempty"`
-	// Scrubbed is what a scrub of it did, if one was asked for; its error, too, is in Err.
+	// Scrubbed is the result of the replica's scrub, if one was requested. A scrub error is
+	// appended to Err.
 	Scrubbed *Scrubbed `json:"scrubbed,omitempty"`
 
 	id  uint64
@@ -56,11 +58,12 @@ type ReplicaDigest struct {
 
 const (
 	verifyTries = 12
-	verifyWait  = 2 * time.Second // for an index to be applied everywhere
+	verifyWait  = 2 * time.Second // how long a replica waits for the index to be applied
 )
 
-// Verify compares the digests of all members at one index. A digest names content by its seals; with scrub,
-// every replica also reads all of its content and heals what does not fit them.
+// Verify compares the digests of all members at one index. A digest covers the seals of the
+// content, not its bytes. If scrub is set, every replica also reads all of its content and repairs
+// the blocks that do not match their seals.
 func (v *Verifier) Verify(ctx context.Context, scrub bool) (verdict Verdict, err error) {
 	if v.Log.Alone() {
 		return verdict, fmt.Errorf("%w, so there is nothing to compare; use remora check to verify a single replica",
@@ -71,9 +74,9 @@ func (v *Verifier) Verify(ctx context.Context, scrub bool) (verdict Verdict, err
 		if verdict = v.digestAll(ctx, v.Log.Position().Committed+step); ctx.Err() != nil {
 			return verdict, ctx.Err()
 		}
-		if verdict.hasError(errAhead) { // nobody writes: all come to where one of them is
+		if verdict.hasError(errAhead) { // the volume is idle: retry at the current commit index
 			step = 0
-		} else if verdict.hasError(apply.ErrPassed) { // somebody writes: all have a later index before them
+		} else if verdict.hasError(apply.ErrPassed) { // the volume is busy: retry further ahead
 			step = max(16, 2*step)
 		} else {
 			break
@@ -94,12 +97,12 @@ func (v *Verifier) Verify(ctx context.Context, scrub bool) (verdict Verdict, err
 	return verdict, ctx.Err()
 }
 
-// met tells whether a replica has answered with an error.
+// hasError reports whether any replica responded with the given error.
 func (v *Verdict) hasError(err error) bool {
 	return slices.ContainsFunc(v.Replicas, func(r ReplicaDigest) bool { return errors.Is(r.err, err) })
 }
 
-// forAll asks all replicas at once.
+// forAll calls visit concurrently for all replicas, and waits for the calls to return.
 func (v *Verdict) forAll(visit func(*ReplicaDigest)) {
 	var wg sync.WaitGroup
 	for i := range v.Replicas {
@@ -123,7 +126,7 @@ func (v *Verifier) digestAll(ctx context.Context, index record.Index) Verdict {
 	return verdict
 }
 
-// digestOf is the digest of a member at an index.
+// digestOf returns the digest of a member at an index.
 func (v *Verifier) digestOf(ctx context.Context, member uint64, index record.Index) ([]byte, error) {
 	if member == v.Replica.ID {
 		d, err := v.digestHere(ctx, index)
@@ -141,7 +144,7 @@ func (v *Verifier) digestOf(ctx context.Context, member uint64, index record.Ind
 	return b[1:], nil
 }
 
-// digestHere is the digest of this replica at an index.
+// digestHere returns the digest of this replica at an index.
 func (v *Verifier) digestHere(ctx context.Context, index record.Index) (store.Digest, error) {
 	ctx, done, err := v.Replica.Hold(ctx)
 	if err != nil {
@@ -161,13 +164,13 @@ func (v *Verifier) digestHere(ctx context.Context, index record.Index) (store.Di
 	return d, errors.Join(err, s.Close())
 }
 
-// scrubAnswer is the answer to wire.BulkScrub.
+// scrubAnswer is the response to wire.BulkScrub.
 type scrubAnswer struct {
 	Scrubbed
 	Err string `json:"error,omitempty"`
 }
 
-// scrubOf has a member scrub, now.
+// scrubOf runs a scrub on a member and returns the result.
 func (v *Verifier) scrubOf(ctx context.Context, member uint64) (s scrubAnswer) {
 	var b []byte
 	var err error

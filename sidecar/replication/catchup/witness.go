@@ -11,7 +11,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// copyPosition has this witness go on where the leader is.
+// adoptPosition restarts this witness's log at the leader's commit index.
 func (in *Installer) adoptPosition(ctx context.Context, leader uint64) error {
 	state, err := in.fetchPosition(ctx, leader)
 	if err == nil {
@@ -41,9 +41,9 @@ func (in *Installer) fetchPosition(ctx context.Context, peer uint64) (consensus.
 	return wire.ReadPosition(r)
 }
 
-// copyFounders has a founder that has nothing take over who the founders are from a witness, whose log goes
-// back to the beginning and brings the rest. Nobody else can be asked where the other one with content is
-// lost.
+// adoptFounders bootstraps an empty founder with the initial membership from a witness. The
+// witness's log reaches back to index 0 and supplies everything else. If the other full replica is
+// lost, the witness is the only source.
 func (in *Installer) adoptFounders(ctx context.Context, witness uint64) error {
 	if len(in.Log.Status().Voters) > 0 {
 		return errNoLeader
@@ -55,9 +55,9 @@ func (in *Installer) adoptFounders(ctx context.Context, witness uint64) error {
 	return in.bootstrap(state)
 }
 
-// copyWitnessLog takes what this replica lacks from a witness, if there is one that has it; false if nothing
-// came. A copy of the leader's state would do, too, but for one thing: while a state is being replaced there
-// is none, and if the leader's disk is lost then, everything is.
+// replayWitnessLog fetches the missing entries from a witness, and reports whether it received any.
+// This is safer than a state transfer: during a transfer this replica has no state, so losing the
+// leader's disk at that time would lose the volume.
 func (in *Installer) replayWitnessLog(ctx context.Context, leader uint64) bool {
 	var at uint64
 	in.Log.Inspect(func(core *consensus.Core) {
@@ -85,7 +85,7 @@ func (in *Installer) replayWitnessLog(ctx context.Context, leader uint64) bool {
 	return false
 }
 
-// fetchLog returns how many entries came that this replica lacked.
+// fetchLog appends a witness's log after an index, and returns the number of new entries.
 func (in *Installer) fetchLog(ctx context.Context, witness, after uint64) (n int, err error) {
 	r, err := in.Replica.Peers.Fetch(ctx, witness, wire.Request(wire.BulkLog, after, in.Replica.ID))
 	if err != nil {

@@ -6,16 +6,17 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// The only member of a group leads from the start, and what it has made durable is committed. This is what Raft comes to with one voter, and
-// without its elections and messages it costs half as much. The log is one that Raft could have written, in its first term: Open lets Raft
-// go on with it, when others are to join.
+// This file implements a fast path for a group that has only ever had one member. That member is
+// the leader from the start, and an entry is committed as soon as it is durable. Raft gives the
+// same result with one voter, but skipping its elections and messages halves the cost. The log is a
+// valid Raft log of term 1, so Open can hand it to Raft when other members are about to join.
 
 // AloneTerm is the term of a group that has always had one member.
 const AloneTerm = 1
 
 var errAlone = errors.New("the replica group has only one member")
 
-// Alone tells that the group has no other member, and never had.
+// Alone reports whether the group has only ever had this one member.
 func (c *Core) Alone() bool { return c.raw == nil }
 
 func (c *Core) beAlone() {
@@ -23,7 +24,8 @@ func (c *Core) beAlone() {
 	c.log.hard.Term, c.log.hard.Vote = AloneTerm, c.id
 }
 
-// Open lets others join: Raft takes the log over, and elects this replica. The driver has made durable who the members are.
+// Open hands the log over to Raft and starts an election, so that other members can join. The
+// driver must already have stored the membership durably.
 func (c *Core) Open() error {
 	if !c.Alone() {
 		return nil
@@ -37,10 +39,10 @@ func (c *Core) Open() error {
 	return nil
 }
 
-// busy tells whether Raft has something for Ready.
+// busy reports whether Raft has pending work for Ready.
 func (c *Core) busy() bool { return !c.Alone() && c.raw.HasReady() }
 
-// appendAlone puts entries behind the log.
+// appendAlone appends entries to the log of a single-member group.
 func (c *Core) appendAlone(fresh []pb.Entry) error {
 	for i := range fresh {
 		fresh[i].Index, fresh[i].Term = c.log.last()+1+uint64(i), AloneTerm
@@ -53,7 +55,8 @@ func (c *Core) appendAlone(fresh []pb.Entry) error {
 	return nil
 }
 
-// readyAlone gives what is committed, and writes what is new.
+// readyAlone implements Ready for a single-member group: it outputs the committed entries and a
+// write for the new entries.
 func (c *Core) readyAlone(out *Output) error {
 	if from, to := c.delivered-c.log.base, c.log.hard.Commit-c.log.base; from < to {
 		c.commitAll(c.log.entries[from:to], out)
@@ -66,7 +69,7 @@ func (c *Core) readyAlone(out *Output) error {
 	return c.failed
 }
 
-// wroteAlone commits what is durable.
+// wroteAlone commits the entries of a write that has become durable.
 func (c *Core) wroteAlone(w Write) {
 	if n := len(w.Entries); n > 0 {
 		c.log.hard.Commit = max(c.log.hard.Commit, w.Entries[n-1].Index)

@@ -11,46 +11,47 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// The clock of a group, in ticks. The driver decides how long one is.
+// Raft timeouts, in ticks. The driver chooses the duration of a tick.
 const (
 	HeartbeatTicks = 2
 	ElectionTicks  = 10 // an election begins after 10 to 19 ticks without a leader
-	resendTicks    = 10 // without progress, after which the owner proposes again
+	resendTicks    = 10 // ticks without progress before the owner proposes its records again
 )
 
-// Config of a Core: what this replica had when it stopped.
+// Config holds the state that a replica had when it last stopped.
 type Config struct {
-	ID         uint64      // of this replica
-	Index      uint64      // of the checkpoint: the log begins behind it
-	Term       uint64      // of that index
-	Terms      []TermStart // up to that index
+	ID         uint64      // ID of this replica
+	Index      uint64      // index of the checkpoint; the log starts after it
+	Term       uint64      // term of the entry at Index
+	Terms      []TermStart // term history up to Index
 	Acceptance record.Acceptance
-	Members    *pb.ConfState // at that index
+	Members    *pb.ConfState // membership at Index
 	Hard       HardState
-	Entries    []pb.Entry // behind the checkpoint, without a gap
-	// Ignore changes of members up to this index: they are not to happen any more.
+	Entries    []pb.Entry // contiguous entries after the checkpoint
+	// Ignore is the index up to which membership changes in the log are skipped, because the
+	// membership was overridden after the loss of quorum.
 	Ignore uint64
-	// Witness: it asks to lead only when nobody else does.
+	// Witness delays this replica's campaigns, so that it leads only if no other voter is elected.
 	Witness bool
-	// Alone: the group has no other member, and never had (alone.go).
+	// Alone means that the group has only ever had this one member (see alone.go).
 	Alone  bool
 	Logger *slog.Logger
 }
 
-// HardState is what must be durable before any answer: Raft's own.
+// HardState is the Raft state that must be durable before the replica responds to any message.
 type HardState struct{ Term, Vote, Commit uint64 }
 
-// Core is one replica's part in its group.
+// Core is the Raft state machine of one replica.
 type Core struct {
 	id  uint64
-	raw *raft.RawNode // nil: this replica is alone
+	raw *raft.RawNode // nil while this replica is alone
 	log memory
 
-	acceptance record.Acceptance // of what came out of Ready as committed
-	delivered  uint64            // the newest index of that
-	members    []membership      // at and behind the start of the log, ascending
-	history    []TermStart       // up to the start of the log
-	restoring  []TermStart       // of the state that Raft is to take
+	acceptance record.Acceptance // acceptance state at the index delivered
+	delivered  uint64            // last index that Ready has output as committed
+	members    []membership      // memberships from the start of the log on, by ascending index
+	history    []TermStart       // term history up to the start of the log
+	restoring  []TermStart       // term history of the state that Raft is restoring
 	leader     uint64
 	term       uint64
 	leads      bool
@@ -61,23 +62,23 @@ type Core struct {
 
 	stream    stream
 	out       []Message
-	output    Output    // what Ready gave last
-	responses []Message // what Wrote gave last
+	output    Output    // result of the last Ready, kept for reuse
+	responses []Message // result of the last Wrote, kept for reuse
 	ignore    uint64
-	persist   bool // a change of members was committed, and no HardState written since
+	persist   bool // a membership change was committed since the last HardState write
 	ticks     uint64
-	campaign  uint64 // tick at which to ask to lead; 0: none
+	campaign  uint64 // tick at which to campaign; 0 if none is scheduled
 	witness   bool
-	alive     uint64 // tick of the leader's last message
+	alive     uint64 // tick of the last message from the leader
 	failed    error
 	logger    *slog.Logger
 
-	presentUntil map[uint64]uint64 // a tick, by peer
+	presentUntil map[uint64]uint64 // for each peer, the tick until which it counts as available
 
-	unwritten int // of a replica that is alone: how many entries at the log's end no Write has yet
+	unwritten int // number of entries at the end of the log not yet in a Write; used only while alone
 }
 
-// New starts a replica. It is a follower until Raft says otherwise.
+// New creates the Core of a replica. Unless the replica is alone, it starts as a follower.
 func New(cfg Config) (*Core, error) {
 	if cfg.Members == nil {
 		cfg.Members = &pb.ConfState{}
@@ -97,7 +98,7 @@ func New(cfg Config) (*Core, error) {
 	return c, c.startRaft()
 }
 
-// startRaft starts Raft's library with the log that is in memory.
+// startRaft starts the Raft library on the in-memory log.
 func (c *Core) startRaft() error {
 	raw, err := raft.NewRawNode(&raft.Config{
 		ID: c.id, ElectionTick: ElectionTicks, HeartbeatTick: HeartbeatTicks, Storage: &c.log, Applied: c.delivered,
@@ -111,10 +112,12 @@ func (c *Core) startRaft() error {
 	return nil
 }
 
-// ErrLost: the disk has lost what it had synced. Whoever has lost what it acknowledged must not vote: the replica stops.
+// ErrLost means that the disk has lost entries that it had synced. A replica that has lost
+// acknowledged entries must not vote, so it stops.
 var ErrLost = errors.New("the disk has lost Raft log entries that were already synced")
 
-// Step takes a message from a peer. Errors are of messages that mean nothing here any more.
+// Step processes a message from a peer. Except for ErrLost, an error means that the message is
+// stale or invalid and was ignored.
 func (c *Core) Step(m Message) error {
 	switch {
 	case c.Alone():
@@ -125,7 +128,8 @@ func (c *Core) Step(m Message) error {
 		}
 		c.hints.observe(c, m.Raft)
 		c.presentUntil[m.Raft.From] = c.ticks + presentTicks
-		// A leader names in a heartbeat what this replica has acknowledged, at most.
+		// The commit index in a heartbeat never exceeds the index that this replica has
+		// acknowledged, so a higher value proves that entries were lost.
 		if last := c.log.last(); m.Raft.Type == pb.MsgHeartbeat && m.Raft.Term >= c.term && m.Raft.Commit > last {
 			c.failed = fmt.Errorf("%w: the log ends at index %d, but this replica has acknowledged index %d",
 				ErrLost, last, m.Raft.Commit)
@@ -140,7 +144,8 @@ func (c *Core) Step(m Message) error {
 		return c.raw.Step(*m.Raft)
 	case m.Propose != nil:
 		c.delayed.owners[m.From] = c.ticks
-		c.proposals.waiting = append(c.proposals.waiting, m) // until all of the log is known: Ready
+		// Ready processes the proposal once the leader's whole log is known.
+		c.proposals.waiting = append(c.proposals.waiting, m)
 		return nil
 	case m.Ack != nil:
 		c.stream.acked(m.From, *m.Ack, c)
@@ -149,42 +154,44 @@ func (c *Core) Step(m Message) error {
 	return errors.New("empty message from a peer")
 }
 
-// Write is what must become durable, in the order in which Ready gives it.
+// Write is Raft state that the driver must make durable. Writes must be stored in the order in
+// which Ready returns them.
 type Write struct {
 	Entries   []pb.Entry
-	Hard      *HardState // nil: as it was
-	Restored  bool       // the log begins anew at Start: bindings behind it are void
+	Hard      *HardState // nil if unchanged
+	Restored  bool       // the log restarts at Start; stored entries after Start are invalid
 	Start     uint64
 	responses []pb.Message
-	// Urgent is false if nobody waits for it.
+	// Urgent is true if a response or a commit depends on this write becoming durable.
 	Urgent bool
 }
 
-// Committed is an entry that the group has committed and this replica has made durable.
+// Committed is an entry that the group has committed and that is durable on this replica.
 type Committed struct {
 	Index, Term uint64
-	Record      bool // else an entry of Raft's own
+	Record      bool // false for Raft's internal entries
 	Kind        record.Kind
 	Name        record.Name
 	Accepted    bool
 }
 
-// Output is what there is to do.
+// Output is the work that Ready hands to the driver.
 type Output struct {
 	Writes    []Write
 	Messages  []Message // may be sent before the writes are durable
 	Committed []Committed
 }
 
-// Ready returns what there is to do. Nothing may be lost of it; the writes go to the journal in order. The slices are used again by the next
-// Ready.
+// Ready returns the pending work. The driver must process all of it, and must append the writes to
+// the journal in order. The next call of Ready reuses the slices.
 func (c *Core) Ready() (Output, error) {
 	if c.failed != nil {
 		return Output{}, c.failed
 	}
 	out := &c.output
 	out.reset()
-	c.drainOutbox(out) // before what follows: an append that overtakes another one is refused
+	// Queued messages go first, because a follower rejects an append that overtakes an earlier one.
+	c.drainOutbox(out)
 	if c.Alone() {
 		return *out, c.readyAlone(out)
 	}
@@ -210,14 +217,14 @@ func (c *Core) Ready() (Output, error) {
 	return *out, nil
 }
 
-// give has Ready give what was put aside for it.
+// drainOutbox moves queued messages into out.
 func (c *Core) drainOutbox(out *Output) {
 	out.Messages = append(out.Messages, c.out...)
 	clear(c.out)
 	c.out = c.out[:0]
 }
 
-// begin lets go of what was given last.
+// reset empties o for reuse, and drops its references to the previous output.
 func (o *Output) reset() {
 	clear(o.Writes)
 	clear(o.Messages)
@@ -228,13 +235,13 @@ func (c *Core) handleReady(out *Output) {
 	rd := c.raw.Ready()
 	if rd.SoftState != nil {
 		c.leader, c.leads = rd.SoftState.Lead, rd.SoftState.RaftState == raft.StateLeader
-		c.stream.next = 0 // to the new leader, everything
+		c.stream.next = 0 // propose all unaccepted records to the new leader
 		c.proposals.proposer = 0
 		clear(c.delayed.held)
 		c.delayed.fastest, c.delayed.maxAcked = 0, 0
 	}
 	for i := range rd.Messages {
-		m := &rd.Messages[i] // Raft has let go of it
+		m := &rd.Messages[i] // safe to retain: Raft no longer uses the message
 		switch m.To {
 		case raft.LocalAppendThread:
 			c.write(m, out)
@@ -273,7 +280,8 @@ func (c *Core) write(m *pb.Message, out *Output) {
 	out.Writes = append(out.Writes, w)
 }
 
-// Wrote says that a write is durable, and returns what may be sent now. The slice is used again by the next Wrote.
+// Wrote reports that a write is durable, and returns the responses that may now be sent. The next
+// call of Wrote reuses the slice.
 func (c *Core) Wrote(w Write) []Message {
 	if c.Alone() {
 		c.wroteAlone(w)
@@ -284,7 +292,7 @@ func (c *Core) Wrote(w Write) []Message {
 	for i := range w.responses {
 		m := &w.responses[i]
 		if m.To == c.id {
-			_ = c.raw.Step(*m) // of a term that is over: means nothing any more
+			_ = c.raw.Step(*m) // a response that Raft rejects is stale and can be ignored
 		} else {
 			c.hints.annotate(c, m)
 			send = append(send, Message{To: m.To, From: c.id, Raft: m})
@@ -303,7 +311,7 @@ func (c *Core) commit(m *pb.Message, out *Output) {
 	}
 }
 
-// commitAll has Ready give entries as committed; false if one of them cannot be read.
+// commitAll adds entries to out as committed. It returns false if an entry cannot be decoded.
 func (c *Core) commitAll(entries []pb.Entry, out *Output) bool {
 	for i := range entries {
 		e := &entries[i]
@@ -332,14 +340,16 @@ func (c *Core) commitOne(e *pb.Entry, done *Committed) error {
 		if err != nil {
 			return err
 		}
-		// Who starts again goes by the members that it knows to be committed. If those that are left did not know of a change, they might
-		// wait for members that were lost since, or for one that takes itself for a learner: so the commit index is made durable with it.
+		// After a restart, a replica uses the last membership that it knows to be committed. If the
+		// remaining members forgot that this change was committed, they could wait for votes from
+		// members that have since been lost, or from a voter that believes it is still a learner.
+		// The commit index is therefore made durable after every membership change.
 		c.persist = true
 		c.members = append(c.members, membership{e.Index, c.raw.ApplyConfChange(change)})
 		return nil
 	}
 	if len(e.Data) == 0 {
-		return nil // of a new leader
+		return nil // the empty entry of a new leader, or of Confirm
 	}
 	kind, name, err := DecodeName(e.Data)
 	if err != nil {

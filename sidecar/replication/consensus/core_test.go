@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// cluster is replicas whose writes are durable after some steps, on a network that loses messages.
+// cluster simulates replicas whose writes become durable after a random delay, on a lossy network.
 type cluster struct {
 	t     *testing.T
 	rng   *rand.Rand
@@ -21,7 +21,7 @@ type cluster struct {
 	disks map[uint64][]Write
 	done  map[uint64][]Committed
 	loss  float64
-	lost  func(Message) bool // in settle; nil: none is
+	lost  func(Message) bool // selects the messages that settle drops; nil drops none
 }
 
 func newCluster(t *testing.T, seed uint64, members *pb.ConfState, ids ...uint64) *cluster {
@@ -42,7 +42,7 @@ func (c *cluster) ready(id uint64) {
 	c.done[id] = append(c.done[id], out.Committed...)
 }
 
-// step lets one random thing happen.
+// step performs one random action: a tick, a release of delayed appends, a sync or a delivery.
 func (c *cluster) step(ids []uint64) {
 	id := ids[c.rng.IntN(len(ids))]
 	switch k := c.rng.IntN(8); {
@@ -68,13 +68,14 @@ func (c *cluster) step(ids []uint64) {
 	}
 }
 
-// TestStream: whoever leads, and whatever the network loses, every record of the owner is accepted once, in order, everywhere.
+// TestStream checks that every replica accepts each of the owner's records exactly once and in
+// order, regardless of leader changes and lost messages.
 func TestStream(t *testing.T) {
 	ids := []uint64{1, 2, 3, 4}
 	for seed := range uint64(20) {
 		c := newCluster(t, seed, &pb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{4}}, ids...)
 		c.loss = float64(seed%4) * 0.1
-		owner := ids[seed%4] // a voter, or the learner
+		owner := ids[seed%4] // a voter or the learner, depending on the seed
 		const records = 60
 		next := 0
 		for n := 0; n < 400_000; n++ {
@@ -114,7 +115,7 @@ func TestStream(t *testing.T) {
 	}
 }
 
-// leading is a leader of three, and of learners, with everything delivered.
+// leading returns a settled cluster of three voters and the given learners, led by replica 1.
 func leading(t *testing.T, learners ...uint64) *cluster {
 	c := newCluster(t, 1, &pb.ConfState{Voters: []uint64{1, 2, 3}, Learners: learners}, append([]uint64{1, 2, 3}, learners...)...)
 	c.cores[1].Campaign()
@@ -124,7 +125,8 @@ func leading(t *testing.T, learners ...uint64) *cluster {
 	return c
 }
 
-// settle delivers everything and makes it durable, without a tick, and answers how many messages went from the leader.
+// settle delivers all messages and completes all writes, without ticking. It returns the number of
+// messages sent by the leader and by the followers.
 func (c *cluster) settle() (sent, responses int) {
 	for busy := true; busy; {
 		busy = false
@@ -167,8 +169,9 @@ func (c *cluster) append(first, n record.Seq) {
 	c.ready(1)
 }
 
-// TestMessagesOfABatch: many records that are appended together cost a message and an answer at the follower that answers first. The other one
-// gets those of many batches as one, when the driver says so. The commit index of many waits for the next record or the next tick.
+// TestMessagesOfABatch checks that a batch of records costs one append and one response at the
+// fastest follower. The other follower receives many batches in one append when the driver calls
+// Late. A new commit index is sent only with the next record or the next tick.
 func TestMessagesOfABatch(t *testing.T) {
 	c := leading(t)
 	c.append(0, 1)
@@ -206,7 +209,8 @@ func TestMessagesOfABatch(t *testing.T) {
 	}
 }
 
-// TestTheQuickFollowerIsSilent: the other one answers, and is the one that gets everything at once from then on.
+// TestFastestFollowerStopsResponding checks that the other follower then becomes the fastest one,
+// and gets its appends without delay.
 func TestFastestFollowerStopsResponding(t *testing.T) {
 	c := leading(t)
 	c.append(0, 1)
@@ -238,7 +242,8 @@ func TestFastestFollowerStopsResponding(t *testing.T) {
 	}
 }
 
-// TestADiskThatLost: a replica that comes back with less than it has acknowledged stops, with an error that says so.
+// TestLostEntriesStopTheReplica checks that a replica that restarts with fewer entries than it has
+// acknowledged stops with ErrLost.
 func TestLostEntriesStopTheReplica(t *testing.T) {
 	c := leading(t)
 	c.append(0, 3)
@@ -264,7 +269,8 @@ func TestLostEntriesStopTheReplica(t *testing.T) {
 	require.ErrorIs(t, err, ErrLost)
 }
 
-// TestALearnerAnswersFirst: that says nothing of the voters.
+// TestLearnerRespondsFirst checks that a learner's responses do not affect which voter counts as
+// the fastest.
 func TestLearnerRespondsFirst(t *testing.T) {
 	c := leading(t, 4)
 	lead := c.cores[1]
@@ -275,7 +281,7 @@ func TestLearnerRespondsFirst(t *testing.T) {
 	for s := record.Seq(1); s < 4; s++ {
 		c.append(s, 1)
 		c.wires = slices.DeleteFunc(c.wires, func(m Message) bool { return m.To == silent })
-		c.settle() // the learner has it, and has answered
+		c.settle() // the learner receives and acknowledges the record
 		lead.Late()
 		c.ready(1)
 		c.settle()
@@ -285,7 +291,8 @@ func TestLearnerRespondsFirst(t *testing.T) {
 	}
 }
 
-// TestManyLate: what waits for Late is bounded, and goes in order.
+// TestDelayedAppendsAreBounded checks that fewer than maxLate entries wait for Late, and that they
+// arrive in order.
 func TestDelayedAppendsAreBounded(t *testing.T) {
 	c := leading(t)
 	c.append(0, 1)
@@ -303,7 +310,7 @@ func TestDelayedAppendsAreBounded(t *testing.T) {
 	require.Equal(t, lead.log.last(), c.cores[other].log.last())
 }
 
-// TestNothingIsLateInAChange: while members change, and of groups of other sizes, everybody gets everything at once.
+// TestNoDelayInJointConsensus checks that no appends are delayed during a membership change.
 func TestNoDelayInJointConsensus(t *testing.T) {
 	c := leading(t, 4)
 	lead := c.cores[1]
@@ -324,7 +331,8 @@ func TestNoDelayInJointConsensus(t *testing.T) {
 	require.False(t, lead.delayed.late(lead, 4))
 }
 
-// TestAnOwnerElsewhereIsToldAtOnce: it waits for the commit index.
+// TestRemoteOwnerGetsCommitIndexImmediately checks that the commit index is not delayed for a
+// follower that hosts the owner, which waits for it.
 func TestRemoteOwnerGetsCommitIndexImmediately(t *testing.T) {
 	c := leading(t)
 	for s := record.Seq(0); s < 10; s++ {
@@ -340,7 +348,8 @@ func TestRemoteOwnerGetsCommitIndexImmediately(t *testing.T) {
 	}
 }
 
-// TestAsk: who is asked leads if it has as much as a majority without the one that asks, however much that one has.
+// TestForceCampaign checks that the target wins the election exactly if its log is up to date
+// compared with a quorum that excludes the old leader, however long the old leader's log is.
 func TestForceCampaign(t *testing.T) {
 	for _, asked := range []string{"target has all committed entries", "target is missing committed entries"} {
 		t.Run(asked, func(t *testing.T) {
@@ -350,14 +359,16 @@ func TestForceCampaign(t *testing.T) {
 			c.settle()
 			to, may := lead.delayed.fastest, true
 			if asked == "target is missing committed entries" {
-				to, may = 5-to, false // what it is to get is held
+				to, may = 5-to, false // the appends to this follower are still delayed
 			} else {
-				lead.Tick() // it hears what is committed: a candidate that only hears it with a vote begins anew
+				// Send the commit index now. A candidate that learns it from a vote rejection
+				// restarts its campaign.
+				lead.Tick()
 				c.ready(1)
 				c.settle()
 			}
 			c.append(1, 1)
-			c.wires = nil // the leader alone has it
+			c.wires = nil // drop the appends, so that only the leader has the record
 			c.settle()
 			last := lead.log.last()
 			lead.ForceCampaign(to)

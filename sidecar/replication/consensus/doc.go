@@ -1,25 +1,38 @@
-// Package consensus is the protocol of a volume's group, without goroutines, clock or I/O: etcd's Raft library decides the order of
-// entries, and record.Acceptance decides which records of the one writer count. Whoever drives it (package replication, or a
-// simulation) gives it messages, ticks and records, takes what is to be written, sent and applied, and says when a write is durable.
+// Package consensus implements the replication protocol of a volume's replica group, without
+// goroutines, clock or I/O. The etcd Raft library orders the log entries, and record.Acceptance
+// decides which committed records are accepted: those that continue the sequence of the newest
+// owner, the volume's only writer.
 //
-// # Names, not bytes
+// The driver is the caller of Core, either package recordlog or a test. It feeds in messages, ticks
+// and records, performs the writes, sends and applies that Ready returns, and reports when a write
+// is durable.
 //
-// A Raft entry carries the name of a record only. Payloads travel beside the messages that name them and are kept by the driver, so that
-// a megabyte is never copied through the library, and a record has one journal frame however often it is proposed.
+// # Entries hold only record names
+//
+// A Raft entry contains only the name of a record. The driver stores the payloads and sends them
+// alongside the Raft messages. Large payloads are therefore never copied by the Raft library, and a
+// record needs only one journal frame, however often it is proposed.
 //
 // # The path of a record
 //
-//  1. The owner's Append puts its name at the end of the stream: everything that was answered and is not accepted yet.
-//  2. Flush proposes what is new in the stream: to Raft itself where this replica leads, else in a Propose message to the leader.
-//  3. The leader takes what continues its log (tail, the acceptance state at the log's end) and ignores the rest; a ProposeAck says how
-//     far it has come. Without progress, and after any change of leader, the owner proposes again from the first record that is not accepted.
-//  4. Ready gives entries to write and messages to send; Wrote says that a write is durable, which lets Raft count it.
-//  5. Committed entries come out of Ready in order, each with the verdict of the acceptance rule. What is accepted leaves the stream.
+//  1. The owner's Append adds the record's name to the stream, the queue of records that were
+//     acknowledged to the application but are not yet accepted.
+//  2. Ready proposes the new part of the stream: directly to Raft if this replica is the leader,
+//     and otherwise in a Propose message to the leader.
+//  3. The leader appends the records that continue its tail, the acceptance state at the end of its
+//     log, and ignores the others. Its Ack reports the new tail. After a timeout or a change of
+//     leader, the owner proposes again from the first unaccepted record.
+//  4. Ready returns entries to write and messages to send. Wrote reports that a write is durable,
+//     so that Raft can count it toward the quorum.
+//  5. Ready returns the committed entries in order, each marked as accepted or not. Accepted
+//     records leave the stream.
 //
-// A replica that has no peers does the same without Raft's library (alone.go).
+// A replica that has never had peers follows the same steps without the Raft library (see
+// alone.go).
 //
-// # What is volatile
+// # Persistence
 //
-// Nothing here survives the process: the driver's journal does. New takes what it had: the hard state, the entries behind the checkpoint,
-// and the acceptance state and members at the checkpoint.
+// This package persists nothing; the driver's journal does. New takes the recovered state: the hard
+// state, the entries after the checkpoint, and the acceptance state and membership at the
+// checkpoint.
 package consensus

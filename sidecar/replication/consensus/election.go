@@ -8,9 +8,9 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Who leads, and who is taken for gone.
+// This file handles elections, leadership transfers and unreachable peers.
 
-// Tick is called at equal distances in time.
+// Tick advances the logical clock. The driver calls it at a fixed interval.
 func (c *Core) Tick() {
 	c.ticks++
 	c.delayed.release(c, nil)
@@ -26,15 +26,17 @@ func (c *Core) Tick() {
 	c.hints.sample(c)
 }
 
-// Campaign asks to lead now, if this replica may: for a group that was just started, whose owner is here.
+// Campaign starts an election now if this replica is a voter. It is used when the owner starts on
+// this replica and the group has no leader.
 func (c *Core) Campaign() {
 	if !c.Alone() && slices.Contains(c.Members().Voters, c.id) {
 		_ = c.raw.Campaign()
 	}
 }
 
-// Gone says that the process of a peer has ended, or seems to. If it led, nobody does until somebody is elected, and that is not put off
-// for as long as a leader's silence would be.
+// Gone reports that the process of a peer has exited, or appears to have. If that peer was the
+// leader, this replica forgets it and schedules a campaign without waiting for the election
+// timeout.
 func (c *Core) Gone(peer uint64) {
 	if c.Alone() {
 		return
@@ -51,7 +53,8 @@ func (c *Core) Gone(peer uint64) {
 	}
 }
 
-// patience is after how many ticks a voter asks to lead when the leader is gone: not all at once.
+// campaignDelay returns how many ticks a voter waits before it campaigns to replace a lost leader.
+// The delays differ between voters to avoid split votes.
 func campaignDelay(voters []uint64, id uint64) uint64 {
 	rank := 0
 	for _, v := range voters {
@@ -62,21 +65,24 @@ func campaignDelay(voters []uint64, id uint64) uint64 {
 	return uint64(2 + 2*rank)
 }
 
-// Transfer asks the leader, if this is it, to hand over to another voter.
+// Transfer starts a leadership transfer to another voter, if this replica is the leader.
 func (c *Core) Transfer(to uint64) {
 	if !c.Alone() {
 		c.raw.TransferLeader(to)
 	}
 }
 
-// Ask has a voter ask to lead now, whatever it has: the others decide whether it may. For a leader that cannot give them what it has more.
+// ForceCampaign sends MsgTimeoutNow to a voter, even if that voter's log is not up to date; the
+// election decides whether it may lead. It is for a leader that cannot send the tail of its log to
+// its followers.
 func (c *Core) ForceCampaign(to uint64) {
 	if c.leads {
 		c.out = append(c.out, Message{To: to, From: c.id, Raft: &pb.Message{Type: pb.MsgTimeoutNow, To: to, From: c.id, Term: c.term}})
 	}
 }
 
-// Transferring tells that this replica is to hand over, and waits until the other voter has all of its log to tell it so.
+// Transferring reports whether this leader has started a leadership transfer and is still waiting
+// for the target to catch up with its log.
 func (c *Core) Transferring() bool {
 	if c.Alone() {
 		return false
@@ -88,8 +94,8 @@ func (c *Core) Transferring() bool {
 	return c.leads && to != 0 && waits
 }
 
-// AskAgain has those peers asked again, where this replica leads, that were told to fetch the state and have not said that they have it: the
-// message may be lost, or their answer.
+// RetryStateTransfers makes this leader resend MsgSnap to the followers that have not yet confirmed
+// a state transfer, in case the message or the response was lost.
 func (c *Core) RetryStateTransfers() {
 	if !c.leads || c.Alone() {
 		return

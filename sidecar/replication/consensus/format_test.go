@@ -8,8 +8,9 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// TestBytesOfOthers: what versions wrote that were built with Raft 3.7, which leaves out what is zero, reads as what it was. Such bytes are in
-// superblocks and journals, and come from peers.
+// TestDecodesRaft37Encoding checks the decoding of protobufs from releases built with Raft 3.7,
+// which omits zero fields. Such bytes occur in superblocks and journals, and in messages from
+// peers.
 func TestDecodesRaft37Encoding(t *testing.T) {
 	bytes := func(text string) []byte {
 		b, err := hex.DecodeString(text)

@@ -7,30 +7,36 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// A replica knows of the commit index only as far as its log reaches. So one that comes back, and has applied all that it has, would take
-// itself for being in sync long before it is. The leader's appends have the leader's commit index; its heartbeats have it as their context.
+// In Raft, a follower's commit index never exceeds the end of its own log. A restarted follower
+// that has applied its whole log would therefore consider itself in sync long before it is. To
+// detect lag, followers track the leader's true commit index, which appends carry in their Commit
+// field and heartbeats carry in their Context.
 
-// commitHints is what replicas tell each other of the commit index, beyond what Raft does.
+// commitHints tracks the commit index information that replicas exchange in addition to Raft's.
 type commitHints struct {
 	leaderCommit  leaderCommit
 	period        period
-	candidateLast map[uint64]uint64 // last index of a peer that asked for a vote
+	candidateLast map[uint64]uint64 // last log index of each peer that requested a vote
 }
 
-// heard is what a leader has said of its commit index.
+// leaderCommit is the highest commit index that a leader has reported in its term.
 type leaderCommit struct{ from, term, commit uint64 }
 
-// spell is a stretch of ElectionTicks: what was committed when the one before it began, and when it did. A replica under load is always a
-// moment behind its leader. What it is to have applied, to be in sync, is what was committed a moment ago.
+// period is a sampling interval of ElectionTicks that started at the tick at. began is the leader's
+// commit index at the start of this period, and before is the one at the start of the previous
+// period. A follower under load always lags slightly, so it counts as in sync if it has applied the
+// older index.
 type period struct{ leader, term, before, began, at uint64 }
 
 const commitBytes = 8
 
-// tell adds the commit index to a heartbeat; and to a refusal of a vote where this replica knows the log to be committed that the other one
-// has, with the term there.
+// annotate adds commit hints to an outgoing message. A heartbeat gets the leader's commit index. A
+// vote rejection gets the highest index within the candidate's log that this replica knows to be
+// committed, together with its term.
 //
-// Without that a group may stand still for ever: a leader that has left takes no part any more as soon as it knows so. If nobody else does, they
-// need its vote by the old members, which it refuses where its log is longer, and it does not ask for theirs.
+// Without the second hint, a group could stall forever. A leader that has committed its own removal
+// stops campaigning. If no other member knows that the removal is committed, the others still need
+// its vote under the old membership, and it rejects them because its log is longer.
 func (k *commitHints) annotate(c *Core, m *pb.Message) {
 	le := binary.LittleEndian
 	switch m.Type {
@@ -46,7 +52,8 @@ func (k *commitHints) annotate(c *Core, m *pb.Message) {
 	}
 }
 
-// hear takes what others say, and takes it off where it is not Raft's.
+// observe records the commit hints in an incoming message, and removes them so that Raft does not
+// see them.
 func (k *commitHints) observe(c *Core, m *pb.Message) {
 	commit := m.Commit
 	switch m.Type {
@@ -55,9 +62,10 @@ func (k *commitHints) observe(c *Core, m *pb.Message) {
 		if len(m.Context) == commitBytes {
 			commit = binary.LittleEndian.Uint64(m.Context)
 		}
-		m.Context = nil // what a newer version may have added means nothing here, and Raft would send it back
+		// Also drop any context that a newer version added, or Raft would echo it in the response.
+		m.Context = nil
 	case pb.MsgHeartbeatResp:
-		m.Context = nil // Raft would look for a question of its own that it answers
+		m.Context = nil // Raft would treat the context as the response to a ReadIndex request
 		return
 	case pb.MsgVote, pb.MsgPreVote:
 		k.candidateLast[m.From] = m.Index
@@ -80,19 +88,23 @@ func (k *commitHints) observe(c *Core, m *pb.Message) {
 	}
 }
 
-// believe takes the word of a peer that an index with this term is committed. Two logs that have the same term at an index are alike up to it.
+// adoptCommit commits up to an index that a peer reports as committed, if the local entry at that
+// index has the same term. By Raft's log matching property, the two logs are then identical up to
+// that index.
 func (k *commitHints) adoptCommit(c *Core, from, index, term uint64) {
 	s := c.raw.BasicStatus()
 	have, err := c.log.Term(index)
 	if s.Lead != raft.None || index <= s.HardState.Commit || err != nil || have != term {
 		return
 	}
-	// As a leader would say it. Raft takes the peer for one then, and is told that it is none.
+	// Advance the commit index with a synthetic heartbeat. Raft then regards the peer as the
+	// leader, which ForgetLeader undoes.
 	_ = c.raw.Step(pb.Message{Type: pb.MsgHeartbeat, To: c.id, From: from, Term: s.HardState.Term, Commit: index})
 	_ = c.raw.ForgetLeader()
 }
 
-// target is what the present leader has committed, as far as it has said so; false if it has not said anything yet.
+// target returns the last commit index that the current leader has reported. known is false if the
+// leader has not reported one yet.
 func (k *commitHints) target(c *Core) (commit uint64, known bool) {
 	if c.leads {
 		return c.log.hard.Commit, true
@@ -100,7 +112,7 @@ func (k *commitHints) target(c *Core) (commit uint64, known bool) {
 	return k.leaderCommit.commit, c.leader != raft.None && k.leaderCommit.from == c.leader && k.leaderCommit.term == c.term
 }
 
-// look notes at each tick what is committed.
+// sample records the leader's commit index at the start of each period. It runs at every tick.
 func (k *commitHints) sample(c *Core) {
 	commit, known := k.target(c)
 	switch s := &k.period; {
@@ -113,7 +125,8 @@ func (k *commitHints) sample(c *Core) {
 	}
 }
 
-// settled is what the present leader had committed one to two spells ago, or when it said so first.
+// settled returns the current leader's commit index as of one to two periods ago, or its first
+// reported commit index if it has not led for that long.
 func (k *commitHints) settled(c *Core) uint64 {
 	if commit, known := k.target(c); !known || k.period.leader != c.leader || k.period.term != c.term {
 		return commit

@@ -11,8 +11,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// TestWhoWasAwayKnowsWhatItLacks: a replica that comes back knows from the first word of its leader that it is behind, however much of its
-// own log it has applied; and when it is not behind any more, and when it never was.
+// TestRestartedReplicaKnowsItsLag checks that a restarted replica detects its lag from the leader's
+// first message, even if it has applied its whole log. The replica must also detect when it has
+// caught up, and when it missed nothing.
 func TestRestartedReplicaKnowsItsLag(t *testing.T) {
 	c := leading(t)
 	c.append(0, 10)
@@ -39,7 +40,7 @@ func TestRestartedReplicaKnowsItsLag(t *testing.T) {
 	}
 
 	c.append(10, 500)
-	for waits := true; waits; { // replica 3 is away
+	for waits := true; waits; { // run the cluster with replica 3 unreachable
 		var others []Message
 		for _, m := range c.wires {
 			if m.To != 3 {
@@ -71,7 +72,7 @@ func TestRestartedReplicaKnowsItsLag(t *testing.T) {
 	require.GreaterOrEqual(t, back.Target, lead.Commit)
 	require.GreaterOrEqual(t, c.cores[3].delivered, back.Target)
 
-	restart() // and lacks nothing: only heartbeats come
+	restart() // this time the replica has missed nothing, so it receives only heartbeats
 	heartbeat()
 	c.settle()
 	back = c.cores[3].Status()
@@ -79,8 +80,9 @@ func TestRestartedReplicaKnowsItsLag(t *testing.T) {
 	require.GreaterOrEqual(t, c.cores[3].delivered, back.Target)
 }
 
-// TestSettled: a replica that is a moment behind a busy leader has all that was settled, one that stands still has not for long, and the
-// first word of a leader counts as it is.
+// TestSettled checks Status.Settled: a follower that lags slightly behind a busy leader has reached
+// it, a stalled follower soon falls behind it, and for a new leader it equals the reported commit
+// index.
 func TestSettled(t *testing.T) {
 	c := leading(t)
 	at := record.Seq(0)
@@ -96,7 +98,8 @@ func TestSettled(t *testing.T) {
 				c.settle()
 				continue
 			}
-			for len(c.disks[1])+len(c.disks[2])+len(c.wires) > 0 { // replica 3 hears its leader, and writes nothing
+			// Replica 3 receives the leader's messages, but its writes never complete.
+			for len(c.disks[1])+len(c.disks[2])+len(c.wires) > 0 {
 				held := c.disks[3]
 				c.disks[3] = nil
 				c.deliverOnce()
@@ -107,7 +110,7 @@ func TestSettled(t *testing.T) {
 	period(true)
 	for range 3 {
 		period(true)
-		c.append(at, 3) // the newest is nowhere yet but at the leader
+		c.append(at, 3) // only the leader has these records so far
 		at += 3
 		for id := uint64(1); id <= 3; id++ {
 			s := c.cores[id].Status()
@@ -125,7 +128,7 @@ func TestSettled(t *testing.T) {
 	c.settle()
 	require.GreaterOrEqual(t, c.cores[3].delivered, c.cores[3].Status().Settled)
 
-	c.cores[3].hints.period = periodOfOtherLeader(c.cores[3]) // as if another had led until now
+	c.cores[3].hints.period = periodOfOtherLeader(c.cores[3]) // simulate a recent change of leader
 	require.Equal(t, c.cores[3].Status().Target, c.cores[3].Status().Settled)
 }
 
@@ -150,7 +153,8 @@ func (c *cluster) deliverOnce() {
 	}
 }
 
-// TestARefusalTellsWhatIsCommitted: who asks for a vote, and is refused, learns which part of its log is committed; of another log, nothing.
+// TestVoteRejectionCarriesCommitHint checks that a rejected candidate learns how much of its log is
+// committed, and ignores a hint whose term does not match its log.
 func TestVoteRejectionCarriesCommitHint(t *testing.T) {
 	c := leading(t)
 	c.append(0, 10)

@@ -7,27 +7,33 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Not every append is sent at once (docs/decisions/0024). For Raft, what is held is a message that was late.
+// The leader delays some appends (docs/decisions/0024). To Raft, this looks like network latency.
 //
-//   - An append without entries says only that the commit index has moved. The next append says it as well, and if there is none the next
-//     tick. Between two records of an owner that waits for each, it would be half of all messages. An owner elsewhere waits for it, and gets
-//     it at once.
-//   - Of two followers, a leader needs the answer of one. The one that answers first (quick) gets its appends at once. Those of the other wait
-//     for Late, which the driver calls lateness after HasLate, and go as one: it writes, syncs and answers once for all of them. When it
-//     answers something first all the same, because the quick one does not answer, it is the quick one from then on.
+//   - An append without entries only announces a new commit index. It is delayed until the next
+//     append replaces it, or until the next tick. For an owner that waits for each record, such
+//     appends would otherwise be half of all messages. A follower that hosts the owner is waiting
+//     for the commit index, so its appends are never delayed.
+//   - With three voters, the leader needs an acknowledgment from only one follower. The fastest
+//     follower gets its appends immediately. Appends to the other follower are merged and delayed
+//     until the driver calls Late, shortly after HasLate becomes true. That follower then writes,
+//     syncs and responds once for all of them. If it is nevertheless the first to acknowledge an
+//     entry, it becomes the fastest follower.
 
-// delayed are the appends that a leader holds back.
+// delayed holds the appends that the leader has not sent yet.
 type delayed struct {
-	held     map[uint64]*pb.Message // by peer
-	fastest  uint64                 // the follower that answered first; 0: not known
-	maxAcked uint64                 // the newest index that a follower has
-	owners   map[uint64]uint64      // tick at which a peer proposed last
+	held     map[uint64]*pb.Message // the delayed append for each peer
+	fastest  uint64                 // the follower that last acknowledged an entry first; 0 if unknown
+	maxAcked uint64                 // the highest index that a voting follower has acknowledged
+	owners   map[uint64]uint64      // tick of each peer's last proposal
 }
 
-// maxLate entries are not held any longer: fewer than the messages that Raft sends without an answer.
+// maxLate is the number of delayed entries at which an append is sent regardless. It is below
+// Raft's MaxInflightMsgs.
 const maxLate = 48
 
-// hold keeps a message back, or what comes to the same; what it held before for the peer may go before it. False: it is to be sent.
+// hold delays m, possibly merging it with the append that is already delayed for the same peer, and
+// returns true. It returns false if the caller must send m now. To preserve ordering, it may first
+// add the earlier delayed append to out.
 func (d *delayed) hold(c *Core, m *pb.Message, out *Output) bool {
 	h := d.held[m.To]
 	switch {
@@ -59,7 +65,8 @@ func (d *delayed) hold(c *Core, m *pb.Message, out *Output) bool {
 	return false
 }
 
-// letGo sends what was held for a peer. A commit index alone is left out: something else is on its way.
+// sendHeld sends the append that was delayed for a peer. An append without entries is dropped
+// instead, because another message is about to follow.
 func (d *delayed) sendHeld(c *Core, to uint64, out *Output) {
 	if h := d.held[to]; h != nil && len(h.Entries) > 0 {
 		out.Messages = append(out.Messages, Message{To: to, From: c.id, Raft: h})
@@ -67,20 +74,22 @@ func (d *delayed) sendHeld(c *Core, to uint64, out *Output) {
 	delete(d.held, to)
 }
 
-// late tells whether a follower's answer is not needed, because another one answers sooner.
+// late reports whether appends to a follower may be delayed, because the other follower responds
+// faster and is enough for a quorum.
 func (d *delayed) late(c *Core, to uint64) bool {
 	m := c.Members()
 	return c.leads && d.fastest != 0 && to != d.fastest && len(m.Voters) == 3 && len(m.VotersOutgoing) == 0 &&
 		slices.Contains(m.Voters, to) && slices.Contains(m.Voters, d.fastest) && !d.ownerElsewhere(c, to)
 }
 
-// ownerElsewhere tells whether the owner of the records is at a peer.
+// ownerElsewhere reports whether a peer hosts the volume's owner, judging by its recent proposals.
 func (d *delayed) ownerElsewhere(c *Core, peer uint64) bool {
 	at, owns := d.owners[peer]
 	return owns && c.ticks-at < ElectionTicks
 }
 
-// answer notes which voter answers first: a learner gets everything at once, and its answers count for nothing.
+// observeAck tracks which voter acknowledges entries first. It ignores learners, whose appends are
+// not delayed and whose acknowledgments do not count toward the quorum.
 func (d *delayed) observeAck(c *Core, m *pb.Message) {
 	if !c.leads || m.Reject || m.Term != c.term || m.Index <= d.maxAcked || !slices.Contains(c.Members().Voters, m.From) {
 		return
@@ -96,7 +105,7 @@ func (d *delayed) observeAck(c *Core, m *pb.Message) {
 	}
 }
 
-// HasLate tells whether appends wait for Late.
+// HasLate reports whether any delayed appends are waiting for a call of Late.
 func (c *Core) HasLate() bool {
 	for _, h := range c.delayed.held {
 		if len(h.Entries) > 0 {
@@ -106,15 +115,17 @@ func (c *Core) HasLate() bool {
 	return false
 }
 
-// Late has Ready give the appends that were held.
+// Late queues the delayed appends that contain entries for the next Ready.
 func (c *Core) Late() { c.delayed.release(c, func(m *pb.Message) bool { return len(m.Entries) > 0 }) }
 
-// release has Ready give what was held.
+// release queues the delayed appends that match which, or all of them if which is nil, for the next
+// Ready.
 func (d *delayed) release(c *Core, which func(*pb.Message) bool) {
 	if len(d.held) == 0 {
 		return
 	}
-	for _, id := range slices.Sorted(maps.Keys(d.held)) { // not in the map's order: simulations must be repeatable
+	// Iterate in sorted order to keep simulations deterministic.
+	for _, id := range slices.Sorted(maps.Keys(d.held)) {
 		if m := d.held[id]; which == nil || which(m) {
 			if c.leads {
 				c.out = append(c.out, Message{To: id, From: c.id, Raft: m})

@@ -7,14 +7,14 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// memory is the part of Raft's log that is in memory: the entries behind base. It implements raft.Storage.
+// memory is the in-memory part of the Raft log: the entries after base. It implements raft.Storage.
 type memory struct {
 	hard    pb.HardState
-	initial *pb.ConfState // of the start
+	initial *pb.ConfState // membership when Raft starts
 	base    uint64        // index before the first entry
-	term    uint64        // of base
+	term    uint64        // term of the entry at base
 	entries []pb.Entry
-	// snapshot is asked when a peer needs what is below base.
+	// snapshot is called when a peer needs entries that have been compacted.
 	snapshot func() pb.Snapshot
 }
 
@@ -66,7 +66,7 @@ func (m *memory) FirstIndex() (uint64, error) { return m.base + 1, nil }
 // Snapshot implements raft.Storage.
 func (m *memory) Snapshot() (pb.Snapshot, error) { return m.snapshot(), nil }
 
-// append takes entries that may replace the end of the log.
+// append adds entries to the log, replacing any existing entries at or after the first new index.
 func (m *memory) append(entries []pb.Entry) error {
 	if len(entries) == 0 {
 		return nil
@@ -76,13 +76,14 @@ func (m *memory) append(entries []pb.Entry) error {
 		return fmt.Errorf("raft: entries from %d do not continue a log of %d to %d", first, m.base+1, m.last())
 	}
 	if keep := first - m.base - 1; keep < uint64(len(m.entries)) {
-		m.entries = m.entries[:keep:keep] // a copy: Raft may hold parts of what is replaced
+		// Limit the capacity to force a reallocation: Raft may still refer to the replaced entries.
+		m.entries = m.entries[:keep:keep]
 	}
 	m.entries = append(m.entries, entries...)
 	return nil
 }
 
-// compact forgets entries up to and including index i.
+// compact discards the entries up to and including index i.
 func (m *memory) compact(i uint64) {
 	if i <= m.base || i > m.last() {
 		return
@@ -92,5 +93,5 @@ func (m *memory) compact(i uint64) {
 	m.base = i
 }
 
-// restore starts the log anew behind a snapshot.
+// restore discards all entries and restarts the log after the index of a state transfer.
 func (m *memory) restore(index, term uint64) { m.base, m.term, m.entries = index, term, nil }

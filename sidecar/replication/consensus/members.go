@@ -7,21 +7,24 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Changes of the members.
+// This file handles membership changes.
 
-// membership is who the members are from an index on.
+// membership is the Raft configuration that applies from an index on.
 type membership struct {
 	index uint64
 	conf  *pb.ConfState
 }
 
-// Change proposes another set of members. Only a leader can. Where voters change, the old and the new ones both decide, until Leave.
+// Change proposes a membership change. Only the leader can do so. A change of voters enters joint
+// consensus, in which both the old and the new voters must form a quorum, until Leave ends it.
 func (c *Core) Change(changes []pb.ConfChangeSingle) error {
 	if c.Alone() {
 		return errAlone
 	}
 	if c.log.base == 0 && c.delivered > 0 {
-		c.compact(1) // whoever joins must not find a log that begins without members
+		// The initial membership is not in the log. Compact the first entry, so that a new member
+		// must receive a state transfer, which includes the membership.
+		c.compact(1)
 	}
 	cc := pb.ConfChangeV2{Changes: changes}
 	for _, change := range changes {
@@ -32,8 +35,8 @@ func (c *Core) Change(changes []pb.ConfChangeSingle) error {
 	return c.raw.ProposeConfChange(cc)
 }
 
-// Leave proposes that the new members decide alone from now on, and returns the index of that entry. If it comes to nothing, the change is still
-// under way when the entry is committed.
+// Leave proposes to leave joint consensus, and returns the index of that entry. If Raft ignores the
+// proposal, the group is still in joint consensus after that index is committed.
 func (c *Core) Leave() (index uint64, err error) {
 	if c.Alone() {
 		return 0, errAlone
@@ -42,10 +45,11 @@ func (c *Core) Leave() (index uint64, err error) {
 	return index, c.raw.ProposeConfChange(pb.ConfChangeV2{})
 }
 
-// Joint tells whether the old and the new members decide together.
+// Joint reports whether the group is in joint consensus.
 func (c *Core) Joint() bool { return len(c.Members().VotersOutgoing) > 0 }
 
-// Found makes a replica without a log, and without members, one of the founders. The driver has made them durable.
+// Bootstrap sets the initial membership of a replica that has neither a log nor members. The driver
+// must already have stored the membership durably.
 func (c *Core) Bootstrap(members *pb.ConfState) error {
 	if c.Alone() || !c.Empty() || len(c.Members().Voters) > 0 {
 		return errors.New("cannot bootstrap a replica that already has a log or members")
@@ -58,8 +62,9 @@ func (c *Core) Bootstrap(members *pb.ConfState) error {
 	return nil
 }
 
-// Confirm puts an entry without meaning behind the log that this replica leads, and returns its index. When that is committed, a majority knows
-// durably that what is committed now is committed: the entry came with the commit index.
+// Confirm appends an empty entry to this leader's log and returns its index. The append carries the
+// current commit index, so once the empty entry is committed, a quorum has durably stored that
+// commit index.
 func (c *Core) Confirm() (index uint64, err error) {
 	if c.Alone() {
 		return 0, errAlone

@@ -6,17 +6,18 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// proposals is how a leader takes the records of the owner into its log.
+// proposals is the leader's state for appending the owner's records to its log.
 type proposals struct {
-	tail     record.Acceptance // of its whole log
-	tailTerm uint64            // for which term tail holds; 0: not known
-	proposer uint64            // whose records it took last, since it was elected
-	waiting  []Message         // Propose messages that nobody has looked at yet
-	fresh    []pb.Entry        // of a replica that is alone: scratch of proposed
-	names    []byte            // what is left of the memory that names of entries are made in
+	tail     record.Acceptance // acceptance state at the end of the leader's log
+	tailTerm uint64            // the term in which tail is valid; 0 if it is not computed
+	proposer uint64            // the replica whose records this leader appended last
+	waiting  []Message         // Propose messages that are not processed yet
+	fresh    []pb.Entry        // scratch buffer for proposed, used while alone
+	names    []byte            // unused part of the buffer for encoded record names
 }
 
-// answer takes what owners elsewhere have proposed. All of the log is written: what continues it can be told.
+// processWaiting handles the queued proposals of remote owners. The caller has drained Raft's
+// pending entries, so the end of the log is known.
 func (p *proposals) processWaiting(c *Core) {
 	for _, m := range p.waiting {
 		ack := p.proposed(c, m.From, m.Propose.Entries)
@@ -25,35 +26,40 @@ func (p *proposals) processWaiting(c *Core) {
 	p.waiting = nil
 }
 
-// Proposer is the replica whose owner's records this leader has taken last; 0: it has taken none.
+// Proposer returns the replica that hosts the owner whose records this leader appended last, or 0
+// if it has appended none.
 func (c *Core) Proposer() uint64 { return c.proposals.proposer }
 
-// proposed puts what continues the log into it.
+// proposed appends those records that continue the sequence at the end of the leader's log, and
+// returns the acknowledgment for the owner.
 func (p *proposals) proposed(c *Core, from uint64, entries []Entry) Ack {
 	if !c.leads || !p.knowTail(c) {
 		return Ack{}
 	}
 	tail := p.tail
 	fresh := p.fresh[:0]
-	if !c.Alone() { // Raft may keep it
+	if !c.Alone() { // Raft may retain the slice, so it cannot be reused
 		fresh = make([]pb.Entry, 0, len(entries))
 	}
 	for _, e := range entries {
-		if tail.Step(e.Kind, e.Name) { // else there already, or after a gap, or of an owner that is no more
+		// Skip duplicates, records that follow a gap, and records of a fenced owner.
+		if tail.Step(e.Kind, e.Name) {
 			fresh = append(fresh, pb.Entry{Data: p.name(e)})
 		}
 	}
-	// All at once: Raft sends a message to each peer for each proposal. If it takes none, the owner proposes again.
+	// Propose all entries together, because Raft sends one message per peer and proposal. If Raft
+	// drops the proposal, the owner retries.
 	if len(fresh) > 0 && p.propose(c, fresh) == nil {
 		p.tail, p.proposer = tail, from
 	}
 	return Ack{Leads: true, Tail: p.tail}
 }
 
-// namesAtOnce are as many as memory is taken for at once: for each of its own it would be an object a record.
+// namesPerAlloc is the number of record names that share one allocation, to avoid one allocation
+// per record.
 const namesPerAlloc = 64
 
-// name encodes an entry.
+// name encodes the name of a record as the data of a Raft entry.
 func (p *proposals) name(e Entry) []byte {
 	if len(p.names) < EntrySize {
 		p.names = make([]byte, namesPerAlloc*EntrySize)
@@ -63,7 +69,7 @@ func (p *proposals) name(e Entry) []byte {
 	return b
 }
 
-// propose puts entries behind the log.
+// propose appends entries to the log.
 func (p *proposals) propose(c *Core, fresh []pb.Entry) error {
 	if c.Alone() {
 		return c.appendAlone(fresh)
@@ -71,13 +77,14 @@ func (p *proposals) propose(c *Core, fresh []pb.Entry) error {
 	return c.raw.Step(pb.Message{Type: pb.MsgProp, From: c.id, Entries: fresh})
 }
 
-// knowTail finds the acceptance state at the log's end, once a term; false if a part of the log is not written yet.
+// knowTail computes the acceptance state at the end of the log, once per term. It returns false if
+// the state cannot be computed yet.
 func (p *proposals) knowTail(c *Core) bool {
 	if p.tailTerm == c.term {
 		return true
 	}
 	if c.busy() {
-		return false // entries that the log does not have yet
+		return false // Raft has entries that are not in c.log yet
 	}
 	p.tail = c.acceptance
 	for _, e := range c.log.entries {

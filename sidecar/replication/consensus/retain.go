@@ -7,34 +7,36 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// What of the log stays in memory, and where it begins after a restart or a copy of the state.
+// This file handles compaction of the in-memory log, and restarting the log after a state transfer.
 
-// Empty tells that this replica has no log.
+// Empty reports whether this replica has no log.
 func (c *Core) Empty() bool { return c.log.base == 0 && c.log.last() == 0 }
 
-// snapshot is what Raft tells a peer that lags behind the start of this log; the driver sends the content (Restore).
+// snapshot returns the Raft snapshot for a peer that needs compacted entries. It contains only the
+// index, term and membership; the driver transfers the state itself (see Restore).
 func (c *Core) snapshot() pb.Snapshot {
 	at := c.membersAt(c.delivered)
 	term, _ := c.log.Term(c.delivered)
 	return pb.Snapshot{Metadata: pb.SnapshotMetadata{Index: c.delivered, Term: term, ConfState: *at}}
 }
 
-// At returns the term of an index that this replica has applied, and the members there.
+// At returns the term and the membership at an index that this replica has applied.
 func (c *Core) At(index uint64) (term uint64, members *pb.ConfState, err error) {
 	term, err = c.log.Term(index)
 	return term, c.membersAt(index), err
 }
 
-// State is what a replica must know of the group's log to go on behind an index of it.
+// State is the Raft metadata that a replica needs to continue the log after an index.
 type State struct {
 	Index, Term uint64
-	Terms       []TermStart // up to Index
+	Terms       []TermStart // term history up to Index
 	Members     *pb.ConfState
 	Acceptance  record.Acceptance
 }
 
-// Restore says that the driver has installed the group's state as it was at an index, because a MsgSnap said that the log does not reach
-// back to ours.
+// Restore reports that the driver has installed a transferred state, after a MsgSnap showed that
+// the leader's log no longer reaches back to this replica's. The log continues after the state's
+// index.
 func (c *Core) Restore(at State) error {
 	if at.Index <= c.delivered {
 		return nil
@@ -53,19 +55,21 @@ func (c *Core) Restore(at State) error {
 	return c.raw.Step(m)
 }
 
-// presentTicks after its last message, a peer counts as away. Raft's RecentActive does not tell: it is false
-// for everybody after each check of the quorum.
+// presentTicks is how long a peer counts as available after its last message. Raft's RecentActive
+// is unsuitable, because each quorum check resets it for all peers.
 const presentTicks = 4 * ElectionTicks
 
-// Compact forgets the log up to an index that is applied, as far as no peer needs it. most bounds how many entries are kept for peers that
-// are away. One that is there and lags, or is being caught up, holds what it will need next, until somebody calls Forget.
+// Compact discards the log up to an applied index, except for entries that a follower still needs.
+// For unavailable followers it keeps no more than most entries. An available follower that lags or
+// is receiving a state transfer pins the entries it needs, until the driver calls Forget.
 func (c *Core) Compact(applied uint64, most int) {
 	absent, present := applied, applied
 	if c.leads && !c.Alone() {
 		c.raw.WithProgress(func(id uint64, _ raft.ProgressType, p raftProgress) {
 			switch {
 			case id == c.id:
-			case c.ticks < c.presentUntil[id]: // if it copies a state, that may be of any index in this log
+			// A state transfer to this peer may be at any index in the current log.
+			case c.ticks < c.presentUntil[id]:
 				present = min(present, p.Match)
 			default:
 				absent = min(absent, p.Match)
@@ -78,7 +82,7 @@ func (c *Core) Compact(applied uint64, most int) {
 	c.Forget(min(absent, present))
 }
 
-// Forget drops the log up to an index that is applied, whoever needs it: what is in it cannot be sent any more.
+// Forget discards the log up to an applied index, even if followers still need those entries.
 func (c *Core) Forget(applied uint64) {
 	c.compact(applied)
 	for len(c.members) > 1 && c.members[1].index <= c.log.base {
@@ -86,7 +90,7 @@ func (c *Core) Forget(applied uint64) {
 	}
 }
 
-// compact drops the start of the log, and keeps its terms.
+// compact discards the start of the log, but keeps its term history.
 func (c *Core) compact(upTo uint64) {
 	if upTo > c.log.base && upTo <= c.log.last() {
 		c.history = c.Terms(upTo)
@@ -94,16 +98,17 @@ func (c *Core) compact(upTo uint64) {
 	c.log.compact(upTo)
 }
 
-// Base is the index before the first entry in memory.
+// Base returns the index before the first entry in memory.
 func (c *Core) Base() uint64 { return c.log.base }
 
-// Entries are those in memory, oldest first.
+// Entries returns the entries in memory, oldest first.
 func (c *Core) Entries() []pb.Entry { return c.log.entries }
 
-// Delivered is the newest index that Ready gave as committed, with the acceptance state there.
+// Delivered returns the last index that Ready has output as committed, and the acceptance state at
+// that index.
 func (c *Core) Delivered() (uint64, record.Acceptance) { return c.delivered, c.acceptance }
 
-// Hard is the newest hard state.
+// Hard returns the current hard state.
 func (c *Core) Hard() HardState {
 	return HardState{c.log.hard.Term, c.log.hard.Vote, c.log.hard.Commit}
 }
@@ -132,5 +137,5 @@ func (c *Core) AppendAfter(to, index, n, term uint64) (m *pb.Message, ok bool) {
 		Entries: c.log.entries[from:end:end], Commit: c.log.hard.Commit}, true
 }
 
-// BaseTerm is the term of the index Base.
+// BaseTerm returns the term of the entry at Base.
 func (c *Core) BaseTerm() uint64 { return c.log.term }

@@ -9,8 +9,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// A large state takes many election timeouts to copy. Without the log from its index on, the peer would need
-// another copy, and so on for as long as the volume is written.
+// Transferring a large state takes many election timeouts. If the leader compacted its log past the
+// index of that state, the peer would need another transfer, and so on for as long as writes
+// continue.
 func TestLogIsRetainedDuringStateTransfer(t *testing.T) {
 	c := leading(t)
 	leader, seq := c.cores[1], record.Seq(0)

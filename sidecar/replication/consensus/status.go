@@ -11,30 +11,30 @@ import (
 
 type raftProgress = tracker.Progress
 
-// Status is how a replica stands in its group.
+// Status is a replica's view of its Raft group.
 type Status struct {
 	ID, Leader, Term uint64
 	Leads            bool
 	Last, Commit     uint64
-	Target           uint64 // what the leader has committed, if it is Known
-	Settled          uint64 // what it had committed ElectionTicks to twice as many ago, or when it said so first
+	Target           uint64 // the leader's commit index; valid only if Known
+	Settled          uint64 // the leader's commit index 1 to 2 election timeouts ago, or its first one
 	Known            bool
-	LastTerm         uint64 // of the entry at Last: of two logs, the one with the higher one is newer
+	LastTerm         uint64 // term of the entry at Last; the log with the higher one is more up to date
 	Voters, Learners []uint64
-	Outgoing         []uint64 // those who vote, too, until a change of members is over
+	Outgoing         []uint64 // the old voters, during joint consensus
 	Joint            bool
-	Changed          uint64          // index of the newest change of members
-	Peers            map[uint64]Peer // where this replica leads
+	Changed          uint64          // index of the last membership change
+	Peers            map[uint64]Peer // set only on the leader
 }
 
-// Peer is how far a peer is, as the leader knows.
+// Peer is the replication progress of a member, as seen by the leader.
 type Peer struct {
 	Match   uint64
-	Active  bool // it has answered lately
-	Lagging bool // it needs what the log has no more
+	Active  bool // the peer has responded recently
+	Lagging bool // the peer needs compacted entries, and thus a state transfer
 }
 
-// Status returns how this replica stands.
+// Status returns this replica's view of the group.
 func (c *Core) Status() Status {
 	newest := c.members[len(c.members)-1]
 	conf := newest.conf
@@ -54,16 +54,17 @@ func (c *Core) Status() Status {
 	return s
 }
 
-// Members are the newest members that this replica has committed.
+// Members returns the latest membership that this replica has committed.
 func (c *Core) Members() *pb.ConfState { return c.members[len(c.members)-1].conf }
 
-// Leader is who leads, 0 if nobody is known to; and the term.
+// Leader returns the ID of the leader, or 0 if none is known, and the current term.
 func (c *Core) Leader() (id, term uint64) { return c.leader, c.term }
 
-// Leads tells whether this replica leads.
+// Leads reports whether this replica is the leader.
 func (c *Core) Leads() bool { return c.leads }
 
-// logger hands what Raft says to slog. What it calls a panic is one: its state is not what it believes.
+// logger adapts the Raft library's logging to slog. Fatal and Panic do panic, because they indicate
+// that Raft's state is inconsistent.
 type logger struct{ to *slog.Logger }
 
 func (l logger) Debug(v ...any)                 {}

@@ -9,7 +9,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Entry names a record in Raft's log.
+// Entry identifies a record in the Raft log.
 type Entry struct {
 	Kind record.Kind
 	Name record.Name
@@ -29,7 +29,7 @@ func (e Entry) AppendTo(b []byte) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(e.Name.Seq))
 }
 
-// DecodeName reads what Encode wrote.
+// DecodeName decodes the data of a Raft entry that Encode produced.
 func DecodeName(b []byte) (record.Kind, record.Name, error) {
 	if len(b) != EntrySize || b[0] != 1 || b[2]|b[3] != 0 {
 		return 0, record.Name{}, fmt.Errorf(
@@ -39,7 +39,7 @@ func DecodeName(b []byte) (record.Kind, record.Name, error) {
 	return record.Kind(b[1]), record.Name{Epoch: record.Epoch(le.Uint64(b[4:])), Incarnation: record.Incarnation(le.Uint32(b[12:])), Seq: record.Seq(le.Uint64(b[16:]))}, nil
 }
 
-// Message goes from one replica of the group to another. One of the pointers is set.
+// Message is a message from one replica of the group to another. Exactly one pointer is set.
 type Message struct {
 	To, From uint64
 	Raft     *pb.Message
@@ -47,40 +47,41 @@ type Message struct {
 	Ack      *Ack
 }
 
-// Propose asks the leader to put records into the log, in this order.
+// Propose asks the leader to append records to the log, in the given order.
 type Propose struct{ Entries []Entry }
 
-// Ack answers a Propose.
+// Ack is the leader's response to a Propose.
 type Ack struct {
-	Leads bool              // else nothing was taken
-	Tail  record.Acceptance // of the leader's whole log
+	Leads bool              // false if the recipient is not the leader and appended nothing
+	Tail  record.Acceptance // acceptance state at the end of the leader's log
 }
 
-// proposeBatch bounds the records of one Propose.
+// proposeBatch is the maximum number of records in one Propose.
 const proposeBatch = 64
 
-// stream is what the owner has answered and the group has not accepted, in order.
+// stream is the queue of records that the owner has acknowledged to the application, but that the
+// group has not yet accepted.
 type stream struct {
 	entries []Entry
-	memory  []Entry // that entries began in, for when all of it is accepted
-	next    int     // entries[:next] were proposed to the present leader
+	memory  []Entry // backing array of entries, reused once the queue is empty
+	next    int     // entries[:next] have been proposed to the current leader
 	moved   uint64  // tick of the last progress
-	again   uint64  // tick of the last proposal of everything
-	fenced  bool    // something of the stream can never be accepted
+	again   uint64  // tick at which the whole queue was last proposed again
+	fenced  bool    // some queued record can never be accepted
 }
 
-// Append puts a record of the owner at the end of its stream. Ready proposes it.
+// Append queues a record of the owner. The next Ready proposes it.
 func (c *Core) Append(e Entry) {
 	if len(c.stream.entries) == 0 {
 		c.stream.moved = c.ticks
 	}
 	c.stream.push(e)
 	if a := c.acceptance; e.Name.Epoch < a.Epoch || e.Name.Epoch == a.Epoch && e.Name.Incarnation != a.Incarnation {
-		c.stream.fenced = true // its owner does not know yet that another one has taken over
+		c.stream.fenced = true // the owner does not know yet that another owner has taken over
 	}
 }
 
-// flush proposes what is new in the stream.
+// flush proposes the queued records that have not been proposed to the current leader.
 func (c *Core) flush() {
 	s := &c.stream
 	if s.next == len(s.entries) || c.leader == 0 {
@@ -99,19 +100,20 @@ func (c *Core) flush() {
 	}
 }
 
-// push puts a record at the end.
+// push adds a record to the end of the queue.
 func (s *stream) push(e Entry) {
 	if s.entries == nil {
 		s.entries = s.memory[:0]
 	}
-	if len(s.entries) == cap(s.entries) { // else what was accepted would move along
+	// Grow manually, so that s.memory always refers to the start of the backing array.
+	if len(s.entries) == cap(s.entries) {
 		s.memory = append(make([]Entry, 0, max(2*len(s.entries), 16)), s.entries...)
 		s.entries = s.memory
 	}
 	s.entries = append(s.entries, e)
 }
 
-// pop drops a record that was accepted, and tells whether it was the first of the stream.
+// pop removes an accepted record if it is at the head of the queue, and reports whether it was.
 func (s *stream) pop(n record.Name) bool {
 	if len(s.entries) == 0 || s.entries[0].Name != n {
 		return false
@@ -123,15 +125,15 @@ func (s *stream) pop(n record.Name) bool {
 	return true
 }
 
-// skip drops what an acceptance state of a peer has accepted. (What is of an epoch before that one may have been accepted, too, and nobody
-// can tell any more.)
+// skip removes the records that the acceptance state of a transferred state includes. Records of an
+// earlier epoch may also have been accepted, but that can no longer be determined.
 func (s *stream) skip(a record.Acceptance) {
 	for len(s.entries) > 0 && a.Includes(s.entries[0].Name) {
 		s.pop(s.entries[0].Name)
 	}
 }
 
-// review finds what can never be accepted.
+// review marks the stream as fenced if a queued record can never be accepted.
 func (s *stream) review(a record.Acceptance) {
 	for _, e := range s.entries {
 		if e.Name.Epoch < a.Epoch || e.Name.Epoch == a.Epoch && (e.Name.Incarnation != a.Incarnation || e.Name.Seq <= a.Last) {
@@ -140,15 +142,16 @@ func (s *stream) review(a record.Acceptance) {
 	}
 }
 
-// tick proposes everything anew where nothing moves.
+// tick proposes the whole queue again after resendTicks without progress.
 func (s *stream) tick(c *Core) {
 	if len(s.entries) > 0 && c.ticks-s.moved >= resendTicks && c.ticks-s.again >= resendTicks {
 		s.again, s.next = c.ticks, 0
 	}
 }
 
-// acked takes the leader's word on how far its log has come. What it lacks although it was proposed follows a message that was lost. It is
-// proposed again, but not for every Ack that was under way meanwhile.
+// acked processes the leader's Ack. If the leader's log contains none of the proposed records, a
+// message was lost and the queue is proposed again. This happens at most once per heartbeat
+// interval, because more such Acks may be in flight.
 func (s *stream) acked(from uint64, a Ack, c *Core) {
 	if from != c.leader || !a.Leads {
 		return
@@ -162,7 +165,8 @@ func (s *stream) acked(from uint64, a Ack, c *Core) {
 	}
 }
 
-// Unaccepted is how many records of the owner wait for acceptance, and for how many ticks nothing has moved.
+// Unaccepted returns how many of the owner's records are waiting to be accepted, and the number of
+// ticks since the last progress.
 func (c *Core) Unaccepted() (n int, elapsed uint64) {
 	if len(c.stream.entries) == 0 {
 		return 0, 0
@@ -170,10 +174,11 @@ func (c *Core) Unaccepted() (n int, elapsed uint64) {
 	return len(c.stream.entries), c.ticks - c.stream.moved
 }
 
-// Fenced tells that another owner has taken over: a part of the stream can never be accepted.
+// Fenced reports whether another owner has taken over, so that some queued records can never be
+// accepted.
 func (c *Core) Fenced() bool { return c.stream.fenced }
 
-// Drop forgets the stream: what is in it was answered by an owner that is fenced.
+// Drop discards the queued records of a fenced owner, and returns their number.
 func (c *Core) Drop() int {
 	n := len(c.stream.entries)
 	c.stream = stream{}

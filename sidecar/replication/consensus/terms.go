@@ -4,17 +4,18 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// TermStart says that the log's entries from an index on, up to the next TermStart's, are of a term.
+// TermStart records that the log entries from Index up to the next TermStart belong to Term.
 type TermStart struct{ Index, Term uint64 }
 
-// maxTerms of a log are remembered, the newest.
+// maxTerms is the number of most recent terms that the term history keeps.
 const maxTerms = 32
 
-// Terms are those of the log up to an index that this replica has, oldest first. What it has forgotten of its log is in them, as far back as
-// maxTerms elections.
+// Terms returns the term history of the log up to an index, oldest first. The history includes
+// compacted entries, for up to maxTerms terms.
 //
-// Two logs that have the same term at an index are alike up to it (Raft's log matching). So a replica that is told the terms of a log of which
-// all is committed finds how much of its own is: Learn.
+// By Raft's log matching property, two logs with the same term at an index are identical up to that
+// index. Given the term history of a fully committed log, a replica can therefore determine how
+// much of its own log is committed (see CommitMatching).
 func (c *Core) Terms(upTo uint64) []TermStart {
 	var terms []TermStart
 	for _, t := range c.history {
@@ -36,8 +37,8 @@ func (c *Core) Terms(upTo uint64) []TermStart {
 	return terms[max(0, len(terms)-maxTerms):]
 }
 
-// Learn takes the terms of the group's log up to an index at which all is committed, and has Ready give as committed what of this replica's log
-// is part of it.
+// CommitMatching takes the term history of the group's log up to the committed index upTo, and
+// commits the longest prefix of this replica's log that matches that history.
 func (c *Core) CommitMatching(terms []TermStart, upTo uint64) error {
 	if c.leader == 0 || c.leads {
 		return nil
@@ -50,14 +51,14 @@ func (c *Core) CommitMatching(terms []TermStart, upTo uint64) error {
 		if have != termAt(terms, i) {
 			continue
 		}
-		// As the leader would say it, if it knew how far our logs are alike.
+		// Send the heartbeat that the leader would send if it knew how far the logs match.
 		return c.raw.Step(pb.Message{Type: pb.MsgHeartbeat, To: c.id, From: c.leader,
 			Term: c.raw.BasicStatus().HardState.Term, Commit: i})
 	}
 	return nil
 }
 
-// termAt is the term of an index; 0 if that is too long ago.
+// termAt returns the term of an index, or 0 if the index precedes the history.
 func termAt(terms []TermStart, index uint64) (term uint64) {
 	for _, t := range terms {
 		if t.Index <= index {

@@ -10,7 +10,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// TestLearn: a replica that does not know how much of its log is committed finds it by the terms of a log of which all is.
+// TestCommitMatching checks that a replica finds the committed prefix of its log from the term
+// history of a fully committed log.
 func TestCommitMatching(t *testing.T) {
 	entries := func(from uint64, terms ...uint64) (es []pb.Entry) {
 		for k, term := range terms {
@@ -35,7 +36,7 @@ func TestCommitMatching(t *testing.T) {
 
 	for _, have := range []struct {
 		name     string
-		terms    []uint64 // of a log from 7 on
+		terms    []uint64 // terms of the replica's entries, from index 7 on
 		upTo     uint64
 		want     uint64
 		follower bool

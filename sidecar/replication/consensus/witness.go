@@ -6,23 +6,25 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// witnessTicks of the group are one of a witness that hears of no leader.
+// witnessTicks is the factor by which a witness slows its election clock while it has no leader.
 const witnessTicks = 8
 
-// hasty tells whether Raft's clock goes on with this tick. That of a witness slows down when the leader is silent: the others ask to lead
-// first. It lets them: after ElectionTicks it does not believe in the old leader any more than they do.
+// shouldTickRaft reports whether the current tick advances Raft's clock. When the leader stops
+// responding, a witness slows its clock so that the other voters campaign first. It still forgets
+// the old leader after the normal election timeout, so that it can grant their votes.
 func (c *Core) shouldTickRaft() bool {
 	if !c.witness || c.leads {
 		return true
 	}
 	elapsed := c.ticks - c.alive
 	if elapsed == ElectionTicks-1 && c.leader != 0 {
-		_ = c.raw.ForgetLeader() // a candidate knows none
+		_ = c.raw.ForgetLeader() // a no-op for a candidate, which has no leader
 	}
 	return elapsed < ElectionTicks-1 || elapsed%witnessTicks == 0
 }
 
-// Behind gives entries of the group's log that are committed, from whoever has them, to this replica, as if the leader had sent them.
+// AppendCommitted appends committed entries that came from any peer, as if the leader had sent
+// them.
 func (c *Core) AppendCommitted(m *pb.Message) error {
 	n := len(m.Entries)
 	if c.leader == 0 || c.leads || n == 0 {
@@ -31,14 +33,16 @@ func (c *Core) AppendCommitted(m *pb.Message) error {
 	hard := c.raw.BasicStatus().HardState
 	app := pb.Message{Type: pb.MsgApp, To: c.id, From: c.leader, Term: hard.Term,
 		Index: m.Index, LogTerm: m.LogTerm, Entries: m.Entries, Commit: m.Entries[n-1].Index}
-	if app.Index < hard.Commit { // Raft would ignore all of the message
+	// Trim the entries that are already committed, or Raft would ignore the whole message.
+	if app.Index < hard.Commit {
 		known := min(hard.Commit-app.Index, uint64(n))
 		app.Index, app.LogTerm, app.Entries = m.Entries[known-1].Index, m.Entries[known-1].Term, m.Entries[known:]
 	}
 	return c.raw.Step(app)
 }
 
-// Log returns the committed entries behind an index that are in memory, at most so many, with the index's term.
+// Log returns the term of the index after, and the committed entries in memory that follow it,
+// limited to most entries.
 func (c *Core) Log(after uint64, most int) (term uint64, entries []pb.Entry, err error) {
 	if term, err = c.log.Term(after); err != nil || after >= c.delivered {
 		return term, nil, err

@@ -11,18 +11,19 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// A replica whose metadata is damaged (store.ErrDamaged) still has its journal: what it has voted for and
-// acknowledged is there, and so is what its owner had answered. It stays a member, and its state is replaced
-// by a peer's (package catchup). Where the journal or the superblock is what is damaged, only a new replica,
-// with another ID, may replace it: that is up to the Volume object (package sidecar).
+// A replica with corrupt metadata (store.ErrDamaged) still has its journal, which holds its votes,
+// the entries it acknowledged and the writes its owner acknowledged. The replica therefore stays a
+// member, and a state transfer replaces its state (package catchup). If the journal or the
+// superblock is corrupt, the replica must be replaced by a new one with a different ID, which
+// package sidecar arranges through the Volume object.
 
-// ErrReplace: the state of the replica is damaged, and will be replaced by a peer's when a new process opens
-// it.
+// ErrReplace means that the replica's state is corrupt, and that a state transfer from a peer will
+// replace it when the next process opens the replica.
 var ErrReplace = errors.New("a peer's state takes the place of the damaged one at the next start")
 
-// MarkIfDamaged notes durably that the state here is of no use, if it is damaged, and if somebody else has
-// one and stays. It returns err, which then is ErrReplace, too. Who calls it uses the store no more, and
-// saves no checkpoint.
+// MarkIfDamaged durably marks the replica as needing a state transfer, if err reports corruption
+// and a peer that stays in the group has the state. It returns err, which also wraps ErrReplace if
+// the replica was marked. The caller must not use the store or save a checkpoint afterward.
 func (r *Replica) MarkIfDamaged(err error) error {
 	if r.IsWitness() || !errors.Is(err, store.ErrDamaged) || r.FS.Failure() != nil {
 		return err
@@ -40,16 +41,16 @@ func (r *Replica) MarkIfDamaged(err error) error {
 	return fmt.Errorf("%w: %w", ErrReplace, err)
 }
 
-// OthersVote tells whether the group, as it was at the checkpoint, has voters beside this replica.
+// OthersVote reports whether the group had other voters at the last checkpoint.
 func (r *Replica) OthersVote() bool {
 	var conf pb.ConfState
 	return conf.Unmarshal(r.Dir.GroupState().Members) == nil &&
 		slices.ContainsFunc(conf.Voters, func(id uint64) bool { return id != r.ID })
 }
 
-// othersStay tells whether the Volume object names somebody else who has the volume's content and is not to
-// go: a checkpoint's members may be those of before the others left, and what was committed since nobody else
-// has then.
+// othersStay reports whether the Volume object lists another member that has the volume's content
+// and is not leaving. The checkpoint's membership is not enough: the other members may have left
+// since, and then only this replica has the later commits.
 func (r *Replica) othersStay() bool {
 	return r.Peers.Members == nil || slices.ContainsFunc(r.Wanted(), func(m members.Member) bool {
 		hasContent := m.Role == members.Voter || m.Role == members.Learner && m.Filled

@@ -9,62 +9,64 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// PeersConfig is how a replica reaches others, and learns of them.
+// PeersConfig configures how a replica discovers and reaches its peers.
 type PeersConfig struct {
-	// Founders are the voters of a volume that is being made: a replica with an empty log starts with them;
-	// alone, if it is the only one. Nil: it is caught up by a leader.
+	// Founders are the initial voters of a new volume. A replica with an empty log starts with this
+	// membership, and is alone if it is the only founder. If Founders is nil, the replica waits for
+	// a state transfer from a leader.
 	Founders []uint64
-	// Members are who the Volume object names, now; Copies how many voters it wants. Nil: nobody changes the
-	// members.
+	// Members returns the members that the Volume object currently lists, and Copies the number of
+	// voters that it wants. If Members is nil, the membership never changes.
 	Members func() []members.Member
 	Copies  func() int
-	// Node is where a member's disk is, for the log; nil: nobody knows.
+	// Node, if set, returns the node that hosts a member, for log messages.
 	Node func(replica uint64) string
-	// Send hands a message to the transport. It never blocks, and may lose it. It copies the parts: they
-	// change when it has returned. Only those of 32 KiB and more behind the first are content that never
-	// changes, and need no copy.
+	// Send passes a message to the transport. It never blocks, and may drop the message. It must
+	// copy the parts, because the caller reuses them. The exception is parts of 32 KiB or more
+	// after the first part, which are immutable content.
 	Send func(to uint64, kind uint8, parts ...[]byte)
-	// SendSummed, if it is set, is called in place of Send: sums are the CRC32C of each 4 KiB of parts that
-	// are whole blocks, where they are known.
+	// SendSummed, if set, is called instead of Send. For parts that consist of whole blocks, sums
+	// provides the CRC32C of each 4 KiB block, where known.
 	SendSummed func(to uint64, kind uint8, sums []func(block int) uint32, parts ...[]byte)
-	// Flush, if it is set, is called soon after one or more calls of Send, without locks: until then what was
-	// sent may be kept together. It never blocks either.
+	// Flush, if set, is called without locks soon after one or more calls of Send. The transport
+	// may buffer messages until then. Flush never blocks.
 	Flush func(to uint64)
-	// Fetch opens the answer of a peer to a bulk request (Group.Bulk).
+	// Fetch sends a bulk request to a peer (see Group.Bulk) and returns the response stream.
 	Fetch func(ctx context.Context, from uint64, request []byte) (io.ReadCloser, error)
-	// Changed is told who the members are, when they or the leader have changed, in a goroutine of its own.
-	// Of two calls the one with the higher index is right.
+	// Changed is called in a new goroutine whenever the membership or the leader changes. Calls may
+	// be reordered; the one with the higher index is current.
 	Changed func(index uint64, voters, learners []uint64, leads bool)
-	// Witness makes this replica one that keeps records and no state.
+	// Witness makes this replica a witness, which stores the log but no volume state.
 	Witness bool
-	// KeepBytes of records are kept by a witness for a member that is away; 0 means 256 MiB.
+	// KeepBytes is the size of the records that a witness retains for an unavailable member; 0
+	// means 256 MiB.
 	KeepBytes int64
-	// Force makes this replica the only member, whatever its log says: a majority was lost, and somebody has
-	// accepted the loss of data.
+	// Force makes this replica the only member, regardless of its log. It is set after quorum was
+	// lost and an operator has accepted the data loss.
 	Force bool
-	// FillRate bounds the bytes a second at which absent content is filled in the background; 0 means 200
-	// MiB.
+	// FillRate limits the background rebuild, in bytes per second; 0 means 200 MiB/s.
 	FillRate int64
-	// RebuildRate, if it is set and returns more than 0, overrides FillRate while the replica runs.
+	// RebuildRate, if set, overrides FillRate at run time whenever it returns a positive value.
 	RebuildRate func() int64
 	// RetainBytes limits the log that a leader keeps on disk for followers that lag. 0 means 4 GiB or
 	// a quarter of the volume's content, whichever is more; less than 0 means none.
 	RetainBytes int64
-	// LogBytes of payloads are kept in memory for peers that are away, four times as much for those that are
-	// there and lag; 0 means 16 MiB.
+	// LogBytes is the size of the payloads kept in memory for unavailable peers; 0 means 16 MiB.
+	// Four times as much is kept for peers that are available but lag.
 	LogBytes int64
-	// After calls f in a while, in another goroutine; nil: time.AfterFunc.
+	// After calls f in another goroutine after the delay d; nil means time.AfterFunc.
 	After func(d time.Duration, f func())
-	// Tick is the distance of two ticks (consensus.ElectionTicks); 0 means 50 ms, less than 0 that the caller
-	// ticks.
+	// Tick is the duration of one Raft tick (see consensus.ElectionTicks). 0 means 50 ms, and a
+	// negative value means that the caller drives the clock.
 	Tick time.Duration
-	// IdleTicks without work let a group rest; 0 means 100.
+	// IdleTicks is the number of ticks without activity after which a group may quiesce; 0 means
+	// 100.
 	IdleTicks int
-	// Failed, if it is set, is called when the replica stops for an error. It must not block.
+	// Failed, if set, is called when the replica stops because of an error. It must not block.
 	Failed func()
 }
 
-// DefaultLogBytes is what PeersConfig.LogBytes is if it is 0.
+// DefaultLogBytes is the default value of PeersConfig.LogBytes.
 const DefaultLogBytes = 16 << 20
 
 func (c PeersConfig) withDefaults() PeersConfig {

@@ -1,8 +1,9 @@
-// Package local is this node's replica of a volume, as all parts of its group share it: who it is, its files,
-// its store, how far it has come, and whether it goes on.
+// Package local holds the state of this node's replica that all components of a replica group
+// share: its identity, its files, its store, its applied and checkpointed indexes, and whether it
+// has stopped.
 //
-// Its input is the replica's directory. It never reads the journal or talks to a peer, and never calls
-// another part. So whoever asks it something may hold any lock.
+// Its input is the replica's directory. It never reads the journal, contacts a peer or calls
+// another component, so its callers may hold any lock.
 package local
 
 import (
@@ -20,26 +21,27 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// ErrUnavailable: this replica cannot answer now.
+// ErrUnavailable means that this replica cannot serve the request at present.
 var ErrUnavailable = errors.New("the replica is unavailable: it is catching up, has no leader or has stopped")
 
-// Config of a Replica.
+// Config configures a Replica.
 type Config struct {
 	Dir    *diskdir.Replica
 	FS     *failstop.FS
-	Keys   *seal.Keys // nil: sealing is off
+	Keys   *seal.Keys // nil disables encryption
 	Peers  PeersConfig
 	Logger *slog.Logger
-	// StoreOptions are those that do not follow from the rest.
+	// StoreOptions holds the store settings that are not derived from the other fields.
 	StoreOptions store.Config
 }
 
-// Replica is one copy of a volume on this node, or a witness.
+// Replica is this node's member of a volume's replica group: either a full replica or a witness.
 type Replica struct {
 	Config
 	ID, Group uint64
 
-	// The log changes these with its lock held, and wakes who waits for them.
+	// The log changes these fields while holding its lock, and then wakes the goroutines that wait
+	// for them.
 	failure        atomic.Pointer[error]
 	closing        atomic.Bool
 	replacingState atomic.Bool
@@ -48,7 +50,7 @@ type Replica struct {
 	checkpointed atomic.Uint64
 	store        atomic.Pointer[store.Store]
 	replaced     atomic.Bool
-	salts        []byte // what the file of salts has; nil: not known. Used by who makes checkpoints
+	salts        []byte // cached contents of the salts file, or nil; used only during checkpoints
 
 	mu       sync.Mutex
 	released *sync.Cond
@@ -64,13 +66,13 @@ func New(cfg Config) *Replica {
 	return r
 }
 
-// Name is a replica's ID as people see it.
+// Name formats a replica ID for display.
 func Name(id uint64) string { return diskdir.ID(id).String() }
 
-// IsWitness tells whether this replica keeps records and no state.
+// IsWitness reports whether this replica is a witness, which stores the log but no volume state.
 func (r *Replica) IsWitness() bool { return r.Peers.Witness }
 
-// Wanted are the members that the Volume object names now.
+// Wanted returns the members that the Volume object currently lists.
 func (r *Replica) Wanted() members.Wanted {
 	if r.Peers.Members == nil {
 		return nil
@@ -78,7 +80,7 @@ func (r *Replica) Wanted() members.Wanted {
 	return r.Peers.Members()
 }
 
-// Err is why the replica has failed; nil while it has not.
+// Err returns the error that stopped the replica, or nil if it has not failed.
 func (r *Replica) Err() error {
 	if err := r.failure.Load(); err != nil {
 		return *err
@@ -86,7 +88,7 @@ func (r *Replica) Err() error {
 	return nil
 }
 
-// SetFailed keeps and logs the first failure.
+// SetFailed records and logs the replica's first failure. Later failures are ignored.
 func (r *Replica) SetFailed(err error) {
 	if r.failure.CompareAndSwap(nil, &err) {
 		r.Logger.Error("replica stopped", "replica", Name(r.ID), "err", err)
@@ -96,35 +98,35 @@ func (r *Replica) SetFailed(err error) {
 	}
 }
 
-// Closing tells whether the replica is being closed, or was.
+// Closing reports whether the replica is closing or closed.
 func (r *Replica) Closing() bool { return r.closing.Load() }
 
-// SetClosing says so.
+// SetClosing marks the replica as closing.
 func (r *Replica) SetClosing() { r.closing.Store(true) }
 
-// Stopped tells whether the replica has failed or is closing.
+// Stopped reports whether the replica has failed or is closing.
 func (r *Replica) Stopped() bool { return r.Err() != nil || r.Closing() }
 
-// ReplacingState tells whether the store is being replaced by a peer's. The replica is a member meanwhile,
-// with its log and its votes, and applies nothing.
+// ReplacingState reports whether a state transfer is replacing the store. During the transfer the
+// replica keeps its log and its vote, but applies nothing.
 func (r *Replica) ReplacingState() bool { return r.replacingState.Load() }
 
-// SetReplacingState says so.
+// SetReplacingState sets whether a state transfer is replacing the store.
 func (r *Replica) SetReplacingState(replacing bool) { r.replacingState.Store(replacing) }
 
-// Applied is the newest index that the store has.
+// Applied returns the last index that was applied to the store.
 func (r *Replica) Applied() record.Index { return record.Index(r.applied.Load()) }
 
-// SetApplied moves it.
+// SetApplied sets the applied index.
 func (r *Replica) SetApplied(i record.Index) { r.applied.Store(uint64(i)) }
 
-// Checkpointed is the index of the newest checkpoint that is durable.
+// Checkpointed returns the index of the last durable checkpoint.
 func (r *Replica) Checkpointed() record.Index { return record.Index(r.checkpointed.Load()) }
 
-// SetCheckpointed moves it.
+// SetCheckpointed sets the index of the last durable checkpoint.
 func (r *Replica) SetCheckpointed(i record.Index) { r.checkpointed.Store(uint64(i)) }
 
-// RebuildRate returns the bytes per second at which absent content may be fetched in the background.
+// RebuildRate returns the rate limit of the background rebuild, in bytes per second.
 func (r *Replica) RebuildRate() int64 {
 	if r.Peers.RebuildRate != nil {
 		if rate := r.Peers.RebuildRate(); rate > 0 {

@@ -18,9 +18,10 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// While the store of a replica is being replaced, or where it is damaged, the salts that open the records of
-// its journal are nowhere else: they are kept in a file (diskdir/FORMAT.md), or the replica could not start
-// again. It has those of the checkpoint; newer ones are in the journal.
+// Decrypting the records in the journal requires the salts in the store's metadata. A replica must
+// be able to start while its store is corrupt or being replaced, so the salts are also kept in a
+// separate file (see cachefs/diskdir/FORMAT.md). The file has the salts as of the checkpoint; newer
+// salts are in the journal.
 
 const (
 	saltMagic = "RMRSALT1"
@@ -31,19 +32,19 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func (r *Replica) saltFile() string { return filepath.Join(r.Dir.Path(), "salts") }
 
-// Salts are those of a state, as their file has them.
+// Salts is a list of salts, encoded as in the salts file.
 type Salts []byte
 
-// Add keeps the salt of a row of the metadata, if it has one.
+// Add appends the salt from a metadata row. It ignores rows that are not salts.
 func (s *Salts) Add(key, value []byte) {
 	if len(key) == 5 && len(value) == 8+seal.SaltSize && key[0] == meta.SaltKey(0)[0] {
 		*s = append(binary.LittleEndian.AppendUint32(*s, binary.BigEndian.Uint32(key[1:])), value[8:]...)
 	}
 }
 
-// SaveSalts writes the salts that the store has, durably, unless the file has them: before a checkpoint says
-// that the journal is needed from behind their records only. While there is no store, found are those of the
-// state that replaces it.
+// SaveSalts durably writes the store's salts to the salts file, unless the file is already current.
+// It must run before a checkpoint releases the journal records that contain those salts. If there
+// is no store, found provides the salts of the transferred state.
 func (r *Replica) SaveSalts(found Salts) (err error) {
 	if r.Keys == nil {
 		return nil
@@ -74,7 +75,7 @@ func (r *Replica) SaveSalts(found Salts) (err error) {
 	return nil
 }
 
-// writeSalts replaces the file: a crash leaves the old one, or the new one.
+// writeSalts replaces the salts file atomically.
 func (r *Replica) writeSalts(b []byte) error {
 	tmp := r.saltFile() + ".new"
 	f, err := r.FS.Create(tmp, disk.Category)
@@ -103,7 +104,8 @@ func (r *Replica) readSalts() ([]byte, error) {
 	return b, errors.Join(err, f.Close())
 }
 
-// loadSalts learns what SaveSalts wrote. Without the file the journal's records may do.
+// loadSalts loads the salts that SaveSalts wrote. A missing file is not an error, because the
+// journal may contain all the salts that are needed.
 func (r *Replica) loadSalts() error {
 	if r.Keys == nil {
 		return nil

@@ -7,7 +7,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// StoreConfig is how the store is opened, at the checkpoint that the superblock has.
+// StoreConfig returns the configuration for opening the store at the superblock's checkpoint.
 func (r *Replica) StoreConfig() store.Config {
 	c := r.StoreOptions
 	c.FS, c.Dir, c.Keys, c.Logger = r.FS, r.Dir.Path(), r.Keys, r.Logger
@@ -15,7 +15,8 @@ func (r *Replica) StoreConfig() store.Config {
 	return c
 }
 
-// OpenStore opens the store, or finds that it is being replaced, or must be.
+// OpenStore opens the store. If a state transfer was interrupted, or the store is corrupt and can
+// be replaced, it instead prepares the replica for a state transfer.
 func (r *Replica) OpenStore() error {
 	if r.IsWitness() {
 		return nil
@@ -26,7 +27,7 @@ func (r *Replica) OpenStore() error {
 			r.SetStore(s)
 			return nil
 		}
-		// Nothing of a damaged store is open, so it is replaced without a new process.
+		// The corrupt store was never opened, so it can be replaced without restarting the process.
 		if err = r.MarkIfDamaged(err); !errors.Is(err, ErrReplace) {
 			return err
 		}
@@ -36,13 +37,14 @@ func (r *Replica) OpenStore() error {
 	return r.loadSalts()
 }
 
-// Store is the replica's state; nil of a witness, and while it is being replaced.
+// Store returns the replica's store. It returns nil for a witness and during a state transfer.
 func (r *Replica) Store() *store.Store { return r.store.Load() }
 
-// SetStore takes a store that is open.
+// SetStore sets the replica's store, which must be open.
 func (r *Replica) SetStore(s *store.Store) { r.store.Store(s) }
 
-// DropStore closes the store, when nobody holds it any more, so that a peer's can be installed.
+// DropStore waits for all holds to be released and closes the store, so that a transferred state
+// can be installed.
 func (r *Replica) DropStore() {
 	r.EndHolds()
 	if s := r.store.Swap(nil); s != nil {
@@ -53,16 +55,16 @@ func (r *Replica) DropStore() {
 	r.replaced.Store(true)
 }
 
-// Replaced tells whether the state was, or is being, replaced since the replica was opened.
+// Replaced reports whether a state transfer has begun since the replica was opened.
 func (r *Replica) Replaced() bool { return r.replaced.Load() }
 
-// Stalled tells whether the store waits for space on the disk.
+// Stalled reports whether the store is blocked waiting for disk space.
 func (r *Replica) Stalled() bool {
 	s := r.Store()
 	return s != nil && s.Stalled()
 }
 
-// ReleaseStore ends that wait, with an error.
+// ReleaseStore makes a store that is waiting for disk space fail instead.
 func (r *Replica) ReleaseStore() {
 	if s := r.Store(); s != nil {
 		s.Release()
@@ -77,8 +79,9 @@ func (r *Replica) CloseStore() error {
 	return nil
 }
 
-// Hold keeps the store from being closed or replaced until release is called. The context ends when either
-// waits for that. ErrUnavailable if it is too late.
+// Hold prevents the store from being closed or replaced until the returned function is called. The
+// returned context is canceled as soon as a close or a state transfer is waiting for that call.
+// Hold returns ErrUnavailable if the replica has stopped or its state is being replaced.
 func (r *Replica) Hold(ctx context.Context) (context.Context, func(), error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -97,8 +100,8 @@ func (r *Replica) Hold(ctx context.Context) (context.Context, func(), error) {
 	return held, release, nil
 }
 
-// EndHolds waits until nobody holds the store. The replica is closing or replacing its state, so no more
-// come.
+// EndHolds cancels all holds on the store and waits for their release. The replica must be closing
+// or replacing its state, so that no new holds are granted.
 func (r *Replica) EndHolds() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

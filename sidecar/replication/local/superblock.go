@@ -12,24 +12,27 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// SaveSuperblock says durably what the replica's checkpoint is, and from where on it needs the journal.
+// SaveSuperblock durably records the replica's checkpoint, and the first journal position that the
+// replica needs.
 func (r *Replica) SaveSuperblock(at store.Checkpoint, from journal.LSN, state diskdir.GroupState) error {
 	return r.RetryWhileFull(func() error { return r.Dir.SaveGroupCheckpoint(at, uint64(from), state) })
 }
 
-// SaveGroupState is SaveSuperblock with the checkpoint as it is.
+// SaveGroupState is like SaveSuperblock, but leaves the checkpoint unchanged.
 func (r *Replica) SaveGroupState(state diskdir.GroupState) error {
 	return r.SaveSuperblock(r.Dir.Checkpoint(), r.JournalFrom(), state)
 }
 
-// JournalFrom is from where on the superblock says that the journal is needed; 0 before the first checkpoint.
+// JournalFrom returns the first journal position that the replica needs according to its
+// superblock, or 0 before the first checkpoint.
 func (r *Replica) JournalFrom() journal.LSN { return journal.LSN(r.Dir.JournalFrom()) }
 
-// fullPause is between two tries on a full disk: no event tells of space there.
+// fullRetryDelay is the polling interval on a full disk. No event signals that space has become
+// free.
 const fullRetryDelay = 20 * time.Millisecond
 
-// RetryWhileFull calls save until it meets something else than a full disk, or the replica stops. What was
-// saved before counts until then.
+// RetryWhileFull retries save for as long as it fails because the disk is full, unless the replica
+// stops. The previously saved data stays valid in the meantime.
 func (r *Replica) RetryWhileFull(save func() error) error {
 	for {
 		if err := save(); !IsNoSpace(err) || r.Stopped() {
@@ -39,13 +42,13 @@ func (r *Replica) RetryWhileFull(save func() error) error {
 	}
 }
 
-// IsNoSpace tells that a full disk has refused something: that passes. A journal that has failed goes on no
-// more, whatever it was.
+// IsNoSpace reports whether err is a retryable full-disk error. A failed journal is never
+// retryable, even if a full disk caused the failure.
 func IsNoSpace(err error) bool {
 	return disk.IsNoSpace(err) && !errors.As(err, new(*journal.FailedError))
 }
 
-// EncodeState is what a superblock keeps of a state.
+// EncodeState converts Raft state to the form that the superblock stores.
 func EncodeState(at consensus.State) (diskdir.GroupState, error) {
 	b, err := at.Members.Marshal()
 	if err != nil {

@@ -7,12 +7,12 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// nextChange decides what to change, in this order:
+// nextChange chooses the next membership change. In order of priority:
 //
-//  1. Learners that are to leave go, and learners that the object names come.
-//  2. Where there are too few voters, learners that are filled become voters.
-//  3. Where there are enough, such a learner replaces a voter that is to leave.
-//  4. Where there are too many, those that are to leave go without a substitute.
+//  1. Remove a learner that must leave, or add a learner that the Volume object lists.
+//  2. If there are too few voters, promote fully rebuilt learners.
+//  3. If there are enough voters, replace a leaving voter with a fully rebuilt learner.
+//  4. If there are too many voters, remove leaving voters without a replacement.
 func nextChange(v *View, want Wanted) []pb.ConfChangeSingle {
 	if len(want) == 0 {
 		return nil
@@ -32,12 +32,12 @@ func nextChange(v *View, want Wanted) []pb.ConfChangeSingle {
 	}
 	surplus := len(v.Voters) - max(v.Copies, 1)
 	if surplus < 0 {
-		if slices.ContainsFunc(v.Voters, want.IsWitness) { // one is enough
+		if slices.ContainsFunc(v.Voters, want.IsWitness) { // a group needs only one voting witness
 			ready = slices.DeleteFunc(ready, want.IsWitness)
 		}
 		return promotions(ready, len(v.Voters), v.Copies)
 	}
-	// Those that have least go first.
+	// Remove the voters with the shortest logs first.
 	leaving := slices.DeleteFunc(slices.Clone(v.Voters), func(id uint64) bool { return !want.leaves(id) })
 	slices.SortStableFunc(leaving, func(a, b uint64) int { return cmp.Compare(v.match(a), v.match(b)) })
 	if changes := replacement(v, ready, leaving); changes != nil {
@@ -46,16 +46,17 @@ func nextChange(v *View, want Wanted) []pb.ConfChangeSingle {
 	return removals(leaving, surplus)
 }
 
-// exchanged has a witness replace a witness, or a copy a copy, so that there is never a majority without
-// content.
+// replacement returns the change that replaces a witness with a witness, or a full replica with a
+// full replica, so that no quorum ever consists only of witnesses.
 func replacement(v *View, ready, leaving []uint64) []pb.ConfChangeSingle {
 	witness := v.Wanted.IsWitness
-	// A voter that the object does not name was the witness, if there is to be one and no other voter is.
+	// A voter that the Volume object does not list must have been the witness if the object wants a
+	// witness and no listed voter is one.
 	vacant := !slices.ContainsFunc(v.Voters, witness) &&
 		slices.ContainsFunc(v.Wanted, func(m Member) bool { return m.Witness })
 	wasWitness := func(id uint64) bool { return witness(id) || vacant && v.Wanted.Find(id) == nil }
-	// Where a volume of one copy got two new ones before its witness was back, the witness replaces the old
-	// copy.
+	// If a volume with one replica gained two new replicas before its witness returned, the witness
+	// replaces the old replica.
 	enoughReplicas := !slices.ContainsFunc(v.Voters, wasWitness) && len(v.Voters)-len(leaving) >= v.Copies-1
 	for _, in := range ready {
 		for _, out := range leaving {
@@ -67,8 +68,8 @@ func replacement(v *View, ready, leaving []uint64) []pb.ConfChangeSingle {
 	return nil
 }
 
-// added has learners become voters where there are too few: so many at once that the number is odd, because
-// an even one survives no more losses, and more of them can happen.
+// promotions promotes learners when there are too few voters. It keeps the number of voters odd: an
+// even number tolerates no additional failure, and has one more voter that can fail.
 func promotions(ready []uint64, voters, copies int) (changes []pb.ConfChangeSingle) {
 	n := min(len(ready), copies-voters)
 	if (voters+n)%2 == 0 {
@@ -80,8 +81,8 @@ func promotions(ready []uint64, voters, copies int) (changes []pb.ConfChangeSing
 	return changes
 }
 
-// removed has as many of those that leave go as there are too many, all in one joint change: between two
-// changes of one each, a smaller group might wait for one that is away.
+// removals removes up to surplus leaving voters in one joint change. If they were removed one by
+// one, an intermediate group could depend on a voter that is unavailable.
 func removals(leaving []uint64, surplus int) (changes []pb.ConfChangeSingle) {
 	for _, id := range leaving[:min(surplus, len(leaving))] {
 		changes = append(changes, remove(id))

@@ -4,27 +4,28 @@ import (
 	"slices"
 )
 
-// While voters change, the old and the new ones decide together (Raft's joint consensus). What the old ones
-// had committed before may be where the new majority is not: in those who go, and in others by a copy of the
-// metadata only, which does not bring content (docs/decisions/0015). So the leader lets the old ones go when
-// a majority of the new ones has all of it.
+// A change of voters uses Raft's joint consensus. Content that the old voters committed earlier may
+// be missing from a quorum of the new voters: it may exist only on the leaving voters, while others
+// received just the metadata in a state transfer (docs/decisions/0015). The leader therefore leaves
+// joint consensus only when a quorum of the new voters has all content.
 
-// jointSlow is how many ticks a change may take before the log says what it waits for.
+// jointSlow is the number of ticks in joint consensus after which the leader logs a warning.
 const jointSlow = 200
 
-// joint is a change of voters that this replica leads.
+// joint is the leader's state for a change of voters in progress.
 type joint struct {
 	term, changed uint64
-	last          uint64 // end of the log when it was seen: the old members alone committed no more
-	tick          int    // when it was seen
-	leaveIndex    uint64 // index of the entry that is to end it; 0: none
-	slow          bool   // the log has said so
+	last          uint64 // last log index when the change was first seen; bounds what the old voters committed alone
+	tick          int    // tick at which the change was first seen
+	leaveIndex    uint64 // index of the entry that leaves joint consensus; 0 if not proposed yet
+	slow          bool   // the warning has been logged
 }
 
-// Leaving notes the index of the entry that ends the change under way.
+// Leaving records the index of the proposed entry that leaves joint consensus.
 func (p *Planner) Leaving(index uint64) { p.joint.leaveIndex = index }
 
-// endJoint ends a change of voters when the new ones have everything that the old ones have committed.
+// endJoint leaves joint consensus once a quorum of the new voters has everything that the old
+// voters committed.
 func (p *Planner) endJoint(v *View) Step {
 	j := &p.joint
 	if j.term != v.Term || j.changed != v.Changed {
@@ -41,15 +42,15 @@ func (p *Planner) endJoint(v *View) Step {
 		j.slow = true
 		return Step{Action: WarnSlow, Lacking: lacking}
 	}
-	if !v.votes(v.ID) { // who goes does not lead
+	if !v.votes(v.ID) { // a leader that is being removed transfers leadership first
 		return Successor(v, ready)
 	}
 	return Step{Action: LeaveJoint}
 }
 
-// hasAll tells whether a voter has, durably, all content up to where the old voters may have committed
-// without the new ones. What it said before it was given a copy of the state does not count. A witness has it
-// for those who are behind, if its log begins where they are; whoever is to leave, too, needs nothing.
+// hasAll reports whether a voter durably has all content that the old voters may have committed
+// without the new ones. Reports from before a state transfer do not count. A witness qualifies if
+// its log reaches back to every full replica that stays, so that it can bring them up to date.
 func (p *Planner) hasAll(v *View, id uint64) bool {
 	peer, r := v.Peers[id], p.reports[id]
 	switch {

@@ -4,9 +4,9 @@ import (
 	"slices"
 )
 
-// Successor hands leadership to the voter with content that has most, of those that may have it; Wait if
-// there is none. Raft forgets every ten ticks who has answered, so one that has all of the log may be asked
-// although it seems to be silent.
+// Successor returns a step that transfers leadership to the most up-to-date voter that may accepts,
+// excluding witnesses. It returns Wait if there is no such voter. Raft resets its activity flags
+// every ten ticks, so a voter that has the whole log is eligible even if it appears inactive.
 func Successor(v *View, may func(id uint64) bool) Step {
 	var step Step
 	for _, id := range slices.Concat(v.Voters, v.Outgoing) {
@@ -23,14 +23,14 @@ func Successor(v *View, may func(id uint64) bool) Step {
 	return step
 }
 
-// Anybody may be the Successor.
+// Anybody is a filter for Successor that accepts every voter.
 func Anybody(uint64) bool { return true }
 
-// followTicks are between two attempts to have the owner lead.
+// followTicks is the minimum number of ticks between two attempts to move leadership to the owner.
 const followTicks = 100
 
-// followOwner hands leadership to the owner, if it is a voter elsewhere: each of its writes would go to this
-// replica first.
+// followOwner transfers leadership to the owner's replica if that is another voter. Otherwise every
+// write would take an extra hop through this leader.
 func (p *Planner) followOwner(v *View) Step {
 	owner, peer := v.Proposer, v.Peers[v.Proposer]
 	if owner == v.ID || !v.votes(owner) || peer.Lagging || peer.Match+Near < v.Last {
@@ -43,12 +43,13 @@ func (p *Planner) followOwner(v *View) Step {
 	return Step{Action: Transfer, To: owner}
 }
 
-// StepDown is for a leader whose state is being replaced: it can neither apply, nor bring others up to date.
-// A witness is to lead if it has more than everybody with content.
+// StepDown plans the leadership transfer of a leader whose state is being replaced. Such a leader
+// can neither apply entries nor bring followers up to date. The witness is chosen if its log is
+// longer than that of every full replica.
 //
-// cannotSend: a peer needs content that is in this replica's arena alone. Then nobody comes to have all of
-// the log, and what is in it alone nobody has committed. So the others are asked in turn to stand for
-// election without it.
+// cannotSend means that a follower needs content that exists only in this replica's arena. No
+// follower can then obtain the whole log, which a normal transfer requires. Entries that only this
+// replica has cannot be committed, so the other voters are told in turn to campaign without them.
 func (p *Planner) StepDown(v *View, cannotSend bool) Step {
 	others := slices.DeleteFunc(slices.Concat(v.Voters, v.Outgoing), func(id uint64) bool {
 		return id == v.ID || !v.Peers[id].Active

@@ -1,8 +1,11 @@
-// Package members decides who votes in a group, who learns, who leaves and who should lead.
+// Package members plans the membership changes and leadership transfers of a replica group.
 //
-// Its inputs are what the Volume object wants, what Raft knows (View), and what the members report. Its
-// output is one Step at a time. It never takes a step itself, and has no goroutine, clock or I/O. The scripts
-// in testdata show its rules by example.
+// Its inputs are the members that the Volume object wants, the Raft state (View) and the members'
+// reports. Its output is one Step at a time, which the caller executes. The package has no
+// goroutines, clock or I/O. The scripts in testdata illustrate its rules.
+//
+// Voters and learners are as in Raft. A witness is a member that stores the log but no volume
+// state; every other member is a full replica. A learner is filled when its rebuild is complete.
 package members
 
 import (
@@ -20,18 +23,18 @@ const (
 	Leaving = "leaving"
 )
 
-// Member is a replica that the Volume object names.
+// Member is a replica that the Volume object lists.
 type Member struct {
 	ID      uint64
 	Role    string // Voter, Learner or Leaving
-	Filled  bool   // a learner that has everything, verified
-	Witness bool   // it keeps records and no state
+	Filled  bool   // the learner is fully rebuilt and verified
+	Witness bool   // the member stores the log but no volume state
 }
 
-// Wanted are the members that the Volume object names; none where it could not be read.
+// Wanted is the list of members in the Volume object. It is empty if the object could not be read.
 type Wanted []Member
 
-// Find returns a member; nil if the object does not name it.
+// Find returns the member with the given ID, or nil if the Volume object does not list it.
 func (w Wanted) Find(id uint64) *Member {
 	if i := slices.IndexFunc(w, func(m Member) bool { return m.ID == id }); i >= 0 {
 		return &w[i]
@@ -39,89 +42,90 @@ func (w Wanted) Find(id uint64) *Member {
 	return nil
 }
 
-// IsWitness tells whether a member is one.
+// IsWitness reports whether the member with the given ID is a witness.
 func (w Wanted) IsWitness(id uint64) bool {
 	m := w.Find(id)
 	return m != nil && m.Witness
 }
 
-// leaves tells whether a member is to go. One that the object does not name is: it was given up before the
-// object heard that it had joined.
+// leaves reports whether a member must be removed. That includes a member that the Volume object
+// does not list, which was abandoned before the object recorded that it had joined.
 func (w Wanted) leaves(id uint64) bool {
 	m := w.Find(id)
 	return m == nil || m.Role == Leaving
 }
 
-// In tells whether a replica has any role in a configuration of Raft.
+// In reports whether a replica has any role in a Raft configuration.
 func In(c *pb.ConfState, id uint64) bool {
 	return slices.Contains(slices.Concat(c.Voters, c.VotersOutgoing, c.Learners, c.LearnersNext), id)
 }
 
-// Near is how many entries a learner may lack when it becomes a voter.
+// Near is the maximum number of entries by which a learner may lag when it is promoted to voter.
 const Near = 256
 
-// View is what a replica knows of its group at one moment.
+// View is a replica's knowledge of its group at one point in time.
 type View struct {
 	consensus.Status
 	Wanted Wanted
-	Copies int // how many voters the object wants
+	Copies int // number of voters that the Volume object wants
 	Tick   int
 
-	Base      uint64 // the log in memory begins behind this index
-	Delivered uint64 // the newest index that is committed and durable here
+	Base      uint64 // the in-memory log starts after this index
+	Delivered uint64 // last index that is committed and durable on this replica
 	Applied   uint64
-	Proposer  uint64 // the replica of the owner; 0: not known
+	Proposer  uint64 // the replica that hosts the owner; 0 if unknown
 
-	Demoted    []uint64 // voters that are learners when the change under way is over
-	AutoLeave  bool     // that change ends by itself, as those of an older version do
-	Alone      bool     // the group has no other member, and never had
-	Incomplete bool     // this replica lacks content, or is about to
-	Serving    bool     // a peer is fetching its state
+	Demoted    []uint64 // voters that become learners when joint consensus ends
+	AutoLeave  bool     // joint consensus ends automatically, as in changes by older versions
+	Alone      bool     // the group has only ever had this one member
+	Incomplete bool     // this replica is missing content, or is about to begin a state transfer
+	Serving    bool     // this replica is sending a state transfer
 	OutOfSpace []uint64 // members that receive no records because their disks are full
 }
 
 func (v *View) votes(id uint64) bool  { return slices.Contains(v.Voters, id) }
 func (v *View) learns(id uint64) bool { return slices.Contains(v.Learners, id) }
 
-// match is how much of the log a member has that it will keep.
+// match returns the last index of a member's log, or 0 if that log is about to be discarded.
 func (v *View) match(id uint64) uint64 {
-	if v.Peers[id].Lagging { // a copy of the state takes the place of what it has
+	if v.Peers[id].Lagging { // a state transfer will replace the member's log
 		return 0
 	}
 	return v.Peers[id].Match
 }
 
-// Report is what a member says of itself, to witnesses and to the leader.
+// Report is the status that a member periodically sends to witnesses and to the leader.
 type Report struct {
 	Witness bool
-	// Index is of its durable checkpoint: it needs nothing up to here. A witness has everything behind it.
+	// Index is the member's durable checkpoint, so it needs no entries up to Index. A witness has
+	// all entries after Index.
 	Index uint64
 
-	Bytes   int64  // of records that a witness keeps
-	Limit   int64  // above which it wants a member that is away to be given up
-	Laggard uint64 // for whom it keeps them
+	Bytes   int64  // witness only: size of the records that it retains
+	Limit   int64  // witness only: size above which an unavailable member should be evicted
+	Laggard uint64 // witness only: the member for which it retains the records
 
-	Complete bool // a replica with content has all of it, as of Applied
+	Complete bool // full replica only: it has all content as of Applied
 	Applied  uint64
 }
 
 // Action is the kind of a Step.
 type Action int
 
-// What a leader may do next.
+// The actions that a leader can take.
 const (
 	Wait          Action = iota
-	Announce             // tell the Volume object of a change that is done
-	RecordMembers        // make durable who the members are, so that others may join
-	Change               // propose Changes; then call Planner.Proposed
-	GiveUp               // the same, for a member that a witness keeps too much for: see Report
-	LeaveJoint           // let the new voters decide alone; then call Planner.Leaving
-	WarnSlow             // say that a change has waited for Lacking for long
-	Transfer             // hand leadership To a voter
-	AskToLead            // have To stand for election, whatever it has
+	Announce             // record a completed membership change in the Volume object
+	RecordMembers        // store the membership durably, so that other members may join
+	Change               // propose Changes, then call Planner.Proposed
+	GiveUp               // like Change, to evict a member that exceeds the witness's limit; see Report
+	LeaveJoint           // leave joint consensus, then call Planner.Leaving
+	WarnSlow             // log that joint consensus has waited long for the voters in Lacking
+	Transfer             // transfer leadership to the voter To
+	AskToLead            // make To campaign, even if its log is not up to date
 )
 
-// Step is what the leader does next.
+// Step is the leader's next action, with its arguments.
 type Step struct {
 	Action  Action
 	Changes []pb.ConfChangeSingle

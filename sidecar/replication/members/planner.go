@@ -6,48 +6,51 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Planner remembers what members have said and what the leader has begun. It is not safe for concurrent use.
+// Planner tracks the members' reports and the changes that the leader has started. It is not safe
+// for concurrent use.
 type Planner struct {
 	reports  map[uint64]received
-	lastSeen map[uint64]int // tick of a peer's last message
-	joined   map[uint64]int // tick at which this witness has heard of a learner
+	lastSeen map[uint64]int // tick of each peer's last message
+	joined   map[uint64]int // tick at which this witness first saw each learner
 
-	proposed        uint64 // index of the change that was proposed last
+	proposed        uint64 // index of the last proposed membership change
 	joint           joint
-	sentState       uint64 // the newest index of which a copy of the state was given away
-	followed        int    // tick at which the owner was asked to lead
-	forcedElections int    // how often others were asked to stand for election
+	sentState       uint64 // highest index of any state transfer that this replica has sent
+	followed        int    // tick of the last leadership transfer to the owner
+	forcedElections int    // number of AskToLead steps so far
 }
 
-// received is a report, and the tick at which it came.
+// received is a report and the tick at which it arrived.
 type received struct {
 	Report
 	tick int
 }
 
-// NewPlanner has heard of nobody.
+// NewPlanner returns a Planner that has received no reports.
 func NewPlanner() *Planner {
 	return &Planner{reports: map[uint64]received{}, lastSeen: map[uint64]int{}, joined: map[uint64]int{}}
 }
 
-// Heard notes a sign of life.
+// Heard records that a message from a peer arrived at the given tick.
 func (p *Planner) Heard(from uint64, tick int) { p.lastSeen[from] = tick }
 
-// Reported takes a member's report.
+// Reported records a member's report.
 func (p *Planner) Reported(from uint64, r Report, tick int) {
-	// A durable checkpoint does not go back, nor does the start of a witness' log: such a report is late.
+	// Neither a durable checkpoint nor the start of a witness's log moves backward, so a lower
+	// index comes from a reordered report.
 	r.Index = max(r.Index, p.reports[from].Index)
 	p.reports[from], p.lastSeen[from] = received{r, tick}, tick
 }
 
-// GaveState notes that a peer gets a copy of the state at an index, which brings no content.
+// GaveState records that a peer is receiving a state transfer at an index. The transfer contains no
+// content.
 func (p *Planner) GaveState(index uint64) { p.sentState = max(p.sentState, index) }
 
-// Proposed notes the index of a change.
+// Proposed records the index of a proposed membership change.
 func (p *Planner) Proposed(index uint64) { p.proposed = index }
 
-// Next is the step of a leader that brings its group nearer to what the Volume object names. There is one
-// change at a time.
+// Next returns the leader's next step toward the membership in the Volume object. Only one change
+// is in progress at a time.
 func (p *Planner) Next(v *View) Step {
 	switch {
 	case v.Joint:
@@ -64,10 +67,12 @@ func (p *Planner) Next(v *View) Step {
 	return Step{}
 }
 
-// change is the next change of members, or what must happen before it.
+// change returns the next membership change, or a step that must precede it.
 func (p *Planner) change(v *View) Step {
 	step := Step{Action: Change, Changes: nextChange(v, p.limitByWitness(v))}
-	if len(step.Changes) == 0 && !v.Incomplete { // else who is away may be the only one with a state
+	// An incomplete leader evicts no member: the unavailable member may have the only complete
+	// state.
+	if len(step.Changes) == 0 && !v.Incomplete {
 		step = p.evictLaggard(v)
 	}
 	if len(step.Changes) == 0 {
@@ -75,29 +80,34 @@ func (p *Planner) change(v *View) Step {
 	}
 	stays := func(id uint64) bool { return !slices.Contains(step.Changes, remove(id)) }
 	if !stays(v.ID) {
-		if v.Serving { // who is caught up by it may be the only one that stays
+		if v.Serving { // the recipient of the state transfer may be the only remaining member
 			return Step{}
 		}
-		if first := Successor(v, stays); first.Action != Wait { // or nobody would lead for a while
+		// Transfer leadership before the removal, or the group would be leaderless until the next
+		// election.
+		if first := Successor(v, stays); first.Action != Wait {
 			return first
 		}
 	}
 	if losesReplica(v, step.Changes) && (!stays(v.ID) || v.Incomplete) {
-		return Step{} // who stays may lack content that only those have who go: it is filled first
+		// The leaving voters may have content that the remaining ones are missing, so wait for the
+		// rebuild.
+		return Step{}
 	}
 	return step
 }
 
-// unannounced tells whether the Volume object has not heard yet of a change that is done.
+// unannounced reports whether a completed membership change is not yet recorded in the Volume
+// object.
 func (v *View) unannounced() bool {
 	return slices.ContainsFunc(v.Wanted, func(m Member) bool {
-		// A witness may have given up its vote before it was told to leave.
+		// A witness may have been demoted to learner before it was marked as leaving.
 		leaves := m.Role == Leaving && v.learns(m.ID)
 		return m.Role == Learner && v.votes(m.ID) || m.Role != Learner && !v.votes(m.ID) && !leaves
 	})
 }
 
-// losesCopy tells whether voters with content go for whom nobody comes who has content, too.
+// losesReplica reports whether the changes remove a voting full replica without promoting another.
 func losesReplica(v *View, changes []pb.ConfChangeSingle) bool {
 	goes, comes := false, false
 	for _, c := range changes {

@@ -15,14 +15,15 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// TestScripts runs the files of testdata. A command asks a planner something; the lines below it are the
-// group, a member a line:
+// TestScripts runs the scripts in testdata. Each command queries a planner, and the lines below it
+// describe the group, one member per line:
 //
 //	ID  role in Raft  role in the Volume object  traits
 //
-// In Raft it is a voter, a learner or none; while voters change also old, new or both. The object may name it
-// none. The first line is the replica that is asked. Its log ends at 1000, and unless traits say otherwise,
-// every peer answers and has all of that.
+// The role in Raft is voter, learner or none, or during joint consensus old, new or both. The role
+// in the Volume object may also be none. The first line is the replica that runs the planner. Its
+// log ends at index 1000. Unless the traits state otherwise, every peer is responsive and has the
+// whole log.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		var p *members.Planner

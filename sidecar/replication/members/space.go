@@ -14,8 +14,8 @@ const (
 	// largest frame, so a replica that is not full can always store the next one.
 	LowSpace = 8 << 20
 	// WorthDegrading is the free space, in bytes, that a quorum must have before it continues
-	// without a full replica. Disks that fill up together thus stay in sync, and applications get
-	// ENOSPC.
+	// without a replica whose disk is full. Disks that fill up together thus stay in sync, and
+	// applications get ENOSPC.
 	WorthDegrading = 32 << 20
 )
 
@@ -26,7 +26,7 @@ type Space struct {
 	// Unreachable members have stopped reporting, but are expected back: it is better to wait for
 	// one of them than to fail writes because of a full disk.
 	Unreachable bool
-	Behind      bool // the member lacks records that were withheld from it
+	Behind      bool // the member is missing records that were withheld from it
 }
 
 // Full reports whether the member's disk cannot take further writes.
@@ -47,8 +47,8 @@ func (s Space) preference() int {
 	return 2
 }
 
-// BestQuorum returns the size voters that can store the most. It reorders voters, which omits
-// members that are down; if too few are left, it returns all of them.
+// BestQuorum returns the size voters that can store the most data, or all voters if there are
+// fewer. The caller omits members that are down. BestQuorum reorders the slice.
 func BestQuorum(voters []Space, size int) []Space {
 	slices.SortStableFunc(voters, func(a, b Space) int {
 		return cmp.Or(a.preference()-b.preference(), cmp.Compare(b.Bytes, a.Bytes))

@@ -6,29 +6,33 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// A witness is a voter that keeps records and no state (docs/decisions/0020). What only one copy has applied
-// is in the witness' log, and the other must be able to get it from there. So:
+// A witness is a voter that stores the log but no volume state (docs/decisions/0020). If only one
+// full replica has applied a record, the other must be able to fetch that record from the witness.
+// Therefore:
 //
-//   - The witness forgets a record when every voter has it in a durable checkpoint (Unneeded).
-//   - When a member is away for more records than the witness may keep, the leader gives it up (giveUp). The
-//     witness does not vote then: beside one copy, it would be one more that must not be lost.
-//   - A new witness begins its log at the leader's index. It votes when every voter with content has come so
-//     far (covered).
+//   - The witness discards a record only when every voter has it in a durable checkpoint
+//     (Unneeded).
+//   - If an unavailable member misses more records than the witness may retain, the leader evicts
+//     that member (evictLaggard). The witness then stops voting: with only one full replica, it
+//     would merely be a second single point of failure.
+//   - A new witness starts its log at the leader's index. It becomes a voter only when every voting
+//     full replica has reached that index (limitByWitness).
 
 const (
-	// ReportTicks are between two reports.
+	// ReportTicks is the interval between two reports.
 	ReportTicks = 20
-	// freshTicks is for how long the report of a witness lets the leader act.
+	// freshTicks is how long the leader may act on a witness's report.
 	freshTicks = 3 * ReportTicks
-	// learnerTicks is for how long a witness keeps records for a learner that is silent.
+	// learnerTicks is how long a witness retains records for a learner that sends no reports.
 	learnerTicks = 60 * ReportTicks
-	// absentTicks of silence make a member that may be given up.
+	// absentTicks is how long a member must be unresponsive before it may be evicted.
 	absentTicks = 100
 )
 
-// Unneeded is up to where nobody needs the log of this witness, and who needs what is behind. A learner may
-// become a voter at any time, so it counts, too, from the first call that sees it. One that has been silent
-// for long does not: it is no copy, and will not become one before it has come to where this log begins.
+// Unneeded returns the index up to which no member needs this witness's log, and the voter that
+// lags most. A learner may be promoted at any time, so it also pins the log, from the first call
+// that sees it. A learner that has not reported for learnerTicks no longer does: it does not count
+// toward redundancy, and is not promoted until it has reached the start of this log.
 func (p *Planner) Unneeded(v *View) (upTo, laggard uint64) {
 	upTo = v.Applied
 	for _, id := range slices.Concat(v.Voters, v.Outgoing) {
@@ -50,8 +54,8 @@ func (p *Planner) Unneeded(v *View) (upTo, laggard uint64) {
 	return upTo, laggard
 }
 
-// covered takes back of members that they are filled, where that would leave a voter with content that has
-// not come to the start of the witness' log.
+// limitByWitness returns the wanted members, with Filled cleared for every learner whose promotion
+// would leave a voting full replica behind the start of the witness's log.
 func (p *Planner) limitByWitness(v *View) Wanted {
 	want := slices.Clone(v.Wanted)
 	for _, w := range want {
@@ -59,7 +63,8 @@ func (p *Planner) limitByWitness(v *View) Wanted {
 			continue
 		}
 		r, ok := p.reports[w.ID]
-		has := v.Peers[w.ID] // a witness whose log ends before the leader's begins will begin it anew
+		// A witness whose log ends before the leader's log starts is about to restart its log.
+		has := v.Peers[w.ID]
 		keeps := ok && v.Tick-r.tick < freshTicks && !has.Lagging && has.Match >= v.Base
 		for i := range want {
 			if m := &want[i]; m.Role == Learner && !m.Witness {
@@ -81,8 +86,8 @@ func (p *Planner) limitByWitness(v *View) Wanted {
 	return want
 }
 
-// giveUp takes a member out for which the witness keeps more than it may, and which has been silent for long
-// or is out of space. The witness gives up its vote, too, where it would be one of two.
+// evictLaggard removes a voter for which the witness retains more than its limit, if that voter is
+// unresponsive or out of space. It also demotes the witness if only two voters would remain.
 func (p *Planner) evictLaggard(v *View) Step {
 	for _, m := range v.Wanted {
 		r := p.reports[m.ID]
@@ -104,16 +109,18 @@ func (p *Planner) evictLaggard(v *View) Step {
 	return Step{}
 }
 
-// WitnessMayBegin tells whether a witness may begin its log behind an index. It may not while members change,
-// and one that is to vote has not come so far: the witness may be needed to bring it there. Where no change
-// is under way, a majority has what is committed without this witness.
+// WitnessMayBegin reports whether a witness may restart its log after an index. It may not during
+// joint consensus while one of the new voters has not reached that index, because that voter may
+// need the witness's log to catch up. Outside joint consensus, a quorum has all committed entries
+// without this witness.
 func WitnessMayBegin(v *View, index uint64) bool {
 	return !v.Leads || !v.Joint || !slices.ContainsFunc(v.Voters, func(id uint64) bool {
 		return id != v.ID && !v.Wanted.IsWitness(id) && v.Peers[id].Match < index && !mustHaveCommitted(v, id)
 	})
 }
 
-// WitnessBegins notes where a witness was told to begin its log, before it reports so itself.
+// WitnessBegins records the index at which a witness was told to restart its log, before the
+// witness reports that index itself.
 func (p *Planner) WitnessBegins(index uint64) {
 	for id, r := range p.reports {
 		if r.Witness {
@@ -123,9 +130,10 @@ func (p *Planner) WitnessBegins(index uint64) {
 	}
 }
 
-// mustHaveCommitted tells whether a voter has all that is committed, although it does not answer, because it
-// is one of three old members, and another one of them ends before the leader's log begins: so the two others
-// are the majority. It may be lost, and then the one that lags is needed to end the change.
+// mustHaveCommitted reports whether a voter must have all committed entries, even if it does not
+// respond. That holds if it is one of three old voters and another old voter's log ends before the
+// leader's log starts, because the remaining two formed the quorum. The voter may have been lost
+// since, and then the lagging one is needed to leave joint consensus.
 func mustHaveCommitted(v *View, id uint64) bool {
 	return len(v.Outgoing) == 3 && slices.Contains(v.Outgoing, id) &&
 		slices.ContainsFunc(v.Outgoing, func(o uint64) bool { return o != id && v.Peers[o].Lagging })

@@ -8,14 +8,15 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/local"
 )
 
-// StillToApply looks again at a batch, because the state of a peer may have come while it was on its way to
-// the store. What that has brought is left out. The rest is taken as it is now: content that was in the arena
-// alone is in the journal since (Restore.MoveContentToJournal).
+// StillToApply revalidates a dequeued batch, because a state transfer may have completed since it
+// was dequeued. It drops the items that the transferred state includes, and refreshes the others,
+// whose placed content may have moved to the journal (see Restore.MoveContentToJournal).
 func (l *Log) StillToApply(items []Item) []Item {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// An owner that is fenced by what is in the batch may be about to place content that it takes for fresh,
-	// and that a newer owner has written.
+	// If this batch fences the local owner, wait for any append in progress. That append could
+	// otherwise place content in blocks that it considers fresh, but that the newer owner has
+	// written.
 	for l.Owner.supersededByNewerEpoch() && l.Owner.appending != 0 && l.replica.Err() == nil {
 		l.changed.Wait()
 	}
@@ -35,8 +36,8 @@ func (l *Log) StillToApply(items []Item) []Item {
 	return left
 }
 
-// Applied says that the store has these items and is at an index. The log forgets what no peer needs any
-// more.
+// Applied reports that the store has applied items and is now at index. The log then compacts the
+// entries that no peer needs.
 func (l *Log) Applied(index record.Index, items []Item) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,7 +59,8 @@ func (l *Log) Applied(index record.Index, items []Item) {
 	l.compact(func() { l.core.Compact(uint64(index), most) })
 }
 
-// indexToFree returns the index up to which the log in memory has at least so many bytes of records.
+// indexToFree returns the index up to which the in-memory log must be compacted to free the given
+// number of bytes.
 func (l *Log) indexToFree(bytes int64) (index record.Index) {
 	for _, e := range l.core.Entries() {
 		if it := l.table.named(&e); it != nil {
@@ -71,7 +73,7 @@ func (l *Log) indexToFree(bytes int64) (index record.Index) {
 	return index
 }
 
-// AwaitApplied returns when everything that is committed now is applied.
+// AwaitApplied blocks until all entries that are committed at the time of the call are applied.
 func (l *Log) AwaitApplied(ctx context.Context) error {
 	defer context.AfterFunc(ctx, l.Wake)()
 	l.mu.Lock()
@@ -86,11 +88,13 @@ func (l *Log) AwaitApplied(ctx context.Context) error {
 	return nil
 }
 
-// shrinkTable tells whether the table has at most so many bytes. To that end it forgets what is applied,
-// whoever lacks it. Otherwise a group of which one replica is being caught up would come to a table that
-// takes nothing more; so nothing would be applied, and nothing ever forgotten.
+// shrinkTable tries to reduce the table to at most the given size, and reports whether it
+// succeeded. It discards applied entries even if a follower still needs them. Otherwise a follower
+// that is catching up could fill the table and deadlock the group: no new records would be stored,
+// so nothing would be applied or compacted.
 func (l *Log) shrinkTable(most int64) bool {
-	if l.table.bytes > most && !l.replica.IsWitness() { // what a witness forgets is up to the others
+	// A witness may discard only the entries that the other members have checkpointed.
+	if l.table.bytes > most && !l.replica.IsWitness() {
 		l.forget(l.replica.Applied())
 	}
 	return l.table.bytes <= most
@@ -99,7 +103,8 @@ func (l *Log) shrinkTable(most int64) bool {
 // forget drops the log in memory up to an index that is applied.
 func (l *Log) forget(upTo record.Index) { l.compact(func() { l.core.Forget(uint64(upTo)) }) }
 
-// compact drops the records of the entries that shorten takes out of the log in memory.
+// compact calls shorten to compact the in-memory log, and then drops the records of the removed
+// entries.
 func (l *Log) compact(shorten func()) {
 	base, term, entries := l.core.Base(), l.core.BaseTerm(), l.core.Entries()
 	shorten()
@@ -108,7 +113,8 @@ func (l *Log) compact(shorten func()) {
 	l.table.dropApplied(entries, record.Index(l.core.Base()))
 }
 
-// LimitTable sets how many bytes of records the log takes from others before it has applied them.
+// LimitTable sets how many bytes of records the log holds in memory before it drops further records
+// from peers.
 func (l *Log) LimitTable(bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,29 +11,30 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// batch has the frames of one write of the protocol, which go to the journal together where they are small.
-// Its memory is used again for the next one.
+// batch collects the journal frames of one Raft write, so that small frames are appended together.
+// Its memory is reused for the next write.
 type batch struct {
 	log    *Log
 	pieces []journal.Piece
 	bytes  int
-	bodies bodies          // pieces point into it
-	run    journal.Binding // that is not a piece yet
-	fresh  []numbered      // records whose payloads are among the pieces
+	bodies bodies          // backing memory of pieces
+	run    journal.Binding // run of consecutive bindings that is not yet in pieces
+	fresh  []numbered      // records whose payloads are in pieces
 }
 
-// numbered is a record that gets an index.
+// numbered is a record that is being assigned a log index.
 type numbered struct {
 	it    *Item
 	index uint64
-	piece int // that has the payload
+	piece int // position of the record's payload in batch.pieces
 }
 
-// write writes the frames. What is in the journal twice after an error does no harm.
+// write appends the frames of a Raft write to the journal. It is safe to retry after an error,
+// because duplicate frames are harmless.
 func (b *batch) write(l *Log, w *consensus.Write) error {
 	b.log, b.run = l, journal.Binding{}
 	defer b.bodies.reset()
-	defer b.reset() // an error leaves pieces that are not written
+	defer b.reset() // discard the pieces that an error leaves unwritten
 	if w.Restored {
 		b.add(journal.KindBinding, voidAfter(w.Start).AppendTo)
 	}
@@ -49,7 +50,7 @@ func (b *batch) write(l *Log, w *consensus.Write) error {
 	return b.flush()
 }
 
-// voidBehind is a binding of no records, which takes back the log behind an index.
+// voidAfter returns a binding of zero records, which discards the log after an index.
 func voidAfter(index uint64) journal.Binding { return journal.Binding{Index: index + 1, Term: 1} }
 
 func (b *batch) entry(e *pb.Entry) error {
@@ -82,7 +83,8 @@ func (b *batch) entry(e *pb.Entry) error {
 	return nil
 }
 
-// record makes sure that the journal has the payload of a record that gets an index.
+// record assigns an index to a record, and adds its payload to the batch unless the journal already
+// has it.
 func (b *batch) record(n record.Name, index uint64) error {
 	it := b.log.table.records[n]
 	if it == nil {
@@ -103,13 +105,13 @@ func (b *batch) record(n record.Name, index uint64) error {
 	}
 	b.fresh = append(b.fresh, numbered{it, index, len(b.pieces)})
 	b.pieces, b.bytes = append(b.pieces, piece), b.bytes+piece.Bytes()
-	if len(it.Placed) > 0 { // alone, because the placer wants to know where it ends
+	if len(it.Placed) > 0 { // flush this frame alone, because the placer needs its end position
 		return b.flush()
 	}
 	return nil
 }
 
-// bind makes a piece of the bindings that came one after the other.
+// bind adds the pending run of consecutive bindings to the batch as one frame.
 func (b *batch) bind() {
 	if b.run.Count > 0 {
 		b.add(journal.KindBinding, b.run.AppendTo)
@@ -117,7 +119,7 @@ func (b *batch) bind() {
 	}
 }
 
-// number notes the index of a record whose payload is in the journal.
+// number records the index of a record whose payload is in the journal.
 func (b *batch) number(it *Item, index uint64) {
 	it.Index = record.Index(index)
 	b.log.table.frames[it.Index] = it.lsn
@@ -132,7 +134,7 @@ func (b *batch) add(kind journal.Kind, appendBody func([]byte) []byte) {
 	b.pieces, b.bytes = append(b.pieces, piece), b.bytes+piece.Bytes()
 }
 
-// flush writes the pieces.
+// flush appends the collected frames to the journal.
 func (b *batch) flush() error {
 	if len(b.pieces) == 0 {
 		return nil

@@ -7,12 +7,12 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// A log has a clock of ticks: elections, reviews and bounds count them, so that a simulation can be the
-// clock.
+// The log measures time in ticks. Elections, membership reviews and timeouts all count ticks, so
+// that a simulation can drive the clock.
 const (
-	reviewTicks = 10  // between two looks at what the Volume object wants
-	jointTicks  = 2   // the same, while a change of members is under way
-	sweepTicks  = 100 // between two looks for records that nobody needs
+	reviewTicks = 10  // interval between two reviews of the membership in the Volume object
+	jointTicks  = 2   // the review interval during joint consensus
+	sweepTicks  = 100 // interval between two sweeps for unneeded records
 )
 
 // Tick advances the clock.
@@ -32,7 +32,7 @@ func (l *Log) Tick() {
 		l.Membership.reportToLeader()
 	}
 	if s := l.replica.Store(); l.ticks%reviewTicks == 0 && s != nil && s.Stopped() {
-		l.applier.RequestCheckpoint() // which finds out why
+		l.applier.RequestCheckpoint() // the checkpoint fails with the store's error
 	}
 	if l.ticks%sweepTicks == 0 {
 		l.table.sweep(l.core.Entries(), l.writer.backlog)
@@ -47,7 +47,8 @@ func (l *Log) Tick() {
 	l.requestSync()
 }
 
-// OnlyMember tells that nobody else goes by this replica's clock, and that its journal has taken everything.
+// OnlyMember reports whether this replica is the leader and only member, and has no writes waiting
+// for journal space. Nothing then depends on precise ticks.
 func (l *Log) OnlyMember() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -56,11 +57,11 @@ func (l *Log) OnlyMember() bool {
 		l.writer.noSpace == nil
 }
 
-// lateness is for how long appends to the follower that the majority does not need are gathered (consensus:
-// hold.go).
+// appendDelay is how long the leader batches appends to the follower that the quorum does not need
+// (see hold.go in package consensus).
 const appendDelay = time.Millisecond
 
-// scheduleLate has sendLate called if there is a reason.
+// scheduleLate schedules sendLate if there are delayed appends.
 func (l *Log) scheduleLate() {
 	if !l.lateSoon && l.core.HasLate() {
 		l.lateSoon = true
@@ -68,7 +69,7 @@ func (l *Log) scheduleLate() {
 	}
 }
 
-// sendLate sends the appends that were gathered. It takes the lock.
+// sendLate sends the delayed appends. It acquires the log's lock.
 func (l *Log) sendLate() {
 	l.Step(func(core *consensus.Core) {
 		l.lateSoon = false

@@ -10,8 +10,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Receive takes a frame of a peer, whose body belongs to the log from now on. unsynced: the journal has
-// something that a commit must sync before the peer gets its answer.
+// Receive processes a frame from a peer, and takes ownership of body. unsynced reports that a
+// commit must sync the journal before the peer gets its response.
 func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err error) {
 	if l.Alone() {
 		return false, fmt.Errorf("%w: this replica has no peers", wire.ErrMessage)
@@ -36,7 +36,7 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err 
 		return false, nil
 	}
 	if len(items) > 0 && !l.shrinkTable(l.table.limit) {
-		return false, nil // this replica is slower than the others: it gets them again
+		return false, nil // this replica is overloaded; the sender retransmits the records
 	}
 	l.table.putAll(items)
 	if m.Raft != nil {
@@ -49,13 +49,13 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err 
 		l.Throttle.observe(m.Raft)
 		l.sender.acknowledged(m.Raft)
 	}
-	_ = l.core.Step(m) // a message that means nothing any more
+	_ = l.core.Step(m) // a stale message is ignored
 	l.process()
 	return len(l.writer.unsynced) > 0, nil
 }
 
-// Propose gives an index to everything that has none, and has it sent, before anything is synced here; false
-// if there is nothing to sync.
+// Propose assigns indexes to all new records and sends them to the peers, before the local journal
+// is synced. It returns false if there is nothing to sync.
 func (l *Log) Propose() (unsynced bool) {
 	l.mu.Lock()
 	defer l.unlock()
@@ -66,7 +66,7 @@ func (l *Log) Propose() (unsynced bool) {
 	return len(l.writer.unsynced) > 0
 }
 
-// Synced says that the journal is durable up to a position, by a sync that took from start to end.
+// Synced reports that the journal is durable up to lsn, after a sync that ran from start to end.
 func (l *Log) Synced(lsn journal.LSN, start, end int64) {
 	l.mu.Lock()
 	defer l.unlock()
@@ -86,7 +86,8 @@ func (l *Log) Synced(lsn journal.LSN, start, end int64) {
 	}
 }
 
-// process does what the protocol wants done: sends, queues what is committed, and writes to the journal.
+// process handles Raft's pending output: it sends messages, enqueues committed entries and writes
+// to the journal.
 func (l *Log) process() {
 	before := l.Membership.announcement()
 	for again := true; again && l.replica.Err() == nil; {
@@ -108,14 +109,15 @@ func (l *Log) process() {
 	l.changed.Broadcast()
 }
 
-// requestSync has the background sync what process has written.
+// requestSync requests a background commit if process has left unsynced writes.
 func (l *Log) requestSync() {
 	if len(l.writer.unsynced) > 0 {
 		l.cfg.Disk.RequestCommit(true)
 	}
 }
 
-// takeCommitted wakes who waits for what is committed, and leaves it to the applier.
+// takeCommitted wakes the waiters of newly committed records, and passes the records to the
+// applier.
 func (l *Log) takeCommitted(done []consensus.Committed) {
 	items, own, err := l.itemsOf(done)
 	if err != nil {
@@ -123,7 +125,7 @@ func (l *Log) takeCommitted(done []consensus.Committed) {
 		return
 	}
 	l.taken = items
-	defer clear(items) // the applier has them: a record must not live on here
+	defer clear(items) // the applier has copied the items; do not keep the records alive
 	_, l.acceptance = l.core.Delivered()
 	l.Owner.dropRecovered(l.acceptance)
 	if len(items) == 0 {
@@ -133,7 +135,7 @@ func (l *Log) takeCommitted(done []consensus.Committed) {
 	l.Owner.unaccepted -= own.bytes
 	l.Owner.wakeReached()
 	l.spans.committed(items, own, l.core.Alone())
-	if l.replica.IsWitness() { // there is nothing to apply it to
+	if l.replica.IsWitness() { // a witness has no store to apply records to
 		l.replica.SetApplied(l.committed)
 		l.unapplied = 0
 		return
@@ -141,14 +143,14 @@ func (l *Log) takeCommitted(done []consensus.Committed) {
 	l.applier.Enqueue(items)
 }
 
-// accepted sums up the records of the owner here that one commit has accepted.
+// accepted summarizes the local owner's records that were accepted in one commit.
 type accepted struct {
 	first, last record.Seq
 	bytes       int64
-	since       int64 // when the first was appended
+	since       int64 // time at which the first record was appended
 }
 
-// itemsOf takes the records of committed entries from the table.
+// itemsOf looks up the records of committed entries in the table.
 func (l *Log) itemsOf(done []consensus.Committed) (items []Item, own accepted, err error) {
 	items = l.taken[:0]
 	for _, c := range done {

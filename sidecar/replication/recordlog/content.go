@@ -10,12 +10,13 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// errNoContent: LoadPlaced has not brought it.
+// errNoContent means that LoadPlaced has not loaded a record's placed content into memory.
 var errNoContent = errors.New("the record's content is only in the arena and has not been loaded into memory")
 
-// LoadPlaced reads into memory what records behind an index have in the arena alone, because they come from
-// the journal of an earlier process: whoever sends them holds the lock, and must not wait for the disk. What
-// cannot be read stays as it is. The caller keeps the store open.
+// LoadPlaced loads the placed content of the records after an index from the arena into memory.
+// Records that were recovered from the journal lack that content, and the sender cannot read it on
+// demand because it holds the log's lock. Records whose content cannot be read are left unchanged.
+// The caller must keep the store open.
 func (l *Log) LoadPlaced(after record.Index) {
 	var unloaded []store.Entry
 	l.mu.Lock()
@@ -56,7 +57,8 @@ func withContent(s *store.Store, e store.Entry) (_ *record.Record, err error) {
 	return &r, nil
 }
 
-// setRecord gives an item that copy, and counts what it has more.
+// setRecord replaces an item's record with one that includes its content, and updates the size
+// counters.
 func (l *Log) setRecord(it *Item, r *record.Record) {
 	more := int64(r.EncodedSize()) - it.Size()
 	it.Record, it.size = r, r.EncodedSize()
@@ -70,8 +72,7 @@ func (l *Log) setRecord(it *Item, r *record.Record) {
 	}
 }
 
-// placedItems are the records that are not applied and have content in the arena alone, in the order of the
-// journal.
+// placedItems returns the unapplied records that have placed content, in journal order.
 func (l *Log) placedItems() []*Item {
 	var items []*Item
 	for i := range l.Owner.recovered {

@@ -11,11 +11,13 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// An owner begins: what the one before it has left is proposed again, unchanged, and then a new epoch is
-// opened. It ends when it sees a newer epoch accepted, and says what of its answered work is lost.
+// A new owner first proposes the unaccepted records of its predecessor again, unchanged, and then
+// begins a new epoch. An owner is fenced when it sees that a newer epoch was accepted; it then
+// reports how many of the records it acknowledged are lost.
 
-// Recover proposes the payloads that an earlier owner process left unaccepted, unchanged and under their
-// names, and returns how many there were when they are applied, or known to be lost (LostAnswers).
+// Recover proposes the records that an earlier owner process left unaccepted, unchanged and under
+// their original names. It waits until they are applied or known to be lost (see LostAnswers), and
+// returns their number.
 func (o *Owner) Recover(ctx context.Context) (int, error) {
 	l := o.log
 	l.mu.Lock()
@@ -24,14 +26,15 @@ func (o *Owner) Recover(ctx context.Context) (int, error) {
 	for _, it := range items {
 		o.propose(&it)
 	}
-	if leader, _ := l.core.Leader(); leader == 0 { // where the owner is, the leader had better be
+	if leader, _ := l.core.Leader(); leader == 0 { // prefer the owner's replica as the leader
 		l.core.Campaign()
 		l.process()
 	}
 	l.unlock()
 	err := o.Settle(ctx)
 	if errors.Is(err, ErrFenced) {
-		// An owner elsewhere has opened an epoch since: what is here never counts, and we may open the next.
+		// Another owner has begun an epoch in the meantime, so the recovered records can never be
+		// accepted. This process may still begin the next epoch.
 		l.mu.Lock()
 		o.fenced, err = nil, nil
 		l.mu.Unlock()
@@ -39,8 +42,9 @@ func (o *Owner) Recover(ctx context.Context) (int, error) {
 	return len(items), err
 }
 
-// LostAnswers is how many records were answered here and can never be accepted, because another owner had
-// taken over before they were. Their programs hold answers that are not true any more: the session must end.
+// LostAnswers returns the number of records that were acknowledged to the application but can never
+// be accepted, because another owner took over first. The application then relies on writes that
+// were lost, so its FUSE session must end.
 func (o *Owner) LostAnswers() int {
 	o.log.mu.Lock()
 	defer o.log.mu.Unlock()
@@ -67,8 +71,8 @@ func (o *Owner) BeginEpoch(ctx context.Context, owner *record.Record) error {
 	return nil
 }
 
-// Settle returns when everything that was appended is applied, or ENOSPC when that waits for space on the
-// disk.
+// Settle waits until all appended records are applied. It returns ENOSPC if that is blocked by a
+// full disk.
 func (o *Owner) Settle(ctx context.Context) error {
 	l := o.log
 	l.cfg.Disk.CommitAndWait()
@@ -84,7 +88,9 @@ func (o *Owner) Settle(ctx context.Context) error {
 			return fmt.Errorf("apply the log: %w", syscall.ENOSPC)
 		case l.writer.noSpace != nil && l.core.Alone():
 			return fmt.Errorf("commit the log: %w", l.writer.noSpace)
-		case unaccepted > 0 && l.core.Alone(): // it came since the commit, and no clock ticks
+		// A record arrived after the commit, and a replica that is alone may have no clock to
+		// commit it.
+		case unaccepted > 0 && l.core.Alone():
 			l.cfg.Disk.RequestCommit(true)
 		}
 		l.changed.Wait()
@@ -92,12 +98,13 @@ func (o *Owner) Settle(ctx context.Context) error {
 	return errors.Join(o.err(), ctx.Err())
 }
 
-// supersededByNewerEpoch tells that the owner here is not the newest any more.
+// supersededByNewerEpoch reports whether the group has accepted a newer epoch than the local
+// owner's.
 func (o *Owner) supersededByNewerEpoch() bool {
 	return o.name.Epoch != 0 && o.log.acceptance.Epoch > o.name.Epoch
 }
 
-// checkFence ends our ownership if another owner's epoch was accepted.
+// checkFence fences the local owner if another owner's epoch was accepted.
 func (o *Owner) checkFence() {
 	l := o.log
 	if o.fenced != nil || !l.core.Fenced() && !o.supersededByNewerEpoch() {
@@ -113,14 +120,14 @@ func (o *Owner) checkFence() {
 		"records", o.lost)
 }
 
-// acceptRecovered notes that a record needs no proposing again.
+// acceptRecovered removes an accepted record from the records that Recover would propose.
 func (o *Owner) acceptRecovered(n record.Name) {
 	o.recovered = slices.DeleteFunc(o.recovered, func(it Item) bool { return it.Record.Name == n })
 }
 
-// dropRecovered lets go of what an owner that died here has left and what is accepted, or never will be,
-// because another one has taken over. Nobody may ever own the volume here again, and the journal would be
-// kept for it.
+// dropRecovered discards the recovered records that are already accepted, or that never will be
+// because another owner has taken over. They would otherwise pin the journal forever if no owner
+// starts on this node again.
 func (o *Owner) dropRecovered(a record.Acceptance) {
 	o.recovered = slices.DeleteFunc(o.recovered, func(it Item) bool {
 		if it.Record.Name.Epoch < a.Epoch {

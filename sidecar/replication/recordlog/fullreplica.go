@@ -6,14 +6,16 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// A follower with a full disk keeps its reserve for applying what it has acknowledged:
+// A follower with a full disk keeps its reserve for applying the records that it has acknowledged:
 //
-//   - While a quorum has space without it, it is excluded and stores no new records.
-//   - It never replays what it missed into the reserve. It would stall there, before it reached
-//     the deletes that free space. It requests a state transfer instead, which skips deleted
-//     content; package catchup starts that when the result fits, or when a quorum needs it.
-//   - If it has missed nothing, and all disks are nearly full, it stores everything. The owner
-//     then admits only deletes and the like.
+//   - While a quorum has space without the follower, the follower is excluded and stores no new
+//     records.
+//   - The follower never replays missed records into the reserve, where it would stall before
+//     reaching the deletes that free space. It requests a state transfer instead, which skips
+//     deleted content. Package catchup starts the transfer when the result fits, or when a quorum
+//     needs the follower.
+//   - If the follower has missed nothing and all disks are nearly full, it stores everything. The
+//     owner then admits only deletes and similar operations.
 
 // low reports whether this replica's disk is full.
 func (r *Room) low() bool { return r.here < members.LowSpace }
@@ -23,18 +25,20 @@ func (r *Room) required() bool {
 	return r.log.Owner.active() || r.isFresh(r.byLeader) && r.byLeader.Replica == r.log.replica.ID
 }
 
-// excluded reports whether this replica is full, and the group continues without it.
+// excluded reports whether this replica's disk is full and the group continues without the replica.
 func (r *Room) excluded() bool {
 	return r.low() && !r.required() && r.isFresh(r.byLeader) && r.byLeader.Bytes >= members.WorthDegrading
 }
 
-// hasBacklog reports whether this replica is full, and lacks records from while it was excluded.
+// hasBacklog reports whether this replica's disk is full and the replica missed records while it
+// was excluded.
 func (r *Room) hasBacklog() bool { return r.low() && r.log.core.Status().Last < r.missedTo }
 
-// refuses reports whether an append must be dropped for lack of space. The leader stops sending
-// too, but only after the next report.
+// refuses reports whether an incoming append must be dropped because the disk is full. The leader
+// also stops sending, but only after the next free space report.
 func (r *Room) refuses(m *pb.Message) bool {
-	// A mounted replica cannot take a state transfer, and a witness that leads cannot provide one.
+	// A mounted replica cannot receive a state transfer, and a witness that leads cannot provide
+	// one.
 	if m.Type != pb.MsgApp || !r.low() || r.log.applier.HasReader() || r.log.replica.Wanted().IsWitness(m.From) {
 		return false
 	}
@@ -45,7 +49,8 @@ func (r *Room) refuses(m *pb.Message) bool {
 	return r.hasBacklog()
 }
 
-// watchOwnSpace runs at every tick of a follower.
+// watchOwnSpace requests a state transfer if this follower has missed records because its disk is
+// full. It runs at every tick.
 func (r *Room) watchOwnSpace() {
 	if r.excluded() {
 		r.missedTo = max(r.missedTo, r.log.core.Status().Target)
@@ -55,11 +60,11 @@ func (r *Room) watchOwnSpace() {
 	}
 }
 
-// SpaceStatus is how free space affects one replica.
+// SpaceStatus describes how free space affects one replica.
 type SpaceStatus struct {
 	Low      bool // less than members.LowSpace is free
-	Excluded bool // it stores no new records for that reason
-	Required bool // the quorum or the owner depends on it
+	Excluded bool // the replica stores no new records because its disk is full
+	Required bool // the quorum or the owner depends on the replica
 }
 
 // Status returns how free space affects this replica.

@@ -11,25 +11,27 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Item is an entry of the log, or a record that is to become one. Record is nil for an entry of Raft's own.
+// Item is a log entry, or a record that has no log index yet. Record is nil for Raft's internal
+// entries.
 type Item struct {
 	store.Entry
-	lsn     journal.LSN // where its payload frame starts; 0: it has none yet
-	sealed  []byte      // see wire.Payload; a witness lets go of it when the journal has it
-	size    int         // of the whole record, encoded
-	own     bool        // appended here, and not accepted yet
+	lsn     journal.LSN // start of the payload frame; 0 if it is not written yet
+	sealed  []byte      // see wire.Payload; a witness drops it once the journal has it
+	size    int         // encoded size of the whole record
+	own     bool        // appended by the local owner and not yet accepted
 	applied bool
-	// unopened: it is a witness', and Record has only kind and name.
+	// unopened means that a witness stores the record encrypted, so Record has only the kind and
+	// name.
 	unopened bool
 
-	span  telemetry.SpanRef // of the request that made it
-	since int64             // when it was in the journal, by telemetry.Now
+	span  telemetry.SpanRef // span of the request that created the record
+	since int64             // time of the append to the journal, from telemetry.Now
 }
 
-// Size is the record's, in bytes.
+// Size returns the encoded size of the record, in bytes.
 func (it *Item) Size() int64 { return int64(it.size) }
 
-// memory is how much of that is in memory.
+// memory returns how many bytes of the record are held in memory.
 func (it *Item) memory() int64 {
 	if it.unopened {
 		return int64(len(it.sealed))
@@ -37,22 +39,24 @@ func (it *Item) memory() int64 {
 	return it.Size()
 }
 
-// isBehind tells whether the item comes after an index, or has none yet.
+// isAfter reports whether the item's index is greater than index or is not assigned yet.
 func (it *Item) isAfter(index record.Index) bool { return it.Index == 0 || it.Index > index }
 
-// isPlaced tells whether the content of an operation is in the arena, and not in the frame.
+// isPlaced reports whether the content of an operation is in the arena instead of in the payload
+// frame.
 func (it *Item) isPlaced(op int) bool {
 	return slices.ContainsFunc(it.Placed, func(p store.Placement) bool { return p.Op == op })
 }
 
-// lacksContent tells whether some of that content is not in memory: the record was read from the journal.
+// lacksContent reports whether any placed content is not in memory, which is the case for a record
+// that was recovered from the journal.
 func (it *Item) lacksContent() bool {
 	return slices.ContainsFunc(it.Placed, func(p store.Placement) bool {
 		return it.Record.Ops[p.Op].Data == nil
 	})
 }
 
-// received are the items of a peer's frame.
+// received converts the payloads of a peer's frame to items.
 func received(payloads []wire.Payload, unopened bool) []Item {
 	items := make([]Item, len(payloads))
 	for i, p := range payloads {
@@ -62,7 +66,7 @@ func received(payloads []wire.Payload, unopened bool) []Item {
 	return items
 }
 
-// recovered is the item of a record that the journal had.
+// recovered converts a record that was read from the journal to an item.
 func recovered(e recovery.Entry) Item {
 	it := Item{Entry: e.Entry, lsn: e.LSN, sealed: e.Sealed, size: e.Unopened, unopened: e.Unopened > 0}
 	if !it.unopened {

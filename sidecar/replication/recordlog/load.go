@@ -13,8 +13,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
-// Load starts the protocol with what the journal had, and enqueues what is committed of it. The rest goes
-// back into Raft's log, and what an owner had answered waits for Owner.Recover.
+// Load starts Raft from the replica's journal history, and enqueues the committed entries for
+// applying. Uncommitted entries go back into the Raft log, and the records that a crashed owner had
+// acknowledged wait for Owner.Recover.
 func (l *Log) Load(h *recovery.History, applier Applier) error {
 	from := l.replica.Dir.Checkpoint()
 	cfg, err := coreConfig(l.replica, from, h)
@@ -57,14 +58,14 @@ func (l *Log) Load(h *recovery.History, applier Applier) error {
 	return l.replica.Err()
 }
 
-// beginAt notes that a durable checkpoint has everything up to an index.
+// beginAt records that a durable checkpoint includes everything up to index.
 func (l *Log) beginAt(index record.Index) {
 	l.installed, l.committed = index, max(l.committed, index)
 	l.replica.SetApplied(index)
 	l.replica.SetCheckpointed(index)
 }
 
-// loadEntry puts an entry of the log into the table, and returns it as Raft had it.
+// loadEntry adds a recovered entry to the table, and returns it as a Raft entry.
 func (l *Log) loadEntry(e recovery.Entry) pb.Entry {
 	entry := pb.Entry{Index: uint64(e.Index), Term: e.Term}
 	l.table.frames[e.Index] = e.LSN
@@ -75,11 +76,11 @@ func (l *Log) loadEntry(e recovery.Entry) pb.Entry {
 	entry.Data = consensus.Entry{Kind: e.Record.Kind, Name: e.Record.Name}.Encode()
 	it := recovered(e)
 	l.placer.numbered(&it)
-	l.table.put(&it).Index = e.Index // a record may be in the log twice
+	l.table.put(&it).Index = e.Index // a record can occur in the log twice; keep the later index
 	return entry
 }
 
-// coreConfig is what the checkpoint and the journal have of Raft's state.
+// coreConfig assembles the Raft state from the checkpoint and the journal history.
 func coreConfig(r *local.Replica, from store.Checkpoint, h *recovery.History) (consensus.Config, error) {
 	state := r.Dir.GroupState()
 	cfg := consensus.Config{ID: r.ID, Witness: r.IsWitness(), Logger: r.Logger,
@@ -94,13 +95,13 @@ func coreConfig(r *local.Replica, from store.Checkpoint, h *recovery.History) (c
 			return cfg, fmt.Errorf("%w: members in the superblock: %w", store.ErrDamaged, err)
 		}
 	case from.Index > 0 || h.Last > 0 || slices.Equal(r.Peers.Founders, []uint64{r.ID}):
-		cfg.Alone = !cfg.Witness // and so it has committed all of its log
+		cfg.Alone = !cfg.Witness // a replica that is alone has committed its whole log
 		cfg.Members.Voters, cfg.Hard.Commit = []uint64{r.ID}, uint64(h.Last)
 		cfg.Term, cfg.Hard.Term = consensus.AloneTerm, consensus.AloneTerm
 	default:
 		cfg.Members.Voters = r.Peers.Founders
 	}
-	// What the store had applied was committed.
+	// Every entry that the store has applied was committed.
 	cfg.Hard.Commit = max(cfg.Hard.Commit, uint64(from.Index))
 	if s := r.Store(); s != nil {
 		cfg.Hard.Commit = max(cfg.Hard.Commit, uint64(s.Opened()))

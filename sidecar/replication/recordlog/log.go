@@ -13,52 +13,55 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Disk is the group commit of the journal that the log shares with others.
+// Disk is the group commit of the journal, which the log shares with the logs of other replicas.
 type Disk interface {
-	// RequestCommit has a commit made in the background, soon or at once. It never blocks.
+	// RequestCommit schedules a background commit, either after a short delay or immediately. It
+	// never blocks.
 	RequestCommit(atOnce bool)
-	// CommitAndWait returns after a commit of everything that was appended before.
+	// CommitAndWait returns after a commit of everything that was appended before the call.
 	CommitAndWait()
-	// CommitOrLeave makes that commit, or leaves it to who is in one now.
+	// CommitOrLeave runs a commit. If one is in progress, it leaves the new commit to that
+	// goroutine and returns immediately.
 	CommitOrLeave()
-	// CommitOrJoin makes that commit, or waits for the end of the one that is under way and returns false.
+	// CommitOrJoin runs a commit. If one is in progress, it waits for that commit instead and
+	// returns false.
 	CommitOrJoin() (committed bool)
-	// Sync makes everything durable that was appended before, and tells no log.
+	// Sync makes everything durable that was appended before the call, without notifying any log.
 	Sync() (journal.LSN, error)
-	// Release gives back the segments below a position that no log needs.
+	// Release frees the journal segments below a position, unless another log needs them.
 	Release(below journal.LSN) error
 }
 
-// Applier takes what is committed. No method may block, or call the log.
+// Applier receives the committed entries. Its methods must not block or call the log.
 type Applier interface {
-	// Enqueue copies items, which follow those before.
+	// Enqueue queues a copy of items, which directly follow the items of the previous call.
 	Enqueue(items []Item)
-	// Discard drops what is queued up to an index, and returns its size.
+	// Discard drops the queued items up to an index, and returns their size.
 	Discard(upTo record.Index) (bytes int64)
-	// ApplyNow has nothing wait for a fuller batch until done is called.
+	// ApplyNow disables the batching delay until done is called.
 	ApplyNow() (done func())
-	// RequestCheckpoint has one made soon.
+	// RequestCheckpoint schedules a checkpoint.
 	RequestCheckpoint()
-	// HasReader tells whether a file system reads the store.
+	// HasReader reports whether a file system is reading the store.
 	HasReader() bool
-	// Wake says that the replica has stopped, or has its state again.
+	// Wake signals that the replica has stopped or that a state transfer has ended.
 	Wake()
 }
 
-// Config of a Log.
+// Config configures a Log.
 type Config struct {
 	Replica *local.Replica
 	Journal *journal.Journal
 	Disk    Disk
 	Trace   *telemetry.VolumeRecorder
-	// OnCommit is told of every entry that is committed, with the lock held; may be nil.
+	// OnCommit, if set, is called for every committed entry, with the log's lock held.
 	OnCommit func(index record.Index, term uint64, r *record.Record)
 
-	MaxUnaccepted, MaxUnapplied int64 // bytes beyond which Owner.Admit waits
-	PlaceBytes                  int64 // of new content that goes into the arena at once; below 0: none does
+	MaxUnaccepted, MaxUnapplied int64 // byte limits above which Owner.Admit blocks
+	PlaceBytes                  int64 // minimum size of content that is placed in the arena; negative disables placing
 }
 
-// Log is one replica's log.
+// Log is the replicated log of one replica.
 type Log struct {
 	Owner      Owner
 	Membership Membership
@@ -77,7 +80,7 @@ type Log struct {
 	placer  placer
 
 	mu      sync.Mutex
-	changed *sync.Cond      // anything below, or in the parts above, has changed
+	changed *sync.Cond      // signaled on any change to the log or its components
 	core    *consensus.Core // nil until Load
 	table   table
 	writer  writer
@@ -85,15 +88,15 @@ type Log struct {
 	spans   spans
 
 	committed  record.Index
-	acceptance record.Acceptance // of what is committed
-	installed  record.Index      // entries up to here came with the store, and are not applied
-	unapplied  int64             // bytes that are committed or the owner's, and not applied
-	taken      []Item            // scratch of takeCommitted
+	acceptance record.Acceptance // acceptance state at the index committed
+	installed  record.Index      // entries up to this index are already in the store and are skipped
+	unapplied  int64             // bytes of unapplied records that are committed or the local owner's
+	taken      []Item            // scratch buffer for takeCommitted
 	ticks      int
-	lateSoon   bool // sendLate is to be called
+	lateSoon   bool // sendLate is scheduled
 }
 
-// New returns a log that takes part in nothing until Load.
+// New returns a log that stays inactive until Load is called.
 func New(cfg Config) *Log {
 	r := cfg.Replica
 	l := &Log{cfg: cfg, replica: r, table: newTable()}
@@ -114,7 +117,7 @@ func New(cfg Config) *Log {
 	return l
 }
 
-// unlock gives back l.mu, and then flushes what was sent.
+// unlock releases l.mu, and then flushes the messages that were sent while it was held.
 func (l *Log) unlock() {
 	var to [4]uint64
 	unflushed := append(to[:0], l.sender.unflushed...)
@@ -127,14 +130,15 @@ func (l *Log) unlock() {
 	}
 }
 
-// Inspect calls look with the protocol standing still. look changes nothing, and does not call the log.
+// Inspect calls visit with the Raft core locked. visit must not modify the core or call the log.
 func (l *Log) Inspect(visit func(*consensus.Core)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	visit(l.core)
 }
 
-// Step calls change, unless the replica has stopped, and then does what the protocol wants done.
+// Step calls change with the Raft core locked, and then processes Raft's output. It does nothing if
+// the replica has stopped.
 func (l *Log) Step(change func(*consensus.Core)) {
 	l.mu.Lock()
 	defer l.unlock()
@@ -145,36 +149,36 @@ func (l *Log) Step(change func(*consensus.Core)) {
 	}
 }
 
-// Alone tells that the group has no other member, and never had.
+// Alone reports whether the group has only ever had this one member.
 func (l *Log) Alone() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.core.Alone()
 }
 
-// Position is how far a log is.
+// Position describes how far a log is committed and applied.
 type Position struct {
 	Committed, Applied record.Index
-	Acceptance         record.Acceptance // of what is committed
+	Acceptance         record.Acceptance // acceptance state at Committed
 	UnappliedBytes     int64
-	CommittedBytes     int64 // of the records that were committed since the log was opened
+	CommittedBytes     int64 // total size of the records committed since the log was opened
 }
 
-// Position returns it.
+// Position returns the current position of the log.
 func (l *Log) Position() Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return Position{l.committed, l.replica.Applied(), l.acceptance, l.unapplied, l.Throttle.committed}
 }
 
-// Status is how the replica stands in its group.
+// Status returns this replica's view of the Raft group.
 func (l *Log) Status() consensus.Status {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.core.Status()
 }
 
-// Fail stops the replica: nothing is written any more, and everybody who waits is told. It returns err.
+// Fail stops the replica, so that it writes nothing more, and wakes all waiters. It returns err.
 func (l *Log) Fail(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -187,7 +191,7 @@ func (l *Log) fail(err error) {
 	l.wakeAll()
 }
 
-// Close has the log take nothing more, and tells everybody who waits.
+// Close makes the log reject new records, and wakes all waiters.
 func (l *Log) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -203,8 +207,7 @@ func (l *Log) wakeAll() {
 	}
 }
 
-// Wake has those look again who wait for something that changes without the log: a context, a store that has
-// stalled.
+// Wake makes all waiters recheck external conditions, such as cancellation or a stalled store.
 func (l *Log) Wake() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

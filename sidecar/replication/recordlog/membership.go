@@ -14,18 +14,20 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// Membership takes the steps that package members decides, and tells the Volume object what has come of them.
+// Membership executes the steps that package members plans, and reports the resulting membership
+// for the Volume object.
 type Membership struct {
 	log     *Log
 	planner *members.Planner
-	// recorded: the checkpoints say who the members are, or the next will. Before, the replica is alone: it
-	// keeps no votes and starts as the whole group, which it must not any more once somebody has joined.
+	// recorded is true if checkpoints store the membership, or the next one will. Until then the
+	// replica is alone: it stores no votes and restarts as the whole group, which would be unsafe
+	// once a peer has joined.
 	recorded   atomic.Bool
-	forcedTo   record.Index // the end of the log when PeersConfig.Force made this replica the only member
+	forcedTo   record.Index // last log index when PeersConfig.Force made this replica the only member
 	confirming confirmation
 }
 
-// view is what the planner goes by.
+// view assembles the planner's input.
 func (m *Membership) view() *members.View {
 	l, conf := m.log, m.log.core.Members()
 	v := &members.View{
@@ -41,8 +43,8 @@ func (m *Membership) view() *members.View {
 	return v
 }
 
-// Review takes the next step towards what the Volume object names, where this replica leads. The clock does
-// so, too.
+// Review takes the next step toward the membership in the Volume object, if this replica is the
+// leader. Tick also does this periodically.
 func (m *Membership) Review() {
 	m.log.mu.Lock()
 	defer m.log.unlock()
@@ -56,7 +58,7 @@ func (m *Membership) review() {
 	}
 }
 
-// take takes a step that was decided on a view.
+// take executes a step that was planned from the view v.
 func (m *Membership) take(v *members.View, step members.Step) {
 	l, logger := m.log, m.log.replica.Logger
 	if step.Action != members.Wait {
@@ -67,7 +69,7 @@ func (m *Membership) take(v *members.View, step members.Step) {
 		m.announce()
 	case members.RecordMembers:
 		m.recorded.Store(true)
-		l.applier.RequestCheckpoint() // which ends with OpenToOthers
+		l.applier.RequestCheckpoint() // the checkpoint ends by calling OpenToOthers
 	case members.GiveUp:
 		r := step.Report
 		logger.Error("removing an unavailable replica from the group: "+
@@ -102,8 +104,8 @@ func (m *Membership) take(v *members.View, step members.Step) {
 	}
 }
 
-// OpenToOthers lets others join, after a checkpoint that says durably who the members are; false if they
-// could before.
+// OpenToOthers allows peers to join a replica that is alone. It must follow a checkpoint that
+// durably stores the membership. It returns false if the group was already open.
 func (m *Membership) OpenToOthers() (opened bool, err error) {
 	l := m.log
 	l.mu.Lock()
@@ -120,7 +122,7 @@ func (m *Membership) OpenToOthers() (opened bool, err error) {
 	return true, nil
 }
 
-// StepDown hands leadership on because the state here is being replaced.
+// StepDown transfers leadership because this replica's state is being replaced.
 func (m *Membership) StepDown() {
 	m.log.mu.Lock()
 	defer m.log.unlock()
@@ -128,8 +130,8 @@ func (m *Membership) StepDown() {
 	m.take(v, m.planner.StepDown(v, m.log.sender.cannotSend))
 }
 
-// Resign hands leadership on because the replica is about to close. It returns when the successor was told to
-// begin.
+// Resign transfers leadership because the replica is about to close. It returns once the successor
+// has been told to campaign.
 func (m *Membership) Resign(ctx context.Context) {
 	l := m.log
 	var step members.Step
@@ -148,9 +150,9 @@ func (m *Membership) Resign(ctx context.Context) {
 	}
 }
 
-// WentAlone tells that this replica, whose group has lost the majority of its disks, is the group for good:
-// it leads it, and what it had of the old one's changes of members is behind its checkpoint. If only that
-// checkpoint is missing, it is asked for.
+// WentAlone reports whether a replica that was forced to be the only member, after quorum loss, has
+// become so permanently: it is the leader, and its checkpoint covers all membership changes of the
+// old group. If only that checkpoint is missing, WentAlone requests it.
 func (m *Membership) WentAlone() bool {
 	l, r := m.log, m.log.replica
 	l.mu.Lock()
@@ -166,7 +168,7 @@ func (m *Membership) WentAlone() bool {
 	return true
 }
 
-// announcement is what announce is called for when it changes.
+// announcement is the state whose changes trigger a call of announce.
 type announcement struct {
 	leader    uint64
 	conf      *pb.ConfState
@@ -178,7 +180,7 @@ func (m *Membership) announcement() announcement {
 	return announcement{leader, m.log.core.Members(), m.confirmed()}
 }
 
-// announce tells who wants to know that members or leader have changed.
+// announce reports the current membership and leadership to PeersConfig.Changed.
 func (m *Membership) announce() {
 	if m.log.replica.Peers.Changed == nil {
 		return
@@ -192,15 +194,16 @@ func (m *Membership) announce() {
 	go changed(index, slices.Clone(s.Voters), slices.Clone(s.Learners), s.Leads)
 }
 
-// confirmation is the entry that tells the members of their newest change.
+// confirmation identifies the empty entry that confirms the latest membership change; see confirm.
 type confirmation struct{ term, changed, index uint64 }
 
-// confirm tells whether a majority of the members knows durably who they are. Who is told that a change is
-// done ends those that are no members any more; if the leader is lost then, too, and the others know of no
-// more than the beginning of the change, they wait for votes of those for ever. Until it is known, the leader
-// puts an entry into the log that makes it so; process looks when that is committed.
+// confirm reports whether a quorum durably knows that the latest membership change is committed.
+// Announcing a change causes the removed members to be shut down. If the leader then failed while
+// the other members knew only of the start of the change, they would wait forever for the votes of
+// the removed members. Until the change is confirmed, the leader appends an empty entry that
+// carries the commit index, and process announces the change once that entry is committed.
 func (m *Membership) confirm(s *consensus.Status) bool {
-	if s.Changed == 0 { // the founders
+	if s.Changed == 0 { // the initial membership needs no confirmation
 		return true
 	}
 	if c := &m.confirming; c.term == s.Term && c.changed == s.Changed {
@@ -208,14 +211,14 @@ func (m *Membership) confirm(s *consensus.Status) bool {
 	}
 	index, err := m.log.core.Confirm()
 	if err != nil {
-		return false // review comes again
+		return false // the next review retries
 	}
 	m.confirming = confirmation{s.Term, s.Changed, index}
 	m.log.process()
-	return false // or process has said it by now
+	return false // if the entry is already committed, process has announced the change
 }
 
-// confirmed tells that the entry is committed.
+// confirmed reports whether the confirmation entry is committed.
 func (m *Membership) confirmed() bool {
 	index, _ := m.log.core.Delivered()
 	return index >= m.confirming.index

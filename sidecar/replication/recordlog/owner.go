@@ -11,38 +11,39 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// ErrClosed: the group was closed.
+// ErrClosed means that the group was closed.
 var ErrClosed = errors.New("the volume's log is closed")
 
-// ErrFenced: another owner has opened a newer epoch. What this one answered and the group had not accepted is
-// lost.
+// ErrFenced means that another owner has begun a newer epoch. Records that this owner acknowledged
+// to the application but that the group had not accepted are lost.
 var ErrFenced = errors.New("another owner has taken over the volume")
 
-// Owner is the log as the volume's one writer uses it, where that is in this process.
+// Owner is the part of the log that the volume's only writer uses, if it runs in this process.
 type Owner struct {
 	log        *Log
-	name       record.Name // of the epoch that this process has begun
-	unaccepted int64       // bytes
-	appending  journal.LSN // a payload is being written at or behind it; 0 if none is
-	recovered  []Item      // what an owner that died here had answered, and is not accepted
+	name       record.Name // name of the Owner record of this process's epoch
+	unaccepted int64       // size of the unaccepted records, in bytes
+	appending  journal.LSN // lower bound on the position of the append in progress; 0 if there is none
+	recovered  []Item      // unaccepted records that a crashed owner on this node had acknowledged
 	fenced     error
-	lost       int // answered records that were discarded
+	lost       int // number of acknowledged records that were discarded
 	waiters    []*waiter
 
-	// These need no lock.
+	// The following fields do not need the log's lock.
 	idleWaiters sync.Pool
-	wokeMany    atomic.Bool // with the last commit
+	wokeMany    atomic.Bool // the last commit that woke any waiter woke more than one
 }
 
-// patience is how many ticks a change may be unaccepted before new ones wait unanswered.
+// stallTicks is how long a record may stay unaccepted before Admit blocks new changes.
 const stallTicks = 20
 
-// Admit waits while too much is unaccepted or unapplied, but not for space on the disk: deletes must pass.
+// Admit blocks while too much data is unaccepted or unapplied. It does not wait for disk space,
+// because deletes must get through on a full disk.
 func (o *Owner) Admit() error {
 	l := o.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// A commit wakes who waits here, so it is asked for only once for the same records.
+	// Every commit wakes this loop, so request a commit only once for the same set of records.
 	requestedAt := int64(-1)
 	for o.err() == nil && !l.replica.Closing() && !l.replica.Stalled() && o.congested() {
 		if requestedAt != o.unaccepted {
@@ -56,15 +57,15 @@ func (o *Owner) Admit() error {
 	return o.err()
 }
 
-// congested tells that too much is under way, or that the group makes no progress.
+// congested reports whether too much data is in flight or the group is making no progress.
 func (o *Owner) congested() bool {
 	l := o.log
 	_, stalledTicks := l.core.Unaccepted()
 	return o.unaccepted > l.cfg.MaxUnaccepted || l.unapplied > l.cfg.MaxUnapplied || stalledTicks >= stallTicks
 }
 
-// Append writes the record's payload frame to the journal: it survives the death of the process. Calls come
-// one at a time, in the order of seq.
+// Append writes the record's payload frame to the journal, after which the record survives a
+// process crash. Calls must be serialized and in seq order.
 func (o *Owner) Append(r *record.Record, span telemetry.SpanRef) error {
 	l := o.log
 	from, err := o.beginAppend()
@@ -76,7 +77,7 @@ func (o *Owner) Append(r *record.Record, span telemetry.SpanRef) error {
 	l.mu.Lock()
 	o.appending = 0
 	if o.supersededByNewerEpoch() {
-		l.changed.Broadcast() // for StillToApply
+		l.changed.Broadcast() // wake StillToApply, which waits for this append
 	}
 	if err != nil {
 		if errors.As(err, new(*journal.FailedError)) || errors.As(err, new(storeError)) {
@@ -90,14 +91,16 @@ func (o *Owner) Append(r *record.Record, span telemetry.SpanRef) error {
 	o.propose(it)
 	much := o.unaccepted > l.cfg.MaxUnaccepted/4
 	if !l.core.Alone() && l.IsLarge(r.DataBytes()) {
-		l.process() // on its way while the one before is being synced: peers would wait for it
+		// Send a large record now, so that the peers receive it while the previous one is being
+		// synced.
+		l.process()
 	}
 	l.unlock()
 	l.cfg.Disk.RequestCommit(much)
 	return nil
 }
 
-// beginAppend has checkpoints keep the journal from its end on. It takes the lock.
+// beginAppend pins the current end of the journal against checkpoints. It acquires the log's lock.
 func (o *Owner) beginAppend() (journal.LSN, error) {
 	l := o.log
 	l.mu.Lock()
@@ -105,14 +108,14 @@ func (o *Owner) beginAppend() (journal.LSN, error) {
 	if err := o.err(); err != nil {
 		return 0, err
 	}
-	if l.replica.Closing() { // the session has ended before: nobody should come
+	if l.replica.Closing() { // not expected: the FUSE session ends before the log closes
 		return 0, ErrClosed
 	}
 	o.appending = l.cfg.Journal.End()
 	return o.appending, nil
 }
 
-// propose puts a record whose payload frame was written at the end of what is to be committed.
+// propose queues a record for Raft, after its payload frame has been written.
 func (o *Owner) propose(it *Item) {
 	l := o.log
 	l.Rest.wake()
@@ -123,7 +126,8 @@ func (o *Owner) propose(it *Item) {
 	l.core.Append(consensus.Entry{Kind: it.Record.Kind, Name: it.Record.Name})
 }
 
-// withdraw stops counting a record that will not pass through the log here as this owner's.
+// withdraw removes a record from the owner's byte counters, because this log will not commit it as
+// the owner's.
 func (o *Owner) withdraw(it *Item) {
 	if it.own {
 		it.own = false
@@ -132,7 +136,7 @@ func (o *Owner) withdraw(it *Item) {
 	}
 }
 
-// Unaccepted is how many records wait for the group.
+// Unaccepted returns the number of records that are waiting to be accepted.
 func (o *Owner) Unaccepted() int {
 	o.log.mu.Lock()
 	defer o.log.mu.Unlock()
@@ -143,7 +147,7 @@ func (o *Owner) Unaccepted() int {
 // active reports whether this process owns the volume, or is about to.
 func (o *Owner) active() bool { return o.fenced == nil && (o.name.Epoch != 0 || o.unaccepted > 0) }
 
-// err is why the owner can go on no more.
+// err returns the error that stopped the owner: a replica failure or ErrFenced.
 func (o *Owner) err() error {
 	if err := o.log.replica.Err(); err != nil {
 		return err

@@ -12,28 +12,28 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
 
-// placer writes large content once (docs/decisions/0009): into a slot of the arena, which the journal's frame
-// names. What makes that safe:
+// placer avoids writing large content twice (docs/decisions/0009). It writes the content directly
+// to an arena slot, and the journal frame only refers to that slot. This is safe for these reasons:
 //
-//  1. The blocks are fresh: nothing durable refers to them, whatever becomes of the record.
-//  2. Disk.Sync syncs the arena before the journal, and the frame counts as synced only then.
-//  3. Recovery reads the content of frames that no sync mark covers, and ends the log at the first that is
-//     not what was written.
-//  4. So nobody may change that content before a durable sync mark covers its frame: Log.ProtectPlaced writes
-//     one, where the usual commits have not.
+//  1. The blocks are fresh: no durable state refers to them, whether or not the record commits.
+//  2. Disk.Sync syncs the arena before the journal, and only then does the frame count as synced.
+//  3. Recovery verifies the content of all frames that no sync mark covers, and ends the log at the
+//     first mismatch. A sync mark is a journal position that a later frame records as synced.
+//  4. The content must therefore not change until a durable sync mark covers its frame.
+//     Log.ProtectPlaced writes such a mark if the regular commits have not.
 //
-// Its methods do not need Log.mu.
+// The placer's methods do not need Log.mu.
 type placer struct {
 	replica *local.Replica
 	least   int64 // Config.PlaceBytes
 
-	syncing  sync.Mutex  // held over a sync of the arena; above Log.mu
-	unsynced atomic.Bool // content was placed since
+	syncing  sync.Mutex  // held during a sync of the arena; acquired before Log.mu
+	unsynced atomic.Bool // content was placed since the last sync
 
-	mu            sync.Mutex                    // below Log.mu
-	unmarked      map[record.BlobID]journal.LSN // ends of frames that a sync mark may not cover yet
-	placedAt      map[record.BlobID]uint64      // the newest index that has placed content there
-	durableCommit uint64                        // the commit index that the journal has durably
+	mu            sync.Mutex                    // acquired after Log.mu
+	unmarked      map[record.BlobID]journal.LSN // end positions of frames that no sync mark may cover yet
+	placedAt      map[record.BlobID]uint64      // last index that placed content in each blob
+	durableCommit uint64                        // the commit index that is durable in the journal
 }
 
 // storeError is a failure of the store that stops the replica.
@@ -41,12 +41,13 @@ type storeError struct{ error }
 
 func (e storeError) Unwrap() error { return e.error }
 
-// IsLarge tells whether new content of that size is written once.
+// IsLarge reports whether new content of the given size is placed directly in the arena.
 func (l *Log) IsLarge(bytes int) bool { return l.placer.takes(bytes) }
 
 func (p *placer) takes(bytes int) bool { return p.least >= 0 && int64(bytes) >= p.least }
 
-// place puts the large new content of a record into the arena, and returns what its frame says of that.
+// place writes the large new content of a record to the arena, and returns the placements for its
+// payload frame.
 func (p *placer) place(it *Item) (inFrame []journal.Placement, err error) {
 	var placed []store.Placement
 	for i := range it.Record.Ops {
@@ -55,8 +56,8 @@ func (p *placer) place(it *Item) (inFrame []journal.Placement, err error) {
 			continue
 		}
 		slot, err := p.replica.Store().Place(o)
-		// Not before Place: a sync that comes between would take the flag and not the content. And not after
-		// the frame.
+		// Set the flag after Place, or a concurrent sync could clear it without covering the
+		// content. It must also be set before the frame is appended.
 		p.unsynced.Store(true)
 		if local.IsNoSpace(err) {
 			return nil, noSpace(err)
@@ -72,7 +73,7 @@ func (p *placer) place(it *Item) (inFrame []journal.Placement, err error) {
 	return inFrame, nil
 }
 
-// framed notes where the frame ends that names a record's content.
+// framed records the end position of the frame that refers to a record's placed content.
 func (p *placer) framed(it *Item, end journal.LSN) {
 	for _, pl := range it.Placed {
 		p.mu.Lock()
@@ -81,7 +82,7 @@ func (p *placer) framed(it *Item, end journal.LSN) {
 	}
 }
 
-// numbered notes the index of that record.
+// numbered records the log index of a record that has placed content.
 func (p *placer) numbered(it *Item) {
 	for _, pl := range it.Placed {
 		p.mu.Lock()
@@ -90,7 +91,7 @@ func (p *placer) numbered(it *Item) {
 	}
 }
 
-// commitIsDurable notes that the journal has a commit index durably.
+// commitIsDurable records that a commit index is durable in the journal.
 func (p *placer) commitIsDurable(index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -100,7 +101,8 @@ func (p *placer) commitIsDurable(index uint64) {
 	}
 }
 
-// endangers tells whether items, or anything if they are nil, would change content that recovery still reads.
+// endangers reports whether applying items would change placed content that recovery may still
+// read. If items is nil, it reports whether any such content exists.
 func (p *placer) endangers(items []Item, syncMark journal.LSN, hasPeers bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,8 +114,9 @@ func (p *placer) endangers(items []Item, syncMark journal.LSN, hasPeers bool) bo
 		for op := range items[i].Record.Ops {
 			blob := items[i].Record.Ops[op].Blob
 			_, unmarked := p.unmarked[blob]
-			// A peer that lacks the record that placed it gets a copy of the state then, which must be known
-			// to have it.
+			// Once the content is overwritten, a peer that is missing the record that placed it
+			// needs a state transfer. That state must include the record, so its commit must be
+			// durable first.
 			uncommitted := hasPeers && p.placedAt[blob] > p.durableCommit
 			if (unmarked || uncommitted) && !items[i].isPlaced(op) {
 				return true
@@ -123,8 +126,8 @@ func (p *placer) endangers(items []Item, syncMark journal.LSN, hasPeers bool) bo
 	return items == nil && len(p.unmarked) > 0
 }
 
-// SyncPlaced makes content durable that was placed before the call. Who comes while another syncs waits for
-// it.
+// SyncPlaced makes all content durable that was placed before the call. It waits for any concurrent
+// sync to finish.
 func (l *Log) SyncPlaced() error {
 	l.placer.syncing.Lock()
 	defer l.placer.syncing.Unlock()
@@ -137,9 +140,10 @@ func (l *Log) SyncPlaced() error {
 	return nil
 }
 
-// ProtectPlaced returns when items may change what the arena holds; with nil, when anything may. Recovery
-// would take content that was placed, and changed since, for never written, unless a durable sync mark covers
-// its frame. The frames of a few commits later have that mark; where a change comes sooner, one is written.
+// ProtectPlaced returns once it is safe to apply items to the arena or, if items is nil, to change
+// the arena in any way. Unless a durable sync mark covers a frame, recovery would mistake its
+// overwritten content for content that never reached the disk. Later commits normally provide the
+// mark; if the change comes sooner, ProtectPlaced writes one.
 func (l *Log) ProtectPlaced(items []Item) error {
 	if !l.placer.endangers(items, l.cfg.Journal.SyncMark(), l.Membership.recorded.Load()) {
 		return nil
@@ -147,7 +151,8 @@ func (l *Log) ProtectPlaced(items []Item) error {
 	return l.writeSyncMark()
 }
 
-// writeSyncMark has a durable frame say what is synced now. It takes the lock.
+// writeSyncMark appends and syncs a frame whose sync mark covers everything that is synced now. It
+// acquires the log's lock.
 func (l *Log) writeSyncMark() error {
 	var commit uint64
 	err := l.replica.RetryWhileFull(func() (err error) {
@@ -160,7 +165,8 @@ func (l *Log) writeSyncMark() error {
 	return l.syncHardState(commit)
 }
 
-// appendHardState writes the newest HardState. It takes the lock, so that none comes after a newer one.
+// appendHardState appends the current HardState to the journal. It acquires the log's lock, so that
+// an older HardState never follows a newer one.
 func (l *Log) appendHardState() (commit uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -169,7 +175,7 @@ func (l *Log) appendHardState() (commit uint64, err error) {
 	return hard.Commit, err
 }
 
-// syncHardState makes it durable. The lock is not held.
+// syncHardState makes the appended HardState durable. The caller must not hold the log's lock.
 func (l *Log) syncHardState(commit uint64) error {
 	_, err := l.cfg.Disk.Sync()
 	if err == nil {

@@ -5,10 +5,10 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Members tell witnesses how far their durable checkpoints are; and the leader, while members change, whether
-// they have everything.
+// Members report their durable checkpoints to witnesses. During joint consensus, they also report
+// to the leader whether they have all content.
 
-// report is what this replica, which is no witness, says of itself.
+// report returns the report of this replica, which must not be a witness.
 func (m *Membership) report() members.Report {
 	r := m.log.replica
 	return members.Report{
@@ -31,7 +31,7 @@ func (m *Membership) reportToWitnesses() {
 	}
 }
 
-// receiveReport takes a member's report. It takes the lock.
+// receiveReport processes a member's report. It acquires the log's lock.
 func (m *Membership) receiveReport(from uint64, body []byte) error {
 	r, err := wire.DecodeReport(body)
 	if err != nil {
@@ -44,7 +44,8 @@ func (m *Membership) receiveReport(from uint64, body []byte) error {
 		return nil
 	}
 	m.planner.Reported(from, r, l.ticks)
-	// Content that is in the arena here is in the witness' journal, so that is long well before ours is.
+	// Placed content bypasses this replica's journal but not the witness's, so the witness can
+	// approach its limit long before a local checkpoint is due.
 	keepsMuchForUs := r.Witness && r.Laggard == self.ID && r.Bytes > r.Limit/4
 	if keepsMuchForUs && !self.IsWitness() && self.Checkpointed() < self.Applied() {
 		l.applier.RequestCheckpoint()

@@ -9,43 +9,46 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Rest lets the clock of a group that has nothing to do run slower: a process that wakes for every tick costs
-// more than all that the ticks do.
+// Rest quiesces an idle group by slowing its clock. Waking the process for every tick costs more
+// than the work that the ticks do.
 //
-//  1. A replica is idle when nothing but heartbeats and reports have passed for PeersConfig.IdleTicks. A
-//     follower says so in its answers to heartbeats.
-//  2. An idle leader rests when all members have said so lately, and says that in its heartbeats. So it never
-//     does beside a replica that is away, or of a version that would take it for dead.
-//  3. An idle follower rests while such heartbeats come.
-//  4. Whoever wakes says so: the leader with its next heartbeat, a follower at once.
+//  1. A replica is idle when it has exchanged only heartbeats and reports for
+//     PeersConfig.IdleTicks. An idle follower marks its heartbeat responses.
+//  2. An idle leader quiesces when all voters have recently reported that they are idle, and then
+//     marks its heartbeats. It therefore never quiesces while a voter is unavailable, or runs an
+//     older version that would mistake the slow heartbeats for a failure.
+//  3. An idle follower stays quiesced as long as it receives marked heartbeats.
+//  4. A replica that becomes active notifies the others: the leader with its next heartbeat, and a
+//     follower immediately.
 //
-// No write waits for a tick, and nothing that is promised depends on clocks. Rest only delays the election
-// after a leader has fallen silent while nobody needed it.
+// No write waits for a tick, and no guarantee depends on clocks. Quiescing only delays the election
+// after the leader of an idle group fails.
 type Rest struct {
 	log      *Log
-	activeAt int            // tick
-	idleAt   map[uint64]int // tick at which a peer has said last that it is idle, or rests
-	agreed   int            // for how many ticks all have been idle
+	activeAt int            // tick of the last activity
+	idleAt   map[uint64]int // tick of each peer's last message with the idle mark
+	agreed   int            // number of ticks for which all members have been idle
 	woken    chan struct{}
 }
 
-// restSilence is for how many ticks the word of a peer counts: two heartbeats.
+// idleMarkTicks is how long a peer's idle mark stays valid: two heartbeat intervals.
 const idleMarkTicks = 2 * consensus.HeartbeatTicks
 
-// Resting tells whether the clock may run slower, until Woken has an element.
+// Resting reports whether the group is quiesced. The clock may then run slower until Woken is
+// signaled.
 func (r *Rest) Resting() bool {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	return r.resting()
 }
 
-// resting: a leader has first said so twice, at the usual pace.
+// resting implements Resting. A leader first sends two marked heartbeats at the normal interval.
 func (r *Rest) resting() bool { return r.agreed > idleMarkTicks || r.agreed > 0 && !r.log.core.Leads() }
 
-// Woken has an element when a rest has ended.
+// Woken returns a channel that is signaled when quiescence ends.
 func (r *Rest) Woken() <-chan struct{} { return r.woken }
 
-// Wake ends a rest, and puts off the next.
+// Wake ends quiescence and restarts the idle timer.
 func (r *Rest) Wake() {
 	r.log.mu.Lock()
 	defer r.log.unlock()
@@ -57,7 +60,8 @@ func (r *Rest) wake() {
 	r.end()
 }
 
-// end has the clock run as usual. A follower would take a leader that goes on resting for dead.
+// end restores the normal clock rate. An active follower also notifies the leader, because it would
+// otherwise mistake the quiesced leader's slow heartbeats for a failure.
 func (r *Rest) end() {
 	if r.agreed == 0 {
 		return
@@ -73,7 +77,7 @@ func (r *Rest) end() {
 
 func (r *Rest) idle() bool { return r.log.ticks-r.activeAt >= r.log.replica.Peers.IdleTicks }
 
-// tick decides anew.
+// tick reevaluates whether the group may quiesce.
 func (r *Rest) tick() {
 	l := r.log
 	leader, _ := l.core.Leader()
@@ -100,14 +104,14 @@ func (r *Rest) othersAgree(leader uint64) bool {
 	return !silent(leader)
 }
 
-// tell marks a heartbeat or its answer.
+// annotate adds the idle mark to an outgoing heartbeat or heartbeat response, if it applies.
 func (r *Rest) annotate(m *pb.Message) {
 	if m.Type == pb.MsgHeartbeat && r.agreed > 0 || m.Type == pb.MsgHeartbeatResp && r.idle() {
 		wire.MarkIdle(m)
 	}
 }
 
-// hear takes a peer's message.
+// observe updates the idle state from an incoming message.
 func (r *Rest) observe(m consensus.Message) {
 	switch {
 	case m.Raft == nil || m.Raft.Type != pb.MsgHeartbeat && m.Raft.Type != pb.MsgHeartbeatResp:

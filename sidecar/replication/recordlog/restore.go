@@ -15,47 +15,48 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Restore is the log's part when a state is copied from one replica to another. Package catchup has the order
-// of the steps.
+// Restore is the log's side of a state transfer, for both sender and receiver. Package catchup
+// defines the order of the steps.
 type Restore struct {
 	log        *Log
 	requests   chan struct{}
-	inTransfer bool // a copy of the state is to be fetched, or being installed
-	serving    int  // peers that fetch the state
-	served     int  // tick of the last one's end
+	inTransfer bool // a state transfer to this replica is about to start or is in progress
+	serving    int  // number of state transfers that this replica is sending
+	served     int  // tick of the last completed transfer or reminder
 }
 
-// ErrMounted: the state cannot be replaced under a file system.
+// ErrMounted means that the replica needs a state transfer, which is impossible while a file system
+// is using its store.
 var ErrMounted = errors.New("the replica fell behind the leader's log while its file system is mounted; " +
 	"it must restart to receive a state transfer")
 
-// neededFor tells whether a message of the leader means nothing without a copy of its state.
+// neededFor reports whether a message from the leader can be processed only after a state transfer.
 func (r *Restore) neededFor(m *pb.Message) bool {
 	delivered, _ := r.log.core.Delivered()
 	return m.Type == pb.MsgSnap && m.Snapshot != nil && m.Snapshot.Metadata.Index > delivered ||
 		m.Type == pb.MsgApp && r.log.memberless()
 }
 
-// memberless tells that this replica does not know who the members are: it has died as a founder before it
-// had anything, and the volume was made without it. The leader's log does not say it either; a copy of the
-// state does.
+// memberless reports whether this replica does not know the membership. That happens to a founder
+// that crashed before storing anything, if the volume was then created without it. The initial
+// membership is not in the leader's log, so only a state transfer can provide it.
 func (l *Log) memberless() bool { return len(l.core.Members().Voters) == 0 }
 
-// Requests has an element when the replica is to be caught up.
+// Requests returns a channel that is signaled when the replica needs to catch up.
 func (r *Restore) Requests() <-chan struct{} { return r.requests }
 
-// Request puts one there. It needs no lock.
+// Request signals the Requests channel. It does not need the log's lock.
 func (r *Restore) Request() { wake(r.requests) }
 
-// SetCopying says whether a copy of the state is about to be fetched, which may leave the replica with less
-// content than it has.
+// SetCopying records whether a state transfer is about to start. A transfer may leave the replica
+// with missing content.
 func (r *Restore) SetCopying(inTransfer bool) {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	r.inTransfer = inTransfer
 }
 
-// Incomplete tells whether the replica lacks content, or is about to.
+// Incomplete reports whether the replica is missing content or is about to begin a state transfer.
 func (r *Restore) Incomplete() bool {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
@@ -67,8 +68,9 @@ func (r *Restore) incomplete() bool {
 	return r.inTransfer || r.log.replica.ReplacingState() || s == nil || !s.Complete()
 }
 
-// Found takes over who the founders are, if this replica has nothing. The leader's group has committed
-// nothing that it knows of, so there is no state to take; its log begins where that of every founder does.
+// Bootstrap adopts the initial membership, if this replica is empty. It replaces the state transfer
+// when the leader knows of no committed entries, so that there is no state to transfer and its log
+// starts at index 0.
 func (r *Restore) Bootstrap(founders *pb.ConfState) (err error) {
 	l := r.log
 	l.mu.Lock()
@@ -81,7 +83,7 @@ func (r *Restore) Bootstrap(founders *pb.ConfState) (err error) {
 	if state.Members, err = founders.Marshal(); err != nil {
 		return err
 	}
-	if err := l.replica.SaveGroupState(state); err != nil { // before it has a log
+	if err := l.replica.SaveGroupState(state); err != nil { // the membership must be durable before any entry
 		return l.Fail(err)
 	}
 	l.mu.Lock()
@@ -94,8 +96,8 @@ func (r *Restore) Bootstrap(founders *pb.ConfState) (err error) {
 	return nil
 }
 
-// CommitShared commits what our log has of the one that led to a state, and tells whether something is left
-// to apply.
+// CommitShared commits the prefix of the local log that matches the history of a transferred state,
+// and reports whether any committed entries are still unapplied.
 func (r *Restore) CommitShared(state consensus.State) (unapplied bool, err error) {
 	l := r.log
 	l.mu.Lock()
@@ -110,16 +112,16 @@ func (r *Restore) CommitShared(state consensus.State) (unapplied bool, err error
 	return l.replica.Applied() < l.committed, nil
 }
 
-// Begin has nothing more applied or placed, so that the state at an index can be installed; false if that is
-// not to happen.
+// Begin stops applying records and placing content, so that the state at an index can be installed.
+// It returns false if the state must not be installed.
 func (r *Restore) Begin(at record.Index) (bool, error) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch applied := l.replica.Applied(); {
 	case l.replica.ReplacingState() && at < applied:
-		// What was applied to the store that is gone does not come out of Raft again. A leader comes that
-		// far, too.
+		// Raft does not deliver the entries again that were applied to the discarded store. Retry
+		// later, when the leader has applied that far too.
 		return false, fmt.Errorf(
 			"the leader's state at index %d is older than this replica's applied index %d", at, applied)
 	case l.replica.ReplacingState():
@@ -134,7 +136,7 @@ func (r *Restore) Begin(at record.Index) (bool, error) {
 	return true, nil
 }
 
-// Cancel takes Begin back, while nothing of the store has changed.
+// Cancel reverts Begin. It is allowed only while the store is unchanged.
 func (r *Restore) Cancel() {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
@@ -142,9 +144,9 @@ func (r *Restore) Cancel() {
 	r.log.applier.Wake()
 }
 
-// MoveContentToJournal writes records whose content is in the arena alone into the journal, whole and
-// durably: their slots may be given to others. Those that are not accepted yet were answered here, and must
-// be proposed as they were.
+// MoveContentToJournal durably rewrites all unapplied records that have placed content, with that
+// content inline, because the state transfer may reuse their arena slots. The unaccepted ones among
+// them were acknowledged to the application, and must be proposed again unchanged.
 func (r *Restore) MoveContentToJournal() error {
 	if err := r.rewritePlaced(); err != nil {
 		return err
@@ -153,7 +155,8 @@ func (r *Restore) MoveContentToJournal() error {
 	return err
 }
 
-// rewritePlaced takes the lock.
+// rewritePlaced appends a new payload frame for each record with placed content. It acquires the
+// log's lock.
 func (r *Restore) rewritePlaced() error {
 	l := r.log
 	l.mu.Lock()
@@ -173,16 +176,18 @@ func (r *Restore) rewritePlaced() error {
 	return nil
 }
 
-// matches tells whether our log has the index of a state as the group has it.
+// matches reports whether the local log has the same term as a transferred state at the state's
+// index.
 func (l *Log) matches(state consensus.State) bool {
 	if state.Index < l.core.Base() {
-		return true // it was applied, and the log goes on behind it
+		return true // the index was already applied and compacted
 	}
 	term, _, err := l.core.At(state.Index)
 	return err == nil && term == state.Term
 }
 
-// VoidConflicting takes back, durably, what our log has behind a state that it does not match.
+// VoidConflicting durably discards the local entries after the index of a transferred state, if the
+// local log does not match that state.
 func (r *Restore) VoidConflicting(state consensus.State) error {
 	l := r.log
 	l.mu.Lock()
@@ -216,8 +221,8 @@ func checkpointOf(state consensus.State) store.Checkpoint {
 	return store.Checkpoint{Index: record.Index(state.Index), Acceptance: state.Acceptance}
 }
 
-// PlacedBehind are the records behind an index that still have content in the arena alone: where the metadata
-// was damaged, nobody could move it to the journal.
+// PlacedAfter returns the records after an index that still have placed content. Such records
+// remain if the old metadata was corrupt, so that their content could not be moved to the journal.
 func (r *Restore) PlacedAfter(index record.Index) (placed []store.Entry) {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
@@ -229,8 +234,8 @@ func (r *Restore) PlacedAfter(index record.Index) (placed []store.Entry) {
 	return placed
 }
 
-// Finish has the log go on behind a state that is installed and open. What was committed meanwhile is
-// applied.
+// Finish resumes the log after a transferred state has been installed and opened. Entries that were
+// committed during the transfer are then applied.
 func (r *Restore) Finish(state consensus.State) error {
 	l, at := r.log, checkpointOf(state)
 	l.mu.Lock()
@@ -257,8 +262,8 @@ func (r *Restore) Finish(state consensus.State) error {
 	return nil
 }
 
-// restoreRaft has Raft's log begin at a state, unless it leads there. That fails if the leader has changed in
-// between, say.
+// restoreRaft restarts the Raft log at a transferred state, unless the log already matches that
+// state. It can fail, for example if the leader has changed during the transfer.
 func (l *Log) restoreRaft(state consensus.State) error {
 	if l.matches(state) {
 		return nil
@@ -270,19 +275,20 @@ func (l *Log) restoreRaft(state consensus.State) error {
 	return errors.Join(fmt.Errorf("raft rejected the transferred state at index %d", state.Index), err)
 }
 
-// tablePause is between two looks whether the table takes more.
+// tablePause is the polling interval while waiting for space in the table.
 const tablePause = 5 * time.Millisecond
 
-// AppendFromWitness puts a message of a witness' log (Witness.LogBehind) behind ours, when the table takes
-// it, and returns how many entries were new.
+// AppendFromWitness appends a message from a witness's log (see Witness.LogAfter) to the local log,
+// waiting for space in the table if necessary. It returns the number of newly committed entries.
 func (r *Restore) AppendFromWitness(ctx context.Context, witness uint64, body []byte) (int, error) {
 	return r.appendCommitted(ctx, r.log.decoder, witness, body)
 }
 
-// AppendRetained does the same with a message of the leader's retained log (Retained.Next).
+// AppendRetained is like AppendFromWitness, for a message from the leader's retained log (see
+// Retained.Next).
 func (r *Restore) AppendRetained(ctx context.Context, leader uint64, body []byte) (int, error) {
 	decoder := r.log.decoder
-	decoder.Self = 0 // all followers get the same messages
+	decoder.Self = 0 // retained messages are shared by all followers and have no recipient
 	return r.appendCommitted(ctx, decoder, leader, body)
 }
 

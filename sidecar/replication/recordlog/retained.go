@@ -16,38 +16,39 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Retained is the part of a leader's log that has left memory, and that a follower still lacks.
-// With it, catching up costs what the follower missed, whatever the size of the volume.
+// Retained is the part of a leader's log that was compacted from memory but that a follower still
+// needs. It makes the cost of catching up depend on what the follower missed, not on the size of
+// the volume.
 //
 //  1. When the log in memory is compacted, evict queues the entries that a follower needs.
-//  2. Flush writes them to the spool, outside the log's lock. The applier calls it, so a slow disk
-//     slows the owner instead of growing the queue.
-//  3. The follower requests them with Next, at its own pace, until Raft can take over again.
-//  4. Flush also frees what no follower needs, and what exceeds the budget. A follower that is
-//     not covered any more gets a state transfer.
+//  2. Flush writes them to the spool, outside the log's lock. The applier calls Flush, so a slow
+//     disk slows the owner instead of growing the queue.
+//  3. The follower requests the entries with Next, at its own pace, until Raft can take over again.
+//  4. Flush also frees the entries that no follower needs or that exceed the budget. A follower
+//     whose entries were freed gets a state transfer.
 type Retained struct {
 	log *Log
 
 	// Guarded by Log.mu.
 	queue     []evicted
-	after     uint64 // spool and queue together have the entries after this index, if active
+	after     uint64 // if active, the spool and the queue hold the entries after this index
 	active    bool
 	term      uint64
-	termStart uint64 // the start of the log in memory when this replica began to lead
-	// A peer that takes a state transfer needs the entries after hold, until the tick holdUntil.
+	termStart uint64 // start of the in-memory log when this replica became the leader
+	// The recipient of a state transfer needs the entries after hold, until the tick holdUntil.
 	hold      uint64
 	holdUntil int
 
 	budget atomic.Int64
 	bytes  atomic.Int64
 
-	mu      sync.Mutex // above Log.mu
+	mu      sync.Mutex // acquired before Log.mu
 	spool   *spool.Spool
 	encoder wire.Encoder
 	buf     []byte
 }
 
-// evicted is a run of entries on its way to the spool.
+// evicted is a run of entries that is waiting to be written to the spool.
 type evicted struct {
 	message  pb.Message
 	payloads payloadMap
@@ -63,11 +64,12 @@ func (m payloadMap) Payload(n record.Name) (wire.Payload, error) {
 	return wire.Payload{}, fmt.Errorf("record %v: %w", n, errNoContent)
 }
 
-// ErrNotRetained means that a follower lacks entries that the leader no longer has.
+// ErrNotRetained means that a follower is missing entries that the leader no longer has.
 var ErrNotRetained = errors.New("the leader has not retained the log entries that this replica is missing")
 
 const (
-	// holdTicks is how long the log is retained after a state transfer, for its receiver to ask.
+	// holdTicks is how long the log is retained after a state transfer, so that the recipient can
+	// request it.
 	holdTicks = 1200
 	// spoolSegmentFactor times PeersConfig.LogBytes is the size of a segment of the spool.
 	spoolSegmentFactor = 2
@@ -79,7 +81,7 @@ func (r *Retained) SetBudget(bytes int64) { r.budget.Store(bytes) }
 // Bytes returns the disk space that the retained log uses.
 func (r *Retained) Bytes() int64 { return r.bytes.Load() }
 
-// holdForTransfer retains the log from here on, for a peer that takes a state transfer.
+// holdForTransfer retains the log from its current start, for the recipient of a state transfer.
 func (r *Retained) holdForTransfer() {
 	l := r.log
 	if l.Restore.serving == 0 && l.ticks >= r.holdUntil {
@@ -88,7 +90,7 @@ func (r *Retained) holdForTransfer() {
 	r.holdUntil = l.ticks + holdTicks
 }
 
-// neededAfter returns the lowest index after which a follower lacks entries that are still
+// neededAfter returns the lowest index after which a follower needs entries that are still
 // available. base is the start of the log in memory.
 func (r *Retained) neededAfter(base uint64) (index uint64) {
 	l := r.log
@@ -106,7 +108,9 @@ func (r *Retained) neededAfter(base uint64) (index uint64) {
 	holding := l.Restore.serving > 0 || l.ticks < r.holdUntil
 	l.core.EachFollower(func(id, match uint64) {
 		if match == 0 && slices.Contains(l.core.Members().Voters, id) {
-			match = r.termStart // it has not responded in this term; it probably has that much
+			// The voter has not responded in this term, so assume that it has the log up to
+			// termStart.
+			match = r.termStart
 		}
 		if match < start && holding {
 			match = max(r.hold, start)
@@ -118,7 +122,8 @@ func (r *Retained) neededAfter(base uint64) (index uint64) {
 	return index
 }
 
-// evict takes the entries after base, which are leaving memory. term is that of base.
+// evict queues the entries after base, which are being compacted from memory, if a follower needs
+// them. term is the term of the entry at base.
 func (r *Retained) evict(base, term uint64, entries []pb.Entry) {
 	l := r.log
 	if len(entries) == 0 {
@@ -132,7 +137,7 @@ func (r *Retained) evict(base, term uint64, entries []pb.Entry) {
 		payloadMap{}}
 	for i := range entries {
 		if _, name, err := consensus.DecodeName(entries[i].Data); err == nil {
-			if p, err := l.sender.Payload(name); err == nil { // else Flush reports it
+			if p, err := l.sender.Payload(name); err == nil { // Flush reports a missing payload
 				e.payloads[name] = p
 			}
 		}
@@ -143,7 +148,8 @@ func (r *Retained) evict(base, term uint64, entries []pb.Entry) {
 	r.queue = append(r.queue, e)
 }
 
-// Flush writes queued entries to disk, and frees what is not needed or exceeds the budget.
+// Flush writes the queued entries to disk, and frees the entries that are unneeded or exceed the
+// budget.
 func (r *Retained) Flush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -175,7 +181,7 @@ func (r *Retained) flush() {
 	r.publish()
 }
 
-// publish records what the spool has now.
+// publish updates the recorded size and range from the spool's current contents.
 func (r *Retained) publish() {
 	r.bytes.Store(r.spool.Bytes())
 	have, ok := r.spool.Range()
@@ -220,7 +226,7 @@ func (r *Retained) Drop() bool {
 	return true
 }
 
-// Close frees the retained log for good.
+// Close frees the retained log permanently.
 func (r *Retained) Close() {
 	r.SetBudget(0)
 	r.mu.Lock()
@@ -232,8 +238,8 @@ func (r *Retained) Close() {
 // Cursor is the position of a follower that reads the retained log.
 type Cursor struct {
 	Peer      uint64
-	Committed uint64 // it needs no entry up to this index
-	Last      uint64 // the end of its log; the first message may start anywhere up to here
+	Committed uint64 // the follower needs no entry up to this index
+	Last      uint64 // end of the follower's log; the first message may start at or before it
 	started   bool
 }
 
@@ -269,7 +275,8 @@ func (r *Retained) Next(c *Cursor, buf []byte) ([]byte, error) {
 	}
 }
 
-// fromMemory is Next for entries that have not been evicted; moved is true if some just were.
+// fromMemory implements Next for entries that are still in memory. moved is true if entries were
+// just evicted, so that the caller must retry from the spool.
 func (r *Retained) fromMemory(c *Cursor, buf []byte) (at spool.Range, body []byte, moved bool, err error) {
 	l := r.log
 	l.mu.Lock()
@@ -288,7 +295,7 @@ func (r *Retained) fromMemory(c *Cursor, buf []byte) (at spool.Range, body []byt
 		return at, nil, false, fmt.Errorf("%w: %w", ErrNotRetained, err)
 	}
 	if len(m.Entries) == 0 {
-		if m.Index > c.Committed { // nothing is left with which to verify the follower's log
+		if m.Index > c.Committed { // no entries are left with which to verify the follower's log
 			err = ErrNotRetained
 		}
 		return at, nil, false, err

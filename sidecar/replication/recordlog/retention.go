@@ -11,29 +11,29 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/local"
 )
 
-// Retention is how much of the journal the log needs. Whoever makes a checkpoint calls NeededFrom before the
-// store is made durable, and SuperblockSaved and Release after the superblock is.
+// Retention tracks how much of the journal the log needs. A checkpoint calls NeededFrom before it
+// makes the store durable, and calls SuperblockSaved and Release after the superblock is durable.
 type Retention struct {
 	log    *Log
-	kept   journal.LSN // what the superblock says that the journal is needed from, or less
-	hardAt journal.LSN // where the newest HardState starts, at least
+	kept   journal.LSN // first needed position according to the superblock, or an earlier one
+	hardAt journal.LSN // lower bound on the position of the latest HardState
 }
 
-// Keep says from where on the journal stays until the first checkpoint.
+// Keep retains the journal from a position on, until the next checkpoint.
 func (r *Retention) Keep(from journal.LSN) {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	r.kept = from
 }
 
-// Kept is the position below which this log needs nothing, also after a crash.
+// Kept returns the position below which this log needs no journal frames, even after a crash.
 func (r *Retention) Kept() journal.LSN {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	return r.kept
 }
 
-// NeededFrom is from where on the journal is needed for what is not applied.
+// NeededFrom returns the first journal position that unapplied records need.
 func (r *Retention) NeededFrom() journal.LSN {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
@@ -49,14 +49,15 @@ func (r *Retention) neededFrom() journal.LSN {
 	return l.table.neededFrom(0, from)
 }
 
-// Synced is a position as a superblock may name it: never above what is synced. A power cut may leave the
-// journal shorter than its end, and that is no damage.
+// Synced limits a position to the synced part of the journal, so that it can be stored in a
+// superblock. A power failure may truncate the unsynced part, and that must not look like
+// corruption.
 func (r *Retention) Synced(from journal.LSN) journal.LSN {
 	return min(from, r.log.cfg.Journal.Synced())
 }
 
-// GroupState is what the superblock keeps with a checkpoint at an index. It has no members while the replica
-// is alone.
+// GroupState returns the Raft state that the superblock stores with a checkpoint at an index. It is
+// empty while the replica is alone.
 func (r *Retention) GroupState(at record.Index) (diskdir.GroupState, error) {
 	if !r.log.Membership.recorded.Load() {
 		return diskdir.GroupState{}, nil
@@ -68,21 +69,23 @@ func (r *Retention) GroupState(at record.Index) (diskdir.GroupState, error) {
 	return local.EncodeState(state)
 }
 
-// SuperblockSaved lets go of what the superblock does not name any more. Not before: another log may have the
-// journal's segments given back at any time, and a crash finds the superblock of before.
+// SuperblockSaved stops retaining the part of the journal that the new superblock does not need. It
+// must not be called earlier: another log may release segments at any time, and a crash would
+// recover from the old superblock.
 func (r *Retention) SuperblockSaved() {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	r.kept = min(r.log.replica.JournalFrom(), r.hardAt)
 }
 
-// Release gives back the segments that nobody needs. First it makes a new HardState durable, which outlives
-// them.
+// Release frees the journal segments that no log needs. It first appends and syncs a new HardState,
+// because the previous one may be in those segments.
 func (r *Retention) Release() error {
 	l := r.log
 	err := r.saveHardState()
 	if errors.Is(err, journal.ErrNoSpace) {
-		// What goes now has no HardState that is needed, and may be the next segment.
+		// The segments before the current HardState can be released safely, which may provide space
+		// for the next segment.
 		if err = l.cfg.Disk.Release(r.hardAt); err == nil {
 			err = r.saveHardState()
 		}
@@ -92,7 +95,7 @@ func (r *Retention) Release() error {
 		err = l.cfg.Disk.Release(l.cfg.Journal.End())
 	}
 	if errors.Is(err, journal.ErrNoSpace) {
-		err = nil // the old one stays, and so does its segment
+		err = nil // the old HardState stays valid, and its segment is retained
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +105,8 @@ func (r *Retention) Release() error {
 	return err
 }
 
-// saveHardState is called without the lock: only who makes a checkpoint uses hardAt.
+// saveHardState appends and syncs the current HardState. It runs without the log's lock, because
+// only checkpoints use hardAt.
 func (r *Retention) saveHardState() error {
 	start := r.log.cfg.Journal.End()
 	commit, err := r.log.appendHardState()

@@ -24,8 +24,9 @@ type Room struct {
 	plan spacePlan // used while this replica leads
 
 	byLeader spaceReport // the limit, and the replica that the leader names with it
-	// reportTo is the leader whose heartbeats carry a limit. Only that leader gets reports: the
-	// Raft library of older versions panics on a response with an unknown context.
+	// reportTo is the leader whose heartbeats carry a limit. Only that leader gets free space
+	// reports, because the Raft library of older versions panics on a response with an unknown
+	// context.
 	reportTo uint64
 	// missedTo is the index up to which the group committed while this replica was excluded.
 	missedTo uint64
@@ -42,8 +43,8 @@ type spaceReport struct {
 	tick int
 }
 
-// roomTicks is how long an admitted write may take to show in reports: a replication round, a
-// sample of the disk, and a heartbeat. A report expires after the same time.
+// reportLagTicks is how long an admitted write may take to show in free space reports: a
+// replication round, a sample of the disk, and a heartbeat. A report expires after the same time.
 const reportLagTicks = 24
 
 // SetHere sets the free space of this replica's disk.
@@ -60,15 +61,15 @@ func (r *Room) Here() (bytes int64, known bool) {
 	return r.here, r.here != wire.Unlimited
 }
 
-// AtPeers returns about how many bytes Take would admit now.
+// AtPeers returns approximately how many bytes Take would admit now.
 func (r *Room) AtPeers() int64 {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	return r.limit().Bytes - r.recent()
 }
 
-// AtFullestPeer is AtPeers for the fullest voter, whether or not the quorum includes it. A replica
-// that does not lead knows only the limit.
+// AtFullestPeer is like AtPeers, but for the fullest voter, whether or not the quorum includes it.
+// A follower knows only the quorum's limit, and returns that.
 func (r *Room) AtFullestPeer() int64 {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
@@ -79,8 +80,8 @@ func (r *Room) AtFullestPeer() int64 {
 	return least - r.recent()
 }
 
-// Take admits n bytes, or returns the replica that lacks the space. Before it refuses, it waits
-// until the reports reflect everything that was admitted.
+// Take admits a write of n bytes, or returns the replica that has too little space. Before it
+// rejects a write, it waits until the reports reflect all admitted writes.
 func (r *Room) Take(n int64) (limit wire.Room, ok bool) {
 	l := r.log
 	l.mu.Lock()
@@ -108,7 +109,7 @@ func (r *Room) tick() {
 	r.watchOwnSpace()
 }
 
-// recent returns the bytes that were admitted during the last roomTicks.
+// recent returns the bytes that were admitted during the last reportLagTicks.
 func (r *Room) recent() int64 { return r.taken - r.takenAt[r.log.ticks%reportLagTicks] }
 
 func (r *Room) isFresh(report spaceReport) bool {
@@ -133,8 +134,9 @@ func (r *Room) annotate(m *pb.Message) {
 		wire.AddRoom(m, wire.Room{Bytes: r.here, Replica: m.From})
 	case m.Type == pb.MsgHeartbeat:
 		limit := r.plan.limit
-		// Naming the recipient tells it that the quorum depends on it. The owner's replica is
-		// never excluded, and logs the name when it returns ENOSPC.
+		// Naming the recipient signals that the quorum depends on it. The owner's replica is never
+		// excluded, so it gets the name of the limiting replica, which it logs when it returns
+		// ENOSPC.
 		if slices.Contains(r.plan.quorum, m.To) && m.To != r.log.core.Proposer() {
 			limit.Replica = m.To
 		} else if limit.Replica == 0 {
@@ -144,7 +146,7 @@ func (r *Room) annotate(m *pb.Message) {
 	}
 }
 
-// observe removes from a received message what annotate added, and records it.
+// observe removes the data that annotate added from a received message, and records that data.
 func (r *Room) observe(m *pb.Message) {
 	switch room, found := wire.CutRoom(m); {
 	case m.Type == pb.MsgHeartbeatResp && found:

@@ -15,13 +15,14 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// sender hands the protocol's messages to the transport, with the records that they name.
+// sender passes Raft messages to the transport, together with the records that they refer to.
 type sender struct {
 	log       *Log
 	encoder   wire.Encoder
-	windows   map[uint64]*window // by follower
-	unflushed []uint64           // peers that something was sent to; see Log.unlock
-	// cannotSend: a peer needs what this replica cannot give while its state is being replaced.
+	windows   map[uint64]*window // flow control window of each follower
+	unflushed []uint64           // peers with sent but unflushed messages; see Log.unlock
+	// cannotSend is true if a peer needs a record that this replica cannot provide while its own
+	// state is being replaced.
 	cannotSend bool
 }
 
@@ -38,7 +39,7 @@ func (s *sender) send(messages []consensus.Message) {
 	}
 }
 
-// sendRaft sends one message of Raft.
+// sendRaft sends one Raft message, unless it must be withheld from a follower with a full disk.
 func (s *sender) sendRaft(to uint64, m *pb.Message) {
 	if s.log.Room.withholds(m) {
 		delete(s.windows, to)
@@ -79,8 +80,8 @@ func (s *sender) sendFrames(m *pb.Message, w *window) bool {
 	return true
 }
 
-// giveUp shortens the log, so that Raft has a peer fetch the state for which a record is missing. A witness
-// has no state.
+// handleMissing compacts the log past a record that cannot be sent, so that Raft falls back to a
+// state transfer. A witness has no state to transfer, so it stops instead.
 func (s *sender) handleMissing(err error) {
 	l := s.log
 	missing, ok := errors.AsType[*wire.MissingError](err)
@@ -121,7 +122,7 @@ func (s *sender) sendFrame(to uint64, kind uint8, sums []func(block int) uint32,
 	}
 }
 
-// Payload implements wire.Source. The lock is held.
+// Payload implements wire.Source. The caller holds the log's lock.
 func (s *sender) Payload(n record.Name) (p wire.Payload, err error) {
 	it := s.log.table.records[n]
 	if it == nil {
@@ -140,7 +141,7 @@ func (s *sender) Payload(n record.Name) (p wire.Payload, err error) {
 	return p, nil
 }
 
-// readUnopened reads a record that a witness has left to the journal.
+// readUnopened reads an encrypted record of a witness back from the journal.
 func (s *sender) readUnopened(it *Item) ([]byte, error) {
 	f, err := s.log.cfg.Journal.Read(it.lsn)
 	if err != nil {

@@ -9,10 +9,10 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// The log's part where a peer is caught up by this replica.
+// This file implements the sending side of a state transfer.
 
-// StateAt is what Raft must know of an index that is applied here, to go on behind it. The acceptance state
-// is the store's to add.
+// StateAt returns the Raft state that is needed to continue the log after an applied index. The
+// caller adds the acceptance state from the store.
 func (l *Log) StateAt(index record.Index) (consensus.State, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -24,7 +24,7 @@ func (l *Log) stateAt(index uint64) (consensus.State, error) {
 	return consensus.State{Index: index, Term: term, Terms: l.core.Terms(index), Members: conf}, err
 }
 
-// Serve notes that a peer fetches the state, until done is called.
+// Serve records that a state transfer to a peer is in progress, until done is called.
 func (r *Restore) Serve() (done func()) {
 	l := r.log
 	l.mu.Lock()
@@ -40,14 +40,15 @@ func (r *Restore) Serve() (done func()) {
 	}
 }
 
-// Gave notes the index of the state that it gets.
+// SentState records the index of a state that is being sent to a peer.
 func (r *Restore) SentState(index record.Index) {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	r.log.Membership.planner.GaveState(uint64(index))
 }
 
-// remindTicks after nobody has fetched the state, those who were told to are told again.
+// remindTicks is how long after the last state transfer the leader resends MsgSnap to the followers
+// that still need one.
 const remindTicks = 100
 
 func (r *Restore) remindLagging() {
@@ -58,8 +59,9 @@ func (r *Restore) remindLagging() {
 	}
 }
 
-// GivePosition returns where a witness is to begin its log, and notes that it will. A witness itself gives
-// only the beginning of its group's log, to founders that have nothing: what follows is in its log.
+// GivePosition returns the position at which a witness must restart its log, and records that it
+// will. If this replica is itself a witness, it returns only the initial membership, for an empty
+// founder; the founder gets everything else from the witness's log.
 func (r *Restore) GivePosition() (consensus.State, error) {
 	l := r.log
 	l.mu.Lock()

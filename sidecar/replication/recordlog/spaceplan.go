@@ -10,22 +10,23 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// graceTicks is how long the leader waits for an unreachable voter before it relies on a full one.
-// Writes block during that time and fail with ENOSPC afterwards, so it must cover a restart.
+// graceTicks is how long the leader waits for an unreachable voter before it relies on a voter with
+// a full disk. Writes block during that time and fail with ENOSPC afterward, so it must cover a
+// restart.
 const graceTicks = 600
 
-// spacePlan is the leader's view of the group's disks, and what follows from it.
+// spacePlan is the leader's view of the group's disks, and the write limit that follows from it.
 type spacePlan struct {
-	since   int // tick from which this replica has led
+	since   int // tick at which this replica became the leader
 	reports map[uint64]spaceReport
-	// withheld is, for each peer, the last index that was not sent to it for lack of space. The
-	// entry stays until the peer has that index.
+	// withheld is, for each peer, the last index that was not sent because the peer's disk was
+	// full. The map entry stays until the peer has that index.
 	withheld map[uint64]uint64
 
 	limit    wire.Room // least free space in the quorum
 	fullest  int64     // least free space of the other voters that are reachable
 	quorum   []uint64  // the voters that the limit relies on
-	excluded []uint64  // full members that receive no records
+	excluded []uint64  // members with full disks that receive no records
 	scratch  []members.Space
 }
 
@@ -35,7 +36,7 @@ func newSpacePlan() spacePlan {
 	return p
 }
 
-// reset forgets what an earlier term of leadership has learned.
+// reset discards the information from an earlier term of leadership.
 func (p *spacePlan) reset(tick int) {
 	clear(p.reports)
 	clear(p.withheld)

@@ -12,31 +12,31 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// spans tells of group commits. Each has a span for each replica whose answer came: from sending to answer,
-// by the clock of this process. What the other one did in that time it says in its answer, so its clock does
-// not matter, and its process need not send spans to anywhere.
+// spans records the trace spans of group commits. Each commit has a child span per responding
+// replica, which runs from send to response on this process's clock. The peer reports its own
+// timings in its response, so clock skew does not matter and the peer need not export spans.
 type spans struct {
 	trace     *telemetry.VolumeRecorder
 	self      uint64
-	newest    telemetry.SpanRef   // group commit
-	syncBegan int64               // the last sync here
-	flights   map[uint64][]flight // by peer
-	parts     []telemetry.Part    // of the commit that is under way
-	leader    uint64              // as trace knows it
-	members   *pb.ConfState       // likewise
+	newest    telemetry.SpanRef   // span of the latest group commit
+	syncBegan int64               // start time of the last local sync
+	flights   map[uint64][]flight // unacknowledged appends of each peer
+	parts     []telemetry.Part    // child spans of the commit in progress
+	leader    uint64              // the leader last reported to trace
+	members   *pb.ConfState       // the membership last reported to trace
 }
 
-// flight is a message under way to a peer with entries up to an index.
+// flight is an unacknowledged append to a peer, with entries up to index.
 type flight struct {
 	index  uint64
 	since  int64
-	commit telemetry.SpanRef // that did not wait for it
+	commit telemetry.SpanRef // the commit that completed without waiting for this append
 }
 
-// maxFlights bounds what is remembered for spans of a peer that does not answer.
+// maxFlights limits the appends that are tracked for an unresponsive peer.
 const maxFlights = 256
 
-// sent remembers when entries went to a peer.
+// sent records the time at which an append was sent to a peer.
 func (s *spans) sent(to uint64, m *pb.Message) {
 	n := len(m.Entries)
 	if s.trace == nil || n == 0 || m.Type != pb.MsgApp {
@@ -48,7 +48,8 @@ func (s *spans) sent(to uint64, m *pb.Message) {
 	s.flights[to] = append(s.flights[to], flight{index: m.Entries[n-1].Index, since: telemetry.Now()})
 }
 
-// synced makes a span of a sync here. That of a replica that is alone would be all of its commit.
+// synced records a span for a local sync. A replica that is alone gets no separate span, because
+// the sync is its whole commit.
 func (s *spans) synced(start, end int64, alone bool) {
 	s.trace.Synced(start, end)
 	if s.syncBegan = start; !alone && len(s.parts) < maxFlights {
@@ -56,7 +57,8 @@ func (s *spans) synced(start, end int64, alone bool) {
 	}
 }
 
-// addSyncTimes tells the leader of that sync, in the answers that have waited for it since a time.
+// addSyncTimes adds the timing of a sync to the append responses that have been waiting for it from
+// the time since.
 func addSyncTimes(responses []consensus.Message, since, start, end int64) {
 	for _, m := range responses {
 		if m.Raft.Type == pb.MsgAppResp && !m.Raft.Reject {
@@ -65,8 +67,9 @@ func addSyncTimes(responses []consensus.Message, since, start, end int64) {
 	}
 }
 
-// answered makes a span of the time that a peer took. One that was not needed for the commit comes late, and
-// is a child of that commit all the same; of the newest one, where the peer catches up.
+// responded records a span for a peer's round trip. A response that arrives after its entries were
+// committed still becomes a child of that commit, or of the latest commit if the peer is catching
+// up.
 func (s *spans) responded(m *pb.Message, committed record.Index) {
 	if m.Type != pb.MsgAppResp || m.Reject {
 		return
@@ -89,11 +92,11 @@ func (s *spans) responded(m *pb.Message, committed record.Index) {
 	s.parts = append(s.parts, part)
 }
 
-// committed ends the commit that is under way.
+// committed ends the span of the commit in progress.
 func (s *spans) committed(items []Item, own accepted, alone bool) {
 	if own.bytes > 0 {
 		since, now := own.since, telemetry.Now()
-		if alone { // it waits for nothing else
+		if alone { // without peers, the commit consists only of the sync
 			since = s.syncBegan
 		}
 		s.newest = s.trace.Commit(since, now, len(items), own.bytes, uint64(own.first), uint64(own.last), nil)
@@ -111,7 +114,7 @@ func (s *spans) committed(items []Item, own accepted, alone bool) {
 	s.markLate(items[len(items)-1].Index)
 }
 
-// markLate gives the newest commit, which ends at an index, the messages that it did not wait for.
+// markLate attributes the unacknowledged appends up to the committed index to the latest commit.
 func (s *spans) markLate(committed record.Index) {
 	for _, flights := range s.flights {
 		for i := len(flights) - 1; i >= 0 && flights[i].commit.IsZero(); i-- {
@@ -122,7 +125,7 @@ func (s *spans) markLate(committed record.Index) {
 	}
 }
 
-// watchGroup tells who leads and who votes, when that has changed.
+// watchGroup reports the leader and the voters to the trace recorder whenever they change.
 func (s *spans) watchGroup(core *consensus.Core) {
 	leader, _ := core.Leader()
 	if members := core.Members(); leader != s.leader || members != s.members {

@@ -11,19 +11,19 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/local"
 )
 
-// laggingFactor times PeersConfig.LogBytes is kept for peers that are there and lag.
+// laggingFactor times PeersConfig.LogBytes is kept in memory for peers that are available but lag.
 const laggingFactor = 4
 
-// table has the records that the log in memory names, and those of the owner here that are not in the log
-// yet. A record leaves it when it is applied and no peer that is there needs it any more. What it holds keeps
-// the journal from giving back its segment.
+// table holds the records of the in-memory log, and the local owner's records that are not in the
+// log yet. A record is removed once it is applied and no available peer needs it. Unapplied records
+// in the table pin their journal segments.
 type table struct {
 	records map[record.Name]*Item
-	frames  map[record.Index]journal.LSN // where the journal has an index that is not applied
-	bytes   int64                        // of records, in memory
-	total   int64                        // of records, also those that a witness has left to the journal
-	// limit of bytes is as much as a replica takes that cannot write or apply them: more than an owner may
-	// have unaccepted.
+	frames  map[record.Index]journal.LSN // journal position of each unapplied index
+	bytes   int64                        // size of the records in memory
+	total   int64                        // size of all records, including those a witness has only on disk
+	// limit is the size at which a replica that cannot write or apply records stops receiving more.
+	// It exceeds the amount that an owner may have unaccepted.
 	limit int64
 }
 
@@ -32,7 +32,8 @@ func newTable() table {
 		limit: laggingFactor * local.DefaultLogBytes}
 }
 
-// put keeps a record, and returns the one that the table has.
+// put adds a record and returns it. If the table already has an unapplied record with that name, it
+// returns the existing one instead.
 func (t *table) put(it *Item) *Item {
 	if old := t.records[it.Record.Name]; old != nil {
 		if !old.applied {
@@ -58,7 +59,7 @@ func (t *table) drop(it *Item) {
 	delete(t.records, it.Record.Name)
 }
 
-// leaveToJournal lets go of the bytes of a record that a witness has written.
+// leaveToJournal drops the in-memory bytes of a record that a witness has written to the journal.
 func (t *table) leaveToJournal(it *Item) {
 	if it.unopened {
 		t.bytes -= it.memory()
@@ -66,7 +67,8 @@ func (t *table) leaveToJournal(it *Item) {
 	}
 }
 
-// current is a committed item as the table has it now; nil if the table has the record for another index.
+// current returns the table's current version of a committed item, or nil if the table has no
+// unapplied record with that name and index.
 func (t *table) current(it *Item) *Item {
 	if it.Record == nil {
 		return nil
@@ -77,7 +79,7 @@ func (t *table) current(it *Item) *Item {
 	return nil
 }
 
-// markApplied notes that the journal is not needed for a committed item after the next checkpoint.
+// markApplied records that a committed item no longer needs the journal after the next checkpoint.
 func (t *table) markApplied(it *Item) {
 	delete(t.frames, it.Index)
 	if it.Record == nil {
@@ -88,7 +90,7 @@ func (t *table) markApplied(it *Item) {
 	}
 }
 
-// named is the record of an entry; nil if it has none here.
+// named returns the record that a Raft entry refers to, or nil if the table does not have it.
 func (t *table) named(e *pb.Entry) *Item {
 	if _, n, err := consensus.DecodeName(e.Data); err == nil {
 		return t.records[n]
@@ -96,7 +98,7 @@ func (t *table) named(e *pb.Entry) *Item {
 	return nil
 }
 
-// dropApplied drops the records of entries, unless they are in the log again behind base.
+// dropApplied drops the applied records of entries, unless they occur in the log again after base.
 func (t *table) dropApplied(entries []pb.Entry, base record.Index) {
 	for i := range entries {
 		if it := t.named(&entries[i]); it != nil && it.applied && it.Index <= base {
@@ -105,15 +107,15 @@ func (t *table) dropApplied(entries []pb.Entry, base record.Index) {
 	}
 }
 
-// dropFrames notes that the journal is not needed for the indexes up to one.
+// dropFrames records that the indexes up to upTo no longer need the journal.
 func (t *table) dropFrames(upTo record.Index) {
 	maps.DeleteFunc(t.frames, func(i record.Index, _ journal.LSN) bool { return i <= upTo })
 }
 
-// sweep drops records that are not in the log, and not this owner's to propose: they came with a message that
-// Raft did not take, or with one of an owner that is fenced, or their index was given to others, or the state
-// of a peer has brought what they change. Who wants them in the log sends them again. Otherwise they would
-// stay for ever, and the journal, too.
+// sweep drops the records that are neither in the log nor waiting to be proposed by the local
+// owner. Such a record arrived in a message that Raft rejected, came from a fenced owner, lost its
+// index to another entry, or is included in a transferred state. The sender retransmits any that
+// are still needed. Without the sweep, these records would pin memory and the journal forever.
 func (t *table) sweep(log []pb.Entry, backlog []consensus.Write) {
 	needed := map[*Item]bool{}
 	for _, w := range append([]consensus.Write{{Entries: log}}, backlog...) {
@@ -128,8 +130,8 @@ func (t *table) sweep(log []pb.Entry, backlog []consensus.Write) {
 	}
 }
 
-// neededFrom is from where on the journal is needed for what is behind an index and not applied; end if
-// nothing before that is.
+// neededFrom returns the first journal position that the unapplied entries after an index need, or
+// end if that is lower.
 func (t *table) neededFrom(after record.Index, end journal.LSN) journal.LSN {
 	for i, lsn := range t.frames {
 		if i > after {

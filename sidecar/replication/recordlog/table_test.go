@@ -24,13 +24,13 @@ func entryOf(it *Item) []pb.Entry {
 	return []pb.Entry{{Data: consensus.Entry{Kind: it.Record.Kind, Name: it.Record.Name}.Encode()}}
 }
 
-// A record that nobody needs must not stay in memory, and hold the journal, for ever: the table is bounded,
-// and a replica whose table is full takes no more.
+// An unneeded record must not pin memory and the journal forever: the table is bounded, and a
+// replica with a full table drops new records.
 func TestSweep(t *testing.T) {
 	tab := new(newTable())
 	inLog, own, unwritten := putRecord(tab, 1, 7), putRecord(tab, 2, 7), putRecord(tab, 3, 7)
 	own.own = true
-	putRecord(tab, 8, 5).Index = 1 // which is another's now
+	putRecord(tab, 8, 5).Index = 1 // index 1 now belongs to another record
 	putRecord(tab, 9, 5).applied = true
 	require.EqualValues(t, 5, tab.neededFrom(0, 99))
 
@@ -40,7 +40,8 @@ func TestSweep(t *testing.T) {
 	require.EqualValues(t, 7, tab.neededFrom(0, 99))
 }
 
-// A record that was proposed again is in the log twice, and is needed until the second one is applied.
+// A record that was proposed again occurs in the log twice, and is needed until the second
+// occurrence is applied.
 func TestRecordInTheLogTwice(t *testing.T) {
 	tab := new(newTable())
 	it := putRecord(tab, 1, 7)

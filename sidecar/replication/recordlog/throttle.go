@@ -21,18 +21,18 @@ type Throttle struct {
 	// Guarded by Log.mu.
 	controller flow.Controller
 	committed  int64             // total size of the committed records
-	applied    map[uint64]uint64 // the index that each follower has reported
+	applied    map[uint64]uint64 // the applied index that each follower has reported
 	followers  []flow.Follower
 
 	limited atomic.Bool
 
-	mu    sync.Mutex // below Log.mu
+	mu    sync.Mutex // acquired after Log.mu
 	limit flow.Limit
-	debt  int64     // bytes that were appended beyond the limit, as of paid
+	debt  int64     // bytes appended in excess of the limit, as of the time paid
 	paid  time.Time // when the debt was last reduced
 }
 
-// annotate tells the leader how far this replica has applied the log.
+// annotate adds this replica's applied index to a response to the leader.
 func (t *Throttle) annotate(m *pb.Message) {
 	if m.Type == pb.MsgAppResp || m.Type == pb.MsgHeartbeatResp {
 		wire.SetApplied(m, uint64(t.log.replica.Applied()))

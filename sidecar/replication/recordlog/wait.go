@@ -9,31 +9,33 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// waiter is somebody in Wait. Each is woken when its own record is accepted: to wake all of them whenever
-// anything changes costs more than a record where there are many.
+// waiter is one caller of Wait. Each waiter is woken only when its own record is accepted: with
+// many waiters, waking all of them on every change would cost more than the records themselves.
 type waiter struct {
 	seq  record.Seq
-	wake chan struct{} // has an element when there is something to look at
+	wake chan struct{} // signaled when the waiter must recheck its condition
 }
 
-// Wait returns when every record of the current epoch up to seq is accepted, with the group commit that did
-// it: it has what was appended sent and synced, and waits until a majority has it.
+// Wait blocks until all records of the current epoch up to seq are accepted, and returns the span
+// of the latest group commit. It triggers a commit, which sends and syncs the appended records, and
+// then waits for a quorum.
 func (o *Owner) Wait(seq record.Seq) (telemetry.SpanRef, error) {
 	w, _ := o.idleWaiters.Get().(*waiter)
 	if w == nil {
 		w = &waiter{wake: make(chan struct{}, 1)}
 	}
-	defer o.idleWaiters.Put(w) // look has taken it off the list of those who are woken
+	defer o.idleWaiters.Put(w) // by then, check has removed w from o.waiters
 	w.seq = seq
 	select {
-	case <-w.wake: // it was meant for who had it before
+	case <-w.wake: // discard a signal meant for the previous user of this pooled waiter
 	default:
 	}
 	ref, done, err := o.check(w, false)
 	if done {
 		return ref, err
 	}
-	if o.log.Alone() { // the sync is all that it waits for, so it makes no further one for others
+	// Without peers, the caller needs only one sync, so it does not run further commits for others.
+	if o.log.Alone() {
 		for !o.log.cfg.Disk.CommitOrJoin() {
 			if ref, done, err := o.check(w, false); done {
 				return ref, err
@@ -41,8 +43,8 @@ func (o *Owner) Wait(seq record.Seq) (telemetry.SpanRef, error) {
 		}
 	} else {
 		if o.wokeMany.Load() {
-			// Those who were woken with this one have their next records soon: one sync and one message serve
-			// all of them.
+			// The goroutines that were woken together with this one will append their next records
+			// soon. Yield, so that one sync and one message cover all of them.
 			runtime.Gosched()
 		}
 		o.log.cfg.Disk.CommitOrLeave()
@@ -55,8 +57,9 @@ func (o *Owner) Wait(seq record.Seq) (telemetry.SpanRef, error) {
 	}
 }
 
-// look tells whether a waiter has waited for long enough; if not, it will be woken. tried: its record was
-// given to the journal, if that had space. It takes the lock.
+// check reports whether a waiter is done, and otherwise registers it to be woken. tried means that
+// a commit has already tried to write the waiter's record, so a full journal is an error. check
+// acquires the log's lock.
 func (o *Owner) check(w *waiter, tried bool) (ref telemetry.SpanRef, done bool, err error) {
 	o.log.mu.Lock()
 	defer o.log.mu.Unlock()
@@ -68,7 +71,7 @@ func (o *Owner) check(w *waiter, tried bool) (ref telemetry.SpanRef, done bool, 
 		err = o.err()
 	case o.reached(w.seq):
 	case o.log.acceptance.Epoch > o.name.Epoch:
-		err = ErrFenced // whether it was accepted before, nobody here can tell
+		err = ErrFenced // this replica cannot know whether the record was accepted earlier
 	case tried && o.log.writer.noSpace != nil:
 		err = o.log.writer.noSpace
 	default:
@@ -81,13 +84,14 @@ func (o *Owner) check(w *waiter, tried bool) (ref telemetry.SpanRef, done bool, 
 	return o.log.spans.newest, done, err
 }
 
-// reached tells whether a record of this owner is accepted. Another owner's records have the same numbers.
+// reached reports whether this owner's record seq is accepted. It also compares the epoch and
+// incarnation, because other owners use the same sequence numbers.
 func (o *Owner) reached(seq record.Seq) bool {
 	a := o.log.acceptance
 	return a.Last >= seq && a.Epoch == o.name.Epoch && a.Incarnation == o.name.Incarnation
 }
 
-// wakeReached wakes those whose record is accepted, or never will be.
+// wakeReached wakes the waiters whose records are accepted or never will be.
 func (o *Owner) wakeReached() {
 	over := o.log.acceptance.Epoch > o.name.Epoch
 	before := len(o.waiters)
@@ -103,7 +107,7 @@ func (o *Owner) wakeReached() {
 	}
 }
 
-// wakeAll has everybody who waits look again.
+// wakeAll makes all waiters recheck their conditions.
 func (o *Owner) wakeAll() {
 	for _, w := range o.waiters {
 		wake(w.wake)

@@ -9,7 +9,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Who commits next lets others catch up only where the last commit woke several.
+// Wait yields before it commits only if the last commit woke several waiters, which wokeMany
+// records.
 func TestWokeMany(t *testing.T) {
 	l := &Log{acceptance: record.Acceptance{Epoch: 1, Incarnation: 1}}
 	o := &Owner{log: l, name: record.Name{Epoch: 1, Incarnation: 1}}

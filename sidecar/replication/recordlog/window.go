@@ -6,13 +6,13 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// window limits the bytes that a leader has sent to one follower without an acknowledgement. Raft
-// limits only the number of messages, because it sees names and not records. Without the window,
-// the backlog of a slow follower overflows the transport's queue, and after every lost frame Raft
-// sends the whole backlog again.
+// window limits the bytes that a leader has sent to one follower without an acknowledgment. Raft
+// limits only the number of messages, because it sees record names and not payloads. Without the
+// window, the backlog of a slow follower overflows the transport's queue, and after every lost
+// frame Raft sends the whole backlog again.
 //
-// Entries that do not fit are sent from the log when acknowledgements arrive. Any part of a
-// leader's log may be sent at any time, so for Raft they are merely late.
+// Entries that do not fit are sent from the log when acknowledgments arrive. Any part of a leader's
+// log may be sent at any time, so to Raft this looks like network latency.
 type window struct {
 	term   uint64
 	sent   uint64 // the last index that was sent
@@ -26,10 +26,10 @@ type sentFrame struct {
 	bytes int64
 }
 
-// windowEntries is the most entries that are taken from the log for one message.
+// windowEntries is the maximum number of entries that are read from the log for one message.
 const windowEntries = 512
 
-// windowBytes stays below the size of the transport's queue.
+// windowBytes returns the size of a window, which is smaller than the transport's queue.
 func (s *sender) windowBytes() int64 { return s.log.replica.Peers.LogBytes * 3 / 4 }
 
 func (s *sender) windowOf(peer, term uint64) *window {
@@ -41,11 +41,11 @@ func (s *sender) windowOf(peer, term uint64) *window {
 	return w
 }
 
-// sendAppend sends an append of Raft, as far as the follower's window allows.
+// sendAppend sends as much of a Raft append as the follower's window allows.
 func (s *sender) sendAppend(m *pb.Message) {
 	w, last := s.windowOf(m.To, m.Term), m.Index+uint64(len(m.Entries))
 	if w.sent >= w.wanted && (m.Index == w.sent || w.bytes < s.windowBytes()/4) {
-		if m.Index != w.sent { // Raft starts over
+		if m.Index != w.sent { // Raft has restarted replication at another index
 			w.frames, w.bytes = w.frames[:0], 0
 		}
 		if w.wanted = last; !s.sendFrames(m, w) {
@@ -53,8 +53,8 @@ func (s *sender) sendAppend(m *pb.Message) {
 		}
 		return
 	}
-	// Much is in flight. What this message repeats is not sent again, unless the follower rejects
-	// an append; an empty one makes it do so if frames were lost.
+	// The window is busy, so entries that were already sent are resent only if the follower rejects
+	// an append. An empty append triggers that rejection if frames were lost.
 	probe := last <= w.wanted
 	w.wanted = max(w.wanted, last)
 	if !s.drain(m.To, w) && probe {
@@ -62,7 +62,7 @@ func (s *sender) sendAppend(m *pb.Message) {
 	}
 }
 
-// drain sends what waits for the window, and reports whether it sent anything.
+// drain sends pending entries while the window has space, and reports whether it sent any.
 func (s *sender) drain(peer uint64, w *window) (sent bool) {
 	for w.sent < w.wanted && w.bytes < s.windowBytes() {
 		if !s.sendFromLog(peer, w, min(w.wanted-w.sent, windowEntries)) {
@@ -73,8 +73,8 @@ func (s *sender) drain(peer uint64, w *window) (sent bool) {
 	return sent
 }
 
-// sendFromLog sends up to n entries after the last one that was sent. If they are gone, it forgets
-// the window, which leaves the follower to Raft.
+// sendFromLog sends up to n entries after the last one that was sent. If those entries are
+// unavailable, it resets the window and leaves recovery to Raft.
 func (s *sender) sendFromLog(peer uint64, w *window, n uint64) (ok bool) {
 	m, ok := s.log.core.AppendAfter(peer, w.sent, n, w.term)
 	if ok = ok && !s.log.Room.withholds(m) && s.sendFrames(m, w); !ok {
@@ -83,7 +83,7 @@ func (s *sender) sendFromLog(peer uint64, w *window, n uint64) (ok bool) {
 	return ok
 }
 
-// acknowledged takes a follower's response to an append.
+// acknowledged processes a follower's response to an append.
 func (s *sender) acknowledged(m *pb.Message) {
 	w := s.windows[m.From]
 	if m.Type != pb.MsgAppResp || w == nil || w.term != m.Term {
@@ -98,7 +98,7 @@ func (s *sender) acknowledged(m *pb.Message) {
 		w.bytes -= w.frames[n].bytes
 	}
 	w.frames = slices.Delete(w.frames, 0, n)
-	if m.Index > w.sent { // it got the entries from the retained log
+	if m.Index > w.sent { // the follower got these entries from the retained log
 		w.sent, w.wanted = m.Index, max(w.wanted, m.Index)
 	}
 	s.drain(m.From, w)

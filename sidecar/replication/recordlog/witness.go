@@ -14,22 +14,23 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// Witness is the log of a voter that keeps records and no state; package members has its rules. It keeps
-// records whole, sealed as they came, and has no key. In memory is what is not in the journal yet, and for
-// the rest where in the journal it is. Its checkpoint is where its log begins.
+// Witness manages the log of a voter that stores no volume state; package members defines the
+// rules. A witness has no key, and stores whole records as encrypted by the owner. Once a record is
+// in the journal, only its position stays in memory. The checkpoint of a witness is the start of
+// its log.
 type Witness struct {
 	log   *Log
-	floor store.Checkpoint // the log begins behind it
+	floor store.Checkpoint // the log starts after this checkpoint
 }
 
-// WitnessStatus is what a witness keeps.
+// WitnessStatus describes the log that a witness retains.
 type WitnessStatus struct {
-	From  uint64 // its log begins behind this index
-	Bytes int64  // of records
-	Limit int64  // above which a member that is away is given up
+	From  uint64 // the log starts after this index
+	Bytes int64  // size of the retained records
+	Limit int64  // size above which an unavailable member is evicted
 }
 
-// Status is nil where the replica is no witness.
+// Status returns the status of the witness, or nil if the replica is not a witness.
 func (w *Witness) Status() *WitnessStatus {
 	l := w.log
 	if !l.replica.IsWitness() {
@@ -40,8 +41,8 @@ func (w *Witness) Status() *WitnessStatus {
 	return &WitnessStatus{From: uint64(w.floor.Index), Bytes: l.table.total, Limit: l.replica.Peers.KeepBytes}
 }
 
-// tick reports, and has the log made shorter. A witness that was elected, because it has most, brings a
-// member up to date and hands on.
+// tick sends the witness's reports and requests log truncation. A witness that was elected because
+// it has the longest log transfers leadership as soon as a full replica has nearly caught up.
 func (w *Witness) tick() {
 	l, m := w.log, &w.log.Membership
 	if l.core.Leads() && l.ticks%consensus.HeartbeatTicks == 0 {
@@ -66,8 +67,9 @@ func (w *Witness) tick() {
 	}
 }
 
-// Truncate forgets, durably, what every voter has in a durable checkpoint, and returns up to where; 0 if that
-// is nothing new. It does not run beside BeginAt.
+// Truncate durably discards the entries that every voter has in a durable checkpoint. It returns
+// the new start of the log, or 0 if nothing was discarded. It must not run concurrently with
+// BeginAt.
 func (w *Witness) Truncate() (record.Index, error) {
 	l := w.log
 	l.mu.Lock()
@@ -90,7 +92,7 @@ func (w *Witness) Truncate() (record.Index, error) {
 	return to, w.moveFloor(at, needed, state)
 }
 
-// floorAt is the start of the log at an index that is committed.
+// floorAt returns the checkpoint that starts the log after a committed index.
 func (w *Witness) floorAt(to record.Index) (store.Checkpoint, error) {
 	at := w.floor
 	for _, e := range w.log.core.Entries() {
@@ -108,7 +110,8 @@ func (w *Witness) floorAt(to record.Index) (store.Checkpoint, error) {
 	return at, nil
 }
 
-// moveFloor makes another start of the log durable, and then forgets what is before it. It takes the lock.
+// moveFloor durably records a new start of the log, and then discards the entries before it. It
+// acquires the log's lock.
 func (w *Witness) moveFloor(at store.Checkpoint, needed journal.LSN, state diskdir.GroupState) error {
 	l := w.log
 	if err := l.replica.FS.Settle(); err != nil {
@@ -131,7 +134,8 @@ func (w *Witness) moveFloor(at store.Checkpoint, needed journal.LSN, state diskd
 	return nil
 }
 
-// BeginAt has the log go on where the leader is, whose log does not reach back to where this one ends.
+// BeginAt restarts the witness's log at the leader's position, when the leader's log no longer
+// reaches back to the end of the witness's.
 func (w *Witness) BeginAt(state consensus.State) error {
 	l, at := w.log, checkpointOf(state)
 	l.mu.Lock()
@@ -139,7 +143,7 @@ func (w *Witness) BeginAt(state consensus.State) error {
 		l.mu.Unlock()
 		return nil
 	}
-	if l.matches(state) { // it is all here, and only not known to be committed
+	if l.matches(state) { // the witness has all entries and only needs to commit them
 		err := l.core.CommitMatching(state.Terms, state.Index)
 		l.process()
 		l.unlock()
@@ -170,10 +174,10 @@ func (w *Witness) BeginAt(state consensus.State) error {
 	return nil
 }
 
-// logEntries are in one message of LogBehind, at most.
+// logEntries is the maximum number of entries in one message from LogAfter.
 const logEntries = 64
 
-// LogBehind is a message for a peer with the next n committed entries behind an index.
+// LogAfter returns a message for a peer with the next n committed entries after an index.
 func (w *Witness) LogAfter(index, peer uint64) (message []byte, n int, err error) {
 	l := w.log
 	l.mu.Lock()

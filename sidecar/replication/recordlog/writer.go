@@ -15,24 +15,24 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// writer puts records, and what the protocol wants durable, into the journal.
+// writer appends records and Raft's writes to the journal.
 type writer struct {
 	log      *Log
-	backlog  []consensus.Write // not in the journal yet: it has no space
-	noSpace  error             // says so
-	unsynced []unsyncedWrite   // in the journal
-	batch    batch             // scratch of write
-	bodies   sync.Pool         // of *bodies, for writePayload
+	backlog  []consensus.Write // writes that are waiting for journal space
+	noSpace  error             // non-nil while there is a backlog
+	unsynced []unsyncedWrite   // writes that are in the journal but not yet synced
+	batch    batch             // scratch buffer for write
+	bodies   sync.Pool         // pool of *bodies for writePayload
 }
 
 type unsyncedWrite struct {
 	write consensus.Write
 	end   journal.LSN
-	since int64 // when it was to be written
+	since int64 // time at which the write started
 }
 
-// write puts writes into the journal, behind those that wait for space, and tells whether that gave the
-// protocol something to do.
+// write appends the backlog and then writes to the journal. It reports whether a write completed
+// immediately, so that Raft may have more output.
 func (w *writer) write(writes []consensus.Write) (again bool) {
 	l := w.log
 	if len(w.backlog) > 0 {
@@ -41,7 +41,7 @@ func (w *writer) write(writes []consensus.Write) (again bool) {
 	for i := range writes {
 		since, before := telemetry.Now(), l.cfg.Journal.End()
 		err := w.batch.write(l, &writes[i])
-		if local.IsNoSpace(err) { // tried again at the next tick
+		if local.IsNoSpace(err) { // retried at the next tick
 			w.backlog, w.noSpace = slices.Clone(writes[i:]), noSpace(err)
 			l.Owner.wakeAll()
 			return again
@@ -51,7 +51,7 @@ func (w *writer) write(writes []consensus.Write) (again bool) {
 			return false
 		}
 		switch end := l.cfg.Journal.End(); {
-		case end == before && len(w.unsynced) == 0: // nothing was written, and nothing is under way
+		case end == before && len(w.unsynced) == 0: // nothing was written, and no earlier write is unsynced
 			l.sender.send(l.core.Wrote(writes[i]))
 			again = true
 		case end != before || writes[i].Urgent:
@@ -62,10 +62,11 @@ func (w *writer) write(writes []consensus.Write) (again bool) {
 	return again
 }
 
-// noSpace is what the application meets.
+// noSpace wraps err in ENOSPC, which is the error that the application sees.
 func noSpace(err error) error { return fmt.Errorf("%w: %w", syscall.ENOSPC, err) }
 
-// sealAndWrite seals a record of the owner and writes its payload frame. It needs no lock.
+// sealAndWrite encrypts one of the owner's records and writes its payload frame. It does not need
+// the log's lock.
 func (w *writer) sealAndWrite(r *record.Record) (*Item, error) {
 	size := r.EncodedSize()
 	sealed, err := r.AppendMeta(make([]byte, 0, size-r.DataBytes()), w.log.replica.Keys.Sealer())
@@ -76,7 +77,8 @@ func (w *writer) sealAndWrite(r *record.Record) (*Item, error) {
 	return it, w.writePayload(it)
 }
 
-// writePayload writes the frame of one record. It needs the lock only if the table has the record.
+// writePayload writes the payload frame of one record. It needs the log's lock only if the record
+// is in the table.
 func (w *writer) writePayload(it *Item) error {
 	l := w.log
 	b, _ := w.bodies.Get().(*bodies)
@@ -96,9 +98,10 @@ func (w *writer) writePayload(it *Item) error {
 	return err
 }
 
-// payloadFrame puts the large new content of a record into the arena, and makes its frame in b.
+// payloadFrame places the large new content of a record in the arena, and builds the record's
+// payload frame in b.
 func (w *writer) payloadFrame(it *Item, b *bodies) (piece journal.Piece, err error) {
-	if it.lacksContent() { // a frame without it would be none
+	if it.lacksContent() { // the frame would be invalid without its content
 		return piece, fmt.Errorf("record %v: %w", it.Record.Name, errNoContent)
 	}
 	r, n := it.Record, it.Record.Name
@@ -117,13 +120,14 @@ func (w *writer) payloadFrame(it *Item, b *bodies) (piece journal.Piece, err err
 	return journal.Piece{Kind: p.Kind(), Parts: slices.Clip(b.parts[from:])}, nil
 }
 
-// bodies are what bodies of frames are made of. What was taken of it stays where it is when it grows.
+// bodies is reusable memory for building frame bodies. Slices taken from it stay valid when it
+// grows.
 type bodies struct {
-	heads []byte   // the fixed parts
-	parts [][]byte // point into heads, and to what records have
+	heads []byte   // encoded frame headers
+	parts [][]byte // slices of heads and of the records' data
 }
 
-// reset lets go of what they were made of; the memory is used again for the next ones.
+// reset drops the references to record data, and keeps the memory for reuse.
 func (b *bodies) reset() {
 	clear(b.parts)
 	b.heads, b.parts = b.heads[:0], b.parts[:0]

@@ -14,8 +14,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// Arena reads the content that the frames of a disk directory name. again is called when the journal takes
-// back the frames so far; the histories forget them, too.
+// Arena returns a journal.Arena that reads the placed content of the replicas in a disk directory.
+// When the journal restarts its scan, the histories are cleared and again is called.
 func (hs Histories) Arena(fsys disk.FS, dir string, again func()) journal.Arena {
 	return &arenas{fs: fsys, dir: dir, again: func() {
 		clear(hs)
@@ -23,18 +23,18 @@ func (hs Histories) Arena(fsys disk.FS, dir string, again func()) journal.Arena 
 	}}
 }
 
-// arenas reads the content that frames name, for journal.Open and Scan: without keys, and before the stores
-// are open.
+// arenas reads the arena content that journal frames refer to, for journal.Open and journal.Scan.
+// It needs no keys and works before the stores are open.
 type arenas struct {
 	fs    disk.FS
 	dir   string
 	again func()
 }
 
-// Again forgets what was visited.
+// Again implements journal.Arena. It discards the frames visited so far.
 func (a *arenas) Again() { a.again() }
 
-// Verify implements journal.Arena. A replica that is not there any more needs nothing.
+// Verify implements journal.Arena. Frames of a replica that has been deleted always pass.
 func (a *arenas) Verify(_, replica uint64, placed []journal.Placement) (bool, error) {
 	f, err := a.fs.Open(diskdir.ArenaPath(a.dir, diskdir.ID(replica)))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -80,7 +80,7 @@ func (a *arenas) Harden(_, replica uint64, placed []journal.Placement) (err erro
 	return nil
 }
 
-// readPlaced reads content and tells whether it is what was written.
+// readPlaced reads placed content and reports whether it matches the checksum in its frame.
 func readPlaced(f disk.File, p journal.Placement) ([]byte, bool, error) {
 	b := make([]byte, int(p.Count)*record.BlockSize)
 	n, err := f.ReadAt(b, placedOffset(p))
@@ -100,7 +100,8 @@ func placedOffset(p journal.Placement) int64 {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Sum is the checksum of the checksums of blocks: by it, a frame knows its content in the arena.
+// Sum returns a checksum over the checksums of blocks. A journal frame stores it to verify its
+// content in the arena.
 func Sum(seals []record.Seal) uint32 {
 	sum := uint32(0)
 	for i := range seals {

@@ -1,8 +1,12 @@
-// Package recovery reads what the journal of a disk directory has of each replica: its log, and the records
-// that an owner left before they were committed.
+// Package recovery reconstructs the history of each replica from the journal of a disk directory:
+// its Raft log, and the uncommitted records that an owner left behind.
 //
-// Its input is the journal's frames, in order. A replica that starts and `remora check` both use it, so they
-// agree. It never decides what is committed, and never changes what a disk holds.
+// A payload frame holds a record, and a binding frame assigns log indexes to records. Placed
+// content was written directly to the replica's arena, and its payload frame only refers to it.
+//
+// The input is the journal's frames, in order. Both replica startup and `remora check` use this
+// package, so they interpret the journal identically. It never decides what is committed, and never
+// changes the contents of a disk.
 package recovery
 
 import (
@@ -13,27 +17,27 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// Key names a replica in a journal.
+// Key identifies a replica in a journal.
 type Key struct{ Group, Replica diskdir.ID }
 
-// Histories sorts the frames of a journal by replica.
+// Histories holds the frames of a journal, grouped by replica.
 type Histories map[Key]*History
 
-// History is what the journal has of one replica. The zero value has nothing.
+// History is one replica's part of the journal. The zero value is an empty history.
 type History struct {
-	Last   record.Index      // of its log
-	Hard   journal.HardState // the newest
+	Last   record.Index      // last index of the replica's log
+	Hard   journal.HardState // the latest hard state
 	HardAt journal.LSN
 
 	payloads []payload
-	byName   map[name]int // newest payload of a name
+	byName   map[name]int // position in payloads of the latest payload with each name
 	bindings map[record.Index]bound
 }
 
-// Of returns the history of a replica; an empty one if the journal has no frame of it.
+// Of returns the history of a replica, which is empty if the journal has no frames for it.
 func (hs Histories) Of(key Key) *History { return cmp.Or(hs[key], &History{}) }
 
-// Start is where the first frame is that counts, or a position before it.
+// Start returns the position of the first frame that the history needs, or before if that is lower.
 func (h *History) Start(before journal.LSN) journal.LSN {
 	if len(h.payloads) > 0 {
 		before = min(before, h.payloads[0].lsn)
@@ -44,15 +48,15 @@ func (h *History) Start(before journal.LSN) journal.LSN {
 	return before
 }
 
-// bound is what an index is bound to: the record of that name, or an entry of Raft's own.
+// bound is the content of one log index: either the name of a record or an internal Raft entry.
 type bound struct {
 	name
 	term  uint64
 	entry *journal.Entry
-	lsn   journal.LSN // of the entry
+	lsn   journal.LSN // position of the internal entry
 }
 
-// name is how payload and binding frames refer to each other.
+// name is the key by which a binding frame refers to a payload frame.
 type name struct {
 	epoch record.Epoch
 	seq   record.Seq
@@ -64,7 +68,7 @@ type payload struct {
 	placed []journal.Placement
 }
 
-// Visit takes the next frame.
+// Visit adds the next journal frame to the history of its replica.
 func (hs Histories) Visit(f journal.Frame) error {
 	key := Key{diskdir.ID(f.Group), diskdir.ID(f.Replica)}
 	h := hs[key]
@@ -104,7 +108,7 @@ func (hs Histories) Visit(f journal.Frame) error {
 	return nil
 }
 
-// bind notes a binding; it voids all earlier ones at or above its index.
+// bind records a binding, which invalidates all earlier bindings at or above its index.
 func (h *History) bind(b journal.Binding) {
 	h.void(record.Index(b.Index))
 	for k := range b.Count {
@@ -114,8 +118,8 @@ func (h *History) bind(b journal.Binding) {
 	}
 }
 
-// void takes back what indexes from i on are bound to. A binding of no records does only that: the state of a
-// peer was installed.
+// void removes the bindings from index i on. A binding with a count of zero has only this effect;
+// it is written when a transferred state is installed.
 func (h *History) void(i record.Index) {
 	for k := i; k <= h.Last; k++ {
 		delete(h.bindings, k)

@@ -9,19 +9,21 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
-// Entry is a record in the journal, or an entry of Raft's own. Index is 0 where it has none.
+// Entry is a record or an internal Raft entry that was read from the journal. Index is 0 for a
+// record that has no log index.
 type Entry struct {
 	store.Entry
-	LSN  journal.LSN // of its payload frame
+	LSN  journal.LSN // position of the payload frame
 	Term uint64
-	Raft *journal.Entry // where it has no record
+	Raft *journal.Entry // set only for an internal Raft entry
 
-	Sealed   []byte // the record without content, as it was sealed
-	Unopened int    // bytes of a record of which only kind and name were read
+	Sealed   []byte // the encrypted record, without its content
+	Unopened int    // size of the record if only its kind and name were decoded, else 0
 }
 
-// Log returns the log above a checkpoint, which is committed up to commit. answered are the gap-free records
-// behind what is committed: an owner that died had answered them. Errors wrap store.ErrDamaged.
+// Log returns the log after a checkpoint, given its commit index. acked holds the records that
+// continue the committed sequence without a gap; a crashed owner had acknowledged them to the
+// application. Errors wrap store.ErrDamaged.
 func (h *History) Log(from store.Checkpoint, commit record.Index, keys *seal.Keys) (
 	log, acked []Entry, err error,
 ) {
@@ -48,12 +50,13 @@ func (h *History) Log(from store.Checkpoint, commit record.Index, keys *seal.Key
 	return log, acked, nil
 }
 
-// UnopenedLog is the log of a witness, which has no keys: names, and where the records are.
+// UnopenedLog returns the log of a witness, which has no keys. The entries contain only the names
+// and journal positions of the records.
 func (h *History) UnopenedLog(from store.Checkpoint) ([]Entry, error) {
 	return h.entries(from.Index, (*payload).unopened)
 }
 
-// Records calls visit for every payload frame, in order, with its record or why it does not decode.
+// Records calls visit for every payload frame, in order, with the record or the decoding error.
 func (h *History) Records(keys *seal.Keys, visit func(journal.LSN, *record.Record, error)) {
 	for _, p := range h.payloads {
 		e, err := p.open(keys)
@@ -61,7 +64,7 @@ func (h *History) Records(keys *seal.Keys, visit func(journal.LSN, *record.Recor
 	}
 }
 
-// entries reads the log behind an index.
+// entries decodes the log after an index.
 func (h *History) entries(after record.Index, decode func(*payload) (Entry, error)) ([]Entry, error) {
 	var log []Entry
 	for i := after + 1; i <= h.Last; i++ {
@@ -83,7 +86,7 @@ func (h *History) entries(after record.Index, decode func(*payload) (Entry, erro
 	return log, nil
 }
 
-// read decodes the newest payload of a name.
+// read decodes the latest payload with the given name.
 func (h *History) read(n name, decode func(*payload) (Entry, error)) (Entry, error) {
 	k, ok := h.byName[n]
 	if !ok {
@@ -98,7 +101,7 @@ func (h *History) read(n name, decode func(*payload) (Entry, error)) (Entry, err
 
 func nameOf(n record.Name) name { return name{n.Epoch, n.Seq} }
 
-// open reads the record, and where in the arena the content is that the frame lacks.
+// open decrypts the record, and notes the arena slots of any placed content.
 func (p *payload) open(keys *seal.Keys) (e Entry, err error) {
 	var absent []int
 	for _, pl := range p.placed {
@@ -121,7 +124,7 @@ func (p *payload) unopened() (Entry, error) {
 	return Entry{Entry: store.Entry{Record: r}, LSN: p.lsn, Unopened: len(p.body)}, err
 }
 
-// StoreEntries are entries as a store takes them.
+// StoreEntries converts entries to the type that the store applies.
 func StoreEntries(log []Entry) []store.Entry {
 	entries := make([]store.Entry, len(log))
 	for i := range log {

@@ -13,29 +13,29 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 )
 
-// The first byte of a bulk request says what it asks for.
+// Kinds of bulk requests. The kind is the first byte of the request.
 const (
-	BulkState    = 1 // the replicated keys at one index
+	BulkState    = 1 // a state transfer: the replicated metadata at one index
 	BulkContent  = 2 // blocks of a chunk
 	BulkDigest   = 3 // the digest at an index
-	BulkScrub    = 4 // a scrub, now
-	BulkPosition = 5 // what a witness needs to go on behind an index
-	BulkLog      = 6 // the log that a witness keeps
-	BulkHot      = 7 // the chunks that programs use
+	BulkScrub    = 4 // run a scrub now
+	BulkPosition = 5 // the Raft state that a witness needs to restart its log
+	BulkLog      = 6 // the log that a witness retains
+	BulkHot      = 7 // the chunks that applications use frequently
 
 	BulkFootprint = 8  // the disk space that the replica uses
 	BulkRetained  = 9  // the log that a leader has retained
 	BulkContents  = 10 // blocks of many chunks
 )
 
-// The first byte of the answer to BulkContent.
+// Status codes in the first byte of the response to BulkContent.
 const (
 	ContentHere   = 0
 	ContentBehind = 1
 	ContentGone   = 2
 )
 
-// The first byte of the answer to BulkDigest.
+// Status codes in the first byte of the response to BulkDigest.
 const (
 	DigestHere       = 0
 	DigestPassed     = 1
@@ -43,7 +43,7 @@ const (
 	DigestAhead      = 3
 )
 
-// Request is a bulk request whose arguments are numbers.
+// Request encodes a bulk request whose arguments are integers.
 func Request(kind byte, args ...uint64) []byte {
 	b := []byte{kind}
 	for _, arg := range args {
@@ -52,7 +52,7 @@ func Request(kind byte, args ...uint64) []byte {
 	return b
 }
 
-// ScanRequest reads the arguments of such a request.
+// ScanRequest decodes the arguments of a request that Request encoded.
 func ScanRequest(request []byte, args ...*uint64) error {
 	if len(request) != 1+8*len(args) {
 		return malformed("bulk request has %d bytes, expected %d", len(request), 1+8*len(args))
@@ -63,7 +63,7 @@ func ScanRequest(request []byte, args ...*uint64) error {
 	return nil
 }
 
-// EncodeStateHeader is what ReadStateHeader reads.
+// EncodeStateHeader encodes the header of a state transfer.
 func EncodeStateHeader(state consensus.State) ([]byte, error) {
 	b, err := state.Members.Marshal()
 	if err != nil {
@@ -77,7 +77,8 @@ func EncodeStateHeader(state consensus.State) ([]byte, error) {
 	return head, nil
 }
 
-// ReadStateHeader reads what comes before a snapshot. Index and Acceptance are the snapshot's.
+// ReadStateHeader reads the header of a state transfer. It leaves Index and Acceptance unset; they
+// come from the store snapshot that follows the header.
 func ReadStateHeader(r io.Reader) (consensus.State, error) {
 	read := func(n uint32) ([]byte, error) {
 		if n > 64<<10 {
@@ -117,7 +118,7 @@ func ReadStateHeader(r io.Reader) (consensus.State, error) {
 	return s, nil
 }
 
-// EncodePosition is the answer to BulkPosition.
+// EncodePosition encodes the response to BulkPosition.
 func EncodePosition(state consensus.State) ([]byte, error) {
 	head, err := EncodeStateHeader(state)
 	if err != nil {
@@ -126,7 +127,7 @@ func EncodePosition(state consensus.State) ([]byte, error) {
 	return state.Acceptance.Append(le.AppendUint64(head, state.Index)), nil
 }
 
-// ReadPosition reads it.
+// ReadPosition reads the response to BulkPosition.
 func ReadPosition(r io.Reader) (consensus.State, error) {
 	state, err := ReadStateHeader(r)
 	if err != nil {
@@ -142,16 +143,17 @@ func ReadPosition(r io.Reader) (consensus.State, error) {
 }
 
 const (
-	logBatch   = 1 << 20 // bytes of records after which a message of a log ends
-	logMessage = 8 << 20 // the longest that is read
+	logBatch   = 1 << 20 // bytes of records after which a log message is ended
+	logMessage = 8 << 20 // maximum size of a log message that is accepted
 )
 
-// LogMessage is the next message of the answer to BulkLog, with the first n entries of m.
+// LogMessage encodes the next message of the response to BulkLog. The message contains the first n
+// entries of m.
 func (e *Encoder) LogMessage(m pb.Message, records Source) (b []byte, n int, err error) {
 	return e.AppendLogMessage(nil, m, records)
 }
 
-// AppendLogMessage is LogMessage that appends to b.
+// AppendLogMessage is like LogMessage, but appends the message to b.
 func (e *Encoder) AppendLogMessage(b []byte, m pb.Message, records Source) (_ []byte, n int, err error) {
 	e.Reset()
 	defer e.Reset()
@@ -175,7 +177,8 @@ func (e *Encoder) AppendLogMessage(b []byte, m pb.Message, records Source) (_ []
 	return b, n, nil
 }
 
-// ReadLogMessage reads one, and returns it as the body of a FrameRaft; io.EOF where the answer ends.
+// ReadLogMessage reads one log message and returns it as the body of a FrameRaft. It returns io.EOF
+// at the end of the response.
 func ReadLogMessage(r io.Reader) ([]byte, error) {
 	var size uint32
 	if err := binary.Read(r, le, &size); err != nil {

@@ -6,10 +6,11 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Some of Raft's messages carry something of ours in their context.
+// This file encodes the extra data that Remora piggybacks on Raft messages, in their Context or in
+// otherwise unused fields.
 
-// SetSyncTimes adds to the answer to an append how long its records waited for the sync of the journal, and
-// how long that took, in nanoseconds.
+// SetSyncTimes adds two durations, in nanoseconds, to an append response: how long the records
+// waited for the journal sync to start, and how long the sync took.
 func SetSyncTimes(response *pb.Message, waited, synced int64) {
 	b := le.AppendUint32(make([]byte, 0, 8), nanoseconds(waited))
 	response.Context = le.AppendUint32(b, nanoseconds(synced))
@@ -17,7 +18,7 @@ func SetSyncTimes(response *pb.Message, waited, synced int64) {
 
 func nanoseconds(d int64) uint32 { return uint32(min(max(d, 0), math.MaxUint32)) }
 
-// SyncTimes reads them; both are 0 where the peer says nothing.
+// SyncTimes returns the durations that SetSyncTimes added. Both are 0 if the peer sent none.
 func SyncTimes(response *pb.Message) (waited, synced int64) {
 	if len(response.Context) != 8 {
 		return 0, 0
@@ -25,16 +26,17 @@ func SyncTimes(response *pb.Message) (waited, synced int64) {
 	return int64(le.Uint32(response.Context)), int64(le.Uint32(response.Context[4:]))
 }
 
-// Unlimited is the room of a disk that cannot tell.
+// Unlimited is the free space reported for a disk that cannot measure it.
 const Unlimited = int64(1) << 62
 
-// Room is how many bytes the disk of a replica may still take.
+// Room is the usable free space on the disk of a replica.
 type Room struct {
 	Bytes   int64
 	Replica uint64
 }
 
-// AddRoom adds it to a heartbeat, or to the answer to one, where it is the sender's.
+// AddRoom adds free space information to a heartbeat or a heartbeat response. A response omits the
+// replica ID, because it always describes the sender's disk.
 func AddRoom(m *pb.Message, r Room) {
 	m.Context = le.AppendUint64(m.Context, uint64(r.Bytes))
 	if m.Type == pb.MsgHeartbeat {
@@ -42,7 +44,8 @@ func AddRoom(m *pb.Message, r Room) {
 	}
 }
 
-// CutRoom takes it off again: Raft has a meaning of its own for the context. False if there is none.
+// CutRoom removes and returns the data that AddRoom added, because Raft gives the context its own
+// meaning. found is false if the message has no such data.
 func CutRoom(m *pb.Message) (r Room, found bool) {
 	b := m.Context
 	switch n := len(b); {
@@ -57,11 +60,12 @@ func CutRoom(m *pb.Message) (r Room, found bool) {
 	return r, true
 }
 
-// MarkIdle has a heartbeat say that its group rests, or the answer to one that it may. Raft has no use for
-// that field in either, so an older version does not see it.
+// MarkIdle marks a heartbeat to show that the group is quiesced, or a heartbeat response to show
+// that the follower is idle. Raft does not use RejectHint in either message, so older versions
+// ignore the mark.
 func MarkIdle(m *pb.Message) { m.RejectHint = 1 }
 
-// SaysIdle tells whether a heartbeat or its answer has that mark.
+// SaysIdle reports whether a heartbeat or heartbeat response has the mark that MarkIdle sets.
 func SaysIdle(m *pb.Message) bool { return m.RejectHint == 1 }
 
 // SetApplied adds to a response to an append or a heartbeat the index that its sender has applied.

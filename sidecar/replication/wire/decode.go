@@ -8,14 +8,14 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 )
 
-// Decoder reads the frames that come to one replica. It may be used by several goroutines.
+// Decoder decodes the frames that one replica receives. It is safe for concurrent use.
 type Decoder struct {
 	Self    uint64
-	Keys    *seal.Keys // learn the salts of Owner records that pass; nil: sealing is off
-	Witness bool       // records stay as they came
+	Keys    *seal.Keys // learns the salts in decoded Owner records; nil disables encryption
+	Witness bool       // leave records encrypted, and decode only their headers
 }
 
-// Decode reads a FrameRaft, FramePropose or FrameAck. The payloads point into body.
+// Decode decodes a FrameRaft, FramePropose or FrameAck. The payloads alias body.
 func (d Decoder) Decode(kind uint8, from uint64, body []byte) (consensus.Message, []Payload, error) {
 	m := consensus.Message{From: from, To: d.Self}
 	r := reader{Decoder: d, b: body}
@@ -38,17 +38,17 @@ func (d Decoder) Decode(kind uint8, from uint64, body []byte) (consensus.Message
 	return m, r.payloads, nil
 }
 
-// reader reads one frame.
+// reader holds the state for decoding one frame.
 type reader struct {
 	Decoder
-	b        []byte // what is left
+	b        []byte // the bytes that are not decoded yet
 	payloads []Payload
 	arena    *record.DecodeArena
 	err      error
-	noSalt   bool // err is that the last record has no salt here that opens it
+	noSalt   bool // err means that the salt needed to decrypt the last record is unknown
 }
 
-// leastEntry is less than an entry that names a record takes in a message of Raft.
+// minEntryBytes is a lower bound on the encoded size of a Raft entry that names a record.
 const minEntryBytes = consensus.EntrySize + 2
 
 func (r *reader) raft(from uint64) *pb.Message {
@@ -74,8 +74,9 @@ func (r *reader) raft(from uint64) *pb.Message {
 			r.record(e.Data)
 		}
 		if r.noSalt {
-			// It is of an incarnation whose Owner record has not come here. Raft must see the message all the
-			// same: only its answer tells the leader what is missing.
+			// This replica has not received the Owner record with the salt of this record's
+			// incarnation. Raft must still see the truncated message, because only its response
+			// tells the leader which entries are missing.
 			m.Entries, r.b, r.err = m.Entries[:i], nil, nil
 		}
 	}
@@ -108,14 +109,15 @@ func (r *reader) ack() *consensus.Ack {
 	return a
 }
 
-// expect takes memory for so many records, and for no more than the bytes that are left may have.
+// expect preallocates memory for the given number of records, limited to the number that the
+// remaining bytes can hold.
 func (r *reader) expect(records int) {
 	if records = min(records, len(r.b)/8); records > 0 {
 		r.arena, r.payloads = record.NewDecodeArena(records), make([]Payload, 0, records)
 	}
 }
 
-// record reads the payload that a name announces, and checks that it is that record.
+// record decodes the payload for a record name, and checks that the payload is that record.
 func (r *reader) record(name []byte) (e consensus.Entry) {
 	if e.Kind, e.Name, r.err = consensus.DecodeName(name); r.err != nil {
 		return e
@@ -140,7 +142,8 @@ func (r *reader) record(name []byte) (e consensus.Entry) {
 	return e
 }
 
-// open checks that a record is sealed for this volume, and marks the operations whose content is fresh.
+// open decrypts and authenticates a record with the volume's keys, and marks the operations that
+// write fresh blocks.
 func (r *reader) open(e consensus.Entry, b, fresh []byte) (Payload, error) {
 	if err := r.Keys.Knows(e.Name.Incarnation); err != nil && e.Kind != record.Owner {
 		r.noSalt = true
@@ -166,7 +169,7 @@ func (r *reader) open(e consensus.Entry, b, fresh []byte) (Payload, error) {
 	return Payload{rec, b[:len(b)-rec.DataBytes()]}, nil
 }
 
-// unopened takes a record as it came.
+// unopened returns a record without decrypting it, after checking its header.
 func unopened(e consensus.Entry, b []byte) (Payload, error) {
 	h, err := record.DecodeHeader(b)
 	if err == nil {

@@ -10,44 +10,46 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 )
 
-// Source has the records that messages name.
+// Source provides the payloads of the records that messages refer to.
 type Source interface {
-	// Payload returns a record with all of its content, which must never change.
+	// Payload returns a record with all of its content. The content must never be modified
+	// afterward.
 	Payload(record.Name) (Payload, error)
 }
 
-// MissingError: the Source does not have the record of an entry.
+// MissingError means that the Source does not have the record of a log entry.
 type MissingError struct {
-	Index uint64 // of the entry
+	Index uint64 // index of the log entry
 	Err   error
 }
 
 func (e *MissingError) Error() string { return e.Err.Error() }
 func (e *MissingError) Unwrap() error { return e.Err }
 
-// Encoder puts the body of a frame together without copying content. It uses its memory again for the next
-// one.
+// Encoder assembles the body of a frame without copying content. It reuses its memory for the next
+// frame.
 type Encoder struct {
-	parts [][]byte                 // the first is the message
-	sums  []func(block int) uint32 // of parts that are content; may be shorter
-	heads []byte                   // parts point into it, or into what it was before it grew
+	parts [][]byte                 // the first part is the message itself
+	sums  []func(block int) uint32 // checksums of the content parts; may be shorter than parts
+	heads []byte                   // buffer for headers; parts may alias it or its earlier allocations
 }
 
-// Parts are the body that was encoded last.
+// Parts returns the body of the last encoded frame.
 func (e *Encoder) Parts() [][]byte { return e.parts }
 
-// Sums are the CRC32C of each 4 KiB of those parts that are content.
+// Sums returns, for each content part, a function that gives the CRC32C of each 4 KiB block.
 func (e *Encoder) Sums() []func(block int) uint32 { return e.sums[:min(len(e.sums), len(e.parts))] }
 
-// Reset lets go of the records of the last frame.
+// Reset drops the references to the records of the last frame.
 func (e *Encoder) Reset() {
 	clear(e.parts)
 	clear(e.sums)
 	e.parts, e.sums, e.heads = append(e.parts[:0], nil), e.sums[:0], e.heads[:0]
 }
 
-// Raft encodes a FrameRaft. Where the records are too large for one, it encodes the first ones as a message
-// of their own, and returns the rest as another. A record that is not there is a *MissingError.
+// Raft encodes a FrameRaft. If the records do not fit into one frame, it splits m into two
+// messages, encodes first and returns the remainder as rest. It returns a *MissingError if a record
+// is unavailable.
 func (e *Encoder) Raft(m *pb.Message, records Source) (first, rest *pb.Message, err error) {
 	n, err := e.addRecords(len(m.Entries), func(i int) (int, error) { return e.entry(&m.Entries[i], records) })
 	if err != nil {
@@ -63,7 +65,7 @@ func (e *Encoder) Raft(m *pb.Message, records Source) (first, rest *pb.Message, 
 	return first, rest, e.message(first)
 }
 
-// Propose encodes a FramePropose of as many entries as it takes, and returns the others.
+// Propose encodes a FramePropose with as many entries as fit, and returns the remaining entries.
 func (e *Encoder) Propose(entries []consensus.Entry, records Source) (rest []consensus.Entry, err error) {
 	n, err := e.addRecords(len(entries), func(i int) (int, error) { return e.record(entries[i].Name, records) })
 	if err != nil {
@@ -77,7 +79,7 @@ func (e *Encoder) Propose(entries []consensus.Entry, records Source) (rest []con
 	return entries[n:], nil
 }
 
-// EncodeAck is the body of a FrameAck.
+// EncodeAck encodes the body of a FrameAck.
 func EncodeAck(a consensus.Ack) []byte {
 	b := []byte{0}
 	if a.Leads {
@@ -86,7 +88,8 @@ func EncodeAck(a consensus.Ack) []byte {
 	return a.Tail.Append(b)
 }
 
-// fill begins a frame, adds up to count records until it is full, and returns how many it has.
+// addRecords starts a frame, adds up to count records until the frame is full, and returns the
+// number added.
 func (e *Encoder) addRecords(count int, add func(i int) (size int, err error)) (n int, err error) {
 	e.Reset()
 	for total := 0; n < count; n++ {
@@ -104,7 +107,7 @@ func (e *Encoder) addRecords(count int, add func(i int) (size int, err error)) (
 	return n, nil
 }
 
-// message puts Raft's message before the records.
+// message encodes the Raft message as the first part of the frame.
 func (e *Encoder) message(m *pb.Message) error {
 	head := e.head(4 + m.Size())
 	le.PutUint32(head, uint32(len(head)-4))
@@ -115,7 +118,7 @@ func (e *Encoder) message(m *pb.Message) error {
 	return nil
 }
 
-// entry adds the record that an entry names, if it names one.
+// entry adds the record that a Raft entry refers to, if any.
 func (e *Encoder) entry(entry *pb.Entry, records Source) (size int, err error) {
 	if !namesRecord(entry) {
 		return 0, nil
@@ -127,7 +130,7 @@ func (e *Encoder) entry(entry *pb.Entry, records Source) (size int, err error) {
 	return e.record(name, records)
 }
 
-// record adds a record behind its header.
+// record adds a record, preceded by its length and its list of fresh operations.
 func (e *Encoder) record(name record.Name, records Source) (size int, err error) {
 	p, err := records.Payload(name)
 	if err != nil {
@@ -154,7 +157,7 @@ func (e *Encoder) record(name record.Name, records Source) (size int, err error)
 	return size + len(head), nil
 }
 
-// content adds blocks, whose checksums their seals have.
+// content adds data blocks to the frame, and reuses the checksums in their seals.
 func (e *Encoder) content(data []byte, seals []record.Seal) {
 	for len(e.sums) < len(e.parts) {
 		e.sums = append(e.sums, nil)
@@ -163,7 +166,7 @@ func (e *Encoder) content(data []byte, seals []record.Seal) {
 	e.parts = append(e.parts, data)
 }
 
-// head returns memory for n bytes.
+// head allocates n bytes from the header buffer.
 func (e *Encoder) head(n int) []byte {
 	from := len(e.heads)
 	e.heads = slices.Grow(e.heads, n)[:from+n]

@@ -7,8 +7,8 @@ import (
 // reportBytes is the length of an encoded report.
 const reportBytes = 33
 
-// EncodeReport is the body of a FrameReport. What only a witness has, and what only the others have, are in
-// the same bytes.
+// EncodeReport encodes the body of a FrameReport. The fields of a witness and those of a full
+// replica share the same bytes.
 func EncodeReport(r members.Report) []byte {
 	b := make([]byte, 1, reportBytes)
 	if r.Witness {
@@ -20,7 +20,7 @@ func EncodeReport(r members.Report) []byte {
 	return le.AppendUint64(le.AppendUint64(b, uint64(r.Limit)), r.Laggard)
 }
 
-// DecodeReport reads it.
+// DecodeReport decodes the body of a FrameReport.
 func DecodeReport(b []byte) (members.Report, error) {
 	if len(b) != reportBytes || b[0] > 1 {
 		return members.Report{}, malformed("invalid member report of %d bytes", len(b))

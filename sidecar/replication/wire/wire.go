@@ -1,8 +1,10 @@
-// Package wire turns what the replicas of a group send each other into bytes, and back. FORMAT.md has the
-// fields.
+// Package wire encodes and decodes the messages between the replicas of a group. FORMAT.md
+// specifies the encoding. A frame is a one-way message, such as a Raft append with its records. A
+// bulk request has a streamed response, such as a state transfer.
 //
-// It takes messages of package consensus, the records that they name, and the volume's keys. It never touches
-// a disk, the network or a clock, and never returns a part of a frame that is malformed.
+// The inputs are the messages of package consensus, the records that they refer to, and the
+// volume's keys. The package uses no disk, network or clock, and never returns part of a malformed
+// frame.
 package wire
 
 import (
@@ -15,8 +17,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// The kinds of frames between the replicas of a group. The numbers are on the wire; FORMAT.md has their
-// bodies.
+// Kinds of frames. The numbers are part of the wire format; FORMAT.md specifies the bodies.
 const (
 	FrameRaft    uint8 = 1
 	FramePropose uint8 = 2
@@ -24,29 +25,29 @@ const (
 	FrameReport  uint8 = 4
 )
 
-// messageBytes of payloads go into one frame, unless a single record is larger.
+// messageBytes is the maximum size of the payloads in one frame, unless a single record is larger.
 const messageBytes = 4 << 20
 
-// maxRecord is the longest payload on the wire.
+// maxRecord is the maximum size of one payload on the wire.
 const maxRecord = record.MaxSize + 64
 
-// ErrMessage: a frame of a peer is not a message.
+// ErrMessage means that a frame, request or response from a peer is malformed.
 var ErrMessage = errors.New("malformed message")
 
 var le = binary.LittleEndian
 
-// Payload is a record as it travels.
+// Payload is a record in the form in which it is sent to peers.
 type Payload struct {
 	Record *record.Record
-	// Sealed is the record without its content, as the owner sealed it. A witness cannot open records: there
-	// Sealed is all of it, and Record has only kind and name.
+	// Sealed is the record without its content, as the owner encrypted it. A witness cannot decrypt
+	// records, so on a witness Sealed is the whole record and Record has only the kind and name.
 	Sealed []byte
 }
 
-// namesRecord tells whether an entry is none of Raft's own.
+// namesRecord reports whether an entry refers to a record, as opposed to being internal to Raft.
 func namesRecord(e *pb.Entry) bool { return e.Type == pb.EntryNormal && len(e.Data) > 0 }
 
-// malformed is an ErrMessage that says what is wrong.
+// malformed returns an error that wraps ErrMessage and describes the problem.
 func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrMessage, fmt.Errorf(format, args...))
 }

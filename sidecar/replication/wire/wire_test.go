@@ -20,7 +20,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// source has records that are not sealed.
+// source is a wire.Source of unencrypted records.
 type source map[record.Name]wire.Payload
 
 func (s source) Payload(n record.Name) (wire.Payload, error) {
@@ -32,7 +32,8 @@ func (s source) Payload(n record.Name) (wire.Payload, error) {
 
 func bodyOf(e *wire.Encoder) []byte { return slices.Concat(e.Parts()...) }
 
-// appendOf is a message from replica 1 to replica 2 with records of so many fresh blocks each.
+// appendOf returns an append from replica 1 to replica 2, with the given number of records and of
+// fresh blocks per record.
 func appendOf(t testing.TB, records, blocks int) (*pb.Message, source) {
 	m, s := &pb.Message{Type: pb.MsgApp, From: 1, To: 2, Term: 3, Index: 10, LogTerm: 2}, source{}
 	for i := range records {
@@ -49,7 +50,7 @@ func appendOf(t testing.TB, records, blocks int) (*pb.Message, source) {
 	return m, s
 }
 
-// A message with much content goes as several, each of which continues the one before.
+// An append with a lot of content is split into several appends, each continuing the previous one.
 func TestLargeAppendIsSplit(t *testing.T) {
 	m, records := appendOf(t, 7, record.ChunkBlocks)
 	var e wire.Encoder
@@ -79,7 +80,8 @@ func TestMissingRecord(t *testing.T) {
 	require.EqualValues(t, 13, missing.Index)
 }
 
-// Raft gets an append whose records no salt here opens, without them: its answer has the leader go back.
+// If the salt needed to decrypt its records is unknown, an append still reaches Raft, without the
+// entries. Raft's response then makes the leader resend earlier entries.
 func TestAppendWithoutItsSalt(t *testing.T) {
 	var e wire.Encoder
 	_, _, err := e.Raft(appendOf(t, 2, 1))
@@ -93,7 +95,7 @@ func TestAppendWithoutItsSalt(t *testing.T) {
 	require.Empty(t, payloads)
 }
 
-// What a witness keeps without opening it comes out of its log as the same records.
+// Records that a witness stores without decrypting them can be read back from its log unchanged.
 func TestThroughAWitness(t *testing.T) {
 	m, records := appendOf(t, 2, 1)
 	var e wire.Encoder
@@ -116,7 +118,7 @@ func TestThroughAWitness(t *testing.T) {
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF, "a truncated response must not look like a clean end")
 }
 
-// The bytes that FORMAT.md describes.
+// TestGolden checks the exact bytes that FORMAT.md specifies.
 func TestGolden(t *testing.T) {
 	is := func(want string, got []byte) {
 		t.Helper()
@@ -157,7 +159,7 @@ func TestGolden(t *testing.T) {
 	is("ff", heartbeat.Context)
 }
 
-// FuzzDecode: nothing panics, and a frame is taken whole or not at all.
+// FuzzDecode checks that decoding never panics, and returns either a whole frame or nothing.
 func FuzzDecode(f *testing.F) {
 	var e wire.Encoder
 	_, _, err := e.Raft(appendOf(f, 1, 1))

@@ -2,15 +2,16 @@
 // slower than the quorum stay in sync. It has no goroutines, clock or I/O.
 //
 // For each follower, the Controller measures two things: its lag, which is the age of the oldest
-// committed record that it has not applied, and its drain rate while it has a backlog.
+// committed record that it has not applied, and its drain rate, at which it applies records while
+// it has a backlog. The free rate is the rate at which the owner wrote while it was not limited.
 //
-//  1. A follower with little lag limits nothing.
+//  1. A follower with little lag imposes no limit.
 //  2. Otherwise the limit is its drain rate times a factor that falls as the lag grows. The factor
-//     is 1 at targetLag, so the lag settles there, and a follower that is further behind catches up.
-//  3. The limit is never less than half of the free rate, at which the owner wrote while it was
-//     not limited.
-//  4. A follower that drains less than that could not be kept in sync anyway. It is ignored until
-//     it is faster, so that one that is dead, frozen or very slow costs nothing.
+//     is 1 at targetLag, so the lag settles there, and a follower that is further behind catches
+//     up.
+//  3. The limit is never less than half of the free rate.
+//  4. A follower that drains more slowly than that could not be kept in sync anyway. It is ignored
+//     until it speeds up, so that a dead, frozen or very slow follower does not slow the owner.
 package flow
 
 import (
@@ -21,23 +22,24 @@ import (
 
 // Durations are in ticks, and rates in bytes per tick.
 const (
-	startLag  = 2 // up to which a follower limits nothing
+	startLag  = 2 // lag up to which a follower imposes no limit
 	targetLag = 5
 	// The factor falls by factorStep with each tick of lag, down to minFactor.
 	factorStep = 0.1
 	minFactor  = 0.6
-	// minBacklog is the number of bytes below which lag is latency, not a lack of throughput.
+	// minBacklog is the backlog, in bytes, below which lag is attributed to latency rather than to
+	// low throughput.
 	minBacklog = 256 << 10
 
-	// A follower is ignored after slowTicks below ignoreBelow of the free rate, and counts again
-	// above resumeAbove.
+	// These are fractions of the free rate. A follower is ignored after draining below ignoreBelow
+	// for slowTicks, and is considered again once it drains above resumeAbove.
 	minShare    = 0.5
 	ignoreBelow = 0.45
 	resumeAbove = 0.55
 	slowTicks   = 16
 
-	drainTicks = 8  // over which a drain rate is averaged
-	freeTicks  = 20 // over which the free rate is averaged
+	drainTicks = 8  // averaging window of a drain rate
+	freeTicks  = 20 // averaging window of the free rate
 	maxMarks   = 4096
 )
 
@@ -53,10 +55,11 @@ type Follower struct{ ID, Applied uint64 }
 // Limit is the decision for the next tick. The zero value means no limit.
 type Limit struct {
 	BytesPerTick int64
-	Follower     uint64 // that causes it
+	Follower     uint64 // the follower that causes the limit
 }
 
-// Controller is ready to use at its zero value, and not safe for concurrent use.
+// Controller computes the owner's rate limit. Its zero value is ready to use. It is not safe for
+// concurrent use.
 type Controller struct {
 	tick      int
 	marks     []mark // the committed position at each tick in which it changed
@@ -71,14 +74,15 @@ type mark struct {
 }
 
 type follower struct {
-	bytes      int64 // applied, at the last tick
+	bytes      int64 // bytes applied as of the last tick
 	hadBacklog bool
 	drain      average
 	slowFor    int
 	ignored    bool
 }
 
-// average is an exponentially weighted mean, which starts as a plain one.
+// average is an exponentially weighted moving average. Until its window is full, it is a plain
+// mean.
 type average struct {
 	value   float64
 	samples int
@@ -115,7 +119,7 @@ func (c *Controller) Tick(committed Position, followers []Follower) Limit {
 	return c.limit
 }
 
-// record adds a mark, and measures the free rate.
+// record adds a mark for the committed position, and updates the free rate.
 func (c *Controller) record(committed Position) {
 	n := len(c.marks)
 	if n > 0 && c.marks[n-1].Index == committed.Index {
@@ -165,7 +169,8 @@ func (c *Controller) Backlog(index uint64) int64 {
 	return c.marks[len(c.marks)-1].Bytes - bytes
 }
 
-// rateFor updates what is known about a follower, and returns the rate that it allows; 0 for any.
+// rateFor updates the measurements of a follower, and returns the rate that it allows; 0 means no
+// limit.
 func (c *Controller) rateFor(progress Follower, committed Position) float64 {
 	bytes, lag := c.locate(progress.Applied)
 	f := c.followers[progress.ID]

@@ -13,25 +13,26 @@ const (
 	fullRate       = 1250 // records per tick: about 100 MiB/s
 )
 
-// model is an owner that writes as fast as it may, and one follower. Both rates vary by 30 % from
-// tick to tick.
+// model simulates one follower and an owner that writes as fast as flow control allows. Both rates
+// vary by 30% from tick to tick.
 type model struct {
 	Controller
 	rng              *rand.Rand
 	written, applied uint64
-	history          []uint64 // written, at each tick
+	history          []uint64 // the value of written at each tick
 	limit            Limit
 }
 
 func newModel(seed uint64) *model { return &model{rng: rand.New(rand.NewPCG(seed, 0))} }
 
 type outcome struct {
-	share        float64 // of fullRate, at which the owner wrote
-	maxLag       int     // ticks
+	share        float64 // the owner's write rate, as a fraction of fullRate
+	maxLag       int     // in ticks
 	limitedTicks int
 }
 
-// run lets seconds pass in which the owner wants, and the follower drains, shares of fullRate.
+// run simulates a number of seconds. The owner's desired rate and the follower's drain rate are
+// fractions of fullRate.
 func (m *model) run(seconds int, owner, follower float64) (o outcome) {
 	before, ticks := m.written, seconds*ticksPerSecond
 	rate := func(share float64) uint64 { return uint64(share * fullRate * (0.7 + 0.6*m.rng.Float64())) }
@@ -41,7 +42,8 @@ func (m *model) run(seconds int, owner, follower float64) (o outcome) {
 			n = min(n, uint64(m.limit.BytesPerTick/recordBytes))
 			o.limitedTicks++
 		}
-		m.applied = min(m.applied+rate(follower), m.written) // it cannot have this tick's records yet
+		// The follower cannot have this tick's records yet.
+		m.applied = min(m.applied+rate(follower), m.written)
 		m.written += n
 		m.history = append(m.history, m.written)
 		lag := 0

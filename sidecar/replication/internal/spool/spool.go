@@ -18,7 +18,7 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// ErrCorrupt means that the disk returned other bytes than were written.
+// ErrCorrupt means that the bytes read from disk differ from the bytes that were written.
 var ErrCorrupt = errors.New("checksum mismatch")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -30,7 +30,7 @@ const writebackBytes = 4 << 20
 // Range is the log entries with indexes in (After, Last].
 type Range struct{ After, Last uint64 }
 
-// Spool is not safe for concurrent use.
+// Spool is an on-disk queue of log messages. It is not safe for concurrent use.
 type Spool struct {
 	fs           disk.FS
 	path         string
@@ -152,7 +152,7 @@ func (s *Spool) Shrink(limit int64) {
 func (s *Spool) Clear() { s.Shrink(-1) }
 
 func (s *Spool) dropOldest() {
-	_ = s.segments[0].file.Close() // nothing in it is needed any more
+	_ = s.segments[0].file.Close() // the file's data is no longer needed
 	s.bytes -= s.segments[0].size
 	s.segments = slices.Delete(s.segments, 0, 1)
 }
