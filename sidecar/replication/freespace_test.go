@@ -92,7 +92,8 @@ func TestOlderLeader(t *testing.T) {
 	n.own(true)
 	n.file("first", 300_000)
 	seen := func(ok func() bool) {
-		require.Eventually(t, func() bool { mu.Lock(); defer mu.Unlock(); return responses > 20 && ok() }, time.Minute, time.Millisecond)
+		require.Eventually(t, func() bool { mu.Lock(); defer mu.Unlock(); return responses > 20 && ok() },
+			time.Minute, time.Millisecond)
 	}
 	seen(func() bool { return reported > 0 })
 	for _, n := range []int{0, 5} {

@@ -166,7 +166,8 @@ func TestNoSpaceFromCall(t *testing.T) {
 		}
 		h.Same()
 		fs.Watch(nil)
-		replicationtest.Eventually(t, "writes and fsync succeed again", func() bool { return h.Fits(100<<10) && h.Sync() == nil })
+		replicationtest.Eventually(t, "writes and fsync succeed again",
+			func() bool { return h.Fits(100<<10) && h.Sync() == nil })
 		require.NoError(t, h.Err())
 		h.Same()
 		last, _ := fs.Calls()

@@ -127,7 +127,8 @@ func TestMoveSingleReplica(t *testing.T) {
 		c.cut[[2]uint64{1, 4}], c.cut[[2]uint64{4, 1}] = cut, cut
 	}
 	apart(true)
-	require.Eventually(t, func() bool { return !n.group.Status().Group.Peers[4].Active }, time.Minute, time.Millisecond, "node 4 still counts as active")
+	require.Eventually(t, func() bool { return !n.group.Status().Group.Peers[4].Active },
+		time.Minute, time.Millisecond, "node 4 still counts as active")
 	last := n.group.Status().Group.Last
 	// Write few enough records that node 4 is still promoted, but more than the leader retains for
 	// it.
@@ -139,7 +140,8 @@ func TestMoveSingleReplica(t *testing.T) {
 	c.mu.Lock()
 	c.filled[4] = true
 	c.mu.Unlock()
-	require.Eventually(t, func() bool { return n.group.Status().Group.Joint }, time.Minute, time.Millisecond, "the promotion of node 4 did not begin")
+	require.Eventually(t, func() bool { return n.group.Status().Group.Joint },
+		time.Minute, time.Millisecond, "the promotion of node 4 did not begin")
 	c.mu.Lock()
 	c.noContent = 4
 	c.mu.Unlock()

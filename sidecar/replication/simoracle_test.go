@@ -208,7 +208,8 @@ func (o *simOracle) checkTermsAscend(l *simLife) {
 	}
 	for _, e := range core.Entries() {
 		if e.Term < term {
-			o.s.violate("node %d starts with an entry of term %d at index %d, after an entry of term %d", l.n.id, e.Term, e.Index, term)
+			o.s.violate("node %d starts with an entry of term %d at index %d, after an entry of term %d",
+				l.n.id, e.Term, e.Index, term)
 		}
 		term = e.Term
 	}

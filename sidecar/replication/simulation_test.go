@@ -25,13 +25,14 @@ import (
 )
 
 var (
-	simSeeds   = flag.Int("sim", 5, "number of replica groups to simulate")
-	simFirst   = flag.Uint64("sim-from", 1, "the first seed")
-	simSeed    = flag.Uint64("sim-seed", 0, "simulate only this seed, and print its story (the event trace)")
-	simStop    = flag.Bool("sim-stop", false, "end at the first violation")
-	simSkip    = flag.Uint64("sim-skip", 0, "skip this seed, for example because of a known violation")
-	simDisks   = flag.Int("sim-disks", 0, "additional disk faults: 1 for bit rot, 2 for bit rot and full disks")
-	simTwice   = flag.Bool("sim-twice", false, "run every seed twice and compare the stories, which cover every event and message")
+	simSeeds = flag.Int("sim", 5, "number of replica groups to simulate")
+	simFirst = flag.Uint64("sim-from", 1, "the first seed")
+	simSeed  = flag.Uint64("sim-seed", 0, "simulate only this seed, and print its story (the event trace)")
+	simStop  = flag.Bool("sim-stop", false, "end at the first violation")
+	simSkip  = flag.Uint64("sim-skip", 0, "skip this seed, for example because of a known violation")
+	simDisks = flag.Int("sim-disks", 0, "additional disk faults: 1 for bit rot, 2 for bit rot and full disks")
+	simTwice = flag.Bool("sim-twice", false,
+		"run every seed twice and compare the stories, which cover every event and message")
 	simStories = flag.Bool("sim-stories", false, "print the checksum of every story; a pure refactoring must not change any")
 )
 
@@ -86,7 +87,8 @@ func (total *simTotal) runAs(t *testing.T, seed uint64, trace, all bool) {
 	s.checkImages()
 	if *simTwice {
 		again := simulate(t, seed, out, all)
-		require.Equal(t, s.story.Sum64(), again.story.Sum64(), "seed %d is not deterministic: %s", seed, firstDifference(s.lines, again.lines))
+		require.Equal(t, s.story.Sum64(), again.story.Sum64(),
+			"seed %d is not deterministic: %s", seed, firstDifference(s.lines, again.lines))
 	}
 	total.seeds++
 	total.simulated += s.lasted
@@ -382,10 +384,12 @@ func TestSimulationRegressions(t *testing.T) {
 }
 
 // simRegressionSeeds found bugs without the features that simPlan.drawLater selects.
-var simRegressionSeeds = []uint64{360, 539, 5077, 11308, 12133, 12262, 12469, 12987, 13309, 13520, 13655, 22120, 38080, 70089, 71580, 201054}
+var simRegressionSeeds = []uint64{360, 539, 5077, 11308, 12133, 12262, 12469, 12987, 13309, 13520, 13655,
+	22120, 38080, 70089, 71580, 201054}
 
 // simLaterRegressionSeeds found bugs with the features that simPlan.drawLater selects, such as
 // resizing, shared disks and bit rot.
-var simLaterRegressionSeeds = []uint64{60, 800217, 800477, 800495, 810078, 820135, 840037, 700517, 902217, 902716, 906437, 906568, 768, 1002918, 1002952, 1003055,
+var simLaterRegressionSeeds = []uint64{60, 800217, 800477, 800495, 810078, 820135, 840037, 700517, 902217,
+	902716, 906437, 906568, 768, 1002918, 1002952, 1003055,
 	4003038, 5000194, 37, 530, 7000346, 7001610, 8000316, 8001433, 80001428, 80001980, 70002874,
 	91001524, 91004787, 92000115, 80021361}

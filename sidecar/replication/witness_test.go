@@ -133,7 +133,8 @@ func TestWitnessTruncates(t *testing.T) {
 	for i := range 6 {
 		n.file(fmt.Sprintf("file-%d", i), 1<<20)
 	}
-	require.Eventually(t, func() bool { return kept().From > 1 && kept().Bytes <= 1<<20 }, time.Minute, 5*time.Millisecond, "the witness must truncate its log once both replicas have checkpoints")
+	require.Eventually(t, func() bool { return kept().From > 1 && kept().Bytes <= 1<<20 },
+		time.Minute, 5*time.Millisecond, "the witness must truncate its log once both replicas have checkpoints")
 	c.keep = 64 << 20 // a higher limit, so that node 2 is not evicted
 	c.nodes[3].crash()
 	c.nodes[3].start(nil)
@@ -175,7 +176,8 @@ func TestDegradeToOneReplicaAtWitnessLimit(t *testing.T) {
 	for i := range 6 {
 		n.file(fmt.Sprintf("without-%d", i), 1<<20)
 	}
-	n.awaitGroup("one voter is left", func(s *consensus.Status) bool { return slices.Equal(s.Voters, []uint64{1}) && !s.Joint })
+	n.awaitGroup("one voter is left",
+		func(s *consensus.Status) bool { return slices.Equal(s.Voters, []uint64{1}) && !s.Joint })
 	require.Equal(t, []uint64{3}, n.group.Status().Group.Learners)
 	c.nodes[3].stop() // the remaining voter does not need the witness
 	n.file("alone", 1<<20)
@@ -184,7 +186,8 @@ func TestDegradeToOneReplicaAtWitnessLimit(t *testing.T) {
 	c.object = append(c.object, members.Member{ID: 4, Role: members.Learner})
 	c.mu.Unlock()
 	c.add(4, nil)
-	n.awaitGroup("there are three voters again", func(s *consensus.Status) bool { return slices.Equal(sorted(s.Voters), []uint64{1, 3, 4}) && !s.Joint })
+	n.awaitGroup("there are three voters again",
+		func(s *consensus.Status) bool { return slices.Equal(sorted(s.Voters), []uint64{1, 3, 4}) && !s.Joint })
 	n.file("after", 1<<20)
 	c.agree()
 	c.lose(1)
@@ -210,7 +213,8 @@ func TestWitnessReplaced(t *testing.T) {
 	c.object = append(c.object, members.Member{ID: 4, Role: members.Learner, Witness: true})
 	c.mu.Unlock()
 	c.add(4, nil)
-	n.awaitGroup("the new witness votes", func(s *consensus.Status) bool { return slices.Equal(sorted(s.Voters), []uint64{1, 2, 4}) && !s.Joint })
+	n.awaitGroup("the new witness votes",
+		func(s *consensus.Status) bool { return slices.Equal(sorted(s.Voters), []uint64{1, 2, 4}) && !s.Joint })
 	c.nodes[2].crash()
 	n.file("with", 3<<20)
 	c.lose(1)
@@ -271,7 +275,8 @@ func TestWitnessDoesNotLead(t *testing.T) {
 	for i := range 5 {
 		n.file(fmt.Sprintf("file-%d", i), 100_000)
 		c.nodes[3].group.Lead()
-		n.awaitGroup("a replica with content leads", func(s *consensus.Status) bool { return s.Leader == 1 || s.Leader == 2 })
+		n.awaitGroup("a replica with content leads",
+			func(s *consensus.Status) bool { return s.Leader == 1 || s.Leader == 2 })
 	}
 	n.check("file-3", 100_000)
 	c.agree()

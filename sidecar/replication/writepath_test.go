@@ -122,7 +122,8 @@ func TestLeaderSendsDuringItsSync(t *testing.T) {
 	done := make(chan error, 1)
 	n.unsynced("second", 3000)
 	go func() { done <- n.fs1.Sync(t.Context(), &cachefs.Caller{}) }()
-	require.Eventually(t, func() bool { return w.gates[1].holds() > 0 }, time.Minute, time.Millisecond, "the leader's sync did not begin")
+	require.Eventually(t, func() bool { return w.gates[1].holds() > 0 },
+		time.Minute, time.Millisecond, "the leader's sync did not begin")
 	last := n.group.Status().Group.Last
 	for _, id := range []uint64{2, 3} {
 		require.Eventually(t, func() bool { return w.nodes[id].group.Status().Group.Last >= last }, time.Minute, time.Millisecond, "node %d", id)

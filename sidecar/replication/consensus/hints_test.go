@@ -165,7 +165,8 @@ func TestVoteRejectionCarriesCommitHint(t *testing.T) {
 	term := c.cores[1].term
 	require.NoError(t, candidate.raw.ForgetLeader())
 	c.ready(2)
-	voter := &Core{raw: c.cores[1].raw, delivered: at, log: c.cores[1].log, hints: commitHints{candidateLast: map[uint64]uint64{}}}
+	voter := &Core{raw: c.cores[1].raw, delivered: at, log: c.cores[1].log,
+		hints: commitHints{candidateLast: map[uint64]uint64{}}}
 	voter.hints.observe(voter, &pb.Message{Type: pb.MsgPreVote, From: 2, Index: at + 7})
 	rejection := func(add uint64) *pb.Message {
 		m := &pb.Message{Type: pb.MsgPreVoteResp, From: 1, To: 2, Term: term, Reject: true}
