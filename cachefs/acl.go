@@ -23,8 +23,8 @@ func aclFlag(name string) uint32 {
 }
 
 // acl reads an ACL that the inode's flags announce. fs.mu must be held.
-func (fs *FS) acl(ino meta.Ino, name string) (meta.ACL, error) {
-	b, ok, err := fs.get(meta.XattrKey(ino, name))
+func (v *view) acl(ino meta.Ino, name string) (meta.ACL, error) {
+	b, ok, err := v.get(meta.XattrKey(ino, name))
 	if err == nil && !ok {
 		err = fmt.Errorf("inode %d: %s is missing", ino, name)
 	}
@@ -75,7 +75,7 @@ func (c *change) chmodACL(ino meta.Ino, in *meta.Inode) error {
 	if in.Flags&meta.FlagAccessACL == 0 {
 		return nil
 	}
-	a, err := c.fs.acl(ino, meta.XattrAccessACL)
+	a, err := c.fs.view.acl(ino, meta.XattrAccessACL)
 	if err == nil {
 		c.setAccessACL(ino, in, a.Chmod(in.Mode))
 	}
@@ -91,7 +91,7 @@ func (c *change) inheritACL(parent meta.Ino, dir *meta.Inode, ino meta.Ino, in *
 		in.Mode &^= umask & 0o777
 		return nil
 	}
-	a, err := c.fs.acl(parent, meta.XattrDefaultACL)
+	a, err := c.fs.view.acl(parent, meta.XattrDefaultACL)
 	if err != nil {
 		return err
 	}

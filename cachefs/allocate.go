@@ -46,7 +46,7 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	in, err := fs.regular(ino)
+	in, err := fs.view.regular(ino)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 		if err := fs.punch(caller, ino, off, end, grows); err != nil || off < end && !grows {
 			return err
 		}
-		if in, err = fs.regular(ino); err != nil {
+		if in, err = fs.view.regular(ino); err != nil {
 			return err
 		}
 	default:
@@ -116,7 +116,7 @@ func (c *change) allocated(in *meta.Inode) {
 // be held.
 func (fs *FS) roomToAllocate(ino meta.Ino, mode uint32, off, n uint64) error {
 	fs.mu.RLock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	fs.mu.RUnlock()
 	switch {
 	case err != nil:
@@ -127,7 +127,7 @@ func (fs *FS) roomToAllocate(ino meta.Ino, mode uint32, off, n uint64) error {
 			return err
 		}
 		fs.mu.RLock()
-		missing, scanErr := fs.missing(ino, off, n)
+		missing, scanErr := fs.view.missing(ino, off, n)
 		fs.mu.RUnlock()
 		if scanErr != nil || missing == 0 && off+n <= in.Size {
 			return scanErr // a file that has all of it, and does not grow, needs nothing
@@ -140,11 +140,11 @@ func (fs *FS) roomToAllocate(ino meta.Ino, mode uint32, off, n uint64) error {
 }
 
 // missing is how many of the blocks in [off, off+n) a file has not got yet. fs.mu must be held, for reading at least.
-func (fs *FS) missing(ino meta.Ino, off, n uint64) (uint64, error) {
+func (v *view) missing(ino meta.Ino, off, n uint64) (uint64, error) {
 	first, last := off/record.BlockSize, (off+n-1)/record.BlockSize
 	missing := last - first + 1
 	lower, upper := meta.ChunkKey(ino, off/record.ChunkSize), meta.ChunkKey(ino, chunks(off+n))
-	err := fs.scan(lower, upper, func(key, value []byte) (bool, error) {
+	err := v.scan(lower, upper, func(key, value []byte) (bool, error) {
 		ch, err := meta.DecodeChunk(value)
 		start := meta.ChunkIndex(key) * record.ChunkBlocks
 		for b := max(first, start); b <= min(last, start+record.ChunkBlocks-1); b++ {
@@ -162,7 +162,7 @@ func (fs *FS) missing(ino meta.Ino, off, n uint64) (uint64, error) {
 // record for the same request.
 func (fs *FS) punch(caller *Caller, ino meta.Ino, off, end uint64, more bool) error {
 	for off < end {
-		in, err := fs.inode(ino)
+		in, err := fs.view.inode(ino)
 		if err != nil {
 			return err
 		}
@@ -193,7 +193,7 @@ func (c *change) punchRange(ino meta.Ino, in *meta.Inode, off, end uint64) (uint
 	}
 	var indexes []uint64
 	lower, upper := meta.ChunkKey(ino, off/record.ChunkSize), meta.ChunkKey(ino, chunks(end))
-	err := c.fs.scan(lower, upper, func(key, _ []byte) (bool, error) {
+	err := c.fs.view.scan(lower, upper, func(key, _ []byte) (bool, error) {
 		indexes = append(indexes, meta.ChunkIndex(key))
 		return len(indexes) <= chunksPerRecord, nil
 	})
@@ -222,7 +222,7 @@ func (c *change) punchRange(ino meta.Ino, in *meta.Inode, off, end uint64) (uint
 func (fs *FS) Seek(ino meta.Ino, off uint64, whence uint32) (uint64, error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
-	in, err := fs.regular(ino)
+	in, err := fs.view.regular(ino)
 	if err != nil {
 		return 0, err
 	}
@@ -239,15 +239,15 @@ func (fs *FS) Seek(ino meta.Ino, off uint64, whence uint32) (uint64, error) {
 		return in.Size, nil
 	}
 	if whence == SeekData {
-		return fs.seekData(ino, &in, off)
+		return fs.view.seekData(ino, &in, off)
 	}
-	return fs.seekHole(ino, &in, off)
+	return fs.view.seekHole(ino, &in, off)
 }
 
-func (fs *FS) seekData(ino meta.Ino, in *meta.Inode, off uint64) (uint64, error) {
+func (v *view) seekData(ino meta.Ino, in *meta.Inode, off uint64) (uint64, error) {
 	found := in.Size
 	lower, upper := meta.ChunkKey(ino, off/record.ChunkSize), meta.ChunkKey(ino+1, 0)
-	err := fs.scan(lower, upper, func(key, value []byte) (bool, error) {
+	err := v.scan(lower, upper, func(key, value []byte) (bool, error) {
 		ch, err := meta.DecodeChunk(value)
 		if err != nil {
 			return false, err
@@ -267,9 +267,9 @@ func (fs *FS) seekData(ino meta.Ino, in *meta.Inode, off uint64) (uint64, error)
 	return found, err
 }
 
-func (fs *FS) seekHole(ino meta.Ino, in *meta.Inode, off uint64) (uint64, error) {
+func (v *view) seekHole(ino meta.Ino, in *meta.Inode, off uint64) (uint64, error) {
 	for at := off; at < in.Size; {
-		ch, err := fs.chunk(chunkID{ino, at / record.ChunkSize})
+		ch, err := v.chunk(chunkID{ino, at / record.ChunkSize})
 		if err != nil {
 			return 0, err
 		}

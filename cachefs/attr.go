@@ -17,7 +17,7 @@ type Attr struct {
 func (fs *FS) Attr(ino meta.Ino) (Attr, error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	return fs.attr(ino, in), err
 }
 
@@ -54,7 +54,7 @@ func (fs *FS) setAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	if err != nil {
 		return Attr{}, err
 	}
@@ -127,18 +127,12 @@ func (c *change) killSuidGid(in *meta.Inode, capable bool) {
 func (fs *FS) Readlink(ino meta.Ino) ([]byte, error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	if err != nil {
 		return nil, err
 	}
 	if in.Mode&syscall.S_IFMT != syscall.S_IFLNK {
 		return nil, syscall.EINVAL
 	}
-	return fs.inline(ino)
-}
-
-// inline reads the content of a small file, or a symlink's target. fs.mu must be held.
-func (fs *FS) inline(ino meta.Ino) ([]byte, error) {
-	b, _, err := fs.get(meta.InlineKey(ino))
-	return b, err
+	return fs.view.inline(ino)
 }

@@ -160,9 +160,7 @@ func (c *change) commit(answer []byte) error {
 		c.set(meta.CountersKey(), c.counters.Append(make([]byte, 0, 40)))
 	}
 	c.rec.Answer = answer
-	fs.answeredMu.Lock()
-	c.rec.Answered, fs.answered = fs.answered, nil
-	fs.answeredMu.Unlock()
+	c.rec.Answered = fs.delivered.take()
 	if err := c.seal(); err != nil {
 		return err
 	}
@@ -172,15 +170,13 @@ func (c *change) commit(answer []byte) error {
 	c.caller.IO.Stage(telemetry.StageJournal, start, telemetry.Now())
 	c.caller.IO.Record(uint64(c.rec.Name.Epoch), uint64(c.rec.Name.Seq))
 	if err != nil {
-		fs.answeredMu.Lock()
-		fs.answered = append(fs.answered, c.rec.Answered...)
-		fs.answeredMu.Unlock()
+		fs.delivered.add(c.rec.Answered...)
 		return fmt.Errorf("append record %v: %w", c.rec.Name, err)
 	}
 	fs.seq, fs.nonces = c.rec.Name.Seq, 0
 	first := fs.counters.NextBlob
 	fs.counters = c.counters
-	fs.over.add(c.rec)
+	fs.view.over.add(c.rec)
 	fs.edges.take(c)
 	c.caller.Changed = true
 	c.refreshCaches()
@@ -192,22 +188,22 @@ func (c *change) commit(answer []byte) error {
 func (c *change) refreshCaches() {
 	fs := c.fs
 	for _, i := range c.inodes {
-		fs.named(i.ino, i.gone || i.node.Nlink > 0)
+		fs.reaper.named(i.ino, i.gone || i.node.Nlink > 0)
 		if i.gone {
-			forget(&fs.cacheMu, fs.inodes, i.ino)
+			fs.view.cache.deleteInode(i.ino)
 			fs.tails.gone(i.ino)
 		} else {
-			remember(&fs.cacheMu, fs.inodes, i.ino, i.node)
+			fs.view.cache.putInode(i.ino, i.node)
 		}
 	}
 	for _, ch := range c.chunks {
 		if ch.gone {
-			forget(&fs.cacheMu, fs.chunks, ch.id)
+			fs.view.cache.deleteChunk(ch.id)
 		} else {
-			remember(&fs.cacheMu, fs.chunks, ch.id, ch.chunk)
+			fs.view.cache.putChunk(ch.id, ch.chunk)
 		}
 	}
 	for _, n := range c.names {
-		remember(&fs.cacheMu, fs.names, n.id, n.dirent)
+		fs.view.cache.putDirent(n.id, n.dirent)
 	}
 }

@@ -59,21 +59,21 @@ func (fs *FS) copyRange(caller *Caller, from meta.Ino, off uint64, to meta.Ino, 
 func (fs *FS) segment(ino meta.Ino, off uint64) (length uint64, hole bool, err error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
-	in, err := fs.regular(ino)
+	in, err := fs.view.regular(ino)
 	if err != nil || off >= in.Size {
 		return 0, false, err
 	}
 	if in.Flags&meta.FlagInline != 0 {
 		return in.Size - off, false, nil
 	}
-	data, err := fs.seekData(ino, &in, off)
+	data, err := fs.view.seekData(ino, &in, off)
 	switch {
 	case errors.Is(err, syscall.ENXIO):
 		return in.Size - off, true, nil
 	case err != nil || data > off:
 		return data - off, true, err
 	}
-	end, err := fs.seekHole(ino, &in, off)
+	end, err := fs.view.seekHole(ino, &in, off)
 	return end - off, false, err
 }
 
@@ -85,7 +85,7 @@ func (fs *FS) copyHole(caller *Caller, ino meta.Ino, off, n uint64) (int, error)
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	in, err := fs.regular(ino)
+	in, err := fs.view.regular(ino)
 	if err == nil {
 		in, err = fs.beforeGrowth(ino, in, off+n)
 	}

@@ -71,7 +71,7 @@ func (d *Device) write(span *telemetry.IO, off uint64, data []byte) error {
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	in, err := fs.inode(d.ino)
+	in, err := fs.view.inode(d.ino)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (d *Device) discard(span *telemetry.IO, off, n uint64) error {
 	fs := d.fs
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	in, err := fs.inode(d.ino)
+	in, err := fs.view.inode(d.ino)
 	if err != nil || off >= in.Size {
 		return err
 	}

@@ -20,7 +20,7 @@ const (
 func (fs *FS) ReadDir(ino meta.Ino, after uint64, visit func(meta.CookieEntry) bool) error {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (fs *FS) ReadDir(ino meta.Ino, after uint64, visit func(meta.CookieEntry) b
 		}
 	}
 	lower, upper := meta.CookieKey(ino, after+1), meta.CookieKey(ino+1, 0)
-	return fs.scan(lower, upper, func(key, value []byte) (bool, error) {
+	return fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
 		e, err := meta.DecodeCookieEntry(key, value)
 		return err == nil && visit(e), err
 	})
@@ -49,7 +49,7 @@ func (fs *FS) ReadDirAttr(ino meta.Ino, after uint64, visit func(meta.CookieEntr
 		if e.Cookie <= cookieDotDot {
 			return visit(e, nil)
 		}
-		in, err := fs.inode(e.Ino)
+		in, err := fs.view.inode(e.Ino)
 		if err != nil {
 			errInner = err
 			return false

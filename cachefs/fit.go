@@ -20,7 +20,7 @@ func (fs *FS) fits(ino meta.Ino, in *meta.Inode, off uint64, n int) (int, error)
 	}
 	end := off + uint64(n)
 	for at := off; at < end; at += record.BlockSize - at%record.BlockSize {
-		ch, err := fs.chunk(chunkID{ino, at / record.ChunkSize})
+		ch, err := fs.view.chunk(chunkID{ino, at / record.ChunkSize})
 		if err != nil {
 			return 0, err
 		}
@@ -38,7 +38,7 @@ func (fs *FS) fits(ino meta.Ino, in *meta.Inode, off uint64, n int) (int, error)
 // and one that was small gets a block. fs.mu must not be held.
 func (fs *FS) roomToGrow(ino meta.Ino, size uint64) error {
 	fs.mu.RLock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	fs.mu.RUnlock()
 	if err != nil || size <= in.Size {
 		return nil //nolint:nilerr // who changes the file meets the error again

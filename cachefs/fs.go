@@ -108,41 +108,26 @@ type FS struct {
 	seq      record.Seq // of the newest record
 	nonces   uint16     // that attempts at the next record have used up
 	counters meta.Counters
-	over     overlay
+	view     view
 	edges    edges
 	// unfinished are files with chunks behind their end: the rest of a truncation found no space on the disk.
 	unfinished map[meta.Ino]bool
 	tops       map[record.BlobID]uint32 // of blobs that this process made: behind the last block that was ever written
 	promises   map[meta.Ino]promise
 	empty      int64 // blocks that were promised and have no content
-	unseen     unseen
-	lost       lost
-	tails      tails
-	mapped     mapped
 
-	// cacheMu is taken last. Entries are the newest state, put in while mu is held; any may be dropped at any time.
-	cacheMu sync.Mutex
-	inodes  map[meta.Ino]meta.Inode
-	chunks  map[chunkID]meta.Chunk
-	names   map[nameID]meta.Dirent // inode 0: there is no such name
-
-	lookupMu sync.Mutex
-	nameless map[meta.Ino]bool
-	lookups  map[meta.Ino]uint64 // what the kernel holds; empty where it can be asked
-	known    func(meta.Ino) bool // asks the kernel, which may hold more; nil: it does not
-	late     map[meta.Ino]bool   // what is cut, or (true) removed, when retry fires
-	retry    *time.Timer
-
-	answeredMu sync.Mutex
-	answered   []uint64 // answers that reached the kernel since the last record
+	// Each of the following parts has its own lock.
+	unseen    unseen
+	lost      lost
+	tails     tails
+	mapped    mapped
+	delivered deliveredResponses
+	reaper    *reaper
 
 	fetches context.Context // of calls of the Source: requests have none, and Close ends them
 	stop    context.CancelFunc
 
-	reap    chan meta.Ino
-	reaped  sync.WaitGroup
-	closing atomic.Bool
-	held    atomic.Pointer[chan struct{}] // see HoldWrites
+	held atomic.Pointer[chan struct{}] // see HoldWrites
 }
 
 type chunkID struct {
@@ -154,8 +139,6 @@ type nameID struct {
 	parent meta.Ino
 	name   string
 }
-
-const cached = 16384 // entries in each cache
 
 // ErrNotFormatted is returned by Open for a volume that has no root directory.
 var ErrNotFormatted = errors.New("volume has no file system")
@@ -199,17 +182,24 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 	if err := fs.finishOrphans(); err != nil {
 		return nil, err
 	}
-	fs.reaped.Add(1)
-	go fs.reaper()
+	fs.reaper.workers.Go(fs.reaper.run)
 	return fs, nil
 }
 
 func unopened(cfg Config) *FS {
-	return &FS{cfg: cfg, over: newOverlay(), inodes: map[meta.Ino]meta.Inode{}, chunks: map[chunkID]meta.Chunk{}, names: map[nameID]meta.Dirent{},
-		lookups: map[meta.Ino]uint64{}, nameless: map[meta.Ino]bool{}, reap: make(chan meta.Ino, 1024),
-		unfinished: map[meta.Ino]bool{}, tops: map[record.BlobID]uint32{}, late: map[meta.Ino]bool{}, retry: time.NewTimer(cfg.RetryAfter), promises: map[meta.Ino]promise{},
-		unseen: unseen{holes: map[meta.Ino]span{}}, lost: lost{files: map[meta.Ino]bool{}}, tails: tails{cut: map[meta.Ino]span{}},
-		mapped: mapped{files: map[meta.Ino]mappedFile{}}}
+	fs := &FS{
+		cfg:        cfg,
+		view:       view{state: cfg.State, over: newOverlay(), cache: newMetaCache()},
+		unfinished: map[meta.Ino]bool{},
+		tops:       map[record.BlobID]uint32{},
+		promises:   map[meta.Ino]promise{},
+		unseen:     unseen{holes: map[meta.Ino]span{}},
+		lost:       lost{files: map[meta.Ino]bool{}},
+		tails:      tails{cut: map[meta.Ino]span{}},
+		mapped:     mapped{files: map[meta.Ino]mappedFile{}},
+	}
+	fs.reaper = newReaper(fs)
+	return fs
 }
 
 // FirstBlob is the first blob ID that an owner gives in an epoch, of a volume of several replicas. One of an earlier epoch that was fenced may
@@ -279,16 +269,14 @@ func (fs *FS) applied(records []*record.Record) {
 	defer fs.mu.Unlock()
 	for _, r := range records {
 		if r.Name.Epoch == fs.cfg.Epoch && r.Name.Incarnation == fs.cfg.Incarnation {
-			fs.over.drop(r)
+			fs.view.over.drop(r)
 		}
 	}
 }
 
 // AnswerWritten is called when the answer of a request has reached the kernel: it will not be re-sent.
 func (fs *FS) AnswerWritten(unique uint64) {
-	fs.answeredMu.Lock()
-	fs.answered = append(fs.answered, unique)
-	fs.answeredMu.Unlock()
+	fs.delivered.add(unique)
 }
 
 // FirstAnswer is what a re-sent request was answered the first time, if it changed something then.
@@ -325,75 +313,7 @@ func (fs *FS) Used() uint64 {
 
 // Close stops what runs in the background. It makes nothing durable: Sync does.
 func (fs *FS) Close() {
-	fs.closing.Store(true)
+	fs.reaper.closing.Store(true)
 	fs.stop()
-	close(fs.reap)
-	fs.reaped.Wait()
-	fs.retry.Stop()
-}
-
-// get reads the newest value of a key. fs.mu must be held.
-func (fs *FS) get(key []byte) ([]byte, bool, error) {
-	if v, deleted, ok := fs.over.get(key); ok {
-		return v, !deleted, nil
-	}
-	return fs.cfg.State.Get(key)
-}
-
-// inode reads the newest state of an inode. fs.mu must be held, for reading at least.
-func (fs *FS) inode(ino meta.Ino) (meta.Inode, error) {
-	fs.cacheMu.Lock()
-	in, ok := fs.inodes[ino]
-	fs.cacheMu.Unlock()
-	if ok {
-		return in, nil
-	}
-	b, ok, err := fs.get(meta.InodeKey(ino))
-	if err != nil {
-		return meta.Inode{}, err
-	}
-	if !ok {
-		return meta.Inode{}, syscall.ESTALE
-	}
-	if in, err = meta.DecodeInode(b); err == nil {
-		remember(&fs.cacheMu, fs.inodes, ino, in)
-	}
-	return in, err
-}
-
-// chunk reads the newest state of a chunk; its blob is 0 if the chunk is a hole. fs.mu must be held, for reading at least.
-func (fs *FS) chunk(id chunkID) (meta.Chunk, error) {
-	fs.cacheMu.Lock()
-	c, ok := fs.chunks[id]
-	fs.cacheMu.Unlock()
-	if ok {
-		return c, nil
-	}
-	b, ok, err := fs.get(meta.ChunkKey(id.ino, id.index))
-	if err != nil || !ok {
-		return meta.Chunk{}, err
-	}
-	if c, err = meta.DecodeChunk(b); err == nil {
-		remember(&fs.cacheMu, fs.chunks, id, c)
-	}
-	return c, err
-}
-
-// remember puts an entry into a bounded cache; some other entry makes room.
-func remember[K comparable, V any](mu *sync.Mutex, m map[K]V, k K, v V) {
-	mu.Lock()
-	defer mu.Unlock()
-	if _, ok := m[k]; !ok && len(m) >= cached {
-		for other := range m {
-			delete(m, other)
-			break
-		}
-	}
-	m[k] = v
-}
-
-func forget[K comparable, V any](mu *sync.Mutex, m map[K]V, k K) {
-	mu.Lock()
-	defer mu.Unlock()
-	delete(m, k)
+	fs.reaper.close()
 }

@@ -204,7 +204,7 @@ func TestNextProcessEndsTruncation(t *testing.T) {
 		size := uint64(10)
 		_, err := first.SetAttr(&Caller{}, ino, SetAttr{Size: &size})
 		require.NoError(t, err)
-		first.closing.Store(true)
+		first.reaper.closing.Store(true)
 		state := &overlayState{fs: first}
 		first.mu.Lock() // the process dies
 		log.full = false
@@ -228,12 +228,12 @@ type overlayState struct {
 }
 
 func (s *overlayState) Get(key []byte) ([]byte, bool, error) {
-	v, deleted, ok := s.fs.over.get(key)
+	v, deleted, ok := s.fs.view.over.get(key)
 	return v, ok && !deleted, nil
 }
 
 func (s *overlayState) Scan(lower, upper []byte, visit func(k, v []byte) error) error {
-	return s.fs.scan(lower, upper, func(k, v []byte) (bool, error) {
+	return s.fs.view.scan(lower, upper, func(k, v []byte) (bool, error) {
 		err := visit(k, v)
 		return err == nil, err
 	})

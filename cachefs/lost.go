@@ -14,14 +14,25 @@ type lost struct {
 	files map[meta.Ino]bool
 }
 
+// add inserts ino and reports whether it was not in the set yet.
+func (l *lost) add(ino meta.Ino) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	first := !l.files[ino]
+	l.files[ino] = true
+	return first
+}
+
+func (l *lost) has(ino meta.Ino) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.files[ino]
+}
+
 // lose notes that what a program stored to a map of a file could not be written. The kernel will not bring it again, so no later fsync of the
 // file may succeed.
 func (fs *FS) lose(ino meta.Ino, off uint64, n int, err error) {
-	fs.lost.mu.Lock()
-	first := !fs.lost.files[ino]
-	fs.lost.files[ino] = true
-	fs.lost.mu.Unlock()
-	if first {
+	if fs.lost.add(ino) {
 		fs.cfg.Logger.Error("what a program stored to a memory map is lost: fsync and msync of this file fail from now on", "inode", ino, "offset", off,
 			"bytes", n, "err", err)
 	}
@@ -29,9 +40,7 @@ func (fs *FS) lose(ino meta.Ino, off uint64, n int, err error) {
 
 // Whole is an error if what a program stored to a map of the file was lost.
 func (fs *FS) Whole(ino meta.Ino) error {
-	fs.lost.mu.Lock()
-	defer fs.lost.mu.Unlock()
-	if fs.lost.files[ino] {
+	if fs.lost.has(ino) {
 		return fmt.Errorf("inode %d lacks what was stored to a memory map of it: %w", ino, syscall.EIO)
 	}
 	return nil

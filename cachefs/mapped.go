@@ -61,14 +61,18 @@ func (m *mapped) has(ino meta.Ino) bool {
 // Mapped returns the part of a file that the kernel is to be asked for before somebody is told how old the file is: from and to are equal if none.
 // It is not named again for a moment.
 func (fs *FS) Mapped(ino meta.Ino) (from, to uint64) {
-	m := &fs.mapped
+	return fs.mapped.due(ino, fs.cfg.Now)
+}
+
+// due implements FS.Mapped. It reads the clock only if some file has been written through a mapping.
+func (m *mapped) due(ino meta.Ino, clock func() time.Time) (from, to uint64) {
 	if !m.some.Load() {
 		return 0, 0
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f, ok := m.files[ino]
-	now := fs.cfg.Now()
+	now := clock()
 	if !ok || now.Sub(f.asked).Abs() < MappedFor {
 		return 0, 0
 	}

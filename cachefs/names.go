@@ -21,62 +21,23 @@ func (fs *FS) Lookup(parent meta.Ino, name string) (Attr, error) {
 	switch name {
 	case ".":
 	case "..":
-		in, err := fs.inode(parent)
+		in, err := fs.view.inode(parent)
 		if err != nil {
 			return Attr{}, err
 		}
 		ino = in.Parent
 	default:
-		d, err := fs.dirent(parent, name)
+		d, err := fs.view.dirent(parent, name)
 		if err != nil {
 			return Attr{}, err
 		}
 		ino = d.Ino
 	}
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	if err == nil {
 		fs.Remembered(ino)
 	}
 	return fs.attr(ino, in), err
-}
-
-// dirent looks up a name; ENOENT if there is none. The answer is remembered either way: the kernel looks a name up before it asks to
-// create it. fs.mu must be held.
-func (fs *FS) dirent(parent meta.Ino, name string) (meta.Dirent, error) {
-	id := nameID{parent, name}
-	fs.cacheMu.Lock()
-	d, ok := fs.names[id]
-	fs.cacheMu.Unlock()
-	if !ok {
-		b, found, err := fs.get(meta.DirentKey(parent, name))
-		if err != nil {
-			return meta.Dirent{}, err
-		}
-		if found {
-			if d, err = meta.DecodeDirent(b); err != nil {
-				return meta.Dirent{}, err
-			}
-		}
-		id.name = strings.Clone(name) // it may be a part of the request's buffer
-		remember(&fs.cacheMu, fs.names, id, d)
-	}
-	if d.Ino == 0 {
-		return meta.Dirent{}, syscall.ENOENT
-	}
-	return d, nil
-}
-
-// directory reads an inode that must be a living directory.
-func (fs *FS) directory(ino meta.Ino) (meta.Inode, error) {
-	in, err := fs.inode(ino)
-	switch {
-	case err != nil:
-	case in.Mode&syscall.S_IFMT != syscall.S_IFDIR:
-		err = syscall.ENOTDIR
-	case in.Nlink == 0:
-		err = syscall.ENOENT
-	}
-	return in, err
 }
 
 // link puts a name into a directory: dir is changed, and set by the caller.
@@ -114,8 +75,8 @@ func (fs *FS) admitName(name string) error {
 }
 
 // checkFree is EEXIST if a directory has the name.
-func (fs *FS) checkFree(parent meta.Ino, name string) error {
-	_, err := fs.dirent(parent, name)
+func (v *view) checkFree(parent meta.Ino, name string) error {
+	_, err := v.dirent(parent, name)
 	if errors.Is(err, syscall.ENOENT) {
 		return nil
 	}
@@ -137,11 +98,11 @@ func (fs *FS) Create(caller *Caller, parent meta.Ino, name string, n Node) (Attr
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	dir, err := fs.directory(parent)
+	dir, err := fs.view.directory(parent)
 	if err != nil {
 		return Attr{}, err
 	}
-	if err := fs.checkFree(parent, name); err != nil {
+	if err := fs.view.checkFree(parent, name); err != nil {
 		return Attr{}, err
 	}
 	c := fs.begin(caller)
@@ -174,7 +135,7 @@ func (fs *FS) Tmpfile(caller *Caller, parent meta.Ino, n Node) (Attr, error) {
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	dir, err := fs.directory(parent)
+	dir, err := fs.view.directory(parent)
 	if err != nil {
 		return Attr{}, err
 	}
@@ -244,11 +205,11 @@ func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, err
 	if err := fs.endTruncate(ino); err != nil { // the mark of a file without a name is the only one, and goes here
 		return Attr{}, err
 	}
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	if err != nil {
 		return Attr{}, err
 	}
-	dir, err := fs.directory(parent)
+	dir, err := fs.view.directory(parent)
 	if err != nil {
 		return Attr{}, err
 	}
@@ -258,7 +219,7 @@ func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, err
 	case in.Nlink >= MaxLinks:
 		return Attr{}, syscall.EMLINK
 	}
-	if err := fs.checkFree(parent, name); err != nil {
+	if err := fs.view.checkFree(parent, name); err != nil {
 		return Attr{}, err
 	}
 	c := fs.begin(caller)
@@ -293,15 +254,15 @@ func (fs *FS) remove(caller *Caller, parent meta.Ino, name string, wantDir bool)
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	dir, err := fs.directory(parent)
+	dir, err := fs.view.directory(parent)
 	if err != nil {
 		return err
 	}
-	d, err := fs.dirent(parent, name)
+	d, err := fs.view.dirent(parent, name)
 	if err != nil {
 		return err
 	}
-	in, err := fs.inode(d.Ino)
+	in, err := fs.view.inode(d.Ino)
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ func TestTookOver(t *testing.T) {
 		return a.Ino
 	}
 	open, forgotten := unlinked("open"), unlinked("forgotten")
-	clear(fs.lookups) // what the other process had counted
+	clear(fs.reaper.lookups) // what the other process had counted
 	asked := make(chan meta.Ino, 10)
 	knows := map[meta.Ino]bool{open: true}
 	fs.TookOver(func(ino meta.Ino) bool {

@@ -142,7 +142,7 @@ func (c *change) setPromise(ino meta.Ino, runs []run) error {
 		c.promises = append(c.promises, promised{ino: ino})
 		p = &c.promises[len(c.promises)-1].promise
 	}
-	empty, err := c.fs.emptyOf(ino, runs)
+	empty, err := c.fs.view.emptyOf(ino, runs)
 	if err != nil {
 		return err
 	}
@@ -157,9 +157,9 @@ func (c *change) setPromise(ino meta.Ino, runs []run) error {
 }
 
 // emptyOf is how many blocks of runs have no content.
-func (fs *FS) emptyOf(ino meta.Ino, runs []run) (empty uint64, err error) {
+func (v *view) emptyOf(ino meta.Ino, runs []run) (empty uint64, err error) {
 	for _, r := range runs {
-		n, err := fs.missing(ino, r.from*record.BlockSize, (r.to-r.from)*record.BlockSize)
+		n, err := v.missing(ino, r.from*record.BlockSize, (r.to-r.from)*record.BlockSize)
 		if err != nil {
 			return 0, err
 		}
@@ -180,7 +180,7 @@ func (c *change) keepPromises() {
 
 // allocate promises a file what it has not got of [off, off+n); ENOSPC if the volume has no room for that.
 func (c *change) allocate(ino meta.Ino, off, n uint64) error {
-	if missing, err := c.fs.missing(ino, off, n); err != nil || missing == 0 {
+	if missing, err := c.fs.view.missing(ino, off, n); err != nil || missing == 0 {
 		return err
 	}
 	p := c.promise(ino)
@@ -242,7 +242,7 @@ func (fs *FS) loadPromises() error {
 	defer fs.mu.Unlock()
 	c := fs.begin(&Caller{})
 	lower, upper := meta.XattrRange(meta.Root)
-	err := fs.scan(lower, upper, func(key, value []byte) (bool, error) {
+	err := fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
 		name, ok := strings.CutPrefix(meta.XattrName(key), promisePrefix)
 		if !ok {
 			return true, nil
@@ -262,14 +262,14 @@ func (fs *FS) loadPromises() error {
 		return err
 	}
 	for ino, p := range fs.promises {
-		_, err := fs.inode(ino)
+		_, err := fs.view.inode(ino)
 		if errors.Is(err, syscall.ESTALE) {
 			delete(fs.promises, ino)
 			c.delete(promiseKey(ino))
 			continue
 		}
 		if err == nil {
-			p.empty, err = fs.emptyOf(ino, p.runs)
+			p.empty, err = fs.view.emptyOf(ino, p.runs)
 		}
 		if err != nil {
 			return err

@@ -77,14 +77,14 @@ type piece struct {
 
 // planRead copies what the inode has and locates the rest. fs.mu must be held.
 func (fs *FS) planRead(ino meta.Ino, off uint64, dst []byte) (*plan, int, error) {
-	in, err := fs.regular(ino)
+	in, err := fs.view.regular(ino)
 	if err != nil || off >= in.Size {
 		return &plan{}, 0, err
 	}
 	dst = dst[:min(uint64(len(dst)), in.Size-off)]
 	fs.tails.given(ino, in.Size, off, uint64(len(dst)))
 	if in.Flags&meta.FlagInline != 0 {
-		b, err := fs.inline(ino)
+		b, err := fs.view.inline(ino)
 		if err == nil && uint64(len(b)) != in.Size {
 			err = fmt.Errorf("%w: inode %d has %d bytes of %d", store.ErrDamaged, ino, len(b), in.Size)
 		}
@@ -98,7 +98,7 @@ func (fs *FS) planRead(ino meta.Ino, off uint64, dst []byte) (*plan, int, error)
 		in0 := off % record.ChunkSize
 		n := min(record.ChunkSize-in0, uint64(len(rest)))
 		id := chunkID{ino, off / record.ChunkSize}
-		ch, err := fs.chunk(id)
+		ch, err := fs.view.chunk(id)
 		if err != nil {
 			return p, 0, err
 		}
@@ -125,7 +125,7 @@ func (p *plan) chunk(fs *FS, id chunkID, ch *meta.Chunk, off uint64, dst []byte)
 		case !ch.Blocks.Has(block):
 			p.hole(start+off, dst[:n])
 		case skip == 0 && n == record.BlockSize:
-			run := fs.run(ch, block, uint32(len(dst)/record.BlockSize))
+			run := fs.view.run(ch, block, uint32(len(dst)/record.BlockSize))
 			n = uint64(run) * record.BlockSize
 			p.blocks(fs, id, ch.Blob, block, run, 0, dst[:n])
 		default:
@@ -145,10 +145,10 @@ func (p *plan) hole(off uint64, dst []byte) {
 }
 
 // run counts the blocks from first on that come from the store in one piece; a block of the overlay is a piece of its own.
-func (fs *FS) run(ch *meta.Chunk, first, most uint32) uint32 {
+func (v *view) run(ch *meta.Chunk, first, most uint32) uint32 {
 	n := uint32(0)
 	for n < most && ch.Blocks.Has(first+n) {
-		if _, ok := fs.over.block(blockID{ch.Blob, first + n}); ok {
+		if _, ok := v.over.block(blockID{ch.Blob, first + n}); ok {
 			return max(n, 1)
 		}
 		n++
@@ -158,7 +158,7 @@ func (fs *FS) run(ch *meta.Chunk, first, most uint32) uint32 {
 
 // blocks plans the reading of a run of blocks, from the overlay if it has the first of them. dst begins skip bytes into it.
 func (p *plan) blocks(fs *FS, id chunkID, blob record.BlobID, first, count uint32, skip int, dst []byte) {
-	if over, ok := fs.over.block(blockID{blob, first}); ok {
+	if over, ok := fs.view.over.block(blockID{blob, first}); ok {
 		p.pieces = append(p.pieces, piece{over: &over, dst: dst, skip: skip})
 		return
 	}

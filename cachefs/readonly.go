@@ -21,7 +21,7 @@ type Image interface {
 // It is cheap to make, and is not closed.
 func ReadOnly(im Image, keys *seal.Keys) *FS {
 	fs := unopened(Config{State: &imageState{im, keys, map[record.BlobID]chunkID{}}, Keys: keys, Now: time.Now})
-	fs.retry.Stop()
+	fs.reaper.retry.Stop()
 	return fs
 }
 

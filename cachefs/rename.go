@@ -23,20 +23,20 @@ type place struct {
 	exists bool
 }
 
-func (fs *FS) place(parent meta.Ino, name string) (place, error) {
+func (v *view) place(parent meta.Ino, name string) (place, error) {
 	p := place{parent: parent, name: name}
 	if len(name) > MaxName {
 		return p, syscall.ENAMETOOLONG
 	}
 	var err error
-	if p.d, err = fs.dirent(parent, name); err != nil {
+	if p.d, err = v.dirent(parent, name); err != nil {
 		if errors.Is(err, syscall.ENOENT) {
 			err = nil
 		}
 		return p, err
 	}
 	p.exists = true
-	p.in, err = fs.inode(p.d.Ino)
+	p.in, err = v.inode(p.d.Ino)
 	return p, err
 }
 
@@ -45,10 +45,10 @@ func (p *place) isDir() bool { return p.in.Mode&syscall.S_IFMT == syscall.S_IFDI
 // dirs holds the one or two directories of a rename, so that both ends change the same copy.
 type dirs map[meta.Ino]*meta.Inode
 
-func (fs *FS) directories(inos ...meta.Ino) (dirs, error) {
+func (v *view) directories(inos ...meta.Ino) (dirs, error) {
 	ds := dirs{}
 	for _, ino := range inos {
-		in, err := fs.directory(ino)
+		in, err := v.directory(ino)
 		if err != nil {
 			return nil, err
 		}
@@ -73,15 +73,15 @@ func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent met
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	ds, err := fs.directories(parent, newParent)
+	ds, err := fs.view.directories(parent, newParent)
 	if err != nil {
 		return err
 	}
-	from, err := fs.place(parent, name)
+	from, err := fs.view.place(parent, name)
 	if err != nil {
 		return err
 	}
-	to, err := fs.place(newParent, newName)
+	to, err := fs.view.place(newParent, newName)
 	if err != nil {
 		return err
 	}

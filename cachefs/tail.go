@@ -82,7 +82,7 @@ func (fs *FS) Tail(ino meta.Ino, off uint64) (from, to uint64) {
 		return 0, 0
 	}
 	fs.mu.RLock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	fs.mu.RUnlock()
 	if err != nil || in.Size%record.BlockSize == 0 || off <= in.Size || !fs.tails.take(ino) {
 		return 0, 0

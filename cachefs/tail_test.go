@@ -87,7 +87,7 @@ func TestTakenOver(t *testing.T) {
 	there := short(first, "there")
 	from, to := first.Tail(there, 4095)
 	require.Equal(t, from, to)
-	first.closing.Store(true)
+	first.reaper.closing.Store(true)
 	first.mu.Lock() // the process dies
 	defer func() {
 		first.mu.Unlock()

@@ -57,7 +57,7 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 	after, err := fs.freeBehind(ino, false)
 	if errors.Is(err, syscall.ENOSPC) { // the size is what was asked for; the rest is freed when there is space for that
 		fs.unfinished[ino] = true
-		fs.later(ino, false)
+		fs.reaper.later(ino, false)
 		return fs.attr(ino, in), nil
 	}
 	return fs.attr(ino, after), err
@@ -92,7 +92,7 @@ func (c *change) resizeInline(ino meta.Ino, in *meta.Inode, size uint64) error {
 	var old []byte
 	if in.Flags&meta.FlagInline != 0 {
 		var err error
-		if old, err = c.fs.inline(ino); err != nil {
+		if old, err = c.fs.view.inline(ino); err != nil {
 			return err
 		}
 	}
@@ -181,7 +181,7 @@ func (c *change) freeChunks(ino meta.Ino, in *meta.Inode, from uint64) (more boo
 	}
 	lower, upper := meta.ChunkKey(ino, from), meta.ChunkKey(ino+1, 0)
 	n := 0
-	err = c.fs.scan(lower, upper, func(key, value []byte) (bool, error) {
+	err = c.fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
 		if n == chunksPerRecord {
 			more = true
 			return false, nil
@@ -199,7 +199,7 @@ func (c *change) freeChunks(ino meta.Ino, in *meta.Inode, from uint64) (more boo
 // freeBehind frees all chunks behind the end of a file, or all of them and the inode too, in bounded records. fs.mu must be held.
 func (fs *FS) freeBehind(ino meta.Ino, remove bool) (meta.Inode, error) {
 	for {
-		in, err := fs.inode(ino)
+		in, err := fs.view.inode(ino)
 		if err != nil {
 			return in, err
 		}
@@ -235,13 +235,13 @@ func (fs *FS) freeBehind(ino meta.Ino, remove bool) (meta.Inode, error) {
 }
 
 // tail tells whether a file has chunks behind its end. fs.mu must be held.
-func (fs *FS) tail(ino meta.Ino) (found bool, err error) {
-	in, err := fs.inode(ino)
+func (v *view) tail(ino meta.Ino) (found bool, err error) {
+	in, err := v.inode(ino)
 	if err != nil {
 		return false, err
 	}
 	lower, upper := meta.ChunkKey(ino, chunks(in.Size)), meta.ChunkKey(ino+1, 0)
-	err = fs.scan(lower, upper, func(_, _ []byte) (bool, error) {
+	err = v.scan(lower, upper, func(_, _ []byte) (bool, error) {
 		found = true
 		return false, nil
 	})
@@ -259,7 +259,7 @@ func (c *change) removeInode(ino meta.Ino, in *meta.Inode) error {
 	var err error
 	if in.Flags&meta.FlagPlain == 0 {
 		lower, upper := meta.XattrRange(ino)
-		err = c.fs.scan(lower, upper, func(key, _ []byte) (bool, error) {
+		err = c.fs.view.scan(lower, upper, func(key, _ []byte) (bool, error) {
 			c.delete(append([]byte{}, key...))
 			return true, nil
 		})

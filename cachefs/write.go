@@ -42,7 +42,7 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	in, err := fs.regular(ino)
+	in, err := fs.view.regular(ino)
 	if err == nil {
 		in, err = fs.beforeGrowth(ino, in, off+uint64(len(data)))
 	}
@@ -77,18 +77,6 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	return len(data), nil
 }
 
-// regular reads an inode that must be a regular file.
-func (fs *FS) regular(ino meta.Ino) (meta.Inode, error) {
-	in, err := fs.inode(ino)
-	if err == nil && in.Mode&syscall.S_IFMT != syscall.S_IFREG {
-		err = syscall.EINVAL
-		if in.Mode&syscall.S_IFMT == syscall.S_IFDIR {
-			err = syscall.EISDIR
-		}
-	}
-	return in, err
-}
-
 // write puts data into the file: into its inline content while that is small, into blocks otherwise.
 func (c *change) write(ino meta.Ino, in *meta.Inode, off uint64, data []byte) error {
 	end := off + uint64(len(data))
@@ -115,7 +103,7 @@ func (c *change) writeInline(ino meta.Ino, in *meta.Inode, off uint64, data []by
 	var old []byte
 	if in.Flags&meta.FlagInline != 0 {
 		var err error
-		if old, err = c.fs.inline(ino); err != nil {
+		if old, err = c.fs.view.inline(ino); err != nil {
 			return err
 		}
 	}
@@ -137,7 +125,7 @@ func (c *change) spill(ino meta.Ino, in *meta.Inode) error {
 	if in.Flags&meta.FlagInline == 0 {
 		return nil
 	}
-	old, err := c.fs.inline(ino)
+	old, err := c.fs.view.inline(ino)
 	if err != nil {
 		return err
 	}
@@ -193,7 +181,7 @@ func (c *change) chunk(id chunkID) (meta.Chunk, error) {
 			return c.chunks[i].chunk, nil
 		}
 	}
-	return c.fs.chunk(id)
+	return c.fs.view.chunk(id)
 }
 
 // readBlock reads one block of a chunk as this change leaves it so far; a hole is zeros.

@@ -32,7 +32,7 @@ const xattrSELinux = "security.selinux"
 func (fs *FS) GetXattr(ino meta.Ino, name string) ([]byte, error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (fs *FS) GetXattr(ino meta.Ino, name string) ([]byte, error) {
 	var b []byte
 	ok := false
 	if in.Flags&meta.FlagPlain == 0 && !isPromise(name) { // security.capability is asked for at the first write to every file
-		b, ok, err = fs.get(meta.XattrKey(ino, name))
+		b, ok, err = fs.view.get(meta.XattrKey(ino, name))
 	}
 	if err == nil && !ok {
 		err = cmp.Or(badXattr(name), error(syscall.ENODATA))
@@ -57,13 +57,13 @@ func (fs *FS) GetXattr(ino meta.Ino, name string) ([]byte, error) {
 func (fs *FS) ListXattr(ino meta.Ino) ([]string, error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	if err != nil || in.Flags&meta.FlagPlain != 0 {
 		return nil, err
 	}
 	var names []string
 	lower, upper := meta.XattrRange(ino)
-	err = fs.scan(lower, upper, func(key, _ []byte) (bool, error) {
+	err = fs.view.scan(lower, upper, func(key, _ []byte) (bool, error) {
 		if name := meta.XattrName(key); !isPromise(name) {
 			names = append(names, name)
 		}
@@ -98,12 +98,12 @@ func (fs *FS) SetXattr(caller *Caller, ino meta.Ino, name string, value []byte, 
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	if err != nil {
 		return err
 	}
 	key := meta.XattrKey(ino, name)
-	_, exists, err := fs.get(key)
+	_, exists, err := fs.view.get(key)
 	switch {
 	case err != nil:
 		return err
@@ -113,7 +113,7 @@ func (fs *FS) SetXattr(caller *Caller, ino meta.Ino, name string, value []byte, 
 		return syscall.ENODATA
 	}
 	if !exists {
-		if err := fs.listFits(ino, name); err != nil {
+		if err := fs.view.listFits(ino, name); err != nil {
 			return err
 		}
 	}
@@ -130,10 +130,10 @@ func (fs *FS) SetXattr(caller *Caller, ino meta.Ino, name string, value []byte, 
 }
 
 // listFits is ENOSPC if the list of the names would be longer than the kernel can hand over with one name more. fs.mu must be held.
-func (fs *FS) listFits(ino meta.Ino, name string) error {
+func (v *view) listFits(ino meta.Ino, name string) error {
 	size := len(name) + 1
 	lower, upper := meta.XattrRange(ino)
-	err := fs.scan(lower, upper, func(key, _ []byte) (bool, error) {
+	err := v.scan(lower, upper, func(key, _ []byte) (bool, error) {
 		if name := meta.XattrName(key); !isPromise(name) {
 			size += len(name) + 1
 		}
@@ -149,12 +149,12 @@ func (fs *FS) listFits(ino meta.Ino, name string) error {
 func (fs *FS) RemoveXattr(caller *Caller, ino meta.Ino, name string) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	in, err := fs.inode(ino)
+	in, err := fs.view.inode(ino)
 	if err != nil {
 		return err
 	}
 	key := meta.XattrKey(ino, name)
-	if _, exists, err := fs.get(key); err != nil {
+	if _, exists, err := fs.view.get(key); err != nil {
 		return err
 	} else if !exists || isPromise(name) {
 		if isACL(name) {

@@ -1,0 +1,204 @@
+package cachefs
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+)
+
+// reaper removes unlinked inodes in the background once the kernel no longer references them. It also
+// retries removals and truncations that failed because the disk was full.
+type reaper struct {
+	fs      *FS
+	queue   chan meta.Ino // unlinked inodes that the kernel has forgotten
+	workers sync.WaitGroup
+	closing atomic.Bool
+
+	mu       sync.Mutex          // taken after FS.mu
+	nameless map[meta.Ino]bool   // inodes whose link count is 0
+	lookups  map[meta.Ino]uint64 // kernel reference counts; only maintained while known is nil
+	known    func(meta.Ino) bool // asks the kernel whether it still references an inode; may be nil
+	late     map[meta.Ino]bool   // inodes to remove (true) or truncate (false) when retry fires
+	retry    *time.Timer
+}
+
+func newReaper(fs *FS) *reaper {
+	return &reaper{
+		fs:       fs,
+		queue:    make(chan meta.Ino, 1024),
+		nameless: map[meta.Ino]bool{},
+		lookups:  map[meta.Ino]uint64{},
+		late:     map[meta.Ino]bool{},
+		retry:    time.NewTimer(fs.cfg.RetryAfter),
+	}
+}
+
+// close waits until the queue is drained and all goroutines of the reaper have exited.
+func (r *reaper) close() {
+	close(r.queue)
+	r.workers.Wait()
+	r.retry.Stop()
+}
+
+// addRef counts one kernel reference to ino, unless the kernel can be queried instead.
+func (r *reaper) addRef(ino meta.Ino) {
+	r.mu.Lock()
+	if r.known == nil {
+		r.lookups[ino]++
+	}
+	r.mu.Unlock()
+}
+
+// dropRefs releases n kernel references, and queues an unlinked inode when none remain.
+func (r *reaper) dropRefs(ino meta.Ino, n uint64) {
+	r.mu.Lock()
+	left := r.lookups[ino]
+	if left > n {
+		r.lookups[ino] = left - n
+		r.mu.Unlock()
+		return
+	}
+	delete(r.lookups, ino)
+	nameless := r.nameless[ino]
+	r.mu.Unlock()
+	if nameless {
+		r.queue <- ino
+	}
+}
+
+// setKnown installs the function that queries the kernel for references.
+func (r *reaper) setKnown(known func(meta.Ino) bool) {
+	r.mu.Lock()
+	r.known = known
+	r.mu.Unlock()
+}
+
+// reapInherited removes, in the background, the unlinked files that a previous process left behind
+// and that the kernel no longer references.
+func (r *reaper) reapInherited() {
+	orphans, err := r.fs.orphans()
+	if err != nil {
+		r.fs.cfg.Logger.Error("unlinked files cannot be listed; the next process will try again", "err", err)
+	}
+	for ino, kind := range orphans {
+		if kind == meta.OrphanUnlinked {
+			r.named(ino, false)
+		}
+	}
+	r.workers.Go(func() {
+		for ino, kind := range orphans {
+			if kind == meta.OrphanUnlinked && !r.closing.Load() {
+				r.reapOne(ino)
+			}
+		}
+	})
+}
+
+// named notes whether an inode has a name. Inodes without one go when the kernel forgets them.
+func (r *reaper) named(ino meta.Ino, has bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if has {
+		delete(r.nameless, ino)
+	} else {
+		r.nameless[ino] = true
+	}
+}
+
+// reaper removes orphans that the kernel has forgotten, until Close. What finds no space on the disk is tried again.
+func (r *reaper) run() {
+	var run reapRun
+	for {
+		select {
+		case ino, ok := <-r.queue:
+			if !ok {
+				return
+			}
+			r.reapOne(ino)
+			if run.next(time.Now()) && len(r.queue) == 0 && r.fs.Statfs().halfFree() {
+				time.Sleep(reapPause)
+			}
+		case <-r.retry.C:
+			for ino, remove := range r.takeLate() {
+				if remove {
+					r.reapOne(ino)
+				} else {
+					r.cutOne(ino)
+				}
+			}
+		}
+	}
+}
+
+// later has a file cut, or removed, that could not be now for want of space on the disk: what it frees may be what others wait for.
+func (r *reaper) later(ino meta.Ino, remove bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.late[ino] = r.late[ino] || remove
+	r.retry.Reset(r.fs.cfg.RetryAfter)
+}
+
+func (r *reaper) takeLate() map[meta.Ino]bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	late := r.late
+	r.late = map[meta.Ino]bool{}
+	return late
+}
+
+// cutOne ends a truncation.
+func (r *reaper) cutOne(ino meta.Ino) {
+	r.fs.mu.Lock()
+	err := r.fs.endTruncate(ino)
+	r.fs.mu.Unlock()
+	r.reaping(ino, false, err)
+}
+
+// reapOne removes an inode that has no name, unless the kernel knows it.
+func (r *reaper) reapOne(ino meta.Ino) {
+	r.mu.Lock()
+	known := r.known
+	r.mu.Unlock()
+	if known != nil && known(ino) {
+		return // it will forget it later
+	}
+	r.reaping(ino, true, r.fs.removeOrphan(ino))
+}
+
+// reaping takes the result of what is done in the background.
+func (r *reaper) reaping(ino meta.Ino, remove bool, err error) {
+	switch {
+	case err == nil, errors.Is(err, syscall.ESTALE):
+	case errors.Is(err, syscall.ENOSPC):
+		r.later(ino, remove)
+	default:
+		r.fs.cfg.Logger.Error("an unlinked or truncated file keeps its space until the next process", "inode", ino, "err", err)
+	}
+}
+
+// While a tree is deleted, the reaper lets orphans gather for reapPause: to wake it for each one costs more
+// than the removal. It does not for a few files, nor where the next write may need their space.
+const (
+	reapPause   = 10 * time.Millisecond
+	longReapRun = 32
+)
+
+func (s Statfs) halfFree() bool { return s.Avail > s.Size/2 && s.Files < s.Inodes/2 }
+
+// reapRun counts orphans that come in quick succession.
+type reapRun struct {
+	length int
+	last   time.Time
+}
+
+func (r *reapRun) next(now time.Time) (long bool) {
+	if now.Sub(r.last) > 2*reapPause {
+		r.length = 0
+	}
+	r.length, r.last = r.length+1, now
+	return r.length > longReapRun
+}

@@ -1,0 +1,167 @@
+package cachefs
+
+import (
+	"bytes"
+	"strings"
+	"syscall"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+)
+
+// view reads the newest metadata of the volume. It looks in the caches first, then in the overlay,
+// and last in the store.
+//
+// All methods require FS.mu, held at least for reading. The overlay changes only while FS.mu is held
+// for writing.
+type view struct {
+	state State
+	over  overlay
+	cache metaCache
+}
+
+// get reads the newest value of a key. fs.mu must be held.
+func (v *view) get(key []byte) ([]byte, bool, error) {
+	if value, deleted, ok := v.over.get(key); ok {
+		return value, !deleted, nil
+	}
+	return v.state.Get(key)
+}
+
+// scan calls visit for the newest state of the keys in [lower, upper), in order, until it returns false. fs.mu must be held.
+func (v *view) scan(lower, upper []byte, visit func(key, value []byte) (bool, error)) error {
+	var over []overKey
+	v.over.keys.AscendRange(overKey{key: lower}, overKey{key: upper}, func(e overKey) bool {
+		over = append(over, e)
+		return true
+	})
+	i := 0
+	more := true
+	// upTo visits the overlay's keys below key, or all if key is nil.
+	upTo := func(key []byte) error {
+		for ; more && i < len(over) && (key == nil || bytes.Compare(over[i].key, key) < 0); i++ {
+			if over[i].deleted {
+				continue
+			}
+			var err error
+			if more, err = visit(over[i].key, over[i].value); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	err := v.state.Scan(lower, upper, func(key, value []byte) error {
+		if err := upTo(key); err != nil {
+			return err
+		}
+		if !more {
+			return errStop
+		}
+		if i < len(over) && bytes.Equal(over[i].key, key) {
+			e := over[i]
+			i++
+			if e.deleted {
+				return nil
+			}
+			value = e.value
+		}
+		var err error
+		if more, err = visit(key, value); err == nil && !more {
+			err = errStop
+		}
+		return err
+	})
+	if err != nil {
+		return ignoreStop(err)
+	}
+	return upTo(nil)
+}
+
+// inode reads the newest state of an inode. fs.mu must be held, for reading at least.
+func (v *view) inode(ino meta.Ino) (meta.Inode, error) {
+	in, ok := v.cache.inode(ino)
+	if ok {
+		return in, nil
+	}
+	b, ok, err := v.get(meta.InodeKey(ino))
+	if err != nil {
+		return meta.Inode{}, err
+	}
+	if !ok {
+		return meta.Inode{}, syscall.ESTALE
+	}
+	if in, err = meta.DecodeInode(b); err == nil {
+		v.cache.putInode(ino, in)
+	}
+	return in, err
+}
+
+// chunk reads the newest state of a chunk; its blob is 0 if the chunk is a hole. fs.mu must be held, for reading at least.
+func (v *view) chunk(id chunkID) (meta.Chunk, error) {
+	c, ok := v.cache.chunk(id)
+	if ok {
+		return c, nil
+	}
+	b, ok, err := v.get(meta.ChunkKey(id.ino, id.index))
+	if err != nil || !ok {
+		return meta.Chunk{}, err
+	}
+	if c, err = meta.DecodeChunk(b); err == nil {
+		v.cache.putChunk(id, c)
+	}
+	return c, err
+}
+
+// dirent looks up a name; ENOENT if there is none. The answer is remembered either way: the kernel looks a name up before it asks to
+// create it. fs.mu must be held.
+func (v *view) dirent(parent meta.Ino, name string) (meta.Dirent, error) {
+	id := nameID{parent, name}
+	d, ok := v.cache.dirent(id)
+	if !ok {
+		b, found, err := v.get(meta.DirentKey(parent, name))
+		if err != nil {
+			return meta.Dirent{}, err
+		}
+		if found {
+			if d, err = meta.DecodeDirent(b); err != nil {
+				return meta.Dirent{}, err
+			}
+		}
+		id.name = strings.Clone(name) // it may be a part of the request's buffer
+		v.cache.putDirent(id, d)
+	}
+	if d.Ino == 0 {
+		return meta.Dirent{}, syscall.ENOENT
+	}
+	return d, nil
+}
+
+// directory reads an inode that must be a living directory.
+func (v *view) directory(ino meta.Ino) (meta.Inode, error) {
+	in, err := v.inode(ino)
+	switch {
+	case err != nil:
+	case in.Mode&syscall.S_IFMT != syscall.S_IFDIR:
+		err = syscall.ENOTDIR
+	case in.Nlink == 0:
+		err = syscall.ENOENT
+	}
+	return in, err
+}
+
+// regular reads an inode that must be a regular file.
+func (v *view) regular(ino meta.Ino) (meta.Inode, error) {
+	in, err := v.inode(ino)
+	if err == nil && in.Mode&syscall.S_IFMT != syscall.S_IFREG {
+		err = syscall.EINVAL
+		if in.Mode&syscall.S_IFMT == syscall.S_IFDIR {
+			err = syscall.EISDIR
+		}
+	}
+	return in, err
+}
+
+// inline reads the content of a small file, or a symlink's target. fs.mu must be held.
+func (v *view) inline(ino meta.Ino) ([]byte, error) {
+	b, _, err := v.get(meta.InlineKey(ino))
+	return b, err
+}
