@@ -37,7 +37,7 @@ func (w *Want) IsZero() bool { return w.Blob == 0 || w.Blocks.IsZero() }
 func (w *Want) Bytes() int64 { return int64(w.Blocks.Count()) * record.BlockSize }
 
 // counts of a store since it was opened.
-type counts struct{ scrubbed, bad, healed, filled, probes atomic.Int64 }
+type counts struct{ scrubbed, bad, healed, filled atomic.Int64 }
 
 // Counts is what a store met since it was opened.
 type Counts struct {
@@ -55,15 +55,15 @@ type Counts struct {
 // Counts returns what the store met.
 func (s *Store) Counts() Counts {
 	c := Counts{ScrubbedBytes: s.counts.scrubbed.Load(), BadBlocks: s.counts.bad.Load(), HealedBlocks: s.counts.healed.Load(),
-		FilledBytes: s.counts.filled.Load(), CacheProbes: s.counts.probes.Load()}
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	for _, m := range s.bad {
+		FilledBytes: s.counts.filled.Load(), CacheProbes: s.blobs.probes.Load()}
+	s.blobs.mu.RLock()
+	defer s.blobs.mu.RUnlock()
+	for _, m := range s.blobs.bad {
 		c.Unhealed += int64(m.Count())
 	}
-	c.UnsavedBytes = s.unsaved
-	c.EvictedBytes = s.evictions.evicted.Load() * record.BlockSize
-	c.ResidentBytes = s.evictions.sealed.Load()*record.BlockSize - c.EvictedBytes
+	c.UnsavedBytes = s.blobs.unsaved
+	c.EvictedBytes = s.blobs.blocks.evicted.Load() * record.BlockSize
+	c.ResidentBytes = s.blobs.blocks.sealed.Load()*record.BlockSize - c.EvictedBytes
 	return c
 }
 
@@ -76,28 +76,7 @@ type Cursor []byte
 
 // Missing lists up to n chunks behind a cursor with blocks that are absent, and where to go on; a nil cursor: that was all.
 func (s *Store) Missing(ctx context.Context, after Cursor, n int) (wants []Want, next Cursor, err error) {
-	return s.pageOfChunks(ctx, after, n, s.absent)
-}
-
-// pageOfChunks is Missing for the blocks that a function selects of each chunk.
-func (s *Store) pageOfChunks(ctx context.Context, after Cursor, n int,
-	selected func(*Want) (meta.Bitmap, error),
-) (wants []Want, next Cursor, err error) {
-	err = s.chunks(ctx, after, func(key []byte, w Want) (err error) {
-		if w.Blocks, err = selected(&w); err != nil || w.Blocks.IsZero() {
-			return err
-		}
-		wants = append(wants, w)
-		if len(wants) == n {
-			next = append(Cursor(nil), key...)
-			return errEnough
-		}
-		return nil
-	})
-	if errors.Is(err, errEnough) {
-		err = nil
-	}
-	return wants, next, err
+	return s.db.pageOfChunks(ctx, after, n, s.blobs.absent)
 }
 
 // Progress is how much content there is and how much of it is absent.
@@ -110,8 +89,8 @@ type Progress struct {
 // store is complete from then on.
 func (s *Store) Progress(ctx context.Context) (Progress, error) {
 	p := Progress{}
-	err := s.chunks(ctx, nil, func(_ []byte, w Want) error {
-		absent, err := s.absent(&w)
+	err := s.db.chunks(ctx, nil, func(_ []byte, w Want) error {
+		absent, err := s.blobs.absent(&w)
 		p.Chunks++
 		p.Bytes += w.Bytes()
 		if n := absent.Count(); n > 0 {
@@ -134,18 +113,18 @@ func (s *Store) complete() error {
 	if err := s.failure(); err != nil {
 		return err
 	}
-	s.mu.RLock()
+	s.blobs.mu.RLock()
 	unsaved := false
-	for _, b := range s.filled {
+	for _, b := range s.blobs.filled {
 		unsaved = unsaved || !b.filled.IsZero()
 	}
-	s.mu.RUnlock()
+	s.blobs.mu.RUnlock()
 	if unsaved {
 		return nil
 	}
-	err := s.db.DeleteRange([]byte{keptPrefix}, []byte{lackPrefix + 1}, pebble.NoSync)
+	err := s.db.pebble.DeleteRange([]byte{keptPrefix}, []byte{lackPrefix + 1}, pebble.NoSync)
 	if err == nil {
-		err = s.db.Delete(incompleteKey, pebble.NoSync)
+		err = s.db.pebble.Delete(incompleteKey, pebble.NoSync)
 	}
 	if err != nil {
 		return s.fail(fmt.Errorf("mark the replica as complete: %w", err))
@@ -155,24 +134,6 @@ func (s *Store) complete() error {
 }
 
 var errEnough = errors.New("enough")
-
-// chunks visits all chunks behind a cursor, with all their blocks in Want.
-func (s *Store) chunks(ctx context.Context, after Cursor, visit func(key []byte, w Want) error) error {
-	lower, upper := meta.ChunkRange()
-	if after != nil {
-		lower = append(append([]byte(nil), after...), 0)
-	}
-	return s.Scan(lower, upper, func(key, value []byte) error {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		w, err := wantAll(key, value)
-		if err != nil {
-			return err
-		}
-		return visit(key, w)
-	})
-}
 
 // wantAll is a chunk as its row has it.
 func wantAll(key, value []byte) (Want, error) {
@@ -187,51 +148,23 @@ func wantAll(key, value []byte) (Want, error) {
 	return Want{Ino: k.Ino, Chunk: k.Number, Blob: row.Blob, Last: row.Last, Blocks: row.Blocks}, nil
 }
 
-// absent is which of the wanted blocks are not here.
-func (s *Store) absent(w *Want) (meta.Bitmap, error) {
-	s.mu.RLock()
-	b, ok := s.blobs[w.Blob]
-	if ok {
-		defer s.mu.RUnlock()
-		return w.Blocks.Without(b.have()), nil
-	}
-	s.mu.RUnlock()
-	// Not through the cache: a scan of everything would throw out what is in use.
-	v, ok, err := s.Get(residencyKey(w.Blob))
-	if err != nil || !ok {
-		return w.Blocks, err
-	}
-	r, err := decodeResidency(v)
-	return w.Blocks.Without(r.here), err
-}
-
-// row is a chunk in the applied state; Blob is 0 if there is none. applyMu must be held, or the row may be of any applied index.
-func (s *Store) row(ino meta.Ino, chunk uint64) (Want, error) {
-	key := meta.ChunkKey(ino, chunk)
-	v, ok, err := s.Get(key)
-	if err != nil || !ok {
-		return Want{Ino: ino, Chunk: chunk}, err
-	}
-	return wantAll(key, v)
-}
-
 // Want is what is to be fetched so that blocks [first, first+count) of a chunk can be read: all that is absent or evicted of it, if one of
 // them is, and those of them that are bad. It is zero when nothing is wrong with them.
 func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	w, err := s.row(ino, chunk)
+	w, err := s.db.row(ino, chunk)
 	if err != nil || w.Blob == 0 {
 		return Want{}, err
 	}
 	asked := meta.BitmapOf(first, n)
-	s.mu.Lock()
-	b, err := s.blob(w.Blob, 0, record.ChunkBlocks)
+	s.blobs.mu.Lock()
+	b, err := s.blobs.get(w.Blob, 0, record.ChunkBlocks)
 	have := meta.Bitmap{}
 	if b != nil {
 		have = b.resident()
 	}
-	s.mu.Unlock()
+	s.blobs.mu.Unlock()
 	if err != nil {
 		return Want{}, err
 	}
@@ -254,30 +187,6 @@ func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) 
 	return w, nil
 }
 
-// overwritten forgets that blocks were bad. s.mu is held.
-func (s *Store) overwritten(o *record.BlockOp) {
-	if len(s.bad) == 0 {
-		return
-	}
-	m, ok := s.bad[o.Blob]
-	if !ok {
-		return
-	}
-	for i := o.First; i < o.First+o.Count; i++ {
-		m.Clear(i)
-	}
-	s.setBad(o.Blob, m)
-}
-
-// setBad notes which blocks of a blob are bad. s.mu is held.
-func (s *Store) setBad(id record.BlobID, m meta.Bitmap) {
-	if m.IsZero() {
-		delete(s.bad, id)
-		return
-	}
-	s.bad[id] = m
-}
-
 // Cached says why a scrub may have seen what memory holds instead of what the disk has; empty: it has not.
 func (s *Store) Cached() string { return s.arena.medium.Cached() }
 
@@ -292,9 +201,9 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 		if !blocks.Has(i) {
 			continue
 		}
-		s.mu.RLock()
+		s.blobs.mu.RLock()
 		seal := b.seal(i)
-		s.mu.RUnlock()
+		s.blobs.mu.RUnlock()
 		if seal == nil {
 			return bad, fmt.Errorf("%w: blob %d block %d is here and has no seal", ErrDamaged, id, i)
 		}
@@ -307,32 +216,16 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 	if bad.IsZero() {
 		return bad, nil
 	}
-	s.mu.Lock()
-	known := s.bad[id]
-	s.setBad(id, known.Or(bad))
-	s.mu.Unlock()
+	s.blobs.mu.Lock()
+	known := s.blobs.bad[id]
+	s.blobs.setBad(id, known.Or(bad))
+	s.blobs.mu.Unlock()
 	found := bad.Without(known)
 	s.counts.bad.Add(int64(found.Count()))
 	if !found.IsZero() {
 		s.cfg.Logger.Error("content does not fit its seal: the disk has changed it, or lost it", "blob", uint64(id), "slot", b.slot, "blocks", found.Count())
 	}
 	return bad, nil
-}
-
-// epochOf is the epoch of an incarnation; ok is false where its Owner record is not applied here.
-func (s *Store) epochOf(i record.Incarnation) (epoch record.Epoch, ok bool, err error) {
-	if e, ok := s.epochs.Load(i); ok {
-		return e.(record.Epoch), true, nil
-	}
-	b, ok, err := s.Get(meta.SaltKey(uint32(i)))
-	if err != nil || !ok {
-		return 0, false, err
-	}
-	epoch, err = meta.SaltEpoch(b)
-	if err == nil {
-		s.epochs.Store(i, epoch)
-	}
-	return epoch, err == nil, err
 }
 
 // before tells whether change a is b or earlier.

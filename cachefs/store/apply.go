@@ -38,12 +38,12 @@ func (e *Entry) slot(op int) (slot uint32, placed bool) {
 func (s *Store) Apply(entries []Entry) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	if err := s.admit(); err != nil {
+	if err := s.db.admit(); err != nil {
 		return err
 	}
 	s.batches.Add(1)
 	s.preserve(entries)
-	batch := s.db.NewBatch()
+	batch := s.db.pebble.NewBatch()
 	defer batch.Close()
 	touched := map[record.BlobID]*blob{}
 	newest := map[string]*newestOf{} // of each key: what the records of one batch set in turn, the store sees once
@@ -56,7 +56,7 @@ func (s *Store) Apply(entries []Entry) error {
 		}
 		s.position.Index = e.Index
 	}
-	s.noteFreed()
+	s.arena.noteFreed()
 	err := mutate(batch, newest)
 	if err == nil {
 		err = s.finish(batch, touched)
@@ -125,7 +125,7 @@ func (s *Store) applyOne(newest map[string]*newestOf, e Entry, touched map[recor
 // applyOp changes a blob. The arena is written before the seals change, so that a reader that saw the old seal finds either the
 // old block, or one that does not fit its seal and makes it look again.
 func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touched map[record.BlobID]*blob, slot uint32, placed bool) error {
-	b, err := s.blobForChange(o, touched)
+	b, err := s.blobs.forChange(s.arena, o, touched)
 	if err != nil || b == nil {
 		return err
 	}
@@ -137,10 +137,10 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 			return err
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.evictions.count(b, -1)
-	defer s.evictions.count(b, 1)
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
+	s.blobs.blocks.count(b, -1)
+	defer s.blobs.blocks.count(b, 1)
 	b.last = meta.Change{Epoch: n.Epoch, Seq: n.Seq}
 	switch o.Kind {
 	case record.WriteBlocks:
@@ -149,7 +149,7 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 			b.here.Set(o.First + uint32(i))
 			b.changed(o.First + uint32(i))
 		}
-		s.overwritten(o)
+		s.blobs.overwritten(o)
 	case record.PunchBlocks:
 		for i := o.First; i < o.First+o.Count; i++ {
 			if b.here.Has(i) || b.filled.Has(i) {
@@ -158,23 +158,23 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 				b.changed(i)
 			}
 		}
-		s.overwritten(o)
+		s.blobs.overwritten(o)
 		s.arena.freed = append(s.arena.freed, freed{at: at, slot: b.slot, blob: o.Blob, first: o.First, count: o.Count})
 	case record.FreeBlob:
 		b.gone = true
 		none := meta.Bitmap{}
 		b.here, b.filled, b.evicted, b.returned = none, none, none, none
-		delete(s.bad, o.Blob)
+		delete(s.blobs.bad, o.Blob)
 		s.arena.freed = append(s.arena.freed, freed{at: at, slot: b.slot, count: record.ChunkBlocks})
 	}
 	return nil
 }
 
 // blobForChange finds the blob of o, or gives a new one its slot; nil if there is nothing to change.
-func (s *Store) blobForChange(o *record.BlockOp, touched map[record.BlobID]*blob) (*blob, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	b, err := s.blob(o.Blob, o.First, o.Count)
+func (c *blobCache) forChange(a *arena, o *record.BlockOp, touched map[record.BlobID]*blob) (*blob, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b, err := c.get(o.Blob, o.First, o.Count)
 	if err != nil {
 		return nil, err
 	}
@@ -182,13 +182,13 @@ func (s *Store) blobForChange(o *record.BlockOp, touched map[record.BlobID]*blob
 		if o.Kind != record.WriteBlocks {
 			return nil, nil
 		}
-		slot, ok := s.reserved[o.Blob]
+		slot, ok := c.reserved[o.Blob]
 		if !ok {
-			slot = s.arena.allocate(o.Count == record.ChunkBlocks)
+			slot = a.allocate(o.Count == record.ChunkBlocks)
 		}
-		delete(s.reserved, o.Blob)
+		delete(c.reserved, o.Blob)
 		b = &blob{residency: residency{slot: slot}, loaded: ^uint32(0), pinned: true}
-		s.remember(o.Blob, b)
+		c.add(o.Blob, b)
 	}
 	if b.gone {
 		return nil, fmt.Errorf("%w: blob %d was freed before", ErrDamaged, o.Blob)
@@ -203,9 +203,9 @@ func (s *Store) redoOp(o *record.BlockOp, touched map[record.BlobID]*blob) error
 	if o.Kind != record.WriteBlocks {
 		return nil
 	}
-	s.mu.Lock()
-	b, err := s.blob(o.Blob, o.First, o.Count)
-	s.mu.Unlock()
+	s.blobs.mu.Lock()
+	b, err := s.blobs.get(o.Blob, o.First, o.Count)
+	s.blobs.mu.Unlock()
 	if err != nil || b == nil {
 		return err
 	}
@@ -218,11 +218,11 @@ func (s *Store) redoOp(o *record.BlockOp, touched map[record.BlobID]*blob) error
 			return err
 		}
 		if b.evicted.Has(block) {
-			s.mu.Lock()
+			s.blobs.mu.Lock()
 			b.evicted.Clear(block)
-			s.evictions.evicted.Add(-1)
+			s.blobs.blocks.evicted.Add(-1)
 			b.pinned, touched[o.Blob] = true, b
-			s.mu.Unlock()
+			s.blobs.mu.Unlock()
 		}
 	}
 	return nil
@@ -230,8 +230,8 @@ func (s *Store) redoOp(o *record.BlockOp, touched map[record.BlobID]*blob) error
 
 // finish puts residency, seals and position into the batch and commits it.
 func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
 	var buf []byte
 	for _, id := range slices.Sorted(maps.Keys(touched)) {
 		b := touched[id]
@@ -239,7 +239,7 @@ func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) err
 			return err
 		}
 		if b.gone {
-			if err := s.drop(batch, id, b); err != nil {
+			if err := b.deleteKeys(batch, id); err != nil {
 				return err
 			}
 			continue
@@ -269,32 +269,16 @@ func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) err
 			s.answers.changed = false
 		}
 	}
-	if err := s.commit(batch); err != nil {
+	if err := s.db.commit(batch); err != nil {
 		return err
 	}
 	for id, b := range touched {
 		b.dirty, b.pinned = 0, b.unsaved()
 		if b.gone {
-			delete(s.blobs, id)
+			delete(s.blobs.entries, id)
 		}
 		if !b.unsaved() { // it may leave the cache, and then a checkpoint must not save it as it is now
-			delete(s.filled, id)
-		}
-	}
-	return nil
-}
-
-func (s *Store) drop(batch *pebble.Batch, id record.BlobID, b *blob) error {
-	if err := batch.Delete(residencyKey(id), nil); err != nil {
-		return err
-	}
-	for g := range sealGroups {
-		// A group whose seals are not loaded may be in the store.
-		if b.loaded&(1<<g) != 0 && b.seals[g] == nil {
-			continue
-		}
-		if err := batch.Delete(sealKey(id, g), nil); err != nil {
-			return err
+			delete(s.blobs.filled, id)
 		}
 	}
 	return nil
@@ -319,28 +303,12 @@ func (s *Store) Checkpoint() (Checkpoint, error) {
 	if err := s.arena.sync(); err != nil {
 		return Checkpoint{}, s.fail(fmt.Errorf("checkpoint: %w", err))
 	}
-	if err := s.saveFilled(); err != nil {
+	if err := s.blobs.saveFilled(); err != nil {
 		return Checkpoint{}, s.fail(fmt.Errorf("checkpoint: %w", err))
 	}
-	if err := s.flush(); err != nil {
+	if err := s.db.flush(); err != nil {
 		return Checkpoint{}, err
 	}
 	s.evictions.flushed++
 	return s.position, nil
-}
-
-// flush makes durable what Pebble has.
-func (s *Store) flush() error {
-	if err := s.catchUp(); err != nil { // a flush adds to level 0, however small it is
-		return err
-	}
-	flushed, err := s.db.AsyncFlush()
-	if err != nil {
-		return s.fail(fmt.Errorf("checkpoint: %w", err))
-	}
-	select {
-	case <-flushed:
-	case <-s.stopped: // a flush that failed is tried again, for ever
-	}
-	return s.failure()
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
@@ -18,6 +19,10 @@ type arena struct {
 	uncached *disk.DirectWriter // the same, past the page cache
 	medium   *disk.Medium       // the same, as the disk has it
 	freed    []freed
+
+	// These flags are set by noteFreed and can be read without a lock.
+	reclaimable atomic.Bool // Reclaim would free space after a checkpoint
+	surplus     atomic.Bool // GiveBack has work to do
 
 	cleaning sync.Mutex // held while a slot is punched before its first use: nobody may write to it meanwhile; above mu
 

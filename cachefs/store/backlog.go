@@ -16,30 +16,30 @@ const (
 )
 
 // commit gives Pebble a batch. It does not wait: admit does, before.
-func (s *Store) commit(batch *pebble.Batch) error {
-	s.unlooked.Add(uint64(batch.Len()) + keyOverhead*uint64(batch.Count()))
+func (db *metaDB) commit(batch *pebble.Batch) error {
+	db.unlooked.Add(uint64(batch.Len()) + keyOverhead*uint64(batch.Count()))
 	return batch.Commit(pebble.NoSync)
 }
 
-// admit is catchUp, once for every memtable's worth of changes. s.mu must not be held.
-func (s *Store) admit() error {
-	if s.unlooked.Load() < s.cfg.MemTableBytes {
-		return s.failure()
+// admit is catchUp, once for every memtable's worth of changes. s.blobs.mu must not be held.
+func (db *metaDB) admit() error {
+	if db.unlooked.Load() < db.cfg.MemTableBytes {
+		return db.failure()
 	}
-	return s.catchUp()
+	return db.catchUp()
 }
 
 // catchUp waits while Pebble is behind and works at it, or until the store stops.
-func (s *Store) catchUp() error {
-	s.unlooked.Store(0)
-	for pause := 100 * time.Microsecond; s.failure() == nil && s.behind(); pause = min(2*pause, patience) {
+func (db *metaDB) catchUp() error {
+	db.unlooked.Store(0)
+	for pause := 100 * time.Microsecond; db.failure() == nil && db.behind(); pause = min(2*pause, patience) {
 		time.Sleep(pause)
 	}
-	return s.failure()
+	return db.failure()
 }
 
-func (s *Store) behind() bool {
-	m := s.metrics()
-	return m.Flush.NumInProgress > 0 && m.MemTable.Size > maxMemTables*s.cfg.MemTableBytes ||
+func (db *metaDB) behind() bool {
+	m := db.metrics()
+	return m.Flush.NumInProgress > 0 && m.MemTable.Size > maxMemTables*db.cfg.MemTableBytes ||
 		m.Compact.NumInProgress > 0 && m.Levels[0].Sublevels >= maxSublevels
 }

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 )
@@ -115,67 +117,6 @@ func (b *blob) setSeal(block uint32, s record.Seal) {
 	b.dirty |= 1 << i
 }
 
-// blob returns what is known of id with the seals of blocks [first, first+count) loaded; nil if nothing of it is here. s.mu must
-// be held for writing.
-func (s *Store) blob(id record.BlobID, first, count uint32) (*blob, error) {
-	b, ok := s.blobs[id]
-	if !ok {
-		v, found, err := s.Get(residencyKey(id))
-		if err != nil || !found {
-			return nil, err
-		}
-		r, err := decodeResidency(v)
-		if err != nil {
-			return nil, err
-		}
-		evicted, err := s.loadEvicted(id)
-		if err != nil {
-			return nil, err
-		}
-		b = &blob{residency: r, evicted: evicted, marked: !evicted.IsZero()}
-		s.remember(id, b)
-	}
-	if count == 0 {
-		return b, nil
-	}
-	if count == record.ChunkBlocks && b.loaded == 0 {
-		if err := s.loadAllSeals(id, b); err != nil {
-			return nil, err
-		}
-	}
-	for i := first / sealGroup; i <= (first+count-1)/sealGroup; i++ {
-		if b.loaded&(1<<i) != 0 {
-			continue
-		}
-		if err := s.loadSeals(id, b, int(i)); err != nil {
-			return nil, err
-		}
-	}
-	return b, nil
-}
-
-func (s *Store) loadSeals(id record.BlobID, b *blob, group int) error {
-	v, found, err := s.Get(sealKey(id, group))
-	if found && err == nil {
-		err = b.decodeSeals(id, group, v)
-	}
-	if err == nil {
-		b.loaded |= 1 << group
-	}
-	return err
-}
-
-// loadAllSeals costs one search of Pebble's files in place of one for each group.
-func (s *Store) loadAllSeals(id record.BlobID, b *blob) error {
-	err := s.Scan(sealKey(id, 0), sealKey(id, sealGroups), func(key, value []byte) error {
-		return b.decodeSeals(id, int(key[9]), value)
-	})
-	if err == nil {
-		b.loaded = ^uint32(0)
-	}
-	return err
-}
-
 func (b *blob) decodeSeals(id record.BlobID, group int, v []byte) error {
 	if len(v) != sealGroup*record.SealSize {
 		return fmt.Errorf("%w: seals of blob %d: %d bytes", ErrDamaged, id, len(v))
@@ -187,23 +128,18 @@ func (b *blob) decodeSeals(id record.BlobID, group int, v []byte) error {
 	return nil
 }
 
-// evictionProbes bounds the search for blobs to evict from the cache. During a restore or rebuild,
-// nearly all cached blobs are pinned, and a full search for each new blob would be quadratic.
-const evictionProbes = 8
-
-// remember adds b to the cache. If the cache is full, it samples a few entries and evicts those
-// that are not pinned. Pinned blobs have changes that are not in Pebble yet, so the cache may
-// exceed its limit until the next checkpoint.
-func (s *Store) remember(id record.BlobID, b *blob) {
-	probes := int64(0)
-	for other, o := range s.blobs {
-		if len(s.blobs) < s.cfg.BlobCache || probes == evictionProbes {
-			break
+func (b *blob) deleteKeys(batch *pebble.Batch, id record.BlobID) error {
+	if err := batch.Delete(residencyKey(id), nil); err != nil {
+		return err
+	}
+	for g := range sealGroups {
+		// A group whose seals are not loaded may be in the store.
+		if b.loaded&(1<<g) != 0 && b.seals[g] == nil {
+			continue
 		}
-		if probes++; !o.pinned {
-			delete(s.blobs, other)
+		if err := batch.Delete(sealKey(id, g), nil); err != nil {
+			return err
 		}
 	}
-	s.counts.probes.Add(probes)
-	s.blobs[id] = b
+	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -26,21 +25,9 @@ import (
 //  4. A record that writes or punches a block takes its mark off, in the record's batch.
 //  5. Fill puts a block back. Its mark stays in Pebble until a checkpoint has synced the arena.
 type evictions struct {
-	any     atomic.Bool  // there are marks, or there were since Open
-	sealed  atomic.Int64 // blocks that have a seal here
-	evicted atomic.Int64 // those of them that are not in the arena
-
 	// Guarded by applyMu.
 	unpunched          map[record.BlobID]int // with the number of checkpoints before the newest mark
 	flushed, reclaimed int                   // checkpoints so far
-}
-
-// count adds a blob to the account, or with -1 takes it off.
-func (e *evictions) count(b *blob, sign int) {
-	e.sealed.Add(int64(sign * b.have().Count()))
-	if !b.evicted.IsZero() {
-		e.evicted.Add(int64(sign * b.evicted.Count()))
-	}
 }
 
 // Holding is what a replica has of a chunk. The blocks of its Want are all that have content.
@@ -54,14 +41,14 @@ type Holding struct {
 func (s *Store) Holding(ino meta.Ino, chunk uint64) (*Holding, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	row, err := s.row(ino, chunk)
+	row, err := s.db.row(ino, chunk)
 	h := &Holding{Want: row, Absent: row.Blocks}
 	if err != nil || row.Blob == 0 {
 		return h, err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	b, err := s.blob(row.Blob, 0, record.ChunkBlocks)
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
+	b, err := s.blobs.get(row.Blob, 0, record.ChunkBlocks)
 	if err != nil || b == nil {
 		return h, err
 	}
@@ -76,29 +63,19 @@ func (s *Store) Holding(ino meta.Ino, chunk uint64) (*Holding, error) {
 
 // Resident is like Missing, for the blocks that are in the arena.
 func (s *Store) Resident(ctx context.Context, after Cursor, n int) ([]Want, Cursor, error) {
-	return s.pageOfChunks(ctx, after, n, func(w *Want) (meta.Bitmap, error) {
-		evicted, err := s.evictedOf(w)
+	return s.db.pageOfChunks(ctx, after, n, func(w *Want) (meta.Bitmap, error) {
+		evicted, err := s.blobs.evictedOf(w)
 		if err != nil || s.Complete() {
 			return w.Blocks.Without(evicted), err
 		}
-		absent, err := s.absent(w)
+		absent, err := s.blobs.absent(w)
 		return w.Blocks.Without(evicted).Without(absent), err
 	})
 }
 
 // Evicted is like Missing, for the blocks that are evicted.
 func (s *Store) Evicted(ctx context.Context, after Cursor, n int) ([]Want, Cursor, error) {
-	return s.pageOfChunks(ctx, after, n, s.evictedOf)
-}
-
-// evictedOf leaves the cache of blobs as it is.
-func (s *Store) evictedOf(w *Want) (meta.Bitmap, error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if b, ok := s.blobs[w.Blob]; ok {
-		return b.evicted, nil
-	}
-	return s.loadEvicted(w.Blob)
+	return s.db.pageOfChunks(ctx, after, n, s.blobs.evictedOf)
 }
 
 // Evict marks those of a chunk's blocks that are still as h saw them, and returns how many bytes they are.
@@ -109,11 +86,11 @@ func (s *Store) Evict(h *Holding, blocks meta.Bitmap) (int64, error) {
 	if err := s.failure(); err != nil {
 		return 0, err
 	}
-	b, err := s.pin(h.Blob)
+	b, err := s.blobs.pin(h.Blob)
 	if err != nil || b == nil {
 		return 0, err
 	}
-	defer s.unpin(b)
+	defer s.blobs.unpin(b)
 	blocks = blocks.And(b.here).Without(b.evicted)
 	for _, i := range list(blocks) {
 		if now := b.seal(i); now == nil || *now != h.Seals[i] || s.holeWouldPass(b, i) {
@@ -123,17 +100,17 @@ func (s *Store) Evict(h *Holding, blocks meta.Bitmap) (int64, error) {
 	if blocks.IsZero() {
 		return 0, nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.evictions.any.Store(true)
-	s.evictions.evicted.Add(int64(blocks.Count()))
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
+	s.blobs.blocks.any.Store(true)
+	s.blobs.blocks.evicted.Add(int64(blocks.Count()))
 	s.evictions.unpunched[h.Blob] = s.evictions.flushed
 	b.evicted, b.returned = b.evicted.Or(blocks), b.returned.Without(blocks)
 	if !b.unsaved() {
-		delete(s.filled, h.Blob)
+		delete(s.blobs.filled, h.Blob)
 	}
-	s.setBad(h.Blob, s.bad[h.Blob].Without(blocks))
-	if err := b.saveEvicted(s.db, h.Blob, pebble.NoSync); err != nil {
+	s.blobs.setBad(h.Blob, s.blobs.bad[h.Blob].Without(blocks))
+	if err := b.saveEvicted(s.db.pebble, h.Blob, pebble.NoSync); err != nil {
 		return 0, s.fail(err)
 	}
 	return int64(blocks.Count()) * record.BlockSize, nil
@@ -147,7 +124,7 @@ func (s *Store) EvictAgain(id record.BlobID) (int64, error) {
 	if _, recent := s.evictions.unpunched[id]; recent || s.failure() != nil {
 		return 0, s.failure()
 	}
-	slot, blocks := s.takeReturned(id)
+	slot, blocks := s.blobs.takeReturned(id)
 	for first, n := range blocks.Runs() {
 		if err := s.arena.punch(slot, first, n); err != nil {
 			return 0, s.fail(err)
@@ -156,19 +133,19 @@ func (s *Store) EvictAgain(id record.BlobID) (int64, error) {
 	return int64(blocks.Count()) * record.BlockSize, nil
 }
 
-func (s *Store) takeReturned(id record.BlobID) (slot uint32, blocks meta.Bitmap) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	b := s.filled[id]
+func (c *blobCache) takeReturned(id record.BlobID) (slot uint32, blocks meta.Bitmap) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b := c.filled[id]
 	if b == nil {
 		return 0, blocks
 	}
 	blocks, b.evicted, b.returned = b.returned, b.evicted.Or(b.returned), meta.Bitmap{}
-	s.evictions.evicted.Add(int64(blocks.Count()))
-	s.unsaved -= int64(blocks.Count()) * record.BlockSize
-	s.setBad(id, s.bad[id].Without(blocks))
+	c.blocks.evicted.Add(int64(blocks.Count()))
+	c.unsaved -= int64(blocks.Count()) * record.BlockSize
+	c.setBad(id, c.bad[id].Without(blocks))
 	if b.pinned = b.unsaved(); !b.pinned {
-		delete(s.filled, id)
+		delete(c.filled, id)
 	}
 	return b.slot, blocks
 }
@@ -212,9 +189,9 @@ func (s *Store) punchEvicted(ids []record.BlobID) error {
 			continue
 		}
 		delete(s.evictions.unpunched, id)
-		s.mu.Lock()
-		b, err := s.blob(id, 0, 0)
-		s.mu.Unlock()
+		s.blobs.mu.Lock()
+		b, err := s.blobs.get(id, 0, 0)
+		s.blobs.mu.Unlock()
 		if err = cmp.Or(err, s.failure()); err != nil {
 			return err
 		} else if b == nil {

@@ -38,19 +38,6 @@ func decodeEviction(key, value []byte) (Eviction, error) {
 	return Eviction{Blob: keyBlob(key), Last: last, Blocks: meta.DecodeBitmap(value[16:])}, nil
 }
 
-func (s *Store) loadEvicted(id record.BlobID) (meta.Bitmap, error) {
-	if !s.evictions.any.Load() {
-		return meta.Bitmap{}, nil
-	}
-	key := evictedKey(id)
-	value, ok, err := s.Get(key)
-	if err != nil || !ok {
-		return meta.Bitmap{}, err
-	}
-	e, err := decodeEviction(key, value)
-	return e.Blocks, err
-}
-
 // saveEvicted writes or deletes the blob's Eviction, as needed.
 func (b *blob) saveEvicted(to pebble.Writer, id record.BlobID, o *pebble.WriteOptions) error {
 	e, had := Eviction{Last: b.last, Blocks: b.evicted.Or(b.returned)}, b.marked
@@ -66,32 +53,32 @@ func (b *blob) saveEvicted(to pebble.Writer, id record.BlobID, o *pebble.WriteOp
 // change blobs without a look at their marks: of such blobs, the arena says what is there.
 func (s *Store) loadEvictions() error {
 	s.evictions.unpunched = map[record.BlobID]int{}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
 	return s.Scan([]byte{evictedPrefix}, []byte{evictedPrefix + 1}, func(key, value []byte) error {
-		s.evictions.any.Store(true)
+		s.blobs.blocks.any.Store(true)
 		e, err := decodeEviction(key, value)
 		if err != nil {
 			return err
 		}
-		b, err := s.blob(e.Blob, 0, 0)
+		b, err := s.blobs.get(e.Blob, 0, 0)
 		if err != nil {
 			return err
 		} else if b == nil {
-			return s.db.Delete(key, pebble.NoSync)
+			return s.db.pebble.Delete(key, pebble.NoSync)
 		}
 		if b.last != e.Last || b.evicted.And(b.here) != b.evicted {
 			err = s.keepHoles(e.Blob, b)
 		}
-		s.evictions.evicted.Add(int64(b.evicted.Count()))
+		s.blobs.blocks.evicted.Add(int64(b.evicted.Count()))
 		s.evictions.unpunched[e.Blob] = 0
 		return err
 	})
 }
 
-// keepHoles takes the marks off the blocks that the arena has, or the blob has not. s.mu is held.
+// keepHoles takes the marks off the blocks that the arena has, or the blob has not. s.blobs.mu is held.
 func (s *Store) keepHoles(id record.BlobID, b *blob) error {
-	if _, err := s.blob(id, 0, record.ChunkBlocks); err != nil {
+	if _, err := s.blobs.get(id, 0, record.ChunkBlocks); err != nil {
 		return err
 	}
 	buf := make([]byte, record.BlockSize)
@@ -101,5 +88,5 @@ func (s *Store) keepHoles(id record.BlobID, b *blob) error {
 			b.evicted.Clear(i)
 		}
 	}
-	return b.saveEvicted(s.db, id, pebble.NoSync)
+	return b.saveEvicted(s.db.pebble, id, pebble.NoSync)
 }

@@ -71,9 +71,9 @@ func (s *Store) exportAgain(w Want) (Content, error) {
 	if err != nil {
 		return Content{}, err
 	}
-	s.mu.Lock()
-	b, err := s.blob(w.Blob, 0, record.ChunkBlocks)
-	s.mu.Unlock()
+	s.blobs.mu.Lock()
+	b, err := s.blobs.get(w.Blob, 0, record.ChunkBlocks)
+	s.blobs.mu.Unlock()
 	if err != nil || b == nil {
 		return Content{}, err
 	}
@@ -84,7 +84,7 @@ func (s *Store) exportAgain(w Want) (Content, error) {
 	c := Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: row.Last}
 	for i := range uint32(record.ChunkBlocks) {
 		if blocks.Has(i) && !bad.Has(i) {
-			s.export(&c, slot, i, &seals[i])
+			s.arena.export(&c, slot, i, &seals[i])
 		}
 	}
 	return c, nil
@@ -98,7 +98,7 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 	if s.arena.replaying() {
 		return row, seals, 0, blocks, fmt.Errorf("%w: the log is being replayed", ErrBehind)
 	}
-	row, err = s.row(w.Ino, w.Chunk)
+	row, err = s.db.row(w.Ino, w.Chunk)
 	at := applied(s.position.Acceptance)
 	switch {
 	case err != nil:
@@ -108,12 +108,12 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 	case row.Blob != w.Blob || !before(w.Last, row.Last):
 		return row, seals, 0, blocks, fmt.Errorf("%w: %d/%d, the content here is of %d/%d", ErrBehind, w.Last.Epoch, w.Last.Seq, row.Last.Epoch, row.Last.Seq)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.blobs[w.Blob] == nil { // an upload or a new peer must not fill the cache with what nobody here uses
-		defer delete(s.blobs, w.Blob)
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
+	if s.blobs.entries[w.Blob] == nil { // an upload or a new peer must not fill the cache with what nobody here uses
+		defer delete(s.blobs.entries, w.Blob)
 	}
-	b, err := s.blob(w.Blob, 0, record.ChunkBlocks)
+	b, err := s.blobs.get(w.Blob, 0, record.ChunkBlocks)
 	if err != nil || b == nil {
 		return row, seals, 0, blocks, err
 	}
@@ -131,10 +131,10 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 }
 
 // export adds a block if it is what its seal says.
-func (s *Store) export(c *Content, slot, block uint32, seal *record.Seal) bool {
+func (a *arena) export(c *Content, slot, block uint32, seal *record.Seal) bool {
 	n := len(c.Data)
 	c.Data = append(c.Data, make([]byte, record.BlockSize)...)
-	if s.arena.read(slot, block, c.Data[n:]) != nil || record.Checksum(c.Data[n:]) != seal.CRC {
+	if a.read(slot, block, c.Data[n:]) != nil || record.Checksum(c.Data[n:]) != seal.CRC {
 		c.Data = c.Data[:n]
 		return false
 	}

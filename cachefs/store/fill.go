@@ -45,7 +45,7 @@ func (s *Store) FillSealed(c Content) (Filled, error) {
 	if s.arena.replaying() {
 		return Filled{}, errors.New("fill: the log is being replayed")
 	}
-	row, err := s.row(c.Ino, c.Chunk)
+	row, err := s.db.row(c.Ino, c.Chunk)
 	if err != nil || row.Blob != c.Blob || c.Blob == 0 {
 		return Filled{}, err // freed since it was asked for
 	}
@@ -68,7 +68,7 @@ func (s *Store) verify(c *Content) error {
 			if sl.Origin != c.Blob || sl.Block != blocks[i] {
 				return fmt.Errorf("%w: blob %d block %d has the seal of blob %d block %d", ErrForged, c.Blob, blocks[i], sl.Origin, sl.Block)
 			}
-			if _, known, err := s.epochOf(sl.Incarnation); err != nil || !known {
+			if _, known, err := s.db.epochOf(sl.Incarnation); err != nil || !known {
 				if err != nil {
 					return err
 				}
@@ -95,11 +95,11 @@ func list(m meta.Bitmap) []uint32 {
 
 // fill writes the blocks that are to be taken. applyMu is held.
 func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
-	b, err := s.pin(c.Blob)
+	b, err := s.blobs.pin(c.Blob)
 	if err != nil {
 		return f, err
 	}
-	defer func() { s.unpin(b) }()
+	defer func() { s.blobs.unpin(b) }()
 	var have, bad, sealed meta.Bitmap
 	if b != nil {
 		have, sealed = b.resident(), b.have()
@@ -112,7 +112,7 @@ func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 		if !row.Blocks.Has(block) || have.Has(block) && !bad.Has(block) {
 			continue
 		}
-		newer, err := s.newer(&c.Seals[i], row.Last)
+		newer, err := s.db.newer(&c.Seals[i], row.Last)
 		if err != nil {
 			return f, err
 		}
@@ -136,42 +136,17 @@ func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 	return f, nil
 }
 
-// pin keeps a blob in memory, if something of it is here.
-func (s *Store) pin(id record.BlobID) (*blob, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	b, err := s.blob(id, 0, record.ChunkBlocks)
-	if b != nil {
-		b.pinned = true
-	}
-	return b, err
-}
-
-func (s *Store) unpin(b *blob) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if b != nil {
-		b.pinned = b.unsaved()
-	}
-}
-
-// newer tells whether a block was written by a record that is later than the blob's last change here.
-func (s *Store) newer(sl *record.Seal, last meta.Change) (bool, error) {
-	epoch, known, err := s.epochOf(sl.Incarnation)
-	return !known || !before(meta.Change{Epoch: epoch, Seq: sl.Seq}, last), err
-}
-
 // fillArena writes blocks into the blob's slot, a new one if it has none, and does not wait for space. Bad ones are punched first: see disk.Harden.
 func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap) (*blob, error) {
 	made := b == nil
 	if made {
-		s.mu.Lock()
-		slot, reserved := s.reserved[c.Blob]
+		s.blobs.mu.Lock()
+		slot, reserved := s.blobs.reserved[c.Blob]
 		if !reserved {
 			slot = s.arena.allocate(take.Count() == record.ChunkBlocks)
-			s.reserved[c.Blob] = slot
+			s.blobs.reserved[c.Blob] = slot
 		}
-		s.mu.Unlock()
+		s.blobs.mu.Unlock()
 		b = &blob{residency: residency{slot: slot, last: row.Last}, loaded: ^uint32(0), pinned: true}
 	}
 	blocks := list(c.Blocks)
@@ -199,20 +174,20 @@ func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap)
 		i += max(n, 1)
 	}
 	if made {
-		s.mu.Lock()
-		delete(s.reserved, c.Blob)
-		s.remember(c.Blob, b)
-		s.mu.Unlock()
+		s.blobs.mu.Lock()
+		delete(s.blobs.reserved, c.Blob)
+		s.blobs.add(c.Blob, b)
+		s.blobs.mu.Unlock()
 	}
 	return b, nil
 }
 
 // fillBlob makes readable what is in the arena.
 func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.evictions.count(b, -1)
-	defer s.evictions.count(b, 1)
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
+	s.blobs.blocks.count(b, -1)
+	defer s.blobs.blocks.count(b, 1)
 	back := take.And(b.evicted)
 	b.evicted, b.returned = b.evicted.Without(back), b.returned.Or(back)
 	for i, block := range list(c.Blocks) {
@@ -221,13 +196,13 @@ func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 			b.filled.Set(block)
 		}
 	}
-	s.setBad(c.Blob, s.bad[c.Blob].Without(take))
+	s.blobs.setBad(c.Blob, s.blobs.bad[c.Blob].Without(take))
 	healed := take.And(bad).Count()
 	bytes := int64(take.Count()-healed) * record.BlockSize
 	if bytes > 0 {
 		b.pinned = true
-		s.filled[c.Blob] = b
-		s.unsaved += bytes
+		s.blobs.filled[c.Blob] = b
+		s.blobs.unsaved += bytes
 		s.counts.filled.Add(bytes - int64(back.Count())*record.BlockSize)
 	}
 	s.counts.healed.Add(int64(healed))
@@ -237,17 +212,17 @@ func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 }
 
 // saveFilled tells Pebble of what was filled. The arena was synced since. applyMu is held.
-func (s *Store) saveFilled() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.filled) == 0 {
-		s.unsaved = 0
+func (c *blobCache) saveFilled() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.filled) == 0 {
+		c.unsaved = 0
 		return nil
 	}
-	batch := s.db.NewBatch()
+	batch := c.db.pebble.NewBatch()
 	defer batch.Close()
 	var buf []byte
-	for id, b := range s.filled {
+	for id, b := range c.filled {
 		groups := uint32(0)
 		for _, block := range list(b.filled) {
 			groups |= 1 << (block / sealGroup)
@@ -270,13 +245,13 @@ func (s *Store) saveFilled() error {
 			}
 		}
 	}
-	if err := s.commit(batch); err != nil {
+	if err := c.db.commit(batch); err != nil {
 		return err
 	}
-	for _, b := range s.filled {
+	for _, b := range c.filled {
 		b.dirty, b.pinned = 0, false
 	}
-	clear(s.filled)
-	s.unsaved = 0
+	clear(c.filled)
+	c.unsaved = 0
 	return nil
 }

@@ -10,10 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/remora-storage/remora/cachefs/record"
 )
 
 // MaxFrozen states are kept at a time.
@@ -72,8 +68,10 @@ type frozenStates struct {
 }
 
 // Frozen returns the frozen states, the oldest first. The caller does not change the slice.
-func (s *Store) Frozen() []*Frozen {
-	if list := s.frozen.list.Load(); list != nil {
+func (s *Store) Frozen() []*Frozen { return s.frozen.load() }
+
+func (all *frozenStates) load() []*Frozen {
+	if list := all.list.Load(); list != nil {
 		return *list
 	}
 	return nil
@@ -103,7 +101,7 @@ func (s *Store) Freeze(l Label) (*Frozen, error) {
 	f := s.newFrozen(s.frozen.last)
 	f.frozenHeader = frozenHeader{Label: l, Index: s.position.Index, Change: applied(s.position.Acceptance)}
 	var err error
-	if f.LastBlob, err = s.lastBlob(); err == nil {
+	if f.LastBlob, err = s.db.lastBlob(); err == nil {
 		err = f.create()
 	}
 	if err != nil {
@@ -122,20 +120,7 @@ func (s *Store) newFrozen(number int) *Frozen {
 func (all *frozenStates) add(f *Frozen) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	all.list.Store(new(append(slices.Clone(f.s.Frozen()), f)))
-}
-
-// lastBlob is the highest of which something is here.
-func (s *Store) lastBlob() (id record.BlobID, _ error) {
-	it, err := s.db.NewIter(
-		&pebble.IterOptions{LowerBound: []byte{residencyPrefix}, UpperBound: []byte{residencyPrefix + 1}})
-	if err != nil {
-		return 0, err
-	}
-	if it.Last() {
-		id = keyBlob(it.Key())
-	}
-	return id, it.Close()
+	all.list.Store(new(append(slices.Clone(all.load()), f)))
 }
 
 // Dir is its directory.
@@ -176,7 +161,7 @@ func (f *Frozen) drop(cause error) (first bool) {
 		f.mu.Unlock()
 		close(f.done)
 		f.warn(f.removeHeader())
-		f.s.unlist(f)
+		f.s.frozen.unlist(f, f.s.arena)
 	})
 	if first {
 		f.warn(errors.Join(f.undo.close(), ignoreMissing(f.s.cfg.FS.Remove(filepath.Join(f.dir, undoFile)))))
@@ -223,8 +208,8 @@ func (f *Frozen) leave() {
 }
 
 // closeFrozen gives back the files of all frozen states, and leaves them on the disk.
-func (s *Store) closeFrozen() (err error) {
-	for _, f := range s.Frozen() {
+func (all *frozenStates) close() (err error) {
+	for _, f := range all.load() {
 		err = errors.Join(err, f.undo.close(), f.state.close())
 	}
 	return err

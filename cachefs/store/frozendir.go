@@ -53,7 +53,7 @@ func (f *Frozen) create() error {
 	if err != nil {
 		return err
 	}
-	if err := f.s.db.Checkpoint(filepath.Join(f.dir, "meta")); err != nil { // with the names above it
+	if err := f.s.db.pebble.Checkpoint(filepath.Join(f.dir, "meta")); err != nil { // with the names above it
 		return err
 	}
 	if err := f.undo.open(on, filepath.Join(f.dir, undoFile)); err != nil {

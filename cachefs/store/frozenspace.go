@@ -37,45 +37,45 @@ func (f *Frozen) metadataBytes() (bytes int64) {
 }
 
 // park takes a free slot if a frozen state has content there.
-func (s *Store) park(slot uint32) bool {
-	s.frozen.mu.Lock()
-	defer s.frozen.mu.Unlock()
-	return s.parkLocked(slot)
+func (all *frozenStates) park(slot uint32) bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return all.parkLocked(slot)
 }
 
-func (s *Store) parkLocked(slot uint32) bool {
-	needed := slices.ContainsFunc(s.Frozen(), func(f *Frozen) bool { return f.undo.blobIn(slot) != 0 })
+func (all *frozenStates) parkLocked(slot uint32) bool {
+	needed := slices.ContainsFunc(all.load(), func(f *Frozen) bool { return f.undo.blobIn(slot) != 0 })
 	if needed {
-		s.frozen.parked = append(s.frozen.parked, slot)
+		all.parked = append(all.parked, slot)
 	}
 	return needed
 }
 
 // parkOld is park for the slots that were free at Open, before any of them is given out.
-func (s *Store) parkOld() {
-	s.frozen.mu.Lock()
-	defer s.frozen.mu.Unlock()
-	s.arena.mu.Lock()
-	defer s.arena.mu.Unlock()
-	if s.arena.fresh {
-		s.arena.old = slices.DeleteFunc(s.arena.old, s.parkLocked)
+func (all *frozenStates) parkOld(a *arena) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.fresh {
+		a.old = slices.DeleteFunc(a.old, all.parkLocked)
 	}
 }
 
 // unlist forgets a state, and gives the arena the slots that no other one needs.
-func (s *Store) unlist(f *Frozen) {
-	s.frozen.mu.Lock()
-	defer s.frozen.mu.Unlock()
-	s.frozen.list.Store(new(slices.DeleteFunc(slices.Clone(s.Frozen()), func(o *Frozen) bool { return o == f })))
-	parked := s.frozen.parked
-	s.frozen.parked = nil
-	free := slices.DeleteFunc(parked, s.parkLocked)
-	s.arena.mu.Lock()
-	defer s.arena.mu.Unlock()
+func (all *frozenStates) unlist(f *Frozen, a *arena) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.list.Store(new(slices.DeleteFunc(slices.Clone(all.load()), func(o *Frozen) bool { return o == f })))
+	parked := all.parked
+	all.parked = nil
+	free := slices.DeleteFunc(parked, all.parkLocked)
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	for _, slot := range free {
-		s.arena.old, s.arena.unclean[slot] = append(s.arena.old, slot), true
-		s.freed.Store(true)
-		s.surplus.Store(true)
+		a.old, a.unclean[slot] = append(a.old, slot), true
+		a.reclaimable.Store(true)
+		a.surplus.Store(true)
 	}
 }
 

@@ -37,13 +37,12 @@ func (f *Frozen) open() (*FrozenState, error) {
 	cfg := f.s.cfg
 	cfg.Dir, cfg.BlobCache, cfg.MemTableBytes = f.dir, 32, 64<<10
 	cfg.Logger = slog.New(slog.DiscardHandler) // its damage is not the replica's, and the reader is told
-	then := &Store{cfg: cfg, disk: &patient{FS: cfg.FS}, cache: f.s.cache, blobs: map[record.BlobID]*blob{},
-		stopped: make(chan struct{})}
-	then.evictions.any.Store(true)
-	dir, options := filepath.Join(f.dir, "meta"), then.pebbleOptions()
+	then := newStore(newMetaDB(cfg, &patient{FS: cfg.FS}, f.s.db.cache))
+	then.blobs.blocks.any.Store(true)
+	dir, options := filepath.Join(f.dir, "meta"), then.db.pebbleOptions()
 	options.ReadOnly, options.ErrorIfNotExists, options.DisableTableStats = true, true, true
 	var err error
-	if then.db, err = pebble.Open(dir, options); err != nil {
+	if then.db.pebble, err = pebble.Open(dir, options); err != nil {
 		return nil, fmt.Errorf("open metadata of %s: %w", f.dir, openError(options, dir, err))
 	}
 	b, _, err := then.Get(appliedKey)
@@ -54,7 +53,7 @@ func (f *Frozen) open() (*FrozenState, error) {
 		err = fmt.Errorf("%w: it is at index %d, want %d", ErrDamaged, then.position.Index, f.Index)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("metadata of %s: %w", f.dir, err), then.db.Close())
+		return nil, errors.Join(fmt.Errorf("metadata of %s: %w", f.dir, err), then.db.pebble.Close())
 	}
 	return &FrozenState{then, then, f}, nil
 }
@@ -63,7 +62,7 @@ func (st *FrozenState) close() error {
 	if st == nil {
 		return nil
 	}
-	return st.then.db.Close()
+	return st.then.db.pebble.Close()
 }
 
 // ExportTo is Store.ExportTo. It leaves out blocks that are absent or evicted, or were when they changed, and
@@ -109,7 +108,7 @@ func (f *Frozen) filledSince(w Want) (same Content) {
 		return same // the blob is freed, or the store cannot tell
 	}
 	for i, block := range list(c.Blocks) {
-		if newer, err := f.s.newer(&c.Seals[i], f.Change); err == nil && !newer {
+		if newer, err := f.s.db.newer(&c.Seals[i], f.Change); err == nil && !newer {
 			same.Blocks.Set(block)
 			same.Seals = append(same.Seals, c.Seals[i])
 			same.Data = append(same.Data, c.Data[i*record.BlockSize:][:record.BlockSize]...)
@@ -124,7 +123,7 @@ func (st *FrozenState) readArena(h *Holding, wanted meta.Bitmap, dst *[record.Ch
 	if wanted.IsZero() {
 		return read, nil
 	}
-	e, err := st.then.locate(h.Blob, list(wanted)[0], 1, true)
+	e, err := st.then.blobs.locate(h.Blob, list(wanted)[0], 1, true)
 	if err != nil {
 		return read, err
 	}
@@ -143,22 +142,22 @@ func (st *FrozenState) readArena(h *Holding, wanted meta.Bitmap, dst *[record.Ch
 // untouched is which of some blocks the live state has left in their slot, as far as it knows.
 func (f *Frozen) untouched(h *Holding, slot uint32, blocks meta.Bitmap) (meta.Bitmap, error) {
 	s := f.s
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
 	if f.undo.blobIn(slot) == h.Blob {
 		return blocks, nil
 	}
-	if s.blobs[h.Blob] == nil { // the cache is for what programs use
-		defer delete(s.blobs, h.Blob)
+	if s.blobs.entries[h.Blob] == nil { // the cache is for what programs use
+		defer delete(s.blobs.entries, h.Blob)
 	}
-	b, err := s.blob(h.Blob, 0, 0)
+	b, err := s.blobs.get(h.Blob, 0, 0)
 	if err != nil || b == nil || b.slot != slot {
 		return meta.Bitmap{}, err
 	}
 	if blocks = blocks.And(b.resident()); b.last == h.Last {
 		return blocks, nil
 	}
-	if _, err := s.blob(h.Blob, 0, record.ChunkBlocks); err != nil {
+	if _, err := s.blobs.get(h.Blob, 0, record.ChunkBlocks); err != nil {
 		return meta.Bitmap{}, err
 	}
 	for _, i := range list(blocks) {
@@ -176,12 +175,12 @@ func (st *FrozenState) Verify(ctx context.Context) (bad, cold int, err error) {
 		return 0, 0, err
 	}
 	var c Content
-	err = st.then.chunks(ctx, nil, func(_ []byte, w Want) (err error) {
+	err = st.then.db.chunks(ctx, nil, func(_ []byte, w Want) (err error) {
 		if c, err = st.ExportTo(w, c); err != nil || c.Blocks == w.Blocks {
 			return err
 		}
-		absent, errThen := st.then.absent(&w)
-		evicted, errNow := st.f.s.evictedOf(&w)
+		absent, errThen := st.then.blobs.absent(&w)
+		evicted, errNow := st.f.s.blobs.evictedOf(&w)
 		lacks := w.Blocks.Without(c.Blocks)
 		n := lacks.And(absent.Or(evicted).Or(st.f.undo.of(w.Blob).evicted())).Count()
 		bad, cold = bad+lacks.Count()-n, cold+n

@@ -95,7 +95,7 @@ func BlockOffset(slot, block uint32) int64 { return offset(slot, block) }
 
 // VerifyTables reads every block of every live file of the metadata and calls visit for each that is not what was written.
 func (s *Store) VerifyTables(ctx context.Context, visit func(file string, err error)) error {
-	levels, err := s.db.SSTables()
+	levels, err := s.db.pebble.SSTables()
 	if err != nil {
 		return fmt.Errorf("list metadata files: %w", damage(err))
 	}
@@ -110,7 +110,7 @@ func (s *Store) VerifyTables(ctx context.Context, visit func(file string, err er
 				continue
 			}
 			seen[name] = true
-			if err := s.verifyTable(ctx, name); err != nil {
+			if err := s.db.verifyTable(ctx, name); err != nil {
 				visit(name, err)
 			}
 		}
@@ -118,17 +118,16 @@ func (s *Store) VerifyTables(ctx context.Context, visit func(file string, err er
 	if len(seen) == 0 {
 		return nil
 	}
-	return damage(s.db.CheckLevels(nil))
+	return damage(s.db.pebble.CheckLevels(nil))
 }
 
-func (s *Store) verifyTable(ctx context.Context, name string) error {
-	return verifyTable(ctx, filepath.Join(s.cfg.Dir, "meta", name), s.pebbleOptions())
+func (db *metaDB) verifyTable(ctx context.Context, name string) error {
+	return verifyTable(ctx, filepath.Join(db.cfg.Dir, "meta", name), db.pebbleOptions())
 }
 
 // VerifyTable reads every block of a file of the metadata of a store that may be too damaged to be opened.
 func VerifyTable(ctx context.Context, cfg Config, name string) error {
-	s := &Store{cfg: cfg, disk: &patient{FS: cfg.FS, logger: cfg.Logger}}
-	return s.verifyTable(ctx, name)
+	return newMetaDB(cfg, &patient{FS: cfg.FS, logger: cfg.Logger}, nil).verifyTable(ctx, name)
 }
 
 func verifyTable(ctx context.Context, path string, o *pebble.Options) error {

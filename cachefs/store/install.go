@@ -33,13 +33,15 @@ func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err erro
 	if err := removeFrozen(cfg); err != nil {
 		return fmt.Errorf("install: %w", err)
 	}
-	s, err := openToInstall(cfg)
+	db, err := openToInstall(cfg)
 	if err != nil {
 		return fmt.Errorf("install: %w", err)
 	}
-	in := &install{s: s, batch: s.db.NewBatch()}
+	in := &install{db: db, batch: db.pebble.NewBatch()}
 	err = in.run(at, next)
-	err = damage(errors.Join(err, in.batch.Close(), s.failure(), s.Close()))
+	batchErr, failed := in.batch.Close(), db.failure()
+	db.beginClose()
+	err = damage(errors.Join(err, batchErr, failed, db.close()))
 	if err == nil {
 		err = disk.SyncDir(cfg.FS, cfg.Dir)
 	}
@@ -54,10 +56,10 @@ func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err erro
 }
 
 // openToInstall opens the metadata. What is damaged, or not there, is made anew: nothing stays.
-func openToInstall(cfg Config) (*Store, error) {
-	s, err := openMeta(cfg)
+func openToInstall(cfg Config) (*metaDB, error) {
+	db, err := openMeta(cfg)
 	if err == nil || !errors.Is(err, ErrDamaged) {
-		return s, err
+		return db, err
 	}
 	cfg.Logger.Error("metadata is damaged: it is replaced, and all content is fetched again", "err", err)
 	if err := cfg.FS.RemoveAll(filepath.Join(cfg.Dir, "meta")); err != nil {
@@ -72,7 +74,7 @@ func openToInstall(cfg Config) (*Store, error) {
 // All of it is in Pebble, whose batches survive in their order: the first sets a mark, the last takes it away. In between the replicated
 // keys are replaced; of local keys those stay that keep names.
 type install struct {
-	s       *Store
+	db      *metaDB
 	batch   *pebble.Batch
 	last    []byte // newest key of the stream
 	absent  int64  // bytes
@@ -87,7 +89,7 @@ func (in *install) run(at Checkpoint, next func() (key, value []byte, err error)
 	if err := errors.Join(in.batch.Set(installingKey, nil, nil), in.commit()); err != nil {
 		return err
 	}
-	found := in.s.Scan([]byte{residencyPrefix}, []byte{residencyPrefix + 1}, func(_, _ []byte) error { return errEnough })
+	found := in.db.scan([]byte{residencyPrefix}, []byte{residencyPrefix + 1}, func(_, _ []byte) error { return errEnough })
 	if in.empty = found == nil; found != nil && !errors.Is(found, errEnough) {
 		return found
 	}
@@ -168,8 +170,8 @@ func (in *install) commitSome() error {
 }
 
 func (in *install) commit() error {
-	err := errors.Join(in.s.commit(in.batch), in.batch.Close(), in.s.admit())
-	in.batch = in.s.db.NewBatch()
+	err := errors.Join(in.db.commit(in.batch), in.batch.Close(), in.db.admit())
+	in.batch = in.db.pebble.NewBatch()
 	return err
 }
 
@@ -186,7 +188,7 @@ func (in *install) keep(w *Want) error {
 			return err
 		}
 		beyond := r.here.Without(w.Blocks)
-		if r.last == w.Last && before(r.last, applied(in.s.cfg.Checkpoint.Acceptance)) && beyond.IsZero() {
+		if r.last == w.Last && before(r.last, applied(in.db.cfg.Checkpoint.Acceptance)) && beyond.IsZero() {
 			absent = w.Blocks.Without(r.here)
 			in.kept++
 			if err := in.batch.Set(keptKey(w.Blob), chunkOf(w), nil); err != nil {
@@ -207,7 +209,7 @@ func (in *install) residency(id record.BlobID) (value []byte, found bool, _ erro
 	if in.empty {
 		return nil, false, nil
 	}
-	return in.s.Get(residencyKey(id))
+	return in.db.get(residencyKey(id))
 }
 
 // drop removes residency and seals of what does not stay.
@@ -216,11 +218,11 @@ func (in *install) drop() error {
 		return err
 	}
 	blob, stays := record.BlobID(0), false
-	return in.s.Scan([]byte{residencyPrefix}, []byte{sealPrefix + 1}, func(key, _ []byte) error {
+	return in.db.scan([]byte{residencyPrefix}, []byte{sealPrefix + 1}, func(key, _ []byte) error {
 		if id := keyBlob(key); id != blob {
 			blob = id
 			var err error
-			if _, stays, err = in.s.Get(keptKey(id)); err != nil {
+			if _, stays, err = in.db.get(keptKey(id)); err != nil {
 				return err
 			}
 		}
@@ -247,9 +249,9 @@ func (in *install) finish(at Checkpoint) error {
 	}
 	err = errors.Join(err, in.commit())
 	if err == nil {
-		err = in.s.flush()
+		err = in.db.flush()
 	}
-	in.s.cfg.Logger.Info("snapshot installed", "index", at.Index, "kept", in.kept, "saved", in.saved, "dropped", in.dropped, "absent_bytes", in.absent)
+	in.db.cfg.Logger.Info("snapshot installed", "index", at.Index, "kept", in.kept, "saved", in.saved, "dropped", in.dropped, "absent_bytes", in.absent)
 	return err
 }
 

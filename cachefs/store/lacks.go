@@ -164,7 +164,7 @@ func (in *install) lack(key, value []byte) error {
 		}
 	}
 	id := keyBlob(key)
-	w, err := in.s.row(theirs.ino, theirs.chunk)
+	w, err := in.db.row(theirs.ino, theirs.chunk)
 	if err != nil || w.Blob != id {
 		return err
 	}
@@ -187,7 +187,7 @@ func (in *install) lack(key, value []byte) error {
 
 // holds is which blocks of a chunk stay here; r is what is to be changed for it, nil where keep has seen to it.
 func (in *install) holds(w *Want, theirs *lacks) (r *residency, here meta.Bitmap, err error) {
-	v, ok, err := in.s.Get(residencyKey(w.Blob))
+	v, ok, err := in.db.get(residencyKey(w.Blob))
 	if err != nil || !ok {
 		return nil, here, err
 	}
@@ -195,11 +195,11 @@ func (in *install) holds(w *Want, theirs *lacks) (r *residency, here meta.Bitmap
 	if err != nil {
 		return nil, here, err
 	}
-	_, stays, err := in.s.Get(keptKey(w.Blob))
+	_, stays, err := in.db.get(keptKey(w.Blob))
 	if err != nil || stays {
 		return nil, have.here.And(w.Blocks), err
 	}
-	if !before(have.last, applied(in.s.cfg.Checkpoint.Acceptance)) {
+	if !before(have.last, applied(in.db.cfg.Checkpoint.Acceptance)) {
 		return nil, here, nil
 	}
 	for _, p := range theirs.parts {
@@ -215,7 +215,7 @@ func (in *install) holds(w *Want, theirs *lacks) (r *residency, here meta.Bitmap
 func (in *install) reduce(w *Want, r residency, here meta.Bitmap) error {
 	for g := range sealGroups {
 		key := sealKey(w.Blob, g)
-		v, ok, err := in.s.Get(key)
+		v, ok, err := in.db.get(key)
 		if err != nil {
 			return err
 		}

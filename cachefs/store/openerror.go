@@ -61,7 +61,7 @@ func (s *Store) usedSlots() (used []uint32, end int64, err error) {
 			return err
 		}
 		used = append(used, r.slot)
-		s.evictions.sealed.Add(int64(r.here.Count()))
+		s.blobs.blocks.sealed.Add(int64(r.here.Count()))
 		if r.last.Epoch < at.Epoch || r.last.Epoch == at.Epoch && r.last.Seq <= at.Last {
 			end = max(end, r.end())
 		}

@@ -52,6 +52,9 @@ func (p *patient) closed() bool {
 	}
 }
 
+// stalled reports whether any call is waiting for free space.
+func (p *patient) stalled() bool { return p.waiting.Load() > 0 }
+
 func isNoSpace(err error) bool { return disk.IsNoSpace(err) }
 
 // try calls op until it meets something else than a full disk.
@@ -158,10 +161,10 @@ func (f *patientFile) PunchHole(off, n int64) error {
 }
 
 // Stalled tells whether what is applied waits for space on the disk.
-func (s *Store) Stalled() bool { return s.disk.waiting.Load() > 0 }
+func (s *Store) Stalled() bool { return s.db.disk.stalled() }
 
 // Freed tells whether Reclaim would give space back after a checkpoint.
-func (s *Store) Freed() bool { return s.freed.Load() }
+func (s *Store) Freed() bool { return s.arena.reclaimable.Load() }
 
 // Release lets go what waits for space, with an error: the store stops. Close comes after it.
-func (s *Store) Release() { s.disk.close() }
+func (s *Store) Release() { s.db.disk.close() }

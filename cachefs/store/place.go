@@ -12,7 +12,7 @@ import (
 // before it calls the record durable, and applies it with the placement. An error that is ENOSPC has changed nothing; any other
 // stops the store.
 func (s *Store) Place(o *record.BlockOp) (uint32, error) {
-	slot, err := s.slotOf(o.Blob, o.Count == record.ChunkBlocks)
+	slot, err := s.blobs.slotOf(s.arena, o.Blob, o.Count == record.ChunkBlocks)
 	if err == nil {
 		err = s.arena.place(slot, o.First, o.Data, false)
 	}
@@ -23,29 +23,29 @@ func (s *Store) Place(o *record.BlockOp) (uint32, error) {
 }
 
 // slotOf returns the slot of a blob, or reserves one for it.
-func (s *Store) slotOf(id record.BlobID, whole bool) (uint32, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if slot, ok := s.reserved[id]; ok {
+func (c *blobCache) slotOf(a *arena, id record.BlobID, whole bool) (uint32, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slot, ok := c.reserved[id]; ok {
 		return slot, nil
 	}
-	b, err := s.blob(id, 0, 0)
+	b, err := c.get(id, 0, 0)
 	if err != nil {
 		return 0, err
 	}
 	if b != nil {
 		return b.slot, nil
 	}
-	slot := s.arena.allocate(whole)
-	s.reserved[id] = slot
+	slot := a.allocate(whole)
+	c.reserved[id] = slot
 	return slot, nil
 }
 
 // Adopt takes in what an earlier process placed, before its records are applied: entries of the log, and payloads behind it (index 0).
 // Of what the metadata has already there is nothing to take in.
 func (s *Store) Adopt(entries []Entry) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
 	slots := map[uint32]bool{}
 	for _, e := range entries {
 		for _, p := range e.Placed {
@@ -53,16 +53,16 @@ func (s *Store) Adopt(entries []Entry) error {
 				continue
 			}
 			id := e.Record.Ops[p.Op].Blob
-			b, err := s.blob(id, 0, 0)
+			b, err := s.blobs.get(id, 0, 0)
 			if err != nil {
 				return err
 			}
-			if have, ok := s.reserved[id]; ok && have != p.Slot || b != nil && b.slot != p.Slot {
+			if have, ok := s.blobs.reserved[id]; ok && have != p.Slot || b != nil && b.slot != p.Slot {
 				return fmt.Errorf("%w: blob %d has content in slot %d and in another", ErrDamaged, id, p.Slot)
 			}
 			slots[p.Slot] = true
 			if b == nil {
-				s.reserved[id] = p.Slot
+				s.blobs.reserved[id] = p.Slot
 			}
 		}
 	}

@@ -52,9 +52,9 @@ func (p *preserver) note(o *record.BlockOp) error {
 	if o.Blob > p.f.LastBlob {
 		return nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	b, err := s.blob(o.Blob, o.First, o.Count)
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
+	b, err := s.blobs.get(o.Blob, o.First, o.Count)
 	if err != nil || b == nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (p *preserver) frozenBlocks(b *blob, o *record.BlockOp) (blocks meta.Bitmap
 		if b.seal(i) == nil {
 			continue
 		}
-		if newer, err := p.f.s.newer(b.seal(i), p.f.Change); err != nil {
+		if newer, err := p.f.s.db.newer(b.seal(i), p.f.Change); err != nil {
 			return blocks, err
 		} else if !newer {
 			blocks.Set(i)

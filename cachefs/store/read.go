@@ -34,30 +34,30 @@ func (e *AbsentError) Is(target error) bool { return target == ErrDamaged }
 
 // Locate looks up blocks [first, first+count) of a blob. An AbsentError names the first that is not here.
 func (s *Store) Locate(id record.BlobID, first, count uint32) (Extent, error) {
-	return s.locate(id, first, count, false)
+	return s.blobs.locate(id, first, count, false)
 }
 
 // Seals is Locate for who reads no content: evicted blocks count as here.
 func (s *Store) Seals(id record.BlobID, first, count uint32) ([]record.Seal, error) {
-	e, err := s.locate(id, first, count, true)
+	e, err := s.blobs.locate(id, first, count, true)
 	return e.Seals, err
 }
 
 // OnRead names who is told of the blocks of each Read.
 func (s *Store) OnRead(read func(record.BlobID, meta.Bitmap)) { s.onRead.Store(&read) }
 
-func (s *Store) locate(id record.BlobID, first, count uint32, evicted bool) (Extent, error) {
+func (c *blobCache) locate(id record.BlobID, first, count uint32, evicted bool) (Extent, error) {
 	e := Extent{Blob: id, First: first, Seals: make([]record.Seal, count)}
-	s.mu.RLock()
-	b, ok := s.blobs[id]
+	c.mu.RLock()
+	b, ok := c.entries[id]
 	if ok && b.has(first, count) {
-		defer s.mu.RUnlock()
+		defer c.mu.RUnlock()
 		return e, e.fill(b, evicted)
 	}
-	s.mu.RUnlock()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	b, err := s.blob(id, first, count)
+	c.mu.RUnlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b, err := c.get(id, first, count)
 	if err != nil {
 		return e, err
 	}

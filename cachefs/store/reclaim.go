@@ -9,13 +9,13 @@ import (
 func (s *Store) Reclaim(at record.Index, all bool) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	s.parkOld()
+	s.frozen.parkOld(s.arena)
 	s.arena.endReplay()
 	s.evictions.reclaimed = s.evictions.flushed
 	for _, f := range s.arena.take(at) {
 		if f.blob != 0 {
 			s.arena.due = append(s.arena.due, f)
-		} else if !s.park(f.slot) {
+		} else if !s.frozen.park(f.slot) {
 			s.arena.keep(f.slot)
 		}
 	}
@@ -25,7 +25,7 @@ func (s *Store) Reclaim(at record.Index, all bool) error {
 			return s.fail(err)
 		}
 	}
-	s.noteFreed()
+	s.arena.noteFreed()
 	return nil
 }
 
@@ -37,19 +37,19 @@ func (s *Store) GiveBack() error {
 	if _, err := s.giveBackOne(maxWarm); err != nil {
 		return s.fail(err)
 	}
-	s.noteFreed()
+	s.arena.noteFreed()
 	return nil
 }
 
 // noteFreed notes for others what there is to give back. applyMu is held.
-func (s *Store) noteFreed() {
-	due := len(s.arena.due)
-	s.surplus.Store(!s.arena.replaying() && (due > 0 || s.arena.idle(maxWarm) > 0))
-	s.freed.Store(len(s.arena.freed)+due > 0 || s.arena.idle(0) > 0)
+func (a *arena) noteFreed() {
+	due := len(a.due)
+	a.surplus.Store(!a.replaying() && (due > 0 || a.idle(maxWarm) > 0))
+	a.reclaimable.Store(len(a.freed)+due > 0 || a.idle(0) > 0)
 }
 
 // Surplus tells whether GiveBack has something to do.
-func (s *Store) Surplus() bool { return s.surplus.Load() }
+func (s *Store) Surplus() bool { return s.arena.surplus.Load() }
 
 // giveBackOne takes the next blocks that are to go back to the disk, and leaves so many slots warm. applyMu is held.
 func (s *Store) giveBackOne(warm int) (more bool, err error) {
@@ -58,22 +58,22 @@ func (s *Store) giveBackOne(warm int) (more bool, err error) {
 		s.arena.due = s.arena.due[1:]
 		err = s.punchAbsent(f)
 	} else if slot, ok := s.arena.cool(warm); ok {
-		err = s.giveBack(slot)
+		err = s.arena.giveBack(slot)
 	}
 	return len(s.arena.due) > 0 || s.arena.idle(warm) > 0, err
 }
 
-func (s *Store) giveBack(slot uint32) error {
-	err := s.arena.punch(slot, 0, record.ChunkBlocks)
-	s.arena.release(slot)
+func (a *arena) giveBack(slot uint32) error {
+	err := a.punch(slot, 0, record.ChunkBlocks)
+	a.release(slot)
 	return err
 }
 
 // punchAbsent punches the blocks of a punched range that nobody has written since. A blob that is gone has freed its whole slot.
 func (s *Store) punchAbsent(f freed) error {
-	s.mu.Lock()
-	b, err := s.blob(f.blob, 0, 0)
-	s.mu.Unlock()
+	s.blobs.mu.Lock()
+	b, err := s.blobs.get(f.blob, 0, 0)
+	s.blobs.mu.Unlock()
 	if err != nil || b == nil || b.gone {
 		return err
 	}

@@ -17,17 +17,17 @@ type sampler struct {
 }
 
 // metrics are Pebble's of now or, while something waits for space, the last that it gave.
-func (s *Store) metrics() pebble.Metrics {
-	for answered := s.sampler.ask(s.db); answered != nil && !s.Stalled(); {
+func (db *metaDB) metrics() pebble.Metrics {
+	for answered := db.sampler.ask(db.pebble); answered != nil && !db.disk.stalled(); {
 		select {
 		case <-answered:
 			answered = nil
 		case <-time.After(patience):
 		}
 	}
-	s.sampler.mu.Lock()
-	defer s.sampler.mu.Unlock()
-	return s.sampler.last
+	db.sampler.mu.Lock()
+	defer db.sampler.mu.Unlock()
+	return db.sampler.last
 }
 
 func (p *sampler) ask(db *pebble.DB) (answered <-chan struct{}) {
@@ -59,6 +59,6 @@ func (p *sampler) close() {
 
 // MetadataBytes is the size of the metadata on the disk. It does not wait for space.
 func (s *Store) MetadataBytes() int64 {
-	m := s.metrics()
+	m := s.db.metrics()
 	return int64(m.DiskSpaceUsage())
 }

@@ -14,7 +14,7 @@ import (
 func (s *Store) Scrub(ctx context.Context, from Cursor, rate int64, found func(Want) error) (next Cursor, err error) {
 	pace := pacer{rate: rate, start: time.Now()}
 	for next = from; ; {
-		page, _, err := s.pageOfChunks(ctx, next, scrubPage, allBlocks)
+		page, _, err := s.db.pageOfChunks(ctx, next, scrubPage, allBlocks)
 		if err != nil {
 			return next, err
 		}
@@ -51,10 +51,10 @@ func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want
 
 // suspect reads what the disk has of a chunk, and tells whether a block does not fit its seal: it is bad, or has just changed.
 func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
-	s.mu.Lock()
-	b, err := s.blob(w.Blob, 0, record.ChunkBlocks)
+	s.blobs.mu.Lock()
+	b, err := s.blobs.get(w.Blob, 0, record.ChunkBlocks)
 	if err != nil || b == nil {
-		s.mu.Unlock()
+		s.blobs.mu.Unlock()
 		return 0, false, err
 	}
 	slot, blocks := b.slot, list(w.Blocks.And(b.resident()))
@@ -64,7 +64,7 @@ func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 			seals[i] = *sl
 		}
 	}
-	s.mu.Unlock()
+	s.blobs.mu.Unlock()
 	buf := make([]byte, record.ChunkSize)
 	for i := 0; i < len(blocks); {
 		n := 1
@@ -97,16 +97,16 @@ func (s *Store) scrubAgain(w *Want, found func(Want) error) error {
 
 // badOf finds the bad blocks of a chunk. applyMu is held.
 func (s *Store) badOf(w *Want) (now Want, bad meta.Bitmap, err error) {
-	if now, err = s.row(w.Ino, w.Chunk); err != nil || now.Blob != w.Blob {
+	if now, err = s.db.row(w.Ino, w.Chunk); err != nil || now.Blob != w.Blob {
 		return now, bad, err
 	}
-	s.mu.Lock()
-	b, err := s.blob(w.Blob, 0, record.ChunkBlocks)
+	s.blobs.mu.Lock()
+	b, err := s.blobs.get(w.Blob, 0, record.ChunkBlocks)
 	have := meta.Bitmap{}
 	if b != nil {
 		have = b.resident()
 	}
-	s.mu.Unlock()
+	s.blobs.mu.Unlock()
 	if err != nil || b == nil {
 		return now, bad, err
 	}

@@ -34,7 +34,7 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 	if s.position.Index < s.opened {
 		return nil, errors.New("snapshot: the log is being replayed")
 	}
-	return &Snapshot{s, s.db.NewSnapshot(), s.position}, nil
+	return &Snapshot{s, s.db.pebble.NewSnapshot(), s.position}, nil
 }
 
 // Position is the index of the snapshot, and the acceptance state there.
@@ -54,7 +54,7 @@ func (n *Snapshot) Each(visit func(key, value []byte) error) error {
 func (n *Snapshot) scan(lower, upper []byte, visit func(key, value []byte) error) error {
 	it, err := n.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return fmt.Errorf("scan a snapshot: %w", n.s.found(err))
+		return fmt.Errorf("scan a snapshot: %w", n.s.db.found(err))
 	}
 	for ok := it.First(); ok; ok = it.Next() {
 		if err := visit(it.Key(), it.Value()); err != nil {
@@ -62,7 +62,7 @@ func (n *Snapshot) scan(lower, upper []byte, visit func(key, value []byte) error
 		}
 	}
 	if err := it.Error(); err != nil {
-		return errors.Join(fmt.Errorf("scan a snapshot: %w", n.s.found(err)), it.Close())
+		return errors.Join(fmt.Errorf("scan a snapshot: %w", n.s.db.found(err)), it.Close())
 	}
 	return it.Close()
 }
@@ -219,7 +219,7 @@ func (n *Snapshot) Digest(ctx context.Context) (Digest, error) {
 	feed(h, encodeApplied(nil, n.at), nil)
 	seals, err := n.db.NewIter(&pebble.IterOptions{LowerBound: []byte{residencyPrefix}, UpperBound: []byte{sealPrefix + 1}})
 	if err != nil {
-		return d, fmt.Errorf("digest: %w", n.s.found(err))
+		return d, fmt.Errorf("digest: %w", n.s.db.found(err))
 	}
 	keys := 0
 	err = n.Each(func(key, value []byte) error {

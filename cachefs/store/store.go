@@ -16,12 +16,10 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
-	"github.com/remora-storage/remora/cachefs/seal/sealfs"
 	"github.com/remora-storage/remora/disk"
 )
 
@@ -86,46 +84,27 @@ type Checkpoint struct {
 // the checkpoint that ends replay: until then new blobs go behind the end of the arena. Blocks that replay writes are punched first:
 // see arena.write.
 type Store struct {
+	*stopState // shared with db
+
 	cfg   Config
-	disk  *patient // where the state is
-	db    *pebble.DB
-	last  *lastStop // below Pebble
+	db    *metaDB
 	arena *arena
-	cache *pebble.Cache
 
-	applyMu  sync.Mutex // one Apply or Checkpoint at a time; held over disk I/O
-	position Checkpoint // last applied record
-	opened   record.Index
-	answers  answers
-	// replaceable is Config.Replaceable, or MayBeReplaced was called.
-	replaceable atomic.Bool
-	freed       atomic.Bool   // the arena has something to reclaim; read without applyMu
-	surplus     atomic.Bool   // the same of GiveBack
-	batches     atomic.Int64  // calls of Apply
-	unlooked    atomic.Uint64 // bytes given to Pebble since catchUp looked at its backlog
+	// applyMu serializes Apply, Checkpoint and all other changes. It is first in the lock order and is held
+	// during disk I/O.
+	applyMu   sync.Mutex
+	position  Checkpoint   // the last applied entry
+	opened    record.Index // the index that Pebble had applied when the store was opened
+	answers   answers
+	evictions evictions
 
-	mu    sync.RWMutex // blobs and what they point to; never held over disk I/O but Pebble's reads
-	blobs map[record.BlobID]*blob
-	// reserved are the slots of blobs that were placed and are not applied yet.
-	reserved map[record.BlobID]uint32
-	filled   map[record.BlobID]*blob       // blobs with content that Fill put here since the last checkpoint
-	bad      map[record.BlobID]meta.Bitmap // blocks that were found to be bad and are not healed yet
-	unsaved  int64                         // bytes of content in filled
+	blobs  blobCache
+	frozen frozenStates
 
-	incomplete atomic.Bool // something may be absent: Install left it so
-	epochs     sync.Map    // record.Epoch by record.Incarnation: what epochOf has read
+	incomplete atomic.Bool  // set after Install, while blocks may be absent
+	batches    atomic.Int64 // number of calls to Apply
 	counts     counts
-	evictions  evictions
-	frozen     frozenStates
-	sampler    sampler
 	onRead     atomic.Pointer[func(record.BlobID, meta.Bitmap)]
-
-	salts    sync.RWMutex
-	saltless bool // closed: no salt can be read any more
-
-	failMu  sync.Mutex
-	failed  error
-	stopped chan struct{} // closed when failed is set
 }
 
 var appliedKey = []byte{meta.LocalPrefix, 0}
@@ -135,86 +114,24 @@ var installingKey = []byte{meta.LocalPrefix, 3}
 
 // Open opens or makes the store in cfg.Dir. The caller then applies the log from cfg.Checkpoint on, and calls EndReplay.
 func Open(cfg Config) (*Store, error) {
-	s, err := openMeta(cfg)
+	db, err := openMeta(cfg)
 	if err != nil {
 		return nil, err
 	}
+	s := newStore(db)
 	if err := s.load(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	s.metrics() // so that there are some, should the disk be full
+	s.db.metrics() // so that there are some, should the disk be full
 	if !cfg.FailWhenFull {
-		s.disk.open()
+		s.db.disk.open()
 	}
 	return s, nil
 }
 
-// openMeta opens the metadata alone.
-func openMeta(cfg Config) (*Store, error) {
-	if cfg.CacheBytes == 0 {
-		cfg.CacheBytes = 20 << 20
-	}
-	if cfg.MemTableBytes == 0 {
-		cfg.MemTableBytes = 4 << 20
-	}
-	if cfg.BlobCache == 0 {
-		cfg.BlobCache = 1024
-	}
-	s := &Store{cfg: cfg, disk: &patient{FS: cfg.FS, logger: cfg.Logger, onFull: cfg.OnFull}, blobs: map[record.BlobID]*blob{},
-		reserved: map[record.BlobID]uint32{}, filled: map[record.BlobID]*blob{}, bad: map[record.BlobID]meta.Bitmap{},
-		stopped: make(chan struct{})}
-	s.replaceable.Store(cfg.Replaceable)
-	s.cache = pebble.NewCache(cfg.CacheBytes)
-	dir, options := filepath.Join(cfg.Dir, "meta"), s.pebbleOptions()
-	db, err := pebble.Open(dir, options)
-	if err != nil {
-		s.cache.Unref()
-		return nil, fmt.Errorf("open metadata of %s: %w", cfg.Dir, openError(options, dir, err))
-	}
-	s.db = db
-	s.last.open()
-	cfg.Keys.SaltsFrom(s.salt) // not before: messages of peers are opened with these keys at any time
-	return s, nil
-}
-
-func (s *Store) pebbleOptions() *pebble.Options {
-	last := &lastStop{FS: s.disk, stop: s.listFailed}
-	s.last = last
-	fs := disk.FS(last)
-	if s.cfg.Keys != nil {
-		fs = sealfs.New(fs, s.cfg.Keys, s.cfg.Rand)
-	}
-	o := &pebble.Options{
-		FS:                          fs,
-		Cache:                       s.cache,
-		DisableWAL:                  true,
-		FormatMajorVersion:          FormatVersion,
-		MemTableSize:                s.cfg.MemTableBytes,
-		MemTableStopWritesThreshold: neverStall,
-		L0CompactionThreshold:       4,
-		L0StopWritesThreshold:       neverStall,
-		MaxOpenFiles:                256,
-		ErrorIfNotExists:            s.cfg.Checkpoint.Index > 0, // else Pebble starts anew, and deletes what it does not know
-		Logger:                      quiet{s.cfg.Logger, last},
-		EventListener: &pebble.EventListener{
-			// Pebble would try again; after a failed fsync a second one may succeed without having written anything.
-			BackgroundError: func(err error) { s.fail(fmt.Errorf("metadata: %w", err)) },
-			// Without this one Pebble ends the process.
-			DataCorruption: func(i pebble.DataCorruptionInfo) {
-				s.fail(fmt.Errorf("%w: metadata: %s: %w", ErrDamaged, i.Path, i.Details))
-			},
-		},
-	}
-	// The usual scheduler wakes ten times a second, which is most of what an idle replica costs, to see whether
-	// more compactions may run at once. Here that is always one, and its end starts the next.
-	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, 1 }
-	o.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
-	o.DisableAutomaticCompactions = s.cfg.Offline
-	for i := range o.Levels {
-		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
-		o.Levels[i].FilterType = pebble.TableFilter
-	}
-	return o
+// newStore returns a store on top of db, without an arena.
+func newStore(db *metaDB) *Store {
+	return &Store{stopState: db.stopState, cfg: db.cfg, db: db, blobs: newBlobCache(db)}
 }
 
 // load reads the position of the store and finds which slots are taken.
@@ -251,7 +168,7 @@ func (s *Store) load() error {
 	if err != nil {
 		return err
 	}
-	if s.arena, err = openArena(s.disk, filepath.Join(s.cfg.Dir, "arena"), used); err != nil {
+	if s.arena, err = openArena(s.db.disk, filepath.Join(s.cfg.Dir, "arena"), used); err != nil {
 		return err
 	}
 	if err := s.loadEvictions(); err != nil {
@@ -293,96 +210,28 @@ func (s *Store) Dir() string { return s.cfg.Dir }
 
 // Get returns a copy of the value of key.
 func (s *Store) Get(key []byte) ([]byte, bool, error) {
-	v, closer, err := s.db.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, false, nil
-	}
-	if err != nil {
-		return nil, false, fmt.Errorf("read metadata: %w", s.found(err))
-	}
-	b := append([]byte(nil), v...)
-	return b, true, closer.Close()
-}
-
-// salt is what an incarnation's Owner record left.
-func (s *Store) salt(i record.Incarnation) ([]byte, error) {
-	s.salts.RLock()
-	defer s.salts.RUnlock()
-	if s.saltless {
-		return nil, fmt.Errorf("no salt of incarnation %d: the store is closed", i)
-	}
-	b, ok, err := s.Get(meta.SaltKey(uint32(i)))
-	if err == nil && (!ok || len(b) != 8+seal.SaltSize) {
-		err = fmt.Errorf("%w: no salt of incarnation %d", ErrDamaged, i)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return b[8:], nil
+	return s.db.get(key)
 }
 
 // Scan calls visit for the keys in [lower, upper), in order, until it returns an error. Key and value are valid only until visit
 // returns.
 func (s *Store) Scan(lower, upper []byte, visit func(key, value []byte) error) error {
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return fmt.Errorf("scan metadata: %w", s.found(err))
-	}
-	for ok := it.First(); ok; ok = it.Next() {
-		if err := visit(it.Key(), it.Value()); err != nil {
-			return errors.Join(err, it.Close())
-		}
-	}
-	if err := it.Error(); err != nil {
-		return errors.Join(fmt.Errorf("scan metadata: %w", s.found(err)), it.Close())
-	}
-	return it.Close()
+	return s.db.scan(lower, upper, visit)
 }
 
 // MayBeReplaced says that from now on a peer has the state, too (Config.Replaceable).
-func (s *Store) MayBeReplaced() { s.replaceable.Store(true) }
-
-// found says what an error of a read means, and stops the store if that is damage and there is a remedy for it.
-func (s *Store) found(err error) error {
-	if err = damage(err); s.replaceable.Load() && errors.Is(err, ErrDamaged) {
-		_ = s.fail(fmt.Errorf("metadata: %w", err)) // the reader gets its own
-	}
-	return err
-}
-
-// fail stops the store: the first cause is returned by everything that writes from now on.
-func (s *Store) fail(err error) error {
-	s.failMu.Lock()
-	defer s.failMu.Unlock()
-	if s.failed == nil {
-		s.failed = err
-		close(s.stopped)
-		s.cfg.Logger.Error("replica stopped: it will not be written again before a restart", "err", err)
-	}
-	return s.failed
-}
+func (s *Store) MayBeReplaced() { s.db.replaceable.Store(true) }
 
 // Stopped tells that the store has stopped after an error: what writes to it is told why.
 func (s *Store) Stopped() bool { return s.failure() != nil }
 
-func (s *Store) failure() error {
-	s.failMu.Lock()
-	defer s.failMu.Unlock()
-	return s.failed
-}
-
 // Close gives the files back. It makes nothing durable: Checkpoint does.
 func (s *Store) Close() error {
-	s.salts.Lock() // the keys outlive the store, and may ask it
-	s.saltless = true
-	s.salts.Unlock()
-	s.disk.close()
-	s.sampler.close()
-	err := errors.Join(s.closeFrozen(), s.db.Close())
+	s.db.beginClose()
+	err := errors.Join(s.frozen.close(), s.db.close())
 	if s.arena != nil {
 		err = errors.Join(err, s.arena.close())
 	}
-	s.cache.Unref()
 	return err
 }
 

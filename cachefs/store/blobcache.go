@@ -1,0 +1,217 @@
+package store
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+)
+
+// blobCache keeps the residency and seals of recently used blobs in memory, together with the blob
+// state that Pebble does not have yet.
+type blobCache struct {
+	db     *metaDB
+	blocks blockCounts
+	probes atomic.Int64 // entries examined for eviction from the cache
+
+	// mu guards the following fields and the blobs that they point to. It is taken after
+	// Store.applyMu. The only disk I/O while it is held is Pebble's reads.
+	mu       sync.RWMutex
+	entries  map[record.BlobID]*blob
+	reserved map[record.BlobID]uint32      // slots of blobs that were placed but not yet applied
+	filled   map[record.BlobID]*blob       // blobs that Fill has written to since the last checkpoint
+	unsaved  int64                         // bytes that Fill has written since the last checkpoint
+	bad      map[record.BlobID]meta.Bitmap // corrupt blocks that have not been repaired yet
+}
+
+func newBlobCache(db *metaDB) blobCache {
+	return blobCache{
+		db:       db,
+		entries:  map[record.BlobID]*blob{},
+		reserved: map[record.BlobID]uint32{},
+		filled:   map[record.BlobID]*blob{},
+		bad:      map[record.BlobID]meta.Bitmap{},
+	}
+}
+
+// blockCounts counts the blocks of all blobs in a store, including blobs that are not cached.
+type blockCounts struct {
+	any     atomic.Bool  // whether any eviction mark has existed since Open
+	sealed  atomic.Int64 // blocks whose seal is in this store
+	evicted atomic.Int64 // blocks that have a seal but were evicted from the arena
+}
+
+// count adds a blob to the account, or with -1 takes it off.
+func (c *blockCounts) count(b *blob, sign int) {
+	c.sealed.Add(int64(sign * b.have().Count()))
+	if !b.evicted.IsZero() {
+		c.evicted.Add(int64(sign * b.evicted.Count()))
+	}
+}
+
+// blob returns what is known of id with the seals of blocks [first, first+count) loaded; nil if nothing of it is here. c.mu must
+// be held for writing.
+func (c *blobCache) get(id record.BlobID, first, count uint32) (*blob, error) {
+	b, ok := c.entries[id]
+	if !ok {
+		v, found, err := c.db.get(residencyKey(id))
+		if err != nil || !found {
+			return nil, err
+		}
+		r, err := decodeResidency(v)
+		if err != nil {
+			return nil, err
+		}
+		evicted, err := c.loadEvicted(id)
+		if err != nil {
+			return nil, err
+		}
+		b = &blob{residency: r, evicted: evicted, marked: !evicted.IsZero()}
+		c.add(id, b)
+	}
+	if count == 0 {
+		return b, nil
+	}
+	if count == record.ChunkBlocks && b.loaded == 0 {
+		if err := c.loadAllSeals(id, b); err != nil {
+			return nil, err
+		}
+	}
+	for i := first / sealGroup; i <= (first+count-1)/sealGroup; i++ {
+		if b.loaded&(1<<i) != 0 {
+			continue
+		}
+		if err := c.loadSeals(id, b, int(i)); err != nil {
+			return nil, err
+		}
+	}
+	return b, nil
+}
+
+func (c *blobCache) loadSeals(id record.BlobID, b *blob, group int) error {
+	v, found, err := c.db.get(sealKey(id, group))
+	if found && err == nil {
+		err = b.decodeSeals(id, group, v)
+	}
+	if err == nil {
+		b.loaded |= 1 << group
+	}
+	return err
+}
+
+// loadAllSeals costs one search of Pebble's files in place of one for each group.
+func (c *blobCache) loadAllSeals(id record.BlobID, b *blob) error {
+	err := c.db.scan(sealKey(id, 0), sealKey(id, sealGroups), func(key, value []byte) error {
+		return b.decodeSeals(id, int(key[9]), value)
+	})
+	if err == nil {
+		b.loaded = ^uint32(0)
+	}
+	return err
+}
+
+// evictionProbes bounds the search for blobs to evict from the cache. During a restore or rebuild,
+// nearly all cached blobs are pinned, and a full search for each new blob would be quadratic.
+const evictionProbes = 8
+
+// remember adds b to the cache. If the cache is full, it samples a few entries and evicts those
+// that are not pinned. Pinned blobs have changes that are not in Pebble yet, so the cache may
+// exceed its limit until the next checkpoint.
+func (c *blobCache) add(id record.BlobID, b *blob) {
+	probes := int64(0)
+	for other, o := range c.entries {
+		if len(c.entries) < c.db.cfg.BlobCache || probes == evictionProbes {
+			break
+		}
+		if probes++; !o.pinned {
+			delete(c.entries, other)
+		}
+	}
+	c.probes.Add(probes)
+	c.entries[id] = b
+}
+
+// pin keeps a blob in memory, if something of it is here.
+func (c *blobCache) pin(id record.BlobID) (*blob, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b, err := c.get(id, 0, record.ChunkBlocks)
+	if b != nil {
+		b.pinned = true
+	}
+	return b, err
+}
+
+func (c *blobCache) unpin(b *blob) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if b != nil {
+		b.pinned = b.unsaved()
+	}
+}
+
+// overwritten forgets that blocks were bad. c.mu is held.
+func (c *blobCache) overwritten(o *record.BlockOp) {
+	if len(c.bad) == 0 {
+		return
+	}
+	m, ok := c.bad[o.Blob]
+	if !ok {
+		return
+	}
+	for i := o.First; i < o.First+o.Count; i++ {
+		m.Clear(i)
+	}
+	c.setBad(o.Blob, m)
+}
+
+// setBad notes which blocks of a blob are bad. c.mu is held.
+func (c *blobCache) setBad(id record.BlobID, m meta.Bitmap) {
+	if m.IsZero() {
+		delete(c.bad, id)
+		return
+	}
+	c.bad[id] = m
+}
+
+// absent is which of the wanted blocks are not here.
+func (c *blobCache) absent(w *Want) (meta.Bitmap, error) {
+	c.mu.RLock()
+	b, ok := c.entries[w.Blob]
+	if ok {
+		defer c.mu.RUnlock()
+		return w.Blocks.Without(b.have()), nil
+	}
+	c.mu.RUnlock()
+	// Not through the cache: a scan of everything would throw out what is in use.
+	v, ok, err := c.db.get(residencyKey(w.Blob))
+	if err != nil || !ok {
+		return w.Blocks, err
+	}
+	r, err := decodeResidency(v)
+	return w.Blocks.Without(r.here), err
+}
+
+// evictedOf leaves the cache of blobs as it is.
+func (c *blobCache) evictedOf(w *Want) (meta.Bitmap, error) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if b, ok := c.entries[w.Blob]; ok {
+		return b.evicted, nil
+	}
+	return c.loadEvicted(w.Blob)
+}
+
+func (c *blobCache) loadEvicted(id record.BlobID) (meta.Bitmap, error) {
+	if !c.blocks.any.Load() {
+		return meta.Bitmap{}, nil
+	}
+	key := evictedKey(id)
+	value, ok, err := c.db.get(key)
+	if err != nil || !ok {
+		return meta.Bitmap{}, err
+	}
+	e, err := decodeEviction(key, value)
+	return e.Blocks, err
+}
