@@ -26,7 +26,7 @@ func aclFlag(name string) uint32 {
 func (v *view) acl(ino meta.Ino, name string) (meta.ACL, error) {
 	b, ok, err := v.get(meta.XattrKey(ino, name))
 	if err == nil && !ok {
-		err = fmt.Errorf("inode %d: %s is missing", ino, name)
+		err = fmt.Errorf("inode %d: extended attribute %s is missing", ino, name)
 	}
 	if err != nil {
 		return nil, err

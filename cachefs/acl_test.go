@@ -70,7 +70,7 @@ func TestACLAndMode(t *testing.T) {
 	is(0o761, forUser5(6))
 	require.NoError(t, fs.RemoveXattr(&Caller{}, a.Ino, meta.XattrAccessACL))
 	is(0o761, nil)
-	require.NoError(t, fs.RemoveXattr(&Caller{}, a.Ino, meta.XattrAccessACL), "there is none")
+	require.NoError(t, fs.RemoveXattr(&Caller{}, a.Ino, meta.XattrAccessACL), "removing an ACL that does not exist succeeds")
 	require.NoError(t, set(forUser5(6), 0))
 	require.NoError(t, set(meta.ACL{{Tag: meta.ACLUserObj, Perm: 6, ID: nobody}, {Tag: meta.ACLGroupObj, ID: nobody}, {Tag: meta.ACLOther, ID: nobody}}, 0))
 	is(0o600, nil)

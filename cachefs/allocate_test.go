@@ -68,15 +68,15 @@ func TestFallocateIsDoneWithItsLastRecord(t *testing.T) {
 		want   []uint64
 	}{
 		{"a hole in one record", FallocPunchHole | FallocKeepSize, 0, 4096, []uint64{6}},
-		{"a hole that ends in a chunk", FallocPunchHole | FallocKeepSize, 0, 511*record.ChunkSize + 10, []uint64{6}},
-		{"a hole that ends in one chunk more", FallocPunchHole | FallocKeepSize, 0, 512*record.ChunkSize + 10, []uint64{0, 6}},
+		{"a hole that ends in the last chunk of one record", FallocPunchHole | FallocKeepSize, 0, 511*record.ChunkSize + 10, []uint64{6}},
+		{"a hole that needs one chunk more than a record holds", FallocPunchHole | FallocKeepSize, 0, 512*record.ChunkSize + 10, []uint64{0, 6}},
 		{"a hole in two records", FallocPunchHole | FallocKeepSize, 0, size, []uint64{0, 6}},
 		{"zeros in two records", FallocZeroRange | FallocKeepSize, 0, 2 * size, []uint64{0, 6}},
 		{"zeros in two records, and a new size", FallocZeroRange, 0, size + 1, []uint64{0, 0, 6}},
 		{"a new size", 0, 0, size + 2, []uint64{6}},
-		{"nothing new", 0, 0, size, []uint64{6}},
-		{"beyond the end, and not longer", FallocKeepSize, size, 2 * size, []uint64{6}},
-		{"a hole behind the end, where space was promised", FallocPunchHole | FallocKeepSize, 2 * size, size, []uint64{0, 6}},
+		{"a range that is already allocated", 0, 0, size, []uint64{6}},
+		{"past EOF, keeping the size", FallocKeepSize, size, 2 * size, []uint64{6}},
+		{"a hole in reserved space past EOF", FallocPunchHole | FallocKeepSize, 2 * size, size, []uint64{0, 6}},
 	} {
 		fill()
 		n := len(log.kept)

@@ -32,7 +32,7 @@ func TestChownTakesSetIDBits(t *testing.T) {
 		{"without group execution, root", syscall.S_IFREG | 0o6745, 0o2745, 0, 0},
 		{"without group execution, in the group", syscall.S_IFREG | 0o6745, 0o2745, 50, 60},
 		{"without group execution, not in the group", syscall.S_IFREG | 0o6745, 0o745, 50, 70},
-		{"without group execution, by whom the kernel does not name", syscall.S_IFREG | 0o6745, 0o2745, Unknown, Unknown},
+		{"without group execution, unknown caller", syscall.S_IFREG | 0o6745, 0o2745, Unknown, Unknown},
 	} {
 		a, err := fs.Create(&Caller{UID: 50, GID: 60}, meta.Root, c.name, Node{Mode: c.mode})
 		require.NoError(t, err, c.name)
@@ -63,12 +63,12 @@ func TestSetIDOfUnnamedCallers(t *testing.T) {
 		require.NoError(t, err)
 		_, err = fs.CopyRange(unnamed, a.Ino, 0, a.Ino, 5000, 100)
 		require.NoError(t, err)
-		is(c.mode, "changes of one who may keep them")
+		is(c.mode, "changes by a caller that may keep set-ID bits")
 		_, err = fs.SetAttr(unnamed, a.Ino, SetAttr{KillSuidGid: true})
 		require.NoError(t, err)
-		is(c.asked, "the request")
+		is(c.asked, "SetAttr with KillSuidGid")
 		_, err = fs.Write(unnamed, a.Ino, 0, []byte("x"), true)
 		require.NoError(t, err)
-		is(c.asked, "the write that it was for")
+		is(c.asked, "the write that follows SetAttr")
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // errStop ends a scan early.
-var errStop = errors.New("stop")
+var errStop = errors.New("scan stopped early")
 
 func ignoreStop(err error) error {
 	if errors.Is(err, errStop) {

@@ -71,7 +71,7 @@ func TestCopyRange(t *testing.T) {
 			require.Positive(t, got)
 			require.LessOrEqual(t, got, n)
 			require.Len(t, log.kept, records+1)
-			require.Equal(t, got, AnswerSize(log.kept[records].Answer, n), "what a successor answers")
+			require.Equal(t, got, AnswerSize(log.kept[records].Answer, n), "the saved response for a re-sent request")
 			put(to, toOff, bytes.Clone(model[from][off:off+got]))
 			off, toOff, n = off+got, toOff+got, n-got
 			if n == 0 {
@@ -107,7 +107,7 @@ func TestCopyHole(t *testing.T) {
 			break
 		}
 	}
-	require.Len(t, log.kept, records+9, "8 times 512 MiB, and the end")
+	require.Len(t, log.kept, records+9, "8 holes of 512 MiB and the data at the end")
 	in, err := fs.Attr(to)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, in.Blocks)

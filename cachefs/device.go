@@ -139,7 +139,8 @@ func (d *Device) awaitRoom(err error) bool {
 	}
 	now := d.fs.cfg.Now()
 	if d.fullSince.CompareAndSwap(nil, &now) {
-		d.fs.cfg.Logger.Error("a node's disk is full: the block volume waits, and then fails; free space there",
+		d.fs.cfg.Logger.Error("node disk is full; block volume requests wait until the limit expires and "+
+			"then fail; free up space on the node",
 			"limit", roomPatience, "err", err)
 	}
 	if since := d.fullSince.Load(); since != nil && now.Sub(*since) >= roomPatience {

@@ -45,7 +45,7 @@ func TestDeviceTakesItsWholeSize(t *testing.T) {
 	d, log := newDevice(t, size)
 	want := bytes.Repeat([]byte{1}, size)
 	require.NoError(t, d.Write(nil, 0, want))
-	require.NoError(t, d.Write(nil, 0, want), "a full disk can be written again")
+	require.NoError(t, d.Write(nil, 0, want), "a fully written device can be overwritten")
 	require.ErrorIs(t, d.Write(nil, size-block, make([]byte, 2*block)), syscall.EINVAL)
 
 	clear(want[:3*block])
@@ -75,7 +75,7 @@ func TestDeviceWaitsForRoom(t *testing.T) {
 		for range 2 {
 			require.ErrorIs(t, d.Write(nil, 0, data), syscall.ENOSPC)
 		}
-		require.Equal(t, roomPatience, time.Since(start), "only the first one waits")
+		require.Equal(t, roomPatience, time.Since(start), "only the first write waits for free space")
 		require.EqualValues(t, 2, d.Failures())
 	})
 }

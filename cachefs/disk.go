@@ -12,7 +12,7 @@ import (
 )
 
 // ErrHasFiles is returned by OpenDevice for a volume of files that is not empty.
-var ErrHasFiles = errors.New("the volume has files")
+var ErrHasFiles = errors.New("volume contains files and cannot be used as a block volume")
 
 // DiskType is the value of meta.XattrDisk; empty for a volume of files.
 func (fs *FS) DiskType() (string, error) {
@@ -48,7 +48,7 @@ func (fs *FS) OpenDevice(ctx context.Context) (*Device, error) {
 		file, err = fs.Create(&Caller{}, meta.Root, meta.DiskName, Node{Mode: syscall.S_IFREG | 0o600})
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the disk's file: %w", err)
+		return nil, fmt.Errorf("open backing file of block volume: %w", err)
 	}
 	return fs.Device(file.Ino), nil
 }
@@ -73,7 +73,7 @@ func ViewDisk(state State, keys *seal.Keys) (fsType string, disk *io.SectionRead
 	fs := unopened(Config{State: state, Keys: keys})
 	file, err := fs.Lookup(meta.Root, meta.DiskName)
 	if err != nil {
-		return "", nil, fmt.Errorf("the disk's file: %w", err)
+		return "", nil, fmt.Errorf("open backing file of block volume: %w", err)
 	}
 	return string(value), io.NewSectionReader(diskReader{fs.Device(file.Ino)}, 0, int64(file.Size)), nil
 }

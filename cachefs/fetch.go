@@ -27,7 +27,7 @@ func lacks(id chunkID, first, count uint32, err error) error {
 }
 
 func (e *lackError) Error() string {
-	return fmt.Sprintf("inode %d chunk %d, block %d on: %v", e.id.ino, e.id.index, e.first, e.cause)
+	return fmt.Sprintf("read inode %d chunk %d from block %d: %v", e.id.ino, e.id.index, e.first, e.cause)
 }
 
 func (e *lackError) Unwrap() error { return e.cause }
@@ -68,7 +68,7 @@ func (f *fetcher) fetch(err error) error {
 		return f.fs.cfg.Source.Fetch(ctx, lack.id.ino, lack.id.index, lack.first, lack.count)
 	})
 	if why != nil {
-		return errors.Join(err, fmt.Errorf("no copy to be had: %w", why))
+		return errors.Join(err, fmt.Errorf("cannot fetch the blocks from a peer or the bucket: %w", why))
 	}
 	return nil
 }

@@ -167,7 +167,7 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 		return nil, ErrNotFormatted
 	default:
 		if err := fs.format(ctx); err != nil {
-			return nil, fmt.Errorf("format: %w", err)
+			return nil, fmt.Errorf("create root directory: %w", err)
 		}
 	}
 	if !cfg.NewSession { // another process has answered the kernel, of files up to here

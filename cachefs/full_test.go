@@ -127,7 +127,7 @@ func TestFullGrowth(t *testing.T) {
 	}
 	fs.Forget(large, 1<<40)
 	fs.Forget(small.Ino, 1<<40)
-	eventually(t, "space comes back", func() bool { return fs.Statfs().Used == 0 })
+	eventually(t, "space is freed", func() bool { return fs.Statfs().Used == 0 })
 	log.fill(fs, false, 0)
 	require.NoError(t, made("new", syscall.S_IFREG))
 }
@@ -141,10 +141,10 @@ func TestOrphanWaitsForSpace(t *testing.T) {
 		require.NoError(t, fs.Unlink(&Caller{}, meta.Root, "file"))
 		log.fill(fs, true, takes)
 		fs.Forget(ino, 1<<40)
-		eventually(t, "it is tried again and again", func() bool { return log.takes.Load() < -3 })
+		eventually(t, "the removal is retried", func() bool { return log.takes.Load() < -3 })
 		require.Equal(t, uint64(2*chunksPerRecord+1-int(takes)*chunksPerRecord)*record.BlockSize, fs.Statfs().Used)
 		log.fill(fs, false, 0)
-		eventually(t, "it is removed", func() bool { return fs.Statfs().Used == 0 })
+		eventually(t, "the orphan is removed", func() bool { return fs.Statfs().Used == 0 })
 		fs.Close()
 		_, err := fs.Attr(ino)
 		require.ErrorIs(t, err, syscall.ESTALE)
@@ -176,14 +176,14 @@ func TestTruncateWaitsForSpace(t *testing.T) {
 		for i := 1; i < n; i++ {
 			_, err := fs.Read(&Caller{}, ino, uint64(i)*record.ChunkSize, b)
 			require.NoError(t, err)
-			require.Zero(t, b[0], "chunk %d is back", i)
+			require.Zero(t, b[0], "truncated chunk %d reappeared", i)
 		}
-		eventually(t, "space comes back", func() bool { return fs.Statfs().Used <= 1*record.BlockSize })
+		eventually(t, "space is freed", func() bool { return fs.Statfs().Used <= 1*record.BlockSize })
 		fs.Close()
 		kinds, err := fs.orphans()
 		require.NoError(t, err)
 		if unlinked {
-			require.Equal(t, map[meta.Ino]meta.OrphanKind{ino: meta.OrphanUnlinked}, kinds, "it must be removed in the end")
+			require.Equal(t, map[meta.Ino]meta.OrphanKind{ino: meta.OrphanUnlinked}, kinds, "the unlinked file must still be marked for removal")
 		} else {
 			require.Empty(t, kinds)
 		}

@@ -33,15 +33,15 @@ func (l *lost) has(ino meta.Ino) bool {
 // file may succeed.
 func (fs *FS) lose(ino meta.Ino, off uint64, n int, err error) {
 	if fs.lost.add(ino) {
-		fs.cfg.Logger.Error("what a program stored to a memory map is lost: fsync and msync of this file fail from now on", "inode", ino, "offset", off,
-			"bytes", n, "err", err)
+		fs.cfg.Logger.Error("write to a memory-mapped file was lost; fsync and msync of the file will now fail",
+			"inode", ino, "offset", off, "bytes", n, "err", err)
 	}
 }
 
 // Whole is an error if what a program stored to a map of the file was lost.
 func (fs *FS) Whole(ino meta.Ino) error {
 	if fs.lost.has(ino) {
-		return fmt.Errorf("inode %d lacks what was stored to a memory map of it: %w", ino, syscall.EIO)
+		return fmt.Errorf("inode %d lost data that was written through a memory mapping: %w", ino, syscall.EIO)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func TestStoredToMaps(t *testing.T) {
 	require.Zero(t, s.Avail)
 	_, err = fs.Write(&Caller{}, a.Ino, 40*record.BlockSize, make([]byte, 1), false)
 	require.ErrorIs(t, err, syscall.ENOSPC)
-	require.NoError(t, fs.Whole(a.Ino), "what write(2) was refused is known to who wrote it")
+	require.NoError(t, fs.Whole(a.Ino), "a failed write(2) is reported to its caller, so it is not lost")
 
 	disk.room = 0
 	_, err = stored(50*record.BlockSize, record.BlockSize)

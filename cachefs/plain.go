@@ -46,7 +46,8 @@ func (c *change) seal() error {
 		}
 	}
 	if n >= math.MaxUint16-record.ChunkBlocks*2 {
-		return fmt.Errorf("record %v: its nonces are used up by attempts to append it: restart the sidecar", c.rec.Name)
+		return fmt.Errorf("record %v: repeated failures to append it have exhausted its nonces; restart the sidecar",
+			c.rec.Name)
 	}
 	for i := range c.plain {
 		if err := c.sealPart(&c.plain[i]); err != nil {

@@ -49,13 +49,13 @@ func (p *promise) encode() []byte {
 
 func decodeRuns(b []byte) ([]run, error) {
 	if len(b) == 0 || len(b)%16 != 0 {
-		return nil, fmt.Errorf("%w: promise of %d bytes", meta.ErrMalformed, len(b))
+		return nil, fmt.Errorf("%w: fallocate reservation has invalid length %d", meta.ErrMalformed, len(b))
 	}
 	var runs []run
 	for ; len(b) > 0; b = b[16:] {
 		r := run{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])}
 		if r.from >= r.to || r.to > MaxFileSize/record.BlockSize || len(runs) > 0 && r.from <= runs[len(runs)-1].to {
-			return nil, fmt.Errorf("%w: promise of blocks %d to %d", meta.ErrMalformed, r.from, r.to)
+			return nil, fmt.Errorf("%w: fallocate reservation has invalid block range %d to %d", meta.ErrMalformed, r.from, r.to)
 		}
 		runs = append(runs, r)
 	}
@@ -249,7 +249,7 @@ func (fs *FS) loadPromises() error {
 		}
 		ino, err := strconv.ParseUint(name, 16, 64)
 		if err != nil {
-			return false, fmt.Errorf("%w: promise to %q", meta.ErrMalformed, name)
+			return false, fmt.Errorf("%w: fallocate reservation has invalid inode number %q", meta.ErrMalformed, name)
 		}
 		p := promise{}
 		if p.runs, err = decodeRuns(value); err != nil {

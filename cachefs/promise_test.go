@@ -51,7 +51,7 @@ func TestAllocatedSpaceStays(t *testing.T) {
 		require.Equal(t, min(200*k, int(795*k-off)), write(b, off, 200*k))
 	}
 	require.Zero(t, write(b, 795*k, 1))
-	require.Equal(t, 5*k, write(a, 695*k, 10*k), "what was promised, and no more")
+	require.Equal(t, 5*k, write(a, 695*k, 10*k), "only the reserved blocks are written")
 	require.Equal(t, 95*k, write(a, 0, 95*k))
 	used(1000, 205, a)
 
@@ -120,7 +120,7 @@ func TestAppendsToAllocatedSpace(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, fs.Fallocate(&Caller{}, small.Ino, FallocKeepSize, 0, k))
 	_, err = fs.SetAttr(&Caller{}, small.Ino, SetAttr{Size: new(uint64(line))})
-	require.NoError(t, err, "a truncate has the room, too")
+	require.NoError(t, err, "a truncate can use the reserved space too")
 	for off := uint64(0); off < 10*k; off += line {
 		n, err := fs.Write(&Caller{}, log.Ino, off, make([]byte, line), false)
 		require.NoError(t, err, "at %d", off)

@@ -86,7 +86,7 @@ func (fs *FS) planRead(ino meta.Ino, off uint64, dst []byte) (*plan, int, error)
 	if in.Flags&meta.FlagInline != 0 {
 		b, err := fs.view.inline(ino)
 		if err == nil && uint64(len(b)) != in.Size {
-			err = fmt.Errorf("%w: inode %d has %d bytes of %d", store.ErrDamaged, ino, len(b), in.Size)
+			err = fmt.Errorf("%w: inode %d has %d bytes of inline data, want %d", store.ErrDamaged, ino, len(b), in.Size)
 		}
 		if err != nil {
 			return &plan{}, 0, err

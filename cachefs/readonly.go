@@ -55,7 +55,7 @@ func (s *imageState) Read(e store.Extent, dst []byte) error {
 	if err != nil {
 		return err
 	} else if c.Blocks != blocks {
-		return fmt.Errorf("the snapshot lacks %d blocks", blocks.Without(c.Blocks).Count())
+		return fmt.Errorf("snapshot is missing %d blocks", blocks.Without(c.Blocks).Count())
 	}
 	copy(dst, c.Data)
 	for i := range c.Seals {

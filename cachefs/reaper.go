@@ -82,7 +82,7 @@ func (r *reaper) setKnown(known func(meta.Ino) bool) {
 func (r *reaper) reapInherited() {
 	orphans, err := r.fs.orphans()
 	if err != nil {
-		r.fs.cfg.Logger.Error("unlinked files cannot be listed; the next process will try again", "err", err)
+		r.fs.cfg.Logger.Error("cannot list unlinked files; their space is not freed until the sidecar restarts", "err", err)
 	}
 	for ino, kind := range orphans {
 		if kind == meta.OrphanUnlinked {
@@ -176,7 +176,8 @@ func (r *reaper) reaping(ino meta.Ino, remove bool, err error) {
 	case errors.Is(err, syscall.ENOSPC):
 		r.later(ino, remove)
 	default:
-		r.fs.cfg.Logger.Error("an unlinked or truncated file keeps its space until the next process", "inode", ino, "err", err)
+		r.fs.cfg.Logger.Error("cannot free the space of an unlinked or truncated file until the sidecar restarts",
+			"inode", ino, "err", err)
 	}
 }
 

@@ -13,7 +13,7 @@ func TestTheReaperPausesInLongRunsOnly(t *testing.T) {
 	for range longReapRun {
 		require.False(t, run.next(now))
 	}
-	require.True(t, run.next(now.Add(reapPause)), "its own pause does not end the run")
+	require.True(t, run.next(now.Add(reapPause)), "the reaper's own pause does not end the run")
 	require.False(t, run.next(now.Add(time.Second)))
 }
 

@@ -101,11 +101,11 @@ func TestTakenOver(t *testing.T) {
 	made := short(next, "made")
 	for _, ask := range []bool{true, false} {
 		from, to = next.Tail(there, 4095)
-		require.Equal(t, ask, from != to, "a file that was there")
+		require.Equal(t, ask, from != to, "a file that existed before the takeover")
 		from, to = next.Tail(made, 4095)
-		require.Equal(t, from, to, "a file of its own")
+		require.Equal(t, from, to, "a file created after the takeover")
 		from, to = next.Unseen(made, 0, SeekHole)
-		require.Equal(t, from, to, "a file of its own")
+		require.Equal(t, from, to, "a file created after the takeover")
 	}
 }
 

@@ -17,7 +17,7 @@ func TestDirectWriter(t *testing.T) {
 	defer f.Close()
 	p := OpenDirectWriter(f)
 	if p == nil {
-		t.Skip("the file system of the temporary directory knows no O_DIRECT")
+		t.Skip("the file system of the temporary directory does not support O_DIRECT")
 	}
 	buffer := bytes.Repeat([]byte("0123456789abcde"), 10000)
 	odd := 1
@@ -31,11 +31,11 @@ func TestDirectWriter(t *testing.T) {
 		want int
 	}{
 		{"aligned", make([]byte, 1<<16), 0, 1 << 16},
-		{"somewhere in memory", buffer[odd:][:1<<16], 1 << 16, 1 << 16},
-		{"again, with its buffer", buffer[odd+1:][:1<<15], 1 << 17, 1 << 15},
-		{"a ragged end", buffer[:10000], 1 << 18, 8192},
-		{"a ragged start", buffer[:8192], 1<<19 + 512, 0},
-		{"little", buffer[:100], 1 << 20, 0},
+		{"unaligned buffer", buffer[odd:][:1<<16], 1 << 16, 1 << 16},
+		{"unaligned buffer, reusing the pooled one", buffer[odd+1:][:1<<15], 1 << 17, 1 << 15},
+		{"unaligned length", buffer[:10000], 1 << 18, 8192},
+		{"unaligned offset", buffer[:8192], 1<<19 + 512, 0},
+		{"less than one block", buffer[:100], 1 << 20, 0},
 	} {
 		n, err := p.WriteAt(c.data, c.off)
 		require.NoError(t, err, c.name)

@@ -28,7 +28,7 @@ func WriteInPlace(f File) error {
 		err = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(flags|noCopyOnWrite))
 	}
 	if err != nil {
-		return fmt.Errorf("turn copy-on-write off: %w", err)
+		return fmt.Errorf("disable copy-on-write: %w", err)
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func flagsOf(f File) (flags uint32, btrfs bool, err error) {
 		return 0, false, err
 	}
 	if flags, err = unix.IoctlGetUint32(int(fd), unix.FS_IOC_GETFLAGS); err != nil {
-		return 0, true, fmt.Errorf("look whether copy-on-write is off: %w", err)
+		return 0, true, fmt.Errorf("check whether copy-on-write is disabled: %w", err)
 	}
 	return flags, true, nil
 }

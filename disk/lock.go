@@ -55,7 +55,7 @@ func HeldBy(on FS, path string) string {
 		return ""
 	}
 	if held.Pid <= 0 { // in another pid namespace, or of LockShared
-		return "a process of another container, or one that only looks (remora check)"
+		return "a process in another container, or a read-only process (remora check)"
 	}
 	return fmt.Sprintf("process %d", held.Pid)
 }

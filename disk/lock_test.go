@@ -17,7 +17,7 @@ import (
 func TestLockShared(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
 	l, err := LockShared(OS, path)
-	require.NoError(t, err, "nobody locks what is not there")
+	require.NoError(t, err, "a missing file is not locked")
 	require.NoError(t, l.Close())
 	require.NoFileExists(t, path)
 
@@ -25,7 +25,7 @@ func TestLockShared(t *testing.T) {
 	l, err = LockShared(OS, path)
 	require.NoError(t, err)
 	again, err := LockShared(OS, path)
-	require.NoError(t, err, "it is shared")
+	require.NoError(t, err, "the lock is shared")
 	other, err := os.OpenFile(path, os.O_RDWR, 0)
 	require.NoError(t, err)
 	defer other.Close()
@@ -71,7 +71,7 @@ func TestHeldBy(t *testing.T) {
 		return
 	}
 	path := filepath.Join(t.TempDir(), "lock")
-	require.Empty(t, HeldBy(OS, path), "it is not there")
+	require.Empty(t, HeldBy(OS, path), "the lock file does not exist")
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestHeldBy$")
 	cmd.Env = append(os.Environ(), env+"="+path)
 	in, err := cmd.StdinPipe()
@@ -86,8 +86,8 @@ func TestHeldBy(t *testing.T) {
 	require.ErrorIs(t, err, unix.EAGAIN)
 	require.Equal(t, fmt.Sprintf("process %d", cmd.Process.Pid), HeldBy(OS, path))
 	_, err = OS.Lock(path)
-	require.ErrorIs(t, err, unix.EAGAIN, "to look changes nothing")
+	require.ErrorIs(t, err, unix.EAGAIN, "HeldBy does not release the lock")
 	require.NoError(t, in.Close())
 	_ = cmd.Wait() // its output was not read to the end
-	require.Empty(t, HeldBy(OS, path), "nobody has it")
+	require.Empty(t, HeldBy(OS, path), "the lock was released")
 }

@@ -74,7 +74,7 @@ func openMedium(f File, spare *sync.Pool) *Medium {
 func directReads(fd int) error {
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(fd, &fs); err == nil && (fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC) {
-		return errors.New("its file system is in memory")
+		return errors.New("the file is on an in-memory file system")
 	}
 	var st unix.Statx_t
 	err := unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_DIOALIGN, &st)
@@ -82,7 +82,7 @@ func directReads(fd int) error {
 		return nil
 	}
 	if st.Dio_offset_align == 0 || max(st.Dio_offset_align, st.Dio_mem_align) > alignment {
-		return errors.New("its file system reads this file through the page cache only")
+		return errors.New("the file system does not support direct I/O for this file")
 	}
 	return nil
 }
@@ -156,7 +156,7 @@ func (m *Medium) pread(b []byte, off int64) (int, error) {
 		switch {
 		case errors.Is(err, unix.EINTR):
 		case err != nil:
-			return 0, fmt.Errorf("read %d bytes at %d past the page cache: %w", len(b), off, err)
+			return 0, fmt.Errorf("read %d bytes at offset %d with direct I/O: %w", len(b), off, err)
 		case n%alignment != 0 || n == 0:
 			return n, io.EOF
 		default:
@@ -200,7 +200,7 @@ func (m *Medium) harden(b []byte, off int64) error {
 			return nil
 		}
 		if try == 2 {
-			return fmt.Errorf("the disk does not keep %d bytes that are written at %d", len(b), off)
+			return fmt.Errorf("disk did not persist %d bytes written at offset %d", len(b), off)
 		}
 		if err := PunchHole(m.file, off, int64(len(b))); err != nil {
 			return err

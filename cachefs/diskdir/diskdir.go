@@ -52,7 +52,7 @@ func NewID(random io.Reader) (ID, error) {
 	for {
 		var b [8]byte
 		if _, err := io.ReadFull(random, b[:]); err != nil {
-			return 0, fmt.Errorf("draw an ID: %w", err)
+			return 0, fmt.Errorf("generate random ID: %w", err)
 		}
 		if b != [8]byte{} {
 			return ParseID(hex.EncodeToString(b[:]))
@@ -77,12 +77,12 @@ type Dir struct {
 }
 
 // ErrInUse: another process serves the directory.
-var ErrInUse = errors.New("disk directory is served by another process")
+var ErrInUse = errors.New("disk directory is in use by another process")
 
 // Open locks and opens the disk directory at path, and makes it if it is not there or empty. ErrInUse if it is served.
 func Open(fs disk.FS, path, tenant string, segmentBytes int64, random io.Reader) (*Dir, error) {
 	if err := fs.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("disk directory: %w", err)
+		return nil, fmt.Errorf("create disk directory: %w", err)
 	}
 	lock, err := lockOf(fs, path)
 	if err != nil {
@@ -106,7 +106,7 @@ func lockOf(fs disk.FS, path string) (io.Closer, error) {
 		return nil, fmt.Errorf("lock the disk directory: %w", err)
 	case errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES): // not by ourselves: HeldBy may look
 		if by := disk.HeldBy(fs, file); by != "" {
-			return nil, fmt.Errorf("%w: %s, by %s", ErrInUse, path, by)
+			return nil, fmt.Errorf("%w: %s is locked by %s", ErrInUse, path, by)
 		}
 	}
 	return nil, fmt.Errorf("%w: %s: %w", ErrInUse, path, err)
@@ -133,11 +133,11 @@ func (d *Dir) open(tenant string, segmentBytes int64, random io.Reader) error {
 	}
 	id := make([]byte, 16)
 	if _, err := io.ReadFull(random, id); err != nil {
-		return fmt.Errorf("draw a disk ID: %w", err)
+		return fmt.Errorf("generate disk ID: %w", err)
 	}
 	d.super = diskSuper{DiskID: hex.EncodeToString(id), Tenant: tenant, SegmentBytes: segmentBytes}
 	if d.block, err = createSuper(d.fs, d.path, diskMagic, d.super); err != nil {
-		return fmt.Errorf("make disk directory: %w", err)
+		return fmt.Errorf("initialize disk directory: %w", err)
 	}
 	return disk.SyncDir(d.fs, filepath.Dir(d.path))
 }
@@ -279,7 +279,9 @@ func (d *Dir) CheckJournal() error {
 			return err
 		}
 		if from > 0 {
-			return &NotOursError{d.JournalDir(), fmt.Sprintf("replica %v needs the journal from %d on, and it is missing", info.Replica, from), false}
+			reason := fmt.Sprintf("replica %v needs the journal from position %d, but the journal is missing",
+				info.Replica, from)
+			return &NotOursError{d.JournalDir(), reason, false}
 		}
 	}
 	return nil
@@ -290,16 +292,16 @@ func (d *Dir) CreateReplica(info ReplicaInfo) (*Replica, error) {
 	info.DiskID = d.super.DiskID
 	path := d.ReplicaPath(info.Replica)
 	if err := d.fs.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("make replica: %w", err)
+		return nil, fmt.Errorf("create replica: %w", err)
 	}
 	r := &Replica{path: path, super: replicaSuper{ReplicaInfo: info}}
 	var err error
 	if r.block, err = createSuper(d.fs, path, replicaMagic, r.super); err != nil {
-		return nil, fmt.Errorf("make replica: %w", err)
+		return nil, fmt.Errorf("create replica: %w", err)
 	}
 	err = errors.Join(disk.SyncDir(d.fs, filepath.Dir(path)), disk.SyncDir(d.fs, d.path))
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make replica: %w", err), r.Close())
+		return nil, errors.Join(fmt.Errorf("create replica: %w", err), r.Close())
 	}
 	return r, nil
 }
@@ -321,11 +323,11 @@ func (d *Dir) RemoveUnused(id ID, files ...string) error {
 	}
 	for _, n := range names {
 		if n != "superblock" && !slices.Contains(files, n) {
-			return fmt.Errorf("replica %v: it has %s, so it was used", id, n)
+			return fmt.Errorf("cannot remove replica %v: it contains %s, so it was used", id, n)
 		}
 	}
 	if used {
-		return fmt.Errorf("replica %v: it has a checkpoint or a group's state, so it was used", id)
+		return fmt.Errorf("cannot remove replica %v: it has a checkpoint or Raft state, so it was used", id)
 	}
 	if err := d.fs.RemoveAll(path); err != nil { // a crash in between leaves a directory that Replicas passes over
 		return err
@@ -354,8 +356,9 @@ func (d *Dir) readReplica(id ID) (*Replica, error) {
 		return nil, err
 	}
 	if r.super.Replica != id || r.super.DiskID != d.super.DiskID {
-		return nil, errors.Join(&NotOursError{r.path, fmt.Sprintf("is a copy of replica %v of disk %s: a replica cannot be copied, a new one is filled by its peers",
-			r.super.Replica, r.super.DiskID), false}, r.Close())
+		reason := fmt.Sprintf("is a copy of replica %v of disk %s; a replica cannot be copied, "+
+			"create a new one and let it rebuild from its peers", r.super.Replica, r.super.DiskID)
+		return nil, errors.Join(&NotOursError{r.path, reason, false}, r.Close())
 	}
 	return r, nil
 }

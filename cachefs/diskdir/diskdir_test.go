@@ -91,9 +91,9 @@ func TestRemoveUnused(t *testing.T) {
 		use[id](r)
 		require.NoError(t, r.Close())
 	}
-	require.Error(t, d.RemoveUnused(1), "a file that the caller does not name")
+	require.Error(t, d.RemoveUnused(1), "the replica has a file that the caller did not list")
 	require.NoError(t, d.RemoveUnused(1, "session"))
-	require.Error(t, d.RemoveUnused(1, "session"), "it is gone")
+	require.Error(t, d.RemoveUnused(1, "session"), "the replica was already removed")
 	for id := ID(2); id <= 5; id++ {
 		require.ErrorContains(t, d.RemoveUnused(id, "session"), "was used", "%v", id)
 	}

@@ -49,7 +49,7 @@ func TestEveryFlipOfASuperblock(t *testing.T) {
 			require.Equal(t, i < n, s.Copies[0].Err != nil, "byte %d bit %d", i, bit)
 			require.NoError(t, s.Copies[1].Err)
 			_, err := s.Disk()
-			require.NoError(t, err, "the other copy counts")
+			require.NoError(t, err, "the intact copy is used")
 			b[i] ^= 1 << bit
 		}
 	}

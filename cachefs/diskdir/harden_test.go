@@ -40,7 +40,7 @@ func TestWhatIsReadIsDurable(t *testing.T) {
 	next := readAgain(t, killed, random())
 	require.Equal(t, saved, next.GroupState())
 	last := readAgain(t, killed.Image(rng, faultfs.LoseAll, nil), random())
-	require.Equal(t, saved, last.GroupState(), "a power cut has taken back what a process has read")
+	require.Equal(t, saved, last.GroupState(), "a power cut reverted a superblock that a process had read")
 	require.Equal(t, next.Checkpoint(), last.Checkpoint())
 	require.Equal(t, next.JournalFrom(), last.JournalFrom())
 }
@@ -88,7 +88,7 @@ func TestWhatIsReadAfterAFailedSync(t *testing.T) {
 		require.ErrorIs(t, r.SaveGroupCheckpoint(store.Checkpoint{Index: 20}, 200, saved), syscall.EIO)
 		killed := fs.Image(rng, faultfs.Killed, nil)
 		read := readAgain(t, killed, random()).GroupState()
-		require.Equal(t, saved, read, "the test itself: the page cache has it")
+		require.Equal(t, saved, read, "precondition: the page cache has the new superblock")
 		require.Equal(t, read, readAgain(t, killed.Image(rng, faultfs.LoseAll, nil), random()).GroupState(), "seed %d", seed)
 	}
 }

@@ -141,7 +141,7 @@ func (s *Super) read(kind SuperKind, v any) error {
 		return err
 	}
 	if s.Kind != kind {
-		return errors.New("superblock is of something else")
+		return errors.New("superblock is of the wrong kind (disk directory or replica)")
 	}
 	return json.Unmarshal(c.Body, v)
 }

@@ -56,7 +56,7 @@ func encodeSuper(magic [8]byte, generation uint64, v any) ([]byte, error) {
 		return nil, err
 	}
 	if len(body) > copySize-superHeader {
-		return nil, fmt.Errorf("superblock of %d bytes, at most %d", len(body), copySize-superHeader)
+		return nil, fmt.Errorf("superblock of %d bytes exceeds the limit of %d", len(body), copySize-superHeader)
 	}
 	b := make([]byte, copySize)
 	copy(b, magic[:])
@@ -77,10 +77,11 @@ func decodeSuper(magic [8]byte, b []byte) (generation uint64, body []byte, err e
 	}
 	n := int(le.Uint32(b[20:]))
 	if n > copySize-superHeader || superSum(b[:superHeader+n]) != le.Uint32(b[28:]) {
-		return 0, nil, errors.New("superblock is damaged")
+		return 0, nil, errors.New("superblock is corrupt")
 	}
 	if v := le.Uint16(b[8:]); v != superVersion {
-		return 0, nil, fmt.Errorf("superblock has version %d, this program reads %d: %w", v, superVersion, errVersion)
+		return 0, nil, fmt.Errorf("superblock has format version %d, but this binary supports version %d: %w",
+			v, superVersion, errVersion)
 	}
 	return le.Uint64(b[12:]), b[superHeader : superHeader+n], nil
 }

@@ -33,7 +33,7 @@ func TestACLMalformed(t *testing.T) {
 		"a group and no mask":  append(ACL{{ACLGroup, 7, 1}}, base...),
 		"two masks":            append(ACL{{ACLMask, 7, none}, {ACLMask, 7, none}}, base...),
 		"an unknown tag":       append(ACL{{0x40, 7, none}}, base...),
-		"a tag of two":         append(ACL{{3, 7, none}}, base...),
+		"two tags combined":    append(ACL{{3, 7, none}}, base...),
 		"too many permissions": append(ACL{{ACLMask, 8, none}}, base...),
 	} {
 		_, err := DecodeACL(a.Append(nil))
@@ -57,8 +57,8 @@ func TestACLRules(t *testing.T) {
 	}{
 		{"small", small, 0o640, false},
 		{"masked: the group's bits are the mask", masked, 0o775, true},
-		{"chmod of a small one", small.Chmod(0o4751), 0o751, false},
-		{"chmod of a masked one", masked.Chmod(0o640), 0o640, true},
+		{"chmod of a minimal ACL", small.Chmod(0o4751), 0o751, false},
+		{"chmod of an ACL with a mask", masked.Chmod(0o640), 0o640, true},
 		{"a small default", small.Inherit(0o666), 0o640, false},
 		{"a small default and a small mode", small.Inherit(0o422), 0o400, false},
 		{"a masked default", masked.Inherit(0o100666), 0o664, true},

@@ -115,7 +115,7 @@ func SaltKey(incarnation uint32) []byte {
 var ErrMalformed = errors.New("malformed metadata")
 
 func malformed(what string, b []byte) error {
-	return fmt.Errorf("%w: %s of %d bytes", ErrMalformed, what, len(b))
+	return fmt.Errorf("%w: invalid %s of %d bytes", ErrMalformed, what, len(b))
 }
 
 // Describe prints a key for `remora dump`, without the names that users gave.

@@ -52,7 +52,7 @@ func ParseKey(b []byte) (Key, error) {
 		return k, fmt.Errorf("%w: key with unknown prefix %#x", ErrMalformed, b[0])
 	}
 	if len(b) != want {
-		return k, fmt.Errorf("%w: key %s of %d bytes", ErrMalformed, Describe(b), len(b))
+		return k, fmt.Errorf("%w: key %s has invalid length %d", ErrMalformed, Describe(b), len(b))
 	}
 	if want >= 9 {
 		k.Ino = Ino(binary.BigEndian.Uint64(b[1:]))
@@ -66,7 +66,7 @@ func (k Key) rest(b []byte) (Key, error) {
 	case prefixInode:
 		k.Kind = KeyInode + KeyKind(b[9])
 		if b[9] > 1 {
-			return k, fmt.Errorf("%w: inode key with suffix %d", ErrMalformed, b[9])
+			return k, fmt.Errorf("%w: inode key has unknown suffix %d", ErrMalformed, b[9])
 		}
 	case prefixDirent:
 		k.Kind, k.Name = KeyDirent, string(b[9:])
@@ -81,7 +81,7 @@ func (k Key) rest(b []byte) (Key, error) {
 	case prefixSystem:
 		k.Kind = KeyCounters
 		if b[1] != 0 {
-			return k, fmt.Errorf("%w: system key %d", ErrMalformed, b[1])
+			return k, fmt.Errorf("%w: unknown system key %d", ErrMalformed, b[1])
 		}
 	case prefixSalt:
 		k.Kind, k.Number = KeySalt, uint64(binary.BigEndian.Uint32(b[1:]))

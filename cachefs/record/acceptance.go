@@ -43,7 +43,7 @@ func (a Acceptance) Append(b []byte) []byte {
 // DecodeAcceptance reads what Append wrote.
 func DecodeAcceptance(b []byte) (Acceptance, error) {
 	if len(b) != AcceptanceSize {
-		return Acceptance{}, malformed("acceptance state of %d bytes, want %d", len(b), AcceptanceSize)
+		return Acceptance{}, malformed("acceptance state has %d bytes, want %d", len(b), AcceptanceSize)
 	}
 	return Acceptance{
 		Epoch:       Epoch(binary.LittleEndian.Uint64(b)),

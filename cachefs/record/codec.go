@@ -126,13 +126,13 @@ func appendOp(b []byte, o *BlockOp) []byte {
 func DecodeHeader(b []byte) (Header, error) {
 	le := binary.LittleEndian
 	if len(b) < headerSize {
-		return Header{}, malformed("%d bytes, a header has %d", len(b), headerSize)
+		return Header{}, malformed("got %d bytes, but the header alone needs %d", len(b), headerSize)
 	}
 	if [4]byte(b[:4]) != magic {
-		return Header{}, malformed("magic %x", b[:4])
+		return Header{}, malformed("unexpected magic number %x", b[:4])
 	}
 	if b[4] != version {
-		return Header{}, malformed("version %d, this program reads %d", b[4], version)
+		return Header{}, malformed("format version %d, but this binary supports version %d", b[4], version)
 	}
 	h := Header{
 		Kind:    Kind(b[5]),
@@ -143,16 +143,17 @@ func DecodeHeader(b []byte) (Header, error) {
 		SealN:   le.Uint16(b[20:]),
 	}
 	if h.Kind != Change && h.Kind != Owner {
-		return Header{}, malformed("kind %d, this program knows %d and %d: a newer one wrote it", h.Kind, Change, Owner)
+		return Header{}, malformed("unknown kind %d (want %d or %d); a newer version wrote this record",
+			h.Kind, Change, Owner)
 	}
 	if flags := le.Uint16(b[6:]); flags&^flagSealed != 0 || le.Uint16(b[22:]) != 0 || le.Uint64(b[84:])|uint64(le.Uint32(b[92:])) != 0 {
-		return Header{}, malformed("flags %#x or reserved bytes that this program does not know: a newer one wrote it", flags)
+		return Header{}, malformed("unknown flags %#x or nonzero reserved bytes; a newer version wrote this record", flags)
 	}
 	return h, nil
 }
 
 // ErrSealed: the record is sealed and there is nothing to open it with.
-var ErrSealed = errors.New("record is sealed")
+var ErrSealed = errors.New("record is encrypted and no key was provided")
 
 // Decode reads a whole record. The result shares b. A sealed record needs a sealer, and a sealer refuses a Change that is not sealed.
 func Decode(b []byte, sealer Sealer) (*Record, error) { return DecodePlaced(b, sealer, nil) }
@@ -180,7 +181,7 @@ func (m *DecodeArena) decode(b []byte, sealer Sealer, absent []int) (*Record, er
 		head += tagSize
 	}
 	if total := head + body + data; total != len(b) && len(absent) == 0 || head+body > len(b) || total < len(b) {
-		return nil, malformed("%d bytes, its header says %d", len(b), total)
+		return nil, malformed("got %d bytes, but the header declares %d", len(b), total)
 	}
 	missing := head + body + data - len(b)
 	header, content := b[:headerSize], b[head+body:]
@@ -192,12 +193,13 @@ func (m *DecodeArena) decode(b []byte, sealer Sealer, absent []int) (*Record, er
 			return nil, err
 		}
 	case sealer != nil && h.Kind != Owner:
-		return nil, malformed("record %v is not sealed, and the volume's are", h.Name)
+		return nil, malformed("record %v is not encrypted, but the volume is", h.Name)
 	default:
 		b = b[head : head+body]
 	}
 	if muts > mutBytes/mutHeader || ops > opBytes/opHeader {
-		return nil, malformed("%d mutations in %d bytes, %d operations in %d", muts, mutBytes, ops, opBytes)
+		return nil, malformed("%d mutations do not fit in %d bytes, or %d operations in %d bytes",
+			muts, mutBytes, ops, opBytes)
 	}
 	r := &m.records.take(m.more, 1)[0]
 	r.Header = h
@@ -214,12 +216,12 @@ func (m *DecodeArena) decode(b []byte, sealer Sealer, absent []int) (*Record, er
 	r.Ops, err = m.decodeOps(b[mutBytes:], content, ops, absent)
 	for _, i := range absent {
 		if i >= len(r.Ops) || r.Ops[i].Data != nil || r.Ops[i].Kind != WriteBlocks {
-			return nil, errors.Join(malformed("operation %d has no content elsewhere", i), err)
+			return nil, errors.Join(malformed("operation %d is not a write with data in the arena", i), err)
 		}
 		missing -= int(r.Ops[i].Count) * BlockSize
 	}
 	if err == nil && missing != 0 {
-		err = malformed("%d bytes of content are elsewhere, its header says otherwise", missing)
+		err = malformed("size of the data in the arena differs from the header by %d bytes", missing)
 	}
 	return r, err
 }
@@ -231,19 +233,20 @@ func (m *DecodeArena) decodeMutations(b []byte, n int) ([]Mutation, error) {
 	muts := m.muts.take(m.more, n)
 	for i := range muts {
 		if len(b) < mutHeader {
-			return nil, malformed("mutation %d is cut", i)
+			return nil, malformed("mutation %d is truncated", i)
 		}
 		key, val := int(binary.LittleEndian.Uint16(b[2:])), int(binary.LittleEndian.Uint32(b[4:]))
 		op := b[0]
 		b = b[mutHeader:]
 		if op != 1 && op != 2 || key == 0 || key+val > len(b) || op == 2 && val != 0 {
-			return nil, malformed("mutation %d: op %d, key of %d and value of %d bytes in %d", i, op, key, val, len(b))
+			return nil, malformed("mutation %d is invalid: op %d, key length %d, value length %d, %d bytes left",
+				i, op, key, val, len(b))
 		}
 		muts[i] = Mutation{Key: b[:key:key], Value: b[key : key+val : key+val], Delete: op == 2}
 		b = b[key+val:]
 	}
 	if len(b) != 0 {
-		return nil, malformed("%d bytes behind the last mutation", len(b))
+		return nil, malformed("%d trailing bytes after the last mutation", len(b))
 	}
 	return muts, nil
 }
@@ -255,7 +258,7 @@ func (m *DecodeArena) decodeOps(b, data []byte, n int, absent []int) ([]BlockOp,
 	ops := m.ops.take(m.more, n)
 	for i := range ops {
 		if len(b) < opHeader {
-			return nil, malformed("operation %d is cut", i)
+			return nil, malformed("operation %d is truncated", i)
 		}
 		o := BlockOp{
 			Kind: OpKind(b[0]), Count: uint32(binary.LittleEndian.Uint16(b[2:])),
@@ -263,7 +266,7 @@ func (m *DecodeArena) decodeOps(b, data []byte, n int, absent []int) ([]BlockOp,
 		}
 		b = b[opHeader:]
 		if o.Blob == 0 || uint64(o.First)+uint64(o.Count) > ChunkBlocks {
-			return nil, malformed("operation %d: blob %d, blocks %d+%d", i, o.Blob, o.First, o.Count)
+			return nil, malformed("operation %d has invalid blob %d or block range %d+%d", i, o.Blob, o.First, o.Count)
 		}
 		switch o.Kind {
 		case WriteBlocks:
@@ -272,7 +275,8 @@ func (m *DecodeArena) decodeOps(b, data []byte, n int, absent []int) ([]BlockOp,
 				size = 0
 			}
 			if len(b) < int(o.Count)*SealSize || len(data) < size || o.Count == 0 {
-				return nil, malformed("operation %d: %d blocks, %d bytes of content", i, o.Count, len(data))
+				return nil, malformed("operation %d is empty or truncated: %d blocks, %d bytes of data",
+					i, o.Count, len(data))
 			}
 			o.Seals = m.seals.take(m.more, int(o.Count))
 			for k := range o.Seals {
@@ -284,12 +288,12 @@ func (m *DecodeArena) decodeOps(b, data []byte, n int, absent []int) ([]BlockOp,
 			}
 		case PunchBlocks, FreeBlob:
 		default:
-			return nil, malformed("operation %d: kind %d", i, o.Kind)
+			return nil, malformed("operation %d has unknown kind %d", i, o.Kind)
 		}
 		ops[i] = o
 	}
 	if len(b) != 0 || len(data) != 0 {
-		return nil, malformed("%d bytes of operations and %d of content left over", len(b), len(data))
+		return nil, malformed("%d trailing bytes after the operations and %d after the data", len(b), len(data))
 	}
 	return ops, nil
 }

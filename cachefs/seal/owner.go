@@ -18,5 +18,5 @@ func (k *Keys) LearnFrom(r *record.Record) error {
 			return k.Learn(r.Name.Incarnation, m.Value[8:])
 		}
 	}
-	return fmt.Errorf("owner record %v has no salt", r.Name)
+	return fmt.Errorf("owner record %v has no encryption salt", r.Name)
 }

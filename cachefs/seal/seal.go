@@ -31,10 +31,10 @@ const KeySize = 32
 const SaltSize = 32
 
 // ErrDamaged: the checksum does not fit. The bytes are not those that were sealed.
-var ErrDamaged = errors.New("block is damaged")
+var ErrDamaged = errors.New("block checksum mismatch")
 
 // ErrWrongKey: the bytes are those that were sealed, and this key does not open them.
-var ErrWrongKey = errors.New("block does not open with this key: it is of another volume, or another place")
+var ErrWrongKey = errors.New("cannot decrypt with this key: the data belongs to another volume or location")
 
 // Keys seals and opens what belongs to one volume. It is safe for concurrent use.
 type Keys struct {
@@ -61,7 +61,7 @@ type subkey struct {
 // New makes the Keys of a volume of a tenant. The salts of incarnations come from Learn or, where that was not called, from salt.
 func New(key []byte, tenant string) (*Keys, error) {
 	if len(key) != KeySize {
-		return nil, fmt.Errorf("key of %d bytes, want %d", len(key), KeySize)
+		return nil, fmt.Errorf("encryption key has %d bytes, want %d", len(key), KeySize)
 	}
 	mac := hmac.New(sha256.New, key)
 	mac.Write([]byte("remora/v1/key-id"))
@@ -116,11 +116,11 @@ func (k *Keys) Learn(i record.Incarnation, salt []byte) error {
 func derive(key, salt []byte, info string) (cipher.AEAD, error) {
 	sub, err := hkdf.Key(sha256.New, key, salt, info, KeySize)
 	if err != nil {
-		return nil, fmt.Errorf("derive a key: %w", err)
+		return nil, fmt.Errorf("derive encryption subkey: %w", err)
 	}
 	block, err := aes.NewCipher(sub)
 	if err != nil {
-		return nil, fmt.Errorf("derive a key: %w", err)
+		return nil, fmt.Errorf("derive encryption subkey: %w", err)
 	}
 	return cipher.NewGCM(block)
 }
@@ -141,11 +141,11 @@ func (k *Keys) sub(i record.Incarnation) (cipher.AEAD, error) {
 		return sub, nil
 	}
 	if salt == nil {
-		return nil, fmt.Errorf("%w: no salt of incarnation %d", ErrWrongKey, i)
+		return nil, fmt.Errorf("%w: encryption salt of incarnation %d is unknown", ErrWrongKey, i)
 	}
 	b, err := salt(i)
 	if err != nil {
-		return nil, fmt.Errorf("salt of incarnation %d: %w", i, err)
+		return nil, fmt.Errorf("look up encryption salt of incarnation %d: %w", i, err)
 	}
 	if err := k.Learn(i, b); err != nil {
 		return nil, err

@@ -27,7 +27,7 @@ func TestBlockWithRoomBehindIt(t *testing.T) {
 		require.Equal(t, byte(9), more[len(more)-1])
 		require.NoError(t, k.OpenBlock(&tight, exact))
 		require.True(t, bytes.Equal(block, exact))
-		require.Equal(t, bytes.Repeat([]byte("four"), record.BlockSize/4), block, "the block itself")
+		require.Equal(t, bytes.Repeat([]byte("four"), record.BlockSize/4), block, "the plaintext is unchanged")
 	}
 }
 

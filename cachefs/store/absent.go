@@ -133,7 +133,7 @@ func (s *Store) complete() error {
 	return nil
 }
 
-var errEnough = errors.New("enough")
+var errEnough = errors.New("scan stopped early")
 
 // wantAll is a chunk as its row has it.
 func wantAll(key, value []byte) (Want, error) {
@@ -205,7 +205,7 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 		seal := b.seal(i)
 		s.blobs.mu.RUnlock()
 		if seal == nil {
-			return bad, fmt.Errorf("%w: blob %d block %d is here and has no seal", ErrDamaged, id, i)
+			return bad, fmt.Errorf("%w: blob %d block %d is present but has no checksum", ErrDamaged, id, i)
 		}
 		// Whatever the disk says, a block that cannot be read is one to be written anew.
 		kept := medium(i)
@@ -223,7 +223,8 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 	found := bad.Without(known)
 	s.counts.bad.Add(int64(found.Count()))
 	if !found.IsZero() {
-		s.cfg.Logger.Error("content does not fit its seal: the disk has changed it, or lost it", "blob", uint64(id), "slot", b.slot, "blocks", found.Count())
+		s.cfg.Logger.Error("checksum mismatch: blocks on disk are corrupt or unreadable",
+			"blob", uint64(id), "slot", b.slot, "blocks", found.Count())
 	}
 	return bad, nil
 }

@@ -46,12 +46,12 @@ func (a *answers) append(b []byte) []byte {
 
 func decodeAnswers(b []byte) (answers, error) {
 	if len(b) < 8 {
-		return answers{}, fmt.Errorf("%w: table of answers of %d bytes", ErrDamaged, len(b))
+		return answers{}, fmt.Errorf("%w: table of saved responses has invalid length %d", ErrDamaged, len(b))
 	}
 	a := answers{session: binary.LittleEndian.Uint64(b), first: map[uint64][]byte{}}
 	for b = b[8:]; len(b) > 0; {
 		if len(b) < 12 || len(b)-12 < int(binary.LittleEndian.Uint32(b[8:])) {
-			return answers{}, fmt.Errorf("%w: table of answers is cut", ErrDamaged)
+			return answers{}, fmt.Errorf("%w: table of saved responses is truncated", ErrDamaged)
 		}
 		n := int(binary.LittleEndian.Uint32(b[8:]))
 		a.first[binary.LittleEndian.Uint64(b)] = append([]byte{}, b[12:12+n]...)

@@ -49,7 +49,7 @@ func (s *Store) Apply(entries []Entry) error {
 	newest := map[string]*newestOf{} // of each key: what the records of one batch set in turn, the store sees once
 	for _, e := range entries {
 		if e.Index != s.position.Index+1 {
-			return s.fail(fmt.Errorf("apply: entry %d follows %d", e.Index, s.position.Index))
+			return s.fail(fmt.Errorf("apply: log entry %d does not directly follow entry %d", e.Index, s.position.Index))
 		}
 		if err := s.applyOne(newest, e, touched); err != nil {
 			return s.fail(fmt.Errorf("apply index %d: %w", e.Index, err))
@@ -96,7 +96,7 @@ func (s *Store) applyOne(newest map[string]*newestOf, e Entry, touched map[recor
 		for i := range r.Muts {
 			m := &r.Muts[i]
 			if m.Key[0] >= meta.LocalPrefix {
-				return fmt.Errorf("%w: record %v changes a local key", ErrDamaged, r.Name)
+				return fmt.Errorf("%w: record %v modifies a replica-local key", ErrDamaged, r.Name)
 			}
 			if n := newest[string(m.Key)]; n != nil {
 				n.m = m
@@ -130,7 +130,8 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 		return err
 	}
 	if placed && b.slot != slot {
-		return fmt.Errorf("%w: content of blob %d was written to slot %d, and the blob is in slot %d", ErrDamaged, o.Blob, slot, b.slot)
+		return fmt.Errorf("%w: data of blob %d was written to arena slot %d, but the blob is in slot %d",
+			ErrDamaged, o.Blob, slot, b.slot)
 	}
 	if o.Kind == record.WriteBlocks && !placed {
 		if err := s.arena.write(b.slot, o.First, o.Data); err != nil {
@@ -191,7 +192,7 @@ func (c *blobCache) forChange(a *arena, o *record.BlockOp, touched map[record.Bl
 		c.add(o.Blob, b)
 	}
 	if b.gone {
-		return nil, fmt.Errorf("%w: blob %d was freed before", ErrDamaged, o.Blob)
+		return nil, fmt.Errorf("%w: record modifies blob %d, which was already freed", ErrDamaged, o.Blob)
 	}
 	b.pinned = true
 	touched[o.Blob] = b
@@ -287,7 +288,8 @@ func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) err
 // EndReplay is called when the log was applied to its end: the store must have come at least as far as it was before.
 func (s *Store) EndReplay() (Checkpoint, error) {
 	if at := s.Position().Index; at < s.opened {
-		return Checkpoint{}, s.fail(fmt.Errorf("%w: metadata is at index %d, the log ends at %d", ErrDamaged, s.opened, at))
+		return Checkpoint{}, s.fail(fmt.Errorf("%w: metadata is at index %d, but the log ends at %d",
+			ErrDamaged, s.opened, at))
 	}
 	return s.Checkpoint()
 }

@@ -62,7 +62,7 @@ func TestBacklog(t *testing.T) {
 			for before := int64(0); before == 0 || before != done.Load(); time.Sleep(200 * time.Millisecond) {
 				before = done.Load()
 			}
-			require.Less(t, done.Load(), int64(changes/4), "changes that did not wait")
+			require.Less(t, done.Load(), int64(changes/4), "too many changes were applied without waiting for Pebble")
 			_, found, err := s.Get(meta.SaltKey(1))
 			require.NoError(t, err)
 			require.True(t, found)
@@ -72,7 +72,7 @@ func TestBacklog(t *testing.T) {
 			case err := <-ended:
 				require.ErrorIs(t, err, c.answer)
 			case <-time.After(time.Minute):
-				require.FailNow(t, "the change still waits")
+				require.FailNow(t, "Apply is still blocked")
 			}
 			require.NoError(t, s.Close())
 		})
@@ -103,7 +103,7 @@ func TestSizeOnAFullDisk(t *testing.T) {
 	case n := <-size:
 		require.Positive(t, n)
 	case <-time.After(20 * time.Second):
-		require.FailNow(t, "it waits for space")
+		require.FailNow(t, "MetadataBytes is blocked by the full disk")
 	}
 	r.fs.Watch(nil)
 	require.NoError(t, <-ended)

@@ -58,7 +58,7 @@ func (r *residency) append(b []byte) []byte {
 
 func decodeResidency(b []byte) (residency, error) {
 	if len(b) != residencySize {
-		return residency{}, fmt.Errorf("%w: residency of %d bytes", ErrDamaged, len(b))
+		return residency{}, fmt.Errorf("%w: blob residency entry has invalid length %d", ErrDamaged, len(b))
 	}
 	le := binary.LittleEndian
 	return residency{
@@ -119,7 +119,7 @@ func (b *blob) setSeal(block uint32, s record.Seal) {
 
 func (b *blob) decodeSeals(id record.BlobID, group int, v []byte) error {
 	if len(v) != sealGroup*record.SealSize {
-		return fmt.Errorf("%w: seals of blob %d: %d bytes", ErrDamaged, id, len(v))
+		return fmt.Errorf("%w: checksum entry of blob %d has invalid length %d", ErrDamaged, id, len(v))
 	}
 	b.seals[group] = new([sealGroup]record.Seal)
 	for k := range b.seals[group] {

@@ -36,7 +36,7 @@ var (
 )
 
 // ErrMalformed is the cause of every error of DecodeWant, DecodeContent and the reader of a snapshot.
-var ErrMalformed = errors.New("malformed content")
+var ErrMalformed = errors.New("malformed replica data")
 
 // Append encodes w in WantSize bytes.
 func (w *Want) Append(b []byte) []byte { return w.append(b, wantMagic) }
@@ -53,14 +53,14 @@ func (w *Want) append(b []byte, magic [4]byte) []byte {
 // DecodeWant reads what Append wrote.
 func DecodeWant(b []byte) (Want, error) {
 	if len(b) != WantSize {
-		return Want{}, fmt.Errorf("%w: want of %d bytes", ErrMalformed, len(b))
+		return Want{}, fmt.Errorf("%w: block request has invalid length %d", ErrMalformed, len(b))
 	}
 	return decodeWant(b, wantMagic)
 }
 
 func decodeWant(b []byte, magic [4]byte) (Want, error) {
 	if [4]byte(b) != magic {
-		return Want{}, fmt.Errorf("%w: magic %x", ErrMalformed, b[:4])
+		return Want{}, fmt.Errorf("%w: unexpected magic number %x", ErrMalformed, b[:4])
 	}
 	le := binary.LittleEndian
 	return Want{
@@ -83,7 +83,7 @@ func (c *Content) Append(b []byte) []byte {
 // DecodeContent reads what Append wrote. Data shares b.
 func DecodeContent(b []byte) (Content, error) {
 	if len(b) < contentHeader {
-		return Content{}, fmt.Errorf("%w: content of %d bytes", ErrMalformed, len(b))
+		return Content{}, fmt.Errorf("%w: block response of %d bytes is shorter than its header", ErrMalformed, len(b))
 	}
 	w, err := decodeWant(b[:contentHeader], contentMagic)
 	if err != nil {
@@ -92,7 +92,7 @@ func DecodeContent(b []byte) (Content, error) {
 	n := w.Blocks.Count()
 	rest := b[contentHeader:]
 	if len(rest) != n*(record.SealSize+record.BlockSize) {
-		return Content{}, fmt.Errorf("%w: content of %d blocks in %d bytes", ErrMalformed, n, len(b))
+		return Content{}, fmt.Errorf("%w: block response with %d blocks has invalid length %d", ErrMalformed, n, len(b))
 	}
 	c := Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: w.Last, Blocks: w.Blocks, Seals: make([]record.Seal, n), Data: rest[n*record.SealSize:]}
 	for i := range c.Seals {

@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-var points = flag.Int("points", 24, "crash points of TestCrashWhileFilled")
+var points = flag.Int("points", 24, "number of crash points in TestCrashWhileFilled")
 
 // wreck is what a crash would have left of a replica's disk, and how far its journal went.
 type wreck struct {

@@ -31,7 +31,7 @@ func (e *Eviction) append(b []byte) []byte {
 
 func decodeEviction(key, value []byte) (Eviction, error) {
 	if len(key) != 9 || len(value) != 16+32 {
-		return Eviction{}, fmt.Errorf("%w: evicted blocks in %d bytes", ErrDamaged, len(value))
+		return Eviction{}, fmt.Errorf("%w: invalid eviction entry of %d bytes", ErrDamaged, len(value))
 	}
 	le := binary.LittleEndian
 	last := meta.Change{Epoch: record.Epoch(le.Uint64(value)), Seq: record.Seq(le.Uint64(value[8:]))}

@@ -11,10 +11,10 @@ import (
 )
 
 // ErrBehind: this store has not applied what the other has: ask again when it has applied more.
-var ErrBehind = errors.New("behind the change that was asked for")
+var ErrBehind = errors.New("replica has not applied the requested change yet")
 
 // ErrGone: this store has applied the end of the blob. So will the one that asks.
-var ErrGone = errors.New("the blob is gone")
+var ErrGone = errors.New("requested blob has been freed")
 
 // Export is what a peer that wants content is sent. Every block is compared with its seal first; those that are not here, or bad, are left
 // out. ErrBehind: the blob here is of an earlier change than the peer's. ErrGone: it is not there any more.
@@ -106,7 +106,8 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 	case row.Blob != w.Blob && before(w.Last, at):
 		return row, seals, 0, blocks, ErrGone
 	case row.Blob != w.Blob || !before(w.Last, row.Last):
-		return row, seals, 0, blocks, fmt.Errorf("%w: %d/%d, the content here is of %d/%d", ErrBehind, w.Last.Epoch, w.Last.Seq, row.Last.Epoch, row.Last.Seq)
+		return row, seals, 0, blocks, fmt.Errorf("%w: requested epoch/seq %d/%d, local data is at %d/%d",
+			ErrBehind, w.Last.Epoch, w.Last.Seq, row.Last.Epoch, row.Last.Seq)
 	}
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
@@ -122,7 +123,8 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 		if blocks.Has(i) {
 			seal := b.seal(i)
 			if seal == nil {
-				return row, seals, 0, blocks, fmt.Errorf("%w: blob %d block %d is here and has no seal", ErrDamaged, w.Blob, i)
+				return row, seals, 0, blocks, fmt.Errorf("%w: blob %d block %d is present but has no checksum",
+					ErrDamaged, w.Blob, i)
 			}
 			seals[i] = *seal
 		}

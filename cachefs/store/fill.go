@@ -11,7 +11,7 @@ import (
 )
 
 // ErrForged: content of a peer is not what its seals say, or not of the place that it is sent for. It was refused.
-var ErrForged = errors.New("content from a peer is not what its seals say")
+var ErrForged = errors.New("data from a peer failed its integrity check")
 
 // Filled is what Fill did with the blocks of a Content.
 type Filled struct {
@@ -43,14 +43,15 @@ func (s *Store) FillSealed(c Content) (Filled, error) {
 		return Filled{}, err
 	}
 	if s.arena.replaying() {
-		return Filled{}, errors.New("fill: the log is being replayed")
+		return Filled{}, errors.New("cannot store fetched blocks while the log is being replayed")
 	}
 	row, err := s.db.row(c.Ino, c.Chunk)
 	if err != nil || row.Blob != c.Blob || c.Blob == 0 {
 		return Filled{}, err // freed since it was asked for
 	}
 	if !before(row.Last, c.Last) {
-		return Filled{}, fmt.Errorf("%w: content of %d/%d, the blob's last change here is %d/%d", ErrBehind, c.Last.Epoch, c.Last.Seq, row.Last.Epoch, row.Last.Seq)
+		return Filled{}, fmt.Errorf("%w: received data is at epoch/seq %d/%d, but the local blob is at %d/%d",
+			ErrBehind, c.Last.Epoch, c.Last.Seq, row.Last.Epoch, row.Last.Seq)
 	}
 	return s.fill(&c, &row)
 }
@@ -58,7 +59,8 @@ func (s *Store) FillSealed(c Content) (Filled, error) {
 // verify checks and opens every block of content.
 func (s *Store) verify(c *Content) error {
 	if n := c.Blocks.Count(); len(c.Seals) != n || len(c.Data) != n*record.BlockSize {
-		return fmt.Errorf("%w: %d blocks, %d seals and %d bytes", ErrMalformed, n, len(c.Seals), len(c.Data))
+		return fmt.Errorf("%w: block response lists %d blocks but has %d checksums and %d bytes",
+			ErrMalformed, n, len(c.Seals), len(c.Data))
 	}
 	blocks := list(c.Blocks)
 	return seal.InParts(len(blocks), func(from, to int) error {
@@ -66,7 +68,8 @@ func (s *Store) verify(c *Content) error {
 		for i := from; i < to; i++ {
 			sl := &c.Seals[i]
 			if sl.Origin != c.Blob || sl.Block != blocks[i] {
-				return fmt.Errorf("%w: blob %d block %d has the seal of blob %d block %d", ErrForged, c.Blob, blocks[i], sl.Origin, sl.Block)
+				return fmt.Errorf("%w: data sent for blob %d block %d belongs to blob %d block %d",
+					ErrForged, c.Blob, blocks[i], sl.Origin, sl.Block)
 			}
 			if _, known, err := s.db.epochOf(sl.Incarnation); err != nil || !known {
 				if err != nil {
@@ -207,7 +210,7 @@ func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 	}
 	s.counts.healed.Add(int64(healed))
 	if healed > 0 {
-		s.cfg.Logger.Info("content was healed from a peer", "blob", uint64(c.Blob), "blocks", healed)
+		s.cfg.Logger.Info("repaired corrupt blocks with fetched data", "blob", uint64(c.Blob), "blocks", healed)
 	}
 }
 

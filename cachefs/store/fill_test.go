@@ -69,7 +69,7 @@ func TestRebuild(t *testing.T) {
 		c.open(v, a.store.Position().Index)
 		p, err := c.store.Progress(t.Context())
 		require.NoError(t, err)
-		require.Less(t, p.AbsentBytes, p.Bytes, "what did not change is here")
+		require.Less(t, p.AbsentBytes, p.Bytes, "unchanged blocks are kept")
 		c.requirePart(a)
 		c.complete(a)
 		require.NoError(t, c.store.Close())
@@ -152,7 +152,7 @@ func TestHeal(t *testing.T) {
 		defer v.fs.Close()
 		n := rot(t, rng, c)
 		v.check()
-		require.EqualValues(t, n, c.store.Counts().HealedBlocks, "by reads")
+		require.EqualValues(t, n, c.store.Counts().HealedBlocks, "blocks repaired by reads")
 		require.EqualValues(t, n, c.store.Counts().BadBlocks)
 		c.scrub(0)
 		m := rot(t, rng, c)
@@ -206,7 +206,7 @@ func TestFillRefuses(t *testing.T) {
 	c.open(v, a.store.Position().Index)
 	w, err := c.store.Want(ino, 0, 3, 1)
 	require.NoError(t, err)
-	require.EqualValues(t, 64<<10, w.Bytes(), "all of the chunk")
+	require.EqualValues(t, 64<<10, w.Bytes(), "the whole chunk is requested")
 	content := func() store.Content {
 		x, err := a.store.Export(w)
 		require.NoError(t, err)
@@ -230,7 +230,7 @@ func TestFillRefuses(t *testing.T) {
 	x = content()
 	x.Data = x.Data[:len(x.Data)-1]
 	refused(x, store.ErrMalformed)
-	require.EqualValues(t, 16, c.requirePart(a), "nothing was taken")
+	require.EqualValues(t, 16, c.requirePart(a), "no block was stored")
 
 	// The peer is behind, then ahead.
 	old := content()
@@ -244,7 +244,7 @@ func TestFillRefuses(t *testing.T) {
 	v.pump()
 	f, err := c.store.Fill(content())
 	require.NoError(t, err)
-	require.Equal(t, store.Filled{Blocks: 14, Newer: 1}, f, "block 2 was written here, block 4 will be")
+	require.Equal(t, store.Filled{Blocks: 14, Newer: 1}, f, "block 2 is already applied; block 4 is too new")
 	c.apply(v, v.log.end())
 	require.Zero(t, c.requirePart(a))
 	v.unlink(ino)
@@ -267,7 +267,7 @@ func TestInstallFails(t *testing.T) {
 	v.steps(20)
 	v.pump()
 	c := newReplica(t, v.rng, v.key)
-	broken := errors.New("the peer is gone")
+	broken := errors.New("peer disconnected")
 	keys := 0
 	err := store.Install(c.config(store.Checkpoint{}), a.store.Position(), func() ([]byte, []byte, error) {
 		if keys++; keys < 15000 { // Pebble has put some of it on the disk by then

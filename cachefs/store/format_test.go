@@ -27,5 +27,5 @@ func TestFormatOfMetadata(t *testing.T) {
 	r.open(nil, 0)
 	require.NoError(t, r.store.Close())
 	require.Equal(t, made, formats(), "opening a store has changed its format")
-	require.EqualValues(t, 24, pebble.FormatValueSeparation, "Pebble has given its formats other numbers")
+	require.EqualValues(t, 24, pebble.FormatValueSeparation, "Pebble has renumbered its formats")
 }

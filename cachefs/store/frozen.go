@@ -17,11 +17,11 @@ const MaxFrozen = 4
 
 var (
 	// ErrTooManyFrozen: there are MaxFrozen already.
-	ErrTooManyFrozen = errors.New("too many snapshots wait for the bucket")
+	ErrTooManyFrozen = errors.New("too many snapshots are waiting to be uploaded")
 	// ErrFrozenExists: one has that name.
-	ErrFrozenExists = errors.New("a snapshot of that name waits for the bucket")
+	ErrFrozenExists = errors.New("a snapshot with this name is already waiting to be uploaded")
 	// ErrDropped: the frozen state is not there any more.
-	ErrDropped = errors.New("the snapshot has left this disk")
+	ErrDropped = errors.New("snapshot was removed from the local disk")
 )
 
 // Label is what a frozen state is for.
@@ -81,10 +81,10 @@ func (all *frozenStates) load() []*Frozen {
 func (s *Store) CanFreeze(name string) error {
 	all := s.Frozen()
 	if slices.ContainsFunc(all, func(f *Frozen) bool { return f.Name == name }) {
-		return fmt.Errorf("%s: %w: take another name", name, ErrFrozenExists)
+		return fmt.Errorf("%s: %w; choose another name", name, ErrFrozenExists)
 	}
 	if len(all) >= MaxFrozen {
-		return fmt.Errorf("%w (%d are allowed): try again when %s is stored, or delete one of them",
+		return fmt.Errorf("%w (the limit is %d); retry when %s has been uploaded, or delete one of them",
 			ErrTooManyFrozen, MaxFrozen, all[0].Name)
 	}
 	return nil
@@ -106,7 +106,7 @@ func (s *Store) Freeze(l Label) (*Frozen, error) {
 	}
 	if err != nil {
 		f.Drop()
-		return nil, fmt.Errorf("freeze the state in %s: %w", f.dir, err)
+		return nil, fmt.Errorf("create local snapshot in %s: %w", f.dir, err)
 	}
 	s.frozen.add(f)
 	return f, nil
@@ -149,7 +149,7 @@ func (f *Frozen) GiveUp(why error) {
 	}
 }
 
-const givenUp = "a snapshot is given up before it is in the bucket; the volume is not affected"
+const givenUp = "snapshot aborted before its upload completed; the volume is not affected"
 
 // drop tells the readers, then the disk, and last Apply. It does not need applyMu, whose holder may be
 // waiting for the space.
@@ -172,7 +172,8 @@ func (f *Frozen) drop(cause error) (first bool) {
 
 func (f *Frozen) warn(err error) {
 	if err != nil {
-		f.s.cfg.Logger.Warn("files of a snapshot are left until the next start", "dir", f.dir, "err", err)
+		f.s.cfg.Logger.Warn("cannot remove local snapshot files; they will be removed at the next start",
+			"dir", f.dir, "err", err)
 	}
 }
 

@@ -146,7 +146,7 @@ func TestFrozenBlockOfTheSameChecksum(t *testing.T) {
 	require.Equal(t, sum, write(2))
 	v.truncate(v.inos[0], 0)
 	v.pump()
-	require.Equal(t, 1, was.lacking(t, f), "the evicted one")
+	require.Equal(t, 1, was.lacking(t, f), "only the evicted block is missing")
 }
 
 // TestFrozenStateFailsAlone: what keeps a block from being preserved costs the snapshot, and no write.

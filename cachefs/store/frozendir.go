@@ -41,7 +41,7 @@ func (h *frozenHeader) encode() ([]byte, error) {
 func (h *frozenHeader) decode(b []byte) error {
 	b, ok := bytes.CutPrefix(b, []byte(headerMagic))
 	if !ok || len(b) < 4 || binary.LittleEndian.Uint32(b) != record.Checksum(b[4:]) {
-		return errors.New("its header is damaged, or of a newer version")
+		return errors.New("snapshot header is corrupt or was written by a newer version")
 	}
 	return json.Unmarshal(b[4:], h)
 }
@@ -136,7 +136,7 @@ func (f *Frozen) load() error {
 		return err
 	}
 	if f.Index > f.s.opened {
-		return fmt.Errorf("it is of index %d, and the metadata only of %d", f.Index, f.s.opened)
+		return fmt.Errorf("snapshot is at index %d, ahead of the replica's metadata at %d", f.Index, f.s.opened)
 	}
 	if err := f.undo.open(on, filepath.Join(f.dir, undoFile)); err != nil {
 		return err
@@ -151,7 +151,7 @@ func removeFrozen(cfg Config) error {
 	if len(names) == 0 {
 		return ignoreMissing(err)
 	}
-	cfg.Logger.Error(givenUp, "snapshots", len(names), "err", "the replica's state is replaced by a peer's")
+	cfg.Logger.Error(givenUp, "snapshots", len(names), "err", "a state transfer from a peer is replacing the replica")
 	if err := cfg.FS.RemoveAll(dir); err != nil {
 		return err
 	}

@@ -91,7 +91,7 @@ func (s *Store) YieldFrozen() bool {
 		return false
 	}
 	first := max(slices.IndexFunc(large, func(f *Frozen) bool { return f.Expendable }), 0)
-	large[first].GiveUp(errors.New("the disk is full, and writes need the space"))
+	large[first].GiveUp(errors.New("the disk is full and writes need the space"))
 	for slot, ok := s.arena.cool(0); ok; slot, ok = s.arena.cool(0) { // not by Apply, which may be stalled
 		err := disk.PunchHole(s.arena.direct, offset(slot, 0), record.ChunkSize)
 		if err != nil {

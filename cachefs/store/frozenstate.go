@@ -50,7 +50,7 @@ func (f *Frozen) open() (*FrozenState, error) {
 		then.position.Index, then.position.Acceptance, err = decodeApplied(b)
 	}
 	if err == nil && then.position.Index != f.Index {
-		err = fmt.Errorf("%w: it is at index %d, want %d", ErrDamaged, then.position.Index, f.Index)
+		err = fmt.Errorf("%w: snapshot metadata is at index %d, want %d", ErrDamaged, then.position.Index, f.Index)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("metadata of %s: %w", f.dir, err), then.db.pebble.Close())

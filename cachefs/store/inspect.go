@@ -85,7 +85,7 @@ func DecodeLocal(key, value []byte) (Local, error) {
 		}
 		return Local{Seals: s}, nil
 	}
-	return bad(errors.New("not a key of a store, or not its value"))
+	return bad(errors.New("unknown key or invalid value"))
 }
 
 func keyBlob(key []byte) record.BlobID { return record.BlobID(binary.BigEndian.Uint64(key[1:])) }

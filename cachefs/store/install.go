@@ -31,11 +31,11 @@ const installBatch = 1 << 20
 // names, frames must have a durable witness before Install begins.
 func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err error)) error {
 	if err := removeFrozen(cfg); err != nil {
-		return fmt.Errorf("install: %w", err)
+		return fmt.Errorf("install state transfer: %w", err)
 	}
 	db, err := openToInstall(cfg)
 	if err != nil {
-		return fmt.Errorf("install: %w", err)
+		return fmt.Errorf("install state transfer: %w", err)
 	}
 	in := &install{db: db, batch: db.pebble.NewBatch()}
 	err = in.run(at, next)
@@ -46,11 +46,11 @@ func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err erro
 		err = disk.SyncDir(cfg.FS, cfg.Dir)
 	}
 	if errors.Is(err, ErrDamaged) { // what there was cannot even be read to decide what stays: the next Install begins with nothing
-		cfg.Logger.Error("metadata is damaged: it is removed, and all content is fetched again", "err", err)
+		cfg.Logger.Error("metadata is corrupt; removing it, all data will be fetched again", "err", err)
 		err = errors.Join(err, cfg.FS.RemoveAll(filepath.Join(cfg.Dir, "meta")))
 	}
 	if err != nil {
-		return fmt.Errorf("install index %d: %w", at.Index, err)
+		return fmt.Errorf("install state transfer at index %d: %w", at.Index, err)
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func openToInstall(cfg Config) (*metaDB, error) {
 	if err == nil || !errors.Is(err, ErrDamaged) {
 		return db, err
 	}
-	cfg.Logger.Error("metadata is damaged: it is replaced, and all content is fetched again", "err", err)
+	cfg.Logger.Error("metadata is corrupt; replacing it, all data will be fetched again", "err", err)
 	if err := cfg.FS.RemoveAll(filepath.Join(cfg.Dir, "meta")); err != nil {
 		return nil, err
 	}
@@ -127,7 +127,7 @@ func keptKey(id record.BlobID) []byte {
 // take takes in a key of the snapshot.
 func (in *install) take(key, value []byte) error {
 	if string(key) <= string(in.last) {
-		return fmt.Errorf("%w: snapshot with key %x behind key %x", ErrMalformed, key, in.last)
+		return fmt.Errorf("%w: state transfer keys are out of order: %x follows %x", ErrMalformed, key, in.last)
 	}
 	in.last = append(in.last[:0], key...)
 	if string(key) == string(answersKey) {
@@ -251,7 +251,8 @@ func (in *install) finish(at Checkpoint) error {
 	if err == nil {
 		err = in.db.flush()
 	}
-	in.db.cfg.Logger.Info("snapshot installed", "index", at.Index, "kept", in.kept, "saved", in.saved, "dropped", in.dropped, "absent_bytes", in.absent)
+	in.db.cfg.Logger.Info("state transfer installed", "index", at.Index, "kept", in.kept,
+		"saved", in.saved, "dropped", in.dropped, "absent_bytes", in.absent)
 	return err
 }
 

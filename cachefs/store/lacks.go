@@ -54,7 +54,7 @@ func (l *lacks) append(b []byte) []byte {
 
 func decodeLacks(b []byte) (l lacks, err error) {
 	if len(b) <= lackHeader || (len(b)-lackHeader)%lackSize != 0 || len(b) > lackHeader+record.ChunkBlocks*lackSize {
-		return l, fmt.Errorf("%w: absent blocks in %d bytes", ErrMalformed, len(b))
+		return l, fmt.Errorf("%w: list of missing blocks has invalid length %d", ErrMalformed, len(b))
 	}
 	le := binary.LittleEndian
 	l.ino, l.chunk = meta.Ino(le.Uint64(b)), le.Uint64(b[8:])
@@ -143,7 +143,7 @@ func (n *Snapshot) get(key []byte) ([]byte, bool, error) {
 		return nil, false, nil
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("read a snapshot: %w", damage(err))
+		return nil, false, fmt.Errorf("read metadata for state transfer: %w", damage(err))
 	}
 	return bytes.Clone(v), true, closer.Close()
 }
@@ -151,7 +151,7 @@ func (n *Snapshot) get(key []byte) ([]byte, bool, error) {
 // lack takes in what the sender of a snapshot lacks of a chunk: what is here of that, and not older, stays. All rows came before.
 func (in *install) lack(key, value []byte) error {
 	if len(key) != 9 {
-		return fmt.Errorf("%w: snapshot with the key %x", ErrMalformed, key)
+		return fmt.Errorf("%w: state transfer has invalid key %x", ErrMalformed, key)
 	}
 	theirs, err := decodeLacks(value)
 	if err != nil {

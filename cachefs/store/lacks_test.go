@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-var errCut = errors.New("cut short")
+var errCut = errors.New("state transfer interrupted")
 
 // installCut begins to install the state of another replica, and gives up somewhere.
 func (r *replica) installCut(from *replica, rng *rand.Rand) {

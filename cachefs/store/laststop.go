@@ -13,7 +13,8 @@ import (
 
 // listFailed stops the store.
 func (db *metaDB) listFailed(err error) {
-	_ = db.fail(fmt.Errorf("the list of metadata files cannot be written: look at the disk, then restart the pod; nothing acknowledged is lost: %w", err))
+	_ = db.fail(fmt.Errorf("cannot write the metadata manifest; check the disk, then restart the pod "+
+		"(no acknowledged write is lost): %w", err))
 }
 
 // lastStop is the FS below Pebble on which a failed change of its list of files is the last change of all. Pebble ends the process when it

@@ -168,11 +168,11 @@ func (db *metaDB) salt(i record.Incarnation) ([]byte, error) {
 	db.salts.RLock()
 	defer db.salts.RUnlock()
 	if db.saltless {
-		return nil, fmt.Errorf("no salt of incarnation %d: the store is closed", i)
+		return nil, fmt.Errorf("cannot read encryption salt of incarnation %d: the store is closed", i)
 	}
 	b, ok, err := db.get(meta.SaltKey(uint32(i)))
 	if err == nil && (!ok || len(b) != 8+seal.SaltSize) {
-		err = fmt.Errorf("%w: no salt of incarnation %d", ErrDamaged, i)
+		err = fmt.Errorf("%w: encryption salt of incarnation %d is missing", ErrDamaged, i)
 	}
 	if err != nil {
 		return nil, err

@@ -44,9 +44,10 @@ func (s *Store) checkArena(need int64, slots int) error {
 	info, err := s.cfg.FS.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && slots > 0:
-		return fmt.Errorf("%w: %s is missing, and %d blobs are in it", ErrDamaged, path, slots)
+		return fmt.Errorf("%w: data file %s is missing, but the metadata refers to %d blobs in it", ErrDamaged, path, slots)
 	case err == nil && info.Size() < need:
-		return fmt.Errorf("%w: %s has %d bytes, and blocks up to %d were synced: it was cut, or copied in part", ErrDamaged, path, info.Size(), need)
+		return fmt.Errorf("%w: data file %s has %d bytes, but %d were synced; it was truncated or only partly copied",
+			ErrDamaged, path, info.Size(), need)
 	}
 	return nil // whoever opens it meets any other error again
 }

@@ -70,7 +70,7 @@ func (p *patient) try(op func() error) error {
 		return err
 	}
 	if p.waiting.Add(1) == 1 {
-		p.logger.Warn("the disk is full: changes wait for space", "err", err)
+		p.logger.Warn("disk is full; changes wait for space to be freed", "err", err)
 	}
 	if p.onFull != nil {
 		p.onFull()

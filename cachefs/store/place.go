@@ -58,7 +58,7 @@ func (s *Store) Adopt(entries []Entry) error {
 				return err
 			}
 			if have, ok := s.blobs.reserved[id]; ok && have != p.Slot || b != nil && b.slot != p.Slot {
-				return fmt.Errorf("%w: blob %d has content in slot %d and in another", ErrDamaged, id, p.Slot)
+				return fmt.Errorf("%w: blob %d has data in arena slot %d and in a second slot", ErrDamaged, id, p.Slot)
 			}
 			slots[p.Slot] = true
 			if b == nil {
@@ -76,7 +76,7 @@ func (s *Store) SyncPlaced() error {
 		return err
 	}
 	if err := s.arena.sync(); err != nil {
-		return s.fail(errors.Join(errors.New("sync placed content"), err))
+		return s.fail(errors.Join(errors.New("sync data written directly to the arena"), err))
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func (s *Store) Placed(slot uint32, o *record.BlockOp) ([]byte, error) {
 	}
 	for i := range o.Seals {
 		if record.Checksum(b[i*record.BlockSize:(i+1)*record.BlockSize]) != o.Seals[i].CRC {
-			return nil, fmt.Errorf("slot %d has changed since blob %d was placed there", slot, o.Blob)
+			return nil, fmt.Errorf("checksum mismatch: arena slot %d changed after blob %d was written to it", slot, o.Blob)
 		}
 	}
 	return b, nil

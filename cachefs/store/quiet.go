@@ -13,7 +13,7 @@ type quiet struct {
 
 func (q quiet) Infof(string, ...any) {}
 func (q quiet) Errorf(format string, args ...any) {
-	q.l.Error("metadata store", "err", fmt.Sprintf(format, args...))
+	q.l.Error("metadata store error", "err", fmt.Sprintf(format, args...))
 }
 
 // Fatalf returns where the disk has failed Pebble: lastStop sees to it that nothing is written from then on. It ends the process while the
@@ -26,8 +26,8 @@ func (q quiet) Fatalf(format string, args ...any) {
 		return
 	}
 	if err != nil {
-		q.l.Error("the process ends: the metadata of a replica cannot be opened, because the disk failed; look at the disk; the next start begins "+
-			"from what is there, and nothing acknowledged is lost", "err", err)
+		q.l.Error("exiting: a disk error prevents opening the replica's metadata; check the disk; "+
+			"the next start recovers from the existing files and no acknowledged write is lost", "err", err)
 	}
 	panic(fmt.Sprintf("metadata store: "+format, args...))
 }

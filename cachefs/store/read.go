@@ -26,7 +26,7 @@ type AbsentError struct {
 }
 
 func (e *AbsentError) Error() string {
-	return fmt.Sprintf("blob %d block %d is not here", e.Blob, e.Block)
+	return fmt.Sprintf("blob %d block %d is missing from this replica", e.Blob, e.Block)
 }
 
 // Is makes it damage to whoever cannot fetch.

@@ -28,8 +28,8 @@ import (
 )
 
 var (
-	seeds = flag.Int("seeds", 2, "random histories of each test")
-	seed  = flag.Uint64("seed", 0, "run this history alone")
+	seeds = flag.Int("seeds", 2, "number of random histories to run in each test")
+	seed  = flag.Uint64("seed", 0, "run only the history with this seed")
 )
 
 // eachSeed runs a test for random seeds, and prints them.
@@ -284,7 +284,8 @@ func (r *replica) invariants() {
 			slots[l.Residency.Slot] = true
 			here[w.Blob] = l.Residency.Here
 			for i := range uint32(record.ChunkBlocks) {
-				require.False(r.t, l.Residency.Here.Has(i) && !w.Blocks.Has(i), "blob %d block %d is here and a hole", w.Blob, i)
+				require.False(r.t, l.Residency.Here.Has(i) && !w.Blocks.Has(i), "blob %d block %d is present but is a hole",
+					w.Blob, i)
 			}
 		case l.Seals != nil:
 			m := here[l.Seals.Blob]

@@ -32,7 +32,7 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 		return nil, err
 	}
 	if s.position.Index < s.opened {
-		return nil, errors.New("snapshot: the log is being replayed")
+		return nil, errors.New("cannot read a consistent state while the log is being replayed")
 	}
 	return &Snapshot{s, s.db.pebble.NewSnapshot(), s.position}, nil
 }
@@ -54,7 +54,7 @@ func (n *Snapshot) Each(visit func(key, value []byte) error) error {
 func (n *Snapshot) scan(lower, upper []byte, visit func(key, value []byte) error) error {
 	it, err := n.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return fmt.Errorf("scan a snapshot: %w", n.s.db.found(err))
+		return fmt.Errorf("scan point-in-time view of metadata: %w", n.s.db.found(err))
 	}
 	for ok := it.First(); ok; ok = it.Next() {
 		if err := visit(it.Key(), it.Value()); err != nil {
@@ -62,7 +62,7 @@ func (n *Snapshot) scan(lower, upper []byte, visit func(key, value []byte) error
 		}
 	}
 	if err := it.Error(); err != nil {
-		return errors.Join(fmt.Errorf("scan a snapshot: %w", n.s.db.found(err)), it.Close())
+		return errors.Join(fmt.Errorf("scan point-in-time view of metadata: %w", n.s.db.found(err)), it.Close())
 	}
 	return it.Close()
 }
@@ -125,7 +125,7 @@ func ReadSnapshot(r io.Reader) (*SnapshotReader, error) {
 		return nil, err
 	}
 	if [4]byte(head) != snapshotMagic {
-		return nil, fmt.Errorf("%w: snapshot with magic %x", ErrMalformed, head[:4])
+		return nil, fmt.Errorf("%w: state transfer has unexpected magic number %x", ErrMalformed, head[:4])
 	}
 	position := make([]byte, head[4])
 	if err := s.read(position); err != nil {
@@ -155,7 +155,8 @@ func (s *SnapshotReader) Next() (key, value []byte, err error) {
 		return nil, nil, s.end()
 	}
 	if k == 0 || k > maxKey || v > maxValue {
-		return nil, nil, fmt.Errorf("%w: snapshot with a key of %d bytes and a value of %d", ErrMalformed, k, v)
+		return nil, nil, fmt.Errorf("%w: state transfer has invalid key length %d or value length %d",
+			ErrMalformed, k, v)
 	}
 	if cap(s.buf) < int(k+v) {
 		s.buf = make([]byte, k+v)
@@ -174,7 +175,7 @@ func (s *SnapshotReader) end() error {
 		return err
 	}
 	if got := binary.LittleEndian.Uint64(n[:]); got != s.keys {
-		return fmt.Errorf("%w: snapshot of %d keys, and %d came", ErrMalformed, got, s.keys)
+		return fmt.Errorf("%w: state transfer declares %d keys, but %d were received", ErrMalformed, got, s.keys)
 	}
 	s.done = true
 	return io.EOF
@@ -186,13 +187,13 @@ func (s *SnapshotReader) read(b []byte) error {
 		err = io.ErrUnexpectedEOF // only the end of the stream is its end
 	}
 	if err != nil {
-		return fmt.Errorf("read a snapshot: %w", err)
+		return fmt.Errorf("read state transfer: %w", err)
 	}
 	return nil
 }
 
 // ErrIncomplete: something is absent here, so that there is no digest.
-var ErrIncomplete = errors.New("the replica has not all content")
+var ErrIncomplete = errors.New("replica is missing data")
 
 // Digest of the logical content: two replicas at the same index have the same, however they came there.
 type Digest struct {
@@ -255,7 +256,7 @@ func feed(h hash.Hash, key, value []byte) {
 // feedSeals adds the seals of all blocks of a chunk.
 func feedSeals(h hash.Hash, it *pebble.Iterator, w *Want) error {
 	incomplete := func() error {
-		return errors.Join(it.Error(), fmt.Errorf("%w: of blob %d", ErrIncomplete, w.Blob))
+		return errors.Join(it.Error(), fmt.Errorf("%w: blob %d is incomplete", ErrIncomplete, w.Blob))
 	}
 	key := residencyKey(w.Blob)
 	if !it.SeekGE(key) || string(it.Key()) != string(key) {
@@ -275,7 +276,8 @@ func feedSeals(h hash.Hash, it *pebble.Iterator, w *Want) error {
 				continue
 			}
 			if !loaded && (!it.SeekGE(key) || string(it.Key()) != string(key) || len(it.Value()) != sealGroup*record.SealSize) {
-				return errors.Join(it.Error(), fmt.Errorf("%w: blob %d has no seals from block %d on", ErrDamaged, w.Blob, g*sealGroup))
+				return errors.Join(it.Error(), fmt.Errorf("%w: blob %d has no checksums starting at block %d",
+					ErrDamaged, w.Blob, g*sealGroup))
 			}
 			loaded = true
 			h.Write(it.Value()[k*record.SealSize : (k+1)*record.SealSize])

@@ -21,7 +21,7 @@ func (s *stopState) fail(err error) error {
 	if s.failed == nil {
 		s.failed = err
 		close(s.stopped)
-		s.logger.Error("replica stopped: it will not be written again before a restart", "err", err)
+		s.logger.Error("replica stopped after an error; it accepts no writes until it is restarted", "err", err)
 	}
 	return s.failed
 }

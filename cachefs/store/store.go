@@ -24,7 +24,7 @@ import (
 )
 
 // ErrDamaged is the cause of errors that mean: this replica's copy is not what was written.
-var ErrDamaged = errors.New("replica is damaged")
+var ErrDamaged = errors.New("replica is corrupt")
 
 const (
 	// FormatVersion is that of Pebble's files here (FORMAT.md). It is no higher than what the release before this one opens, so that a volume can
@@ -188,7 +188,7 @@ func (s *Store) loadMarks() error {
 		return err
 	}
 	if installing {
-		return fmt.Errorf("%w: a snapshot was being installed: install it again", ErrDamaged)
+		return fmt.Errorf("%w: a state transfer was interrupted and must be repeated", ErrDamaged)
 	}
 	_, incomplete, err := s.Get(incompleteKey)
 	s.incomplete.Store(incomplete)
@@ -241,7 +241,7 @@ func encodeApplied(b []byte, c Checkpoint) []byte {
 
 func decodeApplied(b []byte) (record.Index, record.Acceptance, error) {
 	if len(b) < 8 {
-		return 0, record.Acceptance{}, fmt.Errorf("%w: applied index of %d bytes", ErrDamaged, len(b))
+		return 0, record.Acceptance{}, fmt.Errorf("%w: applied index has invalid length %d", ErrDamaged, len(b))
 	}
 	a, err := record.DecodeAcceptance(b[8:])
 	return record.Index(binary.LittleEndian.Uint64(b)), a, err

@@ -207,7 +207,7 @@ func (l *undoLog) append(undos []undo, arena disk.File) error {
 	if l.file == nil {
 		return ErrDropped
 	} else if l.end > maxUndoBytes {
-		return fmt.Errorf("more than %d GiB of it were overwritten", maxUndoBytes>>30)
+		return fmt.Errorf("more than %d GiB of the snapshot's data was overwritten", maxUndoBytes>>30)
 	}
 	b := &undoBatch{undos: undos}
 	l.buf = slices.Grow(l.buf[:0], b.size())[:b.size()]

@@ -52,7 +52,7 @@ func (s *FS) sync(name string, sync func() error) error {
 	delete(s.flying, n)
 	s.ended.Broadcast()
 	if err != nil && s.failed == nil {
-		s.failed = fmt.Errorf("the disk is given up after a failed sync of %s: %s", name, err.Error()) // what it was concerns that file only
+		s.failed = fmt.Errorf("disk is marked as failed after a failed sync of %s: %s", name, err.Error()) // what it was concerns that file only
 		return err
 	}
 	return s.failed

@@ -66,7 +66,7 @@ func TestCuts(t *testing.T) {
 		}
 		img = fs.Image(rng, Killed, nil).Image(rng, LoseAll, nil)
 		_, err = img.Open("e")
-		require.Error(t, err, "the death of a process makes nothing durable")
+		require.Error(t, err, "a process crash makes nothing durable")
 
 		img = fs.Image(rng, SomeSectors, nil)
 		for name := range img.root.names {

@@ -61,7 +61,7 @@ type Hooks struct {
 }
 
 // ErrPretend is for Hooks.Before.
-var ErrPretend = errors.New("pretend that it was done")
+var ErrPretend = errors.New("report success without performing the call")
 
 // Watch sets the hooks; nil: none.
 func (f *FS) Watch(h *Hooks) { f.hooks.Store(h) }

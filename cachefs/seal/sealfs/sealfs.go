@@ -33,7 +33,7 @@ const FormatVersion = 1
 var magic = [8]byte{'R', 'M', 'R', 'F', 'I', 'L', 'E', '1'}
 
 // ErrDamaged: a frame does not open with the volume's key.
-var ErrDamaged = errors.New("sealed file is damaged, or of another volume")
+var ErrDamaged = errors.New("encrypted file is corrupt or belongs to another volume")
 
 // FS seals files on an FS below.
 type FS struct {
@@ -58,7 +58,7 @@ func (f *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, erro
 	copy(head, magic[:])
 	head[8] = FormatVersion
 	if _, err := io.ReadFull(f.random, head[16:]); err != nil {
-		return nil, errors.Join(fmt.Errorf("draw a salt: %w", err), file.Close())
+		return nil, errors.Join(fmt.Errorf("generate encryption salt: %w", err), file.Close())
 	}
 	aead, err := f.keys.File(head[16:])
 	if err == nil {
@@ -80,7 +80,7 @@ func (f *FS) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vf
 
 // OpenReadWrite is refused: files are written from start to end.
 func (f *FS) OpenReadWrite(name string, _ vfs.DiskWriteCategory, _ ...vfs.OpenOption) (vfs.File, error) {
-	return nil, fmt.Errorf("open %s for reading and writing: a sealed file is written from start to end", name)
+	return nil, fmt.Errorf("open %s for reading and writing: encrypted files only support sequential writes", name)
 }
 
 // Open opens a file for reading.
@@ -144,7 +144,7 @@ func (f *FS) reader(file vfs.File, name string) (*reader, error) {
 		return &reader{File: file}, nil
 	}
 	if [8]byte(head[:8]) != magic || binary.LittleEndian.Uint64(head[8:]) != FormatVersion { // and zeros
-		return nil, fmt.Errorf("%w: header %x", ErrDamaged, head[:16])
+		return nil, fmt.Errorf("%w: invalid header %x", ErrDamaged, head[:16])
 	}
 	r := &reader{File: file}
 	if r.aead, err = f.keys.File(head[16:]); err != nil {
@@ -196,7 +196,7 @@ func (r *reader) open(i int) ([]byte, error) {
 	nonce := frameNonce(i)
 	plain, err := r.aead.Open(b[frameHeader:frameHeader], nonce[:], b[frameHeader:], b[:frameHeader])
 	if err != nil {
-		return nil, fmt.Errorf("%w: frame %d at %d", ErrDamaged, i, fr.at)
+		return nil, fmt.Errorf("%w: cannot decrypt frame %d at offset %d", ErrDamaged, i, fr.at)
 	}
 	return plain, nil
 }
